@@ -176,9 +176,10 @@ static bool knows_my_role(const struct bus *bus, const struct node *voter) {
            voter->in_link != NULL && voter->answered_ms >= voter->in_link->created_ms;
 }
 
+/* A voter that has not connected yet must hear of me from others first. */
 bool newcomer_must_ask(const struct bus *bus, const struct node *node) {
     return bus->facts.awaits_proof_mono_ms != 0 && newcomer_is_unknown(bus) &&
-           node_is_voting(bus, node) && !knows_my_role(bus, node);
+           node_is_voting(bus, node) && node->in_link != NULL && !knows_my_role(bus, node);
 }
 
 void newcomer_count_answers(struct bus *bus) {

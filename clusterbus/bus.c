@@ -167,12 +167,12 @@ static void check_origin(struct bus *bus, enum bus_loaded loaded) {
     if (is_lost || !failover_has_data(bus)) role_set_data_origin(bus, DATA_OF_OTHERS);
 }
 
-static void on_dataset_loaded(struct bus *bus, enum bus_loaded loaded) {
-    bus->wants_state = true;
-    check_origin(bus, loaded);
-    bus->has_unplaced_keys = loaded == BUS_LOADED_LOG && bus->data_origin != DATA_OF_OTHERS &&
-                             bus->host.key_count(bus->host.context) > 0;
-    successor_await(bus, loaded);
+static void on_dataset_loaded(struct bus *bus, const struct bus_input *input) {
+    bus->has_loaded = bus->wants_state = true;
+    check_origin(bus, input->loaded);
+    if (input->loaded == BUS_LOADED_LOG) term_load_log(bus, input->log_term, input->log_offset);
+    successor_await(bus, input->loaded);
+    bus->is_log_unplaced = bus->has_loaded_log && (input->log_term == 0 || !bus->is_from_log);
     if (!i_am_primary(bus)) return;
     strays_adopt_unowned(bus);
     strays_find(bus);
@@ -227,7 +227,7 @@ enum bus_result bus_step(struct bus *bus, const struct bus_input *input, struct 
         message_publish(bus, input->channel, input->message, input->is_shard);
         break;
     case BUS_INPUT_DATASET_LOADED:
-        on_dataset_loaded(bus, input->loaded);
+        on_dataset_loaded(bus, input);
         break;
     case BUS_INPUT_COMMAND:
         result = command_run(bus, &input->command);

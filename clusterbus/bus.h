@@ -125,6 +125,7 @@ struct bus_facts {
      * one. */
     uint64_t follow_number;
     enum bus_primary_link primary_link;
+    uint64_t stream_number; /* How often a primary's stream has begun since the start. */
     /* A stream has come from some primary since the start, the last of it at this time. Without one
      * the age of the data is unknown. */
     bool has_heard_primary;
@@ -286,6 +287,8 @@ struct bus_input {
     bool is_shard;                   /* PUBLISH: SPUBLISH */
     const struct bus_config *config; /* CONFIG */
     enum bus_loaded loaded;          /* DATASET_LOADED */
+    uint32_t log_term;               /* BUS_LOADED_LOG: bus_term_of_writes at its end, or 0, */
+    uint64_t log_offset;             /* and the replication offset there. */
     struct bus_command command;      /* COMMAND */
 };
 
@@ -602,6 +605,12 @@ uint64_t bus_lease_end_mono_ms(const struct bus *bus);
  * another node that has taken the address could replace our data by its own. With
  * facts.acks_wanted it is also 0 until a majority of the voters knows that I have joined the shard. */
 uint64_t bus_primary_proven_mono_ms(const struct bus *bus);
+/* The server may acknowledge writes to its primary while facts.stream_number is not above this. An
+ * election could overlook writes of a stream whose term the bus does not know yet. */
+uint64_t bus_acknowledged_stream(const struct bus *bus);
+/* With facts.acks_wanted: the term of the shard to which the server's offset belongs now, for the
+ * append-only file. 0: it is unknown, or the server gets no writes. */
+uint32_t bus_term_of_writes(const struct bus *bus);
 /* There is no primary to replicate: I have none, or another node is at its address and the new one
  * is unknown. */
 bool bus_primary_is_gone(const struct bus *bus);

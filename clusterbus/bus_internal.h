@@ -124,6 +124,7 @@ struct node {
     /* We sent a MEET, and the node has not connected since: it may not have received it. */
     bool is_awaited;
     bool is_refused;   /* Nobody listened at its address when we dialled it last. */
+    bool is_fit;       /* By its last packet: see failover_is_fit. */
     bool has_log;      /* It gave up with data that its offset does not show. */
     bool is_soon_well; /* A shorter wait until it counts again: see failure_may_end. */
     /* What its last packet said of the cluster's id, and its enum wire_own_flag. */
@@ -285,7 +286,9 @@ struct bus {
     bool is_new_primary;          /* The state has not been ok since it became one. */
     uint64_t told_ms;             /* When the others were told that; 0: not yet. */
     enum data_origin data_origin; /* In nodes.conf, unless it is the first start. */
+    bool has_loaded;              /* BUS_INPUT_DATASET_LOADED has come. */
     bool has_loaded_log;          /* The data of the start is from an append-only file. */
+    bool is_log_unplaced;         /* That file has told no position. */
     bool awaits_successor;        /* As a primary: a replica may have newer data. */
     /* When to give up waiting for a successor; 0: no replica was asked yet. */
     uint64_t successor_end_ms;
@@ -294,12 +297,12 @@ struct bus {
     struct position loaded;       /* Where the data ended when this node started. */
     struct term terms[TERMS_MAX]; /* Of the data's history, the latest last. In nodes.conf. */
     uint32_t term_count;
-    bool has_unplaced_keys; /* From an append-only file, which has no offset. */
-    bool misses_term;       /* Its data may be of a later term than these. */
-    bool is_dump_foreign;   /* As nodes.conf has it. */
-    bool was_linked;        /* To its primary, in the last step. */
-    bool owes_term;         /* It has restarted as a primary, and has not served since. */
-    uint64_t follow_number; /* Number of the last BECOME_REPLICA. */
+    uint64_t placed_stream;  /* The last stream of replication whose term is known. */
+    bool is_from_log;        /* The data is from an append-only file, and no term has followed. */
+    struct position reached; /* Where the data ended when it was last placed, or by that file. */
+    bool is_dump_foreign;    /* As nodes.conf has it. */
+    bool owes_term;          /* It has restarted as a primary, and has not served since. */
+    uint64_t follow_number;  /* Number of the last BECOME_REPLICA. */
     /* The primary's slots when this node was last linked to it, */
     uint8_t linked_slots[BUS_SLOT_BYTES];
     uint64_t linked_follow_number; /* under this follow number; 0: not since the start. */
@@ -627,19 +630,23 @@ void watch_on_alert(struct bus *bus, const struct node *primary);
 /* ---- terms.c ---- */
 
 #define TERM_FIRST 1u /* Of a new shard, and of data from before all remembered terms. */
-/* An append-only file has no offset. Its data counts as more than none, and less than any other. */
+/* An append-only file that tells no position counts as more than no data, and less than any other. */
 #define POSITION_OF_LOG ((struct position){.term = TERM_FIRST, .offset = 1})
 
 bool position_is_after(struct position a, struct position b);
 struct position my_position(const struct bus *bus);
 void term_add(struct bus *bus, struct term term);
+void term_forget(struct bus *bus); /* The data is no longer of the history that they describe. */
+/* The data is from an append-only file that ends at this position. `term` 0: it tells none. */
+void term_load_log(struct bus *bus, uint32_t term, uint64_t offset);
 /* This primary continues the history from its present data. */
 void term_begin_elected(struct bus *bus);
 void term_begin_restarted(struct bus *bus);
 /* This node gets a new primary: it forgets terms that its data has not reached. */
 void term_leave(struct bus *bus);
 void term_follow(struct bus *bus); /* A linked replica takes its primary's term. In each step. */
-void term_watch_dump(struct bus *bus); /* In each step. */
+bool term_is_awaited(const struct bus *bus); /* A stream has begun, and its term is unknown. */
+void term_watch_dump(struct bus *bus);       /* In each step. */
 /* Appends the variables of nodes.conf. They are about the data that a restart would load. */
 void term_write_vars(const struct bus *bus, struct buffer *out);
 void term_fill(const struct bus *bus, struct wire_header *header);
@@ -750,6 +757,8 @@ void failover_note_link(struct bus *bus); /* Called at each tick of a replica. *
 /* True when the data is complete and of this shard. Otherwise this node must never become its
  * primary. */
 bool failover_has_data(const struct bus *bus);
+/* With facts.acks_wanted: my primary has failed, and my data is recent enough to replace it. */
+bool failover_is_fit(const struct bus *bus);
 void failover_on_vote_request(struct bus *bus, struct node *sender,
                               const struct wire_message *message);
 void failover_on_vote(struct bus *bus, struct node *sender, const struct wire_message *message);

@@ -81,7 +81,7 @@ void slots_close_all(struct bus *bus) {
 void role_set_data_origin(struct bus *bus, enum data_origin origin) {
     if (bus->data_origin == origin) return;
     bus->data_origin = origin;
-    if (origin == DATA_OF_OTHERS && !i_am_primary(bus)) bus->term_count = 0;
+    if (origin == DATA_OF_OTHERS && !i_am_primary(bus)) term_forget(bus);
     bus_save_durably(bus);
 }
 

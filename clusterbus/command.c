@@ -90,7 +90,7 @@ static enum bus_result replicate_no_one(struct bus *bus) {
     manual_failover_reset(bus);
     role_become_primary(bus);
     rng_hex(bus->rng, bus->myself->shard_id.text, NODE_ID_LENGTH);
-    bus->term_count = 0;
+    term_forget(bus);
     message_broadcast_pong(bus, false);
     bus_save_durably(bus);
     return BUS_OK;
@@ -370,7 +370,7 @@ static enum bus_result reset(struct bus *bus, bool is_hard) {
     /* The node leaves its shard together with the cluster. When it comes back, it is not the
      * shard's old primary. */
     rng_hex(bus->rng, me->shard_id.text, NODE_ID_LENGTH);
-    bus->term_count = 0;
+    term_forget(bus);
     bus->owes_term = false;
     if (is_hard) {
         bus->current_epoch = bus->last_vote_epoch = 0;

@@ -92,12 +92,11 @@ static void suspect_if_silent(struct bus *bus, struct node *node, uint64_t asked
     failure_suspect(bus, node);
 }
 
-/* The server waits for proof that its primary is still the same node, or this one for its term. */
+/* An answer of my primary tells its term, and proves that it still has its address. */
 static bool is_to_prove_itself(const struct bus *bus, const struct node *node) {
+    if (node != bus->myself->primary) return false;
     uint64_t since_ms = bus->facts.awaits_proof_mono_ms;
-    return node == bus->myself->primary &&
-           ((bus->misses_term && bus->was_linked) ||
-            (since_ms != 0 && node->answered_ms < since_ms + BUS_TIME_BASE));
+    return term_is_awaited(bus) || (since_ms != 0 && node->answered_ms < since_ms + BUS_TIME_BASE);
 }
 
 static void watch_node(struct bus *bus, struct node *node) {

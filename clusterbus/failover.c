@@ -92,11 +92,34 @@ static bool lacks_new_slots(const struct bus *bus) {
     return false;
 }
 
+static bool is_recent(const struct bus *bus) {
+    return !data_are_too_old(bus) && !lacks_new_slots(bus);
+}
+
+bool failover_is_fit(const struct bus *bus) {
+    const struct node *primary = bus->myself->primary;
+    return bus->facts.acks_wanted > 0 && primary != NULL && node_is(primary, BUS_NODE_FAILED) &&
+           is_recent(bus) && failover_has_data(bus);
+}
+
+/* After a restart I don't know how old my data is. It is recent enough if a sibling's is that has
+ * less. That sibling waits for me, since I may have confirmed writes that it lacks. */
+static bool is_ahead_of_fit_sibling(const struct bus *bus) {
+    const struct node *primary = bus->myself->primary;
+    for (uint32_t i = 0; i < primary->replica_count; i++) {
+        const struct node *other = primary->replicas[i];
+        if (other->is_fit && bus->now_ms - other->data_received_ms <= bus->config.node_timeout_ms &&
+            position_is_after(my_position(bus), other->position))
+            return true;
+    }
+    return false;
+}
+
 static bool may_stand(const struct bus *bus) {
     /* A primary without slots has nothing to take over. */
     bool may_by_itself = node_is_voting(bus, bus->myself->primary) &&
                          !bus->config.replica_no_failover &&
-                         ((!data_are_too_old(bus) && !lacks_new_slots(bus)) || is_wanted(bus));
+                         (is_recent(bus) || is_wanted(bus) || is_ahead_of_fit_sibling(bus));
     return (is_manual(bus) || may_by_itself) && failover_has_data(bus);
 }
 

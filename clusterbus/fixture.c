@@ -109,6 +109,13 @@ void fixture_load(struct fixture *fixture, enum bus_loaded loaded) {
     step(fixture, &(struct bus_input){.type = BUS_INPUT_DATASET_LOADED, .loaded = loaded});
 }
 
+void fixture_load_log(struct fixture *fixture, uint32_t term, uint64_t offset) {
+    step(fixture, &(struct bus_input){.type = BUS_INPUT_DATASET_LOADED,
+                                      .loaded = BUS_LOADED_LOG,
+                                      .log_term = term,
+                                      .log_offset = offset});
+}
+
 void fixture_tick(struct fixture *fixture) {
     fixture->now.mono_ms += BUS_TICK_MS;
     fixture->now.wall_ms += BUS_TICK_MS;
@@ -238,6 +245,7 @@ void fixture_say_fail(struct fixture *fixture, char sender, char about) {
 
 void fixture_hear_primary(struct fixture *fixture) {
     fixture->facts.replicates = true;
+    fixture->facts.stream_number += fixture->facts.primary_link != BUS_PRIMARY_LINKED;
     fixture->facts.primary_link = BUS_PRIMARY_LINKED;
     fixture->facts.has_heard_primary = true;
     fixture->facts.primary_heard_mono_ms = fixture->now.mono_ms;

@@ -6,8 +6,8 @@
  * replica takes over, either nothing was lost or the newer data is gone, and it serves what it has.
  * If it has nothing, it waits until it knows that its replicas have nothing either.
  *
- * An append-only file usually has everything. With confirmed writes a replica takes over all the
- * same: the file may have lost its last second.
+ * An append-only file usually has everything. With confirmed writes a replica that is ahead of it
+ * takes over all the same: the file may have lost its last second.
  */
 #include "clusterbus/bus_internal.h"
 
@@ -42,7 +42,7 @@ void successor_await(struct bus *bus, enum bus_loaded loaded) {
     /* A replica's file is no better than mine, even if mine has no keys. */
     if (bus->has_loaded_log && bus->loaded.offset == 0) bus->loaded = POSITION_OF_LOG;
     bus->owes_term = has_place;
-    if (!has_place) bus->term_count = 0; /* Its offsets may begin anew. */
+    if (!has_place) term_forget(bus); /* Its offsets may begin anew. */
 }
 
 static bool is_away(const struct node *node) {
@@ -60,8 +60,8 @@ static bool has_heard_all(const struct bus *bus) {
     return true;
 }
 
-/* A replica that can take over and has more data than I have. An append-only file gives way only to
- * so many of them that one must have each confirmed write. */
+/* A replica that can take over and has more data than I have. An append-only file without a
+ * position gives way only to so many of them that one must have each confirmed write. */
 static bool has_candidate(const struct bus *bus) {
     const struct node *me = bus->myself;
     uint32_t count = 0;
@@ -72,7 +72,7 @@ static bool has_candidate(const struct bus *bus) {
             count++;
     }
     return count > 0 &&
-           (!bus->has_loaded_log || me->replica_count - count < bus->facts.acks_wanted);
+           (!bus->is_log_unplaced || me->replica_count - count < bus->facts.acks_wanted);
 }
 
 /* True when enough voters answer to elect a replica, whatever state they say they are in. */

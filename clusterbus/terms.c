@@ -9,6 +9,10 @@
  * Each node remembers its last few terms, because it may restart from a dump of an earlier one.
  * Servers of other kinds tell no term. Then a replica that has synchronised with the present primary
  * is ahead of one that has not, and otherwise offsets decide.
+ *
+ * Data is *placed* when the server's offset belongs to the remembered terms. It is not after an
+ * append-only file was loaded, nor when a stream has begun whose term the bus has not heard yet.
+ * Then the node tells how far its data has got at least, and acknowledges no writes (adr/0064).
  */
 #include <string.h>
 
@@ -44,24 +48,45 @@ bool position_is_after(struct position a, struct position b) {
     return a.offset > b.offset;
 }
 
+static bool is_placed(const struct bus *bus) {
+    return !bus->is_from_log && bus->placed_stream == bus->facts.stream_number;
+}
+
+static void place(struct bus *bus) {
+    bus->is_from_log = false;
+    bus->placed_stream = bus->facts.stream_number;
+}
+
 struct position my_position(const struct bus *bus) {
     bool is_of_shard = bus->data_origin == DATA_OF_SHARD && !bus->facts.data_are_incomplete;
     struct position mine = {.offset = is_of_shard ? bus->facts.repl_offset : my_offset(bus),
+                            .term = TERM_FIRST,
                             .holder = holder_of(i_am_primary(bus), !is_of_shard)};
-    if (mine.offset == 0 && bus->has_unplaced_keys && !bus->facts.data_are_incomplete)
-        return POSITION_OF_LOG;
-    if (mine.offset == 0 || bus->misses_term) return mine;
-    mine.term = TERM_FIRST;
     for (uint32_t i = 0; i < bus->term_count && bus->terms[i].first_offset <= mine.offset; i++)
         mine.term = bus->terms[i].number;
-    return mine;
+    bool may_be_further = !is_placed(bus) && !bus->facts.data_are_incomplete;
+    return may_be_further && position_is_after(bus->reached, mine) ? bus->reached : mine;
+}
+
+void term_forget(struct bus *bus) {
+    bus->term_count = 0;
+    bus->reached = (struct position){0};
+    bus->is_from_log = false;
+}
+
+void term_load_log(struct bus *bus, uint32_t term, uint64_t offset) {
+    if (bus->data_origin == DATA_OF_OTHERS) return;
+    if (term == 0 && bus->host.key_count(bus->host.context) == 0) return;
+    bus->is_from_log = true;
+    bus->reached = POSITION_OF_LOG;
+    if (term != 0)
+        bus->reached = (struct position){.term = term, .offset = offset > 0 ? offset : 1};
 }
 
 static void begin(struct bus *bus, uint64_t number, uint64_t first_offset) {
     uint64_t next = (uint64_t)latest_term(bus).number + 1;
     if (number < next) number = next;
-    if (bus->misses_term) term_add(bus, (struct term){0}); /* For a dump from before now. */
-    bus->misses_term = bus->has_unplaced_keys = false;
+    place(bus);
     term_add(bus, (struct term){number < UINT32_MAX ? (uint32_t)number : UINT32_MAX, first_offset});
     bus_save_durably(bus);
 }
@@ -84,23 +109,42 @@ void term_leave(struct bus *bus) {
         bus->term_count--;
 }
 
+static bool is_linked(const struct bus *bus) {
+    return bus->myself->primary != NULL && my_primary_link(bus) == BUS_PRIMARY_LINKED;
+}
+
+/* A link that is still open leads to the process that has spoken on it. */
+static bool has_told_term(const struct node *primary) {
+    return primary->leads_term && (primary->in_link != NULL ||
+                                   (node_is_reachable(primary) && primary->out_link->has_spoken));
+}
+
+static void take_term(struct bus *bus, struct term term) {
+    struct term mine = latest_term(bus);
+    place(bus);
+    if (mine.number == term.number && mine.first_offset == term.first_offset) return;
+    term_add(bus, term);
+    bus_save_durably(bus);
+}
+
 void term_follow(struct bus *bus) {
     const struct node *primary = bus->myself->primary;
-    bool is_linked = primary != NULL && my_primary_link(bus) == BUS_PRIMARY_LINKED;
-    /* The stream may come from a new process, before the bus has heard of that one's term. */
-    bus->misses_term |= is_linked && !bus->was_linked;
-    bus->was_linked = is_linked;
-    bus->has_unplaced_keys &= !is_linked && bus->data_origin != DATA_OF_OTHERS;
-    if (!is_linked || !primary->leads_term) return;
-    /* A link that is still open leads to the process that has spoken on it. */
-    if (primary->in_link == NULL && !(node_is_reachable(primary) && primary->out_link->has_spoken))
-        return;
-    bus->misses_term = false;
-    struct term mine = latest_term(bus);
-    if (mine.number == primary->term.number && mine.first_offset == primary->term.first_offset)
-        return;
-    term_add(bus, primary->term);
-    bus_save_durably(bus);
+    if (is_linked(bus) && has_told_term(primary)) take_term(bus, primary->term);
+    if (is_placed(bus) && !bus->facts.data_are_incomplete) bus->reached = my_position(bus);
+}
+
+bool term_is_awaited(const struct bus *bus) {
+    return is_linked(bus) && !is_placed(bus);
+}
+
+uint64_t bus_acknowledged_stream(const struct bus *bus) {
+    return bus->facts.acks_wanted > 0 ? bus->placed_stream : UINT64_MAX;
+}
+
+uint32_t bus_term_of_writes(const struct bus *bus) {
+    bool gets_writes = i_am_primary(bus) ? bus->has_loaded && !bus->owes_term : is_linked(bus);
+    return bus->facts.acks_wanted > 0 && gets_writes && is_placed(bus) ? latest_term(bus).number
+                                                                       : 0;
 }
 
 void term_watch_dump(struct bus *bus) {
@@ -109,13 +153,20 @@ void term_watch_dump(struct bus *bus) {
     bus_save_durably(bus);
 }
 
+static void write_term(struct term term, struct buffer *out) {
+    buffer_append_format(out, " termOffset %llu term %u", (unsigned long long)term.first_offset,
+                         term.number);
+}
+
 /* A foreign dump has reached none of the terms, whatever its offset is. */
 void term_write_vars(const struct bus *bus, struct buffer *out) {
     const struct term unreached = {latest_term(bus).number, UINT64_MAX};
-    const struct term *terms = bus->facts.is_dump_foreign ? &unreached : bus->terms;
-    for (uint32_t i = 0; i < (bus->facts.is_dump_foreign ? 1 : bus->term_count); i++)
-        buffer_append_format(out, " termOffset %llu term %u",
-                             (unsigned long long)terms[i].first_offset, terms[i].number);
+    if (bus->facts.is_dump_foreign) {
+        write_term(unreached, out);
+        return;
+    }
+    for (uint32_t i = 0; i < bus->term_count; i++)
+        write_term(bus->terms[i], out);
 }
 
 void term_fill(const struct bus *bus, struct wire_header *header) {
@@ -127,6 +178,7 @@ void term_fill(const struct bus *bus, struct wire_header *header) {
     }
     struct position mine = my_position(bus);
     header->message_flags[1] |= WIRE_TELLS_TERM;
+    if (failover_is_fit(bus)) header->message_flags[1] |= WIRE_IS_FIT;
     header->term = mine.term;
     header->term_offset = mine.offset;
 }
@@ -137,6 +189,7 @@ void term_note(struct node *sender, const struct wire_header *header) {
         .term = tells ? header->term : 0,
         .offset = header->repl_offset,
         .holder = holder_of(node_id_is_zero(&header->replica_of), header->repl_offset > 0)};
+    sender->is_fit = (header->message_flags[1] & WIRE_IS_FIT) != 0;
     sender->leads_term = tells ? (header->message_flags[1] & WIRE_LEADS_TERM) != 0
                                : node_id_is_zero(&header->replica_of);
     if (sender->leads_term)

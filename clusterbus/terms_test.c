@@ -74,6 +74,25 @@ Test(terms, a_restarted_primary_waits_for_later_data_whatever_the_offsets) {
     }
 }
 
+Test(terms, a_primary_compares_its_log_by_the_position_at_its_end) {
+    static const struct {
+        uint32_t log_term;
+        uint64_t its_offset;
+        bool waits;
+    } cases[] = {{1024, 251, true}, {1024, 250, false}, {1025, 900, false}, {0, 250, true}};
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        struct fixture f;
+        fixture_start_fresh(&f, successor);
+        f.facts.repl_offset = 0;
+        f.facts.acks_wanted = 1;
+        fixture_load_log(&f, cases[i].log_term, 250);
+        cr_assert_eq(bus_term_of_writes(f.bus), 0u);
+        live_with_replica_at(&f, 1024, cases[i].its_offset);
+        cr_assert_eq(bus_awaits_successor(f.bus), cases[i].waits, "case %zu", i);
+        fixture_end(&f);
+    }
+}
+
 Test(terms, a_restarted_primary_begins_a_term_when_it_serves) {
     struct fixture f;
     restart_from_dump(&f, 100, 0);
@@ -110,14 +129,18 @@ Test(terms, the_winner_of_an_election_begins_a_term_of_its_epoch) {
     fixture_end(&f);
 }
 
-Test(terms, a_linked_replica_tells_no_term_until_it_has_heard_its_primary) {
+Test(terms, a_linked_replica_acknowledges_nothing_until_it_has_heard_the_term) {
     struct fixture f;
     struct wire_header ping;
     fixture_start(&f, fixture_replica);
     fixture_cut(&f, 'b');
     fixture_hear_primary(&f);
     f.facts.repl_offset = 77;
-    cr_assert_eq(my_header(&f).term, 0u);
+    cr_assert_eq(bus_acknowledged_stream(f.bus), UINT64_MAX, "nobody waits for replicas");
+    f.facts.acks_wanted = 1;
+    cr_assert_lt(my_header(&f).term, 513u);
+    cr_assert_lt(bus_acknowledged_stream(f.bus), f.facts.stream_number);
+    cr_assert_eq(bus_term_of_writes(f.bus), 0u);
     fixture_header(&f, 'b', WIRE_PING, &ping);
     ping.message_flags[1] = WIRE_TELLS_TERM | WIRE_LEADS_TERM;
     ping.term = 513;
@@ -125,5 +148,15 @@ Test(terms, a_linked_replica_tells_no_term_until_it_has_heard_its_primary) {
     fixture_say(&f, fixture_accept(&f), &ping, none);
     struct wire_header header = my_header(&f);
     cr_assert(header.term == 513 && header.term_offset == 77);
+    cr_assert_eq(bus_acknowledged_stream(f.bus), f.facts.stream_number);
+    cr_assert_eq(bus_term_of_writes(f.bus), 513u);
+
+    /* The next process of the primary counts its offsets from zero. */
+    fixture_cut(&f, 'b');
+    f.facts.stream_number++;
+    f.facts.repl_offset = 5;
+    header = my_header(&f);
+    cr_assert(header.term == 513 && header.term_offset == 77, "it has at least what it had");
+    cr_assert_lt(bus_acknowledged_stream(f.bus), f.facts.stream_number);
     fixture_end(&f);
 }

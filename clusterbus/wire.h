@@ -66,9 +66,10 @@ enum wire_own_flag { /* mflags[2], which no other server uses. */
 
 /* mflags[1], which no other server uses either. */
 enum wire_data_flag {
+    WIRE_IS_FIT = 0x10,     /* The sender is a replica whose data is recent enough to take over. */
     WIRE_LEADS_TERM = 0x20, /* `term_offset` is where the sender's own term began instead. */
     WIRE_TELLS_TERM = 0x40, /* `term` and `term_offset` are valid. */
-    WIRE_HAS_LOG = 0x80,    /* FAIL about the sender: its data is from an append-only file. */
+    WIRE_HAS_LOG = 0x80,    /* FAIL about the sender: its data is from a log without a position. */
 };
 
 enum wire_extension_type {

@@ -91,6 +91,14 @@ bool aof_is_beginning(const struct aof *aof);
 /* After aof_load: true when there was nothing to load, not even a file without keys. */
 bool aof_is_empty(const struct aof *aof);
 
+/* After aof_load: where the files end in their shard's history (journal_set_term). The term is 0
+ * unless such an annotation follows the last command. */
+struct aof_position {
+    uint32_t term;
+    uint64_t offset;
+};
+struct aof_position aof_loaded_position(const struct aof *aof);
+
 /* Before aof_load: true when the last process ended while the log was waiting, and this dump file
  * is newer than all files of the manifest, by their times or by the mark. Then load the dump, before
  * aof_start_waiting. */

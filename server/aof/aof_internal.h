@@ -37,6 +37,7 @@ struct aof {
     _Atomic int state; /* enum aof_state */
     _Atomic int sync;  /* enum aof_sync; the policy in force. */
     bool has_stamps;
+    struct aof_position loaded;
 
     /* The files. The folder stays open, so the log stays in place when `dir` changes. */
     /* A thread that holds this lock does not ask for an exclusive section. */

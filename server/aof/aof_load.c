@@ -11,6 +11,7 @@
 #include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/number.h"
 #include "server/rdb/rdb_dialect.h"
 
 enum { PIECE_BYTES = 256 * 1024 };
@@ -115,6 +116,7 @@ static enum status run_command(struct load *load, const struct aof_event *event)
     dispatch_run(load->worker, &load->session, event->argv, (uint32_t)event->argc);
     load->session.block = SESSION_NOT_BLOCKED;
     load->commands++;
+    load->aof->loaded.term = 0;
     struct turn *turn = dispatch_worker_turn(load->worker);
     snapshot_delay_load(load->aof->made_of.modules->snapshotter, load->is_parked ? NULL : turn);
     if (!load->is_parked && turn_should_yield(turn)) turn_yield(turn);
@@ -126,12 +128,27 @@ static enum status run_command(struct load *load, const struct aof_event *event)
     return is_to_end(load) ? STATUS_BAD_FORMAT : STATUS_OK;
 }
 
+/* Other annotations, and damaged ones, change nothing. */
+static void read_position(struct bytes text, struct aof_position *out) {
+    if (!bytes_start_with(text, JOURNAL_POSITION_PREFIX)) return;
+    text = bytes_from(text, strlen(JOURNAL_POSITION_PREFIX));
+    const uint8_t *colon = memchr(text.data, ':', text.len);
+    if (colon == NULL) return;
+    size_t term_len = (size_t)(colon - text.data);
+    uint64_t term = 0;
+    uint64_t offset = 0;
+    if (number_parse_u64(bytes_of(text.data, term_len), &term) && term <= UINT32_MAX &&
+        number_parse_u64(bytes_from(text, term_len + 1), &offset))
+        *out = (struct aof_position){(uint32_t)term, offset};
+}
+
 static enum status run_events(struct load *load, struct aof_reader *reader,
                               enum aof_event_kind *out_kind) {
     struct aof_event event;
     enum status status = STATUS_OK;
     do {
         *out_kind = aof_reader_next(reader, &event);
+        if (*out_kind == AOF_EVENT_ANNOTATION) read_position(event.text, &load->aof->loaded);
         if (*out_kind == AOF_EVENT_COMMAND) status = run_command(load, &event);
     } while (*out_kind > AOF_EVENT_BROKEN && status == STATUS_OK);
     return status;
@@ -361,6 +378,10 @@ bool aof_load(struct aof *aof, struct dispatch_worker *worker) {
 
 bool aof_is_empty(const struct aof *aof) {
     return atomic_load(&aof->current_bytes) == 0;
+}
+
+struct aof_position aof_loaded_position(const struct aof *aof) {
+    return aof->loaded;
 }
 
 bool aof_reload(struct aof *aof, struct dispatch_worker *worker) {

@@ -7,6 +7,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "server/aof/aof.h"
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/log.h"
@@ -14,6 +15,7 @@
 #include "server/cluster/cluster_internal.h"
 #include "server/cluster/slot_moves.h"
 #include "server/dispatch/slot_costs.h"
+#include "server/journal/journal.h"
 #include "server/pubsub/pubsub.h"
 #include "server/replication/replication.h"
 #include "server/snapshot/snapshot.h"
@@ -154,6 +156,7 @@ static void tell_facts(struct cluster *cluster) {
         .primary_link = from.primary_link_up  ? BUS_PRIMARY_LINKED
                         : from.primary_was_up ? BUS_PRIMARY_LOST
                                               : BUS_PRIMARY_NEVER_LINKED,
+        .stream_number = from.stream_number,
         .has_heard_primary = from.primary_heard_mono_ms != 0,
         .primary_heard_mono_ms = from.primary_heard_mono_ms,
         .data_are_incomplete = from.data_are_incomplete,
@@ -171,7 +174,10 @@ enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *in
     cluster->effects.wants_debug = log_is_enabled(LOG_LEVEL_VERBOSE);
     enum bus_result result =
         bus_step(cluster->bus, input, cluster_now(), &cluster->rng, &cluster->effects);
+    journal_set_term(cluster->made_of.modules->journal, bus_term_of_writes(cluster->bus));
     take_effects(cluster);
+    replication_acknowledge_up_to(cluster->made_of.modules->replication,
+                                  bus_acknowledged_stream(cluster->bus));
     replication_prove_primary(cluster->made_of.modules->replication,
                               bus_primary_proven_mono_ms(cluster->bus),
                               bus_primary_is_gone(cluster->bus));
@@ -525,9 +531,12 @@ bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
     if (!links_listen(cluster, error, cap)) return false;
     departed_delete(cluster);
     slot_moves_start(cluster->moves);
+    const struct aof_position log = aof_loaded_position(cluster->made_of.modules->aof);
     cluster_lock(cluster);
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_DATASET_LOADED,
-                                              .loaded = from[cluster->loaded]});
+                                              .loaded = from[cluster->loaded],
+                                              .log_term = log.term,
+                                              .log_offset = log.offset});
     cluster->is_primary = bus_epochs_view(cluster->bus).is_primary;
     cluster_renew_certainty(cluster);
     cluster_unlock(cluster);

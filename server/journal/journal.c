@@ -42,6 +42,7 @@ struct window {
 struct journal {
     /* Every command reads this line, and hardly anything changes it. */
     _Atomic unsigned wanted; /* JOURNAL_FOR_*: which targets want effects. */
+    _Atomic uint32_t term;
     bool is_log_stamped;
     uint64_t log_stamp_s; /* Unix time of the last annotation. */
     void (*wake)(void *state);
@@ -65,6 +66,7 @@ struct journal {
     int database;      /* The database that the stream has selected last. */
     struct buffer log; /* Bytes of the log that nobody has taken yet. */
     int log_database;
+    uint64_t annotated_position; /* The log position after the last annotation of the term. */
     /* The last unit could have used a window. Else the next one probably can't either, and an open
      * lock is dearer to take. */
     bool wants_window;
@@ -414,6 +416,16 @@ static void stamp_log(struct journal *journal) {
     buffer_append_format(&journal->log, "#TS:%llu\r\n", (unsigned long long)now_s);
 }
 
+static void annotate_position(struct journal *journal) {
+    uint32_t term = atomic_load_explicit(&journal->term, memory_order_relaxed);
+    if (LIKELY(term == 0) || !journal_is_logged(journal)) return;
+    size_t before = journal->log.len;
+    buffer_append_format(&journal->log, JOURNAL_POSITION_PREFIX "%u:%llu\r\n", term,
+                         (unsigned long long)journal_offset(journal));
+    atomic_fetch_add(&journal->log_position, journal->log.len - before);
+    journal->annotated_position = journal_log_position(journal);
+}
+
 static void select_log_database(struct journal *journal, uint32_t db) {
     if (journal->log_database == (int)db) return;
     journal->log_database = (int)db;
@@ -447,6 +459,7 @@ void journal_open_log(struct journal *journal) {
     journal->log_database = NO_DATABASE;
     journal->log_stamp_s = 0;
     set_wanted(journal, JOURNAL_FOR_LOG, true);
+    annotate_position(journal);
     unlock(journal);
 }
 
@@ -473,6 +486,16 @@ void journal_forget_log_database(struct journal *journal) {
     lock(journal);
     journal->log_database = NO_DATABASE;
     journal->log_stamp_s = 0;
+    annotate_position(journal);
+    unlock(journal);
+}
+
+void journal_set_term(struct journal *journal, uint32_t term) {
+    if (LIKELY(atomic_load_explicit(&journal->term, memory_order_relaxed) == term)) return;
+    lock(journal);
+    if (term == 0) annotate_position(journal); // For the last writes of the old term.
+    atomic_store_explicit(&journal->term, term, memory_order_relaxed);
+    annotate_position(journal);
     unlock(journal);
 }
 
@@ -482,6 +505,7 @@ uint64_t journal_log_position(const struct journal *journal) {
 
 struct journal_mark journal_take_log(struct journal *journal, struct buffer *out) {
     lock(journal);
+    if (journal_log_position(journal) != journal->annotated_position) annotate_position(journal);
     if (out->len == 0) {
         // Swaps the two buffers: nothing is copied, and both keep their memory.
         struct buffer empty = *out;

@@ -138,6 +138,12 @@ bool journal_is_logged(const struct journal *journal); /* One relaxed load. */
 /* Writes the time into the log, at most once a second. */
 void journal_stamp_log(struct journal *journal, bool is_stamped);
 
+/* While `term` is not 0, each piece that is taken from the log ends with an annotation: this text,
+ * the term, a colon and the replication offset. So a file tells where in its shard's history it ends
+ * (docs/adr/0064). Any thread, but one at a time; one relaxed load unless the term changes. */
+#define JOURNAL_POSITION_PREFIX "#POSITION:"
+void journal_set_term(struct journal *journal, uint32_t term);
+
 /* Makes the next effect in the log start with a SELECT, since a new file begins. Everything is
  * parked. */
 void journal_forget_log_database(struct journal *journal);

@@ -242,3 +242,31 @@ Test(journal, a_series_is_no_transaction_and_marks_are_exact) {
     journal_reader_close(reader);
     journal_destroy(journal);
 }
+
+static void expect_log(struct journal *journal, const char *end) {
+    struct buffer text = {0};
+    uint64_t position = journal_take_log(journal, &text).log_position;
+    cr_assert_eq(position, journal_log_position(journal));
+    cr_assert(text.len >= strlen(end) && (text.len == 0) == (end[0] == '\0'));
+    cr_assert(bytes_equal_text(bytes_from(buffer_view(&text), text.len - strlen(end)), end));
+    buffer_deinit(&text);
+}
+
+Test(journal, with_a_term_each_piece_of_the_log_ends_with_its_position) {
+    struct journal *journal = journal_create();
+    journal_open_backlog(journal);
+    journal_open_log(journal);
+    journal_set_term(journal, 7);
+    expect_log(journal, "#POSITION:7:0\r\n");
+    expect_log(journal, "");
+    cr_assert_eq(append_set(journal, 0, "v"), 50);
+    expect_log(journal, "v\r\n#POSITION:7:50\r\n");
+    journal_forget_log_database(journal);
+    expect_log(journal, "#POSITION:7:50\r\n");
+    append_set(journal, 0, "w");
+    journal_set_term(journal, 0);
+    expect_log(journal, "w\r\n#POSITION:7:77\r\n");
+    append_set(journal, 0, "x");
+    expect_log(journal, "x\r\n");
+    journal_destroy(journal);
+}

@@ -55,6 +55,7 @@ void primary_link_init(struct replication *replication) {
     session_init(&replication->primary.session, 0, &replication->primary.out);
     atomic_store(&replication->primary.proven_ms,
                  UINT64_MAX); // Without a cluster any server at the address is accepted.
+    atomic_store(&replication->primary.acknowledged_stream, UINT64_MAX);
 }
 
 static void close_link(struct primary_link *primary) {
@@ -413,6 +414,7 @@ static void on_psync_answered(void *arg, const struct reply *reply) {
 void primary_link_acknowledge(struct replication *replication) {
     struct primary_link *primary = &replication->primary;
     if (primary->link == NULL || primary->is_plain) return;
+    if (atomic_load(&primary->stream_number) > atomic_load(&primary->acknowledged_stream)) return;
     char offset[NUMBER_TEXT_MAX];
     snprintf(offset, sizeof(offset), "%llu",
              (unsigned long long)journal_offset(replication->journal));
@@ -427,6 +429,15 @@ void primary_link_acknowledge(struct replication *replication) {
     link_send(primary->link, buffer_view(&text));
     buffer_deinit(&text);
     primary->acked_ms = clock_monotonic_ms();
+}
+
+static void acknowledge_late(void *arg) {
+    if (state_of(arg) == LINK_CONNECTED) primary_link_acknowledge(arg);
+}
+
+void replication_acknowledge_up_to(struct replication *replication, uint64_t stream_number) {
+    if (atomic_exchange(&replication->primary.acknowledged_stream, stream_number) < stream_number)
+        loop_post(replication->loop, acknowledge_late, replication);
 }
 
 static void name_peer(struct session *session, struct link *link) {
@@ -460,6 +471,7 @@ void primary_link_begin_stream(struct replication *replication, int database) {
     primary->errors.linked_ms = clock_monotonic_ms();
     atomic_store(&primary->heard_ms, heard_ms);
     replication->has_history = true;
+    atomic_fetch_add(&primary->stream_number, 1);
     atomic_store(&primary->was_up, true);
     primary_link_set_state(replication, LINK_CONNECTED);
     tell_link_changed(replication);

@@ -250,6 +250,8 @@ void replication_facts_read(const struct replication *replication, struct replic
         .data_are_incomplete = atomic_load(&replication->data_are_incomplete),
         .awaits_proof_mono_ms = atomic_load(&replication->primary.awaits_proof_ms),
     };
+    // After the offset, which must not be of a later stream.
+    out->stream_number = atomic_load(&replication->primary.stream_number);
 }
 
 /* -- the clock -- */

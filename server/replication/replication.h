@@ -207,6 +207,10 @@ void replication_promote(struct replication *replication);
  * connection is wanted. Any thread. */
 void replication_prove_primary(struct replication *replication, uint64_t mono_ms, bool is_gone);
 
+/* This replica sends no acknowledgements while facts.stream_number is above `stream_number`. One
+ * that was held back is sent at once. Any thread, but one at a time. */
+void replication_acknowledge_up_to(struct replication *replication, uint64_t stream_number);
+
 /* While this is true, replicas can't synchronise with this node: its data may be older than theirs
  * and must not replace it. Any thread. */
 void replication_refuse_replicas(struct replication *replication, bool is_refusing);
@@ -227,5 +231,6 @@ struct replication_facts {
     bool data_are_incomplete;       /* The old data have gone for a snapshot that is not loaded. */
     /* A snapshot waits for replication_prove_primary of this; 0: no. */
     uint64_t awaits_proof_mono_ms;
+    uint64_t stream_number; /* How often a primary's stream has begun. */
 };
 void replication_facts_read(const struct replication *replication, struct replication_facts *out);

@@ -166,6 +166,20 @@ void sim_check_loaded_data(struct sim *sim, uint32_t node) {
     check_confirmed(sim, node, "serves again");
 }
 
+/* The data of a restarted replica is as good as that of a sibling that has less of it, and was linked
+ * to their primary. The sibling may have died during the election. */
+static bool is_ahead_of_sibling(const struct sim *sim, const struct machine *machine) {
+    const struct data_set *mine = &machine->server.memory;
+    for (uint32_t i = 0; i < sim->options.node_count; i++) {
+        const struct machine *other = &sim->machines[i];
+        const struct data_set *its = &other->server.memory;
+        if (other != machine && other->leader == machine->leader && other->was_led &&
+            includes(sim, mine->branch, mine->offset, its) && its->offset < mine->offset)
+            return true;
+    }
+    return false;
+}
+
 /* The winner of an election must have the data of the shard that it serves from now on. Unless its
  * operator forced it, or the configuration allows data of any age, they must not be older than
  * allowed, and there must have been no primary after the one that they come from. */
@@ -192,6 +206,7 @@ void sim_check_promotion(struct sim *sim, uint32_t node) {
                         its->offset == server->memory.offset || leader->distrusts_dump;
     if (its->offset < server->memory.offset || (leader->has_loaded && is_not_newer))
         return; /* The primary has restarted with old data, and wants to be replaced. */
+    if (!machine->was_led && is_ahead_of_sibling(sim, machine)) return;
     uint64_t age_ms = sim->now_ms - server->memory.as_of_ms;
     if (age_ms >
         sim->config.repl_ping_period_ms + sim->config.node_timeout_ms * (factor + 1) + 1000)

@@ -49,6 +49,7 @@ void server_read_facts(const struct server *server, struct bus_facts *out) {
         .primary_link = server->is_linked    ? BUS_PRIMARY_LINKED
                         : server->has_synced ? BUS_PRIMARY_LOST
                                              : BUS_PRIMARY_NEVER_LINKED,
+        .stream_number = server->stream_number,
         .has_heard_primary = server->was_linked,
         .primary_heard_mono_ms = server->heard_mono_ms,
         .data_are_incomplete = server->is_incomplete,
@@ -91,6 +92,7 @@ static bool replicate(struct server *server, const struct server_tick *tick) {
         is_replaced = !can_continue(server, &tick->primary->memory);
         if (is_replaced && !sync_fully(server, tick)) return false;
         server->is_linked = server->was_linked = server->has_synced = true;
+        server->stream_number++;
         server->is_incomplete = server->needs_full_sync = false;
         server->sync_ends_ms = 0;
     }

@@ -32,6 +32,7 @@ struct server {
     uint32_t primary;      /* The machine at its primary's address. */
     uint32_t primary_life; /* The process on that machine to which it is connected. */
     uint64_t follow_number;
+    uint64_t stream_number;
     bool needs_full_sync;
     bool is_linked;
     bool was_linked; /* Since the start, to any primary. */

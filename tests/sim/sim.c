@@ -443,6 +443,16 @@ static void run_effects(struct sim *sim, uint32_t node) {
 
 /* ---- The world ---- */
 
+/* A replica that has just read its primary's stream acknowledges it. */
+static void confirm(struct sim *sim, uint32_t node) {
+    struct server *server = &sim->machines[node].server;
+    const struct machine *primary = &sim->machines[server->primary];
+    if (server->is_linked && !primary->server.replicates && bus_is_ok(primary->bus) &&
+        sim_now_of(sim, server->primary).mono_ms < bus_lease_end_mono_ms(primary->bus) &&
+        server->stream_number <= bus_acknowledged_stream(sim->machines[node].bus))
+        server->confirmed = server->memory;
+}
+
 static void run_server(struct sim *sim, uint32_t node) {
     struct machine *machine = &sim->machines[node];
     uint32_t other = machine->server.primary;
@@ -464,10 +474,7 @@ static void run_server(struct sim *sim, uint32_t node) {
     uint32_t shard = machine->server.memory.shard;
     bool is_new = server_run(&machine->server, &tick);
     machine->was_led |= machine->server.is_linked && other == machine->leader;
-    if (is_up && machine->server.is_linked && !primary->server.replicates &&
-        bus_is_ok(primary->bus) &&
-        sim_now_of(sim, other).mono_ms < bus_lease_end_mono_ms(primary->bus))
-        machine->server.confirmed = machine->server.memory;
+    confirm(sim, node);
     sim_replicate_sets(sim, node, is_new);
     if (is_new) {
         sim_trace(sim, node, "has the data of n%u", other);
@@ -483,6 +490,7 @@ static void on_tick(struct sim *sim, const struct event *event) {
     if (machine->bus == NULL) return;
     step(sim, event->node, &(struct bus_input){.type = BUS_INPUT_TICK});
     if (machine->bus == NULL || machine->life != event->life) return;
+    confirm(sim, event->node); /* The step may have allowed it. */
     struct event next = *event;
     next.at_ms = sim->now_ms + BUS_TICK_MS;
     sim_add_event(sim, next);

@@ -1,4 +1,5 @@
 """In a cluster with min-replicas-to-ack, confirmed writes outlive restarts from old dumps and changes of roles (adr/0063)."""
+import contextlib
 import os
 import pathlib
 import shutil
@@ -15,6 +16,7 @@ pytestmark = pytest.mark.skipif(harness.is_stand_in(), reason='min-replicas-to-a
 OPTIONS = {'cluster-node-timeout': 3000, 'min-replicas-to-ack': 1, 'repl-diskless-sync-delay': 0, 'save': '""'}
 KEY = '3560'  # Its slot is 0.
 FOREIGN = 'termOffset %d' % (2 ** 64 - 1)
+LOGGED = {'appendonly': 'yes', 'appendfsync': 'always'}
 
 
 def start_shard(lab, options=None):
@@ -27,6 +29,21 @@ def start_shard(lab, options=None):
     replica.call('SAVE')
     primary.call('SET', KEY, 'new')
     return cluster, primary, replica
+
+
+def read(node):
+    """The value of KEY; None if the node does not serve it."""
+    with contextlib.suppress(ReplyError):
+        return node.call('GET', KEY)
+
+
+def wait_for_log(node):
+    wait_for(lambda: node.info('persistence')['aof_rewrite_in_progress'] == '0' and
+             node.info('persistence')['aof_rewrite_scheduled'] == '0', 'its log is complete')
+
+
+def last_increment(node):
+    return max(pathlib.Path(node.folder, 'appendonlydir').glob('*.incr.aof'), key=lambda path: int(path.name.split('.')[2]))
 
 
 def test_a_primary_does_not_serve_its_dump_while_its_replica_is_silent(lab):
@@ -86,9 +103,8 @@ def test_the_save_at_the_end_makes_a_dump_current_again(lab):
 
 
 def test_a_primary_without_files_gives_way_to_a_replica_that_has_loaded_its_log(lab):
-    cluster, primary, replica = start_shard(lab, {'appendonly': 'yes', 'appendfsync': 'always'})
-    wait_for(lambda: replica.info('persistence')['aof_rewrite_in_progress'] == '0' and
-             replica.info('persistence')['aof_rewrite_scheduled'] == '0', "the replica's log is complete")
+    cluster, primary, replica = start_shard(lab, LOGGED)
+    wait_for_log(replica)
     assert replica.stop() == 0
     primary.kill()
     shutil.rmtree(os.path.join(primary.folder, 'appendonlydir'))
@@ -96,6 +112,62 @@ def test_a_primary_without_files_gives_way_to_a_replica_that_has_loaded_its_log(
     replica.start()
     primary.start()
     assert wait_for(lambda: replica.call('GET', KEY), 'the replica takes over', 30) == b'new'
+
+
+@pytest.mark.parametrize('file', ['log', 'rewritten log', 'dump'])
+def test_a_restarted_replica_with_confirmed_writes_wins_against_a_sibling_without(lab, file):
+    cluster = lab.cluster(3, 2, {**OPTIONS, **({} if file == 'dump' else LOGGED)})
+    primary = cluster.owner_of(0)
+    ahead, behind = [node for node in cluster.nodes if node.info('replication').get('master_port') == str(primary.port)]
+    wait_for(lambda: primary.call('SET', KEY, 'old'), 'it takes writes')
+    wait_for_log(ahead)
+    behind.call('CONFIG', 'SET', 'masterauth', 'wrong', 'masteruser', 'nobody')
+    behind.call('CLIENT', 'KILL', 'TYPE', 'master')
+    primary.call('SET', KEY, 'new')
+    if file == 'rewritten log':
+        ahead.call('BGREWRITEAOF')
+        wait_for_log(ahead)
+    if file == 'dump':
+        ahead.call('SAVE')
+    else:
+        wait_for(lambda: last_increment(ahead).read_bytes().splitlines()[-1].startswith(b'#POSITION:') and
+                 ahead.info('persistence')['aof_buffer_length'] == '0', 'its log is written')
+    behind.pause()
+    ahead.kill()
+    primary.kill()
+    ahead.start()
+    behind.resume()
+    assert wait_for(lambda: ahead.call('GET', KEY), 'the replica with all writes takes over', 30) == b'new'
+
+
+def test_a_primary_whose_log_has_lost_its_end_gives_way_to_a_restarted_replica(lab):
+    cluster, primary, replica = start_shard(lab, LOGGED)
+    wait_for_log(replica)
+    before = last_increment(primary).read_bytes()
+    primary.call('SET', KEY, 'last')
+    assert replica.stop() == 0
+    primary.kill()
+    last_increment(primary).write_bytes(before)  # As after a power cut.
+    replica.start()
+    primary.start()
+    assert wait_for(lambda: replica.call('GET', KEY), 'the replica takes over', 30) == b'last'
+
+
+def test_a_position_counts_only_at_the_end_of_a_log(lab):
+    cluster, primary, replica = start_shard(lab, LOGGED)
+    wait_for_log(replica)
+    before = last_increment(primary).read_bytes()
+    primary.call('CONFIG', 'SET', 'min-replicas-to-ack', 0)
+    primary.call('SET', KEY, 'between')
+    wait_for(lambda: replica.info('replication')['master_repl_offset'] == primary.info('replication')['master_repl_offset'],
+             'the replica has it')
+    assert replica.stop() == 0
+    primary.kill()
+    last_increment(primary).write_bytes(before + b'*3\r\n$3\r\nSET\r\n$4\r\n%s\r\n$4\r\nlast\r\n' % KEY.encode())
+    replica.start()
+    primary.start()
+    assert last_increment(primary).read_bytes().endswith(b'last\r\n'), 'it claims no position before it serves'
+    assert wait_for(lambda: read(primary) or read(replica), 'one of them serves', 30) == b'last'
 
 
 def test_a_new_primary_serves_as_soon_as_clients_are_sent_to_it(lab):
