@@ -91,7 +91,7 @@ static bool is_heir(const struct node *node, const struct node *primary) {
 
 /* Silence is no proof: the node may be with the primary, on the other side of a partition. */
 static bool has_ended(const struct node *node, uint64_t since_ms) {
-    return node->in_link == NULL &&
+    return node->in_link == NULL && !node_is_reachable(node) &&
            (node->refused_ms >= since_ms || node_is(node, BUS_NODE_NOADDR));
 }
 

@@ -170,9 +170,8 @@ static void check_origin(struct bus *bus, enum bus_loaded loaded) {
 static void on_dataset_loaded(struct bus *bus, const struct bus_input *input) {
     bus->has_loaded = bus->wants_state = true;
     check_origin(bus, input->loaded);
-    if (input->loaded == BUS_LOADED_LOG) term_load_log(bus, input->log_term, input->log_offset);
+    if (input->loaded == BUS_LOADED_LOG) bus->log_kind = term_load_log(bus, input->logged);
     successor_await(bus, input->loaded);
-    bus->is_log_unplaced = bus->has_loaded_log && (input->log_term == 0 || !bus->is_from_log);
     if (!i_am_primary(bus)) return;
     strays_adopt_unowned(bus);
     strays_find(bus);

@@ -125,13 +125,14 @@ struct bus_facts {
      * one. */
     uint64_t follow_number;
     enum bus_primary_link primary_link;
-    uint64_t stream_number; /* How often a primary's stream has begun since the start. */
+    uint64_t stream_number; /* Grows from 0 whenever a primary's stream begins. */
     /* A stream has come from some primary since the start, the last of it at this time. Without one
      * the age of the data is unknown. */
     bool has_heard_primary;
     uint64_t primary_heard_mono_ms;
     /* A full synchronisation has deleted the old data and not finished loading the new. */
     bool data_are_incomplete;
+    bool is_loading; /* All of the new data has arrived, so its loading needs no primary. */
     /* The dump on the disk is from before a full synchronisation with another history. */
     bool is_dump_foreign;
     /* A full synchronisation is waiting for proof of the primary's identity. Its connection was
@@ -218,6 +219,13 @@ enum bus_loaded {
     BUS_LOADED_NOTHING,  /* There was no file. Files without keys are a different case. */
 };
 
+/* Where an append-only file ends in the history of a shard (adr/0064). */
+struct bus_log_position {
+    uint64_t term_id; /* Names the shard and its term. 0: the position is unknown. */
+    uint64_t offset;
+};
+#define BUS_OFFSET_OF_SERVER UINT64_MAX /* Writes come in: the server knows the offset of each. */
+
 struct slot_range {
     uint16_t first;
     uint16_t last; /* Inclusive. */
@@ -287,8 +295,7 @@ struct bus_input {
     bool is_shard;                   /* PUBLISH: SPUBLISH */
     const struct bus_config *config; /* CONFIG */
     enum bus_loaded loaded;          /* DATASET_LOADED */
-    uint32_t log_term;               /* BUS_LOADED_LOG: bus_term_of_writes at its end, or 0, */
-    uint64_t log_offset;             /* and the replication offset there. */
+    struct bus_log_position logged;  /* BUS_LOADED_LOG: at the end of the file. */
     struct bus_command command;      /* COMMAND */
 };
 
@@ -608,9 +615,8 @@ uint64_t bus_primary_proven_mono_ms(const struct bus *bus);
 /* The server may acknowledge writes to its primary while facts.stream_number is not above this. An
  * election could overlook writes of a stream whose term the bus does not know yet. */
 uint64_t bus_acknowledged_stream(const struct bus *bus);
-/* With facts.acks_wanted: the term of the shard to which the server's offset belongs now, for the
- * append-only file. 0: it is unknown, or the server gets no writes. */
-uint32_t bus_term_of_writes(const struct bus *bus);
+/* What the append-only file is to say of itself from now on. Unknown without facts.acks_wanted. */
+struct bus_log_position bus_log_position(const struct bus *bus);
 /* There is no primary to replicate: I have none, or another node is at its address and the new one
  * is unknown. */
 bool bus_primary_is_gone(const struct bus *bus);

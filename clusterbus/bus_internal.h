@@ -73,6 +73,13 @@ struct position {
     enum holder holder;
 };
 
+/* What an append-only file tells of its position. */
+enum log_kind {
+    LOG_UNPLACED, /* Nothing. */
+    LOG_CURRENT,
+    LOG_OUTDATED, /* It is from before this node's last term, like an old dump. */
+};
+
 struct node {
     struct node_id id;
     struct node_id shard_id;
@@ -288,7 +295,7 @@ struct bus {
     enum data_origin data_origin; /* In nodes.conf, unless it is the first start. */
     bool has_loaded;              /* BUS_INPUT_DATASET_LOADED has come. */
     bool has_loaded_log;          /* The data of the start is from an append-only file. */
-    bool is_log_unplaced;         /* That file has told no position. */
+    enum log_kind log_kind;       /* Of that file. */
     bool awaits_successor;        /* As a primary: a replica may have newer data. */
     /* When to give up waiting for a successor; 0: no replica was asked yet. */
     uint64_t successor_end_ms;
@@ -637,8 +644,8 @@ bool position_is_after(struct position a, struct position b);
 struct position my_position(const struct bus *bus);
 void term_add(struct bus *bus, struct term term);
 void term_forget(struct bus *bus); /* The data is no longer of the history that they describe. */
-/* The data is from an append-only file that ends at this position. `term` 0: it tells none. */
-void term_load_log(struct bus *bus, uint32_t term, uint64_t offset);
+/* The data is from an append-only file that ends at this position. */
+enum log_kind term_load_log(struct bus *bus, struct bus_log_position told);
 /* This primary continues the history from its present data. */
 void term_begin_elected(struct bus *bus);
 void term_begin_restarted(struct bus *bus);
@@ -783,6 +790,8 @@ void manual_failover_on_request(struct bus *bus, struct link *link, struct node 
 
 void successor_await(struct bus *bus, enum bus_loaded loaded); /* Called after the start. */
 void successor_run(struct bus *bus);
+/* This primary has started from an append-only file whose data can't be compared with a replica's. */
+bool successor_has_unplaced_log(const struct bus *bus);
 void successor_note_election(struct bus *bus); /* A replica of mine asks for votes. */
 
 void replica_migration_note(struct bus *bus, struct node *node);

@@ -109,11 +109,10 @@ void fixture_load(struct fixture *fixture, enum bus_loaded loaded) {
     step(fixture, &(struct bus_input){.type = BUS_INPUT_DATASET_LOADED, .loaded = loaded});
 }
 
-void fixture_load_log(struct fixture *fixture, uint32_t term, uint64_t offset) {
+void fixture_load_log(struct fixture *fixture, struct bus_log_position logged) {
     step(fixture, &(struct bus_input){.type = BUS_INPUT_DATASET_LOADED,
                                       .loaded = BUS_LOADED_LOG,
-                                      .log_term = term,
-                                      .log_offset = offset});
+                                      .logged = logged});
 }
 
 void fixture_tick(struct fixture *fixture) {

@@ -39,7 +39,7 @@ static void fill_header(const struct bus *bus, enum wire_type type, struct wire_
     term_fill(bus, out);
     if (lease_is_disputed(bus) || failover_has_missed_result(bus))
         out->message_flags[2] |= WIRE_IS_DISPUTED;
-    if (type == WIRE_FAIL && bus_awaits_successor(bus) && bus->is_log_unplaced)
+    if (type == WIRE_FAIL && bus_awaits_successor(bus) && successor_has_unplaced_log(bus))
         out->message_flags[1] |= WIRE_HAS_LOG;
     out->state = bus->is_ok ? 0 : 1;
     if (i_am_primary(bus) && bus->manual.end_ms != 0) out->message_flags[0] |= WIRE_PAUSED;

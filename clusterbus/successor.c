@@ -24,6 +24,10 @@ bool bus_awaits_successor(const struct bus *bus) {
     return i_am_primary(bus) && bus->awaits_successor;
 }
 
+bool successor_has_unplaced_log(const struct bus *bus) {
+    return bus->has_loaded_log && bus->log_kind == LOG_UNPLACED;
+}
+
 void successor_await(struct bus *bus, enum bus_loaded loaded) {
     if (!i_am_primary(bus)) return;
     /* An earlier start may have found no data and saved files without keys. */
@@ -72,7 +76,7 @@ static bool has_candidate(const struct bus *bus) {
             count++;
     }
     return count > 0 &&
-           (!bus->is_log_unplaced || me->replica_count - count < bus->facts.acks_wanted);
+           (!successor_has_unplaced_log(bus) || me->replica_count - count < bus->facts.acks_wanted);
 }
 
 /* True when enough voters answer to elect a replica, whatever state they say they are in. */
@@ -127,9 +131,9 @@ static bool must_wait_for_data(const struct bus *bus) {
     return false;
 }
 
-/* The same for confirmed writes that are newer than the dump. */
+/* The same for confirmed writes that are newer than the dump, or than an outdated log. */
 static bool must_wait_for_writes(struct bus *bus) {
-    return !bus->has_loaded_log &&
+    return (!bus->has_loaded_log || bus->log_kind == LOG_OUTDATED) &&
            heirs_may_have_more(bus, bus->myself, bus->loaded, bus->myself->created_ms);
 }
 

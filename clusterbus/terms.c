@@ -64,7 +64,12 @@ struct position my_position(const struct bus *bus) {
                             .holder = holder_of(i_am_primary(bus), !is_of_shard)};
     for (uint32_t i = 0; i < bus->term_count && bus->terms[i].first_offset <= mine.offset; i++)
         mine.term = bus->terms[i].number;
-    bool may_be_further = !is_placed(bus) && !bus->facts.data_are_incomplete;
+    bool has_data = bus->data_origin != DATA_OF_OTHERS && !bus->facts.data_are_incomplete;
+    /* A primary that has restarted from a log sends all of its data, and the offset 0. */
+    if (mine.offset == 0 && mine.term > TERM_FIRST && bus->facts.stream_number > 0 && has_data)
+        mine.offset = 1;
+    /* A snapshot that is being loaded has all that the deleted data had. */
+    bool may_be_further = bus->facts.data_are_incomplete ? bus->facts.is_loading : !is_placed(bus);
     return may_be_further && position_is_after(bus->reached, mine) ? bus->reached : mine;
 }
 
@@ -74,13 +79,24 @@ void term_forget(struct bus *bus) {
     bus->is_from_log = false;
 }
 
-void term_load_log(struct bus *bus, uint32_t term, uint64_t offset) {
-    if (bus->data_origin == DATA_OF_OTHERS) return;
-    if (term == 0 && bus->host.key_count(bus->host.context) == 0) return;
+/* Terms of different shards have the same numbers. */
+static uint64_t term_id(const struct bus *bus, uint32_t number) {
+    return node_id_hash(&bus->myself->shard_id) << 32 | number;
+}
+
+enum log_kind term_load_log(struct bus *bus, struct bus_log_position told) {
+    uint32_t number = (uint32_t)told.term_id;
+    bool is_of_shard = number != 0 && told.term_id == term_id(bus, number);
+    if (bus->data_origin == DATA_OF_OTHERS) return LOG_UNPLACED;
     bus->is_from_log = true;
-    bus->reached = POSITION_OF_LOG;
-    if (term != 0)
-        bus->reached = (struct position){.term = term, .offset = offset > 0 ? offset : 1};
+    if (is_of_shard) {
+        bus->reached =
+            (struct position){.term = number, .offset = told.offset > 0 ? told.offset : 1};
+    } else if (bus->host.key_count(bus->host.context) > 0) {
+        bus->reached = POSITION_OF_LOG;
+    }
+    if (number == 0) return LOG_UNPLACED;
+    return is_of_shard && number >= latest_term(bus).number ? LOG_CURRENT : LOG_OUTDATED;
 }
 
 static void begin(struct bus *bus, uint64_t number, uint64_t first_offset) {
@@ -141,10 +157,16 @@ uint64_t bus_acknowledged_stream(const struct bus *bus) {
     return bus->facts.acks_wanted > 0 ? bus->placed_stream : UINT64_MAX;
 }
 
-uint32_t bus_term_of_writes(const struct bus *bus) {
-    bool gets_writes = i_am_primary(bus) ? bus->has_loaded && !bus->owes_term : is_linked(bus);
-    return bus->facts.acks_wanted > 0 && gets_writes && is_placed(bus) ? latest_term(bus).number
-                                                                       : 0;
+struct bus_log_position bus_log_position(const struct bus *bus) {
+    const struct bus_log_position none = {0};
+    if (bus->facts.acks_wanted == 0 || !bus->has_loaded) return none;
+    bool gets_writes = is_placed(bus) && (i_am_primary(bus) ? !bus->owes_term : is_linked(bus));
+    struct position at = gets_writes ? (struct position){.term = latest_term(bus).number,
+                                                         .offset = BUS_OFFSET_OF_SERVER}
+                                     : my_position(bus);
+    bool is_known = at.term != 0 && (at.term > TERM_FIRST || at.offset > POSITION_OF_LOG.offset);
+    return is_known && at.offset > 0 ? (struct bus_log_position){term_id(bus, at.term), at.offset}
+                                     : none;
 }
 
 void term_watch_dump(struct bus *bus) {
@@ -178,7 +200,7 @@ void term_fill(const struct bus *bus, struct wire_header *header) {
     }
     struct position mine = my_position(bus);
     header->message_flags[1] |= WIRE_TELLS_TERM;
-    if (failover_is_fit(bus)) header->message_flags[1] |= WIRE_IS_FIT;
+    if (is_placed(bus) && failover_is_fit(bus)) header->message_flags[1] |= WIRE_IS_FIT;
     header->term = mine.term;
     header->term_offset = mine.offset;
 }
@@ -189,6 +211,7 @@ void term_note(struct node *sender, const struct wire_header *header) {
         .term = tells ? header->term : 0,
         .offset = header->repl_offset,
         .holder = holder_of(node_id_is_zero(&header->replica_of), header->repl_offset > 0)};
+    if (header->message_flags[1] & WIRE_LEADS_TERM) sender->gave_up_ms = 0; /* It serves again. */
     sender->is_fit = (header->message_flags[1] & WIRE_IS_FIT) != 0;
     sender->leads_term = tells ? (header->message_flags[1] & WIRE_LEADS_TERM) != 0
                                : node_id_is_zero(&header->replica_of);

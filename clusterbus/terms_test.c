@@ -40,6 +40,23 @@ static void live_with_replica_at(struct fixture *f, uint32_t term, uint64_t offs
     }
 }
 
+/* The high half of the term ids of my shard. */
+static uint64_t my_shard(void) {
+    struct fixture f;
+    restart_from_dump(&f, 250, 1);
+    uint64_t id = bus_log_position(f.bus).term_id;
+    cr_assert_eq((uint32_t)id, 1024u);
+    fixture_end(&f);
+    return id - 1024;
+}
+
+static void restart_from_log(struct fixture *f, uint64_t term_id, uint64_t offset) {
+    fixture_start_fresh(f, successor);
+    f->facts.repl_offset = 0;
+    f->facts.acks_wanted = 1;
+    fixture_load_log(f, (struct bus_log_position){term_id, offset});
+}
+
 /* The header of my answer to a ping. */
 static struct wire_header my_header(struct fixture *f) {
     struct wire_header ping;
@@ -82,13 +99,23 @@ Test(terms, a_primary_compares_its_log_by_the_position_at_its_end) {
     } cases[] = {{1024, 251, true}, {1024, 250, false}, {1025, 900, false}, {0, 250, true}};
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct fixture f;
-        fixture_start_fresh(&f, successor);
-        f.facts.repl_offset = 0;
-        f.facts.acks_wanted = 1;
-        fixture_load_log(&f, cases[i].log_term, 250);
-        cr_assert_eq(bus_term_of_writes(f.bus), 0u);
+        restart_from_log(&f, my_shard() + cases[i].log_term, 250);
+        cr_assert_eq(bus_log_position(f.bus).offset, cases[i].log_term != 0 ? 250u : 0u);
         live_with_replica_at(&f, 1024, cases[i].its_offset);
         cr_assert_eq(bus_awaits_successor(f.bus), cases[i].waits, "case %zu", i);
+        fixture_end(&f);
+    }
+}
+
+Test(terms, an_outdated_log_is_not_served_while_a_replica_is_silent) {
+    const uint64_t other_shard = my_shard() ^ UINT64_C(1) << 32;
+    const uint64_t term_ids[] = {my_shard() + 1024, my_shard() + 300, other_shard + 1024};
+    for (size_t i = 0; i < sizeof(term_ids) / sizeof(term_ids[0]); i++) {
+        struct fixture f;
+        restart_from_log(&f, term_ids[i], 250);
+        live_with_replica_at(&f, 1024, 251);
+        fixture_live(&f, FIXTURE_NT * 20, "d");
+        cr_assert_eq(bus_awaits_successor(f.bus), i > 0, "case %zu", i);
         fixture_end(&f);
     }
 }
@@ -140,7 +167,7 @@ Test(terms, a_linked_replica_acknowledges_nothing_until_it_has_heard_the_term) {
     f.facts.acks_wanted = 1;
     cr_assert_lt(my_header(&f).term, 513u);
     cr_assert_lt(bus_acknowledged_stream(f.bus), f.facts.stream_number);
-    cr_assert_eq(bus_term_of_writes(f.bus), 0u);
+    cr_assert_neq(bus_log_position(f.bus).offset, BUS_OFFSET_OF_SERVER);
     fixture_header(&f, 'b', WIRE_PING, &ping);
     ping.message_flags[1] = WIRE_TELLS_TERM | WIRE_LEADS_TERM;
     ping.term = 513;
@@ -149,14 +176,26 @@ Test(terms, a_linked_replica_acknowledges_nothing_until_it_has_heard_the_term) {
     struct wire_header header = my_header(&f);
     cr_assert(header.term == 513 && header.term_offset == 77);
     cr_assert_eq(bus_acknowledged_stream(f.bus), f.facts.stream_number);
-    cr_assert_eq(bus_term_of_writes(f.bus), 513u);
+    cr_assert_eq((uint32_t)bus_log_position(f.bus).term_id, 513u);
+    cr_assert_eq(bus_log_position(f.bus).offset, BUS_OFFSET_OF_SERVER);
+
+    f.facts.data_are_incomplete = true;
+    cr_assert_eq(my_header(&f).term_offset, 0u);
+    f.facts.is_loading = true;
+    cr_assert_eq(my_header(&f).term_offset, 77u, "the snapshot has what was deleted for it");
+    f.facts.data_are_incomplete = f.facts.is_loading = false;
 
     /* The next process of the primary counts its offsets from zero. */
     fixture_cut(&f, 'b');
     f.facts.stream_number++;
-    f.facts.repl_offset = 5;
+    f.facts.repl_offset = 0;
     header = my_header(&f);
     cr_assert(header.term == 513 && header.term_offset == 77, "it has at least what it had");
     cr_assert_lt(bus_acknowledged_stream(f.bus), f.facts.stream_number);
+    ping.term = 514;
+    ping.term_offset = 0;
+    fixture_say(&f, fixture_accept(&f), &ping, none);
+    header = my_header(&f);
+    cr_assert(header.term == 514 && header.term_offset > 0, "0 would mean that it has nothing");
     fixture_end(&f);
 }

@@ -91,10 +91,10 @@ bool aof_is_beginning(const struct aof *aof);
 /* After aof_load: true when there was nothing to load, not even a file without keys. */
 bool aof_is_empty(const struct aof *aof);
 
-/* After aof_load: where the files end in their shard's history (journal_set_term). The term is 0
+/* After aof_load: where the files end in their shard's history (journal_set_position). The id is 0
  * unless such an annotation follows the last command. */
 struct aof_position {
-    uint32_t term;
+    uint64_t term_id;
     uint64_t offset;
 };
 struct aof_position aof_loaded_position(const struct aof *aof);

@@ -116,7 +116,7 @@ static enum status run_command(struct load *load, const struct aof_event *event)
     dispatch_run(load->worker, &load->session, event->argv, (uint32_t)event->argc);
     load->session.block = SESSION_NOT_BLOCKED;
     load->commands++;
-    load->aof->loaded.term = 0;
+    load->aof->loaded.term_id = 0;
     struct turn *turn = dispatch_worker_turn(load->worker);
     snapshot_delay_load(load->aof->made_of.modules->snapshotter, load->is_parked ? NULL : turn);
     if (!load->is_parked && turn_should_yield(turn)) turn_yield(turn);
@@ -134,12 +134,11 @@ static void read_position(struct bytes text, struct aof_position *out) {
     text = bytes_from(text, strlen(JOURNAL_POSITION_PREFIX));
     const uint8_t *colon = memchr(text.data, ':', text.len);
     if (colon == NULL) return;
-    size_t term_len = (size_t)(colon - text.data);
-    uint64_t term = 0;
-    uint64_t offset = 0;
-    if (number_parse_u64(bytes_of(text.data, term_len), &term) && term <= UINT32_MAX &&
-        number_parse_u64(bytes_from(text, term_len + 1), &offset))
-        *out = (struct aof_position){(uint32_t)term, offset};
+    size_t id_len = (size_t)(colon - text.data);
+    struct aof_position read;
+    if (number_parse_u64(bytes_of(text.data, id_len), &read.term_id) &&
+        number_parse_u64(bytes_from(text, id_len + 1), &read.offset))
+        *out = read;
 }
 
 static enum status run_events(struct load *load, struct aof_reader *reader,

@@ -160,6 +160,7 @@ static void tell_facts(struct cluster *cluster) {
         .has_heard_primary = from.primary_heard_mono_ms != 0,
         .primary_heard_mono_ms = from.primary_heard_mono_ms,
         .data_are_incomplete = from.data_are_incomplete,
+        .is_loading = from.is_loading,
         .is_dump_foreign = snapshot_is_dump_foreign(cluster->made_of.modules->snapshotter),
         .awaits_proof_mono_ms = from.awaits_proof_mono_ms,
         .uses_lease = atomic_load(&dispatcher_acks(cluster->made_of.modules->dispatcher)->is_on),
@@ -168,13 +169,22 @@ static void tell_facts(struct cluster *cluster) {
     bus_set_facts(cluster->bus, &facts);
 }
 
+static void tell_log_position(struct cluster *cluster) {
+    _Static_assert(BUS_OFFSET_OF_SERVER == JOURNAL_OWN_OFFSET, "the offset is passed on as it is");
+    const struct bus_log_position position = bus_log_position(cluster->bus);
+    struct bus_log_position *told = &cluster->log_position;
+    if (position.term_id == told->term_id && position.offset == told->offset) return;
+    *told = position;
+    journal_set_position(cluster->made_of.modules->journal, position.term_id, position.offset);
+}
+
 enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *input) {
     tell_facts(cluster);
     cluster->step_promise = 0;
     cluster->effects.wants_debug = log_is_enabled(LOG_LEVEL_VERBOSE);
     enum bus_result result =
         bus_step(cluster->bus, input, cluster_now(), &cluster->rng, &cluster->effects);
-    journal_set_term(cluster->made_of.modules->journal, bus_term_of_writes(cluster->bus));
+    tell_log_position(cluster);
     take_effects(cluster);
     replication_acknowledge_up_to(cluster->made_of.modules->replication,
                                   bus_acknowledged_stream(cluster->bus));
@@ -535,8 +545,7 @@ bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
     cluster_lock(cluster);
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_DATASET_LOADED,
                                               .loaded = from[cluster->loaded],
-                                              .log_term = log.term,
-                                              .log_offset = log.offset});
+                                              .logged = {log.term_id, log.offset}});
     cluster->is_primary = bus_epochs_view(cluster->bus).is_primary;
     cluster_renew_certainty(cluster);
     cluster_unlock(cluster);

@@ -42,7 +42,6 @@ struct window {
 struct journal {
     /* Every command reads this line, and hardly anything changes it. */
     _Atomic unsigned wanted; /* JOURNAL_FOR_*: which targets want effects. */
-    _Atomic uint32_t term;
     bool is_log_stamped;
     uint64_t log_stamp_s; /* Unix time of the last annotation. */
     void (*wake)(void *state);
@@ -66,7 +65,9 @@ struct journal {
     int database;      /* The database that the stream has selected last. */
     struct buffer log; /* Bytes of the log that nobody has taken yet. */
     int log_database;
-    uint64_t annotated_position; /* The log position after the last annotation of the term. */
+    uint64_t term_id;            /* See journal_set_position, */
+    uint64_t told_offset;        /* also for this. */
+    uint64_t annotated_position; /* The log position after the last such annotation. */
     /* The last unit could have used a window. Else the next one probably can't either, and an open
      * lock is dearer to take. */
     bool wants_window;
@@ -417,11 +418,12 @@ static void stamp_log(struct journal *journal) {
 }
 
 static void annotate_position(struct journal *journal) {
-    uint32_t term = atomic_load_explicit(&journal->term, memory_order_relaxed);
-    if (LIKELY(term == 0) || !journal_is_logged(journal)) return;
+    if (LIKELY(journal->term_id == 0) || !journal_is_logged(journal)) return;
+    uint64_t offset =
+        journal->told_offset == JOURNAL_OWN_OFFSET ? journal_offset(journal) : journal->told_offset;
     size_t before = journal->log.len;
-    buffer_append_format(&journal->log, JOURNAL_POSITION_PREFIX "%u:%llu\r\n", term,
-                         (unsigned long long)journal_offset(journal));
+    buffer_append_format(&journal->log, JOURNAL_POSITION_PREFIX "%llu:%llu\r\n",
+                         (unsigned long long)journal->term_id, (unsigned long long)offset);
     atomic_fetch_add(&journal->log_position, journal->log.len - before);
     journal->annotated_position = journal_log_position(journal);
 }
@@ -490,11 +492,10 @@ void journal_forget_log_database(struct journal *journal) {
     unlock(journal);
 }
 
-void journal_set_term(struct journal *journal, uint32_t term) {
-    if (LIKELY(atomic_load_explicit(&journal->term, memory_order_relaxed) == term)) return;
+void journal_set_position(struct journal *journal, uint64_t term_id, uint64_t offset) {
     lock(journal);
-    if (term == 0) annotate_position(journal); // For the last writes of the old term.
-    atomic_store_explicit(&journal->term, term, memory_order_relaxed);
+    journal->term_id = term_id;
+    journal->told_offset = offset;
     annotate_position(journal);
     unlock(journal);
 }

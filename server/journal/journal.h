@@ -138,11 +138,12 @@ bool journal_is_logged(const struct journal *journal); /* One relaxed load. */
 /* Writes the time into the log, at most once a second. */
 void journal_stamp_log(struct journal *journal, bool is_stamped);
 
-/* While `term` is not 0, each piece that is taken from the log ends with an annotation: this text,
- * the term, a colon and the replication offset. So a file tells where in its shard's history it ends
- * (docs/adr/0064). Any thread, but one at a time; one relaxed load unless the term changes. */
+/* While `term_id` is not 0, each piece that is taken from the log ends with an annotation: this text,
+ * the id, a colon and the offset. So a file tells where in its shard's history it ends
+ * (docs/adr/0064). Any thread. */
 #define JOURNAL_POSITION_PREFIX "#POSITION:"
-void journal_set_term(struct journal *journal, uint32_t term);
+#define JOURNAL_OWN_OFFSET UINT64_MAX /* The replication offset at that time. */
+void journal_set_position(struct journal *journal, uint64_t term_id, uint64_t offset);
 
 /* Makes the next effect in the log start with a SELECT, since a new file begins. Everything is
  * parked. */

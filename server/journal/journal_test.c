@@ -256,7 +256,7 @@ Test(journal, with_a_term_each_piece_of_the_log_ends_with_its_position) {
     struct journal *journal = journal_create();
     journal_open_backlog(journal);
     journal_open_log(journal);
-    journal_set_term(journal, 7);
+    journal_set_position(journal, 7, JOURNAL_OWN_OFFSET);
     expect_log(journal, "#POSITION:7:0\r\n");
     expect_log(journal, "");
     cr_assert_eq(append_set(journal, 0, "v"), 50);
@@ -264,8 +264,9 @@ Test(journal, with_a_term_each_piece_of_the_log_ends_with_its_position) {
     journal_forget_log_database(journal);
     expect_log(journal, "#POSITION:7:50\r\n");
     append_set(journal, 0, "w");
-    journal_set_term(journal, 0);
-    expect_log(journal, "w\r\n#POSITION:7:77\r\n");
+    journal_set_position(journal, 8, 5);
+    expect_log(journal, "w\r\n#POSITION:8:5\r\n");
+    journal_set_position(journal, 0, 0);
     append_set(journal, 0, "x");
     expect_log(journal, "x\r\n");
     journal_destroy(journal);

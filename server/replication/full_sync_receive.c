@@ -345,6 +345,8 @@ static void leave_loading(struct loader *loader) {
 static void put_in_place(struct loader *loader) {
     struct replication *replication = loader->replication;
     struct primary_link *primary = &replication->primary;
+    // At once, so that the bus does not take the new offset for one of the old stream.
+    atomic_fetch_add(&primary->stream_number, 1);
     replace_data(replication, &loader->fresh);
     atomic_store(&replication->data_are_incomplete, false);
     if (loader->is_through_file)

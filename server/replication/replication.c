@@ -240,11 +240,12 @@ void replication_on_link_changed(struct replication *replication, void (*changed
 
 void replication_facts_read(const struct replication *replication, struct replication_facts *out) {
     // Before the offset: after the end of the connection it is final.
-    bool is_up = atomic_load(&replication->primary.state) == LINK_CONNECTED;
+    int state = atomic_load(&replication->primary.state);
     *out = (struct replication_facts){
         .offset = journal_offset(replication->journal),
         .replicates = atomic_load(&replication->is_replica),
-        .primary_link_up = is_up,
+        .primary_link_up = state == LINK_CONNECTED,
+        .is_loading = state == LINK_LOADING,
         .primary_was_up = atomic_load(&replication->primary.was_up),
         .primary_heard_mono_ms = atomic_load(&replication->primary.heard_ms),
         .data_are_incomplete = atomic_load(&replication->data_are_incomplete),

@@ -229,8 +229,9 @@ struct replication_facts {
     bool primary_was_up;            /* It has been at some time since we follow it. */
     uint64_t primary_heard_mono_ms; /* When the last of a primary's stream came; 0: not yet. */
     bool data_are_incomplete;       /* The old data have gone for a snapshot that is not loaded. */
+    bool is_loading;                /* That snapshot has arrived completely. */
     /* A snapshot waits for replication_prove_primary of this; 0: no. */
     uint64_t awaits_proof_mono_ms;
-    uint64_t stream_number; /* How often a primary's stream has begun. */
+    uint64_t stream_number; /* Grows whenever a primary's stream begins. */
 };
 void replication_facts_read(const struct replication *replication, struct replication_facts *out);

@@ -195,7 +195,7 @@ struct primary_link {
     _Atomic bool is_gone;                 /* Another server has the target's address. */
     _Atomic uint64_t proven_ms;           /* See replication_prove_primary. */
     _Atomic uint64_t awaits_proof_ms;     /* connected_ms while a snapshot waits for this; 0: no. */
-    _Atomic uint64_t stream_number;       /* How often a stream has begun. */
+    _Atomic uint64_t stream_number;       /* Grows whenever a stream begins. */
     _Atomic uint64_t acknowledged_stream; /* See replication_acknowledge_up_to. */
     uint64_t input_bytes;
 };

@@ -292,7 +292,10 @@ static const uint64_t failed_seeds[] = {
     2605, /* The same. */
     2345, /* A replica confirmed writes before it had heard of its primary's new term. */
     2717, /* A replaced primary restarted, and began a term with its successor's number. */
-    2132, /* A term without writes made old data look new. */
+    1151, /* A replica that had not heard its term yet made old data of a sibling look recent. */
+    2399, 2844, 2960, 3957, /* The same. */
+    3002,                   /* A replica that was back after a crash still counted as ended. */
+    2132,                   /* A term without writes made old data look new. */
     2246, 2390, 2397, 2522, 2606, 2726, 2819, 3112, 3647, 4685, /* Likewise. */
 };
 

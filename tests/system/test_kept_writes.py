@@ -114,30 +114,76 @@ def test_a_primary_without_files_gives_way_to_a_replica_that_has_loaded_its_log(
     assert wait_for(lambda: replica.call('GET', KEY), 'the replica takes over', 30) == b'new'
 
 
-@pytest.mark.parametrize('file', ['log', 'rewritten log', 'dump'])
-def test_a_restarted_replica_with_confirmed_writes_wins_against_a_sibling_without(lab, file):
-    cluster = lab.cluster(3, 2, {**OPTIONS, **({} if file == 'dump' else LOGGED)})
+def cut_off(replica):
+    replica.call('CONFIG', 'SET', 'masterauth', 'wrong', 'masteruser', 'nobody')
+    replica.call('CLIENT', 'KILL', 'TYPE', 'master')
+    wait_for(lambda: replica.info('replication')['master_link_status'] == 'down', 'it has lost its primary')
+
+
+def start_uneven_shard(lab, options):
+    """The primary of KEY, the replica that has confirmed the value 'new', and one that still has 'old'."""
+    cluster = lab.cluster(3, 2, {**OPTIONS, **options})
     primary = cluster.owner_of(0)
     ahead, behind = [node for node in cluster.nodes if node.info('replication').get('master_port') == str(primary.port)]
     wait_for(lambda: primary.call('SET', KEY, 'old'), 'it takes writes')
+    primary.wait_replicated(behind)
     wait_for_log(ahead)
-    behind.call('CONFIG', 'SET', 'masterauth', 'wrong', 'masteruser', 'nobody')
-    behind.call('CLIENT', 'KILL', 'TYPE', 'master')
+    cut_off(behind)
     primary.call('SET', KEY, 'new')
+    return primary, ahead, behind
+
+
+@pytest.mark.parametrize('file', ['log', 'rewritten log', 'dump'])
+def test_a_restarted_replica_with_confirmed_writes_wins_against_a_sibling_without(lab, file):
+    primary, ahead, behind = start_uneven_shard(lab, {} if file == 'dump' else LOGGED)
     if file == 'rewritten log':
+        cut_off(ahead)
         ahead.call('BGREWRITEAOF')
         wait_for_log(ahead)
     if file == 'dump':
         ahead.call('SAVE')
-    else:
-        wait_for(lambda: last_increment(ahead).read_bytes().splitlines()[-1].startswith(b'#POSITION:') and
-                 ahead.info('persistence')['aof_buffer_length'] == '0', 'its log is written')
+    assert ahead.stop() == 0
     behind.pause()
-    ahead.kill()
     primary.kill()
     ahead.start()
     behind.resume()
-    assert wait_for(lambda: ahead.call('GET', KEY), 'the replica with all writes takes over', 30) == b'new'
+    assert wait_for(lambda: read(ahead) or read(behind), 'a replica takes over', 30) == b'new'
+
+
+def test_a_replica_is_waited_for_while_it_loads_a_snapshot_with_confirmed_writes(lab):
+    primary, ahead, behind = start_uneven_shard(lab, LOGGED)
+    for number in range(15):
+        primary.call('SET', '{%s}%d' % (KEY, number), 'v')
+    assert ahead.stop() == 0
+    ahead.options.update(masterauth='wrong', masteruser='nobody')
+    ahead.write_conf()
+    ahead.start()
+    ahead.call('CONFIG', 'SET', 'key-load-delay', 200000, 'masterauth', '', 'masteruser', '')
+    wait_for(lambda: 'Loading DB in memory' in ahead.log_text().rpartition('Ready to accept')[2], 'it loads')
+    primary.kill()
+    assert wait_for(lambda: read(ahead) or read(behind), 'a replica takes over', 30) == b'new'
+
+
+def test_a_log_of_another_shard_does_not_count(lab):
+    cluster, primary, replica = start_shard(lab, {**LOGGED, 'repl-diskless-load': 'swapdb',
+                                                  'cluster-allow-replica-migration': 'no'})
+    other = cluster.owner_of(16000)
+    mover = cluster.replica_of(other)
+    for number in range(20):
+        primary.call('SET', '{%s}%d' % (KEY, number), 'v')
+    wait_for_log(mover)
+    wait_for(lambda: other.call('SET', 'foo', 'x' * 100000), 'the other shard has a higher offset')
+    other.call('DEL', 'foo')
+    mover.call('CONFIG', 'SET', 'rdb-key-save-delay', 500000)  # So its old log, without keys, stays in force.
+    mover.call('CLUSTER', 'REPLICATE', primary.id)
+    conf = pathlib.Path(mover.folder, 'nodes.conf')
+    wait_for(lambda: mover.call('DBSIZE') == 21 and 'dataOrigin' not in conf.read_text(), 'it has synchronised')
+    mover.kill()
+    replica.pause()
+    primary.kill()
+    mover.start()
+    replica.resume()
+    assert wait_for(lambda: read(replica), 'the replica with the data takes over', 30) == b'new'
 
 
 def test_a_primary_whose_log_has_lost_its_end_gives_way_to_a_restarted_replica(lab):
