@@ -200,6 +200,9 @@ def check_file(path):
         problems += [(number, '%s() belongs to the transport (server/net/transport_internal.h)' % found[1])
                      for number, line in enumerate(lines, 1)
                      if (found := SOCKET_CALL.search(line)) and not line.lstrip().startswith(('*', '/'))]
+    if path != 'server/base/compiler.h':
+        problems += [(number, 'the compiler may drop this: use PREFETCH (server/base/compiler.h)')
+                     for number, line in enumerate(lines, 1) if '__builtin_prefetch' in line]
     own = path[:-2] + '.h'
     if path.endswith('.c') and os.path.exists(os.path.join(ROOT, own)):
         if not includes or includes[0][2] != own:

@@ -17,10 +17,22 @@
 #define FLATTEN __attribute__((flatten))
 #define ALWAYS_INLINE inline __attribute__((always_inline))
 
+/* Starts to load a cache line. The built-in alone is no side effect to GCC, which then drops the calls
+ * of a function that does nothing else. The empty assembly prevents that. */
+#define PREFETCH(address)                                                                          \
+    do {                                                                                           \
+        __builtin_prefetch(address);                                                               \
+        __asm__ volatile("");                                                                      \
+    } while (0)
+
 /* Prefetches a cache line and takes it away from other cores. For x86-64 the compiler's built-in
  * only reads the line, unless the build names a particular processor. */
 #ifdef __x86_64__
 #define PREFETCH_FOR_WRITE(address) __asm__ volatile("prefetchw (%0)" : : "r"(address))
 #else
-#define PREFETCH_FOR_WRITE(address) __builtin_prefetch(address, 1)
+#define PREFETCH_FOR_WRITE(address)                                                                \
+    do {                                                                                           \
+        __builtin_prefetch(address, 1);                                                            \
+        __asm__ volatile("");                                                                      \
+    } while (0)
 #endif

@@ -133,8 +133,8 @@ void keyspace_prefetch_record(const struct keyspace *keyspace, const struct key 
 }
 
 void keyspace_prefetch_slot(const struct keyspace *keyspace, uint16_t slot) {
-    __builtin_prefetch(slot_tables_view(&keyspace->tables, slot));
-    __builtin_prefetch(&keyspace->databases->slots[slot], 1);
+    PREFETCH(slot_tables_view(&keyspace->tables, slot));
+    PREFETCH_FOR_WRITE(&keyspace->databases->slots[slot]);
 }
 
 /* -- changes -- */

@@ -4,20 +4,20 @@
 
 static NOINLINE void prefetch_leaf(const struct databases *databases, unsigned db, uint16_t slot) {
     const struct keyspace *keyspace = keyspace_at(databases, db);
-    if (keyspace != NULL) __builtin_prefetch(slot_tables_view(&keyspace->tables, slot));
+    if (keyspace != NULL) PREFETCH(slot_tables_view(&keyspace->tables, slot));
 }
 
 void databases_prefetch_slot(const struct databases *databases, unsigned db, uint16_t slot,
                              bool is_shared) {
     if (is_shared) {
-        __builtin_prefetch(&databases->slots[slot]);
+        PREFETCH(&databases->slots[slot]);
     } else {
         PREFETCH_FOR_WRITE(&databases->slots[slot]);
     }
     const struct keyspace *keyspace = sparse_array_get_near(&databases->keyspaces, db);
     if (UNLIKELY(keyspace == NULL || keyspace->tables.block == NULL))
         return prefetch_leaf(databases, db, slot);
-    __builtin_prefetch(&keyspace->tables.block[slot]);
+    PREFETCH(&keyspace->tables.block[slot]);
 }
 
 static inline void prefetch_record(struct slot *slots, const struct slot_tables *tables,

@@ -22,12 +22,12 @@ enum {
     SLEEPERS_MAX = 8,
     STACK_BYTES = 8 << 20, /* Stack of each thread; unused parts take no memory. */
     NAP_MIN_US = 20,       /* Shorter naps cost more than they save. */
-    NAP_MAX_US = 100,      /* The longest delay of a reply for the benefit of others. */
-    READS_A_NAP = 8,       /* Waiting for more requests than these saves little. */
+    NAP_MAX_US = 150,      /* The longest delay of a reply for the benefit of others. */
+    READS_A_NAP = 16,      /* Waiting for more requests than these saves little. */
     WINDOW_US = 1000,      /* How long the load is measured before a decision about naps. */
     TIMER_SLACK_NS = 1000,
     /* A nap may be at most this part of the time that a client waits anyway. */
-    NAPS_PER_CYCLE = 10,
+    NAPS_PER_CYCLE = 5,
     /* The thread must have been idle for at least one of so many parts of the time. */
     IDLE_PARTS = 20,
     /* Reads per turn, over CROWD_TURNS turns with reads, at which a loop becomes crowded, and below

@@ -149,12 +149,12 @@ void packed_set_prefetch(const struct packed_set *set, struct bytes member, unsi
     uint16_t rank = rank_of(set, member);
     uint32_t index = home_of(set, rank);
     if (step == 0) {
-        __builtin_prefetch(&set->cells[index]);
+        PREFETCH(&set->cells[index]);
         return;
     }
     while (set->cells[index].offset != 0 && set->cells[index].rank != rank)
         index = after(set, index);
-    if (set->cells[index].offset != 0) __builtin_prefetch(set->bytes + set->cells[index].offset);
+    if (set->cells[index].offset != 0) PREFETCH(set->bytes + set->cells[index].offset);
 }
 
 bool packed_set_contains(const struct packed_set *set, struct bytes member) {

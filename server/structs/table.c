@@ -267,7 +267,7 @@ void table_prefetch(const struct table *table, uint64_t order) {
     // The caller may not hold the table's lock. An outdated address only costs a useless prefetch.
     const struct table_bucket *buckets = __atomic_load_n(&table->buckets, __ATOMIC_RELAXED);
     uint32_t count = __atomic_load_n(&table->bucket_count, __ATOMIC_RELAXED);
-    if (count != 0) __builtin_prefetch(buckets + bucket_index(order, count));
+    if (count != 0) PREFETCH(buckets + bucket_index(order, count));
 }
 
 void table_prefetch_record(const struct table *table, uint64_t order) {
@@ -279,10 +279,10 @@ void table_prefetch_record(const struct table *table, uint64_t order) {
     if (LIKELY(match != 0)) {
         // Most sizes of records don't divide a cache line, so a record often reaches into the next one.
         const uint8_t *record = bucket_pointer(bucket, (unsigned)__builtin_ctz(match));
-        __builtin_prefetch(record);
-        __builtin_prefetch(record + SHORT_RECORD_BYTES - 1);
+        PREFETCH(record);
+        PREFETCH(record + SHORT_RECORD_BYTES - 1);
     } else if (bucket->is_chained) {
-        __builtin_prefetch(bucket_next(bucket));
+        PREFETCH(bucket_next(bucket));
     }
 }
 
@@ -376,8 +376,8 @@ static void prefetch_records(const struct table_bucket *bucket) {
     unsigned used = ~bucket_match(bucket, 0) & bucket_limit(bucket);
     for (; used != 0; used &= used - 1) {
         const char *record = bucket_pointer(bucket, (unsigned)__builtin_ctz(used));
-        __builtin_prefetch(record);
-        __builtin_prefetch(record + CACHE_LINE);
+        PREFETCH(record);
+        PREFETCH(record + CACHE_LINE);
     }
 }
 
@@ -592,7 +592,7 @@ void table_prefetch_records(const struct table *table, uint64_t place) {
     uint32_t index;
     bool is_old;
     const struct table_bucket *bucket = locate(table, place, &index, &is_old);
-    __builtin_prefetch(bucket + 1); // The next bucket to visit.
+    PREFETCH(bucket + 1); // The next bucket to visit.
     prefetch_records(bucket);
 }
 

@@ -142,7 +142,7 @@ bool hash_compact(struct record *record, struct save_walk *walk, struct mem_move
 void hash_prefetch(const struct record *record, struct bytes field, unsigned step) {
     const struct hash_table *hash = hash_table_of(record);
     if (step == 0) {
-        __builtin_prefetch(record_pointer(record));
+        PREFETCH(record_pointer(record));
     } else if (hash != NULL) {
         table_prefetch_step(&hash->table, field_order(&hash->seed, field), step - 1);
     }

@@ -111,7 +111,7 @@ struct record *set_copy(const struct record *record, struct bytes key) {
 void set_prefetch(const struct record *record, struct bytes member, unsigned step) {
     const struct set_table *set = set_table_of(record);
     if (step == 0) {
-        __builtin_prefetch(record_pointer(record));
+        PREFETCH(record_pointer(record));
     } else if (set != NULL) {
         table_prefetch_step(&set->table, packed_set_order(&set->seed, member), step - 1);
     } else if (record_encoding(record) == SET_PACKED) {

@@ -298,7 +298,7 @@ static void prefetch_node(const struct graph *graph, uint32_t node) {
     size_t bytes = offsetof(struct graph_node, data) + graph->shape.bytes;
     const uint8_t *line = (const uint8_t *)graph->nodes[node];
     for (size_t at = 0; at < bytes && at < PREFETCH_BYTES; at += CACHE_LINE)
-        __builtin_prefetch(line + at);
+        PREFETCH(line + at);
 }
 
 /* Collects neighbours that were not looked at, whose cache lines are on their way then. */

@@ -119,7 +119,7 @@ static uint32_t lower_bound(const struct packed_pointer *leaf, uint32_t count,
     // their cache misses overlap.
     for (uint32_t round = 0; low < high; round++) {
         for (uint32_t i = 1; round % 3 == 0 && high - low > 2 && i < 8; i++)
-            __builtin_prefetch(member_at(leaf, low + (high - low) * i / 8));
+            PREFETCH(member_at(leaf, low + (high - low) * i / 8));
         uint32_t middle = (low + high) / 2;
         if (compare_position(position, member_at(leaf, middle)) > 0) {
             low = middle + 1;
@@ -273,7 +273,7 @@ static struct zset_table *create_table(uint64_t seed) {
 void zset_prefetch(const struct record *record, struct bytes member, unsigned step) {
     const struct zset_table *set = zset_table_of(record);
     if (step == 0) {
-        __builtin_prefetch(record_pointer(record));
+        PREFETCH(record_pointer(record));
     } else if (set != NULL) {
         table_prefetch_step(&set->table, member_order(&set->seed, member), step - 1);
     }
