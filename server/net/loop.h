@@ -43,7 +43,7 @@ struct ev_loop *loop_ev(struct loop *loop);
 struct resolver;
 struct resolver **loop_resolver(struct loop *loop);
 
-/* To be called before the loop runs. Lets it nap for 20 to 100 us between two turns if that saves
+/* To be called before the loop runs. Lets it nap for 20 to 150 us between two turns if that saves
  * more than it costs, which is decided from the reads that are reported: there must be many
  * clients, and none may wait noticeably longer. */
 void loop_pace(struct loop *loop);
