@@ -305,10 +305,7 @@ static bool load_flags(struct bus *bus, struct node *node, struct bytes field) {
         if (bytes_equal_text(word, "primary")) flag = BUS_NODE_PRIMARY;
         if (bytes_equal_text(word, "replica")) flag = BUS_NODE_REPLICA;
         if (flag == 0 && !bytes_equal_text(word, "noflags")) return false;
-        if (flag == BUS_NODE_MYSELF) {
-            if (bus->myself != NULL) return false;
-            bus->myself = node;
-        }
+        if (flag == BUS_NODE_MYSELF && node != bus->myself) return false;
         if (flag == BUS_NODE_FAILED) {
             node->failed_ms = bus->now_ms;
             node->is_soon_well = true;
@@ -385,7 +382,7 @@ static bool load_node_line(struct bus *bus, struct bytes line) {
 
 /* `range` is first * BUS_SLOT_COUNT + last. */
 static void load_announced(struct bus *bus, uint64_t range) {
-    const struct node *primary = bus->myself != NULL ? bus->myself->primary : NULL;
+    const struct node *primary = bus->myself->primary;
     for (uint64_t slot = range / BUS_SLOT_COUNT; slot <= range % BUS_SLOT_COUNT; slot++) {
         if (primary == NULL || slot_map_owner(bus->slots, (uint16_t)slot) != primary->member)
             continue;
@@ -429,15 +426,10 @@ static bool load_vars(struct bus *bus, struct bytes line) {
     return true;
 }
 
-/* Rules that hold whatever the file says: myself comes first, replicas are in their primary's
- * shard, and no epoch is above the current one. */
+/* Rules that hold whatever the file says: replicas are in their primary's shard, and no epoch is
+ * above the current one. */
 static void settle(struct bus *bus) {
     struct node *me = bus->myself;
-    struct node *first = bus->nodes[0];
-    bus->nodes[me->index] = first;
-    first->index = me->index;
-    bus->nodes[0] = me;
-    me->index = 0;
     me->ping_sent_ms = me->pong_received_ms = 0;
     bus->has_old_ip = true;
     if (!node_is(me, BUS_NODE_REPLICA)) node_add_flags(me, BUS_NODE_PRIMARY);
@@ -450,8 +442,24 @@ static void settle(struct bus *bus) {
         slot_assign_all(bus, me, NULL);
 }
 
+/* Other servers write their own line anywhere. The bus needs it before any other, and as its first
+ * node. NULL: there is none. */
+static struct node *create_myself(struct bus *bus, struct bytes text) {
+    while (text.len > 0) {
+        struct bytes line = conf_take_line(&text);
+        struct bytes id = conf_take_word(&line);
+        (void)conf_take_word(&line); /* The address. */
+        for (struct bytes flags = conf_take_word(&line); flags.len > 0;)
+            if (bytes_equal_text(conf_take_until(&flags, ','), "myself"))
+                return find_or_create(bus, id);
+    }
+    return NULL;
+}
+
 enum status nodes_conf_load(struct bus *bus, struct bytes text) {
-    struct bytes line = {NULL, 0};
+    struct bytes line = BYTES_LITERAL("(no line is mine)");
+    bus->myself = create_myself(bus, text);
+    if (bus->myself == NULL) goto fail;
     while (text.len > 0) {
         line = conf_take_line(&text);
         struct bytes rest = line;
@@ -461,8 +469,6 @@ enum status nodes_conf_load(struct bus *bus, struct bytes text) {
             bytes_equal_text(first, "vars") ? load_vars(bus, rest) : load_node_line(bus, line);
         if (!is_fine) goto fail;
     }
-    line = BYTES_LITERAL("(no line is mine)");
-    if (bus->myself == NULL) goto fail;
     settle(bus);
     bus->loaded_vote_epoch = bus->last_vote_epoch;
     return STATUS_OK;

@@ -42,6 +42,17 @@ Test(nodes_conf, what_was_written_loads_and_is_written_again_the_same) {
     buffer_deinit(&first);
 }
 
+Test(nodes_conf, the_own_line_may_be_anywhere) {
+    struct buffer written = {0};
+    cr_assert_eq(load(B40 " 127.0.0.1:7001@17001 master - 0 0 2 connected 0-99\n" A40
+                          " 127.0.0.1:7000@17000 myself,master - 0 0 1 connected 100-16383\n"
+                          "vars currentEpoch 2 lastVoteEpoch 0\n",
+                      &written),
+                 STATUS_OK);
+    cr_assert(bytes_start_with(buffer_view(&written), A40));
+    buffer_deinit(&written);
+}
+
 Test(nodes_conf, files_of_other_servers_load) {
     static const char *const files[] = {
         /* Redis 7.0: no auxiliary fields. */
