@@ -92,7 +92,7 @@ bool aof_is_beginning(const struct aof *aof);
 bool aof_is_empty(const struct aof *aof);
 
 /* After aof_load: where the files end in their shard's history (journal_set_position). The id is 0
- * unless such an annotation follows the last command. */
+ * unless such an annotation follows the last command, or the last write is torn. */
 struct aof_position {
     uint64_t term_id;
     uint64_t offset;

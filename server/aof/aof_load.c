@@ -31,6 +31,7 @@ struct load {
     struct buffer out;
     struct buffer error; /* Error of the last command that failed. */
     uint64_t commands;
+    struct aof_position annotated; /* The last one, also if commands follow it. */
 };
 
 static enum status read_some(struct load *load, uint8_t *out, size_t cap, size_t *out_len) {
@@ -129,16 +130,16 @@ static enum status run_command(struct load *load, const struct aof_event *event)
 }
 
 /* Other annotations, and damaged ones, change nothing. */
-static void read_position(struct bytes text, struct aof_position *out) {
+static void read_position(struct load *load, struct bytes text) {
     if (!bytes_start_with(text, JOURNAL_POSITION_PREFIX)) return;
     text = bytes_from(text, strlen(JOURNAL_POSITION_PREFIX));
     const uint8_t *colon = memchr(text.data, ':', text.len);
     if (colon == NULL) return;
     size_t id_len = (size_t)(colon - text.data);
-    struct aof_position read;
-    if (number_parse_u64(bytes_of(text.data, id_len), &read.term_id) &&
-        number_parse_u64(bytes_from(text, id_len + 1), &read.offset))
-        *out = read;
+    struct aof_position position;
+    if (number_parse_u64(bytes_of(text.data, id_len), &position.term_id) &&
+        number_parse_u64(bytes_from(text, id_len + 1), &position.offset))
+        load->aof->loaded = load->annotated = position;
 }
 
 static enum status run_events(struct load *load, struct aof_reader *reader,
@@ -147,7 +148,7 @@ static enum status run_events(struct load *load, struct aof_reader *reader,
     enum status status = STATUS_OK;
     do {
         *out_kind = aof_reader_next(reader, &event);
-        if (*out_kind == AOF_EVENT_ANNOTATION) read_position(event.text, &load->aof->loaded);
+        if (*out_kind == AOF_EVENT_ANNOTATION) read_position(load, event.text);
         if (*out_kind == AOF_EVENT_COMMAND) status = run_command(load, &event);
     } while (*out_kind > AOF_EVENT_BROKEN && status == STATUS_OK);
     return status;
@@ -187,6 +188,7 @@ static enum status cut_tail(struct load *load, const struct aof_verdict *verdict
         return STATUS_IO_ERROR;
     }
     log_warning("AOF %s loaded anyway because aof-load-truncated is enabled", load->name);
+    load->aof->loaded = load->annotated; // Only a part of the torn write follows it.
     return STATUS_OK;
 }
 

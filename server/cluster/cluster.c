@@ -7,7 +7,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "server/aof/aof.h"
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/log.h"
@@ -169,9 +168,8 @@ static void tell_facts(struct cluster *cluster) {
     bus_set_facts(cluster->bus, &facts);
 }
 
-static void tell_log_position(struct cluster *cluster) {
+static void tell_log_position(struct cluster *cluster, struct bus_log_position position) {
     _Static_assert(BUS_OFFSET_OF_SERVER == JOURNAL_OWN_OFFSET, "the offset is passed on as it is");
-    const struct bus_log_position position = bus_log_position(cluster->bus);
     struct bus_log_position *told = &cluster->log_position;
     if (position.term_id == told->term_id && position.offset == told->offset) return;
     *told = position;
@@ -184,7 +182,7 @@ enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *in
     cluster->effects.wants_debug = log_is_enabled(LOG_LEVEL_VERBOSE);
     enum bus_result result =
         bus_step(cluster->bus, input, cluster_now(), &cluster->rng, &cluster->effects);
-    tell_log_position(cluster);
+    tell_log_position(cluster, bus_log_position(cluster->bus));
     take_effects(cluster);
     replication_acknowledge_up_to(cluster->made_of.modules->replication,
                                   bus_acknowledged_stream(cluster->bus));
@@ -534,6 +532,10 @@ void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded) {
     cluster->loaded = loaded;
 }
 
+void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64_t offset) {
+    cluster->logged = (struct bus_log_position){term_id, offset};
+}
+
 bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
     static const enum bus_loaded from[] = {[CLUSTER_DATA_LOG] = BUS_LOADED_LOG,
                                            [CLUSTER_DATA_SNAPSHOT] = BUS_LOADED_SNAPSHOT,
@@ -541,11 +543,12 @@ bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
     if (!links_listen(cluster, error, cap)) return false;
     departed_delete(cluster);
     slot_moves_start(cluster->moves);
-    const struct aof_position log = aof_loaded_position(cluster->made_of.modules->aof);
     cluster_lock(cluster);
+    tell_log_position(cluster,
+                      cluster->logged); // So the journal revokes it if other writes follow.
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_DATASET_LOADED,
                                               .loaded = from[cluster->loaded],
-                                              .logged = {log.term_id, log.offset}});
+                                              .logged = cluster->logged});
     cluster->is_primary = bus_epochs_view(cluster->bus).is_primary;
     cluster_renew_certainty(cluster);
     cluster_unlock(cluster);

@@ -94,6 +94,8 @@ struct cluster *cluster_create(const struct cluster_create_options *options, cha
  * the replicas. */
 enum cluster_data { CLUSTER_DATA_LOG, CLUSTER_DATA_SNAPSHOT, CLUSTER_DATA_NONE };
 void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded);
+/* Where the append-only file ends, if it tells (aof_loaded_position). */
+void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64_t offset);
 
 /* The data are in memory, and cluster_note_loaded has said where they come from: begins to listen
  * on the bus port and to talk. Before the workers run. False: `error` names the address. */

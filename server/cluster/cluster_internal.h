@@ -84,6 +84,7 @@ enum { LINK_BUCKETS = 1024, BUS_LISTENER_MAX = 16, BUS_PORT_OFFSET = 10000 };
 struct cluster {
     struct cluster_create_options made_of;
     enum cluster_data loaded;             /* At the start. */
+    struct bus_log_position logged;       /* At the end of the loaded log. */
     struct bus_log_position log_position; /* As the journal has it. */
     const struct cluster_options *options;
 

@@ -67,6 +67,7 @@ struct journal {
     int log_database;
     uint64_t term_id;            /* See journal_set_position, */
     uint64_t told_offset;        /* also for this. */
+    bool has_position;           /* The last such annotation has a term. */
     uint64_t annotated_position; /* The log position after the last such annotation. */
     /* The last unit could have used a window. Else the next one probably can't either, and an open
      * lock is dearer to take. */
@@ -418,7 +419,10 @@ static void stamp_log(struct journal *journal) {
 }
 
 static void annotate_position(struct journal *journal) {
-    if (LIKELY(journal->term_id == 0) || !journal_is_logged(journal)) return;
+    bool revokes =
+        journal->has_position && journal_log_position(journal) != journal->annotated_position;
+    if (LIKELY(journal->term_id == 0 && !revokes) || !journal_is_logged(journal)) return;
+    journal->has_position = journal->term_id != 0;
     uint64_t offset =
         journal->told_offset == JOURNAL_OWN_OFFSET ? journal_offset(journal) : journal->told_offset;
     size_t before = journal->log.len;

@@ -267,7 +267,10 @@ Test(journal, with_a_term_each_piece_of_the_log_ends_with_its_position) {
     journal_set_position(journal, 8, 5);
     expect_log(journal, "w\r\n#POSITION:8:5\r\n");
     journal_set_position(journal, 0, 0);
+    expect_log(journal, "");
     append_set(journal, 0, "x");
-    expect_log(journal, "x\r\n");
+    expect_log(journal, "x\r\n#POSITION:0:0\r\n");
+    append_set(journal, 0, "y");
+    expect_log(journal, "y\r\n");
     journal_destroy(journal);
 }

@@ -90,6 +90,11 @@ static bool load_log(struct command_modules *modules) {
     exclusive_begin(modules->exclusive, NULL);
     dispatcher_reset_stats(modules->dispatcher); // Loading does not count.
     note_origin(modules, aof_is_empty(modules->aof) ? CLUSTER_DATA_NONE : CLUSTER_DATA_LOG);
+    const struct aof_position end = aof_loaded_position(modules->aof);
+    if (modules->cluster != NULL)
+        cluster_note_log_position(modules->cluster, end.term_id, end.offset);
+    // Replication offsets begin anew, so the one in an old dump says nothing any more.
+    if (!aof_is_empty(modules->aof)) snapshot_note_history(modules->snapshotter, false);
     is_loaded = is_loaded && aof_start(modules->aof);
     exclusive_end(modules->exclusive, NULL);
     return is_loaded;

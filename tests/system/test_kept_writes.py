@@ -186,17 +186,37 @@ def test_a_log_of_another_shard_does_not_count(lab):
     assert wait_for(lambda: read(replica), 'the replica with the data takes over', 30) == b'new'
 
 
-def test_a_primary_whose_log_has_lost_its_end_gives_way_to_a_restarted_replica(lab):
+@pytest.mark.parametrize('rest', [b'', b'*2\r\n$3\r\nDEL\r\n$1\r\nx\r\n*3\r\n$3\r\nSE'], ids=['whole', 'torn'])
+def test_a_primary_whose_log_has_lost_its_end_gives_way_to_a_restarted_replica(lab, rest):
     cluster, primary, replica = start_shard(lab, LOGGED)
     wait_for_log(replica)
     before = last_increment(primary).read_bytes()
     primary.call('SET', KEY, 'last')
     assert replica.stop() == 0
     primary.kill()
-    last_increment(primary).write_bytes(before)  # As after a power cut.
+    last_increment(primary).write_bytes(before + rest)  # As after a power cut.
     replica.start()
     primary.start()
     assert wait_for(lambda: replica.call('GET', KEY), 'the replica takes over', 30) == b'last'
+
+
+def test_a_dump_from_before_a_start_from_the_log_counts_as_old(lab):
+    cluster, primary, replica = start_shard(lab, LOGGED)
+    primary.call('SET', KEY, 'old' * 30000)  # The dump has a higher offset than all that follows.
+    primary.call('SAVE')
+    assert replica.stop() == 0
+    primary.kill()
+    primary.start()
+    wait_for(lambda: read(primary), 'it serves its log')
+    replica.start()
+    wait_for(lambda: primary.call('SET', KEY, 'last'), 'the replica confirms')
+    replica.pause()
+    primary.kill()
+    primary.options['appendonly'] = 'no'
+    primary.write_conf()
+    primary.start()
+    replica.resume()
+    assert wait_for(lambda: read(replica) or read(primary), 'one of them serves', 30) == b'last'
 
 
 def test_a_position_counts_only_at_the_end_of_a_log(lab):

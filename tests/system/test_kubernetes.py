@@ -1,12 +1,16 @@
 """The cluster of scripts/kubernetes: forms by itself, survives restarts and new addresses, grows and shrinks."""
+import collections
+import contextlib
+import itertools
 import os
 import signal
+import threading
 
 import pytest
 
 import box
 from harness import DUNLIN_CLI, is_stand_in, run, slots_picture, wait_for
-from resp import Connection, ReplyError, slot_of
+from resp import Closed, Connection, ReplyError, slot_of
 
 pytest.importorskip('yaml')
 import pods  # noqa: E402
@@ -57,6 +61,29 @@ def call(running, *words):
     raise AssertionError('too many redirections')
 
 
+@contextlib.contextmanager
+def writing(running, keys):
+    """Increments a counter for each key, again and again. Gives the number of answers for each."""
+    counted = collections.Counter()
+    is_over = threading.Event()
+
+    def write():
+        for turn, key in enumerate(itertools.cycle(keys)):
+            if is_over.wait(0.005):
+                return
+            with contextlib.suppress(OSError, Closed, ReplyError, AssertionError):
+                call([running[turn % len(running)]], 'INCR', 'count:' + key)
+                counted[key] += 1
+
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        yield counted
+    finally:
+        is_over.set()
+        thread.join(30)
+
+
 def test_the_life_of_a_cluster(network):
     network.scale(6)
     running = network.pods
@@ -81,11 +108,14 @@ def test_the_life_of_a_cluster(network):
 
     # A rolling restart, as `kubectl rollout restart` does it: the next pod's turn comes when this one is ready. A primary hands
     # over before it ends.
-    pod = next(pod for pod in reversed(running) if pod.call('ROLE')[0] == b'master')
-    pod.stop()
-    pod.start()
+    with writing(running, keys) as counted:
+        for pod in reversed(running):
+            pod.stop()
+            pod.start()
+            wait_for(lambda: pod.is_ready() and pod.call('ROLE')[0] == b'slave', 'it is ready, and follows who has its slots', 60)
     wait_formed(running)
-    wait_for(lambda: pod.call('ROLE')[0] == b'slave', 'it follows who has its slots')
+    for key in keys:
+        assert 0 < counted[key] <= int(call(running, 'GET', 'count:' + key)), 'no answered write is lost'
     for key in keys:
         assert call(running, 'GET', key) == key.encode()
 
