@@ -147,10 +147,14 @@ static void login(const struct acl *acl, struct session *session, const struct a
     session->access = access_of(acl, session);
 }
 
-void acl_login_by_certificate(struct acl *acl, struct session *session, struct bytes user) {
+bool acl_user_is_on(struct acl *acl, struct bytes user) {
     const struct acl_user *found = acl_find(acl, user);
-    if (found != NULL && found->is_on) {
-        login(acl, session, found);
+    return found != NULL && found->is_on;
+}
+
+void acl_login_by_certificate(struct acl *acl, struct session *session, struct bytes user) {
+    if (acl_user_is_on(acl, user)) {
+        login(acl, session, acl_find(acl, user));
     } else {
         denial_log_add(acl, session, DENIAL_CERTIFICATE, ACCESS_AT_TOP, bytes_of_text(""), user);
     }

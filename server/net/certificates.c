@@ -1,8 +1,14 @@
 #include "server/net/certificates.h"
 
+#include <dirent.h>
+#include <fcntl.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
+
+#define XXH_INLINE_ALL
+#include <xxhash.h>
 
 #include "server/base/clock.h"
 #include "server/base/log.h"
@@ -22,6 +28,7 @@ struct certificates {
     /* Used only by the thread that ticks. */
     uint64_t loaded_ms;
     uint64_t warned_ms;
+    uint64_t stamp; /* stamp_files before they were loaded. */
 };
 
 struct certificates *certificates_create(void) {
@@ -94,10 +101,36 @@ static bool create_contexts(const struct tls_options *options, struct tls_contex
     return out[CERTIFICATES_FOR_CONNECTING] != NULL;
 }
 
+/* Follows links: Kubernetes replaces a secret by changing one. */
+static uint64_t stamp_file(int folder, const char *name) {
+    struct stat status;
+    if (fstatat(folder, name, &status, 0) != 0) return 0;
+    const uint64_t facts[] = {status.st_dev, status.st_ino, (uint64_t)status.st_size,
+                              (uint64_t)status.st_ctim.tv_sec, (uint64_t)status.st_ctim.tv_nsec};
+    return XXH3_64bits(facts, sizeof(facts));
+}
+
+/* A number that changes when one of the files does. */
+static uint64_t stamp_files(const struct tls_options *options) {
+    const char *const names[] = {options->certificate_file,        options->key_file,
+                                 options->client_certificate_file, options->client_key_file,
+                                 options->dh_params_file,          options->ca_file};
+    uint64_t stamp = 0;
+    for (size_t i = 0; i < ARRAY_COUNT(names); i++)
+        stamp += names[i] == NULL ? 0 : stamp_file(AT_FDCWD, names[i]);
+    DIR *folder = opendir(options->ca_folder);
+    if (folder == NULL) return stamp;
+    for (struct dirent *entry; (entry = readdir(folder)) != NULL;)
+        stamp += entry->d_name[0] == '.' ? 0 : stamp_file(dirfd(folder), entry->d_name);
+    closedir(folder);
+    return stamp;
+}
+
 bool certificates_load(struct certificates *certificates, const struct tls_options *options,
                        char *error, size_t cap) {
     struct tls_context *contexts[USE_COUNT] = {0};
     struct tls_context *before[USE_COUNT];
+    uint64_t stamp = stamp_files(options);
     if (!create_contexts(options, contexts, error, cap)) {
         unref_all(contexts);
         return false;
@@ -109,6 +142,7 @@ bool certificates_load(struct certificates *certificates, const struct tls_optio
     unref_all(before);
     certificates->loaded_ms = clock_monotonic_ms();
     certificates->warned_ms = 0;
+    certificates->stamp = stamp;
     return true;
 }
 
@@ -145,6 +179,9 @@ void certificates_describe(struct certificates *certificates, struct certificate
 
 static void warn_of(const char *what, bool is_there, const struct tls_certificate *certificate) {
     int64_t left_s = certificate->not_after_s - (int64_t)(clock_wall_ms() / 1000);
+    if (is_there && certificate->not_before_s > (int64_t)(clock_wall_ms() / 1000))
+        log_warning("TLS: the %s (serial %s) is not valid yet: connections fail", what,
+                    certificate->serial);
     if (!is_there || left_s >= (int64_t)WARN_DAYS * DAY_S) return;
     if (left_s < 0) {
         log_warning("TLS: the %s (serial %s) has expired: connections fail", what,
@@ -173,8 +210,6 @@ static void reload(struct certificates *certificates, const struct tls_options *
     certificates_describe(certificates, &before);
     if (!certificates_load(certificates, options, error, sizeof(error)))
         log_warning("TLS: certificates are not reloaded, those of before stay: %s", error);
-    // Also set after a failure, to try again at the next interval.
-    certificates->loaded_ms = clock_monotonic_ms();
     certificates_describe(certificates, &now);
     if (strcmp(before.server.serial, now.server.serial) == 0) {
         certificates->warned_ms = warned_ms;
@@ -188,8 +223,11 @@ void certificates_tick(struct certificates *certificates, const struct tls_optio
     if (!tls_is_in_use(options)) return;
     uint64_t now_ms = clock_monotonic_ms();
     uint64_t interval_ms = options->reload_interval_s * 1000;
-    if (interval_ms != 0 && now_ms - certificates->loaded_ms >= interval_ms)
-        reload(certificates, options);
+    if (interval_ms != 0 && now_ms - certificates->loaded_ms >= interval_ms) {
+        certificates->loaded_ms = now_ms;
+        // Loading takes long with many CAs, and clients can't resume their sessions after it.
+        if (stamp_files(options) != certificates->stamp) reload(certificates, options);
+    }
     if (certificates->warned_ms != 0 && now_ms - certificates->warned_ms < (uint64_t)DAY_S * 1000)
         return;
     certificates->warned_ms = now_ms;

@@ -27,6 +27,7 @@ enum {
     LAST_WORDS_ROOM = 256,
     TRUSTED_BYTES = 1 << 20, /* when twice what has arrived, and so much more, would complete it. */
     PIECES_A_WRITE = 64,
+    URIS_MAX = 32,            /* Of a certificate. Each look decodes all of them. */
     FEED_WRITE_MAX = 1 << 18, /* Bytes sent to one replica in a turn. */
     /* A client uses the ring after so many short reads in a row. Long input is read straight to its
      * place, and a connection for one request is not worth the ring's setup. */
@@ -136,6 +137,14 @@ static void name_peers(struct client *client, bool is_unix) {
         socket_format(&address, session->local, sizeof(session->local));
 }
 
+/* The first URI of the certificate that names a user. If none does, the first one, for ACL LOG. */
+static bool find_uri(struct acl *acl, const struct tls_stream *tls, char *out, size_t cap) {
+    for (unsigned i = 0; i < URIS_MAX && tls_stream_peer_uri(tls, i, out, cap); i++) {
+        if (acl_user_is_on(acl, bytes_of_text(out))) return true;
+    }
+    return tls_stream_peer_uri(tls, 0, out, cap);
+}
+
 static void login_by_certificate(struct client *client) {
     struct network *network = client->worker->network;
     const struct tls_stream *tls = transport_tls(&client->transport);
@@ -144,7 +153,7 @@ static void login_by_certificate(struct client *client) {
     if (network->options->tls.auth_clients_user == CERTIFICATE_COMMON_NAME)
         is_named = tls_stream_peer_common_name(tls, name, sizeof(name));
     if (network->options->tls.auth_clients_user == CERTIFICATE_URI)
-        is_named = tls_stream_peer_uri(tls, name, sizeof(name));
+        is_named = find_uri(network->modules->acl, tls, name, sizeof(name));
     if (is_named)
         acl_login_by_certificate(network->modules->acl, &client->session, bytes_of_text(name));
 }

@@ -18,7 +18,9 @@ enum {
     CROWDED_MAX_MS = 1000, /* For a handshake while other clients wait. */
     AT_ONCE = 512,         /* Number of handshakes at the same time: each takes some 30 KB. */
     TICK_MS = 100,
-    TLS_HELLO = 0x16, /* The first byte of a TLS client. */
+    TLS_HELLO = 0x16,        /* The first byte of a TLS client. */
+    RECORD_HEADER_BYTES = 5, /* The last two are the length. */
+    RECORD_MAX = 16384,
     LINK_MAX_MS = 10000,
 };
 
@@ -28,8 +30,9 @@ struct guest {
     struct guest *next; /* In the order of arrival. */
     struct guest **link;
     uint64_t since_ms;
-    bool has_begun; /* Its first message has arrived. */
-    bool waits;     /* Waits until one of the current handshakes has ended. */
+    int awaited_bytes; /* The socket has its next event when so many are there; 0: with any. */
+    bool has_begun;    /* Its first message has arrived. */
+    bool waits;        /* Waits until one of the current handshakes has ended. */
     greeter_done *greeted;
     void *arg;
 };
@@ -90,8 +93,23 @@ static void shake_hands(struct guest *guest) {
     }
 }
 
+/* True while a part of the first record is missing. Such a client takes no place from others. An event
+ * without the awaited bytes is the end of the connection, which the handshake reports. */
+static bool await_hello(struct guest *guest) {
+    const int fd = guest->transport.fd;
+    uint8_t header[RECORD_HEADER_BYTES];
+    int unread = socket_peek_all(fd, header, sizeof(header));
+    int wanted =
+        RECORD_HEADER_BYTES + (unread < RECORD_HEADER_BYTES ? 0 : header[3] << 8 | header[4]);
+    bool waits = unread < wanted && unread >= guest->awaited_bytes &&
+                 wanted <= RECORD_HEADER_BYTES + RECORD_MAX;
+    if (waits || guest->awaited_bytes != 0) socket_await_bytes(fd, waits ? wanted : 1);
+    guest->awaited_bytes = waits ? wanted : 0;
+    return waits;
+}
+
 /* The client's first byte has arrived. */
-static void begin(struct guest *guest) {
+static void begin(struct guest *guest, bool has_waited) {
     struct greeter *greeter = guest->greeter;
     int first = socket_peek(guest->transport.fd);
     if (first < 0) {
@@ -102,6 +120,7 @@ static void begin(struct guest *guest) {
         refuse_plain(guest);
         return;
     }
+    if (!has_waited && await_hello(guest)) return;
     if (greeter->begun_count == AT_ONCE) {
         guest->waits = true;
         greeter->waiting_count++;
@@ -128,7 +147,7 @@ static void on_ready(struct ev_loop *ev, ev_io *watcher, int events) {
     if (guest->has_begun) {
         shake_hands(guest);
     } else {
-        begin(guest);
+        begin(guest, false);
     }
 }
 
@@ -143,15 +162,16 @@ static void on_tick(void *arg) {
         uint64_t max_ms = is_crowded ? CROWDED_MAX_MS : greeter->handshake_max_ms;
         // While its bytes are here, or others go first, it is not the client that takes long.
         bool is_slow = !guest->waits && now_ms - guest->since_ms > max_ms &&
-                       socket_peek(guest->transport.fd) < 0;
+                       (guest->awaited_bytes != 0 || socket_peek(guest->transport.fd) < 0);
         if (is_slow) {
             log_refusal(guest, "the client takes too long");
+            socket_discard(guest->transport.fd, guest->awaited_bytes);
             leave(guest, NULL);
         } else if (guest->waits && greeter->begun_count < AT_ONCE) {
             guest->waits = false;
             greeter->waiting_count--;
             guest->since_ms = now_ms;
-            begin(guest);
+            begin(guest, true);
         }
     }
 }

@@ -145,6 +145,9 @@ ssize_t secure_read(struct transport *transport, void *out, size_t cap) {
         if (UNLIKELY(tls_stream_has_input(secure->tls))) set_timer(transport, 0);
         return (ssize_t)len;
     }
+    const char *remark = tls_stream_take_remark(secure->tls);
+    if (remark != NULL)
+        log_write_of_strangers(LOG_LEVEL_WARNING, "TLS: peer %s: %s", secure->peer, remark);
     if (progress == TLS_CLOSED) return 0;
     errno = progress == TLS_FAILED ? failure(transport) : EAGAIN;
     return -1;

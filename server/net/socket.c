@@ -6,6 +6,7 @@
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -163,6 +164,21 @@ void socket_say(int fd, const char *text) {
 int socket_peek(int fd) {
     uint8_t first;
     return recv(fd, &first, 1, MSG_PEEK | MSG_DONTWAIT) == 1 ? first : -1;
+}
+
+int socket_peek_all(int fd, void *out, size_t cap) {
+    ssize_t len = recv(fd, out, cap, MSG_PEEK | MSG_DONTWAIT);
+    if (len < (ssize_t)cap) return len < 0 ? 0 : (int)len;
+    int unread = 0;
+    return ioctl(fd, FIONREAD, &unread) == 0 ? unread : (int)len;
+}
+
+void socket_await_bytes(int fd, int count) {
+    set_option(fd, SOL_SOCKET, SO_RCVLOWAT, count);
+}
+
+void socket_discard(int fd, int count) {
+    if (count > 0) (void)recv(fd, NULL, (size_t)count, MSG_TRUNC | MSG_DONTWAIT);
 }
 
 bool socket_find_group(const char *name, gid_t *out) {

@@ -41,6 +41,12 @@ ssize_t socket_send(int fd, const struct iovec *pieces, int count);
 void socket_say(int fd, const char *text);
 /* Returns the next byte without removing it; -1: there is none, and none will come. */
 int socket_peek(int fd);
+/* Copies up to `cap` bytes without removing them. Returns how many have arrived in all. */
+int socket_peek_all(int fd, void *out, size_t cap);
+/* The socket counts as readable only with so many bytes, or at its end. 1 is the usual. */
+void socket_await_bytes(int fd, int count);
+/* Drops up to `count` bytes that have arrived over TCP. With unread bytes a close is a reset. */
+void socket_discard(int fd, int count);
 
 /* Looks up the number of a group. False with errno set: EINVAL if there is no group with this
  * name. */

@@ -182,8 +182,8 @@ const struct option tls_option_rows[] = {
         .field = OPTION_SECONDS(struct network_options, tls.reload_interval_s),
         .range = {.initial = 0, .min = 0, .max = INT32_MAX},
         .live = true,
-        .doc = "Seconds after which the files of certificates and keys are read anew, as SIGHUP "
-               "and CONFIG SET do; 0: never. Connections that live are left alone.",
+        .doc = "Seconds after which the files of certificates and keys are read anew if one has "
+               "changed; 0: never. Connections that live are left alone.",
     },
 };
 const uint32_t tls_option_count = ARRAY_COUNT(tls_option_rows);

@@ -54,11 +54,12 @@ bool tls_certificate_common_name(const X509 *certificate, char *out, size_t cap)
     return copy_text(X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, index)), out, cap);
 }
 
-bool tls_certificate_uri(const X509 *certificate, char *out, size_t cap) {
+bool tls_certificate_uri(const X509 *certificate, unsigned index, char *out, size_t cap) {
     GENERAL_NAMES *names = X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
     const GENERAL_NAME *uri = NULL;
     for (int i = 0; i < sk_GENERAL_NAME_num(names) && uri == NULL; i++) {
-        if (sk_GENERAL_NAME_value(names, i)->type == GEN_URI) uri = sk_GENERAL_NAME_value(names, i);
+        if (sk_GENERAL_NAME_value(names, i)->type == GEN_URI && index-- == 0)
+            uri = sk_GENERAL_NAME_value(names, i);
     }
     bool is_found = uri != NULL && copy_text(uri->d.uniformResourceIdentifier, out, cap);
     GENERAL_NAMES_free(names);

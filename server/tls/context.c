@@ -152,6 +152,7 @@ static bool use_protocols(struct builder *builder) {
     const char *rest = builder->settings->protocols;
     SSL_CTX *ssl = builder->context->ssl;
     if (!is_given(rest)) return SSL_CTX_set_min_proto_version(ssl, TLS1_2_VERSION) == 1;
+    if (rest[strspn(rest, " ")] == '\0') return fail(builder, "no protocol is named");
     uint64_t refused = SSL_OP_NO_TLSv1 | SSL_OP_NO_TLSv1_1 | SSL_OP_NO_TLSv1_2 | SSL_OP_NO_TLSv1_3;
     for (rest += strspn(rest, " "); *rest != '\0'; rest += strspn(rest, " ")) {
         size_t len = strcspn(rest, " ");

@@ -21,9 +21,11 @@ struct tls_stream {
     struct tls_socket socket;
     bool is_established;
     bool peer_is_plain;
-    bool uses_kernel;      /* The kernel encrypts what is sent. */
-    bool cannot_write;     /* The peer has gone. What it has sent before can still be read. */
-    bool has_untold_end;   /* `end` was found by a read that had data to return first. */
+    bool uses_kernel;  /* The kernel encrypts what is sent. */
+    bool cannot_write; /* The peer has gone. What it has sent before can still be read. */
+    /* A read that had data to return first has found `end`, or has to write before it goes on. */
+    bool has_untold_outcome;
+    const char *remark;    /* See tls_stream_take_remark. */
     size_t sealed_len;     /* Bytes in the kept record: reported as written when it is sent. */
     enum tls_progress end; /* TLS_CLOSED or TLS_FAILED; TLS_DONE while there is none. */
     char *error;           /* NULL: nothing went wrong. */
@@ -90,6 +92,8 @@ static COLD enum tls_progress end_by_socket(struct tls_stream *stream) {
     if (error != 0) return fail(stream, "%s", strerrordesc_np(error));
     if (!stream->is_established)
         return fail(stream, "the peer closed the connection during the handshake");
+    if (SSL_has_pending(stream->ssl))
+        stream->remark = "it closed the connection in the middle of a record";
     ERR_clear_error();
     return stream->end = TLS_CLOSED;
 }
@@ -136,6 +140,12 @@ static void attach_socket(struct tls_stream *stream) {
     SSL_set_bio(stream->ssl, bio, kernel_bio);
 }
 
+static void note_alert(const SSL *ssl, int where, int alert) {
+    struct tls_stream *stream = SSL_get_app_data(ssl);
+    if (where == SSL_CB_WRITE_ALERT && (alert & 0xff) == SSL_AD_NO_RENEGOTIATION)
+        stream->remark = "it asked for a renegotiation, which is refused";
+}
+
 static struct tls_stream *create(struct tls_context *context, int fd) {
     struct tls_stream *stream = mem_alloc(sizeof(*stream));
     *stream = (struct tls_stream){
@@ -145,6 +155,8 @@ static struct tls_stream *create(struct tls_context *context, int fd) {
         .end = TLS_DONE,
     };
     ASSERT(stream->ssl != NULL);
+    SSL_set_app_data(stream->ssl, stream);
+    SSL_set_info_callback(stream->ssl, note_alert);
     attach_socket(stream);
     return stream;
 }
@@ -206,8 +218,7 @@ static void look_ahead(struct tls_stream *stream) {
     size_t len;
     stream->socket.may_not_wait = true;
     int result = SSL_peek_ex(stream->ssl, &byte, 1, &len);
-    if (result <= 0) (void)progress_after(stream, result); /* An end stays in `end`. */
-    stream->has_untold_end = stream->end != TLS_DONE;
+    stream->has_untold_outcome = result <= 0 && progress_after(stream, result) != TLS_WANTS_READ;
     stream->socket.may_not_wait = false;
 }
 
@@ -226,7 +237,7 @@ enum tls_progress tls_stream_handshake(struct tls_stream *stream) {
 enum tls_progress tls_stream_read(struct tls_stream *stream, void *out, size_t cap,
                                   size_t *out_len) {
     ASSERT(cap > 0);
-    stream->has_untold_end = false;
+    stream->has_untold_outcome = false;
     if (stream->end != TLS_DONE) return stream->end;
     forget_old_errors();
     size_t total = 0;
@@ -243,7 +254,7 @@ enum tls_progress tls_stream_read(struct tls_stream *stream, void *out, size_t c
     if (progress == TLS_DONE)
         look_ahead(stream);
     else
-        stream->has_untold_end = stream->end != TLS_DONE;
+        stream->has_untold_outcome = progress != TLS_WANTS_READ;
     *out_len = total;
     return TLS_DONE;
 }
@@ -311,13 +322,19 @@ enum tls_progress tls_stream_write(struct tls_stream *stream, struct bytes bytes
 }
 
 bool tls_stream_has_input(const struct tls_stream *stream) {
-    return stream->has_untold_end || SSL_pending(stream->ssl) > 0;
+    return stream->has_untold_outcome || SSL_pending(stream->ssl) > 0;
 }
 
 /* --- About a stream --------------------------------------------------------------------------- */
 
 const char *tls_stream_error(const struct tls_stream *stream) {
     return stream->error == NULL ? "nothing went wrong" : stream->error;
+}
+
+const char *tls_stream_take_remark(struct tls_stream *stream) {
+    const char *remark = stream->remark;
+    stream->remark = NULL;
+    return remark;
 }
 
 bool tls_stream_peer_is_plain(const struct tls_stream *stream) {
@@ -335,9 +352,9 @@ bool tls_stream_peer_common_name(const struct tls_stream *stream, char *out, siz
     return certificate != NULL && tls_certificate_common_name(certificate, out, cap);
 }
 
-bool tls_stream_peer_uri(const struct tls_stream *stream, char *out, size_t cap) {
+bool tls_stream_peer_uri(const struct tls_stream *stream, unsigned index, char *out, size_t cap) {
     const X509 *certificate = checked_certificate(stream);
-    return certificate != NULL && tls_certificate_uri(certificate, out, cap);
+    return certificate != NULL && tls_certificate_uri(certificate, index, out, cap);
 }
 
 const char *tls_stream_protocol(const struct tls_stream *stream) {

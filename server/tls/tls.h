@@ -109,7 +109,7 @@ MUST_USE enum tls_progress tls_stream_read(struct tls_stream *stream, void *out,
 MUST_USE enum tls_progress tls_stream_write(struct tls_stream *stream, struct bytes bytes,
                                             size_t *out_len);
 
-/* The next read has an outcome without the socket: data, or an end. No event of the socket will
+/* The next read has an outcome without the socket: data, an end, or TLS_WANTS_WRITE. No event of the socket will
  * tell of it. */
 bool tls_stream_has_input(const struct tls_stream *stream);
 
@@ -121,10 +121,14 @@ const char *tls_stream_error(const struct tls_stream *stream);
  * say so in plain words, as in "-ERR this port speaks TLS". */
 bool tls_stream_peer_is_plain(const struct tls_stream *stream);
 
-/* Common name and first URI (subjectAltName) of the peer's certificate. False: it has none that was
+/* What a read has noticed of the peer that was no failure but is worth a line in the log, once: "it
+ * asked for a renegotiation, which is refused". NULL: nothing. */
+const char *tls_stream_take_remark(struct tls_stream *stream);
+
+/* Common name and index-th URI (subjectAltName) of the peer's certificate. False: it has none that was
  * checked, or it does not fit into `cap` bytes. */
 bool tls_stream_peer_common_name(const struct tls_stream *stream, char *out, size_t cap);
-bool tls_stream_peer_uri(const struct tls_stream *stream, char *out, size_t cap);
+bool tls_stream_peer_uri(const struct tls_stream *stream, unsigned index, char *out, size_t cap);
 const char *tls_stream_protocol(const struct tls_stream *stream); /* "TLSv1.3" */
 const char *tls_stream_cipher(const struct tls_stream *stream);   /* "TLS_AES_256_GCM_SHA384" */
 bool tls_stream_uses_kernel(const struct tls_stream *stream);     /* For what it sends. */

@@ -44,7 +44,7 @@ void tls_certificate_read(X509 *certificate, struct tls_certificate *out);
 
 /* False: there is none, or it does not fit into `cap` bytes. */
 bool tls_certificate_common_name(const X509 *certificate, char *out, size_t cap);
-bool tls_certificate_uri(const X509 *certificate, char *out, size_t cap);
+bool tls_certificate_uri(const X509 *certificate, unsigned index, char *out, size_t cap);
 
 /* The reason of an entry of OpenSSL's error queue, for people. Never NULL. */
 const char *tls_reason(unsigned long error);

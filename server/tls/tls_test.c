@@ -484,10 +484,10 @@ Test(tls, knows_a_checked_peer_by_name) {
         bool is_known = checks[i] == TLS_PEER_REQUIRED;
         cr_assert_eq(tls_stream_peer_common_name(pair.server, name, sizeof(name)), is_known);
         if (is_known) cr_assert_str_eq(name, "client");
-        cr_assert_eq(tls_stream_peer_uri(pair.server, name, sizeof(name)), is_known);
+        cr_assert_eq(tls_stream_peer_uri(pair.server, 0, name, sizeof(name)), is_known);
         if (is_known) cr_assert_str_eq(name, "urn:dunlin:client");
         cr_assert_not(tls_stream_peer_common_name(pair.server, name, 6)); // Too small for it.
-        cr_assert_not(tls_stream_peer_uri(pair.client, name, sizeof(name)));
+        cr_assert_not(tls_stream_peer_uri(pair.client, 0, name, sizeof(name)));
         pair_close(&pair);
     }
 }
@@ -620,6 +620,26 @@ Test(tls, a_read_ends_although_the_peer_only_changes_keys) {
     key_changer_close(&changer);
 }
 
+/* The answer to a change of keys finds the socket full, and requests behind it are read already. */
+Test(tls, a_read_that_has_to_write_is_not_forgotten) {
+    struct key_changer changer = key_changer_connect();
+    while (send(changer.server_fd, "x", 1, 0) == 1) {
+    }
+    for (int i = 0; i < 3; i++) {
+        cr_assert_eq(SSL_key_update(changer.client, SSL_KEY_UPDATE_REQUESTED), 1);
+        SSL_write(changer.client, "PING", 4);
+    }
+    deliver(&changer);
+    char text[64];
+    size_t len = 0;
+    cr_assert_eq(tls_stream_read(changer.server, text, sizeof(text), &len), TLS_DONE);
+    if (len < 12) { /* Some versions of OpenSSL answer only with their next data. */
+        cr_assert(tls_stream_has_input(changer.server));
+        expect_read(changer.server, TLS_WANTS_WRITE);
+    }
+    key_changer_close(&changer);
+}
+
 /* A client that renegotiates makes the server work for little. Only OpenSSL itself can ask for it,
  * and only up to TLS 1.2. */
 Test(tls, does_not_negotiate_twice) {
@@ -643,6 +663,8 @@ Test(tls, does_not_negotiate_twice) {
     int result = SSL_do_handshake(client);
     cr_assert_eq(SSL_get_error(client, result), SSL_ERROR_WANT_READ);
     expect_read(server, TLS_WANTS_READ);
+    expect_text(tls_stream_take_remark(server), "renegotiation");
+    cr_assert_null(tls_stream_take_remark(server));
     result = SSL_do_handshake(client);
     cr_assert_eq(SSL_get_error(client, result), SSL_ERROR_SSL);
     cr_assert_eq(ERR_GET_REASON(ERR_peek_error()), SSL_R_NO_RENEGOTIATION);

@@ -1,4 +1,5 @@
 """The server over TLS: clients, replication and the cluster bus, with redis-server 7.0 as peer; and everything that goes wrong."""
+import contextlib
 import os
 import signal
 import socket
@@ -248,9 +249,43 @@ def test_a_certificate_names_its_user(lab):
     with Encrypted(node.tls_port) as connection:
         assert connection.call('ACL', 'WHOAMI') == b'client'
     node.call('CONFIG', 'SET', 'tls-auth-clients-user', 'URI')
-    node.call('ACL', 'SETUSER', tls_files.CLIENT_URI, 'on', '+@all')
+    for uri in (tls_files.SECOND_URI, tls_files.CLIENT_URI):
+        node.call('ACL', 'SETUSER', uri, 'on', '+@all')
+        with Encrypted(node.tls_port) as connection:
+            assert connection.call('ACL', 'WHOAMI').decode() == uri
+
+
+def test_files_that_stay_the_same_are_not_read_anew(lab):
+    node = secure_node(lab, **{'tls-auto-reload-interval': 1})
+    tls = identity()
+
+    def ping(session):
+        with tls.wrap_socket(socket.create_connection(('127.0.0.1', node.tls_port), 10), server_hostname='localhost',
+                             session=session) as connection:
+            connection.sendall(b'PING\r\n')
+            assert connection.recv(7) == b'+PONG\r\n'
+            return connection.session, connection.session_reused
+
+    session, _ = ping(None)
+    time.sleep(2.2)  # The server looks at the files, and nothing shows that.
+    assert ping(session)[1], 'new certificates would end the sessions'
+
+
+def test_a_record_that_is_cut_off_is_named_in_the_log(lab):
+    node = secure_node(lab)
     with Encrypted(node.tls_port) as connection:
-        assert connection.call('ACL', 'WHOAMI').decode() == tls_files.CLIENT_URI
+        assert connection.call('PING') == b'PONG'
+        os.write(connection.socket.fileno(), b'\x17\x03\x03\x00\x20half')
+    log_has(node, 'it closed the connection in the middle of a record')
+
+
+def test_a_script_is_told_the_ports_of_its_caller(lab):
+    node = secure_node(lab, **{'cluster-enabled': 'yes'})
+    node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    script = "return redis.call('cluster', 'slots')[1][3][2]"
+    assert node.call('EVAL', script, 0) == node.port
+    with Encrypted(node.tls_port) as connection:
+        assert connection.call('EVAL', script, 0) == node.tls_port
 
 
 def test_a_script_that_runs_for_long_answers_encrypted_clients(lab):
@@ -334,17 +369,31 @@ def test_a_handshake_has_as_long_as_the_operator_says(lab):
 def test_who_never_ends_the_handshake_is_closed(lab):
     """While others wait: here they are more than may shake hands at once."""
     node = secure_node(lab)
-    half = client_hello()[:-1]
+    hello = client_hello()
     crowd = [socket.create_connection(('127.0.0.1', node.tls_port), 10) for _ in range(520)]
     try:
         for each in crowd:
-            each.sendall(half)
+            each.sendall(hello)
         with Encrypted(node.tls_port, timeout=30) as connection:
             assert connection.call('PING') == b'PONG'
         log_has(node, 'the client takes too long')
     finally:
         for each in crowd:
             each.close()
+
+
+def test_who_has_not_said_hello_in_full_takes_no_place(lab):
+    node = secure_node(lab, **{'tls-handshake-timeout': 60})
+    hello = client_hello()
+    with contextlib.ExitStack() as crowd:
+        for number in range(520):
+            each = crowd.enter_context(socket.create_connection(('127.0.0.1', node.tls_port), 10))
+            each.sendall(hello[:number % 8 + 1])
+        with Encrypted(node.tls_port, timeout=30) as connection:
+            assert connection.call('PING') == b'PONG'
+        assert 'takes too long' not in node.log_text(), 'nobody had to make room'
+        each.sendall(hello[8:])
+        assert each.recv(1) == b'\x16'
 
 
 def test_handshakes_step_back_behind_a_server_that_is_nice_itself(lab):

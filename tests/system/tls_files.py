@@ -4,7 +4,7 @@
 Makes the certificates that tests of TLS use, good and bad ones, in FOLDER. The build does it for the unit tests; system
 tests ask for `folder()`.
 
-  ca, server, client   as scripts/certificates.py makes them; the client's has a URI, too
+  ca, server, client   as scripts/certificates.py makes them; the client's has two URIs, too
   other-ca, stranger   an authority that nobody trusts, and a certificate of it
   expired, future      for localhost, valid until 2001 and from 2090 on
   elsewhere            for the host elsewhere.example only
@@ -27,6 +27,7 @@ import certificates as maker  # noqa: E402
 
 PASSPHRASE = 'open sesame'
 CLIENT_URI = 'urn:dunlin:client'
+SECOND_URI = 'urn:dunlin:second'
 
 
 def year(number):
@@ -52,7 +53,7 @@ def make_all(folder):
     os.makedirs(folder, exist_ok=True)
     maker.make(folder, 'ca')
     maker.make(folder, 'server', 'ca', maker.LOCAL)
-    maker.make(folder, 'client', 'ca', ['URI:' + CLIENT_URI])
+    maker.make(folder, 'client', 'ca', ['URI:' + CLIENT_URI, 'URI:' + SECOND_URI])
     maker.make(folder, 'other-ca')
     maker.make(folder, 'stranger', 'other-ca', maker.LOCAL)
     maker.make(folder, 'expired', 'ca', maker.LOCAL, start=year(2000), end=year(2001))
