@@ -14,6 +14,7 @@ DUNLIN_BUILD names the build folder.
 import argparse
 import ctypes
 import os
+import shutil
 import statistics
 import sys
 import time
@@ -100,7 +101,8 @@ def main():
     what.add_argument('--half', type=int, default=0, metavar='PRIMARIES')
     what.add_argument('--idle', type=int, default=0, metavar='NODES')
     options = arguments.parse_args()
-    servers, unit = [DUNLIN_SERVER, *options.server], '%' if options.idle else 's'
+    servers = [DUNLIN_SERVER, *(shutil.which(server) or server for server in options.server)]
+    unit = '%' if options.idle else 's'
     rounds = []
     for _ in range(options.rounds):
         rounds.append(in_lab(idle_percents, options, servers) if options.idle
