@@ -93,7 +93,7 @@ Test(terms, a_restarted_primary_waits_for_later_data_whatever_the_offsets) {
 
 Test(terms, a_primary_compares_its_log_by_the_position_at_its_end) {
     static const struct {
-        uint32_t log_term;
+        uint64_t log_term;
         uint64_t its_offset;
         bool waits;
     } cases[] = {{1024, 251, true}, {1024, 250, false}, {1025, 900, false}, {0, 250, true}};
