@@ -6,7 +6,8 @@
  */
 #include "clusterbus/bus_internal.h"
 
-#define LEASE_PARTS 32u    /* The lease is exact to this part of the node timeout. */
+#define LEASE_PARTS 32u /* The lease is exact to this part of the node timeout. */
+#define STRANGER_PING_MS 1000u
 #define DEPARTURE_MS 1000u /* Older answers don't let a replica leave its shard. */
 
 /* Also while no replica is known: one that has just begun to follow me acknowledges writes before the
@@ -176,10 +177,12 @@ static bool knows_my_role(const struct bus *bus, const struct node *voter) {
            voter->in_link != NULL && voter->answered_ms >= voter->in_link->created_ms;
 }
 
-/* A voter that has not connected yet must hear of me from others first. */
+/* The answer of a voter that has not connected yet does not count. It is asked now and then all the
+ * same, because its gossip helps the nodes of a new cluster to find each other. */
 bool newcomer_must_ask(const struct bus *bus, const struct node *node) {
     return bus->facts.awaits_proof_mono_ms != 0 && newcomer_is_unknown(bus) &&
-           node_is_voting(bus, node) && node->in_link != NULL && !knows_my_role(bus, node);
+           node_is_voting(bus, node) && !knows_my_role(bus, node) &&
+           (node->in_link != NULL || bus->now_ms - node->answered_ms >= STRANGER_PING_MS);
 }
 
 void newcomer_count_answers(struct bus *bus) {

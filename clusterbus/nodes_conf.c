@@ -432,6 +432,7 @@ static void settle(struct bus *bus) {
     struct node *me = bus->myself;
     me->ping_sent_ms = me->pong_received_ms = 0;
     bus->has_old_ip = true;
+    node_drop_flags(me, BUS_NODE_HANDSHAKE); /* Such nodes are not saved. */
     if (!node_is(me, BUS_NODE_REPLICA)) node_add_flags(me, BUS_NODE_PRIMARY);
     for (uint32_t i = 0; i < bus->node_count; i++) {
         struct node *node = bus->nodes[i];

@@ -53,6 +53,14 @@ Test(nodes_conf, the_own_line_may_be_anywhere) {
     buffer_deinit(&written);
 }
 
+Test(nodes_conf, the_own_line_is_saved_whatever_its_flags_were) {
+    struct buffer written = {0};
+    cr_assert_eq(load(A40 " :7000@17000 myself,master,handshake - 0 0 1 connected\n", &written),
+                 STATUS_OK);
+    cr_assert(bytes_start_with(buffer_view(&written), A40));
+    buffer_deinit(&written);
+}
+
 Test(nodes_conf, files_of_other_servers_load) {
     static const char *const files[] = {
         /* Redis 7.0: no auxiliary fields. */

@@ -177,7 +177,9 @@ def test_a_cluster_changes_node_by_node(lab):
         for block in there, back:
             operator.paste(ask + block)
             assert all(client.call('GET', key) == value.encode() for key, value in KEYS.items())
-        operator.paste(ask + 'take_over "$new_port"\n')
+        # As in the guide, a node takes over when it follows. For a moment it may still take itself for the primary.
+        follows = 'until dunlin-cli -p "$new_port" INFO replication | grep -q master_link_status:up; do sleep 0.1; done\n'
+        operator.paste(ask + follows + 'take_over "$new_port"\n')
         ports = {operator.new_port, *(node.port for node in cluster.nodes[1:])}
         wait_for(lambda: all(owners(port) == ports for port in ports), 'all know that Dunlin has the slots')
         assert all(client.call('SET', key, 'new') == b'OK' for key in KEYS)  # It learns where they are.
