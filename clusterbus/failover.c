@@ -102,8 +102,8 @@ bool failover_is_fit(const struct bus *bus) {
            is_recent(bus) && failover_has_data(bus);
 }
 
-/* After a restart I don't know how old my data is. It is recent enough if a sibling's is that has
- * less. That sibling waits for me, since I may have confirmed writes that it lacks. */
+/* After a restart I don't know how old my data is. But if a sibling with recent data has less than I
+ * have, mine is recent, too. That sibling waits for me: I may have confirmed writes that it lacks. */
 static bool is_ahead_of_fit_sibling(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
     for (uint32_t i = 0; i < primary->replica_count; i++) {

@@ -91,8 +91,8 @@ bool aof_is_beginning(const struct aof *aof);
 /* After aof_load: true when there was nothing to load, not even a file without keys. */
 bool aof_is_empty(const struct aof *aof);
 
-/* After aof_load: where the files end in their shard's history (journal_set_position). The id is 0
- * unless such an annotation follows the last command, or the last write is torn. */
+/* After aof_load: where the files end in their shard's history (journal_set_position). The id is 0 if
+ * they don't tell: there is no annotation, or commands follow it that are not part of a torn write. */
 struct aof_position {
     uint64_t term_id;
     uint64_t offset;

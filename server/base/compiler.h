@@ -17,8 +17,8 @@
 #define FLATTEN __attribute__((flatten))
 #define ALWAYS_INLINE inline __attribute__((always_inline))
 
-/* Starts to load a cache line. The built-in alone is no side effect to GCC, which then drops the calls
- * of a function that does nothing else. The empty assembly prevents that. */
+/* Starts to load a cache line. GCC drops the calls of a function that only prefetches, since it sees no
+ * effect. The empty assembly counts as one. */
 #define PREFETCH(address)                                                                          \
     do {                                                                                           \
         __builtin_prefetch(address);                                                               \

@@ -544,8 +544,8 @@ bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
     departed_delete(cluster);
     slot_moves_start(cluster->moves);
     cluster_lock(cluster);
-    tell_log_position(cluster,
-                      cluster->logged); // So the journal revokes it if other writes follow.
+    // The journal must know of this position, to revoke it if writes without a term follow.
+    tell_log_position(cluster, cluster->logged);
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_DATASET_LOADED,
                                               .loaded = from[cluster->loaded],
                                               .logged = cluster->logged});

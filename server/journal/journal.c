@@ -65,8 +65,8 @@ struct journal {
     int database;      /* The database that the stream has selected last. */
     struct buffer log; /* Bytes of the log that nobody has taken yet. */
     int log_database;
-    uint64_t term_id;            /* See journal_set_position, */
-    uint64_t told_offset;        /* also for this. */
+    uint64_t term_id; /* These two are from journal_set_position. */
+    uint64_t told_offset;
     bool has_position;           /* The last such annotation has a term. */
     uint64_t annotated_position; /* The log position after the last such annotation. */
     /* The last unit could have used a window. Else the next one probably can't either, and an open

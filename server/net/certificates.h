@@ -1,7 +1,8 @@
 /* The certificates and rules of encrypted connections, from the tls-* options.
  *
- * All of them are read and replaced together: when an option changes, on SIGHUP, and when a
- * look every `tls-auto-reload-interval` seconds finds a changed file. Existing connections keep the old ones.
+ * All of them are read and replaced together: when an option changes, on SIGHUP, and when a file has
+ * changed, which is checked every `tls-auto-reload-interval` seconds. Existing connections keep the
+ * old ones.
  */
 #pragma once
 

@@ -20,7 +20,6 @@ enum {
     TICK_MS = 100,
     TLS_HELLO = 0x16,        /* The first byte of a TLS client. */
     RECORD_HEADER_BYTES = 5, /* The last two are the length. */
-    RECORD_MAX = 16384,
     LINK_MAX_MS = 10000,
 };
 
@@ -102,7 +101,7 @@ static bool await_hello(struct guest *guest) {
     int wanted =
         RECORD_HEADER_BYTES + (unread < RECORD_HEADER_BYTES ? 0 : header[3] << 8 | header[4]);
     bool waits = unread < wanted && unread >= guest->awaited_bytes &&
-                 wanted <= RECORD_HEADER_BYTES + RECORD_MAX;
+                 wanted <= RECORD_HEADER_BYTES + TLS_RECORD_MAX;
     if (waits || guest->awaited_bytes != 0) socket_await_bytes(fd, waits ? wanted : 1);
     guest->awaited_bytes = waits ? wanted : 0;
     return waits;

@@ -14,8 +14,6 @@
 #include "server/net/secure_stream_internal.h"
 #include "server/net/socket_internal.h"
 
-enum { RECORD_MAX = 16384 };
-
 struct secure_stream {
     struct tls_stream *tls;
     ev_timer timer; /* During the handshake its time limit, later the timer for decrypted input. */
@@ -189,16 +187,16 @@ static ssize_t secure_write(struct transport *transport, const void *data, size_
     if (tls_stream_uses_kernel(secure->tls)) return sent; // No further output was encrypted.
     if (sent < 0) sent = 0;
     size_t rest = len - (size_t)sent;
-    secure->unsent_len = rest < RECORD_MAX ? rest : RECORD_MAX;
+    secure->unsent_len = rest < TLS_RECORD_MAX ? rest : TLS_RECORD_MAX;
     secure->unsent = mem_alloc(secure->unsent_len);
     memcpy(secure->unsent, (const uint8_t *)data + sent, secure->unsent_len);
     return sent + (ssize_t)secure->unsent_len;
 }
 
 ssize_t secure_write_pieces(struct transport *transport, const struct iovec *pieces, int count) {
-    if (count == 1 || pieces[0].iov_len >= RECORD_MAX)
+    if (count == 1 || pieces[0].iov_len >= TLS_RECORD_MAX)
         return secure_write(transport, pieces[0].iov_base, pieces[0].iov_len);
-    uint8_t record[RECORD_MAX];
+    uint8_t record[TLS_RECORD_MAX];
     size_t len = 0;
     for (int i = 0; i < count && len < sizeof(record); i++) {
         size_t room = sizeof(record) - len;

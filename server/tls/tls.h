@@ -67,6 +67,8 @@ bool tls_context_ca(const struct tls_context *context, struct tls_certificate *o
 
 struct tls_stream;
 
+enum { TLS_RECORD_MAX = 16384 }; /* Bytes of plain text in a record. */
+
 struct tls_stream *tls_stream_accept(struct tls_context *context, int fd);
 /* `name` is the server's host name or address, NULL for none. A host name is sent along (SNI). With
  * `checks_name` the server's certificate must be for it, too. */
@@ -109,8 +111,8 @@ MUST_USE enum tls_progress tls_stream_read(struct tls_stream *stream, void *out,
 MUST_USE enum tls_progress tls_stream_write(struct tls_stream *stream, struct bytes bytes,
                                             size_t *out_len);
 
-/* The next read has an outcome without the socket: data, an end, or TLS_WANTS_WRITE. No event of the socket will
- * tell of it. */
+/* The next read has an outcome without the socket: data, an end, or TLS_WANTS_WRITE. No event of the
+ * socket will tell of it. */
 bool tls_stream_has_input(const struct tls_stream *stream);
 
 /* What went wrong, for people: "the peer does not speak TLS", "the peer's certificate is refused:
@@ -121,8 +123,8 @@ const char *tls_stream_error(const struct tls_stream *stream);
  * say so in plain words, as in "-ERR this port speaks TLS". */
 bool tls_stream_peer_is_plain(const struct tls_stream *stream);
 
-/* What a read has noticed of the peer that was no failure but is worth a line in the log, once: "it
- * asked for a renegotiation, which is refused". NULL: nothing. */
+/* A text for the log about something odd that the peer has done without breaking the stream: "it
+ * asked for a renegotiation, which is refused". Each is returned once. NULL: there is none. */
 const char *tls_stream_take_remark(struct tls_stream *stream);
 
 /* Common name and index-th URI (subjectAltName) of the peer's certificate. False: it has none that was
