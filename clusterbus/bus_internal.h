@@ -169,6 +169,7 @@ enum data_origin {
 struct election {
     bool is_scheduled;
     bool is_sent;
+    bool is_explained; /* The log says why there is none. */
     uint64_t at_ms;
     uint64_t turn_ms;  /* The part of the delay that lets others go first, */
     uint64_t news_ms;  /* and the part in which siblings tell how much they have. */
@@ -506,6 +507,10 @@ void message_send_fail(struct bus *bus, struct link *link, const struct node *fa
 void message_broadcast_fail(struct bus *bus, const struct node *failed);
 void message_broadcast_vote_request(struct bus *bus);
 void message_broadcast_pong(struct bus *bus, bool only_my_shard);
+/* An UPDATE about the node that has replaced this primary, to servers of other kinds. It must precede
+ * the news of my new role: Redis 7 leaves the slots of a demoted primary without an owner, and
+ * answers CLUSTERDOWN until it hears the winner. */
+void message_introduce_successor(struct bus *bus, const struct node *successor);
 void message_tell_voters(struct bus *bus); /* A PONG to each, for what it says of others. */
 void message_publish(struct bus *bus, struct bytes channel, struct bytes message, bool is_shard);
 
@@ -760,7 +765,9 @@ void open_slots_take(struct bus *bus, const struct node *sender,
 
 void failover_begin(struct bus *bus); /* My primary has just failed. */
 void failover_run(struct bus *bus);
-void failover_note_link(struct bus *bus); /* Called at each tick of a replica. */
+void failover_note_link(struct bus *bus);
+/* My primary has got the slot. It may die before the next tick. */
+void failover_note_new_slot(struct bus *bus, uint16_t slot); /* Called at each tick of a replica. */
 /* True when the data is complete and of this shard. Otherwise this node must never become its
  * primary. */
 bool failover_has_data(const struct bus *bus);

@@ -32,6 +32,7 @@ void slot_assign(struct bus *bus, uint16_t slot, struct node *owner) {
     if (owner == bus->myself) slot_set_stray(bus, slot, false);
     if (before == member) return;
     slot_bits_remove(bus->announced, slot);
+    if (owner != NULL && owner == bus->myself->primary) failover_note_new_slot(bus, slot);
     if (owner == NULL || !node_same_shard(owner, bus->myself)) slot_end_grant(bus, slot);
     slot_route_changed(bus, slot);
     bus->wants_state = true;
@@ -401,6 +402,7 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
             struct replicate_options options = {.closes_slots = !is_mine, .full_resync = !is_mine};
             role_become_replica(bus, primary, options);
             bus_save_durably(bus);
+            if (claim.served == me) message_introduce_successor(bus, node);
             /* Nodes that will soon vote about me must know my role. */
             message_broadcast_pong(bus, false);
             return;

@@ -179,6 +179,19 @@ Test(claims, a_primary_that_loses_its_last_slot_to_its_replica_follows_it) {
     fixture_end(&f);
 }
 
+Test(claims, a_replaced_primary_tells_other_servers_who_has_its_slots) {
+    struct fixture f;
+    fixture_start(&f, fixture_three_primaries);
+    update(&f, 'd', 7, 0, 5460);
+    struct wire_message message;
+    cr_assert(fixture_sent(&f, 'c', WIRE_UPDATE, &message));
+    cr_assert_eq(message.update.node.text[0], 'd');
+    cr_assert_eq(message.update.config_epoch, 7u);
+    cr_assert(slot_bits_has(message.update.slots, 5460));
+    cr_assert(!fixture_sent(&f, 'd', WIRE_UPDATE, NULL));
+    fixture_end(&f);
+}
+
 Test(claims, with_migration_off_a_primary_emptied_by_another_shard_stays_one) {
     struct fixture f;
     fixture_start(&f, fixture_three_primaries);

@@ -26,6 +26,14 @@ void failover_note_link(struct bus *bus) {
     bus->linked_follow_number = bus->follow_number;
 }
 
+void failover_note_new_slot(struct bus *bus, uint16_t slot) {
+    enum bus_primary_link link = my_primary_link(bus);
+    /* The news may come over the bus just after the end of the stream. */
+    bool was_just_linked = link == BUS_PRIMARY_LOST && bus->facts.has_heard_primary &&
+                           bus->now.mono_ms < bus->facts.primary_heard_mono_ms + BUS_TICK_MS;
+    if (link == BUS_PRIMARY_LINKED || was_just_linked) slot_bits_add(bus->linked_slots, slot);
+}
+
 /* The data came from this primary when it served at least one of its current slots. */
 static bool was_linked_for(const struct bus *bus, const struct node *primary) {
     uint8_t served[BUS_SLOT_BYTES]; /* Without the slots that it has given up. */
@@ -121,6 +129,26 @@ static bool may_stand(const struct bus *bus) {
                          !bus->config.replica_no_failover &&
                          (is_recent(bus) || is_wanted(bus) || is_ahead_of_fit_sibling(bus));
     return (is_manual(bus) || may_by_itself) && failover_has_data(bus);
+}
+
+/* Otherwise an operator sees a shard without a primary, and a replica that does nothing. */
+static void explain_not_standing(struct bus *bus) {
+    if (bus->election.is_explained || !node_is_voting(bus, bus->myself->primary)) return;
+    bus->election.is_explained = true;
+    const char *reason;
+    if (!failover_has_data(bus)) {
+        reason = "it has none of its primary's data. If that is gone for good: CONFIG SET "
+                 "cluster-allow-data-loss yes";
+    } else if (bus->config.replica_no_failover) {
+        reason = "cluster-replica-no-failover is set";
+    } else if (lacks_new_slots(bus)) {
+        reason = "its primary got slots while the two were not linked. To do without their keys: "
+                 "CLUSTER FAILOVER FORCE";
+    } else {
+        reason = "its data may be too old (cluster-replica-validity-factor). To use it all the "
+                 "same: CLUSTER FAILOVER FORCE";
+    }
+    bus_log(bus, LOG_LEVEL_WARNING, "This replica does not stand for election: %s.", reason);
 }
 
 /* Whether this replica of my primary may take over in my place. */
@@ -318,7 +346,10 @@ void failover_run(struct bus *bus) {
     const struct node *primary = bus->myself->primary;
     if (i_am_primary(bus) || primary == NULL) return;
     if (!node_is(primary, BUS_NODE_FAILED) && !is_manual(bus)) return;
-    if (!may_stand(bus)) return;
+    if (!may_stand(bus)) {
+        explain_not_standing(bus);
+        return;
+    }
 
     const struct election *election = &bus->election;
     if (has_won(bus)) {

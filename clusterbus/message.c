@@ -301,6 +301,15 @@ void message_send_update(struct bus *bus, struct link *link, const struct node *
     send_once(bus, link, packet, WIRE_UPDATE);
 }
 
+void message_introduce_successor(struct bus *bus, const struct node *successor) {
+    for (uint32_t i = 0; i < bus->node_count; i++) {
+        struct node *node = bus->nodes[i];
+        if (node == bus->myself || node == successor || node->own_flags != 0) continue;
+        if (!node_is(node, BUS_NODE_HANDSHAKE) && node_is_reachable(node))
+            message_send_update(bus, node->out_link, successor);
+    }
+}
+
 static struct bus_packet *publish_packet(struct bus *bus, enum wire_type type, bool is_light,
                                          struct bytes channel, struct bytes message) {
     uint32_t extra = (uint32_t)(WIRE_PUBLISH_OVERHEAD + channel.len + message.len);

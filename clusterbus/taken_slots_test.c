@@ -161,7 +161,7 @@ Test(taken_slots, a_replica_leaves_what_its_primary_has_not_taken) {
     fixture_end(&f);
 }
 
-/* b gets slots of c while a has no link to it: a lacks their keys. */
+/* b gets slots of c and dies at once. If a had no link to it then, a lacks their keys. */
 Test(taken_slots, a_replica_does_not_stand_without_the_keys_of_new_slots) {
     for (unsigned is_linked = 0; is_linked < 2; is_linked++) {
         struct fixture f;
@@ -179,7 +179,6 @@ Test(taken_slots, a_replica_does_not_stand_without_the_keys_of_new_slots) {
         header.config_epoch = header.current_epoch = 12;
         fixture_say(&f, BUS_LINK_NONE, &header, bytes_of(NULL, 0));
         cr_assert_eq(fixture_owner(&f, 16383), 'b');
-        fixture_tick(&f);
         f.facts.primary_link = BUS_PRIMARY_LOST;
         fixture_say_fail(&f, 'c', 'b');
         bool has_asked = fixture_wait_for_request(&f, 5000) != UINT64_MAX;

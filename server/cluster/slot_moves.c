@@ -158,15 +158,18 @@ void moves_tell_replicas_now(struct slot_moves *moves) {
 }
 
 static void tell_replicas_if_due(struct slot_moves *moves) {
+    const struct command_modules *modules = moves->cluster->made_of.modules;
     // A manual failover relies on the offset at which the pause began.
-    if (dispatcher_writes_paused(moves->cluster->made_of.modules->dispatcher)) return;
+    if (dispatcher_writes_paused(modules->dispatcher)) return;
+    uint64_t arrivals = replication_arrivals(modules->replication);
+    if (arrivals != moves->arrivals) moves->is_untold = true;
+    moves->arrivals = arrivals;
     uint8_t copies[BUS_SLOT_BYTES];
     slot_copies_read(moves->copies, copies);
-    // Also now and then: a replica that has come meanwhile does not know.
+    // Also now and then: a promise to take slots may have run out.
     bool is_due = !slot_set_is_empty(copies) && moves->emptied_number == 0 &&
                   clock_monotonic_ms() - moves->told_ms >= TELL_MS;
-    if ((moves->is_untold || is_due) &&
-        replication_knows_moves(moves->cluster->made_of.modules->replication))
+    if ((moves->is_untold || is_due) && replication_knows_moves(modules->replication))
         moves_tell_replicas_now(moves);
 }
 

@@ -67,7 +67,8 @@ struct slot_moves {
     bool is_untold; /* The replicas don't know the copies as they are now. */
     uint64_t
         emptied_number; /* Of snapshot_set_moves, when all copies had been deleted; 0: not yet. */
-    uint64_t told_ms;   /* Monotonic: when they were told. */
+    uint64_t told_ms;   /* Monotonic: when they were told, */
+    uint64_t arrivals;  /* and replication_arrivals before that. */
     /* Changed while everything is parked. */
     struct slot_stream *streams[BUS_SLOT_COUNT]; /* Where changes of a slot go; NULL: nowhere. */
     _Atomic uint8_t waits[BUS_SLOT_COUNT];       /* enum slot_wait; the bus reads it, too. */

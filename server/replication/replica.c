@@ -93,6 +93,7 @@ static void set_state(struct replica *replica, enum replica_state state) {
     replica->state = state;
     if (was_online != (state == REPLICA_ONLINE)) {
         atomic_fetch_add(&replication->online_count, was_online ? (uint32_t)-1 : 1);
+        atomic_fetch_add(&replication->arrivals, !was_online);
         slot_costs_note_replicas(replication->made_of.modules->dispatcher,
                                  atomic_load(&replication->online_count));
     }

@@ -183,11 +183,15 @@ void replication_tell_first(struct replication *replication, const struct sessio
 void replication_note_failed(struct replication *replication,
                              bool (*has_failed)(void *arg, struct bytes node_id), void *arg);
 
-/* Whether replicas are online and all carry out CLUSTER SETSLOT: Valkey's from 8.0 on, and ours. */
+/* Whether there are replicas and all carry out CLUSTER SETSLOT: Valkey's from 8.0 on, and ours. Those
+ * that synchronise or hang count, too. */
 bool replication_can_tell_slots(struct replication *replication);
 
-/* Whether replicas are online and all carry out CLUSTER SYNCSLOTS of the stream: only ours. */
+/* The same of CLUSTER SYNCSLOTS in the stream: only ours. */
 bool replication_knows_moves(struct replication *replication);
+
+/* How often a replica has come online. It may lack what was said in the stream before. */
+uint64_t replication_arrivals(const struct replication *replication);
 
 /* Writes are about to be paused for a manual failover: asks for the acknowledgements that replies
  * wait for, so that clients get them before another node is the primary. Everything is parked. */

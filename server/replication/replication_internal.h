@@ -280,6 +280,7 @@ struct replication {
     struct replica *replicas;
     struct waiter *waiters;
     _Atomic uint32_t online_count;
+    _Atomic uint64_t arrivals;
     bool has_asked;        /* In this history a GETACK was put into the stream, */
     uint64_t asked_offset; /* the last one after this offset. */
     uint64_t end_offset;   /* What replicas must have before the process ends. Everything parked. */

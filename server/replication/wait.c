@@ -242,36 +242,43 @@ void replication_note_failed(struct replication *replication,
     pthread_mutex_unlock(&replication->lock);
 }
 
-/* The replicas that are online, and what all of them understand. */
-struct online {
+/* The replicas that have or will have the stream, and what all of them understand. */
+struct audience {
     uint32_t count;
+    /* Those that are online. Not those that the cluster holds for failed: a hanging replica keeps
+     * its connection until repl-timeout. They are told all the same, since they may come back. */
+    uint32_t awaited;
     bool all_know_setslot, all_know_moves;
 };
 
-/* Leaves out replicas that the cluster holds for failed: a hanging replica keeps its connection
- * until repl-timeout. */
-static struct online count_online(struct replication *replication) {
-    struct online online = {.all_know_setslot = true, .all_know_moves = true};
+static struct audience find_audience(struct replication *replication) {
+    struct audience audience = {.all_know_setslot = true, .all_know_moves = true};
     pthread_mutex_lock(&replication->lock);
     for (const struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next) {
-        if (!replica_has(replica, 0) || replica->has_failed) continue;
-        online.count++;
-        online.all_know_setslot = online.all_know_setslot && replica->knows_setslot;
-        online.all_know_moves = online.all_know_moves && replica->knows_moves;
+        if (replica->state == REPLICA_GREETING || replica->state == REPLICA_DROPPED) continue;
+        if (replica->is_rdb_only || replica->is_plain) continue; // Tools, which never take over.
+        audience.count++;
+        audience.awaited += replica_has(replica, 0) && !replica->has_failed;
+        audience.all_know_setslot = audience.all_know_setslot && replica->knows_setslot;
+        audience.all_know_moves = audience.all_know_moves && replica->knows_moves;
     }
     pthread_mutex_unlock(&replication->lock);
-    return online;
+    return audience;
 }
 
 bool replication_knows_moves(struct replication *replication) {
-    struct online online = count_online(replication);
-    return online.count > 0 && online.all_know_moves;
+    struct audience audience = find_audience(replication);
+    return audience.count > 0 && audience.all_know_moves;
 }
 
 bool replication_can_tell_slots(struct replication *replication) {
-    struct online online = count_online(replication);
-    return online.count > 0 && online.all_know_setslot;
+    struct audience audience = find_audience(replication);
+    return audience.count > 0 && audience.all_know_setslot;
+}
+
+uint64_t replication_arrivals(const struct replication *replication) {
+    return atomic_load(&replication->arrivals);
 }
 
 /* The command has run, so its effects are in the stream and the session knows the offset. */
@@ -284,7 +291,7 @@ static void wait_until_told(struct session *session, void *arg) {
         waiter_drop(waiter);
         return;
     }
-    waiter->wanted = count_online(replication).count;
+    waiter->wanted = find_audience(replication).awaited;
     waiter->deadline_ms =
         telling.timeout_ms == 0 ? UINT64_MAX : clock_monotonic_ms() + telling.timeout_ms;
     if (session != NULL) {

@@ -233,6 +233,31 @@ def test_a_silent_replica_of_the_source_delays_the_move(lab):
     wait_for(lambda: replica.call('DBSIZE') == 0, 'the replica has no copy either')
 
 
+def test_a_replica_that_was_held_for_failed_knows_a_copy(lab):
+    """It takes over in the middle of an import, and deletes what has come."""
+    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 1000})
+    source, target = cluster.primaries()[:2]
+    heir = cluster.replica_of(target)
+    heir.pause()
+    wait_for(lambda: b'slave,fail ' in target.call('CLUSTER', 'NODES'), 'the replica is held for failed')
+    begin(source, target, 2000, 2000)
+    wait_for_end(source)
+    heir.resume()
+    wait_for(lambda: not any(b'fail' in node.call('CLUSTER', 'NODES') for node in cluster.nodes), 'all see the replica again')
+    cluster.wait_ok()
+    with target.connect() as stream:
+        assert stream.call('CLUSTER', 'SYNCSLOTS', 'BEGIN', 'a' * 40, source.id, *MOVED) == b'OK'
+        stream.send('SET', names(*MOVED, 1)[0], 'v')
+        wait_for(lambda: 'cmdstat_set' in heir.info('commandstats'), 'the key has come')
+        target.kill()
+    wait_for(lambda: heir.role() == 'master', 'the replica takes over')
+    assert 'that other nodes own' not in heir.log_text()
+    cluster.wait_ok()
+    begin(source, heir)
+    wait_for_end(source)
+    assert keys_in(heir) == 0
+
+
 def test_an_import_ends_when_its_source_falls_silent(lab):
     """The connection stays open, as after a power cut. The source's successor can move the same slots."""
     cluster = lab.cluster(3, 1)

@@ -110,7 +110,9 @@ def spoil_disk(node):
         os.unlink(path)
     os.makedirs(os.path.join(path, 'in the way'))
     node.call('BGSAVE')
-    wait_for(lambda: node.info('persistence')['rdb_last_bgsave_status'] == 'err', 'the save has failed')
+    # By its log: a replica that is to end does so with the next word of its primary, which may be a PING.
+    wait_for(lambda: 'Background saving error' in node.log_text(), 'the save has failed')
+    wait_for(lambda: node.process.poll() is not None or node.info('persistence')['rdb_last_bgsave_status'] == 'err', 'it knows that')
 
 
 @pytest.mark.parametrize('ignores, ends', [(None, False), ('yes', False), ('no', True)])

@@ -292,7 +292,7 @@ def test_a_script_that_runs_for_long_answers_encrypted_clients(lab):
     node = secure_node(lab, **{'busy-reply-threshold': 50})
     with Encrypted(node.tls_port) as there, node.connect(timeout=30) as runner:
         runner.send('EVAL', 'while true do end', 0)
-        wait_for(lambda: 'BUSY' in str(pytest.raises(Exception, there.call, 'GET', 'key').value), 'the server is busy')
+        wait_for(lambda: there.send('GET', 'key') or 'BUSY' in str(there.read()), 'the server is busy')
         with Encrypted(node.tls_port, timeout=20) as late:
             assert late.call('SCRIPT', 'KILL') == b'OK'
         assert 'killed' in str(runner.read())
