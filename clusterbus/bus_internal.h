@@ -765,9 +765,9 @@ void open_slots_take(struct bus *bus, const struct node *sender,
 
 void failover_begin(struct bus *bus); /* My primary has just failed. */
 void failover_run(struct bus *bus);
-void failover_note_link(struct bus *bus);
+void failover_note_link(struct bus *bus); /* Called at each tick of a replica. */
 /* My primary has got the slot. It may die before the next tick. */
-void failover_note_new_slot(struct bus *bus, uint16_t slot); /* Called at each tick of a replica. */
+void failover_note_new_slot(struct bus *bus, uint16_t slot);
 /* True when the data is complete and of this shard. Otherwise this node must never become its
  * primary. */
 bool failover_has_data(const struct bus *bus);
