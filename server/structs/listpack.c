@@ -531,6 +531,27 @@ size_t listpack_delete_range(uint8_t **block, size_t place, size_t count) {
     return place_or_end(*block, place);
 }
 
+uint8_t *listpack_prepend_in_place(uint8_t *block, size_t room, struct bytes text) {
+    struct encoded entry;
+    encode_text(text, &entry);
+    size_t size = encoded_size(&entry);
+    if (size > room) return NULL;
+    uint8_t *start = block - size;
+    set_header(start, total_of(block) + size, header_count(block) + 1u);
+    write_entry(start + LISTPACK_HEADER_BYTES, &entry);
+    return start;
+}
+
+uint8_t *listpack_drop_first_in_place(uint8_t *block, size_t count) {
+    size_t size = 0;
+    for (size_t i = 0; i < count; i++)
+        size += entry_size(block + LISTPACK_HEADER_BYTES + size);
+    size_t left = header_count(block);
+    if (left != COUNT_UNKNOWN) left -= count;
+    set_header(block + size, total_of(block) - size, left);
+    return block + size;
+}
+
 uint8_t *listpack_split(uint8_t **block, size_t place) {
     size_t kept = 0;
     for (size_t at = LISTPACK_HEADER_BYTES; at < place; at += entry_size(*block + at))

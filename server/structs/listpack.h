@@ -119,6 +119,12 @@ void listpack_replace_i64(uint8_t **block, size_t place, int64_t number);
 size_t listpack_delete(uint8_t **block, size_t place);
 size_t listpack_delete_range(uint8_t **block, size_t place, size_t count);
 
+/* For a block that lies in the middle of its owner's memory: its start moves, and its other entries
+ * stay where they are. Both return the new start. Prepending returns NULL, and changes nothing, when
+ * the entry needs more than the `room` bytes before the block. O(1), and O(count) */
+MUST_USE uint8_t *listpack_prepend_in_place(uint8_t *block, size_t room, struct bytes text);
+MUST_USE uint8_t *listpack_drop_first_in_place(uint8_t *block, size_t count);
+
 /* Cuts the block before `place` and returns the rest as a block of its own. */
 MUST_USE uint8_t *listpack_split(uint8_t **block, size_t place);
 

@@ -73,7 +73,7 @@ static void change(struct record *record, struct model *model, struct rng *rng,
     if (model->kind != 0) item = item * 3 * 97 + model->kind;
     struct bytes element = element_of(item, text);
     unsigned what = (unsigned)rng_below(rng, 10);
-    uint64_t index = model->count == 0 ? 0 : rng_below(rng, model->count);
+    uint64_t index = model->count == 0 || rng_below(rng, 4) == 0 ? 0 : rng_below(rng, model->count);
     if (model->kind != 0 && rng_below(rng, 4) != 0) what = 0;
     if (model->count >= MODEL_MAX - 1) what = 9;
     if (what < 4 || model->count == 0) {
@@ -202,6 +202,50 @@ Test(list, a_queue_of_similar_elements_stays_packed) {
         }
         cr_assert_lt(list_type.memory_used(record, 0), (size_t)MODEL_MAX * 20); // Of 51 bytes each.
         cr_assert_gt(data_type_save_effort(&list_type, record), (size_t)MODEL_MAX * 50);
+        assert_same(record, &model);
+        assert_survives(record, &model, &options);
+        destroy(record);
+    }
+}
+
+/* Entries of two bytes are smaller than the header of a shifted leaf. */
+Test(list, a_stack_at_the_head_keeps_its_order_and_gives_memory_back) {
+    const struct data_type_options options = {.list_max_listpack_size = -1};
+    enum { COUNT = 6000 };
+    struct record *record = list_record_create(BYTES_LITERAL("key"));
+    const struct bytes elements[] = {BYTES_LITERAL("1"), BYTES_LITERAL("2"), BYTES_LITERAL("text")};
+    for (unsigned i = 0; i < COUNT; i++)
+        list_push(record, elements[i % 3], true, &options);
+    size_t last_used = SIZE_MAX;
+    for (unsigned i = COUNT; i-- > 1;) {
+        struct list_cursor cursor;
+        char scratch[NUMBER_TEXT_MAX];
+        list_cursor_begin(&cursor, record, 0);
+        cr_assert(bytes_equal(list_cursor_text(&cursor, scratch), elements[i % 3]));
+        list_cursor_end(&cursor);
+        list_delete_range(record, 0, 1, &options);
+        if (i % 1000 != 0) continue;
+        cr_assert_lt(list_type.memory_used(record, 0), last_used);
+        last_used = list_type.memory_used(record, 0);
+    }
+    destroy(record);
+}
+
+Test(list, that_one_command_writes_is_packed_to_its_end) {
+    const struct data_type_options options = {.list_max_listpack_size = -1};
+    enum { COUNT = 140 }; // Almost two leaves.
+    static char texts[COUNT + 1][10000];
+    for (unsigned at_head = 0; at_head < 2; at_head++) {
+        struct record *record = list_record_create(BYTES_LITERAL("key"));
+        struct model model = {.count = 0};
+        struct bytes elements[COUNT + 1];
+        for (uint32_t i = 0; i <= COUNT; i++) {
+            elements[i] = element_of(i * 3 * 97 + 1, texts[i]);
+            model_insert(&model, at_head ? 0 : model.count, i * 3 * 97 + 1);
+        }
+        list_push_all(record, elements, COUNT, at_head, &options);
+        cr_assert_lt(list_type.memory_used(record, 0), (size_t)COUNT * 15); // Of 51 bytes each.
+        list_push(record, elements[COUNT], at_head, &options);
         assert_same(record, &model);
         assert_survives(record, &model, &options);
         destroy(record);

@@ -13,7 +13,13 @@ enum leaf_form {
     LEAF_PLAIN,      /* A listpack. */
     LEAF_COMPRESSED, /* Far from both ends, with list-compress-depth. */
     LEAF_PACKED,
+    LEAF_SHIFTED, /* A listpack with room before it, so that its head changes without a memmove. */
     LEAF_FORM_BITS = 3,
+};
+
+struct shifted_leaf {
+    uint32_t room; /* The listpack begins after so many bytes of `data`. */
+    uint8_t data[];
 };
 
 struct compressed_leaf {
@@ -36,15 +42,23 @@ static void *leaf_of(void *memory, enum leaf_form form) {
     return (uint8_t *)memory + form;
 }
 
+/* The listpack in a leaf, for reading; NULL when the leaf has none. */
+static uint8_t *block_in(const void *leaf) {
+    if (form_of(leaf) == LEAF_PLAIN) return memory_of(leaf);
+    struct shifted_leaf *shifted = memory_of(leaf);
+    return form_of(leaf) == LEAF_SHIFTED ? shifted->data + shifted->room : NULL;
+}
+
 /* The size of the leaf as a listpack. Limits apply to this size, so clients can't tell the form. */
 static size_t plain_bytes(const void *leaf) {
-    if (form_of(leaf) == LEAF_PLAIN) return listpack_bytes(leaf);
+    const uint8_t *block = block_in(leaf);
+    if (block != NULL) return listpack_bytes(block);
     if (form_of(leaf) == LEAF_PACKED) return packed_leaf_unpacked_bytes(memory_of(leaf));
     const struct compressed_leaf *compressed = memory_of(leaf);
     return compressed->len;
 }
 
-/* A listpack with the elements of a leaf that is not plain. */
+/* A listpack with the elements of a leaf that has none. */
 static uint8_t *plain_copy(const void *leaf) {
     if (form_of(leaf) == LEAF_PACKED) return packed_leaf_unpack(memory_of(leaf));
     const struct compressed_leaf *compressed = memory_of(leaf);
@@ -62,10 +76,29 @@ static void free_leaf(void *leaf) {
 static uint8_t *open_leaf(struct leaf_place *place) {
     void *leaf = leaf_place_leaf(place);
     if (LIKELY(form_of(leaf) == LEAF_PLAIN)) return leaf;
-    uint8_t *block = plain_copy(leaf);
-    free_leaf(leaf);
+    uint8_t *block;
+    if (form_of(leaf) == LEAF_SHIFTED) {
+        block = memmove(memory_of(leaf), block_in(leaf), plain_bytes(leaf));
+    } else {
+        block = plain_copy(leaf);
+        free_leaf(leaf);
+    }
     leaf_tree_set_leaf(place, block);
     return block;
+}
+
+/* Moves the listpack to the end of an allocation that has `room` bytes before it, or as many more
+ * as the allocator gives anyway. */
+static struct shifted_leaf *shift_leaf(struct leaf_place *place, size_t room) {
+    if (block_in(leaf_place_leaf(place)) == NULL) open_leaf(place);
+    void *leaf = leaf_place_leaf(place);
+    size_t len = plain_bytes(leaf);
+    struct shifted_leaf *shifted = mem_alloc(sizeof(*shifted) + room + len);
+    shifted->room = (uint32_t)(mem_usable_size(shifted) - sizeof(*shifted) - len);
+    memcpy(shifted->data + shifted->room, block_in(leaf), len);
+    free_leaf(leaf);
+    leaf_tree_set_leaf(place, leaf_of(shifted, LEAF_SHIFTED));
+    return shifted;
 }
 
 static void compress_leaf(struct leaf_place *place) {
@@ -89,11 +122,11 @@ static void compress_leaf(struct leaf_place *place) {
 }
 
 static void pack_leaf(struct leaf_place *place, const struct data_type_options *options) {
-    uint8_t *block = leaf_place_leaf(place);
-    if (form_of(block) != LEAF_PLAIN || options->list_compress_depth > 0) return;
-    struct packed_leaf *packed = packed_leaf_create(block);
+    void *leaf = leaf_place_leaf(place);
+    if (block_in(leaf) == NULL || options->list_compress_depth > 0) return;
+    struct packed_leaf *packed = packed_leaf_create(block_in(leaf));
     if (packed == NULL) return;
-    mem_free(block);
+    free_leaf(leaf);
     leaf_tree_set_leaf(place, leaf_of(packed, LEAF_PACKED));
 }
 
@@ -102,7 +135,7 @@ static void settle_end(struct leaf_tree *tree, uint64_t depth, bool is_head) {
     struct leaf_place place;
     bool has_more = is_head ? leaf_tree_first(tree, &place) : leaf_tree_last(tree, &place);
     for (uint64_t i = 0; has_more && i < depth; i++) {
-        open_leaf(&place);
+        if (block_in(leaf_place_leaf(&place)) == NULL) open_leaf(&place);
         has_more = is_head ? leaf_place_next(&place) : leaf_place_previous(&place);
     }
     if (has_more && leaf_tree_leaf_count(tree) > 2 * depth) compress_leaf(&place);
@@ -153,9 +186,9 @@ static bool leaf_has_room(const void *leaf, size_t count, struct bytes element,
 
 /* True when the leaf at an end is an eighth full. Only then its neighbour is packed, so that a few
  * pushes and pops in turn do not pack and unpack that leaf again and again. */
-static bool is_well_begun(const uint8_t *block, size_t count,
-                          const struct data_type_options *options) {
-    return listpack_bytes(block) * 8 >= leaf_bytes_max(options) ||
+static bool is_well_begun(const struct leaf_place *place, const struct data_type_options *options) {
+    size_t count = leaf_place_count(place);
+    return plain_bytes(leaf_place_leaf(place)) * 8 >= leaf_bytes_max(options) ||
            (count > 1 && is_full(count * 8, options));
 }
 
@@ -203,7 +236,7 @@ static void append_leaf(struct leaf_tree *tree, void *leaf, uint32_t count) {
 }
 
 static void *copy_leaf(const void *leaf) {
-    if (form_of(leaf) == LEAF_PLAIN) return listpack_copy(leaf);
+    if (block_in(leaf) != NULL) return listpack_copy(block_in(leaf));
     size_t len = mem_usable_size(memory_of(leaf));
     return leaf_of(memcpy(mem_alloc(len), memory_of(leaf), len), form_of(leaf));
 }
@@ -342,6 +375,13 @@ size_t list_unpacked_bytes(const struct record *record, size_t samples) {
     return sum_leaves(record, samples, plain_bytes);
 }
 
+static void visit_leaf(const void *leaf, void (*visit)(void *arg, const uint8_t *block),
+                       void *arg) {
+    uint8_t *opened = block_in(leaf) == NULL ? plain_copy(leaf) : NULL;
+    visit(arg, opened != NULL ? opened : block_in(leaf));
+    mem_free(opened);
+}
+
 void list_walk_blocks(const struct record *record, void (*visit)(void *arg, const uint8_t *block),
                       void *arg) {
     struct leaf_tree *tree = list_tree_of(record);
@@ -351,16 +391,8 @@ void list_walk_blocks(const struct record *record, void (*visit)(void *arg, cons
     }
     struct leaf_place place;
     bool has_more = leaf_tree_first(tree, &place);
-    for (; has_more; has_more = leaf_place_next(&place)) {
-        void *leaf = leaf_place_leaf(&place);
-        if (form_of(leaf) != LEAF_PLAIN) {
-            uint8_t *block = plain_copy(leaf);
-            visit(arg, block);
-            mem_free(block);
-        } else {
-            visit(arg, leaf);
-        }
-    }
+    for (; has_more; has_more = leaf_place_next(&place))
+        visit_leaf(leaf_place_leaf(&place), visit, arg);
 }
 
 uint64_t list_visit_block(const struct record *record, uint64_t index,
@@ -373,10 +405,7 @@ uint64_t list_visit_block(const struct record *record, uint64_t index,
         return list_count(record);
     }
     if (!leaf_tree_at(tree, index, &place, &offset)) return index;
-    void *leaf = leaf_place_leaf(&place);
-    uint8_t *opened = form_of(leaf) != LEAF_PLAIN ? plain_copy(leaf) : NULL;
-    visit(arg, opened != NULL ? opened : leaf);
-    mem_free(opened);
+    visit_leaf(leaf_place_leaf(&place), visit, arg);
     return index - offset + leaf_place_count(&place);
 }
 
@@ -388,9 +417,9 @@ static void enter_leaf(struct list_cursor *cursor, size_t index) {
         cursor->packed = memory_of(leaf);
         return;
     }
-    if (form_of(leaf) == LEAF_COMPRESSED) leaf = cursor->opened = plain_copy(leaf);
-    cursor->block = leaf;
-    cursor->at = listpack_seek(leaf, index + 1 == cursor->count ? -1 : (int64_t)index);
+    cursor->block = block_in(leaf);
+    if (cursor->block == NULL) cursor->block = cursor->opened = plain_copy(leaf);
+    cursor->at = listpack_seek(cursor->block, index + 1 == cursor->count ? -1 : (int64_t)index);
 }
 
 static void enter_next_leaf(struct list_cursor *cursor) {
@@ -525,25 +554,54 @@ static void add_to_block(uint8_t **block, struct bytes element, bool at_head, si
     }
 }
 
+/* False: the leaf is not shifted, or has too little room before its head. */
+static bool prepend_in_place(void *leaf, struct bytes element) {
+    if (form_of(leaf) != LEAF_SHIFTED) return false;
+    struct shifted_leaf *shifted = memory_of(leaf);
+    const uint8_t *block = listpack_prepend_in_place(block_in(leaf), shifted->room, element);
+    if (block != NULL) shifted->room = (uint32_t)(block - shifted->data);
+    return block != NULL;
+}
+
+/* Adds to the leaf at the place, whose limits allow it. */
+static void add_to_leaf(struct leaf_place *place, struct bytes element, bool at_head,
+                        size_t further, const struct data_type_options *options) {
+    void *leaf = leaf_place_leaf(place);
+    if (at_head && LIKELY(prepend_in_place(leaf, element))) return;
+    // The last few bytes of a full leaf leave no room for the header in its size class.
+    if (at_head &&
+        plain_bytes(leaf) + element.len + LISTPACK_FRAME_MAX + sizeof(struct shifted_leaf) <=
+            leaf_bytes_max(options)) {
+        leaf = leaf_of(shift_leaf(place, element.len + LISTPACK_FRAME_MAX), LEAF_SHIFTED);
+        bool is_added = prepend_in_place(leaf, element);
+        ASSERT(is_added);
+        return;
+    }
+    uint8_t *block = open_leaf(place);
+    add_to_block(&block, element, at_head, further, options);
+    leaf_tree_set_leaf(place, block);
+}
+
 static void push_in_tree(struct leaf_tree *tree, struct bytes element, bool at_head, size_t further,
                          const struct data_type_options *options) {
     struct leaf_place place;
     if (at_head ? leaf_tree_first(tree, &place) : leaf_tree_last(tree, &place)) {
-        uint8_t *block = leaf_place_leaf(&place);
+        uint8_t *leaf = leaf_place_leaf(&place);
         uint32_t count = leaf_place_count(&place);
-        if (leaf_has_room(block, count, element, options)) {
-            uint8_t *before = block = open_leaf(&place);
-            bool was_well_begun = is_well_begun(block, count, options);
-            add_to_block(&block, element, at_head, further, options);
-            if (block != before) leaf_tree_set_leaf(&place, block);
+        if (leaf_has_room(leaf, count, element, options)) {
+            bool was_well_begun = is_well_begun(&place, options);
+            add_to_leaf(&place, element, at_head, further, options);
             leaf_tree_set_count(tree, &place, count + 1);
-            if (was_well_begun || !is_well_begun(block, count + 1, options)) return;
+            if (was_well_begun || !is_well_begun(&place, options)) return;
             if (at_head ? leaf_place_next(&place) : leaf_place_previous(&place))
                 pack_leaf(&place, options);
             return;
         }
-        if (form_of(block) == LEAF_PLAIN) listpack_shrink(&block); // The block is complete.
-        leaf_tree_set_leaf(&place, block);
+        if (block_in(leaf) != NULL) { // The block is complete.
+            leaf = open_leaf(&place);
+            listpack_shrink(&leaf);
+            leaf_tree_set_leaf(&place, leaf);
+        }
     } else {
         place = (struct leaf_place){0};
     }
@@ -576,6 +634,18 @@ void list_push(struct record *record, struct bytes element, bool at_head,
     push(record, element, at_head, 0, options);
 }
 
+/* A leaf at an end that one command has written as a whole is packed at once. Should the next push
+ * unpack it, that costs no more than this command did. */
+static void pack_if_just_written(struct record *record, uint32_t pushed, bool at_head,
+                                 const struct data_type_options *options) {
+    struct leaf_tree *tree = list_tree_of(record);
+    struct leaf_place place;
+    if (tree == NULL || !(at_head ? leaf_tree_first(tree, &place) : leaf_tree_last(tree, &place)))
+        return;
+    if (leaf_place_count(&place) <= pushed && is_well_begun(&place, options))
+        pack_leaf(&place, options);
+}
+
 void list_push_all(struct record *record, const struct bytes *elements, uint32_t count,
                    bool at_head, const struct data_type_options *options) {
     size_t further = 0;
@@ -585,6 +655,7 @@ void list_push_all(struct record *record, const struct bytes *elements, uint32_t
         push(record, elements[i], at_head, further, options);
         if (i + 1 < count) further -= listpack_entry_bytes(elements[i + 1]);
     }
+    if (UNLIKELY(count > 1)) pack_if_just_written(record, count, at_head, options);
 }
 
 /* Inserts an element before the one at `at` (0: at the end) of the leaf at the place. A full leaf
@@ -693,6 +764,21 @@ void list_replace(struct record *record, uint64_t index, struct bytes element,
 
 /* -- removing -- */
 
+/* From a leaf with a listpack, whose rest stays where it is until it fills less than half. */
+static void drop_first(struct leaf_place *place, uint64_t count) {
+    void *leaf = leaf_place_leaf(place);
+    struct shifted_leaf *shifted = memory_of(leaf);
+    uint8_t *block = listpack_drop_first_in_place(block_in(leaf), count);
+    if (block < shifted->data) { // Too little has gone for the header.
+        memmove(shifted, block, listpack_bytes(block));
+        shift_leaf(place, 0);
+        return;
+    }
+    shifted->room = (uint32_t)(block - shifted->data);
+    leaf_tree_set_leaf(place, leaf_of(shifted, LEAF_SHIFTED));
+    if (UNLIKELY(shifted->room > listpack_bytes(block))) shift_leaf(place, 0);
+}
+
 /* At least one element stays. */
 static void delete_in_leaf(struct leaf_tree *tree, struct leaf_place *place, uint64_t offset,
                            uint64_t count) {
@@ -700,6 +786,8 @@ static void delete_in_leaf(struct leaf_tree *tree, struct leaf_place *place, uin
     uint32_t held = leaf_place_count(place);
     if (form_of(leaf) == LEAF_PACKED && (offset == 0 || offset + count == held)) {
         packed_leaf_drop(memory_of(leaf), count, offset == 0);
+    } else if (offset == 0 && block_in(leaf) != NULL) {
+        drop_first(place, count);
     } else {
         uint8_t *block = open_leaf(place);
         listpack_delete_range(&block, listpack_seek(block, (int64_t)offset), count);
