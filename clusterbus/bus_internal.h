@@ -314,6 +314,8 @@ struct bus {
     /* The primary's slots when this node was last linked to it, */
     uint8_t linked_slots[BUS_SLOT_BYTES];
     uint64_t linked_follow_number; /* under this follow number; 0: not since the start. */
+    uint64_t leftovers_ms;         /* When others were asked about them (leftovers.c); 0: not. */
+    uint64_t linked_ms;            /* The last tick at which the link was up. */
     uint64_t known_follow_number;  /* Under this one a majority knows its role. */
     struct election election;
     struct manual_failover manual;
@@ -742,6 +744,10 @@ uint64_t taken_slots_reserve(struct bus *bus, uint64_t epoch);
 void taken_slots_tell(struct bus *bus); /* This node has taken slots just now. */
 void taken_slots_run(struct bus *bus);  /* With each tick. */
 void taken_slots_on_pong(struct bus *bus, struct node *node);
+
+/* ---- leftovers.c ---- */
+
+void leftovers_run(struct bus *bus); /* Called at each tick. */
 
 /* ---- strays.c ---- */
 

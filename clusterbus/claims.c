@@ -184,6 +184,7 @@ struct claim {
     bool same_shard;
     bool had_slots;
     uint32_t took_from_served;
+    bool gave_me_slots; /* Slots that I was importing, and it has given up. */
     bool has_dirty;
     bool has_unmoved;
     uint8_t dirty[BUS_SLOT_BYTES];   /* Slots with keys that I have lost. */
@@ -261,6 +262,7 @@ static void follow_open_slot(struct bus *bus, struct claim *claim, uint16_t slot
     if (owner == bus->myself->member) return;
     slot_assign(bus, slot, bus->myself);
     epoch_bump(bus);
+    claim->gave_me_slots = true;
     bus_log(bus, LOG_LEVEL_NOTICE, "Took slot %u over: its source has given it up", slot);
 }
 
@@ -380,6 +382,7 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
                           .same_shard = node_same_shard(node, me),
                           .had_slots = node_slot_count(bus, node) > 0};
     walk_claimed_slots(bus, &claim, claimed);
+    if (claim.gave_me_slots) message_broadcast_pong(bus, false);
 
     bool follows = claim.took_from_served > 0;
     /* A shard without slots also gets a new primary. */

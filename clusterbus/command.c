@@ -137,6 +137,7 @@ static enum bus_result change_ranges(struct bus *bus, const struct bus_command *
         }
     bus->wants_state = true;
     bus_save_durably(bus);
+    if (is_adding) message_broadcast_pong(bus, true); /* A replica takes over what it knows of. */
     return BUS_OK;
 }
 
@@ -349,6 +350,8 @@ static enum bus_result set_config_epoch(struct bus *bus, const struct bus_comman
 
 static enum bus_result bump_epoch(struct bus *bus) {
     bool is_bumped = epoch_bump(bus);
+    /* Redis 7 gives no vote to a replica that knows an older epoch than it does. */
+    if (is_bumped && i_am_primary(bus)) message_broadcast_pong(bus, true);
     bus->out->result_args.epoch = bus->myself->config_epoch;
     return is_bumped ? BUS_OK_BUMPED : BUS_OK_STILL;
 }

@@ -167,5 +167,6 @@ void cron_run(struct bus *bus) {
     bootstrap_run(bus);
     cluster_id_run(bus);
     taken_slots_run(bus);
+    leftovers_run(bus);
     if (!bus->is_ok) bus->wants_state = true;
 }

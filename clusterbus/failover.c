@@ -10,6 +10,7 @@
 #define ELECTION_NEWS_MS 200u
 #define ELECTION_SPREAD_MS 50u /* How long FAIL takes to reach all voters. */
 #define RETRY_MS 250u
+#define DEATH_NEWS_MS 1000u   /* How long it may take from the end of a process to its FAIL. */
 #define RESULT_WAIT_MS 60000u /* A node that is away for longer may be gone for good. */
 
 static bool is_manual(const struct bus *bus) {
@@ -20,6 +21,7 @@ void failover_note_link(struct bus *bus) {
     enum bus_primary_link link = my_primary_link(bus);
     bool is_new =
         link != BUS_PRIMARY_NEVER_LINKED && bus->linked_follow_number != bus->follow_number;
+    if (link == BUS_PRIMARY_LINKED) bus->linked_ms = bus->now_ms;
     if (link != BUS_PRIMARY_LINKED && !is_new) return;
     memcpy(bus->linked_slots, slot_map_bitmap_view(bus->slots, bus->myself->primary->member),
            BUS_SLOT_BYTES);
@@ -27,11 +29,7 @@ void failover_note_link(struct bus *bus) {
 }
 
 void failover_note_new_slot(struct bus *bus, uint16_t slot) {
-    enum bus_primary_link link = my_primary_link(bus);
-    /* The news may come over the bus just after the end of the stream. */
-    bool was_just_linked = link == BUS_PRIMARY_LOST && bus->facts.has_heard_primary &&
-                           bus->now.mono_ms < bus->facts.primary_heard_mono_ms + BUS_TICK_MS;
-    if (link == BUS_PRIMARY_LINKED || was_just_linked) slot_bits_add(bus->linked_slots, slot);
+    if (my_primary_link(bus) == BUS_PRIMARY_LINKED) slot_bits_add(bus->linked_slots, slot);
 }
 
 /* The data came from this primary when it served at least one of its current slots. */
@@ -90,10 +88,20 @@ static bool is_wanted(const struct bus *bus) {
            (position_is_after(mine, primary->position) || mine.offset > primary->position.offset);
 }
 
+/* The link has lasted as long as the primary, so it has brought the keys of all its slots. The news
+ * of the last ones may come later, and from other nodes. */
+static bool was_linked_to_the_end(const struct bus *bus) {
+    const struct node *primary = bus->myself->primary;
+    return bus->linked_follow_number == bus->follow_number && bus->linked_ms != 0 &&
+           node_is(primary, BUS_NODE_FAILED) &&
+           primary->failed_ms <= bus->linked_ms + DEATH_NEWS_MS;
+}
+
 /* My primary has got slots from other shards while I was not linked to it: I have none of their
  * keys. Losing whole slots is worse than waiting for the primary. */
 static bool lacks_new_slots(const struct bus *bus) {
     if (bus->linked_follow_number == 0 || bus->config.allow_data_loss) return false;
+    if (was_linked_to_the_end(bus)) return false;
     const uint8_t *served = slot_map_bitmap_view(bus->slots, bus->myself->primary->member);
     for (uint32_t i = 0; i < SLOT_WORDS; i++)
         if (slot_bits_word(served, i) & ~slot_bits_word(bus->linked_slots, i)) return true;

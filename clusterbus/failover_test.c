@@ -270,23 +270,39 @@ Test(failover, votes_that_do_not_come_are_soon_asked_for_again_when_the_failure_
 
 /* The slot belongs to a node that has not been heard yet. A claim under the new epoch would take it
  * from there. */
-Test(failover, a_winner_leaves_alone_what_its_primary_had_given_up) {
-    struct fixture f;
+/* b stops claiming slot 5460 and fails, and a wins. */
+static void win_without_a_slot(struct fixture *f) {
     struct wire_header header;
     uint8_t slots[BUS_SLOT_BYTES] = {0};
-    fixture_start(&f, fixture_replica);
-    fixture_hear_primary(&f);
+    fixture_start(f, fixture_replica);
+    fixture_hear_primary(f);
     for (uint16_t slot = 0; slot < 5460; slot++)
         slot_bits_add(slots, slot);
-    fixture_header(&f, 'b', WIRE_PONG, &header);
+    fixture_header(f, 'b', WIRE_PONG, &header);
     header.slots = slots;
-    fixture_say(&f, BUS_LINK_NONE, &header, nothing);
-    fixture_say_fail(&f, 'c', 'b');
-    fixture_wait_for_request(&f, 3000);
-    fixture_vote(&f, 'c', 4);
-    fixture_vote(&f, 'd', 4);
-    cr_assert_eq(fixture_owner(&f, 5459), 'a');
+    fixture_say(f, BUS_LINK_NONE, &header, nothing);
+    fixture_say_fail(f, 'c', 'b');
+    fixture_wait_for_request(f, 3000);
+    fixture_vote(f, 'c', 4);
+    fixture_vote(f, 'd', 4);
+    cr_assert_eq(fixture_owner(f, 5459), 'a');
+}
+
+Test(failover, a_winner_leaves_alone_what_its_primary_had_given_up) {
+    struct fixture f;
+    win_without_a_slot(&f);
     cr_assert_neq(fixture_owner(&f, 5460), 'a');
+    fixture_live(&f, 5000, "bd");
+    cr_assert_neq(fixture_owner(&f, 5460), 'a', "d may have it");
+    fixture_end(&f);
+}
+
+Test(failover, a_winner_takes_the_slot_that_nobody_claims) {
+    struct fixture f;
+    win_without_a_slot(&f);
+    fixture_live(&f, 1000, "b");
+    cr_assert_eq(fixture_owner(&f, 5460), 'a');
+    cr_assert_eq(bus_epochs_view(f.bus).mine, 4u);
     fixture_end(&f);
 }
 

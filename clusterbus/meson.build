@@ -1,6 +1,6 @@
 clusterbus_sources = files(
   'acked_data.c', 'bootstrap.c', 'bus.c', 'claims.c', 'cluster_id.c', 'command.c', 'cron.c', 'effects.c', 'failover.c', 'failure.c', 'gossip.c',
-  'links.c', 'manual_failover.c', 'message.c', 'node_table.c', 'nodes_conf.c', 'open_slots.c', 'receive.c',
+  'leftovers.c', 'links.c', 'manual_failover.c', 'message.c', 'node_table.c', 'nodes_conf.c', 'open_slots.c', 'receive.c',
   'replica_migration.c', 'result.c', 'seeds.c', 'slot_map.c', 'strays.c', 'successor.c', 'taken_slots.c', 'terms.c', 'view.c', 'watch.c',
   'wire.c')
 clusterbus_lib = static_library('clusterbus', clusterbus_sources, dependencies: base_dep)

@@ -161,16 +161,18 @@ Test(taken_slots, a_replica_leaves_what_its_primary_has_not_taken) {
     fixture_end(&f);
 }
 
-/* b gets slots of c and dies at once. If a had no link to it then, a lacks their keys. */
+/* b gets slots of c and dies at once. If a had lost its link long before, a lacks their keys. */
 Test(taken_slots, a_replica_does_not_stand_without_the_keys_of_new_slots) {
-    for (unsigned is_linked = 0; is_linked < 2; is_linked++) {
+    enum { LONG_LOST, JUST_LOST, LINKED };
+    for (unsigned link = LONG_LOST; link <= LINKED; link++) {
         struct fixture f;
         struct wire_header header;
         uint8_t slots[BUS_SLOT_BYTES];
         fixture_start(&f, fixture_replica);
         fixture_hear_primary(&f);
         fixture_tick(&f);
-        f.facts.primary_link = is_linked ? BUS_PRIMARY_LINKED : BUS_PRIMARY_LOST;
+        f.facts.primary_link = link == LINKED ? BUS_PRIMARY_LINKED : BUS_PRIMARY_LOST;
+        if (link == LONG_LOST) fixture_live(&f, 1500, "");
         fixture_header(&f, 'b', WIRE_PONG, &header);
         memcpy(slots, header.slots, sizeof(slots));
         cr_assert_neq(fixture_owner(&f, 16383), 'b');
@@ -182,7 +184,7 @@ Test(taken_slots, a_replica_does_not_stand_without_the_keys_of_new_slots) {
         f.facts.primary_link = BUS_PRIMARY_LOST;
         fixture_say_fail(&f, 'c', 'b');
         bool has_asked = fixture_wait_for_request(&f, 5000) != UINT64_MAX;
-        cr_assert_eq(has_asked, is_linked == 1);
+        cr_assert_eq(has_asked, link != LONG_LOST);
         fixture_end(&f);
     }
 }
