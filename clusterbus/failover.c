@@ -10,7 +10,7 @@
 #define ELECTION_NEWS_MS 200u
 #define ELECTION_SPREAD_MS 50u /* How long FAIL takes to reach all voters. */
 #define RETRY_MS 250u
-#define DEATH_NEWS_MS 1000u   /* How long it may take from the end of a process to its FAIL. */
+#define DEATH_NEWS_MS 1000u   /* How long it may take to notice the end of a process. */
 #define RESULT_WAIT_MS 60000u /* A node that is away for longer may be gone for good. */
 
 static bool is_manual(const struct bus *bus) {
@@ -92,9 +92,13 @@ static bool is_wanted(const struct bus *bus) {
  * of the last ones may come later, and from other nodes. */
 static bool was_linked_to_the_end(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
-    return bus->linked_follow_number == bus->follow_number && bus->linked_ms != 0 &&
-           node_is(primary, BUS_NODE_FAILED) &&
-           primary->failed_ms <= bus->linked_ms + DEATH_NEWS_MS;
+    if (bus->linked_follow_number != bus->follow_number || bus->linked_ms == 0 ||
+        !node_is(primary, BUS_NODE_FAILED))
+        return false;
+    uint64_t end_ms = bus->linked_ms + DEATH_NEWS_MS;
+    /* Unless its death is evident, others wait for the node timeout before they agree. */
+    bool is_silent_since = primary->ping_sent_ms != 0 && primary->ping_sent_ms <= end_ms;
+    return primary->failed_ms <= end_ms + (is_silent_since ? bus->config.node_timeout_ms * 2 : 0);
 }
 
 /* My primary has got slots from other shards while I was not linked to it: I have none of their
