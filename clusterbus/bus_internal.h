@@ -309,14 +309,15 @@ struct bus {
     bool is_from_log;        /* The data is from an append-only file, and no term has followed. */
     struct position reached; /* Where the data ended when it was last placed, or by that file. */
     bool is_dump_foreign;    /* As nodes.conf has it. */
+    bool has_whole_stream;   /* When it last took over, it had been linked to the end. */
     bool owes_term;          /* It has restarted as a primary, and has not served since. */
     uint64_t follow_number;  /* Number of the last BECOME_REPLICA. */
     /* The primary's slots when this node was last linked to it, */
     uint8_t linked_slots[BUS_SLOT_BYTES];
     uint64_t linked_follow_number; /* under this follow number; 0: not since the start. */
-    uint64_t leftovers_ms;         /* When others were asked about them (leftovers.c); 0: not. */
     uint64_t linked_ms;            /* The last tick at which the link was up. */
     uint64_t known_follow_number;  /* Under this one a majority knows its role. */
+    uint64_t leftovers_ms;         /* When all nodes were asked about them (leftovers.c); 0: not. */
     struct election election;
     struct manual_failover manual;
     struct departure departure;
@@ -748,6 +749,9 @@ void taken_slots_on_pong(struct bus *bus, struct node *node);
 /* ---- leftovers.c ---- */
 
 void leftovers_run(struct bus *bus); /* Called at each tick. */
+/* Another node says that `node` has these slots, under the epoch that is known here. False when
+ * it is not the primary that this node has replaced. */
+bool leftovers_on_update(struct bus *bus, struct node *node, const uint8_t *slots);
 
 /* ---- strays.c ---- */
 

@@ -570,9 +570,18 @@ static void follow_successor(struct bus *bus, struct node *node) {
     message_broadcast_pong(bus, false);
 }
 
+/* Redis 7.0 tells no shard id, so each node has made one up for it. Its successor's is the right
+ * one (see leftovers.c). */
+static void note_shard_of_replaced(struct bus *bus, struct node *replaced,
+                                   const struct node *winner) {
+    if (!replaced->tells_shard && node_is(replaced, BUS_NODE_FAILED) && node_is_voting(bus, winner))
+        claims_adopt_shard(bus, replaced, &winner->shard_id);
+}
+
 void claims_on_gossip(struct bus *bus, struct node *sender, const struct wire_message *message) {
     const struct wire_header *header = &message->header;
     bool was_replica = node_is(sender, BUS_NODE_REPLICA);
+    struct node *former_primary = sender->primary;
     claims_on_role(bus, sender, header);
 
     if (node_id_is_zero(&header->replica_of)) {
@@ -580,6 +589,7 @@ void claims_on_gossip(struct bus *bus, struct node *sender, const struct wire_me
             claims_apply(bus, sender, header->config_epoch, header->slots);
             correct_stale_claim(bus, sender, header->config_epoch, header->slots);
         }
+        if (former_primary != NULL) note_shard_of_replaced(bus, former_primary, sender);
         follow_successor(bus, sender);
     } else {
         correct_stale_replica(bus, sender, header->config_epoch);
@@ -591,6 +601,8 @@ void claims_on_update(struct bus *bus, const struct wire_message *message) {
     struct node *node = node_find(bus, &message->update.node);
     uint64_t epoch = message->update.config_epoch;
     if (node == NULL || node_is(node, BUS_NODE_HANDSHAKE) || node->config_epoch > epoch) return;
+    if (node->config_epoch == epoch && leftovers_on_update(bus, node, message->update.slots))
+        return;
     /* I may have heard of the epoch from its replica, and of none of its slots. */
     if (node->config_epoch == epoch && node_slot_count(bus, node) > 0) return;
     if (node == bus->myself) return;

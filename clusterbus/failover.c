@@ -387,6 +387,7 @@ void failover_replace_primary(struct bus *bus) {
     for (uint32_t i = 0; i < BUS_SLOT_BYTES && old_primary->config_epoch < bus->announced_epoch;
          i++)
         claimed[i] = (uint8_t)(claimed[i] | (owned[i] & bus->announced[i]));
+    bus->has_whole_stream = was_linked_to_the_end(bus);
     role_become_primary(bus);
     term_begin_elected(bus);
     for (uint32_t i = 0; i < SLOT_WORDS; i++)

@@ -276,6 +276,7 @@ static void win_without_a_slot(struct fixture *f) {
     uint8_t slots[BUS_SLOT_BYTES] = {0};
     fixture_start(f, fixture_replica);
     fixture_hear_primary(f);
+    fixture_tick(f);
     for (uint16_t slot = 0; slot < 5460; slot++)
         slot_bits_add(slots, slot);
     fixture_header(f, 'b', WIRE_PONG, &header);
@@ -303,6 +304,39 @@ Test(failover, a_winner_takes_the_slot_that_nobody_claims) {
     fixture_live(&f, 1000, "b");
     cr_assert_eq(fixture_owner(&f, 5460), 'a');
     cr_assert_eq(bus_epochs_view(f.bus).mine, 4u);
+    fixture_end(&f);
+}
+
+/* c says that b has the first slot of c. */
+static void hear_of_another_slot(struct fixture *f, uint16_t slot) {
+    static uint8_t payload[WIRE_UPDATE_SIZE - WIRE_HEADER_SIZE];
+    uint8_t slots[BUS_SLOT_BYTES] = {0};
+    struct node_id id = fixture_id('b');
+    struct bus_node_view b;
+    struct wire_header header;
+    cr_assert(fixture_view(f, 'b', &b));
+    slot_bits_add(slots, slot);
+    wire_put_update(payload, b.config_epoch, &id, slots);
+    fixture_header(f, 'c', WIRE_UPDATE, &header);
+    fixture_say(f, BUS_LINK_NONE, &header, bytes_of(payload, sizeof(payload)));
+}
+
+Test(failover, a_winner_hears_of_a_slot_that_its_primary_got_last) {
+    enum { SLOT = 5461 };
+    struct fixture f;
+    struct wire_header header;
+    uint8_t slots[BUS_SLOT_BYTES];
+    win_without_a_slot(&f);
+    hear_of_another_slot(&f, SLOT);
+    cr_assert_eq(fixture_owner(&f, SLOT), 'c', "it still claims it");
+    fixture_header(&f, 'c', WIRE_PONG, &header);
+    memcpy(slots, header.slots, sizeof(slots));
+    slot_bits_remove(slots, SLOT);
+    header.slots = slots;
+    fixture_say(&f, BUS_LINK_NONE, &header, nothing);
+    hear_of_another_slot(&f, SLOT);
+    fixture_live(&f, 1000, "b");
+    cr_assert_eq(fixture_owner(&f, SLOT), 'a');
     fixture_end(&f);
 }
 

@@ -4,8 +4,54 @@
  * the packet without the claim may have been older than the slot's arrival, or the primary may have
  * claimed the slot again, unheard. Then nobody would ever serve it. So the winner asks all nodes, and
  * takes the slots that none of them claims.
+ *
+ * The winner may also never have heard of a slot: Redis answers SETSLOT before it tells the bus, and a
+ * tool tells only the primaries. These send the winner an UPDATE about its predecessor.
  */
 #include "clusterbus/bus_internal.h"
+
+#define TELL_EVERY 5u /* Ticks. */
+
+static bool is_predecessor(const struct node *node, const struct node *winner) {
+    return node_is(node, BUS_NODE_FAILED) && node_same_shard(node, winner) &&
+           node->config_epoch < winner->config_epoch;
+}
+
+/* ---- Other nodes ---- */
+
+static void tell_winner(struct bus *bus, const struct node *failed) {
+    for (uint32_t i = 0; i < bus->node_count; i++) {
+        const struct node *node = bus->nodes[i];
+        /* Only Dunlin makes anything of it. */
+        if (node != bus->myself && node->own_flags != 0 && node_is_voting(bus, node) &&
+            is_predecessor(failed, node) && node_is_reachable(node))
+            message_send_update(bus, node->out_link, failed);
+    }
+}
+
+static void tell_winners(struct bus *bus) {
+    for (uint32_t i = 0; i < bus->node_count; i++) {
+        const struct node *node = bus->nodes[i];
+        if (node_is(node, BUS_NODE_FAILED) && node_is_voting(bus, node)) tell_winner(bus, node);
+    }
+}
+
+/* ---- The winner ---- */
+
+bool leftovers_on_update(struct bus *bus, struct node *node, const uint8_t *slots) {
+    if (!node_is_voting(bus, bus->myself) || !is_predecessor(node, bus->myself)) return false;
+    if (!bus->has_whole_stream) return true; /* I may lack their keys. */
+    for (uint16_t slot = 0; slot < BUS_SLOT_COUNT; slot++) {
+        if (!slot_bits_has(slots, slot)) continue;
+        uint16_t owner = slot_map_owner(bus->slots, slot);
+        if (owner == bus->myself->member || owner == node->member) continue;
+        if (owner != MEMBER_NONE && !slot_map_is_unclaimed(bus->slots, slot)) continue;
+        slot_assign(bus, slot, node);
+        slot_map_mark_unclaimed(bus->slots, slot, true);
+        bus->leftovers_ms = 0; /* Earlier answers say nothing of this slot. */
+    }
+    return true;
+}
 
 /* Not a slot that was migrating: some of its keys are elsewhere. */
 static bool is_leftover(const struct bus *bus, const struct node *predecessor, uint16_t slot) {
@@ -15,9 +61,7 @@ static bool is_leftover(const struct bus *bus, const struct node *predecessor, u
 }
 
 static bool has_leftovers(const struct bus *bus, const struct node *node) {
-    if (!node_is(node, BUS_NODE_FAILED) || !node_is_voting(bus, node) ||
-        !node_same_shard(node, bus->myself) || node->config_epoch >= bus->myself->config_epoch)
-        return false;
+    if (!is_predecessor(node, bus->myself) || !node_is_voting(bus, node)) return false;
     for (uint16_t slot = 0; slot < BUS_SLOT_COUNT; slot++)
         if (is_leftover(bus, node, slot)) return true;
     return false;
@@ -75,6 +119,7 @@ static void take_leftovers(struct bus *bus, const struct node *predecessor) {
 }
 
 void leftovers_run(struct bus *bus) {
+    if (bus->tick_count % TELL_EVERY == 0 && i_am_primary(bus)) tell_winners(bus);
     const struct node *predecessor = find_predecessor(bus);
     if (predecessor == NULL) {
         bus->leftovers_ms = 0;

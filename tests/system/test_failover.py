@@ -4,8 +4,9 @@ import time
 
 import pytest
 
-from harness import NODE_TIMEOUT_MS, wait_for
+from harness import NODE_TIMEOUT_MS, Cluster, wait_for
 from resp import Closed, ClusterClient, Connection, ReplyError, slot_of
+from tls_mode import PLAIN
 
 WRITER_COUNT = 3
 FAILOVER_LIMIT_S = NODE_TIMEOUT_MS / 1000 * 10
@@ -243,3 +244,30 @@ def test_a_restarted_cluster_finds_itself_again(lab, workers):
     for i in range(300):
         assert client.call('GET', 'k%d' % i) == b'v%d' % i
     client.close()
+
+
+@pytest.mark.parametrize('kind', ['own', 'redis'])
+def test_the_target_of_a_reshard_dies_for_good(lab, kind):
+    """Its replica serves every slot that has arrived, also the last one."""
+    options = {'cluster-enabled': 'yes', 'cluster-node-timeout': NODE_TIMEOUT_MS, **PLAIN}
+    target = lab.redis(options) if kind == 'redis' else lab.cluster_node(options)
+    source, third, heir = (lab.cluster_node(options) for _ in range(3))
+    cluster = Cluster([source, third, target]).create(0)
+    heir.call('CLUSTER', 'MEET', '127.0.0.1', target.port)
+    wait_for(lambda: heir.call('CLUSTER', 'REPLICATE', target.id), 'the replica knows its primary')
+    cluster.nodes.append(heir)
+    cluster.wait_ok()
+    cluster.wait_links()
+    source_id, target_id = source.id, target.id
+    last = 20
+    for slot in range(last + 1):
+        target.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', source_id)
+        source.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', target_id)
+        target.call('CLUSTER', 'SETSLOT', slot, 'NODE', target_id)
+        if slot == last:
+            target.kill()
+        for node in source, third:
+            node.call('CLUSTER', 'SETSLOT', slot, 'NODE', target_id)
+    wait_for(lambda: heir.role() == 'master', 'the replica takes over')
+    cluster.wait_ok()
+    assert cluster.owner_of(last) is heir
