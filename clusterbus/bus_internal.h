@@ -503,7 +503,10 @@ static inline bool node_is_reachable(const struct node *node) {
 void message_send_gossip(struct bus *bus, struct link *link, enum wire_type type);
 /* Pings the node, unless it has no link or still owes an answer. */
 void message_ping_if_idle(struct bus *bus, const struct node *node);
+/* An UPDATE with the slots that the node claims, or with these. */
 void message_send_update(struct bus *bus, struct link *link, const struct node *about);
+void message_send_slots(struct bus *bus, struct link *link, const struct node *about,
+                        const uint8_t *slots);
 void message_send_vote(struct bus *bus, struct node *to);
 void message_send_mfstart(struct bus *bus, struct node *to);
 void message_send_fail(struct bus *bus, struct link *link, const struct node *failed);

@@ -19,13 +19,15 @@ static bool is_predecessor(const struct node *node, const struct node *winner) {
 
 /* ---- Other nodes ---- */
 
+/* Of all its slots: here, too, its last packet may have been older than a tool's SETSLOT. */
 static void tell_winner(struct bus *bus, const struct node *failed) {
+    const uint8_t *slots = slot_map_bitmap_view(bus->slots, failed->member);
     for (uint32_t i = 0; i < bus->node_count; i++) {
         const struct node *node = bus->nodes[i];
         /* Only Dunlin makes anything of it. */
         if (node != bus->myself && node->own_flags != 0 && node_is_voting(bus, node) &&
             is_predecessor(failed, node) && node_is_reachable(node))
-            message_send_update(bus, node->out_link, failed);
+            message_send_slots(bus, node->out_link, failed, slots);
     }
 }
 

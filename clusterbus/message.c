@@ -292,13 +292,18 @@ void message_send_mfstart(struct bus *bus, struct node *to) {
     send_once(bus, to->out_link, start_packet(bus, WIRE_MFSTART, 0, 0), WIRE_MFSTART);
 }
 
+void message_send_slots(struct bus *bus, struct link *link, const struct node *about,
+                        const uint8_t *slots) {
+    struct bus_packet *packet =
+        start_packet(bus, WIRE_UPDATE, WIRE_UPDATE_SIZE - WIRE_HEADER_SIZE, 0);
+    wire_put_update(packet->data + WIRE_HEADER_SIZE, about->config_epoch, &about->id, slots);
+    send_once(bus, link, packet, WIRE_UPDATE);
+}
+
 void message_send_update(struct bus *bus, struct link *link, const struct node *about) {
     uint8_t claimed[BUS_SLOT_BYTES];
     slot_map_copy_claimed(bus->slots, about->member, claimed);
-    struct bus_packet *packet =
-        start_packet(bus, WIRE_UPDATE, WIRE_UPDATE_SIZE - WIRE_HEADER_SIZE, 0);
-    wire_put_update(packet->data + WIRE_HEADER_SIZE, about->config_epoch, &about->id, claimed);
-    send_once(bus, link, packet, WIRE_UPDATE);
+    message_send_slots(bus, link, about, claimed);
 }
 
 void message_introduce_successor(struct bus *bus, const struct node *successor) {
