@@ -228,8 +228,10 @@ def test_a_backup_that_ends_anywhere(lab):
     tool(cluster, 'backup', path)
     valid = {b'0'}
     endings = set()
+    value = None  # Of a backup that was interrupted. The next run keeps its files, so they must be of the same data.
     for step in range(1, 200, 5):
-        write(step)
+        value = value or b'%d' % step
+        write(value)
         moment = random.choice(['before', 'after'])
         done = tool(cluster, 'backup', path, check=False, env={'DUNLIN_DISK_FAULT': 'kill-%s any %d *' % (moment, step)})
         endings.add(done.returncode)
@@ -237,12 +239,12 @@ def test_a_backup_that_ends_anywhere(lab):
             break
         assert done.returncode == -signal.SIGKILL
         found = restored()
-        assert len(found) == 1 and found <= valid | {b'%d' % step}, (step, moment, found)
+        assert len(found) == 1 and found <= valid | {value}, (step, moment, found)
         if step % 2 == 0:
-            write(step)
+            write(value)
             tool(cluster, 'backup', path)
-            assert restored() == {b'%d' % step}
-            valid = {b'%d' % step}
+            assert restored() == {value}
+            valid, value = {value}, None
         else:
             valid = found
     assert endings == {0, -signal.SIGKILL}

@@ -65,15 +65,17 @@ def test_clients_share_what_the_disk_does(lab):
             errors.append(error)
 
     clients = [threading.Thread(target=claim, args=(slot,)) for slot in range(count)]
-    began = time.monotonic()
-    for client in clients:
-        client.start()
     slowest = 0.0
-    while any(client.is_alive() for client in clients):
-        asked = time.monotonic()
-        node.call('PING')
-        slowest = max(slowest, time.monotonic() - asked)
-        time.sleep(0.01)
+    with node.connect() as other:  # Now, or it would wait behind the handshakes of all clients.
+        other.call('PING')
+        began = time.monotonic()
+        for client in clients:
+            client.start()
+        while any(client.is_alive() for client in clients):
+            asked = time.monotonic()
+            other.call('PING')
+            slowest = max(slowest, time.monotonic() - asked)
+            time.sleep(0.01)
     took = time.monotonic() - began
     assert not errors
     assert took < count / 2, 'each waited for a sync of its own'

@@ -59,7 +59,7 @@ def test_a_consumer_that_finds_nothing_is_alive(node):
     node.call('XCLAIM', 'x', 'g', 'late', 100000, '1-0')
     node.call('XAUTOCLAIM', 'x', 'g', 'later', 100000, 0)
     consumers = {c['name']: c for c in map(fields, node.call('XINFO', 'CONSUMERS', 'x', 'g'))}
-    assert consumers[b'c']['idle'] < 100 <= consumers[b'c']['inactive']
+    assert consumers[b'c']['inactive'] - consumers[b'c']['idle'] >= 99  # Each is rounded.
     assert [consumers[name]['inactive'] for name in (b'new', b'late', b'later')] == [-1, -1, -1]
     full = fields(fields(node.call('XINFO', 'STREAM', 'x', 'FULL'))['groups'][0])['consumers']
     told = {c['name']: c for c in map(fields, full)}
