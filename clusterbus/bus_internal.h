@@ -317,7 +317,7 @@ struct bus {
     uint64_t linked_follow_number; /* under this follow number; 0: not since the start. */
     uint64_t linked_ms;            /* The last tick at which the link was up. */
     uint64_t known_follow_number;  /* Under this one a majority knows its role. */
-    uint64_t leftovers_ms;         /* When all nodes were asked about them (leftovers.c); 0: not. */
+    uint64_t leftovers_ms;         /* When leftovers.c began to ask all nodes; 0: it does not. */
     struct election election;
     struct manual_failover manual;
     struct departure departure;

@@ -19,7 +19,8 @@ static bool is_predecessor(const struct node *node, const struct node *winner) {
 
 /* ---- Other nodes ---- */
 
-/* Of all its slots: here, too, its last packet may have been older than a tool's SETSLOT. */
+/* Also names the slots that the failed node has stopped claiming: its last packet may have been
+ * older than a tool's SETSLOT. */
 static void tell_winner(struct bus *bus, const struct node *failed) {
     const uint8_t *slots = slot_map_bitmap_view(bus->slots, failed->member);
     for (uint32_t i = 0; i < bus->node_count; i++) {

@@ -58,7 +58,7 @@ static size_t plain_bytes(const void *leaf) {
     return compressed->len;
 }
 
-/* A listpack with the elements of a leaf that has none. */
+/* A new listpack with the elements of a packed or compressed leaf. */
 static uint8_t *plain_copy(const void *leaf) {
     if (form_of(leaf) == LEAF_PACKED) return packed_leaf_unpack(memory_of(leaf));
     const struct compressed_leaf *compressed = memory_of(leaf);
@@ -89,7 +89,7 @@ static uint8_t *open_leaf(struct leaf_place *place) {
 
 /* Moves the listpack to the end of an allocation that has `room` bytes before it, or as many more
  * as the allocator gives anyway. */
-static struct shifted_leaf *shift_leaf(struct leaf_place *place, size_t room) {
+static void shift_leaf(struct leaf_place *place, size_t room) {
     if (block_in(leaf_place_leaf(place)) == NULL) open_leaf(place);
     void *leaf = leaf_place_leaf(place);
     size_t len = plain_bytes(leaf);
@@ -98,7 +98,6 @@ static struct shifted_leaf *shift_leaf(struct leaf_place *place, size_t room) {
     memcpy(shifted->data + shifted->room, block_in(leaf), len);
     free_leaf(leaf);
     leaf_tree_set_leaf(place, leaf_of(shifted, LEAF_SHIFTED));
-    return shifted;
 }
 
 static void compress_leaf(struct leaf_place *place) {
@@ -563,17 +562,24 @@ static bool prepend_in_place(void *leaf, struct bytes element) {
     return block != NULL;
 }
 
+/* Not a list's only leaf, which the next pop at the tail would shift back. Nor one that is nearly
+ * full: with the header it would need the next size class. */
+static bool is_worth_shifting(const struct leaf_tree *tree, const void *leaf, size_t room,
+                              const struct data_type_options *options) {
+    return leaf_tree_leaf_count(tree) > 1 &&
+           sizeof(struct shifted_leaf) + room + plain_bytes(leaf) <= leaf_bytes_max(options);
+}
+
 /* Adds to the leaf at the place, whose limits allow it. */
-static void add_to_leaf(struct leaf_place *place, struct bytes element, bool at_head,
-                        size_t further, const struct data_type_options *options) {
+static void add_to_leaf(const struct leaf_tree *tree, struct leaf_place *place,
+                        struct bytes element, bool at_head, size_t further,
+                        const struct data_type_options *options) {
     void *leaf = leaf_place_leaf(place);
+    size_t room = element.len + LISTPACK_FRAME_MAX;
     if (at_head && LIKELY(prepend_in_place(leaf, element))) return;
-    // The last few bytes of a full leaf leave no room for the header in its size class.
-    if (at_head &&
-        plain_bytes(leaf) + element.len + LISTPACK_FRAME_MAX + sizeof(struct shifted_leaf) <=
-            leaf_bytes_max(options)) {
-        leaf = leaf_of(shift_leaf(place, element.len + LISTPACK_FRAME_MAX), LEAF_SHIFTED);
-        bool is_added = prepend_in_place(leaf, element);
+    if (at_head && is_worth_shifting(tree, leaf, room, options)) {
+        shift_leaf(place, room);
+        bool is_added = prepend_in_place(leaf_place_leaf(place), element);
         ASSERT(is_added);
         return;
     }
@@ -590,7 +596,7 @@ static void push_in_tree(struct leaf_tree *tree, struct bytes element, bool at_h
         uint32_t count = leaf_place_count(&place);
         if (leaf_has_room(leaf, count, element, options)) {
             bool was_well_begun = is_well_begun(&place, options);
-            add_to_leaf(&place, element, at_head, further, options);
+            add_to_leaf(tree, &place, element, at_head, further, options);
             leaf_tree_set_count(tree, &place, count + 1);
             if (was_well_begun || !is_well_begun(&place, options)) return;
             if (at_head ? leaf_place_next(&place) : leaf_place_previous(&place))
@@ -764,7 +770,8 @@ void list_replace(struct record *record, uint64_t index, struct bytes element,
 
 /* -- removing -- */
 
-/* From a leaf with a listpack, whose rest stays where it is until it fills less than half. */
+/* Drops the first elements of a plain or shifted leaf. The others stay where they are, until they
+ * fill less than half of its memory. */
 static void drop_first(struct leaf_place *place, uint64_t count) {
     void *leaf = leaf_place_leaf(place);
     struct shifted_leaf *shifted = memory_of(leaf);
