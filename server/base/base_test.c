@@ -164,6 +164,22 @@ Test(number, formats_every_count_of_digits) {
     cr_assert_eq(number_format_u64(UINT64_MAX, text), 20);
 }
 
+/* Each group of four digits is split by itself, so this has all cases. */
+Test(number, formats_every_group_of_digits_and_nothing_after_them) {
+    for (uint64_t group = 0; group < 10000; group++) {
+        for (uint64_t factor = 1; factor < UINT64_MAX / 100000000; factor = factor * 10000 + 1) {
+            char text[NUMBER_TEXT_MAX + 1] = {0};
+            char expected[NUMBER_TEXT_MAX + 1];
+            memset(text, '.', NUMBER_TEXT_MAX);
+            unsigned len = number_format_u64(group * factor, text);
+            snprintf(expected, sizeof(expected), "%llu", (unsigned long long)group * factor);
+            if (!bytes_equal_text(bytes_of(text, len), expected) ||
+                len + strspn(text + len, ".") != NUMBER_TEXT_MAX)
+                cr_assert_fail("%s for %s", text, expected);
+        }
+    }
+}
+
 Test(number, reads_memory_sizes) {
     uint64_t size = 0;
     cr_assert(number_parse_memory(BYTES_LITERAL("1gb"), &size));

@@ -10,6 +10,8 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "server/base/compiler.h"
+
 struct bytes {
     const uint8_t *data;
     size_t len;
@@ -42,10 +44,13 @@ static inline bool bytes_equal(struct bytes a, struct bytes b) {
     return ((heads[0] ^ heads[1]) | (tails[0] ^ tails[1])) == 0;
 }
 
-/* Copies the bytes to `out`, and returns their end there. Up to 16 bytes need no call. */
-static inline uint8_t *bytes_put(uint8_t *out, struct bytes a) {
-    if (a.len > 16) {
+/* Copies the bytes to `out`, and returns their end there. Up to 32 bytes need no call. */
+static ALWAYS_INLINE uint8_t *bytes_put(uint8_t *out, struct bytes a) {
+    if (a.len > 32) {
         memcpy(out, a.data, a.len);
+    } else if (a.len > 16) {
+        memcpy(out, a.data, 16);
+        memcpy(out + a.len - 16, a.data + a.len - 16, 16);
     } else if (a.len >= 8) {
         memcpy(out, a.data, 8);
         memcpy(out + a.len - 8, a.data + a.len - 8, 8);

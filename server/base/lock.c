@@ -34,7 +34,7 @@ static void create_key(void) {
     ASSERT(pthread_key_create(&lock_seats.key, free_seat) == 0);
 }
 
-bool lock_seat_take(void) {
+NOINLINE bool lock_seat_take(void) {
     pthread_once(&lock_seats.once, create_key);
     for (uint32_t i = 0; i < LOCK_SEATS; i++) {
         struct lock_seat *seat = &lock_seats.all[i];
@@ -69,7 +69,7 @@ static void wait_for_sharers(const struct slot_lock *lock) {
     }
 }
 
-bool slot_lock_share_later(const struct slot_lock *lock) {
+NOINLINE bool slot_lock_share_later(const struct slot_lock *lock) {
     for (int i = 0; i < SPIN_ROUNDS; i++) {
         if (slot_lock_try_share(lock)) return true;
         if (atomic_load_explicit(&lock->word, memory_order_relaxed) == 0) break;
@@ -87,12 +87,12 @@ static uint32_t holder(void) {
     return lock_holder;
 }
 
-bool slot_lock_try_first(struct slot_lock *lock) {
+NOINLINE bool slot_lock_try_first(struct slot_lock *lock) {
     (void)holder();
     return slot_lock_try(lock);
 }
 
-bool slot_lock_try_open(struct slot_lock *lock) {
+NOINLINE bool slot_lock_try_open(struct slot_lock *lock) {
     uint32_t word = SLOT_LOCK_OPEN;
     if (!atomic_compare_exchange_strong(&lock->word, &word, holder())) return false;
     COUNT_LOCKED_SLOTS(1);
@@ -142,6 +142,6 @@ bool slot_lock_wait(struct slot_lock *lock) {
     return take_or_mark(lock, &word);
 }
 
-void slot_lock_wake(struct slot_lock *lock) {
+NOINLINE void slot_lock_wake(struct slot_lock *lock) {
     syscall(SYS_futex, &lock->word, FUTEX_WAKE_PRIVATE, 1, NULL, NULL, 0);
 }

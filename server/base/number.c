@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/base/compiler.h"
+
 bool number_parse_u64(struct bytes text, uint64_t *out) {
     if (text.len == 0 || text.len > 20) return false;
     if (text.data[0] == '0' && text.len > 1) return false;
@@ -92,34 +94,50 @@ bool number_parse_double(struct bytes text, double *out) {
     return true;
 }
 
-static const char digit_pairs[] =
-    "00010203040506070809101112131415161718192021222324252627282930313233"
-    "34353637383940414243444546474849505152535455565758596061626364656667"
-    "6869707172737475767778798081828384858687888990919293949596979899";
+enum { EIGHT_DIGITS = 100000000 };
+static const uint64_t ZEROS = 0x3030303030303030;
 
-static unsigned count_digits(uint64_t value) {
-    unsigned count = 1;
-    for (; value >= 10000; value /= 10000)
-        count += 4;
-    return count + (value >= 10) + (value >= 100) + (value >= 1000);
+/* The eight digits of a number below 10^8 as values in the bytes of a word, the first one lowest. Each
+ * step splits all parts at once; the multiplications and shifts divide by 100 and by 10. */
+static inline uint64_t spread_digits(uint32_t value) {
+    uint64_t fours = value / 10000 | (uint64_t)(value % 10000) << 32;
+    uint64_t high = (fours * 10486 >> 20) & 0x0000007f0000007f;
+    uint64_t twos = high | (fours - high * 100) << 16;
+    high = (twos * 103 >> 10) & 0x000f000f000f000f;
+    return high | (twos - high * 10) << 8;
 }
 
-/* Most numbers are lengths of one or two digits. */
-unsigned number_format_u64(uint64_t value, char *out) {
+/* Writes no byte after the digits. */
+static inline unsigned format_short(uint32_t value, char *out) {
     if (value < 10) {
         out[0] = (char)('0' + value);
         return 1;
     }
-    unsigned len = value < 100 ? 2 : count_digits(value);
-    char *at = out + len;
-    for (; value >= 100; value /= 100)
-        memcpy(at -= 2, &digit_pairs[value % 100 * 2], 2);
-    if (value >= 10) {
-        memcpy(at - 2, &digit_pairs[value * 2], 2);
+    uint64_t digits = spread_digits(value);
+    unsigned skipped_bits = (unsigned)__builtin_ctzll(digits) & ~7u;
+    unsigned len = 8 - skipped_bits / 8;
+    uint64_t text = digits + ZEROS;
+    uint64_t head = text >> skipped_bits;
+    if (len >= 4) {
+        memcpy(out, &head, 4);
+        memcpy(out + len - 4, (const char *)&text + 4, 4);
     } else {
-        at[-1] = (char)('0' + value);
+        memcpy(out, &head, 2);
+        memcpy(out + len - 2, (const char *)&text + 6, 2);
     }
     return len;
+}
+
+static NOINLINE unsigned format_long(uint64_t value, char *out) {
+    uint64_t high = value / EIGHT_DIGITS;
+    unsigned len = high < EIGHT_DIGITS ? format_short((uint32_t)high, out) : format_long(high, out);
+    uint64_t text = spread_digits((uint32_t)(value % EIGHT_DIGITS)) + ZEROS;
+    memcpy(out + len, &text, sizeof(text));
+    return len + 8;
+}
+
+unsigned number_format_u64(uint64_t value, char *out) {
+    return value < EIGHT_DIGITS ? format_short((uint32_t)value, out) : format_long(value, out);
 }
 
 unsigned number_format_i64(int64_t value, char *out) {

@@ -416,7 +416,7 @@ static void serve_key_unlocked(struct dispatch_worker *worker, const struct note
     }
 }
 
-void blocking_serve(struct dispatch_worker *worker) {
+NOINLINE void blocking_serve(struct dispatch_worker *worker) {
     for (uint32_t i = 0; i < worker->noted_count; i++) {
         struct noted_key noted = worker->noted[i];
         serve_key_unlocked(worker, &noted);
@@ -503,7 +503,7 @@ void blocking_refuse(struct dispatch_worker *worker,
     struct dispatcher *dispatcher = worker->dispatcher;
     for (unsigned i = 0; i < SLOT_COUNT && atomic_load(&dispatcher->waiter_count) > 0; i++) {
         const struct slot *slot = slot_of(worker, (uint16_t)i);
-        struct slot_index_node *node = slot_index_walk(slot->waiters, NULL);
+        struct slot_index_node *node = slot_index_walk(slot_listeners(slot).waiters, NULL);
         while (node != NULL) {
             struct wait_entry *entry = ((struct wait_queue *)node)->first;
             struct key_waiter *refused = NULL;
@@ -521,13 +521,13 @@ void blocking_refuse(struct dispatch_worker *worker,
                     refused = waiter;
             }
             if (refused == NULL) {
-                node = slot_index_walk(slot->waiters, node);
+                node = slot_index_walk(slot_listeners(slot).waiters, node);
                 continue;
             }
             dispatch_count_error(worker, refused->proxy.reply.last_error);
             unqueue(dispatcher, refused);
             session_host_post(dispatcher->modules->host, refused->session_id, hand_over, refused);
-            node = slot_index_walk(slot->waiters, NULL); // This one may be gone.
+            node = slot_index_walk(slot_listeners(slot).waiters, NULL); // This one may be gone.
         }
     }
 }

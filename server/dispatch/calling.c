@@ -64,7 +64,7 @@ static bool is_logged_as_it_came(const struct command_context *context) {
            journal_is_logged(context->modules->journal);
 }
 
-void dispatch_add_own_effect(struct command_context *context) {
+NOINLINE void dispatch_add_own_effect(struct command_context *context) {
     const struct session *session = context->session;
     uint32_t db = context_database(context);
     if (session->request == NULL ||
@@ -119,9 +119,9 @@ void dispatch_note_late_answer(struct dispatch_worker *worker, struct session *s
     dispatch_count_error(worker, session->reply.last_error);
 }
 
-void dispatch_tell_cost(const struct dispatch_worker *worker, const struct session *session,
-                        const struct command *row, const struct bytes *argv, uint32_t argc,
-                        uint64_t ticks) {
+NOINLINE void dispatch_tell_cost(const struct dispatch_worker *worker,
+                                 const struct session *session, const struct command *row,
+                                 const struct bytes *argv, uint32_t argc, uint64_t ticks) {
     const struct dispatch_hooks *hooks = &worker->dispatcher->hooks;
     if (hooks->remarkable == NULL || (row->flags & COMMAND_SKIP_SLOWLOG) != 0 ||
         session->kind == SESSION_LOADER)

@@ -244,8 +244,8 @@ static inline void note_deadline(const struct command_context *context, const st
         own_deadline(context, key, record, kinds);
 }
 
-void context_insert_take(struct command_context *context, const struct key *key,
-                         struct record *record) {
+NOINLINE void context_insert_take(struct command_context *context, const struct key *key,
+                                  struct record *record) {
     record_set_access(record, access_new(&context->types->memory, context->now_ms));
     keyspace_insert_take(context->keyspace, key, record);
     note_deadline(context, key, record, KEYSPACE_OWN_KEY | KEYSPACE_OWN_PARTS);
@@ -389,8 +389,8 @@ bool context_integer(struct command_context *context, uint32_t argument, int64_t
     return false;
 }
 
-bool context_integer_in(struct command_context *context, uint32_t argument, int64_t min,
-                        int64_t max, int64_t *out, const char *error) {
+NOINLINE bool context_integer_in(struct command_context *context, uint32_t argument, int64_t min,
+                                 int64_t max, int64_t *out, const char *error) {
     int64_t value = 0;
     if (!context_integer(context, argument, &value, error)) return false;
     if (value < min || value > max) {
@@ -424,7 +424,7 @@ bool context_argument_is(const struct command_context *context, uint32_t argumen
     return argument < context->argc && bytes_equal_text_nocase(context->argv[argument], word);
 }
 
-void context_arity_error(struct command_context *context) {
+NOINLINE void context_arity_error(struct command_context *context) {
     char name[96];
     command_full_name(context->command, name, sizeof(name));
     reply_error_format(context->reply, "ERR wrong number of arguments for '%s' command", name);

@@ -6,25 +6,19 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/dispatch/batch_internal.h"
 #include "server/dispatch/blocking.h"
 #include "server/dispatch/calling_internal.h"
 #include "server/dispatch/effects_internal.h"
 #include "server/dispatch/errors_internal.h"
 #include "server/dispatch/key_usage.h"
-#include "server/dispatch/latency_internal.h"
 #include "server/dispatch/locks_internal.h"
 #include "server/dispatch/long_reply.h"
 #include "server/dispatch/queue_internal.h"
 #include "server/dispatch/refusals_internal.h"
-#include "server/dispatch/running.h"
-#include "server/dispatch/series_internal.h"
 #include "server/dispatch/slot_costs.h"
-#include "server/keyspace/key.h"
+#include "server/dispatch/timing_internal.h"
 #include "server/waiting/session_host.h"
-
-enum { STALE_US = 250 };
-
-static void read_clocks(struct dispatch_worker *worker);
 
 /* -- life -- */
 
@@ -67,7 +61,7 @@ struct dispatch_worker *dispatch_worker_create(struct dispatcher *dispatcher, st
     worker->dispatcher = dispatcher;
     rng_seed_from_os(&worker->rng);
     worker->stale_ticks = (uint64_t)(clock_ticks_per_us() * STALE_US);
-    read_clocks(worker);
+    dispatch_read_clocks(worker);
     worker->command_stats = mem_alloc_zero(command_table_id_count(dispatcher->modules->commands) *
                                            sizeof(*worker->command_stats));
     worker->latencies = mem_alloc_zero(command_table_id_count(dispatcher->modules->commands) *
@@ -336,29 +330,10 @@ static struct plan plan_command(struct dispatch_worker *worker, struct session *
     return plan;
 }
 
-/* The clocks are read again when commands took their time: asking for each command, or for each of
- * many clients, would cost more than many of them. Deadlines are exact to a quarter of a
- * millisecond. */
-static void read_clocks(struct dispatch_worker *worker) {
-    worker->batch_ticks = clock_ticks();
-    worker->batch_ms = clock_monotonic_ms();
-    worker->batch_wall_ms = (int64_t)clock_wall_ms();
-}
-
-/* In a cluster: whether the slot is served here, and does not move. The cluster would say the same,
- * after longer thought. */
-static inline bool is_at_home(const struct dispatch_worker *worker, uint16_t slot) {
-    const struct dispatcher *dispatcher = worker->dispatcher;
-    const void *route = databases_slot(dispatcher->databases, slot)->route;
-    return route != NULL && route == dispatcher->home_route &&
-           worker->batch_ms <=
-               atomic_load_explicit(dispatcher->home_until_ms, memory_order_relaxed);
-}
-
 static inline bool are_keys_at_home(const struct dispatch_worker *worker, const struct plan *plan) {
     bool is_one_slot = plan->key_count == 1 || (plan->key_count > 1 && worker->locked_count == 1);
     return is_one_slot && (plan->flags & COMMAND_ASKING) == 0 &&
-           is_at_home(worker, worker->keys[0].slot);
+           dispatch_is_at_home(worker, worker->keys[0].slot);
 }
 
 /* The part after the locks are taken: the remaining checks, queueing or running, journal. */
@@ -498,40 +473,12 @@ static enum dispatch_result run_single_key(struct dispatch_worker *worker, struc
     return result;
 }
 
-static inline void prepare_entry(struct dispatch_worker *worker, const struct command_entry *entry,
-                                 const struct bytes *argv, uint32_t argc,
-                                 struct prepared_command *out) {
-    out->entry = entry;
-    out->argv = argv;
-    out->argc = argc;
-    out->has_key = out->entry != NULL && entry->locked_key < argc;
-    if (LIKELY(out->has_key))
-        key_init(&out->key, worker->dispatcher->databases, argv[out->entry->single_key]);
-}
-
-static inline void prepare(struct dispatch_worker *worker, const struct bytes *argv, uint32_t argc,
-                           struct prepared_command *out) {
-    const struct command_entry *entry =
-        command_table_resolve(worker->dispatcher->modules->commands, argv, argc, &out->container);
-    prepare_entry(worker, entry, argv, argc, out);
-}
-
-FLATTEN void dispatch_prepare(struct dispatch_worker *worker, const struct session *session,
-                              const struct bytes *argv, uint32_t argc,
-                              struct prepared_command *out) {
-    struct databases *databases = worker->dispatcher->databases;
-    prepare(worker, argv, argc, out);
-    if (!out->has_key) return;
-    databases_prefetch_slot(databases, session->db, out->key.slot,
-                            (out->entry->row->flags & COMMAND_SHARES) != 0);
-}
-
 enum dispatch_result dispatch_run(struct dispatch_worker *worker, struct session *session,
                                   const struct bytes *argv, uint32_t argc) {
     struct prepared_command prepared;
     const struct command_entry *entry = command_table_resolve_logged(
         worker->dispatcher->modules->commands, argv, argc, &prepared.container);
-    prepare_entry(worker, entry, argv, argc, &prepared);
+    dispatch_prepare_entry(worker, entry, argv, argc, &prepared);
     return dispatch_run_prepared(worker, session, &prepared, argv, argc);
 }
 
@@ -563,27 +510,6 @@ static inline bool has_room(struct dispatch_worker *worker) {
     return hooks->make_room(hooks->make_room_state, worker);
 }
 
-/* Sends the command's invalidations, and counts it. */
-static ALWAYS_INLINE void finish(struct dispatch_worker *worker, struct session *session,
-                                 const struct prepared_command *prepared, const struct bytes *argv,
-                                 uint32_t argc) {
-    const struct command_entry *entry = prepared->entry;
-    dispatch_tell_trackers(worker);
-    worker->stats.commands++;
-    session->commands_run++;
-    uint64_t now = clock_ticks();
-    uint64_t ticks = now - worker->began_ticks;
-    worker->command_stats[entry->id].usec += ticks;
-    if (LIKELY(worker->dispatcher->tracks_latency)) latency_note(worker, entry->id, ticks);
-    if (UNLIKELY(--worker->until_noted == 0))
-        key_usage_note(worker, session, entry, prepared->has_key ? &prepared->key : NULL, argv,
-                       argc, ticks);
-    if (LIKELY(session->transaction == NULL) || !would_queue(session, entry->row))
-        dispatch_note_cost(worker, session, entry->row, argv, argc, ticks);
-    worker->began_ticks = now;
-    if (UNLIKELY(now - worker->batch_ticks > worker->stale_ticks)) read_clocks(worker);
-}
-
 /* Any command, of any session, in any state of the node. */
 static NOINLINE enum dispatch_result run_checked(struct dispatch_worker *worker,
                                                  struct session *session,
@@ -609,132 +535,19 @@ static NOINLINE enum dispatch_result run_checked(struct dispatch_worker *worker,
                      worker->dispatcher->tracking.max_keys))
             tracking_shrink(worker);
     }
-    finish(worker, session, prepared, argv, argc);
+    dispatch_tell_trackers(worker);
+    worker->stats.commands++;
+    session->commands_run++;
+    bool is_run = LIKELY(session->transaction == NULL) || !would_queue(session, entry->row);
+    dispatch_note_time(worker, session, prepared, 1, is_run);
     return result;
-}
-
-/* -- brief commands --
- *
- * Most commands are brief, and neither their session nor the node is in a special state. Then nothing
- * can refuse them, and their context is nearly the same each time. In any doubt run_checked decides. */
-
-static inline bool is_ordinary(const struct session *session) {
-    return LIKELY(session->kind == SESSION_NORMAL) &&
-           LIKELY(session->access == SESSION_ACCESS_ALL) && LIKELY(!session->is_asking) &&
-           LIKELY(session->transaction == NULL) && LIKELY(session->tracking == NULL) &&
-           LIKELY(session->subscriptions == NULL);
-}
-
-static inline bool is_brief(const struct dispatch_worker *worker,
-                            const struct prepared_command *prepared) {
-    enum { WORDS_MAX = 64 };
-    return LIKELY(prepared->has_key) && LIKELY(prepared->entry->is_brief) &&
-           LIKELY(prepared->argc <= WORDS_MAX) &&
-           LIKELY(command_arity_fits(prepared->entry->row, prepared->argv, prepared->argc)) &&
-           LIKELY(!worker->is_exclusive);
-}
-
-/* Whether the node's state asks for no checks. A slot's route changes only while everything is parked. */
-static inline bool is_calm(struct dispatch_worker *worker, uint32_t admission, uint16_t slot) {
-    if (UNLIKELY(atomic_load_explicit(&worker->dispatcher->monitor_count, memory_order_relaxed) >
-                 0))
-        return false;
-    if (admission == 0) return true;
-    if (admission == ADMISSION_CLUSTER) return is_at_home(worker, slot);
-    if ((admission & ~ADMISSION_CLUSTER) != ADMISSION_MEMORY ||
-        mem_thread_bytes() >= worker->room_until)
-        return false;
-    worker->is_out_of_memory = false;
-    return admission == ADMISSION_MEMORY || is_at_home(worker, slot);
-}
-
-static ALWAYS_INLINE void call_brief(struct dispatch_worker *worker, struct session *session,
-                                     const struct prepared_command *prepared) {
-    struct command_context *context = &worker->brief;
-    const struct command *row = prepared->entry->row;
-    context->command = session->command = row;
-    context->argv = prepared->argv;
-    context->argc = prepared->argc;
-    context->keys = &prepared->key;
-    context->session = session;
-    context->reply = &session->reply;
-    context->now_ms = worker->batch_wall_ms;
-    session->is_answering = true;
-    uint32_t errors_before = session->reply.error_count;
-    const struct command_context *outer = running_exchange(context);
-    row->handler(context);
-    running_exchange(outer);
-    struct command_stats *stats = &worker->command_stats[prepared->entry->id];
-    stats->calls++;
-    if (UNLIKELY(session->reply.error_count != errors_before)) {
-        stats->failed++;
-        dispatch_count_new_error(worker, session);
-    }
-    session_answered(session);
-}
-
-/* `was_locked`: the slot's lock belongs to the series. */
-static ALWAYS_INLINE void run_brief_locked(struct dispatch_worker *worker, struct session *session,
-                                           const struct prepared_command *prepared,
-                                           bool was_locked) {
-    struct command_context *context = &worker->brief;
-    const struct journal *journal = context->modules->journal;
-    worker->locked[0] = prepared->key.slot;
-    worker->locked_count = 1;
-    worker->actor_id = session->id;
-    context->keyspace = databases_keyspace(context->databases, session->db, prepared->key.slot);
-    context->is_journaled = journal != NULL && journal_is_wanted(journal);
-    context->is_shared = context->has_effects = false;
-    context->changes = 0;
-    call_brief(worker, session, prepared);
-    worker->stats.changes += context->changes;
-    if (context->is_journaled && context->changes > 0 && !context->has_effects)
-        dispatch_add_own_effect(context);
-    if (worker->unit.count > 0 || UNLIKELY(worker->noted_count > 0)) {
-        series_add(worker, session, was_locked);
-    } else if (!was_locked) {
-        slot_lock_leave(lock_of(worker, prepared->key.slot),
-                        (context->command->flags & COMMAND_SHARES) != 0 && is_time_to_open(worker));
-    }
-    worker->locked_count = 0;
-    if (UNLIKELY(worker->noted_count > 0)) blocking_serve(worker);
-}
-
-/* False: the command has not run. Waits for no lock. */
-static ALWAYS_INLINE bool run_brief(struct dispatch_worker *worker, struct session *session,
-                                    const struct prepared_command *prepared) {
-    uint32_t admission = admission_now(worker->dispatcher);
-    if (UNLIKELY(!is_calm(worker, admission, prepared->key.slot))) return false;
-    struct slot_lock *lock = lock_of(worker, prepared->key.slot);
-    bool was_locked = slot_lock_is_mine(lock);
-    // The admission is read again with the slot: its last holder may have begun to move a key.
-    if ((prepared->entry->row->flags & COMMAND_SHARES) != 0 && !was_locked &&
-        share_slot(worker, session->db, &prepared->key)) {
-        bool is_admitted = admission_now(worker->dispatcher) == admission;
-        worker->brief.keyspace = worker->shared_keyspace;
-        worker->brief.is_shared = true;
-        if (LIKELY(is_admitted)) call_brief(worker, session, prepared);
-        unshare_slot(worker);
-        return is_admitted;
-    }
-    if (!was_locked) {
-        if (UNLIKELY(!slot_lock_try(lock))) return false;
-        if (UNLIKELY(admission_now(worker->dispatcher) != admission)) {
-            slot_lock_release(lock);
-            return false;
-        }
-    }
-    run_brief_locked(worker, session, prepared, was_locked);
-    return true;
 }
 
 enum dispatch_result dispatch_run_in_series(struct dispatch_worker *worker, struct session *session,
                                             const struct prepared_command *prepared) {
-    if (UNLIKELY(!is_brief(worker, prepared) || !is_ordinary(session) ||
-                 !run_brief(worker, session, prepared)))
-        return run_checked(worker, session, prepared, prepared->argv, prepared->argc);
-    finish(worker, session, prepared, prepared->argv, prepared->argc);
-    return DISPATCH_DONE;
+    if (prepared->is_brief && dispatch_run_brief(worker, session, prepared, 1, 0) == 1)
+        return DISPATCH_DONE;
+    return run_checked(worker, session, prepared, prepared->argv, prepared->argc);
 }
 
 enum dispatch_result dispatch_run_prepared(struct dispatch_worker *worker, struct session *session,
@@ -797,7 +610,7 @@ void dispatch_refuse_waiting(struct dispatcher *dispatcher,
 void dispatch_run_busy(struct dispatch_worker *stand_in, struct session *session,
                        const struct bytes *argv, uint32_t argc) {
     struct prepared_command prepared;
-    prepare(stand_in, argv, argc, &prepared);
+    dispatch_prepare(stand_in, session, argv, argc, &prepared);
     if (!is_understood(stand_in, session, &prepared, argv, argc)) return;
     dispatch_batch_begin(stand_in);
     if ((prepared.entry->row->flags & COMMAND_ALLOW_BUSY) != 0) {
@@ -811,7 +624,8 @@ void dispatch_run_busy(struct dispatch_worker *stand_in, struct session *session
 
 void dispatch_batch_begin(struct dispatch_worker *worker) {
     worker->began_ticks = clock_ticks();
-    if (worker->began_ticks - worker->batch_ticks > worker->stale_ticks) read_clocks(worker);
+    if (worker->began_ticks - worker->batch_ticks > worker->stale_ticks)
+        dispatch_read_clocks(worker);
 }
 
 uint64_t dispatch_batch_now_ms(const struct dispatch_worker *worker) {

@@ -218,15 +218,19 @@ void dispatch_run_busy(struct dispatch_worker *stand_in, struct session *session
 struct prepared_command {
     const struct command_entry *entry;     /* NULL: there is none, */
     const struct command_entry *container; /* but perhaps one of which it would be a part. */
-    bool has_key;                          /* One key is all that it needs to be locked for: */
-    struct key key;
-    const struct bytes *argv; /* Borrowed until it has run. */
+    struct key key;                        /* If has_key. */
+    struct bytes request;                  /* As it was sent; empty: not known. */
+    const struct bytes *argv;              /* Borrowed until it has run, as the request is. */
     uint32_t argc;
+    bool has_key;  /* One key is all that it needs to be locked for. */
+    bool is_brief; /* Its entry says so, and it has a fitting, small number of words. */
+    /* It has the brief command and the key of the one before it, and neither request is long. */
+    bool is_repeat;
 };
 
 /* Looks up the command, hashes its key and prefetches the slot's cache lines. The words must stay
  * in place until it has run. */
-void dispatch_prepare(struct dispatch_worker *worker, const struct session *session,
+void dispatch_prepare(const struct dispatch_worker *worker, const struct session *session,
                       const struct bytes *argv, uint32_t argc, struct prepared_command *out);
 /* Sends for what prepared commands will look at: keys, and the members or fields that they name.
  * Waits for no slot. */
@@ -242,6 +246,15 @@ enum dispatch_result dispatch_run_prepared(struct dispatch_worker *worker, struc
 enum dispatch_result dispatch_run_in_series(struct dispatch_worker *worker, struct session *session,
                                             const struct prepared_command *prepared);
 void dispatch_end_series(struct dispatch_worker *worker); /* Fine without a series. */
+
+/* Runs the first of these commands as dispatch_run_in_series does, as long as they are brief and need
+ * no checks. Returns how many; the next one needs dispatch_run_in_series if that is 0.
+ *
+ * Stops early when the caller has to act: the replies have grown by more than `reply_room` bytes, a
+ * reply is long or cut off, the session is to be closed, or a quarter of a millisecond has passed. */
+uint32_t dispatch_run_brief(struct dispatch_worker *worker, struct session *session,
+                            const struct prepared_command *commands, uint32_t count,
+                            size_t reply_room);
 
 /* Reads the clock before the first command of a batch; the end of each command is also the start of
  * the next one. */

@@ -6,7 +6,7 @@
 static void mark_slots(struct dispatch_worker *worker, const struct journal_mark *mark) {
     struct dispatcher *dispatcher = worker->dispatcher;
     for (uint32_t i = 0; i < worker->locked_count; i++) {
-        struct slot *slot = databases_slot(dispatcher->databases, worker->locked[i]);
+        struct slot_mark *slot = databases_slot_mark(dispatcher->databases, worker->locked[i]);
         slot->log_position = mark->log_position;
         slot->write_offset = mark->offset;
     }
@@ -55,7 +55,8 @@ static struct journal_mark last_write_seen(struct dispatch_worker *worker,
     seen.log_position = atomic_load(&dispatcher->unslotted_log_position);
     seen.offset = atomic_load(&dispatcher->unslotted_write_offset);
     for (uint32_t i = 0; i < worker->locked_count; i++) {
-        const struct slot *slot = databases_slot(dispatcher->databases, worker->locked[i]);
+        const struct slot_mark *slot =
+            databases_slot_mark(dispatcher->databases, worker->locked[i]);
         if (slot->log_position > seen.log_position) seen.log_position = slot->log_position;
         if (slot->write_offset > seen.offset) seen.offset = slot->write_offset;
     }

@@ -11,10 +11,10 @@
 static inline void dispatch_touch(struct dispatch_worker *worker, const struct keyspace *keyspace,
                                   const struct key *key) {
     struct slot *slot = databases_slot(worker->dispatcher->databases, key->slot);
-    if (UNLIKELY(slot->watchers != NULL))
+    if (UNLIKELY(slot_listeners(slot).watchers != NULL))
         watches_touch(worker->dispatcher->databases, keyspace, key);
-    if (UNLIKELY(slot->waiters != NULL)) blocking_note(worker, slot, keyspace, key);
-    if (UNLIKELY(slot->tracked != NULL ||
+    if (UNLIKELY(slot_listeners(slot).waiters != NULL)) blocking_note(worker, slot, keyspace, key);
+    if (UNLIKELY(slot_listeners(slot).tracked != NULL ||
                  atomic_load_explicit(&worker->dispatcher->tracking.prefixes.count,
                                       memory_order_relaxed) > 0))
         tracking_touch(worker, slot, keyspace, key);
@@ -39,7 +39,7 @@ static inline bool dispatch_has_listeners(const struct dispatcher *dispatcher,
                                           const struct key *key, unsigned event_class) {
     const struct slot *slot = databases_slot(dispatcher->databases, key->slot);
     const uint32_t *events = dispatcher->hooks.notify_events;
-    return slot->watchers != NULL || slot->waiters != NULL || slot->tracked != NULL ||
+    return slot->listeners != NULL ||
            atomic_load_explicit(&dispatcher->tracking.prefixes.count, memory_order_relaxed) > 0 ||
            (events != NULL && (*events & event_class) != 0);
 }

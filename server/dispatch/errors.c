@@ -34,7 +34,7 @@ void dispatch_count_script_error(struct dispatch_worker *worker, const char *cod
     dispatch_count_error(worker, is_known || (has_room && is_error_code(code)) ? code : "ERR");
 }
 
-void dispatch_count_new_error(struct dispatch_worker *worker, struct session *session) {
+NOINLINE void dispatch_count_new_error(struct dispatch_worker *worker, struct session *session) {
     if (session->reply.has_new_error) dispatch_count_error(worker, session->reply.last_error);
     session->reply.has_new_error = false;
 }

@@ -214,9 +214,9 @@ static bool uses_keys(const struct session *session, const struct command *row) 
            (row->flags & COMMAND_PUBSUB) == 0;
 }
 
-void key_usage_note(struct dispatch_worker *worker, const struct session *session,
-                    const struct command_entry *entry, const struct key *key,
-                    const struct bytes *argv, uint32_t argc, uint64_t ticks) {
+NOINLINE void key_usage_note(struct dispatch_worker *worker, const struct session *session,
+                             const struct command_entry *entry, const struct key *key,
+                             const struct bytes *argv, uint32_t argc, uint64_t ticks) {
     const struct command *row = entry->row;
     uint32_t slot = key != NULL ? key->slot : worker->slot;
     bool is_write = (row->flags & COMMAND_WRITE) != 0;

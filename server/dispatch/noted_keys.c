@@ -28,7 +28,8 @@ void blocking_note_all(struct dispatch_worker *worker) {
     if (atomic_load(&worker->dispatcher->waiter_count) == 0) return;
     struct databases *databases = worker->dispatcher->databases;
     for (unsigned i = 0; i < SLOT_COUNT; i++) {
-        const struct slot_index *index = databases_slot(databases, (uint16_t)i)->waiters;
+        const struct slot_index *index =
+            slot_listeners(databases_slot(databases, (uint16_t)i)).waiters;
         struct slot_index_node *node = slot_index_walk(index, NULL);
         for (; node != NULL; node = slot_index_walk(index, node))
             note_queue(worker, (uint16_t)i, (struct wait_queue *)node);

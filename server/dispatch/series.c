@@ -24,7 +24,7 @@ void dispatch_end_series(struct dispatch_worker *worker) {
         slot_lock_release(lock_of(worker, series->slots[--series->slot_count]));
 }
 
-void series_add(struct dispatch_worker *worker, struct session *session, bool was_locked) {
+NOINLINE void series_add(struct dispatch_worker *worker, struct session *session, bool was_locked) {
     struct series *series = &worker->series;
     ASSERT(series->slot_count == 0 || series->session == session);
     series->session = session;

@@ -30,7 +30,7 @@ struct reply_writer session_push(struct session *session) {
     };
 }
 
-void session_append_pushed(struct session *session) {
+NOINLINE void session_append_pushed(struct session *session) {
     if (session->long_reply != NULL) return;
     buffer_append_bytes(session->out, buffer_view(&session->behind));
     buffer_deinit(&session->behind);

@@ -456,7 +456,7 @@ static uint32_t join_others(const struct gathered_reader *first, struct buffer *
 
 static void tell_of_everything(struct dispatcher *dispatcher, uint32_t worker);
 
-void tracking_send(struct dispatch_worker *worker) {
+NOINLINE void tracking_send(struct dispatch_worker *worker) {
     struct buffer gathered = worker->invalidations;
     worker->invalidations = (struct buffer){0};
     struct gathered_reader reader = {.buffer = &gathered};
@@ -549,13 +549,14 @@ void tracking_forget_all(struct dispatcher *dispatcher) {
                                  databases_slot(databases, (uint16_t)i), hasher);
 }
 
-/* Forgets a key of the slot, as if it had changed. */
-static void forget_some_key(struct dispatch_worker *worker, uint16_t index) {
+/* Forgets a key of the slot, as if it had changed. False: it has none. */
+static bool forget_some_key(struct dispatch_worker *worker, uint16_t index) {
     struct databases *databases = worker->dispatcher->databases;
     struct slot *slot = databases_slot(databases, index);
     if (!worker->is_exclusive) dispatch_lock_slots(worker, &index, 1);
-    if (slot->tracked != NULL) {
-        struct record *record = table_random(slot->tracked, &worker->rng);
+    const struct table *tracked = slot_listeners(slot).tracked;
+    if (tracked != NULL) {
+        struct record *record = table_random(tracked, &worker->rng);
         struct key key;
         key_init(&key, databases, record_key(record));
         struct table_entry entry;
@@ -564,6 +565,7 @@ static void forget_some_key(struct dispatch_worker *worker, uint16_t index) {
                             databases_hasher(databases));
     }
     if (!worker->is_exclusive) dispatch_unlock_slots(worker);
+    return tracked != NULL;
 }
 
 void tracking_shrink(struct dispatch_worker *worker) {
@@ -574,10 +576,8 @@ void tracking_shrink(struct dispatch_worker *worker) {
         if (atomic_load(&tracking->counts.keys) <= tracking->max_keys) break;
         const struct slot *slot = databases_slot(worker->dispatcher->databases, index);
         // Checked without the lock to skip empty ones, and checked again with it.
-        if (__atomic_load_n(&slot->tracked, __ATOMIC_RELAXED) != NULL) {
-            forget_some_key(worker, index);
-            forgotten++;
-        }
+        if (__atomic_load_n(&slot->listeners, __ATOMIC_RELAXED) != NULL)
+            forgotten += forget_some_key(worker, index);
         index = (uint16_t)((index + 1) % SLOT_COUNT);
     }
     worker->actor_id = 0;

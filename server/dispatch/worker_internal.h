@@ -23,6 +23,11 @@ enum {
     PAUSE_BITS = ADMISSION_PAUSE_WRITES | ADMISSION_PAUSE_ALL,
 };
 
+enum { STALE_US = 250 }; /* A worker reads its clocks again after this time. */
+
+/* Of the requests and replies in a stretch (brief.c). */
+enum { STRETCH_BYTES_MAX = 256 };
+
 enum { ERROR_CODE_TEXT = 24 };
 
 struct error_count {
@@ -142,6 +147,7 @@ struct dispatcher {
     bool tracks_latency; /* as are all that follow here. */
     uint64_t slow_ticks; /* From when on a command is slow. */
     struct remarkable remarkable;
+    bool allows_stretches; /* The logs want no command that is short in time and bytes. */
     uint64_t access_version;
     struct hot_session_state *hot_session; /* HOTKEYS START (key_usage.c); NULL: none. */
     const char *busy_text; /* NULL: no script runs for too long. Everything is parked then. */
@@ -171,6 +177,16 @@ struct dispatcher {
 /* dispatcher_admission on the way of every command. */
 static inline uint32_t admission_now(const struct dispatcher *dispatcher) {
     return atomic_load_explicit(&dispatcher->admission, memory_order_relaxed);
+}
+
+/* In a cluster: whether the slot is served here, and does not move. The cluster would say the same,
+ * after longer thought. */
+static inline bool dispatch_is_at_home(const struct dispatch_worker *worker, uint16_t slot) {
+    const struct dispatcher *dispatcher = worker->dispatcher;
+    const void *route = databases_slot(dispatcher->databases, slot)->route;
+    return route != NULL && route == dispatcher->home_route &&
+           worker->batch_ms <=
+               atomic_load_explicit(dispatcher->home_until_ms, memory_order_relaxed);
 }
 
 /* Whether writes of this session are refused: too few replicas are there to receive them. */

@@ -7,6 +7,7 @@ struct databases *databases_create(const struct databases_options *options) {
     ASSERT(options->count >= 1 && options->count <= DATABASE_MAX);
     struct databases *databases = mem_alloc_zero(sizeof(*databases));
     databases->slots = mem_alloc_aligned_zero(SLOT_COUNT * sizeof(struct slot), CACHE_LINE);
+    databases->marks = mem_alloc_aligned_zero(SLOT_COUNT * sizeof(struct slot_mark), CACHE_LINE);
     databases->count = options->count;
     databases->is_cluster = options->is_cluster;
     databases->seed = options->seed;
@@ -34,8 +35,29 @@ void databases_destroy(struct databases *databases) {
     DATABASES_EACH (databases, db)
         keyspace_unref(keyspace_at(databases, db));
     sparse_array_deinit(&databases->keyspaces);
+    mem_free(databases->marks);
     mem_free(databases->slots);
     mem_free(databases);
+}
+
+struct slot_mark *databases_slot_mark(struct databases *databases, uint16_t slot) {
+    return &databases->marks[slot];
+}
+
+/* The pointer is stored atomically, since threads without the lock look whether it is NULL. */
+struct slot_listeners *slot_listeners_make(struct slot *slot) {
+    if (slot->listeners == NULL)
+        __atomic_store_n(&slot->listeners, mem_alloc_zero(sizeof(*slot->listeners)),
+                         __ATOMIC_RELAXED);
+    return slot->listeners;
+}
+
+void slot_listeners_trim(struct slot *slot) {
+    struct slot_listeners *listeners = slot->listeners;
+    if (listeners->watchers != NULL || listeners->waiters != NULL || listeners->tracked != NULL)
+        return;
+    __atomic_store_n(&slot->listeners, NULL, __ATOMIC_RELAXED);
+    mem_free(listeners);
 }
 
 unsigned databases_count(const struct databases *databases) {

@@ -205,8 +205,8 @@ static void part_with(struct keyspace *keyspace, struct record *record,
     }
 }
 
-void keyspace_replace_take(struct keyspace *keyspace, const struct key *key,
-                           struct table_entry *entry, struct record *record) {
+NOINLINE void keyspace_replace_take(struct keyspace *keyspace, const struct key *key,
+                                    struct table_entry *entry, struct record *record) {
     DEBUG_ASSERT(is_ours(keyspace->databases, key->slot));
     struct record *old = entry->record;
     struct keyspace_orphan *orphan = passes_give_whole(keyspace, key, old);
@@ -224,15 +224,15 @@ void keyspace_replace_take(struct keyspace *keyspace, const struct key *key,
     part_with(keyspace, old, orphan, true);
 }
 
-void keyspace_delete(struct keyspace *keyspace, const struct key *key, struct table_entry *entry,
-                     bool is_lazy) {
+NOINLINE void keyspace_delete(struct keyspace *keyspace, const struct key *key,
+                              struct table_entry *entry, bool is_lazy) {
     struct keyspace_orphan *orphan = passes_give_whole(keyspace, key, entry->record);
     struct record *record = take_out(keyspace, key, entry);
     part_with(keyspace, record, orphan, is_lazy);
 }
 
-struct record *keyspace_set_deadline(struct keyspace *keyspace, const struct key *key,
-                                     struct table_entry *entry, int64_t deadline_ms) {
+NOINLINE struct record *keyspace_set_deadline(struct keyspace *keyspace, const struct key *key,
+                                              struct table_entry *entry, int64_t deadline_ms) {
     DEBUG_ASSERT(is_ours(keyspace->databases, key->slot));
     struct record *record = entry->record;
     passes_check_seen(keyspace, key, record);

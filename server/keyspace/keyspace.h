@@ -36,21 +36,38 @@
 struct slot_index;
 struct long_reply;
 
-/* One cache line. The lock covers all other fields. */
+/* Who has to learn of changes in a slot. Most slots have nobody, and none of these. */
+struct slot_listeners {
+    struct slot_index *watchers; /* WATCH, see waiting/watches.h. */
+    struct slot_index *waiters;  /* Clients that wait for a key, see waiting/wait_queues.h. */
+    struct table *tracked; /* Keys that clients may have copies of, see waiting/tracked_keys.h. */
+};
+
+/* Half a cache line. The lock covers all other fields. */
 struct slot {
     struct slot_lock lock;
     uint32_t key_count; /* In a cluster: the keys of all databases. Any thread may read it. */
     /* The node that serves the slot, as the cluster adapter keeps it; NULL outside a cluster. */
     const void *route;
-    struct slot_index *watchers; /* WATCH, see waiting/watches.h. */
-    struct slot_index *waiters;  /* Clients that wait for a key, see waiting/wait_queues.h. */
-    struct table *tracked; /* Keys that clients may have copies of, see waiting/tracked_keys.h. */
+    struct slot_listeners *listeners; /* NULL: none. */
     /* Replies that still read a key here, see dispatch/long_reply.h. */
     struct long_reply *long_replies;
-    /* Log position just after this slot's last write; kept only while replies are gated. */
+};
+
+/* The journal's positions just after a slot's last write. They are kept only while replies are gated
+ * (waiting/ack_gate.h), and the slot's lock covers them. */
+struct slot_mark {
     uint64_t log_position;
-    uint64_t write_offset; /* The same as a replication offset (waiting/ack_gate.h). */
-} CACHE_ALIGNED;
+    uint64_t write_offset;
+};
+
+/* For reading: a copy, with NULL for each kind that the slot lacks. */
+static inline struct slot_listeners slot_listeners(const struct slot *slot) {
+    return slot->listeners == NULL ? (struct slot_listeners){0} : *slot->listeners;
+}
+/* For adding one. Call slot_listeners_trim after each removal: it frees them with the last one. */
+struct slot_listeners *slot_listeners_make(struct slot *slot);
+void slot_listeners_trim(struct slot *slot);
 
 /* The contract "The slot is locked.": by the calling thread, or everything is parked. */
 static inline bool slot_is_ours(const struct slot *slot) {
@@ -137,6 +154,7 @@ unsigned databases_next(const struct databases *databases, unsigned from);
 static inline struct slot *databases_slot(struct databases *databases, uint16_t slot) {
     return *(struct slot **)databases + slot;
 }
+struct slot_mark *databases_slot_mark(struct databases *databases, uint16_t slot);
 bool databases_is_cluster(const struct databases *databases);
 
 /* Other threads use the databases from now on: from here on a slot must be locked before it is

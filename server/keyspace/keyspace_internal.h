@@ -33,6 +33,7 @@ struct keyspace {
 
 struct databases {
     struct slot *slots;
+    struct slot_mark *marks;       /* By slot. */
     struct sparse_array keyspaces; /* By number; NULL for unused ones. */
     struct keyspace_pass *passes[PASS_MAX];
     uint32_t pass_count;

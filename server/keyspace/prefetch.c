@@ -59,8 +59,8 @@ static inline void take_step(const struct databases *databases, struct search *s
 }
 
 /* Closed slots are locked once for all steps. Open ones stay open, and are shared for each step. */
-static void prefetch_elements(const struct keyspace *keyspace, const struct key_ahead *keys,
-                              uint32_t count) {
+static FLATTEN NOINLINE void prefetch_elements(const struct keyspace *keyspace,
+                                               const struct key_ahead *keys, uint32_t count) {
     const struct databases *databases = keyspace->databases;
     struct search searches[KEYS_AHEAD_MAX];
     for (uint32_t i = 0; i < count; i++) {

@@ -18,8 +18,6 @@
 #include "server/structs/blob.h"
 
 enum {
-    LONG_REQUEST = 64, /* After a command with more words nothing is looked up in advance. */
-    KEPT_WORDS = 4096, /* A larger buffer is freed when the command has run. */
     /* Additional room when the size of an incomplete command is known. */
     READ_AHEAD = 16384,
     /* A request longer than READ_BUFFER gets a buffer of its size, with so much room for short words
@@ -455,7 +453,7 @@ static const struct output_limit *output_limit(const struct client *client) {
 
 /* Limit for bytes that wait to be written. A client that was closed after its last reply may do
  * nothing any more, but had authenticated when it asked. */
-static uint64_t hard_output_limit(const struct client *client) {
+static inline uint64_t hard_output_limit(const struct client *client) {
     const struct session *session = &client->session;
     if (UNLIKELY(session->access == SESSION_ACCESS_NONE) && !session->close_after_reply)
         return STRANGER_OUTPUT_MAX;
@@ -463,7 +461,7 @@ static uint64_t hard_output_limit(const struct client *client) {
 }
 
 /* Whether too much output waits because the client does not read it. */
-static bool is_over_output_limit(struct client *client) {
+static NOINLINE bool is_over_output_limit(struct client *client) {
     size_t queued = client_unsent_bytes(client) + long_reply_pending(&client->session);
     if (queued > client->worker->stats.largest_output)
         client->worker->stats.largest_output = queued;
@@ -570,64 +568,44 @@ static void close_talking_replica(struct client *client) {
     client_kill(client);
 }
 
-/* Parses and looks up the commands from `at` on, up to LOOK_AHEAD. Returns how many; 0 if the first
- * one is incomplete or invalid, which *out_result tells. */
-static uint32_t look_ahead(struct client *client, struct bytes input, size_t at,
-                           const struct request_limits *limits, enum request_result *out_result) {
+/* False: the command was put aside, to be run again. */
+static bool run_command(struct client *client, const struct prepared_command *command) {
     struct worker *worker = client->worker;
     struct session *session = &client->session;
-    uint32_t count = 0;
-    client->in_need = 0;
-    while (count < LOOK_AHEAD && at < input.len) {
-        struct request *request = &worker->requests[count];
-        size_t consumed = 0;
-        size_t need = 0;
-        *out_result = request_parse(request, bytes_from(input, at), limits, &consumed, &need);
-        if (*out_result != REQUEST_COMPLETE) {
-            if (count == 0 && *out_result == REQUEST_INCOMPLETE) client->in_need = need;
-            break;
-        }
-        worker->prepared[count].has_key = false;
-        if (request->argc > 0)
-            dispatch_prepare(worker->dispatch, session, request->argv, request->argc,
-                             &worker->prepared[count]);
-        at += consumed;
-        worker->request_ends[count++] = at;
-        // After a successful AUTH the next commands have other limits.
-        if (UNLIKELY(session->access == SESSION_ACCESS_NONE)) break;
-        // For a long command waiting for memory is a small part of its cost, and its words need
-        // much memory.
-        if (UNLIKELY(request->argc > LONG_REQUEST)) break;
+    if (command->argc == 0) return true;
+    before_command(session, command->request.len);
+    session->request = command->request.data;
+    enum dispatch_result outcome = dispatch_run_in_series(worker->dispatch, session, command);
+    if (UNLIKELY(outcome == DISPATCH_PAUSED) && !session->close_now) {
+        set_put_aside(client, true);
+        return false;
     }
-    if (count > 1) dispatch_prefetch(worker->dispatch, session, worker->prepared, count);
-    return count;
+    after_command(session);
+    if (UNLIKELY(session->kind == SESSION_REPLICA) && client->out.len > 0)
+        close_talking_replica(client);
+    if (UNLIKELY(outcome == DISPATCH_BLOCKED)) atomic_fetch_add(&worker->blocked_count, 1);
+    return true;
 }
 
-/* Runs the command that was looked up as the index-th and came as these bytes. False: it was put
- * aside, to be run again. */
-static bool run_request(struct client *client, uint32_t index, struct bytes bytes) {
-    struct worker *worker = client->worker;
+/* Runs the first command, and further ones if they are brief. Returns how many; 0: the first one was put
+ * aside. */
+static uint32_t run_commands(struct client *client, const struct prepared_command *commands,
+                             uint32_t count) {
     struct session *session = &client->session;
-    const struct request *request = &worker->requests[index];
-    if (request->argc > 0) {
-        before_command(session, bytes.len);
-        session->request = bytes.data;
-        client->is_in_command = true;
-        enum dispatch_result outcome =
-            dispatch_run_in_series(worker->dispatch, session, &worker->prepared[index]);
-        session->request = NULL;
-        client->is_in_command = false;
-        if (UNLIKELY(outcome == DISPATCH_PAUSED) && !session->close_now) {
-            set_put_aside(client, true);
-            return false;
-        }
-        after_command(session);
-        if (UNLIKELY(session->kind == SESSION_REPLICA) && client->out.len > 0)
-            close_talking_replica(client);
-        if (UNLIKELY(outcome == DISPATCH_BLOCKED)) atomic_fetch_add(&worker->blocked_count, 1);
+    uint32_t done = 0;
+    client->is_in_command = true;
+    if (commands->is_brief && LIKELY(session->reply_mode == SESSION_REPLY_ON)) {
+        size_t limit = hard_output_limit(client);
+        size_t unsent = client_unsent_bytes(client);
+        session->reply.is_muted = false;
+        done = dispatch_run_brief(client->worker->dispatch, session, commands, count,
+                                  limit > unsent ? limit - unsent : 0);
     }
+    if (done == 0) done = run_command(client, commands);
+    session->request = NULL;
+    client->is_in_command = false;
     if (UNLIKELY(session->close_now)) client_kill(client);
-    return true;
+    return done;
 }
 
 /* Another thread wants everything parked. Further commands of the client follow. */
@@ -650,14 +628,30 @@ static void close_over_query_limit(struct client *client) {
     client_kill(client);
 }
 
-/* The replies to a pipeline count before its last command has run. */
-static inline bool outgrows_limit(struct client *client) {
-    if (LIKELY(client_unsent_bytes(client) <= STRANGER_OUTPUT_MAX) || client->is_dying ||
-        !is_over_output_limit(client))
-        return false;
-    dispatch_end_series(client->worker->dispatch);
-    close_over_output_limit(client);
-    return true;
+/* Runs the worker's batch as far as the client may. Returns the length of the requests that have run.
+ * The client's input ends at `input_end`. */
+static size_t run_batch(struct client *client, const uint8_t *input_end) {
+    struct worker *worker = client->worker;
+    struct command_batch *batch = &worker->batch;
+    const uint8_t *begin = batch->commands[0].request.data;
+    const uint8_t *end = begin;
+    for (uint32_t i = 0; i < batch->count && may_run(client);) {
+        uint32_t done = run_commands(client, &batch->commands[i], batch->count - i);
+        if (done == 0) break;
+        i += done;
+        end = batch->commands[i - 1].request.data + batch->commands[i - 1].request.len;
+        // The replies to a pipeline count before its last command has run.
+        if (UNLIKELY(client_unsent_bytes(client) > STRANGER_OUTPUT_MAX) && !client->is_dying &&
+            is_over_output_limit(client)) {
+            dispatch_end_series(worker->dispatch);
+            close_over_output_limit(client);
+        } else if (end < input_end && UNLIKELY(turn_should_yield(&worker->turn))) {
+            rest(client);
+        }
+    }
+    dispatch_end_series(worker->dispatch);
+    command_batch_end(batch);
+    return (size_t)(end - begin);
 }
 
 /* Runs the complete commands in `input`; returns the number of bytes that they had. */
@@ -673,27 +667,17 @@ static size_t process(struct client *client, struct bytes input) {
         // Computed again each time: the client may have authenticated since.
         const struct request_limits limits = limits_of(client);
         session->reply.max_len = client->out_sent + hard_output_limit(client);
-        enum request_result result = REQUEST_COMPLETE;
-        uint32_t count = look_ahead(client, input, at, &limits, &result);
-        for (uint32_t i = 0; i < count && may_run(client); i++) {
-            if (!run_request(client, i, bytes_of(input.data + at, worker->request_ends[i] - at)))
-                break;
-            at = worker->request_ends[i];
-            if (UNLIKELY(outgrows_limit(client))) return input.len;
-            if (at < input.len && UNLIKELY(turn_should_yield(&worker->turn))) rest(client);
-        }
-        dispatch_end_series(worker->dispatch);
-        if (count > 0) {
-            // A long command is always the last one.
-            struct request *last = &worker->requests[count - 1];
-            if (UNLIKELY(last->cap > KEPT_WORDS)) request_deinit(last);
-            continue;
-        }
-        if (result == REQUEST_INVALID) {
-            reject_protocol(client, worker->requests[0].error);
+        client->in_need = 0;
+        enum request_result result =
+            command_batch_read(&worker->batch, worker->dispatch, session, bytes_from(input, at),
+                               &limits, &client->in_need);
+        if (result == REQUEST_INCOMPLETE) break;
+        if (result == REQUEST_COMPLETE) {
+            at += run_batch(client, input.data + input.len);
+        } else {
+            reject_protocol(client, worker->batch.requests[0].error);
             at = input.len;
         }
-        break;
     }
     if (client->is_dying) return input.len;
     // Queued commands, watched keys and the like use memory as unprocessed input does.

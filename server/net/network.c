@@ -91,8 +91,7 @@ void network_destroy(struct network *network) {
         if (i == 0) loop_timer_destroy(network->hold);
         dispatch_worker_destroy(worker->dispatch);
         loop_destroy(worker->loop);
-        for (int k = 0; k < LOOK_AHEAD; k++)
-            request_deinit(&worker->requests[k]);
+        command_batch_deinit(&worker->batch);
         for (uint32_t k = 0; k < worker->spare_count; k++)
             buffer_deinit(&worker->spares[k]);
         mem_free(worker->read_buffer);

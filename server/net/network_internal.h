@@ -6,6 +6,7 @@
 #include <ev.h>
 
 #include "server/base/buffer.h"
+#include "server/dispatch/batch.h"
 #include "server/net/greeter.h"
 #include "server/net/network.h"
 #include "server/net/transport_internal.h"
@@ -14,7 +15,6 @@
 
 enum {
     READ_BUFFER = 65536, /* Input that is read from one client in a turn. */
-    LOOK_AHEAD = 16,     /* Number of commands that are looked up before the first of them runs. */
     SPARE_BUFFERS = 128, /* Number of clients' buffers that are kept for reuse. */
     SPARE_BUFFER_MAX = 65536,
     ID_BUCKETS = 1024,
@@ -138,9 +138,7 @@ struct worker {
     struct turn turn;
     struct loop *loop;
     struct dispatch_worker *dispatch;
-    struct request requests[LOOK_AHEAD];
-    struct prepared_command prepared[LOOK_AHEAD];
-    size_t request_ends[LOOK_AHEAD]; /* Where each command ends in the input. */
+    struct command_batch batch;
     uint8_t *read_buffer;
     struct client *clients;
     struct client *pending;

@@ -114,6 +114,11 @@ void transport_use_ring(struct transport *transport, struct ring *ring) {
     }
     ring_socket_set_joined(transport->ring_socket, joins);
     transport_watch_input(transport, transport->wants_input);
+    if (!joins || ev_is_active(&transport->writer)) return;
+    // Otherwise epoll would be told of each request, and would look at the socket in each turn.
+    ring_socket_leave_epoll(transport->ring_socket);
+    ev_io_set(&transport->reader, transport->fd, EV_READ);
+    ev_io_set(&transport->writer, transport->fd, EV_WRITE);
 }
 
 bool transport_move(struct transport *transport, struct ev_loop *ev) {

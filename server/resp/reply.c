@@ -82,7 +82,7 @@ void reply_simple(struct reply_writer *reply, const char *text) {
     append_line_text(reply, '+', bytes_of_text(text));
 }
 
-void reply_error(struct reply_writer *reply, const char *text) {
+NOINLINE void reply_error(struct reply_writer *reply, const char *text) {
     reply->error_count++;
     reply->has_new_error = true;
     size_t word = 0;
@@ -135,7 +135,7 @@ static NOINLINE void append_any_bulk(struct reply_writer *reply, struct bytes va
 
 /* A short string that has room calls nothing, so no registers are saved for it. */
 void reply_bulk(struct reply_writer *reply, struct bytes value) {
-    enum { SHORT_MAX = 16, FRAME_MAX = 7 };
+    enum { SHORT_MAX = 32, FRAME_MAX = 7 };
     struct buffer *out = reply->out;
     if (value.len > SHORT_MAX ||
         UNLIKELY(reply->is_muted || out->cap - out->len < SHORT_MAX + FRAME_MAX))
@@ -143,9 +143,11 @@ void reply_bulk(struct reply_writer *reply, struct bytes value) {
     uint8_t *at = out->data + out->len;
     bool has_tens = value.len >= 10;
     out->len += FRAME_MAX - 1 + has_tens + value.len;
-    memcpy(at, "$1", 2);
+    unsigned tens = (unsigned)value.len / 10;
+    at[0] = '$';
+    at[1] = (uint8_t)('0' + tens);
     at += 1 + has_tens;
-    *at = (uint8_t)('0' + value.len - (has_tens ? 10 : 0));
+    *at = (uint8_t)('0' + value.len - tens * 10);
     memcpy(at + 1, "\r\n", 2);
     memcpy(bytes_put(at + 3, value), "\r\n", 2);
 }

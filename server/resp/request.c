@@ -55,14 +55,15 @@ static ALWAYS_INLINE const uint8_t *read_short_line(const uint8_t *at, uint8_t m
                                                     size_t *out_value) {
     size_t value = (size_t)at[1] - '0';
     if (UNLIKELY(at[0] != mark || value > 9)) return NULL;
-    at += 2;
-    for (int more = 0; more < 2 && *at != '\r'; more++, at++) {
-        size_t digit = (size_t)*at - '0';
-        if (UNLIKELY(digit > 9 || value == 0)) return NULL;
-        value = value * 10 + digit;
-    }
     *out_value = value;
-    return LIKELY(*at == '\r') ? at + 2 : NULL;
+    if (at[2] == '\r') return at + 4;
+    size_t digit = (size_t)at[2] - '0';
+    if (UNLIKELY(digit > 9 || value == 0)) return NULL;
+    *out_value = value = value * 10 + digit;
+    if (LIKELY(at[3] == '\r')) return at + 5;
+    digit = (size_t)at[3] - '0';
+    *out_value = value * 10 + digit;
+    return digit <= 9 && at[4] == '\r' ? at + 6 : NULL;
 }
 
 const char request_error_tls[] = "this port does not speak TLS";
@@ -220,26 +221,39 @@ void request_append(struct buffer *out, const struct bytes *argv, uint32_t argc)
     out->len += (size_t)(at - start);
 }
 
-/* The usual request: it is complete, its words are short, there is room for them, and no limit is
- * near. Returns its length; 0 leaves the input to parse_any. */
+/* -- the usual request -- */
+
+static inline bool allow_short_words(const struct request_limits *limits) {
+    return limits->is_authenticated && limits->bulk_max >= SHORT_VALUE_MAX;
+}
+
+/* Reads short words from `at` on into the places from `word` to `last`. Returns where they end; NULL:
+ * one of them is incomplete, long or invalid. */
+static ALWAYS_INLINE const uint8_t *read_short_words(const uint8_t *at, const uint8_t *end,
+                                                     struct bytes *word, const struct bytes *last) {
+    for (; word < last; word++) {
+        size_t len = 0;
+        if (UNLIKELY(end - at < SHORT_LINE_MAX)) return NULL;
+        at = read_short_line(at, '$', &len);
+        if (UNLIKELY(at == NULL || (size_t)(end - at) < len + 2)) return NULL;
+        *word = bytes_of(at, len);
+        at += len + 2;
+    }
+    return at;
+}
+
+/* It is complete, its words are short, there is room for them, and no limit is near. Returns its
+ * length; 0 leaves the input to parse_any. */
 static ALWAYS_INLINE size_t parse_usual(struct request *request, struct bytes input,
                                         const struct request_limits *limits) {
-    const uint8_t *end = input.data + input.len;
     size_t count = 0;
-    if (UNLIKELY(input.len < SHORT_LINE_MAX || !limits->is_authenticated ||
-                 limits->bulk_max < SHORT_VALUE_MAX || request->cap > BIG_REQUEST))
+    if (UNLIKELY(input.len < SHORT_LINE_MAX || !allow_short_words(limits) || request->cap == 0 ||
+                 request->cap > BIG_REQUEST))
         return 0;
     const uint8_t *at = read_short_line(input.data, '*', &count);
     if (UNLIKELY(at == NULL || count > request->cap)) return 0;
-    struct bytes *argv = request->argv;
-    for (size_t i = 0; i < count; i++) {
-        size_t len = 0;
-        if (UNLIKELY(end - at < SHORT_LINE_MAX)) return 0;
-        at = read_short_line(at, '$', &len);
-        if (UNLIKELY(at == NULL || (size_t)(end - at) < len + 2)) return 0;
-        argv[i] = bytes_of(at, len);
-        at += len + 2;
-    }
+    at = read_short_words(at, input.data + input.len, request->argv, request->argv + count);
+    if (UNLIKELY(at == NULL)) return 0;
     request->argc = (uint32_t)count;
     return (size_t)(at - input.data);
 }
@@ -251,4 +265,43 @@ enum request_result request_parse(struct request *request, struct bytes input,
     if (UNLIKELY(len == 0)) return parse_any(request, input, limits, out_consumed, out_need);
     *out_consumed = len;
     return REQUEST_COMPLETE;
+}
+
+enum { HEAD_LINES = 8, HEAD_NAME_MAX = 8, HEAD_MAX = HEAD_LINES + HEAD_NAME_MAX + 2 };
+
+static inline uint64_t word_at(const uint8_t *at) {
+    uint64_t word;
+    memcpy(&word, at, sizeof(word));
+    return word;
+}
+
+bool request_head_of(struct bytes sent, const struct request_limits *limits,
+                     struct request_head *out) {
+    const uint8_t *at = sent.data;
+    if (sent.len < HEAD_MAX || at[0] != '*' || at[2] != '\r' || at[6] != '\r' ||
+        !allow_short_words(limits))
+        return false;
+    out->argc = (uint32_t)at[1] - '0';
+    out->name_len = (uint32_t)at[5] - '0';
+    if (out->argc == 0 || out->name_len - 1 >= HEAD_NAME_MAX) return false;
+    out->lines = word_at(at);
+    out->mask = UINT64_MAX >> (8 * (HEAD_NAME_MAX - out->name_len));
+    out->name = word_at(at + HEAD_LINES) & out->mask;
+    return true;
+}
+
+size_t request_parse_with_head(struct request *request, struct bytes input,
+                               const struct request_head *head) {
+    _Static_assert(FIRST_ARGUMENTS > 9, "a request that has any room has enough");
+    if (input.len < HEAD_MAX || word_at(input.data) != head->lines ||
+        (word_at(input.data + HEAD_LINES) & head->mask) != head->name ||
+        UNLIKELY(request->cap == 0))
+        return 0;
+    struct bytes *argv = request->argv;
+    argv[0] = bytes_of(input.data + HEAD_LINES, head->name_len);
+    const uint8_t *at = read_short_words(argv[0].data + head->name_len + 2, input.data + input.len,
+                                         argv + 1, argv + head->argc);
+    if (UNLIKELY(at == NULL)) return 0;
+    request->argc = head->argc;
+    return (size_t)(at - input.data);
 }

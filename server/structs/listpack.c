@@ -188,7 +188,7 @@ static inline void write_entry(uint8_t *at, const struct encoded *entry) {
     if (LIKELY(entry->head_len == 1)) { // A small integer or a short string.
         at[0] = entry->head[0];
         at[1 + entry->body.len] = (uint8_t)(1 + entry->body.len);
-        if (entry->body.len > 0) memcpy(at + 1, entry->body.data, entry->body.len);
+        bytes_put(at + 1, entry->body);
         return;
     }
     memcpy(at, entry->head, entry->head_len);
@@ -205,8 +205,8 @@ static void ensure_room(uint8_t **block, size_t total) {
 
 /* Replaces the `old_size` bytes at `place` by room for `new_size` bytes, which the caller
  * writes. */
-static uint8_t *resize_gap(uint8_t **block, size_t place, size_t old_size, size_t new_size,
-                           size_t count) {
+static NOINLINE uint8_t *resize_gap(uint8_t **block, size_t place, size_t old_size, size_t new_size,
+                                    size_t count) {
     size_t old_total = total_of(*block);
     size_t total = old_total - old_size + new_size;
     if (total > old_total) ensure_room(block, total);
@@ -577,40 +577,6 @@ void listpack_append_all(uint8_t **block, const uint8_t *tail) {
     memcpy(at, tail + LISTPACK_HEADER_BYTES, extra);
 }
 
-/* Copies one entry and advances both pointers. */
-static inline void copy_entry(uint8_t **to, const uint8_t **from) {
-    size_t size = entry_size(*from);
-    memcpy(*to, *from, size);
-    *to += size;
-    *from += size;
-}
-
-void listpack_append_every_other(uint8_t *block, const uint8_t *from, size_t place) {
-    uint8_t *to = block + total_of(block) - 1;
-    size_t count = header_count(block);
-    for (const uint8_t *at = from + place; *at != END; count++) {
-        copy_entry(&to, &at);
-        if (*at != END) at += entry_size(at);
-    }
-    *to = END;
-    set_header(block, (size_t)(to - block) + 1, count);
-}
-
-uint8_t *listpack_interleave(const uint8_t *firsts, const uint8_t *seconds, size_t from) {
-    size_t total = total_of(firsts) + (total_of(seconds) - 1 - from);
-    ASSERT(total <= LISTPACK_MAX_BYTES);
-    uint8_t *block = mem_alloc(total);
-    set_header(block, total, (size_t)header_count(firsts) * 2);
-    uint8_t *to = block + LISTPACK_HEADER_BYTES;
-    const uint8_t *second = seconds + from;
-    for (const uint8_t *first = firsts + LISTPACK_HEADER_BYTES; *first != END;) {
-        copy_entry(&to, &first);
-        copy_entry(&to, &second);
-    }
-    *to = END;
-    return block;
-}
-
 void listpack_reserve(uint8_t **block, size_t more) {
     ensure_room(block, total_of(*block) + more);
 }
@@ -653,4 +619,87 @@ bool listpack_is_valid(struct bytes block, size_t *out_count) {
     if (claimed != COUNT_UNKNOWN && claimed != count) return false;
     if (out_count != NULL) *out_count = count;
     return true;
+}
+
+/* -- rows -- */
+
+size_t listpack_row_bytes(const uint8_t *row, size_t count) {
+    size_t bytes = 0;
+    for (; count > 0; count--)
+        bytes += body_len(row + bytes);
+    return bytes;
+}
+
+size_t listpack_row_entry_bytes(struct bytes text) {
+    struct encoded entry;
+    encode_text(text, &entry);
+    return entry.head_len + entry.body.len;
+}
+
+void listpack_row_write(uint8_t *at, struct bytes text) {
+    struct encoded entry;
+    encode_text(text, &entry);
+    for (size_t i = 0; i < entry.head_len; i++)
+        at[i] = entry.head[i];
+    bytes_put(at + entry.head_len, entry.body);
+}
+
+size_t listpack_row_read(const uint8_t *row, struct listpack_value *out_values, size_t count) {
+    size_t bytes = 0;
+    for (size_t i = 0; i < count; i++) {
+        out_values[i] = listpack_get(row, bytes);
+        bytes += body_len(row + bytes);
+    }
+    return bytes;
+}
+
+/* Copies one entry and advances both pointers. */
+static inline void copy_entry(uint8_t **to, const uint8_t **from) {
+    size_t size = entry_size(*from);
+    memcpy(*to, *from, size);
+    *to += size;
+    *from += size;
+}
+
+uint8_t *listpack_firsts(const uint8_t *pairs, size_t *out_row_bytes) {
+    uint8_t *firsts = mem_alloc(total_of(pairs));
+    uint8_t *to = firsts + LISTPACK_HEADER_BYTES;
+    size_t count = 0;
+    *out_row_bytes = 0;
+    for (const uint8_t *at = pairs + LISTPACK_HEADER_BYTES; *at != END; at += entry_size(at)) {
+        copy_entry(&to, &at);
+        *out_row_bytes += body_len(at);
+        count++;
+    }
+    *to = END;
+    set_header(firsts, (size_t)(to - firsts) + 1, count);
+    return firsts;
+}
+
+void listpack_write_seconds(const uint8_t *pairs, uint8_t *row) {
+    for (const uint8_t *at = pairs + LISTPACK_HEADER_BYTES; *at != END; at += entry_size(at)) {
+        at += entry_size(at);
+        row = bytes_put(row, bytes_of(at, body_len(at)));
+    }
+}
+
+uint8_t *listpack_interleave(const uint8_t *firsts, const uint8_t *row) {
+    size_t count = listpack_count(firsts);
+    size_t total = total_of(firsts);
+    for (size_t i = 0, place = 0; i < count; i++, place += body_len(row + place))
+        total += entry_size(row + place);
+    ASSERT(total <= LISTPACK_MAX_BYTES);
+    uint8_t *block = mem_alloc(total);
+    set_header(block, total, count * 2);
+    uint8_t *to = block + LISTPACK_HEADER_BYTES;
+    for (const uint8_t *first = firsts + LISTPACK_HEADER_BYTES; *first != END;) {
+        copy_entry(&to, &first);
+        size_t len = body_len(row);
+        to = bytes_put(to, bytes_of(row, len));
+        write_backlen(to, len);
+        to += backlen_size(len);
+        row += len;
+    }
+    *to = END;
+    return block;
 }

@@ -131,16 +131,28 @@ MUST_USE uint8_t *listpack_split(uint8_t **block, size_t place);
 /* Appends all entries of `tail`, another block, which does not change. */
 void listpack_append_all(uint8_t **block, const uint8_t *tail);
 
-/* Appends the entry of `from` at `place` and every second one after it, byte for byte. The block
- * has room for them. */
-void listpack_append_every_other(uint8_t *block, const uint8_t *from, size_t place);
-
-/* The reverse: a new block with an entry of `firsts` and one of `seconds` in turn. `seconds` has
- * as many entries from the offset `from` on as `firsts` has in all. */
-MUST_USE uint8_t *listpack_interleave(const uint8_t *firsts, const uint8_t *seconds, size_t from);
-
 /* Makes room at once for `more` bytes of entries (listpack_entry_bytes). */
 void listpack_reserve(uint8_t **block, size_t more);
 
 /* Gives unused room back. */
 void listpack_shrink(uint8_t **block);
+
+/* -- rows --
+ *
+ * A *row* is entries one after the other without their backlens, so it is read forwards only. It lies
+ * in its owner's memory, and the owner knows how many entries it has. listpack_get reads one. */
+
+size_t listpack_row_bytes(const uint8_t *row, size_t count); /* Of its first entries. O(count) */
+size_t listpack_row_entry_bytes(struct bytes text);
+void listpack_row_write(uint8_t *at, struct bytes text); /* There is room for the entry. */
+
+/* Gets the first `count` entries. Returns their bytes. */
+size_t listpack_row_read(const uint8_t *row, struct listpack_value *out_values, size_t count);
+
+/* Of a block of pairs: a new block with the first entry of each pair, byte for byte. *out_row_bytes is
+ * the size of the second entries as a row, */
+MUST_USE uint8_t *listpack_firsts(const uint8_t *pairs, size_t *out_row_bytes);
+void listpack_write_seconds(const uint8_t *pairs, uint8_t *row); /* which this writes. */
+
+/* The reverse: a new block with an entry of `firsts` and one of the row in turn. */
+MUST_USE uint8_t *listpack_interleave(const uint8_t *firsts, const uint8_t *row);

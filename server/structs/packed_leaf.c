@@ -200,11 +200,16 @@ size_t packed_leaf_unpacked_bytes(const struct packed_leaf *leaf) {
     return leaf->unpacked_bytes;
 }
 
+struct listpack_value packed_leaf_pop(struct packed_leaf *leaf, bool at_head,
+                                      uint8_t room[PACKED_LEAF_ROOM]) {
+    ASSERT(leaf->first + 1 < leaf->end);
+    struct listpack_value value = value_at(leaf, at_head ? leaf->first++ : --leaf->end, room);
+    leaf->unpacked_bytes -= (uint32_t)listpack_value_bytes(&value);
+    return value;
+}
+
 void packed_leaf_drop(struct packed_leaf *leaf, size_t count, bool at_head) {
-    ASSERT(leaf->first + count < leaf->end);
     uint8_t room[PACKED_LEAF_ROOM];
-    for (; count > 0; count--) {
-        struct listpack_value value = value_at(leaf, at_head ? leaf->first++ : --leaf->end, room);
-        leaf->unpacked_bytes -= (uint32_t)listpack_value_bytes(&value);
-    }
+    for (; count > 0; count--)
+        (void)packed_leaf_pop(leaf, at_head, room);
 }

@@ -34,5 +34,9 @@ struct listpack_value packed_leaf_get(const struct packed_leaf *leaf, size_t ind
 void packed_leaf_read(const struct packed_leaf *leaf, size_t index,
                       struct listpack_value *out_values, size_t count, uint8_t *room);
 
+/* Drops the element at an end, which is not the only one, and returns it as packed_leaf_get does. */
+struct listpack_value packed_leaf_pop(struct packed_leaf *leaf, bool at_head,
+                                      uint8_t room[PACKED_LEAF_ROOM]);
+
 /* Drops `count` elements, fewer than are left. Their memory stays in use. O(count) */
 void packed_leaf_drop(struct packed_leaf *leaf, size_t count, bool at_head);

@@ -74,7 +74,7 @@ void record_free(struct record *record) {
 }
 
 /* A new record from `spec` with the marks of the old one, which is freed. */
-static struct record *rebuild(struct record *old, const struct record_spec *spec) {
+static NOINLINE struct record *rebuild(struct record *old, const struct record_spec *spec) {
     struct record *fresh = record_create(spec);
     record_set_marks(fresh, record_marks(old));
     mem_free(old);

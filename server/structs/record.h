@@ -157,8 +157,16 @@ static inline void record_set_payload_len(struct record *record, size_t len) {
                      ((uint64_t)len << RECORD_PAYLOAD_LEN_SHIFT);
 }
 
+static inline uint8_t *record_wide_payload(const struct record *record) {
+    uint64_t key_len;
+    memcpy(&key_len, (const uint8_t *)record + 8, 8);
+    return (uint8_t *)record + (record_has_deadline(record) ? 24u : 16u) + key_len;
+}
+
 static inline uint8_t *record_payload(const struct record *record) {
-    return (uint8_t *)record + record_key_offset(record) + record_key_len(record);
+    size_t key_len = (record->header >> RECORD_KEY_LEN_SHIFT) & 255u;
+    if (__builtin_expect(key_len == RECORD_LONG_KEY, 0)) return record_wide_payload(record);
+    return (uint8_t *)record + sizeof(uint64_t) + (record_has_deadline(record) ? 4u : 0u) + key_len;
 }
 
 /* The payload of a record that is an integer or a pointer. It may be unaligned. */

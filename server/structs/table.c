@@ -220,10 +220,11 @@ static ALWAYS_INLINE bool record_has_key(const struct record *record, struct byt
             left--;
         return left == 0;
     }
-    for (; left > sizeof(uint64_t); left -= sizeof(uint64_t)) {
-        if (!are_words_equal(own.data, key.data, left - sizeof(uint64_t))) return false;
+    size_t last = left - sizeof(uint64_t);
+    for (size_t at = sizeof(uint64_t); at < last; at += sizeof(uint64_t)) {
+        if (!are_words_equal(own.data, key.data, at)) return false;
     }
-    return are_words_equal(own.data, key.data, 0);
+    return are_words_equal(own.data, key.data, 0) && are_words_equal(own.data, key.data, last);
 }
 
 static ALWAYS_INLINE struct record *search(const struct table *table, struct bytes key,
@@ -468,8 +469,8 @@ void table_reserve(struct table *table, uint32_t records) {
     table->bucket_count = count;
 }
 
-void table_insert_take(struct table *table, struct record *record, uint64_t order,
-                       const struct table_hasher *hasher) {
+NOINLINE void table_insert_take(struct table *table, struct record *record, uint64_t order,
+                                const struct table_hasher *hasher) {
     if (UNLIKELY(table->bucket_count == 0)) {
         table->buckets = stub_create();
         table->bucket_count = 1;
@@ -498,8 +499,8 @@ struct record *table_swap(struct table *table, struct table_entry *entry, struct
     return old;
 }
 
-struct record *table_detach(struct table *table, struct table_entry *entry,
-                            const struct table_hasher *hasher) {
+NOINLINE struct record *table_detach(struct table *table, struct table_entry *entry,
+                                     const struct table_hasher *hasher) {
     struct record *record = entry->record;
     entry->bucket->tags[entry->index] = 0;
     bucket_set_pointer(entry->bucket, entry->index, NULL);

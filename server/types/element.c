@@ -15,19 +15,6 @@ void element_reply(struct reply_writer *reply, const struct listpack_value *elem
 
 enum { SHORT_MAX = 99, SHORT_FRAME = sizeof("$99\r\n\r\n") - 1, GATHERED_MAX = 2048 };
 
-/* Two copies of a fixed size that overlap cost less than a call of memcpy. */
-static inline void copy_short(uint8_t *to, struct bytes text) {
-    if (text.len >= 8 && text.len <= 16) {
-        memcpy(to, text.data, 8);
-        memcpy(to + text.len - 8, text.data + text.len - 8, 8);
-    } else if (text.len > 16 && text.len <= 32) {
-        memcpy(to, text.data, 16);
-        memcpy(to + text.len - 16, text.data + text.len - 16, 16);
-    } else {
-        memcpy(to, text.data, text.len);
-    }
-}
-
 static inline uint8_t *put_line_end(uint8_t *at) {
     at[0] = '\r';
     at[1] = '\n';
@@ -40,8 +27,7 @@ static inline uint8_t *put_short_bulk(uint8_t *at, struct bytes text) {
     if (len >= 10) *at++ = (uint8_t)('0' + len / 10);
     *at++ = (uint8_t)('0' + len % 10);
     at = put_line_end(at);
-    copy_short(at, text);
-    return put_line_end(at + text.len);
+    return put_line_end(bytes_put(at, text));
 }
 
 void element_reply_all(struct reply_writer *reply, const struct listpack_value *elements,

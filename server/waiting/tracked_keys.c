@@ -10,13 +10,14 @@
 void tracked_keys_add(struct tracked_counts *counts, struct slot *slot, const struct key *key,
                       const struct table_hasher *hasher, uint64_t session_id) {
     DEBUG_ASSERT(slot_is_ours(slot));
-    if (slot->tracked == NULL) slot->tracked = mem_alloc_zero(sizeof(*slot->tracked));
-    struct record *record = table_find(slot->tracked, key->name, key->order);
+    struct slot_listeners *listeners = slot_listeners_make(slot);
+    if (listeners->tracked == NULL) listeners->tracked = mem_alloc_zero(sizeof(struct table));
+    struct record *record = table_find(listeners->tracked, key->name, key->order);
     if (record == NULL) {
         record =
             record_create_pointer(&(struct record_spec){.type = RECORD_STRING, .key = key->name},
                                   mem_alloc_zero(sizeof(struct session_ids)));
-        table_insert_take(slot->tracked, record, key->order, hasher);
+        table_insert_take(listeners->tracked, record, key->order, hasher);
         atomic_fetch_add_explicit(&counts->keys, 1, memory_order_relaxed);
     }
     struct session_ids *ids = record_pointer(record);
@@ -28,8 +29,8 @@ void tracked_keys_add(struct tracked_counts *counts, struct slot *slot, const st
 const struct session_ids *tracked_keys_find(const struct slot *slot, const struct key *key,
                                             struct table_entry *out) {
     DEBUG_ASSERT(slot_is_ours(slot));
-    if (slot->tracked == NULL) return NULL;
-    *out = table_find_entry(slot->tracked, key->name, key->order);
+    if (slot_listeners(slot).tracked == NULL) return NULL;
+    *out = table_find_entry(slot_listeners(slot).tracked, key->name, key->order);
     return out->record == NULL ? NULL : record_pointer(out->record);
 }
 
@@ -44,23 +45,24 @@ static void free_tracked(void *arg, struct record *record) {
 }
 
 static void free_table(struct slot *slot) {
-    table_deinit(slot->tracked);
-    mem_free(slot->tracked);
-    slot->tracked = NULL;
+    table_deinit(slot->listeners->tracked);
+    mem_free(slot->listeners->tracked);
+    slot->listeners->tracked = NULL;
+    slot_listeners_trim(slot);
 }
 
 void tracked_keys_forget(struct tracked_counts *counts, struct slot *slot,
                          struct table_entry *entry, const struct table_hasher *hasher) {
     DEBUG_ASSERT(slot_is_ours(slot));
-    free_tracked(counts, table_detach(slot->tracked, entry, hasher));
-    if (slot->tracked->count == 0) free_table(slot);
+    free_tracked(counts, table_detach(slot_listeners(slot).tracked, entry, hasher));
+    if (slot_listeners(slot).tracked->count == 0) free_table(slot);
 }
 
 void tracked_keys_forget_slot(struct tracked_counts *counts, struct slot *slot,
                               const struct table_hasher *hasher) {
     DEBUG_ASSERT(slot_is_ours(slot));
-    if (slot->tracked == NULL) return;
-    table_walk(slot->tracked, 0, 0, hasher, free_tracked, counts);
+    if (slot_listeners(slot).tracked == NULL) return;
+    table_walk(slot_listeners(slot).tracked, 0, 0, hasher, free_tracked, counts);
     free_table(slot);
 }
 

@@ -27,7 +27,7 @@ Test(tracked_keys, are_known_with_their_readers_until_they_are_forgotten) {
     cr_assert_null(tracked_keys_find(&slot, &keys[0], &entry));
     cr_assert_not_null(tracked_keys_find(&slot, &keys[1], &entry));
     tracked_keys_forget_slot(&counts, &slot, hasher);
-    cr_assert(counts.keys == 0 && counts.items == 0 && slot.tracked == NULL);
+    cr_assert(counts.keys == 0 && counts.items == 0 && slot.listeners == NULL);
     databases_destroy(databases);
 }
 

@@ -7,7 +7,7 @@
 struct wait_queue *wait_queue_find(const struct slot *slot, uint32_t db, uint64_t order,
                                    struct bytes name) {
     DEBUG_ASSERT(slot_is_ours(slot));
-    struct slot_index_node *node = slot_index_find(slot->waiters, order);
+    struct slot_index_node *node = slot_index_find(slot_listeners(slot).waiters, order);
     for (; node != NULL; node = slot_index_find_next(node)) {
         struct wait_queue *queue = (struct wait_queue *)node;
         if (queue->db == db && bytes_equal(wait_queue_name(queue), name)) return queue;
@@ -20,7 +20,7 @@ static struct wait_queue *create(struct slot *slot, uint32_t db, const struct ke
     *queue =
         (struct wait_queue){.node = {.order = key->order}, .db = db, .name_len = key->name.len};
     if (key->name.len > 0) memcpy(queue->name, key->name.data, key->name.len);
-    slot_index_add(&slot->waiters, &queue->node);
+    slot_index_add(&slot_listeners_make(slot)->waiters, &queue->node);
     return queue;
 }
 
@@ -48,7 +48,8 @@ void wait_queue_leave(struct wait_counts *counts, struct slot *slot, struct wait
     *(entry->next == NULL ? &queue->last : &entry->next->previous) = entry->previous;
     entry->queue = NULL;
     if (queue->first != NULL) return;
-    slot_index_remove(&slot->waiters, &queue->node);
+    slot_index_remove(&slot->listeners->waiters, &queue->node);
+    slot_listeners_trim(slot);
     atomic_fetch_sub(&counts->keys, 1);
     mem_free(queue);
 }

@@ -24,5 +24,5 @@ Test(wait_queues, keep_the_order_of_arrival_and_go_with_their_last_entry) {
     wait_queue_leave(&counts, &slot, &entries[2]);
     cr_assert_null(wait_queue_find(&slot, 0, key.order, key.name));
     wait_queue_leave(&counts, &slot, &entries[3]);
-    cr_assert(counts.keys == 0 && counts.loss_keys == 0 && slot.waiters == NULL);
+    cr_assert(counts.keys == 0 && counts.loss_keys == 0 && slot.listeners == NULL);
 }

@@ -38,7 +38,7 @@ static size_t size_of(const struct watched_key *watched) {
 /* Returns the next watch of a key with this order; NULL after the last. */
 static struct watched_key *first_of(const struct slot *slot, uint64_t order) {
     DEBUG_ASSERT(slot_is_ours(slot));
-    return (struct watched_key *)slot_index_find(slot->watchers, order);
+    return (struct watched_key *)slot_index_find(slot_listeners(slot).watchers, order);
 }
 
 static struct watched_key *next_of(const struct watched_key *watched) {
@@ -84,7 +84,8 @@ static bool exists_in(const struct keyspace *keyspace, const struct watched_key 
  * takes its place, or nothing. */
 static void touch(struct databases *databases, unsigned db, const struct keyspace *other) {
     for (unsigned slot = 0; slot < SLOT_COUNT; slot++) {
-        const struct slot_index *index = databases_slot(databases, (uint16_t)slot)->watchers;
+        const struct slot_index *index =
+            slot_listeners(databases_slot(databases, (uint16_t)slot)).watchers;
         struct slot_index_node *node = slot_index_walk(index, NULL);
         for (; node != NULL; node = slot_index_walk(index, node)) {
             const struct watched_key *watched = (struct watched_key *)node;
@@ -160,7 +161,7 @@ size_t watch_list_add(struct watch_list *list, struct databases *databases,
         .name_len = key->name.len,
     };
     if (key->name.len > 0) memcpy(watched->name, key->name.data, key->name.len);
-    slot_index_add(&slot->watchers, &watched->node);
+    slot_index_add(&slot_listeners_make(slot)->watchers, &watched->node);
     if (is_only_one(slot, watched)) atomic_fetch_add(&list->counts->keys, 1);
     list->first = watched;
     list->count++;
@@ -176,7 +177,8 @@ size_t watch_list_destroy(struct watch_list *list, struct databases *databases, 
         next = watched->next;
         if (!is_locked) slot_lock_acquire(&slot->lock);
         if (is_only_one(slot, watched)) atomic_fetch_sub(&list->counts->keys, 1);
-        slot_index_remove(&slot->watchers, &watched->node);
+        slot_index_remove(&slot->listeners->watchers, &watched->node);
+        slot_listeners_trim(slot);
         if (!is_locked) slot_lock_release(&slot->lock);
         bytes += size_of(watched);
         mem_free(watched);

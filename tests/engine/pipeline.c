@@ -11,8 +11,7 @@ void pipeline_init(struct pipeline *pipeline) {
 void pipeline_deinit(struct pipeline *pipeline) {
     session_deinit(&pipeline->session);
     buffer_deinit(&pipeline->out);
-    for (uint32_t i = 0; i < PIPELINE_MAX; i++)
-        request_deinit(&pipeline->requests[i]);
+    command_batch_deinit(&pipeline->batch);
 }
 
 void pipeline_format(struct buffer *input, const char *format, ...) {
@@ -32,26 +31,23 @@ struct bytes pipeline_run(struct pipeline *pipeline, struct dispatch_worker *wor
                           struct bytes input) {
     const struct request_limits limits = {.bulk_max = UINT32_MAX, .is_authenticated = true};
     struct session *session = &pipeline->session;
-    struct prepared_command prepared[PIPELINE_MAX];
-    struct bytes sent[PIPELINE_MAX];
-    uint32_t count = 0;
-    for (; count < PIPELINE_MAX && input.len > 0; count++) {
-        struct request *request = &pipeline->requests[count];
-        size_t len = 0;
-        size_t need = 0;
-        ASSERT(request_parse(request, input, &limits, &len, &need) == REQUEST_COMPLETE);
-        dispatch_prepare(worker, session, request->argv, request->argc, &prepared[count]);
-        sent[count] = bytes_of(input.data, len);
-        input = bytes_from(input, len);
-    }
-    if (count > 1) dispatch_prefetch(worker, session, prepared, count);
+    struct command_batch *batch = &pipeline->batch;
+    size_t need = 0;
+    dispatch_batch_begin(worker);
+    ASSERT(command_batch_read(batch, worker, session, input, &limits, &need) == REQUEST_COMPLETE);
     buffer_clear(&pipeline->out);
-    for (uint32_t i = 0; i < count; i++) {
-        session->request = sent[i].data;
-        session->request_bytes = sent[i].len;
-        ASSERT(dispatch_run_in_series(worker, session, &prepared[i]) == DISPATCH_DONE);
+    for (uint32_t i = 0; i < batch->count;) {
+        const struct prepared_command *command = &batch->commands[i];
+        uint32_t done = dispatch_run_brief(worker, session, command, batch->count - i, REPLY_MAX);
+        if (done == 0) {
+            session->request = command->request.data;
+            session->request_bytes = command->request.len;
+            ASSERT(dispatch_run_in_series(worker, session, command) == DISPATCH_DONE);
+        }
+        i += done > 0 ? done : 1;
     }
     session->request = NULL;
     dispatch_end_series(worker);
-    return input;
+    struct bytes last = batch->commands[batch->count - 1].request;
+    return bytes_from(input, (size_t)(last.data + last.len - input.data));
 }

@@ -2,15 +2,12 @@
  * does it. */
 #pragma once
 
-#include "server/dispatch/dispatch.h"
-#include "server/resp/request.h"
-
-enum { PIPELINE_MAX = 16 };
+#include "server/dispatch/batch.h"
 
 struct pipeline {
     struct session session;
     struct buffer out; /* The replies of the last run. */
-    struct request requests[PIPELINE_MAX];
+    struct command_batch batch;
 };
 
 void pipeline_init(struct pipeline *pipeline);
@@ -19,7 +16,7 @@ void pipeline_deinit(struct pipeline *pipeline);
 /* Appends a line of words to `input`, as a request. */
 void pipeline_format(struct buffer *input, const char *format, ...) PRINTF_LIKE(2, 3);
 
-/* Runs the first PIPELINE_MAX requests, none of which may wait. Returns the rest of the input. The
+/* Runs the first BATCH_COMMANDS_MAX requests, none of which may wait. Returns the rest of the input. The
  * worker's turn is held. */
 struct bytes pipeline_run(struct pipeline *pipeline, struct dispatch_worker *worker,
                           struct bytes input);

@@ -43,7 +43,7 @@ static long next_number(char **at, long *out_len) {
 }
 
 static void add_reads(struct buffer *input) {
-    for (int i = 0; i < PIPELINE_MAX / 4; i++) {
+    for (int i = 0; i < BATCH_COMMANDS_MAX / 4; i++) {
         pipeline_format(input, "GET first");
         pipeline_format(input, "HGET second count");
         pipeline_format(input, "GET text");
@@ -54,7 +54,7 @@ static void add_reads(struct buffer *input) {
 /* Both counters rise in one transaction, so neither is ever behind an earlier read. A text is its
  * own length. */
 static void check_reads(char *replies, long least) {
-    for (int i = 0; i < PIPELINE_MAX; i++) {
+    for (int i = 0; i < BATCH_COMMANDS_MAX; i++) {
         long len = 0;
         long number = next_number(&replies, &len);
         if (i % 4 < 2) {

@@ -1,6 +1,8 @@
 """Clients that are served through io_uring, and clients that move between workers, notice nothing of it."""
+import contextlib
 import ctypes
 import errno
+import os
 import socket
 import struct
 import subprocess
@@ -109,6 +111,29 @@ def test_more_input_and_output_than_the_ring_has_room_for(lab):
     for connection in connections:
         connection.close()
     wait_for(lambda: node.info('clients')['connected_clients'] == '1', 'all are gone')
+
+
+def sockets_in_epoll(node):
+    folder = '/proc/%d/fdinfo/' % node.process.pid
+    count = 0
+    for name in os.listdir(folder):
+        with contextlib.suppress(FileNotFoundError), open(folder + name) as lines:
+            count += lines.read().count('tfd:')
+    return count
+
+
+@needs_ring
+def test_a_socket_is_in_the_ring_or_in_epoll(lab):
+    node = lab.node(ALWAYS)
+    connections = connect_many(node, 100)
+    wait_for(lambda: sockets_in_epoll(node) > 100, 'silent clients return to epoll')
+
+    def ask_and_look():
+        ask_together(node, connections, b'')
+        return sockets_in_epoll(node) < 50
+    wait_for(ask_and_look, 'they leave epoll')
+    wait_for(lambda: sockets_in_epoll(node) > 100, 'they return again')
+    ask_together(node, connections, b'epoll has seen this')
 
 
 @needs_ring

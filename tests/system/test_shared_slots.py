@@ -1,6 +1,8 @@
-"""Reads that share their slot (docs/adr/0057) and series of writes (adr/0059) behave like all other commands."""
+"""Reads that share their slot (docs/adr/0057), series of writes (adr/0059) and stretches (adr/0065) behave like all other commands."""
+import pytest
+
 from harness import wait_for
-from resp import encode
+from resp import Closed, encode
 
 
 def pipeline(connection, *lines):
@@ -45,3 +47,39 @@ def test_wait_covers_a_series_and_the_replica_gets_its_order(lab):
         replies = pipeline(client, 'LPUSH other 0', 'LPUSH list 1', 'LPUSH other 2', 'SET a 7 PXAT 1', 'INCR a', 'WAIT 1 20000')
         assert replies[2] == 3 and replies[4:] == [1, 1]
     assert primary.call('DEBUG', 'DIGEST') == replica.call('DEBUG', 'DIGEST')
+
+
+def test_each_command_of_a_stretch_is_counted(lab):
+    node = lab.node()
+    with node.connect() as client:
+        assert pipeline(client, *['INCR counter'] * 50) == list(range(1, 51))
+        assert pipeline(client, *['GET counter'] * 70, 'GET xounter', 'get counter') == [b'50'] * 70 + [None, b'50']
+    assert node.info('commandstats')['cmdstat_incr'].startswith('calls=50,')
+    assert node.info('stats')['keyspace_hits'] == '71'
+    name, (_, calls, _, buckets) = node.call('LATENCY', 'HISTOGRAM', 'get')
+    assert (name, calls, buckets[-1]) == (b'get', 72, 72)
+
+
+def test_the_slow_log_can_have_each_command_of_a_pipeline(lab):
+    node = lab.node({'slowlog-log-slower-than': 0})
+    lines = [f'LPUSH list {number}' for number in range(40)]
+    with node.connect() as client:
+        *_, entries = pipeline(client, *lines, 'SLOWLOG GET 40')
+    assert [b' '.join(entry[3]).decode() for entry in reversed(entries)] == lines
+
+
+def test_a_stretch_serves_waiting_clients_after_each_push(lab):
+    node = lab.node()
+    with node.connect() as client, node.connect() as waiter:
+        waiter.send('BLPOP', 'list', 0)
+        wait_for(lambda: node.info('clients')['blocked_clients'] == '1', 'the client waits')
+        assert pipeline(client, 'LPUSH list a', 'LPUSH list b', 'LPUSH list c') == [1, 1, 2]
+        assert waiter.read() == [b'list', b'a']
+
+
+def test_a_pipeline_ends_at_the_output_limit(lab):
+    node = lab.node({'client-output-buffer-limit': 'normal 100000 0 0'})
+    node.call('RPUSH', 'list', *['x' * 15000] * 16)
+    with node.connect() as client, pytest.raises((Closed, ConnectionError)):
+        pipeline(client, *['LPOP list'] * 16)
+    assert node.call('LLEN', 'list') == 9

@@ -150,6 +150,7 @@ static bool set_pairs(struct command_context *context, int64_t *out_new_count) {
     if (write.record == NULL)
         write.record = hash_record_create_for(write.key.name, context->argv + 2, context->argc - 2,
                                               context->types);
+    write.policy.expected_count = (context->argc - 2) / 2;
     *out_new_count = 0;
     for (uint32_t i = 2; i < context->argc; i += 2)
         *out_new_count += hash_write_field(context, &write, context->argv[i], context->argv[i + 1]);
@@ -157,7 +158,7 @@ static bool set_pairs(struct command_context *context, int64_t *out_new_count) {
     return true;
 }
 
-void hash_hset(struct command_context *context) {
+FLATTEN void hash_hset(struct command_context *context) {
     int64_t new_count;
     if (set_pairs(context, &new_count)) reply_integer(context->reply, new_count);
 }

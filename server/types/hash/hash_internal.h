@@ -10,7 +10,7 @@
 enum hash_encoding {
     HASH_LISTPACK = 0,
     HASH_TABLE = 1,
-    HASH_SHAPED = 2,                              /* A listpack without the names. */
+    HASH_SHAPED = 2,                              /* The values without their names. */
     HASH_TIMED = HASH_TABLE | RECORD_TIMED_PARTS, /* A table with deadlines. */
 };
 
@@ -26,6 +26,7 @@ struct hash_table {
 struct hash_policy {
     const struct data_type_options *options;
     uint64_t seed;
+    uint32_t expected_count; /* Such a table gets room for so many fields at once; 0: unknown. */
 };
 
 /* A field with its value: views that end with the next change of the hash. `text.data` is NULL for
@@ -96,7 +97,7 @@ bool hash_set_deadline(struct record *record, struct bytes field, int64_t deadli
                        uint64_t seed);
 
 /* Makes the hash a table if it is not one. */
-void hash_convert(struct record *record, uint64_t seed);
+void hash_convert(struct record *record, const struct hash_policy *policy);
 
 /* The table, or NULL for a listpack. */
 struct hash_table *hash_table_of(const struct record *record);

@@ -11,7 +11,7 @@ static const struct data_type_options options = {
     .hash_max_listpack_entries = 32,
     .hash_max_listpack_value = 64,
 };
-static const struct hash_policy policy = {&options, 42};
+static const struct hash_policy policy = {.options = &options, .seed = 42};
 
 #define FIRST_MS 1900000000000
 

@@ -16,7 +16,7 @@ enum { TEXT_MAX = 80, KEYS = 40, THREADS = 4 };
 
 static const struct data_type_options options = {.hash_max_listpack_entries = 32,
                                                  .hash_max_listpack_value = 64};
-static const struct hash_policy policy = {&options, 42};
+static const struct hash_policy policy = {.options = &options, .seed = 42};
 
 /* An integer, a short text, or one whose entry has a longer head. */
 static struct bytes text_of(size_t number, char out[TEXT_MAX]) {

@@ -4,10 +4,13 @@
 #include "server/types/hash/hash_shape_internal.h"
 #include "server/types/hash/hash_small_internal.h"
 
-/* The address is a short text entry: a byte of length, the text, and the length again. */
 enum {
-    ADDRESS_OFFSET = LISTPACK_HEADER_BYTES + 1,
-    FIRST_VALUE_PLACE = ADDRESS_OFFSET + sizeof(struct packed_pointer) + 1,
+    FIRST_VALUE_PLACE = sizeof(struct packed_pointer),
+    /* A shaped hash must fit into a listpack again. Its size is known only after a walk, which short
+     * pairs are spared: a shape has so few names that all of them could get such values in the
+     * margin. */
+    SHORT_PAIR_MAX = 4096,
+    MARGIN_BYTES = HASH_SHAPE_BYTES_MAX * SHORT_PAIR_MAX,
 };
 
 static bool is_shaped(const struct record *record) {
@@ -15,15 +18,35 @@ static bool is_shaped(const struct record *record) {
 }
 
 static struct hash_shape *shape_of(const uint8_t *values) {
-    return pointer_leaf_get((const struct packed_pointer *)(values + ADDRESS_OFFSET), 0);
+    return pointer_leaf_get((const struct packed_pointer *)values, 0);
 }
 
 static void set_shape(uint8_t *values, struct hash_shape *shape) {
-    pointer_leaf_set((struct packed_pointer *)(values + ADDRESS_OFFSET), 0, shape);
+    pointer_leaf_set((struct packed_pointer *)values, 0, shape);
 }
 
 static const uint8_t *names_of(const uint8_t *values) {
     return hash_shape_names(shape_of(values));
+}
+
+/* Where value `index` of a shaped hash begins; for the count: where the block ends. */
+static size_t place_of(const uint8_t *values, size_t index) {
+    return FIRST_VALUE_PLACE + listpack_row_bytes(values + FIRST_VALUE_PLACE, index);
+}
+
+static size_t size_of(const uint8_t *values) {
+    return place_of(values, listpack_count(names_of(values)));
+}
+
+/* Replaces the `old_size` bytes at `place` by room for `new_size`. Returns the block. */
+static NOINLINE uint8_t *resize_gap(uint8_t *values, size_t place, size_t old_size,
+                                    size_t new_size) {
+    size_t rest = size_of(values) - place - old_size;
+    size_t size = place + new_size + rest;
+    size_t cap = mem_usable_size(values);
+    if (size > cap) values = mem_realloc(values, size);
+    memmove(values + place + new_size, values + place + old_size, rest);
+    return new_size < old_size && size + size / 4 < cap ? mem_realloc(values, size) : values;
 }
 
 /* -- life -- */
@@ -31,13 +54,15 @@ static const uint8_t *names_of(const uint8_t *values) {
 void hash_small_destroy(struct record *record) {
     uint8_t *block = record_pointer(record);
     if (is_shaped(record)) hash_shape_unref(shape_of(block));
-    listpack_destroy(block);
+    mem_free(block);
 }
 
 uint8_t *hash_small_copy_block(const struct record *record) {
     const uint8_t *block = record_pointer(record);
-    if (is_shaped(record)) hash_shape_ref(shape_of(block));
-    return listpack_copy(block);
+    if (!is_shaped(record)) return listpack_copy(block);
+    hash_shape_ref(shape_of(block));
+    size_t size = size_of(block);
+    return memcpy(mem_alloc(size), block, size);
 }
 
 size_t hash_small_memory_used(const struct record *record) {
@@ -50,36 +75,33 @@ void hash_small_save(const struct record *record, struct rdb_writer *writer) {
     const uint8_t *block = record_pointer(record);
     uint8_t *pairs = NULL;
     if (is_shaped(record))
-        block = pairs = listpack_interleave(names_of(block), block, FIRST_VALUE_PLACE);
+        block = pairs = listpack_interleave(names_of(block), block + FIRST_VALUE_PLACE);
     rdb_write_string(writer, bytes_of(block, listpack_bytes(block)));
     listpack_destroy(pairs);
 }
 
 /* -- between the two forms -- */
 
-void hash_share_names(struct record *record) {
+NOINLINE void hash_share_names(struct record *record) {
     if (record_encoding(record) != HASH_LISTPACK) return;
     uint8_t *pairs = record_pointer(record);
-    if (!hash_shape_is_likely(pairs, record_key(record))) return;
-    size_t first = listpack_first(pairs);
-    uint8_t *names = listpack_create(listpack_bytes(pairs));
-    listpack_append_every_other(names, pairs, first);
-    size_t value_bytes = listpack_bytes(pairs) - listpack_bytes(names);
+    if (!hash_shape_is_likely(pairs, record_key(record)) || !listpack_fits(pairs, MARGIN_BYTES))
+        return;
+    size_t row_bytes = 0;
+    uint8_t *names = listpack_firsts(pairs, &row_bytes);
     struct hash_shape *shape = hash_shape_find_ref(names, record_key(record));
     listpack_destroy(names);
     if (shape == NULL) return;
-    uint8_t *values = listpack_create(FIRST_VALUE_PLACE + value_bytes + 1);
-    const struct packed_pointer room = {0};
-    listpack_append(&values, bytes_of(&room, sizeof(room)));
+    uint8_t *values = mem_alloc(FIRST_VALUE_PLACE + row_bytes);
     set_shape(values, shape);
-    listpack_append_every_other(values, pairs, listpack_next(pairs, first));
+    listpack_write_seconds(pairs, values + FIRST_VALUE_PLACE);
     listpack_destroy(pairs);
     record_set_encoding(record, HASH_SHAPED);
     record_set_pointer(record, values);
 }
 
 /* Stores the changed values of a shaped hash, whose names are now `names`. Takes both blocks. */
-static void reshape_take(struct record *record, uint8_t *names, uint8_t *values) {
+static NOINLINE void reshape_take(struct record *record, uint8_t *names, uint8_t *values) {
     hash_shape_unref(shape_of(values));
     struct hash_shape *shape = hash_shape_find_ref(names, record_key(record));
     if (shape != NULL) {
@@ -87,8 +109,8 @@ static void reshape_take(struct record *record, uint8_t *names, uint8_t *values)
         record_set_pointer(record, values);
     } else {
         record_set_encoding(record, HASH_LISTPACK);
-        record_set_pointer(record, listpack_interleave(names, values, FIRST_VALUE_PLACE));
-        listpack_destroy(values);
+        record_set_pointer(record, listpack_interleave(names, values + FIRST_VALUE_PLACE));
+        mem_free(values);
     }
     listpack_destroy(names);
 }
@@ -96,42 +118,63 @@ static void reshape_take(struct record *record, uint8_t *names, uint8_t *values)
 /* -- fields -- */
 
 size_t hash_small_count(const struct record *record) {
-    size_t entries = listpack_count(record_pointer(record));
-    return is_shaped(record) ? entries - 1 : entries / 2;
+    const uint8_t *block = record_pointer(record);
+    return is_shaped(record) ? listpack_count(names_of(block)) : listpack_count(block) / 2;
 }
 
 size_t hash_small_find(const struct record *record, struct bytes field) {
     const uint8_t *block = record_pointer(record);
     if (is_shaped(record)) {
         int64_t index = listpack_index_of(names_of(block), field);
-        return index < 0 ? 0 : listpack_seek(block, index + 1);
+        return index < 0 ? 0 : place_of(block, (size_t)index);
     }
     size_t place = listpack_find(block, listpack_first(block), field, 1);
     return place == 0 ? 0 : listpack_next(block, place);
 }
 
 bool hash_small_fits(const struct record *record, struct bytes field, struct bytes value) {
-    return listpack_fits(record_pointer(record),
-                         field.len + value.len + 2 * LISTPACK_FRAME_MAX + HASH_SHAPE_BYTES_MAX);
+    const uint8_t *block = record_pointer(record);
+    size_t pair_bytes = field.len + value.len + 2 * LISTPACK_FRAME_MAX;
+    if (!is_shaped(record)) return listpack_fits(block, pair_bytes);
+    return LIKELY(pair_bytes <= SHORT_PAIR_MAX) ||
+           size_of(block) + pair_bytes + MARGIN_BYTES <= LISTPACK_MAX_BYTES;
+}
+
+static NOINLINE void add_to_shaped(struct record *record, struct bytes field, struct bytes value) {
+    uint8_t *values = record_pointer(record);
+    uint8_t *names =
+        listpack_create(listpack_bytes(names_of(values)) + field.len + LISTPACK_FRAME_MAX);
+    listpack_append_all(&names, names_of(values));
+    listpack_append(&names, field);
+    size_t end = size_of(values);
+    values = mem_realloc(values, end + listpack_row_entry_bytes(value));
+    listpack_row_write(values + end, value);
+    reshape_take(record, names, values);
+}
+
+static uint8_t *replace_in_shaped(uint8_t *values, size_t place, struct bytes value) {
+    size_t old_size = listpack_row_bytes(values + place, 1);
+    size_t size = listpack_row_entry_bytes(value);
+    if (size != old_size) values = resize_gap(values, place, old_size, size);
+    listpack_row_write(values + place, value);
+    return values;
 }
 
 bool hash_small_set(struct record *record, struct bytes field, struct bytes value) {
     uint8_t *block = record_pointer(record);
     size_t place = hash_small_find(record, field);
-    if (place != 0) {
+    if (is_shaped(record) && place == 0) {
+        add_to_shaped(record, field, value);
+        return true;
+    }
+    if (is_shaped(record)) {
+        block = replace_in_shaped(block, place, value);
+    } else if (place != 0) {
         listpack_replace(&block, place, value);
-        record_set_pointer(record, block);
-    } else if (is_shaped(record)) {
-        uint8_t *names =
-            listpack_create(listpack_bytes(names_of(block)) + field.len + LISTPACK_FRAME_MAX);
-        listpack_append_all(&names, names_of(block));
-        listpack_append(&names, field);
-        listpack_append(&block, value);
-        reshape_take(record, names, block);
     } else {
         listpack_append_pair(&block, field, value);
-        record_set_pointer(record, block);
     }
+    record_set_pointer(record, block);
     return place == 0;
 }
 
@@ -142,7 +185,8 @@ bool hash_small_delete(struct record *record, struct bytes field) {
         if (index < 0) return false;
         uint8_t *names = listpack_copy(names_of(block));
         listpack_delete(&names, listpack_seek(names, index));
-        listpack_delete(&block, listpack_seek(block, index + 1));
+        size_t place = place_of(block, (size_t)index);
+        block = resize_gap(block, place, listpack_row_bytes(block + place, 1), 0);
         reshape_take(record, names, block);
         return true;
     }
@@ -161,7 +205,7 @@ struct hash_cursor hash_cursor_at(const struct record *record, size_t index) {
         return (struct hash_cursor){block, block, listpack_seek(block, (int64_t)index * 2), 0};
     const uint8_t *names = names_of(block);
     return (struct hash_cursor){names, block, listpack_seek(names, (int64_t)index),
-                                listpack_seek(block, (int64_t)index + 1)};
+                                place_of(block, index)};
 }
 
 struct hash_pair hash_cursor_next(struct hash_cursor *cursor) {
@@ -172,8 +216,8 @@ struct hash_pair hash_cursor_next(struct hash_cursor *cursor) {
         .field = listpack_get(cursor->names, cursor->name_place),
         .value = listpack_get(cursor->values, value_place),
     };
-    cursor->value_place = listpack_next(cursor->values, value_place);
-    cursor->name_place = is_one_block ? cursor->value_place : after_name;
+    cursor->name_place = is_one_block ? listpack_next(cursor->names, value_place) : after_name;
+    if (!is_one_block) cursor->value_place += listpack_row_bytes(cursor->values + value_place, 1);
     return pair;
 }
 
@@ -186,7 +230,7 @@ static void read_pairs(struct hash_cursor *cursor, struct listpack_value *out, s
     struct listpack_value names[ELEMENT_BATCH];
     struct listpack_value values[ELEMENT_BATCH];
     cursor->name_place = listpack_read(cursor->names, cursor->name_place, names, count);
-    cursor->value_place = listpack_read(cursor->values, cursor->value_place, values, count);
+    cursor->value_place += listpack_row_read(cursor->values + cursor->value_place, values, count);
     for (size_t i = 0; i < count; i++) {
         out[2 * i] = names[i];
         out[2 * i + 1] = values[i];

@@ -27,7 +27,7 @@ static const struct data_type_options options = {
     .hash_max_listpack_entries = 32,
     .hash_max_listpack_value = 64,
 };
-static const struct hash_policy policy = {&options, 42};
+static const struct hash_policy policy = {.options = &options, .seed = 42};
 static const struct bytes key = BYTES_LITERAL("h");
 
 /* Half of the names are numbers. */

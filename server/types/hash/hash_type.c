@@ -146,7 +146,7 @@ static enum status load_listpack(struct rdb_reader *reader, struct bytes key,
     struct record *record = hash_record_create(key);
     listpack_destroy(record_pointer(record));
     record_set_pointer(record, block);
-    if (count > policy->options->hash_max_listpack_entries) hash_convert(record, policy->seed);
+    if (count > policy->options->hash_max_listpack_entries) hash_convert(record, policy);
     hash_share_names(record);
     *out_record = record;
     return STATUS_OK;
@@ -156,8 +156,7 @@ static enum status add_pairs(struct record *record, struct rdb_pairs *pairs,
                              const struct hash_policy *policy) {
     // It will be long, so it starts as a table: a growing listpack would be searched for every
     // field.
-    if (pairs->count > policy->options->hash_max_listpack_entries)
-        hash_convert(record, policy->seed);
+    if (pairs->count > policy->options->hash_max_listpack_entries) hash_convert(record, policy);
     for (;;) {
         struct bytes field;
         struct bytes value;
@@ -175,7 +174,7 @@ static enum status add_pairs(struct record *record, struct rdb_pairs *pairs,
 
 static enum status load(uint8_t type, struct rdb_reader *reader, struct bytes key,
                         const struct data_type_load_context *context, struct record **out_record) {
-    struct hash_policy policy = {context->options, context->hash_seed};
+    struct hash_policy policy = {.options = context->options, .seed = context->hash_seed};
     if (type == RDB_TYPE_HASH_LISTPACK) return load_listpack(reader, key, &policy, out_record);
     struct rdb_pairs pairs;
     enum status status = rdb_pairs_init(&pairs, reader, type);

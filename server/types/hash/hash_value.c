@@ -44,8 +44,9 @@ struct record *hash_record_create(struct bytes key) {
     return create_around(key, HASH_LISTPACK, listpack_create(0));
 }
 
-struct record *hash_record_create_for(struct bytes key, const struct bytes *words, size_t count,
-                                      const struct data_type_options *options) {
+NOINLINE struct record *hash_record_create_for(struct bytes key, const struct bytes *words,
+                                               size_t count,
+                                               const struct data_type_options *options) {
     if (count / 2 > options->hash_max_listpack_entries) return hash_record_create(key);
     size_t bytes = LISTPACK_EMPTY_BYTES;
     for (size_t i = 0; i < count; i++) {
@@ -98,10 +99,13 @@ struct record *hash_copy(const struct record *record, struct bytes key) {
     return create_around(key, record_encoding(record), copy);
 }
 
-void hash_convert(struct record *record, uint64_t seed) {
+NOINLINE void hash_convert(struct record *record, const struct hash_policy *policy) {
     if (is_table(record)) return;
-    struct hash_table *hash = create_table(seed);
+    struct hash_table *hash = create_table(policy->seed);
     struct table_hasher hasher = hash_hasher(hash);
+    uint32_t count = (uint32_t)hash_small_count(record);
+    if (count < policy->expected_count) count = policy->expected_count;
+    if (count > 1) table_reserve(&hash->table, count);
     for (struct hash_cursor cursor = hash_cursor_at(record, 0); cursor.name_place != 0;) {
         struct hash_pair pair = hash_cursor_next(&cursor);
         char field_scratch[NUMBER_TEXT_MAX];
@@ -173,7 +177,7 @@ bool hash_get(const struct record *record, struct bytes field, int64_t now_ms,
     return true;
 }
 
-static bool set_in_table(struct hash_table *hash, struct bytes field, struct bytes value) {
+static NOINLINE bool set_in_table(struct hash_table *hash, struct bytes field, struct bytes value) {
     uint64_t order = field_order(&hash->seed, field);
     struct table_entry entry = table_find_entry(&hash->table, field, order);
     if (entry.record == NULL) {
@@ -196,7 +200,7 @@ static bool set_in_listpack(struct record *record, struct bytes field, struct by
                             const struct hash_policy *policy) {
     if (!hash_small_set(record, field, value)) return false;
     if (hash_count(record) > policy->options->hash_max_listpack_entries)
-        hash_convert(record, policy->seed);
+        hash_convert(record, policy);
     return true;
 }
 
@@ -205,7 +209,7 @@ bool hash_set(struct record *record, struct bytes field, struct bytes value,
     if (!is_table(record)) {
         if (suits_listpack(record, field, value, policy->options))
             return set_in_listpack(record, field, value, policy);
-        hash_convert(record, policy->seed);
+        hash_convert(record, policy);
     } else if (UNLIKELY(record_has_timed_parts(record))) {
         return hash_set_timed(record, field, value, 0, policy);
     }
@@ -263,11 +267,11 @@ static void put_changed(struct record *record, struct table_entry *entry, bool h
     if (change != 0) count_timed(record, change);
 }
 
-bool hash_set_timed(struct record *record, struct bytes field, struct bytes value,
-                    int64_t deadline_ms, const struct hash_policy *policy) {
+NOINLINE bool hash_set_timed(struct record *record, struct bytes field, struct bytes value,
+                             int64_t deadline_ms, const struct hash_policy *policy) {
     if (deadline_ms == 0 && !record_has_timed_parts(record))
         return hash_set(record, field, value, policy);
-    hash_convert(record, policy->seed);
+    hash_convert(record, policy);
     struct hash_table *hash = hash_table_of(record);
     uint64_t order = field_order(&hash->seed, field);
     struct table_entry entry = table_find_entry(&hash->table, field, order);
@@ -290,7 +294,7 @@ bool hash_set_deadline(struct record *record, struct bytes field, int64_t deadli
     if (hash == NULL) {
         if (hash_small_find(record, field) == 0) return false;
         if (deadline_ms == 0) return true;
-        hash_convert(record, seed);
+        hash_convert(record, &(struct hash_policy){.seed = seed});
         hash = hash_table_of(record);
     }
     struct table_entry entry =

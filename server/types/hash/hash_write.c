@@ -4,15 +4,15 @@
 #include "server/base/number.h"
 #include "server/types/hash/hash_write_internal.h"
 
-bool hash_is_over(const struct command_context *context, const struct record *record,
-                  struct bytes field) {
+NOINLINE bool hash_is_over(const struct command_context *context, const struct record *record,
+                           struct bytes field) {
     int64_t deadline_ms;
     return hash_get_deadline(record, field, INT64_MIN, &deadline_ms) && deadline_ms != 0 &&
            deadline_ms <= context_hidden_until_ms(context);
 }
 
-void hash_finish_timed(struct command_context *context, struct hash_write *write,
-                       int64_t deadline_ms) {
+NOINLINE void hash_finish_timed(struct command_context *context, struct hash_write *write,
+                                int64_t deadline_ms) {
     if (write->times == HASH_TIMES_REPLACED) {
         context_count_expired_parts(context, 1);
         context_event(context, &write->key, EVENT_HASH, "hexpired");
@@ -23,7 +23,7 @@ void hash_finish_timed(struct command_context *context, struct hash_write *write
                            deadline_ms);
 }
 
-void hash_drop_if_empty(struct command_context *context, struct hash_write *write) {
+NOINLINE void hash_drop_if_empty(struct command_context *context, struct hash_write *write) {
     if (hash_count(write->record) > 0) return;
     context_event(context, &write->key, EVENT_GENERIC, "del");
     context_delete(context, &write->key, &write->entry);

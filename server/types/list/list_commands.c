@@ -50,7 +50,7 @@ static bool check_element(struct command_context *context, struct bytes element)
     return false;
 }
 
-static void push(struct command_context *context, bool at_head, bool only_if_there) {
+static FLATTEN void push(struct command_context *context, bool at_head, bool only_if_there) {
     struct key key = context_key(context, 0);
     struct table_entry entry;
     if (!context_find_typed_for_write(context, &key, RECORD_LIST, &entry)) return;

@@ -49,6 +49,11 @@ void list_insert(struct record *record, uint64_t index, bool is_behind, struct b
 void list_delete_range(struct record *record, uint64_t index, uint64_t count,
                        const struct data_type_options *options);
 
+/* The short way for most pops from a long list: replies with the element at an end, and removes it.
+ * False, with nothing done, if a leaf would go or leaves may be compressed. O(log n) */
+bool list_pop_inside_leaf(struct record *record, bool at_head, struct reply_writer *reply,
+                          const struct data_type_options *options);
+
 /* Removes `count` elements from an end and replies with them one after the other. Deletes the key
  * when it is empty. */
 void list_pop_and_reply(struct command_context *context, const struct key *key,

@@ -9,8 +9,8 @@ static bool parse_end(struct command_context *context, uint32_t argument, bool *
     return false;
 }
 
-void list_pop_and_reply(struct command_context *context, const struct key *key,
-                        struct table_entry *entry, bool at_head, uint64_t count) {
+NOINLINE void list_pop_and_reply(struct command_context *context, const struct key *key,
+                                 struct table_entry *entry, bool at_head, uint64_t count) {
     struct record *record = entry->record;
     uint64_t size = list_count(record);
     struct list_cursor cursor;
@@ -38,7 +38,7 @@ void list_pop_and_reply(struct command_context *context, const struct key *key,
 
 /* -- LPOP, RPOP -- */
 
-static void pop(struct command_context *context, bool at_head) {
+static FLATTEN void pop(struct command_context *context, bool at_head) {
     bool has_count = context->argc > 2;
     int64_t count = 1;
     if (context->argc > 3) {
@@ -57,6 +57,10 @@ static void pop(struct command_context *context, bool at_head) {
         } else {
             reply_null(context->reply);
         }
+        return;
+    }
+    if (!has_count && list_pop_inside_leaf(entry.record, at_head, context->reply, context->types)) {
+        context_changed(context, &key, EVENT_LIST, at_head ? "lpop" : "rpop");
         return;
     }
     uint64_t size = list_count(entry.record);

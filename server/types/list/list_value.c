@@ -59,7 +59,7 @@ static size_t plain_bytes(const void *leaf) {
 }
 
 /* A new listpack with the elements of a packed or compressed leaf. */
-static uint8_t *plain_copy(const void *leaf) {
+static NOINLINE uint8_t *plain_copy(const void *leaf) {
     if (form_of(leaf) == LEAF_PACKED) return packed_leaf_unpack(memory_of(leaf));
     const struct compressed_leaf *compressed = memory_of(leaf);
     uint8_t *block = mem_alloc(compressed->len);
@@ -89,7 +89,7 @@ static uint8_t *open_leaf(struct leaf_place *place) {
 
 /* Moves the listpack to the end of an allocation that has `room` bytes before it, or as many more
  * as the allocator gives anyway. */
-static void shift_leaf(struct leaf_place *place, size_t room) {
+static NOINLINE void shift_leaf(struct leaf_place *place, size_t room) {
     if (block_in(leaf_place_leaf(place)) == NULL) open_leaf(place);
     void *leaf = leaf_place_leaf(place);
     size_t len = plain_bytes(leaf);
@@ -120,7 +120,7 @@ static void compress_leaf(struct leaf_place *place) {
     leaf_tree_set_leaf(place, leaf_of(compressed, LEAF_COMPRESSED));
 }
 
-static void pack_leaf(struct leaf_place *place, const struct data_type_options *options) {
+static NOINLINE void pack_leaf(struct leaf_place *place, const struct data_type_options *options) {
     void *leaf = leaf_place_leaf(place);
     if (block_in(leaf) == NULL || options->list_compress_depth > 0) return;
     struct packed_leaf *packed = packed_leaf_create(block_in(leaf));
@@ -130,7 +130,7 @@ static void pack_leaf(struct leaf_place *place, const struct data_type_options *
 }
 
 /* Decompresses the leaves near an end and compresses the first one after them. */
-static void settle_end(struct leaf_tree *tree, uint64_t depth, bool is_head) {
+static NOINLINE void settle_end(struct leaf_tree *tree, uint64_t depth, bool is_head) {
     struct leaf_place place;
     bool has_more = is_head ? leaf_tree_first(tree, &place) : leaf_tree_last(tree, &place);
     for (uint64_t i = 0; has_more && i < depth; i++) {
@@ -215,7 +215,7 @@ static struct record *create_around(struct bytes key, enum list_encoding encodin
         &(struct record_spec){.type = RECORD_LIST, .encoding = encoding, .key = key}, value);
 }
 
-struct record *list_record_create(struct bytes key) {
+NOINLINE struct record *list_record_create(struct bytes key) {
     return create_around(key, LIST_LISTPACK, listpack_create(0));
 }
 
@@ -273,7 +273,7 @@ bool list_compact(struct record *record, struct save_walk *walk, struct mem_move
     return leaf_tree_compact_leaves(tree, &walk->place[0], mover, &leaves);
 }
 
-static void become_tree(struct record *record) {
+static NOINLINE void become_tree(struct record *record) {
     struct leaf_tree *tree = leaf_tree_create(false);
     uint8_t *block = block_of(record);
     size_t count = listpack_count(block);
@@ -288,8 +288,8 @@ static void become_tree(struct record *record) {
 
 /* A tree with a single leaf becomes a listpack again if it is within the limits divided by
  * `divisor`. */
-static void settle_leaf(struct record *record, unsigned divisor,
-                        const struct data_type_options *options) {
+static NOINLINE void settle_leaf(struct record *record, unsigned divisor,
+                                 const struct data_type_options *options) {
     struct leaf_tree *tree = list_tree_of(record);
     if (tree == NULL || leaf_tree_leaf_count(tree) != 1) return;
     struct leaf_place place;
@@ -497,8 +497,8 @@ size_t list_cursor_reply(struct list_cursor *cursor, struct reply_writer *reply,
 /* -- joining -- */
 
 /* Joins the leaf at the place with the next one when both are small. */
-static void join_with_next(struct leaf_tree *tree, struct leaf_place *place,
-                           const struct data_type_options *options) {
+static NOINLINE void join_with_next(struct leaf_tree *tree, struct leaf_place *place,
+                                    const struct data_type_options *options) {
     size_t bytes = plain_bytes(leaf_place_leaf(place));
     if (bytes > leaf_bytes_max(options) / 2) return;
     struct leaf_place next = *place;
@@ -538,8 +538,8 @@ static uint8_t *block_with(struct bytes element) {
 
 /* Adds to a block that has room for the element. `further` is the size of entries that will
  * follow. */
-static void add_to_block(uint8_t **block, struct bytes element, bool at_head, size_t further,
-                         const struct data_type_options *options) {
+static NOINLINE void add_to_block(uint8_t **block, struct bytes element, bool at_head,
+                                  size_t further, const struct data_type_options *options) {
     if (further > 0) {
         size_t wanted = listpack_entry_bytes(element) + further;
         size_t used = listpack_bytes(*block);
@@ -642,8 +642,8 @@ void list_push(struct record *record, struct bytes element, bool at_head,
 
 /* A leaf at an end that one command has written as a whole is packed at once. Should the next push
  * unpack it, that costs no more than this command did. */
-static void pack_if_just_written(struct record *record, uint32_t pushed, bool at_head,
-                                 const struct data_type_options *options) {
+static NOINLINE void pack_if_just_written(struct record *record, uint32_t pushed, bool at_head,
+                                          const struct data_type_options *options) {
     struct leaf_tree *tree = list_tree_of(record);
     struct leaf_place place;
     if (tree == NULL || !(at_head ? leaf_tree_first(tree, &place) : leaf_tree_last(tree, &place)))
@@ -787,8 +787,8 @@ static void drop_first(struct leaf_place *place, uint64_t count) {
 }
 
 /* At least one element stays. */
-static void delete_in_leaf(struct leaf_tree *tree, struct leaf_place *place, uint64_t offset,
-                           uint64_t count) {
+static NOINLINE void delete_in_leaf(struct leaf_tree *tree, struct leaf_place *place,
+                                    uint64_t offset, uint64_t count) {
     void *leaf = leaf_place_leaf(place);
     uint32_t held = leaf_place_count(place);
     if (form_of(leaf) == LEAF_PACKED && (offset == 0 || offset + count == held)) {
@@ -846,4 +846,33 @@ void list_delete_range(struct record *record, uint64_t index, uint64_t count,
         settle_around(tree, index > 0 ? index - 1 : 0, options);
     }
     shrink_to_listpack(record, options);
+}
+
+bool list_pop_inside_leaf(struct record *record, bool at_head, struct reply_writer *reply,
+                          const struct data_type_options *options) {
+    struct leaf_tree *tree = list_tree_of(record);
+    struct leaf_place place;
+    if (tree == NULL || leaf_tree_leaf_count(tree) < 2 || options->list_compress_depth > 0 ||
+        !(at_head ? leaf_tree_first(tree, &place) : leaf_tree_last(tree, &place)))
+        return false;
+    void *leaf = leaf_place_leaf(&place);
+    uint32_t count = leaf_place_count(&place);
+    if (count < 2 || form_of(leaf) == LEAF_COMPRESSED) return false;
+    if (form_of(leaf) == LEAF_PACKED) {
+        uint8_t room[PACKED_LEAF_ROOM];
+        const struct listpack_value value = packed_leaf_pop(memory_of(leaf), at_head, room);
+        element_reply(reply, &value);
+        leaf_tree_set_count(tree, &place, count - 1);
+    } else {
+        const uint8_t *block = block_in(leaf);
+        const struct listpack_value value =
+            listpack_get(block, at_head ? listpack_first(block) : listpack_last(block));
+        element_reply(reply, &value);
+        delete_in_leaf(tree, &place, at_head ? 0 : count - 1, 1);
+    }
+    if (at_head) {
+        join_with_next(tree, &place, options);
+        shrink_to_listpack(record, options);
+    }
+    return true;
 }

@@ -21,7 +21,7 @@ static ALWAYS_INLINE const struct record *reply_value(struct command_context *co
     return record;
 }
 
-void string_get(struct command_context *context) {
+FLATTEN void string_get(struct command_context *context) {
     struct key key = context_key(context, 0);
     bool failed;
     (void)reply_value(context, &key, &failed);
@@ -241,7 +241,7 @@ static bool meets_condition(struct command_context *context, const struct set_op
     return false;
 }
 
-static void set_with_options(struct command_context *context) {
+static NOINLINE void set_with_options(struct command_context *context) {
     struct set_options set;
     if (!parse_options(context, 3, OPTIONS_OF_SET, &set)) return;
     int64_t deadline_ms = 0;
@@ -283,7 +283,7 @@ uint32_t string_set_key_flags(const struct bytes *argv, uint32_t argc, uint32_t 
     return KEY_OW | KEY_UPDATE;
 }
 
-void string_set(struct command_context *context) {
+FLATTEN void string_set(struct command_context *context) {
     if (context->argc > 3) {
         set_with_options(context);
         return;

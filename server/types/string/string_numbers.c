@@ -4,7 +4,7 @@
 #include "server/base/number.h"
 #include "server/types/string/string_internal.h"
 
-static void add_integer(struct command_context *context, int64_t amount) {
+static FLATTEN void add_integer(struct command_context *context, int64_t amount) {
     struct key key = context_key(context, 0);
     struct table_entry entry;
     if (!context_find_typed_for_write(context, &key, RECORD_STRING, &entry)) return;

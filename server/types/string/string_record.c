@@ -45,8 +45,8 @@ size_t string_memory_used(const struct record *record) {
 
 /* -- records -- */
 
-struct record *string_record_create_i64(struct bytes key, int64_t value, bool has_deadline,
-                                        int64_t deadline_ms) {
+NOINLINE struct record *string_record_create_i64(struct bytes key, int64_t value, bool has_deadline,
+                                                 int64_t deadline_ms) {
     return record_create(&(struct record_spec){
         .type = RECORD_STRING,
         .encoding = STRING_INT,
@@ -57,8 +57,8 @@ struct record *string_record_create_i64(struct bytes key, int64_t value, bool ha
     });
 }
 
-struct record *string_record_create_blob(struct bytes key, struct blob *blob, bool has_deadline,
-                                         int64_t deadline_ms) {
+NOINLINE struct record *string_record_create_blob(struct bytes key, struct blob *blob,
+                                                  bool has_deadline, int64_t deadline_ms) {
     return record_create_pointer(
         &(struct record_spec){
             .type = RECORD_STRING,
@@ -88,8 +88,8 @@ struct record *string_record_create_text(struct bytes key, struct bytes value, b
     return string_record_create_blob(key, blob, has_deadline, deadline_ms);
 }
 
-struct record *string_record_create(struct bytes key, struct bytes value, bool has_deadline,
-                                    int64_t deadline_ms) {
+NOINLINE struct record *string_record_create(struct bytes key, struct bytes value,
+                                             bool has_deadline, int64_t deadline_ms) {
     int64_t number;
     if (parse_integer(value, &number))
         return string_record_create_i64(key, number, has_deadline, deadline_ms);
@@ -123,7 +123,7 @@ struct record *string_record_set_payload(struct record *record, unsigned encodin
         record_set_payload_len(record, payload.len);
     }
     record_set_encoding(record, encoding);
-    if (payload.len > 0) memcpy(record_payload(record), payload.data, payload.len);
+    bytes_put(record_payload(record), payload);
     return record;
 }
 
