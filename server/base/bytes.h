@@ -31,17 +31,21 @@ static inline struct bytes bytes_of_text(const char *text) {
     return bytes_of(text, strlen(text));
 }
 
-/* Most compared texts are short, and for those a loop is faster than a call of memcmp. */
+/* Whether the first and the last `width` bytes are equal. `width` is a constant, so that needs no call. */
+static ALWAYS_INLINE bool bytes_ends_equal(const uint8_t *a, const uint8_t *b, size_t len,
+                                           size_t width) {
+    return memcmp(a, b, width) == 0 && memcmp(a + len - width, b + len - width, width) == 0;
+}
+
+/* Most compared texts are short. Up to 32 bytes need no call. */
 static inline bool bytes_equal(struct bytes a, struct bytes b) {
     if (a.len != b.len) return false;
-    if (a.len - 8 > 8) return a.len == 0 || memcmp(a.data, b.data, a.len) == 0;
-    uint64_t heads[2];
-    uint64_t tails[2];
-    memcpy(&heads[0], a.data, 8);
-    memcpy(&heads[1], b.data, 8);
-    memcpy(&tails[0], a.data + a.len - 8, 8);
-    memcpy(&tails[1], b.data + b.len - 8, 8);
-    return ((heads[0] ^ heads[1]) | (tails[0] ^ tails[1])) == 0;
+    if (a.len > 32) return memcmp(a.data, b.data, a.len) == 0;
+    if (a.len > 16) return bytes_ends_equal(a.data, b.data, a.len, 16);
+    if (a.len >= 8) return bytes_ends_equal(a.data, b.data, a.len, 8);
+    if (a.len >= 4) return bytes_ends_equal(a.data, b.data, a.len, 4);
+    return a.len == 0 ||
+           (a.data[a.len / 2] == b.data[a.len / 2] && bytes_ends_equal(a.data, b.data, a.len, 1));
 }
 
 /* Copies the bytes to `out`, and returns their end there. Up to 32 bytes need no call. */

@@ -127,6 +127,8 @@ static ALWAYS_INLINE void run_locked(struct dispatch_worker *worker, struct sess
     worker->actor_id = session->id;
     context->keyspace = databases_keyspace(context->databases, session->db, first->key.slot);
     context->is_shared = false;
+    context->keeps_entry = first + 1 < agenda->end && first[1].is_repeat;
+    context->entry_keyspace = NULL;
     do {
         if (!call_locked(worker, session, agenda->next++)) continue;
         series_add(worker, session, is_of_series);

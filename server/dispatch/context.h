@@ -166,6 +166,11 @@ struct command_context {
     /* The slot is shared with other readers (COMMAND_SHARES), and dispatch has looked up the key. */
     bool is_shared;
     struct record *shared_record; /* NULL: there is no such key. */
+    /* All commands of this context have the same one key while its slot is locked (brief.c). So it is
+     * looked up again only after a change of a table. */
+    bool keeps_entry;
+    const struct keyspace *entry_keyspace; /* In which the entry was found; NULL: none is kept. */
+    struct table_entry entry;
 
     /* Filled by the functions below. */
     uint64_t changes;          /* INFO's rdb_changes_since_last_save counts these. */

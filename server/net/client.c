@@ -205,7 +205,7 @@ static void set_put_aside(struct client *client, bool is_put_aside) {
 
 /* Ends the connection. The memory is freed at the end of the turn, because callers further up the
  * stack may still use it. */
-void client_kill(struct client *client) {
+NOINLINE void client_kill(struct client *client) {
     if (client->is_dying) return;
     struct worker *worker = client->worker;
     client->is_dying = true;
@@ -382,7 +382,7 @@ static enum flush_result flush_feed(struct client *client) {
 }
 
 /* One piece per turn of the loop, so that others are served in between. */
-static void continue_long_reply(struct client *client) {
+static NOINLINE void continue_long_reply(struct client *client) {
     give_output_buffer(client);
     client->has_piece = true;
     bool goes_on = long_reply_continue(client->worker->dispatch, &client->session);
@@ -413,7 +413,7 @@ void client_flush(struct client *client) {
     transport_watch_output(&client->transport, result == FLUSH_SOCKET_IS_FULL);
 }
 
-static void flush_each(struct worker *worker) {
+static FLATTEN void flush_each(struct worker *worker) {
     while (worker->pending != NULL) {
         struct client *client = worker->pending;
         worker->pending = client->next_pending;

@@ -42,7 +42,7 @@ static bool is_counted(const struct client *client) {
            !client->session.close_now;
 }
 
-static void count(struct client *client) {
+static NOINLINE void count(struct client *client) {
     if (is_counted(client)) {
         set_counted(client, client_memory(client), !client->session.is_no_evict);
     } else {

@@ -100,7 +100,7 @@ static bool refuse_if_over(struct client *client) {
     return true;
 }
 
-size_t held_open_output(struct client *client) {
+NOINLINE size_t held_open_output(struct client *client) {
     struct session *session = &client->session;
     if (client->out.len == 0) return 0;
     if (UNLIKELY(refuse_if_over(client)))

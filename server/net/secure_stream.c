@@ -163,7 +163,7 @@ static ssize_t write_now(struct transport *transport, struct bytes bytes) {
     return -1;
 }
 
-bool secure_flush(struct transport *transport) {
+NOINLINE bool secure_flush(struct transport *transport) {
     struct secure_stream *secure = transport->secure;
     while (UNLIKELY(secure->unsent_len > 0)) {
         ssize_t sent = write_now(transport, bytes_of(secure->unsent, secure->unsent_len));
@@ -193,7 +193,8 @@ static ssize_t secure_write(struct transport *transport, const void *data, size_
     return sent + (ssize_t)secure->unsent_len;
 }
 
-ssize_t secure_write_pieces(struct transport *transport, const struct iovec *pieces, int count) {
+NOINLINE ssize_t secure_write_pieces(struct transport *transport, const struct iovec *pieces,
+                                     int count) {
     if (count == 1 || pieces[0].iov_len >= TLS_RECORD_MAX)
         return secure_write(transport, pieces[0].iov_base, pieces[0].iov_len);
     uint8_t record[TLS_RECORD_MAX];

@@ -93,7 +93,7 @@ static void write_texts(struct packed_leaf *leaf, const struct listpack_value *v
         size_t len = values[i].text.len - common;
         const uint16_t bounds[] = {(uint16_t)offset, (uint16_t)(offset + len)};
         if (leaf->kind == VARYING) memcpy(rest + i * sizeof(uint16_t), bounds, sizeof(bounds));
-        memcpy(rest + offset, values[i].text.data + leaf->prefix_len, len);
+        bytes_put(rest + offset, bytes_of(values[i].text.data + leaf->prefix_len, len));
         offset += len;
     }
 }

@@ -214,17 +214,12 @@ static inline bool are_words_equal(const uint8_t *a, const uint8_t *b, size_t at
 static ALWAYS_INLINE bool record_has_key(const struct record *record, struct bytes key) {
     struct bytes own = record_key(record);
     if (UNLIKELY(own.len != key.len)) return false;
-    size_t left = key.len;
-    if (UNLIKELY(left < sizeof(uint64_t))) {
-        while (left > 0 && own.data[left - 1] == key.data[left - 1])
-            left--;
-        return left == 0;
-    }
-    size_t last = left - sizeof(uint64_t);
-    for (size_t at = sizeof(uint64_t); at < last; at += sizeof(uint64_t)) {
+    if (LIKELY(key.len <= 32)) return bytes_equal(own, key);
+    size_t last = key.len - sizeof(uint64_t);
+    for (size_t at = 0; at < last; at += sizeof(uint64_t)) {
         if (!are_words_equal(own.data, key.data, at)) return false;
     }
-    return are_words_equal(own.data, key.data, 0) && are_words_equal(own.data, key.data, last);
+    return are_words_equal(own.data, key.data, last);
 }
 
 static ALWAYS_INLINE struct record *search(const struct table *table, struct bytes key,

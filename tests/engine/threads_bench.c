@@ -7,7 +7,8 @@
  * as it would for a replica. For the third they also write an append-only file in the current folder.
  *
  * The tables show nanoseconds of the clock for one command of a thread, so waiting counts. One thread
- * and several take turns, and each figure is the median of its rounds. The machine must be idle.
+ * and several take turns every few milliseconds, since a shared host changes its speed. Each figure is
+ * the median of its rounds. The machine must be idle.
  */
 #include <ftw.h>
 #include <pthread.h>
@@ -22,7 +23,7 @@
 #include "tests/engine/engine.h"
 #include "tests/engine/pipeline.h"
 
-enum { CLIENTS = 25, COMMANDS = 100000, PARTS = 8, KEY_DIGITS = 14, ROUNDS = 21 };
+enum { CLIENTS = 25, COMMANDS = 32000, PARTS = 25, KEY_DIGITS = 14, ROUNDS = 101 };
 
 static const struct kind {
     const char *title;
@@ -51,6 +52,7 @@ struct bench {
 struct work {
     struct bench *bench;
     uint32_t worker;
+    uint32_t processor;
     struct buffer input;
     struct bytes part; /* Of the input, for one round. */
     uint64_t took_us;
@@ -97,23 +99,29 @@ static void move_to_processor(uint32_t index) {
     ASSERT(sched_setaffinity(0, sizeof(set), &set) == 0);
 }
 
-static void *run(void *arg) {
-    struct work *work = arg;
+static void serve(const struct work *work, struct pipeline *client, struct bytes input) {
     struct bench *bench = work->bench;
-    mem_count_thread();
-    move_to_processor(work->worker);
-    struct pipeline client;
-    pipeline_init(&client);
-    pthread_barrier_wait(&bench->start);
-    uint64_t began_us = clock_monotonic_us();
-    for (struct bytes input = work->part; input.len > 0;) {
+    while (input.len > 0) {
         struct dispatch_worker *worker = engine_begin_turn(bench->engine, work->worker);
-        for (uint32_t i = 0; i < CLIENTS; i++)
-            input = pipeline_run(&client, worker, input);
+        for (uint32_t i = 0; i < CLIENTS && input.len > 0; i++)
+            input = pipeline_run(client, worker, input);
         if (bench->before_replies != NULL) bench->before_replies(bench->before_replies_state);
         if (bench->replica != NULL && work->worker == 0) feed_replica(bench);
         engine_end_turn(bench->engine, work->worker);
     }
+}
+
+/* The first half is not timed: the processor was idle, and the thread is new. */
+static void *run(void *arg) {
+    struct work *work = arg;
+    mem_count_thread();
+    move_to_processor(work->processor);
+    struct pipeline client;
+    pipeline_init(&client);
+    pthread_barrier_wait(&work->bench->start);
+    serve(work, &client, bytes_of(work->part.data, work->part.len / 2));
+    uint64_t began_us = clock_monotonic_us();
+    serve(work, &client, bytes_from(work->part, work->part.len / 2));
     work->took_us = clock_monotonic_us() - began_us;
     ASSERT(client.session.reply.error_count == 0);
     pipeline_deinit(&client);
@@ -131,7 +139,7 @@ static double measure(struct work *works, uint32_t threads) {
         sum_us += works[i].took_us;
     }
     pthread_barrier_destroy(&works->bench->start);
-    return (double)sum_us * 1000 / COMMANDS / threads;
+    return (double)sum_us * 1000 * 2 / COMMANDS / threads;
 }
 
 /* -- tables -- */
@@ -157,8 +165,10 @@ static void fill(struct bench *bench) {
         struct work work = {.bench = bench};
         for (uint64_t key = 0; kind->end[0] != '\0' && key < bench->keys; key++)
             add_request(&work.input, kind, key);
-        work.part = buffer_view(&work.input);
-        measure(&work, 1);
+        struct pipeline client;
+        pipeline_init(&client);
+        serve(&work, &client, buffer_view(&work.input));
+        pipeline_deinit(&client);
         buffer_deinit(&work.input);
     }
 }
@@ -177,6 +187,7 @@ static double measure_part(struct work *works, uint32_t threads, uint32_t number
     for (uint32_t i = 0; i < threads; i++) {
         size_t len = works[i].input.len / PARTS; // All requests have the same length.
         works[i].part = bytes_of(works[i].input.data + number % PARTS * len, len);
+        works[i].processor = (i + number / 2) % works->bench->threads; // They may differ in speed.
     }
     return measure(works, threads);
 }
@@ -192,12 +203,14 @@ static void print_row(struct bench *bench, const struct kind *kind) {
     }
     double alone[ROUNDS];
     double together[ROUNDS];
+    double gains[ROUNDS];
     for (uint32_t round = 0; round < ROUNDS; round++) {
         alone[round] = measure_part(works, 1, 2 * round);
         together[round] = measure_part(works, bench->threads, 2 * round + 1);
+        gains[round] = bench->threads * alone[round] / together[round];
     }
     printf("%-12s %10.0f %10.0f   %.2f times the work\n", kind->title, median(alone),
-           median(together), bench->threads * median(alone) / median(together));
+           median(together), median(gains));
     fflush(stdout);
     for (uint32_t i = 0; i < ENGINE_WORKERS_MAX; i++)
         buffer_deinit(&works[i].input);

@@ -50,7 +50,7 @@ static bool check_element(struct command_context *context, struct bytes element)
     return false;
 }
 
-static FLATTEN void push(struct command_context *context, bool at_head, bool only_if_there) {
+static ALWAYS_INLINE void push(struct command_context *context, bool at_head, bool only_if_there) {
     struct key key = context_key(context, 0);
     struct table_entry entry;
     if (!context_find_typed_for_write(context, &key, RECORD_LIST, &entry)) return;
@@ -63,18 +63,22 @@ static FLATTEN void push(struct command_context *context, bool at_head, bool onl
         if (!check_element(context, context->argv[i])) return;
     }
     if (record == NULL) record = list_record_create(key.name);
-    list_push_all(record, context->argv + 2, context->argc - 2, at_head, context->types);
+    if (LIKELY(context->argc == 3)) {
+        list_push(record, context->argv[2], at_head, context->types);
+    } else {
+        list_push_all(record, context->argv + 2, context->argc - 2, at_head, context->types);
+    }
     if (entry.record == NULL) context_insert_take(context, &key, record);
     context_changed(context, &key, EVENT_LIST, at_head ? "lpush" : "rpush");
     context->changes += context->argc - 3; // context_changed has counted one.
     reply_integer(context->reply, (int64_t)list_count(record));
 }
 
-void list_lpush(struct command_context *context) {
+FLATTEN void list_lpush(struct command_context *context) {
     push(context, true, false);
 }
 
-void list_rpush(struct command_context *context) {
+FLATTEN void list_rpush(struct command_context *context) {
     push(context, false, false);
 }
 

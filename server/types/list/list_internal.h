@@ -14,7 +14,9 @@ bool list_compact(struct record *record, struct save_walk *walk, struct mem_move
 MUST_USE struct record *list_copy(const struct record *record, struct bytes key);
 
 /* The tree of a list, or NULL for a listpack. */
-struct leaf_tree *list_tree_of(const struct record *record);
+static ALWAYS_INLINE struct leaf_tree *list_tree_of(const struct record *record) {
+    return record_encoding(record) == LIST_TREE ? record_pointer(record) : NULL;
+}
 
 /* See struct data_type. */
 size_t list_memory_used(const struct record *record, size_t samples);

@@ -38,7 +38,7 @@ NOINLINE void list_pop_and_reply(struct command_context *context, const struct k
 
 /* -- LPOP, RPOP -- */
 
-static FLATTEN void pop(struct command_context *context, bool at_head) {
+static ALWAYS_INLINE void pop(struct command_context *context, bool at_head) {
     bool has_count = context->argc > 2;
     int64_t count = 1;
     if (context->argc > 3) {
@@ -69,11 +69,11 @@ static FLATTEN void pop(struct command_context *context, bool at_head) {
     if (count > 0) list_pop_and_reply(context, &key, &entry, at_head, (uint64_t)count);
 }
 
-void list_lpop(struct command_context *context) {
+FLATTEN void list_lpop(struct command_context *context) {
     pop(context, true);
 }
 
-void list_rpop(struct command_context *context) {
+FLATTEN void list_rpop(struct command_context *context) {
     pop(context, false);
 }
 

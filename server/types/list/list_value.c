@@ -202,10 +202,6 @@ static bool stays_listpack(const uint8_t *block, struct bytes element,
 
 /* -- life -- */
 
-struct leaf_tree *list_tree_of(const struct record *record) {
-    return record_encoding(record) == LIST_TREE ? record_pointer(record) : NULL;
-}
-
 static uint8_t *block_of(const struct record *record) {
     return record_pointer(record);
 }
@@ -642,8 +638,8 @@ void list_push(struct record *record, struct bytes element, bool at_head,
 
 /* A leaf at an end that one command has written as a whole is packed at once. Should the next push
  * unpack it, that costs no more than this command did. */
-static NOINLINE void pack_if_just_written(struct record *record, uint32_t pushed, bool at_head,
-                                          const struct data_type_options *options) {
+static void pack_if_just_written(struct record *record, uint32_t pushed, bool at_head,
+                                 const struct data_type_options *options) {
     struct leaf_tree *tree = list_tree_of(record);
     struct leaf_place place;
     if (tree == NULL || !(at_head ? leaf_tree_first(tree, &place) : leaf_tree_last(tree, &place)))
@@ -652,8 +648,9 @@ static NOINLINE void pack_if_just_written(struct record *record, uint32_t pushed
         pack_leaf(&place, options);
 }
 
-void list_push_all(struct record *record, const struct bytes *elements, uint32_t count,
-                   bool at_head, const struct data_type_options *options) {
+NOINLINE FLATTEN void list_push_all(struct record *record, const struct bytes *elements,
+                                    uint32_t count, bool at_head,
+                                    const struct data_type_options *options) {
     size_t further = 0;
     for (uint32_t i = 1; i < count; i++)
         further += listpack_entry_bytes(elements[i]);
@@ -661,7 +658,7 @@ void list_push_all(struct record *record, const struct bytes *elements, uint32_t
         push(record, elements[i], at_head, further, options);
         if (i + 1 < count) further -= listpack_entry_bytes(elements[i + 1]);
     }
-    if (UNLIKELY(count > 1)) pack_if_just_written(record, count, at_head, options);
+    if (count > 1) pack_if_just_written(record, count, at_head, options);
 }
 
 /* Inserts an element before the one at `at` (0: at the end) of the leaf at the place. A full leaf
