@@ -23,7 +23,6 @@ enum {
     /* The kernel uses its buffers in turn, so fewer stay in the caches better. When they run out it gets
      * twice as many. */
     FIRST_INPUT_BUFFERS = 64,
-    FIXED_FILES = 1024, /* Further sockets are named by their descriptors. */
     /* No power of two: the first lines of all buffers would compete for the same cache sets. */
     INPUT_BUFFER_BYTES = 2048 + CACHE_LINE,
     DEFERRED_MAX = 8192, /* For longer output the copy costs more than the system call. */
@@ -53,7 +52,6 @@ struct ring_socket {
     bool is_cancelled; /* and was asked to end that. */
     bool has_news;     /* It is in the ring's list of that name. */
     bool has_chores;   /* Likewise. */
-    int fixed_file;    /* Its place in the kernel's table for the ring; -1: none. */
     STAILQ_HEAD(, input) inputs;
     struct bytes deferred; /* In the ring's output. */
     struct buffer unsent;  /* Deferred output that the socket did not take. */
@@ -87,8 +85,6 @@ struct ring {
     ev_idle awake;   /* Active while the loop must not sleep. */
     ev_check herald; /* Notifies the owners. */
     struct input inputs[INPUT_BUFFERS];
-    uint32_t free_file_count;
-    uint16_t free_files[FIXED_FILES];
 };
 
 /* -- lists and buffers -- */
@@ -163,7 +159,7 @@ static void complete_receive(struct ring_socket *socket, const struct io_uring_c
     socket->has_ended = result == 0;
     socket->is_joined = socket->is_receiving = socket->is_cancelled = false;
     ring->receiving_count--;
-    if (socket->fd < 0 || socket->fixed_file >= 0) add_chore(socket);
+    if (socket->fd < 0) add_chore(socket);
 }
 
 /* `result` is what a send of `len` bytes has returned, or -errno. Returns how many of them are done
@@ -232,37 +228,10 @@ static uint64_t user_data(const struct ring_socket *socket, enum operation opera
     return (uint64_t)(uintptr_t)socket | operation;
 }
 
-/* A fixed file spares each send and receive the look-up and the reference count of the descriptor. It
- * keeps the socket open, so a socket has one only while the kernel receives for it anyway. */
-static void fix_file(struct ring *ring, struct ring_socket *socket) {
-    if (socket->fixed_file >= 0 || ring->free_file_count == 0) return;
-    unsigned place = ring->free_files[ring->free_file_count - 1];
-    if (io_uring_register_files_update(&ring->uring, place, &socket->fd, 1) != 1) return;
-    socket->fixed_file = (int)place;
-    ring->free_file_count--;
-}
-
-/* No submission for the socket is waiting. */
-static void release_file(struct ring *ring, struct ring_socket *socket) {
-    int none = -1;
-    if (socket->fixed_file < 0) return;
-    // That fails only for lack of memory, and the place's next socket replaces the file.
-    (void)io_uring_register_files_update(&ring->uring, (unsigned)socket->fixed_file, &none, 1);
-    ring->free_files[ring->free_file_count++] = (uint16_t)socket->fixed_file;
-    socket->fixed_file = -1;
-}
-
-static void name_file(struct io_uring_sqe *submission, const struct ring_socket *socket) {
-    if (socket->fixed_file < 0) return;
-    submission->fd = socket->fixed_file;
-    submission->flags |= IOSQE_FIXED_FILE;
-}
-
 static void prepare_send(struct ring *ring, struct ring_socket *socket) {
     struct io_uring_sqe *submission = io_uring_get_sqe(&ring->uring);
     io_uring_prep_send(submission, socket->fd, socket->deferred.data, socket->deferred.len,
                        MSG_DONTWAIT | MSG_NOSIGNAL);
-    name_file(submission, socket);
     submission->user_data = user_data(socket, OPERATION_SEND);
     ring->sending_count++;
 }
@@ -270,8 +239,6 @@ static void prepare_send(struct ring *ring, struct ring_socket *socket) {
 static void prepare_receive(struct ring *ring, struct ring_socket *socket) {
     struct io_uring_sqe *submission = io_uring_get_sqe(&ring->uring);
     io_uring_prep_recv_multishot(submission, socket->fd, NULL, 0, 0);
-    fix_file(ring, socket);
-    name_file(submission, socket);
     submission->flags |= IOSQE_BUFFER_SELECT;
     submission->buf_group = 0;
     submission->user_data = user_data(socket, OPERATION_RECEIVE);
@@ -306,7 +273,6 @@ static void prepare_poll(struct ring *ring) {
 static void prepare_chores(struct ring *ring) {
     enum { SUBMISSIONS_A_SOCKET = 2 };
     for (struct ring_socket *socket; (socket = next_chore(ring)) != NULL;) {
-        if (!socket->is_joined && !socket->is_receiving) release_file(ring, socket);
         if (socket->deferred.len > 0) prepare_send(ring, socket);
         if (socket->is_joined) {
             if (!socket->is_receiving) prepare_receive(ring, socket);
@@ -411,11 +377,6 @@ static int open_parts(struct ring *ring) {
     struct io_uring_buf_reg buffers = {.ring_addr = (uintptr_t)ring->shared->free_inputs,
                                        .ring_entries = INPUT_BUFFERS};
     result = io_uring_register_buf_ring(&ring->uring, &buffers, 0);
-    // Without the table, as under a low limit of open files, all sockets keep their descriptors.
-    if (result == 0 && io_uring_register_files_sparse(&ring->uring, FIXED_FILES) == 0) {
-        for (; ring->free_file_count < FIXED_FILES; ring->free_file_count++)
-            ring->free_files[ring->free_file_count] = (uint16_t)ring->free_file_count;
-    }
     // A filter of system calls may allow a ring and forbid its use.
     return result != 0 ? result : io_uring_get_events(&ring->uring);
 }
@@ -447,7 +408,6 @@ void ring_stop(struct ring *ring) {
     do {
         enter(ring);
     } while (ring->receiving_count > 0);
-    (void)io_uring_unregister_files(&ring->uring); // Fails without a table.
 }
 
 void ring_destroy(struct ring *ring) {
@@ -467,8 +427,7 @@ void ring_destroy(struct ring *ring) {
 struct ring_socket *ring_socket_create(struct ring *ring, int fd, void (*notify)(void *arg),
                                        void *arg) {
     struct ring_socket *socket = mem_alloc(sizeof(*socket));
-    *socket = (struct ring_socket){
-        .ring = ring, .fd = fd, .fixed_file = -1, .notify = notify, .arg = arg};
+    *socket = (struct ring_socket){.ring = ring, .fd = fd, .notify = notify, .arg = arg};
     STAILQ_INIT(&socket->inputs);
     return socket;
 }
