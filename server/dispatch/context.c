@@ -93,10 +93,6 @@ static inline bool is_expired(const struct command_context *context, const struc
            record_deadline_ms(record) <= context->now_ms;
 }
 
-static inline void forget_entry(struct command_context *context) {
-    context->entry_keyspace = NULL;
-}
-
 static COLD void delete_expired(struct command_context *context, const struct key *key,
                                 struct table_entry *entry) {
     // The name may lie in the record that goes away.
@@ -112,7 +108,6 @@ static COLD void delete_expired(struct command_context *context, const struct ke
     dispatch_touch(context->worker, context->keyspace, key);
     keyspace_before_removal(context->keyspace, key, entry->record);
     dispatch_notify(context->worker, context->keyspace, key->name, EVENT_EXPIRED, "expired");
-    forget_entry(context);
     keyspace_delete(context->keyspace, key, entry, true);
     context->worker->stats.expired_keys++;
 }
@@ -179,7 +174,8 @@ static UNUSED bool is_entry_of(const struct table_entry *entry, const struct key
 
 static inline bool find_entry(struct command_context *context, const struct key *key,
                               struct table_entry *entry) {
-    if (context->entry_keyspace == context->keyspace) {
+    if (context->entry_keyspace == context->keyspace &&
+        context->entry_edits == keyspace_edit_count()) {
         DEBUG_ASSERT(is_entry_of(&context->entry, context->keyspace, key));
         *entry = context->entry;
         return true;
@@ -187,6 +183,7 @@ static inline bool find_entry(struct command_context *context, const struct key 
     if (keyspace_look_up(context->keyspace, key, entry) == NULL) return false;
     if (context->keeps_entry) {
         context->entry_keyspace = context->keyspace;
+        context->entry_edits = keyspace_edit_count();
         context->entry = *entry;
     }
     return true;
@@ -275,7 +272,6 @@ static inline void note_deadline(const struct command_context *context, const st
 NOINLINE void context_insert_take(struct command_context *context, const struct key *key,
                                   struct record *record) {
     record_set_access(record, access_new(&context->types->memory, context->now_ms));
-    forget_entry(context);
     keyspace_insert_take(context->keyspace, key, record);
     note_deadline(context, key, record, KEYSPACE_OWN_KEY | KEYSPACE_OWN_PARTS);
     dispatch_notify(context->worker, context->keyspace, key->name, EVENT_NEW, "new");
@@ -287,7 +283,6 @@ void context_replace_take(struct command_context *context, const struct key *key
     record_set_access(record, memory_is_lfu(&context->types->memory)
                                   ? record_access(entry->record)
                                   : access_clock(context->now_ms));
-    forget_entry(context);
     keyspace_replace_take(context->keyspace, key, entry, record);
     note_deadline(context, key, record, KEYSPACE_OWN_KEY | KEYSPACE_OWN_PARTS);
 }
@@ -303,31 +298,26 @@ void context_put_take(struct command_context *context, const struct key *key,
 
 void context_moved(struct command_context *context, const struct key *key,
                    struct table_entry *entry, struct record *record, bool had_deadline) {
-    forget_entry(context);
     keyspace_moved(context->keyspace, key, entry, record, had_deadline);
 }
 
 void context_delete(struct command_context *context, const struct key *key,
                     struct table_entry *entry) {
-    forget_entry(context);
     keyspace_delete(context->keyspace, key, entry, true);
 }
 
 void context_unlink(struct command_context *context, const struct key *key,
                     struct table_entry *entry) {
-    forget_entry(context);
     keyspace_delete(context->keyspace, key, entry, true);
 }
 
 struct record *context_detach(struct command_context *context, const struct key *key,
                               struct table_entry *entry) {
-    forget_entry(context);
     return keyspace_detach(context->keyspace, key, entry);
 }
 
 struct record *context_set_deadline(struct command_context *context, const struct key *key,
                                     struct table_entry *entry, int64_t deadline_ms) {
-    forget_entry(context);
     struct record *record = keyspace_set_deadline(context->keyspace, key, entry, deadline_ms);
     note_deadline(context, key, record, KEYSPACE_OWN_KEY);
     return record;

@@ -170,6 +170,7 @@ struct command_context {
      * looked up again only after a change of a table. */
     bool keeps_entry;
     const struct keyspace *entry_keyspace; /* In which the entry was found; NULL: none is kept. */
+    uint64_t entry_edits;                  /* keyspace_edit_count at that time. */
     struct table_entry entry;
 
     /* Filled by the functions below. */

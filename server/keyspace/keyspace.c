@@ -67,8 +67,21 @@ const struct table *keyspace_table(const struct keyspace *keyspace, uint16_t slo
     return slot_tables_view(&keyspace->tables, slot);
 }
 
+static _Thread_local uint64_t edit_count;
+
+uint64_t keyspace_edit_count(void) {
+    return edit_count;
+}
+
+/* A command changes a slot's table only through one of these two functions. */
+static inline struct table *table_to_edit(struct keyspace *keyspace, uint16_t slot) {
+    edit_count++;
+    return slot_tables_make(&keyspace->tables, slot);
+}
+
 struct table *keyspace_table_if_any(struct keyspace *keyspace, uint16_t slot) {
     ASSERT(is_ours(keyspace->databases, slot));
+    edit_count++;
     return slot_tables_find(&keyspace->tables, slot);
 }
 
@@ -153,7 +166,7 @@ void keyspace_insert_take(struct keyspace *keyspace, const struct key *key, stru
     ASSERT(is_ours(keyspace->databases, key->slot));
     passes_mark_newborn(keyspace, key, record);
     if (UNLIKELY(record_is_timed(record))) count_timed(keyspace, key->slot, record);
-    table_insert_take(slot_tables_make(&keyspace->tables, key->slot), record, key->order,
+    table_insert_take(table_to_edit(keyspace, key->slot), record, key->order,
                       &keyspace->databases->hasher);
     count_key(keyspace, key->slot, 1);
 }
@@ -166,15 +179,14 @@ void keyspace_make_room(struct keyspace *keyspace, uint16_t slot) {
     uint64_t share =
         atomic_load_explicit(&keyspace->expected_count, memory_order_relaxed) / SLOT_COUNT;
     if (keyspace->databases->is_cluster || share == 0) return;
-    table_reserve(slot_tables_make(&keyspace->tables, slot),
-                  share < SHARE_MAX ? (uint32_t)share : SHARE_MAX);
+    table_reserve(table_to_edit(keyspace, slot), share < SHARE_MAX ? (uint32_t)share : SHARE_MAX);
 }
 
 void keyspace_moved(struct keyspace *keyspace, const struct key *key, struct table_entry *entry,
                     struct record *record, bool had_deadline) {
     DEBUG_ASSERT(is_ours(keyspace->databases, key->slot));
     (void)had_deadline;
-    table_swap(slot_tables_find(&keyspace->tables, key->slot), entry, record);
+    table_swap(table_to_edit(keyspace, key->slot), entry, record);
 }
 
 static struct record *take_out(struct keyspace *keyspace, const struct key *key,
@@ -183,8 +195,7 @@ static struct record *take_out(struct keyspace *keyspace, const struct key *key,
     struct record *record = entry->record;
     if (record_is_timed(record)) uncount_timed(keyspace, key->slot, record);
     bool was_timed = record_is_timed(record);
-    record = table_detach(slot_tables_find(&keyspace->tables, key->slot), entry,
-                          &keyspace->databases->hasher);
+    record = table_detach(table_to_edit(keyspace, key->slot), entry, &keyspace->databases->hasher);
     count_key(keyspace, key->slot, -1);
     if (was_timed) keyspace_forget_own(keyspace, key);
     return record;
@@ -220,7 +231,7 @@ NOINLINE void keyspace_replace_take(struct keyspace *keyspace, const struct key 
         keyspace_forget_own(keyspace, key);
     }
     if (record_is_timed(record)) count_timed(keyspace, key->slot, record);
-    table_swap(slot_tables_find(&keyspace->tables, key->slot), entry, record);
+    table_swap(table_to_edit(keyspace, key->slot), entry, record);
     part_with(keyspace, old, orphan, true);
 }
 
@@ -242,7 +253,7 @@ NOINLINE struct record *keyspace_set_deadline(struct keyspace *keyspace, const s
     }
     if (deadline_ms != 0) count_deadline(keyspace, key->slot, deadline_ms);
     record = record_with_deadline(record, deadline_ms != 0, deadline_ms);
-    table_swap(slot_tables_find(&keyspace->tables, key->slot), entry, record);
+    table_swap(table_to_edit(keyspace, key->slot), entry, record);
     return record;
 }
 

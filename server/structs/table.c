@@ -464,6 +464,16 @@ void table_reserve(struct table *table, uint32_t records) {
     table->bucket_count = count;
 }
 
+static void shrink(struct table *table, const struct table_hasher *hasher) {
+    uint32_t fitting = count_for(table->count);
+    if (fitting < table->bucket_count) resize(table, fitting, hasher);
+}
+
+void table_trim(struct table *table, const struct table_hasher *hasher) {
+    shrink(table, hasher);
+    table_grow_step(table, UINT32_MAX, hasher);
+}
+
 NOINLINE void table_insert_take(struct table *table, struct record *record, uint64_t order,
                                 const struct table_hasher *hasher) {
     if (UNLIKELY(table->bucket_count == 0)) {
@@ -508,9 +518,8 @@ NOINLINE struct record *table_detach(struct table *table, struct table_entry *en
         table_grow_step(table, MOVES_PER_CHANGE, hasher);
     } else if (table->count == 0) {
         table_deinit(table);
-    } else if (table->bucket_count > 1 && table->count < (uint64_t)table->bucket_count * 2) {
-        uint32_t fitting = count_for(table->count);
-        if (fitting < table->bucket_count) resize(table, fitting, hasher);
+    } else if (table->count < (uint64_t)table->bucket_count * 2) {
+        shrink(table, hasher);
     }
     return record;
 }

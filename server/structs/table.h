@@ -85,6 +85,8 @@ void table_insert_take(struct table *table, struct record *record, uint64_t orde
 /* Gives an empty table as many buckets as it would have with that many records. Does nothing when
  * it has buckets already. */
 void table_reserve(struct table *table, uint32_t records);
+/* Gives back at once what a table that is not empty has reserved in vain. O(buckets) */
+void table_trim(struct table *table, const struct table_hasher *hasher);
 
 /* Replaces a record by another one with the same key. The caller owns the old one. */
 struct record *table_swap(struct table *table, struct table_entry *entry, struct record *record);

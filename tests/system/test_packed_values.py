@@ -95,3 +95,10 @@ def test_random_commands_on_similar_data_equal_those_of_redis(lab):
             commands = [random_command(rng) for _ in range(2000)] + [('DEBUG', 'RELOAD'), ('DEBUG', 'DIGEST')]
             for words, got, wanted in zip(commands, call_all(ours, commands), call_all(theirs, commands)):
                 assert got == wanted, words
+
+
+def test_a_field_that_is_named_many_times_reserves_nothing(lab):
+    node = lab.node()
+    node.call('HSET', 'hash', 'field', 'x' * 100, *['field', 1] * 20000)
+    assert node.call('MEMORY', 'USAGE', 'hash') < 300
+    assert node.call('HSCAN', 'hash', 0) == [b'0', [b'field', b'1']]

@@ -150,11 +150,17 @@ static bool set_pairs(struct command_context *context, int64_t *out_new_count) {
     if (write.record == NULL)
         write.record = hash_record_create_for(write.key.name, context->argv + 2, context->argc - 2,
                                               context->types);
-    write.policy.expected_count = (context->argc - 2) / 2;
+    const uint32_t pair_count = (context->argc - 2) / 2;
+    write.policy.expected_count = pair_count;
+    bool was_small = hash_table_of(write.record) == NULL;
     *out_new_count = 0;
     for (uint32_t i = 2; i < context->argc; i += 2)
         *out_new_count += hash_write_field(context, &write, context->argv[i], context->argv[i + 1]);
-    hash_finish_write(context, &write, "hset", (context->argc - 2) / 2, 0);
+    // A command may name a field many times.
+    if (was_small && UNLIKELY(hash_table_of(write.record) != NULL) &&
+        hash_count(write.record) < pair_count)
+        hash_trim(write.record);
+    hash_finish_write(context, &write, "hset", pair_count, 0);
     return true;
 }
 

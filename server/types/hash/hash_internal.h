@@ -98,6 +98,8 @@ bool hash_set_deadline(struct record *record, struct bytes field, int64_t deadli
 
 /* Makes the hash a table if it is not one. */
 void hash_convert(struct record *record, const struct hash_policy *policy);
+/* Call it when a hash has become a table and has got fewer fields than were expected. */
+void hash_trim(struct record *record);
 
 /* The table, or NULL for a listpack. */
 struct hash_table *hash_table_of(const struct record *record);

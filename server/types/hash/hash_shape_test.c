@@ -126,6 +126,22 @@ Test(hash_shape, nothing_shows_that_names_are_shared) {
     }
 }
 
+/* The sanitizer would see a read after the block. */
+Test(hash_shape, a_block_may_have_a_single_byte_of_values) {
+    struct record *records[KEYS];
+    char text[TEXT_MAX];
+    for (size_t i = 0; i < KEYS; i++) {
+        records[i] = create_plain(i, 0, 0);
+        hash_set(records[i], text_of(2, text), BYTES_LITERAL("1"), &policy);
+        hash_share_names(records[i]);
+    }
+    cr_assert(is_shaped(records[KEYS - 1]));
+    for (size_t i = 0; i < KEYS; i++) {
+        cr_assert(hash_delete(records[i], text_of(2, text)));
+        destroy(records[i]);
+    }
+}
+
 Test(hash_shape, unique_names_and_a_single_key_get_none) {
     for (size_t i = 0; i < 2000; i++) {
         struct record *record = i % 2 == 0 ? create(i, i + 1) : create(1, 0);

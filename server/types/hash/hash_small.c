@@ -17,8 +17,13 @@ static bool is_shaped(const struct record *record) {
     return record_encoding(record) == HASH_SHAPED;
 }
 
+/* The block may end right after the address, so it is not read as a leaf's is. */
 static struct hash_shape *shape_of(const uint8_t *values) {
-    return pointer_leaf_get((const struct packed_pointer *)values, 0);
+    uint32_t low;
+    uint16_t high;
+    memcpy(&low, values, sizeof(low));
+    memcpy(&high, values + sizeof(low), sizeof(high));
+    return (void *)((uintptr_t)high << 32 | low); // NOLINT(performance-no-int-to-ptr)
 }
 
 static void set_shape(uint8_t *values, struct hash_shape *shape) {

@@ -120,6 +120,12 @@ NOINLINE void hash_convert(struct record *record, const struct hash_policy *poli
     record_set_pointer(record, hash);
 }
 
+NOINLINE void hash_trim(struct record *record) {
+    struct hash_table *hash = hash_table_of(record);
+    const struct table_hasher hasher = hash_hasher(hash);
+    table_trim(&hash->table, &hasher);
+}
+
 struct compacting {
     struct hash_table *hash;
     struct mem_mover *mover;
