@@ -324,10 +324,11 @@ void aof_end_thread(struct aof *aof) {
 /* -- the workers' turns -- */
 
 /* Another worker's write is usually over sooner than this one could sleep and be woken, and it may
- * have this worker's bytes, too. */
-static void write_up_to(struct aof *aof, uint64_t position) {
+ * have this worker's bytes, too. False: it would have had to wait. */
+static bool write_up_to(struct aof *aof, uint64_t position, bool may_wait) {
     for (int round = 0; pthread_mutex_trylock(&aof->file_lock) != 0; round++) {
-        if (atomic_load(&aof->written) >= position) return;
+        if (atomic_load(&aof->written) >= position) return true;
+        if (!may_wait) return false;
         if (round == SPIN_ROUNDS) {
             pthread_mutex_lock(&aof->file_lock);
             break;
@@ -336,24 +337,25 @@ static void write_up_to(struct aof *aof, uint64_t position) {
     }
     if (atomic_load(&aof->written) < position) write_pending(aof);
     pthread_mutex_unlock(&aof->file_lock);
+    return true;
 }
 
-void aof_before_replies(void *state) {
+bool aof_before_replies(void *state, bool may_wait) {
     struct aof *aof = state;
     uint64_t position = journal_log_position(aof->journal);
     uint64_t written = atomic_load_explicit(&aof->written, memory_order_acquire);
-    if (LIKELY(position == written)) return;
+    if (LIKELY(position == written)) return true;
     // The thread tries again once a second. On a nearly full disk each try may write most of what
     // has gathered, and take it back.
-    if (UNLIKELY(atomic_load_explicit(&aof->has_write_error, memory_order_relaxed))) return;
+    if (UNLIKELY(atomic_load_explicit(&aof->has_write_error, memory_order_relaxed))) return true;
     if (policy_of(aof) == AOF_SYNC_ALWAYS && position - written < UNWRITTEN_MAX) {
         uint64_t requested = atomic_load_explicit(&aof->requested, memory_order_relaxed);
-        if (requested >= position) return;
+        if (requested >= position) return true;
         atomic_store_explicit(&aof->requested, position, memory_order_relaxed);
         wake_thread(aof, false);
-        return;
+        return true;
     }
-    write_up_to(aof, position);
+    return write_up_to(aof, position, may_wait);
 }
 
 /* -- files and policies -- */

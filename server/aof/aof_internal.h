@@ -169,7 +169,7 @@ void aof_switch_file(struct aof *aof, int file, uint64_t bytes);
 void aof_apply_sync(struct aof *aof);
 void aof_start_thread(struct aof *aof);
 void aof_end_thread(struct aof *aof);
-void aof_before_replies(void *aof); /* Every worker calls it at the end of its turn. */
+bool aof_before_replies(void *aof, bool may_wait); /* See network_before_replies. */
 
 /* -- aof_rewrite.c -- */
 

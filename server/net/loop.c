@@ -168,6 +168,10 @@ bool loop_is_crowded(const struct loop *loop) {
     return loop->pacing.is_crowded;
 }
 
+bool loop_is_saturated(const struct loop *loop) {
+    return loop->pacing.is_crowded && loop->pacing.nap_ns == 0;
+}
+
 struct ring *loop_ring(struct loop *loop) {
     if (LIKELY(loop->ring != NULL) || loop->is_ring_refused) return loop->ring;
     loop->ring = ring_create(loop->ev);

@@ -54,6 +54,8 @@ void loop_note_read(struct loop *loop, uint32_t *inout_window);
 /* Whether the loop has lately read from several clients in each turn. Then a ring saves system
  * calls; otherwise it adds some. Needs loop_pace. */
 bool loop_is_crowded(const struct loop *loop);
+/* Whether it is crowded and takes no naps, mostly for lack of idle time. */
+bool loop_is_saturated(const struct loop *loop);
 /* The loop's ring (ring.h), which the first call creates. NULL: the system has refused one, which
  * is logged once. Needs loop_pace. */
 struct ring;

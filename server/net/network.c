@@ -18,8 +18,13 @@ enum { CRON_MS = 1000 };
 
 static void before_sleep(void *arg) {
     struct worker *worker = arg;
-    struct network *network = worker->network;
-    if (network->before_replies != NULL) network->before_replies(network->before_replies_state);
+    // A worker with more requests to serve has better things to do than to wait, once.
+    bool may_wait = worker->has_put_off_replies || !loop_is_saturated(worker->loop);
+    worker->has_put_off_replies = !network_may_reply(worker->network, may_wait);
+    if (UNLIKELY(worker->has_put_off_replies)) {
+        loop_wake(worker->loop);
+        return;
+    }
     client_flush_pending(worker);
     // While no client is pending. The next two may wait for a long script, which serves clients.
     client_free_dying(worker);
@@ -165,7 +170,7 @@ void network_stop(struct network *network, uint64_t grace_ms) {
     network->greeter = NULL;
     listeners_close(network);
     uint64_t end_ms = clock_monotonic_ms() + grace_ms;
-    if (network->before_replies != NULL) network->before_replies(network->before_replies_state);
+    (void)network_may_reply(network, true);
     for (uint32_t i = 0; i < network->host.worker_count; i++) {
         struct worker *worker = &network->workers[i];
         for (struct client *client = worker->clients; client != NULL; client = client->next)
@@ -186,7 +191,8 @@ void network_deliver_rest(struct network *network) {
     }
 }
 
-void network_before_replies(struct network *network, void (*fn)(void *state), void *state) {
+void network_before_replies(struct network *network, bool (*fn)(void *state, bool may_wait),
+                            void *state) {
     network->before_replies = fn;
     network->before_replies_state = state;
 }

@@ -118,8 +118,10 @@ struct session_host *network_host(struct network *network);
 /* -- replies that wait: for the disk, or for replicas -- */
 
 /* Before the workers start: sets a function that each worker calls before it writes to its
- * clients. */
-void network_before_replies(struct network *network, void (*fn)(void *state), void *state);
+ * clients. Without `may_wait` it may return false rather than wait for another worker. The replies
+ * then stay for one more turn. */
+void network_before_replies(struct network *network, bool (*fn)(void *state, bool may_wait),
+                            void *state);
 
 /* Any thread: replies of sessions whose write_position is higher than `position` wait until it has
  * moved on; UINT64_MAX, the initial value, lets all pass. Later output of the same client waits

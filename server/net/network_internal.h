@@ -139,6 +139,7 @@ struct worker {
     struct loop *loop;
     struct dispatch_worker *dispatch;
     struct command_batch batch;
+    bool has_put_off_replies; /* At the end of its last turn. */
     uint8_t *read_buffer;
     struct client *clients;
     struct client *pending;
@@ -168,7 +169,7 @@ struct network {
     _Atomic uint64_t gate;        /* Replies that need a position up to here may be sent. */
     struct ack_gate *acks;        /* The dispatcher's. */
     _Atomic uint64_t gate_moves;  /* How often a gate has moved. */
-    void (*before_replies)(void *state);
+    bool (*before_replies)(void *state, bool may_wait);
     void *before_replies_state;
     /* Changed with everything parked, or before the workers start. */
     struct accept_socket *listeners;
@@ -202,6 +203,12 @@ static inline struct client *client_of(struct session *session) {
 
 static inline size_t client_unsent_bytes(const struct client *client) {
     return client->out.len - client->out_sent + client->loans.unsent_bytes;
+}
+
+/* Calls the function of network_before_replies. Always true with `may_wait`. */
+static inline bool network_may_reply(const struct network *network, bool may_wait) {
+    return network->before_replies == NULL ||
+           network->before_replies(network->before_replies_state, may_wait);
 }
 
 /* A lent value counts: its key may be deleted while the client keeps it in memory. */

@@ -18,7 +18,7 @@ import time
 import pytest
 
 from harness import is_stand_in, wait_for
-from resp import Closed, ReplyError
+from resp import Closed, ReplyError, encode
 
 ROUNDS = int(os.environ.get('DUNLIN_CRASH_ROUNDS', 32))
 SEED = int(os.environ.get('DUNLIN_SEED', 1))
@@ -359,3 +359,22 @@ def test_a_clean_end_leaves_everything_to_the_replica(lab, policy, workers):
         known = [writer.answered for writer in writers]
         primary.start()
         primary, replica = replica, primary
+
+
+def test_saturated_workers_answer_only_what_the_file_has(lab):
+    """Such a worker does not wait for another one's write, but keeps its replies for a turn."""
+    node = lab.node({'appendonly': 'yes', 'appendfsync': 'everysec'}, workers=4)
+    for _ in range(3):
+        clients = [node.connect() for _ in range(48)]
+        filler = encode('SET', 'filler', 'x' * 1000) * 15
+        for _ in range(60):
+            node.pause()  # So it finds all requests at once.
+            for number, client in enumerate(clients):
+                client.send_raw(filler + encode('INCR', number))
+            node.resume()
+            answered = [[client.read() for _ in range(16)][-1] for client in clients]
+        node.kill()
+        for client in clients:
+            client.close()
+        node.start()
+        assert [int(value) for value in node.call('MGET', *range(len(clients)))] == answered
