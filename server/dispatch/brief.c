@@ -128,7 +128,7 @@ static ALWAYS_INLINE void run_locked(struct dispatch_worker *worker, struct sess
     context->keyspace = databases_keyspace(context->databases, session->db, first->key.slot);
     context->is_shared = false;
     context->keeps_entry = first + 1 < agenda->end && first[1].is_repeat;
-    context->entry_keyspace = NULL;
+    context->entry.record = NULL;
     do {
         if (!call_locked(worker, session, agenda->next++)) continue;
         series_add(worker, session, is_of_series);

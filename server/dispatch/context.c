@@ -174,18 +174,14 @@ static UNUSED bool is_entry_of(const struct table_entry *entry, const struct key
 
 static inline bool find_entry(struct command_context *context, const struct key *key,
                               struct table_entry *entry) {
-    if (context->entry_keyspace == context->keyspace &&
-        context->entry_edits == keyspace_edit_count()) {
+    if (context->entry.record != NULL &&
+        keyspace_has_entry(context->keyspace, key, &context->entry)) {
         DEBUG_ASSERT(is_entry_of(&context->entry, context->keyspace, key));
         *entry = context->entry;
         return true;
     }
     if (keyspace_look_up(context->keyspace, key, entry) == NULL) return false;
-    if (context->keeps_entry) {
-        context->entry_keyspace = context->keyspace;
-        context->entry_edits = keyspace_edit_count();
-        context->entry = *entry;
-    }
+    if (context->keeps_entry) context->entry = *entry;
     return true;
 }
 

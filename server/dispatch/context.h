@@ -166,12 +166,10 @@ struct command_context {
     /* The slot is shared with other readers (COMMAND_SHARES), and dispatch has looked up the key. */
     bool is_shared;
     struct record *shared_record; /* NULL: there is no such key. */
-    /* All commands of this context have the same one key while its slot is locked (brief.c). So it is
-     * looked up again only after a change of a table. */
+    /* All commands of this context have the same one key while its slot is locked (brief.c). So the
+     * entry of its last look-up is kept, and used again if the table still has it. */
     bool keeps_entry;
-    const struct keyspace *entry_keyspace; /* In which the entry was found; NULL: none is kept. */
-    uint64_t entry_edits;                  /* keyspace_edit_count at that time. */
-    struct table_entry entry;
+    struct table_entry entry; /* No record: none is kept. */
 
     /* Filled by the functions below. */
     uint64_t changes;          /* INFO's rdb_changes_since_last_save counts these. */

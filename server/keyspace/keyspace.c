@@ -67,21 +67,8 @@ const struct table *keyspace_table(const struct keyspace *keyspace, uint16_t slo
     return slot_tables_view(&keyspace->tables, slot);
 }
 
-static _Thread_local uint64_t edit_count;
-
-uint64_t keyspace_edit_count(void) {
-    return edit_count;
-}
-
-/* A command changes a slot's table only through one of these two functions. */
-static inline struct table *table_to_edit(struct keyspace *keyspace, uint16_t slot) {
-    edit_count++;
-    return slot_tables_make(&keyspace->tables, slot);
-}
-
 struct table *keyspace_table_if_any(struct keyspace *keyspace, uint16_t slot) {
     ASSERT(is_ours(keyspace->databases, slot));
-    edit_count++;
     return slot_tables_find(&keyspace->tables, slot);
 }
 
@@ -117,6 +104,12 @@ struct record *keyspace_look_up(const struct keyspace *keyspace, const struct ke
                                 struct table_entry *out) {
     if (!is_near(keyspace, key->slot)) return look_up(keyspace, key, out);
     return table_look_up(&keyspace->tables.block[key->slot], key->name, key->order, out);
+}
+
+bool keyspace_has_entry(const struct keyspace *keyspace, const struct key *key,
+                        const struct table_entry *entry) {
+    DEBUG_ASSERT(is_ours(keyspace->databases, key->slot));
+    return table_has_entry(slot_tables_view(&keyspace->tables, key->slot), key->order, entry);
 }
 
 struct table_entry keyspace_find_entry(const struct keyspace *keyspace, const struct key *key) {
@@ -166,7 +159,7 @@ void keyspace_insert_take(struct keyspace *keyspace, const struct key *key, stru
     ASSERT(is_ours(keyspace->databases, key->slot));
     passes_mark_newborn(keyspace, key, record);
     if (UNLIKELY(record_is_timed(record))) count_timed(keyspace, key->slot, record);
-    table_insert_take(table_to_edit(keyspace, key->slot), record, key->order,
+    table_insert_take(slot_tables_make(&keyspace->tables, key->slot), record, key->order,
                       &keyspace->databases->hasher);
     count_key(keyspace, key->slot, 1);
 }
@@ -179,14 +172,15 @@ void keyspace_make_room(struct keyspace *keyspace, uint16_t slot) {
     uint64_t share =
         atomic_load_explicit(&keyspace->expected_count, memory_order_relaxed) / SLOT_COUNT;
     if (keyspace->databases->is_cluster || share == 0) return;
-    table_reserve(table_to_edit(keyspace, slot), share < SHARE_MAX ? (uint32_t)share : SHARE_MAX);
+    table_reserve(slot_tables_make(&keyspace->tables, slot),
+                  share < SHARE_MAX ? (uint32_t)share : SHARE_MAX);
 }
 
 void keyspace_moved(struct keyspace *keyspace, const struct key *key, struct table_entry *entry,
                     struct record *record, bool had_deadline) {
     DEBUG_ASSERT(is_ours(keyspace->databases, key->slot));
     (void)had_deadline;
-    table_swap(table_to_edit(keyspace, key->slot), entry, record);
+    table_swap(slot_tables_find(&keyspace->tables, key->slot), entry, record);
 }
 
 static struct record *take_out(struct keyspace *keyspace, const struct key *key,
@@ -195,7 +189,8 @@ static struct record *take_out(struct keyspace *keyspace, const struct key *key,
     struct record *record = entry->record;
     if (record_is_timed(record)) uncount_timed(keyspace, key->slot, record);
     bool was_timed = record_is_timed(record);
-    record = table_detach(table_to_edit(keyspace, key->slot), entry, &keyspace->databases->hasher);
+    record = table_detach(slot_tables_find(&keyspace->tables, key->slot), entry,
+                          &keyspace->databases->hasher);
     count_key(keyspace, key->slot, -1);
     if (was_timed) keyspace_forget_own(keyspace, key);
     return record;
@@ -231,7 +226,7 @@ NOINLINE void keyspace_replace_take(struct keyspace *keyspace, const struct key 
         keyspace_forget_own(keyspace, key);
     }
     if (record_is_timed(record)) count_timed(keyspace, key->slot, record);
-    table_swap(table_to_edit(keyspace, key->slot), entry, record);
+    table_swap(slot_tables_find(&keyspace->tables, key->slot), entry, record);
     part_with(keyspace, old, orphan, true);
 }
 
@@ -253,7 +248,7 @@ NOINLINE struct record *keyspace_set_deadline(struct keyspace *keyspace, const s
     }
     if (deadline_ms != 0) count_deadline(keyspace, key->slot, deadline_ms);
     record = record_with_deadline(record, deadline_ms != 0, deadline_ms);
-    table_swap(table_to_edit(keyspace, key->slot), entry, record);
+    table_swap(slot_tables_find(&keyspace->tables, key->slot), entry, record);
     return record;
 }
 

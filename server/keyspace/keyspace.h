@@ -297,9 +297,9 @@ bool keyspace_must_wait(struct keyspace *keyspace, const struct key *key,
 /* True when the estimated size of the value is above KEYSPACE_HUGE_BYTES. O(1) */
 bool keyspace_is_huge(const struct databases *databases, const struct record *record);
 
-/* How often the calling thread has added, moved or removed a record of any keyspace. An entry stays
- * valid while this stays the same and the thread keeps the slot locked. */
-uint64_t keyspace_edit_count(void);
+/* table_has_entry for the table of the key's slot. */
+bool keyspace_has_entry(const struct keyspace *keyspace, const struct key *key,
+                        const struct table_entry *entry);
 
 /* Adds a record whose key is not there. The keyspace then owns it. */
 void keyspace_insert_take(struct keyspace *keyspace, const struct key *key, struct record *record);
