@@ -51,7 +51,9 @@ static ALWAYS_INLINE void call(struct dispatch_worker *worker, struct session *s
     session->request_bytes = command->request.len;
     session->is_answering = true;
     uint32_t errors_before = session->reply.error_count;
+    const struct command_context *outer = running_exchange(context);
     context->command->handler(context);
+    running_exchange(outer);
     struct command_stats *stats = &worker->command_stats[command->entry->id];
     stats->calls++;
     if (UNLIKELY(session->reply.error_count != errors_before)) {
@@ -170,7 +172,6 @@ FLATTEN uint32_t dispatch_run_brief(struct dispatch_worker *worker, struct sessi
     context->session = session;
     context->reply = &session->reply;
     context->now_ms = worker->batch_wall_ms;
-    const struct command_context *outer = running_exchange(context);
     struct agenda agenda = {commands, commands + count,
                             reply_written_bytes(&session->reply) + reply_room};
     while (agenda.next < agenda.end && agenda.next->is_brief) {
@@ -181,7 +182,6 @@ FLATTEN uint32_t dispatch_run_brief(struct dispatch_worker *worker, struct sessi
         bool is_late = dispatch_note_time(worker, session, agenda.next - 1, run_count, true);
         if (UNLIKELY(is_late) || needs_owner(session, agenda.reply_until)) break;
     }
-    running_exchange(outer);
     uint32_t done = (uint32_t)(agenda.next - commands);
     worker->stats.commands += done;
     session->commands_run += done;

@@ -420,8 +420,9 @@ def test_who_is_closed_by_an_eviction_leaves_nothing_behind(lab):
             client.call('HELLO', 3)
             client.call('CLIENT', 'TRACKING', 'ON', 'BCAST', 'NOLOOP')
             with pytest.raises(OSError):
-                client.socket.sendall(b''.join(encode('SET', b'%d' % i + name, 'v') + encode('SUBSCRIBE', i)
-                                               for i in range(5000)))
+                for first in range(0, 20000, 1000):  # The kernel's buffers can hide the end for 25 MB.
+                    client.socket.sendall(b''.join(encode('SET', b'%d' % i + name, 'v') + encode('SUBSCRIBE', i)
+                                                   for i in range(first, first + 1000)))
         wait_for(lambda: node.call('PUBSUB', 'CHANNELS') == [], 'nobody listens', timeout=3)
 
 
