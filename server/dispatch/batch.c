@@ -71,23 +71,20 @@ static bool is_model(const struct prepared_command *command) {
            command->entry->row->fits == NULL;
 }
 
-/* Keys that differ mostly do so in their last bytes, and then cost no call. */
-static inline bool is_repeat(const struct prepared_command *command,
-                             const struct prepared_command *before) {
-    struct bytes name = command->argv[1];
-    struct bytes other = before->key.name;
+/* Both are views into requests. Most keys differ in their last bytes, so those are compared first. */
+static inline bool is_same_key(struct bytes name, struct bytes other) {
     // The line with its length comes before a key, so there are four bytes to compare.
     return memcmp(name.data + name.len - 4, other.data + other.len - 4, 4) == 0 &&
-           bytes_equal(name, other) &&
-           (command->request.len | before->request.len) < STRETCH_BYTES_MAX;
+           bytes_equal(name, other);
 }
 
 /* Most pipelines repeat one command, which then is looked up once. Adds the requests that begin as the
  * batch's last one does, and returns the input after them. */
-static FLATTEN NOINLINE struct bytes read_repeats(struct command_batch *batch,
-                                                  const struct dispatch_worker *worker,
-                                                  const struct session *session, struct bytes input,
-                                                  const struct request_limits *limits) {
+static FLATTEN NOINLINE struct bytes read_same_command(struct command_batch *batch,
+                                                       const struct dispatch_worker *worker,
+                                                       const struct session *session,
+                                                       struct bytes input,
+                                                       const struct request_limits *limits) {
     struct prepared_command *command = &batch->commands[batch->count];
     struct request *request = &batch->requests[batch->count];
     const struct command_entry *entry = command[-1].entry;
@@ -103,7 +100,7 @@ static FLATTEN NOINLINE struct bytes read_repeats(struct command_batch *batch,
         command->has_key = command->is_brief = true;
         command->request = bytes_of(input.data, len);
         input = bytes_from(input, len);
-        command->is_repeat = is_repeat(command, command - 1);
+        command->is_repeat = is_same_key(request->argv[1], command[-1].key.name);
         if (command->is_repeat) {
             command->key = command[-1].key;
         } else {
@@ -142,7 +139,7 @@ enum request_result command_batch_read(struct command_batch *batch,
         // After a successful AUTH the next commands have other limits.
         if (UNLIKELY(!limits->is_authenticated || request->argc > LONG_REQUEST)) break;
         if (input.len > 0 && is_model(command))
-            input = read_repeats(batch, worker, session, input, limits);
+            input = read_same_command(batch, worker, session, input, limits);
     } while (batch->count < BATCH_COMMANDS_MAX && input.len > 0);
     if (batch->count > 1) dispatch_prefetch(worker, session, batch->commands, batch->count);
     return REQUEST_COMPLETE;

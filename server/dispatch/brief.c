@@ -3,8 +3,8 @@
  * Most commands are brief, and neither their session nor the node is in a special state. Then nothing
  * can refuse them, and their context is nearly the same each time. In any doubt dispatch.c decides.
  *
- * A *stretch* is one such command, and those after it that repeat its name and key. They have the slot
- * once, and are timed together (docs/adr/0065).
+ * A *stretch* is one such command, and those after it that repeat its name and key. They take the slot
+ * once (docs/adr/0065).
  */
 #include "server/base/mem.h"
 #include "server/dispatch/blocking.h"
@@ -77,28 +77,24 @@ struct agenda {
     size_t reply_until; /* As reply_written_bytes. */
 };
 
-/* Whether the next command belongs to the stretch that began with `first`. Only the last command of a
- * stretch can be sampled for hot keys, or be entered in a log. */
+/* Whether the next command belongs to the stretch. If so, the one before it has been timed. */
 static ALWAYS_INLINE bool goes_on(struct dispatch_worker *worker, const struct session *session,
-                                  const struct agenda *agenda,
-                                  const struct prepared_command *first) {
-    return agenda->next < agenda->end && agenda->next->is_repeat &&
-           LIKELY(agenda->next < first + worker->until_noted) &&
-           LIKELY(worker->dispatcher->allows_stretches) &&
-           reply_written_bytes(&session->reply) - session->reply_from < STRETCH_BYTES_MAX &&
-           !needs_owner(session, agenda->reply_until) && is_calm(worker, first->key.slot);
+                                  const struct agenda *agenda) {
+    const struct prepared_command *next = agenda->next;
+    return next < agenda->end && next->is_repeat && !needs_owner(session, agenda->reply_until) &&
+           is_calm(worker, next->key.slot) &&
+           dispatch_try_note_time(worker, session, next->entry->id);
 }
 
 /* The slot is shared, and the key was looked up. */
 static ALWAYS_INLINE void run_shared(struct dispatch_worker *worker, struct session *session,
                                      struct agenda *agenda) {
-    const struct prepared_command *first = agenda->next;
     worker->brief.keyspace = worker->shared_keyspace;
     worker->brief.is_shared = true;
-    if (LIKELY(is_calm(worker, first->key.slot))) {
+    if (LIKELY(is_calm(worker, agenda->next->key.slot))) {
         do {
             call(worker, session, agenda->next++);
-        } while (goes_on(worker, session, agenda, first));
+        } while (goes_on(worker, session, agenda));
     }
     unshare_slot(worker);
 }
@@ -136,7 +132,7 @@ static ALWAYS_INLINE void run_locked(struct dispatch_worker *worker, struct sess
         series_add(worker, session, is_of_series);
         is_of_series = true;
         if (worker->series.slot_count == 0) break; // It has ended.
-    } while (goes_on(worker, session, agenda, first));
+    } while (goes_on(worker, session, agenda));
     if (!is_of_series)
         slot_lock_leave(lock,
                         (context->command->flags & COMMAND_SHARES) != 0 && is_time_to_open(worker));
@@ -178,8 +174,7 @@ FLATTEN uint32_t dispatch_run_brief(struct dispatch_worker *worker, struct sessi
         const struct prepared_command *first = agenda.next;
         run_stretch(worker, session, &agenda);
         if (UNLIKELY(agenda.next == first)) break;
-        uint32_t run_count = (uint32_t)(agenda.next - first);
-        bool is_late = dispatch_note_time(worker, session, agenda.next - 1, run_count, true);
+        bool is_late = dispatch_note_time(worker, session, agenda.next - 1, true);
         if (UNLIKELY(is_late) || needs_owner(session, agenda.reply_until)) break;
     }
     uint32_t done = (uint32_t)(agenda.next - commands);

@@ -36,13 +36,16 @@ static inline size_t reply_bytes_of(const struct session *session) {
 void dispatch_tell_cost(const struct dispatch_worker *worker, const struct session *session,
                         const struct command *row, const struct bytes *argv, uint32_t argc,
                         uint64_t ticks);
+static inline bool dispatch_is_remarkable(const struct dispatcher *dispatcher,
+                                          const struct session *session, uint64_t ticks) {
+    return ticks >= dispatcher->slow_ticks ||
+           session->request_bytes >= dispatcher->remarkable.from_request_bytes ||
+           reply_bytes_of(session) >= dispatcher->remarkable.from_reply_bytes;
+}
 static inline void dispatch_note_cost(const struct dispatch_worker *worker,
                                       const struct session *session, const struct command *row,
                                       const struct bytes *argv, uint32_t argc, uint64_t ticks) {
-    const struct dispatcher *dispatcher = worker->dispatcher;
-    if (UNLIKELY(ticks >= dispatcher->slow_ticks ||
-                 session->request_bytes >= dispatcher->remarkable.from_request_bytes ||
-                 reply_bytes_of(session) >= dispatcher->remarkable.from_reply_bytes))
+    if (UNLIKELY(dispatch_is_remarkable(worker->dispatcher, session, ticks)))
         dispatch_tell_cost(worker, session, row, argv, argc, ticks);
 }
 

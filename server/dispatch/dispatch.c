@@ -20,6 +20,8 @@
 #include "server/dispatch/timing_internal.h"
 #include "server/waiting/session_host.h"
 
+enum { STALE_US = 250 };
+
 /* -- life -- */
 
 struct dispatcher *dispatcher_create(const struct dispatch_options *options) {
@@ -539,7 +541,7 @@ static NOINLINE enum dispatch_result run_checked(struct dispatch_worker *worker,
     worker->stats.commands++;
     session->commands_run++;
     bool is_run = LIKELY(session->transaction == NULL) || !would_queue(session, entry->row);
-    dispatch_note_time(worker, session, prepared, 1, is_run);
+    dispatch_note_time(worker, session, prepared, is_run);
     return result;
 }
 

@@ -224,7 +224,7 @@ struct prepared_command {
     uint32_t argc;
     bool has_key;  /* One key is all that it needs to be locked for. */
     bool is_brief; /* Its entry says so, and it has a fitting, small number of words. */
-    /* It has the brief command and the key of the one before it, and neither request is long. */
+    /* It is brief, and has the name and the key of the command before it. */
     bool is_repeat;
 };
 

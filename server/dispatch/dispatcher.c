@@ -21,9 +21,6 @@ void dispatcher_watch_costs(struct dispatcher *dispatcher, const struct remarkab
     double ticks = (double)from->from_us * clock_ticks_per_us();
     dispatcher->slow_ticks = ticks > 1e18 ? UINT64_MAX : (uint64_t)ticks;
     dispatcher->remarkable = *from;
-    dispatcher->allows_stretches = from->from_us >= STALE_US &&
-                                   from->from_request_bytes >= STRETCH_BYTES_MAX &&
-                                   from->from_reply_bytes >= STRETCH_BYTES_MAX;
 }
 
 struct databases *dispatcher_databases(const struct dispatcher *dispatcher) {

@@ -6,9 +6,9 @@
 
 uint32_t *latency_counts_create(struct dispatch_worker *worker, uint32_t command_id);
 
-static inline void latency_note(struct dispatch_worker *worker, uint32_t command_id, uint64_t ticks,
-                                uint32_t count) {
+static inline void latency_note(struct dispatch_worker *worker, uint32_t command_id,
+                                uint64_t ticks) {
     uint32_t *counts = worker->latencies[command_id];
     if (UNLIKELY(counts == NULL)) counts = latency_counts_create(worker, command_id);
-    counts[latency_bucket(ticks)] += count;
+    counts[latency_bucket(ticks)]++;
 }

@@ -15,29 +15,36 @@ static inline void dispatch_read_clocks(struct dispatch_worker *worker) {
     worker->batch_wall_ms = (int64_t)clock_wall_ms();
 }
 
-/* Counts the durations of `count` commands that have taken `ticks` together. Returns the last one's.
- * They get equal shares, unless it took so long that something must have stalled one of them. */
-static inline uint64_t note_durations(struct dispatch_worker *worker, uint32_t id, uint64_t ticks,
-                                      uint32_t count) {
+static inline void note_duration(struct dispatch_worker *worker, uint32_t id, uint64_t ticks) {
     worker->command_stats[id].usec += ticks;
-    bool is_stalled = ticks > worker->stale_ticks;
-    if (count > 1 && !is_stalled) ticks /= count;
-    if (UNLIKELY(!worker->dispatcher->tracks_latency)) return ticks;
-    if (UNLIKELY(is_stalled)) latency_note(worker, id, 0, count - 1);
-    latency_note(worker, id, ticks, UNLIKELY(is_stalled) ? 1 : count);
-    return ticks;
+    if (LIKELY(worker->dispatcher->tracks_latency)) latency_note(worker, id, ticks);
 }
 
-/* Ends a command, or a stretch of `count` of which it is the last. Its slot is no longer locked, unless
- * a series has it. `is_run`: it was not just queued. Returns true if the clocks were read again. */
+/* Ends a command while its slot is still locked or shared. False, with nothing done, if it needs
+ * dispatch_note_time: it is sampled for hot keys, belongs in a log, or finds the clocks old. */
+static ALWAYS_INLINE bool dispatch_try_note_time(struct dispatch_worker *worker,
+                                                 const struct session *session, uint32_t id) {
+    uint64_t now = clock_ticks();
+    uint64_t ticks = now - worker->began_ticks;
+    if (UNLIKELY(worker->until_noted == 1 || now - worker->batch_ticks > worker->stale_ticks ||
+                 dispatch_is_remarkable(worker->dispatcher, session, ticks)))
+        return false;
+    note_duration(worker, id, ticks);
+    worker->until_noted--;
+    worker->began_ticks = now;
+    return true;
+}
+
+/* Ends a command. Its slot is no longer locked, unless a series has it. `is_run`: it was not just
+ * queued. Returns true if the clocks were read again. */
 static ALWAYS_INLINE bool dispatch_note_time(struct dispatch_worker *worker,
                                              const struct session *session,
-                                             const struct prepared_command *command, uint32_t count,
-                                             bool is_run) {
+                                             const struct prepared_command *command, bool is_run) {
     const struct command_entry *entry = command->entry;
     uint64_t now = clock_ticks();
-    uint64_t ticks = note_durations(worker, entry->id, now - worker->began_ticks, count);
-    if (UNLIKELY((worker->until_noted -= count) == 0))
+    uint64_t ticks = now - worker->began_ticks;
+    note_duration(worker, entry->id, ticks);
+    if (UNLIKELY(--worker->until_noted == 0))
         key_usage_note(worker, session, entry, command->has_key ? &command->key : NULL,
                        command->argv, command->argc, ticks);
     if (is_run)

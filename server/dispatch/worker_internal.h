@@ -23,11 +23,6 @@ enum {
     PAUSE_BITS = ADMISSION_PAUSE_WRITES | ADMISSION_PAUSE_ALL,
 };
 
-enum { STALE_US = 250 }; /* A worker reads its clocks again after this time. */
-
-/* Of the requests and replies in a stretch (brief.c). */
-enum { STRETCH_BYTES_MAX = 256 };
-
 enum { ERROR_CODE_TEXT = 24 };
 
 struct error_count {
@@ -147,7 +142,6 @@ struct dispatcher {
     bool tracks_latency; /* as are all that follow here. */
     uint64_t slow_ticks; /* From when on a command is slow. */
     struct remarkable remarkable;
-    bool allows_stretches; /* The logs want no command that is short in time and bytes. */
     uint64_t access_version;
     struct hot_session_state *hot_session; /* HOTKEYS START (key_usage.c); NULL: none. */
     const char *busy_text; /* NULL: no script runs for too long. Everything is parked then. */

@@ -18,7 +18,7 @@ enum { CRON_MS = 1000 };
 
 static void before_sleep(void *arg) {
     struct worker *worker = arg;
-    // A worker with more requests to serve has better things to do than to wait, once.
+    // A saturated worker serves one more turn instead of waiting for another worker's write.
     bool may_wait = worker->has_put_off_replies || !loop_is_saturated(worker->loop);
     worker->has_put_off_replies = !network_may_reply(worker->network, may_wait);
     if (UNLIKELY(worker->has_put_off_replies)) {

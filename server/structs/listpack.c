@@ -621,22 +621,22 @@ bool listpack_is_valid(struct bytes block, size_t *out_count) {
     return true;
 }
 
-/* -- rows -- */
+/* -- strips -- */
 
-size_t listpack_row_bytes(const uint8_t *row, size_t count) {
+size_t listpack_strip_bytes(const uint8_t *strip, size_t count) {
     size_t bytes = 0;
     for (; count > 0; count--)
-        bytes += body_len(row + bytes);
+        bytes += body_len(strip + bytes);
     return bytes;
 }
 
-size_t listpack_row_entry_bytes(struct bytes text) {
+size_t listpack_strip_entry_bytes(struct bytes text) {
     struct encoded entry;
     encode_text(text, &entry);
     return entry.head_len + entry.body.len;
 }
 
-void listpack_row_write(uint8_t *at, struct bytes text) {
+void listpack_strip_write(uint8_t *at, struct bytes text) {
     struct encoded entry;
     encode_text(text, &entry);
     for (size_t i = 0; i < entry.head_len; i++)
@@ -644,11 +644,11 @@ void listpack_row_write(uint8_t *at, struct bytes text) {
     bytes_put(at + entry.head_len, entry.body);
 }
 
-size_t listpack_row_read(const uint8_t *row, struct listpack_value *out_values, size_t count) {
+size_t listpack_strip_read(const uint8_t *strip, struct listpack_value *out_values, size_t count) {
     size_t bytes = 0;
     for (size_t i = 0; i < count; i++) {
-        out_values[i] = listpack_get(row, bytes);
-        bytes += body_len(row + bytes);
+        out_values[i] = listpack_get(strip, bytes);
+        bytes += body_len(strip + bytes);
     }
     return bytes;
 }
@@ -661,14 +661,14 @@ static inline void copy_entry(uint8_t **to, const uint8_t **from) {
     *from += size;
 }
 
-uint8_t *listpack_firsts(const uint8_t *pairs, size_t *out_row_bytes) {
+uint8_t *listpack_firsts(const uint8_t *pairs, size_t *out_strip_bytes) {
     uint8_t *firsts = mem_alloc(total_of(pairs));
     uint8_t *to = firsts + LISTPACK_HEADER_BYTES;
     size_t count = 0;
-    *out_row_bytes = 0;
+    *out_strip_bytes = 0;
     for (const uint8_t *at = pairs + LISTPACK_HEADER_BYTES; *at != END; at += entry_size(at)) {
         copy_entry(&to, &at);
-        *out_row_bytes += body_len(at);
+        *out_strip_bytes += body_len(at);
         count++;
     }
     *to = END;
@@ -676,29 +676,29 @@ uint8_t *listpack_firsts(const uint8_t *pairs, size_t *out_row_bytes) {
     return firsts;
 }
 
-void listpack_write_seconds(const uint8_t *pairs, uint8_t *row) {
+void listpack_write_seconds(const uint8_t *pairs, uint8_t *strip) {
     for (const uint8_t *at = pairs + LISTPACK_HEADER_BYTES; *at != END; at += entry_size(at)) {
         at += entry_size(at);
-        row = bytes_put(row, bytes_of(at, body_len(at)));
+        strip = bytes_put(strip, bytes_of(at, body_len(at)));
     }
 }
 
-uint8_t *listpack_interleave(const uint8_t *firsts, const uint8_t *row) {
+uint8_t *listpack_interleave(const uint8_t *firsts, const uint8_t *strip) {
     size_t count = listpack_count(firsts);
     size_t total = total_of(firsts);
-    for (size_t i = 0, place = 0; i < count; i++, place += body_len(row + place))
-        total += entry_size(row + place);
+    for (size_t i = 0, place = 0; i < count; i++, place += body_len(strip + place))
+        total += entry_size(strip + place);
     ASSERT(total <= LISTPACK_MAX_BYTES);
     uint8_t *block = mem_alloc(total);
     set_header(block, total, count * 2);
     uint8_t *to = block + LISTPACK_HEADER_BYTES;
     for (const uint8_t *first = firsts + LISTPACK_HEADER_BYTES; *first != END;) {
         copy_entry(&to, &first);
-        size_t len = body_len(row);
-        to = bytes_put(to, bytes_of(row, len));
+        size_t len = body_len(strip);
+        to = bytes_put(to, bytes_of(strip, len));
         write_backlen(to, len);
         to += backlen_size(len);
-        row += len;
+        strip += len;
     }
     *to = END;
     return block;

@@ -137,22 +137,23 @@ void listpack_reserve(uint8_t **block, size_t more);
 /* Gives unused room back. */
 void listpack_shrink(uint8_t **block);
 
-/* -- rows --
+/* -- strips --
  *
- * A *row* is entries one after the other without their backlens, so it is read forwards only. It lies
+ * A *strip* is entries one after the other without their backlens, so it is read forwards only. It lies
  * in its owner's memory, and the owner knows how many entries it has. listpack_get reads one. */
 
-size_t listpack_row_bytes(const uint8_t *row, size_t count); /* Of its first entries. O(count) */
-size_t listpack_row_entry_bytes(struct bytes text);
-void listpack_row_write(uint8_t *at, struct bytes text); /* There is room for the entry. */
+size_t listpack_strip_bytes(const uint8_t *strip,
+                            size_t count); /* Of its first entries. O(count) */
+size_t listpack_strip_entry_bytes(struct bytes text);
+void listpack_strip_write(uint8_t *at, struct bytes text); /* There is room for the entry. */
 
 /* Gets the first `count` entries. Returns their bytes. */
-size_t listpack_row_read(const uint8_t *row, struct listpack_value *out_values, size_t count);
+size_t listpack_strip_read(const uint8_t *strip, struct listpack_value *out_values, size_t count);
 
-/* Of a block of pairs: a new block with the first entry of each pair, byte for byte. *out_row_bytes is
- * the size of the second entries as a row, */
-MUST_USE uint8_t *listpack_firsts(const uint8_t *pairs, size_t *out_row_bytes);
-void listpack_write_seconds(const uint8_t *pairs, uint8_t *row); /* which this writes. */
+/* Of a block of pairs: a new block with the first entry of each pair, byte for byte. *out_strip_bytes is
+ * the size of the second entries as a strip, */
+MUST_USE uint8_t *listpack_firsts(const uint8_t *pairs, size_t *out_strip_bytes);
+void listpack_write_seconds(const uint8_t *pairs, uint8_t *strip); /* which this writes. */
 
-/* The reverse: a new block with an entry of `firsts` and one of the row in turn. */
-MUST_USE uint8_t *listpack_interleave(const uint8_t *firsts, const uint8_t *row);
+/* The reverse: a new block with an entry of `firsts` and one of the strip in turn. */
+MUST_USE uint8_t *listpack_interleave(const uint8_t *firsts, const uint8_t *strip);

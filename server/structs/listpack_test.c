@@ -342,24 +342,24 @@ Test(listpack, pairs_are_split_and_joined_byte_for_byte) {
         listpack_append_i64(&pairs, -(INT64_C(1) << 6 * i));
     }
     enum { COUNT = 2 * ARRAY_COUNT(lengths) };
-    size_t row_bytes = 0;
-    uint8_t *firsts = listpack_firsts(pairs, &row_bytes);
-    uint8_t *row = mem_alloc(row_bytes);
-    listpack_write_seconds(pairs, row);
+    size_t strip_bytes = 0;
+    uint8_t *firsts = listpack_firsts(pairs, &strip_bytes);
+    uint8_t *strip = mem_alloc(strip_bytes);
+    listpack_write_seconds(pairs, strip);
     assert_valid(firsts, COUNT);
     struct listpack_value values[COUNT];
-    cr_assert_eq(listpack_row_read(row, values, COUNT), row_bytes);
+    cr_assert_eq(listpack_strip_read(strip, values, COUNT), strip_bytes);
     for (size_t i = 0; i < ARRAY_COUNT(lengths); i++) {
         cr_assert_eq(values[2 * i].text.len, lengths[i]);
         cr_assert_eq(values[2 * i + 1].number, -(INT64_C(1) << 6 * i));
-        uint8_t *at = row + listpack_row_bytes(row, 2 * i);
-        cr_assert_eq(listpack_row_entry_bytes(values[2 * i].text), listpack_row_bytes(at, 1));
-        listpack_row_write(at, bytes_of(text, lengths[i]));
+        uint8_t *at = strip + listpack_strip_bytes(strip, 2 * i);
+        cr_assert_eq(listpack_strip_entry_bytes(values[2 * i].text), listpack_strip_bytes(at, 1));
+        listpack_strip_write(at, bytes_of(text, lengths[i]));
     }
-    uint8_t *joined = listpack_interleave(firsts, row);
+    uint8_t *joined = listpack_interleave(firsts, strip);
     cr_assert(bytes_equal(block_bytes(joined), block_bytes(pairs)));
     mem_free(joined);
-    mem_free(row);
+    mem_free(strip);
     mem_free(firsts);
     mem_free(pairs);
 }

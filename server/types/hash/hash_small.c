@@ -6,9 +6,8 @@
 
 enum {
     FIRST_VALUE_PLACE = sizeof(struct packed_pointer),
-    /* A shaped hash must fit into a listpack again. Its size is known only after a walk, which short
-     * pairs are spared: a shape has so few names that all of them could get such values in the
-     * margin. */
+    /* A shaped hash must fit into a listpack again, but only a walk tells its size. So long pairs
+     * leave a margin, in which every field can get a short value without that walk. */
     SHORT_PAIR_MAX = 4096,
     MARGIN_BYTES = HASH_SHAPE_BYTES_MAX * SHORT_PAIR_MAX,
 };
@@ -36,7 +35,7 @@ static const uint8_t *names_of(const uint8_t *values) {
 
 /* Where value `index` of a shaped hash begins; for the count: where the block ends. */
 static size_t place_of(const uint8_t *values, size_t index) {
-    return FIRST_VALUE_PLACE + listpack_row_bytes(values + FIRST_VALUE_PLACE, index);
+    return FIRST_VALUE_PLACE + listpack_strip_bytes(values + FIRST_VALUE_PLACE, index);
 }
 
 static size_t size_of(const uint8_t *values) {
@@ -92,12 +91,12 @@ NOINLINE void hash_share_names(struct record *record) {
     uint8_t *pairs = record_pointer(record);
     if (!hash_shape_is_likely(pairs, record_key(record)) || !listpack_fits(pairs, MARGIN_BYTES))
         return;
-    size_t row_bytes = 0;
-    uint8_t *names = listpack_firsts(pairs, &row_bytes);
+    size_t strip_bytes = 0;
+    uint8_t *names = listpack_firsts(pairs, &strip_bytes);
     struct hash_shape *shape = hash_shape_find_ref(names, record_key(record));
     listpack_destroy(names);
     if (shape == NULL) return;
-    uint8_t *values = mem_alloc(FIRST_VALUE_PLACE + row_bytes);
+    uint8_t *values = mem_alloc(FIRST_VALUE_PLACE + strip_bytes);
     set_shape(values, shape);
     listpack_write_seconds(pairs, values + FIRST_VALUE_PLACE);
     listpack_destroy(pairs);
@@ -152,16 +151,16 @@ static NOINLINE void add_to_shaped(struct record *record, struct bytes field, st
     listpack_append_all(&names, names_of(values));
     listpack_append(&names, field);
     size_t end = size_of(values);
-    values = mem_realloc(values, end + listpack_row_entry_bytes(value));
-    listpack_row_write(values + end, value);
+    values = mem_realloc(values, end + listpack_strip_entry_bytes(value));
+    listpack_strip_write(values + end, value);
     reshape_take(record, names, values);
 }
 
 static uint8_t *replace_in_shaped(uint8_t *values, size_t place, struct bytes value) {
-    size_t old_size = listpack_row_bytes(values + place, 1);
-    size_t size = listpack_row_entry_bytes(value);
+    size_t old_size = listpack_strip_bytes(values + place, 1);
+    size_t size = listpack_strip_entry_bytes(value);
     if (size != old_size) values = resize_gap(values, place, old_size, size);
-    listpack_row_write(values + place, value);
+    listpack_strip_write(values + place, value);
     return values;
 }
 
@@ -191,7 +190,7 @@ bool hash_small_delete(struct record *record, struct bytes field) {
         uint8_t *names = listpack_copy(names_of(block));
         listpack_delete(&names, listpack_seek(names, index));
         size_t place = place_of(block, (size_t)index);
-        block = resize_gap(block, place, listpack_row_bytes(block + place, 1), 0);
+        block = resize_gap(block, place, listpack_strip_bytes(block + place, 1), 0);
         reshape_take(record, names, block);
         return true;
     }
@@ -222,7 +221,7 @@ struct hash_pair hash_cursor_next(struct hash_cursor *cursor) {
         .value = listpack_get(cursor->values, value_place),
     };
     cursor->name_place = is_one_block ? listpack_next(cursor->names, value_place) : after_name;
-    if (!is_one_block) cursor->value_place += listpack_row_bytes(cursor->values + value_place, 1);
+    if (!is_one_block) cursor->value_place += listpack_strip_bytes(cursor->values + value_place, 1);
     return pair;
 }
 
@@ -235,7 +234,7 @@ static void read_pairs(struct hash_cursor *cursor, struct listpack_value *out, s
     struct listpack_value names[ELEMENT_BATCH];
     struct listpack_value values[ELEMENT_BATCH];
     cursor->name_place = listpack_read(cursor->names, cursor->name_place, names, count);
-    cursor->value_place += listpack_row_read(cursor->values + cursor->value_place, values, count);
+    cursor->value_place += listpack_strip_read(cursor->values + cursor->value_place, values, count);
     for (size_t i = 0; i < count; i++) {
         out[2 * i] = names[i];
         out[2 * i + 1] = values[i];

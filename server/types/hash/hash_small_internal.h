@@ -1,7 +1,7 @@
 /* Small hashes: those whose OBJECT ENCODING is listpack. The record points to a block.
  *
  *     HASH_LISTPACK   a listpack: name, value, name, value ...
- *     HASH_SHAPED     the address of a shape (hash_shape_internal.h), then a row of values (listpack.h)
+ *     HASH_SHAPED     the address of a shape (hash_shape_internal.h), then a strip of values (listpack.h)
  *
  * A shaped hash holds a reference to its shape. When it gains or loses a field it gets another
  * shape, or its names back. Both forms have the same entries, byte for byte.
