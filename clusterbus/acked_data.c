@@ -71,7 +71,7 @@ void lease_ask_voters(struct bus *bus) {
 
 /* A FAIL may come from old reports. Since that FAIL my answers have told the primary of it. */
 bool lease_may_rest_on_me(const struct bus *bus, const struct node *primary) {
-    if (bus->facts.acks_wanted == 0 || primary == bus->myself || failure_may_be_told(bus, primary))
+    if (bus->facts.acks_wanted == 0 || primary == bus->myself || failure_is_own_word(bus, primary))
         return false;
     uint64_t last_ms = primary->data_received_ms < primary->failed_ms ? primary->data_received_ms
                                                                       : primary->failed_ms;
@@ -90,10 +90,10 @@ static bool is_heir(const struct node *node, const struct node *primary) {
            (node->primary == primary || node_same_shard(node, primary));
 }
 
-/* Silence is no proof: the node may be with the primary, on the other side of a partition. */
-static bool has_ended(const struct node *node, uint64_t since_ms) {
-    return node->in_link == NULL && !node_is_reachable(node) &&
-           (node->refused_ms >= since_ms || node_is(node, BUS_NODE_NOADDR));
+/* Another node answers at its address. Silence and refused connections are no proof: the node may
+ * be with the primary, on the other side of a partition or a firewall. */
+static bool has_ended(const struct node *node) {
+    return node->in_link == NULL && node_is(node, BUS_NODE_NOADDR);
 }
 
 bool heirs_have_better(const struct bus *bus, const struct node *replica, struct position data) {
@@ -119,7 +119,7 @@ bool heirs_may_have_more(struct bus *bus, const struct node *rival, struct posit
     if (!protects_writes(bus)) return false;
     for (uint32_t i = 1; i < bus->node_count; i++) {
         struct node *node = bus->nodes[i];
-        if (node == rival || !is_heir(node, primary) || has_ended(node, since_ms)) continue;
+        if (node == rival || !is_heir(node, primary) || has_ended(node)) continue;
         bool has_answered = node->answered_ms >= since_ms;
         ahead += !has_answered || position_is_after(node->position, data);
         if (!has_answered) message_ping_if_idle(bus, node);

@@ -323,13 +323,13 @@ Test(heirs, a_replica_that_lacks_data_leaves_the_place_to_one_that_has_them) {
     fixture_end(&f);
 }
 
-Test(heirs, when_the_other_one_has_died_too_it_takes_over) {
+Test(heirs, a_replica_that_refuses_connections_may_still_have_more) {
     struct fixture f;
     start_with_less(&f, 1);
     fixture_die(&f, 'e');
-    for (uint64_t ms = 0; !fixture_sent(&f, '*', WIRE_VOTE_REQUEST, NULL); ms += BUS_TICK_MS) {
-        cr_assert_lt(ms, FIXTURE_NT * 8);
-        if (fixture_wait_for_request(&f, 0) == UINT64_MAX) fixture_refuse(&f, 'e');
+    for (uint64_t ms = 0; ms < FIXTURE_NT * 8; ms += BUS_TICK_MS) {
+        cr_assert_eq(fixture_wait_for_request(&f, 0), UINT64_MAX);
+        fixture_refuse(&f, 'e');
     }
     fixture_end(&f);
 }
@@ -401,10 +401,9 @@ Test(heirs, a_voter_refuses_a_replica_that_lacks_data_while_another_has_them) {
     struct fixture f;
     fixture_start(&f, voter);
     f.facts.acks_wanted = 1;
-    fixture_die(&f, 'b');
     fixture_pong_with_offset(&f, 'd', 50);
     fixture_say_fail(&f, 'c', 'b');
-    fixture_pong(&f, 'e');
+    fixture_live(&f, FIXTURE_NT + BUS_TICK_MS * 2, "b");
     cr_assert(!fixture_ask_for_vote(&f, 'e', 4, 0));
     cr_assert(fixture_ask_for_vote(&f, 'd', 5, 0));
     fixture_end(&f);
@@ -417,10 +416,10 @@ Test(heirs, a_voter_trusts_no_offset_from_before_the_failure) {
     f.facts.acks_wanted = 1;
     fixture_pong_with_offset(&f, 'd', 50);
     fixture_pong_with_offset(&f, 'e', 40);
-    fixture_die(&f, 'b');
     fixture_say_fail(&f, 'c', 'b');
+    fixture_live(&f, FIXTURE_NT + BUS_TICK_MS * 2, "be");
     cr_assert(!fixture_ask_for_vote(&f, 'd', 4, 0));
-    fixture_pong(&f, 'e');
+    fixture_live(&f, BUS_TICK_MS * 3, "b");
     cr_assert(fixture_ask_for_vote(&f, 'd', 5, 0));
     fixture_end(&f);
 }
@@ -466,13 +465,17 @@ Test(heirs, a_voter_remembers_that_a_silent_replica_had_more) {
     struct fixture f;
     fixture_start(&f, voter);
     f.facts.acks_wanted = 1;
-    fixture_die(&f, 'b');
     fixture_pong_with_offset(&f, 'd', 50);
     fixture_say_fail(&f, 'c', 'b');
     fixture_say_fail(&f, 'c', 'd');
+    fixture_live(&f, FIXTURE_NT + BUS_TICK_MS * 2, "bd");
     cr_assert(!fixture_ask_for_vote(&f, 'e', 4, 0));
     fixture_die(&f, 'd');
-    cr_assert(fixture_ask_for_vote(&f, 'e', 5, 0));
+    cr_assert(!fixture_ask_for_vote(&f, 'e', 5, 0), "a refused connection proves nothing");
+    struct node_id id = fixture_id('d');
+    fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_FORGET,
+                                             .node = bytes_of(id.text, NODE_ID_LENGTH)});
+    cr_assert(fixture_ask_for_vote(&f, 'e', 6, 0));
     fixture_end(&f);
 }
 

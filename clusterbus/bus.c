@@ -19,7 +19,6 @@ void bus_config_init(struct bus_config *config) {
         .migration_barrier = 1,
         .bootstrap_replicas = 1,
         .require_full_coverage = true,
-        .fast_failover = true,
         .allow_replica_migration = true,
     };
 }

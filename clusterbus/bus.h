@@ -91,7 +91,7 @@ struct bus_config {
     bool require_full_coverage;   /* true */
     bool allow_replica_migration; /* true */
     bool replica_no_failover;     /* false */
-    bool fast_failover;           /* true: a node that refuses connections has died. */
+    bool fast_failover;           /* false; true: a node that refuses connections has died. */
     bool allow_data_loss;         /* false: a node without its shard's data must not lead it. */
     char seeds[BUS_SEEDS_CAP];    /* host, host:port or host:port@bus-port, separated by blanks. */
     char announce_ip[BUS_IP_CAP];

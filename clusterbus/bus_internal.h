@@ -99,7 +99,6 @@ struct node {
     uint64_t trusted_ms;
     uint64_t pong_received_ms;
     uint64_t data_received_ms;
-    uint64_t refused_ms; /* When its address last refused a connection. */
     uint64_t failed_ms;
     /* Since when no answer of mine can let this failed primary confirm writes; 0: one still can. */
     uint64_t lease_over_ms;
@@ -596,8 +595,8 @@ bool failure_is_own_word(const struct bus *bus, const struct node *node);
 /* Whether the next answer of a failed node makes it well again. */
 bool failure_may_end(const struct bus *bus, const struct node *node);
 void failure_clear_if_possible(struct bus *bus, struct node *node);
-/* Its process has ended, as far as can be seen from here: it was well a moment ago, its links are
- * gone, and its machine says that nobody listens any more. */
+/* The node was well a moment ago, its links are gone, and its address refuses connections. Always
+ * false without cluster-fast-failover, and with min-replicas-to-ack. */
 bool failure_has_died(const struct bus *bus, const struct node *node);
 /* This node may tell the voters that the other one has failed: it has died, or says so. Silence is
  * no such proof: this node may have stood still itself, or have just started. */

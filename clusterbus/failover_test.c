@@ -186,7 +186,7 @@ Test(failover, of_shards_that_fail_together_one_asks_after_the_other) {
 /* Its links still stand, but it has said nothing for the node timeout. */
 Test(failover, nobody_waits_for_news_of_a_silence_that_all_have_heard) {
     struct fixture f;
-    fixture_start(&f, fixture_replica);
+    fixture_start_fast(&f, fixture_replica);
     fixture_hear_primary(&f);
     fixture_live(&f, FIXTURE_NT, "b");
     fixture_say_fail(&f, 'c', 'b');
@@ -250,7 +250,7 @@ Test(failover, a_failed_election_is_retried_no_sooner_than_four_timeouts_later) 
 /* When several shards fail together, the votes of an epoch may have gone to another one's replica. */
 Test(failover, votes_that_do_not_come_are_soon_asked_for_again_when_the_failure_is_evident) {
     struct fixture f;
-    fixture_start(&f, fixture_replica);
+    fixture_start_fast(&f, fixture_replica);
     fixture_hear_primary(&f);
     f.facts.repl_offset = 10;
     fixture_tick(&f);
@@ -274,7 +274,7 @@ Test(failover, votes_that_do_not_come_are_soon_asked_for_again_when_the_failure_
 static void win_without_a_slot(struct fixture *f) {
     struct wire_header header;
     uint8_t slots[BUS_SLOT_BYTES] = {0};
-    fixture_start(f, fixture_replica);
+    fixture_start_fast(f, fixture_replica);
     fixture_hear_primary(f);
     fixture_tick(f);
     for (uint16_t slot = 0; slot < 5460; slot++)
@@ -462,7 +462,7 @@ Test(failover, a_replica_follows_its_primary_to_another_address) {
 
 Test(failover, the_only_replica_of_a_dead_primary_stands_at_once) {
     struct fixture f;
-    fixture_start(&f, fixture_replica);
+    fixture_start_fast(&f, fixture_replica);
     fixture_hear_primary(&f);
     f.facts.repl_offset = 10;
     fixture_tick(&f);
@@ -477,7 +477,7 @@ Test(failover, the_only_replica_of_a_dead_primary_stands_at_once) {
 /* Clients were told that these writes are done. */
 Test(failover, a_replica_first_applies_what_its_dead_primary_had_sent) {
     struct fixture f;
-    fixture_start(&f, fixture_replica);
+    fixture_start_fast(&f, fixture_replica);
     fixture_hear_primary(&f);
     f.facts.repl_offset = 10;
     fixture_tick(&f);
@@ -496,7 +496,7 @@ Test(failover, a_replica_first_applies_what_its_dead_primary_had_sent) {
 
 Test(failover, a_replica_waits_for_the_end_of_its_dead_primarys_stream_for_the_node_timeout) {
     struct fixture f;
-    fixture_start(&f, fixture_replica);
+    fixture_start_fast(&f, fixture_replica);
     fixture_hear_primary(&f);
     fixture_tick(&f);
     fixture_die(&f, 'b');

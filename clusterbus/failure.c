@@ -22,10 +22,16 @@ uint32_t bus_quorum(const struct bus *bus) {
     return count_shards(bus) / 2 + 1;
 }
 
+/* A firewall may refuse connections for a node that is alive and serves clients. So a refusal counts
+ * only at the operator's request, and never while writes are confirmed as safe (adr/0066). */
+static bool trusts_refusals(const struct bus *bus) {
+    return bus->config.fast_failover && bus->facts.acks_wanted == 0;
+}
+
 /* The news of a death may come before this node has dialled, and the process may be back by then. */
 static bool has_just_closed(const struct bus *bus, const struct node *node) {
-    return !node_is_voting(bus, bus->myself) && bus->config.fast_failover &&
-           node->in_link == NULL && !node_is_reachable(node) &&
+    return !node_is_voting(bus, bus->myself) && trusts_refusals(bus) && node->in_link == NULL &&
+           !node_is_reachable(node) &&
            bus->now_ms - node->data_received_ms <= bus->config.node_timeout_ms;
 }
 
@@ -46,7 +52,7 @@ void failure_set(struct bus *bus, struct node *node) {
 }
 
 static bool is_gone(const struct bus *bus, const struct node *node) {
-    return node->is_refused && node->in_link == NULL && bus->config.fast_failover &&
+    return node->is_refused && node->in_link == NULL && trusts_refusals(bus) &&
            node->answered_ms != 0;
 }
 

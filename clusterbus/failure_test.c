@@ -70,7 +70,7 @@ Test(failure, any_packet_of_the_peer_postpones_suspicion) {
  * not heard yet how much data the replica has. */
 Test(failure, a_silence_costs_the_node_timeout_and_little_more) {
     struct fixture f;
-    fixture_start(&f, fixture_three_primaries);
+    fixture_start_fast(&f, fixture_three_primaries);
     f.config.node_timeout_ms = 15000;
     bus_step(f.bus, &(struct bus_input){.type = BUS_INPUT_CONFIG, .config = &f.config}, f.now,
              &f.rng, &f.effects);
@@ -277,7 +277,7 @@ Test(failure, who_cannot_be_replaced_has_no_doubts) {
 
 Test(failure, who_refuses_connections_is_suspected_at_once_and_the_voters_hear_of_it) {
     struct fixture f;
-    fixture_start(&f, fixture_three_primaries);
+    fixture_start_fast(&f, fixture_three_primaries);
     fixture_pong_with_offset(&f, 'e', 10);
     fixture_die(&f, 'b');
     cr_assert(has_flag(&f, 'b', BUS_NODE_SUSPECTED));
@@ -299,7 +299,7 @@ Test(failure, the_voters_hear_of_several_deaths_in_one_message) {
                                      "slave " C40
                                      " 0 0 3 connected") "vars currentEpoch 4 lastVoteEpoch 0\n";
     struct fixture f;
-    fixture_start(&f, many);
+    fixture_start_fast(&f, many);
     fixture_pong_with_offset(&f, 'e', 10);
     fixture_pong_with_offset(&f, 'f', 10);
     fixture_cut(&f, 'b');
@@ -319,7 +319,7 @@ Test(failure, the_voters_hear_of_several_deaths_in_one_message) {
 
 Test(failure, nobody_is_suspected_for_a_refusal_who_has_no_heir) {
     struct fixture f;
-    fixture_start(&f, fixture_three_primaries);
+    fixture_start_fast(&f, fixture_three_primaries);
     fixture_die(&f, 'c');
     cr_assert(!has_flag(&f, 'c', BUS_NODE_SUSPECTED));
     fixture_die(&f, 'b');
@@ -332,7 +332,7 @@ Test(failure, a_refusal_proves_nothing_while_the_node_talks_or_was_never_heard) 
     struct bus_node_view view;
     struct wire_header header;
     struct bytes none = {NULL, 0};
-    fixture_start(&f, fixture_three_primaries);
+    fixture_start_fast(&f, fixture_three_primaries);
     fixture_pong_with_offset(&f, 'e', 10);
     fixture_header(&f, 'b', WIRE_PING, &header);
     fixture_say(&f, fixture_accept(&f), &header, none);
@@ -350,21 +350,32 @@ Test(failure, a_refusal_proves_nothing_while_the_node_talks_or_was_never_heard) 
     fixture_end(&f);
 }
 
-Test(failure, an_operator_may_give_the_dead_time_to_come_back) {
+Test(failure, by_default_a_refusal_is_only_silence) {
     struct fixture f;
     fixture_start(&f, fixture_three_primaries);
     fixture_pong_with_offset(&f, 'e', 10);
-    f.config.fast_failover = false;
-    bus_step(f.bus, &(struct bus_input){.type = BUS_INPUT_CONFIG, .config = &f.config}, f.now,
-             &f.rng, &f.effects);
     fixture_die(&f, 'b');
     cr_assert(!has_flag(&f, 'b', BUS_NODE_SUSPECTED));
+    fixture_die(&f, 'c');
+    cr_assert(bus_is_ok(f.bus));
+    fixture_end(&f);
+}
+
+Test(failure, with_confirmed_writes_a_refusal_is_only_silence) {
+    struct fixture f;
+    fixture_start_fast(&f, fixture_three_primaries);
+    f.facts.acks_wanted = 1;
+    fixture_pong_with_offset(&f, 'e', 10);
+    fixture_die(&f, 'b');
+    cr_assert(!has_flag(&f, 'b', BUS_NODE_SUSPECTED));
+    fixture_say_fail(&f, 'c', 'b');
+    cr_assert(!fixture_ask_for_vote(&f, 'e', 4, 0), "b may still have a lease");
     fixture_end(&f);
 }
 
 Test(failure, who_comes_back_before_a_replica_has_won_is_well_again_soon) {
     struct fixture f;
-    fixture_start(&f, fixture_three_primaries);
+    fixture_start_fast(&f, fixture_three_primaries);
     fixture_pong_with_offset(&f, 'e', 10);
     fixture_die(&f, 'b');
     fixture_say_fail(&f, 'c', 'b');
@@ -378,7 +389,7 @@ Test(failure, who_comes_back_before_a_replica_has_won_is_well_again_soon) {
 
 Test(failure, who_is_back_is_asked_as_soon_as_its_answer_counts) {
     struct fixture f;
-    fixture_start(&f, fixture_three_primaries);
+    fixture_start_fast(&f, fixture_three_primaries);
     fixture_pong_with_offset(&f, 'e', 10);
     fixture_die(&f, 'b');
     fixture_say_fail(&f, 'c', 'b');
@@ -392,7 +403,7 @@ Test(failure, who_is_back_is_asked_as_soon_as_its_answer_counts) {
 /* Somebody between the nodes refuses for them: the others see the same of me, and replace me. */
 Test(failure, a_primary_that_is_cut_off_by_refusals_stops_at_once) {
     struct fixture f;
-    fixture_start(&f, fixture_three_primaries);
+    fixture_start_fast(&f, fixture_three_primaries);
     fixture_die(&f, 'b');
     cr_assert(bus_is_ok(f.bus));
     fixture_die(&f, 'c');
@@ -418,7 +429,7 @@ static void refuse_dials(struct fixture *f) {
 /* The others were last heard a while before the refusals. */
 Test(failure, a_primary_that_is_cut_off_by_refusals_does_not_serve_again) {
     struct fixture f;
-    fixture_start(&f, fixture_three_primaries);
+    fixture_start_fast(&f, fixture_three_primaries);
     f.config.node_timeout_ms = 15000;
     bus_step(f.bus, &(struct bus_input){.type = BUS_INPUT_CONFIG, .config = &f.config}, f.now,
              &f.rng, &f.effects);

@@ -96,6 +96,13 @@ void fixture_start(struct fixture *fixture, const char *nodes_conf) {
     fixture_live(fixture, 4000, "");
 }
 
+void fixture_start_fast(struct fixture *fixture, const char *nodes_conf) {
+    fixture_start_fresh(fixture, nodes_conf);
+    fixture->config.fast_failover = true;
+    step(fixture, &(struct bus_input){.type = BUS_INPUT_CONFIG, .config = &fixture->config});
+    fixture_live(fixture, 4000, "");
+}
+
 void fixture_end(struct fixture *fixture) {
     bus_destroy(fixture->bus);
     bus_effects_deinit(&fixture->effects);
@@ -252,8 +259,11 @@ void fixture_hear_primary(struct fixture *fixture) {
 
 uint64_t fixture_wait_for_request(struct fixture *fixture, uint64_t limit_ms) {
     for (uint64_t ms = 0; ms <= limit_ms; ms += BUS_TICK_MS) {
-        fixture_pong(fixture, 'c');
-        fixture_pong(fixture, 'd');
+        /* An election that is due begins in any step, not only in a tick. */
+        for (char voter = 'c'; voter <= 'd'; voter++) {
+            fixture_pong(fixture, voter);
+            if (fixture_sent(fixture, '*', WIRE_VOTE_REQUEST, NULL)) return ms;
+        }
         fixture_tick(fixture);
         if (fixture_sent(fixture, '*', WIRE_VOTE_REQUEST, NULL)) return ms + BUS_TICK_MS;
     }

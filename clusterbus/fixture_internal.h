@@ -40,6 +40,8 @@ void fixture_start(struct fixture *fixture, const char *nodes_conf);
 void fixture_start_fresh(struct fixture *fixture, const char *nodes_conf);
 /* The same, before the first tick. */
 void fixture_start_silent(struct fixture *fixture, const char *nodes_conf);
+/* fixture_start, with cluster-fast-failover. */
+void fixture_start_fast(struct fixture *fixture, const char *nodes_conf);
 void fixture_end(struct fixture *fixture);
 
 /* Each gives the bus one input. The effects are in fixture->effects. */

@@ -124,7 +124,6 @@ void link_end(struct bus *bus, struct link *link, bool is_told) {
 void link_closed(struct bus *bus, struct link *link, bool is_refused) {
     struct node *node = link->node;
     if (link->is_outbound) node->is_refused = is_refused;
-    if (link->is_outbound && is_refused) node->refused_ms = bus->now_ms;
     /* Nobody is there yet. It is tried again, but the operator need not wait. */
     if (link->is_outbound && node_is(node, BUS_NODE_HANDSHAKE)) handshake_tell(bus, node, BUS_OK);
     link_end(bus, link, true);

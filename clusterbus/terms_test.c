@@ -141,7 +141,12 @@ Test(terms, with_confirmed_writes_a_dump_is_not_served_while_a_replica_is_silent
     cr_assert(bus_awaits_successor(f.bus));
     fixture_die(&f, 'd');
     fixture_tick(&f);
-    cr_assert(!bus_awaits_successor(f.bus), "its process has ended");
+    cr_assert(bus_awaits_successor(f.bus), "a refused connection proves nothing");
+    struct node_id id = fixture_id('d');
+    fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_FORGET,
+                                             .node = bytes_of(id.text, NODE_ID_LENGTH)});
+    fixture_tick(&f);
+    cr_assert(!bus_awaits_successor(f.bus));
     fixture_end(&f);
 }
 

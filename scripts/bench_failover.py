@@ -1,9 +1,10 @@
 #!/usr/bin/python3
-"""usage: scripts/bench_failover.py [--rounds N] [--timeout MS] [--server PATH]... [--frozen | --half PRIMARIES | --idle NODES]
+"""usage: scripts/bench_failover.py [--rounds N] [--timeout MS] [--fast] [--server PATH]... [--frozen | --half PRIMARIES | --idle NODES]
 
 How long a shard of a cluster takes no writes when its primary fails: from kill -9 until its replica has taken a write.
 Each round has a new cluster of three primaries with a replica each, and the node timeout MS.
 
+  --fast             Dunlin has cluster-fast-failover yes.
   --frozen           The primary is stopped (SIGSTOP) instead of killed. What is printed is the time beyond the node timeout.
   --half PRIMARIES   Half of so many primaries are killed at once: the time until all slots take writes again.
   --idle NODES       No failure: the CPU time of a node in such a cluster, half of them replicas, in percent of a core.
@@ -21,7 +22,7 @@ import time
 
 sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', 'tests', 'system')]
 
-from harness import DUNLIN_SERVER, Lab, Ports  # noqa: E402
+from harness import DUNLIN_SERVER, Lab, Ports, is_stand_in  # noqa: E402
 from resp import Closed, ReplyError  # noqa: E402
 from test_failover import keys_on  # noqa: E402
 
@@ -37,10 +38,15 @@ def takes(replica, key):
         return False
 
 
+def settings(options, server):
+    fast = {'cluster-fast-failover': 'yes'} if options.fast and not is_stand_in(server) else {}
+    return {'cluster-node-timeout': options.timeout, **fast}
+
+
 def time_without_writes(lab, options, server):
     """Of the slowest of the shards whose primaries fail at the same moment."""
     count = options.half or 3
-    cluster = lab.cluster(count, 1, {'cluster-node-timeout': options.timeout}, binary=server)
+    cluster = lab.cluster(count, 1, settings(options, server), binary=server)
     primaries = cluster.primaries()
     victims = primaries[:count // 2]
     waiting = []
@@ -74,7 +80,7 @@ def cpu_seconds(node):
 
 def idle_percents(lab, options, servers):
     """For each server the mean over its nodes, while nobody uses the cluster."""
-    clusters = [lab.cluster(options.idle // 2, 1, {'cluster-node-timeout': options.timeout}, binary=server, workers=None)
+    clusters = [lab.cluster(options.idle // 2, 1, settings(options, server), binary=server, workers=None)
                 for server in servers]
     time.sleep(SETTLE_S)
     before = [sum(map(cpu_seconds, cluster.nodes)) for cluster in clusters]
@@ -96,6 +102,7 @@ def main():
     arguments.add_argument('--rounds', type=int, default=9)
     arguments.add_argument('--timeout', type=int, default=15000, metavar='MS', help='cluster-node-timeout')
     arguments.add_argument('--server', action='append', default=[], metavar='PATH')
+    arguments.add_argument('--fast', action='store_true')
     what = arguments.add_mutually_exclusive_group()
     what.add_argument('--frozen', action='store_true')
     what.add_argument('--half', type=int, default=0, metavar='PRIMARIES')

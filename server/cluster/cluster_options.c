@@ -206,10 +206,12 @@ const struct option cluster_option_rows[] = {
     {
         .name = "cluster-fast-failover",
         .field = OPTION_BOOL(struct cluster_options, fast_failover),
-        .range = {.initial = 1},
         .live = true,
-        .doc = "If the process of a primary has ended, replace it at once. With `no` it has the "
-               "node timeout to restart, as a node that does not answer.",
+        .doc = "With `yes`, a primary whose address refuses connections is replaced at once, not "
+               "after the node timeout. This risks losing writes: a firewall or a proxy may refuse "
+               "connections for a primary that still serves clients, and a primary that only "
+               "restarts is replaced by a replica that may lack its last writes. With "
+               "min-replicas-to-ack, refusals never count, and `yes` only notices silence sooner.",
     },
     {
         .name = "cluster-allow-data-loss",

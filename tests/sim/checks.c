@@ -197,7 +197,7 @@ void sim_check_promotion(struct sim *sim, uint32_t node) {
         sim_fail(sim, "node %u took shard %u over while its data were incomplete", node, shard);
     uint64_t factor = sim->config.replica_validity_factor;
     bool was_ordered = machine->ordered_ms != 0 && sim->now_ms - machine->ordered_ms <= ORDER_MS;
-    if (!was_ordered) check_lease(sim, node);
+    if (!was_ordered && !sim->options.confirms_nothing) check_lease(sim, node);
     if (!was_ordered) check_confirmed(sim, node, "took over");
     if (factor == 0 || was_ordered) return;
     const struct machine *leader = &sim->machines[machine->leader];

@@ -320,9 +320,16 @@ void sim_lose_primaries(struct sim *sim) {
     for (uint32_t i = 0; i < 3; i++) {
         const bool is_taken[SIM_NODES_MAX] = {false};
         uint32_t primary = primary_of(sim, shard);
-        if (primary == SIM_NODES_MAX || replica_of_shard(sim, shard, is_taken) == SIM_NODES_MAX)
-            break;
+        uint32_t replica = replica_of_shard(sim, shard, is_taken);
+        if (primary == SIM_NODES_MAX || replica == SIM_NODES_MAX) break;
         sim_crash(sim, primary);
+        /* A node that crashed earlier may have confirmed writes, for all that the others know. */
+        if (i > 0 && !sim->options.confirms_nothing) {
+            if (!sim_run(sim, sim->config.node_timeout_ms * 3)) return;
+            sim_trace(sim, replica, "operator: FAILOVER FORCE");
+            sim->machines[replica].ordered_ms = sim->now_ms;
+            sim_command(sim, replica, (struct bus_command){.type = BUS_COMMAND_FAILOVER_FORCE});
+        }
         if (!wait_for_other_primary(sim, shard, primary))
             sim_fail(sim, "nobody took shard %u over from node %u", shard, primary);
         if (!sim_run(sim, 10000)) return;

@@ -26,7 +26,7 @@ struct message {
 struct scenario {
     const char *path;
     unsigned line;
-    bool prints_trace;
+    struct sim_options options; /* As far as they are known before the cluster is created. */
     struct sim *sim;
     struct message *messages;
     size_t message_count;
@@ -270,11 +270,10 @@ static bool create(struct scenario *scenario, const struct match *match) {
     if (match->numbers[0] > SIM_NODES_MAX || match->numbers[1] == 0 ||
         match->numbers[1] > match->numbers[0])
         return false;
-    scenario->sim = sim_create(&(struct sim_options){.seed = SEED,
-                                                     .node_count = (uint32_t)match->numbers[0],
-                                                     .primary_count = (uint32_t)match->numbers[1],
-                                                     .node_timeout_ms = match->numbers[2],
-                                                     .prints_trace = scenario->prints_trace});
+    scenario->options.node_count = (uint32_t)match->numbers[0];
+    scenario->options.primary_count = (uint32_t)match->numbers[1];
+    scenario->options.node_timeout_ms = match->numbers[2];
+    scenario->sim = sim_create(&scenario->options);
     sim_observe(scenario->sim, note_message, scenario);
     for (uint64_t ms = 0; ms < START_MS; ms += 100) {
         if (sim_views_agree(scenario->sim) && replicas_are_in_sync(scenario->sim)) return true;
@@ -286,14 +285,12 @@ static bool create(struct scenario *scenario, const struct match *match) {
 /* Nobody tells them anything. */
 static bool create_alone(struct scenario *scenario, const struct match *match) {
     if (match->numbers[0] > SIM_NODES_MAX || match->numbers[1] < 2) return false;
-    scenario->sim =
-        sim_create(&(struct sim_options){.seed = SEED,
-                                         .node_count = (uint32_t)match->numbers[0],
-                                         .primary_count = (uint32_t)match->numbers[1] / 2,
-                                         .node_timeout_ms = match->numbers[2],
-                                         .has_seeds = true,
-                                         .bootstrap_expect = (uint32_t)match->numbers[1],
-                                         .prints_trace = scenario->prints_trace});
+    scenario->options.node_count = (uint32_t)match->numbers[0];
+    scenario->options.primary_count = (uint32_t)match->numbers[1] / 2;
+    scenario->options.node_timeout_ms = match->numbers[2];
+    scenario->options.has_seeds = true;
+    scenario->options.bootstrap_expect = (uint32_t)match->numbers[1];
+    scenario->sim = sim_create(&scenario->options);
     sim_observe(scenario->sim, note_message, scenario);
     return true;
 }
@@ -415,10 +412,23 @@ static bool parse_prompt(struct bytes word, uint32_t *out_node) {
            parse_node(bytes_of(word.data, word.len - 1), out_node);
 }
 
+/* The option that this statement turns on; NULL: it is another statement. */
+static bool *option_of(struct sim_options *options, struct bytes statement) {
+    if (bytes_equal_text(statement, "cluster-fast-failover yes")) return &options->fast_failover;
+    if (bytes_equal_text(statement, "min-replicas-to-ack 0")) return &options->confirms_nothing;
+    if (bytes_equal_text(statement, "partitions reject")) return &options->partitions_reject;
+    return NULL;
+}
+
 static bool run_statement(struct scenario *scenario, const struct words *words,
                           struct bytes statement) {
     struct match match;
     uint32_t node;
+    bool *option = scenario->sim == NULL ? option_of(&scenario->options, statement) : NULL;
+    if (option != NULL) {
+        *option = true;
+        return true;
+    }
     for (size_t i = 0; i < ARRAY_COUNT(actions); i++) {
         if (!matches(actions[i].pattern, words, 0, &match)) continue;
         bool creates = actions[i].run == create || actions[i].run == create_alone;
@@ -465,7 +475,8 @@ static bool run_line(struct scenario *scenario, const char *line) {
 }
 
 bool scenario_run(const char *path, bool prints_trace) {
-    struct scenario scenario = {.path = path, .prints_trace = prints_trace};
+    struct scenario scenario = {.path = path,
+                                .options = {.seed = SEED, .prints_trace = prints_trace}};
     FILE *file = fopen(path, "r");
     if (file == NULL) {
         perror(path);

@@ -7,6 +7,11 @@
  *   cluster of 6 nodes, 3 primaries, node timeout 2s    The first statement,
  *   7 new nodes, 6 expected, node timeout 2s            or this: nobody tells them anything.
  *
+ * Options, which precede that statement:
+ *   cluster-fast-failover yes
+ *   min-replicas-to-ack 0          Otherwise it is 1.
+ *   partitions reject              `cut off` refuses and resets connections, like a firewall.
+ *
  * What happens:
  *   crash n0                       The process dies.
  *   restart n0                     From what its disk kept.

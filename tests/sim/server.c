@@ -55,7 +55,6 @@ void server_read_facts(const struct server *server, struct bus_facts *out) {
         .data_are_incomplete = server->is_incomplete,
         .is_dump_foreign = server->is_dump_foreign,
         .awaits_proof_mono_ms = server->awaits_proof ? server->connected_mono_ms : 0,
-        .acks_wanted = 1,
     };
 }
 

@@ -99,6 +99,10 @@ bool sim_reaches(const struct sim *sim, uint32_t a, uint32_t b) {
     return sim->machines[a].island == sim->machines[b].island;
 }
 
+static bool is_rejected(const struct sim *sim, uint32_t a, uint32_t b) {
+    return sim->options.partitions_reject && !sim_reaches(sim, a, b);
+}
+
 /* ---- Machines ---- */
 
 uint32_t sim_shard_of_slot(const struct sim *sim, uint16_t slot) {
@@ -166,6 +170,7 @@ static enum bus_result step(struct sim *sim, uint32_t node, const struct bus_inp
     sim->counts.steps++;
     struct bus_facts facts;
     server_read_facts(&machine->server, &facts);
+    facts.acks_wanted = sim->options.confirms_nothing ? 0 : 1;
     bus_set_facts(machine->bus, &facts);
     enum bus_result result =
         bus_step(machine->bus, input, sim_now_of(sim, node), &machine->rng, &machine->effects);
@@ -349,7 +354,8 @@ static void dial(struct sim *sim, uint32_t node, const struct bus_effect *effect
                                                 .lives = {machine->life, 0},
                                                 .links = {effect->link, sim->conn_count + 1},
                                                 .is_open = {true, false}};
-    bool is_refused = peer != NOBODY && sim->machines[peer].bus == NULL;
+    bool is_refused =
+        peer != NOBODY && (sim->machines[peer].bus == NULL || is_rejected(sim, node, peer));
     uint64_t wait_ms =
         is_refused || (peer != NOBODY && sim_reaches(sim, node, peer)) ? delay_ms(sim) * 2 : 1000;
     sim_add_event(sim, (struct event){.at_ms = sim->now_ms + wait_ms,
@@ -447,7 +453,8 @@ static void run_effects(struct sim *sim, uint32_t node) {
 static void confirm(struct sim *sim, uint32_t node) {
     struct server *server = &sim->machines[node].server;
     const struct machine *primary = &sim->machines[server->primary];
-    if (server->is_linked && !primary->server.replicates && bus_is_ok(primary->bus) &&
+    if (!sim->options.confirms_nothing && server->is_linked && !primary->server.replicates &&
+        bus_is_ok(primary->bus) &&
         sim_now_of(sim, server->primary).mono_ms < bus_lease_end_mono_ms(primary->bus) &&
         server->stream_number <= bus_acknowledged_stream(sim->machines[node].bus))
         server->confirmed = server->memory;
@@ -502,8 +509,8 @@ static void on_dialled(struct sim *sim, const struct event *event) {
     if (!conn->is_open[0]) return;
     if (peer == NULL || peer->bus == NULL || !sim_reaches(sim, conn->ends[0], conn->ends[1])) {
         conn->is_open[0] = false;
-        bool is_refused =
-            peer != NULL && peer->bus == NULL && sim_reaches(sim, conn->ends[0], conn->ends[1]);
+        bool is_refused = peer != NULL && (sim->options.partitions_reject ||
+                                           sim_reaches(sim, conn->ends[0], conn->ends[1]));
         step(sim, event->node,
              &(struct bus_input){
                  .type = BUS_INPUT_LINK_CLOSED, .link = conn->links[0], .is_refused = is_refused});
@@ -525,6 +532,14 @@ static void on_dialled(struct sim *sim, const struct event *event) {
 static void on_deliver(struct sim *sim, const struct event *event) {
     const struct conn *conn = &sim->conns[event->conn / 2];
     int end = (int)(event->conn % 2);
+    if (conn->is_open[end] && is_rejected(sim, conn->ends[0], conn->ends[1])) {
+        for (uint32_t each = 0; each < 2; each++)
+            sim_add_event(sim, (struct event){.at_ms = sim->now_ms + delay_ms(sim),
+                                              .type = EVENT_CLOSED,
+                                              .node = conn->ends[each],
+                                              .life = conn->lives[each],
+                                              .conn = event->conn / 2 * 2 + each});
+    }
     if (!conn->is_open[end] || !sim_reaches(sim, conn->ends[0], conn->ends[1])) return;
     struct bus_input input = {.type = BUS_INPUT_PACKET,
                               .link = conn->links[end],
@@ -735,6 +750,7 @@ struct sim *sim_create(const struct sim_options *options) {
     bus_config_init(&sim->config);
     sim->config.node_timeout_ms = options->node_timeout_ms;
     if (options->data_never_too_old) sim->config.replica_validity_factor = 0;
+    sim->config.fast_failover = options->fast_failover;
     sim->config.allow_replica_migration = !options->replicas_stay;
     memcpy(sim->config.announce_ip, "127.0.0.1", sizeof("127.0.0.1"));
 

@@ -22,6 +22,9 @@ struct sim_options {
     uint64_t node_timeout_ms;
     bool data_never_too_old; /* cluster-replica-validity-factor 0 */
     bool replicas_stay;      /* cluster-allow-replica-migration no */
+    bool fast_failover;      /* cluster-fast-failover yes */
+    bool confirms_nothing;   /* min-replicas-to-ack 0; otherwise 1 */
+    bool partitions_reject;  /* A partition refuses and resets connections, like a firewall. */
     bool has_seeds;          /* A name has the addresses of all. */
     bool has_log;            /* A restart loses no write. */
     /* Among the faults are no orders of the operator that may cost writes. */

@@ -57,12 +57,20 @@ static void add_counts(struct sim_counts *total, const struct sim *sim) {
     total->votes += counts.votes;
 }
 
+/* Half of the seeds; the period shares no factor with those of the other options. */
+static bool is_fast(uint64_t seed) {
+    return seed % 11 % 2 == 1;
+}
+
 /* Minutes with faults, then none until all nodes agree. */
 static bool run_seed(uint64_t seed, bool prints_trace, struct sim_counts *total) {
     struct sim_options options = {.seed = seed,
                                   .node_count = 7,
                                   .primary_count = 3,
                                   .node_timeout_ms = 1000 + seed % 5 * 1000,
+                                  .confirms_nothing = seed % 13 < 3,
+                                  .partitions_reject = seed % 7 < 3,
+                                  .fast_failover = is_fast(seed),
                                   .prints_trace = prints_trace};
     struct sim *sim = sim_create(&options);
     bool is_fine = sim_run(sim, SECONDS(20));
@@ -120,8 +128,10 @@ static bool run_year(uint64_t seed, const struct deed *only, bool prints_trace,
                                   .primary_count = 3,
                                   .node_timeout_ms = timeouts_ms[seed % 4],
                                   .data_never_too_old = seed % 3 == 0,
+                                  .confirms_nothing = seed % 13 < 3,
                                   .replicas_stay = seed % 5 == 0,
                                   .has_seeds = true,
+                                  .fast_failover = is_fast(seed),
                                   .prints_trace = prints_trace};
     struct rng rng;
     rng_seed(&rng, seed);
@@ -147,6 +157,7 @@ static bool run_bootstrap(uint64_t seed, bool prints_trace, struct sim_counts *t
                                   .node_timeout_ms = 1000 + seed % 3 * 2000,
                                   .has_seeds = true,
                                   .bootstrap_expect = 6,
+                                  .fast_failover = is_fast(seed),
                                   .prints_trace = prints_trace};
     struct rng rng;
     rng_seed(&rng, seed);
@@ -181,6 +192,7 @@ static bool run_neighbours(uint64_t seed, bool prints_trace, struct sim_counts *
                                   .cluster_count = 2,
                                   .node_timeout_ms = 1000 + seed % 3 * 2000,
                                   .has_seeds = true,
+                                  .fast_failover = is_fast(seed),
                                   .prints_trace = prints_trace};
     struct sim *sim = sim_create(&options);
     bool is_fine = sim_run_until_views_agree(sim, MINUTES(2)) && sim_run(sim, SECONDS(10));
@@ -208,6 +220,7 @@ static bool run_large(uint64_t seed, bool prints_trace) {
                                   .node_count = 200,
                                   .primary_count = 100,
                                   .node_timeout_ms = 15000,
+                                  .fast_failover = is_fast(seed),
                                   .prints_trace = prints_trace};
     struct sim *sim = sim_create(&options);
     bool is_fine = sim_run_until_views_agree(sim, MINUTES(5));
@@ -233,6 +246,7 @@ static bool run_moves(uint64_t seed, bool prints_trace, struct sim_counts *total
                                   .node_timeout_ms = 1000 + seed % 5 * 1000,
                                   .has_log = true,
                                   .has_careful_operator = true,
+                                  .fast_failover = is_fast(seed),
                                   .prints_trace = prints_trace};
     struct sim *sim = sim_create(&options);
     bool is_fine = sim_run_until_views_agree(sim, MINUTES(2)) && sim_run(sim, SECONDS(10));

@@ -213,7 +213,7 @@ def test_a_primary_that_stood_still_serves_again_when_it_was_not_replaced(lab):
 
 def test_a_replica_applies_all_that_its_dead_primary_has_sent_before_it_takes_over(lab):
     """It knows of the death within milliseconds, while writes that clients were answered for still wait in its socket."""
-    cluster = lab.cluster(primaries=3, replicas=1, options={'cluster-node-timeout': 40000})
+    cluster = lab.cluster(primaries=3, replicas=1, options={'cluster-node-timeout': 40000, 'cluster-fast-failover': 'yes'})
     old = cluster.primaries()[0]
     new = cluster.replica_of(old)
     tag = '{%s}' % keys_on(cluster, old, 1)[0]

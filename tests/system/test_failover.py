@@ -174,7 +174,7 @@ def wait_until_offsets_are_known(cluster, timeout=30):
 @pytest.mark.parametrize('dead', [1, 2])
 def test_a_process_that_has_ended_is_replaced_at_once(lab, dead):
     """Long before the node timeout, which is for those that are silent."""
-    cluster = lab.cluster(5, 1, {'cluster-node-timeout': 30000})
+    cluster = lab.cluster(5, 1, {'cluster-node-timeout': 30000, 'cluster-fast-failover': 'yes'})
     primaries = cluster.primaries()[:dead]
     heirs = [cluster.replica_of(primary) for primary in primaries]
     for primary, heir in zip(primaries, heirs):
@@ -194,10 +194,11 @@ def test_a_process_that_has_ended_is_replaced_at_once(lab, dead):
 
 
 def test_an_operator_may_restart_a_primary_in_place(lab):
-    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 30000, 'cluster-fast-failover': 'no', 'appendonly': 'yes'})
+    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 30000, 'appendonly': 'yes'})
     primary = cluster.primaries()[0]
     wait_until_offsets_are_known(cluster)
     primary.kill()
+    time.sleep(1)  # As a service manager waits. Its address refuses connections meanwhile.
     primary.start()
     cluster.wait_ok()
     assert primary in cluster.primaries()
