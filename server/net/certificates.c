@@ -83,18 +83,21 @@ static struct tls_settings connecting_settings(const struct tls_options *options
 
 static bool create_contexts(const struct tls_options *options, struct tls_context **out,
                             char *error, size_t cap) {
+    // Nodes check no names, so only a CA of their own tells them from strangers.
+    bool has_ca = options->ca_file[0] != '\0' || options->ca_folder[0] != '\0';
+    if (!has_ca && (options->encrypts_cluster || options->encrypts_replication)) {
+        snprintf(error, cap, "%s needs a CA: tls-ca-cert-file or tls-ca-cert-dir",
+                 options->encrypts_cluster ? "tls-cluster" : "tls-replication");
+        return false;
+    }
     struct tls_settings settings =
         server_settings(options, (enum tls_peer_check)options->auth_clients);
     out[CERTIFICATES_FOR_CLIENTS] = tls_context_create_server(&settings, error, cap);
     if (out[CERTIFICATES_FOR_CLIENTS] == NULL) return false;
-    // Without a CA no peer can be verified, which is allowed only if clients need no certificate.
-    if (options->ca_file[0] != '\0' || options->ca_folder[0] != '\0') {
+    if (has_ca) {
         settings.peer_check = TLS_PEER_REQUIRED;
         out[CERTIFICATES_FOR_NODES] = tls_context_create_server(&settings, error, cap);
         if (out[CERTIFICATES_FOR_NODES] == NULL) return false;
-    } else if (options->encrypts_cluster) {
-        snprintf(error, cap, "tls-cluster needs a CA: tls-ca-cert-file or tls-ca-cert-dir");
-        return false;
     }
     settings = connecting_settings(options);
     out[CERTIFICATES_FOR_CONNECTING] = tls_context_create_client(&settings, error, cap);

@@ -107,13 +107,14 @@ const struct option tls_option_rows[] = {
         .name = "tls-replication",
         .field = OPTION_BOOL(struct network_options, tls.encrypts_replication),
         .live = true,
-        .doc = "Encrypt the connection to the primary.",
+        .doc = "Encrypt the connection to the primary, and those of a sentinel. Needs a CA.",
     },
     {
         .name = "tls-cluster",
         .field = OPTION_BOOL(struct network_options, tls.encrypts_cluster),
         .live = true,
-        .doc = "Encrypt the cluster bus, and what MIGRATE sends. All nodes must agree.",
+        .doc = "Encrypt the cluster bus, and what MIGRATE sends. All nodes must agree. "
+               "Needs a CA.",
     },
     {
         .name = "tls-protocols",

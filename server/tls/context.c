@@ -241,7 +241,8 @@ static bool apply_client(struct builder *builder) {
     const struct tls_settings *settings = builder->settings;
     if (!apply_common(builder)) return false;
     if (settings->peer_check == TLS_PEER_UNCHECKED) return true;
-    if (!is_given(settings->ca_file) && !is_given(settings->ca_folder))
+    if (settings->trusts_system_cas && !is_given(settings->ca_file) &&
+        !is_given(settings->ca_folder))
         SSL_CTX_set_default_verify_paths(builder->context->ssl);
     SSL_CTX_set_verify(builder->context->ssl, SSL_VERIFY_PEER, NULL);
     return true;

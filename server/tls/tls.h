@@ -30,6 +30,7 @@ struct tls_settings {
     const char *key_passphrase;   /* Nobody is ever asked for one on a terminal. */
     const char *ca_file;
     const char *ca_folder;     /* Made by `openssl rehash`. */
+    bool trusts_system_cas;    /* Clients: when neither of the two is given. */
     const char *protocols;     /* "TLSv1.2 TLSv1.3", which is also the default. */
     const char *ciphers;       /* Up to TLS 1.2 */
     const char *cipher_suites; /* TLS 1.3 */
@@ -47,7 +48,7 @@ struct tls_context;
 
 /* Reads the files, some hundred microseconds. NULL: `error` (cap bytes) names the file or the
  * setting, and the reason. A server that checks clients needs a CA file or folder of its own. A
- * client that has neither trusts the CAs of the system. */
+ * client that has neither trusts nobody, unless it asks for the CAs of the system. */
 struct tls_context *tls_context_create_server(const struct tls_settings *settings, char *error,
                                               size_t cap);
 struct tls_context *tls_context_create_client(const struct tls_settings *settings, char *error,

@@ -13,7 +13,7 @@ import redis
 
 import tls_files
 from harness import NODE_TIMEOUT_MS, REDIS_CLI, REDIS_SERVER, Cluster, is_stand_in, wait_for
-from resp import Closed, Connection
+from resp import Closed, Connection, ReplyError
 
 pytestmark = pytest.mark.skipif(is_stand_in(), reason='promises of Dunlin')
 
@@ -419,3 +419,29 @@ def test_a_crowd_at_the_door_holds_up_nobody_inside(lab):
             assert inside.call('PING') == b'PONG'
             slowest = max(slowest, time.monotonic() - began)
     assert slowest < 1.0
+
+
+# -- links to other servers need a CA --
+
+def options_without_ca(**more):
+    return {'tls-cert-file': tls_files.path('server.crt'), 'tls-key-file': tls_files.path('server.key'),
+            'tls-ca-cert-file': '""', 'tls-auth-clients': 'no', 'tls-replication': 'no', 'tls-cluster': 'no', **more}
+
+
+@pytest.mark.parametrize('option, mode', [('tls-replication', []), ('tls-cluster', []), ('tls-replication', ['--sentinel'])])
+def test_encrypted_links_without_a_ca_stop_the_start(lab, option, mode):
+    node = lab.node(options_without_ca(**{option: 'yes'}), start=False)
+    assert node.spawn(node.conf_path, *mode).wait(15) == 1
+    assert option + ' needs a CA' in node.log_text()
+
+
+@pytest.mark.parametrize('option', ['tls-replication', 'tls-cluster'])
+def test_config_set_keeps_encrypted_links_and_their_ca_together(lab, option):
+    node = lab.node(options_without_ca(**{'tls-port': lab.ports.take()}))
+    with pytest.raises(ReplyError, match='Unable to update TLS configuration'):
+        node.call('CONFIG', 'SET', option, 'yes')
+    assert node.call('CONFIG', 'GET', option)[1] == b'no'
+    node.call('CONFIG', 'SET', option, 'yes', 'tls-ca-cert-file', tls_files.path('ca.crt'))
+    with pytest.raises(ReplyError, match='Unable to update TLS configuration'):
+        node.call('CONFIG', 'SET', 'tls-ca-cert-file', '')
+    assert option + ' needs a CA' in node.log_text()

@@ -13,6 +13,7 @@ bool tls_options_open(struct tls_options *options, struct buffer *error) {
         .certificate_file = options->certificate_file,
         .key_file = options->key_file,
         .ca_file = options->ca_file,
+        .trusts_system_cas = true,
         .ca_folder = options->ca_folder,
         .ciphers = options->ciphers,
         .cipher_suites = options->cipher_suites,
