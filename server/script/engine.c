@@ -6,6 +6,7 @@
 #include <openssl/sha.h>
 
 #include "server/base/mem.h"
+#include "server/base/rng.h"
 #include "server/script/debugger.h"
 
 static const char kept_key; /* In the registry: SHA1 -> struct kept_script. */
@@ -48,6 +49,7 @@ const uint32_t script_option_count = sizeof(script_option_rows) / sizeof(script_
 struct scripts *scripts_create(const struct script_options *options) {
     struct scripts *scripts = mem_alloc_zero(sizeof(struct scripts));
     scripts->options = options;
+    rng_fill_from_os(&scripts->random, sizeof(scripts->random));
     scripts->libraries = libraries_create(scripts);
     return scripts;
 }

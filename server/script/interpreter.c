@@ -12,8 +12,7 @@
 /* The clock is checked after this many instructions; more often when instructions are slow, since
  * one of them may call a function that moves a million elements. */
 enum { WATCH_INSTRUCTIONS = 1000, WATCH_SLOW_INSTRUCTIONS = 10, SLOW_MS = 3 };
-enum { WATCH_WORK = 1 << 20 };      /* C functions need about 10 ms for this much work. */
-#define RANDOM_START 0x1234abcd330e /* Where the C library's lrand48 begins. */
+enum { WATCH_WORK = 1 << 20 }; /* C functions need about 10 ms for this much work. */
 
 /* -- life -- */
 
@@ -33,7 +32,6 @@ static int on_panic(lua_State *lua) {
 void interpreter_open(struct interpreter *interpreter, struct scripts *scripts,
                       _Atomic uint64_t *memory) {
     *interpreter = (struct interpreter){.scripts = scripts, .memory = memory};
-    interpreter->random = RANDOM_START;
     interpreter->lua = lua_newstate(interpreter_allocate, interpreter);
     ASSERT(interpreter->lua != NULL);
     lua_atpanic(interpreter->lua, on_panic);

@@ -347,16 +347,17 @@ static int safe_collectgarbage(lua_State *lua) {
     return 1;
 }
 
-/* -- random numbers: the same sequence in every interpreter -- */
+/* -- random numbers: all scripts and functions draw from one sequence -- */
 
 /* The algorithm of the C library's lrand48. */
-static uint32_t next_random(struct interpreter *interpreter) {
-    interpreter->random = (interpreter->random * 0x5deece66du + 0xb) & 0xffffffffffffu;
-    return (uint32_t)(interpreter->random >> 17);
+static uint32_t next_random(struct scripts *scripts) {
+    scripts->random = (scripts->random * 0x5deece66du + 0xb) & 0xffffffffffffu;
+    return (uint32_t)(scripts->random >> 17);
 }
 
 static int safe_random(lua_State *lua) {
-    lua_Number chance = (lua_Number)(next_random(interpreter_of(lua)) % INT32_MAX) / INT32_MAX;
+    lua_Number chance =
+        (lua_Number)(next_random(interpreter_of(lua)->scripts) % INT32_MAX) / INT32_MAX;
     lua_Number low = 1;
     lua_Number high = 0;
     switch (lua_gettop(lua)) {
@@ -380,7 +381,7 @@ static int safe_random(lua_State *lua) {
 }
 
 static int safe_randomseed(lua_State *lua) {
-    interpreter_of(lua)->random = (uint64_t)(uint32_t)luaL_checkint(lua, 1) << 16 | 0x330e;
+    interpreter_of(lua)->scripts->random = (uint64_t)(uint32_t)luaL_checkint(lua, 1) << 16 | 0x330e;
     return 0;
 }
 

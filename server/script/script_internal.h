@@ -77,7 +77,6 @@ struct interpreter {
     uint32_t word_cap;
     struct scratch scratch;
     struct json_settings json; /* Settings of the global `cjson`. */
-    uint64_t random;           /* State of math.random. */
 };
 
 /* A function to run, and how. */
@@ -137,6 +136,7 @@ struct scripts {
     _Atomic uint64_t library_count;
     _Atomic uint64_t library_bytes; /* and their memory besides the interpreters. */
     struct script_run *run;         /* The running script; NULL: none. */
+    uint64_t random;                /* State of math.random; only the running script uses it. */
     struct debugger_copies copies;  /* Used while everything is parked. */
 };
 

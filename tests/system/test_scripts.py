@@ -230,3 +230,33 @@ def test_a_script_sees_sets_in_one_order(lab):
     sort = "return redis.call('SORT_RO', KEYS[1], 'BY', 'nothing', unpack(ARGV))"
     assert node.call('EVAL', sort, 1, 'k') == [b'1', b'17', b'2', b'a', b'b']
     assert node.call('EVAL', sort, 1, 'k', 'DESC', 'LIMIT', 0, 2) == [b'b', b'a']
+
+
+DRAW = 'return math.random(1000000)'
+
+
+def load_drawing_library(node, name):
+    node.call('FUNCTION', 'LOAD', "#!lua name=%s\nredis.register_function('%s', function() %s end)" % (name, name, DRAW))
+
+
+def test_random_numbers_do_not_repeat(lab):
+    node = lab.node()
+    sequences = []
+    for renew in (lambda: None, lambda: (node.call('SCRIPT', 'FLUSH'), node.call('FUNCTION', 'FLUSH')), node.restart):
+        renew()
+        for name in 'ab':
+            load_drawing_library(node, name)
+        for words in (('EVAL', DRAW, 0), ('FCALL', 'a', 0), ('FCALL', 'b', 0)):
+            sequences.append(tuple(node.call(*words) for _ in range(3)))
+    assert len(set(sequences)) == len(sequences)
+
+
+def test_a_seed_holds_for_all_scripts_and_functions(lab):
+    """The numbers are those of Valkey 9.1."""
+    node = lab.node()
+    load_drawing_library(node, 'a')
+    node.call('EVAL', 'math.randomseed(7)', 0)
+    assert node.call('EVAL', DRAW, 0) == 266445
+    assert node.call('FCALL', 'a', 0) == 682036
+    node.call('SCRIPT', 'FLUSH')
+    assert node.call('EVAL', DRAW, 0) == 265491
