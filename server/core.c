@@ -2,6 +2,7 @@
 
 #include "server/base/background.h"
 #include "server/base/clock.h"
+#include "server/base/crc.h"
 #include "server/base/mem.h"
 #include "server/base/rng.h"
 #include "server/dispatch/dispatch.h"
@@ -89,16 +90,21 @@ static void defer(void *background, void (*job)(void *arg), void *arg) {
     background_defer(background, job, arg);
 }
 
+static uint64_t choose_seed(const struct data_type_options *options) {
+    if (data_type_has_fixed_seed(options)) return crc64(0, bytes_of_text(options->hash_seed));
+    uint64_t seed = 0;
+    rng_fill_from_os(&seed, sizeof(seed));
+    return seed;
+}
+
 static void create_databases(struct command_modules *modules) {
     static const struct data_type *const no_types[RECORD_TYPE_COUNT];
     const struct lifecycle_options *settings = modules->settings.lifecycle;
-    uint64_t seed = 0;
-    rng_fill_from_os(&seed, sizeof(seed));
     modules->databases = databases_create(&(struct databases_options){
         .count =
             (unsigned)(modules->is_cluster ? settings->cluster_databases : settings->databases),
         .is_cluster = modules->is_cluster,
-        .seed = seed,
+        .seed = choose_seed(modules->settings.types),
         .types = modules->types == NULL ? no_types : modules->types,
     });
     databases_whole(modules->databases, 0); // Made now, for everybody uses it.

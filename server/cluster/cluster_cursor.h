@@ -1,9 +1,9 @@
 /* The cursor of CLUSTERSCAN: `<maker>-{<tag>}-<place>`, or "0" at the start and at the end.
  *
  * Clients route a cursor like a key: the tag belongs to the slot in which the scan continues. The
- * place is a position in an order of hashes that differs on each node. So the cursor names the node
- * that made it, and another node (a promoted replica, a new owner) starts the slot again. That may
- * return keys twice, but misses none.
+ * place is a position in an order of hashes that differs on each node, unless they have the same
+ * hash-seed. So the maker names that order, and a node with another one (a promoted replica, a new
+ * owner) starts the slot again. That may return keys twice, but misses none.
  *
  * While a slot moves, its keys are on two nodes. The scan visits the old owner first. Then the
  * maker is odd, and the old owner redirects the cursor with ASK: keys that move from now on were

@@ -6,7 +6,7 @@
 Test(cluster_cursor, is_routed_by_its_slot_and_comes_back_as_it_was) {
     static const uint16_t slots[] = {0, 1, 8191, 12182, 16383};
     for (size_t i = 0; i < ARRAY_COUNT(slots); i++) {
-        const struct cluster_cursor cursor = {slots[i], 123456788, (uint64_t)0xabcde << 20};
+        const struct cluster_cursor cursor = {slots[i], 123456788, (uint64_t)0xabcde << 36};
         struct cluster_cursor read;
         struct buffer text = {0};
         cluster_cursor_write(&cursor, &text);

@@ -19,12 +19,16 @@ static const struct route *route_of(const struct command_context *context, unsig
     return databases_slot(context->databases, (uint16_t)slot)->route;
 }
 
-/* The node whose positions these are: each node hashes differently. It reveals no more of the hash
- * seed than a position does. */
-static uint64_t my_number(const struct command_context *context) {
+/* Names the order in which positions in this slot count: nodes with the same hash-seed share it. It
+ * reveals no more of the seed than a position does. While keys leave the slot, a position holds for
+ * its owner only, because the target may already have keys that lie before it. */
+static uint64_t my_number(const struct command_context *context, unsigned slot) {
     const struct table_hasher *hasher = databases_hasher(context->databases);
-    uint64_t order = hasher->order(hasher->state, BYTES_LITERAL("clusterscan"));
-    return ((order >> 33) + 1) * 2;
+    const struct route *route = route_of(context, slot);
+    bool is_leaving = route != NULL && route->migrating_to != NULL && route->owner != NULL;
+    struct bytes name = is_leaving ? bytes_of(&route->owner->id, sizeof(route->owner->id))
+                                   : BYTES_LITERAL("clusterscan");
+    return ((hasher->order(hasher->state, name) >> 33) + 1) * 2;
 }
 
 /* -- arguments -- */
@@ -113,7 +117,8 @@ static struct cluster_cursor cursor_after(const struct command_context *context,
     bool is_open = route != NULL && route->is_open;
     bool is_importer = is_open && route->importing_from != NULL;
     if (position.place != 0)
-        return (struct cluster_cursor){(uint16_t)position.slot, my_number(context) + is_importer,
+        return (struct cluster_cursor){(uint16_t)position.slot,
+                                       my_number(context, position.slot) + is_importer,
                                        position.place};
     if (is_open && route->migrating_to != NULL)
         return (struct cluster_cursor){from->slot, CURSOR_BY_IMPORTER, 0};
@@ -140,7 +145,7 @@ static void run_scan(struct command_context *context, struct scan *scan,
     struct buffer names = {0};
     struct reply_writer names_reply = {.out = &names, .resp = context->reply->resp};
     scan->walk.reply = &names_reply;
-    bool is_mine = from->maker / 2 == my_number(context) / 2;
+    bool is_mine = from->maker / 2 == my_number(context, from->slot) / 2;
     struct scan_position position = {from->slot, is_mine ? from->place : 0};
     position = walk_slots(&scan->walk, position, last);
     struct cluster_cursor next = cursor_after(context, from, position);

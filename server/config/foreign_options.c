@@ -118,7 +118,6 @@ const struct option foreign_option_rows[] = {
     KEPT_TEXT("ignore-warnings", "No warning stops the start."),
     KEPT("locale-collate", OPTION_KIND_STRING, "SORT ALPHA compares bytes.", .check = check_locale,
          .live = true),
-    KEPT("hash-seed", OPTION_KIND_STRING, "SCAN's order needs no seed.", .live = false),
     KEPT("watchdog-period", OPTION_KIND_INT, "A testing aid.", .range = {.max = INT32_MAX},
          .live = true, .hidden = true),
     KEPT("debug-context", OPTION_KIND_STRING, "A testing aid.", .live = true, .hidden = true),

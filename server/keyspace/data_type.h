@@ -69,7 +69,12 @@ struct data_type_options {
     bool lazy_user_del;   /* when DEL deletes them, */
     bool lazy_user_flush; /* and when FLUSHALL or FLUSHDB has no argument that says how. */
     struct memory_options memory;
+    char *hash_seed; /* NULL or empty: seeds are random. */
 };
+
+static inline bool data_type_has_fixed_seed(const struct data_type_options *options) {
+    return options->hash_seed != NULL && options->hash_seed[0] != '\0';
+}
 
 /* What a loader of values needs. */
 struct data_type_load_context {

@@ -5,6 +5,13 @@
 
 const struct option data_type_option_rows[] = {
     {
+        .name = "hash-seed",
+        .field = OPTION_STRING(struct data_type_options, hash_seed),
+        .doc = "Text that determines the order of SCAN, HSCAN, SSCAN and ZSCAN. With the same text "
+               "a scan can continue on another Dunlin node, or after a restart. Clients that know "
+               "it can choose names that collide. Empty: a random order at each start.",
+    },
+    {
         .name = "hash-max-listpack-entries",
         .alias = "hash-max-ziplist-entries",
         .field = OPTION_UINT(struct data_type_options, hash_max_listpack_entries),

@@ -92,7 +92,7 @@ static uint64_t walk_table(void *arg, struct element_scan *scan) {
     do {
         uint64_t buckets = (scan->count - visitor->seen) / RECORDS_PER_BUCKET + 1;
         if (buckets > buckets_left) buckets = buckets_left;
-        uint64_t next = scan_place_cut(table_place_after(table, place, (uint32_t)buckets));
+        uint64_t next = scan_place_after(table, place, (uint32_t)buckets);
         table_walk(table, place, next, visitor->hasher, count_and_visit, visitor);
         place = next;
         buckets_left -= buckets;

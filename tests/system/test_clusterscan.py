@@ -126,6 +126,23 @@ def test_a_scan_misses_no_key_of_a_slot_that_moves(lab, seed):
     assert set(scan.found) == set(keys)
 
 
+def test_with_one_hash_seed_keys_that_left_before_the_cursor_are_not_missed(lab):
+    cluster = lab.cluster(3, 0, {'hash-seed': 'same'})
+    source, target, _ = cluster.nodes
+    tag = tag_of(source)
+    slot, keys = slot_of(tag), ['{%s}%d' % (tag, i) for i in range(400)]
+    source.call('MSET', *[word for key in keys for word in (key, 'v')])
+    target.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', source.id)
+    source.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', target.id)
+    migrate(source, target, keys[:200])
+    scan = Scan(cluster, 'COUNT', 50, 'SLOT', slot)
+    assert scan.step() and scan.step()
+    migrate(source, target, keys[200:])
+    for node in (target, source):
+        node.call('CLUSTER', 'SETSLOT', slot, 'NODE', target.id)
+    assert set(scan.run()) == set(keys)
+
+
 def test_a_slot_that_stays_half_moved_is_scanned_on_both_sides(lab):
     cluster = lab.cluster(3, 0)
     source, target, _ = cluster.nodes

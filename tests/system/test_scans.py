@@ -1,4 +1,6 @@
 """SCAN, HSCAN, SSCAN and ZSCAN return every element, whatever the encoding, and their options work."""
+import contextlib
+
 import pytest
 
 from harness import wait_for
@@ -73,6 +75,79 @@ def test_keys_of_one_type(node):
         assert scan(connection, 'SCAN', 'TYPE', 'zset', cursor_at=1) == [b'places']
         assert scan(connection, 'SCAN', 'TYPE', 'stream', cursor_at=1) == [b'stream']
         assert scan(connection, 'SCAN', 'TYPE', 'list', cursor_at=1) == []
+
+
+# -- cursors --
+
+SCANS = [('SCAN',), ('HSCAN', 'hash'), ('SSCAN', 'packed'), ('SSCAN', 'set'), ('ZSCAN', 'zset'), ('ZSCAN', 'union'),
+         ('HSCAN', 'renamed')]
+
+
+def fill_for_scans(node):
+    """Returns the names that each of SCANS must show."""
+    names = [b'name-%d' % i for i in range(600)]
+    long_names = [name.ljust(80, b'.') for name in names]
+    pairs = [word for name in names for word in (name, 1)]
+    node.call('MSET', *pairs)
+    node.call('HSET', 'hash', *pairs)
+    node.call('HSET', 'temporary', *pairs)
+    node.call('RENAME', 'temporary', 'renamed')
+    node.call('SADD', 'packed', *names)
+    node.call('SADD', 'set', *long_names)
+    node.call('ZADD', 'zset', *reversed(pairs))
+    node.call('ZUNIONSTORE', 'union', 1, 'zset')
+    return {words: set(long_names if words[-1] == 'set' else names) for words in SCANS}
+
+
+def scan_in_turn(nodes, words, count=10):
+    """Asks the nodes in turn, and returns the names that they show."""
+    cursor, found = b'0', []
+    with contextlib.ExitStack() as stack:
+        connections = [stack.enter_context(node.connect()) for node in nodes]
+        for step in range(5000):
+            cursor, more = connections[step % len(nodes)].call(*words, cursor, 'COUNT', count, 'MATCH', 'name-*')
+            assert int(cursor) < 10 ** 14
+            found += [name for name in more if name != b'1']
+            if cursor == b'0':
+                return found
+    raise AssertionError('the scan does not end')
+
+
+def test_cursors_survive_the_numbers_of_lua(node):
+    script = """local cursor, found = 0, 0
+        for step = 1, 5000 do
+            local words = {unpack(ARGV)}
+            table.insert(words, cursor .. '')
+            local page = redis.call(unpack(words))
+            for _, name in ipairs(page[2]) do found = found + (name:find('^name') and 1 or 0) end
+            cursor = tonumber(page[1])
+            if cursor == 0 then return found end
+        end"""
+    for words, names in fill_for_scans(node).items():
+        assert node.call('EVAL', script, 0, *words) == len(names), words
+        assert sorted(scan_in_turn([node], words, count=1)) == sorted(names), words
+
+
+def test_with_one_hash_seed_a_scan_goes_on_at_any_node(lab):
+    """One node has run the commands, one has got them from its primary, and one has loaded a file."""
+    options = {'hash-seed': '"the same"', 'repl-diskless-sync-delay': 0}
+    primary, replica, restarted = (lab.node(options) for _ in range(3))
+    replica.follow(primary)
+    expected = fill_for_scans(primary)
+    primary.wait_replicated(replica)
+    fill_for_scans(restarted)
+    restarted.call('SAVE')
+    restarted.restart()
+    for words, names in expected.items():
+        assert sorted(scan_in_turn([primary, replica, restarted], words)) == sorted(names), words
+
+
+@pytest.mark.parametrize('seeds', [('a', 'b'), ('""', '""')])
+def test_another_seed_or_none_gives_another_order(lab, seeds):
+    nodes = [lab.node({'hash-seed': seed}) for seed in seeds]
+    for node in nodes:
+        fill_for_scans(node)
+    assert scan_in_turn(nodes[:1], ['SCAN']) != scan_in_turn(nodes[1:], ['SCAN'])
 
 
 # -- the last entry of a stream --

@@ -3,9 +3,8 @@
 #include "server/base/check.h"
 
 uint64_t scan_place_after(const struct table *table, uint64_t place, uint32_t buckets) {
-    uint64_t next = scan_place_cut(table_place_after(table, place, buckets));
-    if (next == place && place != 0)
-        next = scan_place_cut(table_place_after(table, place, buckets + 1));
+    const uint64_t lost_bits = ((uint64_t)1 << SCAN_PLACE_CUT) - 1;
+    uint64_t next = scan_place_cut(table_place_after(table, place, buckets) + lost_bits);
     ASSERT(next == 0 || next > place);
     return next;
 }

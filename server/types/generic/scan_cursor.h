@@ -1,8 +1,8 @@
 /* The cursor of SCAN: a slot, and a place in the slot's table.
  *
- * The slot is in the 14 bits below the sign bit, so that a cursor is a positive 64-bit integer.
- * Below it are the upper 49 bits of the place. The lost bits round the place down, so a continued
- * scan may visit some keys again but never skips one. 0 is the beginning and the end.
+ * The slot has 14 bits, and below it are the upper 32 bits of the place. So a cursor is less than
+ * 10^14: a double holds it, and Lua's "%.14g" prints all its digits. A table has fewer than 2^32
+ * buckets, so each bucket contains a place that a cursor can name. 0 is the beginning and the end.
  */
 #pragma once
 
@@ -12,9 +12,12 @@
 #include "server/base/bytes.h"
 #include "server/structs/table.h"
 
-#define SCAN_PLACE_BITS 49u
+#define SCAN_PLACE_BITS 32u
 #define SCAN_PLACE_CUT (64u - SCAN_PLACE_BITS)
 #define SCAN_SLOT_MAX 16383u
+
+_Static_assert(((uint64_t)SCAN_SLOT_MAX + 1) << SCAN_PLACE_BITS <= 100000000000000,
+               "a cursor has at most 14 digits");
 
 struct scan_position {
     uint32_t slot;
@@ -37,9 +40,8 @@ static inline struct scan_position scan_position_of(uint64_t cursor) {
     };
 }
 
-/* The place about `buckets` buckets after `place`, rounded as in a cursor; 0: the end. `place` is
- * rounded, too. The result is always greater than `place`: rounding may end up in the bucket
- * before, and then a further bucket is added. */
+/* The place about `buckets` buckets after `place`, rounded up to one that a cursor can name; 0: the
+ * end. `buckets` is at least 1, and the result is greater than `place`. */
 uint64_t scan_place_after(const struct table *table, uint64_t place, uint32_t buckets);
 
 /* Parses a cursor: decimal digits only. False when it is none; *out is then unchanged. Any number

@@ -21,7 +21,7 @@ Test(scan_cursor, every_position_comes_back_at_or_before_itself) {
             cr_assert_leq(back.place, places[p]);
             cr_assert_eq(back.place, scan_place_cut(places[p]));
             cr_assert_lt(places[p] - back.place, (uint64_t)1 << SCAN_PLACE_CUT);
-            cr_assert_leq(cursor, (uint64_t)INT64_MAX, "clients read signed integers");
+            cr_assert_leq(cursor, 99999999999999, "Lua prints 14 digits");
         }
     }
 }
@@ -81,6 +81,17 @@ Test(scan_cursor, a_scan_of_a_table_of_any_size_ends_and_sees_every_record, .tim
     }
     table_walk(&table, 0, 0, &hasher, free_record, NULL);
     table_deinit(&table);
+}
+
+Test(scan_cursor, the_largest_table_is_scanned_bucket_by_bucket) {
+    const struct table table = {.bucket_count = UINT32_MAX};
+    uint64_t place = scan_place_cut(UINT64_MAX) - ((uint64_t)100 << SCAN_PLACE_CUT);
+    unsigned steps = 0;
+    for (; place != 0 && steps < 1000; steps++) {
+        place = scan_place_after(&table, place, 1);
+        cr_assert_eq(place, scan_place_cut(place));
+    }
+    cr_assert_eq(steps, 101);
 }
 
 static bool parses(const char *text, uint64_t expected) {

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "server/base/mem.h"
+#include "server/types/element_seed.h"
 #include "server/types/geo/geo_internal.h"
 #include "server/types/zset/zset.h"
 
@@ -128,7 +129,7 @@ static void store_found(struct command_context *context, const struct search *se
                         const struct found *found, const char *event) {
     struct key target = context_key(context, search->target);
     struct record *result = zset_record_create(target.name);
-    const struct zset_policy policy = {context->types, rng_next(context->rng)};
+    const struct zset_policy policy = {context->types, element_seed(context)};
     for (size_t i = 0; i < found->count; i++) {
         const struct found_place *place = &found->items[i];
         double score = search->stores_distance ? place->distance / search->unit_m : place->score;

@@ -8,6 +8,7 @@
 #pragma once
 
 #include "server/types/deadline.h"
+#include "server/types/element_seed.h"
 #include "server/types/hash/hash_internal.h"
 
 /* The command's hash for reading; NULL when there is none. False after a WRONGTYPE reply. */
@@ -39,7 +40,8 @@ struct hash_write {
 static inline bool hash_begin_write(struct command_context *context, struct hash_write *out) {
     out->key = context_key(context, 0);
     // The seed depends on the key and on a secret, so clients can't predict the order.
-    out->policy = (struct hash_policy){.options = context->types, .seed = out->key.order};
+    out->policy = (struct hash_policy){.options = context->types,
+                                       .seed = element_seed_or(context, out->key.order)};
     if (!context_find_typed_for_write(context, &out->key, RECORD_HASH, &out->entry)) return false;
     out->record = out->entry.record;
     out->has_other_names = out->record == NULL;

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "server/base/mem.h"
+#include "server/types/element_seed.h"
 #include "server/types/set/set_internal.h"
 
 enum { SOURCES_ON_STACK = 16 };
@@ -133,7 +134,7 @@ static void answer(struct command_context *context,
     if (!find_sources(context, 0, &sources)) return;
     struct output output = {.reply = context->reply};
     if (operation == unite) {
-        output.policy = (struct set_policy){context->types, rng_next(context->rng), false};
+        output.policy = (struct set_policy){context->types, element_seed(context), false};
         output.set = set_record_create(BYTES_LITERAL(""));
         unite(&sources, &output);
         reply_set(context->reply, output.count);
@@ -160,7 +161,7 @@ static void store(struct command_context *context, const char *event,
     if (!find_sources(context, 1, &sources)) return;
     struct output output = {
         .set = set_record_create(target.name),
-        .policy = {context->types, rng_next(context->rng), operation == intersect},
+        .policy = {context->types, element_seed(context), operation == intersect},
     };
     operation(&sources, &output);
     sources_deinit(&sources);

@@ -1,5 +1,6 @@
 /* Commands that add, remove and look up members. */
 #include "server/types/element_scan.h"
+#include "server/types/element_seed.h"
 #include "server/types/set/set_internal.h"
 #include "server/types/table_piece.h"
 
@@ -73,7 +74,7 @@ void set_sadd(struct command_context *context) {
     struct key key = context_key(context, 0);
     struct table_entry entry;
     if (!context_find_typed_for_write(context, &key, RECORD_SET, &entry)) return;
-    const struct set_policy policy = {context->types, rng_next(context->rng), false};
+    const struct set_policy policy = {context->types, element_seed(context), false};
     struct record *record = entry.record;
     if (record == NULL) record = create_for(&key, context->argv[2], context->argc - 2, &policy);
     int64_t added = 0;
@@ -137,7 +138,7 @@ void set_smove(struct command_context *context) {
     delete_if_empty(context, &source, &entry);
 
     bool is_there_too = context_find_for_write(context, &target, &entry);
-    const struct set_policy policy = {context->types, rng_next(context->rng), false};
+    const struct set_policy policy = {context->types, element_seed(context), false};
     struct record *record = is_there_too ? entry.record : create_for(&target, member, 1, &policy);
     bool is_new = set_add(record, member, &policy);
     if (!is_there_too) context_insert_take(context, &target, record);

@@ -5,6 +5,7 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/dispatch/access.h"
+#include "server/types/element_seed.h"
 #include "server/types/hash/hash.h"
 #include "server/types/list/list.h"
 #include "server/types/set/set.h"
@@ -177,7 +178,7 @@ static void collect_list(const struct record *record, bool is_reversed, struct e
 static void make_table(struct command_context *context, const struct key *key) {
     struct table_entry entry;
     if (context_find_for_write(context, key, &entry))
-        zset_make_table(entry.record, rng_next(context->rng));
+        zset_make_table(entry.record, element_seed(context));
 }
 
 static void collect_zset(const struct record *record, bool is_reversed, struct elements *elements) {

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "server/base/mem.h"
+#include "server/types/element_seed.h"
 #include "server/types/set/set.h"
 #include "server/types/zset/zset_internal.h"
 
@@ -249,7 +250,7 @@ static void reply_result(struct reply_writer *reply, const struct record *record
 static void answer(struct command_context *context, const struct request *request) {
     struct work work = {
         .request = request,
-        .policy = {context->types, rng_next(context->rng)},
+        .policy = {context->types, element_seed(context)},
     };
     struct key target = {0};
     if (request->is_store) target = context_key(context, 0);

@@ -2,6 +2,7 @@
 #include <math.h>
 
 #include "server/types/element_scan.h"
+#include "server/types/element_seed.h"
 #include "server/types/zset/zset_internal.h"
 
 /* -- shared -- */
@@ -142,7 +143,7 @@ static void add(struct command_context *context, const struct add_options *optio
     bool is_number = true;
     if (entry.record != NULL || !options->only_old) {
         struct record *record = entry.record != NULL ? entry.record : zset_record_create(key.name);
-        const struct zset_policy policy = {context->types, rng_next(context->rng)};
+        const struct zset_policy policy = {context->types, element_seed(context)};
         for (uint32_t i = first_score; is_number && i < context->argc; i += 2) {
             if (first_score + 2 < context->argc) // A single score has been read already.
                 number_parse_double(context->argv[i], &score);

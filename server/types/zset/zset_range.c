@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "server/dispatch/long_reply.h"
+#include "server/types/element_seed.h"
 #include "server/types/zset/zset_internal.h"
 
 /* -- bounds -- */
@@ -410,7 +411,7 @@ void zset_zrangestore(struct command_context *context) {
     uint64_t count = 0;
     if (record != NULL) zset_locate(record, &command.range, &rank, &count);
     struct record *result = zset_record_create(target.name);
-    const struct zset_policy policy = {context->types, rng_next(context->rng)};
+    const struct zset_policy policy = {context->types, element_seed(context)};
     struct zset_cursor cursor;
     if (count > 0) zset_cursor_begin(&cursor, record, rank);
     for (; count > 0; count--) {
