@@ -29,15 +29,16 @@ static void write_replica(const struct data_node *node, uint64_t now_ms, struct 
 }
 
 static void write_primary(const struct data_node *nodes, uint32_t count, uint32_t self,
-                          struct buffer *out) {
+                          uint64_t now_ms, struct buffer *out) {
     buffer_append_text(out, "role:master\r\n");
     if (nodes[self].needs_replicas) buffer_append_text(out, "min_slaves_good_slaves:1\r\n");
     uint32_t listed = 0;
     for (uint32_t i = 0; i < count; i++)
         if (nodes[i].is_up && nodes[i].follows == self && nodes[i].is_linked)
             buffer_append_format(
-                out, "slave%u:ip=" NODE_HOST ",port=%u,state=online,offset=%llu\r\n", listed++,
-                i + 1, NODE_PORT, (unsigned long long)nodes[i].data.offset);
+                out, "slave%u:ip=" NODE_HOST ",port=%u,state=online,offset=%llu,lag=%llu\r\n",
+                listed++, i + 1, NODE_PORT, (unsigned long long)nodes[i].data.offset,
+                (unsigned long long)(now_ms - nodes[i].heard_ms) / 1000);
     bool hands_over = nodes[self].hands_over_to != NOBODY;
     buffer_append_format(out, "master_failover_state:%s\r\n",
                          hands_over ? "waiting-for-sync" : "no-failover");
@@ -51,7 +52,7 @@ void data_node_write_info(const struct data_node *nodes, uint32_t count, uint32_
     if (node->follows != NOBODY)
         write_replica(node, now_ms, out);
     else
-        write_primary(nodes, count, self, out);
+        write_primary(nodes, count, self, now_ms, out);
     buffer_append_format(out, "master_repl_offset:%llu\r\n# Keyspace\r\n",
                          (unsigned long long)node->data.offset);
     if (node->data.branch != 0 && node->data.offset > 0 && !data_node_is_loading(node, now_ms))

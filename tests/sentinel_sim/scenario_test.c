@@ -124,7 +124,7 @@ Test(sentinel_scenario, a_primary_that_is_cut_off_takes_no_writes) {
         sim_cut_off(sim, 1 << 0, 1 << 0);
         cr_assert(sim_run(sim, 300));
         cr_assert(sim_takes_writes(sim, 0), "that may be a short trouble");
-        cr_assert(sim_run(sim, 1500));
+        cr_assert(sim_run(sim, 2100)); /* It reports a lag of two seconds. */
         if (sim_takes_writes(sim, 0)) sim_print_trace(sim);
         cr_assert_not(sim_takes_writes(sim, 0), "seed %llu", (unsigned long long)options.seed);
         if (options.seed % 2 == 0) cr_assert(ms_until_replaced(sim, 3) < 6000);

@@ -154,7 +154,10 @@ static const char *run(struct sim *sim, uint32_t index, const struct parcel *req
     if (is_word(request, 0, "SUBSCRIBE")) sim->conns[index].is_subscribed = true;
     if (is_word(request, 0, "SLAVEOF")) change_role(sim, number, request);
     if (is_word(request, 0, "CONFIG")) node->saved_follows = node->follows;
-    if (is_word(request, 0, "FAILOVER")) return begin_hand_over(sim, number, request);
+    if (!is_word(request, 0, "FAILOVER")) return "OK";
+    if (!is_word(request, 1, "ABORT")) return begin_hand_over(sim, number, request);
+    if (node->hands_over_to == NOBODY) return "-ERR No failover in progress.";
+    node->hands_over_to = NOBODY;
     return "OK";
 }
 

@@ -289,6 +289,25 @@ def test_a_primary_that_dies_while_it_hands_over_is_replaced(lab):
     assert wait_switched([sentinel], primary) == replica.port
 
 
+@pytest.mark.parametrize('order', [(), ('TIMEOUT', 10, 'FORCE')], ids=['waiting', 'forced'])
+def test_a_primary_whose_failover_hangs_is_replaced_and_follows(lab, order):
+    primary, (frozen, spare), sentinels = start_fleet(lab, [DUNLIN_SERVER] * 2)
+    for sentinel in sentinels:  # A hello message that the pause holds back blocks the link until it is dialled anew.
+        sentinel.ask('DEBUG', 'min-link-reconnect-period', 1000)
+    frozen.pause()
+    primary.call('SET', 'before', 1)
+    primary.wait_replicated(spare)
+    assert primary.call('FAILOVER', 'TO', '127.0.0.1', frozen.port, *order) == b'OK'
+    with primary.connect() as writer:
+        writer.send('SET', 'paused', 1)
+        assert wait_switched(sentinels, primary) == spare.port
+        wait_for(lambda: primary.info('replication').get('master_port') == str(spare.port), 'the old primary follows', 40)
+        with pytest.raises((Closed, ConnectionError)):
+            writer.read()
+    assert primary.info('replication')['master_failover_state'] == 'no-failover'
+    assert spare.call('GET', 'before') == b'1'
+
+
 @pytest.mark.skipif(os.geteuid() != 0 or not shutil.which('ip'), reason='cables between networks need root and ip')
 def test_a_network_that_is_cut_in_two(lab):
     """18.3v: the drill of docs/reliability.md, in short."""

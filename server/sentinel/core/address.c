@@ -25,7 +25,21 @@ static bool is_name(struct bytes host) {
     return host.len > 0 && host.len < SENTINEL_HOST_CAP;
 }
 
+/* An IPv6 address has many spellings, and earlier releases list replicas in brackets. Writes the one
+ * that sockets report. False: `host` is no IPv6 address. */
+static bool normalise_ipv6(struct bytes host, char out[SENTINEL_IP_CAP]) {
+    char text[SENTINEL_IP_CAP];
+    struct in6_addr binary;
+    if (host.len > 2 && host.data[0] == '[' && host.data[host.len - 1] == ']')
+        host = bytes_of(host.data + 1, host.len - 2);
+    return address_is_numeric(host) &&
+           inet_pton(AF_INET6, bytes_to_text(host, text, sizeof(text)), &binary) == 1 &&
+           inet_ntop(AF_INET6, &binary, out, SENTINEL_IP_CAP) != NULL;
+}
+
 bool address_parse(struct bytes host, uint16_t port, bool allows_names, struct address *out) {
+    char ipv6[SENTINEL_IP_CAP];
+    if (normalise_ipv6(host, ipv6)) host = bytes_of_text(ipv6);
     bool is_numeric = address_is_numeric(host);
     if (!is_numeric && !(allows_names && is_name(host))) return false;
     memset(out, 0, sizeof(*out));

@@ -170,13 +170,14 @@ static void wait_start(struct shard *shard) {
 }
 
 /* After several failures two nodes may follow each other, and the one that is named as the primary
- * is the only one with data: then it has to be one again. */
+ * is the only one with data: then it has to be one again. So has a primary whose FAILOVER is stuck. */
 static void restore_primary(struct shard *shard) {
     struct instance *primary = shard->primary;
     const struct node_info *info = &primary->node.info;
-    bool is_needed = is_reachable(primary) && !primary->node.reports_primary && !info->link_is_up &&
-                     !info->is_loading && has_data(info);
-    if (is_needed) send_role(primary, NULL, TAG_IGNORED);
+    bool is_orphan =
+        !primary->node.reports_primary && !info->link_is_up && !info->is_loading && has_data(info);
+    if (is_reachable(primary) && (is_orphan || info->is_handing_over))
+        send_role(primary, NULL, TAG_IGNORED);
 }
 
 static void select_next(struct shard *shard) {
@@ -323,7 +324,9 @@ void on_role_reply(struct instance *instance, enum tag_kind kind,
     if (kind == TAG_PAUSE && failover->pause == PAUSE_SENT)
         failover->pause = reply->kind == SENTINEL_REPLY_TEXT ? PAUSE_HOLDS : PAUSE_REFUSED;
     if (failover->state != FAILOVER_WAIT_PROMOTION) return;
-    if (kind == TAG_TURN && instance == failover->promoted && is_refused(reply, 0))
+    // SLAVEOF is the fourth command from the end: FAILOVER ABORT may precede it (send_role).
+    size_t role_at = reply->count > 4 ? reply->count - 4 : 0;
+    if (kind == TAG_TURN && instance == failover->promoted && is_refused(reply, role_at))
         on_refusal(shard);
     if (kind == TAG_HAND_OVER && instance == shard->primary && is_refused(reply, 1))
         failover_abort(shard, "-failover-abort-refused");

@@ -179,11 +179,12 @@ static void take_role(struct instance *instance, enum kind kind) {
     instance->kind = kind;
     instance->s_down_ms = 0;
     node->reconf = RECONF_NONE;
-    node->is_promoted = node->may_have_lost = node->has_followed = false;
+    node->is_promoted = node->has_followed = false;
     if (kind == KIND_PRIMARY) {
         node->has_led = node->is_ours = true;
         node->is_nested = false;
     }
+    node->restart = (struct restart){0};
     node->lost_keys = 0;
     node->reboot_ms = node->refused_ms = 0;
     node->role_ms = node->following_ms = node->listed_ms = now_ms;

@@ -123,8 +123,12 @@ static void read_primary_offset(struct bytes value, struct node_info *out) {
 }
 
 static void read_good_replicas(struct bytes value, struct node_info *out) {
-    (void)value; /* The line is there only when the option is set. */
-    out->needs_replicas = true;
+    out->needs_replicas = true; /* The line is there only when the option is set. */
+    out->good_replicas = number_or(value, 0);
+}
+
+static void read_expired(struct bytes value, struct node_info *out) {
+    out->expired_count += number_or(value, 0);
 }
 
 static void read_clustered(struct bytes value, struct node_info *out) {
@@ -155,6 +159,8 @@ static const struct {
     {"master_repl_offset", read_primary_offset},
     {"min_slaves_good_slaves", read_good_replicas},
     {"master_failover_state", read_failover_state},
+    {"expired_keys", read_expired},
+    {"rdb_last_load_keys_expired", read_expired},
     {"cluster_enabled", read_clustered},
     {"master_replid", read_new_history},
     {"master_replid2", read_old_history},

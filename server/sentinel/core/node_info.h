@@ -29,12 +29,14 @@ struct node_info {
     uint32_t priority;     /* 100; 0 = must never become a primary. */
     bool is_announced;     /* true */
 
-    uint64_t offset;      /* Produced as a primary, applied as a replica. */
-    bool needs_replicas;  /* min-replicas-to-write is set. */
-    bool can_hand_over;   /* It knows the command FAILOVER. */
-    bool is_handing_over; /* FAILOVER runs. */
-    uint64_t key_count;   /* All databases. */
-    bool is_clustered;    /* cluster-enabled yes */
+    uint64_t offset;        /* Produced as a primary, applied as a replica. */
+    bool needs_replicas;    /* min-replicas-to-write is set. */
+    uint64_t good_replicas; /* Those that count for it. */
+    bool can_hand_over;     /* It knows the command FAILOVER. */
+    bool is_handing_over;   /* FAILOVER runs. */
+    uint64_t key_count;     /* All databases. */
+    uint64_t expired_count; /* Keys that have expired since its start, also while it loaded. */
+    bool is_clustered;      /* cluster-enabled yes */
     /* Ids of the history that its data belong to, and of the one before; empty: none. */
     char histories[2][SENTINEL_RUN_ID_CAP];
 };

@@ -6,7 +6,8 @@
 
 /* One transaction: the role changes, the node saves its configuration, and its clients are
  * disconnected, so that they ask again which node is the primary. All its requests carry one tag:
- * only a refusal matters, as INFO shows the new role. */
+ * only a refusal matters, as INFO shows the new role. A running FAILOVER is aborted inside the
+ * transaction, so that the writes which it has paused can't run before the role changes. */
 void send_role(struct instance *instance, const struct address *primary, enum tag_kind kind) {
     const struct shard *shard = instance->shard;
     struct sentinel *s = shard->sentinel;
@@ -16,10 +17,10 @@ void send_role(struct instance *instance, const struct address *primary, enum ta
     const char *client = command_name(shard, "CLIENT");
     uint64_t tag = tag_of(shard, kind);
     struct batch batch = {.count = 0};
-    if (instance->node.info.is_handing_over)
-        batch_add(s, &batch, tag_of(shard, TAG_IGNORED),
-                  (const char *const[]){command_name(shard, "FAILOVER"), "ABORT", NULL});
     batch_add(s, &batch, tag, (const char *const[]){command_name(shard, "MULTI"), NULL});
+    if (instance->node.info.is_handing_over)
+        batch_add(s, &batch, tag,
+                  (const char *const[]){command_name(shard, "FAILOVER"), "ABORT", NULL});
     batch_add(s, &batch, tag,
               (const char *const[]){command_name(shard, "SLAVEOF"), host,
                                     primary != NULL ? port : "ONE", NULL});
@@ -146,54 +147,12 @@ bool follows(const struct instance *instance, const struct address *primary) {
 
 /* ---- Changes ---- */
 
-static void on_reboot(struct instance *instance) {
+static void on_reboot(struct instance *instance, const struct node_info *last) {
     const struct shard *shard = instance->shard;
     event(instance, LOG_LEVEL_NOTICE, "+reboot");
     if (instance->kind != KIND_PRIMARY) return;
     if (shard->options.reboot_down_after_ms > 0) instance->node.reboot_ms = shard->sentinel->now_ms;
-    instance->node.may_have_lost = true;
-}
-
-static uint64_t most_keys_of_replicas(const struct shard *shard) {
-    uint64_t most = 0;
-    for (size_t i = 0; i < shard->replicas.count; i++) {
-        const struct data_node *node = &shard->replicas.items[i]->node;
-        if (!node->is_stranger && node->info.key_count > most) most = node->info.key_count;
-    }
-    return most;
-}
-
-/* A replica that is linked again has the primary's data, and one that is down has none to give. */
-static bool still_has_lost_data(const struct instance *replica) {
-    const struct data_node *node = &replica->node;
-    const struct data_node *primary = &replica->shard->primary->node;
-    if (replica->s_down_ms != 0 || node->is_stranger) return false;
-    if (node->info_ms <= primary->lost_ms) return true; /* It has not said anything since. */
-    return !node->info.link_is_up && node->info.key_count >= primary->lost_keys / 2;
-}
-
-/* A primary that was started anew, and has not even half of its replicas' keys, has lost its data:
- * the replicas must not follow it. That is decided once, since clients write to it again at once;
- * and it holds for as long as a replica still has what was lost. */
-static void check_lost_data(struct instance *primary) {
-    struct data_node *node = &primary->node;
-    const struct shard *shard = primary->shard;
-    if (node->may_have_lost && !node->info.is_loading) {
-        uint64_t most = most_keys_of_replicas(shard);
-        node->may_have_lost = false;
-        node->lost_keys = node->info.key_count < most / 2 ? most : 0;
-        node->lost_ms = shard->sentinel->now_ms;
-        if (node->lost_keys > 0)
-            effect_log(shard->sentinel, LOG_LEVEL_WARNING,
-                       "The primary of %s has come back with %llu keys, a replica has %llu: it "
-                       "counts as down until a replica has taken over",
-                       shard->name, (unsigned long long)node->info.key_count,
-                       (unsigned long long)most);
-    }
-    if (node->lost_keys == 0) return;
-    for (size_t i = 0; i < shard->replicas.count; i++)
-        if (still_has_lost_data(shard->replicas.items[i])) return;
-    node->lost_keys = 0;
+    note_restart(instance, last);
 }
 
 static void on_role_change(struct instance *instance, bool is_primary) {
@@ -281,8 +240,10 @@ static void put_right(struct instance *instance) {
     struct shard *shard = instance->shard;
     const struct failover *failover = &shard->failover;
     if (instance->kind == KIND_PRIMARY || instance->node.is_stranger) return;
-    if (instance->node.reports_primary) {
-        if (instance == failover->promoted && failover->state == FAILOVER_WAIT_PROMOTION)
+    // A node in the middle of a FAILOVER may call itself a replica, but still acts as the primary.
+    if (instance->node.reports_primary || instance->node.info.is_handing_over) {
+        if (instance == failover->promoted && failover->state == FAILOVER_WAIT_PROMOTION &&
+            instance->node.reports_primary)
             on_promoted(shard);
         else if (instance != failover->promoted)
             convert_to_replica(instance);
@@ -320,7 +281,7 @@ void on_info(struct instance *instance, struct bytes text) {
     if (is_new_process) memcpy(instance->run_id, info->run_id, sizeof(info->run_id));
     if (is_reboot) {
         node->is_ours = false;
-        on_reboot(instance);
+        on_reboot(instance, &before);
     }
     if (is_new_process && !merge_twins(instance)) return;
     if (info->has_role && info->is_primary != node->reports_primary)
@@ -328,8 +289,9 @@ void on_info(struct instance *instance, struct bytes text) {
     bool follows_other = info->primary_port != before.primary_port ||
                          strcmp(info->primary_host, before.primary_host) != 0;
     if (follows_other) node->following_ms = s->now_ms;
+    if (info->is_handing_over && !before.is_handing_over) node->handing_over_ms = s->now_ms;
     if (!check_identity(instance)) return;
-    check_lost_data(shard->primary);
+    check_lost_data(shard);
     if (follows(instance, &shard->primary->address) && info->link_is_up) node->has_followed = true;
     learn_from(instance, text);
     if (instance == shard->primary && shard->failover.pause == PAUSE_HOLDS)

@@ -29,7 +29,7 @@ static uint64_t least_link_down_ms(const struct shard *shard) {
 /* A replica that had lost its primary long before anybody else did has old data. When this sentinel
  * has never heard of the primary, as after a failure of everything, it can't know since when that
  * is gone: then the replicas are measured by the one that saw it last. */
-static bool was_cut_off_for_long(const struct instance *replica) {
+bool was_cut_off_for_long(const struct instance *replica) {
     const struct shard *shard = replica->shard;
     const struct instance *primary = shard->primary;
     uint64_t limit_ms = 10 * shard->options.down_after_ms;
@@ -65,7 +65,8 @@ static bool all_are_empty(const struct shard *shard) {
 static const char *data_problem(const struct instance *replica) {
     const struct node_info *info = &replica->node.info;
     if (!has_data(info) && !all_are_empty(replica->shard)) return "never-synchronised";
-    if (info->key_count < replica->shard->primary->node.lost_keys / 2) return "empty";
+    uint64_t lost_keys = replica->shard->primary->node.lost_keys;
+    if (info->key_count < lost_keys - lost_keys / 2) return "empty";
     return was_cut_off_for_long(replica) ? "link-down-too-long" : NULL;
 }
 

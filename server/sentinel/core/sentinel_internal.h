@@ -76,6 +76,15 @@ enum kind { KIND_PRIMARY, KIND_REPLICA, KIND_PEER };
 /* How far a replica is in following the new primary. */
 enum reconf { RECONF_NONE, RECONF_SENT, RECONF_IN_PROGRESS, RECONF_DONE };
 
+/* What is known about the last restart of a primary (lost_data.c). */
+struct restart {
+    bool is_loading;     /* It has not told yet how many keys it has started with. */
+    uint64_t serving_ms; /* When it did; 0: there was no restart. */
+    uint64_t start_keys;
+    uint64_t last_keys; /* These two are from the last INFO of the process before. */
+    uint64_t last_offset;
+};
+
 /* What only primaries and replicas have. */
 struct data_node {
     struct node_info info;
@@ -93,10 +102,10 @@ struct data_node {
     uint64_t refused_ms;   /* It refused to become a primary, or to follow one. */
     uint64_t converted_ms; /* When it was told last to be a replica. */
     uint64_t reboot_ms;    /* It was started anew, and has not answered PING properly; 0: no. */
-    bool may_have_lost;    /* It was started anew; its data have not been looked at. */
+    struct restart restart;
     /* The keys that a replica had when this node came back without its data; 0: it has them. */
     uint64_t lost_keys;
-    uint64_t lost_ms; /* When that was found. */
+    uint64_t handing_over_ms; /* Since when it reports a running FAILOVER. */
     bool script_kill_is_sent;
     uint64_t listed_ms; /* When a primary listed it last. */
     /* This process has been seen to belong to the shard: as its primary, or following one. */
@@ -508,7 +517,17 @@ void shard_advance(struct shard *shard);
 
 /* ---- fencing.c ---- */
 
-void fence_if_cut_off(struct shard *shard); /* Each tick. */
+void fence_if_cut_off(struct shard *shard);       /* Each tick. */
+bool fence_needs_info(const struct shard *shard); /* The primary's INFO decides about a fence. */
+
+/* ---- lost_data.c ---- */
+
+/* The primary is another process now. `last` is the last INFO of the process before. */
+void note_restart(struct instance *primary, const struct node_info *last);
+/* Sets the primary's lost_keys. Call it after each INFO of the shard's nodes. */
+void check_lost_data(struct shard *shard);
+/* The primary has just restarted, and its data is being compared with that of the replicas. */
+bool is_checking_restart(const struct shard *shard);
 
 /* ---- election.c ---- */
 
@@ -527,6 +546,7 @@ bool is_split(const struct shard *shard);
 const char *replica_problem(const struct instance *replica);
 /* The same for a failover that takes old data, or none, over no primary. */
 const char *replica_problem_if(const struct instance *replica, bool takes_old_data);
+bool was_cut_off_for_long(const struct instance *replica); /* Its data is too old to take over. */
 bool has_data(const struct node_info *info); /* It has been synchronised at some time. */
 /* NULL: none is fit. */
 struct instance *select_replica(const struct shard *shard, bool takes_old_data);

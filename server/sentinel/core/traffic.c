@@ -1,6 +1,8 @@
 /* What is asked of each instance again and again, and what becomes of the answers. */
 #include "server/sentinel/core/sentinel_internal.h"
 
+#define FENCE_INFO_PERIOD_MS 200u
+
 /* ---- Questions ---- */
 
 void send_ping(struct instance *instance) {
@@ -39,19 +41,22 @@ static void write_hello(const struct instance *to, struct buffer *out) {
     buffer_append_u8(out, 0);
 }
 
-/* A node that has not said who it is since it was connected may be a stranger. */
-static bool is_known_here(const struct instance *instance) {
-    const struct link *link = instance->link;
-    return instance->kind != KIND_REPLICA ||
-           (!instance->node.is_stranger && instance->node.info_ms >= link->commands.since_ms);
+/* A node whose writes are paused doesn't answer PUBLISH either, nor any request after it: not even
+ * the FAILOVER ABORT that would end the pause. A node that has not answered INFO since it was
+ * connected may be paused, or a stranger. */
+static bool takes_hello(const struct instance *instance) {
+    const struct shard *shard = instance->shard;
+    if (instance->kind == KIND_PEER) return true;
+    const struct data_node *node = &instance->node;
+    if (node->info_ms < instance->link->commands.since_ms || node->info.is_handing_over)
+        return false;
+    if (instance->kind == KIND_REPLICA) return !node->is_stranger;
+    return shard->failover.paused_ms == 0 && shard->fenced_ms == 0;
 }
 
-/* A primary whose writes are paused doesn't answer PUBLISH either, nor any request after it. */
 void send_hello(struct instance *instance) {
     const struct shard *shard = instance->shard;
-    bool is_paused =
-        instance == shard->primary && (shard->failover.paused_ms != 0 || shard->fenced_ms != 0);
-    if (is_paused || !is_known_here(instance) || !link_takes_more(instance->link)) return;
+    if (!takes_hello(instance) || !link_takes_more(instance->link)) return;
     struct buffer payload = {0};
     write_hello(instance, &payload);
     const char *publish = instance->kind == KIND_PEER ? "PUBLISH" : command_name(shard, "PUBLISH");
@@ -78,9 +83,11 @@ static uint64_t info_period_ms(const struct instance *instance) {
     bool is_awaited =
         failover->state == FAILOVER_PROMOTE || failover->state == FAILOVER_WAIT_PROMOTION;
     if (is_awaited && (instance == failover->promoted || instance == shard->primary)) return 0;
+    if (instance == shard->primary && fence_needs_info(shard)) return FENCE_INFO_PERIOD_MS;
     bool is_cut = instance->kind == KIND_REPLICA && !instance->node.info.link_is_up;
-    bool is_in_trouble =
-        shard->primary->s_down_ms != 0 || failover->state != FAILOVER_NONE || is_cut;
+    bool is_in_trouble = shard->primary->s_down_ms != 0 || failover->state != FAILOVER_NONE ||
+                         is_cut || instance->node.info.is_handing_over ||
+                         is_checking_restart(shard);
     return smaller(is_in_trouble ? s->periods_ms[PERIOD_PING] : UINT64_MAX,
                    s->periods_ms[PERIOD_INFO]);
 }

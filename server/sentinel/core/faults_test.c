@@ -1,0 +1,136 @@
+/* What a sentinel does, and leaves alone, when links fail, a FAILOVER hangs or a primary restarts. */
+#include <criterion/criterion.h>
+
+#include "server/sentinel/core/fixture_internal.h"
+
+#define LEADS(id, offset, more)                                                                    \
+    "run_id:" id "\r\nrole:master\r\nmaster_repl_offset:" offset "\r\n" more
+#define FOLLOWS(id, port, link, offset, more)                                                      \
+    "run_id:" id "\r\nrole:slave\r\nmaster_host:127.0.0.1\r\nmaster_port:" port                    \
+    "\r\nmaster_link_status:" link "\r\nslave_repl_offset:" offset "\r\n" more
+#define LISTS(lag) "slave0:ip=127.0.0.1,port=7001,state=online,offset=90,lag=" lag "\r\n"
+#define GOOD(count) "min_slaves_good_slaves:" count "\r\n"
+#define KEYS(count) "db0:keys=" count ",expires=0\r\n"
+#define HANDS_OVER "master_failover_state:failover-in-progress\r\n"
+
+#define ALONE "sentinel monitor m 127.0.0.1 7000 1\nsentinel down-after-milliseconds m 3000\n"
+#define SILENT_PEERS                                                                               \
+    "sentinel known-sentinel m 127.0.0.1 7010 0000000000000000000000000000000000000002\n"          \
+    "sentinel known-sentinel m 127.0.0.1 7011 0000000000000000000000000000000000000003\n"
+
+static bool has(const char *text, const char *part) {
+    return strstr(text, part) != NULL;
+}
+
+/* Runs until just after the second periodic INFO, so that the next one is far away. */
+static void start(struct fixture *fixture, const char *lines, const char *primary,
+                  const char *replica) {
+    cr_assert(fixture_start(fixture, lines));
+    fixture_say(fixture, 7000, primary);
+    fixture_say(fixture, 7001, replica);
+    fixture_run(fixture, 11000);
+}
+
+static void restart_primary(struct fixture *fixture, const char *primary, const char *replica) {
+    fixture_say(fixture, 7000, NULL);
+    fixture_run(fixture, 200);
+    fixture_say(fixture, 7001, replica);
+    fixture_say(fixture, 7000, primary);
+    fixture_run(fixture, 4000);
+}
+
+Test(sentinel_faults, an_isolated_sentinel_leaves_a_primary_with_replicas_alone) {
+    struct fixture fixture;
+    start(&fixture, ALONE SILENT_PEERS, LEADS("a", "90", GOOD("1") LISTS("1")), NULL);
+    cr_expect_not(has(fixture_sent(&fixture), "PAUSE"));
+    fixture_end(&fixture);
+}
+
+Test(sentinel_faults, a_fence_ends_when_the_primary_no_longer_writes_alone) {
+    static const char *const endings[] = {
+        LEADS("a", "90", GOOD("1") LISTS("0")),  /* It hears its replica again. */
+        LEADS("a", "90", GOOD("0") LISTS("11")), /* It refuses writes by itself. */
+        LEADS("a", "90", LISTS("5")),            /* min-replicas-to-write is off. */
+    };
+    for (size_t i = 0; i < ARRAY_COUNT(endings); i++) {
+        struct fixture fixture;
+        start(&fixture, ALONE SILENT_PEERS, LEADS("a", "90", GOOD("1") LISTS("3")), NULL);
+        cr_expect(has(fixture_sent(&fixture), "7000 CLIENT PAUSE"));
+        fixture_say(&fixture, 7000, endings[i]);
+        fixture_run(&fixture, 500);
+        cr_expect(has(fixture_sent(&fixture), "7000 CLIENT UNPAUSE"), "ending %zu", i);
+        fixture_run(&fixture, 5000);
+        cr_expect_not(has(fixture_sent(&fixture), "PAUSE"), "ending %zu", i);
+        fixture_end(&fixture);
+    }
+}
+
+Test(sentinel_faults, a_stuck_failover_is_aborted_when_no_replica_can_take_over) {
+    struct fixture fixture;
+    start(&fixture, ALONE, LEADS("a", "90", LISTS("9") HANDS_OVER KEYS("5")), NULL);
+    const char *sent = fixture_sent(&fixture);
+    cr_expect(has(sent, "7000 MULTI\n7000 FAILOVER ABORT\n7000 SLAVEOF NO ONE\n"));
+    cr_expect_not(has(sent, "7000 PUBLISH"), "it would block the link");
+    fixture_end(&fixture);
+}
+
+Test(sentinel_faults, data_younger_than_the_last_info_is_rescued) {
+    static const char *const replicas[] = {FOLLOWS("b", "7000", "down", "500", KEYS("1000")),
+                                           FOLLOWS("b", "7000", "down", "500", KEYS("1"))};
+    for (size_t i = 0; i < ARRAY_COUNT(replicas); i++) {
+        struct fixture fixture;
+        start(&fixture, ALONE, LEADS("a", "90", LISTS("0")), FOLLOWS("b", "7000", "up", "90", ""));
+        restart_primary(&fixture, LEADS("c", "0", ""), replicas[i]);
+        cr_expect(has(fixture_sent(&fixture), "7001 SLAVEOF NO ONE"), "replica %zu", i);
+        fixture_end(&fixture);
+    }
+}
+
+Test(sentinel_faults, a_replica_that_was_not_known_before_the_restart_takes_over) {
+    struct fixture fixture;
+    start(&fixture, ALONE, LEADS("a", "0", ""), NULL);
+    restart_primary(&fixture, LEADS("c", "0", ""), FOLLOWS("b", "7000", "down", "50", KEYS("9")));
+    fixture_say(&fixture, 7000, LEADS("c", "0", LISTS("0")));
+    fixture_run(&fixture, 3000);
+    cr_expect(has(fixture_sent(&fixture), "7001 SLAVEOF NO ONE"));
+    fixture_end(&fixture);
+}
+
+Test(sentinel_faults, a_primary_that_restarts_with_all_that_counts_stays) {
+    static const struct {
+        const char *before, *after, *replica;
+    } restarts[] = {
+        /* Clients have deleted the keys since the last INFO. */
+        {LEADS("a", "90", LISTS("0") KEYS("100")), LEADS("c", "0", KEYS("2")),
+         FOLLOWS("b", "7000", "down", "500", KEYS("2"))},
+        /* The replica has missed the deletions. */
+        {LEADS("a", "500", LISTS("0") KEYS("2")), LEADS("c", "0", KEYS("2")),
+         FOLLOWS("b", "7000", "down", "90", KEYS("100"))},
+        /* The keys have expired. */
+        {LEADS("a", "90", LISTS("0") KEYS("100")), LEADS("c", "0", "expired_keys:100\r\n"),
+         FOLLOWS("b", "7000", "down", "90", KEYS("100"))},
+        /* The replica may not take over. */
+        {LEADS("a", "90", LISTS("0") KEYS("100")), LEADS("c", "0", ""),
+         FOLLOWS("b", "7000", "down", "90", "slave_priority:0\r\n" KEYS("100"))},
+    };
+    for (size_t i = 0; i < ARRAY_COUNT(restarts); i++) {
+        struct fixture fixture;
+        start(&fixture, ALONE, restarts[i].before, FOLLOWS("b", "7000", "up", "90", KEYS("100")));
+        restart_primary(&fixture, restarts[i].after, restarts[i].replica);
+        cr_expect_not(has(fixture_events(&fixture), "+sdown"), "restart %zu", i);
+        fixture_end(&fixture);
+    }
+}
+
+Test(sentinel_faults, each_spelling_of_an_ipv6_address_names_the_same_replica) {
+    struct fixture fixture;
+    start(&fixture, ALONE "sentinel known-replica m 0:0:0:0:0:0:0:1 7001\n",
+          LEADS("a", "90",
+                "slave0:ip=[::1],port=7001,state=online\r\n"
+                "slave1:ip=[::1],port=7002,state=online\r\n"),
+          NULL);
+    cr_expect(has(fixture_file(&fixture), "known-replica m ::1 7002"));
+    cr_expect(has(fixture_command(&fixture, "REPLICAS m"), "*2\r\n"));
+    cr_expect_not(has(fixture_file(&fixture), "0:0:0"));
+    fixture_end(&fixture);
+}
