@@ -369,11 +369,13 @@ static bool has_type(const struct session *session, struct bytes type) {
     return session->kind == SESSION_NORMAL && session_is_subscriber(session) == wants_subscriber;
 }
 
-/* The address without its port. */
+/* The address without its port; one of IPv6 with or without its brackets. */
 static bool has_ip(const struct session *session, struct bytes ip) {
     const char *colon = strrchr(session->peer, ':');
     size_t len = colon == NULL ? strlen(session->peer) : (size_t)(colon - session->peer);
-    return bytes_equal(bytes_of(session->peer, len), ip);
+    bool has_brackets = len > 2 && session->peer[0] == '[';
+    return bytes_equal(bytes_of(session->peer, len), ip) ||
+           (has_brackets && bytes_equal(bytes_of(session->peer + 1, len - 2), ip));
 }
 
 static bool has_letters(const struct network *network, const struct session *session,

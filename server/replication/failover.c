@@ -3,6 +3,7 @@
  * Writes are paused, the replica catches up, then this node follows it with a PSYNC that asks it to
  * become the primary. Whatever goes wrong on the way makes this node the primary again.
  */
+#include <arpa/inet.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -50,10 +51,19 @@ void failover_answered(struct replication *replication, bool is_accepted) {
     replication_end_exclusive(replication);
 }
 
+/* An IPv6 address has several spellings. */
+static bool is_same_host(const char *a, const char *b) {
+    struct in6_addr left;
+    struct in6_addr right;
+    if (inet_pton(AF_INET6, a, &left) == 1 && inet_pton(AF_INET6, b, &right) == 1)
+        return memcmp(&left, &right, sizeof(left)) == 0;
+    return strcmp(a, b) == 0;
+}
+
 static bool is_target(const struct failover *failover, const struct replica *replica) {
     const char *ip = replica->announced_ip[0] != '\0' ? replica->announced_ip : replica->ip;
     return failover->port != 0 && replica->port == failover->port &&
-           strcmp(ip, failover->host) == 0;
+           is_same_host(ip, failover->host);
 }
 
 /* The replica that has everything (or the target whatever it has). Fills in its address. */
@@ -116,6 +126,11 @@ struct failover_words {
     int64_t port;
 };
 
+static struct bytes without_brackets(struct bytes host) {
+    bool has = host.len > 2 && host.data[0] == '[' && host.data[host.len - 1] == ']';
+    return has ? bytes_of(host.data + 1, host.len - 2) : host;
+}
+
 static bool parse(struct command_context *context, struct failover_words *words) {
     for (uint32_t i = 1; i < context->argc; i++) {
         if (context_argument_is(context, i, "TIMEOUT") && i + 1 < context->argc &&
@@ -130,7 +145,7 @@ static bool parse(struct command_context *context, struct failover_words *words)
             words->is_abort = true;
         } else if (context_argument_is(context, i, "TO") && i + 2 < context->argc &&
                    !words->has_target) {
-            words->host = context->argv[i + 1];
+            words->host = without_brackets(context->argv[i + 1]);
             if (!context_integer(context, i + 2, &words->port, NULL)) return false;
             words->has_target = true;
             i += 2;

@@ -411,6 +411,15 @@ static void on_psync_answered(void *arg, const struct reply *reply) {
 
 /* -- the stream -- */
 
+/* When the whole log is on the disk, so is the whole stream: its snapshot is in the log's base, and
+ * the rest (PING, GETACK) changes no data. */
+static uint64_t durable_offset(const struct replication *replication) {
+    const struct aof *aof = replication->made_of.modules->aof;
+    uint64_t offset = journal_offset(replication->journal);
+    return aof_has(aof, journal_log_position(replication->journal)) ? offset
+                                                                    : aof_synced_offset(aof);
+}
+
 void primary_link_acknowledge(struct replication *replication) {
     struct primary_link *primary = &replication->primary;
     if (primary->link == NULL || primary->is_plain) return;
@@ -418,14 +427,15 @@ void primary_link_acknowledge(struct replication *replication) {
     char offset[NUMBER_TEXT_MAX];
     snprintf(offset, sizeof(offset), "%llu",
              (unsigned long long)journal_offset(replication->journal));
-    const struct aof *aof = replication->made_of.modules->aof;
     char durable[NUMBER_TEXT_MAX];
-    snprintf(durable, sizeof(durable), "%llu", (unsigned long long)aof_synced_offset(aof));
+    uint64_t durable_at = durable_offset(replication);
+    snprintf(durable, sizeof(durable), "%llu", (unsigned long long)durable_at);
+    bool has_log = aof_has(replication->made_of.modules->aof, 0);
     const struct bytes words[] = {BYTES_LITERAL("REPLCONF"), BYTES_LITERAL("ACK"),
                                   bytes_of_text(offset), BYTES_LITERAL("FACK"),
                                   bytes_of_text(durable)};
     struct buffer text = {0};
-    request_append(&text, words, aof_is_on(aof) ? 5 : 3); // It gets no reply.
+    request_append(&text, words, has_log ? 5 : 3); // It gets no reply.
     link_send(primary->link, buffer_view(&text));
     buffer_deinit(&text);
     primary->acked_ms = clock_monotonic_ms();
@@ -440,10 +450,13 @@ void replication_acknowledge_up_to(struct replication *replication, uint64_t str
         loop_post(replication->loop, acknowledge_late, replication);
 }
 
+static void name_end(char *out, size_t cap, const char *ip, uint16_t port) {
+    snprintf(out, cap, strchr(ip, ':') != NULL ? "[%.46s]:%u" : "%.46s:%u", ip, port);
+}
+
 static void name_peer(struct session *session, struct link *link) {
-    snprintf(session->peer, sizeof(session->peer), "%.50s:%u", link_peer_ip(link),
-             link_peer_port(link));
-    snprintf(session->local, sizeof(session->local), "%.50s:0", link_local_ip(link));
+    name_end(session->peer, sizeof(session->peer), link_peer_ip(link), link_peer_port(link));
+    name_end(session->local, sizeof(session->local), link_local_ip(link), 0);
 }
 
 void primary_link_begin_stream(struct replication *replication, int database) {

@@ -28,10 +28,12 @@ struct replica *replica_find(const struct session *session) {
     return network_feed_state(session);
 }
 
+/* From "10.0.0.1:50000" or "[::1]:50000". */
 static void peer_ip(const struct session *session, char *out, size_t cap) {
-    const char *colon = strrchr(session->peer, ':');
-    size_t len = colon == NULL ? strlen(session->peer) : (size_t)(colon - session->peer);
-    snprintf(out, cap, "%.*s", (int)len, session->peer);
+    bool has_brackets = session->peer[0] == '[';
+    const char *ip = session->peer + has_brackets;
+    const char *end = strrchr(ip, has_brackets ? ']' : ':');
+    snprintf(out, cap, "%.*s", (int)(end == NULL ? strlen(ip) : (size_t)(end - ip)), ip);
 }
 
 struct replica *replica_of(struct command_context *context) {
@@ -43,6 +45,7 @@ struct replica *replica_of(struct command_context *context) {
     replica->session = context->session;
     replica->session_id = context->session->id;
     replica->file = -1;
+    replica->durable_offset = NOTHING_DURABLE;
     peer_ip(context->session, replica->ip, sizeof(replica->ip));
     pthread_mutex_lock(&replication->lock);
     replica->next = replication->replicas;
@@ -293,6 +296,8 @@ void replica_serve_partial(struct replica *replica, struct journal_reader *reade
     atomic_fetch_add(&replication->stats.sync_partial_ok, 1);
     replication->last_replica_ms = clock_monotonic_ms();
     feed_more(replica);
+    replication_update_admission(replication);
+    waiters_check(replication);
 }
 
 void replica_ask_full(struct replica *replica) {
@@ -321,14 +326,13 @@ static void note_first_acknowledgement(void *arg) {
     replication_update_admission(arg);
 }
 
-void replica_acknowledge(struct replica *replica, uint64_t offset, uint64_t durable_offset) {
+void replica_acknowledge(struct replica *replica, uint64_t offset, int64_t durable_offset) {
     struct replication *replication = replica->replication;
     pthread_mutex_lock(&replication->lock);
     bool is_first = !replica->has_acked;
     replica->ack_ms = clock_monotonic_ms();
     if (is_first || offset > replica->ack_offset) replica->ack_offset = offset;
-    if (is_first || durable_offset > replica->durable_offset)
-        replica->durable_offset = durable_offset;
+    replica->durable_offset = durable_offset;
     replica->has_acked = true;
     if (replica->ack_offset > replication->confirmed_offset)
         replication->confirmed_offset = replica->ack_offset;
@@ -397,12 +401,16 @@ uint32_t replicas_count_acked(struct replication *replication, uint64_t offset) 
     return count;
 }
 
-uint32_t replicas_count_durable(struct replication *replication, uint64_t offset) {
+bool replica_has_durable(const struct replica *replica, int64_t offset) {
+    return replica_has(replica, 0) && replica->durable_offset >= offset;
+}
+
+uint32_t replicas_count_durable(struct replication *replication, int64_t offset) {
     uint32_t count = 0;
     pthread_mutex_lock(&replication->lock);
     for (const struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next)
-        count += replica_has(replica, 0) && replica->durable_offset >= offset;
+        count += replica_has_durable(replica, offset);
     pthread_mutex_unlock(&replication->lock);
     return count;
 }

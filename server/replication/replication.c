@@ -92,8 +92,10 @@ void replication_read_history(void *state, struct snapshot_replication *out) {
     if (is_replica && replication_own_count(replication) > 0)
         rng_hex(&replication->rng, out->id, REPLICATION_ID_LEN);
     out->offset = journal_offset(replication->journal);
-    out->database =
-        is_replica ? (int)replication->primary.session.db : journal_database(replication->journal);
+    const struct session *stream = &replication->primary.session;
+    out->database = !is_replica                       ? journal_database(replication->journal)
+                    : stream->kind == SESSION_PRIMARY ? (int)stream->db
+                                                      : replication->stream_database;
     if (out->database < 0) out->database = 0;
 }
 
@@ -167,7 +169,8 @@ static bool refuse_key_waiter(void *arg, struct command_context *context, uint32
 void replication_set_role(struct replication *replication, bool is_replica) {
     acks_change_role(replication, is_replica);
     atomic_store(&replication->is_replica, is_replica);
-    replication->has_asked = false; // Offsets may begin anew.
+    replication->has_asked = false;                      // Offsets may begin anew.
+    replication->last_replica_ms = clock_monotonic_ms(); // repl-backlog-ttl counts from here.
     log_set_role(is_replica ? LOG_ROLE_REPLICA : LOG_ROLE_PRIMARY);
     replication_update_admission(replication);
     if (is_replica && replication->worker != NULL) {
@@ -210,6 +213,8 @@ void replication_promote(struct replication *replication) {
     replication->has_history = true;
     replication->confirmed_offset = journal_offset(replication->journal);
     lost_found_forget(replication);
+    // A replica that has restarted from a dump, and never connected, has no backlog yet.
+    if (journal_offset(replication->journal) > 0) journal_open_backlog(replication->journal);
     replication_branch_history(replication, NULL);
     journal_forget_database(replication->journal);
     replicas_drop_all(replication, "this node was promoted and has a new replication id");
@@ -383,7 +388,6 @@ struct replication *replication_create(const struct replication_create_options *
     replication->worker = network_dispatch_worker(replication->network, 0);
     replication->stream_database = NO_DATABASE;
     replication->has_history = true;
-    replication->last_replica_ms = clock_monotonic_ms();
     pthread_mutex_init(&replication->lock, NULL);
     rng_seed_from_os(&replication->rng);
     replication_new_history(replication);
@@ -396,6 +400,7 @@ struct replication *replication_create(const struct replication_create_options *
 
 void replication_start(struct replication *replication) {
     const struct replication_target *wanted = &replication->options->target;
+    replication->last_replica_ms = clock_monotonic_ms();
     if (wanted->host[0] != '\0') replication_follow(replication, wanted->host, wanted->port, false);
     replication->tick_timer = loop_timer_create(replication->loop, on_tick, replication);
     loop_timer_start(replication->tick_timer, TICK_MS, 0);

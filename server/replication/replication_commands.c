@@ -249,7 +249,7 @@ static void take_acknowledgement(struct command_context *context, uint32_t i) {
     bool has_durable = i + 2 < context->argc && context_argument_is(context, i + 1, "fack") &&
                        number_parse_i64(context->argv[i + 2], &durable);
     replica_acknowledge(replica_find(context->session), offset < 0 ? 0 : (uint64_t)offset,
-                        has_durable && durable > 0 ? (uint64_t)durable : 0);
+                        has_durable && durable >= 0 ? durable : NOTHING_DURABLE);
 }
 
 void replication_command_replconf(struct command_context *context) {

@@ -15,6 +15,7 @@ enum {
     TICK_MS = 100,
     SECOND_MS = 1000,
     NO_DATABASE = -1,
+    NOTHING_DURABLE = -1, /* The durable offset of a replica without an append-only file. */
 };
 
 /* -- replicas, as a primary (or a replica with replicas of its own) sees them -- */
@@ -59,8 +60,8 @@ struct replica {
      * valid: ask replica_has. */
     bool has_acked;
     uint64_t ack_offset;
-    uint64_t durable_offset; /* On its disk, as it says. */
-    uint64_t begin_offset;   /* Offset at which its snapshot was taken. */
+    int64_t durable_offset; /* On its disk, as it says; or NOTHING_DURABLE. */
+    uint64_t begin_offset;  /* Offset at which its snapshot was taken. */
     uint64_t soft_since_ms;
     uint64_t progress_ms; /* Time when it last took bytes of the snapshot. */
     bool is_too_slow;     /* Writers have waited for it, and it is closed. */
@@ -111,10 +112,11 @@ struct waiter {
     uint64_t session_id;
     uint64_t offset;
     uint64_t wanted;
-    bool is_for_logs;      /* WAITAOF: replicas must have it on the disk, */
-    bool wants_log;        /* and so must we, */
-    uint64_t log_position; /* up to here. */
-    replication_told *fn;  /* Of replication_tell_first; NULL: the client gets a number. */
+    bool is_for_logs;       /* WAITAOF: replicas must have */
+    int64_t durable_offset; /* this offset on the disk, */
+    bool wants_log;         /* and so must we, */
+    uint64_t log_position;  /* up to here. */
+    replication_told *fn;   /* Of replication_tell_first; NULL: the client gets a number. */
     void *arg;
     uint64_t deadline_ms; /* With fn: monotonic, for when its client leaves. */
 };
@@ -285,7 +287,7 @@ struct replication {
     uint64_t asked_offset; /* the last one after this offset. */
     uint64_t end_offset;   /* What replicas must have before the process ends. Everything parked. */
     uint64_t pinged_ms;
-    uint64_t last_replica_ms; /* When there was a replica. */
+    uint64_t last_replica_ms; /* When there was a replica, or this node was one. */
     bool is_saving_for_replicas;
     struct sync_file sync_file; /* Everything parked. */
     struct replication_stats stats;
@@ -318,7 +320,7 @@ struct replica *replica_find(const struct session *session);
 /* PSYNC and SYNC. Everything parked. */
 void replica_serve_partial(struct replica *replica, struct journal_reader *reader);
 void replica_ask_full(struct replica *replica);
-void replica_acknowledge(struct replica *replica, uint64_t offset, uint64_t durable_offset);
+void replica_acknowledge(struct replica *replica, uint64_t offset, int64_t durable_offset);
 /* Closes all replica links: their history is no longer ours. Everything parked. */
 void replicas_drop_all(struct replication *replication, const char *why);
 /* Whether it has said that it has everything up to `offset`. A replica that is still being
@@ -326,8 +328,9 @@ void replicas_drop_all(struct replication *replication, const char *why);
 bool replica_has(const struct replica *replica, uint64_t offset);
 /* Online replicas that have acknowledged `offset`. */
 uint32_t replicas_count_acked(struct replication *replication, uint64_t offset);
-/* Those that have it on their disks. */
-uint32_t replicas_count_durable(struct replication *replication, uint64_t offset);
+/* The same for data on their disks. Each replica has NOTHING_DURABLE. */
+bool replica_has_durable(const struct replica *replica, int64_t offset);
+uint32_t replicas_count_durable(struct replication *replication, int64_t offset);
 uint32_t replicas_count_good(struct replication *replication);
 uint32_t replicas_count(struct replication *replication);
 void replicas_tick(struct replication *replication); /* Once a second, worker 0. */

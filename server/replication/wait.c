@@ -6,6 +6,9 @@
 #include "server/replication/replication_internal.h"
 #include "server/waiting/session_host.h"
 
+static const char log_is_off_text[] =
+    "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
+
 /* Removes this session's waiter from the list. Returns NULL if it is no longer there. */
 static struct waiter *take_waiter(struct replication *replication, uint64_t session_id) {
     struct waiter *found = NULL;
@@ -43,6 +46,13 @@ static uint64_t needed_offset(const struct replication *replication,
     return session->write_offset < end ? session->write_offset : end;
 }
 
+/* Writes from before the first replica have the offset 0, and still need a replica's disk. */
+static int64_t needed_durable_offset(const struct replication *replication,
+                                     const struct session *session) {
+    uint64_t offset = needed_offset(replication, session);
+    return offset > 0 || session->write_position > 0 ? (int64_t)offset : NOTHING_DURABLE;
+}
+
 /* The offset that has been reached by now. */
 static void reply_reached(struct replication *replication, struct session *session,
                           bool is_for_logs) {
@@ -55,7 +65,7 @@ static void reply_reached(struct replication *replication, struct session *sessi
     reply_array(&session->reply, 2);
     reply_integer(&session->reply, is_local);
     reply_integer(&session->reply,
-                  replicas_count_durable(replication, needed_offset(replication, session)));
+                  replicas_count_durable(replication, needed_durable_offset(replication, session)));
 }
 
 static void answer(struct replication *replication, struct session *session, bool is_for_logs) {
@@ -88,6 +98,18 @@ static void enough_in_logs(struct session *session, void *arg) {
     let_go(arg, session, true);
 }
 
+/* `appendonly` may have been switched off while the client waited for the local disk. */
+static void enough_in_own_log(struct session *session, void *arg) {
+    struct replication *replication = arg;
+    if (aof_is_on(log_of(replication))) {
+        let_go(replication, session, true);
+    } else if (session != NULL && session->block == SESSION_BLOCKED_WAIT &&
+               !is_waiting(replication, session->id)) {
+        reply_error(&session->reply, log_is_off_text);
+        session_host_unblock(replication->host, session);
+    }
+}
+
 static void told(struct session *session, void *arg) {
     conclude(arg, session, true);
 }
@@ -113,11 +135,11 @@ static bool are_told(const struct replication *replication, const struct waiter 
 static bool has_enough(const struct replication *replication, const struct waiter *waiter) {
     uint64_t count = 0;
     if (waiter->fn != NULL) return are_told(replication, waiter);
+    if (waiter->wants_log && !aof_is_on(log_of(replication))) return true; // It gets an error.
     for (const struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next) {
-        count += waiter->is_for_logs
-                     ? replica_has(replica, 0) && replica->durable_offset >= waiter->offset
-                     : replica_has(replica, waiter->offset);
+        count += waiter->is_for_logs ? replica_has_durable(replica, waiter->durable_offset)
+                                     : replica_has(replica, waiter->offset);
     }
     return count >= waiter->wanted &&
            (!waiter->wants_log || aof_has(log_of(replication), waiter->log_position));
@@ -146,7 +168,10 @@ void waiters_check(struct replication *replication) {
             continue;
         }
         session_host_post(replication->host, waiter->session_id,
-                          waiter->is_for_logs ? enough_in_logs : enough, replication);
+                          waiter->wants_log     ? enough_in_own_log
+                          : waiter->is_for_logs ? enough_in_logs
+                                                : enough,
+                          replication);
         mem_free(waiter);
     }
 }
@@ -182,6 +207,7 @@ static void forget_when_gone(struct session *session, void *arg) {
 }
 
 void waiters_tick(struct replication *replication) {
+    waiters_check(replication);
     pthread_mutex_lock(&replication->lock);
     for (const struct waiter *waiter = replication->waiters; waiter != NULL;
          waiter = waiter->next) {
@@ -371,23 +397,22 @@ void replication_command_waitaof(struct command_context *context) {
         return;
     }
     if (is_local == 1 && !aof_is_on(log_of(replication))) {
-        reply_error(context->reply, "ERR WAITAOF cannot be used when numlocal is set but "
-                                    "appendonly is disabled.");
+        reply_error(context->reply, log_is_off_text);
         return;
     }
     bool is_durable = aof_has(log_of(replication), session->write_position);
-    bool is_enough =
-        (is_local == 0 || is_durable) &&
-        wanted <= (int64_t)replicas_count_durable(replication, needed_offset(replication, session));
+    bool is_enough = (is_local == 0 || is_durable) &&
+                     wanted <= (int64_t)replicas_count_durable(
+                                   replication, needed_durable_offset(replication, session));
     if (is_enough || context->in_transaction) {
         reply_reached(replication, session, true);
         return;
     }
     struct waiter *waiter = mem_alloc_zero(sizeof(*waiter));
     *waiter = (struct waiter){.session_id = session->id,
-                              .offset = needed_offset(replication, session),
                               .wanted = (uint64_t)wanted,
                               .is_for_logs = true,
+                              .durable_offset = needed_durable_offset(replication, session),
                               .wants_log = is_local == 1,
                               .log_position = session->write_position};
     sleep_take(replication, session, waiter, timeout_ms);
