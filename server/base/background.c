@@ -4,11 +4,11 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 
-#include "server/base/check.h"
 #include "server/base/compiler.h"
 #include "server/base/cpus.h"
 #include "server/base/fault_stack.h"
 #include "server/base/mem.h"
+#include "server/base/thread.h"
 
 struct job {
     struct job *next;
@@ -62,7 +62,7 @@ struct background *background_create(const char *thread_name, const char *cpus) 
     background->cpus = cpus;
     pthread_mutex_init(&background->lock, NULL);
     pthread_cond_init(&background->filled, NULL);
-    ASSERT(pthread_create(&background->thread, NULL, run, background) == 0);
+    thread_start_or_exit(&background->thread, thread_name, run, background);
     pthread_setname_np(background->thread, thread_name);
     return background;
 }

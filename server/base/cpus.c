@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "server/base/log.h"
+#include "server/base/syscall_filter.h"
 
 static bool read_number(const char **text, unsigned *out) {
     if (**text < '0' || **text > '9') return false;
@@ -47,7 +48,8 @@ void cpu_list_apply(const char *text) {
     if (text[0] == '\0') return;
     if (!cpu_list_parse(text, &cpus)) {
         log_warning("'%s' is not a list of processors such as 0,2,8-15: using all", text);
-    } else if (sched_setaffinity(0, sizeof(cpus), &cpus) != 0) {
+    } else if (!syscall_filter_allows(SYSCALL_SCHED_SETAFFINITY) ||
+               sched_setaffinity(0, sizeof(cpus), &cpus) != 0) {
         log_warning("A thread can't be bound to the processors %s: %s", text, strerror(errno));
     }
 }

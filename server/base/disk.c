@@ -5,6 +5,8 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "server/base/disk_fault.h"
@@ -95,9 +97,17 @@ bool disk_sync_data(int file) {
     return may_go_on(&fault) && end(&fault, DISK_SYNC, file, fdatasync(file) == 0);
 }
 
+/* The file system lacks the operation, as opposed to having failed at it. */
+static bool is_unsupported(int error) {
+    return error == EINVAL || error == ENOTSUP || error == ENOSYS;
+}
+
 bool disk_sync_folder(int folder) {
     struct disk_fault fault = fault_of(DISK_SYNC_FOLDER, folder, NULL);
-    return may_go_on(&fault) && end(&fault, DISK_SYNC_FOLDER, -1, fsync(folder) == 0);
+    if (!may_go_on(&fault)) return false;
+    // Some file systems say EBADF, because a folder can't be opened for writing.
+    bool is_done = fsync(folder) == 0 || is_unsupported(errno) || errno == EBADF;
+    return end(&fault, DISK_SYNC_FOLDER, -1, is_done);
 }
 
 bool disk_sync_folder_of(const char *path) {
@@ -133,6 +143,16 @@ bool disk_link(int folder, const char *name, const char *second) {
     bool is_done =
         linkat(folder, name, folder, second, 0) == 0 || renameat(folder, name, folder, second) == 0;
     return end(&fault, DISK_RENAME, -1, is_done);
+}
+
+enum status disk_lock(int file) {
+    if (flock(file, LOCK_EX | LOCK_NB) == 0) return STATUS_OK;
+    if (errno == EWOULDBLOCK) return STATUS_BUSY;
+    return is_unsupported(errno) || errno == ENOLCK ? STATUS_UNSUPPORTED : STATUS_IO_ERROR;
+}
+
+bool disk_set_mode(int file, unsigned mode) {
+    return fchmod(file, mode) == 0 || is_unsupported(errno) || errno == EPERM;
 }
 
 bool disk_remove(int folder, const char *name) {

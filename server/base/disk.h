@@ -14,6 +14,7 @@
 
 #include "server/base/bytes.h"
 #include "server/base/compiler.h"
+#include "server/base/status.h"
 
 /* Opens a file in `folder` (AT_FDCWD: the working folder), closed on exec, created with mode 0644.
  * `flags` are those of open(2). -1 on failure. */
@@ -31,7 +32,8 @@ MUST_USE bool disk_truncate(int file, uint64_t len);
 MUST_USE bool disk_sync(int file);
 MUST_USE bool disk_sync_data(int file);
 
-/* Makes the names in an open folder durable, or those in the folder that holds `path`. */
+/* Makes the names in an open folder durable, or those in the folder that holds `path`. A file
+ * system that has no fsync for folders counts as success: there is nothing more to ask of it. */
 MUST_USE bool disk_sync_folder(int folder);
 MUST_USE bool disk_sync_folder_of(const char *path);
 
@@ -40,6 +42,14 @@ MUST_USE bool disk_rename(int from_folder, const char *from, int to_folder, cons
 /* Gives the file a second name and replaces whatever had that name. Where the file system has no
  * second names, the file loses its first one. Ordered faults treat it as a rename. */
 MUST_USE bool disk_link(int folder, const char *name, const char *second);
+
+/* Takes an exclusive flock without waiting. STATUS_BUSY: another process has it.
+ * STATUS_UNSUPPORTED: the file system has no locks. */
+MUST_USE enum status disk_lock(int file);
+
+/* Sets the permissions of a file that this process has created. A file system without permissions
+ * counts as success. */
+MUST_USE bool disk_set_mode(int file, unsigned mode);
 
 /* Also for cleaning up after a failure: errno is kept. */
 bool disk_remove(int folder, const char *name);

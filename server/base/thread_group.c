@@ -1,5 +1,6 @@
 #include "server/base/thread_group.h"
 
+#include <errno.h>
 #include <pthread.h>
 #include <time.h>
 
@@ -29,12 +30,14 @@ bool thread_group_start(struct thread_group *group, void (*run)(void *arg), void
     *start = (struct start){group, run, arg};
     atomic_fetch_add(&group->running, 1);
     pthread_t thread;
-    if (pthread_create(&thread, NULL, thread_main, start) == 0) {
+    int error = pthread_create(&thread, NULL, thread_main, start);
+    if (error == 0) {
         pthread_detach(thread);
         return true;
     }
     atomic_fetch_sub(&group->running, 1);
     mem_free(start);
+    errno = error;
     return false;
 }
 

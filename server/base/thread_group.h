@@ -14,7 +14,7 @@ struct thread_group {
     _Atomic uint32_t running;
 };
 
-/* Starts a detached thread. False: the system gives none. */
+/* Starts a detached thread. False: the system gives none, and errno says why. */
 bool thread_group_start(struct thread_group *group, void (*run)(void *arg), void *arg);
 
 /* Waits until all have returned from `run`. Nothing that they wait for may be held. */

@@ -11,6 +11,7 @@
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/thread.h"
 #include "server/cluster/cluster_internal.h"
 #include "server/cluster/slot_moves.h"
 #include "server/dispatch/slot_costs.h"
@@ -281,7 +282,6 @@ static void begin_transaction(struct cluster *cluster) {
 }
 
 void cluster_lock_for_bus(struct cluster *cluster) {
-    struct timespec end;
     cluster_lock(cluster);
     if (UNLIKELY(cluster->outgoing_count > OUTGOING_MAX)) { // The disk hangs, or nearly so.
         cluster_unlock(cluster);
@@ -289,10 +289,10 @@ void cluster_lock_for_bus(struct cluster *cluster) {
         cluster_lock(cluster);
     }
     if (LIKELY(!cluster->is_in_transaction)) return;
-    clock_gettime(CLOCK_REALTIME, &end);
-    end.tv_sec += TRANSACTION_MAX_S; // A limit, because heartbeats must be sent meanwhile.
+    // A limit, because heartbeats must be sent meanwhile.
+    uint64_t end_us = clock_monotonic_us() + (uint64_t)TRANSACTION_MAX_S * 1000000;
     while (cluster->is_in_transaction &&
-           pthread_cond_timedwait(&cluster->transaction_over, &cluster->lock, &end) == 0)
+           thread_wait_until(&cluster->transaction_over, &cluster->lock, end_us))
         continue;
 }
 

@@ -6,7 +6,6 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
@@ -16,6 +15,7 @@
 #include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/thread.h"
 #include "server/cluster/conf_edits.h"
 #include "server/cluster/latest_states.h"
 
@@ -115,9 +115,13 @@ static int open_locked(const char *path, struct buffer *out_text, char *error, s
                      strerror(errno));
             return -1;
         }
-        if (flock(file, LOCK_EX | LOCK_NB) != 0) {
+        enum status locked = disk_lock(file);
+        if (locked == STATUS_UNSUPPORTED) {
+            log_warning("The file system can't lock %s: make sure that no other node uses it",
+                        path);
+        } else if (locked != STATUS_OK) {
             snprintf(error, cap,
-                     errno == EWOULDBLOCK
+                     locked == STATUS_BUSY
                          ? "The cluster configuration file %s is already used by a different "
                            "cluster node. Each node needs a file, and better a folder, of its own"
                          : "Impossible to lock the cluster configuration file %s",
@@ -186,8 +190,9 @@ static int replace_conf(struct nodes_file *file, struct bytes text) {
     snprintf(temporary, sizeof(temporary), "%s.tmp", file->path);
     int fresh = disk_open(AT_FDCWD, temporary, O_RDWR | O_CREAT | O_TRUNC);
     if (fresh < 0) return errno;
-    if (flock(fresh, LOCK_EX | LOCK_NB) == 0 && disk_write(fresh, text, NULL) && disk_sync(fresh) &&
-        disk_rename(AT_FDCWD, temporary, AT_FDCWD, file->path)) {
+    enum status locked = disk_lock(fresh);
+    if ((locked == STATUS_OK || locked == STATUS_UNSUPPORTED) && disk_write(fresh, text, NULL) &&
+        disk_sync(fresh) && disk_rename(AT_FDCWD, temporary, AT_FDCWD, file->path)) {
         close(file->conf);
         file->conf = fresh;
         return 0;
@@ -201,7 +206,6 @@ static int replace_conf(struct nodes_file *file, struct bytes text) {
 /* Makes the last rename durable. From then on the previous nodes.conf can't come back, so new
  * states do not name it as a base. */
 static int settle_name(struct nodes_file *file) {
-    if (file->renamed_number == file->saved_number) return 0;
     if (!disk_sync_folder_of(file->path)) return errno;
     pthread_mutex_lock(&file->lock);
     file->bases[0] = file->bases[1];
@@ -209,6 +213,17 @@ static int settle_name(struct nodes_file *file) {
     note_durable(file, file->saved_number);
     pthread_mutex_unlock(&file->lock);
     return 0;
+}
+
+/* If the folder's fsync failed in the last attempt, a second one may succeed without writing
+ * anything. So the rename is repeated first, with the same text. */
+static int repeat_unsettled_rename(struct nodes_file *file) {
+    if (file->renamed_number == file->saved_number) return 0;
+    struct buffer text = {0};
+    bool is_read = lseek(file->conf, 0, SEEK_SET) == 0 && read_all(file->conf, &text);
+    int error = is_read ? replace_conf(file, buffer_view(&text)) : errno;
+    buffer_deinit(&text);
+    return error == 0 ? settle_name(file) : error;
 }
 
 /* Makes a new `latest` when there is none, when it has become too small, or when it was deleted.
@@ -289,7 +304,7 @@ static int replace_with_newest(struct nodes_file *file, uint64_t number) {
 static void save_newest(struct nodes_file *file) {
     uint64_t begin_ms = clock_monotonic_ms();
     pthread_mutex_unlock(&file->lock);
-    int error = settle_name(file); // From the last attempt, if only that had failed.
+    int error = repeat_unsettled_rename(file);
     pthread_mutex_lock(&file->lock);
     uint64_t number = file->number;
     if (error == 0) error = replace_with_newest(file, number);
@@ -322,9 +337,7 @@ static void wait_until(struct nodes_file *file, uint64_t due_ms) {
         pthread_cond_wait(&file->work, &file->lock);
         return;
     }
-    struct timespec until = {.tv_sec = (time_t)(due_ms / 1000),
-                             .tv_nsec = (long)(due_ms % 1000) * 1000000};
-    pthread_cond_timedwait(&file->work, &file->lock, &until);
+    thread_wait_until(&file->work, &file->lock, due_ms * 1000);
 }
 
 static void *run(void *arg) {
@@ -441,23 +454,19 @@ static void free_file(struct nodes_file *file) {
 struct nodes_file *nodes_file_open(const char *path, void (*durable)(void *context), void *context,
                                    struct buffer *out_text, char *error, size_t cap) {
     struct nodes_file *file = mem_alloc_zero(sizeof(*file));
-    pthread_condattr_t monotonic;
     snprintf(file->path, sizeof(file->path), "%.990s", path);
     snprintf(file->latest_path, sizeof(file->latest_path), "%.990s.latest", path);
     file->durable_fn = durable;
     file->context = context;
     pthread_mutex_init(&file->lock, NULL);
-    pthread_condattr_init(&monotonic);
-    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-    pthread_cond_init(&file->work, &monotonic);
-    pthread_condattr_destroy(&monotonic);
+    pthread_cond_init(&file->work, NULL);
     pthread_cond_init(&file->done, NULL);
     file->conf = open_locked(file->path, out_text, error, cap);
     if (file->conf < 0 || !read_newest(file, out_text, error, cap)) {
         free_file(file);
         return NULL;
     }
-    ASSERT(pthread_create(&file->thread, NULL, run, file) == 0);
+    thread_start_or_exit(&file->thread, "nodes-file", run, file);
     return file;
 }
 

@@ -79,7 +79,7 @@ static enum status replace_resolved(const char *path, struct bytes content) {
         return write_in_place(path, content) ? STATUS_OK : STATUS_IO_ERROR;
     }
     bool is_done =
-        fd >= 0 && disk_write(fd, content, NULL) && fchmod(fd, mode) == 0 && disk_sync(fd);
+        fd >= 0 && disk_write(fd, content, NULL) && disk_set_mode(fd, mode) && disk_sync(fd);
     int reason = errno;
     if (fd >= 0 && close(fd) != 0 && is_done) {
         is_done = false;

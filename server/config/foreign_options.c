@@ -110,7 +110,6 @@ const struct option foreign_option_rows[] = {
     KEPT_SWITCH("activerehashing", true, true, "Tables grow in small steps, busy or not."),
     KEPT_SWITCH("always-show-logo", false, false, "There is no logo."),
     KEPT_SWITCH("crash-memcheck-enabled", true, true, "A crash report tests no memory."),
-    KEPT_SWITCH("disable-thp", true, false, "Saving forks no process that huge pages would slow."),
     KEPT_SWITCH("dynamic-hz", true, true, "Work for clients is not bound to a timer."),
     KEPT_NUMBER("active-defrag-max-scan-fields", 1000, 1, INT64_MAX,
                 "Defragmentation moves every value in short steps."),

@@ -50,8 +50,9 @@ struct lifecycle_options {
     bool syslog_enabled;
     char *syslog_ident;
     int syslog_facility;
-    bool has_crash_log; /* crash-log-enabled */
-    char *directory;    /* dir */
+    bool has_crash_log;       /* crash-log-enabled */
+    bool disables_huge_pages; /* disable-thp */
+    char *directory;          /* dir */
     uint64_t databases;
     uint64_t cluster_databases; /* cluster-databases */
     uint64_t shutdown_timeout_s;

@@ -1,10 +1,14 @@
+#include <errno.h>
 #include <limits.h>
+#include <string.h>
+#include <sys/prctl.h>
 #include <unistd.h>
 
 #include "server/aof/aof.h"
 #include "server/base/cpu_quota.h"
 #include "server/base/cpus.h"
 #include "server/base/log.h"
+#include "server/base/syscall_filter.h"
 #include "server/cluster/cluster.h"
 #include "server/dispatch/module.h"
 #include "server/lifecycle/crash.h"
@@ -52,6 +56,11 @@ static void log_kept_options(const struct config *config) {
     buffer_deinit(&names);
 }
 
+static void disable_huge_pages(void) {
+    if (prctl(PR_SET_THP_DISABLE, 1UL, 0UL, 0UL, 0UL) != 0)
+        log_warning("disable-thp: can't turn transparent huge pages off: %s", strerror(errno));
+}
+
 /* Applies the options to the process: log file, folder, daemon, processors. Start scripts read the
  * exit status of the process that they started, so mistakes are reported before it becomes a
  * daemon. */
@@ -65,6 +74,8 @@ static bool check(struct command_modules *modules, struct start_error *error) {
         return false;
     // A service manager must not lose track of the process.
     if (settings->daemonize && supervisor == SUPERVISOR_NONE) lifecycle_daemonize();
+    if (settings->disables_huge_pages) disable_huge_pages();
+    syscall_filter_probe();
     cpu_list_apply(settings->cpus);
     modules->background_cpus = settings->background_cpus;
     network_decide_workers(modules->settings.network, cpu_count_usable());

@@ -226,6 +226,13 @@ const struct option lifecycle_option_rows[] = {
                "points and idle clients. Higher values are rarely useful.",
     },
     {
+        .name = "disable-thp",
+        .field = OPTION_BOOL(struct lifecycle_options, disables_huge_pages),
+        .range = {.initial = true},
+        .doc = "Turn transparent huge pages off for this process. Where the system forces them, "
+               "they make the server use more memory and return it later.",
+    },
+    {
         .name = "oom-score-adj",
         .field = OPTION_ENUM(struct lifecycle_options, oom_score_adj),
         .range = {.initial = OOM_SCORE_ADJ_NO},

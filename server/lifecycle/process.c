@@ -46,9 +46,8 @@ bool lifecycle_enter_directory(const struct lifecycle_options *options, bool nee
     }
     // If the folder is not writable the first save would fail, so that is an error now. A disk that
     // is full or read-only is not: its data can still be served.
-    char name[64];
-    snprintf(name, sizeof(name), "temp-probe-%d", (int)getpid());
-    int fd = open(name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    char name[] = "temp-probe-XXXXXX";
+    int fd = mkostemp(name, O_CLOEXEC);
     if (fd < 0 && (!needs_files || is_without_room(errno))) {
         log_warning("The data folder '%s' is not writable at present: %s", options->directory,
                     strerror(errno));

@@ -13,6 +13,7 @@
 #include "server/base/fault_stack.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/thread.h"
 
 enum {
     /* Interval of messages to the manager while the server starts or ends. */
@@ -151,7 +152,7 @@ struct supervision *supervision_create(enum supervisor supervisor,
     if (supervisor != SUPERVISOR_SYSTEMD) return supervision;
     if (sd_watchdog_enabled(0, &supervision->watchdog_us) <= 0) supervision->watchdog_us = 0;
     tell("STATUS=Loading");
-    ASSERT(pthread_create(&supervision->thread, NULL, run, supervision) == 0);
+    thread_start_or_exit(&supervision->thread, "supervision", run, supervision);
     pthread_setname_np(supervision->thread, "supervision");
     return supervision;
 }

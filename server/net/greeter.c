@@ -3,12 +3,12 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/syscall_filter.h"
 #include "server/net/loop.h"
 #include "server/net/socket_internal.h"
 #include "server/net/transport_internal.h"
@@ -205,9 +205,7 @@ void greeter_take(struct greeter *greeter, int fd, greeter_done *greeted, void *
 
 static void step_back(void *arg) {
     const struct greeter *greeter = arg;
-    const id_t thread = (id_t)gettid();
-    int workers = getpriority(PRIO_PROCESS, thread); // Inherited from the one that started it.
-    if (setpriority(PRIO_PROCESS, thread, workers + greeter->niceness) != 0)
+    if (!syscall_lower_priority(greeter->niceness))
         log_verbose("TLS: handshakes run with the priority of the workers");
 }
 
@@ -226,14 +224,18 @@ static struct greeter *create(const char *thread_name, uint64_t handshake_max_ms
 struct greeter *greeter_create(const struct tls_options *options) {
     struct greeter *greeter = create("handshakes", options->handshake_timeout_s * 1000, NICENESS);
     greeter->certificates = options->certificates;
-    loop_start(greeter->loop);
     return greeter;
 }
 
 struct greeter *greeter_create_for_links(void) {
-    struct greeter *greeter = create("link-handshakes", LINK_MAX_MS, 0);
-    loop_start(greeter->loop);
-    return greeter;
+    return create("link-handshakes", LINK_MAX_MS, 0);
+}
+
+bool greeter_start(struct greeter *greeter) {
+    pthread_mutex_lock(&greeter->greetings_lock);
+    bool has_thread = loop_try_start(greeter->loop);
+    pthread_mutex_unlock(&greeter->greetings_lock);
+    return has_thread;
 }
 
 void greeter_destroy(struct greeter *greeter) {

@@ -22,8 +22,10 @@ struct greeter;
  * was rejected; then its socket is closed. */
 typedef void greeter_done(void *arg, struct tls_stream *stream);
 
-/* Starts the thread. */
 struct greeter *greeter_create(const struct tls_options *options);
+/* Starts the thread, unless it runs already. Required before the first handshake. False: there is no
+ * thread to be had, which was logged. Any thread. */
+bool greeter_start(struct greeter *greeter);
 /* Ends the thread. For clients without a finished handshake `greeted` is called as for rejected
  * ones. */
 void greeter_destroy(struct greeter *greeter); /* NULL is allowed. */
@@ -33,7 +35,6 @@ void greeter_take(struct greeter *greeter, int fd, greeter_done *greeted, void *
 
 /* -- for links -- */
 
-/* Starts the thread. */
 struct greeter *greeter_create_for_links(void);
 /* The greeter of all links that use these certificates (certificates.c). It starts with the first
  * link and ends with them. Any thread. */

@@ -385,8 +385,10 @@ static void on_greeted(void *arg, struct tls_stream *stream) {
     begin_stream(link);
 }
 
-/* Begins the handshake, with the current certificates. False: there are none. */
+/* Begins the handshake, with the current certificates. False: there are none, or there is no
+ * thread for handshakes. */
 static bool shake_hands(struct link *link, struct certificates *certificates, const char *name) {
+    if (!greeter_start(certificates_greeter(certificates))) return false;
     struct tls_context *context = certificates_for(
         certificates, link->is_accepted ? CERTIFICATES_FOR_NODES : CERTIFICATES_FOR_CONNECTING);
     if (context == NULL) return false;
@@ -416,7 +418,9 @@ static void finish_connect(struct link *link) {
     bool is_possible = is_plain || shake_hands(link, dialling->certificates, dialling->host);
     dialling_free(dialling);
     if (!is_possible) {
-        log_warning("TLS: no certificates are loaded, so %s can't be connected to", link->peer_ip);
+        log_warning("TLS: there are no certificates or no thread for handshakes, so %s can't be "
+                    "connected to",
+                    link->peer_ip);
         fail(link, EPROTO);
     } else if (is_plain) {
         begin_stream(link);

@@ -145,8 +145,6 @@ static bool accept_next(const struct accept_socket *listener, struct newcomer *o
     *out =
         (struct newcomer){.fd = socket_accept(listener->fd, &peer), .is_unix = listener->is_unix};
     bool is_admitted = out->fd >= 0 && admit_connection(listener, &peer, out);
-    if (is_admitted && listener->is_encrypted && network->greeter == NULL)
-        network->greeter = greeter_create(&network->options->tls);
     pthread_mutex_unlock(&network->accept_lock);
     return is_admitted;
 }
@@ -236,6 +234,12 @@ static bool listen_on(struct network *network, const struct endpoint *endpoint, 
                       size_t cap) {
     const struct network_options *options = network->options;
     const struct listen_options how = {(int)options->backlog, (uint32_t)options->socket_mark};
+    if (endpoint->is_encrypted && network->greeter == NULL)
+        network->greeter = greeter_create(&options->tls);
+    if (endpoint->is_encrypted && !greeter_start(network->greeter)) {
+        snprintf(error, cap, "Can't start the thread for TLS handshakes");
+        return false;
+    }
     int fd = socket_listen(endpoint->address, endpoint->port, &how);
     if (fd >= 0) {
         add_listener(network, fd, false, endpoint);
@@ -313,6 +317,9 @@ bool network_listen(struct network *network, char *error, size_t cap) {
         snprintf(error, cap, "Failed to configure TLS: %s", reason);
         return false;
     }
+    // Now, because there may be no thread left by the first link. Each link tries again.
+    if (options->tls.encrypts_cluster || options->tls.encrypts_replication)
+        greeter_start(certificates_greeter(options->tls.certificates));
     if (!listen_to(network, wanted, count, error, cap)) return false;
     if (options->unix_socket[0] != '\0') {
         int fd = socket_listen_unix(options->unix_socket, (unsigned)options->unix_socket_perm,

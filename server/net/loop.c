@@ -15,6 +15,7 @@
 #include "server/base/fault_stack.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/thread.h"
 #include "server/net/resolver.h"
 #include "server/net/ring.h"
 
@@ -295,14 +296,27 @@ static void *thread_main(void *arg) {
     return NULL;
 }
 
-void loop_start(struct loop *loop) {
+/* Returns the result of pthread_create. */
+static int create_thread(struct loop *loop) {
     pthread_attr_t attributes;
     ASSERT(pthread_attr_init(&attributes) == 0);
     // The default stack may be 2 MB or less; deeply nested replies of scripts need more.
     ASSERT(pthread_attr_setstacksize(&attributes, STACK_BYTES) == 0);
-    ASSERT(pthread_create(&loop->thread, &attributes, thread_main, loop) == 0);
+    int error = pthread_create(&loop->thread, &attributes, thread_main, loop);
     pthread_attr_destroy(&attributes);
-    loop->has_thread = true;
+    loop->has_thread = error == 0;
+    return error;
+}
+
+void loop_start(struct loop *loop) {
+    int error = create_thread(loop);
+    if (error != 0) thread_refuse_start(loop->name, error);
+}
+
+bool loop_try_start(struct loop *loop) {
+    int error = loop->has_thread ? 0 : create_thread(loop);
+    if (error != 0) thread_log_failure(loop->name, error);
+    return error == 0;
 }
 
 void loop_stop(struct loop *loop) {

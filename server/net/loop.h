@@ -28,8 +28,12 @@ struct loop_stats loop_stats_read(const struct loop *loop);
 struct loop *loop_create(const char *thread_name, struct turn *turn);
 void loop_destroy(struct loop *loop); /* To be called when the thread has ended. NULL is allowed. */
 
-/* Starts a thread that runs the loop until loop_stop. */
+/* Starts a thread that runs the loop until loop_stop. Only during the start of the server: the
+ * process exits when there is no thread to be had. */
 void loop_start(struct loop *loop);
+/* The same at any time, unless the loop has its thread already. False: it has none, which was
+ * logged; a later call tries again. */
+bool loop_try_start(struct loop *loop);
 /* Runs the loop on the calling thread. */
 void loop_run(struct loop *loop);
 /* Any thread: ends the loop after its current turn. */

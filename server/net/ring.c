@@ -14,6 +14,7 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/base/syscall_filter.h"
 #include "server/net/socket_internal.h"
 
 enum {
@@ -351,6 +352,7 @@ static int open_uring(struct io_uring *uring) {
                  IORING_SETUP_CQSIZE,
         .cq_entries = COMPLETIONS,
     };
+    if (!syscall_filter_allows(SYSCALL_IO_URING)) return -EPERM;
     return io_uring_queue_init_params(SUBMISSIONS, uring, &params);
 }
 

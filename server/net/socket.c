@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "server/base/log.h"
+#include "server/base/syscall_filter.h"
 #include "server/net/link.h"
 #include "server/net/socket_internal.h"
 
@@ -195,7 +196,14 @@ bool socket_find_group(const char *name, gid_t *out) {
 /* False with errno set. */
 static bool give_to_group(const char *path, const char *name) {
     gid_t id = 0;
-    return name[0] == '\0' || (socket_find_group(name, &id) && chown(path, (uid_t)-1, id) == 0);
+    struct stat status;
+    if (name[0] == '\0') return true;
+    if (!socket_find_group(name, &id)) return false;
+    if (stat(path, &status) == 0 && status.st_gid == id) return true;
+    if (syscall_filter_allows(SYSCALL_CHOWN)) return chown(path, (uid_t)-1, id) == 0;
+    log_warning("unixsocketgroup needs chown: add SystemCallFilter=@chown to the systemd unit");
+    errno = EPERM;
+    return false;
 }
 
 int socket_listen_unix(const char *path, unsigned permissions, const char *group, int backlog) {

@@ -11,6 +11,7 @@
 #include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/thread.h"
 #include "server/replication/replication_internal.h"
 
 enum {
@@ -105,12 +106,8 @@ static enum status write_transfer(void *state, struct bytes bytes) {
     pthread_mutex_lock(&transfer->lock);
     while (transfer->replica_count > 0 && unread_bytes(transfer) >= QUEUE_BYTES_MAX &&
            !snapshot_is_aborted(transfer->pass)) {
-        struct timespec until;
-        clock_gettime(CLOCK_REALTIME, &until);
-        until.tv_nsec += ROOM_WAIT_MS * 1000000L;
-        until.tv_sec += until.tv_nsec / 1000000000L;
-        until.tv_nsec %= 1000000000L;
-        pthread_cond_timedwait(&transfer->room, &transfer->lock, &until);
+        thread_wait_until(&transfer->room, &transfer->lock,
+                          clock_monotonic_us() + (uint64_t)ROOM_WAIT_MS * 1000);
         if (snapshot_writers_wait_ms(transfer->pass) < WRITERS_WAIT_MS) continue;
         pthread_mutex_unlock(&transfer->lock);
         drop_slowest(transfer);

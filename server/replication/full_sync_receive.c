@@ -16,6 +16,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/thread.h"
 #include "server/dispatch/tracking.h"
 #include "server/pubsub/pubsub.h"
 #include "server/replication/replication_internal.h"
@@ -182,13 +183,10 @@ static enum status wait_for_sentinels(struct loader *loader) {
                 "sentinels have %d seconds to make a replica the primary",
                 (unsigned long long)loader->loaded.keys, (unsigned long long)own_count,
                 SENTINELS_WAIT_S);
-    struct timespec end;
-    clock_gettime(CLOCK_REALTIME, &end);
-    end.tv_sec += SENTINELS_WAIT_S;
+    uint64_t end_us = clock_monotonic_us() + (uint64_t)SENTINELS_WAIT_S * 1000000;
     pthread_mutex_lock(&loader->lock);
     loader->is_waiting = true;
-    while (!loader->is_aborted &&
-           pthread_cond_timedwait(&loader->changed, &loader->lock, &end) != ETIMEDOUT) {
+    while (!loader->is_aborted && thread_wait_until(&loader->changed, &loader->lock, end_us)) {
     }
     loader->is_waiting = false;
     bool is_aborted = loader->is_aborted;

@@ -111,7 +111,7 @@ bool snapshot_is_dump_foreign(const struct snapshotter *snapshotter) {
 
 void dump_file_apply_options(struct snapshotter *snapshotter) {
     ASSERT_PARKED();
-    bool refuses = snapshotter->last_failed &&
+    bool refuses = snapshotter->last_failed && !snapshotter->is_failure_told &&
                    snapshotter->options.options->stops_writes_on_error &&
                    snapshotter->options.options->save_points.count > 0;
     dispatcher_set_admission(snapshotter->options.modules->dispatcher, ADMISSION_DISK_ERROR,
@@ -125,6 +125,7 @@ static void note_saved(struct snapshotter *snapshotter, uint64_t changes, uint64
         atomic_store(&snapshotter->moves_saved, moves);
     if (changes > snapshotter->changes_at_save) snapshotter->changes_at_save = changes;
     snapshotter->last_save_s = clock_wall_ms() / 1000;
+    snapshotter->last_save_ms = clock_monotonic_ms();
     snapshotter->last_failed = false;
     log_notice("DB saved on disk");
     dump_file_apply_options(snapshotter);
@@ -145,6 +146,7 @@ static void note_outcome(struct snapshotter *snapshotter, enum status status, bo
     if (is_awaited || is_cancelled) return;
     log_warning("Background saving error");
     snapshotter->last_failed = true;
+    snapshotter->is_failure_told = false;
     dump_file_apply_options(snapshotter);
 }
 
@@ -173,9 +175,9 @@ static void note_beginning(struct snapshotter *snapshotter) {
 static bool begin_save(struct snapshotter *snapshotter, bool is_awaited, snapshot_saved *fn,
                        void *arg) {
     if (snapshotter->is_saving || !snapshot_has_room(snapshotter)) return false;
-    note_beginning(snapshotter);
     struct dump_file *file = dump_file_open(snapshotter);
     if (file == NULL) {
+        note_beginning(snapshotter);
         note_outcome(snapshotter, STATUS_IO_ERROR, is_awaited);
         if (fn != NULL) fn(arg, STATUS_IO_ERROR, NULL);
         return true;
@@ -186,8 +188,21 @@ static bool begin_save(struct snapshotter *snapshotter, bool is_awaited, snapsho
     const struct snapshot_sink sink = {
         .write = write_file, .finish = finish_file, .done = done_file, .state = file};
     snapshotter->saving_pass = snapshot_begin(snapshotter, &sink);
-    ASSERT(snapshotter->saving_pass != NULL);
+    if (snapshotter->saving_pass == NULL) { // There is room, so a thread is missing.
+        dump_file_close(file, STATUS_BUSY);
+        return false;
+    }
+    note_beginning(snapshotter);
     return true;
+}
+
+void dump_file_note_no_thread(struct snapshotter *snapshotter, bool is_told) {
+    ASSERT_PARKED();
+    snapshotter->is_failure_told =
+        is_told && (snapshotter->is_failure_told || !snapshotter->last_failed);
+    snapshotter->last_failed = true;
+    snapshotter->last_try_ms = clock_monotonic_ms();
+    dump_file_apply_options(snapshotter);
 }
 
 bool snapshot_save_in_background(struct snapshotter *snapshotter, snapshot_saved *fn, void *arg) {

@@ -1,13 +1,14 @@
+#include <errno.h>
 #include <sys/prctl.h>
-#include <sys/resource.h>
-#include <time.h>
-#include <unistd.h>
 
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/cpus.h"
+#include "server/base/fault_stack.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/syscall_filter.h"
+#include "server/base/thread.h"
 #include "server/base/version.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/key.h"
@@ -184,15 +185,10 @@ static void dawdle(struct snapshot_pass *pass, uint64_t keys) {
     uint64_t us = delay_us < 0 ? keys / (uint64_t)-delay_us : keys * (uint64_t)delay_us;
     if (LIKELY(us == 0)) return;
     turn_end(pass->turn);
-    struct timespec end;
-    clock_gettime(CLOCK_REALTIME, &end);
-    end.tv_sec += (time_t)(us / 1000000);
-    end.tv_nsec += (long)(us % 1000000) * 1000;
-    end.tv_sec += end.tv_nsec / 1000000000;
-    end.tv_nsec %= 1000000000;
+    uint64_t end_us = clock_monotonic_us() + us;
     pthread_mutex_lock(&pass->lock);
     while (pass->wanted_count == 0 && !atomic_load(&pass->is_aborted)) {
-        if (pthread_cond_timedwait(&pass->has_room, &pass->lock, &end) != 0) break;
+        if (!thread_wait_until(&pass->has_room, &pass->lock, end_us)) break;
     }
     pthread_mutex_unlock(&pass->lock);
     turn_begin(pass->turn);
@@ -278,20 +274,26 @@ static void retire(struct snapshot_pass *pass) {
 /* When the workers use all cores, they have priority, and the pass gets a quarter of a core. With
  * much less, a worker that waits for one of the pass's locks would wait until the pass is
  * scheduled. */
-static void yield_to_workers(void) {
-    setpriority(PRIO_PROCESS, (id_t)gettid(), getpriority(PRIO_PROCESS, 0) + NICER);
+static void prepare_thread(const struct snapshot_pass *pass, const char *name) {
+    pthread_setname_np(pthread_self(), name);
+    cpu_list_apply(pass->sink.cpus != NULL ? pass->sink.cpus
+                                           : pass->snapshotter->options.options->cpus);
+    syscall_lower_priority(NICER);
+}
+
+static void *run_sink(void *arg) {
+    prepare_thread(arg, "snapshot-sink");
+    mem_count_thread();
+    fault_stack_use();
+    pass_output_feed(arg);
+    return NULL;
 }
 
 static void run(void *arg) {
     struct snapshot_pass *pass = arg;
     struct exclusive *exclusive = pass->snapshotter->options.exclusive;
-    pthread_setname_np(pthread_self(), "snapshot");
-    // The sink's thread starts with the processors of this one.
-    cpu_list_apply(pass->sink.cpus != NULL ? pass->sink.cpus
-                                           : pass->snapshotter->options.options->cpus);
+    prepare_thread(pass, "snapshot");
     prctl(PR_SET_TIMERSLACK, TIMER_SLACK_NS); // The pass sleeps for microseconds only.
-    yield_to_workers();
-    pass_output_start(pass);
     walk(pass);
     pass_output_finish(pass);
     log_notice("Snapshot pass: %llu keys, %llu of them handed over by writers",
@@ -337,6 +339,18 @@ static uint64_t add_part(struct snapshot_pass *pass, struct keyspace *keyspace, 
     return keys;
 }
 
+/* Starts both threads or neither. The lock keeps the sink untouched until that is decided. */
+static bool start_threads(struct snapshot_pass *pass) {
+    pthread_mutex_lock(&pass->lock);
+    bool has_sink = thread_start(&pass->pump, "snapshot-sink", run_sink, pass);
+    bool has_both = has_sink && thread_group_start(&pass->snapshotter->threads, run, pass);
+    if (has_sink && !has_both) thread_log_failure("snapshot", errno);
+    if (!has_both) atomic_store(&pass->is_aborted, true);
+    pthread_mutex_unlock(&pass->lock);
+    if (has_sink && !has_both) pass_output_finish(pass);
+    return has_both;
+}
+
 static struct snapshot_pass *begin(struct snapshotter *snapshotter,
                                    const struct snapshot_sink *sink, bool is_log_base) {
     int turn = free_turn(snapshotter);
@@ -368,8 +382,9 @@ static struct snapshot_pass *begin(struct snapshotter *snapshotter,
     show_pass(snapshotter, pass, keys);
     atomic_fetch_add(&snapshotter->pass_count, 1);
     dispatcher_set_admission(snapshotter->options.modules->dispatcher, ADMISSION_PASS, true);
-    ASSERT(thread_group_start(&snapshotter->threads, run, pass));
-    return pass;
+    if (start_threads(pass)) return pass;
+    retire(pass); // No command has run since it was attached, so no record has its mark.
+    return NULL;
 }
 
 struct snapshot_pass *snapshot_begin(struct snapshotter *snapshotter,

@@ -8,7 +8,6 @@
 
 #include "server/base/check.h"
 #include "server/base/clock.h"
-#include "server/base/fault_stack.h"
 #include "server/base/mem.h"
 #include "server/snapshot/snapshot_internal.h"
 #include "server/waiting/session_host.h"
@@ -248,11 +247,7 @@ static void hand_over(struct snapshot_pass *pass) {
     pthread_cond_signal(&pass->has_room);
 }
 
-static void *run_pump(void *arg) {
-    struct snapshot_pass *pass = arg;
-    pthread_setname_np(pthread_self(), "snapshot-sink");
-    mem_count_thread();
-    fault_stack_use();
+void pass_output_feed(struct snapshot_pass *pass) {
     pthread_mutex_lock(&pass->lock);
     while (!pass->is_complete || pass->first_chunk != NULL) {
         if (pass->first_chunk == NULL) {
@@ -262,11 +257,6 @@ static void *run_pump(void *arg) {
         }
     }
     pthread_mutex_unlock(&pass->lock);
-    return NULL;
-}
-
-void pass_output_start(struct snapshot_pass *pass) {
-    ASSERT(pthread_create(&pass->pump, NULL, run_pump, pass) == 0);
 }
 
 void pass_output_finish(struct snapshot_pass *pass) {

@@ -38,6 +38,7 @@ struct snapshotter *snapshotter_create(const struct snapshotter_create_options *
     ASSERT(pthread_mutex_init(&snapshotter->name_lock, NULL) == 0);
     snapshotter->options = *options;
     snapshotter->last_save_s = clock_wall_ms() / 1000;
+    snapshotter->last_save_ms = clock_monotonic_ms();
     snapshotter->last_seconds = -1;
     for (unsigned i = 0; i < PASS_MAX; i++)
         exclusive_add_turn(options->exclusive, &snapshotter->turns[i]);
@@ -142,13 +143,11 @@ void snapshot_note_loaded(struct snapshotter *snapshotter, uint64_t bytes) {
 
 static const struct save_point *reached_point(const struct snapshotter *snapshotter) {
     uint64_t changes = snapshot_changes(snapshotter) - snapshotter->changes_at_save;
-    uint64_t age_s = clock_wall_ms() / 1000 - snapshotter->last_save_s;
-    bool is_early = clock_monotonic_ms() - snapshotter->last_try_ms < RETRY_AFTER_MS;
-    if (snapshotter->last_failed && is_early) return NULL;
+    uint64_t age_s = (clock_monotonic_ms() - snapshotter->last_save_ms) / 1000;
     const struct save_points *points = &snapshotter->options.options->save_points;
     for (uint32_t i = 0; i < points->count; i++) {
         const struct save_point *point = &points->items[i];
-        if (changes >= point->changes && age_s > point->seconds) return point;
+        if (changes >= point->changes && age_s >= point->seconds) return point;
     }
     return NULL;
 }
@@ -157,27 +156,37 @@ static bool is_due(const struct snapshotter *snapshotter) {
     if (snapshotter->is_saving || !snapshot_has_room(snapshotter)) return false;
     // While data is loading, the served data is incomplete or empty.
     if (dispatcher_is_loading(snapshotter->options.modules->dispatcher)) return false;
+    bool is_early = clock_monotonic_ms() - snapshotter->last_try_ms < RETRY_AFTER_MS;
+    if (snapshotter->last_failed && is_early) return false;
     return snapshotter->is_save_scheduled || reached_point(snapshotter) != NULL;
 }
 
 /* Checks again: another thread may have saved meanwhile. */
+static void begin_if_due(struct snapshotter *snapshotter) {
+    if (!is_due(snapshotter)) return;
+    const struct save_point *point = reached_point(snapshotter);
+    if (point != NULL)
+        log_notice("%llu changes in %llu seconds. Saving...", (unsigned long long)point->changes,
+                   (unsigned long long)point->seconds);
+    if (!snapshot_save_in_background(snapshotter, NULL, NULL))
+        dump_file_note_no_thread(snapshotter, false);
+}
+
 static void begin_on_thread(void *arg) {
     struct snapshotter *snapshotter = arg;
     exclusive_begin(snapshotter->options.exclusive, NULL);
-    if (is_due(snapshotter)) {
-        const struct save_point *point = reached_point(snapshotter);
-        if (point != NULL)
-            log_notice("%llu changes in %llu seconds. Saving...",
-                       (unsigned long long)point->changes, (unsigned long long)point->seconds);
-        snapshot_save_in_background(snapshotter, NULL, NULL);
-    }
+    begin_if_due(snapshotter);
     exclusive_end(snapshotter->options.exclusive, NULL);
 }
 
 void snapshot_tick(struct snapshotter *snapshotter) {
     if (!is_due(snapshotter)) return;
     // The node's loop must not wait, so a thread of its own asks for the exclusive section.
-    thread_group_start(&snapshotter->threads, begin_on_thread, snapshotter);
+    if (thread_group_start(&snapshotter->threads, begin_on_thread, snapshotter)) return;
+    // Without a thread it has to wait after all, or the failed save would go unnoticed.
+    dispatch_exclusive_begin(snapshotter->options.modules->node_worker);
+    begin_if_due(snapshotter);
+    dispatch_exclusive_end(snapshotter->options.modules->node_worker);
 }
 
 /* -- commands -- */
@@ -223,7 +232,7 @@ static void save(struct command_context *context) {
     *waiter = (struct save_waiter){context->modules->host, context->session->id, false};
     context->session->block = SESSION_BLOCKED_SAVE;
     if (snapshot_save_for_client(snapshotter, saved, waiter)) return;
-    mem_free(waiter); // All passes are in use.
+    mem_free(waiter); // All passes are in use, or there is no thread for one.
     context->session->block = SESSION_NOT_BLOCKED;
     snapshotter->saves++;
     reply_outcome(context->reply, snapshot_save_now(snapshotter) == STATUS_OK);
@@ -259,6 +268,10 @@ static void bgsave(struct command_context *context) {
         reply_error(context->reply, "ERR Background save already in progress");
     } else if (snapshot_save_in_background(snapshotter, NULL, NULL)) {
         reply_simple(context->reply, "Background saving started");
+    } else if (snapshot_has_room(snapshotter)) {
+        dump_file_note_no_thread(snapshotter, true);
+        reply_error(context->reply,
+                    "ERR Can't start a thread for the background save. Check the server logs.");
     } else if (context->argc == 2) {
         snapshotter->is_save_scheduled = true;
         reply_simple(context->reply, "Background saving scheduled");

@@ -118,8 +118,11 @@ struct snapshot_sink {
  * that holds its turn. */
 enum rdb_dialect snapshot_dialect(const struct snapshotter *snapshotter, enum rdb_dialect known);
 
+/* Whether another pass may begin. */
+bool snapshot_has_room(const struct snapshotter *snapshotter);
+
 /* Starts a pass over the data as it is now. Everything is parked; O(1). NULL when PASS_MAX passes
- * are running. The pass frees itself after `done`. */
+ * are running, or there is no thread to be had, which is logged. The pass frees itself after `done`. */
 struct snapshot_pass *snapshot_begin(struct snapshotter *snapshotter,
                                      const struct snapshot_sink *sink);
 
@@ -157,7 +160,7 @@ struct snapshot_dump {
 typedef void snapshot_saved(void *arg, enum status status, const struct snapshot_dump *dump);
 
 /* Starts a save to the dump file in the background. Everything is parked. False: one is under way,
- * or all passes are in use. `fn` may be NULL. */
+ * all passes are in use, or there is no thread for one. `fn` may be NULL. */
 bool snapshot_save_in_background(struct snapshotter *snapshotter, snapshot_saved *fn, void *arg);
 
 /* The same for a caller that reports a failure itself, so that writes are not refused after it. */

@@ -121,11 +121,13 @@ struct snapshotter {
     struct snapshot_pass *saving_pass; /* Set while a save runs in the background. */
     bool is_cancelled;                 /* Aborted by BGSAVE CANCEL, which is no failure. */
     bool is_save_scheduled;
-    uint64_t saves;       /* Saves begun for SAVE, BGSAVE, save points and replicas. */
-    uint64_t last_save_s; /* Unix time of the last successful save, or of the start. */
-    uint64_t last_try_ms; /* Monotonic time. */
-    bool last_failed;     /* The last background save failed, and none has succeeded since. */
-    int64_t last_seconds; /* -1: none yet. */
+    uint64_t saves;        /* Saves begun for SAVE, BGSAVE, save points and replicas. */
+    uint64_t last_save_s;  /* Unix time of the last successful save, or of the start. */
+    uint64_t last_try_ms;  /* Monotonic time. */
+    uint64_t last_save_ms; /* The same on the monotonic clock, for save points. */
+    bool is_failure_told;  /* The client that asked for the failed save got an error. */
+    bool last_failed;      /* The last background save failed, and none has succeeded since. */
+    int64_t last_seconds;  /* -1: none yet. */
     uint64_t save_began_ms;
     uint64_t changes_at_save;
     uint64_t changes_at_begin;
@@ -168,14 +170,15 @@ void snapshot_write_record(const struct snapshotter *snapshotter, struct rdb_wri
 void snapshot_write_key(const struct snapshotter *snapshotter, struct rdb_writer *writer,
                         const struct record *record);
 void snapshot_note_longest(_Atomic uint64_t *longest, uint64_t us);
-/* True when one more pass may start. */
-bool snapshot_has_room(const struct snapshotter *snapshotter);
 
 /* -- dump_file.c -- */
 
 /* Sets whether writes are refused after a failed save, as the options say now. Everything is
  * parked. */
 void dump_file_apply_options(struct snapshotter *snapshotter);
+/* Counts a background save that found no thread as failed. `is_told`: its client gets an error.
+ * Everything is parked. */
+void dump_file_note_no_thread(struct snapshotter *snapshotter, bool is_told);
 
 /* Aborts the running background save (saving_pass); the old file stays. Everything is parked. */
 void snapshot_cancel_save(struct snapshotter *snapshotter);
@@ -184,9 +187,9 @@ void snapshot_cancel_save(struct snapshotter *snapshotter);
 
 void pass_output_init(struct snapshot_pass *pass); /* The sink is set. */
 void pass_output_deinit(struct snapshot_pass *pass);
-/* Starts the thread that feeds the sink; or, after everything was written, waits until the sink has
- * it all. */
-void pass_output_start(struct snapshot_pass *pass);
+/* The work of the thread `pump`: feeds the sink until pass_output_finish. */
+void pass_output_feed(struct snapshot_pass *pass);
+/* After everything was written: waits until the sink has it all. */
 void pass_output_finish(struct snapshot_pass *pass);
 
 /* Returns the writer of the main lane with this database selected. Only for its owner. */

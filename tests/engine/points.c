@@ -100,6 +100,12 @@ WRAP(int, pthread_cond_timedwait, pthread_cond_t *condition, pthread_mutex_t *lo
     return wait_for_signal(condition, lock, deadline_ns) ? 0 : ETIMEDOUT;
 }
 
+WRAP(int, pthread_cond_clockwait, pthread_cond_t *condition, pthread_mutex_t *lock, clockid_t clock,
+     const struct timespec *moment) {
+    if (!schedule_is_on()) return __real_pthread_cond_clockwait(condition, lock, clock, moment);
+    return wait_for_signal(condition, lock, schedule_deadline_ns(clock, moment)) ? 0 : ETIMEDOUT;
+}
+
 WRAP(int, pthread_cond_signal, pthread_cond_t *condition) {
     if (!schedule_is_on()) return __real_pthread_cond_signal(condition);
     schedule_wake(condition, false);

@@ -15,6 +15,7 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/thread.h"
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/connection.h"
 #include "tools/cluster/executor/event.h"
@@ -497,11 +498,7 @@ static void heed_interrupts(struct pool *pool) {
 }
 
 static void wait_for_news(struct pool *pool) {
-    struct timespec until;
-    clock_gettime(CLOCK_REALTIME, &until);
-    until.tv_nsec += NEWS_EVERY_MS * 1000000;
-    until.tv_sec += until.tv_nsec / 1000000000;
-    until.tv_nsec %= 1000000000;
+    uint64_t until_us = clock_monotonic_us() + (uint64_t)NEWS_EVERY_MS * 1000;
     pthread_mutex_lock(&pool->lock);
     bool has_news = false;
     for (size_t i = 0; i < pool->job_count && !has_news; i++) {
@@ -509,7 +506,7 @@ static void wait_for_news(struct pool *pool) {
         has_news =
             job->state == JOB_RUNNING && (job->has_ended || slot_set_count(&job->arrived) > 0);
     }
-    if (!has_news) pthread_cond_timedwait(&pool->news, &pool->lock, &until);
+    if (!has_news) thread_wait_until(&pool->news, &pool->lock, until_us);
     pthread_mutex_unlock(&pool->lock);
 }
 
