@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "server/aof/aof_internal.h"
@@ -11,6 +10,7 @@
 #include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/thread.h"
 
 static enum aof_state state_of(const struct aof *aof) {
     return (enum aof_state)atomic_load(&aof->state);
@@ -36,11 +36,7 @@ struct aof *aof_create(const struct aof_create_options *options) {
     pthread_mutex_init(&aof->sync_lock, NULL);
     pthread_mutex_init(&aof->gate_lock, NULL);
     pthread_mutex_init(&aof->wake_lock, NULL);
-    pthread_condattr_t attributes;
-    pthread_condattr_init(&attributes);
-    pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    pthread_cond_init(&aof->wake, &attributes);
-    pthread_condattr_destroy(&attributes);
+    pthread_cond_init(&aof->wake, NULL);
     network_before_replies(aof->network, aof_before_replies, aof);
     return aof;
 }
@@ -162,8 +158,7 @@ bool aof_start(struct aof *aof) {
     journal_open_log(aof->journal);
     atomic_store(&aof->state, AOF_ON);
     aof_apply_sync(aof);
-    aof_start_thread(aof);
-    return true;
+    return aof_start_thread(aof);
 }
 
 /* -- switching on and off; everything parked -- */
@@ -172,7 +167,7 @@ static void forget_errors(struct aof *aof) {
     atomic_store(&aof->has_write_error, false);
     atomic_store(&aof->has_sync_error, false);
     atomic_store(&aof->has_base_error, false);
-    aof->needs_base = false;
+    aof->needs_base = aof->is_copying_dump = false;
     dispatcher_set_admission(aof->dispatcher, ADMISSION_LOG_ERROR, false);
 }
 
@@ -185,6 +180,7 @@ static void close_log(struct aof *aof) {
 static void turn_off(struct aof *aof) {
     if (aof->file >= 0) aof_sync_now(aof);
     close_log(aof);
+    aof_close_retired(aof); // Now, or its failure would refuse writes while the log is off.
     atomic_store(&aof->state, AOF_OFF);
     // Else the rewrite that is running does it at its end.
     if (aof->rewrite == NULL) aof_drop_first_increment(aof);
@@ -193,13 +189,13 @@ static void turn_off(struct aof *aof) {
 }
 
 static bool turn_on(struct aof *aof) {
+    if (!aof_start_thread(aof)) return false;
     atomic_store(&aof->state, AOF_WAITING);
     if (!aof_rewrite_start_first(aof)) {
         atomic_store(&aof->state, AOF_OFF);
         return false;
     }
     aof_apply_sync(aof);
-    aof_start_thread(aof);
     return true;
 }
 
@@ -211,15 +207,34 @@ static void wait_for_base(struct aof *aof) {
     aof_note_first_base(aof, false);
 }
 
-void aof_start_waiting(struct aof *aof) {
+bool aof_start_waiting(struct aof *aof, bool is_from_dump) {
+    if (!aof_start_thread(aof)) return false;
     exclusive_begin(aof->made_of.exclusive, NULL);
     journal_stamp_log(aof->journal, aof->options->has_timestamps);
     aof->needs_base = true;
+    aof->is_copying_dump = is_from_dump;
     wait_for_base(aof);
     aof_apply_sync(aof);
-    aof_start_thread(aof);
     exclusive_end(aof->made_of.exclusive, NULL);
     thread_group_wait(&aof->threads);
+    exclusive_begin(aof->made_of.exclusive, NULL);
+    aof_note_first_base(aof, false); // Does nothing when the base is there.
+    exclusive_end(aof->made_of.exclusive, NULL);
+    return true;
+}
+
+/* After a failed fsync: gives up the files, and refuses writes until there is a new base. Nothing is
+ * listed after the damaged increment, so a start can still cut off its lost end. */
+static void abandon_files(struct aof *aof) {
+    if (state_of(aof) == AOF_ON) aof_flag_set(aof, AOF_FLAG_UNSYNCED, true);
+    close_log(aof);
+    aof_close_retired(aof);
+    aof->needs_base = true;
+    atomic_store(&aof->has_base_error, true);
+    atomic_store(&aof->has_sync_error, false);
+    aof_note_first_base(aof, false);
+    atomic_store(&aof->state, AOF_WAITING);
+    atomic_store(&aof->is_scheduled, true);
 }
 
 void aof_begin_anew(struct aof *aof, bool is_dumped) {
@@ -258,7 +273,7 @@ bool aof_apply_options(void *context, struct config_change *change) {
 /* -- the end of the process -- */
 
 bool aof_is_beginning(const struct aof *aof) {
-    return state_of(aof) == AOF_WAITING;
+    return state_of(aof) == AOF_WAITING || atomic_load(&aof->has_sync_error);
 }
 
 bool aof_prepare_end(struct aof *aof, bool is_forced) {
@@ -271,7 +286,7 @@ bool aof_prepare_end(struct aof *aof, bool is_forced) {
     log_notice("Calling fsync() on the AOF file.");
     if (aof_sync_now(aof)) return true;
     log_warning("Writes that were answered are in no file yet, since the disk takes nothing: %s. "
-                "Free some space, or use SHUTDOWN FORCE.",
+                "Free some space or repair the disk, or use SHUTDOWN FORCE.",
                 is_forced ? "exiting anyway" : "can't exit");
     return is_forced;
 }
@@ -294,6 +309,7 @@ static bool has_grown(const struct aof *aof) {
 static void start_on_thread(void *arg) {
     struct aof *aof = arg;
     exclusive_begin(aof->made_of.exclusive, NULL);
+    if (atomic_load(&aof->has_sync_error)) abandon_files(aof);
     aof_rewrite_start(aof);
     exclusive_end(aof->made_of.exclusive, NULL);
 }
@@ -301,9 +317,12 @@ static void start_on_thread(void *arg) {
 void aof_tick(struct aof *aof, uint64_t monotonic_ms) {
     enum { RETRY_MS = 1000 };
     if (atomic_load(&aof->is_rewriting) || monotonic_ms < atomic_load(&aof->not_before_ms)) return;
-    bool is_due = atomic_load(&aof->is_scheduled) || (state_of(aof) == AOF_ON && has_grown(aof));
+    bool is_due = atomic_load(&aof->is_scheduled) || atomic_load(&aof->has_sync_error) ||
+                  (state_of(aof) == AOF_ON && has_grown(aof));
     if (!is_due) return;
     atomic_store(&aof->not_before_ms, monotonic_ms + RETRY_MS);
     // The node's loop must not wait, so a thread of its own asks for the exclusive section.
-    thread_group_start(&aof->threads, start_on_thread, aof);
+    if (thread_group_start(&aof->threads, start_on_thread, aof)) return;
+    thread_log_failure("aof-rewrite", errno);
+    atomic_store(&aof->last_failed, true);
 }

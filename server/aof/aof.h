@@ -14,6 +14,9 @@
  * loads what was saved last: the dump file, or the older log. After a full synchronisation through
  * the dump file there is no doubt: a *mark* says that the listed files are of the past.
  *
+ * A failed fsync is never retried. Writes are refused, and the log waits for a new base, which is
+ * written from memory (adr/0071).
+ *
  * Threads: states change while everything is parked, or before the workers start. Figures are
  * atomics.
  *
@@ -84,8 +87,8 @@ void aof_destroy(struct aof *aof); /* It was stopped. NULL is fine. */
  * the process must exit. */
 bool aof_load(struct aof *aof, struct dispatch_worker *worker);
 
-/* True while the first base of a log that was switched on is being written: exiting now would lose
- * the writes of this process. Any thread. */
+/* True while the log lacks its base, because it was switched on or an fsync has failed: exiting now
+ * would lose writes of this process. Any thread. */
 bool aof_is_beginning(const struct aof *aof);
 
 /* After aof_load: true when there was nothing to load, not even a file without keys. */
@@ -99,14 +102,22 @@ struct aof_position {
 };
 struct aof_position aof_loaded_position(const struct aof *aof);
 
-/* Before aof_load: true when the last process ended while the log was waiting, and this dump file
- * is newer than all files of the manifest, by their times or by the mark. Then load the dump, before
- * aof_start_waiting. */
+/* After aof_load: true when an fsync of these files failed in an earlier process. Then call
+ * aof_start_waiting instead of aof_start. */
+bool aof_has_failed_sync(const struct aof *aof);
+
+/* After aof_load: true when the files have the dump that an earlier start loaded, and no more. */
+bool aof_is_copy_of_dump(const struct aof *aof);
+
+/* Before aof_load: true when this dump file exists and there is no log, or when the last process
+ * ended while the log was waiting and the dump is newer than all files of the manifest, by their
+ * times or by the mark. Then load the dump, before aof_start_waiting. */
 bool aof_is_outdated(struct aof *aof, const char *dump_name);
 
 /* Starts the log with a base of the current data. Returns when that is complete, or has failed and
- * will be tried again later. The data must not change meanwhile. */
-void aof_start_waiting(struct aof *aof);
+ * will be tried again later. Writes are refused until then. The data must not change
+ * meanwhile. False: as aof_load. */
+bool aof_start_waiting(struct aof *aof, bool is_from_dump);
 
 /* Opens the last increment for appending and creates missing files. False: as aof_load. */
 bool aof_start(struct aof *aof);
@@ -116,7 +127,7 @@ bool aof_start(struct aof *aof);
 bool aof_reload(struct aof *aof, struct dispatch_worker *worker);
 
 /* Writes and fsyncs before the process exits. Everything is parked. False: a first base is being
- * written, or the disk is full, and exiting would lose changes; `is_forced` returns true all the
+ * written, or the disk has failed, and exiting would lose changes; `is_forced` returns true all the
  * same. */
 bool aof_prepare_end(struct aof *aof, bool is_forced);
 

@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "server/aof/aof_internal.h"
@@ -13,6 +12,7 @@
 #include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/thread.h"
 
 enum {
     TICK_MS = 1000,      /* The thread wakes up at least this often. */
@@ -47,23 +47,42 @@ static void note_error(struct aof *aof, _Atomic bool *which, int error) {
     set_refusing(aof);
 }
 
-static void note_success(struct aof *aof, _Atomic bool *which) {
-    if (LIKELY(!atomic_load_explicit(which, memory_order_relaxed))) return;
-    atomic_store(which, false);
+static void note_written(struct aof *aof) {
+    if (LIKELY(!atomic_load_explicit(&aof->has_write_error, memory_order_relaxed))) return;
+    atomic_store(&aof->has_write_error, false);
     set_refusing(aof);
-    if (which == &aof->has_write_error)
-        log_warning("AOF write error looks solved. The server can write again.");
+    log_warning("AOF write error looks solved. The server can write again.");
+}
+
+/* aof_tick sees the error and starts the log anew. */
+static void fail_sync(struct aof *aof, int error) {
+    pthread_mutex_lock(&aof->file_lock);
+    if (atomic_load(&aof->state) == AOF_ON) aof_flag_set(aof, AOF_FLAG_UNSYNCED, true);
+    if (policy_of(aof) == AOF_SYNC_ALWAYS) {
+        log_warning("Can't persist AOF for fsync error when the AOF fsync policy is 'always': %s. "
+                    "Exiting...",
+                    strerror(error));
+        _exit(1);
+    }
+    // The delay after failed rewrites may be an hour.
+    if (!atomic_load(&aof->has_base_error)) atomic_store(&aof->not_before_ms, 0);
+    note_error(aof, &aof->has_sync_error, error);
+    pthread_mutex_unlock(&aof->file_lock);
+    log_warning("Fail to fsync the AOF file: %s. Writes are refused until it has been rewritten.",
+                strerror(error));
 }
 
 void aof_note_first_base(struct aof *aof, bool is_written) {
     ASSERT_PARKED();
     if (!aof->needs_base) return;
     aof->needs_base = !is_written;
-    atomic_store(&aof->has_base_error, !is_written);
-    if (!is_written)
+    pthread_mutex_lock(&aof->file_lock); // The log's thread may be noting an error.
+    bool was_refusing = atomic_exchange(&aof->has_base_error, !is_written);
+    if (!is_written && !was_refusing) // Else the text has the cause already.
         snprintf(aof->error_text, sizeof(aof->error_text),
                  "MISCONF Errors writing to the AOF file: its first base can't be written");
     set_refusing(aof);
+    pthread_mutex_unlock(&aof->file_lock);
 }
 
 const char *aof_error_text(const struct aof *aof) {
@@ -128,6 +147,7 @@ static bool write_pending(struct aof *aof) {
     if (aof->file < 0) { // The log is closed, so the gathered bytes belong to no file.
         buffer_clear(&aof->pending);
         atomic_store(&aof->written, aof->pending_end.log_position);
+        note_written(aof); // The error went with its file, and no later write may come to clear it.
         return true;
     }
     if (aof->pending.len == 0) {
@@ -141,7 +161,7 @@ static bool write_pending(struct aof *aof) {
     drop_written(aof, done);
     atomic_store(&aof->written_offset, aof->pending_end.offset);
     if (aof->pending.cap > KEPT_PENDING_BYTES) buffer_deinit(&aof->pending);
-    note_success(aof, &aof->has_write_error);
+    note_written(aof);
     return true;
 }
 
@@ -171,6 +191,14 @@ static void move_gate(struct aof *aof) {
     pthread_mutex_unlock(&aof->gate_lock);
 }
 
+/* sync_lock is held. `file` may be -1. False from the first failure on. */
+static bool sync_file(struct aof *aof, int file) {
+    if (atomic_load(&aof->has_sync_error)) return false;
+    if (file < 0 || disk_sync_data(file)) return true;
+    fail_sync(aof, errno);
+    return false;
+}
+
 /* Fsyncs everything written so far, including files that were written before. */
 static bool sync_files_locked(struct aof *aof) {
     int retired[RETIRED_MAX];
@@ -185,30 +213,19 @@ static bool sync_files_locked(struct aof *aof) {
     pthread_mutex_unlock(&aof->file_lock);
 
     atomic_store(&aof->sync_began_ms, clock_monotonic_ms());
-    int error = 0;
+    bool is_synced = true;
     for (uint32_t i = 0; i < count; i++) {
-        if (!disk_sync_data(retired[i])) error = errno;
+        is_synced = sync_file(aof, retired[i]);
         close(retired[i]);
     }
-    if (file >= 0 && !disk_sync_data(file)) error = errno;
+    is_synced = is_synced && sync_file(aof, file);
     atomic_store(&aof->sync_began_ms, 0);
+    if (!is_synced) return false;
 
-    if (error != 0 && policy_of(aof) == AOF_SYNC_ALWAYS) {
-        log_warning("Can't persist AOF for fsync error when the AOF fsync policy is 'always': %s. "
-                    "Exiting...",
-                    strerror(error));
-        _exit(1);
-    }
-    if (error != 0) {
-        log_warning("Fail to fsync the AOF file: %s.", strerror(error));
-        note_error(aof, &aof->has_sync_error, error);
-        return false;
-    }
     bool has_advanced = position > atomic_load(&aof->synced);
     if (has_advanced) atomic_store(&aof->synced, position);
     atomic_store(&aof->synced_offset, offset);
     if (has_advanced) move_gate(aof);
-    note_success(aof, &aof->has_sync_error);
     if (has_advanced && aof->on_synced != NULL) aof->on_synced(aof->on_synced_state);
     return true;
 }
@@ -250,7 +267,9 @@ static void look_after(struct aof *aof) {
     if (policy == AOF_SYNC_ALWAYS) {
         while (journal_log_position(aof->journal) != atomic_load(&aof->synced)) {
             commit_group(aof);
-            if (!may_sync(aof) || policy_of(aof) != AOF_SYNC_ALWAYS) break;
+            if (!may_sync(aof) || policy_of(aof) != AOF_SYNC_ALWAYS ||
+                atomic_load(&aof->has_sync_error))
+                break;
         }
     } else {
         aof_write_out(aof); // Effects from outside a worker's turn, or bytes of a failed write.
@@ -261,23 +280,16 @@ static void look_after(struct aof *aof) {
     bool is_all_synced = atomic_load(&aof->written) == atomic_load(&aof->synced);
     if (is_all_synced) atomic_store(&aof->synced_offset, atomic_load(&aof->written_offset));
     pthread_mutex_unlock(&aof->file_lock);
-    if (is_due || atomic_load(&aof->has_sync_error) || has_retired(aof)) sync_files(aof);
+    if (is_due || has_retired(aof)) sync_files(aof);
 }
 
 /* -- the thread -- */
 
-static void set_deadline(struct timespec *deadline, uint64_t at_ms) {
-    deadline->tv_sec = (time_t)(at_ms / 1000);
-    deadline->tv_nsec = (long)(at_ms % 1000) * 1000000;
-}
-
 /* False when the thread shall end. */
 static bool wait_for_work(struct aof *aof, uint64_t until_ms) {
-    struct timespec deadline;
-    set_deadline(&deadline, until_ms);
     pthread_mutex_lock(&aof->wake_lock);
     while (!aof->is_woken && !aof->is_ending &&
-           pthread_cond_timedwait(&aof->wake, &aof->wake_lock, &deadline) != ETIMEDOUT) {
+           thread_wait_until(&aof->wake, &aof->wake_lock, until_ms * 1000)) {
     }
     aof->is_woken = false;
     bool goes_on = !aof->is_ending;
@@ -308,10 +320,9 @@ static void wake_thread(struct aof *aof, bool ends) {
     pthread_mutex_unlock(&aof->wake_lock);
 }
 
-void aof_start_thread(struct aof *aof) {
-    if (aof->has_thread) return;
-    ASSERT(pthread_create(&aof->thread, NULL, run, aof) == 0);
-    aof->has_thread = true;
+bool aof_start_thread(struct aof *aof) {
+    if (!aof->has_thread) aof->has_thread = thread_start(&aof->thread, "aof", run, aof);
+    return aof->has_thread;
 }
 
 void aof_end_thread(struct aof *aof) {
@@ -361,9 +372,11 @@ bool aof_before_replies(void *state, bool may_wait) {
 /* -- files and policies -- */
 
 bool aof_sync_now(struct aof *aof) {
-    if (!aof_write_out(aof)) return false;
+    return aof_write_out(aof) && sync_files(aof);
+}
+
+void aof_close_retired(struct aof *aof) {
     sync_files(aof);
-    return true;
 }
 
 void aof_switch_file(struct aof *aof, int file, uint64_t bytes) {
@@ -379,8 +392,10 @@ void aof_switch_file(struct aof *aof, int file, uint64_t bytes) {
     if (old >= 0 && !is_full) wake_thread(aof, false);
     if (old < 0 || !is_full) return;
     // The thread has not run for long, so this worker writes itself.
-    if (!disk_sync_data(old)) note_error(aof, &aof->has_sync_error, errno);
+    pthread_mutex_lock(&aof->sync_lock);
+    sync_file(aof, old);
     close(old);
+    pthread_mutex_unlock(&aof->sync_lock);
 }
 
 void aof_apply_sync(struct aof *aof) {

@@ -75,8 +75,10 @@ enum status aof_folder_open(struct aof *aof, bool makes) {
 
 void aof_folder_forget(struct aof *aof) {
     ASSERT_PARKED();
+    pthread_mutex_lock(&aof->file_lock); // The log's thread may be setting a flag there.
     if (aof->folder >= 0) close(aof->folder);
     aof->folder = -1;
+    pthread_mutex_unlock(&aof->file_lock);
     aof_manifest_deinit(&aof->manifest);
     aof->has_manifest = false;
 }
@@ -259,6 +261,40 @@ enum status aof_adopt_old_file(struct aof *aof) {
     return aof_folder_sync(aof);
 }
 
+/* -- flags -- */
+
+static void flag_name(const struct aof *aof, enum aof_flag flag, char *out, size_t cap) {
+    snprintf(out, cap, "temp-%s.%s", aof->options->file_prefix,
+             flag == AOF_FLAG_UNSYNCED ? "unsynced" : "from-dump");
+}
+
+bool aof_flag_is_set(const struct aof *aof, enum aof_flag flag) {
+    char name[NAME_MAX_BYTES];
+    flag_name(aof, flag, name, sizeof(name));
+    return is_in_folder(aof, name);
+}
+
+void aof_flag_set(struct aof *aof, enum aof_flag flag, bool is_set) {
+    char name[NAME_MAX_BYTES];
+    int file = -1;
+    if (aof->folder < 0 || aof_flag_is_set(aof, flag) == is_set) return;
+    flag_name(aof, flag, name, sizeof(name));
+    if (!is_set) {
+        disk_clean_up(aof->folder, name);
+    } else if (aof_file_open(aof, name, false, &file) == STATUS_OK) {
+        close(file);
+    }
+}
+
+bool aof_has_failed_sync(const struct aof *aof) {
+    return aof_flag_is_set(aof, AOF_FLAG_UNSYNCED);
+}
+
+bool aof_is_copy_of_dump(const struct aof *aof) {
+    return aof_flag_is_set(aof, AOF_FLAG_FROM_DUMP) &&
+           atomic_load(&aof->current_bytes) == atomic_load(&aof->base_bytes);
+}
+
 /* -- a log that was switched on and has no base yet -- */
 
 void aof_first_increment_name(const struct aof *aof, char *out, size_t cap) {
@@ -337,5 +373,8 @@ bool aof_is_outdated(struct aof *aof, const char *dump_name) {
     if (dumped_ns < 0 || aof_manifest_load(aof) != STATUS_OK) return false;
     mark_name(aof, aof->manifest.increment_sequence, mark, sizeof(mark));
     if (is_in_folder(aof, mark)) return true;
+    if (aof_manifest_is_empty(&aof->manifest) && !has_old_file(aof)) return true;
+    // The log was on until it failed, and may have writes from after the dump began.
+    if (aof_has_failed_sync(aof)) return false;
     return has_unlisted_increment(aof) && dumped_ns > log_written_ns(aof);
 }

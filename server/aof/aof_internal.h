@@ -60,11 +60,15 @@ struct aof {
     uint64_t complained_ms; /* When a failed write was last logged. */
     char error_text[256];
     _Atomic bool has_write_error;
+    /* An fsync has failed. The kernel may have dropped those pages, and a later fsync would succeed
+     * without them. So nothing is fsynced, and `synced` stands still, until these files are given
+     * up for a new base. */
     _Atomic bool has_sync_error;
-    /* needs_base is set, and the last try to write the base has failed. */
+    /* needs_base is set, and clients are served: their writes are refused. */
     _Atomic bool has_base_error;
-    /* The option was on at the start, and the log waits: writes would be in no file. */
+    /* The log waits, after the start or after a failed fsync: writes would be in no file. */
     bool needs_base;
+    bool is_copying_dump; /* The awaited base will have the data of the dump file. */
 
     _Atomic uint64_t written; /* Log positions. */
     _Atomic uint64_t synced;
@@ -136,6 +140,17 @@ void aof_drop_first_increment(struct aof *aof);
 void aof_mark_outdated(struct aof *aof);
 void aof_drop_mark(struct aof *aof, uint64_t increment_sequence);
 
+/* Flags: empty files in the folder that tell the next start something about the listed files. */
+enum aof_flag {
+    /* An fsync has failed. The files may look whole only because they are still in the page cache,
+     * so nothing may be appended to them. */
+    AOF_FLAG_UNSYNCED,
+    AOF_FLAG_FROM_DUMP, /* The base is a copy of the dump file that a start has loaded. */
+};
+/* A failure is logged. The change becomes durable with the folder's next fsync. */
+void aof_flag_set(struct aof *aof, enum aof_flag flag, bool is_set);
+bool aof_flag_is_set(const struct aof *aof, enum aof_flag flag);
+
 /* -- aof_conversion.c: from the RDB of a pass to a base of commands -- */
 
 struct aof_conversion;
@@ -160,21 +175,23 @@ bool aof_write_out(struct aof *aof);
 /* Records how an attempt to write the first base went. When the log needs that base, a failure
  * makes the server refuse writes until there is one. Everything is parked. */
 void aof_note_first_base(struct aof *aof, bool is_written);
-/* Writes, then fsyncs on the caller's thread. False when the write failed. */
+/* Writes, then fsyncs on the caller's thread. False when either failed, or an earlier fsync has. */
 bool aof_sync_now(struct aof *aof);
 /* Switches to another file (taken; -1: none) of that length. The old one is fsynced and closed in
  * the background. Everything is parked, or the workers have not started. */
 void aof_switch_file(struct aof *aof, int file, uint64_t bytes);
 /* Applies the policy of the options. Everything is parked. */
 void aof_apply_sync(struct aof *aof);
-void aof_start_thread(struct aof *aof);
+/* Closes the files that the log no longer writes to, after an fsync if they can still be trusted. */
+void aof_close_retired(struct aof *aof);
+bool aof_start_thread(struct aof *aof); /* False: there is none to be had, which was logged. */
 void aof_end_thread(struct aof *aof);
 bool aof_before_replies(void *aof, bool may_wait); /* See network_before_replies. */
 
 /* -- aof_rewrite.c -- */
 
 /* Starts a rewrite. Everything is parked, except when files must be listed first: then a thread of
- * its own runs. False: one is running. */
+ * its own runs. False: one is running, or it can't start, which was logged. */
 bool aof_rewrite_start(struct aof *aof);
 /* Starts the first base of a log that was switched on. Everything is parked. False after a failure,
  * which was logged. */

@@ -23,8 +23,9 @@
 #include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/thread.h"
 
-enum { PIECE_BYTES = 4 << 20, MINUTE_MS = 60000, NEEDED_RETRY_MS = 5000 };
+enum { PIECE_BYTES = 4 << 20, MINUTE_MS = 60000, NEEDED_RETRY_MAX_S = 5 };
 
 enum kind { REWRITE_OF_LOG, REWRITE_FIRST, REWRITE_OFF };
 
@@ -33,7 +34,10 @@ struct aof_rewrite {
     enum kind kind;
     enum aof_base_format format;
     struct aof_conversion *conversion; /* NULL: the base is an RDB. */
-    bool has_begun;                    /* The pass. */
+    bool is_needed;                    /* Writes are refused until this base exists. */
+    bool is_from_dump;
+    bool is_abandoned; /* It failed before its thread took over, which only frees it. */
+    bool has_begun;    /* The pass. */
     /* Increment for the time from the pass's beginning on; -1: none, or the log has taken it. */
     int increment;
     int base;                       /* -1: none. */
@@ -43,7 +47,7 @@ struct aof_rewrite {
     struct snapshot_pass *pass;
     _Atomic bool is_cancelled;
 
-    pthread_mutex_t lock; /* Protects the result of the pass: */
+    pthread_mutex_t lock; /* Held by its creator until the thread may run; then for these: */
     pthread_cond_t changed;
     bool is_done;
     enum status status;
@@ -93,6 +97,8 @@ static enum status make_increment(struct aof_rewrite *rewrite) {
         aof_first_increment_name(aof, name, sizeof(name));
         // Durable, since it tells the next start that older files are no longer the log.
         enum status status = aof_file_open(aof, name, true, &rewrite->increment);
+        // The listed files are of the past now, whatever happened to them.
+        if (!rewrite->is_needed) aof_flag_set(aof, AOF_FLAG_UNSYNCED, false);
         return status == STATUS_OK ? aof_folder_sync(aof) : status;
     }
     pthread_mutex_lock(&aof->manifest_lock);
@@ -136,6 +142,8 @@ static enum status begin_pass(struct aof_rewrite *rewrite) {
     if (rewrite->kind == REWRITE_OF_LOG && !aof_write_out(aof)) return STATUS_IO_ERROR;
     rewrite->pass = snapshot_begin_base(aof->made_of.modules->snapshotter, &sink);
     if (rewrite->pass == NULL) {
+        // With room for a pass, a thread is missing, which was logged.
+        if (snapshot_has_room(aof->made_of.modules->snapshotter)) return STATUS_IO_ERROR;
         log_warning("As many snapshots as there may be are running: no AOF rewrite now");
         return STATUS_BUSY;
     }
@@ -160,6 +168,16 @@ static enum status prepare(struct aof_rewrite *rewrite) {
 }
 
 /* -- the end -- */
+
+/* Shows that the disk takes an fsync of the increment, before writes are accepted again. */
+static enum status sync_increment(struct aof *aof, const char *name) {
+    int file = -1;
+    if (aof_file_open(aof, name, false, &file) != STATUS_OK) return STATUS_IO_ERROR;
+    bool is_synced = disk_sync_data(file);
+    if (!is_synced) log_warning("Can't fsync the new AOF incr file: %s", strerror(errno));
+    close(file);
+    return is_synced ? STATUS_OK : STATUS_IO_ERROR;
+}
 
 /* Lists the new base. The caller holds the manifest's lock, and still holds it afterwards. */
 static enum status list_base(struct aof_rewrite *rewrite) {
@@ -189,6 +207,8 @@ static enum status list_base(struct aof_rewrite *rewrite) {
     if (status == STATUS_OK)
         log_notice("Successfully renamed the temporary AOF base file %s into %s",
                    rewrite->temporary, base);
+    if (status == STATUS_OK && rewrite->is_needed) status = sync_increment(aof, increment);
+    if (rewrite->is_from_dump) aof_flag_set(aof, AOF_FLAG_FROM_DUMP, true);
     // The files' names are durable before the manifest that lists them.
     if (status == STATUS_OK) status = aof_folder_sync(aof);
     if (status == STATUS_OK) status = aof_manifest_replace(aof, &fresh);
@@ -200,8 +220,13 @@ static enum status list_base(struct aof_rewrite *rewrite) {
     // written.
     if (is_listed && rewrite->kind == REWRITE_FIRST) aof_drop_first_increment(aof);
     if (is_listed && rewrite->kind != REWRITE_OF_LOG) aof_drop_mark(aof, last_sequence);
+    if (is_listed && !rewrite->is_from_dump) aof_flag_set(aof, AOF_FLAG_FROM_DUMP, false);
+    // If the fsync that failed was the new increment's, abandon_files sets the flag again.
+    if (status == STATUS_OK && rewrite->kind != REWRITE_OF_LOG)
+        aof_flag_set(aof, AOF_FLAG_UNSYNCED, false);
     aof_manifest_deinit(&fresh);
-    return is_listed ? STATUS_OK : status;
+    // A failure even if it is listed: a power cut may bring back the old manifest, so its files stay.
+    return status;
 }
 
 static enum status complete(struct aof_rewrite *rewrite) {
@@ -229,8 +254,9 @@ static enum status complete(struct aof_rewrite *rewrite) {
 static void note_failure(struct aof *aof) {
     uint32_t failures = atomic_fetch_add(&aof->failures, 1) + 1;
     atomic_store(&aof->last_failed, true);
-    if (aof->needs_base) { // The server refuses writes until then.
-        atomic_store(&aof->not_before_ms, clock_monotonic_ms() + NEEDED_RETRY_MS);
+    if (aof->needs_base || atomic_load(&aof->has_sync_error)) { // Writes are refused until then.
+        uint64_t seconds = failures < NEEDED_RETRY_MAX_S ? failures : NEEDED_RETRY_MAX_S;
+        atomic_store(&aof->not_before_ms, clock_monotonic_ms() + seconds * 1000);
         return;
     }
     if (failures < REWRITE_FAILURES_FREE) return;
@@ -267,6 +293,7 @@ static void end_rewrite(struct aof_rewrite *rewrite, enum status status) {
     note_outcome(aof, rewrite, status);
     if (is_ours && rewrite->kind == REWRITE_FIRST && status == STATUS_OK) {
         atomic_store(&aof->state, AOF_ON);
+        aof->is_copying_dump = false;
         aof_note_first_base(aof, true);
         if (aof->on_synced != NULL) aof->on_synced(aof->on_synced_state);
     } else if (is_ours && rewrite->kind == REWRITE_FIRST) {
@@ -284,11 +311,14 @@ static void clean_up(struct aof_rewrite *rewrite, enum status status) {
     struct aof *aof = rewrite->aof;
     if (rewrite->base >= 0) close(rewrite->base);
     if (rewrite->increment >= 0) close(rewrite->increment);
-    aof_conversion_destroy(rewrite->conversion);
     if (status != STATUS_OK && rewrite->temporary[0] != '\0')
         disk_clean_up(aof->folder, rewrite->temporary);
     // While the log waits, this file tells the next start that there is no base yet.
     if (status != STATUS_OK && atomic_load(&aof->state) == AOF_OFF) aof_drop_first_increment(aof);
+}
+
+static void rewrite_destroy(struct aof_rewrite *rewrite) {
+    aof_conversion_destroy(rewrite->conversion);
     pthread_cond_destroy(&rewrite->changed);
     pthread_mutex_destroy(&rewrite->lock);
     mem_free(rewrite);
@@ -305,8 +335,7 @@ static enum status wait_for_pass(struct aof_rewrite *rewrite) {
     return status == STATUS_OK ? converted : status;
 }
 
-static void run(void *arg) {
-    struct aof_rewrite *rewrite = arg;
+static void carry_out(struct aof_rewrite *rewrite) {
     struct exclusive *exclusive = rewrite->aof->made_of.exclusive;
     enum status status = STATUS_OK;
     pthread_setname_np(pthread_self(), "aof-rewrite");
@@ -326,12 +355,23 @@ static void run(void *arg) {
     exclusive_end(exclusive, NULL);
 }
 
+static void run(void *arg) {
+    struct aof_rewrite *rewrite = arg;
+    pthread_mutex_lock(&rewrite->lock);
+    bool is_abandoned = rewrite->is_abandoned;
+    pthread_mutex_unlock(&rewrite->lock);
+    if (!is_abandoned) carry_out(rewrite);
+    rewrite_destroy(rewrite);
+}
+
 /* -- starting and stopping; everything is parked -- */
 
 static struct aof_rewrite *rewrite_create(struct aof *aof, enum kind kind) {
     struct aof_rewrite *rewrite = mem_alloc_zero(sizeof(*rewrite));
     rewrite->aof = aof;
     rewrite->kind = kind;
+    rewrite->is_needed = kind == REWRITE_FIRST && aof->needs_base;
+    rewrite->is_from_dump = aof->is_copying_dump;
     rewrite->increment = rewrite->base = -1;
     rewrite->format = aof->options->has_rdb_base ? AOF_BASE_RDB : AOF_BASE_COMMANDS;
     if (rewrite->format == AOF_BASE_COMMANDS)
@@ -342,14 +382,37 @@ static struct aof_rewrite *rewrite_create(struct aof *aof, enum kind kind) {
     return rewrite;
 }
 
-static void start_thread(struct aof *aof, struct aof_rewrite *rewrite) {
+static void note_start(struct aof *aof, struct aof_rewrite *rewrite) {
     aof->rewrite = rewrite;
     atomic_store(&aof->is_scheduled, false);
     atomic_store(&aof->is_rewriting, true);
     atomic_store(&aof->rewrite_began_ms, clock_monotonic_ms());
     atomic_fetch_add(&aof->rewrites, 1);
     log_notice("Background append only file rewriting started");
-    ASSERT(thread_group_start(&aof->threads, run, rewrite));
+}
+
+/* With `begins_now` the pass begins in this exclusive section. The thread comes first, because a pass
+ * that has begun can't end without it. */
+static enum status start(struct aof *aof, enum kind kind, bool begins_now) {
+    struct aof_rewrite *rewrite = rewrite_create(aof, kind);
+    pthread_mutex_lock(&rewrite->lock);
+    if (!thread_group_start(&aof->threads, run, rewrite)) {
+        thread_log_failure("aof-rewrite", errno);
+        pthread_mutex_unlock(&rewrite->lock);
+        rewrite_destroy(rewrite);
+        atomic_store(&aof->last_failed, true);
+        return STATUS_IO_ERROR;
+    }
+    enum status status = begins_now ? prepare(rewrite) : STATUS_OK;
+    if (begins_now && status == STATUS_OK) status = begin_pass(rewrite);
+    rewrite->is_abandoned = status != STATUS_OK;
+    if (rewrite->is_abandoned) {
+        clean_up(rewrite, status);
+    } else {
+        note_start(aof, rewrite);
+    }
+    pthread_mutex_unlock(&rewrite->lock);
+    return status;
 }
 
 static enum kind kind_now(const struct aof *aof) {
@@ -370,8 +433,7 @@ bool aof_rewrite_start(struct aof *aof) {
     ASSERT_PARKED();
     if (aof->rewrite != NULL) return false;
     if (!find_folder(aof)) return false;
-    start_thread(aof, rewrite_create(aof, kind_now(aof)));
-    return true;
+    return start(aof, kind_now(aof), false) == STATUS_OK;
 }
 
 bool aof_rewrite_start_first(struct aof *aof) {
@@ -381,14 +443,8 @@ bool aof_rewrite_start_first(struct aof *aof) {
         return true;
     }
     if (!find_folder(aof)) return false;
-    struct aof_rewrite *rewrite = rewrite_create(aof, REWRITE_FIRST);
-    enum status status = prepare(rewrite);
-    if (status == STATUS_OK) status = begin_pass(rewrite);
-    if (status == STATUS_OK) {
-        start_thread(aof, rewrite);
-        return true;
-    }
-    clean_up(rewrite, status);
+    enum status status = start(aof, REWRITE_FIRST, true);
+    if (status == STATUS_OK) return true;
     bool is_put_off = status == STATUS_BUSY;
     atomic_store(is_put_off ? &aof->is_scheduled : &aof->last_failed, true);
     return is_put_off;

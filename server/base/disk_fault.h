@@ -18,7 +18,7 @@
  *              any
  *   NTH        the first operation that is affected, 1 ..: only matching ones are counted
  *   PATTERN    a glob for the file's name, without its folder; of a rename the new one. A file that
- *              got its name by disk_link is written under the one that it was made with
+ *              got its name by disk_link has the one that it was made with until that is removed
  *
  * Without an order each operation of disk.h looks at one word. Any thread.
  */

@@ -330,25 +330,6 @@ static bool is_due(const struct lifecycle *lifecycle) {
            (is_late(lifecycle) || is_replica(lifecycle));
 }
 
-static void go_on(struct lifecycle *lifecycle) {
-    if (lifecycle->ending == ENDING_HANDING_OVER && is_replica(lifecycle)) {
-        end_hand_over(lifecycle);
-        return;
-    }
-    if (lifecycle->ending == ENDING_HANDING_OVER)
-        log_warning("No replica took over the slots of this node in time.");
-    if (!begin_hand_over(lifecycle) && !finish(lifecycle)) give_up(lifecycle);
-}
-
-/* On worker 0, where a section may be asked for: the node itself never waits for workers. */
-static void finish_on_worker(void *arg) {
-    struct lifecycle *lifecycle = arg;
-    struct dispatch_worker *worker = network_dispatch_worker(lifecycle->modules->network, 0);
-    dispatch_exclusive_begin(worker);
-    if (is_due(lifecycle)) go_on(lifecycle); // Else it was called off, and another one begun.
-    dispatch_exclusive_end(worker);
-}
-
 /* Whoever sends SIGTERM gets no answer, and would send SIGKILL next. So the shutdown is postponed
  * instead of refused. */
 static bool is_put_off(struct lifecycle *lifecycle) {
@@ -361,6 +342,28 @@ static bool is_put_off(struct lifecycle *lifecycle) {
     supervision_enter(lifecycle->supervision, SUPERVISED_ENDING);
     atomic_store(&lifecycle->awaits_log, true);
     return true;
+}
+
+static void go_on(struct lifecycle *lifecycle) {
+    if (lifecycle->ending == ENDING_HANDING_OVER && is_replica(lifecycle)) {
+        end_hand_over(lifecycle);
+        return;
+    }
+    if (lifecycle->ending == ENDING_HANDING_OVER)
+        log_warning("No replica took over the slots of this node in time.");
+    if (begin_hand_over(lifecycle) || finish(lifecycle)) return;
+    bool is_by_signal = lifecycle->askers.count == 0;
+    give_up(lifecycle);
+    if (is_by_signal) is_put_off(lifecycle); // The last fsync may have failed.
+}
+
+/* On worker 0, where a section may be asked for: the node itself never waits for workers. */
+static void finish_on_worker(void *arg) {
+    struct lifecycle *lifecycle = arg;
+    struct dispatch_worker *worker = network_dispatch_worker(lifecycle->modules->network, 0);
+    dispatch_exclusive_begin(worker);
+    if (is_due(lifecycle)) go_on(lifecycle); // Else it was called off, and another one begun.
+    dispatch_exclusive_end(worker);
 }
 
 /* Rolling restarts are done with SIGTERM. */
@@ -377,7 +380,8 @@ static void begin_by_signal(void *arg) {
     dispatch_exclusive_begin(worker);
     if (lifecycle->ending == ENDING_NOT) {
         lifecycle->way = way_of_signal(lifecycle);
-        if (!is_put_off(lifecycle) && !begin(lifecycle))
+        // Asked again afterwards, because the last fsync may fail.
+        if (!is_put_off(lifecycle) && !begin(lifecycle) && !is_put_off(lifecycle))
             log_warning("The shutdown by a signal was refused because of errors: see above.");
     }
     dispatch_exclusive_end(worker);

@@ -23,8 +23,8 @@ struct stored_data {
 /* Whether loading may take its time. */
 static bool has_files(const struct module_settings *settings) {
     const struct aof_options *aof = settings->aof;
-    if (!aof->is_on) return access(settings->snapshot->file_name, F_OK) == 0;
-    return access(aof->folder, F_OK) == 0 || access(aof->file_prefix, F_OK) == 0;
+    if (access(settings->snapshot->file_name, F_OK) == 0) return true;
+    return aof->is_on && (access(aof->folder, F_OK) == 0 || access(aof->file_prefix, F_OK) == 0);
 }
 
 /* A server with no data that belongs to no cluster does not need to make its clients wait. */
@@ -85,32 +85,38 @@ static bool load_dump(struct command_modules *modules) {
     return false;
 }
 
+/* A copy of a dump may be as far behind the replicas as that dump was. */
+static enum cluster_data origin_of_log(const struct aof *aof) {
+    if (aof_is_empty(aof)) return CLUSTER_DATA_NONE;
+    return aof_is_copy_of_dump(aof) ? CLUSTER_DATA_SNAPSHOT : CLUSTER_DATA_LOG;
+}
+
 static bool load_log(struct command_modules *modules) {
     bool is_loaded = aof_load(modules->aof, modules->node_worker);
     exclusive_begin(modules->exclusive, NULL);
     dispatcher_reset_stats(modules->dispatcher); // Loading does not count.
-    note_origin(modules, aof_is_empty(modules->aof) ? CLUSTER_DATA_NONE : CLUSTER_DATA_LOG);
+    note_origin(modules, origin_of_log(modules->aof));
     const struct aof_position end = aof_loaded_position(modules->aof);
     if (modules->cluster != NULL)
         cluster_note_log_position(modules->cluster, end.term_id, end.offset);
     // Replication offsets begin anew, so the one in an old dump says nothing any more.
     if (!aof_is_empty(modules->aof)) snapshot_note_history(modules->snapshotter, false);
-    is_loaded = is_loaded && aof_start(modules->aof);
+    bool needs_rewrite = is_loaded && aof_has_failed_sync(modules->aof);
+    if (is_loaded && !needs_rewrite) is_loaded = aof_start(modules->aof);
     exclusive_end(modules->exclusive, NULL);
-    return is_loaded;
+    if (!needs_rewrite) return is_loaded;
+    log_notice("An fsync of the append-only file failed before this start: rewriting it");
+    return aof_start_waiting(modules->aof, false);
 }
 
-/* With an append-only file the dump file counts for nothing, unless the log had just been switched
- * on when the server ended. */
+/* With appendonly the dump file counts only while there is no complete append-only file. */
 static bool load_files(struct command_modules *modules) {
     if (!modules->settings.aof->is_on) return load_dump(modules);
     if (!aof_is_outdated(modules->aof, modules->settings.snapshot->file_name))
         return load_log(modules);
-    log_notice("The server ended before the append-only file had its first base: loading the dump "
+    log_notice("There is no append-only file that has the data: loading the dump "
                "file, and starting the append-only file anew");
-    if (!load_dump(modules)) return false;
-    aof_start_waiting(modules->aof);
-    return true;
+    return load_dump(modules) && aof_start_waiting(modules->aof, true);
 }
 
 static bool load(struct command_modules *modules, struct start_error *error) {
