@@ -264,8 +264,8 @@ enum status aof_adopt_old_file(struct aof *aof) {
 /* -- flags -- */
 
 static void flag_name(const struct aof *aof, enum aof_flag flag, char *out, size_t cap) {
-    snprintf(out, cap, "temp-%s.%s", aof->options->file_prefix,
-             flag == AOF_FLAG_UNSYNCED ? "unsynced" : "from-dump");
+    snprintf(out, cap, "%s-%s", flag == AOF_FLAG_UNSYNCED ? "unsynced" : "from-dump",
+             aof->options->file_prefix);
 }
 
 bool aof_flag_is_set(const struct aof *aof, enum aof_flag flag) {

@@ -44,7 +44,7 @@ def test_options_that_need_nothing_are_kept_and_named_once(lab):
     lines = [line for line in log_of(node).splitlines() if 'activerehashing' in line]
     assert len(lines) == 1, lines
     named = set(lines[0].rpartition(': ')[2].split(', '))
-    works = {'tls-port', 'tls-cert-file', 'tls-session-caching', 'activedefrag', 'active-defrag-ignore-bytes', 'latency-tracking', 'commandlog-reply-larger-than',
+    works = {'disable-thp', 'tls-port', 'tls-cert-file', 'tls-session-caching', 'activedefrag', 'active-defrag-ignore-bytes', 'latency-tracking', 'commandlog-reply-larger-than',
              'repl-disable-tcp-nodelay', 'bgsave-cpulist'}
     assert named == set(KEPT) - works, 'what works is not among them'
     assert node.call('CONFIG', 'SET', 'activerehashing', 'no', 'rdma-port', '0') == b'OK'
