@@ -78,6 +78,39 @@ def test_a_crash_is_followed_by_a_start(machine):
     machine.sh('for i in $(seq 200); do dunlin-cli GET kept 2>&1 | grep -q yes && exit; sleep 0.1; done; exit 1')
 
 
+WORK = """
+until_info() { for i in $(seq 300); do redis-cli -p $1 INFO | grep "^$2" >/dev/null && return; sleep 0.1; done; echo "no $2"; exit 1; }
+ok() { test "$(redis-cli "$@")" = OK; }
+keys=/etc/redis/tls
+chown -R redis: $keys
+ok CONFIG SET tls-cert-file $keys/server.crt tls-key-file $keys/server.key tls-ca-cert-file $keys/ca.crt tls-port 6391
+test "$(redis-cli -p 6391 --tls --cacert $keys/ca.crt --cert $keys/client.crt --key $keys/client.key GET from)" = redis
+
+redis-cli BGSAVE; until_info 6379 rdb_bgsave_in_progress:0; until_info 6379 rdb_last_bgsave_status:ok
+redis-cli BGREWRITEAOF; until_info 6379 aof_rewrite_in_progress:0; until_info 6379 aof_last_bgrewrite_status:ok
+redis-benchmark -q -c 200 -n 4000 -t ping
+
+ok CONFIG SET repl-diskless-sync-delay 0 tls-replication yes
+redis-server --port 6390 --dir "$(mktemp -d)" --daemonize yes --repl-diskless-sync-delay 0 --replicaof 127.0.0.1 6379 \\
+    --tls-port 6392 --tls-cert-file $keys/server.crt --tls-key-file $keys/server.key --tls-ca-cert-file $keys/ca.crt
+until_info 6390 master_link_status:up
+ok -p 6390 REPLICAOF NO ONE
+ok SET diverged yes
+ok REPLICAOF 127.0.0.1 6392; until_info 6379 master_link_status:up
+ok REPLICAOF NO ONE
+redis-cli -p 6390 SHUTDOWN NOSAVE
+"""
+
+
+def work_under_the_unit_of_redis(machine):
+    """That unit kills its process at a system call that it forbids, and starts it again without a word."""
+    run(['/usr/bin/python3', os.path.join(ROOT, 'tests', 'system', 'tls_files.py'), machine.root + '/etc/redis/tls'])
+    pid = machine.sh('systemctl show -P MainPID redis-server')
+    machine.sh(WORK)
+    assert machine.sh('systemctl show -P MainPID redis-server; redis-cli GET from') == pid + '\nredis'
+    assert 'forbids setpriority' in machine.sh('cat /var/log/redis/redis-server.log'), 'the filter is in force'
+
+
 def test_the_guide_leads_from_redis_and_back(machine):
     """docs/moving-from-redis.md, word for word; its cluster needs more servers (tests/system/test_moving_guide.py)."""
     with open(os.path.join(ROOT, 'docs', 'moving-from-redis.md')) as guide:
@@ -97,6 +130,7 @@ def test_the_guide_leads_from_redis_and_back(machine):
     paste(before[0], 6379, False)
     there, back, link, unlink = [block for block in swap if block[0] == 'sh systemd']
     paste(there, 6379, True)
+    work_under_the_unit_of_redis(machine)
     paste(back, 6379, False)
     machine.sh(link[1])
     assert 'build=dunlin' in machine.sh('redis-server --version')
