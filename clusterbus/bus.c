@@ -178,9 +178,10 @@ static void on_dataset_loaded(struct bus *bus, const struct bus_input *input) {
 
 enum bus_result bus_step(struct bus *bus, const struct bus_input *input, struct bus_now now,
                          struct rng *rng, struct bus_effects *effects) {
-    uint64_t last_ms = bus->now_ms;
     begin_step(bus, now, rng, effects);
-    if (bus->now_ms - last_ms > bus->config.node_timeout_ms) state_doubt(bus);
+    /* Only a tick shows that the adapter serves the links. Commands come from other threads. */
+    if (bus->now_ms - bus->ticked_ms > bus->config.node_timeout_ms) state_doubt(bus);
+    if (input->type == BUS_INPUT_TICK || !bus->has_loaded) bus->ticked_ms = bus->now_ms;
     /* Must be first: a process that was suspended finds old votes, while its primary has gone on
      * without it. */
     manual_failover_expire(bus);
@@ -216,7 +217,7 @@ enum bus_result bus_step(struct bus *bus, const struct bus_input *input, struct 
         if (link != NULL && link->is_connected) receive_packet(bus, link, input->packet);
         break;
     case BUS_INPUT_ADDRESS:
-        seeds_found(bus, input->peer_ip, input->port);
+        seeds_found(bus, input->peer_ip, input->port, input->is_dual_stack);
         break;
     case BUS_INPUT_CONFIG:
         on_config(bus, input->config);

@@ -288,6 +288,7 @@ struct bus_input {
     bool is_refused;                 /* LINK_CLOSED */
     const char *peer_ip;             /* LINK_ACCEPTED, ADDRESS: numeric address of the peer. */
     uint16_t port;                   /* ADDRESS: as in the effect. */
+    bool is_dual_stack;              /* ADDRESS: the name has IPv4 and IPv6 addresses. */
     const char *local_ip;            /* LINK_ACCEPTED, LINK_CONNECTED: our end's address. */
     struct bytes packet;             /* PACKET */
     struct bytes channel;            /* PUBLISH */
@@ -600,7 +601,7 @@ struct bus_epochs bus_epochs_view(const struct bus *bus);
  * BUS_INPUT_TICK then. 0: nothing waits. It may change with each step. O(1). */
 uint64_t bus_due_mono_ms(const struct bus *bus);
 
-/* Until when the server may rely on the last step. After a process was suspended, it finds its
+/* Until when the server may rely on the last tick. After a process was suspended, it finds its
  * clients' commands before it learns that its replica has taken over. Writes that it acknowledged
  * then would be lost. With facts.acks_wanted it ends with the lease, so that no read is stale. */
 uint64_t bus_certain_until_mono_ms(const struct bus *bus);

@@ -127,7 +127,7 @@ struct node {
     uint32_t report_count;
     uint32_t report_cap;
     uint32_t gossip_mark; /* Number of the packet that last mentioned this node. */
-    /* We sent a MEET, and the node has not connected since: it may not have received it. */
+    /* The node came by a handshake, and has not shown yet that its own half is complete. */
     bool is_awaited;
     bool is_refused;   /* Nobody listened at its address when we dialled it last. */
     bool is_fit;       /* By its last packet: see failover_is_fit. */
@@ -208,6 +208,7 @@ struct seed_address {
     uint16_t bus_port;
     uint64_t found_ms; /* When it was last looked up. */
     bool has_answered;
+    bool is_dual_stack; /* Its name has IPv4 and IPv6 addresses. */
 };
 
 struct seeds {
@@ -329,6 +330,7 @@ struct bus {
     uint64_t alerted_ms;         /* When it last told them that its primary is late. */
     uint64_t due_ms;             /* See bus_due_mono_ms. */
     uint64_t tick_count;
+    uint64_t ticked_ms; /* The last tick, or the start. */
     uint32_t gossip_mark;
     uint64_t version;
     uint64_t sent[BUS_MESSAGE_TYPE_COUNT];
@@ -541,7 +543,7 @@ void cluster_id_answer_stranger(struct bus *bus, struct link *link,
 /* ---- seeds.c ---- */
 
 void seeds_run(struct bus *bus); /* At each tick. */
-void seeds_found(struct bus *bus, const char *ip, uint16_t bus_port);
+void seeds_found(struct bus *bus, const char *ip, uint16_t bus_port, bool is_dual_stack);
 void seeds_answered(struct bus *bus, const struct node *probe);
 /* An address that was found lately and has not answered yet; NULL: there is none. */
 const struct seed_address *seeds_silent(struct bus *bus);

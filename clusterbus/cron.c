@@ -53,14 +53,15 @@ static void drop_stale_link(struct bus *bus, struct node *node) {
     link_end(bus, node->out_link, false);
 }
 
-/* A node that answers but has never connected to us did not receive our MEET: send it again. A node
- * that did connect once and no longer does was told to forget us, and only an operator may undo
- * that. */
+/* A node that answers, has no link to us, and has never treated us as a member has not completed its
+ * half of the handshake: send a MEET. A node that did treat us so and no longer connects was told to
+ * forget us, and only an operator may undo that. */
 static void meet_again(struct bus *bus, struct node *node) {
     const unsigned unusual =
         BUS_NODE_HANDSHAKE | BUS_NODE_MEET | BUS_NODE_SUSPECTED | BUS_NODE_FAILED;
     uint64_t timeout_ms = handshake_timeout_ms(bus);
-    if (!node->is_awaited || !node_is_reachable(node) || node_is(node, unusual)) return;
+    if (!node->is_awaited || node->in_link != NULL) return;
+    if (!node_is_reachable(node) || node_is(node, unusual)) return;
     if (!node_is(node, BUS_NODE_LIGHT_MODULE)) return; /* These handle a second MEET correctly. */
     /* Another node may have its address by now, perhaps one of another cluster. */
     if (node->answered_ms < node->out_link->created_ms) return;

@@ -230,11 +230,12 @@ static void set_state(struct bus *bus, bool is_ok) {
 }
 
 void state_doubt(struct bus *bus) {
-    if (!bus->is_ok || !state_can_be_replaced(bus)) return;
+    if (!state_can_be_replaced(bus)) return;
+    bus->minority_ms = bus->now_ms;
+    if (!bus->is_ok) return;
     bus_log(bus, LOG_LEVEL_WARNING,
             "This process stood still for longer than the node timeout: it serves again when it "
             "has heard that no replica has taken over.");
-    bus->minority_ms = bus->now_ms;
     set_state(bus, false);
 }
 

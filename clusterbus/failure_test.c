@@ -445,3 +445,19 @@ Test(failure, a_primary_that_is_cut_off_by_refusals_does_not_serve_again) {
     }
     fixture_end(&f);
 }
+
+/* While the bus's thread stands still, a worker may step the bus with a command. */
+Test(failure, only_a_tick_extends_the_time_in_which_a_primary_may_serve) {
+    struct fixture f;
+    fixture_start(&f, fixture_three_primaries);
+    uint64_t until_ms = bus_certain_until_mono_ms(f.bus);
+    for (int i = 0; i < 3; i++) {
+        f.now.mono_ms += FIXTURE_NT / 2;
+        fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_SAVECONFIG});
+        cr_assert_eq(bus_certain_until_mono_ms(f.bus), until_ms);
+    }
+    f.now.mono_ms += FIXTURE_NT * 10;
+    fixture_tick(&f);
+    cr_assert(!bus_is_ok(f.bus), "it has not read the news yet");
+    fixture_end(&f);
+}

@@ -134,7 +134,6 @@ void link_set_inbound(struct bus *bus, struct link *link, struct node *node) {
     if (node->in_link == link) return;
     if (node->in_link != NULL) link_end(bus, node->in_link, false);
     node->in_link = link;
-    node->is_awaited = false;
     bus->stranger_count -= is_stranger(link);
     link->node = node;
     if (link->peer_has_extensions) node_add_flags(node, BUS_NODE_EXTENSIONS);

@@ -713,6 +713,8 @@ static uint64_t meet_silent_node(struct fixture *f, struct wire_header *out_pong
              &f->rng, &f->effects);
     fixture_header(f, 'x', WIRE_PONG, out_pong);
     out_pong->flags |= BUS_NODE_LIGHT_MODULE;
+    out_pong->port = 7055;
+    out_pong->bus_port = 17055;
     fixture_say(f, link, out_pong, nothing);
     fixture_say(f, link, out_pong, nothing);
     return link;
@@ -738,6 +740,43 @@ Test(membership, a_node_that_missed_half_of_the_meeting_is_met_again) {
     fixture_end(&f);
 }
 
+/* It dialled us, but our answer was lost, and its handshake timed out. */
+Test(membership, a_node_that_gave_up_its_handshake_is_met_again) {
+    struct fixture f;
+    struct wire_header pong;
+    fixture_start(&f, fixture_three_primaries);
+    uint64_t link = meet_silent_node(&f, &pong);
+    struct wire_header ping = pong;
+    ping.type = WIRE_PING;
+    uint64_t inbound = fixture_accept(&f);
+    fixture_say(&f, inbound, &ping, nothing);
+    bus_step(f.bus, &(struct bus_input){.type = BUS_INPUT_LINK_CLOSED, .link = inbound}, f.now,
+             &f.rng, &f.effects);
+    cr_assert(is_met_again(&f, link, &pong, FIXTURE_NT * 2));
+    fixture_end(&f);
+}
+
+/* Our answer to its MEET was lost, so only this side has completed the handshake. */
+Test(membership, a_node_that_gave_up_its_own_meeting_is_met_from_here) {
+    struct fixture f;
+    struct wire_header header;
+    fixture_start(&f, fixture_three_primaries);
+    fixture_header(&f, 'x', WIRE_MEET, &header);
+    header.flags |= BUS_NODE_LIGHT_MODULE;
+    uint64_t inbound = fixture_accept(&f);
+    fixture_say(&f, inbound, &header, nothing);
+    fixture_tick(&f);
+    uint64_t link = fixture_effect(&f, BUS_EFFECT_CONNECT)->link;
+    bus_step(f.bus, &(struct bus_input){.type = BUS_INPUT_LINK_CONNECTED, .link = link}, f.now,
+             &f.rng, &f.effects);
+    header.type = WIRE_PONG;
+    fixture_say(&f, link, &header, nothing);
+    bus_step(f.bus, &(struct bus_input){.type = BUS_INPUT_LINK_CLOSED, .link = inbound}, f.now,
+             &f.rng, &f.effects);
+    cr_assert(is_met_again(&f, link, &header, FIXTURE_NT * 2));
+    fixture_end(&f);
+}
+
 /* The node was told to forget us, and a MEET must not undo that. */
 Test(membership, a_node_that_dials_us_no_more_is_not_met_again) {
     struct fixture f;
@@ -748,6 +787,7 @@ Test(membership, a_node_that_dials_us_no_more_is_not_met_again) {
     ping.type = WIRE_PING;
     uint64_t inbound = fixture_accept(&f);
     fixture_say(&f, inbound, &ping, nothing);
+    fixture_say(&f, inbound, &pong, nothing); /* Its handshake is complete. */
     bus_step(f.bus, &(struct bus_input){.type = BUS_INPUT_LINK_CLOSED, .link = inbound}, f.now,
              &f.rng, &f.effects);
     cr_assert(!is_met_again(&f, link, &pong, FIXTURE_NT * 30));

@@ -25,6 +25,7 @@ struct node *handshake_start(struct bus *bus, const char *ip, uint16_t port, uin
     node->port = port;
     node->other_port = other_port;
     node->bus_port = bus_port;
+    node->is_awaited = true;
     return node;
 }
 
@@ -169,13 +170,13 @@ static bool finish_handshake(struct bus *bus, struct link *link, struct node *kn
     node_add_flags(node, header->flags & (BUS_NODE_PRIMARY | BUS_NODE_REPLICA));
     if (node_is(node, BUS_NODE_PRIMARY)) node_drop_flags(node, BUS_NODE_REPLICA);
     node->created_ms = node->met_ms = bus->now_ms;
-    node->is_awaited = node_is(node, BUS_NODE_MEET) && node->in_link == NULL;
     node_rename(bus, node, &header->sender);
     blacklist_remove(bus, &node->id); /* Otherwise we would tell the others to forget it. */
     end_handshake(bus, node, BUS_OK);
     cluster_id_note(bus, node, header);
     bus_log(bus, LOG_LEVEL_NOTICE, "Handshake with node " ID_FORMAT " completed.", node->id.text);
-    bus_save_durably(bus); /* The other side will not send it again. */
+    bus_save_durably(bus);                     /* The other side will not send it again. */
+    message_send_gossip(bus, link, WIRE_PONG); /* Shows that this half is complete: knows_me. */
     return true;
 }
 
@@ -380,6 +381,11 @@ static void receive_light(struct bus *bus, struct link *link, const struct wire_
     dispatch(bus, link, sender, message);
 }
 
+/* During its handshake a node sends one packet on its link. It sends more only to a member. */
+static bool knows_me(const struct link *link) {
+    return !link->is_outbound && link->has_spoken;
+}
+
 void receive_packet(struct bus *bus, struct link *link, struct bytes packet) {
     size_t len;
     bus->answered_ping_ms = 0;
@@ -425,6 +431,7 @@ void receive_packet(struct bus *bus, struct link *link, struct bytes packet) {
         note_sender(bus, sender, &message);
         cluster_id_note(bus, sender, &message.header);
     }
+    if (knows_me(link) && link->node != NULL) link->node->is_awaited = false;
     dispatch(bus, link, sender, &message);
     link->has_spoken = true; /* Closed links are freed when the step ends. */
 }

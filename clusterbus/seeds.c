@@ -6,6 +6,9 @@
  * BUS_EFFECT_LOOK_UP), and whoever answers at an address that was found is asked who it is: a PING
  * from a *probe*, which is a temporary node as in a handshake. If it is a member, its new address is
  * noted. If it is not, only a new node that seeks a cluster joins it (bootstrap.c).
+ *
+ * A *dual-stack* name has IPv4 and IPv6 addresses. Both lists name the same nodes, which may listen on
+ * one family only. So one family is used: IPv4 if a node answers there, otherwise IPv6.
  */
 #include <string.h>
 
@@ -31,6 +34,13 @@ static void look_up(struct bus *bus, struct bytes name, uint16_t bus_port) {
     effect->port = bus_port;
 }
 
+static size_t count_colons(struct bytes word) {
+    size_t count = 0;
+    for (size_t i = 0; i < word.len; i++)
+        count += word.data[i] == ':';
+    return count;
+}
+
 /* host, host:port, host:port@bus-port; an IPv6 address in brackets when a port follows. */
 static void look_up_seed(struct bus *bus, struct bytes word) {
     uint64_t port = 0;
@@ -41,7 +51,7 @@ static void look_up_seed(struct bus *bus, struct bytes word) {
         word = bytes_from(word, 1);
         host = conf_take_until(&word, ']');
         if (word.len > 0) word = bytes_from(word, 1);
-    } else if (memchr(word.data, ':', word.len) == memrchr(word.data, ':', word.len)) {
+    } else if (count_colons(word) <= 1) {
         host = conf_take_until(&word, ':');
     } else {
         word.len = 0;
@@ -147,10 +157,28 @@ static const struct node *member_at(const struct bus *bus, const char *ip, uint1
     return NULL;
 }
 
-void seeds_found(struct bus *bus, const char *ip, uint16_t bus_port) {
+static bool is_ipv6(const char *ip) {
+    return strchr(ip, ':') != NULL;
+}
+
+/* Whether a node has answered at an address of this family that a dual-stack name has. */
+static bool family_answers(const struct bus *bus, bool wants_ipv6) {
+    for (uint32_t i = 0; i < bus->seeds.count; i++) {
+        const struct seed_address *address = &bus->seeds.addresses[i];
+        if (address->is_dual_stack && address->has_answered && is_ipv6(address->ip) == wants_ipv6)
+            return true;
+    }
+    return false;
+}
+
+void seeds_found(struct bus *bus, const char *ip, uint16_t bus_port, bool is_dual_stack) {
     ip = address_clean(ip);
     if (ip[0] == '\0' || bus_port == 0) return;
+    bool is_new = find_address(bus, ip, bus_port) == NULL;
     struct seed_address *address = note_address(bus, ip, bus_port);
+    if (address != NULL) address->is_dual_stack = is_dual_stack;
+    /* IPv4 has until the next look-up to answer. */
+    if (is_dual_stack && is_ipv6(ip) && (is_new || family_answers(bus, false))) return;
     const struct node *node = member_at(bus, ip, bus_port);
     if (node != NULL && node != bus->myself && node_is_reachable(node)) {
         if (address != NULL) address->has_answered = true;
@@ -167,7 +195,11 @@ void seeds_answered(struct bus *bus, const struct node *probe) {
 
 const struct seed_address *seeds_silent(struct bus *bus) {
     drop_old(bus);
-    for (uint32_t i = 0; i < bus->seeds.count; i++)
-        if (!bus->seeds.addresses[i].has_answered) return &bus->seeds.addresses[i];
+    bool uses_ipv6 = !family_answers(bus, false) && family_answers(bus, true);
+    for (uint32_t i = 0; i < bus->seeds.count; i++) {
+        const struct seed_address *address = &bus->seeds.addresses[i];
+        if (address->is_dual_stack && is_ipv6(address->ip) != uses_ipv6) continue;
+        if (!address->has_answered) return address;
+    }
     return NULL;
 }

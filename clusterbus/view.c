@@ -98,7 +98,7 @@ uint64_t bus_due_mono_ms(const struct bus *bus) {
 uint64_t bus_certain_until_mono_ms(const struct bus *bus) {
     if (!state_can_be_replaced(bus)) return UINT64_MAX;
     if (bus->facts.acks_wanted > 0) return bus_lease_end_mono_ms(bus);
-    return bus->now_ms + bus->config.node_timeout_ms - BUS_TIME_BASE;
+    return bus->ticked_ms + bus->config.node_timeout_ms - BUS_TIME_BASE;
 }
 
 uint64_t bus_primary_proven_mono_ms(const struct bus *bus) {

@@ -20,6 +20,12 @@ static void take_out(struct name_question *question) {
     *link = question->next;
 }
 
+static bool has_both_families(const struct resolved *found) {
+    for (uint32_t i = 1; i < found->count; i++)
+        if (found->addresses[i].ss_family != found->addresses[0].ss_family) return true;
+    return false;
+}
+
 static void on_found(void *arg, const struct resolved *found) {
     struct name_question *question = arg;
     struct cluster *cluster = question->cluster;
@@ -29,9 +35,10 @@ static void on_found(void *arg, const struct resolved *found) {
     for (uint32_t i = 0; i < found->count; i++) {
         const struct resolved one = {.count = 1, .addresses = {found->addresses[i]}};
         if (!resolved_format(&one, ip, sizeof(ip))) continue;
-        cluster_step(
-            cluster,
-            &(struct bus_input){.type = BUS_INPUT_ADDRESS, .peer_ip = ip, .port = question->port});
+        cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_ADDRESS,
+                                                  .peer_ip = ip,
+                                                  .port = question->port,
+                                                  .is_dual_stack = has_both_families(found)});
     }
     cluster_unlock(cluster);
     mem_free(question);

@@ -163,7 +163,9 @@ static void check_confirmed(struct sim *sim, uint32_t node, const char *deed) {
 }
 
 void sim_check_loaded_data(struct sim *sim, uint32_t node) {
-    check_confirmed(sim, node, "serves again");
+    struct bus_node_view me;
+    bus_node_view_at(sim->machines[node].bus, 0, &me);
+    if (me.slot_count > 0) check_confirmed(sim, node, "serves again");
 }
 
 /* The data of a restarted replica is as good as that of a sibling that has less of it, and was linked

@@ -272,6 +272,7 @@ struct range {
 
 /* Seeds that have failed stay, also when they are not among those of every commit. */
 static const uint64_t failed_seeds[] = {
+    279,  /* The model took a primary without slots for one that serves. */
     332,  /* A primary that waited for its successor, which never found a majority. */
     1036, /* Found by the first run beyond a thousand seeds, */
     1865, /* as was this one, */
