@@ -5,7 +5,11 @@
 
 #include <stdint.h>
 
-/* Nanoseconds or microseconds since a fixed moment; never goes back. About 20 ns. */
+/* Nanoseconds or microseconds since a fixed moment; never goes back. About 20 ns.
+ *
+ * This is CLOCK_BOOTTIME: it runs on while the machine is suspended, as the clocks of other nodes
+ * do, so a lease ends in time. Don't pass its values to the kernel as times of CLOCK_MONOTONIC; wait
+ * with thread_wait_until. */
 uint64_t clock_monotonic_ns(void);
 uint64_t clock_monotonic_us(void);
 uint64_t clock_monotonic_ms(void);

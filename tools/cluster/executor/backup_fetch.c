@@ -9,6 +9,7 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/thread.h"
 #include "tools/client/rdb_transfer.h"
 #include "tools/cluster/executor/backup_folder.h"
 #include "tools/cluster/plan/info_text.h"
@@ -49,15 +50,11 @@ struct backup_fetch *backup_fetch_create(backup_connect *connect, void *context,
     struct backup_fetch *fetch = mem_alloc_zero(sizeof(*fetch));
     struct sigaction action = {.sa_handler = wake};
     sigaction(WAKE_SIGNAL, &action, NULL);
-    pthread_condattr_t attributes;
     fetch->connect = connect;
     fetch->context = context;
     fetch->folder = folder;
     pthread_mutex_init(&fetch->mutex, NULL);
-    pthread_condattr_init(&attributes);
-    pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    pthread_cond_init(&fetch->changed, &attributes);
-    pthread_condattr_destroy(&attributes);
+    pthread_cond_init(&fetch->changed, NULL);
     return fetch;
 }
 
@@ -224,13 +221,11 @@ static bool have_all_reached(const struct backup_fetch *fetch, enum backup_job_s
 
 bool backup_fetch_wait(struct backup_fetch *fetch, enum backup_job_state state,
                        uint32_t timeout_ms) {
-    uint64_t end_ns = clock_monotonic_ns() + (uint64_t)timeout_ms * 1000000;
-    struct timespec end = {.tv_sec = (time_t)(end_ns / 1000000000),
-                           .tv_nsec = (long)(end_ns % 1000000000)};
-    int result = 0;
+    uint64_t end_us = clock_monotonic_us() + (uint64_t)timeout_ms * 1000;
+    bool has_time = true;
     pthread_mutex_lock(&fetch->mutex);
-    while (!have_all_reached(fetch, state) && result == 0)
-        result = pthread_cond_timedwait(&fetch->changed, &fetch->mutex, &end);
+    while (!have_all_reached(fetch, state) && has_time)
+        has_time = thread_wait_until(&fetch->changed, &fetch->mutex, end_us);
     bool have_reached = have_all_reached(fetch, state);
     pthread_mutex_unlock(&fetch->mutex);
     return have_reached;
