@@ -201,15 +201,6 @@ enum access_verdict acl_may_run(struct acl *acl, struct session *session,
     return verdict;
 }
 
-bool acl_may_read_all_keys(const struct session *session) {
-    const struct acl_user *user = session->user;
-    if (user == NULL || selector_reads_all_keys(&user->root)) return true;
-    for (uint32_t i = 0; i < user->selector_count; i++) {
-        if (selector_reads_all_keys(&user->selectors[i])) return true;
-    }
-    return false;
-}
-
 /* -- changes -- */
 
 struct session_walk {
@@ -245,14 +236,10 @@ static bool close_one(void *arg, struct session *session) {
     return true;
 }
 
-void acl_close_sessions(struct acl *acl, const struct acl_user *user, const struct session *me) {
-    struct session_walk walk = {acl, user, me};
-    each_session(acl, close_one, &walk);
-}
-
 void acl_delete(struct acl *acl, struct acl_user *user, const struct session *me) {
     ASSERT_PARKED();
-    acl_close_sessions(acl, user, me);
+    struct session_walk walk = {acl, user, me};
+    each_session(acl, close_one, &walk);
     bool is_there = false;
     uint32_t place = place_of(acl, bytes_of(user->name, user->name_len), &is_there);
     acl->user_count--;

@@ -82,7 +82,6 @@ bool acl_default_has_no_password(const struct acl *acl);
 
 enum access_verdict acl_may_run(struct acl *acl, struct session *session,
                                 const struct access_request *request);
-bool acl_may_read_all_keys(const struct session *session);
 
 /* -- figures -- */
 

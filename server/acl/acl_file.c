@@ -219,19 +219,7 @@ static void load_lines(struct acl *acl, struct loaded *loaded, struct bytes text
     }
 }
 
-/* Whether both have the same description: then nothing changes for the sessions. */
-static bool is_unchanged(const struct acl_user *a, const struct acl_user *b) {
-    struct buffer text_a = {0};
-    struct buffer text_b = {0};
-    user_describe(a, &text_a);
-    user_describe(b, &text_b);
-    bool is_equal = bytes_equal(buffer_view(&text_a), buffer_view(&text_b));
-    buffer_deinit(&text_a);
-    buffer_deinit(&text_b);
-    return is_equal;
-}
-
-/* Sessions of users that go or change end, but for the default user's. */
+/* As ACL DELUSER for users that the file lacks, and as ACL SETUSER for the others. */
 static void replace_users(struct acl *acl, struct loaded *loaded, const struct session *me) {
     for (uint32_t i = acl->user_count; i-- > 0;) {
         struct acl_user *user = acl->users[i];
@@ -245,10 +233,7 @@ static void replace_users(struct acl *acl, struct loaded *loaded, const struct s
         struct acl_user *user = acl_find(acl, name_of(fresh));
         if (user == NULL) {
             acl_add_take(acl, fresh);
-        } else if (is_unchanged(user, fresh)) {
-            user_destroy(fresh);
         } else {
-            if (user != acl->default_user) acl_close_sessions(acl, user, me);
             acl_change_take(acl, user, fresh, me);
         }
         loaded->users[i] = NULL;

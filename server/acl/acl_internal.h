@@ -71,8 +71,6 @@ void acl_delete(struct acl *acl, struct acl_user *user, const struct session *me
  * channel. */
 void acl_change_take(struct acl *acl, struct acl_user *user, struct acl_user *fresh,
                      const struct session *me);
-/* Closes the user's sessions. */
-void acl_close_sessions(struct acl *acl, const struct acl_user *user, const struct session *me);
 /* Brings the sessions' words up to date. After all changes of a command. */
 void acl_refresh_sessions(struct acl *acl);
 

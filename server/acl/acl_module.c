@@ -15,7 +15,6 @@ static void release(struct command_modules *modules) {
 static bool create(struct command_modules *modules, struct start_error *error) {
     struct dispatch_hooks *hooks = dispatcher_hooks(modules->dispatcher);
     hooks->may_run = acl_may_run;
-    hooks->may_read_all_keys = acl_may_read_all_keys;
     acl_serve(modules->acl, modules);
     struct buffer text = {0};
     bool is_fine = acl_start(modules->acl, &text);

@@ -555,15 +555,6 @@ static bool allows_databases(const struct selector *selector, const struct acces
     return !touches_keys(request->row) || allows_database(selector, request->db);
 }
 
-enum access_verdict selector_check(const struct selector *selector,
-                                   const struct access_request *request, uint32_t *out_argument) {
-    if (!allows_databases(selector, request, out_argument)) return ACCESS_DENIED_DATABASE;
-    if (!allows_command(selector, request)) return ACCESS_DENIED_COMMAND;
-    if (!allows_keys(selector, request, out_argument)) return ACCESS_DENIED_KEY;
-    if (!allows_channels(selector, request, out_argument)) return ACCESS_DENIED_CHANNEL;
-    return ACCESS_GRANTED;
-}
-
 bool selector_reads_all_keys(const struct selector *selector) {
     if (selector->has_all_keys) return true;
     for (uint32_t i = 0; i < selector->key_count; i++) {
@@ -572,6 +563,16 @@ bool selector_reads_all_keys(const struct selector *selector) {
             return true;
     }
     return false;
+}
+
+enum access_verdict selector_check(const struct selector *selector,
+                                   const struct access_request *request, uint32_t *out_argument) {
+    if (!allows_databases(selector, request, out_argument)) return ACCESS_DENIED_DATABASE;
+    if (!allows_command(selector, request)) return ACCESS_DENIED_COMMAND;
+    if (!allows_keys(selector, request, out_argument)) return ACCESS_DENIED_KEY;
+    if (request->reads_any_key && !selector_reads_all_keys(selector)) return ACCESS_DENIED_KEY;
+    if (!allows_channels(selector, request, out_argument)) return ACCESS_DENIED_CHANNEL;
+    return ACCESS_GRANTED;
 }
 
 /* -- texts -- */

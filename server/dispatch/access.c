@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "server/dispatch/queue_internal.h"
 #include "server/dispatch/worker_internal.h"
 
 enum access_verdict access_check(const struct dispatcher *dispatcher, struct session *session,
@@ -23,7 +24,7 @@ enum access_verdict access_check(const struct dispatcher *dispatcher, struct ses
 }
 
 /* An EXEC that is refused ends its transaction, and says so. */
-static void reply_denied(struct session *session, const struct command *row,
+void access_reply_denied(struct session *session, const struct command *row,
                          enum access_verdict verdict) {
     const char *before =
         command_is_exec(row) ? "EXECABORT Transaction discarded because of: NOPERM" : "NOPERM";
@@ -54,10 +55,11 @@ bool access_admit(struct dispatch_worker *worker, struct session *session,
         return false;
     }
     enum access_place place = session->transaction == NULL ? ACCESS_AT_TOP : ACCESS_IN_MULTI;
+    uint32_t db = session->transaction == NULL ? session->db : session->transaction->db;
     enum access_verdict verdict =
-        access_check(worker->dispatcher, session, session->db, entry, argv, argc, place, false);
+        access_check(worker->dispatcher, session, db, entry, argv, argc, place, false);
     if (verdict == ACCESS_GRANTED) return true;
-    reply_denied(session, row, verdict);
+    access_reply_denied(session, row, verdict);
     return false;
 }
 
@@ -82,9 +84,20 @@ bool access_admit_queued(const struct dispatcher *dispatcher, struct session *se
 }
 
 bool context_may_read_all_keys(const struct command_context *context) {
-    const struct session *session = context->session;
+    struct session *session = context->session;
     if (LIKELY(session->access == SESSION_ACCESS_ALL)) return true;
-    return context->worker->dispatcher->hooks.may_read_all_keys(session);
+    const struct access_request request = {
+        .row = context->command,
+        .argv = context->argv,
+        .argc = context->argc,
+        .command_id = command_table_id(context->modules->commands, context->command),
+        .db = session->db,
+        .database_count = databases_count(context->databases),
+        .is_question = true,
+        .reads_any_key = true,
+    };
+    return context->worker->dispatcher->hooks.may_run(context->modules->acl, session, &request) ==
+           ACCESS_GRANTED;
 }
 
 void dispatcher_access_changed(struct dispatcher *dispatcher) {

@@ -35,7 +35,8 @@ struct access_request {
     uint32_t db;             /* The one that is selected. */
     uint32_t database_count; /* A number that is not below this names no database. */
     enum access_place place;
-    bool is_question; /* Nothing is going to run: a denial is not logged. */
+    bool is_question;   /* Nothing is going to run: a denial is not logged. */
+    bool reads_any_key; /* It reads keys that its arguments do not name. */
 };
 
 /* Asks for a command of this session in the database `db`: a script's may differ from the
@@ -49,13 +50,17 @@ enum access_verdict access_check(const struct dispatcher *dispatcher, struct ses
 bool access_admit(struct dispatch_worker *worker, struct session *session,
                   const struct command_entry *entry, const struct bytes *argv, uint32_t argc);
 
+/* Writes the NOPERM error for a verdict other than ACCESS_GRANTED. */
+void access_reply_denied(struct session *session, const struct command *row,
+                         enum access_verdict verdict);
+
 /* For an EXEC: whether this command of its queue may still run. Answers the error if not. */
 bool access_admit_queued(const struct dispatcher *dispatcher, struct session *session,
                          const struct command_entry *entry, const struct bytes *argv,
                          uint32_t argc);
 
-/* Whether the session's user may read every key there is: what names keys that are not among the
- * arguments (SORT BY, GET) asks that. */
+/* Whether one selector of the user allows both this command and reading every key of its database.
+ * SORT BY and GET need that. */
 bool context_may_read_all_keys(const struct command_context *context);
 
 /* Rules have changed, so checks that were made before a wait for locks are repeated. Everything is

@@ -20,7 +20,7 @@ struct key_waiter {
     _Atomic bool has_gone;   /* Its client; it is about to be taken out of its queues. */
     _Atomic bool is_held_up; /* It may go on, but would write a key that is held. */
     struct dispatch_worker *owner;
-    struct session *session; /* The owner's thread alone looks into it; it lives while queued. */
+    struct session *session; /* Lives while queued. Other threads read only its rights. */
     uint64_t session_id;
     uint64_t attempt;     /* The last round of serving in which it was tried. */
     struct session proxy; /* Needed to run the command again: the client's database and protocol. */
@@ -32,6 +32,7 @@ struct key_waiter {
     bool wants_loss;
     bool is_timed;         /* Whether it has a timeout. */
     bool is_still_blocked; /* Told by context_block while it runs again. */
+    bool is_denied;        /* Its user lost the right to run it while it waited. */
     struct wait_entry *entries;
     struct key *keys; /* All keys of the command; it waits for the first `entry_count`. */
     uint32_t entry_count;
@@ -149,7 +150,7 @@ bool context_block(struct command_context *context, const struct block_request *
     waiter->proxy.db = session->db;
     waiter->proxy.reply.resp = session->reply.resp;
     waiter->proxy.reply.is_muted = session->reply.is_muted;
-    session_trust(&waiter->proxy); // It was admitted.
+    session_trust(&waiter->proxy); // The checks use the real session.
     waiter->proxy.is_readonly = session->is_readonly;
     waiter->proxy.takes_redirects = session->takes_redirects;
     waiter->proxy.is_no_touch = session->is_no_touch;
@@ -239,12 +240,21 @@ static void unqueue(struct dispatcher *dispatcher, struct key_waiter *waiter) {
     atomic_fetch_sub(&dispatcher->waiter_count, 1);
 }
 
+/* Another thread may ask this without logging: the rights of a blocked session change only while
+ * everything is parked. */
+static enum access_verdict check_access(const struct key_waiter *waiter, bool is_question) {
+    return access_check(waiter->owner->dispatcher, waiter->session, waiter->proxy.db, waiter->entry,
+                        waiter->argv, waiter->argc, ACCESS_AT_TOP, is_question);
+}
+
 /* On the client's worker: hands over the reply of a waiter that was served. */
 static void hand_over(struct session *session, void *arg) {
     struct key_waiter *waiter = arg;
     if (session != NULL && session->waiter == waiter) {
         struct dispatcher *dispatcher = waiter->owner->dispatcher;
         session->waiter = NULL;
+        // ACL LOG describes the client, which only its own worker may do.
+        if (waiter->is_denied) (void)check_access(waiter, false);
         if (waiter->proxy.write_offset > session->write_offset)
             session->write_offset = waiter->proxy.write_offset;
         if (waiter->proxy.write_position > session->write_position)
@@ -267,7 +277,7 @@ static void deliver(struct dispatch_worker *worker, struct key_waiter *waiter) {
 }
 
 /* Runs the command of a waiter again; its slots are locked. */
-static void attempt(struct dispatch_worker *worker, struct key_waiter *waiter) {
+static void run_again(struct dispatch_worker *worker, struct key_waiter *waiter) {
     struct session *proxy = &waiter->proxy;
     struct command_context context;
     context_init(&context, worker, proxy, worker->batch_wall_ms);
@@ -290,7 +300,20 @@ static void attempt(struct dispatch_worker *worker, struct key_waiter *waiter) {
     }
     dispatch_commit(worker, proxy);
     dispatch_note_need(worker, proxy, context.command);
-    if (waiter->is_still_blocked) return;
+}
+
+/* Ends the wait, unless the command is allowed and still finds nothing. Its slots are locked. */
+static void attempt(struct dispatch_worker *worker, struct key_waiter *waiter) {
+    enum access_verdict verdict = check_access(waiter, true);
+    if (LIKELY(verdict == ACCESS_GRANTED)) {
+        run_again(worker, waiter);
+        if (waiter->is_still_blocked) return;
+    } else {
+        waiter->is_denied = true;
+        access_reply_denied(&waiter->proxy, waiter->entry->row, verdict);
+        worker->command_stats[waiter->entry->id].rejected++;
+        dispatch_count_error(worker, waiter->proxy.reply.last_error);
+    }
     unqueue(worker->dispatcher, waiter);
     deliver(worker, waiter);
 }

@@ -6,6 +6,7 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/base/number.h"
 #include "server/dispatch/batch_internal.h"
 #include "server/dispatch/blocking.h"
 #include "server/dispatch/calling_internal.h"
@@ -205,6 +206,23 @@ static bool keys_are_in_use(const struct command_context *context, bool is_exec,
     return are_in_use;
 }
 
+/* A script, or a command that names another database: its keys don't say all that it writes. */
+static bool reaches_other_keys(const struct command *row) {
+    if (row->group == GROUP_SCRIPTING) return (row->flags & COMMAND_MAY_REPLICATE) != 0;
+    return row->databases != DATABASES_SELECTED && row->databases != DATABASES_ALL;
+}
+
+/* Such a command waits for all held keys, in a cluster for those of its slot. */
+static bool may_write_held_key(const struct command_context *context, bool is_exec) {
+    bool reaches = reaches_other_keys(context->command);
+    const struct transaction *transaction = context->session->transaction;
+    for (uint32_t i = 0; is_exec && !reaches && i < transaction->count; i++)
+        reaches = reaches_other_keys(transaction->commands[i].entry->row);
+    bool has_slot = context->key_count > 0 && databases_is_cluster(context->databases);
+    return reaches && holds_block_slot(&context->worker->dispatcher->holds,
+                                       has_slot ? context->keys[0].slot : SLOT_COUNT);
+}
+
 /* Whether a replica outside a cluster sends this on: writes, and reads unless READONLY was said. */
 static bool is_for_primary(uint32_t admission, const struct session *session, uint32_t flags) {
     if ((admission & (ADMISSION_REPLICA | ADMISSION_CLUSTER)) != ADMISSION_REPLICA) return false;
@@ -275,6 +293,10 @@ static enum admission_verdict admit(struct dispatch_worker *worker, struct comma
     if (is_write && (session->transaction == NULL || is_exec) &&
         keys_are_in_use(context, is_exec, keys, key_count))
         return PUT_ASIDE;
+    if (UNLIKELY((admission & ADMISSION_HOLD) != 0) &&
+        (flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) != 0 &&
+        (session->transaction == NULL || is_exec) && may_write_held_key(context, is_exec))
+        return PUT_ASIDE;
     const uint32_t publishes = COMMAND_PUBSUB | COMMAND_MAY_REPLICATE;
     if (UNLIKELY((admission & ADMISSION_BUS_FULL) != 0) && (flags & publishes) == publishes &&
         (session->transaction == NULL || is_exec))
@@ -338,6 +360,14 @@ static inline bool are_keys_at_home(const struct dispatch_worker *worker, const 
            dispatch_is_at_home(worker, worker->keys[0].slot);
 }
 
+/* Commands that are queued after a SELECT are checked against the database that it names. */
+static void follow_queued_select(const struct command_context *context) {
+    int64_t db;
+    if (context->command->databases == DATABASES_FIRST && number_parse_i64(context->argv[1], &db) &&
+        db >= 0 && db < databases_count(context->databases))
+        context->session->transaction->db = (uint32_t)db;
+}
+
 /* The part after the locks are taken: the remaining checks, queueing or running, journal. */
 static enum dispatch_result run_locked(struct dispatch_worker *worker, struct session *session,
                                        const struct command_entry *entry, const struct bytes *argv,
@@ -373,6 +403,7 @@ static enum dispatch_result run_locked(struct dispatch_worker *worker, struct se
         enum command_class class =
             plan->all_count > LOCK_MAX ? COMMAND_CLASS_EXCLUSIVE : plan->class;
         transaction_queue(session, entry, class, argv, argc);
+        follow_queued_select(&context);
         reply_simple(&session->reply, "QUEUED");
         return DISPATCH_DONE;
     }

@@ -95,7 +95,6 @@ struct dispatch_hooks {
     /* For sessions with SESSION_ACCESS_LIMITED: checks the ACL rules of their users (access.h). */
     enum access_verdict (*may_run)(struct acl *acl, struct session *session,
                                    const struct access_request *request);
-    bool (*may_read_all_keys)(const struct session *session);
     /* Gets keyspace events of the classes in `*notify_events` (NULL: none). Slots locked. */
     const uint32_t *notify_events;
     void (*notify)(void *state, unsigned db, struct bytes key, unsigned event_class,

@@ -36,37 +36,51 @@ void dispatch_commit_unit(struct dispatch_worker *worker, struct session *sessio
     journal_unit_clear(&worker->unit);
 }
 
+static bool uses_data(const struct command *row) {
+    return (row->flags & (COMMAND_READONLY | COMMAND_WRITE | COMMAND_TOUCHES_ARBITRARY_KEYS)) != 0;
+}
+
+static struct journal_mark last_write(const struct dispatcher *dispatcher) {
+    const struct journal *journal = dispatcher->modules->journal;
+    return (struct journal_mark){.log_position = journal_log_position(journal),
+                                 .offset = journal_offset(journal)};
+}
+
+static struct journal_mark last_unslotted_write(const struct dispatcher *dispatcher) {
+    return (struct journal_mark){.log_position = atomic_load(&dispatcher->unslotted_log_position),
+                                 .offset = atomic_load(&dispatcher->unslotted_write_offset)};
+}
+
+static void add_slot(const struct dispatcher *dispatcher, uint16_t slot,
+                     struct journal_mark *seen) {
+    const struct slot_mark *mark = databases_slot_mark(dispatcher->databases, slot);
+    if (mark->log_position > seen->log_position) seen->log_position = mark->log_position;
+    if (mark->write_offset > seen->offset) seen->offset = mark->write_offset;
+}
+
 /* What the command has seen of the data: the last write to its slots, or to any. */
-static struct journal_mark last_write_seen(struct dispatch_worker *worker,
+static struct journal_mark last_write_seen(const struct dispatch_worker *worker,
                                            const struct command *row) {
     const struct dispatcher *dispatcher = worker->dispatcher;
-    const struct journal *journal = dispatcher->modules->journal;
-    const uint32_t of_keys = COMMAND_READONLY | COMMAND_WRITE | COMMAND_TOUCHES_ARBITRARY_KEYS;
-    struct journal_mark seen = {0};
-    if (worker->locked_count == 0) {
-        if (worker->is_exclusive || (row->flags & of_keys) != 0)
-            seen.log_position = journal_log_position(journal);
-        // Operators and cluster clients must get answers from a primary that has lost its replicas.
-        if ((row->flags & of_keys) != 0 ||
-            (worker->is_exclusive && (row->flags & COMMAND_TRANSACTION) != 0))
-            seen.offset = journal_offset(journal);
+    if (worker->locked_count > 0) {
+        struct journal_mark seen = last_unslotted_write(dispatcher);
+        for (uint32_t i = 0; i < worker->locked_count; i++)
+            add_slot(dispatcher, worker->locked[i], &seen);
         return seen;
     }
-    seen.log_position = atomic_load(&dispatcher->unslotted_log_position);
-    seen.offset = atomic_load(&dispatcher->unslotted_write_offset);
-    for (uint32_t i = 0; i < worker->locked_count; i++) {
-        const struct slot_mark *slot =
-            databases_slot_mark(dispatcher->databases, worker->locked[i]);
-        if (slot->log_position > seen.log_position) seen.log_position = slot->log_position;
-        if (slot->write_offset > seen.offset) seen.offset = slot->write_offset;
-    }
+    if (uses_data(row)) return last_write(dispatcher);
+    if (!worker->is_exclusive) return (struct journal_mark){0};
+    struct journal_mark seen = last_write(dispatcher);
+    if ((row->flags & COMMAND_TRANSACTION) != 0) return seen;
+    // Function libraries are data without a slot. Other commands wait for no replica: operators and
+    // cluster clients must get answers from a primary that has lost its replicas.
+    bool sees_functions = row->group == GROUP_SCRIPTING && (row->flags & COMMAND_ALLOW_BUSY) == 0;
+    seen.offset = sees_functions ? last_unslotted_write(dispatcher).offset : 0;
     return seen;
 }
 
-void dispatch_note_gate(struct dispatch_worker *worker, struct session *session,
-                        const struct command *row) {
-    const struct dispatcher *dispatcher = worker->dispatcher;
-    struct journal_mark seen = last_write_seen(worker, row);
+static void need(const struct dispatcher *dispatcher, struct session *session,
+                 struct journal_mark seen) {
     if (seen.log_position > session->write_position) session->write_position = seen.log_position;
     // A replica's clients wait for nobody.
     if ((admission_now(dispatcher) & (ADMISSION_ACKS | ADMISSION_REPLICA)) != ADMISSION_ACKS)
@@ -75,6 +89,27 @@ void dispatch_note_gate(struct dispatch_worker *worker, struct session *session,
     uint64_t end = journal_offset(dispatcher->modules->journal);
     if (seen.offset > end) seen.offset = end;
     if (seen.offset > session->needs.seen) session->needs.seen = seen.offset;
+}
+
+void dispatch_note_gate(struct dispatch_worker *worker, struct session *session,
+                        const struct command *row) {
+    need(worker->dispatcher, session, last_write_seen(worker, row));
+}
+
+void dispatch_note_inner_need(const struct command_context *context, struct session *session) {
+    const struct dispatcher *dispatcher = context->worker->dispatcher;
+    const struct command *row = context->command;
+    if (LIKELY((admission_now(dispatcher) & (ADMISSION_GATE | ADMISSION_ACKS)) == 0)) return;
+    enum command_class class =
+        row->classify != NULL ? row->classify(context->argv, context->argc) : row->class;
+    if (class == COMMAND_CLASS_KEYS) {
+        struct journal_mark seen = last_unslotted_write(dispatcher);
+        for (uint32_t i = 0; i < context->key_count; i++)
+            add_slot(dispatcher, context->keys[i].slot, &seen);
+        need(dispatcher, session, seen);
+    } else if (uses_data(row)) {
+        need(dispatcher, session, last_write(dispatcher));
+    }
 }
 
 void dispatch_commit_stream(struct dispatch_worker *worker, struct session *session) {

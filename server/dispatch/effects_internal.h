@@ -61,3 +61,7 @@ static inline void dispatch_note_need(struct dispatch_worker *worker, struct ses
     if (UNLIKELY((admission_now(worker->dispatcher) & (ADMISSION_GATE | ADMISSION_ACKS)) != 0))
         dispatch_note_gate(worker, session, row);
 }
+
+/* The same for a command that a script or EXEC has just run: it may have read other slots than those
+ * of the outer command's keys. `session` gets the outer command's reply. */
+void dispatch_note_inner_need(const struct command_context *context, struct session *session);

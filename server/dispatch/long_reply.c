@@ -257,6 +257,10 @@ size_t long_reply_pending(const struct session *session) {
            session->behind.len;
 }
 
+size_t long_reply_buffer_max(const struct session *session) {
+    return session->long_reply->walk.repeats ? REPEATED_AT_ONCE_MAX : SIZE_MAX;
+}
+
 void long_reply_forget(struct session *session) {
     struct long_reply *reply = session->long_reply;
     if (LIKELY(reply == NULL)) return;

@@ -2,8 +2,8 @@
  *
  * A handler writes the header of its reply and passes the rest as a walk over the value. If it fits
  * into one piece it is written at once, which is the usual case. Otherwise the rest follows as the
- * client reads: only this client's later commands wait, and only one piece of the reply is in
- * memory.
+ * client reads, and only one piece of the reply is in memory. If the client has sent further commands,
+ * its owner appends a piece in each turn without waiting for the client, and then runs them.
  *
  * The reply shows the value as it was when the command ran. If a client wants to write the key
  * meanwhile, its command is put aside while the rest is copied into memory, one piece per turn of
@@ -38,7 +38,7 @@ void reply_walk_value(struct command_context *context, const struct key *key,
 
 /* -- for the owner of the session; nothing is locked, the turn is held -- */
 
-/* The session's output was sent: appends the next piece. False if that was the last one; then the
+/* Appends the next piece to the session's output. False if that was the last one; then the
  * session has no long reply any more. If the copied part exceeds the limit, the session's reply is
  * cut off.
  */
@@ -48,7 +48,11 @@ bool long_reply_continue(struct dispatch_worker *worker, struct session *session
  * meanwhile. */
 size_t long_reply_pending(const struct session *session);
 
-/* The session ends. */
+/* How much of the long reply may be buffered ahead of the client. Random picks have a limit, because a
+ * tiny value can yield any number of them. */
+size_t long_reply_buffer_max(const struct session *session);
+
+/* The session ends, or its replies can no longer be delivered. */
 void long_reply_forget(struct session *session);
 
 /* -- for dispatch -- */

@@ -17,6 +17,7 @@ struct transaction {
     uint32_t cap;
     uint32_t flags;         /* Union of the rows' flags, */
     uint32_t missing_flags; /* and of what each row lacks. */
+    uint32_t db; /* The database of the next queued command: a queued SELECT changes it. */
     size_t argument_bytes;
     bool is_failed;
     bool is_exclusive; /* One of its commands needs everything parked. */

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "server/dispatch/calling_internal.h"
+#include "server/dispatch/effects_internal.h"
 #include "server/dispatch/errors_internal.h"
 #include "server/dispatch/monitor.h"
 #include "server/dispatch/tracking.h"
@@ -57,6 +58,10 @@ static const char *refuse_keys(struct scripted *scripted, struct command_context
     if (UNLIKELY((admission_now(dispatcher) & ADMISSION_SLOTS_LEAVE) != 0) &&
         dispatcher->hooks.is_leaving(context->modules->cluster, keys, count, is_write))
         return "ERR Script attempted to access a key of a slot that is on its way to another node";
+    // The script has waited for the held keys of its own slot only.
+    if (UNLIKELY((admission_now(dispatcher) & ADMISSION_HOLD) != 0) && is_write &&
+        holds_block(&dispatcher->holds, scripted->session.db, keys, count, NULL))
+        return "ERR Script attempted to write a key that is on its way to another node";
     if (dispatcher->hooks.redirect(context->modules->cluster, context, context->command->flags,
                                    keys, count)) {
         bool is_down = has_word(&scripted->out, "-CLUSTERDOWN The cluster is down");
@@ -181,6 +186,7 @@ const char *scripted_call(struct scripted *scripted, const struct bytes *argv, u
     worker->script_client_id = outer->session->id;
     dispatch_inner(&context, entry);
     worker->script_client_id = 0;
+    dispatch_note_inner_need(&context, outer->session);
     if (UNLIKELY(outer->session->tracking != NULL))
         tracking_note_read(worker, &context, outer->session);
     if (UNLIKELY(scripted->targets != JOURNAL_FOR_ALL))

@@ -4,6 +4,7 @@
 #include "server/command/arguments.h"
 #include "server/dispatch/access.h"
 #include "server/dispatch/calling_internal.h"
+#include "server/dispatch/effects_internal.h"
 #include "server/dispatch/key_usage.h"
 #include "server/dispatch/queue_internal.h"
 
@@ -28,6 +29,7 @@ static void multi(struct command_context *context) {
         return;
     }
     context->session->transaction = mem_alloc_zero(sizeof(struct transaction));
+    context->session->transaction->db = context->session->db;
     reply_ok(context->reply);
 }
 
@@ -95,6 +97,7 @@ static void exec(struct command_context *context) {
                 continue;
             size_t reply_from = reply_written_bytes(&session->reply);
             uint64_t ticks = dispatch_inner(&inner, queued->entry);
+            dispatch_note_inner_need(&inner, session);
             if (UNLIKELY(--context->worker->until_noted == 0))
                 key_usage_note_queued(context->worker, &inner, queued->entry, reply_from, ticks);
         }

@@ -89,3 +89,15 @@ bool holds_block(struct holds *holds, uint32_t db, const struct key *keys, uint3
     pthread_mutex_unlock(&holds->lock);
     return is_held;
 }
+
+bool holds_block_slot(struct holds *holds, uint32_t slot) {
+    bool is_held = false;
+    pthread_mutex_lock(&holds->lock);
+    for (struct key_hold *hold = holds->first; hold != NULL && !is_held; hold = hold->next) {
+        for (uint32_t i = 0; i < hold->count && !is_held; i++)
+            is_held = slot == SLOT_COUNT || hold->keys[i].slot == slot;
+        hold->has_blocked = hold->has_blocked || is_held;
+    }
+    pthread_mutex_unlock(&holds->lock);
+    return is_held;
+}

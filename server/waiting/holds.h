@@ -36,3 +36,7 @@ bool hold_release(struct holds *holds, struct key_hold *hold);
  * locked. */
 bool holds_block(struct holds *holds, uint32_t db, const struct key *keys, uint32_t count,
                  const struct key_hold *own);
+
+/* The same for a command that may write keys which it does not name: whether any key of this slot is
+ * held, in any database. SLOT_COUNT: of any slot. */
+bool holds_block_slot(struct holds *holds, uint32_t slot);

@@ -168,3 +168,41 @@ def test_many_clients_get_through_quickly(lab, workers):
             client.read()
     assert time.monotonic() - began < 10
     assert primary.call('GET', 'number') == b'1000'
+
+
+CALL = 'return redis.call(unpack(ARGV))'
+LIBRARY = "#!lua name=%s\nredis.register_function('%s', function(keys, args) return redis.call(unpack(args)) end)"
+READS = [('GET', 'key'), ('SORT', 'list', 'GET', '*'), ('SORT_RO', 'list', 'BY', '*'), ('KEYS', '*'), ('SCAN', 0), ('RANDOMKEY',),
+         ('DBSIZE',)]
+
+
+def test_every_way_to_read_an_unconfirmed_write_waits(lab, workers):
+    primary, replica = make_pair(lab, workers, {**OPTIONS, 'min-replicas-to-ack-timeout': 0, 'min-replicas-max-lag': 600})
+    primary.call('RPUSH', 'list', 'key')
+    primary.call('FUNCTION', 'LOAD', LIBRARY % ('call', 'call'))
+    replica.pause()
+    careless = primary.connect()
+    careless.call('CLIENT', 'DURABILITY', 0)
+    careless.call('SET', 'key', 1)
+    assert primary.call('EVAL', CALL, 0, 'GET', 'first') == b'write', 'this script reads only what is confirmed'
+    readers = []
+
+    def read(*commands):
+        readers.append(primary.connect())
+        for words in commands[:-1]:
+            readers[-1].call(*words)
+        readers[-1].send(*commands[-1])
+        wait_for(lambda: int(primary.info('clients')['clients_awaiting_durability']) == len(readers), '%r waits' % (commands,), 5)
+    for words in READS:
+        words += ('ALPHA',) if words[0].startswith('SORT') else ()
+        for before in (), ('EVAL', CALL, 0), ('EVAL', CALL, 1, 'first'), ('EVAL_RO', CALL, 0), ('FCALL', 'call', 0):
+            if words[0] != 'SORT' or before[:1] != ('EVAL_RO',):
+                read(before + words)
+        read(('MULTI',), ('GET', 'first'), words, ('EXEC',))
+    read(('EVAL', CALL, 1, 'key', 'GET', 'key'))
+    careless.call('FUNCTION', 'LOAD', LIBRARY % ('new', 'new'))
+    read(('FUNCTION', 'LIST'))
+    read(('FCALL', 'new', 0, 'PING'))
+    replica.resume()
+    for reader in readers:
+        assert not isinstance(reader.read(), ReplyError)

@@ -225,7 +225,8 @@ def test_users_stand_in_a_file_of_their_own(lab, workers):
         assert not any(is_closed(connection) for connection in (bob, carl, dora))
         write('user bob on >pw ~* +@all -flushall &a*\nuser carl on nopass +ping\n')
         assert admin.call('ACL', 'LOAD') == b'OK'
-        assert is_closed(bob) and is_closed(dora) and not is_closed(carl), 'changed, gone, the same'
+        assert not is_closed(bob) and is_closed(dora) and not is_closed(carl), 'changed, gone, the same'
+        assert error_of(bob, 'FLUSHALL') == command_denied('flushall')
         admin.call('ACL', 'SETUSER', 'eve', 'on', '>pw')
         assert admin.call('ACL', 'SAVE') == b'OK'
         before = admin.call('ACL', 'LIST')
@@ -327,3 +328,80 @@ def test_a_script_is_judged_by_the_database_it_selected(lab):
             assert "can't run this command" in denied
         assert bob.call('EVAL', "redis.call('SELECT', 1) return redis.call('GET', 'k')", 0) is None
         assert bob.call('EVAL', "redis.call('SELECT', 1) redis.call('SELECT', 0) return redis.call('SET', 'k', 1)", 0)
+
+
+def wait_blocked(node, count=1):
+    wait_for(lambda: node.info('clients')['blocked_clients'] == str(count), '%d clients are blocked' % count)
+
+
+PUSH, ZADD, XADD = ('RPUSH', 'q', 'x'), ('ZADD', 'q', 1, 'x'), ('XADD', 'q', '*', 'f', 'x')
+BLOCKING = [
+    (('BLPOP', 'q', 0), PUSH), (('BRPOP', 'q', 0), PUSH), (('BLMPOP', 0, 1, 'q', 'LEFT'), PUSH),
+    (('BLMOVE', 'q', 'to', 'LEFT', 'LEFT', 0), PUSH), (('BRPOPLPUSH', 'q', 'to', 0), PUSH),
+    (('BZPOPMIN', 'q', 0), ZADD), (('BZPOPMAX', 'q', 0), ZADD), (('BZMPOP', 0, 1, 'q', 'MIN'), ZADD),
+    (('XREAD', 'BLOCK', 0, 'STREAMS', 'q', '$'), XADD), (('XREADGROUP', 'GROUP', 'g', 'c', 'BLOCK', 0, 'STREAMS', 'q', '>'), XADD),
+]
+
+
+@pytest.mark.parametrize('loss', ['resetkeys', '-@all', 'db=1', 'clearselectors', 'load'])
+def test_a_blocked_client_whose_user_lost_its_rights_gets_no_data(lab, workers, tmp_path, loss):
+    users = tmp_path / 'users.acl'
+    users.write_text('user bob on >pw +@all ~other\n')
+    node = lab.node({'aclfile': users}, workers=workers)
+    for words, feed in BLOCKING:
+        node.call('FLUSHALL')
+        if feed is XADD:
+            node.call('XGROUP', 'CREATE', 'q', 'g', '$', 'MKSTREAM')
+        rights = ['+ping', '(+@all ~*)'] if loss == 'clearselectors' else ['+@all', '~*']
+        node.call('ACL', 'SETUSER', 'bob', 'reset', 'on', '>pw', *rights)
+        with log_in(node, 'bob') as bob, node.connect() as behind:
+            bob.send(*words)
+            wait_blocked(node)
+            behind.send(*words)
+            wait_blocked(node, 2)
+            node.call('ACL', 'LOG', 'RESET')
+            node.call(*(('ACL', 'LOAD') if loss == 'load' else ('ACL', 'SETUSER', 'bob', loss)))
+            node.call(*feed)
+            assert str(bob.read()).startswith('NOPERM'), words
+            assert "b'x'" in repr(behind.read()), 'the next client gets the element'
+            assert b'bob' in node.call('ACL', 'LOG')[0]
+
+
+def test_queued_commands_are_checked_against_the_queued_select(lab):
+    node = lab.node()
+    node.call('ACL', 'SETUSER', 'bob', 'on', '>pw', '(db=0 +@all -@read ~*)', '(db=1 +@all -@write ~*)')
+    with log_in(node, 'bob') as bob:
+        bob.call('MULTI')
+        for words in ('SELECT', 1), ('GET', 'k'), ('SELECT', 0), ('SELECT', 99), ('SET', 'k', 1):
+            assert bob.call(*words) == b'QUEUED'
+        assert bob.call('EXEC')[-1] == b'OK'
+        bob.call('MULTI')
+        bob.call('SELECT', 1)
+        assert error_of(bob, 'SET', 'k', 1) == command_denied('set')
+        assert error_of(bob, 'EXEC').startswith('EXECABORT')
+        assert bob.call('SET', 'k', 2) == b'OK'
+
+
+def test_commands_on_whole_slots_need_all_databases(lab):
+    node = lab.cluster_node({'cluster-databases': 4})
+    node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    node.call('ACL', 'SETUSER', 'bob', 'on', '>pw', '+@all', '~*', 'db=0')
+    commands = ['CLUSTER FLUSHSLOT 7', 'CLUSTER MIGRATESLOTS SLOTSRANGE 7 7 NODE ' + node.id, 'CLUSTER CANCELSLOTMIGRATIONS',
+                'CLUSTER MIGRATION IMPORT 7 7', 'CLUSTER TRIMSLOTS', 'TRIMSLOTS RANGES 1 7 7']
+    with log_in(node, 'bob') as bob:
+        for words in map(str.split, commands):
+            assert error_of(bob, *words) == 'NOPERM No permissions to access database', words
+            assert 'No permissions to access database' in error_of(bob, 'EVAL', 'return redis.call(unpack(ARGV))', 0, *words)
+
+
+@pytest.mark.parametrize('selector, is_allowed', [('(db=1 +@all ~*)', False), ('(+get ~*)', False), ('(+sort ~*)', True)])
+def test_sort_reads_other_keys_only_by_a_selector_that_allows_it(lab, selector, is_allowed):
+    node = lab.node()
+    node.call('RPUSH', 'list', 1)
+    node.call('SET', 'secret1', 'hidden')
+    node.call('ACL', 'SETUSER', 'bob', 'on', '>pw', '+@all', '~list', 'db=0', selector)
+    with log_in(node, 'bob') as bob:
+        for before in (), ('EVAL', 'return redis.call(unpack(ARGV))', 0):
+            bob.send(*before, 'SORT', 'list', 'GET', 'secret*')
+            reply = bob.read()
+            assert reply == [b'hidden'] if is_allowed else 'insufficient ACL permissions' in str(reply)

@@ -1,7 +1,7 @@
 """MIGRATE when the other server refuses something: no key may be lost, here or there."""
 import pytest
 
-from harness import REDIS_SERVER
+from harness import REDIS_SERVER, wait_for
 from resp import ReplyError
 
 
@@ -33,3 +33,27 @@ def test_a_password_counts_for_its_own_command_only(lab):
     with pytest.raises(ReplyError, match='NOAUTH'):
         migrate(source, target, 'l', 0, 1000)
     assert migrate(source, target, 'l', 0, 1000, 'AUTH2', 'default', 'secret') == b'OK'
+
+
+@pytest.mark.parametrize('commands', [
+    [('EVAL', "return redis.call('SET', KEYS[1], 'new')", 1, 'key')],
+    [('EVAL', "return redis.call('SET', 'key', 'new')", 0)],
+    [('SELECT', 1), ('MULTI',), ('SELECT', 0), ('SET', 'key', 'new'), ('EXEC',)],
+    [('SELECT', 1), ('SET', 'key', 'new'), ('COPY', 'key', 'key', 'DB', 0, 'REPLACE')],
+    [('SELECT', 1), ('SET', 'key', 'new'), ('SWAPDB', 0, 1)],
+], ids=['script', 'undeclared', 'queued-select', 'copy', 'swapdb'])
+def test_indirect_writes_to_a_key_on_its_way_are_kept(lab, commands):
+    source, target = lab.node(workers=4), lab.node()
+    source.call('SET', 'key', 'old')
+    target.pause()
+    with source.connect() as mover, source.connect() as writer:
+        mover.send('MIGRATE', '127.0.0.1', target.port, 'key', 0, 60000)
+        wait_for(lambda: source.info('clients')['blocked_clients'] == '1', 'MIGRATE waits')
+        for words in commands:
+            writer.send(*words)
+        wait_for(lambda: source.info('clients')['blocked_clients'] == '2', 'the write waits', 5)
+        target.resume()
+        assert mover.read() == b'OK'
+        for _ in commands:
+            writer.read()
+    assert source.call('GET', 'key') == b'new'
