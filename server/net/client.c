@@ -31,6 +31,7 @@ enum {
      * place, and a connection for one request is not worth the ring's setup. */
     RING_AFTER_READS = 8,
     SHORT_READ_MAX = 16384,
+    SHORT_WRITE_MAX = 8192, /* For `timeout`, a client has received such a write at once. */
     /* Limits for a client that has not authenticated: bytes that were not run, */
     STRANGER_INPUT_MAX = 1 << 20,
     STRANGER_OUTPUT_MAX = 16384,    /* and bytes of replies that were not sent. */
@@ -43,6 +44,8 @@ static void on_block_timer(struct ev_loop *ev, ev_timer *watcher, int events);
 static void close_over_output_limit(struct client *client);
 static void count_stranger(struct client *client);
 static void give_output_buffer(struct client *client);
+static const struct output_limit *output_limit(const struct client *client);
+static inline uint64_t hard_output_limit(const struct client *client);
 
 /* It may use less memory by now than was counted, or have authenticated since. */
 static inline bool is_counted_as_stranger(const struct client *client) {
@@ -300,19 +303,30 @@ void client_want_write(struct client *client) {
     client->worker->pending = client;
 }
 
-/* Writes some bytes. Returns how many; 0 if the socket is full, -1 if the connection was closed. */
+/* A replica's `active_ms` proves that it is alive, which a write to it does not. */
+static void note_write(struct client *client, size_t len) {
+    client->worker->stats.writes++;
+    client->worker->stats.output_bytes += len;
+    client->output_bytes += len;
+    if (client->session.kind != SESSION_NORMAL) return;
+    client->session.active_ms = clock_monotonic_ms();
+    if (len > SHORT_WRITE_MAX) client->send_queue_bytes = SEND_QUEUE_UNKNOWN;
+}
+
+/* Writes some bytes. Returns how many; 0 if the socket is full, -1 if the connection has failed. */
 static ssize_t write_some(struct client *client, const struct iovec *pieces, int count) {
     for (;;) {
         ssize_t sent = transport_write_pieces(&client->transport, pieces, count);
         if (sent >= 0) {
-            client->worker->stats.writes++;
-            client->worker->stats.output_bytes += (uint64_t)sent;
-            client->output_bytes += (uint64_t)sent;
+            note_write(client, (size_t)sent);
             return sent;
         }
         if (errno == EINTR) continue;
-        if (errno == EAGAIN) return 0;
-        client_kill(client);
+        if (errno == EAGAIN) {
+            if (client->send_queue_bytes == 0) client->send_queue_bytes = SEND_QUEUE_UNKNOWN;
+            return 0;
+        }
+        disconnect_lose_output(client);
         return -1;
     }
 }
@@ -385,7 +399,11 @@ static enum flush_result flush_feed(struct client *client) {
 static NOINLINE void continue_long_reply(struct client *client) {
     give_output_buffer(client);
     client->has_piece = true;
+    // The worker may be parked while it waits for the slot, and busy.c must then leave the client alone.
+    bool was_in_work = client->is_in_work;
+    client->is_in_work = true;
     bool goes_on = long_reply_continue(client->worker->dispatch, &client->session);
+    client->is_in_work = was_in_work;
     if (client->session.reply.is_cut) {
         close_over_output_limit(client);
     } else if (!goes_on) {
@@ -393,17 +411,55 @@ static NOINLINE void continue_long_reply(struct client *client) {
     }
 }
 
+/* Commands behind a long reply must not depend on the client reading it: the client may send a whole
+ * pipeline first, or leave. So the reply is buffered, but only up to half of an output limit. */
+static bool buffers_long_reply(const struct client *client) {
+    if (LIKELY(client->session.long_reply == NULL) || client->in.len == 0) return false;
+    uint64_t soft = output_limit(client)->soft_bytes;
+    size_t bytes = client->out.len + client->loans.unsent_bytes;
+    return bytes < hard_output_limit(client) / 2 && (soft == 0 || bytes < soft / 2) &&
+           bytes < long_reply_buffer_max(&client->session);
+}
+
+bool client_waits_for_server(const struct client *client) {
+    if (client->is_put_aside) return !dispatcher_writes_paused(client->worker->network->dispatcher);
+    return client->session.block == SESSION_BLOCKED_SAVE || buffers_long_reply(client);
+}
+
+/* The connection has failed, but its commands still run. */
+static NOINLINE void discard_output(struct client *client) {
+    transport_watch_output(&client->transport, false);
+    held_leave(client);
+    return_output_buffer(client);
+    buffer_deinit(&client->session.behind);
+    if (client->session.close_after_reply) {
+        client_kill(client);
+    } else if (client->session.long_reply != NULL) {
+        long_reply_forget(&client->session);
+        network_resume(client->worker->network, &client->session);
+    }
+}
+
 void client_flush(struct client *client) {
     if (client->is_dying) return;
+    if (UNLIKELY(client->is_output_lost)) {
+        discard_output(client);
+        return;
+    }
     enum flush_result result = flush_replies(client);
     if (LIKELY(result == FLUSHED)) result = flush_feed(client);
-    if (client->is_dying) return;
+    if (client->is_dying || UNLIKELY(client->is_output_lost)) return;
     if (UNLIKELY(client->session.close_after_reply)) client->transport.may_defer = false;
     if (UNLIKELY(!transport_flush(&client->transport))) result = FLUSH_SOCKET_IS_FULL;
     bool is_done = result == FLUSHED;
-    if (UNLIKELY(is_done && client->session.long_reply != NULL)) {
+    bool is_buffering = buffers_long_reply(client);
+    if (UNLIKELY(client->session.long_reply != NULL) && (is_done || is_buffering)) {
         continue_long_reply(client);
-        if (!client->is_dying) transport_watch_output(&client->transport, true);
+        if (client->is_dying) return;
+        transport_watch_output(&client->transport, result != FLUSH_AT_GATE);
+        // The socket may stay full, so the mailbox brings the client back for the next piece.
+        if (is_buffering && client->session.long_reply != NULL)
+            network_resume(client->worker->network, &client->session);
         return;
     }
     if (is_done && client->session.close_after_reply) {
@@ -500,14 +556,6 @@ void client_pushed(struct client *client) {
     if (is_over_output_limit(client)) close_over_output_limit(client);
 }
 
-/* Whether the client is idle, and not waiting for the server. */
-static bool may_time_out(const struct client *client) {
-    const struct session *session = &client->session;
-    return session->kind == SESSION_NORMAL && session->block == SESSION_NOT_BLOCKED &&
-           !client->is_put_aside && client->gate_end == 0 && session->long_reply == NULL &&
-           !session->is_monitor && !session_is_subscriber(session);
-}
-
 void client_check_limits(struct worker *worker) {
     uint64_t now_ms = clock_monotonic_ms();
     uint64_t timeout_ms = worker->network->options->timeout_s * 1000;
@@ -517,8 +565,7 @@ void client_check_limits(struct worker *worker) {
         struct session *session = &client->session;
         if ((client->out.len > 0 || session->long_reply != NULL) && is_over_output_limit(client)) {
             close_over_output_limit(client);
-        } else if (timeout_ms > 0 && may_time_out(client) &&
-                   now_ms - session->active_ms > timeout_ms) {
+        } else if (timeout_ms > 0 && idle_timeout_is_over(client, now_ms, timeout_ms)) {
             log_verbose("Closing idle client");
             client_kill(client);
         }
@@ -573,6 +620,10 @@ static bool run_command(struct client *client, const struct prepared_command *co
     struct worker *worker = client->worker;
     struct session *session = &client->session;
     if (command->argc == 0) return true;
+    if (UNLIKELY(disconnect_forbids(client, command))) {
+        session->close_after_reply = true;
+        return true;
+    }
     before_command(session, command->request.len);
     session->request = command->request.data;
     enum dispatch_result outcome = dispatch_run_in_series(worker->dispatch, session, command);
@@ -723,26 +774,6 @@ static uint64_t input_limit(const struct client *client) {
     return is_stranger && limit > STRANGER_INPUT_MAX ? STRANGER_INPUT_MAX : limit;
 }
 
-/* The other side sends no more, or has disconnected. If it has only closed its sending direction it
- * still gets its answers: a reply may have to wait for the disk, or be sent in pieces. */
-static void end_of_input(struct client *client, ssize_t got) {
-    struct session *session = &client->session;
-    // The server caused the wait, not the client, so the commands after that one are run as well.
-    if (got == 0 && session->block == SESSION_BLOCKED_SAVE) {
-        transport_watch_input(&client->transport, false); // Until client_resume.
-        return;
-    }
-    bool has_output = client->out.len > 0 || (got == 0 && !transport_flush(&client->transport));
-    bool is_owed = session->long_reply != NULL || (has_output && may_run(client));
-    bool is_listener = session->is_monitor || session_is_subscriber(session);
-    if (got < 0 || !is_owed || is_listener || session->kind != SESSION_NORMAL) {
-        client_kill(client);
-        return;
-    }
-    session->close_after_reply = true;
-    transport_watch_input(&client->transport, false);
-}
-
 static void note_read(struct client *client, size_t len) {
     struct worker *worker = client->worker;
     client->input_bytes += len;
@@ -776,13 +807,19 @@ static size_t make_input_room(struct client *client) {
 
 /* Reads into the client's own buffer. False: nothing arrived, or the connection is being closed. */
 static bool receive_into_own(struct client *client) {
+    // Input that piles up because of the server must not cost the client its connection.
+    if (client->in.len + 2 * READ_BUFFER > input_limit(client) && client_waits_for_server(client)) {
+        transport_watch_input(&client->transport, false); // Until client_resume.
+        return false;
+    }
     size_t room = make_input_room(client);
     ssize_t got = transport_read(&client->transport, client->in.data + client->in.len, room);
     if (got < 0 && (errno == EAGAIN || errno == EINTR)) return false;
     if (got <= 0) {
-        end_of_input(client, got);
+        disconnect_end_input(client, got < 0);
         return false;
     }
+    client->session.active_ms = clock_monotonic_ms();
     client->in.len += (size_t)got;
     note_read(client, (size_t)got);
     if (client->in.len > client->worker->stats.largest_input)
@@ -805,8 +842,7 @@ static void read_into_own(struct client *client) {
 static void read_and_run(struct client *client) {
     struct worker *worker = client->worker;
     size_t kept = client->in.len;
-    if (client->is_put_aside || client->session.block != SESSION_NOT_BLOCKED ||
-        kept > READ_BUFFER / 2 || client->in_need > READ_BUFFER) {
+    if (!may_run(client) || kept > READ_BUFFER / 2 || client->in_need > READ_BUFFER) {
         read_into_own(client);
         return;
     }
@@ -814,7 +850,7 @@ static void read_and_run(struct client *client) {
         transport_read(&client->transport, worker->read_buffer + kept, READ_BUFFER - kept);
     if (got < 0 && (errno == EAGAIN || errno == EINTR)) return;
     if (got <= 0) {
-        end_of_input(client, got);
+        disconnect_end_input(client, got < 0);
         return;
     }
     note_read(client, (size_t)got);
@@ -824,6 +860,7 @@ static void read_and_run(struct client *client) {
     if (client->is_dying) return;
     struct bytes input = bytes_of(worker->read_buffer, kept + (size_t)got);
     if (!may_run(client) || client->in.len != kept || input.len < client->in_need) {
+        client->session.active_ms = clock_monotonic_ms();
         keep_input(client, bytes_from(input, kept));
         process_own_buffer(client);
         return;
@@ -873,6 +910,7 @@ static void on_readable(struct ev_loop *ev, ev_io *watcher, int events) {
     client->is_in_work = true;
     read_and_run(client);
     client->is_in_work = false;
+    if (UNLIKELY(buffers_long_reply(client))) client_want_write(client);
     transport_use_ring(&client->transport,
                        wants_ring(client) ? loop_ring(client->worker->loop) : NULL);
     if (UNLIKELY(is_counted_as_stranger(client))) count_stranger(client);
@@ -890,8 +928,12 @@ void client_resume(struct client *client) {
     process_own_buffer(client);
     client->is_in_work = was_in_work;
     if (client->is_dying) return;
-    if (!client->session.close_after_reply) transport_watch_input(&client->transport, true);
     if (client->out.len > 0) client_want_write(client);
+    if (UNLIKELY(client->is_input_over)) {
+        disconnect_close_if_done(client);
+    } else if (!client->session.close_after_reply) {
+        transport_watch_input(&client->transport, true);
+    }
 }
 
 static void on_block_timer(struct ev_loop *ev, ev_timer *watcher, int events) {
@@ -952,7 +994,7 @@ bool client_serve_busy(struct client *client, struct dispatch_worker *stand_in,
     if (client->is_dying || client->session.kind != SESSION_NORMAL) return true;
     if (client->is_in_work) return !client->is_resting || flush_busy(client);
     bool is_flushed = flush_busy(client);
-    while (is_flushed && may_run(client) && receive_into_own(client)) {
+    while (is_flushed && may_run(client) && !client->is_input_over && receive_into_own(client)) {
         run_busy(client, stand_in, request);
         is_flushed = flush_busy(client);
     }

@@ -4,6 +4,7 @@
 #include <poll.h>
 #include <unistd.h>
 
+#include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/dispatch/blocking.h"
 #include "server/net/network_internal.h"
@@ -102,6 +103,7 @@ static void unblock(struct session_host *host, struct session *session) {
     if (session->block == SESSION_NOT_BLOCKED) return;
     struct client *client = client_of(session);
     session->block = SESSION_NOT_BLOCKED;
+    session->active_ms = clock_monotonic_ms();
     dispatch_note_late_answer(client->worker->dispatch, session);
     atomic_fetch_sub(&client->worker->blocked_count, 1);
     ev_timer_stop(loop_ev(client->worker->loop), &client->block_timer);

@@ -9,6 +9,7 @@
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/net/acceptor_internal.h"
 #include "server/net/certificates.h"
 #include "server/net/greeter.h"
 #include "server/net/resolver.h"
@@ -618,21 +619,25 @@ enum { ACCEPTS_A_TURN = 64 }; /* Some hundred microseconds: clients wait meanwhi
 
 struct listener {
     struct loop *loop;
-    ev_io watcher;
+    struct acceptor acceptor;
+    _Atomic uint64_t warned_ms;
     int fd;
     void (*accepted)(void *arg, int fd);
     void *arg;
 };
 
-static void on_accept(struct ev_loop *ev, ev_io *watcher, int events) {
-    (void)ev;
-    (void)events;
-    struct listener *listener = watcher->data;
+static bool accept_links(void *arg) {
+    struct listener *listener = arg;
     for (int i = 0; i < ACCEPTS_A_TURN; i++) {
         int fd = socket_accept(listener->fd, NULL);
-        if (fd < 0) return;
+        if (fd < 0) {
+            if (!acceptor_is_shortage(errno)) break;
+            acceptor_warn(listener->fd, errno, &listener->warned_ms);
+            return false;
+        }
         listener->accepted(listener->arg, fd);
     }
+    return true;
 }
 
 struct listener *listener_create(struct loop *loop, const char *address, uint16_t port,
@@ -645,9 +650,7 @@ struct listener *listener_create(struct loop *loop, const char *address, uint16_
     listener->fd = fd;
     listener->accepted = accepted;
     listener->arg = arg;
-    ev_io_init(&listener->watcher, on_accept, fd, EV_READ);
-    listener->watcher.data = listener;
-    ev_io_start(loop_ev(loop), &listener->watcher);
+    acceptor_start(&listener->acceptor, loop_ev(loop), fd, accept_links, listener);
     return listener;
 }
 
@@ -660,7 +663,7 @@ bool listener_is_dispensable(const char *address, int reason, bool is_optional) 
 
 void listener_destroy(struct listener *listener) {
     if (listener == NULL) return;
-    ev_io_stop(loop_ev(listener->loop), &listener->watcher);
+    acceptor_stop(&listener->acceptor, loop_ev(listener->loop));
     close(listener->fd);
     mem_free(listener);
 }

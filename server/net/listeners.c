@@ -87,10 +87,16 @@ static const char protected_text[] =
     "keeps strangers out.\r\n";
 
 /* Counts the connection and gives it an id. False: it was rejected. */
-static bool admit_connection(const struct accept_socket *listener,
-                             const struct sockaddr_storage *peer, struct newcomer *newcomer) {
+static bool admit_connection(struct accept_socket *listener, const struct sockaddr_storage *peer,
+                             struct newcomer *newcomer) {
     struct network *network = listener->network;
     if (atomic_load(&network->client_count) >= network->options->max_clients) {
+        turn_away(network, listener, newcomer->fd, "-ERR max number of clients reached\r\n");
+        return false;
+    }
+    // The kernel gives out the lowest free number, so all numbers below this one are in use.
+    if ((uint64_t)newcomer->fd >= network->descriptors.client_ceiling) {
+        acceptor_warn(listener->fd, EMFILE, &listener->warned_ms);
         turn_away(network, listener, newcomer->fd, "-ERR max number of clients reached\r\n");
         return false;
     }
@@ -137,24 +143,27 @@ static void on_greeted(void *arg, struct tls_stream *stream) {
     mem_free(adoption);
 }
 
-/* Accepts the next connection; `out->fd` is -1 if none waits. False: there is no new client. */
-static bool accept_next(const struct accept_socket *listener, struct newcomer *out) {
+/* Accepts the next connection. If that fails, `out->fd` is -1 and `*out_error` is the errno. False:
+ * there is no new client. */
+static bool accept_next(struct accept_socket *listener, struct newcomer *out, int *out_error) {
     struct network *network = listener->network;
     struct sockaddr_storage peer;
     pthread_mutex_lock(&network->accept_lock);
     *out =
         (struct newcomer){.fd = socket_accept(listener->fd, &peer), .is_unix = listener->is_unix};
+    *out_error = out->fd < 0 ? errno : 0;
     bool is_admitted = out->fd >= 0 && admit_connection(listener, &peer, out);
     pthread_mutex_unlock(&network->accept_lock);
     return is_admitted;
 }
 
-void network_accept(struct accept_socket *listener,
+bool network_accept(struct accept_socket *listener,
                     void (*created)(void *arg, struct client *client), void *arg) {
     struct network *network = listener->network;
     struct newcomer newcomer = {0};
+    int error = 0;
     for (int i = 0; i < ACCEPTS_A_TURN && newcomer.fd >= 0; i++) {
-        if (!accept_next(listener, &newcomer)) continue;
+        if (!accept_next(listener, &newcomer, &error)) continue;
         struct worker *worker = worker_for(network, &newcomer);
         if (listener->is_encrypted) {
             greeter_take(network->greeter, newcomer.fd, on_greeted,
@@ -167,12 +176,13 @@ void network_accept(struct accept_socket *listener,
             send_to_worker(adoption_create(network, &newcomer));
         }
     }
+    if (!acceptor_is_shortage(error)) return true;
+    acceptor_warn(listener->fd, error, &listener->warned_ms);
+    return false;
 }
 
-static void on_accept(struct ev_loop *ev, ev_io *watcher, int events) {
-    (void)ev;
-    (void)events;
-    network_accept(watcher->data, NULL, NULL);
+static bool accept_clients(void *listener) {
+    return network_accept(listener, NULL, NULL);
 }
 
 /* -- sockets -- */
@@ -192,9 +202,8 @@ static void add_listener(struct network *network, int fd, bool is_unix,
         listener->is_encrypted = endpoint->is_encrypted;
     }
     for (uint32_t i = 0; i < acceptor_count(network); i++) {
-        ev_io_init(&listener->watchers[i], on_accept, fd, EV_READ);
-        listener->watchers[i].data = listener;
-        ev_io_start(loop_ev(network->workers[i].loop), &listener->watchers[i]);
+        acceptor_start(&listener->acceptors[i], loop_ev(network->workers[i].loop), fd,
+                       accept_clients, listener);
         loop_wake(network->workers[i].loop);
     }
     listener->next = network->listeners;
@@ -205,7 +214,7 @@ static void remove_listener(struct network *network, struct accept_socket **link
     struct accept_socket *listener = *link;
     *link = listener->next;
     for (uint32_t i = 0; i < acceptor_count(network); i++)
-        ev_io_stop(loop_ev(network->workers[i].loop), &listener->watchers[i]);
+        acceptor_stop(&listener->acceptors[i], loop_ev(network->workers[i].loop));
     close(listener->fd);
     mem_free(listener);
 }

@@ -1,6 +1,7 @@
 net_lib = static_library(
-  'net', 'balance.c', 'busy.c', 'certificates.c', 'client.c', 'client_commands.c', 'client_filter.c', 'client_memory.c', 'client_tracking.c',
-  'connection_commands.c', 'connection_rows.c', 'greeter.c', 'held_replies.c', 'host.c', 'link.c', 'listeners.c', 'loop.c', 'network.c', 'network_module.c',
+  'net', 'acceptor.c', 'balance.c', 'busy.c', 'certificates.c', 'client.c', 'client_commands.c', 'client_filter.c', 'client_memory.c', 'client_tracking.c',
+  'connection_commands.c', 'connection_rows.c', 'descriptors.c', 'disconnect.c', 'greeter.c', 'held_replies.c', 'host.c',
+  'idle_timeout.c', 'link.c', 'listeners.c', 'loop.c', 'network.c', 'network_module.c',
   'network_options.c', 'resolver.c', 'resp_client.c', 'ring.c', 'secure_stream.c', 'socket.c', 'tls_metrics.c', 'tls_options.c', 'transport.c',
   dependencies: [base_dep, dispatch_dep, resp_dep, resp_reader_dep, acl_dep, blob_dep, ev_dep, pubsub_dep, tls_dep, uring_dep,
     xxhash_dep.partial_dependency(includes: true, compile_args: true)])

@@ -7,6 +7,8 @@
 
 #include "server/base/buffer.h"
 #include "server/dispatch/batch.h"
+#include "server/net/acceptor_internal.h"
+#include "server/net/descriptors_internal.h"
 #include "server/net/greeter.h"
 #include "server/net/network.h"
 #include "server/net/transport_internal.h"
@@ -35,7 +37,8 @@ struct endpoint {
 };
 
 struct accept_socket {
-    ev_io watchers[ACCEPTORS_MAX]; /* By worker. */
+    struct acceptor acceptors[ACCEPTORS_MAX]; /* By worker. */
+    _Atomic uint64_t warned_ms;               /* See acceptor_warn. */
     int fd;
     bool is_unix;
     bool is_encrypted;
@@ -54,6 +57,8 @@ struct newcomer {
     struct tls_stream *tls; /* After its handshake; NULL: not encrypted. */
     const char *refusal;    /* An error that is its only reply; a literal, or NULL. */
 };
+
+#define SEND_QUEUE_UNKNOWN UINT32_MAX
 
 struct client {
     struct session session; /* The first member, so that a session can be cast to its client. */
@@ -83,6 +88,11 @@ struct client {
     bool is_resting;     /* which is parked between two of its commands. */
     /* Dispatch is running a command of it, so a thread that closes it must wait. */
     bool is_in_command;
+    /* The end of the connection (disconnect.c). */
+    bool is_input_over;  /* The end of the stream or an error was read. */
+    bool is_output_lost; /* The connection has failed, so replies are discarded. */
+    /* Bytes in the socket's send queue at the last look (idle_timeout.c). */
+    uint32_t send_queue_bytes;
     uint64_t soft_since_ms; /* When the soft output limit was exceeded; 0: it is not. */
     struct client *next_pending;
     struct client *next;
@@ -175,6 +185,7 @@ struct network {
     struct accept_socket *listeners;
     /* Held from accept to the id, so that connections are admitted in their order. */
     pthread_mutex_t accept_lock;
+    struct descriptor_budget descriptors; /* Changed with everything parked. */
     _Atomic uint64_t last_id;
     _Atomic uint64_t client_count;
     /* Total size of the buffers of clients that have not authenticated. */
@@ -277,8 +288,8 @@ void client_flush(struct client *client);
 bool client_has_input(const struct client *client);
 /* Accepts a limited number of connections on a listening socket. With `created`, which needs
  * everything parked, each client is created at once and passed to it. NULL: its worker creates it.
- */
-void network_accept(struct accept_socket *listener,
+ * False: the process lacks descriptors or memory for the next connection. */
+bool network_accept(struct accept_socket *listener,
                     void (*created)(void *arg, struct client *client), void *arg);
 /* Everything is parked: creates the clients for connections that are on their way to their workers.
  * `created` as above.
@@ -287,6 +298,25 @@ void network_adopt_all(struct network *network, void (*created)(void *arg, struc
                        void *arg);
 /* Once a second: closes idle clients, and checks soft limits. */
 void client_check_limits(struct worker *worker);
+
+/* Its commands are delayed by the server, and that ends without any action of the client. */
+bool client_waits_for_server(const struct client *client);
+
+/* -- disconnect.c -- */
+
+/* A read has found the end of the stream, or has failed. */
+void disconnect_end_input(struct client *client, bool has_failed);
+/* A write has failed. */
+void disconnect_lose_output(struct client *client);
+/* After the end of the input: closes the client after its replies, unless commands are left to run. */
+void disconnect_close_if_done(struct client *client);
+/* Whether the client has left, and this blocking command would take an element out for it. */
+bool disconnect_forbids(const struct client *client, const struct prepared_command *command);
+
+/* -- idle_timeout.c -- */
+
+/* Once a second while `timeout` is set: whether the client is to be closed. */
+bool idle_timeout_is_over(struct client *client, uint64_t now_ms, uint64_t timeout_ms);
 
 /* -- held_replies.c -- */
 

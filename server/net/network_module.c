@@ -1,51 +1,49 @@
 #include <stdio.h>
 #include <string.h>
-#include <sys/resource.h>
 
 #include "server/base/log.h"
+#include "server/base/words.h"
 #include "server/dispatch/module.h"
 #include "server/dispatch/tracking.h"
 #include "server/net/network_internal.h"
 #include "server/net/ring.h"
 
-enum {
-    SPARE_DESCRIPTORS = 128, /* Open files in addition to those of clients; */
-    BUS_DESCRIPTORS = 4096,  /* in a large cluster so many more are useful. */
-};
-
 /* -- maxclients -- */
 
-/* Asks the system to allow enough open files for so many clients. Returns the number of clients
- * that are possible. */
-static uint64_t make_room_for_clients(uint64_t count) {
-    struct rlimit limit;
-    rlim_t wanted = count + SPARE_DESCRIPTORS;
-    rlim_t good = wanted + BUS_DESCRIPTORS;
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur >= good) return count;
-    rlim_t before = limit.rlim_cur;
-    limit.rlim_cur = limit.rlim_max < good ? limit.rlim_max : good;
-    if (setrlimit(RLIMIT_NOFILE, &limit) != 0) limit.rlim_cur = before;
-    if (limit.rlim_cur >= wanted) return count;
-    // If very few are allowed, half of them are for clients.
-    uint64_t possible = limit.rlim_cur > 2 * SPARE_DESCRIPTORS ? limit.rlim_cur - SPARE_DESCRIPTORS
-                                                               : limit.rlim_cur / 2;
-    return possible < count ? possible : count;
+/* Each address may have a plain and a TLS port, the bus's port and the metrics port. */
+static uint32_t count_listeners(const struct network_options *options) {
+    enum { PORTS = 4, UNIX_SOCKETS = 1 };
+    struct words addresses = {0};
+    bool is_valid = words_split(&addresses, bytes_of_text(options->bind), BIND_MAX) == STATUS_OK;
+    uint32_t count = is_valid ? (uint32_t)addresses.count : 0;
+    words_deinit(&addresses);
+    return count * PORTS + UNIX_SOCKETS;
 }
 
-static void adjust_client_limit(struct network_options *options) {
-    uint64_t possible = make_room_for_clients(options->max_clients);
-    if (possible == options->max_clients) return;
+static bool adjust_client_limit(struct network_options *options, struct descriptor_budget *budget,
+                                struct start_error *error) {
+    descriptor_budget_init(budget, options->worker_threads.count, count_listeners(options));
+    uint64_t possible = descriptor_budget_fit(budget, options->max_clients);
+    if (possible == options->max_clients) return true;
+    if (possible == 0) {
+        snprintf(error->text, sizeof(error->text),
+                 "The system allows too few open files: the server needs %llu besides those of "
+                 "clients. Raise 'ulimit -n' or lower worker-threads.",
+                 (unsigned long long)budget->fixed);
+        return false;
+    }
     options->max_clients = possible;
     log_warning(
         "The system allows too few open files, so maxclients is %llu. Raise 'ulimit -n' for "
         "more.",
         (unsigned long long)possible);
+    return true;
 }
 
-static bool apply_client_limit(const struct network_options *options,
-                               struct config_change *change) {
+static bool apply_client_limit(struct network *network, struct config_change *change) {
+    const struct network_options *options = network->options;
     if (!config_change_has(change, "maxclients") || config_change_is_rollback(change)) return true;
-    uint64_t possible = make_room_for_clients(options->max_clients);
+    uint64_t possible = descriptor_budget_fit(&network->descriptors, options->max_clients);
     return possible == options->max_clients ||
            config_change_refuse(change, "maxclients",
                                 "The operating system is not able to handle the specified number "
@@ -109,7 +107,7 @@ static bool apply_listening(struct command_modules *modules, struct config_chang
 static bool apply(void *context, struct config_change *change) {
     struct command_modules *modules = context;
     const struct network_options *settings = modules->settings.network;
-    if (!apply_client_limit(settings, change) || !apply_ring(settings, change) ||
+    if (!apply_client_limit(modules->network, change) || !apply_ring(settings, change) ||
         !apply_certificates(modules, change) || !apply_listening(modules, change))
         return false;
     dispatcher_limit_tracking(modules->dispatcher, settings->tracking_max_keys);
@@ -125,9 +123,11 @@ static void follow(struct command_modules *modules) {
 
 static bool create(struct command_modules *modules, struct start_error *error) {
     struct network_options *settings = modules->settings.network;
-    if (!check_ring(settings, error)) return false;
-    adjust_client_limit(settings);
+    struct descriptor_budget budget;
+    if (!check_ring(settings, error) || !adjust_client_limit(settings, &budget, error))
+        return false;
     modules->network = network_create(settings, modules);
+    modules->network->descriptors = budget;
     modules->host = network_host(modules->network);
     dispatcher_limit_tracking(modules->dispatcher, settings->tracking_max_keys);
     network_limit_client_memory(modules->network);

@@ -236,15 +236,16 @@ const struct option network_option_rows[] = {
         .live = true,
         .doc = "Most clients at a time; further ones are turned away. Each needs an open file: the "
                "server lowers the number when the system allows fewer (ulimit -n, or LimitNOFILE "
-               "of its unit).",
+               "of its unit). It keeps about 150 files for itself, and 3 more for each worker.",
     },
     {
         .name = "timeout",
         .field = OPTION_SECONDS(struct network_options, timeout_s),
         .range = {.initial = 0, .min = 0, .max = INT32_MAX},
         .live = true,
-        .doc = "Seconds after which an idle client is disconnected; 0: never. Subscribers, and "
-               "clients that wait for a key, are not idle.",
+        .doc = "Seconds after which a client that neither sends nor receives is disconnected; 0: "
+               "never. "
+               "Subscribers, monitors and clients whose command waits are not idle.",
     },
     {
         .name = "tcp-keepalive",

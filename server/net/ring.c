@@ -477,7 +477,9 @@ ssize_t ring_socket_receive(struct ring_socket *socket, void *out, size_t cap) {
     }
     if (LIKELY(total > 0)) return (ssize_t)total;
     socket->has_ended = false;
-    return socket->error != 0 ? fail_with(socket->error) : recv(socket->fd, out, cap, 0);
+    // After a failed send the socket may still hold input, which comes before the error.
+    ssize_t got = recv(socket->fd, out, cap, 0);
+    return got <= 0 && socket->error != 0 ? fail_with(socket->error) : got;
 }
 
 bool ring_socket_has_input(const struct ring_socket *socket) {

@@ -167,6 +167,11 @@ int socket_peek(int fd) {
     return recv(fd, &first, 1, MSG_PEEK | MSG_DONTWAIT) == 1 ? first : -1;
 }
 
+uint32_t socket_send_queue_bytes(int fd) {
+    int queued = 0;
+    return ioctl(fd, TIOCOUTQ, &queued) == 0 ? (uint32_t)queued : 0;
+}
+
 int socket_peek_all(int fd, void *out, size_t cap) {
     ssize_t len = recv(fd, out, cap, MSG_PEEK | MSG_DONTWAIT);
     if (len < (ssize_t)cap) return len < 0 ? 0 : (int)len;

@@ -41,6 +41,8 @@ ssize_t socket_send(int fd, const struct iovec *pieces, int count);
 void socket_say(int fd, const char *text);
 /* Returns the next byte without removing it; -1: there is none, and none will come. */
 int socket_peek(int fd);
+/* Bytes that were written and that the peer has not taken yet. */
+uint32_t socket_send_queue_bytes(int fd);
 /* Copies up to `cap` bytes without removing them. Returns how many have arrived in all. */
 int socket_peek_all(int fd, void *out, size_t cap);
 /* The socket counts as readable only with so many bytes, or at its end. 1 is the usual. */

@@ -145,6 +145,12 @@ ssize_t transport_read(struct transport *transport, void *out, size_t cap) {
     return len;
 }
 
+bool transport_has_input(const struct transport *transport) {
+    if (!transport->wants_input) return false;
+    return (transport->ring_socket != NULL && ring_socket_has_input(transport->ring_socket)) ||
+           socket_peek(transport->fd) >= 0;
+}
+
 ssize_t transport_write_pieces(struct transport *transport, const struct iovec *pieces, int count) {
     if (transport->secure != NULL) return secure_write_pieces(transport, pieces, count);
     return send_raw(transport, pieces, count);

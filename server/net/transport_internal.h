@@ -79,6 +79,9 @@ ssize_t transport_write(struct transport *transport, const void *data, size_t le
  * encrypted. */
 ssize_t transport_write_pieces(struct transport *transport, const struct iovec *pieces, int count);
 
+/* Whether input is watched and some has arrived. One system call. */
+bool transport_has_input(const struct transport *transport);
+
 /* Whether everything that was written has left the process: an encrypted record or deferred output
  * waits in it while the socket is full. False: call again when `writer` calls. */
 bool transport_flush(struct transport *transport);

@@ -1,0 +1,82 @@
+/* The end of a client's connection (docs/adr/0072).
+ *
+ * A close, a half-close or a reset takes effect after the commands that arrived before it, however long
+ * the server delays them. If replies can no longer be delivered, they are discarded and the commands
+ * still run. Only a wait that a client has asked for (BLPOP, WAIT, CLIENT PAUSE) ends with the
+ * connection, and the commands behind that wait are dropped.
+ */
+#include "server/command/entry.h"
+#include "server/dispatch/blocking.h"
+#include "server/net/network_internal.h"
+
+static void close_after_replies(struct client *client) {
+    struct session *session = &client->session;
+    bool is_owed = !client->is_output_lost && (client->out.len > 0 || session->long_reply != NULL ||
+                                               !transport_flush(&client->transport));
+    // Messages would keep coming, so the output of a subscriber or a monitor has no end.
+    bool is_listener = session->is_monitor || session_is_subscriber(session);
+    if (!is_owed || is_listener || session->kind != SESSION_NORMAL) {
+        client_kill(client);
+        return;
+    }
+    blocking_note_gone(session);
+    session->close_after_reply = true;
+    client_want_write(client);
+}
+
+void disconnect_close_if_done(struct client *client) {
+    const struct session *session = &client->session;
+    if (client->is_put_aside || session->block == SESSION_BLOCKED_SAVE ||
+        (session->long_reply != NULL && client->in.len > 0))
+        return; // client_resume calls again.
+    close_after_replies(client);
+}
+
+void disconnect_lose_output(struct client *client) {
+    if (client->session.kind != SESSION_NORMAL) {
+        client_kill(client);
+        return;
+    }
+    client->is_output_lost = true;
+    // Whatever the error was, reading now ends after the bytes that have arrived.
+    transport_shutdown(&client->transport);
+    client_want_write(client);
+}
+
+void disconnect_end_input(struct client *client, bool has_failed) {
+    struct session *session = &client->session;
+    struct network *network = client->worker->network;
+    client->is_input_over = true;
+    transport_watch_input(&client->transport, false);
+    if (has_failed) disconnect_lose_output(client);
+    if (client->is_dying) return;
+    if (session->kind != SESSION_NORMAL) {
+        if (session->block != SESSION_BLOCKED_SAVE) client_kill(client);
+    } else if (client->is_put_aside && dispatcher_writes_paused(network->dispatcher)) {
+        close_after_replies(client);
+    } else if (client->in.len > 0 || session->block != SESSION_NOT_BLOCKED) {
+        // Its wait may just have ended. The mailbox keeps the order, so that news comes first.
+        network_resume(network, session);
+    } else {
+        close_after_replies(client);
+    }
+}
+
+/* XREADGROUP blocks only with this option. */
+static bool has_block_option(const struct prepared_command *command) {
+    enum { AFTER_GROUP_AND_CONSUMER = 4 };
+    for (uint32_t i = AFTER_GROUP_AND_CONSUMER; i < command->argc; i++) {
+        if (bytes_equal_text_nocase(command->argv[i], "STREAMS")) break;
+        if (bytes_equal_text_nocase(command->argv[i], "BLOCK")) return true;
+    }
+    return false;
+}
+
+bool disconnect_forbids(const struct client *client, const struct prepared_command *command) {
+    const uint32_t pops = COMMAND_BLOCKING | COMMAND_WRITE;
+    if (command->entry == NULL || client->session.transaction != NULL) return false;
+    const struct command *row = command->entry->row;
+    if ((row->flags & pops) != pops) return false;
+    if (!client->is_input_over && !client->is_output_lost) return false;
+    return row->group != GROUP_STREAM || has_block_option(command);
+}

@@ -1,0 +1,85 @@
+"""The limit of open files: clients leave the server what it needs, and a shortage is logged without a busy loop."""
+import contextlib
+import os
+import resource
+import socket
+import time
+
+import pytest
+
+import tls_files
+from harness import BUS_OFFSET, StartFailed, wait_for
+
+
+def start_with_limit(node, files):
+    wrapper = os.path.join(node.folder, 'limited')
+    with open(wrapper, 'w') as script:
+        script.write('#!/bin/sh\nulimit -n %d\nexec %s "$@"\n' % (files, os.path.abspath(node.binary)))
+    os.chmod(wrapper, 0o755)
+    node.binary = wrapper
+    return node.start()
+
+
+def dial(port):
+    plain = socket.socket()
+    plain.settimeout(20)
+    plain.connect(('127.0.0.1', port))
+    return plain
+
+
+def test_a_full_server_with_many_workers_still_saves(lab):
+    node = start_with_limit(lab.node(workers=64, start=False), 400)
+    with contextlib.ExitStack() as stack:
+        admin = stack.enter_context(node.connect())
+        wait_for(lambda: b'connected_clients:1\r' in admin.call('INFO', 'clients'), 'no other client is left')
+        for _ in range(int(admin.call('CONFIG', 'GET', 'maxclients')[1]) - 1):
+            assert stack.enter_context(node.connect(timeout=5)).call('PING') == b'PONG'
+        assert admin.call('SAVE') == b'OK'
+
+
+def test_a_limit_that_the_workers_alone_exceed_is_named(lab):
+    with pytest.raises(StartFailed, match='too few open files.*worker-threads'):
+        start_with_limit(lab.node(workers=64, start=False), 100)
+
+
+def test_bus_connections_and_clients_together_leave_room_for_files(lab):
+    node = start_with_limit(lab.cluster_node({'cluster-node-timeout': 60000}, start=False), 200)
+    with contextlib.ExitStack() as stack:
+        admin = stack.enter_context(node.connect())
+        for _ in range(100):
+            stack.enter_context(dial(node.port + BUS_OFFSET))
+        wait_for(lambda: len(os.listdir('/proc/%d/fd' % node.process.pid)) > 100, 'the bus has accepted them')
+        for _ in range(100):
+            stack.enter_context(dial(node.port))
+        wait_for(lambda: 'Too many open files' in node.log_text(), 'the shortage is logged')
+        assert admin.call('SAVE') == b'OK'
+
+
+def cpu_seconds(node):
+    with open('/proc/%d/stat' % node.process.pid) as stat:
+        fields = stat.read().rsplit(')', 1)[1].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf('SC_CLK_TCK')
+
+
+def test_no_listener_spins_or_stays_silent_without_descriptors(lab):
+    tls_port, metrics_port = lab.ports.take(), lab.ports.take()
+    node = lab.cluster_node({'tls-port': tls_port, 'metrics-port': metrics_port, 'logfile': 'output.log',
+                             **tls_files.server_options()}, workers=4)
+    ports = [node.port, tls_port, node.port + BUS_OFFSET, metrics_port]
+    limits = resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE)
+    resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
+
+    def warnings():
+        return [node.log_text().count(':%d: Too many open files' % port) for port in ports]
+    with contextlib.ExitStack() as stack:
+        client, _, _, probe = (stack.enter_context(dial(port)) for port in ports)
+        wait_for(lambda: all(warnings()), 'each listener has logged')
+        before = cpu_seconds(node)
+        time.sleep(0.5)
+        assert cpu_seconds(node) - before < 0.15
+        assert warnings() == [1] * len(ports)
+        resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, limits)
+        client.sendall(b'PING\r\n')
+        assert client.recv(100) == b'+PONG\r\n'
+        probe.sendall(b'GET /livez HTTP/1.0\r\n\r\n')
+        assert probe.recv(100).startswith(b'HTTP/')
