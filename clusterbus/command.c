@@ -389,12 +389,14 @@ static enum bus_result reset(struct bus *bus, bool is_hard) {
 }
 
 /* Tools that move slots look for keys, and may take keys from an old dump for the slot's current
- * ones. */
+ * ones. A node without slots stops waiting and synchronises its replicas, so it may not drop them
+ * either. RESET HARD is safe: the replicas don't follow the new id. */
 static bool changes_slots(enum bus_command_type type) {
     return type == BUS_COMMAND_ADDSLOTS || type == BUS_COMMAND_DELSLOTS ||
            type == BUS_COMMAND_SETSLOT_MIGRATING || type == BUS_COMMAND_SETSLOT_IMPORTING ||
            type == BUS_COMMAND_SETSLOT_STABLE || type == BUS_COMMAND_SETSLOT_NODE ||
-           type == BUS_COMMAND_BUMPEPOCH;
+           type == BUS_COMMAND_BUMPEPOCH || type == BUS_COMMAND_FLUSHSLOTS ||
+           type == BUS_COMMAND_RESET_SOFT;
 }
 
 enum bus_result command_run(struct bus *bus, const struct bus_command *command) {

@@ -449,6 +449,10 @@ Test(data_origin, a_primary_that_awaits_its_successor_lets_nobody_move_slots) {
     struct bus_command command = {.type = BUS_COMMAND_SETSLOT_MIGRATING,
                                   .node = bytes_of(b.text, NODE_ID_LENGTH)};
     cr_assert_eq(fixture_command(&f, command), BUS_AWAITS_SUCCESSOR);
+    const enum bus_command_type drops[] = {BUS_COMMAND_FLUSHSLOTS, BUS_COMMAND_RESET_SOFT};
+    for (size_t i = 0; i < ARRAY_COUNT(drops); i++)
+        cr_assert_eq(fixture_command(&f, (struct bus_command){.type = drops[i]}),
+                     BUS_AWAITS_SUCCESSOR);
     fixture_live(&f, 3000, "");
     cr_assert_eq(fixture_command(&f, command), BUS_OK);
     fixture_end(&f);

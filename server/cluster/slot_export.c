@@ -37,11 +37,13 @@ struct slot_export {
     struct slot_stream *stream;
     uint64_t since_ms; /* Monotonic: when the target was asked first. */
     struct handover_grant grant;
-    uint64_t ask_ms;    /* When to ask it again; 0: not. */
-    uint64_t claim;     /* With grant.is_reclaimed: the promise of our own claim. */
-    uint8_t mark;       /* enum grant_mark */
-    uint8_t mark_count; /* Of the disk and the replicas, those that do not have it yet. */
-    bool is_requested;  /* By the target. */
+    uint64_t paused_ms;   /* Monotonic: since when the slots' clients wait; 0: they don't. */
+    uint64_t unconfirmed; /* Changes that were sent and that the target has not answered yet. */
+    uint64_t ask_ms;      /* When to ask it again; 0: not. */
+    uint64_t claim;       /* With grant.is_reclaimed: the promise of our own claim. */
+    uint8_t mark;         /* enum grant_mark */
+    uint8_t mark_count;   /* Of the disk and the replicas, those that do not have it yet. */
+    bool is_requested;    /* By the target. */
     bool asks_ready;
     bool wants_back; /* The target has not claimed the slots. */
     bool is_slowing; /* Writers wait for the target. */
@@ -78,8 +80,7 @@ static void finish(struct slot_export *export, enum move_state state, const char
     export->is_over = true;
     move_set_state(export->move, state, message);
     export->move->unsent_bytes = 0;
-    if (export->grant.granted_ms != 0)
-        export->move->paused_ms = clock_monotonic_ms() - export->grant.granted_ms;
+    if (export->paused_ms != 0) export->move->paused_ms = clock_monotonic_ms() - export->paused_ms;
     set_stream(export, NULL);
     set_waits(export, SLOT_WAITS_NOT);
     if (export->mark != GRANT_UNMARKED) {
@@ -111,13 +112,28 @@ static void fail_with_reply(struct slot_export *export, const char *what,
     fail(export, message);
 }
 
+/* Ends the move if this node may not serve its data: another node may have newer data, and the
+ * target's claim would win against it. */
+static bool may_go_on(struct slot_export *export) {
+    if (cluster_is_serving(export->moves->cluster)) return true;
+    fail(export, "The cluster is down on the source");
+    return false;
+}
+
 /* -- the stream -- */
+
+static void grant_if_confirmed(struct slot_export *export);
 
 static void on_applied(void *arg, const struct reply *reply) {
     struct slot_export *export = arg;
     if (export->is_over) return;
     if (reply->kind == REPLY_ERROR) {
         fail_with_reply(export, "The target can't take a change", reply);
+        return;
+    }
+    export->unconfirmed--;
+    if (export->paused_ms != 0) {
+        grant_if_confirmed(export);
     } else if (export->move->state == MOVE_STREAM && !export->asks_ready &&
                resp_client_unanswered(export->client) < CAUGHT_UP_REQUESTS) {
         exports_wake(export->moves);
@@ -131,6 +147,7 @@ static size_t queued(const struct slot_export *export) {
 static void flush(struct slot_export *export) {
     struct buffer out = {0};
     uint32_t count = slot_stream_take(export->stream, &out);
+    export->unconfirmed += count;
     if (count > 0)
         resp_client_send_many(export->client, buffer_view(&out), count, on_applied, export);
     buffer_deinit(&out);
@@ -162,11 +179,26 @@ static void on_taken(void *arg, const struct reply *reply) {
     look_after_grant(export);
 }
 
+/* TAKE can't be revoked, so it is sent only when the target has confirmed every change. */
+static void grant_if_confirmed(struct slot_export *export) {
+    struct cluster *cluster = export->moves->cluster;
+    char epoch[NUMBER_TEXT_MAX];
+    if (export->unconfirmed > 0 || !may_go_on(export)) return;
+    export->grant.granted_ms = clock_monotonic_ms();
+    move_set_state(export->move, MOVE_GRANTED, NULL);
+    cluster_lock(cluster);
+    snprintf(epoch, sizeof(epoch), "%llu",
+             (unsigned long long)bus_epochs_view(cluster->bus).current + HANDOVER_EPOCHS);
+    cluster_unlock(cluster);
+    resp_client_send_words(
+        export->client,
+        (const char *const[]){"CLUSTER", "SYNCSLOTS", "TAKE", export->move->name, epoch, NULL},
+        on_taken, export);
+}
+
 /* The target has nearly everything: the slots' clients wait from now on, and it gets the rest. */
 static void on_ready(void *arg, const struct reply *reply) {
     struct slot_export *export = arg;
-    struct cluster *cluster = export->moves->cluster;
-    char epoch[NUMBER_TEXT_MAX];
     if (export->is_over) return;
     // One of the nodes is handing over other slots: exports_tend asks again.
     bool is_busy = reply->kind == REPLY_ERROR ? bytes_start_with(reply->text, "TRYAGAIN")
@@ -182,21 +214,13 @@ static void on_ready(void *arg, const struct reply *reply) {
     dispatch_exclusive_begin(worker_of(export));
     bool is_on = !export->is_over;
     if (is_on) {
-        export->grant.granted_ms = clock_monotonic_ms();
+        export->paused_ms = clock_monotonic_ms();
         set_waits(export, SLOT_CLIENTS_WAIT);
-        move_set_state(export->move, MOVE_GRANTED, NULL);
     }
     dispatch_exclusive_end(worker_of(export));
     if (!is_on) return;
     flush(export);
-    cluster_lock(cluster);
-    snprintf(epoch, sizeof(epoch), "%llu",
-             (unsigned long long)bus_epochs_view(cluster->bus).current + HANDOVER_EPOCHS);
-    cluster_unlock(cluster);
-    resp_client_send_words(
-        export->client,
-        (const char *const[]){"CLUSTER", "SYNCSLOTS", "TAKE", export->move->name, epoch, NULL},
-        on_taken, export);
+    grant_if_confirmed(export);
 }
 
 static void ask_if_ready(struct slot_export *export) {
@@ -363,16 +387,51 @@ static void on_sent(void *arg) {
     exports_wake(export->moves);
 }
 
+static void on_functions(void *arg, const struct reply *reply) {
+    const struct slot_export *export = arg;
+    if (reply->kind != REPLY_ERROR) return;
+    log_warning("Node %.40s gets its first slots and has refused the functions: %.*s",
+                export->move->target.text, BYTES_PRINTED(reply->text));
+}
+
+/* Writes the request that loads this node's libraries, if it has any and the target has no slots
+ * yet: clients load libraries only on primaries that serve slots. */
+static void write_functions(const struct slot_export *export, struct buffer *out) {
+    static const char no_libraries[] = "$10\r\n"; // A payload with only its version and checksum.
+    const struct bytes words[] = {BYTES_LITERAL("FUNCTION"), BYTES_LITERAL("DUMP")};
+    struct cluster *cluster = export->moves->cluster;
+    struct bus_node_view target;
+    struct buffer dump = {0};
+    cluster_lock(cluster);
+    bool is_new =
+        bus_node_find(cluster->bus, bytes_of(export->move->target.text, NODE_ID_LENGTH), &target) &&
+        target.slot_count == 0;
+    cluster_unlock(cluster);
+    if (is_new) moves_run_command(export->moves, words, ARRAY_COUNT(words), &dump);
+    struct bytes bulk = buffer_view(&dump); // Encoded like an argument of a request.
+    if (bytes_start_with(bulk, "$") && !bytes_start_with(bulk, no_libraries)) {
+        buffer_append_text(out, "*4\r\n$8\r\nFUNCTION\r\n$7\r\nRESTORE\r\n");
+        buffer_append_bytes(out, bulk);
+        buffer_append_text(out, "$7\r\nREPLACE\r\n");
+    }
+    buffer_deinit(&dump);
+}
+
 static void connect_target(struct slot_export *export) {
     static const struct resp_client_events events = {.closed = on_closed, .sent = on_sent};
+    struct buffer functions = {0};
     export->client = node_client_connect(export->moves->cluster, &export->move->target, &events,
                                          on_login, export);
     if (export->client == NULL) {
         fail(export, "The target's address is unknown");
         return;
     }
+    write_functions(export, &functions);
+    if (functions.len > 0)
+        resp_client_send_encoded(export->client, buffer_view(&functions), on_functions, export);
+    buffer_deinit(&functions);
     export->since_ms = clock_monotonic_ms();
-    ask_to_begin(export);
+    if (!export->is_over) ask_to_begin(export);
 }
 
 static struct slot_export *find_number(const struct slot_moves *moves, uint64_t number) {
@@ -529,8 +588,7 @@ static size_t handover_lag_bytes(const struct slot_export *export) {
 
 /* Returns whether the walk goes on at once. */
 static bool carry_on(struct slot_export *export) {
-    if (export->client == NULL || export->stream == NULL || export->move->state == MOVE_GRANTED)
-        return false;
+    if (export->client == NULL || export->stream == NULL || export->paused_ms != 0) return false;
     bool has_room = queued(export) < AHEAD_BYTES;
     if (has_room && export->move->state == MOVE_SNAPSHOT &&
         !slot_stream_walk(export->stream, worker_of(export), WALK_US))
@@ -590,6 +648,9 @@ void exports_tend(struct slot_moves *moves) {
         if (export->is_over) continue;
         if (export->move->state == MOVE_GRANTED) {
             look_after_grant(export);
+        } else if (export->paused_ms != 0) {
+            if (now_ms > export->paused_ms + export->grant.grant_ms)
+                fail(export, "The target has not confirmed the last changes in time");
         } else if (export->client != NULL && export->ask_ms != 0 && now_ms >= export->ask_ms) {
             ask_to_begin(export);
         } else if (export->mark == GRANT_MARKED && !export->asks_ready) {
@@ -652,6 +713,7 @@ void exports_resume(struct slot_moves *moves) {
     export->mark = GRANT_MARKED;
     export->grant =
         (struct handover_grant){.granted_ms = clock_monotonic_ms(), .grant_ms = GRANT_MS};
+    export->paused_ms = export->grant.granted_ms;
     move_set_state(export->move, MOVE_GRANTED, "Granted before this node became the primary");
     set_waits(export, SLOT_CLIENTS_WAIT);
 }
@@ -660,7 +722,7 @@ bool exports_hand_over(const struct slot_moves *moves, struct bytes source) {
     for (const struct slot_export *export = moves->exports; export != NULL; export = export->next) {
         if (export->is_over || export->mark == GRANT_UNMARKED) continue;
         bool is_first = memcmp(export->move->source.text, source.data, NODE_ID_LENGTH) < 0;
-        if (export->grant.granted_ms != 0 || is_first) return true;
+        if (export->paused_ms != 0 || is_first) return true;
     }
     return false;
 }

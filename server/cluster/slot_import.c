@@ -16,6 +16,7 @@ struct slot_import {
     struct slot_import *next;
     struct slot_move *move;
     uint64_t session_id;
+    uint32_t harmless_errors; /* The session's error count while no change has been refused. */
     /* Monotonic: when it promised to take the slots within grant_ms or not; 0: not yet. */
     uint64_t ready_ms;
     uint64_t grant_ms;
@@ -252,6 +253,7 @@ static void begin(struct command_context *context, struct slot_moves *moves) {
     cluster_unlock(moves->cluster);
     struct slot_import *import = mem_alloc_zero(sizeof(*import));
     import->session_id = session->id;
+    import->harmless_errors = session->reply.error_count;
     import->move = wanted != NULL ? wanted : move_create(moves, context->argv[3], slots);
     import->move->source = source;
     import->move->target = me.id;
@@ -270,10 +272,29 @@ static void begin(struct command_context *context, struct slot_moves *moves) {
 
 /* -- READY name ms, TAKE name epoch -- */
 
-static void promise(struct command_context *context, const struct slot_moves *moves,
+/* Any error on the source's connection means that the copy lacks a change. Then the import ends:
+ * false after an error was answered. */
+static bool has_all_changes(struct command_context *context, struct slot_moves *moves,
+                            struct slot_import *import) {
+    struct session *session = context->session;
+    char message[128];
+    // The internal session repeats a TAKE that has passed this check (cluster_run_when_told).
+    if (session->kind == SESSION_INTERNAL || session->reply.error_count == import->harmless_errors)
+        return true;
+    snprintf(message, sizeof(message), "The target has refused a change with %s",
+             session->reply.last_error);
+    finish(moves, import, MOVE_FAILED, message);
+    reply_error_format(context->reply, "ERR %s", message);
+    session->close_after_reply = true;
+    return false;
+}
+
+static void promise(struct command_context *context, struct slot_moves *moves,
                     struct slot_import *import) {
+    if (!has_all_changes(context, moves, import)) return;
     if (exports_hand_over(moves, bytes_of(import->move->source.text, NODE_ID_LENGTH))) {
         reply_error(context->reply, "TRYAGAIN Slots of this node are being handed over");
+        import->harmless_errors++;
         return;
     }
     if (!number_parse_u64(context->argv[4], &import->grant_ms) || import->grant_ms > GRANT_MS) {
@@ -285,12 +306,13 @@ static void promise(struct command_context *context, const struct slot_moves *mo
     reply_ok(context->reply);
 }
 
-/* Everything the source has sent was applied, since this came after it on the same connection. The
+/* Everything the source has sent was run, since this came after it on the same connection. The
  * replicas must know before the slots are claimed: one that took over without knowing would leave
  * them without an owner. */
 static void take(struct command_context *context, struct slot_moves *moves,
                  struct slot_import *import) {
     struct bus_command command = {.type = BUS_COMMAND_TAKE_SLOTS};
+    if (!has_all_changes(context, moves, import)) return;
     if (!number_parse_u64(context->argv[4], &command.epoch)) {
         reply_not_an_integer(context->reply);
         return;
@@ -400,7 +422,8 @@ void cluster_command_syncslots(struct command_context *context) {
     struct slot_moves *moves = context->modules->cluster->moves;
     if (obey_primary(context, moves)) return;
     struct slot_import *import = context->argc >= 4 ? find(moves, context->argv[3]) : NULL;
-    bool is_own = import != NULL && import->session_id == context->session->id;
+    bool is_own =
+        import != NULL && import->session_id == context->session->id && !context->in_transaction;
     if (is_own) import->move->heard_ms = (uint64_t)context->now_ms;
     if ((context_argument_is(context, 2, "BEGIN") || context_argument_is(context, 2, "COMPLY")) &&
         context->argc >= 7) {

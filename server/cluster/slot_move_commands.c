@@ -120,7 +120,10 @@ static bool may_export(struct command_context *context, const uint8_t *slots) {
     }
     if (here > 0 && elsewhere > 0)
         return refuse(context, "ERR Requested slots span multiple shards");
-    return elsewhere == 0 || refuse(context, "ERR Slots are not served by this node.");
+    if (elsewhere > 0) return refuse(context, "ERR Slots are not served by this node.");
+    return cluster_is_serving(cluster) ||
+           refuse(context, "CLUSTERDOWN The cluster is down: this node can't hand slots over "
+                           "while it does not serve them");
 }
 
 static bool overlap(const uint8_t *a, const uint8_t *b) {

@@ -123,17 +123,22 @@ void moves_tell_replicas(struct slot_moves *moves, struct command_context *conte
     slot_words_deinit(&words);
 }
 
+void moves_run_command(struct slot_moves *moves, const struct bytes *argv, uint32_t argc,
+                       struct buffer *out) {
+    struct session session;
+    session_init(&session, 0, out);
+    session.kind = SESSION_INTERNAL;
+    session_trust(&session);
+    dispatch_run(moves->cluster->made_of.modules->node_worker, &session, argv, argc);
+    session_deinit(&session);
+}
+
 /* The server runs a command of its own, which puts itself into the stream. */
 static void tell(struct slot_moves *moves, const char *const *first, const uint8_t *slots) {
     struct slot_words words;
     struct buffer out = {0};
-    struct session session;
     slot_words_init(&words, first, slots);
-    session_init(&session, 0, &out);
-    session.kind = SESSION_INTERNAL;
-    session_trust(&session);
-    dispatch_run(moves->cluster->made_of.modules->node_worker, &session, words.argv, words.argc);
-    session_deinit(&session);
+    moves_run_command(moves, words.argv, words.argc, &out);
     buffer_deinit(&out);
     slot_words_deinit(&words);
 }

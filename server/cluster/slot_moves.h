@@ -11,7 +11,7 @@
  *     RESTORE ..., SET ..., DEL ...     ->        applies them where no client sees them
  *     (disk and replicas learn that the slots will be granted)
  *     READY name ms                     ->        promises to take the slots within `ms` or not
- *     (clients of the slots wait; the last changes follow)
+ *     (clients of the slots wait; the last changes follow, and each is confirmed)
  *     TAKE name epoch                   ->        tells its replicas, claims the slots, is durable
  *     (sees the claim, redirects the clients,     (serves the slots when a majority knows that)
  *     deletes its copy)
@@ -19,6 +19,10 @@
  * These are words of CLUSTER SYNCSLOTS. Until the source has sent TAKE, either side can stop: what
  * the target has is a copy, and goes. After that the source, its next process or its successor serves
  * the slots again only when it has claimed them itself with a newer epoch (handover.h).
+ *
+ * One refused change ends the move. Both sides check that, since the other one may be of an older
+ * release that does not. A source that may not serve its data (cluster_is_serving) neither begins a
+ * move nor sends TAKE.
  *
  * Threads: the exports of a node run on the node's loop. Imports are commands of the source's
  * connection. Both change while everything is parked.

@@ -96,6 +96,9 @@ void moves_tell_replicas(struct slot_moves *moves, struct command_context *conte
 void moves_update_grants(struct slot_moves *moves, const uint8_t *wanted_back);
 /* Outside of a command: puts what the replicas are to know into the stream. */
 void moves_tell_replicas_now(struct slot_moves *moves);
+/* On the node's loop, outside of a command: runs one as the server's own. `out` gets the reply. */
+void moves_run_command(struct slot_moves *moves, const struct bytes *argv, uint32_t argc,
+                       struct buffer *out);
 /* Whether this node, or the primary that it follows, owns the slot. */
 bool moves_is_served(const struct slot_moves *moves, unsigned slot);
 
