@@ -1,6 +1,8 @@
 /* The figures of CLUSTER INFO, and INFO's section "Cluster Info". */
 #include "clusterbus/wire.h"
 #include "server/cluster/cluster_internal.h"
+#include "server/dispatch/write_refusal.h"
+#include "server/replication/replication.h"
 
 struct traffic {
     uint64_t sent;
@@ -20,7 +22,15 @@ struct cluster_sample {
     uint64_t dropped_messages;
     uint64_t takeovers;
     uint64_t stray_keys;
+    bool lacks_disk;
+    bool lacks_replicas;
+    uint64_t replicas_needed;
 };
+
+static uint64_t count_needed_replicas(const struct replication_options *options) {
+    uint64_t to_write = options->min_replicas_max_lag_s > 0 ? options->min_replicas : 0;
+    return to_write > options->acks_wanted ? to_write : options->acks_wanted;
+}
 
 /* Keys in slots that another node serves: still to be moved, or left behind. */
 static uint64_t count_stray_keys(struct databases *databases) {
@@ -73,6 +83,10 @@ static void read_cluster(void *state, struct metric_samples *out) {
     sample->dropped_messages = atomic_load(&cluster->dropped_message_count);
     sample->takeovers = atomic_load(&cluster->takeover_count);
     sample->stray_keys = count_stray_keys(cluster->made_of.databases);
+    const struct command_modules *modules = cluster->made_of.modules;
+    sample->lacks_disk = writes_lack_disk(modules->dispatcher);
+    sample->lacks_replicas = writes_lack_replicas(modules->dispatcher);
+    sample->replicas_needed = count_needed_replicas(modules->settings.replication);
 }
 
 static const char *const is_well[] = {"fail", "ok"};
@@ -143,6 +157,12 @@ static const struct metric cluster_metric_rows[] = {
             "How often this node, as a replica, has become a primary since its start."),
     GAUGE("cluster_stray_keys", stray_keys,
           "Keys that are here while another node serves their slot."),
+    GAUGE("cluster_writes_lack_disk", lacks_disk,
+          "Whether this primary refuses writes because its disk has failed (MISCONF)."),
+    GAUGE("cluster_writes_lack_replicas", lacks_replicas,
+          "Whether this primary refuses writes because it has too few replicas (NOREPLICAS)."),
+    GAUGE("cluster_writes_min_replicas", replicas_needed,
+          "Replicas that a write needs: `min-replicas-to-write` or `min-replicas-to-ack`."),
     METRIC_END,
 };
 #undef OF

@@ -14,6 +14,8 @@ static bool append_reasons(const struct command_modules *modules, struct buffer 
         const char *reason = module->unready == NULL ? NULL : module->unready(modules);
         if (reason != NULL) buffer_append_format(out, "%s: %s\n", module->name, reason);
     }
+    const char *refusal = http_write_refusal(modules);
+    if (refusal != NULL) buffer_append_format(out, "writes: %s\n", refusal);
     return out->len > before;
 }
 

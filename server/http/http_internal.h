@@ -41,6 +41,11 @@ struct http_server *http_server_create(const struct command_modules *modules,
 void http_server_start(struct http_server *server);   /* Starts its thread. */
 void http_server_destroy(struct http_server *server); /* Ends the thread, too. NULL is fine. */
 
+/* -- http_module.c -- */
+
+/* Why this primary is not ready for writes; NULL: it is, or it is a replica. Any thread. */
+const char *http_write_refusal(const struct command_modules *modules);
+
 /* -- answers.c -- */
 
 struct http_answer {

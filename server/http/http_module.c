@@ -3,6 +3,8 @@
 
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/cluster/cluster.h"
+#include "server/dispatch/write_refusal.h"
 #include "server/http/http_internal.h"
 #include "server/net/network.h"
 
@@ -12,7 +14,34 @@ struct http {
     /* Where it listens. */
     uint16_t port;
     char *addresses;
+    _Atomic bool expects_replicas; /* The server is not ready without them. */
 };
+
+/* -- a primary that refuses every write is not ready -- */
+
+/* An orchestrator may start the replicas only when their primary is ready. So a primary may lack
+ * them while it has no slots, or outside a cluster until it has had enough of them once. */
+static uint64_t watch_replicas(struct command_modules *modules) {
+    if (modules->cluster != NULL) {
+        modules->http->expects_replicas = cluster_is_voting(modules->cluster);
+    } else if (!writes_lack_replicas(modules->dispatcher)) {
+        modules->http->expects_replicas = true;
+    }
+    return 0;
+}
+
+static const struct module_task tasks[] = {
+    {.period_ms = 100, .run = watch_replicas},
+    {.run = NULL},
+};
+
+const char *http_write_refusal(const struct command_modules *modules) {
+    if (writes_lack_disk(modules->dispatcher))
+        return "refused, since the disk has failed (MISCONF)";
+    if (modules->http->expects_replicas && writes_lack_replicas(modules->dispatcher))
+        return "refused, since too few replicas follow (NOREPLICAS)";
+    return NULL;
+}
 
 /* -- the port -- */
 
@@ -143,4 +172,5 @@ const struct module http_module = {
     .stop = stop,
     .destroy = destroy,
     .follow = follow,
+    .tasks = tasks,
 };

@@ -1,4 +1,4 @@
 http_lib = static_library(
   'http', 'answers.c', 'exposition.c', 'http_library.c', 'http_module.c', 'http_server.c',
-  dependencies: [dispatch_dep, metrics_dep, microhttpd_headers_dep, net_dep])
-http_dep = declare_dependency(link_with: http_lib, dependencies: [dispatch_dep, metrics_dep, microhttpd_headers_dep, net_dep])
+  dependencies: [cluster_dep, dispatch_dep, metrics_dep, microhttpd_headers_dep, net_dep])
+http_dep = declare_dependency(link_with: http_lib, dependencies: [cluster_dep, dispatch_dep, metrics_dep, microhttpd_headers_dep, net_dep])
