@@ -43,6 +43,7 @@ struct executor {
     uint64_t shown_ms;          /* When the progress was last shown. */
     const struct plan *running; /* Borrowed; NULL: none is. */
     bool marks_slots;           /* Moving slots prints a # for each, not a line. */
+    bool checks_writes;         /* A primary that refuses writes fails the check. */
     size_t planned_slots;       /* What executor_transfer had to move, */
     size_t moved_slots;         /* and how many have moved. */
 };

@@ -71,6 +71,14 @@ static bool is_value(struct bytes info, const char *name, const char *wanted) {
     return info_find(info, name, &value) && bytes_equal_text(value, wanted);
 }
 
+struct write_facts executor_read_write_facts(struct bytes cluster_info) {
+    return (struct write_facts){
+        .lacks_disk = info_number(cluster_info, "cluster_writes_lack_disk") != 0,
+        .lacks_replicas = info_number(cluster_info, "cluster_writes_lack_replicas") != 0,
+        .min_replicas = info_number(cluster_info, "cluster_writes_min_replicas"),
+    };
+}
+
 static void learn_facts(void *context, size_t i) {
     struct inquiry *inquiry = context;
     const struct member *member = &inquiry->executor->members[i];
@@ -92,6 +100,7 @@ static void learn_facts(void *context, size_t i) {
             .stray_key_count = info_number(cluster->text, "cluster_stray_keys"),
             .is_link_up = is_value(info->text, "master_link_status", "up"),
             .is_cluster_up = is_value(cluster->text, "cluster_state", "ok"),
+            .writes = executor_read_write_facts(cluster->text),
         };
         read_version(info->text, facts);
         reply_destroy(cluster);
@@ -101,6 +110,18 @@ static void learn_facts(void *context, size_t i) {
 
 bool executor_load_facts(struct executor *executor) {
     return ask_everybody(executor, NULL, learn_facts);
+}
+
+uint64_t executor_count_evictions(const struct executor *executor) {
+    uint64_t count = 0;
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct member *member = &executor->members[i];
+        if (!member->node->is_reachable) continue;
+        struct reply *info = executor_ask(member->client, "INFO stats");
+        if (!is_error(info)) count += info_number(info->text, "evicted_keys");
+        reply_destroy(info);
+    }
+    return count;
 }
 
 /* ---- keys of slots ---- */

@@ -9,3 +9,10 @@ MUST_USE bool executor_load_facts(struct executor *executor);
 /* Fills in the `slot_keys` of all reachable primaries: how many keys each of the wanted slots has
  * there. */
 MUST_USE bool executor_load_slot_keys(struct executor *executor, const struct slot_set *slots);
+
+/* Reads a reply to CLUSTER INFO. */
+struct write_facts executor_read_write_facts(struct bytes cluster_info);
+
+/* The sum of evicted_keys over all nodes that answer. While it stays the same, every key that the
+ * cluster has confirmed is still there. */
+uint64_t executor_count_evictions(const struct executor *executor);

@@ -1,7 +1,65 @@
 /* Functions live on each primary: a new one gets those of the cluster. */
 #include "tools/cluster/executor/functions.h"
 
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "server/resp/request.h"
 #include "tools/cluster/executor/connection.h"
+#include "tools/cluster/executor/readiness.h"
+
+#define EMPTY_DUMP_BYTES 10u /* Only a version and a checksum. */
+
+/* ---- a primary without slots, which may have no replicas yet ---- */
+
+static struct reply *call(struct client *client, size_t argc, const struct bytes *argv) {
+    struct reply *reply = NULL;
+    return client_call(client, argc, argv, &reply) == STATUS_OK ? reply : NULL;
+}
+
+static uint64_t ask_min_replicas(struct client *client) {
+    struct reply *reply = executor_ask(client, "CONFIG GET min-replicas-to-write");
+    bool is_pair = reply != NULL && reply->count == 2 && reply->items[1].text.data != NULL;
+    uint64_t count = is_pair ? strtoull((const char *)reply->items[1].text.data, NULL, 10) : 0;
+    reply_destroy(reply);
+    return count;
+}
+
+/* No connection can be exempt from min-replicas-to-write. The three requests are sent at once, so
+ * the server restores the option even if the tool ends before the replies. */
+static struct reply *call_without_minimum(struct client *client, uint64_t min_replicas, size_t argc,
+                                          const struct bytes *argv) {
+    struct reply *replies[3] = {NULL};
+    struct buffer requests = {0};
+    buffer_append_text(&requests, "CONFIG SET min-replicas-to-write 0\r\n");
+    request_append(&requests, argv, (uint32_t)argc);
+    buffer_append_format(&requests, "CONFIG SET min-replicas-to-write %llu\r\n",
+                         (unsigned long long)min_replicas);
+    enum status status = client_send_raw(client, buffer_view(&requests));
+    for (size_t i = 0; i < ARRAY_COUNT(replies) && status == STATUS_OK; i++)
+        status = client_read(client, &replies[i]);
+    buffer_deinit(&requests);
+    reply_destroy(replies[0]);
+    reply_destroy(replies[2]);
+    return replies[1];
+}
+
+/* Sends a request that loads libraries. A primary without slots need not have replicas for that:
+ * it serves no key, and the libraries are copies. */
+static struct reply *call_to_load(struct client *client, bool has_slots, size_t argc,
+                                  const struct bytes *argv) {
+    struct reply *reply = call(client, argc, argv);
+    if (has_slots || !executor_is_error(reply, "NOREPLICAS")) return reply;
+    reply_destroy(reply);
+    uint64_t min_replicas = ask_min_replicas(client);
+    reply_destroy(executor_ask(client, "CLIENT DURABILITY 0"));
+    reply = min_replicas > 0 ? call_without_minimum(client, min_replicas, argc, argv)
+                             : call(client, argc, argv);
+    reply_destroy(executor_ask(client, "CLIENT DURABILITY DEFAULT"));
+    return reply;
+}
+
+/* ---- a node that joins ---- */
 
 /* True when the node's functions are those of `dump`: an earlier call has brought them. */
 static bool has_same_functions(struct client *client, const struct reply *dump) {
@@ -15,8 +73,8 @@ static bool restore(struct executor *executor, struct member *member, struct byt
     report_info(&executor->report, ">>> Send FUNCTION RESTORE to %s:%d\n", member->node->host,
                 member->node->port);
     struct bytes argv[3] = {BYTES_LITERAL("FUNCTION"), BYTES_LITERAL("RESTORE"), dump};
-    struct reply *reply = NULL;
-    if (client_call(member->client, 3, argv, &reply) != STATUS_OK) reply = NULL;
+    if (dump.len <= EMPTY_DUMP_BYTES) return true;
+    struct reply *reply = call_to_load(member->client, false, ARRAY_COUNT(argv), argv);
     return executor_expect_ok(executor, member->node, member->client, reply);
 }
 
@@ -54,4 +112,106 @@ bool executor_copy_functions(struct executor *executor, struct member *member,
     bool is_copied = bring(executor, member, dump);
     reply_destroy(dump);
     return is_copied;
+}
+
+/* ---- single libraries ---- */
+
+/* `library` is an item of FUNCTION LIST WITHCODE: names and values. */
+static struct bytes code_of(const struct reply *library) {
+    for (size_t i = 0; i + 1 < library->count; i += 2) {
+        if (bytes_equal_text(library->items[i].text, "library_code"))
+            return library->items[i + 1].text;
+    }
+    return bytes_of(NULL, 0);
+}
+
+static bool has_library(const struct member *member, struct bytes code) {
+    struct reply *list = executor_ask(member->client, "FUNCTION LIST WITHCODE");
+    bool has = false;
+    for (size_t i = 0; list != NULL && i < list->count && !has; i++)
+        has = bytes_equal(code_of(&list->items[i]), code);
+    reply_destroy(list);
+    return has;
+}
+
+static bool load_on(struct executor *executor, const struct member *member, struct bytes code,
+                    enum sender_conflict on_conflict, uint64_t *loaded) {
+    struct bytes argv[4] = {BYTES_LITERAL("FUNCTION"), BYTES_LITERAL("LOAD")};
+    size_t argc = 2;
+    if (has_library(member, code)) return true;
+    if (on_conflict == SENDER_REPLACE) argv[argc++] = BYTES_LITERAL("REPLACE");
+    argv[argc++] = code;
+    struct reply *reply = call_to_load(member->client, !executor_is_slotless(member), argc, argv);
+    if (on_conflict == SENDER_SKIP && executor_is_error(reply, "already exists")) {
+        reply_destroy(reply);
+        return true;
+    }
+    *loaded += reply != NULL && reply->kind != REPLY_ERROR;
+    return executor_expect_ok(executor, member->node, member->client, reply);
+}
+
+static bool is_primary(const struct member *member) {
+    return !member->node->is_replica && member->node->is_reachable && member->client != NULL;
+}
+
+bool executor_load_library(struct executor *executor, struct bytes code,
+                           enum sender_conflict on_conflict, uint64_t *loaded) {
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct member *member = &executor->members[i];
+        if (is_primary(member) && !load_on(executor, member, code, on_conflict, loaded))
+            return false;
+    }
+    return true;
+}
+
+/* NULL when the server does not list its libraries. Unless it is too old to have any, the user is
+ * warned. */
+static struct reply *list_libraries(const struct executor *executor, const struct member *from) {
+    struct reply *list = executor_ask(from->client, "FUNCTION LIST WITHCODE");
+    if (list != NULL && list->kind == REPLY_ARRAY) return list;
+    if (!executor_is_error(list, "unknown command")) {
+        fprintf(
+            executor->context->err, "*** The functions of %s:%d are not copied: %.*s\n",
+            from->node->host, from->node->port,
+            BYTES_PRINTED(list == NULL ? bytes_of_text(client_error(from->client)) : list->text));
+    }
+    reply_destroy(list);
+    return NULL;
+}
+
+bool executor_import_libraries(struct executor *executor, const struct member *from,
+                               enum sender_conflict on_conflict, uint64_t *loaded) {
+    struct reply *list = list_libraries(executor, from);
+    bool is_done = true;
+    for (size_t i = 0; list != NULL && i < list->count && is_done; i++)
+        is_done = executor_load_library(executor, code_of(&list->items[i]), on_conflict, loaded);
+    reply_destroy(list);
+    return is_done;
+}
+
+static const struct member *find_serving_primary(const struct executor *executor,
+                                                 const struct member *except) {
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct member *member = &executor->members[i];
+        if (member != except && is_primary(member) && !slot_set_is_empty(&member->node->slots))
+            return member;
+    }
+    return NULL;
+}
+
+bool executor_equip_primary(struct executor *executor, const struct member *member,
+                            const struct member *from) {
+    if (from == NULL) from = find_serving_primary(executor, member);
+    if (from == NULL || from->client == NULL || !executor_is_slotless(member)) return true;
+    struct reply *list = list_libraries(executor, from);
+    uint64_t loaded = 0;
+    bool is_done = true;
+    for (size_t i = 0; list != NULL && i < list->count && is_done; i++)
+        is_done = load_on(executor, member, code_of(&list->items[i]), SENDER_REPLACE, &loaded);
+    reply_destroy(list);
+    if (loaded > 0) {
+        report_info(&executor->report, ">>> Copied %llu libraries of functions to %s:%d\n",
+                    (unsigned long long)loaded, member->node->host, member->node->port);
+    }
+    return is_done;
 }

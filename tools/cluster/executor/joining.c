@@ -9,6 +9,7 @@
 #include "tools/client/interrupt.h"
 #include "tools/client/parallel.h"
 #include "tools/cluster/executor/connection.h"
+#include "tools/cluster/executor/readiness.h"
 #include "tools/cluster/plan/join.h"
 
 #define JOIN_POLL_US 100000u
@@ -184,6 +185,7 @@ void executor_settle(struct executor *executor) {
         usleep(JOIN_POLL_US);
     }
     mem_free(views);
+    executor_wait_for_writes(executor);
 }
 
 bool executor_replicate(struct executor *executor, struct member *member, const char *primary_id) {

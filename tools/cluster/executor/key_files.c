@@ -11,7 +11,10 @@
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/connection.h"
 #include "tools/cluster/executor/event.h"
+#include "tools/cluster/executor/facts.h"
+#include "tools/cluster/executor/functions.h"
 #include "tools/cluster/executor/key_sender.h"
+#include "tools/cluster/executor/readiness.h"
 #include "tools/cluster/plan/info_text.h"
 #include "tools/payload/payload.h"
 #include "tools/payload/rdb_keys.h"
@@ -20,6 +23,14 @@
 #define PATIENCE_MS 60000u
 #define MIB (1024u * 1024u)
 
+#define COUNTS_MAX 3u /* Passes that count the keys of a cluster that goes on evicting. */
+
+enum pass {
+    PASS_COMPARE, /* Finds keys that are missing or have another value. */
+    PASS_WRITE,
+    PASS_COUNT, /* Finds keys that are missing. */
+};
+
 struct reading {
     struct executor *executor;
     const struct key_file *files;
@@ -27,12 +38,14 @@ struct reading {
     size_t count;
     struct key_sender *sender;
     enum sender_conflict on_conflict;
-    bool only_looks;
+    enum pass pass;
+    bool has_libraries;    /* The files do. */
     struct buffer payload; /* Of the key that is being sent. */
     struct buffer error;
     uint64_t total_bytes;
     uint64_t elsewhere; /* Keys that another file answers for. */
     uint64_t libraries;
+    uint64_t evicted; /* Keys of the files that the cluster has confirmed and not kept. */
 };
 
 bool executor_conflict_policy(const struct executor *executor, enum sender_conflict *out) {
@@ -56,49 +69,11 @@ static bool tell(struct reading *reading) {
     return false;
 }
 
-/* ---- libraries of functions ---- */
-
-static bool has_text(const struct reply *reply, struct bytes text) {
-    if (!reply_is_aggregate(reply)) return bytes_equal(reply->text, text);
-    for (size_t i = 0; i < reply->count; i++) {
-        if (has_text(&reply->items[i], text)) return true;
-    }
-    return false;
-}
-
-static bool has_library(const struct member *member, struct bytes source) {
-    struct reply *reply = executor_ask(member->client, "FUNCTION LIST WITHCODE");
-    bool has = reply != NULL && has_text(reply, source);
-    reply_destroy(reply);
-    return has;
-}
-
-static bool load_library(struct reading *reading, const struct member *member,
-                         struct bytes source) {
-    struct bytes words[4] = {BYTES_LITERAL("FUNCTION"), BYTES_LITERAL("LOAD")};
-    size_t count = 2;
-    if (has_library(member, source)) return true;
-    if (reading->on_conflict == SENDER_REPLACE) words[count++] = BYTES_LITERAL("REPLACE");
-    words[count++] = source;
-    struct reply *reply = NULL;
-    if (client_call(member->client, count, words, &reply) != STATUS_OK) reply = NULL;
-    if (reading->on_conflict == SENDER_SKIP && executor_is_error(reply, "already exists")) {
-        reply_destroy(reply);
-        return true;
-    }
-    reading->libraries += reply != NULL && reply->kind != REPLY_ERROR;
-    return executor_expect_ok(reading->executor, member->node, member->client, reply);
-}
-
-/* Every primary has all libraries. */
-static bool take_library(struct reading *reading, struct bytes source) {
-    struct executor *executor = reading->executor;
-    for (size_t i = 0; i < executor->nodes.count && !reading->only_looks; i++) {
-        const struct member *member = &executor->members[i];
-        if (member->node->is_replica || !member->node->is_reachable) continue;
-        if (!load_library(reading, member, source)) return false;
-    }
-    return true;
+static bool take_library(struct reading *reading, struct bytes code) {
+    reading->has_libraries = true;
+    return reading->pass != PASS_WRITE ||
+           executor_load_library(reading->executor, code, reading->on_conflict,
+                                 &reading->libraries);
 }
 
 /* ---- keys ---- */
@@ -194,7 +169,8 @@ static struct key_sender *create_sender(const struct reading *reading) {
         .connect = connect,
         .context = reading->executor,
         .on_conflict = reading->on_conflict,
-        .only_looks = reading->only_looks,
+        .only_looks = reading->pass != PASS_WRITE,
+        .ignores_values = reading->pass == PASS_COUNT,
         .patience_ms = PATIENCE_MS,
     });
     for (size_t i = 0; i < executor->nodes.count; i++) {
@@ -216,13 +192,13 @@ static bool open_files(struct reading *reading) {
     return true;
 }
 
-static bool run_pass(struct reading *reading, bool only_looks, struct key_sender_counts *out) {
-    reading->only_looks = only_looks;
+static bool run_pass(struct reading *reading, enum pass pass, struct key_sender_counts *out) {
+    reading->pass = pass;
     reading->sender = create_sender(reading);
     reading->keys = mem_alloc_zero((reading->count + 1) * sizeof(*reading->keys));
     reading->elsewhere = 0;
     bool is_done = open_files(reading);
-    executor_progress_begin(reading->executor, only_looks ? "Looking" : "Restoring", "MiB",
+    executor_progress_begin(reading->executor, pass == PASS_WRITE ? "Restoring" : "Looking", "MiB",
                             reading->total_bytes / MIB);
     is_done = is_done && take_all(reading);
     /* Keys that were sent must arrive, also when the run is about to end. */
@@ -250,6 +226,35 @@ static bool run_pass(struct reading *reading, bool only_looks, struct key_sender
     return is_done;
 }
 
+/* A cluster that evicts confirms every key and drops others for it, so the keys are counted
+ * afterwards. The counting takes memory on the nodes and may evict more: then it is repeated. */
+static bool write_and_count(struct reading *reading, struct key_sender_counts *out) {
+    struct executor *executor = reading->executor;
+    executor_wait_for_writes(executor);
+    uint64_t counted_at = executor_count_evictions(executor);
+    if (!run_pass(reading, PASS_WRITE, out)) return false;
+    bool has_evicted = false;
+    for (unsigned i = 0; i < COUNTS_MAX; i++) {
+        struct key_sender_counts found;
+        uint64_t evictions = executor_count_evictions(executor);
+        if (evictions == counted_at) break;
+        counted_at = evictions;
+        has_evicted = true;
+        if (!run_pass(reading, PASS_COUNT, &found)) return false;
+        reading->evicted = found.missing;
+    }
+    if (reading->evicted > 0) {
+        out->arrived -= reading->evicted < out->arrived ? reading->evicted : out->arrived;
+        report_error(&executor->report,
+                     "[ERR] %llu key(s) are missing: the cluster has evicted them. Raise maxmemory "
+                     "or add %s, and run this again.\n",
+                     (unsigned long long)reading->evicted, executor->report.profile->primaries);
+    } else if (has_evicted) {
+        report_warning(&executor->report, "*** The cluster has evicted other keys meanwhile.\n");
+    }
+    return reading->evicted == 0;
+}
+
 /* An empty cluster has no conflicts. */
 static bool is_cluster_empty(struct executor *executor) {
     uint64_t keys = 0;
@@ -274,6 +279,7 @@ static void tell_counts(struct reading *reading, const struct key_sender_counts 
         {"same", "were there already", counts->same},
         {"skipped", "were there and stayed as they are", counts->skipped},
         {"expired", "have expired", counts->expired},
+        {"evicted", "were evicted by the cluster", reading->evicted},
         {"elsewhere", "belonged to slots of other nodes", reading->elsewhere},
         {"libraries", "libraries of functions loaded", reading->libraries},
     };
@@ -297,9 +303,9 @@ bool executor_restore_files(struct executor *executor, size_t count, const struc
     /* A conflict shall be found before the first key is written. */
     bool must_look =
         only_plans || (reading.on_conflict == SENDER_FAIL && !is_cluster_empty(executor));
-    bool is_done = !must_look || run_pass(&reading, true, &counts);
-    bool must_write = !must_look || counts.missing > 0;
-    if (is_done && !only_plans && must_write) is_done = run_pass(&reading, false, &counts);
+    bool is_done = !must_look || run_pass(&reading, PASS_COMPARE, &counts);
+    bool must_write = !must_look || counts.missing > 0 || reading.has_libraries;
+    if (is_done && !only_plans && must_write) is_done = write_and_count(&reading, &counts);
     if (is_done && only_plans) {
         report_plain(&executor->report, "No conflicts. Nothing was changed.\n");
     } else if (!only_plans) {

@@ -367,7 +367,7 @@ static void redirect(struct key_sender *sender, struct entry *entry, const struc
                      const struct target *from) {
     struct address address;
     const char *text = strrchr((const char *)reply->text.data, ' ');
-    if (text != NULL && text[1] == ':') {
+    if (text != NULL && strrchr(text, ':') == text + 1) {
         snprintf(address.host, sizeof(address.host), "%s", from->host);
         address.port = atoi(text + 2);
     } else if (text == NULL || !address_parse(bytes_of_text(text + 1), &address)) {
@@ -386,8 +386,8 @@ static void redirect(struct key_sender *sender, struct entry *entry, const struc
 }
 
 static bool is_passing(const struct reply *reply) {
-    static const char *const words[] = {"TRYAGAIN", "CLUSTERDOWN", "LOADING",
-                                        "BUSY ",    "READONLY",    "MASTERDOWN"};
+    static const char *const words[] = {"TRYAGAIN", "CLUSTERDOWN", "LOADING",   "BUSY ",
+                                        "READONLY", "MASTERDOWN",  "NOREPLICAS"};
     for (size_t i = 0; i < ARRAY_COUNT(words); i++) {
         if (bytes_start_with(reply->text, words[i])) return true;
     }
@@ -460,7 +460,13 @@ static void take_expiry(struct key_sender *sender, struct entry *entry, const st
     bool is_other = (theirs == 0) != (entry->expires_at_ms == 0) ||
                     difference > EXPIRY_TOLERANCE_MS || difference < -EXPIRY_TOLERANCE_MS;
     if (left == -2) {
-        sender->counts.missing++;
+        bool is_over =
+            entry->expires_at_ms != 0 && entry->expires_at_ms <= (int64_t)clock_wall_ms();
+        sender->counts.expired += is_over;
+        sender->counts.missing += !is_over;
+        mem_free(entry);
+    } else if (sender->options.ignores_values) {
+        sender->counts.skipped++;
         mem_free(entry);
     } else if (is_other && sender->options.compares_expiry) {
         take_conflict(sender, entry, "It expires at another time");

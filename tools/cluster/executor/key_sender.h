@@ -44,6 +44,7 @@ struct key_sender_options {
     enum sender_conflict on_conflict;
     bool only_looks;      /* Writes nothing: finds what would be in conflict. */
     bool compares_expiry; /* With only_looks: another deadline is a conflict, too. */
+    bool ignores_values;  /* With only_looks: a key that is there counts as skipped. */
     uint32_t patience_ms; /* How long a node may be busy or gone. */
     /* Told of each key that has arrived, with the same context; may be NULL. */
     void (*tell)(void *context, struct bytes name, const char *host, int port);

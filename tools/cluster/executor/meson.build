@@ -19,6 +19,7 @@ cluster_executor_lib = static_library(
   'move.c',
   'question.c',
   'reach.c',
+  'readiness.c',
   'repair.c',
   'run_plan.c',
   'show.c',

@@ -11,6 +11,7 @@
 #include "tools/cluster/executor/load.h"
 #include "tools/cluster/executor/move.h"
 #include "tools/cluster/executor/question.h"
+#include "tools/cluster/executor/readiness.h"
 #include "tools/cluster/executor/repair_internal.h"
 #include "tools/cluster/executor/transfer.h"
 
@@ -186,12 +187,48 @@ static size_t count_moves(const struct plan *plan, size_t first) {
     return count;
 }
 
+static bool overlap(const struct slot_set *a, const struct slot_set *b) {
+    for (size_t i = 0; i < ARRAY_COUNT(a->words); i++) {
+        if ((a->words[i] & b->words[i]) != 0) return true;
+    }
+    return false;
+}
+
+/* A plan for slots assumes that their owners have the current keys. */
+static bool can_trust_owners(struct executor *executor, const struct plan *plan) {
+    struct slot_set slots = {0};
+    for (size_t i = 0; i < plan->count; i++)
+        slot_set_add_all(&slots, &plan->items[i].slots);
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct member *member = &executor->members[i];
+        if (overlap(&member->node->slots, &slots) &&
+            !executor_expect_current_data(executor, member))
+            return false;
+    }
+    return true;
+}
+
+/* Makes sure that a node which gets slots by this step can serve them. */
+static bool prepare_receiver(struct executor *executor, const struct step *step) {
+    if (step->kind == STEP_ADD_SLOTS || step->kind == STEP_TAKE_SLOTS)
+        return executor_equip_primary(executor, executor_member(executor, step->node), NULL);
+    if (step->kind != STEP_MOVE_SLOTS) return true;
+    const struct member *source = executor_member(executor, step->node);
+    const struct member *target = executor_member(executor, step->other);
+    return executor_expect_writable(executor, source, target) &&
+           executor_equip_primary(executor, target, source);
+}
+
 static bool run_steps(struct executor *executor, const struct plan *plan) {
+    if (!can_trust_owners(executor, plan)) return false;
     for (size_t i = 0; i < plan->count; i++) {
         const struct step *step = &plan->items[i];
         size_t move_count = count_moves(plan, i);
-        if (interrupt_is_requested()) return false;
+        if (interrupt_is_requested() || !prepare_receiver(executor, step)) return false;
         if (move_count > 0) {
+            for (size_t k = 1; k < move_count; k++) {
+                if (!prepare_receiver(executor, &step[k])) return false;
+            }
             if (!executor_move_slots(executor, step, move_count)) return false;
             i += move_count - 1;
             continue;

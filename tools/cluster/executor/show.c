@@ -103,6 +103,7 @@ void executor_find(struct executor *executor, struct findings *out) {
     const struct cluster_options *options = &executor->context->options;
     struct finding_options wanted = {
         .searches_owners = options->searches_owners,
+        .searches_writes = executor->checks_writes,
         .searches_extra = options->shows_extra_checks || executor->context->is_json,
         .wanted_replicas = options->replicas > 0 ? (size_t)options->replicas : 0,
     };
@@ -125,6 +126,7 @@ static void tell_findings(struct executor *executor, const struct findings *find
     check_tell_open_slots(&executor->nodes, findings, report);
     check_tell_coverage(findings, report);
     if (options->searches_owners) check_tell_owners(findings, report);
+    check_tell_writes(findings, report);
     if (options->shows_extra_checks) check_tell_extra(findings, report);
 }
 

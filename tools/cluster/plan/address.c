@@ -1,5 +1,7 @@
 #include "tools/cluster/plan/address.h"
 
+#include <arpa/inet.h>
+
 #include "server/base/number.h"
 
 static bool parse_port(struct bytes text, int *out) {
@@ -40,9 +42,26 @@ bool address_parse(struct bytes text, struct address *out) {
     return true;
 }
 
+static bool is_ipv6(const char *host) {
+    struct in6_addr parsed;
+    return inet_pton(AF_INET6, host, &parsed) == 1;
+}
+
+/* "::1:7000" is an IPv6 address as a whole, too, but means a host and a port. */
+static bool is_one_word(struct bytes text) {
+    struct address address;
+    return address_parse(text, &address) && is_ipv6(address.host);
+}
+
 size_t address_parse_words(size_t count, const struct bytes *words, struct address *out) {
-    if (count > 0 && address_parse(words[0], out)) return 1;
     struct address address = {0};
+    // "::1 7000" is not the port 1 of the host ":".
+    if (count > 1 && set_host(words[0], &address) && is_ipv6(address.host) &&
+        set_ports(words[1], &address) && !is_one_word(words[0])) {
+        *out = address;
+        return 2;
+    }
+    if (count > 0 && address_parse(words[0], out)) return 1;
     if (count < 2 || memchr(words[0].data, ':', words[0].len) != NULL) return 0;
     if (!set_host(words[0], &address) || !set_ports(words[1], &address)) return 0;
     *out = address;

@@ -117,6 +117,20 @@ void check_tell_owners(const struct findings *findings, struct report *report) {
     if (slot_set_count(&slots) == 0) report_ok(report, "[OK] No multiple owners found.\n");
 }
 
+/* Prints nothing while all is well, so the text is then that of redis-cli. */
+void check_tell_writes(const struct findings *findings, struct report *report) {
+    for (size_t i = 0; i < findings->count; i++) {
+        const struct finding *finding = &findings->items[i];
+        if (finding->code != FINDING_WRITES_LACK_DISK &&
+            finding->code != FINDING_WRITES_LACK_REPLICAS)
+            continue;
+        struct buffer text = {0};
+        finding_describe(finding, &text);
+        report_error(report, "[ERR] %.*s.\n", BYTES_PRINTED(buffer_view(&text)));
+        buffer_deinit(&text);
+    }
+}
+
 /* Details of findings that are summarised elsewhere. They have no [OK] or [ERR], since scripts
  * count those.
  */

@@ -16,6 +16,9 @@ static const struct {
                                  "run fix with --cluster-search-multiple-owners"},
     [FINDING_KEYS_OUTSIDE_OWNER] = {"keys-outside-owner",
                                     "run fix with --cluster-search-multiple-owners"},
+    [FINDING_WRITES_LACK_DISK] = {"writes-lack-disk", "see the log of the node, and mend its disk"},
+    [FINDING_WRITES_LACK_REPLICAS] = {"writes-lack-replicas",
+                                      "bring its replicas back, or add some with add-node"},
     [FINDING_UNREACHABLE] = {"unreachable", "start the node, or remove it with del-node"},
     [FINDING_HANDSHAKE] = {"handshake", "check that the cluster bus port is reachable"},
     [FINDING_CLUSTER_DOWN] = {"cluster-down", "see the other findings"},
@@ -223,6 +226,14 @@ static void find_multiple_owners(const struct node_list *nodes, enum finding_cod
     }
 }
 
+static bool lacks_disk(const struct cluster_node *node) {
+    return node->facts.writes.lacks_disk && !slot_set_is_empty(&node->slots);
+}
+
+static bool lacks_replicas(const struct cluster_node *node) {
+    return node->facts.writes.lacks_replicas && !slot_set_is_empty(&node->slots);
+}
+
 /* ---- warnings ---- */
 
 static bool is_unreachable(const struct cluster_node *node) {
@@ -338,6 +349,10 @@ void findings_collect(const struct node_list *nodes, const struct finding_option
         find_multiple_owners(nodes, FINDING_MULTIPLE_OWNERS, out);
         find_multiple_owners(nodes, FINDING_KEYS_OUTSIDE_OWNER, out);
     }
+    if (options->searches_writes) {
+        find_nodes(nodes, FINDING_WRITES_LACK_DISK, lacks_disk, out);
+        find_nodes(nodes, FINDING_WRITES_LACK_REPLICAS, lacks_replicas, out);
+    }
     if (!options->searches_extra) return;
     find_nodes(nodes, FINDING_UNREACHABLE, is_unreachable, out);
     find_nodes(nodes, FINDING_HANDSHAKE, is_in_handshake, out);
@@ -353,7 +368,7 @@ void findings_collect(const struct node_list *nodes, const struct finding_option
 /* ---- questions about findings ---- */
 
 bool finding_is_error(const struct finding *finding) {
-    return finding->code <= FINDING_KEYS_OUTSIDE_OWNER;
+    return finding->code < FINDING_UNREACHABLE;
 }
 
 bool findings_are_clean(const struct findings *findings) {
@@ -419,6 +434,8 @@ void finding_describe(const struct finding *finding, struct buffer *out) {
     static const char *const sentences[] = {
         [FINDING_DISAGREE] = "Nodes %1 and %2 name different owners for slots %s",
         [FINDING_UNCOVERED] = "Slots %s have no owner",
+        [FINDING_WRITES_LACK_DISK] = "Node %1 refuses writes: its disk has failed (MISCONF)",
+        [FINDING_WRITES_LACK_REPLICAS] = "Node %1 refuses writes: too few replicas (NOREPLICAS)",
         [FINDING_UNREACHABLE] = "Node %1 is not reachable",
         [FINDING_HANDSHAKE] = "Node %1 is in handshake",
         [FINDING_CLUSTER_DOWN] = "Node %1 says that the cluster is down",

@@ -22,6 +22,8 @@ enum finding_code {
     FINDING_UNCOVERED,          /* No reachable primary claims the slots. */
     FINDING_MULTIPLE_OWNERS,    /* Several primaries claim the slots. */
     FINDING_KEYS_OUTSIDE_OWNER, /* One node claims the slots, others have keys of them. */
+    FINDING_WRITES_LACK_DISK,   /* The primary has slots, and answers writes with MISCONF, */
+    FINDING_WRITES_LACK_REPLICAS, /* or with NOREPLICAS. */
 
     /* These don't. */
     FINDING_UNREACHABLE,
@@ -55,6 +57,7 @@ struct findings {
 
 struct finding_options {
     bool searches_owners;   /* The nodes' `slot_keys` are filled in then. */
+    bool searches_writes;   /* Primaries that refuse writes; needs the nodes' `facts`. */
     bool searches_extra;    /* Also what does not fail the check; needs the nodes' `facts`. */
     size_t wanted_replicas; /* Of each primary with slots; 0 means 1. */
 };

@@ -4,7 +4,8 @@
 
 bool join_knows(const struct node_list *view, const struct cluster_node *node) {
     const struct cluster_node *seen = node_list_find(view, node->id);
-    return seen != NULL && !seen->is_in_handshake && seen->host[0] != 0;
+    // A node learns its own address from other nodes, so one that is alone never does.
+    return seen != NULL && !seen->is_in_handshake && (seen->host[0] != 0 || view->count == 1);
 }
 
 bool join_knows_all(const struct node_list *view, const struct node_view *views,

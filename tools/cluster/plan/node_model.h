@@ -33,6 +33,17 @@ struct open_slots {
     size_t count;
 };
 
+/* Why a primary refuses every write. All zero where the server does not tell. */
+struct write_facts {
+    bool lacks_disk;
+    bool lacks_replicas;
+    uint64_t min_replicas; /* That a write needs. */
+};
+
+static inline bool write_facts_refuse(const struct write_facts *facts) {
+    return facts->lacks_disk || facts->lacks_replicas;
+}
+
 /* A node's replies to INFO and CLUSTER INFO. */
 struct node_facts {
     bool is_known;      /* The node has answered. */
@@ -42,6 +53,7 @@ struct node_facts {
     uint64_t stray_key_count; /* In slots that other nodes own. */
     bool is_link_up;          /* A replica's link to its primary. */
     bool is_cluster_up;       /* It serves requests: cluster_state:ok. */
+    struct write_facts writes;
 };
 
 struct cluster_node {

@@ -18,6 +18,7 @@ int executor_run_check(struct executor *executor, size_t count, const struct byt
     if (executor->context->options.searches_owners) {
         is_clean &= executor_load_slot_keys(executor, &all);
     }
+    executor->checks_writes = true; /* Only here: add-node must be able to bring a replica. */
     is_clean &= executor_check_into(executor, &findings);
     int status = is_clean ? CLUSTER_DONE : CLUSTER_FAILED;
     executor_write_summary(executor, &findings, status);

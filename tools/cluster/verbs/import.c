@@ -19,9 +19,12 @@
 #include "tools/cluster/executor/entry.h"
 #include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/executor.h"
+#include "tools/cluster/executor/facts.h"
+#include "tools/cluster/executor/functions.h"
 #include "tools/cluster/executor/key_files.h"
 #include "tools/cluster/executor/key_sender.h"
 #include "tools/cluster/executor/load.h"
+#include "tools/cluster/executor/readiness.h"
 #include "tools/cluster/executor/show.h"
 #include "tools/cluster/plan/info_text.h"
 #include "tools/cluster/verbs/verbs.h"
@@ -50,6 +53,7 @@ struct import {
     const struct cluster_node *owners[CLUSTER_SLOTS];
     size_t together; /* Keys in the next MIGRATE. */
     uint64_t done;
+    uint64_t evictions; /* Of the cluster, before the first key. */
 };
 
 /* ---- lines ---- */
@@ -85,6 +89,10 @@ static bool tell_failure(struct import *import, const char *reason) {
     return false;
 }
 
+static bool has_evicted(const struct import *import) {
+    return executor_count_evictions(import->executor) != import->evictions;
+}
+
 /* ---- copying ---- */
 
 static struct client *connect(void *context, const char *host, int port) {
@@ -95,7 +103,12 @@ static struct client *connect(void *context, const char *host, int port) {
     return client;
 }
 
-enum sending { SENDING_KEYS, SENDING_NOTHING, SENDING_NOTHING_BUT_COMPARING };
+enum sending {
+    SENDING_KEYS,
+    SENDING_NOTHING,
+    SENDING_NOTHING_BUT_COMPARING,
+    SENDING_NOTHING_BUT_COUNTING
+};
 
 static void create_sender(struct import *import, enum sender_conflict on_conflict,
                           enum sending sending) {
@@ -107,6 +120,7 @@ static void create_sender(struct import *import, enum sender_conflict on_conflic
         .on_conflict = on_conflict,
         .only_looks = sending != SENDING_KEYS,
         .compares_expiry = sending == SENDING_NOTHING_BUT_COMPARING,
+        .ignores_values = sending == SENDING_NOTHING_BUT_COUNTING,
         .patience_ms = PATIENCE_MS,
         .tell = tell_arrival,
     });
@@ -306,7 +320,11 @@ static bool move_keys(struct import *import, const struct member *from, const st
     }
     mem_free(is_taken);
     mem_free(batch);
-    return is_moved;
+    if (!is_moved || keys->count == 0 || !has_evicted(import)) return is_moved;
+    report_error(&import->executor->report,
+                 "[ERR] The cluster evicts keys, so some that have left the source may be lost. "
+                 "The others stay there. Raise maxmemory, or use --cluster-copy.\n");
+    return false;
 }
 
 /* ---- reading the source ---- */
@@ -436,24 +454,24 @@ static bool tell_sender_failure(struct import *import) {
     return tell_failure(import, reason);
 }
 
-static bool compare(struct import *import) {
-    create_sender(import, SENDER_FAIL, SENDING_NOTHING_BUT_COMPARING);
+static bool compare(struct import *import, enum sending sending) {
+    create_sender(import, SENDER_FAIL, sending);
     if (!import_databases(import, true) || !key_sender_finish(import->sender))
         return tell_sender_failure(import);
     struct key_sender_counts counts = key_sender_counts(import->sender);
     if (counts.conflicts == 0 && counts.missing == 0) {
-        if (import->executor->context->shows_bar) {
+        if (import->executor->context->shows_bar && sending == SENDING_NOTHING_BUT_COMPARING) {
             fprintf(import->executor->context->err, "Compared %llu keys: all are the same\n",
                     (unsigned long long)counts.same);
         }
         return true;
     }
-    report_error(
-        &import->executor->report,
-        "[ERR] %llu keys are missing in the cluster and %llu differ%s%s: were they changed "
-        "meanwhile?\n",
-        (unsigned long long)counts.missing, (unsigned long long)counts.conflicts,
-        counts.conflicts > 0 ? ", first " : "", key_sender_error(import->sender));
+    report_error(&import->executor->report,
+                 "[ERR] %llu keys are missing in the cluster and %llu differ%s%s: %s\n",
+                 (unsigned long long)counts.missing, (unsigned long long)counts.conflicts,
+                 counts.conflicts > 0 ? ", first " : "", key_sender_error(import->sender),
+                 has_evicted(import) ? "the cluster has evicted keys. Raise maxmemory."
+                                     : "were they changed meanwhile?");
     return false;
 }
 
@@ -466,7 +484,8 @@ static bool copy_all(struct import *import) {
     is_copied = key_sender_finish(import->sender) && is_copied;
     if (!is_copied || key_sender_counts(import->sender).refused > 0)
         return tell_sender_failure(import);
-    return on_conflict == SENDER_SKIP || compare(import);
+    if (on_conflict != SENDER_SKIP) return compare(import, SENDING_NOTHING_BUT_COMPARING);
+    return !has_evicted(import) || compare(import, SENDING_NOTHING_BUT_COUNTING);
 }
 
 /* With --plan: what would happen, and the exit status. */
@@ -536,6 +555,9 @@ static bool is_usable_source(struct import *import) {
                          node->host, node->port);
             return false;
         }
+        if (!slot_set_is_empty(&node->slots) &&
+            !executor_expect_current_data(import->executor, &import->source.members[i]))
+            return false;
     }
     return true;
 }
@@ -549,6 +571,24 @@ static void find_owners(struct import *import) {
     }
 }
 
+/* Before the keys: a conflict then ends the run while the source still has all of them. */
+static bool import_functions(struct import *import) {
+    struct executor *executor = import->executor;
+    enum sender_conflict on_conflict;
+    uint64_t loaded = 0;
+    if (!executor_conflict_policy(executor, &on_conflict)) return false;
+    for (size_t i = 0; i < import->source.nodes.count; i++) {
+        const struct member *from = &import->source.members[i];
+        if (from->node->is_replica || from->client == NULL) continue;
+        if (!executor_import_libraries(executor, from, on_conflict, &loaded)) return false;
+    }
+    if (loaded > 0) {
+        report_plain(&executor->report, "%llu libraries of functions loaded\n",
+                     (unsigned long long)loaded);
+    }
+    return true;
+}
+
 static int run(struct import *import, const struct address *cluster) {
     struct executor *executor = import->executor;
     report_info(&executor->report, ">>> Importing data from %s:%d to cluster %s:%d\n",
@@ -560,6 +600,9 @@ static int run(struct import *import, const struct address *cluster) {
     if (!is_loaded || !is_usable_source(import)) return CLUSTER_FAILED;
     find_owners(import);
     if (executor->context->options.only_plans) return look(import);
+    executor_wait_for_writes(executor);
+    import->evictions = executor_count_evictions(executor);
+    if (!import_functions(import)) return CLUSTER_FAILED;
     bool is_done =
         executor->context->options.copies ? copy_all(import) : import_databases(import, false);
     return is_done ? CLUSTER_DONE : CLUSTER_FAILED;

@@ -14,6 +14,7 @@
 #include "tools/cluster/executor/gather.h"
 #include "tools/cluster/executor/joining.h"
 #include "tools/cluster/executor/load.h"
+#include "tools/cluster/executor/readiness.h"
 #include "tools/cluster/executor/show.h"
 #include "tools/cluster/plan/check.h"
 #include "tools/cluster/plan/join.h"
@@ -207,7 +208,7 @@ static bool is_in_order(struct executor *executor) {
     struct report unread = {.profile = executor->report.profile};
     bool is_clean = check_cluster(&executor->nodes, &options, &unread);
     buffer_deinit(&unread.text);
-    return is_clean && executor_is_up(executor);
+    return is_clean && executor_is_up(executor) && !executor_has_syncing_shard(executor);
 }
 
 int executor_wait(struct executor *executor, size_t count, const struct bytes *words) {
