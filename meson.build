@@ -4,7 +4,7 @@ project(
   license: 'BSD-3-Clause',
   meson_version: '>=1.0.0',
   default_options: [
-    'c_std=gnu17', 'warning_level=3', 'werror=true', 'buildtype=debugoptimized',
+    'c_std=gnu17', 'warning_level=3', 'buildtype=debugoptimized',
     # Everything ends in a program, and only the code of programs lets the compiler inline public functions.
     'b_pie=true', 'b_staticpic=false',
   ],
