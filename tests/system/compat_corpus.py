@@ -1,39 +1,16 @@
-"""Chooses the recorded cases that a server can be asked: those whose commands it has.
+"""Chooses the recorded cases that a server is asked: all but those in compat_exceptions.tsv.
 
-A case is left out when it uses a command or an option that the recorded server knows and the server under test does
-not, as its COMMAND and CONFIG GET replies say; what nobody knows stays (its error is the point of the case). A step that
-only reads such options becomes a PING, and its case goes on. Beside that there is one short list of cases and of single
-steps, with reasons, in compat_exceptions.tsv. What is left out is printed, never dropped silently.
+That list has whole cases and single steps, each with its reason. A command or an option that the server lacks makes its cases fail.
 
 There are two recordings: of redis-server 7.0.15, and of what Valkey 9.1.2 knows beside that.
 """
-import fnmatch
 import json
 import os
 
-from recorded import data_path, open_text, table
+from recorded import data_path, open_text
 
 EXCEPTIONS = os.path.join(os.path.dirname(os.path.abspath(__file__)), 'compat_exceptions.tsv')
-RECORDED_SERVER = 'redis-7.0.15'
 RECORDINGS = ['redis-7.0.15', 'valkey-9.1.2']  # Folders of tests/data/replies; a family is in one of them.
-
-
-def recorded_commands():
-    """Names of commands, and `container|subcommand` names, of the recorded server."""
-    with open_text('commands.json.xz') as text:
-        rows = json.load(text)
-    names = set()
-    for row in rows:
-        if RECORDED_SERVER in row['in'] and not row.get('sentinel_only'):
-            container = row.get('container')
-            name = row['name'].lower()
-            names.add(('%s|%s' % (container.lower(), name.split('|')[-1].split(' ')[-1])) if container else name)
-    return names | newer_commands()
-
-
-def newer_commands():
-    """The same of what Valkey learned since."""
-    return {'|'.join(row['name'].lower().split()) for row in table('commands-later.tsv') if row['valkey since']}
 
 
 def server_commands(node):
@@ -46,68 +23,6 @@ def server_commands(node):
                 walk(row[9])
     walk(node.call('COMMAND'))
     return names
-
-
-def missing_options(node):
-    """Names of options, aliases too, that the recorded server has and this one has not."""
-    recorded = set()
-    for row in table('options.tsv'):
-        if row['in'] != 'valkey':
-            recorded.update([row['name'], *row['aliases'].replace(',', ' ').split()])
-    with node.connect() as connection:
-        have = {name.decode() for name in connection.call('CONFIG', 'GET', '*')[::2]}
-    return recorded - have
-
-
-def options_in(words):
-    """The option names or patterns that a CONFIG GET or CONFIG SET names."""
-    words = [word.lower() if isinstance(word, str) else '' for word in words]
-    if words[:2] == ['config', 'get']:
-        return words[2:]
-    return words[2::2] if words[:2] == ['config', 'set'] else []
-
-
-def without_absent_options(case, absent):
-    """(case, [option names that it cannot do without]). Steps that only read absent ones are replaced."""
-    lacking, steps = set(), []
-    for words in case.get('setup', []) + case.get('teardown', []):
-        lacking.update(name for name in options_in(words) if name in absent)
-    for step in case['steps']:
-        words = step.get('cmd') or []
-        named = {option for name in options_in(words) for option in fnmatch.filter(absent, name)}
-        if named and str(words[1]).lower() == 'get' and step['expect'][0] in '*%':
-            kept = {'conn': step['conn']} if 'conn' in step else {}
-            step = {'cmd': ['PING'], 'match': 'exact', 'expect': ['+', 'PONG'], **kept}
-        else:
-            lacking |= named
-        steps.append(step)
-    return {**case, 'steps': steps}, lacking
-
-
-def names_in(words, containers):
-    words = [word if isinstance(word, str) else '' for word in words]
-    name = words[0].lower()
-    if name in containers:
-        return {'%s|%s' % (name, words[1].lower())} if len(words) > 1 else {name}
-    return {name}
-
-
-def inline_words(raw):
-    """The command names in raw protocol bytes: each word that stands where a name can stand."""
-    return {word.lower() for word in raw.replace('\r\n', ' ').split()}
-
-
-def used_commands(case, containers):
-    used = set()
-    for step in [*({'cmd': words} for words in case.get('setup', []) + case.get('teardown', [])), *case['steps']]:
-        words = step.get('cmd') or step.get('scan')
-        if words:
-            used |= names_in(words, containers)
-            if words[0].lower() == 'command':  # COMMAND INFO of something that is not there.
-                used |= {word.lower() for word in words[1:] if isinstance(word, str)}
-        if 'raw' in step and isinstance(step['raw'], str):
-            used |= inline_words(step['raw'])
-    return used
 
 
 OLD_WORDS = ('sanitize-payload', 'skip-sanitize-payload')  # Taken and shown no more.
@@ -182,10 +97,7 @@ def recording_of(family):
 def write_corpus(node, families, folder):
     """Writes the chosen cases of one recording as a corpus of its own.
 
-    Returns (kept, [(family, case, missing commands or reason)])."""
-    recorded, present = recorded_commands(), server_commands(node)
-    missing, absent = recorded - present, missing_options(node)
-    containers = {name.split('|')[0] for name in recorded if '|' in name}
+    Returns (kept, [(family, case, reason)])."""
     is_recorded = b'redis_version:7.0.15' in node.call('INFO', 'server')
     exceptions = {} if is_recorded else load_exceptions()
     [source] = {recording_of(family) for family in families}
@@ -198,13 +110,10 @@ def write_corpus(node, families, folder):
         with open_text('replies', source, family + '.jsonl.xz') as cases, \
                 open(os.path.join(folder, family + '.jsonl'), 'w', encoding='utf-8') as chosen:
             for line in cases:
-                case, lacking = without_absent_options(json.loads(line), absent)
+                case = json.loads(line)
                 if not is_recorded and not is_newest:
                     case = with_newer_users(family, case, also)
-                lacking |= used_commands(case, containers) & missing
-                if lacking:
-                    left_out.append((family, case['name'], ' '.join(sorted(lacking))))
-                elif (family, case['name']) in exceptions:
+                if (family, case['name']) in exceptions:
                     left_out.append((family, case['name'], exceptions[family, case['name']]))
                 else:
                     case, free = with_free_steps(family, case, exceptions)

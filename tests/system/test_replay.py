@@ -1,4 +1,4 @@
-"""Replays recorded commands: the replies must be equal, for all commands that the server has.
+"""Replays recorded commands: the replies must be equal.
 
 They are those of redis-server 7.0.15, and for what came later those of Valkey 9.1.2."""
 import json
@@ -10,7 +10,7 @@ import sys
 import pytest
 
 import tls_mode
-from compat_corpus import server_commands, write_corpus
+from compat_corpus import write_corpus
 from harness import wait_for
 
 REPLAY = os.path.join(os.path.dirname(os.path.abspath(__file__)), 'replay.py')
@@ -26,7 +26,9 @@ def replay(port, corpus, *more):
     done = subprocess.run([sys.executable, REPLAY, '--port', str(port), '--corpus', corpus, '--json', *more],
                           capture_output=True, text=True, timeout=280, env=tls_mode.environment())
     assert done.returncode in (0, 1), done.stderr[-2000:]
-    return json.loads(done.stdout)
+    report = json.loads(done.stdout)
+    assert not report['total']['cases_skipped']
+    return report
 
 
 def brief(difference):
@@ -68,7 +70,7 @@ def test_recorded_replies_are_given(lab, workers, family, tmp_path):
 @pytest.mark.parametrize('family', ['cluster', 'cluster-newest'])
 def test_recorded_replies_of_a_cluster_are_given(lab, workers, family, tmp_path):
     """One node that owns all slots: redirections, refusals, and the answers of CLUSTER."""
-    node = lab.cluster_node(workers=workers)
+    node = lab.cluster_node({'cluster-databases': 4} if family == 'cluster-newest' else {}, workers=workers)
     assert node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383) == b'OK'
     wait_for(lambda: 'cluster_state:ok' in node.call('CLUSTER', 'INFO').decode(), 'the cluster is up')
     corpus = str(tmp_path / 'corpus')
@@ -76,7 +78,7 @@ def test_recorded_replies_of_a_cluster_are_given(lab, workers, family, tmp_path)
     for _, case, reason in left_out:
         print('  left out %s: %s' % (case, reason))
     assert kept > 5, left_out
-    report = replay(node.port, corpus, '--family', family, '--with', 'cluster')
+    report = replay(node.port, corpus, '--family', family, '--with', 'cluster,cluster-databases')
     assert report['total']['steps_passed'] > 100
     assert not report['differences'] and not report['total']['cases_failed'], \
         '\n'.join(brief(d) for d in report['differences'][:20])
@@ -94,11 +96,9 @@ def test_random_sequences_get_the_replies_of_redis(lab, workers, seed):
     groups = 'xadd,xreadgroup,xclaim,xautoclaim,xgroup|create,xgroup|setid,xtrim,xdel,xinfo|consumers,xinfo|stream,'
     others = groups + 'xsetid,xread,bitcount,zrange,zrangestore,zlexcount,zrangebylex,zrevrangebylex,zremrangebylex'
     node, oracle = lab.node(workers=workers), lab.redis({'enable-debug-command': 'no'})
-    have = sorted(name for name in server_commands(node) if '|' not in name)
     done = subprocess.run(
         [sys.executable, REPLAY, '--port', str(node.port), '--oracle-port', str(oracle.port),
-         '--fuzz', '8', '--seed', str(seed), '--skip-unknown', '--no-encoding', '--skip-commands', others,
-         *([] if 'eval' in have else ['--no-scripts'])],
+         '--fuzz', '8', '--seed', str(seed), '--no-encoding', '--skip-commands', others],
         capture_output=True, text=True, timeout=120, env=tls_mode.environment())
     assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-2000:]
 
