@@ -3,8 +3,10 @@
 Configuration files and start scripts are written for such places: they name /var/lib/redis, port 6379 and `daemonize yes`.
 Needs root, for `unshare` and `mount`; nothing of it is left when the box is closed.
 """
+import contextlib
 import os
 import re
+import signal
 import subprocess
 
 import harness
@@ -95,12 +97,19 @@ class Box:
 
     def read(self, path):
         """A file in there."""
-        child = subprocess.run(['pgrep', '-P', str(self.process.pid)], capture_output=True, text=True, timeout=10).stdout.split()
-        with open('/proc/%s/root%s' % (child[0], path), errors='replace') as file:
+        with open('/proc/%d/root%s' % (self.children()[0], path), errors='replace') as file:
             return file.read()
+
+    def children(self):
+        """The box's first process, if it has one yet. All others end with it."""
+        found = subprocess.run(['pgrep', '-P', str(self.process.pid)], capture_output=True, text=True, timeout=10)
+        return [int(pid) for pid in found.stdout.split()]
 
     def close(self):
         if self.process.poll() is None:
+            for pid in self.children():  # --kill-child misses a process that has changed its user.
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
             self.process.kill()
         self.process.wait(10)
 

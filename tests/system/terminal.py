@@ -1,4 +1,5 @@
 """Runs a program in its own terminal: types keys, and waits for what the program displays."""
+import contextlib
 import os
 import pty
 import select
@@ -24,6 +25,8 @@ class Terminal:
     def __exit__(self, *_):
         if self.pid is not None:
             os.kill(self.pid, signal.SIGKILL)
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self.pid, signal.SIGKILL)  # What a shell has started, too.
             os.waitpid(self.pid, 0)
         os.close(self.fd)
 
