@@ -1,26 +1,25 @@
 #!/usr/bin/python3
-"""usage: scripts/lint.py [--build FOLDER] [--seconds N] [--all]
+"""usage: scripts/lint.py [--build FOLDER] [--since COMMIT] [--all]
 
-Checks the format of every C file, then runs clang-tidy on what changed: on the lines that differ from the merge base with
-the main branch, uncommitted changes included. On the main branch itself that is what its last commit or merge brought.
-Without a history, and where so many files differ that many changes have come together, it checks the format alone: each of
-them was to be analysed by itself. --all takes every file whole, those of the latest commits first. clang-tidy starts no
-further file after N seconds; the last line says how many it did not reach. Prints what clang prints; status 1 if anything
-is wrong.
+Checks the format of every C file, then runs clang-tidy on what changed: on the lines that differ from COMMIT, uncommitted
+changes included. The default is the merge base with the main branch, and on the main branch itself its last commit's
+parent. --all takes every file whole. Every changed file is analysed, however many there are; a header by way of a source
+that includes it. Prints what clang prints. Status 1 if anything is wrong or a file could not be analysed; 77 if the format is
+right and there is no history to compare with.
 """
 import argparse
 import concurrent.futures
+import glob
 import json
 import os
 import re
 import subprocess
 import sys
-import time
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 MAIN_BRANCHES = ('origin/main', 'main')
-FILES_MAX = 100  # of one change.
-FILE_SECONDS = 20  # that a file may take longer than all have together
+FILE_SECONDS = 1200  # Ends a hang, which is a failure.
+SKIPPED = 77
 GCC_ONLY = re.compile(r" '?-(?:m(?:memcpy|memset)-strategy|flto)=[^ ]*")
 HUNK = re.compile(r'@@ -\S+ \+(\d+)(?:,(\d+))? @@')
 
@@ -40,12 +39,14 @@ def misformatted(paths):
     return done.stderr if done.returncode != 0 else ''
 
 
-def changed_lines():
-    """{file: [[first, last], ...]} since the merge base with the main branch, or since HEAD's parent; None: no history."""
+def changed_lines(since):
+    """{file: [[first, last], ...]} since that commit, the merge base with the main branch, or HEAD's parent; None: no history."""
     head = git('rev-parse', 'HEAD')
     base = next((base for branch in MAIN_BRANCHES if (base := git('merge-base', 'HEAD', branch))), head)
     if base == head:
         base = git('rev-parse', '--verify', '--quiet', 'HEAD^1')
+    if since:
+        base = git('rev-parse', '--verify', '--quiet', since) or sys.exit('no such commit: %s' % since)
     if not base:
         return None
     lines, path = {}, None
@@ -61,69 +62,72 @@ def changed_lines():
     return lines
 
 
-def newest_first():
-    """Every file, those of the latest commits first."""
-    names = git('log', '--format=', '--name-only', '--max-count=500') + git('ls-files')
-    return list(dict.fromkeys(names))
+def c_files():
+    return sorted(path for folder in ('server', 'clusterbus', 'tools', 'tests')
+                  for path in glob.glob(folder + '/**/*.[ch]', root_dir=ROOT, recursive=True) if 'node_modules' not in path)
 
 
 def write_commands(build):
     """Writes the compiler's commands without what only gcc knows. Returns their folder, and the sources that have one."""
+    entries = {}
     with open(os.path.join(ROOT, build, 'compile_commands.json')) as commands:
-        entries = json.load(commands)
-    for entry in entries:
-        entry['command'] = GCC_ONLY.sub('', entry['command'])
+        for entry in json.load(commands):
+            entry['command'] = GCC_ONLY.sub('', entry['command'])
+            entries.setdefault(os.path.relpath(os.path.join(entry['directory'], entry['file']), ROOT), entry)
     folder = os.path.join(ROOT, build, 'lint')
     os.makedirs(folder, exist_ok=True)
     with open(os.path.join(folder, 'compile_commands.json'), 'w') as commands:
-        json.dump(entries, commands)
-    return folder, {os.path.relpath(os.path.join(entry['directory'], entry['file']), ROOT) for entry in entries}
+        json.dump(list(entries.values()), commands)
+    return folder, sorted(set(entries) & set(c_files()))
 
 
-def tidy(folder, source, lines, ends_at):
-    """clang-tidy's complaints about a file; '' when there are none, None when there was no time for it."""
-    left = ends_at - time.monotonic()
-    if left <= 0:
-        return None
+def includer_of(header, sources):
+    """The first of the sources that includes the header itself, or None."""
+    for source in sources:
+        with open(os.path.join(ROOT, source)) as text:
+            if '#include "%s"' % header in text.read():
+                return source
+    return None
+
+
+def tidy(folder, source, changed):
+    """clang-tidy's complaints about a file; '' when there are none."""
     words = ['clang-tidy-14', '-p', folder, '--quiet', source]
-    if lines is not None:
-        words.append('--line-filter=' + json.dumps([{'name': source, 'lines': lines}]))
+    if changed is not None:
+        words += ['--header-filter=.*', '--line-filter=' + json.dumps(
+            [{'name': path, 'lines': lines} for path, lines in changed.items() if path == source or path.endswith('.h')])]
     try:
-        done = subprocess.run(words, cwd=ROOT, capture_output=True, text=True, timeout=left + FILE_SECONDS)
+        done = subprocess.run(words, cwd=ROOT, capture_output=True, text=True, timeout=FILE_SECONDS)
     except subprocess.TimeoutExpired:
-        return None
-    return done.stdout if done.returncode != 0 else ''
+        return '%s: clang-tidy did not end in %d s' % (source, FILE_SECONDS)
+    return '%s: status %d\n%s' % (source, done.returncode, done.stdout or done.stderr) if done.returncode != 0 else ''
 
 
 def main():
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument('--build', default='build', help='build folder with compile_commands.json')
-    arguments.add_argument('--seconds', type=int, default=60, help='time for clang-tidy')
+    arguments.add_argument('--since', help='the commit to compare with')
     arguments.add_argument('--all', action='store_true', help='every file, not only the changed ones')
     options = arguments.parse_args()
 
-    paths = [path for path in git('ls-files', '--cached', '--others', '--exclude-standard', '*.c', '*.h')
-             if os.path.exists(os.path.join(ROOT, path))]
-    complaints = [text for text in [misformatted(paths) if paths else ''] if text]
+    paths = c_files()
+    complaints = [text for text in [misformatted(paths)] if text]
 
     folder, compiled = write_commands(options.build)
-    changed = None if options.all else changed_lines() or {}
-    sources = [path for path in (newest_first() if changed is None else changed) if path in compiled]
-    if changed is not None:  # Those with the most changes first.
-        sources.sort(key=lambda path: -sum(last - first + 1 for first, last in changed[path]))
-        if len(sources) > FILES_MAX:
-            print('lint: %d changed files are more than one change has: only their format is checked' % len(sources))
-            sources = []
-    ends_at = time.monotonic() + options.seconds
+    changed = None if options.all else changed_lines(options.since)
+    if changed is None and not options.all:
+        print(*complaints, 'no history to compare with')
+        return 1 if complaints else SKIPPED
+    # A source without a command, such as a fuzz target, gets that of its nearest neighbour from clang-tidy.
+    sources = [path for path in (compiled if options.all else changed) if path.endswith('.c')]
+    for header in [path for path in changed or () if path.endswith('.h')]:
+        source = includer_of(header, sources + compiled)
+        sources += [] if source in sources else [source or header]
     with concurrent.futures.ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
-        results = list(pool.map(
-            lambda source: tidy(folder, source, changed and changed[source], ends_at), sources))
-    complaints += [text for text in results if text]
+        complaints += filter(None, pool.map(lambda source: tidy(folder, source, changed), sources))
     for text in complaints:
         print(text)
-    unreached = results.count(None)
-    print('lint: %d files formatted, %d of %d analysed%s, %d with problems' % (
-        len(paths), len(sources) - unreached, len(sources), ', no time for the rest' if unreached else '', len(complaints)))
+    print('lint: %d files formatted, %d analysed, %d with problems' % (len(paths), len(sources), len(complaints)))
     return 1 if complaints else 0
 
 

@@ -1,4 +1,5 @@
 import os
+import signal
 
 import pytest
 
@@ -9,6 +10,25 @@ _PORTS = harness.Ports()
 
 def pytest_addoption(parser):
     parser.addoption('--workers', default='1,4', help='values of worker-threads that parametrized tests run with')
+
+
+def pytest_configure(config):
+    config.addinivalue_line('markers', 'deep: a long run under faults, left to `scripts/check-deep faults`')
+    config.addinivalue_line('markers', 'valkey: needs a Valkey, left to `scripts/check-deep peers`')
+    # `nohup` and `&` leave signals ignored, and the programs under test would inherit that. A handler is not inherited.
+    for number in signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM:
+        if signal.getsignal(number) == signal.SIG_IGN:
+            signal.signal(number, lambda *_: None)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    """With `--dist loadgroup` tests are spread one by one, except in a file whose tests share a fixture."""
+    sharing = {item.path for item in items for definitions in item._fixtureinfo.name2fixturedefs.values()
+               if definitions[-1].scope == 'module'}
+    for item in items:
+        if item.path in sharing:
+            item.add_marker(pytest.mark.xdist_group(item.path.stem))
 
 
 def pytest_generate_tests(metafunc):

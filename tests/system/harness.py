@@ -13,6 +13,7 @@ Everything listens on 127.0.0.1 only. Every wait ends at a deadline, and a proce
 nor the test run.
 """
 import ctypes
+import functools
 import os
 import random
 import re
@@ -54,8 +55,11 @@ DUNLIN_CLI = tls_mode.program(os.environ.get('DUNLIN_CLI') or built('tools/cli/d
 
 def is_stand_in(binary=None):
     binary = binary or DUNLIN_SERVER
-    if not os.path.exists(binary):
-        return False
+    return os.path.exists(binary) and _is_of_another_make(binary)
+
+
+@functools.cache
+def _is_of_another_make(binary):
     version = subprocess.run([binary, '--version'], capture_output=True, text=True, timeout=10)
     return version.stdout.startswith(('Redis server', 'Valkey server'))
 

@@ -29,6 +29,7 @@ def test_the_checker_names_what_is_wrong(history, final, expected):
     assert [kind for kind, _ in anomalies(history, list(final))] == expected
 
 
+@pytest.mark.deep
 @pytest.mark.skipif(not box.is_possible() or not os.path.exists('/dev/net/tun') or is_stand_in(), reason='needs root, TUN and Dunlin')
 def test_no_acknowledged_write_is_lost_in_thirty_rounds_of_faults():
     done = run(sys.executable, os.path.join(ROOT, 'tests', 'faults', 'run.py'), '--rounds', 30, '--seed', 1, timeout=600, check=False)

@@ -1,0 +1,86 @@
+"""The stages of scripts/check-deep: long runs, fresh seeds, and what needs more than Debian's packages."""
+import os
+import shutil
+import sys
+from collections.abc import Callable
+
+import usual
+from results import ROOT
+from stage import CORES, LOGS, Build, Stage
+from usual import ASAN, PLAIN, PROGRAMS
+
+TSAN = Build('build-tsan', ('-Dunit-tests=disabled', '-Db_sanitize=thread', '-Db_lundef=false', '-Doptimization=1',
+                            usual.LINES_ONLY))
+TSAN_PROGRAMS = ('tests/engine/engine_threads_test', 'tests/engine/engine_atomics_test')
+TSAN_TESTS = ('acked_writes', 'blocking', 'pubsub', 'shared_slots', 'tracking')
+PEERS = ('VALKEY_SERVER', 'REDIS8_SERVER')  # Variables that name their programs.
+LIMIT_S = 4 * 3600
+SIM_SEEDS = 10000
+STRESS_SECONDS = 300
+KEYS_SECONDS = 60
+FUZZ_SECONDS = 60
+
+
+def stress(stage: Stage) -> None:
+    if stage.build(ASAN, *PROGRAMS):
+        stage.check(sys.executable, 'tests/random/stress.py', '--seconds', str(STRESS_SECONDS), DUNLIN_BUILD=ASAN.folder)
+
+
+def keys(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS):
+        stage.check(sys.executable, 'tests/random/keys.py', '--seconds', str(KEYS_SECONDS), DUNLIN_BUILD=PLAIN.folder)
+
+
+def fuzz(stage: Stage) -> None:
+    usual.fuzz(stage, FUZZ_SECONDS, seed=0)
+
+
+def sim(stage: Stage) -> None:
+    if stage.build(PLAIN, 'tests/sim/sim_test'):
+        stage.check(f'{PLAIN.folder}/tests/sim/sim_test', DUNLIN_SIM_COUNT=os.environ.get('DUNLIN_SIM_COUNT', str(SIM_SEEDS)),
+                    DUNLIN_SIM_LARGE=os.environ.get('DUNLIN_SIM_LARGE', '20'), DUNLIN_SIM_WORKERS=str(CORES))
+
+
+def faults(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS):
+        stage.pytest(PLAIN, ['tests/system', '-m', 'deep'])
+
+
+def tls(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS):
+        stage.pytest(PLAIN, ['tests/system', *usual.NOT_DEEP], 2 * CORES, DUNLIN_TLS='1')
+
+
+def tsan(stage: Stage) -> None:
+    """Tests kill their servers, so the sanitizer's files tell of a race, not an exit status."""
+    if not stage.build(TSAN, *PROGRAMS, *TSAN_PROGRAMS):
+        return
+    reports = LOGS / 'tsan'
+    shutil.rmtree(reports, ignore_errors=True)
+    reports.mkdir()
+    options = f'suppressions={ROOT}/tests/tsan.supp log_path={reports}/report'
+    for program in TSAN_PROGRAMS:
+        stage.check(f'{TSAN.folder}/{program}', TSAN_OPTIONS=options)
+    stage.pytest(TSAN, [*usual.system_files(TSAN_TESTS), '--workers', '4'], CORES, TSAN_OPTIONS=options)
+    stage.result.failures += [f'{report}\n{report.read_text()[:3000]}' for report in sorted(reports.iterdir())]
+
+
+def packages(stage: Stage) -> None:
+    if stage.prepare('scripts/setup', 'machine') and stage.prepare('scripts/package'):
+        stage.pytest(PLAIN, ['tests/packages'])
+
+
+def peers(stage: Stage) -> None:
+    missing = [name for name in PEERS if not shutil.which(os.environ.get(name, ''))]
+    if missing:
+        stage.result.failures.append(f'set {" and ".join(missing)} to the programs of Valkey 9 and Redis 8')
+    elif stage.build(PLAIN, *PROGRAMS):
+        for name in PEERS:
+            stage.check(sys.executable, 'tests/peers/compare.py', os.environ[name], DUNLIN_BUILD=PLAIN.folder)
+            stage.check(sys.executable, 'tests/peers/cluster_verbs.py', '--server', os.environ[name], DUNLIN_BUILD=PLAIN.folder)
+        stage.pytest(PLAIN, ['tests/system', '-m', 'valkey'])
+
+
+STAGES: dict[str, Callable[[Stage], None]] = {
+    'stress': stress, 'keys': keys, 'fuzz': fuzz, 'sim': sim, 'faults': faults, 'tls': tls, 'tsan': tsan, 'packages': packages,
+    'peers': peers}

@@ -1,0 +1,78 @@
+"""usage: main.py test|check-deep [NAME...]
+
+Runs the stages of scripts/test or scripts/check-deep, and prints each one's time and counts.
+"""
+import concurrent.futures
+import os
+import signal
+import sys
+import time
+from collections.abc import Callable
+
+import deep
+import usual
+from results import ROOT, Result
+from stage import COMMAND_LIMIT_S, Stage
+
+BUDGET_S = 20 * 60  # Of scripts/test, from a clean clone on two cores.
+FAILURES_SHOWN = 30
+
+
+def run_stage(name: str, work: Callable[[Stage], None], limit_s: int = COMMAND_LIMIT_S, is_background: bool = False) -> Result:
+    stage, started = Stage(name, limit_s, is_background), time.monotonic()
+    print(f'{name} begins; its log is {stage.log.relative_to(ROOT)}', flush=True)
+    work(stage)
+    stage.result.seconds = time.monotonic() - started
+    print(stage.result.line(), flush=True)
+    return stage.result
+
+
+def run_everything() -> list[Result]:
+    """After the build, the stages that only compute run beside those that mostly wait."""
+    results = [run_stage('build', usual.build)]
+    if results[0].failures:
+        return results
+    names = list(usual.STAGES)[1:]
+    first, last = names.index(usual.BACKGROUND[0]), names.index(usual.BACKGROUND[-1])
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        beside = [pool.submit(run_stage, name, usual.STAGES[name], is_background=True) for name in usual.BACKGROUND]
+        results += [run_stage(name, usual.STAGES[name]) for name in names[:first]]
+        results += [future.result() for future in beside]
+    return results + [run_stage(name, usual.STAGES[name]) for name in names[last + 1:]]
+
+
+def report(results: list[Result], seconds: float, budget_s: float) -> int:
+    failures = [f'{result.stage}: {failure}' for result in results for failure in result.failures]
+    print()
+    for result in results:
+        for skip in result.skips:
+            print(f'skipped in {result.stage}: {skip}')
+    for failure in failures[:FAILURES_SHOWN]:
+        print(f'\nFAILED in {failure}')
+    print('', *(result.line() for result in results), sep='\n')
+    print(f'{"all":15} {seconds:5.0f} s' + (f', more than the budget of {budget_s:.0f} s' if seconds > budget_s else ''))
+    print(f'{sum(result.passed for result in results)} passed, {len(failures)} failed')
+    return 1 if failures else 0
+
+
+def main(program: str, names: list[str]) -> int:
+    if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
+        signal.signal(signal.SIGINT, signal.SIG_DFL)  # End at once: the supervisors notice, and end their commands.
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # While it is ignored, every exit status reads as 0.
+    os.chdir(ROOT)
+    is_deep, started = program == 'check-deep', time.monotonic()
+    known = deep.STAGES if is_deep else {**usual.STAGES, **usual.AREAS}
+    for name in names:
+        if name not in known:
+            sys.exit(f'scripts/{program} has no "{name}"\n  stages of scripts/test:       {" ".join(usual.STAGES)}\n'
+                     f'  areas of scripts/test:        {" ".join(usual.AREAS)}\n'
+                     f'  stages of scripts/check-deep: {" ".join(deep.STAGES)}')
+    if is_deep:
+        results = [run_stage(f'deep-{name}', known[name], deep.LIMIT_S) for name in names or known]
+    else:
+        results = [run_stage(name, known[name]) for name in names] if names else run_everything()
+    return report(results, time.monotonic() - started, float('inf') if is_deep else BUDGET_S)
+
+
+if __name__ == '__main__':
+    sys.exit(main(sys.argv[1], sys.argv[2:]))

@@ -1,0 +1,66 @@
+"""What a stage found: reads the reports of pytest and meson, and judges skipped tests by tests/skips.tsv."""
+import dataclasses
+import fnmatch
+import json
+import pathlib
+import re
+import xml.etree.ElementTree
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+SKIPS = ROOT / 'tests' / 'skips.tsv'
+CRITERION_SUM = re.compile(r'Tested: (\d+) \| Passing: (\d+) \| Failing: (\d+) \| Crashing: (\d+)')
+CRITERION_SKIP = re.compile(r'^\[SKIP\] (\S+?::\S+?): (.*)$', re.M)
+COLOUR = re.compile(r'\x1b\[[0-9;]*m')
+REASON_LINES = 15
+
+
+def is_listed(stage: str, test: str, reason: str) -> bool:
+    rows = [line.split('\t') for line in SKIPS.read_text().splitlines() if line and not line.startswith('#')]
+    return any(all(map(fnmatch.fnmatchcase, (stage, test, reason), row)) for row in rows if len(row) == 3)
+
+
+@dataclasses.dataclass
+class Result:
+    stage: str
+    passed: int = 0
+    failures: list[str] = dataclasses.field(default_factory=list)
+    skips: list[str] = dataclasses.field(default_factory=list)
+    seconds: float = 0
+
+    def skip(self, test: str, reason: str) -> None:
+        if is_listed(self.stage, test, reason):
+            self.skips.append(f'{test}: {reason}')
+        else:
+            self.failures.append(f'{test}: skipped, and not listed in tests/skips.tsv: {reason}')
+
+    def read_pytest(self, report: pathlib.Path) -> None:
+        for case in xml.etree.ElementTree.parse(report).iter('testcase'):
+            test = f'{case.get("classname", "").rsplit(".", 1)[-1]}::{case.get("name")}'
+            faults, skipped = [*case.iter('failure'), *case.iter('error')], case.find('skipped')
+            if faults:
+                lines = [line[:300] for line in (faults[0].text or '').splitlines() if line.startswith('E  ')]
+                self.failures.append('\n'.join([test, *lines[-REASON_LINES:]]))
+            elif skipped is not None:
+                self.skip(test, skipped.get('message', ''))
+            else:
+                self.passed += 1
+
+    def read_meson(self, report: pathlib.Path) -> None:
+        """A Criterion program counts with its own number of tests, any other program as one."""
+        for line in report.read_text().splitlines():
+            test = json.loads(line)
+            output = COLOUR.sub('', test.get('stdout', '') + test.get('stderr', ''))
+            for name, reason in CRITERION_SKIP.findall(output):
+                self.skip(name, reason)
+            counts = CRITERION_SUM.search(output)
+            if test['result'] == 'SKIP':
+                self.skip(test['name'], output.strip())
+            elif test['result'] != 'OK' or counts and int(counts[3]) + int(counts[4]) > 0:
+                lines = [line for line in output.splitlines() if not line.startswith(('[RUN ]', '[PASS]'))]
+                self.failures.append('\n'.join([f'{test["name"]}: {test["result"]}', *lines[-4 * REASON_LINES:]]))
+            else:
+                self.passed += int(counts[2]) if counts else 1
+
+    def line(self) -> str:
+        skipped = f' {len(self.skips):3} skipped' if self.skips else ''
+        return f'{self.stage:15} {self.seconds:5.0f} s {self.passed:5} passed {len(self.failures):3} failed{skipped}'

@@ -1,0 +1,110 @@
+"""A running stage: its commands run under supervise.py, write to one log, and add to one result."""
+import contextlib
+import dataclasses
+import os
+import pathlib
+import shlex
+import subprocess
+import sys
+from collections.abc import Iterator, Sequence
+
+from results import ROOT, Result
+
+LOGS = ROOT / 'build-logs'
+CORES = len(os.sched_getaffinity(0))
+COMMAND_LIMIT_S = 30 * 60  # Ends a hang. No stage adapts its work to the time that is left.
+# Without a cache, each job of pytest compiles all tests again.
+BYTECODE_CACHE = {'PYTHONDONTWRITEBYTECODE': '', 'PYTHONPYCACHEPREFIX': str(LOGS / 'bytecode')}
+TAIL_LINES = 40
+SKIPPED = 77  # The exit status of a test that did not run, as in meson.
+
+
+@dataclasses.dataclass(frozen=True)
+class Build:
+    folder: str
+    options: tuple[str, ...]
+
+
+@dataclasses.dataclass(frozen=True)
+class Outcome:
+    status: int
+    text: str  # The command and the end of its output.
+
+
+class Stage:
+    def __init__(self, name: str, limit_s: int, is_background: bool) -> None:
+        self.result = Result(name)
+        self.is_background = is_background
+        self.limit_s = limit_s
+        self.log = LOGS / f'{name}.log'
+        LOGS.mkdir(exist_ok=True)
+        self.log.write_text('')
+
+    def run(self, *command: str, **environment: str) -> Outcome:
+        supervisor = [sys.executable, str(pathlib.Path(__file__).with_name('supervise.py')),
+                      *(['--background'] if self.is_background else []), str(self.limit_s)]
+        with self.log.open('ab+') as log:
+            log.write(f'$ {shlex.join(command)}\n'.encode())
+            log.flush()
+            start = log.tell()
+            done = subprocess.run([*supervisor, *command], cwd=ROOT, env={**os.environ, **environment}, stdin=subprocess.DEVNULL,
+                                  stdout=log, stderr=subprocess.STDOUT, start_new_session=True)
+            log.seek(start)
+            tail = [line[:300] for line in log.read().decode(errors='replace').splitlines()[-TAIL_LINES:]]
+        return Outcome(done.returncode, '\n'.join([f'{shlex.join(command)[:200]}: status {done.returncode}', *tail]))
+
+    def prepare(self, *command: str) -> bool:
+        """Runs a command that is no test: only its failure counts."""
+        outcome = self.run(*command)
+        if outcome.status != 0:
+            self.result.failures.append(outcome.text)
+        return outcome.status == 0
+
+    def check(self, *command: str, **environment: str) -> None:
+        """Runs a command that is one test. If it skips itself, its last line gives the reason."""
+        outcome = self.run(*command, **environment)
+        if outcome.status == 0:
+            self.result.passed += 1
+        elif outcome.status == SKIPPED:
+            self.result.skip(shlex.join(command), outcome.text.splitlines()[-1])
+        else:
+            self.result.failures.append(outcome.text)
+
+    def build(self, build: Build, *targets: str) -> bool:
+        stamp, options = ROOT / build.folder / 'options.stamp', shlex.join(build.options)
+        if not stamp.exists() or stamp.read_text() != options:
+            again = ['--reconfigure'] if (ROOT / build.folder / 'build.ninja').exists() else []
+            if not self.prepare('meson', 'setup', *again, build.folder, *build.options):
+                return False
+            stamp.write_text(options)
+        return self.prepare('ninja', '-C', build.folder, f'-j{CORES}', *targets)
+
+    @contextlib.contextmanager
+    def reported(self, report: pathlib.Path, *command: str, **environment: str) -> Iterator[bool]:
+        """Runs tests that write `report`, which the caller reads if it exists. Fails if they end badly or none ran."""
+        report.unlink(missing_ok=True)
+        passed, failed = self.result.passed, len(self.result.failures)
+        outcome = self.run(*command, **environment)
+        yield report.exists()
+        is_explained = len(self.result.failures) > failed
+        if outcome.status != 0 and (not is_explained or 'left behind: ' in outcome.text):
+            self.result.failures.append(outcome.text)
+        elif not is_explained and self.result.passed == passed:
+            self.result.failures.append(f'no test ran: {shlex.join(command)}')
+
+    def meson_test(self, build: Build, selection: Sequence[str], **environment: str) -> None:
+        name = f'log-{self.result.stage}'
+        report = ROOT / build.folder / 'meson-logs' / f'{name}.json'
+        patience = ['--timeout-multiplier', '10'] if self.is_background else []
+        with self.reported(report, 'meson', 'test', '-C', build.folder, '--no-rebuild', '--logbase', name, *patience, *selection,
+                           CRITERION_VERBOSITY_LEVEL='1', **environment) as exists:  # Criterion then names what it skips.
+            if exists:
+                self.result.read_meson(report)
+
+    def pytest(self, build: Build, selection: Sequence[str], jobs: int = 0, **environment: str) -> None:
+        report = LOGS / f'{self.result.stage}.xml'
+        with self.reported(report, sys.executable, '-m', 'pytest', '-q', '-p', 'no:cacheprovider', '--durations', '20',
+                           '--junitxml', str(report), '-n', str(jobs), *(['--dist', 'loadgroup'] if jobs else []), *selection,
+                           DUNLIN_BUILD=build.folder, **BYTECODE_CACHE, **environment) as exists:
+            if exists:
+                self.result.read_pytest(report)

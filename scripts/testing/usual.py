@@ -1,0 +1,117 @@
+"""The stages of scripts/test. Their work is fixed, so a slower suite shows as a longer time."""
+import functools
+import json
+import sys
+from collections.abc import Callable, Iterable
+
+from areas import Area, read_areas
+from results import ROOT
+from stage import CORES, LOGS, Build, Stage
+
+LINES_ONLY = '-Dc_args=-g1'  # All that a stack trace needs, and faster to compile.
+PLAIN = Build('build-test', ('-Dunit-tests=enabled', '-Dwerror=true', LINES_ONLY))
+ASAN = Build('build-asan', ('-Dunit-tests=enabled', '-Db_sanitize=address,undefined', '-Db_lundef=false', '-Doptimization=1',
+                            LINES_ONLY))
+PROGRAMS = ('server/dunlin-server', 'tools/cli/dunlin-cli', 'tools/benchmark/dunlin-benchmark', 'tools/check/dunlin-check-aof',
+            'tools/check/dunlin-check-rdb')
+SYSTEM_JOBS = 4 * CORES  # Most system tests wait for a timeout or a peer most of the time.
+NOT_DEEP = ('-m', 'not deep and not valkey')
+FUZZ_SEED = 1  # Fixed, so that a change is not blamed for an older bug. scripts/check-deep uses fresh seeds.
+FUZZ_SECONDS = 5
+KEYS_SECONDS = 10
+# Repeated with all connections encrypted: the tests of what is sent, and of how connections begin and end.
+TLS_TESTS = ('acked_writes', 'blocking', 'client_limits', 'cluster_import', 'hostile_primary', 'io_uring', 'listening', 'migrate',
+             'pubsub', 'tracking')
+# Repeated with every client in io_uring, which a server otherwise uses only under load.
+RING_TESTS = ('big_values', 'blocking', 'busy', 'clients', 'script_debugger')
+
+
+def system_files(names: Iterable[str]) -> list[str]:
+    return [f'tests/system/test_{name}.py' for name in names]
+
+
+def build(stage: Stage) -> None:
+    stage.build(PLAIN)
+
+
+def build_asan(stage: Stage) -> None:
+    stage.build(ASAN)
+
+
+def build_fuzz(stage: Stage) -> None:
+    stage.prepare(sys.executable, 'scripts/fuzz', '--build-only')
+
+
+def unit(stage: Stage) -> None:
+    if stage.build(PLAIN):
+        stage.meson_test(PLAIN, ['--suite', 'unit'])
+
+
+def sim(stage: Stage) -> None:
+    if stage.build(PLAIN):
+        stage.meson_test(PLAIN, ['--suite', 'sim'])
+
+
+def tidy(stage: Stage) -> None:
+    if stage.build(PLAIN):
+        stage.check(sys.executable, 'scripts/tidy.py', '--build', PLAIN.folder)
+        stage.check(sys.executable, 'scripts/lint.py', '--build', PLAIN.folder)
+
+
+def lint(stage: Stage) -> None:
+    stage.check(sys.executable, 'scripts/lint_scripts.py')
+
+
+def sanitize(stage: Stage) -> None:
+    if stage.build(ASAN):
+        stage.meson_test(ASAN, ['--suite', 'unit'], ASAN_OPTIONS='detect_leaks=1',
+                         UBSAN_OPTIONS='halt_on_error=1:print_stacktrace=1')
+        stage.pytest(ASAN, system_files(['published_faults']))
+
+
+def system(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS):
+        stage.pytest(PLAIN, ['tests/system', *NOT_DEEP], SYSTEM_JOBS)
+
+
+def tls(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS):
+        stage.pytest(PLAIN, system_files(TLS_TESTS), SYSTEM_JOBS, DUNLIN_TLS='1')
+
+
+def ring(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS):
+        stage.pytest(PLAIN, system_files(RING_TESTS), SYSTEM_JOBS, DUNLIN_IO_URING='yes')
+
+
+def fuzz(stage: Stage, seconds: int = FUZZ_SECONDS, seed: int = FUZZ_SEED) -> None:
+    report = LOGS / 'fuzz.json'
+    with stage.reported(report, sys.executable, 'scripts/fuzz', '--seconds', str(seconds), '--seed', str(seed),
+                        '--report', str(report)) as exists:
+        for target, has_passed in json.loads(report.read_text()).items() if exists else ():
+            if has_passed:
+                stage.result.passed += 1
+            else:
+                stage.result.failures.append(f'{target}: the input is in build-fuzz/crashes/')
+
+
+def keys(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS):
+        stage.check(sys.executable, 'tests/random/keys.py', '--seconds', str(KEYS_SECONDS), '--seed', str(FUZZ_SEED),
+                    DUNLIN_BUILD=PLAIN.folder)
+
+
+def test_area(area: Area, stage: Stage) -> None:
+    if stage.build(PLAIN):
+        if area.suites:
+            stage.meson_test(PLAIN, [word for suite in area.suites for word in ('--suite', suite)])
+        stage.pytest(PLAIN, [*system_files(area.files), *NOT_DEEP], SYSTEM_JOBS)
+
+
+STAGES: dict[str, Callable[[Stage], None]] = {
+    'build': build, 'unit': unit, 'system': system, 'tls': tls, 'ring': ring, 'keys': keys, 'lint': lint, 'tidy': tidy,
+    'sim': sim, 'build-asan': build_asan, 'build-fuzz': build_fuzz, 'sanitize': sanitize, 'fuzz': fuzz}
+# These only compute, and no verdict of theirs depends on time. They use what the stages before them leave idle.
+BACKGROUND = ('lint', 'tidy', 'sim', 'build-asan', 'build-fuzz')
+AREAS: dict[str, Callable[[Stage], None]] = {
+    name: functools.partial(test_area, area) for name, area in read_areas(ROOT / 'tests' / 'areas.toml').items()}

@@ -1,0 +1,76 @@
+"""The tools of scripts/test: a check that did not run is no pass, and no process outlives a run."""
+import json
+import os
+import pathlib
+import re
+import sys
+
+import pytest
+
+from harness import ROOT, run
+
+sys.path.append(os.path.join(ROOT, 'scripts', 'testing'))
+from areas import read_areas  # noqa: E402
+from results import Result  # noqa: E402
+
+SUPERVISE = os.path.join(ROOT, 'scripts', 'testing', 'supervise.py')
+LINT = os.path.join(ROOT, 'scripts', 'lint_scripts.py')
+
+
+def test_every_file_is_in_one_area():
+    tests = pathlib.Path(ROOT, 'tests')
+    named = [name for area in read_areas(tests / 'areas.toml').values() for name in area.files]
+    assert sorted(named) == sorted(path.stem.removeprefix('test_') for path in tests.glob('system/test_*.py'))
+
+
+def test_a_process_that_is_left_behind_fails_the_run_and_is_ended():
+    done = run(sys.executable, SUPERVISE, 60, 'sh', '-c', 'env -i setsid sleep 600 >/dev/null 2>&1 &', check=False)
+    assert done.returncode == 1
+    pid = re.search(r'left behind: process (\d+): sleep 600', done.stdout)[1]
+    assert not os.path.exists('/proc/' + pid)
+
+
+def test_a_command_that_hangs_fails():
+    done = run(sys.executable, SUPERVISE, 0.1, 'sleep', 600, check=False)
+    assert done.returncode == 1 and 'not ended after' in done.stdout
+
+
+def test_a_command_inherits_no_ignored_signal_and_gives_its_status():
+    done = run('sh', '-c', 'trap "" HUP INT QUIT; exec "$@"', 'sh', sys.executable, SUPERVISE, 60,
+               'sh', '-c', 'grep SigIgn /proc/self/status; exit 3', check=False)
+    assert done.returncode == 3 and int(done.stdout.split()[1], 16) == 0
+
+
+@pytest.mark.parametrize('file, reason, is_allowed', [
+    ('test_io_uring', 'this system has no io_uring', True),
+    ('test_io_uring', 'another reason', False),
+    ('test_acl', 'this system has no io_uring', False)])
+def test_only_a_listed_skip_is_allowed(tmp_path, file, reason, is_allowed):
+    report = tmp_path / 'report.xml'
+    report.write_text(f'<testsuite><testcase classname="tests.system.{file}" name="test_x"><skipped message="{reason}"/>'
+                      '</testcase></testsuite>')
+    result = Result('system')
+    result.read_pytest(report)
+    assert (result.passed, len(result.skips), len(result.failures)) == (0, is_allowed, not is_allowed)
+
+
+@pytest.mark.parametrize('verdict, output', [('SKIP', ''), ('OK', '[SKIP] table::grows: not today\n')])
+def test_a_skipped_unit_test_fails(tmp_path, verdict, output):
+    report = tmp_path / 'report.json'
+    report.write_text(json.dumps({'name': 'table', 'result': verdict, 'stderr': output}))
+    result = Result('unit')
+    result.read_meson(report)
+    assert len(result.failures) == 1
+
+
+@pytest.mark.parametrize('path, text, complaint', [
+    ('tests/test_new.py', 'import os\n', 'F401'),
+    ('tests/test_new.py', 'def untyped(x):\n    return x\n', None),
+    ('scripts/new', '#!/usr/bin/python3\ndef untyped(x):\n    return x\n', 'no-untyped-def'),
+    ('scripts/new', '#!/bin/sh\nrm $1\n', 'SC2086'),
+    ('scripts/tidy.py', 'import os\n', None)])
+def test_new_scripts_are_checked_and_old_ones_are_not(tmp_path, path, text, complaint):
+    (tmp_path / path).parent.mkdir()
+    (tmp_path / path).write_text(text)
+    done = run(sys.executable, LINT, tmp_path, check=False, timeout=240)
+    assert done.returncode == (1 if complaint else 0) and (complaint or 'lint:') in done.stdout, done.stdout + done.stderr
