@@ -11,8 +11,9 @@ from usual import ASAN, PLAIN, PROGRAMS
 
 TSAN = Build('build-tsan', ('-Dunit-tests=disabled', '-Db_sanitize=thread', '-Db_lundef=false', '-Doptimization=1',
                             usual.LINES_ONLY))
-TSAN_PROGRAMS = ('tests/engine/engine_threads_test', 'tests/engine/engine_atomics_test')
+TSAN_PROGRAM = 'tests/engine/engine_threads_test'
 TSAN_TESTS = ('acked_writes', 'blocking', 'pubsub', 'shared_slots', 'tracking')
+FAULT_ROUNDS = 'tests/system/test_faults.py'
 PEERS = ('VALKEY_SERVER', 'REDIS8_SERVER')  # Variables that name their programs.
 LIMIT_S = 4 * 3600
 SIM_SEEDS = 10000
@@ -32,7 +33,7 @@ def keys(stage: Stage) -> None:
 
 
 def fuzz(stage: Stage) -> None:
-    usual.fuzz(stage, FUZZ_SECONDS, seed=0)
+    usual.run_fuzzers(stage, '--seconds', str(FUZZ_SECONDS))
 
 
 def sim(stage: Stage) -> None:
@@ -43,24 +44,28 @@ def sim(stage: Stage) -> None:
 
 def faults(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        stage.pytest(PLAIN, ['tests/system', '-m', 'deep'])
+        stage.pytest(PLAIN, [FAULT_ROUNDS, '-m', 'deep'])
+
+
+def system(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS):
+        stage.pytest(PLAIN, ['tests/system', '--ignore', FAULT_ROUNDS, '-m', 'deep'], usual.SYSTEM_JOBS)
 
 
 def tls(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        stage.pytest(PLAIN, ['tests/system', *usual.NOT_DEEP], 2 * CORES, DUNLIN_TLS='1')
+        stage.pytest(PLAIN, ['tests/system', '--ignore', FAULT_ROUNDS], 2 * CORES, DUNLIN_TLS='1')
 
 
 def tsan(stage: Stage) -> None:
     """Tests kill their servers, so the sanitizer's files tell of a race, not an exit status."""
-    if not stage.build(TSAN, *PROGRAMS, *TSAN_PROGRAMS):
+    if not stage.build(TSAN, *PROGRAMS, TSAN_PROGRAM):
         return
     reports = LOGS / 'tsan'
     shutil.rmtree(reports, ignore_errors=True)
     reports.mkdir()
     options = f'suppressions={ROOT}/tests/tsan.supp log_path={reports}/report'
-    for program in TSAN_PROGRAMS:
-        stage.check(f'{TSAN.folder}/{program}', TSAN_OPTIONS=options)
+    stage.check(f'{TSAN.folder}/{TSAN_PROGRAM}', TSAN_OPTIONS=options)
     stage.pytest(TSAN, [*usual.system_files(TSAN_TESTS), '--workers', '4'], CORES, TSAN_OPTIONS=options)
     stage.result.failures += [f'{report}\n{report.read_text()[:3000]}' for report in sorted(reports.iterdir())]
 
@@ -78,9 +83,9 @@ def peers(stage: Stage) -> None:
         for name in PEERS:
             stage.check(sys.executable, 'tests/peers/compare.py', os.environ[name], DUNLIN_BUILD=PLAIN.folder)
             stage.check(sys.executable, 'tests/peers/cluster_verbs.py', '--server', os.environ[name], DUNLIN_BUILD=PLAIN.folder)
-        stage.pytest(PLAIN, ['tests/system', '-m', 'valkey'])
+        stage.pytest(PLAIN, ['tests/system/test_rebalance.py::test_servers_that_hand_slots_over_by_themselves_do_so'])
 
 
 STAGES: dict[str, Callable[[Stage], None]] = {
-    'stress': stress, 'keys': keys, 'fuzz': fuzz, 'sim': sim, 'faults': faults, 'tls': tls, 'tsan': tsan, 'packages': packages,
-    'peers': peers}
+    'stress': stress, 'keys': keys, 'fuzz': fuzz, 'sim': sim, 'faults': faults, 'system': system, 'tls': tls, 'tsan': tsan,
+    'packages': packages, 'peers': peers}

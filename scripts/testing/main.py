@@ -59,6 +59,7 @@ def main(program: str, names: list[str]) -> int:
     if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.SIG_DFL)  # End at once: the supervisors notice, and end their commands.
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # While it is ignored, every exit status reads as 0.
+    os.environ.setdefault('CCACHE_DEPEND', '1')  # Then a miss of ccache costs no extra run of the preprocessor.
     os.chdir(ROOT)
     is_deep, started = program == 'check-deep', time.monotonic()
     known = deep.STAGES if is_deep else {**usual.STAGES, **usual.AREAS}

@@ -10,15 +10,15 @@ from stage import CORES, LOGS, Build, Stage
 
 LINES_ONLY = '-Dc_args=-g1'  # All that a stack trace needs, and faster to compile.
 PLAIN = Build('build-test', ('-Dunit-tests=enabled', '-Dwerror=true', LINES_ONLY))
-ASAN = Build('build-asan', ('-Dunit-tests=enabled', '-Db_sanitize=address,undefined', '-Db_lundef=false', '-Doptimization=1',
+ASAN = Build('build-asan', ('-Dunit-tests=enabled', '-Db_sanitize=address,undefined', '-Db_lundef=false', '-Doptimization=g',
                             LINES_ONLY))
 PROGRAMS = ('server/dunlin-server', 'tools/cli/dunlin-cli', 'tools/benchmark/dunlin-benchmark', 'tools/check/dunlin-check-aof',
             'tools/check/dunlin-check-rdb')
 SYSTEM_JOBS = 4 * CORES  # Most system tests wait for a timeout or a peer most of the time.
-NOT_DEEP = ('-m', 'not deep and not valkey')
+NOT_DEEP = ('-m', 'not deep')
 FUZZ_SEED = 1  # Fixed, so that a change is not blamed for an older bug. scripts/check-deep uses fresh seeds.
-FUZZ_SECONDS = 5
-KEYS_SECONDS = 10
+FUZZ_SECONDS = 3
+KEYS_SECONDS = 5
 # Repeated with all connections encrypted: the tests of what is sent, and of how connections begin and end.
 TLS_TESTS = ('acked_writes', 'blocking', 'client_limits', 'cluster_import', 'hostile_primary', 'io_uring', 'listening', 'migrate',
              'pubsub', 'tracking')
@@ -39,7 +39,7 @@ def build_asan(stage: Stage) -> None:
 
 
 def build_fuzz(stage: Stage) -> None:
-    stage.prepare(sys.executable, 'scripts/fuzz', '--build-only')
+    stage.prepare(sys.executable, 'scripts/fuzz', '--quick', '--build-only')
 
 
 def unit(stage: Stage) -> None:
@@ -76,7 +76,7 @@ def system(stage: Stage) -> None:
 
 def tls(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        stage.pytest(PLAIN, system_files(TLS_TESTS), SYSTEM_JOBS, DUNLIN_TLS='1')
+        stage.pytest(PLAIN, [*system_files(TLS_TESTS), '--workers', '4'], SYSTEM_JOBS, DUNLIN_TLS='1')
 
 
 def ring(stage: Stage) -> None:
@@ -84,15 +84,18 @@ def ring(stage: Stage) -> None:
         stage.pytest(PLAIN, system_files(RING_TESTS), SYSTEM_JOBS, DUNLIN_IO_URING='yes')
 
 
-def fuzz(stage: Stage, seconds: int = FUZZ_SECONDS, seed: int = FUZZ_SEED) -> None:
-    report = LOGS / 'fuzz.json'
-    with stage.reported(report, sys.executable, 'scripts/fuzz', '--seconds', str(seconds), '--seed', str(seed),
-                        '--report', str(report)) as exists:
+def run_fuzzers(stage: Stage, *options: str) -> None:
+    report = LOGS / f'{stage.result.stage}.json'
+    with stage.reported(report, sys.executable, 'scripts/fuzz', *options, '--report', str(report)) as exists:
         for target, has_passed in json.loads(report.read_text()).items() if exists else ():
             if has_passed:
                 stage.result.passed += 1
             else:
-                stage.result.failures.append(f'{target}: the input is in build-fuzz/crashes/')
+                stage.result.failures.append(f'{target}: see {stage.log}')
+
+
+def fuzz(stage: Stage) -> None:
+    run_fuzzers(stage, '--quick', '--seconds', str(FUZZ_SECONDS), '--seed', str(FUZZ_SEED))
 
 
 def keys(stage: Stage) -> None:

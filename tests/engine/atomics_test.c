@@ -70,7 +70,8 @@ static bool check(struct engine *engine, const char *begin, const char *end, int
 
 int main(void) {
 #ifdef DUNLIN_SANITIZED
-    return SKIPPED; // Sanitizers have atomic operations of their own.
+    puts("a sanitizer has atomic operations of its own");
+    return SKIPPED;
 #endif
     const struct sigaction action = {.sa_sigaction = on_signal, .sa_flags = SA_SIGINFO};
     sigaction(SIGTRAP, &action, NULL);

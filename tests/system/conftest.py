@@ -6,6 +6,9 @@ import pytest
 import harness
 
 _PORTS = harness.Ports()
+# The files that take the most CPU time. scripts/test runs them with several workers, scripts/check-deep also with one.
+COSTLY = {'test_' + name for name in ('aof_crash', 'client_libraries', 'cluster_clients', 'defrag', 'garbage', 'list_limits', 'loading',
+                                      'long_reply', 'replica_limits', 'replication', 'reshard_under_load', 'slot_moves')}
 
 
 def pytest_addoption(parser):
@@ -13,8 +16,7 @@ def pytest_addoption(parser):
 
 
 def pytest_configure(config):
-    config.addinivalue_line('markers', 'deep: a long run under faults, left to `scripts/check-deep faults`')
-    config.addinivalue_line('markers', 'valkey: needs a Valkey, left to `scripts/check-deep peers`')
+    config.addinivalue_line('markers', 'deep: a long run, left to scripts/check-deep')
     # `nohup` and `&` leave signals ignored, and the programs under test would inherit that. A handler is not inherited.
     for number in signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM:
         if signal.getsignal(number) == signal.SIG_IGN:
@@ -36,7 +38,10 @@ def pytest_generate_tests(metafunc):
         counts = [int(count) for count in metafunc.config.getoption('--workers').split(',')]
         if harness.is_stand_in():
             counts = counts[:1]
-        metafunc.parametrize('workers', counts, ids=['%d-workers' % count for count in counts])
+        is_costly = metafunc.module.__name__ in COSTLY and len(counts) > 1
+        metafunc.parametrize('workers', [
+            pytest.param(count, id='%d-workers' % count, marks=[pytest.mark.deep] if is_costly and count == 1 else [])
+            for count in counts])
 
 
 @pytest.fixture(scope='session', autouse=True)

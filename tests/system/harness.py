@@ -28,7 +28,7 @@ import pytest
 import redis
 
 import tls_mode
-from resp import Closed, Connection, ReplyError
+from resp import Closed, Connection, ReplyError, encode
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 REDIS_SERVER = os.environ.get('REDIS_SERVER', '/usr/bin/redis-server')
@@ -481,8 +481,7 @@ def fill_strings(connection, count, value, *options, first=0):
     """Sets the strings key:0, key:1, ... to one value; `options` are those of SET."""
     for begin in range(first, first + count, 500):
         numbers = range(begin, min(begin + 500, first + count))
-        for number in numbers:
-            connection.send('SET', 'key:%d' % number, value, *options)
+        connection.send_raw(b''.join(encode('SET', 'key:%d' % number, value, *options) for number in numbers))
         for _ in numbers:
             assert connection.read() == b'OK'
 

@@ -382,7 +382,6 @@ def test_a_replica_that_lags_is_waited_for(lab):
     check_whole(cluster, counts)
 
 
-@pytest.mark.valkey
 def test_servers_that_hand_slots_over_by_themselves_do_so(lab):
     """CLUSTER MIGRATESLOTS of Valkey 9: the same lines, also when the tool is killed while the servers are at work."""
     binary = os.environ.get('VALKEY_SERVER') or shutil.which('valkey-server')

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from harness import REDIS_SERVER, require, wait_for
-from resp import Connection, ReplyError
+from resp import Connection, ReplyError, encode
 from values import change, fill, picture
 
 
@@ -74,8 +74,7 @@ def test_writes_during_a_full_synchronisation_are_not_lost(pair, diskless):
     primary.call('CONFIG', 'SET', 'repl-diskless-sync-delay', 0)
     fill(primary)
     with primary.connect() as connection:
-        for i in range(60000):
-            connection.send('SET', 'bulk:%d' % i, 'x' * 100)
+        connection.send_raw(b''.join(encode('SET', 'bulk:%d' % i, 'x' * 100) for i in range(60000)))
         for _ in range(60000):
             assert connection.read() == b'OK'
     stopping = threading.Event()

@@ -107,11 +107,12 @@ def stalled_move(cluster, count=20000, size=1000):
 
 
 def test_a_copy_is_hidden_and_goes_with_its_source(lab):
-    cluster = lab.cluster(3, 0, {'cluster-node-timeout': 30000})
-    source, target, keys = stalled_move(cluster)
-    source.pause()
-    if moves(target)[0]['state'] == b'success':
-        pytest.skip('this machine was too fast')
+    for _ in range(5):  # A busy machine may let the move end before the source is paused.
+        cluster = lab.cluster(3, 0, {'cluster-node-timeout': 30000})
+        source, target, keys = stalled_move(cluster)
+        source.pause()
+        if moves(target)[0]['state'] != b'success':
+            break
     assert target.call('DBSIZE') == 0 and target.call('SCAN', 0, 'COUNT', 1000)[1] == []
     assert target.call('KEYS', '*') == [] and target.call('RANDOMKEY') is None
     assert keys_in(target) == 0

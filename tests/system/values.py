@@ -21,7 +21,7 @@ def fill(node):
         call('SET', 'binary\0\r\n\xff', bytes(range(256)))
         call('SET', 'empty', '')
         call('SET', 'compressible', 'abc' * 20000)
-        call('SET', 'huge', bytes(chance.randrange(256) for _ in range(1 << 20)))
+        call('SET', 'huge', chance.randbytes(1 << 20))
         for i in range(200):
             call('SET', 'ttl:%d' % i, i, 'PX', 3600000 + i)
         call('HSET', 'hash:small', *[str(word) for i in range(20) for word in (i, i * i)])
