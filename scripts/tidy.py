@@ -106,6 +106,7 @@ WRITABLE = {
     ('client', 'signal_count'): 'a signal handler has no argument to find its state by',
     ('lifecycle', 'starting'): 'a signal handler has no argument to find its state by',
     ('base', 'fatal_syscalls'): 'a seccomp filter belongs to the process; filled once, before there are threads',
+    ('base', 'quiet_until_ms'): 'limits the lines about missing threads, which the whole process runs out of',
     ('base', 'failure'): 'the condition that failed, for the report on the signal that follows',
     ('base', 'fault_stack'): 'a second stack for each thread, which goes with it',
     ('dispatch', 'running'): 'the command of the calling thread: a crash report has no argument to find it by',

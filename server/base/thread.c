@@ -1,5 +1,6 @@
 #include "server/base/thread.h"
 
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -12,8 +13,15 @@
     "Can't start the thread '%s': %s. Check the limits on threads (TasksMax, the container's "     \
     "pids limit, ulimit -u) and on memory, and whether a seccomp profile forbids clone3."
 
+enum { QUIET_MS = 1000 };
+
+static _Atomic uint64_t quiet_until_ms;
+
 void thread_log_failure(const char *name, int error) {
-    log_write_of_strangers(LOG_LEVEL_WARNING, FAILURE_FORMAT, name, strerror(error));
+    uint64_t now_ms = clock_monotonic_ms();
+    if (now_ms < atomic_load(&quiet_until_ms)) return;
+    atomic_store(&quiet_until_ms, now_ms + QUIET_MS);
+    log_warning(FAILURE_FORMAT, name, strerror(error));
 }
 
 bool thread_start(pthread_t *out, const char *name, void *(*run)(void *arg), void *arg) {

@@ -7,7 +7,7 @@
 #include <stdint.h>
 
 /* Logs that the thread of this name could not be started, and which limits to look at. `error` is
- * the result of pthread_create. The lines are rate-limited, so callers may retry at any pace. */
+ * the result of pthread_create. There is one line a second at most, so callers may retry at any pace. */
 void thread_log_failure(const char *name, int error);
 
 /* Starts a joinable thread. False: there is none, which was logged. */

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "server/base/mem.h"
+#include "server/base/thread.h"
 #include "server/net/socket_internal.h"
 
 enum {
@@ -129,13 +130,13 @@ static void start_threads(struct resolver *resolver) {
         resolver->mail->refs++;
         pthread_mutex_unlock(&resolver->mail->lock);
         pthread_t thread;
-        if (pthread_create(&thread, NULL, ask, question) != 0) {
+        if (thread_start(&thread, "resolver", ask, question)) {
+            pthread_detach(thread);
+        } else { // As when no name server answers: the last good addresses count, if there are any.
+            loop_post(resolver->mail->loop, on_answer, question);
             pthread_mutex_lock(&resolver->mail->lock);
             mail_unref(resolver->mail);
-            mem_free(question);
-            return; // The next lookup or answer tries again.
         }
-        pthread_detach(thread);
         resolver->thread_count++;
         name->is_asked = true;
         name->is_wanted = false;

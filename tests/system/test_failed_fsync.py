@@ -137,3 +137,15 @@ def test_old_files_stay_while_the_new_manifest_is_not_durable(lab):
     wait_for(lambda: node.info('persistence')['aof_rewrite_in_progress'] == '0', 'the rewrite ends')
     assert node.info('persistence')['aof_last_bgrewrite_status'] == 'err' and os.path.exists(increment.path)
     assert node.restart().call('GET', 'k') == b'1'
+
+
+def test_nodes_conf_is_renamed_again_after_a_failed_fsync_of_its_folder(lab):
+    node = lab.cluster_node({'enable-debug-command': 'yes'})
+    path = node.folder + '/nodes.conf'
+    wait_for(lambda: os.path.exists(path + '.latest'), 'there is room for the next states')
+    order(node, 'EIO', 'sync-folder', 1, '*')
+    node.call('CLUSTER', 'ADDSLOTS', 1)
+    wait_for(lambda: "Can't update the cluster configuration file" in node.log_text(), 'the fsync fails')
+    written_ns = os.stat(path).st_mtime_ns
+    wait_for(lambda: os.stat(path).st_mtime_ns != written_ns, 'there is a new file')
+    assert node.restart().cluster_info()['cluster_slots_assigned'] == '1'
