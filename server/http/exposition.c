@@ -11,7 +11,7 @@ struct exposition {
     struct turn turn;
 
     pthread_mutex_t lock; /* A leaf, held for as long as it takes to copy a text. */
-    struct loop *loop;    /* NULL: nobody has asked yet. */
+    struct loop *loop;    /* NULL: there has been no port yet. */
     bool is_writing;
     bool is_frozen;
     uint64_t written_ms; /* Monotonic time; 0: never. */
@@ -58,14 +58,20 @@ static void write_text(void *arg) {
     publish(exposition, &text);
 }
 
+bool exposition_start(struct exposition *exposition) {
+    pthread_mutex_lock(&exposition->lock);
+    if (exposition->loop == NULL && !exposition->is_frozen)
+        exposition->loop = loop_create("exposition", &exposition->turn);
+    bool is_started = exposition->is_frozen || loop_try_start(exposition->loop);
+    pthread_mutex_unlock(&exposition->lock);
+    return is_started;
+}
+
 void exposition_refresh(struct exposition *exposition) {
     pthread_mutex_lock(&exposition->lock);
     if (!exposition->is_writing && !exposition->is_frozen) {
         exposition->is_writing = true;
-        bool is_first = exposition->loop == NULL;
-        if (is_first) exposition->loop = loop_create("exposition", &exposition->turn);
         loop_post(exposition->loop, write_text, exposition);
-        if (is_first) loop_start(exposition->loop);
     }
     pthread_mutex_unlock(&exposition->lock);
 }

@@ -19,7 +19,10 @@ void exposition_destroy(struct exposition *exposition); /* NULL is fine. */
 /* Ends the thread; the last text stays. Nothing is parked. */
 void exposition_freeze(struct exposition *exposition);
 
-/* Asks for a new text, unless one is being written. Any thread. */
+/* Starts the thread, unless it runs already. False: there is none to be had, which was logged. */
+bool exposition_start(struct exposition *exposition);
+
+/* After exposition_start: asks for a new text, unless one is being written. Any thread. */
 void exposition_refresh(struct exposition *exposition);
 /* From now on `written(arg)` is called after each new text, on the exposition's thread and under its
  * lock. NULL: nobody waits any more. */
@@ -38,7 +41,7 @@ struct http_server;
 struct http_server *http_server_create(const struct command_modules *modules,
                                        struct exposition *exposition, const char *addresses,
                                        uint16_t port, char *error, size_t cap);
-void http_server_start(struct http_server *server);   /* Starts its thread. */
+bool http_server_start(struct http_server *server);   /* False: its threads can't start. */
 void http_server_destroy(struct http_server *server); /* Ends the thread, too. NULL is fine. */
 
 /* -- http_module.c -- */

@@ -87,8 +87,9 @@ static bool follow_options(struct command_modules *modules) {
         log_warning("%s", error);
         return false;
     }
-    if (modules->http->server != NULL) http_server_start(modules->http->server);
-    return true;
+    if (modules->http->server == NULL || http_server_start(modules->http->server)) return true;
+    close_port(modules->http);
+    return false;
 }
 
 static bool apply(void *context, struct config_change *change) {
@@ -113,9 +114,9 @@ static bool create(struct command_modules *modules, struct start_error *error) {
 
 /* Before the data are loaded, which may take long. */
 static bool load(struct command_modules *modules, struct start_error *error) {
-    (void)error;
-    if (modules->http->server != NULL) http_server_start(modules->http->server);
-    return true;
+    if (modules->http->server == NULL || http_server_start(modules->http->server)) return true;
+    snprintf(error->text, sizeof(error->text), "Can't start the threads for metrics-port");
+    return false;
 }
 
 void http_freeze_metrics(struct http *http) {

@@ -281,9 +281,9 @@ struct http_server *http_server_create(const struct command_modules *modules,
     return server;
 }
 
-void http_server_start(struct http_server *server) {
+bool http_server_start(struct http_server *server) {
     exposition_on_written(server->exposition, post_text_written, server);
-    loop_start(server->loop);
+    return exposition_start(server->exposition) && loop_try_start(server->loop);
 }
 
 void http_server_destroy(struct http_server *server) {
