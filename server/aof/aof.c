@@ -239,15 +239,15 @@ static void abandon_files(struct aof *aof) {
 
 void aof_begin_anew(struct aof *aof, bool is_dumped) {
     ASSERT_PARKED();
+    if (state_of(aof) != AOF_OFF) close_log(aof);
+    // The old offsets belong to another history, also if the log is switched on later.
+    atomic_store(&aof->written_offset, 0);
+    atomic_store(&aof->synced_offset, 0);
     if (state_of(aof) == AOF_OFF) return;
-    close_log(aof);
     pthread_mutex_lock(&aof->manifest_lock); // An aborted rewrite may still be finishing.
     if (is_dumped) aof_mark_outdated(aof);
     pthread_mutex_unlock(&aof->manifest_lock);
     forget_errors(aof);
-    // The old offsets belong to another history.
-    atomic_store(&aof->written_offset, 0);
-    atomic_store(&aof->synced_offset, 0);
     wait_for_base(aof);
 }
 

@@ -27,6 +27,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "server/aof/history_note.h"
 #include "server/base/buffer.h"
 #include "server/base/turn.h"
 #include "server/config/config.h"
@@ -102,6 +103,9 @@ struct aof_position {
 };
 struct aof_position aof_loaded_position(const struct aof *aof);
 
+/* After aof_load: the last note in the files. It has no offset if commands follow it. */
+struct history_note aof_loaded_history(const struct aof *aof);
+
 /* After aof_load: true when an fsync of these files failed in an earlier process. Then call
  * aof_start_waiting instead of aof_start. */
 bool aof_has_failed_sync(const struct aof *aof);
@@ -137,6 +141,9 @@ bool aof_prepare_end(struct aof *aof, bool is_forced);
  * `is_dumped` the dump file has the new data, and no later start loads the old log instead.
  * Everything is parked. */
 void aof_begin_anew(struct aof *aof, bool is_dumped);
+
+/* Appends the note after all changes so far. Everything is parked. */
+void aof_note_history(struct aof *aof, const struct history_note *note);
 
 /* Starts rewrites that are due. The node's loop calls it once a cron period. */
 void aof_tick(struct aof *aof, uint64_t monotonic_ms);

@@ -38,6 +38,7 @@ struct aof {
     _Atomic int sync;  /* enum aof_sync; the policy in force. */
     bool has_stamps;
     struct aof_position loaded;
+    struct history_note history; /* The last one that was loaded or noted. */
 
     /* The files. The folder stays open, so the log stays in place when `dir` changes. */
     /* A thread that holds this lock does not ask for an exclusive section. */
@@ -187,6 +188,11 @@ void aof_close_retired(struct aof *aof);
 bool aof_start_thread(struct aof *aof); /* False: there is none to be had, which was logged. */
 void aof_end_thread(struct aof *aof);
 bool aof_before_replies(void *aof, bool may_wait); /* See network_before_replies. */
+
+/* -- aof_history.c -- */
+
+/* A new increment has begun, and will outlive the file with the last note. Everything is parked. */
+void aof_repeat_history(struct aof *aof);
 
 /* -- aof_rewrite.c -- */
 

@@ -118,6 +118,7 @@ static enum status run_command(struct load *load, const struct aof_event *event)
     load->session.block = SESSION_NOT_BLOCKED;
     load->commands++;
     load->aof->loaded.term_id = 0;
+    load->aof->history.has_offset = false;
     struct turn *turn = dispatch_worker_turn(load->worker);
     snapshot_delay_load(load->aof->made_of.modules->snapshotter, load->is_parked ? NULL : turn);
     if (!load->is_parked && turn_should_yield(turn)) turn_yield(turn);
@@ -142,13 +143,17 @@ static void read_position(struct load *load, struct bytes text) {
         load->aof->loaded = load->annotated = position;
 }
 
+static void read_annotation(struct load *load, struct bytes text) {
+    if (!history_note_parse(text, &load->aof->history)) read_position(load, text);
+}
+
 static enum status run_events(struct load *load, struct aof_reader *reader,
                               enum aof_event_kind *out_kind) {
     struct aof_event event;
     enum status status = STATUS_OK;
     do {
         *out_kind = aof_reader_next(reader, &event);
-        if (*out_kind == AOF_EVENT_ANNOTATION) read_position(load, event.text);
+        if (*out_kind == AOF_EVENT_ANNOTATION) read_annotation(load, event.text);
         if (*out_kind == AOF_EVENT_COMMAND) status = run_command(load, &event);
     } while (*out_kind > AOF_EVENT_BROKEN && status == STATUS_OK);
     return status;

@@ -157,6 +157,7 @@ static enum status begin_pass(struct aof_rewrite *rewrite) {
     } else {
         journal_forget_log_database(aof->journal);
     }
+    aof_repeat_history(aof);
     return STATUS_OK;
 }
 

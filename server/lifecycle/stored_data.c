@@ -99,6 +99,7 @@ static bool load_log(struct command_modules *modules) {
     const struct aof_position end = aof_loaded_position(modules->aof);
     if (modules->cluster != NULL)
         cluster_note_log_position(modules->cluster, end.term_id, end.offset);
+    replication_restore_from_log(modules->replication, will_follow(modules));
     // Replication offsets begin anew, so the one in an old dump says nothing any more.
     if (!aof_is_empty(modules->aof)) snapshot_note_history(modules->snapshotter, false);
     bool needs_rewrite = is_loaded && aof_has_failed_sync(modules->aof);

@@ -243,18 +243,20 @@ static bool is_due(const struct replication *replication, enum sync_way way) {
     uint64_t now_ms = clock_monotonic_ms();
     uint64_t longest_ms = 0;
     uint32_t count = 0;
+    bool is_urgent = false;
     for (const struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next) {
         if (replica->state != REPLICA_WAITING || way_of(replication, replica) != way) continue;
         uint64_t waited_ms = now_ms - replica->waiting_since_ms;
         if (waited_ms > longest_ms) longest_ms = waited_ms;
+        is_urgent = is_urgent || replica->is_urgent;
         count++;
     }
     if (count == 0) return false;
     if (way == SYNC_WITHOUT_KEYS) return true;
     if (way == SYNC_BY_FILE) return !replication->is_saving_for_replicas;
     bool is_full = options->diskless_max_replicas > 0 && count >= options->diskless_max_replicas;
-    return is_full || longest_ms >= options->diskless_delay_s * SECOND_MS;
+    return is_full || is_urgent || longest_ms >= options->diskless_delay_s * SECOND_MS;
 }
 
 bool full_sync_is_due(struct replication *replication) {

@@ -194,6 +194,15 @@ static enum status wait_for_sentinels(struct loader *loader) {
     return is_aborted ? STATUS_CLOSED : STATUS_OK;
 }
 
+/* That takes time, in which the synchronisation may be cancelled. */
+static enum status save_own_writes(struct loader *loader) {
+    lost_found_save(loader->replication);
+    pthread_mutex_lock(&loader->lock);
+    bool is_aborted = loader->is_aborted;
+    pthread_mutex_unlock(&loader->lock);
+    return is_aborted ? STATUS_CLOSED : STATUS_OK;
+}
+
 /* Receives into the dump file and opens it for reading. */
 static enum status receive_to_file(struct loader *loader) {
     char temporary[128];
@@ -209,6 +218,7 @@ static enum status receive_to_file(struct loader *loader) {
     }
     if (status == STATUS_OK) status = examine(loader);
     if (status == STATUS_OK) status = wait_for_sentinels(loader);
+    if (status == STATUS_OK) status = save_own_writes(loader);
     if (status == STATUS_OK &&
         (!disk_sync(loader->file) ||
          !disk_rename(loader->folder, temporary, loader->folder, loader->file_name) ||
@@ -284,7 +294,7 @@ static void *run(void *arg) {
     // The old data belongs to the same history as the new data, so clients may read it meanwhile.
     uint32_t bit =
         !loader->drops_old && loader->is_same_history ? ADMISSION_ASYNC_LOADING : ADMISSION_LOADING;
-    lost_found_save(replication);
+    if (!loader->is_through_file) lost_found_save(replication);
     loader->status = loader->is_through_file ? receive_to_file(loader) : STATUS_OK;
     if (loader->status == STATUS_OK && !enter_loading(loader, bit)) loader->status = STATUS_CLOSED;
     if (loader->status == STATUS_OK) {
@@ -362,6 +372,7 @@ static void put_in_place(struct loader *loader) {
     primary_link_begin_stream(replication, database);
     aof_begin_anew(replication->made_of.modules->aof,
                    loader->is_through_file && !loader->removes_file);
+    log_history_note(replication);
 }
 
 static void on_loaded(void *arg) {

@@ -3,10 +3,8 @@
  * A primary that is cut off, or stands still, may have accepted writes that its replicas never got.
  * When one of them has taken over, this server follows it, and its data is replaced. Before that,
  * the commands after the point at which the histories part are written to a file in lost+found/,
- * which any client can load (docs/reliability.md).
- *
- * The new primary says in INFO where its history left ours. When it does not know our history, for
- * instance after a second failover, everything counts as lost that no replica has acknowledged.
+ * which any client can load (docs/reliability.md). Where the backlog does not have these commands, as
+ * after a restart, the file is a snapshot of all data.
  */
 #include <dirent.h>
 #include <errno.h>
@@ -18,71 +16,22 @@
 
 #include "server/base/disk.h"
 #include "server/base/log.h"
-#include "server/base/number.h"
 #include "server/replication/lost_writes.h"
 #include "server/replication/replication_internal.h"
 
 #define FOLDER "lost+found"
-#define SUFFIX ".aof"
+#define COMMANDS_SUFFIX ".aof"
+#define SNAPSHOT_SUFFIX ".rdb"
+#define TEMPORARY "unfinished"
 
 enum { CHUNK_BYTES = 1 << 20, NAME_MAX_BYTES = 256 };
-
-/* -- where the histories part -- */
-
-void lost_found_note_demotion(struct replication *replication) {
-    ASSERT_PARKED();
-    struct own_writes *own = &replication->own_writes;
-    atomic_store(&own->is_due, false);
-    own->may_exist = journal_has_backlog(replication->journal);
-    own->is_parting_known = false;
-    own->parting_offset = replication->confirmed_offset;
-    own->end_offset = journal_offset(replication->journal);
-    memcpy(own->id, replication->id, sizeof(own->id));
-}
-
-void lost_found_forget(struct replication *replication) {
-    replication->own_writes.may_exist = false;
-    atomic_store(&replication->own_writes.is_due, false);
-}
-
-/* The value of a line "name:value" of INFO. */
-static struct bytes find_field(struct bytes info, const char *name) {
-    size_t len = strlen(name);
-    while (info.len > 0) {
-        const uint8_t *end = memchr(info.data, '\n', info.len);
-        size_t line = end == NULL ? info.len : (size_t)(end - info.data);
-        if (line > len && memcmp(info.data, name, len) == 0 && info.data[len] == ':') {
-            size_t value = line - len - 1;
-            if (value > 0 && info.data[line - 1] == '\r') value--;
-            return bytes_of(info.data + len + 1, value);
-        }
-        info = bytes_from(info, end == NULL ? info.len : line + 1);
-    }
-    return bytes_of(NULL, 0);
-}
-
-void lost_found_read_info(struct replication *replication, struct bytes info) {
-    struct own_writes *own = &replication->own_writes;
-    uint64_t valid_to = 0; /* The offset after the last byte that both histories have. */
-    if (!bytes_equal(find_field(info, "master_replid2"), bytes_of_text(own->id)) ||
-        !number_parse_u64(find_field(info, "second_repl_offset"), &valid_to) || valid_to == 0)
-        return;
-    own->parting_offset = valid_to - 1;
-    own->is_parting_known = true;
-}
-
-void lost_found_prepare(struct replication *replication) {
-    struct own_writes *own = &replication->own_writes;
-    if (!own->may_exist) return; // Perhaps an earlier attempt has not come to saving them.
-    atomic_store(&own->is_due, own->end_offset > own->parting_offset);
-    own->may_exist = false;
-}
 
 /* -- the folder -- */
 
 static bool is_ours(const char *name) {
-    size_t len = strlen(name);
-    return len > strlen(SUFFIX) && strcmp(name + len - strlen(SUFFIX), SUFFIX) == 0;
+    const char *suffix = strrchr(name, '.');
+    return suffix != NULL &&
+           (strcmp(suffix, COMMANDS_SUFFIX) == 0 || strcmp(suffix, SNAPSHOT_SUFFIX) == 0);
 }
 
 /* Returns the size of all files, and the name of the oldest one: names begin with the time. */
@@ -106,9 +55,10 @@ static uint64_t count_files(int folder, char oldest[NAME_MAX_BYTES]) {
     return bytes;
 }
 
-/* Removes the oldest files until there is room for so many bytes. False: there never is. */
+/* Removes the oldest files until there is room for so many bytes. False with errno. */
 static bool make_room(int folder, uint64_t bytes, uint64_t limit) {
     char oldest[NAME_MAX_BYTES];
+    errno = EFBIG;
     if (bytes > limit) return false;
     while (count_files(folder, oldest) + bytes > limit) {
         if (oldest[0] == '\0' || !disk_remove(folder, oldest)) return false;
@@ -139,13 +89,11 @@ struct extraction {
     struct lost_writes writes;
     struct buffer out;
     int file;
-    uint64_t bytes;
 };
 
 static bool flush(struct extraction *extraction) {
     struct bytes out = buffer_view(&extraction->out);
     if (out.len > 0 && !disk_write(extraction->file, out, NULL)) return false;
-    extraction->bytes += out.len;
     buffer_clear(&extraction->out);
     return true;
 }
@@ -163,9 +111,9 @@ static bool extract(struct replication *replication, struct extraction *extracti
         return false;
     }
     bool is_fine = true;
-    while (is_fine && journal_reader_offset(reader) < own->end_offset) {
+    while (is_fine && journal_reader_offset(reader) < own->end.offset) {
         struct bytes bytes = journal_reader_peek(reader);
-        uint64_t left = own->end_offset - journal_reader_offset(reader);
+        uint64_t left = own->end.offset - journal_reader_offset(reader);
         if (bytes.len > left) bytes.len = (size_t)left;
         if (bytes.len == 0) break;
         errno = EBADMSG;
@@ -174,63 +122,112 @@ static bool extract(struct replication *replication, struct extraction *extracti
         journal_reader_advance(reader, bytes.len);
     }
     journal_reader_close(reader);
-    return is_fine && flush(extraction) && disk_sync(extraction->file);
+    return is_fine && flush(extraction);
 }
 
-static void name_file(const struct own_writes *own, char *out, size_t cap) {
+/* Where the files go. */
+struct folder {
+    int fd;
+    const char *name;
+    uint64_t limit_bytes;
+};
+
+static void name_file(const struct own_writes *own, uint64_t offset, const char *suffix,
+                      char out[NAME_MAX_BYTES]) {
     time_t now = time(NULL);
     struct tm utc;
     gmtime_r(&now, &utc);
-    size_t len = strftime(out, cap, "%Y%m%dT%H%M%SZ", &utc);
-    snprintf(out + len, cap - len, "-%.8s-%llu" SUFFIX, own->id,
-             (unsigned long long)own->parting_offset);
+    size_t len = strftime(out, NAME_MAX_BYTES, "%Y%m%dT%H%M%SZ", &utc);
+    snprintf(out + len, NAME_MAX_BYTES - len, "-%.8s-%llu%s", own->end.id,
+             (unsigned long long)offset, suffix);
 }
 
-static void save(struct replication *replication, int folder, const char *folder_name) {
-    static const char temporary[] = "unfinished";
-    const struct own_writes *own = &replication->own_writes;
-    struct extraction extraction = {.writes = {.database = NO_DATABASE}};
-    char name[NAME_MAX_BYTES];
-    name_file(own, name, sizeof(name));
-    extraction.file = disk_open(folder, temporary, O_WRONLY | O_CREAT | O_TRUNC);
-    bool is_saved = extraction.file >= 0 && extract(replication, &extraction);
-    uint64_t commands = extraction.writes.commands;
-    if (is_saved && commands > 0)
-        is_saved = disk_rename(folder, temporary, folder, name) && disk_sync_folder(folder);
+/* Closes the temporary file, and gives it its name if `is_wanted`. Older files make room only now,
+ * so that a failure does not cost them. False with errno. */
+static bool finish_file(const struct folder *folder, int file, bool is_wanted, const char *name) {
+    struct stat about;
+    bool is_saved = is_wanted && disk_sync(file) && fstat(file, &about) == 0 &&
+                    make_room(folder->fd, (uint64_t)about.st_size, folder->limit_bytes) &&
+                    disk_rename(folder->fd, TEMPORARY, folder->fd, name) &&
+                    disk_sync_folder(folder->fd);
     int error = errno;
-    if (extraction.file >= 0) close(extraction.file);
-    if (!is_saved || commands == 0) disk_clean_up(folder, temporary);
+    close(file);
+    if (!is_saved) disk_clean_up(folder->fd, TEMPORARY);
+    errno = error;
+    return is_saved;
+}
+
+/* False with errno, which is ENODATA if the backlog does not have them. */
+static bool save_commands(struct replication *replication, const struct folder *folder) {
+    const struct own_writes *own = &replication->own_writes;
+    errno = ENODATA;
+    if (own->parting_offset == OFFSET_UNKNOWN) return false;
+    struct extraction extraction = {.writes = {.database = NO_DATABASE}};
+    extraction.file = disk_open(folder->fd, TEMPORARY, O_WRONLY | O_CREAT | O_TRUNC);
+    if (extraction.file < 0) return false;
+    char name[NAME_MAX_BYTES];
+    name_file(own, own->parting_offset, COMMANDS_SUFFIX, name);
+    bool is_whole = extract(replication, &extraction);
+    uint64_t commands = extraction.writes.commands;
+    bool is_saved = finish_file(folder, extraction.file, is_whole && commands > 0, name);
+    int error = errno;
     lost_writes_deinit(&extraction.writes);
     buffer_deinit(&extraction.out);
-    if (!is_saved) {
-        atomic_fetch_add(&replication->stats.lost_unsaved, 1);
-        log_warning("Writes that only this server has are lost, because they could not be saved to "
-                    "%s: %s",
-                    folder_name,
-                    error == ENODATA ? "repl-backlog-size is too small for them" : strerror(error));
-    } else if (commands > 0) {
-        atomic_fetch_add(&replication->stats.lost_commands, commands);
-        atomic_fetch_add(&replication->stats.lost_files, 1);
-        log_warning("This server had %llu commands that the new primary does not have. They are in "
-                    "%s/%s, and no longer in the data.",
-                    (unsigned long long)commands, folder_name, name);
-    }
+    errno = error;
+    if (!is_saved) return is_whole && commands == 0;
+    atomic_fetch_add(&replication->stats.lost_commands, commands);
+    atomic_fetch_add(&replication->stats.lost_files, 1);
+    log_warning("This server had %llu commands that the new primary does not have. They are in "
+                "%s/%s, and no longer in the data.",
+                (unsigned long long)commands, folder->name, name);
+    return true;
+}
+
+/* False with errno. */
+static bool save_snapshot(struct replication *replication, const struct folder *folder) {
+    const struct own_writes *own = &replication->own_writes;
+    int file = disk_open(folder->fd, TEMPORARY, O_WRONLY | O_CREAT | O_TRUNC);
+    if (file < 0) return false;
+    char name[NAME_MAX_BYTES];
+    name_file(own, own->end.offset, SNAPSHOT_SUFFIX, name);
+    bool is_whole = lost_snapshot_write(replication, file, folder->limit_bytes);
+    if (!finish_file(folder, file, is_whole, name)) return false;
+    atomic_fetch_add(&replication->stats.lost_snapshots, 1);
+    atomic_fetch_add(&replication->stats.lost_files, 1);
+    log_warning("This server may have writes that the new primary does not have, and can't tell "
+                "which. All of its old data is in %s/%s.",
+                folder->name, name);
+    return true;
+}
+
+/* False with errno. */
+static bool save(struct replication *replication) {
+    const struct own_writes *own = &replication->own_writes;
+    if (own->parting_offset == OFFSET_UNKNOWN && !own->has_data) return true;
+    struct folder folder = {.limit_bytes = replication->options->lost_found_limit};
+    errno = EFBIG;
+    if (folder.limit_bytes == 0) return false;
+    folder.fd = open_folder(&folder.name);
+    if (folder.fd < 0) return false;
+    bool is_saved = save_commands(replication, &folder) ||
+                    (own->has_data && save_snapshot(replication, &folder));
+    int error = errno;
+    close(folder.fd);
+    errno = error;
+    return is_saved;
 }
 
 void lost_found_save(struct replication *replication) {
     struct own_writes *own = &replication->own_writes;
-    if (!atomic_exchange(&own->is_due, false)) return;
-    const char *name = FOLDER;
-    uint64_t limit = replication->options->lost_found_limit;
-    uint64_t bytes = own->end_offset - own->parting_offset;
-    int folder = limit == 0 ? -1 : open_folder(&name);
-    if (folder >= 0 && make_room(folder, bytes, limit)) {
-        save(replication, folder, name);
-    } else {
+    pthread_mutex_lock(&own->saving); // The loader of an earlier attempt may still be at it.
+    if (atomic_exchange(&own->is_due, false) && !save(replication)) {
+        const char *reason = errno == EFBIG     ? "lost-found-limit is too small"
+                             : errno == ENODATA ? "repl-backlog-size is too small for them"
+                                                : strerror(errno);
         atomic_fetch_add(&replication->stats.lost_unsaved, 1);
-        log_warning("Up to %llu bytes of writes that only this server has are lost: %s",
-                    (unsigned long long)bytes,
-                    folder < 0 && limit > 0 ? strerror(errno) : "lost-found-limit is too small");
+        log_warning("Writes that only this server may have are lost, because they could not be "
+                    "saved to " FOLDER ": %s",
+                    reason);
     }
-    if (folder >= 0) close(folder);
+    pthread_mutex_unlock(&own->saving);
 }

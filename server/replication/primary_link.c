@@ -233,7 +233,7 @@ static void on_informed(void *arg, const struct reply *reply) {
 static void on_info(void *arg, const struct reply *reply) {
     struct replication *replication = arg;
     if (is_stale(&replication->primary)) return;
-    if (reply->kind == REPLY_BULK) lost_found_read_info(replication, reply->text);
+    if (reply->kind == REPLY_BULK) own_writes_read_info(replication, reply->text);
     on_informed(replication, reply);
 }
 
@@ -268,7 +268,7 @@ static void introduce(struct replication *replication) {
     if (replication->node_id[0] != '\0')
         inform(replication, (const char *const[]){"REPLCONF", "set-cluster-node-id",
                                                   replication->node_id, NULL});
-    if (replication->own_writes.may_exist)
+    if (replication->own_writes.may_exist && replication->own_writes.has_known_id)
         resp_client_send_words(replication->primary.greeter,
                                (const char *const[]){"INFO", "replication", NULL}, on_info,
                                replication);
@@ -306,9 +306,11 @@ static void ask_for_stream(struct replication *replication) {
     if (primary->is_failover) words[3] = "FAILOVER";
     primary->asked_partial = replication->has_history;
     if (replication->has_history) {
-        words[1] = replication->id;
-        snprintf(offset, sizeof(offset), "%llu",
-                 (unsigned long long)journal_offset(replication->journal) + 1);
+        const struct log_history *log = &replication->log_history;
+        uint64_t reached =
+            log->can_continue ? log->loaded.offset : journal_offset(replication->journal);
+        words[1] = log->can_continue ? log->loaded.id : replication->id;
+        snprintf(offset, sizeof(offset), "%llu", (unsigned long long)reached + 1);
         log_notice("Trying a partial resynchronization (request %s:%s).", words[1], offset);
     } else {
         log_notice("Partial resynchronization not possible (no cached master)");
@@ -341,19 +343,31 @@ static void begin_full(struct replication *replication, struct bytes words) {
     primary->id[REPLICATION_ID_LEN] = '\0';
     primary->offset = offset;
     end_greeting(replication);
-    lost_found_prepare(replication);
+    own_writes_find(replication);
     receive_begin(replication);
     failover_answered(replication, true);
 }
 
+/* The primary continues from the end of the append-only file. Everything is parked. */
+static void adopt_loaded_history(struct replication *replication) {
+    const struct history_note *loaded = &replication->log_history.loaded;
+    // First, so that the bus does not take the new offset for one of the old stream.
+    atomic_fetch_add(&replication->primary.stream_number, 1);
+    memcpy(replication->id, loaded->id, sizeof(replication->id));
+    journal_set_offset(replication->journal, loaded->offset);
+    journal_set_database(replication->journal, loaded->database);
+    replication->stream_database = loaded->database;
+}
+
 static void begin_partial(struct replication *replication, struct bytes words) {
     log_notice("Successful partial resynchronization with master.");
-    lost_found_forget(replication);
     while (words.len > 0 && words.data[0] == ' ')
         words = bytes_from(words, 1);
     end_greeting(replication);
     replication_begin_exclusive(replication);
     if (!is_stale(&replication->primary)) {
+        own_writes_forget(replication);
+        if (replication->log_history.can_continue) adopt_loaded_history(replication);
         if (words.len == REPLICATION_ID_LEN &&
             memcmp(words.data, replication->id, REPLICATION_ID_LEN) != 0) {
             char fresh[REPLICATION_ID_LEN + 1];
@@ -364,6 +378,7 @@ static void begin_partial(struct replication *replication, struct bytes words) {
         }
         journal_open_backlog(replication->journal);
         primary_link_begin_stream(replication, replication->stream_database);
+        log_history_note(replication);
         log_notice("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.");
     }
     replication_end_exclusive(replication);
@@ -381,6 +396,7 @@ static void ask_with_sync(struct replication *replication, const struct reply *r
     primary->offset = 0;
     end_greeting(replication);
     link_send(primary->link, BYTES_LITERAL("SYNC\r\n"));
+    own_writes_find(replication);
     receive_begin(replication);
 }
 
@@ -484,6 +500,7 @@ void primary_link_begin_stream(struct replication *replication, int database) {
     primary->errors.linked_ms = clock_monotonic_ms();
     atomic_store(&primary->heard_ms, heard_ms);
     replication->has_history = true;
+    log_history_forget_loaded(replication);
     atomic_fetch_add(&primary->stream_number, 1);
     atomic_store(&primary->was_up, true);
     primary_link_set_state(replication, LINK_CONNECTED);

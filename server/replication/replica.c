@@ -300,12 +300,24 @@ void replica_serve_partial(struct replica *replica, struct journal_reader *reade
     waiters_check(replication);
 }
 
+/* Whether writes are refused for lack of replicas. A primary that has started empty does not hurry:
+ * sentinels need repl-diskless-sync-delay to save the data of its replicas. */
+static bool is_short_of_replicas(struct replication *replication) {
+    const struct replication_options *options = replication->options;
+    uint64_t wanted = options->min_replicas_max_lag_s > 0 ? options->min_replicas : 0;
+    if (options->acks_wanted > wanted) wanted = options->acks_wanted;
+    if (atomic_load(&replication->is_replica) || replicas_count_good(replication) >= wanted)
+        return false;
+    return replication->has_confirmed || replication_has_data(replication);
+}
+
 void replica_ask_full(struct replica *replica) {
     ASSERT_PARKED();
     struct replication *replication = replica->replication;
     replica_release(replica);
     replica->session->kind = SESSION_REPLICA;
     replica->has_acked = false;
+    replica->is_urgent = !replica->is_rdb_only && is_short_of_replicas(replication);
     replica->waiting_since_ms = replica->ack_ms = clock_monotonic_ms();
     atomic_fetch_add(&replication->stats.sync_full, 1);
     replication->last_replica_ms = replica->waiting_since_ms;
@@ -316,6 +328,7 @@ void replica_ask_full(struct replica *replica) {
         journal_open_backlog(replication->journal);
         log_notice("Replication backlog created, my new replication IDs are '%s' and '%s'",
                    replication->id, replication->second_id);
+        log_history_note(replication);
     }
     set_state(replica, REPLICA_WAITING);
     full_sync_begin_if_due(replication);
@@ -333,7 +346,7 @@ void replica_acknowledge(struct replica *replica, uint64_t offset, int64_t durab
     replica->ack_ms = clock_monotonic_ms();
     if (is_first || offset > replica->ack_offset) replica->ack_offset = offset;
     replica->durable_offset = durable_offset;
-    replica->has_acked = true;
+    replica->has_acked = replication->has_confirmed = true;
     if (replica->ack_offset > replication->confirmed_offset)
         replication->confirmed_offset = replica->ack_offset;
     pthread_mutex_unlock(&replication->lock);

@@ -12,6 +12,7 @@
 #include "server/dispatch/blocking.h"
 #include "server/dispatch/module.h"
 #include "server/replication/replication_internal.h"
+#include "server/script/libraries.h"
 #include "server/waiting/session_host.h"
 
 /* -- history -- */
@@ -27,6 +28,8 @@ void replication_new_history(struct replication *replication) {
     rng_hex(&replication->rng, replication->id, REPLICATION_ID_LEN);
     replication->id[REPLICATION_ID_LEN] = '\0';
     no_second_history(replication);
+    replication->confirmed_offset = 0;
+    replication->has_confirmed = false;
 }
 
 void replication_name_node(struct replication *replication, struct bytes node_id) {
@@ -38,6 +41,7 @@ void replication_drop_history(struct replication *replication) {
     ASSERT_PARKED();
     replication_new_history(replication);
     replication->has_history = false;
+    log_history_forget_loaded(replication);
     atomic_store(&replication->data_are_incomplete, atomic_load(&replication->is_replica));
 }
 
@@ -58,6 +62,7 @@ void replication_branch_history(struct replication *replication, const char *fre
 void replication_restore(struct replication *replication, const struct snapshot_replication *from,
                          bool will_follow) {
     if (!from->is_known || strlen(from->id) != REPLICATION_ID_LEN) return;
+    replication->has_restored = true;
     journal_set_offset(replication->journal, from->offset);
     if (will_follow) {
         memcpy(replication->id, from->id, sizeof(replication->id));
@@ -67,6 +72,12 @@ void replication_restore(struct replication *replication, const struct snapshot_
     memcpy(replication->second_id, from->id, sizeof(replication->second_id));
     replication->second_offset = (int64_t)from->offset + 1;
     journal_open_backlog(replication->journal);
+}
+
+bool replication_has_data(const struct replication *replication) {
+    ASSERT_PARKED();
+    return !databases_are_empty(replication->made_of.databases) ||
+           libraries_count(scripts_libraries(replication->made_of.modules->scripts)) > 0;
 }
 
 uint64_t replication_own_count(const struct replication *replication) {
@@ -191,7 +202,7 @@ void replication_follow(struct replication *replication, const char *ip, uint16_
         primary_link_finish_batch(replication);
     } else {
         replication->stream_database = journal_database(replication->journal);
-        lost_found_note_demotion(replication);
+        own_writes_note_demotion(replication);
         log_notice("Before turning into a replica, using my own master parameters to synthesize a "
                    "cached master: I may be able to synchronize with the new master with just a "
                    "partial transfer.");
@@ -211,10 +222,15 @@ void replication_promote(struct replication *replication) {
     primary_link_finish_batch(replication);
     replication->target = (struct replication_target){.host = ""};
     replication->has_history = true;
-    replication->confirmed_offset = journal_offset(replication->journal);
-    lost_found_forget(replication);
-    // A replica that has restarted from a dump, and never connected, has no backlog yet.
-    if (journal_offset(replication->journal) > 0) journal_open_backlog(replication->journal);
+    if (!own_writes_are_unsaved(replication)) { // The data came from another server.
+        replication->confirmed_offset = journal_offset(replication->journal);
+        replication->has_confirmed = true;
+    }
+    own_writes_forget(replication);
+    replication->log_history.can_continue = false;
+    // A replica that has restarted from its files, and never connected, has no backlog yet.
+    if (journal_offset(replication->journal) > 0 || replication_has_data(replication))
+        journal_open_backlog(replication->journal);
     replication_branch_history(replication, NULL);
     journal_forget_database(replication->journal);
     replicas_drop_all(replication, "this node was promoted and has a new replication id");
@@ -226,6 +242,7 @@ void replication_promote(struct replication *replication) {
     // deleted.
     if (atomic_exchange(&replication->data_are_incomplete, false))
         aof_begin_anew(replication->made_of.modules->aof, false);
+    log_history_note(replication);
 }
 
 void replication_prove_primary(struct replication *replication, uint64_t mono_ms, bool is_gone) {
@@ -357,6 +374,7 @@ static void on_second(void *arg) {
     }
     replicas_tick(replication);
     waiters_tick(replication);
+    log_history_tick(replication);
     free_idle_backlog(replication, now_ms);
     replication_update_admission(replication);
 }
@@ -389,6 +407,7 @@ struct replication *replication_create(const struct replication_create_options *
     replication->stream_database = NO_DATABASE;
     replication->has_history = true;
     pthread_mutex_init(&replication->lock, NULL);
+    pthread_mutex_init(&replication->own_writes.saving, NULL);
     rng_seed_from_os(&replication->rng);
     replication_new_history(replication);
     primary_link_init(replication);
@@ -421,6 +440,7 @@ void replication_destroy(struct replication *replication) {
         waiter_drop(waiter);
     }
     ASSERT(replication->replicas == NULL); // The network has closed all clients.
+    pthread_mutex_destroy(&replication->own_writes.saving);
     pthread_mutex_destroy(&replication->lock);
     mem_free(replication);
 }

@@ -113,6 +113,12 @@ void replication_destroy(struct replication *replication);
 void replication_restore(struct replication *replication, const struct snapshot_replication *from,
                          bool will_follow);
 
+/* The same after a start from the append-only file. */
+void replication_restore_from_log(struct replication *replication, bool will_follow);
+
+/* No worker runs any more: notes in the append-only file where it ends. */
+void replication_stop(struct replication *replication);
+
 /* Starts the timers and follows the configured primary. Before the workers run. */
 void replication_start(struct replication *replication);
 

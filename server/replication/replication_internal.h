@@ -4,6 +4,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "server/aof/history_note.h"
 #include "server/base/rng.h"
 #include "server/journal/journal.h"
 #include "server/net/resp_client.h"
@@ -54,6 +55,7 @@ struct replica {
     bool has_failed;
     enum rdb_dialect dialect; /* In which it reads deadlines of fields; COMMON: in none. */
     bool holds_stream;        /* The stream starts with the acknowledgement of the snapshot. */
+    bool is_urgent; /* Writes are refused until it is in sync: its snapshot is not delayed. */
     uint64_t waiting_since_ms;
     uint64_t ack_ms; /* Monotonic: last sign of life. */
     /* It has acknowledged an offset since it synchronised. Until then the next two offsets are not
@@ -213,21 +215,44 @@ struct failover {
     uint64_t deadline_ms; /* 0: none. */
 };
 
-/* What a demoted primary may have alone (lost_found.c). Worker 0, or everything is parked; the
+/* A history up to an offset. */
+struct history_end {
+    char id[REPLICATION_ID_LEN + 1]; /* "": none. */
+    uint64_t offset;
+};
+
+#define OFFSET_UNKNOWN UINT64_MAX
+
+/* What a demoted primary may have alone (own_writes.c). Worker 0, or everything is parked; the
  * thread that loads a snapshot reads it while is_due was set. */
 struct own_writes {
-    bool may_exist;        /* This server was a primary, and has not synchronised since. */
-    bool is_parting_known; /* The new primary has said it. */
-    _Atomic bool is_due;   /* There are some, to be saved before the data is replaced. */
-    char id[REPLICATION_ID_LEN + 1]; /* The history that this server has written, */
-    uint64_t parting_offset;         /* the end of what others have of it, */
-    uint64_t end_offset;             /* and its own end. */
+    bool may_exist;            /* This server was a primary, and has not synchronised since. */
+    _Atomic bool is_due;       /* There are some, to be saved before the data is replaced. */
+    pthread_mutex_t saving;    /* Held while they are saved. */
+    struct history_end end;    /* Of the history that this server has written. */
+    struct history_end origin; /* Where that has branched off. */
+    bool has_data;
+    bool has_known_id; /* Another server may know one of its ids, so INFO is worth asking for. */
+    bool is_as_loaded; /* Nothing was written since the append-only file was loaded. */
+    struct history_end theirs; /* Where the new primary's history has branched off. */
+    uint64_t parting_offset;   /* The end of what others have of `end`, or OFFSET_UNKNOWN. */
+};
+
+/* The history of the append-only file (log_history.c). Worker 0, or everything is parked. */
+struct log_history {
+    struct history_note loaded; /* What the file said at the start; void after a synchronisation. */
+    uint64_t loaded_changes;    /* The dispatcher's count of changes at that time. */
+    bool is_copy;               /* This server starts as a replica, from the files of a replica. */
+    bool can_continue;          /* PSYNC may ask for the stream after `loaded`. */
+    uint64_t seen_position;     /* Log positions: at the last tick, and at the last note. */
+    uint64_t noted_position;
 };
 
 struct replication_stats {
-    _Atomic uint64_t lost_files;    /* In lost+found/. */
-    _Atomic uint64_t lost_commands; /* In these files. */
-    _Atomic uint64_t lost_unsaved;  /* How often they could not be saved. */
+    _Atomic uint64_t lost_files;     /* In lost+found/. */
+    _Atomic uint64_t lost_commands;  /* In these files. */
+    _Atomic uint64_t lost_snapshots; /* Files that have the whole data set. */
+    _Atomic uint64_t lost_unsaved;   /* How often they could not be saved. */
 
     _Atomic uint64_t sync_full;
     _Atomic uint64_t sync_partial_ok;
@@ -253,7 +278,8 @@ struct replication {
     struct dispatch_worker *worker; /* Worker 0's. */
     struct loop_timer *timer;
     struct loop_timer *tick_timer;
-    _Atomic bool is_quiet; /* `tick_timer` is off, so an idle worker sleeps for a second. */
+    _Atomic bool is_quiet;   /* `tick_timer` is off, so an idle worker sleeps for a second. */
+    _Atomic bool is_stopped; /* The process is ending. */
     struct rng rng;
 
     /* The history; changed while everything is parked. */
@@ -262,11 +288,14 @@ struct replication {
     char second_id[REPLICATION_ID_LEN + 1];
     int64_t second_offset;
     bool has_history;    /* There is something to continue from. */
+    bool has_restored;   /* A dump has given it one at the start. */
     int stream_database; /* Selected in a stream that was cut; -1 none. */
     _Atomic bool refuses_replicas;
-    uint64_t
-        confirmed_offset; /* The highest one that a replica has acknowledged; under the lock. */
+    /* The highest offset of this history that another server is known to have; under the lock. */
+    uint64_t confirmed_offset;
+    bool has_confirmed;
     struct own_writes own_writes;
+    struct log_history log_history;
     /* True from the loss of the old data until the new data is complete. */
     _Atomic bool data_are_incomplete;
 
@@ -309,6 +338,8 @@ void replication_new_history(struct replication *replication);
 uint64_t replication_own_count(const struct replication *replication);
 /* The old id becomes the second one, valid up to here. Everything parked. */
 void replication_branch_history(struct replication *replication, const char *fresh_id);
+/* Whether there is a key or a function. Everything is parked. */
+bool replication_has_data(const struct replication *replication);
 void replication_set_role(struct replication *replication, bool is_replica);
 /* Sets the bits of admission that follow from role, link and options. */
 void replication_update_admission(struct replication *replication);
@@ -394,19 +425,36 @@ void primary_link_apply_rest(struct replication *replication);
 /* The stream begins at `offset` with this database selected. Worker 0. Everything parked. */
 void primary_link_begin_stream(struct replication *replication, int database);
 
-/* -- lost_found.c -- */
+/* -- log_history.c -- */
+
+/* Notes the present role, id and offset in the append-only file. Everything is parked. */
+void log_history_note(struct replication *replication);
+/* The loaded file no longer describes the data. Everything is parked. */
+void log_history_forget_loaded(struct replication *replication);
+bool log_history_is_as_loaded(const struct replication *replication); /* Everything is parked. */
+void log_history_tick(struct replication *replication);               /* Once a second, worker 0. */
+
+/* -- own_writes.c: whether a demoted primary has writes that no other server has -- */
 
 /* This primary is about to follow another one. Everything is parked. */
-void lost_found_note_demotion(struct replication *replication);
-/* It has synchronised, or is a primary again: there is nothing to save. */
-void lost_found_forget(struct replication *replication);
+void own_writes_note_demotion(struct replication *replication);
+/* It has continued the other one's history, or is a primary again: there is nothing to save. */
+void own_writes_forget(struct replication *replication);
+/* True from the demotion until they are saved, or known not to exist. */
+bool own_writes_are_unsaved(const struct replication *replication);
 /* Takes INFO's answer of the new primary. Worker 0. */
-void lost_found_read_info(struct replication *replication, struct bytes info);
-/* A full synchronisation begins. Worker 0. */
-void lost_found_prepare(struct replication *replication);
-/* Saves what is due, before this server's data is replaced. On the thread that loads the snapshot;
- * may wait for the disk. */
+void own_writes_read_info(struct replication *replication, struct bytes info);
+/* A full synchronisation begins, with primary.id and primary.offset. Worker 0. */
+void own_writes_find(struct replication *replication);
+
+/* -- lost_found.c, lost_snapshot.c -- */
+
+/* Saves what is due, before this server's data or its dump is replaced. On the thread that loads
+ * the snapshot; may wait for the disk. */
 void lost_found_save(struct replication *replication);
+/* Writes the served data to `file` as an RDB, and waits for the end. False with errno, which is
+ * EFBIG above `max_bytes`. Nothing is locked. */
+bool lost_snapshot_write(struct replication *replication, int file, uint64_t max_bytes);
 
 /* -- stream_errors.c -- */
 

@@ -318,6 +318,7 @@ struct traffic_sample {
     uint64_t refused_replies;
     uint64_t lost_files;
     uint64_t lost_commands;
+    uint64_t lost_snapshots;
     uint64_t lost_unsaved;
 };
 
@@ -334,6 +335,7 @@ static void read_traffic(void *state, struct metric_samples *out) {
         .own_deadlines = replication_own_count(replication),
         .lost_files = atomic_load(&stats->lost_files),
         .lost_commands = atomic_load(&stats->lost_commands),
+        .lost_snapshots = atomic_load(&stats->lost_snapshots),
         .lost_unsaved = atomic_load(&stats->lost_unsaved),
         .refused_replies =
             atomic_load(&dispatcher_acks(replication->made_of.modules->dispatcher)->refused_count),
@@ -380,6 +382,11 @@ static const struct metric traffic_rows[] = {
      .value = OF(lost_commands),
      .type = METRIC_COUNTER,
      .help = "Commands in these files: writes that only this server had."},
+    {.name = "lost_found_snapshots",
+     .value = OF(lost_snapshots),
+     .type = METRIC_COUNTER,
+     .help =
+         "Those of these files that have all the old data, because the commands were not known."},
     {.name = "lost_found_failures",
      .value = OF(lost_unsaved),
      .type = METRIC_COUNTER,

@@ -29,6 +29,10 @@ static bool start(struct command_modules *modules, struct start_error *error) {
     return true;
 }
 
+static void stop(struct command_modules *modules) {
+    replication_stop(modules->replication);
+}
+
 static void destroy(struct command_modules *modules) {
     replication_destroy(modules->replication);
 }
@@ -74,6 +78,7 @@ const struct module replication_module = {
     .tasks = tasks,
     .create = create,
     .start = start,
+    .stop = stop,
     .destroy = destroy,
     .reset_statistics = reset_statistics,
     .unready = unready,

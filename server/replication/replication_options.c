@@ -124,8 +124,10 @@ const struct option replication_option_rows[] = {
         .field = OPTION_SECONDS(struct replication_options, diskless_delay_s),
         .range = {.initial = 5, .min = 0, .max = INT32_MAX},
         .live = true,
-        .doc = "Seconds to wait for more replicas before a snapshot starts, because all of them "
-               "can share it.",
+        .doc =
+            "Seconds to wait for more replicas before a snapshot starts, because all of them "
+            "can share it. There is no wait while writes are refused for lack of replicas "
+            "(min-replicas-to-ack, min-replicas-to-write), unless the primary has started empty.",
     },
     {
         .name = "repl-diskless-sync-max-replicas",
@@ -280,7 +282,8 @@ const struct option replication_option_rows[] = {
         .live = true,
         .doc = "How much the files in lost+found/ may take, a folder in dir. When this server was "
                "a primary and has to follow another one, the writes that only it has are saved "
-               "there; the oldest files make room for new ones. 0: such writes are not saved.",
+               "there, or a snapshot of its data if it can't name them; the oldest files make room "
+               "for new ones. 0: such writes are not saved.",
     },
 };
 const uint32_t replication_option_count = ARRAY_COUNT(replication_option_rows);

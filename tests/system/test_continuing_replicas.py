@@ -1,5 +1,9 @@
 """A promotion or a restart costs no full synchronisation where the history can be continued."""
+import glob
+import os
 import time
+
+import pytest
 
 from harness import wait_for
 
@@ -63,3 +67,78 @@ def test_a_dump_that_is_saved_without_a_link_keeps_the_selected_database(lab):
     with replica.connect() as reader:
         reader.call('SELECT', 3)
         assert reader.call('GET', 'key') == b'2'
+
+
+FILES = {'log': {'appendonly': 'yes'}, 'dump': {'save': '3600 1'}}
+
+
+@pytest.mark.parametrize('files', FILES)
+def test_a_replica_continues_after_a_clean_restart(lab, files):
+    primary = lab.node({**QUIET, 'min-replicas-to-ack': 1})
+    replica = replica_of(lab, primary, FILES[files])
+    with primary.connect() as writer:
+        writer.call('SELECT', 3)
+        for count in range(1, 4):
+            assert wait_for(lambda: writer.call('INCR', 'key'), 'the write is confirmed') == count
+            replica.stop()
+            wait_linked(replica.start())
+    assert syncs(primary) == (1, 3)
+    with replica.connect() as reader:
+        reader.call('SELECT', 3)
+        assert reader.call('GET', 'key') == b'3'
+
+
+@pytest.mark.parametrize('files', FILES)
+def test_a_replica_of_a_cluster_continues_after_a_clean_restart(lab, files):
+    cluster = lab.cluster(options={'min-replicas-to-ack': 1, **FILES[files]})
+    cluster.wait_ok()
+    cluster.wait_links()
+    primary = cluster.owner_of(0)
+    replica = cluster.replica_of(primary)
+    full, partial = syncs(primary)
+    assert wait_for(lambda: primary.call('INCR', '{3560}'), 'the write is confirmed') == 1
+    replica.stop()
+    wait_linked(replica.start())
+    assert wait_for(lambda: primary.call('INCR', '{3560}'), 'the write is confirmed') == 2
+    assert syncs(primary) == (full, partial + 1)
+    primary.kill()
+    assert wait_for(lambda: replica.call('GET', '{3560}'), 'the replica takes over') == b'2'
+
+
+def test_a_replica_that_continues_from_its_log_leaves_expiry_to_the_primary(lab):
+    primary = lab.node(QUIET)
+    replica = replica_of(lab, primary, FILES['log'])
+    primary.call('SET', 'key', 1, 'PX', 60_000)
+    with primary.connect() as writer:
+        writer.call('PEXPIRE', 'key', 3000)
+        ends = time.monotonic() + 3
+        assert writer.call('WAIT', 1, 0) == 1
+        replica.stop()
+        kept = writer.call('PERSIST', 'key')
+    wait_for(lambda: time.monotonic() > ends, 'the time in the file has passed')
+    wait_linked(replica.start())
+    primary.wait_replicated(replica)
+    assert syncs(primary) == (1, 1) and replica.call('EXISTS', 'key') == kept
+
+
+def test_a_log_with_commands_after_its_note_is_not_continued(lab):
+    primary = lab.node(QUIET)
+    replica = replica_of(lab, primary, FILES['log'])
+    primary.call('SET', 'key', 1)
+    primary.wait_replicated(replica)
+    replica.stop()
+    [increment] = glob.glob(os.path.join(replica.folder, 'appendonlydir', '*.incr.aof'))
+    with open(increment, 'ab') as file:
+        file.write(b'*2\r\n$4\r\nINCR\r\n$3\r\nkey\r\n')
+    wait_linked(replica.start())
+    assert syncs(primary) == (2, 0) and replica.call('GET', 'key') == b'1'
+
+
+@pytest.mark.parametrize('option', ['min-replicas-to-ack', 'min-replicas-to-write'])
+def test_a_snapshot_that_writes_wait_for_is_not_delayed(lab, option):
+    primary = lab.node({**QUIET, option: 1})
+    replica = replica_of(lab, primary, {})
+    assert wait_for(lambda: primary.call('INCR', 'key'), 'the write is accepted') == 1
+    primary.call('CONFIG', 'SET', 'repl-diskless-sync-delay', 600)
+    wait_linked(replica.restart())
+    assert wait_for(lambda: primary.call('INCR', 'key'), 'the write is accepted') == 2

@@ -1,5 +1,6 @@
 """In a cluster with min-replicas-to-ack, confirmed writes outlive restarts from old dumps and changes of roles (adr/0063)."""
 import contextlib
+import glob
 import os
 import pathlib
 import shutil
@@ -155,6 +156,9 @@ def test_a_replica_is_waited_for_while_it_loads_a_snapshot_with_confirmed_writes
     for number in range(15):
         primary.call('SET', '{%s}%d' % (KEY, number), 'v')
     assert ahead.stop() == 0
+    for path in glob.glob(os.path.join(ahead.folder, 'appendonlydir', '*.incr.aof')):
+        with open(path, 'ab') as file:  # A note without an offset: the replica needs a snapshot.
+            file.write(b'#HISTORY:replica:%s\r\n' % (b'0' * 40))
     ahead.options.update(masterauth='wrong', masteruser='nobody')
     ahead.write_conf()
     ahead.start()

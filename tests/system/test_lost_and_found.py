@@ -1,5 +1,6 @@
 """What only a demoted primary had goes to lost+found/, and can be loaded from there."""
 import os
+import shutil
 import subprocess
 import threading
 
@@ -62,6 +63,126 @@ def test_nothing_is_saved_where_nothing_is_lost_or_nothing_may_be_kept(lab):
              'all is acknowledged')
     replica.follow(third)  # An operator's order: the data goes, and others have it.
     assert files_of(replica) == [] and replica.info('stats')['lost_found_failures'] == '0'
+
+
+def saved_value(lab, node, key):
+    """The value in the one snapshot of the node's lost+found/."""
+    [path] = files_of(node)
+    stats = node.info('stats')
+    assert (stats['lost_found_files'], stats['lost_found_snapshots'], stats['lost_found_failures']) == ('1', '1', '0')
+    assert os.path.basename(path) in node.log_text()
+    reader = lab.node(start=False)
+    shutil.copy(path, os.path.join(reader.folder, 'dump.rdb'))
+    return reader.start().call('GET', key)
+
+
+def start_pair(lab, options):
+    primary, replica = (lab.node({**OPTIONS, 'repl-ping-replica-period': 600, **options}) for _ in range(2))
+    replica.follow(primary)
+    primary.call('SET', 'shared', 1)
+    primary.wait_replicated(replica)
+    return primary, replica
+
+
+def rejoin(old, new, way):
+    if way == 'command':
+        old.start().follow(new)
+        return
+    old.options['replicaof'] = '127.0.0.1 %d' % new.port
+    old.write_conf()
+    old.start()
+    wait_for(lambda: old.info('replication')['master_link_status'] == 'up', 'the old primary follows')
+
+
+FILES = {'log': {'appendonly': 'yes'}, 'rewritten log': {'appendonly': 'yes'}, 'dump': {'save': '3600 1'}}
+
+
+@pytest.mark.parametrize('way', ['command', 'configuration'])
+@pytest.mark.parametrize('files', FILES)
+def test_what_only_the_disk_of_a_killed_primary_had_is_saved(lab, files, way):
+    primary, replica = start_pair(lab, FILES[files])
+    replica.call('REPLICAOF', 'NO', 'ONE')
+    primary.call('SET', 'lost', 'only here')
+    if files == 'dump':
+        primary.call('SAVE')
+    if files == 'rewritten log':
+        primary.call('BGREWRITEAOF')
+        wait_for(lambda: primary.info('persistence')['aof_rewrite_in_progress'] == '0', 'the log is rewritten')
+    primary.kill()
+    rejoin(primary, replica, way)
+    assert primary.call('GET', 'lost') is None
+    assert saved_value(lab, primary, 'lost') == b'only here'
+
+
+def ends_with_a_position(node):
+    folder = os.path.join(node.folder, 'appendonlydir')
+    [name] = [name for name in os.listdir(folder) if name.endswith('.incr.aof')]
+    with open(os.path.join(folder, name), 'rb') as file:
+        return file.read().splitlines()[-1].startswith(b'#HISTORY:primary:')
+
+
+@pytest.mark.parametrize('way', ['command', 'configuration'])
+@pytest.mark.parametrize('files, end', [('log', 'stop'), ('log', 'kill'), ('dump', 'stop')])
+def test_nothing_is_saved_when_the_successor_has_all_that_the_disk_had(lab, files, end, way):
+    primary, replica = start_pair(lab, FILES[files])
+    if end == 'kill':
+        wait_for(lambda: ends_with_a_position(primary), 'the idle primary has noted its offset')
+    getattr(primary, end)()
+    replica.call('REPLICAOF', 'NO', 'ONE')
+    replica.call('SET', 'later', 1)
+    rejoin(primary, replica, way)
+    assert files_of(primary) == [] and primary.info('stats')['lost_found_failures'] == '0'
+
+
+def test_a_replica_that_was_killed_saves_nothing(lab):
+    primary, replica = start_pair(lab, FILES['log'])
+    wait_for(lambda: replica.info('persistence')['aof_rewrite_in_progress'] == '0', 'its log has a base')
+    primary.call('SET', 'last', 1)
+    primary.wait_replicated(replica)
+    replica.kill()
+    primary.restart()
+    rejoin(replica, primary, 'configuration')
+    assert files_of(replica) == []
+
+
+def test_writes_after_the_restart_are_saved(lab):
+    primary, replica = start_pair(lab, FILES['log'])
+    primary.stop()
+    replica.call('REPLICAOF', 'NO', 'ONE')
+    primary.start().call('SET', 'lost', 'only here')
+    primary.follow(replica)
+    assert saved_value(lab, primary, 'lost') == b'only here'
+
+
+@pytest.mark.parametrize('limit', ['1gb', '10kb'])
+def test_a_backlog_that_is_too_short_gives_a_snapshot_within_the_limit(lab, limit):
+    primary, replica = start_pair(lab, {'repl-backlog-size': '16kb', 'lost-found-limit': limit, 'repl-diskless-load': 'swapdb'})
+    replica.call('REPLICAOF', 'NO', 'ONE')
+    wait_for(lambda: primary.info('replication')['connected_slaves'] == '0', 'no replica holds the backlog')
+    primary.call('SET', 'lost', 'only here')
+    primary.fill(4000, 'x' * 1000)
+    primary.follow(replica)
+    if limit == '1gb':
+        assert saved_value(lab, primary, 'lost') == b'only here'
+    else:
+        assert files_of(primary) == [] and primary.info('stats')['lost_found_failures'] == '1'
+        assert 'lost-found-limit is too small' in primary.log_text()
+
+
+def test_a_primary_of_a_cluster_that_was_replaced_while_it_was_down_saves_its_data(lab):
+    cluster = lab.cluster(options={'appendonly': 'yes', 'cluster-node-timeout': 1000})
+    cluster.wait_ok()
+    cluster.wait_links()
+    primary = cluster.owner_of(0)
+    replica = cluster.replica_of(primary)
+    replica.call('CONFIG', 'SET', 'masterauth', 'wrong', 'masteruser', 'nobody')  # So it can't connect again.
+    primary.call('CLIENT', 'KILL', 'TYPE', 'replica')
+    primary.call('SET', '{3560}', 'only here')
+    primary.kill()
+    wait_for(lambda: replica.role() == 'master', 'the replica takes over')
+    primary.start()
+    wait_for(lambda: primary.info('replication').get('master_link_status') == 'up', 'the old primary follows')
+    assert saved_value(lab, primary, '{3560}') == b'only here'
 
 
 class Appender(threading.Thread):

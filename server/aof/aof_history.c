@@ -1,0 +1,38 @@
+/* Writes the annotations that place the log in a replication history (history_note.h). */
+#include "server/aof/aof_internal.h"
+#include "server/base/check.h"
+#include "server/base/disk.h"
+
+/* A note that can't be written costs a full synchronisation at most, so that is no error. */
+static void append_note(struct aof *aof, const struct history_note *note) {
+    // A note must follow all commands that it describes, and none that may be missing.
+    if (atomic_load(&aof->has_sync_error) || !aof_write_out(aof)) return;
+    struct buffer text = {0};
+    size_t done = 0;
+    history_note_write(note, &text);
+    pthread_mutex_lock(&aof->file_lock);
+    if (aof->file >= 0 && !disk_write(aof->file, buffer_view(&text), &done) &&
+        disk_truncate(aof->file, aof->file_bytes))
+        done = 0;
+    aof->file_bytes += done;
+    atomic_fetch_add(&aof->current_bytes, done);
+    pthread_mutex_unlock(&aof->file_lock);
+    buffer_deinit(&text);
+}
+
+void aof_note_history(struct aof *aof, const struct history_note *note) {
+    ASSERT_PARKED();
+    aof->history = *note;
+    if (aof_is_on(aof)) append_note(aof, note);
+}
+
+/* Without the offset: a power cut may take the end of the increment before, and leave this note. */
+void aof_repeat_history(struct aof *aof) {
+    ASSERT_PARKED();
+    aof->history.has_offset = false;
+    if (aof->history.has_own_writes) append_note(aof, &aof->history);
+}
+
+struct history_note aof_loaded_history(const struct aof *aof) {
+    return aof->history;
+}

@@ -1,0 +1,85 @@
+/* The replication history of the append-only file (docs/adr/0069).
+ *
+ * The file gets a note when the role or the id changes, when writes have paused for a second, and at
+ * the end of the process. A replica that starts from a file which ends with a note continues from
+ * there. A former primary learns from the note whether its successor has all that the file has.
+ *
+ * The offset of a loaded note becomes this server's only when the primary has accepted it. Until then
+ * elections rank the server by the rules for files without an offset.
+ */
+#include <string.h>
+
+#include "server/aof/aof.h"
+#include "server/base/check.h"
+#include "server/replication/replication_internal.h"
+
+static struct aof *log_of(const struct replication *replication) {
+    return replication->made_of.modules->aof;
+}
+
+static uint64_t count_changes(const struct replication *replication) {
+    struct dispatch_stats stats;
+    dispatcher_stats(replication->made_of.modules->dispatcher, &stats);
+    return stats.changes;
+}
+
+void replication_restore_from_log(struct replication *replication, bool will_follow) {
+    ASSERT_PARKED();
+    struct history_note note = aof_loaded_history(log_of(replication));
+    replication->log_history = (struct log_history){
+        .loaded = note,
+        .loaded_changes = count_changes(replication),
+        .is_copy = will_follow && !note.has_own_writes,
+        .can_continue = will_follow && note.has_offset && (unsigned)note.database < DATABASE_MAX,
+    };
+}
+
+void log_history_forget_loaded(struct replication *replication) {
+    ASSERT_PARKED();
+    replication->log_history.loaded = (struct history_note){.id = ""};
+    replication->log_history.can_continue = false;
+}
+
+bool log_history_is_as_loaded(const struct replication *replication) {
+    ASSERT_PARKED();
+    return count_changes(replication) == replication->log_history.loaded_changes;
+}
+
+void log_history_note(struct replication *replication) {
+    ASSERT_PARKED();
+    // Without a backlog writes have no offsets, and the last note stays true for what it covers.
+    if (!journal_has_backlog(replication->journal)) return;
+    struct snapshot_replication now;
+    replication_read_history(replication, &now);
+    struct history_note note = {
+        .has_own_writes =
+            !atomic_load(&replication->is_replica) || own_writes_are_unsaved(replication),
+        .has_offset = replication->has_history,
+        .offset = now.offset,
+        .database = now.database,
+    };
+    memcpy(note.id, now.id, sizeof(note.id));
+    aof_note_history(log_of(replication), &note);
+    replication->log_history.noted_position = journal_log_position(replication->journal);
+}
+
+void log_history_tick(struct replication *replication) {
+    struct log_history *history = &replication->log_history;
+    uint64_t position = journal_log_position(replication->journal);
+    bool has_paused = position == history->seen_position;
+    history->seen_position = position;
+    if (!has_paused || position == history->noted_position ||
+        !journal_has_backlog(replication->journal))
+        return;
+    replication_begin_exclusive(replication);
+    log_history_note(replication);
+    replication_end_exclusive(replication);
+}
+
+void replication_stop(struct replication *replication) {
+    if (replication == NULL || replication->timer == NULL) return; // It has not started.
+    atomic_store(&replication->is_stopped, true);
+    exclusive_begin(replication->made_of.exclusive, NULL);
+    log_history_note(replication);
+    exclusive_end(replication->made_of.exclusive, NULL);
+}
