@@ -11,6 +11,7 @@
 #include "server/base/number.h"
 #include "server/base/words.h"
 #include "server/dispatch/dispatch.h"
+#include "server/dispatch/progress.h"
 #include "server/dispatch/tracking.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/digest.h"
@@ -363,7 +364,10 @@ static void debug_reload(struct command_context *context) {
         }
     }
     forget_what_clients_noted(context);
-    if (!snapshot_reload(context->modules->snapshotter, &how, error, sizeof(error))) {
+    dispatcher_note_reloading(context->modules->dispatcher, true);
+    bool is_loaded = snapshot_reload(context->modules->snapshotter, &how, error, sizeof(error));
+    dispatcher_note_reloading(context->modules->dispatcher, false);
+    if (!is_loaded) {
         reply_error(context->reply, error);
         return;
     }
@@ -374,7 +378,10 @@ static void debug_reload(struct command_context *context) {
 static void debug_load_aof(struct command_context *context) {
     if (refuse_while_loading(context)) return;
     forget_what_clients_noted(context);
-    if (!aof_reload(context->modules->aof, context->worker)) {
+    dispatcher_note_reloading(context->modules->dispatcher, true);
+    bool is_loaded = aof_reload(context->modules->aof, context->worker);
+    dispatcher_note_reloading(context->modules->dispatcher, false);
+    if (!is_loaded) {
         reply_error(context->reply, "ERR Error trying to load the AOF files, check server logs.");
         return;
     }

@@ -246,6 +246,7 @@ void cluster_publish(struct cluster *cluster, struct bytes channel, struct bytes
 
 static void on_tick(void *arg) {
     struct cluster *cluster = arg;
+    stalls_wait(cluster);
     cluster_lock_for_bus(cluster);
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_TICK});
     cluster_unlock(cluster);
@@ -568,6 +569,7 @@ bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
 
 void cluster_stop(struct cluster *cluster) {
     if (!cluster->is_started) return;
+    atomic_store(&cluster->stalls.is_ending, true);
     loop_stop(cluster->loop);
     loop_join(cluster->loop);
     links_deinit(cluster); // The other nodes see at once that this one has ended.

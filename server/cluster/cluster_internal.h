@@ -75,6 +75,18 @@ struct outgoing {
     uint64_t promise; /* The state of nodes.conf that must be durable before. */
 };
 
+/* See stalls.c. */
+struct stall_watch {
+    _Atomic uint32_t unanswered; /* Workers that have not run the last probe. */
+    _Atomic bool is_ending;      /* The workers have ended, so nobody answers any more. */
+    uint64_t progress_ms;        /* The last probe, or later progress with everything parked. */
+    uint64_t parked_progress;
+    /* At the last probe: */
+    uint64_t repl_offset;
+    uint64_t gate;
+    bool awaits_disk; /* The append-only file had writes beyond the gate. */
+};
+
 struct awaited_promise;
 struct meeting;
 struct name_question;
@@ -118,6 +130,7 @@ struct cluster {
     struct loop *loop;
     struct loop_timer *timer;
     struct loop_timer *early_timer; /* See bus_due_mono_ms. */
+    struct stall_watch stalls;
     struct bus_link *links[LINK_BUCKETS];
     struct name_question *questions; /* Names that are being looked up. */
     uint32_t limit_ticks;            /* Calls of links_check_limits. */
@@ -218,6 +231,11 @@ void promises_kept(void *cluster);
 void promises_deinit(struct cluster *cluster);
 /* Whether the reply can be given later. */
 bool promises_can_sleep(const struct command_context *context);
+
+/* -- stalls.c -- */
+
+/* Returns when the server is not stalled. On the bus's thread, before each tick, without the lock. */
+void stalls_wait(struct cluster *cluster);
 
 /* -- names.c -- */
 

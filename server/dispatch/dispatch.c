@@ -301,7 +301,7 @@ static enum admission_verdict admit(struct dispatch_worker *worker, struct comma
     if (UNLIKELY((admission & ADMISSION_BUS_FULL) != 0) && (flags & publishes) == publishes &&
         (session->transaction == NULL || is_exec))
         return PUT_ASIDE;
-    if ((admission & PAUSE_BITS) != 0 &&
+    if ((admission & (PAUSE_BITS | ADMISSION_STALLED)) != 0 &&
         (session->kind == SESSION_NORMAL || session->kind == SESSION_IMPORTER)) {
         bool may_write = is_write || (flags & COMMAND_MAY_REPLICATE) != 0;
         bool is_control = (context->command->flags & COMMAND_TRANSACTION) != 0 && !is_exec;

@@ -47,7 +47,8 @@ enum {
     ADMISSION_HOLD_ALL = 1 << 22,    /* Clients wait: the server is about to be ready. */
     /* Replies wait for the disk, so what they depend on is noted. */
     ADMISSION_GATE = 1 << 21,
-    ADMISSION_ACKS = 1 << 23, /* Replies wait for replicas (waiting/ack_gate.h). */
+    ADMISSION_ACKS = 1 << 23,    /* Replies wait for replicas (waiting/ack_gate.h). */
+    ADMISSION_STALLED = 1 << 24, /* Writes wait: another worker hangs (cluster/stalls.c). */
 };
 
 enum dispatch_result {

@@ -1,7 +1,7 @@
 dispatch_lib = static_library(
   'dispatch', 'access.c', 'batch.c', 'between_commands.c', 'blocking.c', 'brief.c', 'calling.c', 'context.c', 'dispatch.c',
   'dispatch_module.c', 'dispatcher.c', 'effects.c', 'errors.c', 'hot_keys.c', 'kept_bytes.c', 'key_usage.c', 'latency.c', 'locks.c',
-  'long_reply.c', 'monitor.c', 'noted_keys.c', 'queue.c', 'refusals.c', 'running.c', 'scripted.c', 'series.c', 'session.c',
+  'long_reply.c', 'monitor.c', 'noted_keys.c', 'progress.c', 'queue.c', 'refusals.c', 'running.c', 'scripted.c', 'series.c', 'session.c',
   'slot_costs.c', 'stats.c', 'tracking.c', 'transaction.c',
   dependencies: [base_dep, command_dep, config_dep, metrics_dep, resp_dep, keyspace_dep, journal_dep, waiting_dep])
 dispatch_dep = declare_dependency(

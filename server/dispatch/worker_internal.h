@@ -145,6 +145,8 @@ struct dispatcher {
     uint64_t access_version;
     struct hot_session_state *hot_session; /* HOTKEYS START (key_usage.c); NULL: none. */
     const char *busy_text; /* NULL: no script runs for too long. Everything is parked then. */
+    _Atomic uint64_t progress_count; /* See progress.h. */
+    _Atomic bool is_reloading;
     struct pause pauses[PAUSE_REASON_COUNT];
 
     /* Commands of some kinds write these, so they begin a cache line. */

@@ -11,6 +11,7 @@
 #include "server/base/check.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/dispatch/progress.h"
 #include "server/net/network_internal.h"
 
 enum { NEWS_AT_ONCE = 256 };
@@ -123,6 +124,7 @@ static void take_news(struct busy *busy, void *what) {
 
 void network_serve_busy(struct network *network) {
     ASSERT_PARKED();
+    dispatcher_note_progress(network->dispatcher);
     bool is_first = network->busy == NULL;
     if (is_first) network->busy = begin(network);
     struct busy *busy = network->busy;

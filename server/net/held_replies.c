@@ -156,6 +156,10 @@ void network_set_gate(struct network *network, uint64_t position) {
     network_recheck_held(network);
 }
 
+uint64_t network_gate(const struct network *network) {
+    return atomic_load(&network->gate);
+}
+
 bool network_is_gated(const struct network *network) {
     return atomic_load(&network->gate) != UINT64_MAX;
 }

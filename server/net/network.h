@@ -127,6 +127,7 @@ void network_before_replies(struct network *network, bool (*fn)(void *state, boo
  * moved on; UINT64_MAX, the initial value, lets all pass. Later output of the same client waits
  * behind them; other clients' replies do not. */
 void network_set_gate(struct network *network, uint64_t position);
+uint64_t network_gate(const struct network *network); /* Any thread. */
 /* Whether replies wait for the disk, so that what they confirm is durable. Any thread. */
 bool network_is_gated(const struct network *network);
 

@@ -1,0 +1,92 @@
+/* Stops the bus's thread while the server is stalled (docs/adr/0067).
+ *
+ * Heartbeats tell the other nodes that this one serves clients. So the bus's thread posts a *probe*
+ * to each worker, and with appendfsync always it also watches the durable offset. While one of them
+ * makes no progress, the thread waits, too. To the other nodes, and to the bus itself afterwards,
+ * that looks like a suspended process.
+ */
+#include <time.h>
+
+#include "server/base/clock.h"
+#include "server/base/log.h"
+#include "server/cluster/cluster_internal.h"
+#include "server/dispatch/progress.h"
+#include "server/journal/journal.h"
+#include "server/net/network.h"
+#include "server/replication/replication.h"
+#include "server/waiting/session_host.h"
+
+enum {
+    STALL_MS = 250, /* No progress for longer is a stall. */
+    POLL_MS = 10,
+    /* A probe wakes every worker, so a node without writes is probed less often. */
+    IDLE_PROBES_PER_TIMEOUT = 8,
+    IDLE_PROBE_MAX_MS = 1000,
+};
+
+static void answer_probe(void *arg) {
+    struct stall_watch *watch = arg;
+    atomic_fetch_sub(&watch->unanswered, 1);
+}
+
+static void probe_if_due(struct cluster *cluster, uint64_t now_ms) {
+    struct command_modules *modules = cluster->made_of.modules;
+    struct stall_watch *watch = &cluster->stalls;
+    struct replication_facts facts;
+    replication_facts_read(modules->replication, &facts);
+    uint64_t idle_ms = cluster->options->node_timeout_ms / IDLE_PROBES_PER_TIMEOUT;
+    if (idle_ms > IDLE_PROBE_MAX_MS) idle_ms = IDLE_PROBE_MAX_MS;
+    if (facts.offset == watch->repl_offset && now_ms - watch->progress_ms < idle_ms) return;
+    watch->repl_offset = facts.offset;
+    watch->progress_ms = now_ms;
+    watch->gate = network_gate(modules->network);
+    watch->awaits_disk = watch->gate < journal_log_position(modules->journal);
+    atomic_store(&watch->unanswered, modules->host->worker_count);
+    for (uint32_t i = 0; i < modules->host->worker_count; i++)
+        session_host_post_worker(modules->host, i, answer_probe, watch);
+}
+
+static bool is_probe_answered(const struct cluster *cluster) {
+    const struct stall_watch *watch = &cluster->stalls;
+    return atomic_load(&watch->unanswered) == 0 &&
+           (!watch->awaits_disk || network_gate(cluster->made_of.modules->network) != watch->gate);
+}
+
+static bool is_stalled(struct cluster *cluster) {
+    struct stall_watch *watch = &cluster->stalls;
+    uint64_t now_ms = clock_monotonic_ms();
+    if (is_probe_answered(cluster)) {
+        probe_if_due(cluster, now_ms);
+        return false;
+    }
+    if (dispatch_progresses_while_parked(cluster->made_of.node_worker, &watch->parked_progress))
+        watch->progress_ms = now_ms;
+    return now_ms - watch->progress_ms > STALL_MS && !atomic_load(&watch->is_ending);
+}
+
+/* The other workers could acknowledge writes that a stalled one never sends to the replicas. */
+static void hold_writes(struct cluster *cluster, bool is_held) {
+    struct command_modules *modules = cluster->made_of.modules;
+    dispatcher_set_admission(modules->dispatcher, ADMISSION_STALLED, is_held);
+    if (!is_held) session_host_retry_paused(modules->host);
+}
+
+void stalls_wait(struct cluster *cluster) {
+    const struct stall_watch *watch = &cluster->stalls;
+    if (!is_stalled(cluster)) return;
+    bool can_be_replaced = atomic_load(&cluster->certain_until_ms) != UINT64_MAX;
+    bool is_logged = false;
+    if (can_be_replaced) hold_writes(cluster, true);
+    do {
+        uint64_t stall_ms = clock_monotonic_ms() - watch->progress_ms;
+        if (!is_logged && stall_ms > cluster->options->node_timeout_ms / 2) {
+            is_logged = true;
+            log_warning("%s has made no progress for %llu ms. This node sends no heartbeats until "
+                        "it does.",
+                        atomic_load(&watch->unanswered) > 0 ? "A worker" : "The append-only file",
+                        (unsigned long long)stall_ms);
+        }
+        nanosleep(&(struct timespec){.tv_nsec = POLL_MS * 1000000L}, NULL);
+    } while (is_stalled(cluster));
+    if (can_be_replaced) hold_writes(cluster, false);
+}
