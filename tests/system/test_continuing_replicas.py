@@ -140,5 +140,8 @@ def test_a_snapshot_that_writes_wait_for_is_not_delayed(lab, option):
     replica = replica_of(lab, primary, {})
     assert wait_for(lambda: primary.call('INCR', 'key'), 'the write is accepted') == 1
     primary.call('CONFIG', 'SET', 'repl-diskless-sync-delay', 600)
-    wait_linked(replica.restart())
+    replica.kill()
+    os.remove(os.path.join(replica.folder, 'dump.rdb'))
+    wait_linked(replica.start())
+    assert syncs(primary) == (2, 0)
     assert wait_for(lambda: primary.call('INCR', 'key'), 'the write is accepted') == 2
