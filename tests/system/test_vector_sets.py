@@ -153,3 +153,43 @@ def test_a_save_beside_writes_has_the_moment_it_began(lab, workers):
     node.kill()
     node.start()
     assert node.call('DEBUG', 'DIGEST') == digest
+
+
+@pytest.mark.parametrize('form', FORMS)
+def test_recall_after_removals_updates_and_a_restart(lab, form):
+    rng = random.Random(1)
+    centres = [[rng.gauss(0, 1) for _ in range(32)] for _ in range(30)]
+    node = lab.node()
+
+    def add(connection, name):
+        values = struct.pack('<32f', *(value + rng.gauss(0, 0.15) for value in rng.choice(centres)))
+        connection.call('VADD', 'set', 'FP32', values, name, *FORMS[form])
+
+    def remove(connection, leaving):
+        for name in leaving:
+            assert connection.call('VREM', 'set', name) == 1
+            names.remove(name)
+
+    def recall(connection):
+        """Against a look at all elements. Scores are compared, since many elements may be equally near."""
+        hits = 0
+        for name in names:
+            found, truth = ([float(score) for score in connection.call('VSIM', 'set', 'ELE', name, 'WITHSCORES', *more)[1::2]]
+                            for more in ([], ['TRUTH']))
+            hits += sum(score >= truth[-1] for score in found)
+        return hits / (10 * len(names))
+
+    names = list(range(4000))
+    with node.connect() as connection:
+        for name in names:
+            add(connection, name)
+        remove(connection, names[:3400])
+        assert recall(connection) > 0.99
+        node.call('SAVE')
+    node.restart()
+    with node.connect() as connection:
+        for name in rng.sample(names, 100):
+            add(connection, name)
+        remove(connection, rng.sample(names, 300))
+        assert recall(connection) > 0.99
+        assert len(connection.call('VSIM', 'set', 'ELE', names[0], 'COUNT', 1000)) == len(names)

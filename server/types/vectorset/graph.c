@@ -1,5 +1,6 @@
 #include "server/types/vectorset/graph.h"
 
+#include <math.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -102,7 +103,18 @@ static void unlink_nodes(struct graph *graph, uint32_t a, uint32_t b, uint32_t l
     drop_half(graph, b, level, a);
 }
 
+static bool is_linked(const struct graph *graph, uint32_t a, uint32_t b, uint32_t level) {
+    const struct graph_links *links = graph_links_of(graph, a, level);
+    return place_of(links, b) < links->count;
+}
+
+static uint32_t degree_of(const struct graph *graph, uint32_t node, uint32_t level) {
+    return graph_links_of(graph, node, level)->count;
+}
+
 static void link_nodes(struct graph *graph, uint32_t a, uint32_t b, uint32_t level) {
+    uint32_t loadable = graph->links * GRAPH_LOADABLE_LINKS_FACTOR;
+    if (degree_of(graph, a, level) >= loadable || degree_of(graph, b, level) >= loadable) return;
     graph_append_link(graph, a, level, b);
     graph_append_link(graph, b, level, a);
 }
@@ -379,7 +391,9 @@ uint32_t graph_search(const struct graph *graph, const struct graph_query *query
     search_level(&search, 0);
     uint32_t count = take_found(&search, out, query->count);
     search_deinit(&search);
-    return count;
+    // Too few were found only if the search has ended on an island.
+    bool is_short = query->accepts == NULL && count < query->count && count < graph->count;
+    return is_short ? graph_scan(graph, query, out) : count;
 }
 
 uint32_t graph_scan(const struct graph *graph, const struct graph_query *query, struct near *out) {
@@ -437,37 +451,96 @@ static uint32_t choose(const struct graph *graph, struct near *candidates, uint3
     return chosen;
 }
 
+static int compare_numbers(const void *a, const void *b) {
+    const struct near *left = a;
+    const struct near *right = b;
+    return (left->node > right->node) - (left->node < right->node);
+}
+
 static int compare_near(const void *a, const void *b) {
     const struct near *left = a;
     const struct near *right = b;
-    return (left->distance > right->distance) - (left->distance < right->distance);
+    if (left->distance != right->distance) return left->distance < right->distance ? -1 : 1;
+    return compare_numbers(a, b);
+}
+
+/* The neighbours of a node, with their distances from it. A copy: it outlives changes of links. */
+struct neighbours {
+    struct near *nearest_first;
+    struct near *by_number;
+    uint32_t count;
+};
+
+static struct neighbours neighbours_of(const struct graph *graph, uint32_t node, uint32_t level) {
+    const struct graph_links *links = graph_links_of(graph, node, level);
+    uint32_t count = links->count;
+    struct near *near = mem_alloc((2 * (size_t)count + 1) * sizeof(*near));
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t other = links->nodes[i];
+        near[i] = near[count + i] = (struct near){distance_between(graph, node, other), other};
+    }
+    qsort(near, count, sizeof(*near), compare_near);
+    qsort(near + count, count, sizeof(*near), compare_numbers);
+    return (struct neighbours){near, near + count, count};
+}
+
+static void neighbours_deinit(struct neighbours *neighbours) {
+    mem_free(neighbours->nearest_first);
+}
+
+/* True when the index-th neighbour has a link of at most `max_distance` to an earlier one. */
+static bool has_inward_link(const struct graph *graph, const struct neighbours *all, uint32_t index,
+                            uint32_t level, float max_distance) {
+    const struct near *from = &all->nearest_first[index];
+    const struct graph_links *links = graph_links_of(graph, from->node, level);
+    for (uint32_t i = 0; i < links->count; i++) {
+        const struct near key = {.node = links->nodes[i]};
+        const struct near *to =
+            bsearch(&key, all->by_number, all->count, sizeof(key), compare_numbers);
+        if (to != NULL && compare_near(to, from) < 0 &&
+            distance_between(graph, from->node, to->node) <= max_distance)
+            return true;
+    }
+    return false;
+}
+
+/* A link that is much longer than the node's short ones may be the only one between two clusters. */
+static bool is_long(const struct neighbours *all, uint32_t index) {
+    const float ratio = 1.5f;
+    return all->nearest_first[index].distance > ratio * all->nearest_first[all->count / 4].distance;
+}
+
+/* For a short link it is enough that a nearer neighbour lies in its direction. A long one needs a
+ * path that exists. */
+static bool is_redundant(const struct graph *graph, const struct neighbours *all, uint32_t index,
+                         uint32_t level) {
+    const struct near *near = all->nearest_first;
+    return is_long(all, index) ? has_inward_link(graph, all, index, level, near[index].distance)
+                               : is_covered(graph, near[index], near, index);
 }
 
 /* A node that has few links keeps them. */
 static bool can_lose_link(const struct graph *graph, uint32_t node, uint32_t level) {
-    return graph_links_of(graph, node, level)->count > graph_links_limit(graph, level) / 4 + 1;
+    return degree_of(graph, node, level) > graph_links_limit(graph, level) / 4 + 1;
 }
 
-/* Drops links that others cover, the farthest first, until a quarter is free; or else the farthest
+/* Drops redundant links, the farthest first, until a quarter is free; or else the farthest short
  * one, if the new neighbour is nearer. */
 static bool make_room(struct graph *graph, uint32_t node, uint32_t level, float distance) {
     const struct graph_links *links = graph_links_of(graph, node, level);
     uint32_t limit = graph_links_limit(graph, level);
-    uint32_t count = links->count;
-    struct near *near = mem_alloc(count * sizeof(*near));
-    for (uint32_t i = 0; i < count; i++)
-        near[i] = (struct near){distance_between(graph, node, links->nodes[i]), links->nodes[i]};
-    qsort(near, count, sizeof(*near), compare_near);
-    for (uint32_t i = count - 1; i > 0 && links->count > limit - limit / 4; i--) {
-        if (can_lose_link(graph, near[i].node, level) && is_covered(graph, near[i], near, i))
+    struct neighbours all = neighbours_of(graph, node, level);
+    const struct near *near = all.nearest_first;
+    for (uint32_t i = all.count - 1; i > 0 && links->count > limit - limit / 4; i--) {
+        if (can_lose_link(graph, near[i].node, level) && is_redundant(graph, &all, i, level))
             unlink_nodes(graph, node, near[i].node, level);
     }
-    for (uint32_t i = count; i > 0 && links->count == count && near[i - 1].distance > distance;
-         i--) {
-        if (can_lose_link(graph, near[i - 1].node, level))
+    for (uint32_t i = all.count;
+         i > 0 && links->count == all.count && near[i - 1].distance > distance; i--) {
+        if (!is_long(&all, i - 1) && can_lose_link(graph, near[i - 1].node, level))
             unlink_nodes(graph, node, near[i - 1].node, level);
     }
-    mem_free(near);
+    neighbours_deinit(&all);
     return links->count < limit;
 }
 
@@ -480,26 +553,31 @@ static bool try_link(struct graph *graph, uint32_t node, uint32_t level, uint32_
     return has_room;
 }
 
-/* A node without a link would never be found: a neighbour parts with its farthest one, however near
- * that is, or else has one too many. */
-static void link_anyhow(struct graph *graph, uint32_t node, uint32_t level, const struct near *near,
-                        uint32_t count) {
-    uint32_t loneliest = near[0].node;
-    for (uint32_t i = 0; i < count; i++) {
-        if (try_link(graph, node, level, near[i].node, -1.0f)) return;
-        if (graph_links_of(graph, near[i].node, level)->count <
-            graph_links_of(graph, loneliest, level)->count)
-            loneliest = near[i].node;
+/* Gives the node a path to a full one, by that one's neighbour with the fewest links. If that is
+ * full too, the node goes between the two. */
+static void link_beside(struct graph *graph, uint32_t node, uint32_t level, uint32_t full) {
+    const struct graph_links *links = graph_links_of(graph, full, level);
+    uint32_t loneliest = links->nodes[0];
+    for (uint32_t i = 0; i < links->count; i++) {
+        uint32_t other = links->nodes[i];
+        if (is_linked(graph, node, other, level)) return;
+        if (degree_of(graph, other, level) < degree_of(graph, loneliest, level)) loneliest = other;
+    }
+    if (degree_of(graph, loneliest, level) >= graph_links_limit(graph, level)) {
+        unlink_nodes(graph, full, loneliest, level);
+        link_nodes(graph, node, full, level);
     }
     link_nodes(graph, node, loneliest, level);
 }
 
+/* Links the node with the first `max` of the candidates that take it. It has no link with any of
+ * them yet, and a path to one of them afterwards. */
 static void link_with(struct graph *graph, uint32_t node, uint32_t level, const struct near *near,
-                      uint32_t count) {
-    bool is_linked = false;
-    for (uint32_t i = 0; i < count; i++)
-        is_linked |= try_link(graph, node, level, near[i].node, near[i].distance);
-    if (!is_linked && count > 0) link_anyhow(graph, node, level, near, count);
+                      uint32_t count, uint32_t max) {
+    uint32_t linked = 0;
+    for (uint32_t i = 0; i < count && linked < max; i++)
+        linked += try_link(graph, node, level, near[i].node, near[i].distance);
+    if (linked == 0 && count > 0) link_beside(graph, node, level, near[0].node);
 }
 
 /* -- adding and removing -- */
@@ -541,7 +619,7 @@ uint32_t graph_add(struct graph *graph, const struct vector *vector, struct reco
         count = take_found(&search, near, search.found_max);
         if (node == NO_NODE) node = graph_append(graph, vector, member, level);
         uint32_t chosen = choose(graph, near, count, graph->links);
-        link_with(graph, node, at, near, chosen);
+        link_with(graph, node, at, near, chosen, chosen);
         count = chosen;
     }
     if (level > top) graph->entry = node;
@@ -550,31 +628,50 @@ uint32_t graph_add(struct graph *graph, const struct vector *vector, struct reco
     return node;
 }
 
-/* Links what was linked through a node that left: each of its neighbours that has few links with the
- * nearest of the others that has room. */
-static void heal(struct graph *graph, const uint32_t *nodes, uint32_t count, uint32_t level) {
-    uint32_t limit = graph_links_limit(graph, level);
-    for (uint32_t i = 0; i < count; i++) {
-        const struct graph_links *links = graph_links_of(graph, nodes[i], level);
-        if (links->count >= limit / 2) continue;
-        struct near nearest = {3.0f, NO_NODE};
-        for (uint32_t j = 0; j < count; j++) {
-            if (j == i || graph_links_of(graph, nodes[j], level)->count >= limit ||
-                place_of(links, nodes[j]) < links->count)
-                continue;
-            float distance = distance_between(graph, nodes[i], nodes[j]);
-            if (distance < nearest.distance) nearest = (struct near){distance, nodes[j]};
-        }
-        if (nearest.node != NO_NODE) link_nodes(graph, nodes[i], nearest.node, level);
+/* Links the index-th neighbour with the nearest of the earlier ones. */
+static void link_inward(struct graph *graph, const struct neighbours *all, uint32_t index,
+                        uint32_t level) {
+    uint32_t node = all->nearest_first[index].node;
+    struct near *near = mem_alloc(index * sizeof(*near));
+    for (uint32_t i = 0; i < index; i++) {
+        uint32_t other = all->nearest_first[i].node;
+        near[i] = (struct near){distance_between(graph, node, other), other};
     }
+    qsort(near, index, sizeof(*near), compare_near);
+    link_with(graph, node, level, near, index, 1);
+    mem_free(near);
 }
 
+/* Gives a node with few links one more: to the nearest of these that has room. */
+static void top_up(struct graph *graph, uint32_t node, const struct neighbours *all,
+                   uint32_t level) {
+    uint32_t limit = graph_links_limit(graph, level);
+    if (degree_of(graph, node, level) >= limit / 2) return;
+    struct near nearest = {INFINITY, NO_NODE};
+    for (uint32_t i = 0; i < all->count; i++) {
+        uint32_t other = all->nearest_first[i].node;
+        if (other == node || degree_of(graph, other, level) >= limit ||
+            is_linked(graph, node, other, level))
+            continue;
+        float distance = distance_between(graph, node, other);
+        if (distance < nearest.distance) nearest = (struct near){distance, other};
+    }
+    if (nearest.node != NO_NODE) link_nodes(graph, node, nearest.node, level);
+}
+
+/* Each neighbour keeps a link to one that is nearer to the node that leaves. So they stay connected,
+ * and a search that went through the node still gets where it was. */
 static void detach(struct graph *graph, uint32_t node, uint32_t level) {
-    struct graph_links *links = graph_links_of(graph, node, level);
-    for (uint32_t i = 0; i < links->count; i++)
-        drop_half(graph, links->nodes[i], level, node);
-    heal(graph, links->nodes, links->count, level);
-    links->count = 0;
+    struct neighbours all = neighbours_of(graph, node, level);
+    for (uint32_t i = 0; i < all.count; i++)
+        drop_half(graph, all.nearest_first[i].node, level, node);
+    graph_links_of(graph, node, level)->count = 0;
+    for (uint32_t i = 1; i < all.count; i++) {
+        if (!has_inward_link(graph, &all, i, level, INFINITY)) link_inward(graph, &all, i, level);
+    }
+    for (uint32_t i = 0; i < all.count; i++)
+        top_up(graph, all.nearest_first[i].node, &all, level);
+    neighbours_deinit(&all);
 }
 
 /* The neighbour of the entry that is on the highest level takes its place. */
@@ -614,4 +711,55 @@ void graph_remove(struct graph *graph, uint32_t node) {
     if (node != last) renumber(graph, last, node);
     graph->count = last;
     fit_array(graph, last);
+}
+
+/* -- joining islands -- */
+
+/* Marks all nodes to which a path leads from `start`. `queue` has room for every node. */
+static void flood(const struct graph *graph, uint32_t start, uint32_t level, bool *is_reached,
+                  uint32_t *queue) {
+    uint32_t count = 1;
+    queue[0] = start;
+    is_reached[start] = true;
+    for (uint32_t at = 0; at < count; at++) {
+        const struct graph_links *links = graph_links_of(graph, queue[at], level);
+        for (uint32_t i = 0; i < links->count; i++) {
+            if (!is_reached[links->nodes[i]]) queue[count++] = links->nodes[i];
+            is_reached[links->nodes[i]] = true;
+        }
+    }
+}
+
+/* Links a node of an island as if it were new. */
+static void join(struct graph *graph, uint32_t node, uint32_t level, const bool *is_reached) {
+    enum { EF = 200 };
+    const struct graph_query query = {.target = graph_vector(graph, node), .count = EF, .ef = EF};
+    struct near near[EF];
+    struct search search;
+    search_init(&search, graph, &query, EF);
+    uint32_t from = descend_to(&search, level);
+    search_from(&search, &(struct near){0, is_reached[from] ? from : graph->entry}, 1, level);
+    uint32_t count = take_found(&search, near, EF);
+    search_deinit(&search);
+    uint32_t limit = graph_links_limit(graph, level);
+    uint32_t degree = degree_of(graph, node, level);
+    count = choose(graph, near, count, graph->links);
+    link_with(graph, node, level, near, count, degree < limit ? limit - degree : 1);
+}
+
+void graph_join_islands(struct graph *graph) {
+    if (graph->count == 0) return;
+    bool *is_reached = mem_alloc(graph->count * sizeof(*is_reached));
+    uint32_t *queue = mem_alloc(graph->count * sizeof(*queue));
+    for (uint32_t level = graph->nodes[graph->entry]->level; level != UINT32_MAX; level--) {
+        memset(is_reached, 0, graph->count * sizeof(*is_reached));
+        flood(graph, graph->entry, level, is_reached, queue);
+        for (uint32_t node = 0; node < graph->count; node++) {
+            if (is_reached[node] || graph->nodes[node]->level < level) continue;
+            join(graph, node, level, is_reached);
+            flood(graph, node, level, is_reached, queue);
+        }
+    }
+    mem_free(queue);
+    mem_free(is_reached);
 }

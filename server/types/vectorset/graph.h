@@ -22,6 +22,8 @@ struct record;
 
 #define GRAPH_LEVEL_MAX 32u
 #define GRAPH_LINKS_MAX 4096u /* The highest `links`. */
+/* A node of a file has at most this many times `links` on a level. */
+#define GRAPH_LOADABLE_LINKS_FACTOR 4u
 
 struct graph_links {
     uint16_t count;
@@ -72,7 +74,7 @@ uint32_t graph_links_limit(const struct graph *graph, uint32_t level);
 uint32_t graph_add(struct graph *graph, const struct vector *vector, struct record *member,
                    uint32_t ef, struct rng *rng);
 
-/* The last node has its number afterwards, unless it was the last one. */
+/* Its neighbours stay connected. The last node has its number afterwards, unless it was the last one. */
 void graph_remove(struct graph *graph, uint32_t node);
 
 struct graph_query {
@@ -110,3 +112,6 @@ uint32_t graph_append(struct graph *graph, const struct vector *vector, struct r
 void graph_append_link(struct graph *graph, uint32_t from, uint32_t level, uint32_t to);
 /* Picks the entry again, once all nodes are there. */
 void graph_find_entry(struct graph *graph);
+/* Then links every part that has no path to the entry: files may hold such graphs. Changes nothing
+ * in a connected one. Cost: a walk over all links, and as much as graph_add for each part. */
+void graph_join_islands(struct graph *graph);

@@ -155,3 +155,146 @@ Test(graph, equal_vectors_and_few_links_hold_together) {
         graph_remove(&graph, 0);
     graph_deinit(&graph);
 }
+
+/* -- churn in clustered data -- */
+
+enum { CENTRES = 20, ELEMENTS = 2000, SURVIVORS = 200 };
+enum churn { OLDEST_LEAVE, ANY_LEAVE, VECTORS_CHANGE };
+
+struct clusters {
+    struct rng rng;
+    struct graph graph;
+    float centres[CENTRES][DIM];
+    uint32_t ages[ELEMENTS]; /* By node: how many were added before it. */
+    uint32_t added;
+};
+
+static void add_near_a_centre(struct clusters *set) {
+    float values[DIM];
+    uint8_t data[DIM * sizeof(float)];
+    const float *centre = set->centres[rng_below(&set->rng, CENTRES)];
+    random_values(&set->rng, values, DIM);
+    for (int i = 0; i < DIM; i++)
+        values[i] = centre[i] + 0.15f * values[i];
+    struct vector vector = vector_encode(&set->graph.shape, values, data);
+    set->ages[graph_add(&set->graph, &vector, NULL, 100, &set->rng)] = set->added++;
+}
+
+static void fill_clusters(struct clusters *set, enum vector_form form, uint32_t links,
+                          uint32_t count) {
+    *set = (struct clusters){0};
+    rng_seed(&set->rng, 3);
+    graph_init(&set->graph, vector_shape_of(form, DIM), links);
+    for (int i = 0; i < CENTRES; i++)
+        random_values(&set->rng, set->centres[i], DIM);
+    while (set->graph.count < count)
+        add_near_a_centre(set);
+}
+
+static void remove_one(struct clusters *set, enum churn churn) {
+    uint32_t node = (uint32_t)rng_below(&set->rng, set->graph.count);
+    for (uint32_t i = 0; churn == OLDEST_LEAVE && i < set->graph.count; i++)
+        if (set->ages[i] < set->ages[node]) node = i;
+    graph_remove(&set->graph, node);
+    set->ages[node] = set->ages[set->graph.count];
+}
+
+/* The share of the ten nearest to each node that a search finds. */
+static double recall_of_members(const struct graph *graph) {
+    enum { WANTED = 10 };
+    unsigned hits = 0;
+    for (uint32_t node = 0; node < graph->count; node++) {
+        struct near found[WANTED];
+        struct near all[WANTED];
+        const struct graph_query query = {
+            .target = graph_vector(graph, node), .count = WANTED, .ef = 50};
+        cr_assert_eq(graph_search(graph, &query, found), WANTED);
+        cr_assert_eq(graph_scan(graph, &query, all), WANTED);
+        for (int i = 0; i < WANTED; i++)
+            hits += found[i].distance <= all[WANTED - 1].distance;
+    }
+    return (double)hits / (graph->count * WANTED);
+}
+
+static bool accept_all(void *arg, uint32_t node) {
+    (void)arg;
+    (void)node;
+    return true;
+}
+
+/* A search with a filter follows links only. */
+static uint32_t count_reachable(const struct graph *graph) {
+    struct near found[ELEMENTS];
+    const struct graph_query query = {.target = graph_vector(graph, 0),
+                                      .count = graph->count,
+                                      .ef = graph->count,
+                                      .accepts = accept_all,
+                                      .steps_max = UINT64_MAX};
+    return graph_search(graph, &query, found);
+}
+
+Test(graph, clusters_stay_connected_and_are_found_after_churn) {
+    static const struct {
+        enum vector_form form;
+        uint32_t links;
+    } kinds[] = {{VECTOR_FLOATS, 16}, {VECTOR_BYTES, 16}, {VECTOR_BITS, 16}, {VECTOR_BYTES, 4}};
+    for (size_t i = 0; i < ARRAY_COUNT(kinds); i++) {
+        for (enum churn churn = OLDEST_LEAVE; churn <= VECTORS_CHANGE; churn++) {
+            struct clusters set;
+            fill_clusters(&set, kinds[i].form, kinds[i].links,
+                          churn == VECTORS_CHANGE ? SURVIVORS : ELEMENTS);
+            for (int step = 0; step < ELEMENTS - SURVIVORS; step++) {
+                remove_one(&set, churn);
+                if (churn == VECTORS_CHANGE) add_near_a_centre(&set);
+            }
+            assert_sound(&set.graph);
+            cr_expect_eq(count_reachable(&set.graph), SURVIVORS, "kind %zu, churn %d", i, churn);
+            double found = recall_of_members(&set.graph);
+            cr_expect_gt(found, 0.98, "kind %zu, churn %d: %f", i, churn, found);
+            graph_deinit(&set.graph);
+        }
+    }
+}
+
+Test(graph, equal_vectors_stay_reachable) {
+    struct clusters set;
+    fill_clusters(&set, VECTOR_FLOATS, 4, 0);
+    uint8_t data[DIM * sizeof(float)];
+    for (int i = 0; i < ELEMENTS; i++) {
+        struct vector vector = vector_encode(&set.graph.shape, set.centres[i % 3], data);
+        graph_add(&set.graph, &vector, NULL, 50, &set.rng);
+    }
+    cr_expect_eq(count_reachable(&set.graph), ELEMENTS);
+    while (set.graph.count > SURVIVORS)
+        remove_one(&set, ANY_LEAVE);
+    cr_expect_eq(count_reachable(&set.graph), SURVIVORS);
+    graph_deinit(&set.graph);
+}
+
+Test(graph, islands_of_a_loaded_graph_are_joined) {
+    struct clusters set;
+    struct graph loaded;
+    fill_clusters(&set, VECTOR_BYTES, 16, 1000);
+    graph_init(&loaded, set.graph.shape, 16);
+    for (uint32_t node = 0; node < set.graph.count; node++) {
+        struct vector vector = graph_vector(&set.graph, node);
+        graph_append(&loaded, &vector, NULL, set.graph.nodes[node]->level);
+        const struct graph_links *links = graph_links_of(&set.graph, node, 0);
+        for (uint32_t i = 0; i < links->count; i++) { // Only the links within a cluster.
+            struct vector other = graph_vector(&set.graph, links->nodes[i]);
+            if (vector_distance(&loaded.shape, &vector, &other) < 0.2f)
+                graph_append_link(&loaded, node, 0, links->nodes[i]);
+        }
+    }
+    graph_find_entry(&loaded);
+    cr_assert_lt(count_reachable(&loaded), 100);
+    struct near found[200];
+    const struct graph_query query = {.target = graph_vector(&loaded, 0), .count = 200, .ef = 200};
+    cr_expect_eq(graph_search(&loaded, &query, found), 200);
+    graph_join_islands(&loaded);
+    assert_sound(&loaded);
+    cr_expect_eq(count_reachable(&loaded), loaded.count);
+    cr_expect_gt(recall_of_members(&loaded), 0.9);
+    graph_deinit(&loaded);
+    graph_deinit(&set.graph);
+}

@@ -221,7 +221,8 @@ static void note_links(struct numbers *numbers) {
     const struct graph *graph = &numbers->load->set->graph;
     uint64_t count = next_number(numbers);
     (void)next_number(numbers); // The limit.
-    if (numbers->status == STATUS_OK && count > graph->links * (uint64_t)4)
+    if (numbers->status == STATUS_OK &&
+        count > graph->links * (uint64_t)GRAPH_LOADABLE_LINKS_FACTOR)
         numbers->status = corrupt(numbers->load, "Vector set with too many links");
     append_number(links, count);
     for (uint64_t i = 0; i < count && numbers->status == STATUS_OK; i++)
@@ -367,6 +368,7 @@ static enum status link_all(struct load *load, uint64_t seed) {
         if (id > set->last_id) set->last_id = id;
     }
     graph_find_entry(&set->graph);
+    if (status == STATUS_OK) graph_join_islands(&set->graph);
     return status;
 }
 
