@@ -5,6 +5,7 @@
 #include "server/acl/acl_internal.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/text.h"
 #include "server/base/words.h"
 
 static const char duplicate_text[] =
@@ -211,11 +212,15 @@ static void load_line(struct acl *acl, struct loaded *loaded, struct bytes line,
 
 static void load_lines(struct acl *acl, struct loaded *loaded, struct bytes text,
                        struct buffer *error) {
-    for (unsigned number = 1; text.len > 0; number++) {
-        const uint8_t *newline = memchr(text.data, '\n', text.len);
-        size_t len = newline == NULL ? text.len : (size_t)(newline - text.data);
-        load_line(acl, loaded, bytes_of(text.data, len), number, error);
-        text = bytes_from(text, newline == NULL ? len : len + 1);
+    struct text_splitter splitter = {.syntax = TEXT_PLAIN};
+    struct bytes line;
+    for (unsigned number = 1; text_take_line(&splitter, &text, true, &line); number++) {
+        const char *unreadable = text_encoding_error(line);
+        if (unreadable != NULL) {
+            buffer_append_format(error, "%s:%u: %s. ", acl->options->file, number, unreadable);
+            return;
+        }
+        load_line(acl, loaded, line, number, error);
     }
 }
 

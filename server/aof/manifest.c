@@ -6,6 +6,7 @@
 #include "server/base/check.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/text.h"
 #include "server/base/words.h"
 
 enum {
@@ -178,19 +179,19 @@ static const char *read_line(struct aof_manifest *manifest, struct words *words,
 enum status aof_manifest_parse(struct bytes text, struct aof_manifest *out_manifest,
                                struct aof_manifest_error *out_error) {
     struct words words = {0};
+    struct text_splitter splitter = {.syntax = TEXT_WORDS};
     unsigned line_number = 0;
     struct aof_manifest_error error = {.reason = "Found an empty AOF manifest"};
     if (text.len == 0) goto fail;
-    while (text.len > 0) {
+    for (struct bytes line; text_take_line(&splitter, &text, true, &line);) {
         line_number++;
-        const uint8_t *newline = memchr(text.data, '\n', text.len);
-        size_t len = newline == NULL ? text.len : (size_t)(newline - text.data) + 1;
-        struct bytes line = bytes_of(text.data, len);
-        text = bytes_from(text, len);
-        if (line.data[0] == '#') continue;
-        error = (struct aof_manifest_error){.reason = too_long};
+        error = (struct aof_manifest_error){.reason = text_encoding_error(line)};
+        if (error.reason != NULL) goto fail;
+        if (bytes_start_with(line, "#")) continue;
+        error.reason = too_long;
         // A last line without a newline may lack its rest.
-        if (newline == NULL || len > AOF_MANIFEST_LINE_MAX_BYTES) goto fail;
+        bool has_end = line.data + line.len != text.data;
+        if (!has_end || line.len >= AOF_MANIFEST_LINE_MAX_BYTES) goto fail;
         error.line = line_number;
         error.text = bytes_trim(line);
         error.reason = read_line(out_manifest, &words, error.text);

@@ -15,6 +15,7 @@
 #include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/text.h"
 #include "server/base/thread.h"
 #include "server/cluster/conf_edits.h"
 #include "server/cluster/latest_states.h"
@@ -133,9 +134,10 @@ static int open_locked(const char *path, struct buffer *out_text, char *error, s
             close(file);
             continue;
         }
-        if (!read_all(file, out_text)) {
-            snprintf(error, cap, "Can't read the cluster configuration file %s: %s", path,
-                     strerror(errno));
+        const char *reason =
+            read_all(file, out_text) ? text_normalize(out_text, TEXT_PLAIN) : strerror(errno);
+        if (reason != NULL) {
+            snprintf(error, cap, "Can't read the cluster configuration file %s: %s", path, reason);
             close(file);
             return -1;
         }

@@ -60,9 +60,6 @@ void *config_field(const struct config *config, const struct config_entry *entry
 /* Absolute form of a path; the caller frees it with mem_free. */
 char *config_absolute_path(const char *path);
 
-/* Skips the byte order mark that Windows editors put at the start of a file. */
-struct bytes config_skip_order_mark(struct bytes text);
-
 /* Parses `input` into `out` (of the row's size, all zero), as option_ops.parse does, for every
  * kind. Splits a single word of a multi_word row at its spaces first. */
 bool value_parse(const struct option *row, const struct option_input *input, void *out,

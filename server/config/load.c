@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "server/base/mem.h"
+#include "server/base/text.h"
 #include "server/base/words.h"
 #include "server/config/config_internal.h"
 
@@ -187,12 +188,6 @@ static enum status load_words(struct config *config, const struct bytes *words, 
     return load_value(config, entry, words + 1, word_count - 1, depth, error);
 }
 
-struct bytes config_skip_order_mark(struct bytes text) {
-    static const uint8_t mark[] = {0xef, 0xbb, 0xbf};
-    bool has_mark = text.len >= sizeof(mark) && memcmp(text.data, mark, sizeof(mark)) == 0;
-    return has_mark ? bytes_from(text, sizeof(mark)) : text;
-}
-
 /* Options that included files have set begin anew. */
 static void begin_overrides(struct config *config) {
     for (size_t i = 0; i < config->entry_count; i++) {
@@ -224,22 +219,33 @@ static enum status load_line(struct config *config, struct bytes line, struct wo
     return status;
 }
 
+static enum status refuse_encoding(struct config *config, const struct origin *origin,
+                                   const char *reason, struct config_error *out_error) {
+    error_at(out_error, origin, BYTES_LITERAL(""), BYTES_LITERAL(""));
+    enum status status = fail_with(out_error, reason);
+    note_error(config, out_error);
+    return status;
+}
+
 static enum status load_lines(struct config *config, struct bytes text, struct origin origin,
                               struct config_error *out_error) {
     struct words words = {0};
     enum status first = STATUS_OK;
-    text = config_skip_order_mark(text);
-    while (text.len > 0 && config->error_count < CONFIG_ERRORS_MAX) {
-        const uint8_t *newline = memchr(text.data, '\n', text.len);
-        size_t len = newline == NULL ? text.len : (size_t)(newline - text.data);
+    struct text_splitter splitter = {.syntax = TEXT_WORDS};
+    struct bytes line;
+    const char *unreadable = NULL;
+    while (unreadable == NULL && config->error_count < CONFIG_ERRORS_MAX &&
+           text_take_line(&splitter, &text, true, &line)) {
         origin.line++;
         struct config_error error;
-        enum status status = load_line(config, bytes_of(text.data, len), &words, &origin, &error);
+        unreadable = text_encoding_error(line);
+        enum status status = unreadable != NULL
+                                 ? refuse_encoding(config, &origin, unreadable, &error)
+                                 : load_line(config, line, &words, &origin, &error);
         if (first == STATUS_OK && status != STATUS_OK) {
             first = status;
             *out_error = error;
         }
-        text = bytes_from(text, newline == NULL ? len : len + 1);
     }
     words_deinit(&words);
     return first;

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "server/base/mem.h"
+#include "server/base/text.h"
 #include "server/base/words.h"
 #include "server/config/config_internal.h"
 
@@ -61,13 +62,9 @@ static void read_line(const struct config *config, struct document *doc, struct 
 
 static void read_document(const struct config *config, struct bytes text, struct document *doc) {
     struct words words = {0};
-    text = config_skip_order_mark(text);
-    while (text.len > 0) {
-        const uint8_t *newline = memchr(text.data, '\n', text.len);
-        size_t len = newline == NULL ? text.len : (size_t)(newline - text.data);
-        read_line(config, doc, &words, bytes_of(text.data, len));
-        text = bytes_from(text, newline == NULL ? len : len + 1);
-    }
+    struct text_splitter splitter = {.syntax = TEXT_WORDS};
+    for (struct bytes line; text_take_line(&splitter, &text, true, &line);)
+        read_line(config, doc, &words, line);
     words_deinit(&words);
 }
 
@@ -174,13 +171,16 @@ enum status config_rewrite(struct config *config, struct buffer *error) {
     enum status status = config->io->read(config->path, &old_text);
     // A file that has been deleted meanwhile is written anew.
     if (status == STATUS_IO_ERROR && errno == ENOENT) status = STATUS_OK;
+    const char *reason = status == STATUS_OK ? text_normalize(&old_text, TEXT_WORDS) : NULL;
+    if (reason != NULL) status = STATUS_BAD_FORMAT;
     if (status == STATUS_OK) {
         config_rewrite_text(config, buffer_view(&old_text), &new_text);
         status = config->io->replace(config->path, buffer_view(&new_text));
     }
     if (status != STATUS_OK) {
-        buffer_append_format(error, "Rewriting config file: %s",
-                             status == STATUS_IO_ERROR ? strerror(errno) : status_text(status));
+        if (reason == NULL)
+            reason = status == STATUS_IO_ERROR ? strerror(errno) : status_text(status);
+        buffer_append_format(error, "Rewriting config file: %s", reason);
     }
     buffer_deinit(&old_text);
     buffer_deinit(&new_text);

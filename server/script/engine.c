@@ -184,6 +184,7 @@ static bool parse_first_line(struct reply_writer *reply, struct bytes *text, uin
     }
     struct bytes line = bytes_of(text->data, (size_t)(end - text->data));
     *text = bytes_from(*text, line.len);
+    line = bytes_trim(line); // It may end with CR LF.
     struct bytes engine = take_part(&line, ' ');
     if (!bytes_equal_text(engine, "#!lua")) {
         reply_error_format(reply, "ERR Unexpected engine in script shebang: %.*s",

@@ -8,6 +8,7 @@
 #include "server/base/compiler.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/text.h"
 #include "server/base/words.h"
 #include "server/config/config.h"
 #include "server/dispatch/dispatch.h"
@@ -129,7 +130,7 @@ static unsigned find_in_file(const char *path, size_t index) {
     struct words words = {0};
     unsigned number = 0;
     unsigned found = 0;
-    if (config_file_io.read(path, &text) != STATUS_OK) buffer_clear(&text);
+    if (text_read_file(path, CONFIG_FILE_BYTES_MAX, TEXT_WORDS, &text) != NULL) buffer_clear(&text);
     struct bytes rest = buffer_view(&text);
     while (rest.len > 0 && found == 0) {
         const uint8_t *newline = memchr(rest.data, '\n', rest.len);
@@ -310,7 +311,7 @@ static void compose(void *arg) {
 /* On the writer's thread. A file that can't be read is written anew, with all that is known. */
 static void read_file(void *arg) {
     struct sentinel_save *save = arg;
-    if (config_file_io.read(save->path, &save->old_text) != STATUS_OK)
+    if (text_read_file(save->path, CONFIG_FILE_BYTES_MAX, TEXT_WORDS, &save->old_text) != NULL)
         buffer_clear(&save->old_text);
     loop_post(save->node->modules->node_loop, compose, save);
 }

@@ -1,17 +1,20 @@
 /* Contexts: files and texts of the settings become OpenSSL's SSL_CTX, or a message that names what
  * is wrong. */
 #include <dirent.h>
+#include <fcntl.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <unistd.h>
 
 #include <openssl/err.h>
 #include <openssl/pem.h>
 
 #include "server/base/check.h"
 #include "server/base/mem.h"
+#include "server/base/text.h"
 #include "server/tls/tls_internal.h"
 
 /* Servers resume a session only for the same kind of use. All of ours are one kind. */
@@ -42,6 +45,17 @@ static bool fail_at(struct builder *builder, const char *what, const char *value
     return fail(builder, "%s '%s': %s", what, value, tls_reason(ERR_peek_error()));
 }
 
+/* OpenSSL finds no start line in a file of another encoding, and does not say why. */
+static bool fail_at_file(struct builder *builder, const char *what, const char *path) {
+    uint8_t head[8];
+    int file = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    ssize_t len = file < 0 ? 0 : read(file, head, sizeof(head));
+    if (file >= 0) close(file);
+    const char *reason = len > 0 ? text_encoding_error(bytes_of(head, (size_t)len)) : NULL;
+    return reason == NULL ? fail_at(builder, what, path)
+                          : fail(builder, "%s '%s': %s", what, path, reason);
+}
+
 /* OpenSSL would ask on the terminal if there were no such function. -1: there is none. */
 static int give_passphrase(char *out, int cap, int is_for_writing, void *passphrase) {
     (void)is_for_writing;
@@ -59,14 +73,14 @@ static bool use_certificate(struct builder *builder) {
         return fail(builder, "there is a key file, but no certificate file");
     }
     if (SSL_CTX_use_certificate_chain_file(ssl, settings->certificate_file) != 1)
-        return fail_at(builder, "certificate file", settings->certificate_file);
+        return fail_at_file(builder, "certificate file", settings->certificate_file);
     const char *key_file =
         is_given(settings->key_file) ? settings->key_file : settings->certificate_file;
     SSL_CTX_set_default_passwd_cb(ssl, give_passphrase);
     SSL_CTX_set_default_passwd_cb_userdata(ssl, (void *)settings->key_passphrase);
     int is_loaded = SSL_CTX_use_PrivateKey_file(ssl, key_file, SSL_FILETYPE_PEM);
     SSL_CTX_set_default_passwd_cb_userdata(ssl, NULL); /* The text is the caller's. */
-    if (is_loaded != 1) return fail_at(builder, "key file", key_file);
+    if (is_loaded != 1) return fail_at_file(builder, "key file", key_file);
     /* Loading a key compares it only with a certificate of the same kind, such as RSA. */
     if (SSL_CTX_check_private_key(ssl) == 1) return true;
     return fail(builder, "key file '%s': key values mismatch", key_file);
@@ -118,7 +132,7 @@ static bool use_cas(struct builder *builder) {
     SSL_CTX *ssl = builder->context->ssl;
     if (is_given(settings->ca_file)) {
         if (SSL_CTX_load_verify_file(ssl, settings->ca_file) != 1)
-            return fail_at(builder, "CA file", settings->ca_file);
+            return fail_at_file(builder, "CA file", settings->ca_file);
         look_at_loaded_cas(builder->context);
     }
     if (is_given(settings->ca_folder)) {
@@ -187,7 +201,7 @@ static bool use_dh_params(struct builder *builder) {
     BIO_free(file);
     if (params != NULL && SSL_CTX_set0_tmp_dh_pkey(ssl, params) == 1) return true;
     EVP_PKEY_free(params);
-    return fail_at(builder, "DH parameters file", path);
+    return fail_at_file(builder, "DH parameters file", path);
 }
 
 static void use_sessions(struct builder *builder) {

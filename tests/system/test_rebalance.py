@@ -423,6 +423,14 @@ def test_a_plan_is_shown_kept_and_carried_out(lab):
     status, out, _ = cluster_command(DUNLIN_CLI, *words, '--plan', '--cluster-plan-out', plan)
     assert status == 0 and out.count('move-slots') == 3 and 'Nothing was changed.' in out
     assert slot_counts(cluster) == before
+    with open(plan) as file:
+        text = file.read()
+    with open(plan, 'w', encoding='utf-16') as file:
+        file.write(text)
+    status, _, err = cluster_command(DUNLIN_CLI, 'rebalance', address, '--cluster-apply', plan)
+    assert status == 1 and 'UTF-16' in err
+    with open(plan, 'w', encoding='utf-8-sig', newline='\r\n') as file:
+        file.write(text)
     status, out, err = cluster_command(DUNLIN_CLI, 'rebalance', address, '--cluster-apply', plan)
     assert status == 0 and out.count('#') == 94, out + err
     cluster.wait_ok()

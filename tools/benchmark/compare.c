@@ -4,6 +4,8 @@
 
 #include <json-c/json.h>
 
+#include "server/base/text.h"
+
 /* A number at the end of a path of names. 0 when there is none. */
 static double number_at(struct json_object *object, const char *first, const char *second) {
     struct json_object *value = NULL;
@@ -68,13 +70,21 @@ static void append_test(struct json_object *before, struct json_object *now, str
                          fabs(change) <= noise ? " (the rate is the same within the noise)" : "");
 }
 
+#define RESULT_BYTES_MAX ((size_t)1 << 30)
+
 bool compare_append(struct json_object *now, const char *path, struct buffer *out,
                     struct buffer *error) {
-    struct json_object *root = json_object_from_file(path);
+    struct buffer text = {0};
+    const char *reason = text_read_file(path, RESULT_BYTES_MAX, TEXT_PLAIN, &text);
+    buffer_append_u8(&text, 0);
+    struct json_object *root = reason == NULL ? json_tokener_parse((const char *)text.data) : NULL;
+    buffer_deinit(&text);
     struct json_object *tests = NULL;
     if (root == NULL || !json_object_object_get_ex(root, "tests", &tests) ||
         !json_object_is_type(tests, json_type_array)) {
-        buffer_append_format(error, "%s is no result of --json%c", path, 0);
+        buffer_append_format(error, "%s is no result of --json", path);
+        if (reason != NULL) buffer_append_format(error, ": %s", reason);
+        buffer_append_u8(error, 0);
         json_object_put(root);
         return false;
     }

@@ -12,6 +12,7 @@
 #include "server/aof/manifest.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/text.h"
 #include "server/rdb/rdb_dialect.h"
 #include "tools/check/check_aof_internal.h"
 
@@ -76,25 +77,23 @@ static enum status read_head(const char *path, size_t cap, struct buffer *out) {
     return got < 0 ? STATUS_IO_ERROR : STATUS_OK;
 }
 
-/* The text after its first line; empty if there is none. */
-static struct bytes behind_line(struct bytes text) {
-    const uint8_t *newline = memchr(text.data, '\n', text.len);
-    return newline == NULL ? (struct bytes){0}
-                           : bytes_from(text, (size_t)(newline - text.data) + 1);
-}
-
 static bool is_rdb(struct bytes head) {
     return head.len >= RDB_HEADER_MIN_BYTES && rdb_is_header(head.data);
 }
 
 /* A line that begins with "file" makes a manifest, but not one in a value of a log of commands. */
 static bool is_manifest(struct bytes head) {
-    while (head.len > 0 && head.data[0] == '#')
-        head = behind_line(head);
-    if (bytes_start_with(head, "*") || is_rdb(head)) return false;
-    while (head.len > 0 && !bytes_start_with(head, "file"))
-        head = behind_line(head);
-    return head.len > 0;
+    struct text_splitter splitter = {.syntax = TEXT_PLAIN};
+    bool is_first = true;
+    for (struct bytes line; text_take_line(&splitter, &head, true, &line);) {
+        if (bytes_start_with(line, "#")) continue;
+        if (is_first && (bytes_start_with(line, "*") || is_rdb(line))) return false;
+        // The manifest's parser names a wrong encoding; as a log, --fix would cut the file off.
+        if (bytes_start_with(line, "file") || (is_first && text_encoding_error(line) != NULL))
+            return true;
+        is_first = false;
+    }
+    return false;
 }
 
 static enum kind find_kind(const struct check_aof *check, const char *path) {

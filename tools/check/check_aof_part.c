@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "server/base/text.h"
 #include "tools/check/check_aof_internal.h"
 
 /* -- opening -- */
@@ -115,8 +116,9 @@ static bool is_told_to_go_on(struct check_aof *check) {
     if (check->options.is_sure) return true;
     fprintf(check->out, "Continue? [y/N]: ");
     fflush(check->out);
-    bool is_yes = fgets(answer, sizeof(answer), check->io->in) != NULL &&
-                  (answer[0] == 'y' || answer[0] == 'Y');
+    if (fgets(answer, sizeof(answer), check->io->in) == NULL) answer[0] = '\0';
+    struct bytes line = text_skip_mark(bytes_of_text(answer));
+    bool is_yes = bytes_start_with(line, "y") || bytes_start_with(line, "Y");
     if (!is_yes) fprintf(check->out, "Aborting...\n");
     return is_yes;
 }

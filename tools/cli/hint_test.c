@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/base/text.h"
 #include "tools/cli/builtin.h"
 #include "tools/cli/hints.h"
 
@@ -47,21 +48,21 @@ static bool check_line(struct builtin *builtin, struct bytes line) {
 }
 
 int hint_test_file(const struct cli_options *options, bool is_terminal UNUSED) {
-    FILE *file = fopen(options->hint_test_file, "r");
-    if (file == NULL) {
-        perror(options->hint_test_file);
+    enum { FILE_BYTES_MAX = 16 << 20 };
+    struct buffer text = {0};
+    const char *reason = text_read_file(options->hint_test_file, FILE_BYTES_MAX, TEXT_WORDS, &text);
+    if (reason != NULL) {
+        fprintf(stderr, "%s: %s\n", options->hint_test_file, reason);
+        buffer_deinit(&text);
         return 1;
     }
     struct builtin *builtin = connect_for_hints(options);
     int failed = builtin == NULL ? 1 : 0;
-    char *line = NULL;
-    size_t cap = 0;
-    ssize_t len;
-    while (builtin != NULL && (len = getline(&line, &cap, file)) >= 0) {
-        failed += !check_line(builtin, bytes_of(line, (size_t)len));
-    }
-    free(line);
-    fclose(file);
+    struct text_splitter splitter = {.syntax = TEXT_WORDS};
+    struct bytes rest = buffer_view(&text);
+    for (struct bytes line; builtin != NULL && text_take_line(&splitter, &rest, true, &line);)
+        failed += !check_line(builtin, line);
+    buffer_deinit(&text);
     builtin_destroy(builtin);
     return failed;
 }

@@ -9,6 +9,7 @@
 #include "server/base/buffer.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/text.h"
 
 struct history {
     char *path; /* Owned; NULL: no file. */
@@ -45,7 +46,8 @@ struct history *history_create(const char *path) {
     ssize_t len;
     while ((len = getline(&line, &cap, file)) >= 0) {
         if (len > 0 && line[len - 1] == '\n') len--;
-        append(history, bytes_of(line, (size_t)len), false);
+        if (len > 0 && line[len - 1] == '\r') len--;
+        append(history, text_skip_mark(bytes_of(line, (size_t)len)), false);
     }
     free(line);
     fclose(file);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "server/base/text.h"
 #include "tools/cli/builtin.h"
 #include "tools/cli/run.h"
 
@@ -13,8 +14,8 @@
 /* Standard input, cut into lines. */
 struct source {
     struct buffer input;
-    size_t start;    /* Of the next line. */
-    size_t searched; /* No line ends before this. */
+    struct bytes rest; /* The end of `input` that no line has taken. */
+    struct text_splitter splitter;
     bool has_ended;
 };
 
@@ -30,34 +31,22 @@ static void wait_for_input(struct session *session) {
 }
 
 static void read_more(struct source *source) {
-    buffer_consume(&source->input, source->start);
-    source->searched -= source->start;
-    source->start = 0;
+    buffer_consume(&source->input, source->input.len - source->rest.len);
     uint8_t *room = buffer_reserve(&source->input, READ_CHUNK);
     ssize_t len = read(STDIN_FILENO, room, READ_CHUNK);
     if (len > 0) source->input.len += (size_t)len;
+    source->rest = buffer_view(&source->input);
     source->has_ended = len == 0 || (len < 0 && errno != EINTR);
 }
 
 /* The next line, without its end; valid until the next call. False at the end. */
 static bool next_line(struct source *source, struct session *session, struct bytes *out) {
-    for (;;) {
-        const uint8_t *data = source->input.data;
-        size_t left = source->input.len - source->searched;
-        const uint8_t *end = left == 0 ? NULL : memchr(data + source->searched, '\n', left);
-        size_t len = (end == NULL ? source->input.len : (size_t)(end - data)) - source->start;
-        bool is_last = end == NULL && source->has_ended && len > 0;
-        if (end != NULL || is_last) {
-            *out = bytes_of(data + source->start, len);
-            source->start += len + (is_last ? 0 : 1);
-            source->searched = source->start;
-            return true;
-        }
-        source->searched = source->input.len;
+    while (!text_take_line(&source->splitter, &source->rest, source->has_ended, out)) {
         if (source->has_ended) return false;
         wait_for_input(session);
         read_more(source);
     }
+    return true;
 }
 
 int run_lines(const struct cli_options *options, bool is_terminal) {
@@ -73,7 +62,13 @@ int run_lines(const struct cli_options *options, bool is_terminal) {
     bool shows_prompt = getenv("FAKETTY_WITH_PROMPT") != NULL;
     while (goes_on) {
         if (shows_prompt) builtin_write_prompt(builtin);
-        goes_on = next_line(&source, session, &line) && builtin_run_line(builtin, line);
+        if (!next_line(&source, session, &line)) break;
+        const char *unreadable = text_encoding_error(line);
+        if (unreadable != NULL) {
+            fprintf(stderr, "Error reading standard input: %s\n", unreadable);
+            failure = 1;
+        }
+        goes_on = unreadable == NULL && builtin_run_line(builtin, line);
     }
     buffer_deinit(&source.input);
     int status = builtin_status(builtin) | failure;

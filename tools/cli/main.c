@@ -8,6 +8,7 @@
 
 #include "server/base/mem.h"
 #include "server/base/standard_files.h"
+#include "server/base/text.h"
 #include "tools/cli/advice.h"
 #include "tools/cli/modes.h"
 #include "tools/cli/options.h"
@@ -19,43 +20,64 @@ static const char *environment(const char *name) {
     return getenv(name);
 }
 
+/* Reads a password from a file or a pipe, byte by byte: commands may follow it. False at the end of
+ * input, or after an error message. */
+static bool read_password_line(struct text_splitter *splitter, char *out, size_t cap) {
+    struct bytes rest = bytes_of(out, 0);
+    struct bytes line;
+    for (size_t len = 0;; len++) {
+        if (len == cap) {
+            fprintf(stderr, "Can't read the password: it is too long\n");
+            return false;
+        }
+        bool is_end = read(STDIN_FILENO, out + len, 1) != 1;
+        rest.len += !is_end;
+        if (text_take_line(splitter, &rest, is_end, &line)) break;
+        if (is_end) return false;
+    }
+    const char *unreadable = text_encoding_error(line);
+    if (unreadable != NULL) fprintf(stderr, "Can't read the password: %s\n", unreadable);
+    memmove(out, line.data, line.len);
+    out[line.len] = 0;
+    return unreadable == NULL;
+}
+
 /* Reads a password with one '*' for each character. False at the end of input. */
 static bool read_masked(const char *prompt, char *out, size_t cap) {
     struct termios before;
-    bool is_terminal = tcgetattr(STDIN_FILENO, &before) == 0;
-    if (is_terminal) {
-        struct termios quiet = before;
-        quiet.c_lflag &= ~(tcflag_t)(ECHO | ICANON);
-        tcsetattr(STDIN_FILENO, TCSAFLUSH, &quiet);
-    }
+    if (tcgetattr(STDIN_FILENO, &before) != 0) return false;
+    struct termios quiet = before;
+    quiet.c_lflag &= ~(tcflag_t)(ECHO | ICANON);
+    tcsetattr(STDIN_FILENO, TCSAFLUSH, &quiet);
     size_t len = 0;
     char byte = 0;
     bool has_line = false;
-    if (is_terminal) fprintf(stderr, "%s", prompt);
+    fprintf(stderr, "%s", prompt);
     while (read(STDIN_FILENO, &byte, 1) == 1) {
         has_line = true;
         if (byte == '\n' || byte == '\r') break;
-        if ((byte == 0x7f || byte == '\b') && is_terminal) {
+        if (byte == 0x7f || byte == '\b') {
             if (len > 0) {
                 len--;
                 fprintf(stderr, "\b \b");
             }
         } else if (len + 1 < cap) {
             out[len++] = byte;
-            if (is_terminal) fputc('*', stderr);
+            fputc('*', stderr);
         }
     }
     out[len] = 0;
-    if (!is_terminal) return has_line;
     fputc('\n', stderr);
     tcsetattr(STDIN_FILENO, TCSAFLUSH, &before);
     return has_line;
 }
 
 /* Replaces `out` by a new copy and frees the old text. */
-static bool ask_password(const char *prompt, char **out) {
+static bool ask_password(struct text_splitter *splitter, const char *prompt, char **out) {
     char password[PASSWORD_MAX];
-    if (!read_masked(prompt, password, sizeof(password))) return false;
+    bool is_read = isatty(STDIN_FILENO) ? read_masked(prompt, password, sizeof(password))
+                                        : read_password_line(splitter, password, sizeof(password));
+    if (!is_read) return false;
     mem_free(*out);
     *out = bytes_copy_text(bytes_of_text(password));
     explicit_bzero(password, sizeof(password));
@@ -76,11 +98,13 @@ static int run(struct cli_options *options) {
         fprintf(stderr, "Warning: Using a password with '-a' or '-u' option on the command line "
                         "interface may not be safe.\n");
     }
-    if (options->asks_password && !ask_password("Please input password: ", &options->password)) {
+    struct text_splitter splitter = {.syntax = TEXT_PLAIN};
+    if (options->asks_password &&
+        !ask_password(&splitter, "Please input password: ", &options->password)) {
         return 1;
     }
     if (options->cluster.asks_from_password &&
-        !ask_password("Please input import source node password: ",
+        !ask_password(&splitter, "Please input import source node password: ",
                       &options->cluster.from_password)) {
         return 1;
     }

@@ -32,14 +32,12 @@ static bool add_stdin(const struct cli_options *options, struct word_list *words
     }
     struct buffer input = {0};
     read_stdin(&input);
-    word_list_append(words, buffer_view(&input));
-    buffer_deinit(&input);
-    struct bytes last = words->items[words->count - 1];
-    if (at + 1 < words->count) {
-        words->items[words->count - 1] = words->items[at];
-        words->items[at] = last;
-        word_list_drop_last(words);
+    if (at == words->count) {
+        word_list_append(words, buffer_view(&input));
+    } else {
+        word_list_replace(words, at, buffer_view(&input));
     }
+    buffer_deinit(&input);
     return true;
 }
 
@@ -87,7 +85,8 @@ int run_one_shot(const struct cli_options *options, bool is_terminal) {
     int status = 1;
     const char *script = options->script.path;
     bool is_ready =
-        copy_words(options, &words) && (script == NULL || script_command_make(script, &words));
+        copy_words(options, &words) &&
+        (script == NULL ? script_command_prepare(&words) : script_command_make(script, &words));
     if (is_ready && builtin_is_help(words.items[0])) {
         status = show_help(options, is_terminal, &words);
     } else if (is_ready) {

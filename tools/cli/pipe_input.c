@@ -10,41 +10,52 @@
 #define READ_CHUNK (64u * 1024u)
 
 void pipe_input_deinit(struct pipe_input *input) {
-    buffer_deinit(&input->line);
+    buffer_deinit(&input->pending);
 }
 
-static void convert_line(struct pipe_input *input, struct buffer *out, struct buffer *errors) {
+static void convert_line(struct pipe_input *input, struct bytes line, struct buffer *out,
+                         struct buffer *errors) {
     struct word_list words = {0};
+    const char *unreadable = text_encoding_error(line);
     input->line_number++;
-    if (!word_list_append_line(&words, buffer_view(&input->line))) {
+    if (unreadable != NULL) {
+        buffer_append_format(errors, "Error in line %zu: %s\n", input->line_number, unreadable);
+        input->bad_line_count++;
+        input->is_refused = true;
+    } else if (!word_list_append_line(&words, line)) {
         buffer_append_format(errors, "Invalid argument(s) in line %zu\n", input->line_number);
         input->bad_line_count++;
     } else if (words.count > 0) {
         client_append_command(out, words.count, words.items);
     }
     word_list_deinit(&words);
-    buffer_clear(&input->line);
+}
+
+static void convert_pending(struct pipe_input *input, bool is_end, struct buffer *out,
+                            struct buffer *errors) {
+    struct bytes rest = buffer_view(&input->pending);
+    struct bytes line;
+    while (!input->is_refused && text_take_line(&input->splitter, &rest, is_end, &line)) {
+        // "*\0" is the protocol in UTF-16.
+        if (bytes_start_with(line, "*") && text_encoding_error(line) == NULL) {
+            input->is_protocol = true;
+            buffer_append(out, line.data, (size_t)(rest.data - line.data) + rest.len);
+            buffer_clear(&input->pending);
+            return;
+        }
+        convert_line(input, line, out, errors);
+    }
+    buffer_consume(&input->pending, input->pending.len - rest.len);
 }
 
 void pipe_input_add(struct pipe_input *input, struct bytes bytes, struct buffer *out,
                     struct buffer *errors) {
-    while (bytes.len > 0 && !input->is_protocol) {
-        if (input->line.len == 0 && bytes.data[0] == '*') {
-            input->is_protocol = true;
-            break;
-        }
-        const uint8_t *end = memchr(bytes.data, '\n', bytes.len);
-        size_t len = end == NULL ? bytes.len : (size_t)(end - bytes.data);
-        buffer_append(&input->line, bytes.data, len);
-        if (end == NULL) return;
-        convert_line(input, out, errors);
-        bytes = bytes_from(bytes, len + 1);
-    }
-    buffer_append_bytes(out, bytes);
+    buffer_append_bytes(input->is_protocol ? out : &input->pending, bytes);
+    if (!input->is_protocol) convert_pending(input, false, out, errors);
 }
 
 void pipe_input_end(struct pipe_input *input, struct buffer *out, struct buffer *errors) {
-    if (input->line.len > 0) convert_line(input, out, errors);
+    if (!input->is_protocol) convert_pending(input, true, out, errors);
 }
 
 bool pipe_input_read(struct pipe_input *input, struct buffer *out) {
@@ -63,5 +74,5 @@ bool pipe_input_read(struct pipe_input *input, struct buffer *out) {
     }
     if (errors.len > 0) fwrite(errors.data, 1, errors.len, stderr);
     buffer_deinit(&errors);
-    return len > 0;
+    return len > 0 && !input->is_refused;
 }

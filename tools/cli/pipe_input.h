@@ -11,11 +11,14 @@
 #include "server/base/buffer.h"
 #include "server/base/bytes.h"
 #include "server/base/compiler.h"
+#include "server/base/text.h"
 
 /* An all-zero struct is ready. */
 struct pipe_input {
     bool is_protocol;
-    struct buffer line; /* Read so far. */
+    bool is_refused;       /* The input has another encoding; the rest of it is not read. */
+    struct buffer pending; /* The start of a line. */
+    struct text_splitter splitter;
     size_t line_number;
     size_t bad_line_count;
 };

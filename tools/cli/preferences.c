@@ -1,7 +1,10 @@
 #include "tools/cli/preferences.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+
+#include "server/base/text.h"
 
 #define SLOW_COMMAND_MS 500u
 
@@ -93,6 +96,8 @@ static const char *environment(const char *name) {
     return getenv(name);
 }
 
+enum { FILE_BYTES_MAX = 16 << 20 };
+
 /* False when there is no place for such a file. */
 static bool find_file(const struct profile *profile, char *out, size_t cap) {
     const char *given = cli_environment(profile, environment, "RCFILE");
@@ -109,20 +114,19 @@ void preferences_read(struct preferences *preferences, struct session *session,
                       const struct profile *profile) {
     char path[512];
     char where[64];
-    FILE *file = find_file(profile, path, sizeof(path)) ? fopen(path, "r") : NULL;
-    if (file == NULL) return;
+    if (!find_file(profile, path, sizeof(path))) return;
     snprintf(where, sizeof(where), ".%src: ", profile->dot_name);
-    char *line = NULL;
-    size_t cap = 0;
-    ssize_t len;
-    while ((len = getline(&line, &cap, file)) >= 0) {
+    struct buffer text = {0};
+    const char *reason = text_read_file(path, FILE_BYTES_MAX, TEXT_WORDS, &text);
+    if (reason != NULL && errno == EILSEQ) fprintf(stderr, "%s: %s\n", path, reason);
+    struct text_splitter splitter = {.syntax = TEXT_WORDS};
+    struct bytes rest = buffer_view(&text);
+    for (struct bytes line; reason == NULL && text_take_line(&splitter, &rest, true, &line);) {
         struct word_list words = {0};
-        bool is_valid = word_list_append_line(&words, bytes_of(line, (size_t)len));
-        if (is_valid && words.count > 0) {
+        if (word_list_append_line(&words, line) && words.count > 0) {
             preferences_run(preferences, session, profile, &words, where);
         }
         word_list_deinit(&words);
     }
-    free(line);
-    fclose(file);
+    buffer_deinit(&text);
 }

@@ -21,6 +21,14 @@ void word_list_append(struct word_list *list, struct bytes word) {
     list->items[list->count++] = bytes_of(copy, word.len);
 }
 
+void word_list_replace(struct word_list *list, size_t index, struct bytes word) {
+    struct bytes old = list->items[index];
+    word_list_append(list, word);
+    list->items[index] = list->items[list->count - 1];
+    list->items[list->count - 1] = old;
+    word_list_drop_last(list);
+}
+
 void word_list_drop_last(struct word_list *list) {
     mem_free((void *)list->items[--list->count].data);
 }

@@ -19,6 +19,9 @@ void word_list_deinit(struct word_list *list);
 /* Appends a copy of `word`. */
 void word_list_append(struct word_list *list, struct bytes word);
 
+/* Replaces a word by a copy of `word`. */
+void word_list_replace(struct word_list *list, size_t index, struct bytes word);
+
 /* Removes the last word; there is one. */
 void word_list_drop_last(struct word_list *list);
 

@@ -9,6 +9,7 @@
 
 #include "server/base/disk.h"
 #include "server/base/mem.h"
+#include "server/base/text.h"
 
 #define CHUNK_BYTES ((size_t)256 * 1024)
 
@@ -45,23 +46,15 @@ static bool read_pieces(const char *path, void (*take)(void *context, struct byt
     return got == 0;
 }
 
-static void take_text(void *context, struct bytes piece) {
-    struct buffer *out = context;
-    if (out->len <= BACKUP_TEXT_MAX) buffer_append_bytes(out, piece);
-}
-
 bool backup_folder_read(const char *folder, const char *name, struct buffer *out,
                         struct buffer *error) {
     struct buffer path = {0};
     backup_path(folder, name, &path);
-    bool is_read = read_pieces((const char *)path.data, take_text, out);
-    if (is_read && out->len > BACKUP_TEXT_MAX) {
-        errno = EFBIG;
-        is_read = false;
-    }
-    if (!is_read) fail(error, "Can't read", (const char *)path.data);
+    const char *reason = text_read_file((const char *)path.data, BACKUP_TEXT_MAX, TEXT_PLAIN, out);
+    if (reason != NULL)
+        buffer_append_format(error, "Can't read %s: %s", (const char *)path.data, reason);
     buffer_deinit(&path);
-    return is_read;
+    return reason == NULL;
 }
 
 static bool write_synced(const char *path, struct bytes text) {

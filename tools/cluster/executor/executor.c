@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "server/base/text.h"
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/connection.h"
 #include "tools/cluster/executor/load.h"
@@ -25,14 +26,12 @@ static bool read_address_map(struct executor *executor) {
     if (text[0] != '@') {
         buffer_append_text(&pairs, text);
     } else {
-        FILE *file = fopen(text + 1, "r");
-        for (int c; file != NULL && pairs.len < ADDRESS_MAP_BYTES_MAX && (c = getc(file)) != EOF;)
-            buffer_append_u8(&pairs, (uint8_t)c);
-        if (file == NULL) {
-            fprintf(executor->context->err, "Can't read %s: %s\n", text + 1, strerror(errno));
+        const char *reason = text_read_file(text + 1, ADDRESS_MAP_BYTES_MAX, TEXT_PLAIN, &pairs);
+        if (reason != NULL) {
+            fprintf(executor->context->err, "Can't read %s: %s\n", text + 1, reason);
+            buffer_deinit(&pairs);
             return false;
         }
-        fclose(file);
     }
     bool is_valid = address_map_parse(buffer_view(&pairs), &executor->address_map);
     buffer_deinit(&pairs);

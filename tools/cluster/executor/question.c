@@ -2,8 +2,8 @@
 
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
+#include "server/base/text.h"
 #include "tools/client/interrupt.h"
 
 bool executor_read_answer(struct executor *executor, const char *question, char *out, size_t cap) {
@@ -18,13 +18,12 @@ bool executor_read_answer(struct executor *executor, const char *question, char 
         free(line);
         return false;
     }
-    size_t start = strspn(line, " \t\r\n");
-    while ((size_t)len > start && strchr(" \t\r\n", line[len - 1]) != NULL)
-        len--;
-    size_t answer_len = (size_t)len > start ? (size_t)len - start : 0;
-    bytes_to_text(bytes_of(line + start, answer_len), out, cap);
+    struct bytes answer = bytes_trim(text_skip_mark(bytes_of(line, (size_t)len)));
+    const char *unreadable = text_encoding_error(answer);
+    if (unreadable != NULL) fprintf(executor->context->err, "Standard input: %s\n", unreadable);
+    bytes_to_text(answer, out, cap);
     free(line);
-    return true;
+    return unreadable == NULL;
 }
 
 bool executor_confirm(struct executor *executor, const char *question) {

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "server/base/clock.h"
+#include "server/base/text.h"
 #include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/joining.h"
 #include "tools/cluster/executor/journal.h"
@@ -80,26 +81,13 @@ static bool refuse(struct executor *executor, const char *text, const char *why)
     return false;
 }
 
-static bool read_file(const char *path, struct buffer *out) {
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    ssize_t n = fd < 0 ? -1 : 1;
-    while (n > 0 && out->len <= PLAN_FILE_MAX) {
-        uint8_t *room = buffer_reserve(out, 64 * 1024);
-        n = read(fd, room, 64 * 1024);
-        if (n > 0) out->len += (size_t)n;
-    }
-    int failure = errno;
-    if (fd >= 0) close(fd);
-    errno = failure;
-    return n >= 0;
-}
-
 /* Only exactly that plan: the cluster must not have changed. */
 static bool read_plan(struct executor *executor, struct plan *out) {
     const char *path = executor->context->options.plan_in;
     struct buffer text = {0};
     struct plan_file file = {0};
-    bool is_read = read_file(path, &text) || refuse(executor, path, strerror(errno));
+    const char *reason = text_read_file(path, PLAN_FILE_MAX, TEXT_PLAIN, &text);
+    bool is_read = reason == NULL || refuse(executor, path, reason);
     enum status status =
         is_read ? plan_file_read(buffer_view(&text), &executor->nodes, &file) : STATUS_OK;
     buffer_deinit(&text);
