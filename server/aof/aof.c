@@ -193,6 +193,7 @@ static bool turn_on(struct aof *aof) {
     atomic_store(&aof->state, AOF_WAITING);
     if (!aof_rewrite_start_first(aof)) {
         atomic_store(&aof->state, AOF_OFF);
+        aof_drop_first_increment(aof);
         return false;
     }
     aof_apply_sync(aof);
@@ -212,7 +213,7 @@ bool aof_start_waiting(struct aof *aof, bool is_from_dump) {
     exclusive_begin(aof->made_of.exclusive, NULL);
     journal_stamp_log(aof->journal, aof->options->has_timestamps);
     aof->needs_base = true;
-    aof->is_copying_dump = is_from_dump;
+    aof->is_copying_dump = is_from_dump && aof->made_of.modules->is_cluster;
     wait_for_base(aof);
     aof_apply_sync(aof);
     exclusive_end(aof->made_of.exclusive, NULL);

@@ -110,7 +110,7 @@ struct history_note aof_loaded_history(const struct aof *aof);
  * aof_start_waiting instead of aof_start. */
 bool aof_has_failed_sync(const struct aof *aof);
 
-/* After aof_load: true when the files have the dump that an earlier start loaded, and no more. */
+/* After aof_load, in a cluster: true when the files have the dump that an earlier start loaded, and no more. */
 bool aof_is_copy_of_dump(const struct aof *aof);
 
 /* Before aof_load: true when this dump file exists and there is no log, or when the last process

@@ -291,8 +291,7 @@ bool aof_has_failed_sync(const struct aof *aof) {
 }
 
 bool aof_is_copy_of_dump(const struct aof *aof) {
-    return aof_flag_is_set(aof, AOF_FLAG_FROM_DUMP) &&
-           atomic_load(&aof->current_bytes) == atomic_load(&aof->base_bytes);
+    return aof_flag_is_set(aof, AOF_FLAG_FROM_DUMP) && !aof->has_loaded_changes;
 }
 
 /* -- a log that was switched on and has no base yet -- */

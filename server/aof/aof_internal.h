@@ -38,6 +38,7 @@ struct aof {
     _Atomic int sync;  /* enum aof_sync; the policy in force. */
     bool has_stamps;
     struct aof_position loaded;
+    bool has_loaded_changes;     /* An increment had a command, not only annotations. */
     struct history_note history; /* The last one that was loaded or noted. */
 
     /* The files. The folder stays open, so the log stays in place when `dir` changes. */
@@ -69,7 +70,7 @@ struct aof {
     _Atomic bool has_base_error;
     /* The log waits, after the start or after a failed fsync: writes would be in no file. */
     bool needs_base;
-    bool is_copying_dump; /* The awaited base will have the data of the dump file. */
+    bool is_copying_dump; /* In a cluster: the awaited base has the data of the dump file. */
 
     _Atomic uint64_t written; /* Log positions. */
     _Atomic uint64_t synced;

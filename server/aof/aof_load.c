@@ -117,6 +117,7 @@ static enum status run_command(struct load *load, const struct aof_event *event)
     dispatch_run(load->worker, &load->session, event->argv, (uint32_t)event->argc);
     load->session.block = SESSION_NOT_BLOCKED;
     load->commands++;
+    load->aof->has_loaded_changes |= !load->is_base;
     load->aof->loaded.term_id = 0;
     load->aof->history.has_offset = false;
     struct turn *turn = dispatch_worker_turn(load->worker);
