@@ -146,6 +146,8 @@ bool certificates_load(struct certificates *certificates, const struct tls_optio
     certificates->loaded_ms = clock_monotonic_ms();
     certificates->warned_ms = 0;
     certificates->stamp = stamp;
+    // Its event loop needs descriptors, and there may be none left when the first link comes.
+    (void)certificates_greeter(certificates);
     return true;
 }
 

@@ -83,3 +83,20 @@ def test_no_listener_spins_or_stays_silent_without_descriptors(lab):
         assert client.recv(100) == b'+PONG\r\n'
         probe.sendall(b'GET /livez HTTP/1.0\r\n\r\n')
         assert probe.recv(100).startswith(b'HTTP/')
+
+
+@pytest.mark.parametrize('listener', ['tls-port', 'bus', 'metrics-port'])
+def test_the_first_connection_may_take_the_last_descriptor(lab, listener):
+    ports = {'tls-port': lab.ports.take(), 'metrics-port': lab.ports.take()}
+    node = lab.cluster_node({**ports, 'tls-cluster': 'yes', **tls_files.server_options()})
+    ports['bus'] = ports['tls-port'] + BUS_OFFSET
+    with node.connect() as admin:
+        wait_for(lambda: b'connected_clients:1\r' in admin.call('INFO', 'clients'), 'no other client is left')
+        folder = '/proc/%d/fd' % node.process.pid
+        free = min(set(range(1000)) - {int(name) for name in os.listdir(folder)})
+        resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, (free + 1, free + 1))
+        with dial(ports[listener]) as first, contextlib.suppress(ConnectionResetError):
+            first.sendall(b'GET /metrics HTTP/1.0\r\n\r\n' if listener == 'metrics-port' else b'\x16\x03\x01\x00\x01\x00')
+            first.shutdown(socket.SHUT_WR)
+            first.recv(100)
+        assert admin.call('PING') == b'PONG'
