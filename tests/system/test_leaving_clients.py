@@ -1,7 +1,9 @@
 """Commands that have arrived run although their client leaves while the server delays them."""
 import contextlib
+import fcntl
 import socket
 import struct
+import termios
 
 import pytest
 
@@ -115,7 +117,9 @@ def test_input_in_the_socket_runs_after_a_reply_has_failed(lab, transport):
     client.call('PING')
     node.pause()
     client.send_raw(encode('INCR', 'count') * 3000)
-    client.close()
+    if transport != 'unix':  # A reset would discard what the client's kernel has not sent.
+        wait_for(lambda: fcntl.ioctl(client.socket, termios.TIOCOUTQ, bytes(4)) == bytes(4), 'all input has arrived')
+    leave(client, 'reset')
     node.resume()
     wait_for(lambda: node.call('GET', 'count') == b'3000', 'all writes have run')
 

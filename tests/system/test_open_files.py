@@ -8,6 +8,7 @@ import time
 import pytest
 
 import tls_files
+import tls_mode
 from harness import BUS_OFFSET, StartFailed, wait_for
 
 
@@ -95,8 +96,10 @@ def test_the_first_connection_may_take_the_last_descriptor(lab, listener):
         folder = '/proc/%d/fd' % node.process.pid
         free = min(set(range(1000)) - {int(name) for name in os.listdir(folder)})
         resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, (free + 1, free + 1))
-        with dial(ports[listener]) as first, contextlib.suppress(ConnectionResetError):
-            first.sendall(b'GET /metrics HTTP/1.0\r\n\r\n' if listener == 'metrics-port' else b'\x16\x03\x01\x00\x01\x00')
-            first.shutdown(socket.SHUT_WR)
-            first.recv(100)
+        with dial(ports[listener]) as first:
+            if listener == 'metrics-port':
+                first.sendall(b'GET /metrics HTTP/1.0\r\n\r\n')
+                assert first.recv(100).startswith(b'HTTP/')
+            else:
+                tls_mode.client_context().wrap_socket(first, server_hostname='127.0.0.1').close()
         assert admin.call('PING') == b'PONG'
