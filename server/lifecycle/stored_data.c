@@ -1,5 +1,6 @@
 #include "server/lifecycle/stored_data.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -32,7 +33,7 @@ static bool has_to_load(const struct command_modules *modules) {
     const struct module_settings *settings = &modules->settings;
     return modules->is_cluster || settings->aof->is_on ||
            settings->replication->target.host[0] != '\0' ||
-           access(settings->snapshot->file_name, F_OK) == 0;
+           access(settings->snapshot->file_name, F_OK) == 0 || errno != ENOENT;
 }
 
 static void set_loading(struct command_modules *modules, bool is_loading) {
@@ -121,7 +122,8 @@ static bool load_files(struct command_modules *modules) {
 }
 
 static bool load(struct command_modules *modules, struct start_error *error) {
-    if (load_files(modules)) return true;
+    // Without files, clients are served already. A dump that exists by now is theirs, and older.
+    if (!modules->stored_data->is_awaited || load_files(modules)) return true;
     snprintf(error->text, sizeof(error->text), "The data could not be loaded");
     return false;
 }
