@@ -39,7 +39,7 @@ struct guest {
 struct greeter {
     struct certificates *certificates;
     uint64_t handshake_max_ms;
-    int niceness;
+    int niceness; /* Still to be added to the nice value of the thread. */
     struct loop *loop;
     struct loop_timer *tick;
     pthread_mutex_t greetings_lock; /* A leaf; of the states of greetings. */
@@ -199,14 +199,17 @@ static struct guest *guest_create(struct greeter *greeter, int fd, greeter_done 
     return guest;
 }
 
-void greeter_take(struct greeter *greeter, int fd, greeter_done *greeted, void *arg) {
-    loop_post(greeter->loop, arrive, guest_create(greeter, fd, greeted, arg));
+/* The priority is lowered for the first client, so that it follows a renice after the start. */
+static void arrive_as_client(void *arg) {
+    struct greeter *greeter = ((struct guest *)arg)->greeter;
+    if (greeter->niceness != 0 && !greeter->is_ending && !syscall_lower_priority(greeter->niceness))
+        log_verbose("TLS: handshakes run with the priority of the workers");
+    greeter->niceness = 0;
+    arrive(arg);
 }
 
-static void step_back(void *arg) {
-    const struct greeter *greeter = arg;
-    if (!syscall_lower_priority(greeter->niceness))
-        log_verbose("TLS: handshakes run with the priority of the workers");
+void greeter_take(struct greeter *greeter, int fd, greeter_done *greeted, void *arg) {
+    loop_post(greeter->loop, arrive_as_client, guest_create(greeter, fd, greeted, arg));
 }
 
 static struct greeter *create(const char *thread_name, uint64_t handshake_max_ms, int niceness) {
@@ -217,7 +220,6 @@ static struct greeter *create(const char *thread_name, uint64_t handshake_max_ms
     pthread_mutex_init(&greeter->greetings_lock, NULL);
     greeter->loop = loop_create(thread_name, NULL);
     greeter->tick = loop_timer_create(greeter->loop, on_tick, greeter);
-    if (niceness != 0) loop_post(greeter->loop, step_back, greeter);
     return greeter;
 }
 
