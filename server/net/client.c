@@ -629,6 +629,7 @@ static bool run_command(struct client *client, const struct prepared_command *co
     enum dispatch_result outcome = dispatch_run_in_series(worker->dispatch, session, command);
     if (UNLIKELY(outcome == DISPATCH_PAUSED) && !session->close_now) {
         set_put_aside(client, true);
+        client->is_retrying = true;
         return false;
     }
     after_command(session);
@@ -653,6 +654,7 @@ static uint32_t run_commands(struct client *client, const struct prepared_comman
                                   limit > unsent ? limit - unsent : 0);
     }
     if (done == 0) done = run_command(client, commands);
+    if (done > 0) client->is_retrying = false;
     session->request = NULL;
     client->is_in_command = false;
     if (UNLIKELY(session->close_now)) client_kill(client);

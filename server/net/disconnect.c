@@ -26,8 +26,9 @@ static void close_after_replies(struct client *client) {
 
 void disconnect_close_if_done(struct client *client) {
     const struct session *session = &client->session;
-    if (client->is_put_aside || session->block == SESSION_BLOCKED_SAVE ||
-        (session->long_reply != NULL && client->in.len > 0))
+    bool is_delayed = client->is_put_aside || session->block == SESSION_BLOCKED_SAVE;
+    if (is_delayed) client->has_left_in_delay = true;
+    if (is_delayed || (session->long_reply != NULL && client->in.len > 0))
         return; // client_resume calls again.
     close_after_replies(client);
 }
@@ -72,11 +73,13 @@ static bool has_block_option(const struct prepared_command *command) {
     return false;
 }
 
+/* Such a pop might take an element that was pushed after the client left. A pop that was put aside
+ * itself does run: it waited for the value that it takes from, so the element was there. */
 bool disconnect_forbids(const struct client *client, const struct prepared_command *command) {
     const uint32_t pops = COMMAND_BLOCKING | COMMAND_WRITE;
+    if (!client->has_left_in_delay || client->is_retrying) return false;
     if (command->entry == NULL || client->session.transaction != NULL) return false;
     const struct command *row = command->entry->row;
     if ((row->flags & pops) != pops) return false;
-    if (!client->is_input_over && !client->is_output_lost) return false;
     return row->group != GROUP_STREAM || has_block_option(command);
 }

@@ -89,8 +89,10 @@ struct client {
     /* Dispatch is running a command of it, so a thread that closes it must wait. */
     bool is_in_command;
     /* The end of the connection (disconnect.c). */
-    bool is_input_over;  /* The end of the stream or an error was read. */
-    bool is_output_lost; /* The connection has failed, so replies are discarded. */
+    bool is_input_over;     /* The end of the stream or an error was read. */
+    bool is_output_lost;    /* The connection has failed, so replies are discarded. */
+    bool has_left_in_delay; /* It left while the server delayed one of its commands. */
+    bool is_retrying;       /* The first command of its input has been put aside before. */
     /* Bytes in the socket's send queue at the last look (idle_timeout.c). */
     uint32_t send_queue_bytes;
     uint64_t soft_since_ms; /* When the soft output limit was exceeded; 0: it is not. */
@@ -310,7 +312,7 @@ void disconnect_end_input(struct client *client, bool has_failed);
 void disconnect_lose_output(struct client *client);
 /* After the end of the input: closes the client after its replies, unless commands are left to run. */
 void disconnect_close_if_done(struct client *client);
-/* Whether the client has left, and this blocking command would take an element out for it. */
+/* Whether this is a blocking pop that stood behind a delayed command when its client left. */
 bool disconnect_forbids(const struct client *client, const struct prepared_command *command);
 
 /* -- idle_timeout.c -- */

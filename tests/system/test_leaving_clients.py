@@ -151,6 +151,37 @@ def test_a_blocking_command_of_a_client_that_left_pops_nothing(lab, workers, end
     assert node.call('LLEN', 'jobs') == 1
 
 
+@pytest.mark.parametrize('end', ENDS)
+def test_a_blocking_pop_that_waits_for_its_own_key_runs(lab, workers, end):
+    node, connect = start(lab, workers)
+    node.call('RPUSH', 'jobs', 'first', 'second')
+    client = connect()
+    with held(node, 'jobs'):
+        client.send_raw(encode('BLMOVE', 'jobs', 'taken', 'LEFT', 'LEFT', 0) + encode('SET', 'done', 1))
+        wait_info(node, 'blocked_clients', 2)
+        leave(client, end)
+        wait_info(node, 'blocked_clients', 2)
+    wait_info(node, 'connected_clients', 1)
+    assert node.call('LRANGE', 'taken', 0, -1) == [b'first']
+    assert node.call('GET', 'done') == b'1'
+
+
+def test_a_blocking_pop_behind_a_long_reply_takes_only_what_is_there(lab, workers):
+    node, connect = start(lab, workers)
+    fill_list(node)
+    for end in ENDS:
+        node.call('RPUSH', end, 'job')
+        client = connect()
+        client.send_raw(encode('LRANGE', 'long', 0, -1) + (encode('BLPOP', end, 0) + encode('INCR', 'done:' + end)) * 2)
+        leave(client, end)
+        if end == 'half-close':
+            assert [len(client.read()), client.read(), client.read()] == [ELEMENTS, [b'half-close', b'job'], 1]
+        wait_info(node, 'connected_clients', 1)
+        node.call('RPUSH', end, 'later')
+        assert node.call('LRANGE', end, 0, -1) == [b'later']
+        assert node.call('GET', 'done:' + end) == b'1'
+
+
 def test_a_command_that_waits_for_a_pause_ends_with_its_client(lab):
     node, connect = start(lab, 1)
     client = connect()
