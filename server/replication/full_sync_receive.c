@@ -203,6 +203,36 @@ static enum status save_own_writes(struct loader *loader) {
     return is_aborted ? STATUS_CLOSED : STATUS_OK;
 }
 
+static enum status take_from_bytes(void *state, uint8_t *out, size_t cap, size_t *out_len) {
+    struct bytes *rest = state;
+    *out_len = rest->len < cap ? rest->len : cap;
+    if (*out_len > 0) memcpy(out, rest->data, *out_len);
+    *rest = bytes_from(*rest, *out_len);
+    return STATUS_OK;
+}
+
+/* Counts the keys of a snapshot that is loaded without a file. One that does not fit into the queue
+ * is no empty one. */
+static enum status examine_queue(struct loader *loader) {
+    pthread_mutex_lock(&loader->lock);
+    while (!loader->is_complete && !loader->is_link_paused && !loader->is_aborted)
+        pthread_cond_wait(&loader->changed, &loader->lock);
+    loader->guards_data = loader->is_complete && !loader->is_aborted;
+    struct bytes rest = buffer_view(&loader->queue); // A complete queue does not change.
+    pthread_mutex_unlock(&loader->lock);
+    if (!loader->guards_data) return STATUS_OK;
+    const struct snapshot_source source = {take_from_bytes, &rest};
+    return snapshot_examine(loader->replication->made_of.modules->snapshotter, &source, true,
+                            &loader->loaded);
+}
+
+/* What comes before a load that reads from the connection. */
+static enum status prepare_diskless_load(struct loader *loader) {
+    enum status status = loader->guards_data ? examine_queue(loader) : STATUS_OK;
+    if (status == STATUS_OK) status = wait_for_sentinels(loader);
+    return status == STATUS_OK ? save_own_writes(loader) : status;
+}
+
 /* Receives into the dump file and opens it for reading. */
 static enum status receive_to_file(struct loader *loader) {
     char temporary[128];
@@ -294,8 +324,8 @@ static void *run(void *arg) {
     // The old data belongs to the same history as the new data, so clients may read it meanwhile.
     uint32_t bit =
         !loader->drops_old && loader->is_same_history ? ADMISSION_ASYNC_LOADING : ADMISSION_LOADING;
-    if (!loader->is_through_file) lost_found_save(replication);
-    loader->status = loader->is_through_file ? receive_to_file(loader) : STATUS_OK;
+    loader->status =
+        loader->is_through_file ? receive_to_file(loader) : prepare_diskless_load(loader);
     if (loader->status == STATUS_OK && !enter_loading(loader, bit)) loader->status = STATUS_CLOSED;
     if (loader->status == STATUS_OK) {
         const struct snapshot_source source = {take_to_load, loader};
@@ -430,8 +460,8 @@ static void start_loader(struct replication *replication) {
     loader->drops_old = loader->is_through_file || mode == DISKLESS_LOAD_FLUSH;
     loader->is_same_history = strcmp(primary->id, replication->id) == 0;
     loader->is_doubtful = primary->errors.wait_ms != 0;
-    loader->guards_data = atomic_load(&primary->was_up) && !loader->is_same_history &&
-                          loader->is_through_file && is_watched(replication);
+    loader->guards_data =
+        atomic_load(&primary->was_up) && !loader->is_same_history && is_watched(replication);
     loader->total_bytes = primary->total_bytes;
     loader->file = -1;
     loader_open_folder(loader);

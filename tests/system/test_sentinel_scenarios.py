@@ -190,6 +190,39 @@ def test_an_empty_primary_is_not_followed(lab):
     wait_for(lambda: primary.role() == 'slave' and primary.call('DBSIZE') == 100, 'and gives them back', 30)
 
 
+@pytest.mark.parametrize('load', ['swapdb', 'flush-before-load'])
+def test_a_replica_that_loads_without_a_file_keeps_its_data_for_the_sentinels(lab, load):
+    primary, replica, sentinel = start_one(lab, primary={'repl-diskless-sync-delay': 0}, replica={'repl-diskless-load': load})
+    sentinel.ask('SET', NAME, 'down-after-milliseconds', '30000')
+    wait_for(lambda: replica.call('PUBSUB', 'NUMSUB', '__sentinel__:hello')[1] == 1, 'the replica is watched')
+    primary.fill(100, 'x')
+    primary.wait_replicated(replica)
+    sentinel.pause()
+    primary.kill()
+    primary.start()
+    wait_for(lambda: primary.info('stats')['sync_full'] == '1', 'the replica asks for the empty data set')
+    stays(lambda: replica.call('DBSIZE') == 100, 0.5, 'it keeps its keys')
+    sentinel.resume()
+    wait_for(lambda: replica.role() == 'master', 'it takes over')
+    assert replica.call('DBSIZE') == 100
+
+
+def test_new_writes_do_not_hide_that_a_primary_came_back_empty(lab):
+    primary, replica, sentinel = start_one(lab)
+    sentinel.ask('SET', NAME, 'down-after-milliseconds', '30000')
+    primary.call('SET', 'old', 'x')
+    primary.wait_replicated(replica)
+    primary.options['repl-diskless-sync-delay'] = 60
+    primary.write_conf()
+    sentinel.pause()
+    primary.kill()
+    primary.start()
+    primary.call('SET', 'new', 'x')
+    sentinel.resume()
+    wait_for(lambda: replica.role() == 'master', 'the replica takes over')
+    assert replica.call('GET', 'old') == b'x'
+
+
 def test_many_primaries_that_fail_at_once_are_all_replaced(lab):
     """18.3s: epochs are common to all, so the elections must not disturb each other."""
     pairs = []

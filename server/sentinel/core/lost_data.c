@@ -24,13 +24,20 @@ void note_restart(struct instance *primary, const struct node_info *last) {
     restart->is_loading = true;
 }
 
-/* Clients write to the primary again at once, so its first count is the one that is compared. */
+/* Clients write to the primary again at once, so what it has loaded is compared. No server tells that
+ * for an append-only file: its first count is taken then. */
+static uint64_t count_start_keys(const struct node_info *info) {
+    bool is_exact = info->tells_loaded && !info->has_log;
+    return (is_exact ? smaller(info->loaded_count, info->key_count) : info->key_count) +
+           info->expired_count;
+}
+
 static void note_start_keys(struct instance *primary) {
     struct shard *shard = primary->shard;
     struct data_node *node = &primary->node;
     node->restart.is_loading = false;
     node->restart.serving_ms = shard->sentinel->now_ms;
-    node->restart.start_keys = node->info.key_count + node->info.expired_count;
+    node->restart.start_keys = count_start_keys(&node->info);
     for (size_t i = 0; i < shard->replicas.count; i++)
         send_info(shard->replicas.items[i]);
 }

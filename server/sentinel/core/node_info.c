@@ -131,6 +131,14 @@ static void read_expired(struct bytes value, struct node_info *out) {
     out->expired_count += number_or(value, 0);
 }
 
+static void read_loaded(struct bytes value, struct node_info *out) {
+    out->tells_loaded = number_parse_u64(value, &out->loaded_count);
+}
+
+static void read_has_log(struct bytes value, struct node_info *out) {
+    out->has_log = is_yes(value);
+}
+
 static void read_clustered(struct bytes value, struct node_info *out) {
     out->is_clustered = is_yes(value);
 }
@@ -161,6 +169,8 @@ static const struct {
     {"master_failover_state", read_failover_state},
     {"expired_keys", read_expired},
     {"rdb_last_load_keys_expired", read_expired},
+    {"rdb_last_load_keys_loaded", read_loaded},
+    {"aof_enabled", read_has_log},
     {"cluster_enabled", read_clustered},
     {"master_replid", read_new_history},
     {"master_replid2", read_old_history},
