@@ -177,6 +177,15 @@ static void tell_log_position(struct cluster *cluster, struct bus_log_position p
     journal_set_position(cluster->made_of.modules->journal, position.term_id, position.offset);
 }
 
+/* Such a node serves no key and can have no replica. Tools give it the cluster's functions before
+ * they let it join. */
+static bool is_unjoined(const struct bus *bus) {
+    struct bus_node_view me;
+    if (bus_node_count(bus) > 1) return false;
+    bus_node_view_at(bus, 0, &me);
+    return me.slot_count == 0;
+}
+
 enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *input) {
     tell_facts(cluster);
     cluster->step_promise = 0;
@@ -193,6 +202,7 @@ enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *in
     bool awaits_successor = bus_awaits_successor(cluster->bus);
     atomic_store(&cluster->awaits_successor, awaits_successor);
     replication_refuse_replicas(cluster->made_of.modules->replication, awaits_successor);
+    replication_waive_acks(cluster->made_of.modules->replication, is_unjoined(cluster->bus));
     return result;
 }
 

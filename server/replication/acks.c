@@ -29,12 +29,32 @@ void acks_init(struct replication *replication) {
     gate->ask_state = replication;
 }
 
+static uint32_t count_wanted(const struct replication *replication) {
+    return atomic_load(&replication->waives_acks) ? 0 : atomic_load(&replication->acks_wanted);
+}
+
+/* The option and the waiver change on different threads, so the result is checked again. */
+static void update_wanted(struct replication *replication) {
+    uint32_t wanted = 0;
+    do {
+        wanted = count_wanted(replication);
+        atomic_store(&gate_of(replication)->wanted, wanted);
+    } while (wanted != count_wanted(replication));
+}
+
+void replication_waive_acks(struct replication *replication, bool is_waived) {
+    if (atomic_load(&replication->waives_acks) == is_waived) return;
+    atomic_store(&replication->waives_acks, is_waived);
+    update_wanted(replication);
+}
+
 void acks_apply_options(struct replication *replication) {
     ASSERT_PARKED();
     struct ack_gate *gate = gate_of(replication);
     const struct replication_options *options = replication->options;
     uint32_t wanted = (uint32_t)options->acks_wanted;
-    bool was_wanted = atomic_exchange(&gate->wanted, wanted) > 0;
+    bool was_wanted = atomic_exchange(&replication->acks_wanted, wanted) > 0;
+    update_wanted(replication);
     atomic_store(&gate->timeout_ms, options->acks_timeout_ms);
     // Once a client has used CLIENT DURABILITY the gate stays on: others may follow.
     if (wanted > 0 && !atomic_load(&gate->is_on))

@@ -225,6 +225,9 @@ void replication_acknowledge_up_to(struct replication *replication, uint64_t str
  * and must not replace it. Any thread. */
 void replication_refuse_replicas(struct replication *replication, bool is_refusing);
 
+/* While this is true, min-replicas-to-ack counts as 0. Any thread. */
+void replication_waive_acks(struct replication *replication, bool is_waived);
+
 /* Calls `changed` when we have been synchronised with a primary, and when the end of that
  * connection has been reached: all that came before it is applied. Everything may be parked, so it
  * only posts. Set it during the start. */

@@ -5,6 +5,7 @@ import os
 import pytest
 
 from harness import wait_for
+from resp import ReplyError
 from test_cluster_functions import KEY, answer, library, tool
 from test_http import ask
 
@@ -56,6 +57,18 @@ def test_a_cluster_that_needs_replicas_can_be_managed(lab, option):
     tool('check', first.address)
     assert new.call('SET', KEY, 'w') == b'OK'
     wait_for_probe(port, 200)
+
+
+def test_a_node_takes_functions_without_replicas_until_it_joins(lab):
+    """redis-cli's add-node restores the functions first."""
+    with_slots, met, other = [lab.cluster_node({'min-replicas-to-ack': 1}) for _ in range(3)]
+    for node in with_slots, met:
+        wait_for(lambda each=node: each.call('FUNCTION', 'RESTORE', other.call('FUNCTION', 'DUMP')), 'it takes functions')
+    with_slots.call('CLUSTER', 'ADDSLOTS', 0)
+    met.call('CLUSTER', 'MEET', '127.0.0.1', other.port)
+    for node in with_slots, met:
+        with pytest.raises(ReplyError, match='NOREPLICAS'):
+            node.call('FUNCTION', 'LOAD', library(1))
 
 
 def test_a_failed_disk_shows(lab):
