@@ -37,6 +37,8 @@ def test_a_primary_that_waits_for_its_replica_hands_nothing_on(lab):
                   ('import', outside.address, '--cluster-from', target.address, '--cluster-copy')):
         done = run(DUNLIN_CLI, '--cluster', *words, '--cluster-yes', '--cluster-state-dir', 'none', check=False)
         assert done.returncode == 1 and 'A replica may have newer data' in done.stdout + done.stderr, words
+    done = run(DUNLIN_CLI, '--cluster', 'check', target.address, check=False)
+    assert done.returncode == 1 and '%s serves nothing' % source.address in done.stdout
     assert b'[' not in target.call('CLUSTER', 'NODES'), 'no slot is left open'
     replica.call('CLUSTER', 'FAILOVER', 'FORCE')
     assert wait_for(lambda: replica.call('GET', KEY), 'the replica takes over') == b'kept'

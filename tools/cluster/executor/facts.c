@@ -79,6 +79,14 @@ struct write_facts executor_read_write_facts(struct bytes cluster_info) {
     };
 }
 
+/* Such a primary refuses to count the keys of a slot. One whose cluster is merely down counts. */
+static bool awaits_replica(const struct member *member) {
+    struct reply *reply = executor_ask(member->client, "CLUSTER COUNTKEYSINSLOT 0");
+    bool awaits = executor_is_error(reply, "CLUSTERDOWN");
+    reply_destroy(reply);
+    return awaits;
+}
+
 static void learn_facts(void *context, size_t i) {
     struct inquiry *inquiry = context;
     const struct member *member = &inquiry->executor->members[i];
@@ -102,6 +110,7 @@ static void learn_facts(void *context, size_t i) {
             .is_cluster_up = is_value(cluster->text, "cluster_state", "ok"),
             .writes = executor_read_write_facts(cluster->text),
         };
+        facts->awaits_replica = !facts->is_cluster_up && awaits_replica(member);
         read_version(info->text, facts);
         reply_destroy(cluster);
     }

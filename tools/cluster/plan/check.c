@@ -122,7 +122,8 @@ void check_tell_writes(const struct findings *findings, struct report *report) {
     for (size_t i = 0; i < findings->count; i++) {
         const struct finding *finding = &findings->items[i];
         if (finding->code != FINDING_WRITES_LACK_DISK &&
-            finding->code != FINDING_WRITES_LACK_REPLICAS)
+            finding->code != FINDING_WRITES_LACK_REPLICAS &&
+            finding->code != FINDING_AWAITS_REPLICA)
             continue;
         struct buffer text = {0};
         finding_describe(finding, &text);

@@ -19,6 +19,8 @@ static const struct {
     [FINDING_WRITES_LACK_DISK] = {"writes-lack-disk", "see the log of the node, and mend its disk"},
     [FINDING_WRITES_LACK_REPLICAS] = {"writes-lack-replicas",
                                       "bring its replicas back, or add some with add-node"},
+    [FINDING_AWAITS_REPLICA] = {"awaits-replica",
+                                "start its replica, or run CLUSTER FAILOVER FORCE there"},
     [FINDING_UNREACHABLE] = {"unreachable", "start the node, or remove it with del-node"},
     [FINDING_HANDSHAKE] = {"handshake", "check that the cluster bus port is reachable"},
     [FINDING_CLUSTER_DOWN] = {"cluster-down", "see the other findings"},
@@ -234,6 +236,10 @@ static bool lacks_replicas(const struct cluster_node *node) {
     return node->facts.writes.lacks_replicas && !slot_set_is_empty(&node->slots);
 }
 
+static bool awaits_replica(const struct cluster_node *node) {
+    return node->facts.awaits_replica;
+}
+
 /* ---- warnings ---- */
 
 static bool is_unreachable(const struct cluster_node *node) {
@@ -352,6 +358,7 @@ void findings_collect(const struct node_list *nodes, const struct finding_option
     if (options->searches_writes) {
         find_nodes(nodes, FINDING_WRITES_LACK_DISK, lacks_disk, out);
         find_nodes(nodes, FINDING_WRITES_LACK_REPLICAS, lacks_replicas, out);
+        find_nodes(nodes, FINDING_AWAITS_REPLICA, awaits_replica, out);
     }
     if (!options->searches_extra) return;
     find_nodes(nodes, FINDING_UNREACHABLE, is_unreachable, out);
@@ -436,6 +443,7 @@ void finding_describe(const struct finding *finding, struct buffer *out) {
         [FINDING_UNCOVERED] = "Slots %s have no owner",
         [FINDING_WRITES_LACK_DISK] = "Node %1 refuses writes: its disk has failed (MISCONF)",
         [FINDING_WRITES_LACK_REPLICAS] = "Node %1 refuses writes: too few replicas (NOREPLICAS)",
+        [FINDING_AWAITS_REPLICA] = "Node %1 serves nothing: a replica may have newer data",
         [FINDING_UNREACHABLE] = "Node %1 is not reachable",
         [FINDING_HANDSHAKE] = "Node %1 is in handshake",
         [FINDING_CLUSTER_DOWN] = "Node %1 says that the cluster is down",

@@ -24,6 +24,7 @@ enum finding_code {
     FINDING_KEYS_OUTSIDE_OWNER, /* One node claims the slots, others have keys of them. */
     FINDING_WRITES_LACK_DISK,   /* The primary has slots, and answers writes with MISCONF, */
     FINDING_WRITES_LACK_REPLICAS, /* or with NOREPLICAS. */
+    FINDING_AWAITS_REPLICA, /* The primary has restarted, and serves nothing until one takes over. */
 
     /* These don't. */
     FINDING_UNREACHABLE,

@@ -53,6 +53,7 @@ struct node_facts {
     uint64_t stray_key_count; /* In slots that other nodes own. */
     bool is_link_up;          /* A replica's link to its primary. */
     bool is_cluster_up;       /* It serves requests: cluster_state:ok. */
+    bool awaits_replica;      /* A restarted primary: a replica may have newer data. */
     struct write_facts writes;
 };
 
