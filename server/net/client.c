@@ -412,13 +412,13 @@ static NOINLINE void continue_long_reply(struct client *client) {
 }
 
 /* Commands behind a long reply must not depend on the client reading it: the client may send a whole
- * pipeline first, or leave. So the reply is buffered, but only up to half of an output limit. */
+ * pipeline first, or leave. So the reply is buffered, but not so far that it reaches a limit. */
 static bool buffers_long_reply(const struct client *client) {
     if (LIKELY(client->session.long_reply == NULL) || client->in.len == 0) return false;
     uint64_t soft = output_limit(client)->soft_bytes;
     size_t bytes = client->out.len + client->loans.unsent_bytes;
     return bytes < hard_output_limit(client) / 2 && (soft == 0 || bytes < soft / 2) &&
-           bytes < long_reply_buffer_max(&client->session);
+           bytes < long_reply_buffer_max(&client->session) && client_output_may_grow(client);
 }
 
 bool client_waits_for_server(const struct client *client) {
@@ -567,7 +567,11 @@ void client_check_limits(struct worker *worker) {
             close_over_output_limit(client);
         } else if (timeout_ms > 0 && idle_timeout_is_over(client, now_ms, timeout_ms)) {
             log_verbose("Closing idle client");
-            client_kill(client);
+            if (session->long_reply != NULL && client->in.len > 0) {
+                disconnect_lose_output(client); // The commands behind the reply still run.
+            } else {
+                client_kill(client);
+            }
         }
     }
 }

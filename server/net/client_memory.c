@@ -92,6 +92,17 @@ void network_limit_client_memory(struct network *network) {
     if (limit != 0) count_all(network);
 }
 
+bool client_output_may_grow(const struct client *client) {
+    struct network *network = client->worker->network;
+    uint64_t growth = client_output_memory(client);
+    uint64_t clients_limit = network->client_memory_limit;
+    uint64_t max_memory = network->types->memory.max_bytes;
+    uint64_t evictable = 0;
+    // Both leave room for the commands of others.
+    return (clients_limit == 0 || sum_all(network, &evictable) + growth < clients_limit / 2) &&
+           (max_memory == 0 || mem_used_bytes() + 2 * growth < max_memory);
+}
+
 /* -- eviction -- */
 
 static int compare_heaviest_first(const void *a, const void *b) {

@@ -339,5 +339,7 @@ size_t client_memory(const struct client *client);
 void client_note_memory(struct client *client);
 /* The client is about to be freed. */
 void client_forget_memory(struct client *client);
+/* Whether its output buffer can double, and neither clients nor keys are evicted for that. */
+bool client_output_may_grow(const struct client *client);
 /* At the end of a turn: closes clients if all together exceed the limit. */
 void client_evict_heaviest(struct worker *worker);

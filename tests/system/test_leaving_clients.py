@@ -217,3 +217,17 @@ def test_a_pipeline_behind_a_long_reply_may_exceed_the_query_buffer_limit(lab, w
         client.send_raw(encode('LRANGE', 'long', 0, -1) + encode('SET', 'key', 'x' * 10000) * 1000)
         assert len(client.read()) == ELEMENTS
         assert [client.read() for _ in range(1000)] == [b'OK'] * 1000
+
+
+@pytest.mark.parametrize('limit', ['maxmemory', 'maxmemory-clients'])
+def test_buffering_a_long_reply_evicts_nothing(lab, limit):
+    node, connect = start(lab, 1, options={'maxmemory-policy': 'allkeys-lru'})
+    fill_list(node)
+    node.call('CONFIG', 'SET', limit, 4000000 + (int(node.info('memory')['used_memory']) if limit == 'maxmemory' else 0))
+    with connect() as client:
+        client.send_raw((encode('LRANGE', 'long', 0, -1) + encode('INCR', 'count')) * 2)
+        # It reads nothing, so the commands run when `timeout` closes it.
+        node.call('CONFIG', 'SET', 'timeout', 1)
+        wait_for(lambda: node.call('GET', 'count') == b'2', 'both writes have run')
+    stats = node.info('stats')
+    assert (stats['evicted_keys'], stats['evicted_clients']) == ('0', '0')
