@@ -1,6 +1,12 @@
 #include "server/base/rng.h"
 
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/random.h>
+#include <unistd.h>
 
 #include "server/base/check.h"
 
@@ -51,11 +57,24 @@ uint64_t rng_below(struct rng *rng, uint64_t bound) {
     }
 }
 
+static ssize_t read_urandom(void *out, size_t len) {
+    int fd = open("/dev/urandom", O_RDONLY | O_CLOEXEC);
+    if (fd < 0) return -1;
+    ssize_t got = read(fd, out, len);
+    close(fd);
+    return got;
+}
+
 void rng_fill_from_os(void *out, size_t len) {
     uint8_t *at = out;
     while (len > 0) {
         ssize_t got = getrandom(at, len, 0);
-        ASSERT(got > 0);
+        if (got < 0) got = read_urandom(at, len); // A system call filter may refuse getrandom.
+        if (got <= 0) {
+            fprintf(stderr, "No random bytes from getrandom or /dev/urandom: %s\n",
+                    strerror(errno));
+            _exit(EXIT_FAILURE);
+        }
         at += got;
         len -= (size_t)got;
     }

@@ -21,7 +21,7 @@ uint64_t rng_next(struct rng *rng);
 /* Evenly in 0 .. bound - 1; bound > 0. */
 uint64_t rng_below(struct rng *rng, uint64_t bound);
 
-/* Fills with bytes that nobody can guess (getrandom). */
+/* Fills with bytes that nobody can guess (getrandom, else /dev/urandom). */
 void rng_fill_from_os(void *out, size_t len);
 
 /* Writes `len` random lower-case hex digits, without NUL: the form of node, run and history ids. */

@@ -98,6 +98,12 @@ def seccomp(answers):
     return install
 
 
+def test_a_server_without_getrandom_still_gets_random_ids(lab):
+    install = seccomp({'getrandom': ENOSYS})
+    nodes = [start(lab.node(start=False), prepare=install) for _ in range(2)]
+    assert len({node.info('server')['run_id'] for node in nodes}) == 2
+
+
 @pytest.mark.parametrize('name', FILTERS)
 def test_a_filtered_server_does_all_of_its_work(lab, name):
     install = seccomp(FILTERS[name])
