@@ -80,6 +80,7 @@ struct aof {
     _Atomic uint64_t requested;
     _Atomic uint64_t sync_began_ms; /* When the running fsync began; 0: none runs. */
     _Atomic uint64_t delayed_count;
+    _Atomic uint64_t loaded_keys; /* At the start. */
 
     /* The thread that fsyncs. Created when the log is first opened. */
     pthread_t thread;

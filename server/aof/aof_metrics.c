@@ -19,6 +19,7 @@ struct aof_sample {
     uint64_t buffer_bytes;
     bool is_syncing;
     uint64_t delayed_syncs;
+    uint64_t loaded_keys;
 };
 
 static void read_aof(void *state, struct metric_samples *out) {
@@ -45,6 +46,7 @@ static void read_aof(void *state, struct metric_samples *out) {
     sample->buffer_bytes = aof_buffer_bytes(aof);
     sample->is_syncing = atomic_load(&aof->sync_began_ms) != 0;
     sample->delayed_syncs = atomic_load(&aof->delayed_count);
+    sample->loaded_keys = atomic_load(&aof->loaded_keys);
 }
 
 static const char *const is_well[] = {"err", "ok"};
@@ -115,6 +117,10 @@ static const struct metric aof_rows[] = {
      .type = METRIC_COUNTER,
      .only_if = OF(has_log),
      .help = "Writes that waited for an fsync of the second before."},
+    {.name = "aof_start_keys_loaded",
+     .value = OF(loaded_keys),
+     .only_if = OF(has_log),
+     .help = "Keys that the append-only file brought when the server started."},
     METRIC_END,
 };
 #undef OF

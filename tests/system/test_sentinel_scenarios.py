@@ -207,8 +207,9 @@ def test_a_replica_that_loads_without_a_file_keeps_its_data_for_the_sentinels(la
     assert replica.call('DBSIZE') == 100
 
 
-def test_new_writes_do_not_hide_that_a_primary_came_back_empty(lab):
-    primary, replica, sentinel = start_one(lab)
+@pytest.mark.parametrize('appendonly', ['no', 'yes'])
+def test_new_writes_do_not_hide_that_a_primary_came_back_empty(lab, appendonly):
+    primary, replica, sentinel = start_one(lab, primary={'appendonly': appendonly})
     sentinel.ask('SET', NAME, 'down-after-milliseconds', '30000')
     primary.call('SET', 'old', 'x')
     primary.wait_replicated(replica)
@@ -216,11 +217,26 @@ def test_new_writes_do_not_hide_that_a_primary_came_back_empty(lab):
     primary.write_conf()
     sentinel.pause()
     primary.kill()
+    shutil.rmtree(os.path.join(primary.folder, 'appendonlydir'), ignore_errors=True)
     primary.start()
     primary.call('SET', 'new', 'x')
     sentinel.resume()
     wait_for(lambda: replica.role() == 'master', 'the replica takes over')
     assert replica.call('GET', 'old') == b'x'
+
+
+def test_a_primary_that_loads_its_append_only_file_stays_the_primary(lab):
+    primary, replica, sentinel = start_one(lab, primary={'appendonly': 'yes'})
+    sentinel.ask('SET', NAME, 'down-after-milliseconds', '30000')
+    primary.fill(100, 'x')
+    primary.wait_replicated(replica)
+    primary.options['repl-diskless-sync-delay'] = 60
+    primary.write_conf()
+    primary.restart()
+    assert primary.info('persistence')['aof_start_keys_loaded'] == '100'
+    run_id = primary.info('server')['run_id']
+    wait_for(lambda: sentinel.describe('MASTER', NAME)['runid'] == run_id, 'the sentinel sees the restart')
+    stays(lambda: sentinel.describe('MASTER', NAME)['flags'] == 'master' and replica.role() == 'slave', 1.5, 'nothing changes')
 
 
 def test_many_primaries_that_fail_at_once_are_all_replaced(lab):

@@ -24,12 +24,12 @@ void note_restart(struct instance *primary, const struct node_info *last) {
     restart->is_loading = true;
 }
 
-/* Clients write to the primary again at once, so what it has loaded is compared. No server tells that
- * for an append-only file: its first count is taken then. */
+/* Clients write to the primary again at once, so what it has loaded is compared. If it does not
+ * tell that, its first count is taken. */
 static uint64_t count_start_keys(const struct node_info *info) {
-    bool is_exact = info->tells_loaded && !info->has_log;
-    return (is_exact ? smaller(info->loaded_count, info->key_count) : info->key_count) +
-           info->expired_count;
+    bool is_told = info->has_log ? info->tells_log_count : info->tells_dump_count;
+    uint64_t loaded = info->log_count > 0 ? info->log_count : info->dump_count;
+    return (is_told ? smaller(loaded, info->key_count) : info->key_count) + info->expired_count;
 }
 
 static void note_start_keys(struct instance *primary) {

@@ -131,8 +131,12 @@ static void read_expired(struct bytes value, struct node_info *out) {
     out->expired_count += number_or(value, 0);
 }
 
-static void read_loaded(struct bytes value, struct node_info *out) {
-    out->tells_loaded = number_parse_u64(value, &out->loaded_count);
+static void read_dump_count(struct bytes value, struct node_info *out) {
+    out->tells_dump_count = number_parse_u64(value, &out->dump_count);
+}
+
+static void read_log_count(struct bytes value, struct node_info *out) {
+    out->tells_log_count = number_parse_u64(value, &out->log_count);
 }
 
 static void read_has_log(struct bytes value, struct node_info *out) {
@@ -169,7 +173,8 @@ static const struct {
     {"master_failover_state", read_failover_state},
     {"expired_keys", read_expired},
     {"rdb_last_load_keys_expired", read_expired},
-    {"rdb_last_load_keys_loaded", read_loaded},
+    {"rdb_last_load_keys_loaded", read_dump_count},
+    {"aof_start_keys_loaded", read_log_count},
     {"aof_enabled", read_has_log},
     {"cluster_enabled", read_clustered},
     {"master_replid", read_new_history},

@@ -37,9 +37,11 @@ struct node_info {
     uint64_t key_count;     /* All databases. */
     uint64_t expired_count; /* Keys that have expired since its start, also while it loaded. */
     bool has_log;           /* appendonly yes */
-    bool tells_loaded;
-    uint64_t loaded_count; /* Keys of the last dump that it has loaded, if it tells them. */
-    bool is_clustered;     /* cluster-enabled yes */
+    bool tells_dump_count;
+    bool tells_log_count;
+    uint64_t dump_count; /* Keys of the last dump that it has loaded. */
+    uint64_t log_count;  /* Keys of the append-only file at its start; only Dunlin tells them. */
+    bool is_clustered;   /* cluster-enabled yes */
     /* Ids of the history that its data belong to, and of the one before; empty: none. */
     char histories[2][SENTINEL_RUN_ID_CAP];
 };
