@@ -239,6 +239,7 @@ static enum status load_lines(struct config *config, struct bytes text, struct o
         origin.line++;
         struct config_error error;
         unreadable = text_encoding_error(line);
+        if (unreadable == NULL) unreadable = text_encoding_error(bytes_trim(line)); // As rewritten.
         enum status status = unreadable != NULL
                                  ? refuse_encoding(config, &origin, unreadable, &error)
                                  : load_line(config, line, &words, &origin, &error);
