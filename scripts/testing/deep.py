@@ -7,8 +7,9 @@ from collections.abc import Callable
 import usual
 from results import ROOT
 from stage import CORES, LOGS, Build, Stage
-from usual import ASAN, PLAIN, PROGRAMS
+from usual import PLAIN, PROGRAMS
 
+ASAN = Build('build-asan', ('-Dunit-tests=disabled', '-Doptimization=1', *usual.SANITIZERS))
 TSAN = Build('build-tsan', ('-Dunit-tests=disabled', '-Db_sanitize=thread', '-Db_lundef=false', '-Doptimization=1',
                             usual.LINES_ONLY))
 TSAN_PROGRAM = 'tests/engine/engine_threads_test'

@@ -13,8 +13,7 @@ from results import ROOT, Result
 LOGS = ROOT / 'build-logs'
 CORES = len(os.sched_getaffinity(0))
 COMMAND_LIMIT_S = 30 * 60  # Ends a hang. No stage adapts its work to the time that is left.
-# Without a cache, each job of pytest compiles all tests again.
-BYTECODE_CACHE = {'PYTHONDONTWRITEBYTECODE': '', 'PYTHONPYCACHEPREFIX': str(LOGS / 'bytecode')}
+PYTEST = (sys.executable, '-m', 'pytest', '-q', '-p', 'no:cacheprovider')
 TAIL_LINES = 40
 SKIPPED = 77  # The exit status of a test that did not run, as in meson.
 
@@ -103,8 +102,10 @@ class Stage:
 
     def pytest(self, build: Build, selection: Sequence[str], jobs: int = 0, **environment: str) -> None:
         report = LOGS / f'{self.result.stage}.xml'
-        with self.reported(report, sys.executable, '-m', 'pytest', '-q', '-p', 'no:cacheprovider', '--durations', '20',
-                           '--junitxml', str(report), '-n', str(jobs), *(['--dist', 'loadgroup'] if jobs else []), *selection,
-                           DUNLIN_BUILD=build.folder, **BYTECODE_CACHE, **environment) as exists:
+        environment = {'DUNLIN_BUILD': build.folder, 'PYTHONDONTWRITEBYTECODE': '', **environment}
+        if jobs:  # Compiles the tests once; otherwise every job does.
+            self.run(*PYTEST, '-qq', '--collect-only', *selection, **environment)
+        with self.reported(report, *PYTEST, '--durations', '20', '--junitxml', str(report),
+                           *(['-n', str(jobs), '--dist', 'loadgroup'] if jobs else []), *selection, **environment) as exists:
             if exists:
                 self.result.read_pytest(report)

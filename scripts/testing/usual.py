@@ -10,8 +10,9 @@ from stage import CORES, LOGS, Build, Stage
 
 LINES_ONLY = '-Dc_args=-g1'  # All that a stack trace needs, and faster to compile.
 PLAIN = Build('build-test', ('-Dunit-tests=enabled', '-Dwerror=true', LINES_ONLY))
-ASAN = Build('build-asan', ('-Dunit-tests=enabled', '-Db_sanitize=address,undefined', '-Db_lundef=false', '-Doptimization=g',
-                            LINES_ONLY))
+SANITIZERS = ('-Db_sanitize=address,undefined', '-Db_lundef=false', LINES_ONLY)
+# Optimising would take longer than it saves in the short runs.
+ASAN = Build('build-asan-quick', ('-Dunit-tests=enabled', '-Doptimization=0', *SANITIZERS))
 PROGRAMS = ('server/dunlin-server', 'tools/cli/dunlin-cli', 'tools/benchmark/dunlin-benchmark', 'tools/check/dunlin-check-aof',
             'tools/check/dunlin-check-rdb')
 SYSTEM_JOBS = 4 * CORES  # Most system tests wait for a timeout or a peer most of the time.

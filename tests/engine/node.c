@@ -135,7 +135,9 @@ static void expire_everything(struct node *node) {
     schedule_sleep_ns(1000000000); // Longer than any deadline that clients set.
     struct engine *engine = node->host->engine;
     struct dispatch_worker *worker = engine_begin_turn(engine, node->worker);
-    expiry_continue(engine->modules.expiry, worker, UINT32_MAX);
+    // The first round may resume in the middle of a database, and then leaves out its first slots.
+    for (int round = 0; round < 2; round++)
+        expiry_continue(engine->modules.expiry, worker, UINT32_MAX);
     engine_end_turn(engine, node->worker);
 }
 

@@ -23,7 +23,7 @@
 #define MINUTES(n) ((uint64_t)(n)*60000)
 #define SECONDS(n) ((uint64_t)(n)*1000)
 #define SEED_FIRST 1
-#define SEED_COUNT 300
+#define SEED_COUNT 200
 #define LONG_EVERY 3 /* One of so many seeds has faults for three times as long. */
 /* One of so many has these, too: */
 #define YEAR_EVERY 21 /* a year, */

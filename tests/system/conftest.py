@@ -7,8 +7,8 @@ import harness
 
 _PORTS = harness.Ports()
 # The files that take the most CPU time. scripts/test runs them with several workers, scripts/check-deep also with one.
-COSTLY = {'test_' + name for name in ('aof_crash', 'client_libraries', 'cluster_clients', 'defrag', 'garbage', 'list_limits', 'loading',
-                                      'long_reply', 'replica_limits', 'replication', 'reshard_under_load', 'slot_moves')}
+COSTLY = {'test_' + name for name in '''aof_crash client_libraries client_limits cluster_clients cluster_manners defrag eviction garbage
+    list_limits loading long_reply replay replica_limits replication reshard_under_load slot_moves snapshot'''.split()}
 
 
 def pytest_addoption(parser):

@@ -137,6 +137,7 @@ def test_all_replies_are_those_of_redis(lab):
     primary, _, sentinels = start_fleet(lab, [DUNLIN_SERVER, REDIS_SERVER])
     for sentinel in sentinels:
         wait_for(lambda each=sentinel: all(one['master-link-status'] == 'ok' for one in each.describe('REPLICAS', NAME)), 'all is well')
+        wait_for(lambda each=sentinel: each.describe('SENTINELS', NAME)[0]['flags'] == 'sentinel', 'its peer is connected')
     different = []
     for version in 2, 3:
         for line in COMMANDS.strip().splitlines():
