@@ -403,7 +403,7 @@ Test(heirs, a_voter_refuses_a_replica_that_lacks_data_while_another_has_them) {
     f.facts.acks_wanted = 1;
     fixture_pong_with_offset(&f, 'd', 50);
     fixture_say_fail(&f, 'c', 'b');
-    fixture_live(&f, FIXTURE_NT + BUS_TICK_MS * 2, "b");
+    fixture_live(&f, FIXTURE_NT + (uint64_t)BUS_TICK_MS * 2, "b");
     cr_assert(!fixture_ask_for_vote(&f, 'e', 4, 0));
     cr_assert(fixture_ask_for_vote(&f, 'd', 5, 0));
     fixture_end(&f);
@@ -417,9 +417,9 @@ Test(heirs, a_voter_trusts_no_offset_from_before_the_failure) {
     fixture_pong_with_offset(&f, 'd', 50);
     fixture_pong_with_offset(&f, 'e', 40);
     fixture_say_fail(&f, 'c', 'b');
-    fixture_live(&f, FIXTURE_NT + BUS_TICK_MS * 2, "be");
+    fixture_live(&f, FIXTURE_NT + (uint64_t)BUS_TICK_MS * 2, "be");
     cr_assert(!fixture_ask_for_vote(&f, 'd', 4, 0));
-    fixture_live(&f, BUS_TICK_MS * 3, "b");
+    fixture_live(&f, (uint64_t)BUS_TICK_MS * 3, "b");
     cr_assert(fixture_ask_for_vote(&f, 'd', 5, 0));
     fixture_end(&f);
 }
@@ -468,7 +468,7 @@ Test(heirs, a_voter_remembers_that_a_silent_replica_had_more) {
     fixture_pong_with_offset(&f, 'd', 50);
     fixture_say_fail(&f, 'c', 'b');
     fixture_say_fail(&f, 'c', 'd');
-    fixture_live(&f, FIXTURE_NT + BUS_TICK_MS * 2, "bd");
+    fixture_live(&f, FIXTURE_NT + (uint64_t)BUS_TICK_MS * 2, "bd");
     cr_assert(!fixture_ask_for_vote(&f, 'e', 4, 0));
     fixture_die(&f, 'd');
     cr_assert(!fixture_ask_for_vote(&f, 'e', 5, 0), "a refused connection proves nothing");

@@ -260,8 +260,8 @@ void fixture_hear_primary(struct fixture *fixture) {
 uint64_t fixture_wait_for_request(struct fixture *fixture, uint64_t limit_ms) {
     for (uint64_t ms = 0; ms <= limit_ms; ms += BUS_TICK_MS) {
         /* An election that is due begins in any step, not only in a tick. */
-        for (char voter = 'c'; voter <= 'd'; voter++) {
-            fixture_pong(fixture, voter);
+        for (const char *voter = "cd"; *voter != '\0'; voter++) {
+            fixture_pong(fixture, *voter);
             if (fixture_sent(fixture, '*', WIRE_VOTE_REQUEST, NULL)) return ms;
         }
         fixture_tick(fixture);

@@ -47,7 +47,7 @@ void acceptor_warn(int fd, int error, _Atomic uint64_t *warned_ms) {
     if (last_ms != 0 && now_ms < last_ms + WARN_EVERY_MS) return;
     if (!atomic_compare_exchange_strong(warned_ms, &last_ms, now_ms)) return;
     char name[64] = "the Unix socket";
-    struct sockaddr_storage address;
+    struct sockaddr_storage address = {0};
     socklen_t len = sizeof(address);
     if (getsockname(fd, (struct sockaddr *)&address, &len) == 0 && address.ss_family != AF_UNIX)
         socket_format(&address, name, sizeof(name));

@@ -814,7 +814,8 @@ static size_t make_input_room(struct client *client) {
 /* Reads into the client's own buffer. False: nothing arrived, or the connection is being closed. */
 static bool receive_into_own(struct client *client) {
     // Input that piles up because of the server must not cost the client its connection.
-    if (client->in.len + 2 * READ_BUFFER > input_limit(client) && client_waits_for_server(client)) {
+    if (client->in.len + 2 * (size_t)READ_BUFFER > input_limit(client) &&
+        client_waits_for_server(client)) {
         transport_watch_input(&client->transport, false); // Until client_resume.
         return false;
     }

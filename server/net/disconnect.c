@@ -51,11 +51,10 @@ void disconnect_end_input(struct client *client, bool has_failed) {
     transport_watch_input(&client->transport, false);
     if (has_failed) disconnect_lose_output(client);
     if (client->is_dying) return;
+    bool is_paused = client->is_put_aside && dispatcher_writes_paused(network->dispatcher);
     if (session->kind != SESSION_NORMAL) {
         if (session->block != SESSION_BLOCKED_SAVE) client_kill(client);
-    } else if (client->is_put_aside && dispatcher_writes_paused(network->dispatcher)) {
-        close_after_replies(client);
-    } else if (client->in.len > 0 || session->block != SESSION_NOT_BLOCKED) {
+    } else if (!is_paused && (client->in.len > 0 || session->block != SESSION_NOT_BLOCKED)) {
         // Its wait may just have ended. The mailbox keeps the order, so that news comes first.
         network_resume(network, session);
     } else {

@@ -50,7 +50,8 @@ bool backup_folder_read(const char *folder, const char *name, struct buffer *out
                         struct buffer *error) {
     struct buffer path = {0};
     backup_path(folder, name, &path);
-    const char *reason = text_read_file((const char *)path.data, BACKUP_TEXT_MAX, TEXT_PLAIN, out);
+    const char *reason =
+        text_read_file((const char *)path.data, (size_t)BACKUP_TEXT_MAX, TEXT_PLAIN, out);
     if (reason != NULL)
         buffer_append_format(error, "Can't read %s: %s", (const char *)path.data, reason);
     buffer_deinit(&path);

@@ -225,7 +225,7 @@ static bool run_steps(struct executor *executor, const struct plan *plan) {
         const struct step *step = &plan->items[i];
         size_t move_count = count_moves(plan, i);
         if (interrupt_is_requested() || !prepare_receiver(executor, step)) return false;
-        if (move_count > 0) {
+        if (step->kind == STEP_MOVE_SLOTS) {
             for (size_t k = 1; k < move_count; k++) {
                 if (!prepare_receiver(executor, &step[k])) return false;
             }

@@ -86,7 +86,7 @@ static bool read_plan(struct executor *executor, struct plan *out) {
     const char *path = executor->context->options.plan_in;
     struct buffer text = {0};
     struct plan_file file = {0};
-    const char *reason = text_read_file(path, PLAN_FILE_MAX, TEXT_PLAIN, &text);
+    const char *reason = text_read_file(path, (size_t)PLAN_FILE_MAX, TEXT_PLAIN, &text);
     bool is_read = reason == NULL || refuse(executor, path, reason);
     enum status status =
         is_read ? plan_file_read(buffer_view(&text), &executor->nodes, &file) : STATUS_OK;
