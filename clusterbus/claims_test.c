@@ -448,6 +448,16 @@ Test(claims, of_two_primaries_with_one_epoch_the_smaller_id_moves) {
     fixture_end(&f);
 }
 
+Test(claims, other_primaries_hear_of_a_bumped_epoch_at_once) {
+    struct fixture f;
+    fixture_start(&f, fixture_three_primaries);
+    cr_assert_eq(fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_BUMPEPOCH}),
+                 BUS_OK_BUMPED);
+    cr_assert(fixture_sent(&f, 'b', WIRE_PONG, NULL));
+    cr_assert(fixture_sent(&f, 'c', WIRE_PONG, NULL));
+    fixture_end(&f);
+}
+
 static enum bus_result set_slot(struct fixture *f, enum bus_command_type type, uint16_t slot,
                                 char node) {
     static struct node_id id;

@@ -350,8 +350,9 @@ static enum bus_result set_config_epoch(struct bus *bus, const struct bus_comman
 
 static enum bus_result bump_epoch(struct bus *bus) {
     bool is_bumped = epoch_bump(bus);
-    /* Redis 7 gives no vote to a replica that knows an older epoch than it does. */
-    if (is_bumped && i_am_primary(bus)) message_broadcast_pong(bus, true);
+    /* Redis 7 gives no vote to a replica that knows an older epoch than it does. And a primary that
+     * has not heard of this epoch takes the same one: that collision can undo a later slot move. */
+    if (is_bumped && i_am_primary(bus)) message_broadcast_pong(bus, false);
     bus->out->result_args.epoch = bus->myself->config_epoch;
     return is_bumped ? BUS_OK_BUMPED : BUS_OK_STILL;
 }
