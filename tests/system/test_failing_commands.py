@@ -67,6 +67,7 @@ def test_tries_become_rare(lab, snapshot):
     primary = FakePrimary(snapshot, SELECT + encode('NOSUCH', 1))
     node = follow(lab, primary)
     wait_for(lambda: primary.tries == 3, 'it is tried again', 20)
+    wait_for(lambda: node.log_text().count('The next synchronisation') == 3, 'that try has failed, too')
     waits = [line.split()[-2] for line in node.log_text().splitlines() if 'The next synchronisation' in line]
     assert waits[:2] == ['1', '2']
     wait_for(lambda: link(node) == 'down', 'the link is down')

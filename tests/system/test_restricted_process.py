@@ -100,7 +100,7 @@ def seccomp(answers):
 
 def test_a_server_without_getrandom_still_gets_random_ids(lab):
     install = seccomp({'getrandom': ENOSYS})
-    nodes = [start(lab.node(start=False), prepare=install) for _ in range(2)]
+    nodes = [start(lab.node(tls_mode.PLAIN, start=False), prepare=install) for _ in range(2)]  # OpenSSL needs getrandom.
     assert len({node.info('server')['run_id'] for node in nodes}) == 2
 
 

@@ -430,7 +430,7 @@ def options_without_ca(**more):
 
 @pytest.mark.parametrize('option, mode', [('tls-replication', []), ('tls-cluster', []), ('tls-replication', ['--sentinel'])])
 def test_encrypted_links_without_a_ca_stop_the_start(lab, option, mode):
-    node = lab.node(options_without_ca(**{option: 'yes'}), start=False)
+    node = lab.node(options_without_ca(**{option: 'yes', 'tls-port': lab.ports.take()}), start=False)
     assert node.spawn(node.conf_path, *mode).wait(15) == 1
     assert option + ' needs a CA' in node.log_text()
 
