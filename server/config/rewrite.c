@@ -48,6 +48,10 @@ static void read_line(const struct config *config, struct document *doc, struct 
     if (text.len > 0 && text.data[0] != '#') {
         if (words_split(words, text, CONFIG_LINE_WORDS_MAX) != STATUS_OK || words->count == 0) {
             buffer_append_text(&line->text, "# ??? "); // It would stop the next start.
+            // Quotes do not count in a comment, so a CR between them would end it.
+            for (size_t i = 0; i < text.len; i++)
+                buffer_append_u8(&line->text, text.data[i] == '\r' ? ' ' : text.data[i]);
+            return;
         } else {
             line->entry = config_find(config, words->items[0]);
             if (line->entry != NULL && !is_rewritten(line->entry)) line->entry = NULL;
