@@ -19,7 +19,7 @@
  * durable (a vote, an epoch, a slot) is on disk before a packet or a reply reveals it. An adapter
  * that cannot persist must stop the process and carry out none of the others.
  *
- * Comments in this folder cite sections of docs/spec/cluster-bus.md as *specification* and a
+ * Comments in this folder cite sections of spec/cluster-bus.md as *specification* and a
  * number.
  *
  * Memory: a bus copies what it keeps, so pointers in an input need to be valid during the call

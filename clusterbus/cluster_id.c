@@ -3,7 +3,7 @@
  * Addresses are reused: a node may dial the old address of a mate and reach a node of another
  * cluster. Without an id the two clusters would learn each other's nodes, and one would lose its
  * slots to the other. So every full header carries the id in bytes that other servers ignore
- * (docs/spec/cluster-bus.md, 2.1), and a packet of another cluster changes nothing here.
+ * (docs/internals/spec/cluster-bus.md, 2.1), and a packet of another cluster changes nothing here.
  *
  * How nodes agree on it: when all slots have owners, each owner proposes a random number and takes
  * over any smaller one that another owner names. When all owners that know ids have named the same,

@@ -1,14 +1,14 @@
 #!/usr/bin/python3
 """usage: scripts/rules.py
 
-Checks that each test exists that docs/spec/cluster-bus-tests.md names, and that its rules are numbered without a gap.
+Checks that each test exists that docs/internals/spec/cluster-bus-tests.md names, and that its rules are numbered without a gap.
 """
 import os
 import re
 import sys
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), '..')
-TABLE = 'docs/spec/cluster-bus-tests.md'
+TABLE = 'docs/internals/spec/cluster-bus-tests.md'
 FORMS = {'clusterbus': ('clusterbus/%s_test.c', r'^Test\(\w+, %s\)'),
          'system': ('tests/system/test_%s.py', r'^def test_%s\('),
          'sim': ('tests/sim/%s.scenario', None)}

@@ -1,10 +1,10 @@
 #!/usr/bin/python3
 """usage: scripts/tidy.py [--build FOLDER]
 
-Checks what the compiler does not: that includes point down the floors of docs/architecture.md, that internal headers
+Checks what the compiler does not: that includes point down the floors of docs/internals/architecture.md, that internal headers
 stay in their folder, that libraries of others are included where they belong, that only the transport calls recv and
 send, that a source file includes its own header first, that headers have `#pragma once`, that each line of
-docs/bounds.md names a test that is there, that the pages and data that a comment or a page names are there, that the
+docs/reference/limits.md names a test that is there, that the pages and data that a comment or a page names are there, that the
 static libraries of FOLDER (default: the first of build, build-test that is there) have no writable data outside the
 list below, and that in some of them no files call each other in a circle. Prints `file:line: what`; status 1 if any.
 """
@@ -17,7 +17,7 @@ import sys
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 SOURCES = ('server', 'clusterbus', 'tools', 'tests')
 
-# The floors of docs/architecture.md. A folder belongs to the longest prefix that is listed.
+# The floors of docs/internals/architecture.md. A folder belongs to the longest prefix that is listed.
 FLOORS = {
     'server/base': 0,
     'server/resp': 1, 'server/structs': 1, 'server/tls': 1, 'server/config': 1, 'server/metrics': 1, 'clusterbus': 1,
@@ -128,7 +128,7 @@ WRITABLE = {
     ('base', 'logger'): 'where lines of the log go: set at start, and a crash report needs it from anywhere',
 }
 
-# Libraries whose files do not call each other in circles (docs/adr/0028).
+# Libraries whose files do not call each other in circles (docs/internals/adr/0028).
 WITHOUT_CIRCLES = ('command', 'waiting', 'dispatch', 'upkeep')
 
 INCLUDE = re.compile(r'^\s*#\s*include\s+([<"])([^>"]+)[>"]')
@@ -313,8 +313,8 @@ def check_archives(build):
 
 
 def check_bounds():
-    """Each line of docs/bounds.md names tests that are there."""
-    path = 'docs/bounds.md'
+    """Each line of docs/reference/limits.md names tests that are there."""
+    path = 'docs/reference/limits.md'
     tests = set()
     for part in SOURCES:
         for folder, _, names in os.walk(os.path.join(ROOT, part)):

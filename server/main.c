@@ -154,7 +154,7 @@ static int print_config(struct config *config, int argc, char **argv) {
     return print_text(&text);
 }
 
-/* Writes the tables of docs/metrics.md. */
+/* Writes the tables of docs/reference/metrics.md. */
 static int print_metrics(struct command_modules *modules) {
     struct buffer text = {0};
     modules_list_metrics(modules);

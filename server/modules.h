@@ -22,7 +22,7 @@ MUST_USE bool modules_load(struct command_modules *modules, struct start_error *
 /* Everything is parked. */
 MUST_USE bool modules_start(struct command_modules *modules, struct start_error *error);
 
-/* For docs/metrics.md: adds the metrics of all modules, whether these were created or not. */
+/* For docs/reference/metrics.md: adds the metrics of all modules, whether these were created or not. */
 void modules_list_metrics(struct command_modules *modules);
 
 /* These run in reverse order. */

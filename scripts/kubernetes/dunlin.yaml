@@ -1,7 +1,7 @@
 # A Dunlin cluster on Kubernetes: kubectl apply -f dunlin.yaml
 #
 # Six pods form a cluster with three primaries and a replica for each, by themselves. What happens when pods restart, move
-# or are added is told in docs/kubernetes.md. For another size change `replicas` and `cluster-bootstrap-expect` before the
+# or are added is told in docs/guides/kubernetes.md. For another size change `replicas` and `cluster-bootstrap-expect` before the
 # first start. The image has dunlin-server and dunlin-cli in its PATH.
 apiVersion: v1
 kind: Service

@@ -20,7 +20,7 @@
  * Threads: states change while everything is parked, or before the workers start. Figures are
  * atomics.
  *
- * Source: docs/spec/aof.md.
+ * Source: docs/internals/spec/aof.md.
  */
 #pragma once
 

@@ -1,4 +1,4 @@
-/* The annotation that places an append-only file in a replication history (docs/adr/0069):
+/* The annotation that places an append-only file in a replication history (adr/0069):
  *
  *     #HISTORY:primary:<replication id>:<offset>:<database>
  *     #HISTORY:replica:<replication id>

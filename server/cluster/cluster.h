@@ -11,7 +11,7 @@
  * Workers never read the bus's state: each slot has a pointer to its *route*, which says who serves
  * it and how clients reach that node. Routes change only while everything is parked.
  *
- * Source: docs/spec/cluster-bus.md.
+ * Source: docs/internals/spec/cluster-bus.md.
  */
 #pragma once
 

@@ -6,7 +6,7 @@
  * fast as the other server reads them. Only the client that sent the command waits; its worker
  * serves other clients meanwhile, and the connection is an ordinary link of its loop.
  *
- * Source: docs/spec/cluster-bus.md 8.20.
+ * Source: docs/internals/spec/cluster-bus.md 8.20.
  */
 #pragma once
 

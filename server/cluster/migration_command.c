@@ -1,4 +1,4 @@
-/* CLUSTER MIGRATION IMPORT, STATUS, CANCEL. Source: docs/spec/cluster-bus.md 8.22. */
+/* CLUSTER MIGRATION IMPORT, STATUS, CANCEL. Source: docs/internals/spec/cluster-bus.md 8.22. */
 #include "server/base/mem.h"
 #include "server/cluster/slot_moves_internal.h"
 

@@ -1,5 +1,5 @@
 /* Looks names up for the bus: of seeds, and of members that have moved (BUS_EFFECT_LOOK_UP). On the
- * bus's thread, which never waits for a name server (docs/adr/0015).
+ * bus's thread, which never waits for a name server (adr/0015).
  */
 #include "server/base/log.h"
 #include "server/base/mem.h"

@@ -1,4 +1,4 @@
-/* CLUSTER MIGRATESLOTS, GETSLOTMIGRATIONS, CANCELSLOTMIGRATIONS. Source: docs/spec/cluster-bus.md
+/* CLUSTER MIGRATESLOTS, GETSLOTMIGRATIONS, CANCELSLOTMIGRATIONS. Source: spec/cluster-bus.md
  * 8.21. */
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* Stops the bus's thread while the server is stalled (docs/adr/0067).
+/* Stops the bus's thread while the server is stalled (adr/0067).
  *
  * Heartbeats tell the other nodes that this one serves clients. So the bus's thread posts a *probe*
  * to each worker, and with appendfsync always it also watches the durable offset. While one of them

@@ -51,7 +51,7 @@ enum {
     COMMAND_NO_MANDATORY_KEYS = 1 << 23, /* Its count of keys may be 0. */
     COMMAND_SYSTEM = 1 << 24, /* For servers and tests among themselves; COMMAND DOCS says so. */
     /* Has one key, a short reply, and writes nothing into the value, not even a cache. Several workers
-     * may run it on the same key at once (docs/adr/0057). */
+     * may run it on the same key at once (adr/0057). */
     COMMAND_SHARES = 1 << 25,
 };
 

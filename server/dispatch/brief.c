@@ -1,10 +1,10 @@
-/* The short way through dispatch (docs/adr/0059).
+/* The short way through dispatch (adr/0059).
  *
  * Most commands are brief, and neither their session nor the node is in a special state. Then nothing
  * can refuse them, and their context is nearly the same each time. In any doubt dispatch.c decides.
  *
  * A *stretch* is one such command, and those after it that repeat its name and key. They take the slot
- * once (docs/adr/0065).
+ * once (adr/0065).
  */
 #include "server/base/mem.h"
 #include "server/dispatch/blocking.h"

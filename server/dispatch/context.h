@@ -16,7 +16,7 @@
  *
  * A write that changed nothing does not call context_changed: nothing is propagated, and no watcher
  * is told. A command that changed something is propagated as it was sent, unless the handler
- * replaces it by its effects (context_propagate; see docs/spec/aof.md 9 and 10).
+ * replaces it by its effects (context_propagate; see docs/internals/spec/aof.md 9 and 10).
  */
 #pragma once
 

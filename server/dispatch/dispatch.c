@@ -241,7 +241,7 @@ static enum admission_verdict redirect_to_primary(struct command_context *contex
 }
 
 /* `flags` are the row's, or for EXEC the union of its queue's. The order is that of
- * docs/spec/replication.md 13. */
+ * docs/internals/spec/replication.md 13. */
 static enum admission_verdict admit(struct dispatch_worker *worker, struct command_context *context,
                                     const struct command_entry *entry, uint32_t flags,
                                     const struct key *keys, uint32_t key_count) {

@@ -30,7 +30,7 @@ uint32_t dispatch_slots_of_keys(const struct key *keys, uint32_t count, uint16_t
 bool dispatch_try_lock_keys(struct dispatch_worker *worker, uint32_t db, const struct key *keys,
                             uint32_t count);
 
-/* -- reading beside other workers (docs/adr/0057) -- */
+/* -- reading beside other workers (adr/0057) -- */
 
 static inline void unshare_slot(struct dispatch_worker *worker) {
     worker->shared_keyspace = NULL;

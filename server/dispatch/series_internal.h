@@ -1,4 +1,4 @@
-/* A series: writes of one pipeline that enter the journal together (docs/adr/0059).
+/* A series: writes of one pipeline that enter the journal together (adr/0059).
  *
  * Their slots stay locked until then, so no other thread sees a change that the journal lacks. These
  * locks are in no order. Therefore a worker ends its series before it waits for any slot.

@@ -1,4 +1,4 @@
-/* The HTTP port for probes and for Prometheus (docs/monitoring.md).
+/* The HTTP port for probes and for Prometheus (docs/operations/monitoring.md).
  *
  * | path     | answers                                                                         |
  * |----------|---------------------------------------------------------------------------------|

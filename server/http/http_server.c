@@ -1,4 +1,4 @@
-/* Connections of the HTTP port, by libmicrohttpd (docs/adr/0040).
+/* Connections of the HTTP port, by libmicrohttpd (adr/0040).
  *
  * The loop accepts connections and hands them to the library, which parses requests and writes
  * answers whenever its epoll descriptor says so. Each connection is for one request and lives for

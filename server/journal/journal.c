@@ -38,7 +38,7 @@ struct window {
     struct journal_mark begin;
 };
 
-/* The members are grouped in cache lines by who writes them (docs/cache-lines.md). */
+/* The members are grouped in cache lines by who writes them (docs/internals/cache-lines.md). */
 struct journal {
     /* Every command reads this line, and hardly anything changes it. */
     _Atomic unsigned wanted; /* JOURNAL_FOR_*: which targets want effects. */

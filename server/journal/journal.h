@@ -18,7 +18,7 @@
  *
  * Threads append side by side: each reserves its place with an atomic operation, and then copies.
  * The journal's lock is taken only for a unit that needs a SELECT, a time stamp or new memory, or is
- * not for all targets (docs/adr/0058).
+ * not for all targets (adr/0058).
  */
 #pragma once
 
@@ -140,7 +140,7 @@ void journal_stamp_log(struct journal *journal, bool is_stamped);
 
 /* While `term_id` is not 0, each piece that is taken from the log ends with an annotation: this text,
  * the id, a colon and the offset. So a file tells where in its shard's history it ends
- * (docs/adr/0064). The first piece without a term ends with the id 0. Any thread. */
+ * (adr/0064). The first piece without a term ends with the id 0. Any thread. */
 #define JOURNAL_POSITION_PREFIX "#POSITION:"
 #define JOURNAL_OWN_OFFSET UINT64_MAX /* The replication offset at that time. */
 void journal_set_position(struct journal *journal, uint64_t term_id, uint64_t offset);

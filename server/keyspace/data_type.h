@@ -117,7 +117,7 @@ struct data_type {
     /* Number of elements (1 for a string), for introspection. */
     uint64_t (*element_count)(const struct record *record);
 
-    /* RDB (docs/spec/rdb.md 7): the type byte for the value as it is encoded, and the value behind
+    /* RDB (spec/rdb.md 7): the type byte for the value as it is encoded, and the value behind
      * it. */
     uint8_t (*rdb_type)(const struct record *record);
     void (*save)(const struct record *record, struct rdb_writer *writer);

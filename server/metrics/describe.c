@@ -1,4 +1,4 @@
-/* Prints the tables of docs/metrics.md. */
+/* Prints the tables of docs/reference/metrics.md. */
 #include "server/metrics/metrics_internal.h"
 
 static const char *type_text(const struct metric *row) {

@@ -2,7 +2,7 @@
  *
  * Metrics that are read together are a group. Its function fills one struct, the sample, so that a
  * lock is taken once and the figures fit each other; each row names a member of that struct. INFO,
- * OpenMetrics and docs/metrics.md are printed from the rows. Example:
+ * OpenMetrics and docs/reference/metrics.md are printed from the rows. Example:
  *
  *     struct cache_sample {
  *         uint64_t hits;
@@ -143,7 +143,7 @@ struct metric {
     bool is_open_only; /* INFO leaves it out, since other servers have no such field there. */
     bool has_human;    /* INFO adds a line with the size in words: "used_memory_human:1.50M". */
     bool has_sign;     /* INFO writes "%" behind the number. */
-    const char *help;  /* One line for docs/metrics.md and OpenMetrics. */
+    const char *help;  /* One line for docs/reference/metrics.md and OpenMetrics. */
 };
 #define METRIC_END                                                                                 \
     { .name = NULL }

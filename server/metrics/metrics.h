@@ -34,7 +34,7 @@ void metrics_append_group(const struct metric_group *group, void *state, struct 
 /* -- OpenMetrics -- */
 
 /* Appends all that the registry knows in the text format of OpenMetrics 1.0, which Prometheus
- * reads. docs/metrics.md says how names are made. */
+ * reads. docs/reference/metrics.md says how names are made. */
 void metrics_append_open(const struct metrics *metrics, struct buffer *out);
 
 /* The same in parts, for a thread that lets others run in between: appends the `index`-th group and
@@ -51,5 +51,5 @@ void metric_open_name(const struct metric_group *group, const struct metric *row
 
 /* -- documentation -- */
 
-/* Appends the tables of docs/metrics.md, a heading for each section. Reads no figures. */
+/* Appends the tables of docs/reference/metrics.md, a heading for each section. Reads no figures. */
 void metrics_describe(const struct metrics *metrics, struct buffer *out);

@@ -1,4 +1,4 @@
-/* A busy worker gives clients to one that has little to do (docs/adr/0061).
+/* A busy worker gives clients to one that has little to do (adr/0061).
  *
  * Once a second each worker measures its load and, if it has twice that of another, chooses clients
  * that make up half of the difference. They leave its ring, which takes a turn of the loop. Then they

@@ -1,4 +1,4 @@
-/* Serving clients while a script has everything parked and runs for long: docs/adr/0012.
+/* Serving clients while a script has everything parked and runs for long: adr/0012.
  *
  * The script's thread holds the turns of all workers, so it may use their clients and the watchers
  * of their loops. With its own epoll it finds out which sockets have events; it gets each client

@@ -1,4 +1,4 @@
-/* The end of a client's connection (docs/adr/0072).
+/* The end of a client's connection (adr/0072).
  *
  * A close, a half-close or a reset takes effect after the commands that arrived before it, however long
  * the server delays them. If replies can no longer be delivered, they are discarded and the commands

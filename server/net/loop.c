@@ -53,7 +53,7 @@ struct before_sleep {
 
 /* Naps: with many clients at once, most of a request's cost is waking up and asking the kernel for
  * events. A thread that waits a moment before it asks finds several ready clients instead of one or
- * two, and spends less on each (docs/adr/0007). */
+ * two, and spends less on each (adr/0007). */
 struct pacing {
     bool is_on;      /* Whether this loop may nap at all. */
     uint32_t nap_ns; /* Decided from the last window; 0: none. */

@@ -1,5 +1,5 @@
 /* Looks up host names on other threads than the loops': a name server that does not answer delays
- * only those who need the name (docs/adr/0015).
+ * only those who need the name (adr/0015).
  *
  * Each loop has its own resolver, created with the first name. All functions must be called on the
  * loop's thread, and callbacks run there.

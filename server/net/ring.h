@@ -1,5 +1,5 @@
 /* An io_uring for the sockets of one loop: one system call sends all replies of a turn, naps, and
- * receives the next requests (docs/adr/0060).
+ * receives the next requests (adr/0060).
  *
  * The ring is a short cut, and a socket works at any moment without it. While a socket is *joined*,
  * the kernel receives for it into buffers that all sockets share. When anything unusual happens (the

@@ -13,7 +13,7 @@
  * and pending entries whose stream entry was deleted (XCLAIM needs it).
  *
  * Memory: a string or a node of a value, the items of one command, 32 bytes for each pending entry
- * of a group, and the whole of a module's value. Source: docs/spec/aof.md 3.
+ * of a group, and the whole of a module's value. Source: docs/internals/spec/aof.md 3.
  */
 #pragma once
 

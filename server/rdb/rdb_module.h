@@ -1,6 +1,6 @@
 /* Values that Redis keeps as those of a module (RDB_TYPE_MODULE): the id of the module's type, then
  * numbers and strings, each behind a word that says what follows, then an end mark
- * (docs/spec/rdb.md 6).
+ * (docs/internals/spec/rdb.md 6).
  *
  * A type here that has the same values reads and writes them with these functions. `name` is that of
  * the module's type and has nine characters; `version` is the version of its encoding.

@@ -1,4 +1,4 @@
-/* The replication history of the append-only file (docs/adr/0069).
+/* The replication history of the append-only file (adr/0069).
  *
  * The file gets a note when the role or the id changes, when writes have paused for a second, and at
  * the end of the process. A replica that starts from a file which ends with a note continues from

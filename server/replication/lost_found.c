@@ -3,7 +3,7 @@
  * A primary that is cut off, or stands still, may have accepted writes that its replicas never got.
  * When one of them has taken over, this server follows it, and its data is replaced. Before that,
  * the commands after the point at which the histories part are written to a file in lost+found/,
- * which any client can load (docs/reliability.md). Where the backlog does not have these commands, as
+ * which any client can load (docs/guides/durability.md). Where the backlog does not have these commands, as
  * after a restart, the file is a snapshot of all data.
  */
 #include <dirent.h>

@@ -1,4 +1,4 @@
-/* Finds out whether a demoted primary has writes that no other server has (docs/adr/0070).
+/* Finds out whether a demoted primary has writes that no other server has (adr/0070).
  *
  * The new primary names its history in FULLRESYNC, and in INFO the one that it has branched off from.
  * If one of them is this server's, the offset there is the point at which the two part. Otherwise,

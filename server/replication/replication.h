@@ -15,7 +15,7 @@
  * its client. Roles change only while everything is parked. Figures are published as atomics, so
  * that the node's thread reads them without waiting.
  *
- * Source: docs/spec/replication.md.
+ * Source: docs/internals/spec/replication.md.
  */
 #pragma once
 

@@ -1,4 +1,4 @@
-/* The debugger: a client runs its script line by line (docs/adr/0048).
+/* The debugger: a client runs its script line by line (adr/0048).
  *
  * The client sends words, and gets an array of lines for each of its commands; the last one has the
  * line "<endsession>", and the script's reply follows. Lua's hooks call this file before each line

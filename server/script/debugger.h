@@ -1,4 +1,4 @@
-/* The debugger for scripts: SCRIPT DEBUG (docs/adr/0048).
+/* The debugger for scripts: SCRIPT DEBUG (adr/0048).
  *
  * After SCRIPT DEBUG YES or SYNC, the client's next EVAL is a session: the script stops before its
  * first line, and the connection carries the debugger's commands until it ends. With YES the

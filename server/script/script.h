@@ -10,7 +10,7 @@
  * to time: they get a BUSY error, and may call SCRIPT KILL, FUNCTION KILL or SHUTDOWN NOSAVE.
  *
  * A script may use `script-memory-limit` bytes. Beyond that it gets an error, which it may catch
- * (docs/adr/0017).
+ * (adr/0017).
  *
  * Interpreters are Lua 5.1: one for all scripts, created on first use, and one for each library.
  * They are used only while everything is parked, so any worker may run them.

@@ -93,7 +93,8 @@ const struct option sentinel_option_rows[] = {
         .secret = true,
         .doc =
             "What a sentinel watches and how, as `sentinel monitor mymaster 127.0.0.1 6379 2`. A "
-            "sentinel rewrites these lines when something changes (docs/sentinel.md); a server "
+            "sentinel rewrites these lines when something changes (docs/guides/sentinel.md); a "
+            "server "
             "that is none refuses them.",
     },
 };

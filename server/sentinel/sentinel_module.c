@@ -80,7 +80,7 @@ static const struct module_options refused_options[] = {
     {.rows = NULL},
 };
 
-/* It has the metrics only for docs/metrics.md: there is no state. */
+/* It has the metrics only for docs/reference/metrics.md: there is no state. */
 const struct module no_sentinel_module = {
     .name = "no sentinel",
     .options = refused_options,

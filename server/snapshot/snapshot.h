@@ -65,7 +65,7 @@ extern const struct module snapshot_module;
 /* What writes get while ADMISSION_DISK_ERROR is set. */
 extern const char snapshot_error_text[];
 
-/* The position of a data set in its history; see docs/spec/replication.md 9. */
+/* The position of a data set in its history; see docs/internals/spec/replication.md 9. */
 struct snapshot_replication {
     bool is_known;
     char id[41];

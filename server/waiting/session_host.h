@@ -172,7 +172,7 @@ static inline void session_host_kill(struct session_host *host, struct session *
     host->calls->kill(host, session, me);
 }
 
-/* While a script runs for long (docs/adr/0012): looks at all sockets once, accepts connections, and
+/* While a script runs for long (adr/0012): looks at all sockets once, accepts connections, and
  * runs the commands that may run meanwhile by dispatch_run_busy. */
 static inline void session_host_serve_busy(struct session_host *host) {
     host->calls->serve_busy(host);

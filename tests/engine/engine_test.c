@@ -1,4 +1,4 @@
-/* Runs the data path in one process, from seeds. See docs/adr/0033.
+/* Runs the data path in one process, from seeds. See adr/0033.
  *
  *   engine_test                the seeds of every commit
  *   DUNLIN_ENGINE_FIRST, DUNLIN_ENGINE_COUNT   another range of seeds

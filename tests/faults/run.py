@@ -119,7 +119,7 @@ class Trial:
         for kind, counts in (*sorted(self.counts.items()), ('all', total)):
             print('%-12s %s' % (kind, '  '.join('%*d' % (len(column), counts[column]) for column in columns)))
         print('%d moves of slots were begun' % self.mover.count)
-        # A primary without replicas lets clients read writes that nobody has acknowledged (docs/adr/0041).
+        # A primary without replicas lets clients read writes that nobody has acknowledged (docs/internals/adr/0041).
         return not any(total[column] for column in bad if column != 'dirty read')
 
 

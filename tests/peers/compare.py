@@ -8,7 +8,7 @@ the other side then holds must be the same, field by field. Fields of hashes hav
 It says what it did with each server; its status is 0 when nothing differed.
 
 With Valkey 9.1 as the primary a field of `hash:copy` or `hash:moved` may be left on the replica: Valkey's own replicas keep
-it as well (docs/compatibility.md).
+it as well (docs/reference/compatibility.md).
 """
 import argparse
 import os

@@ -7,7 +7,7 @@ same values on the command line and in a file, and which line CONFIG REWRITE wri
 
     set      hz  '-1'        redis-server: argument must be between 0 and ...    dunlin-server: OK '1'
 
-Differences on purpose stand in docs/compatibility.md; this is a tool to find the others. Status 0: nothing differs.
+Differences on purpose stand in docs/reference/compatibility.md; this is a tool to find the others. Status 0: nothing differs.
 """
 import argparse
 import os

@@ -1,5 +1,5 @@
 /* Runs seeds of the sentinels' simulation, in as many processes as there are for it: sentinels and
- * data nodes restart, stand still and are cut off at any moment (18.3m of docs/spec/sentinel.md).
+ * data nodes restart, stand still and are cut off at any moment (18.3m of spec/sentinel.md).
  *
  * DUNLIN_SIM_FIRST, DUNLIN_SIM_COUNT: which seeds. DUNLIN_SIM_TRACE=1: every event, to standard
  * error.

@@ -26,5 +26,5 @@ foreach scenario : [
   test('scenario-' + scenario, scenario_exe, args: files(scenario + '.scenario'), suite: 'sim')
 endforeach
 
-# docs/spec/cluster-bus-tests.md names tests that exist.
+# docs/internals/spec/cluster-bus-tests.md names tests that exist.
 test('cluster-bus-rules', find_program('../../scripts/rules.py'), suite: ['unit', 'clusterbus'])

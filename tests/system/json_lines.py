@@ -1,4 +1,4 @@
-"""Objects that `dunlin-cli --cluster ... --json` writes, checked against docs/cluster-json.md: the tables there are the schema."""
+"""Objects that `dunlin-cli --cluster ... --json` writes, checked against docs/reference/cluster-json.md: the tables there are the schema."""
 import json
 import os
 import re
@@ -30,7 +30,7 @@ def is_of(kind, value):
 def read_schema():
     """{type: {field: (its type, whether it may be absent)}}; what every object has is under None."""
     schema, fields = {}, None
-    with open(os.path.join(ROOT, 'docs', 'cluster-json.md')) as doc:
+    with open(os.path.join(ROOT, 'docs', 'reference', 'cluster-json.md')) as doc:
         for line in doc:
             title = re.match(r'## (?:`(\S+)`|Every object)', line)
             row = re.match(r'\| `(\w+)` \| ([a-z ]+)(\?)? \|', line)
@@ -45,12 +45,12 @@ def read_lines(text):
     """All objects of a run, each checked."""
     schema, objects = read_schema(), [json.loads(line) for line in text.splitlines()]
     for each in objects:
-        assert each['type'] in schema, 'docs/cluster-json.md has no such type: %r' % each
+        assert each['type'] in schema, 'docs/reference/cluster-json.md has no such type: %r' % each
         fields = {**schema[None], **schema[each['type']]}
         for name, (kind, may_be_absent) in fields.items():
             assert may_be_absent or name in each, '%s is missing: %r' % (name, each)
         for name, value in each.items():
-            assert name in fields, 'docs/cluster-json.md has no field %s: %r' % (name, each)
+            assert name in fields, 'docs/reference/cluster-json.md has no field %s: %r' % (name, each)
             assert is_of(fields[name][0], value), '%s is no %s: %r' % (name, fields[name][0], each)
     assert objects and objects[-1]['type'] == 'result', text
     return objects

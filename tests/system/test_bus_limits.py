@@ -1,4 +1,4 @@
-"""How much memory strangers can use through the bus's port is limited, as docs/bounds.md says."""
+"""How much memory strangers can use through the bus's port is limited, as docs/reference/limits.md says."""
 import os
 import socket
 import struct

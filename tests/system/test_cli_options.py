@@ -1,4 +1,4 @@
-"""Runs each example of docs/cli.md, which lists the differences between dunlin-cli and redis-cli, with both."""
+"""Runs each example of docs/reference/dunlin-cli.md, which lists the differences between dunlin-cli and redis-cli, with both."""
 import os
 import re
 import subprocess
@@ -16,7 +16,7 @@ GLANCE_S = 1.5  # How long a mode is watched that does not end.
 
 def read_rows():
     """(options, what dunlin-cli does, example) of each row of the page's tables about options."""
-    with open(os.path.join(ROOT, 'docs', 'cli.md')) as page:
+    with open(os.path.join(ROOT, 'docs', 'reference', 'dunlin-cli.md')) as page:
         tables = re.findall(r'^\| redis-cli \|.*?\n\n', page.read(), re.M | re.S)
     for row in [row for table in tables for row in table.strip().split('\n')[2:]]:
         options, effect, example = [cell.strip() for cell in re.split(r'(?<!\\)\|', row)[1:-1]]

@@ -1,4 +1,4 @@
-"""How much memory one client can use is limited, as docs/bounds.md says."""
+"""How much memory one client can use is limited, as docs/reference/limits.md says."""
 import time
 
 import pytest

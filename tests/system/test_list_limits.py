@@ -1,4 +1,4 @@
-"""The lists that the server keeps are limited, as docs/bounds.md says."""
+"""The lists that the server keeps are limited, as docs/reference/limits.md says."""
 import threading
 import time
 

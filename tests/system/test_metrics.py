@@ -1,4 +1,4 @@
-"""docs/metrics.md lists every metric, INFO shows no others, and the OpenMetrics output is well-formed."""
+"""docs/reference/metrics.md lists every metric, INFO shows no others, and the OpenMetrics output is well-formed."""
 import os
 import re
 
@@ -6,7 +6,7 @@ import pytest
 
 from harness import DUNLIN_SERVER, run, wait_for
 
-PAGE = os.path.join(os.path.dirname(__file__), '..', '..', 'docs', 'metrics.md')
+PAGE = os.path.join(os.path.dirname(__file__), '..', '..', 'docs', 'reference', 'metrics.md')
 FAMILY = re.compile(r'# TYPE (dunlin_[a-z0-9_]+) (gauge|counter|info)\n(?:# UNIT \1 (\w+)\n)?# HELP \1 (?:[^\\"\n]|\\[\\n"])+\n')
 SAMPLE = re.compile(r'(\w+)((?:\{(?:\w+="(?:[^\\"\n]|\\[\\n"])*",?)+\})?) (-?[0-9.]+(?:e[-+]?\d+)?)\n')
 SUFFIXES = {'gauge': '', 'counter': '_total', 'info': '_info'}

@@ -1,7 +1,7 @@
 """Every option that redis-server 7 and 8 and valkey-server 8 and 9 know is known here, with its type, limits and default.
 
 The tables were read from live servers. Where versions differ, that of Valkey 9.1 counts; what differs on purpose stands below
-and in docs/compatibility.md.
+and in docs/reference/compatibility.md.
 """
 import re
 import subprocess

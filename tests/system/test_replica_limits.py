@@ -1,4 +1,4 @@
-"""How much memory a replica, a primary and the connection between them can use is limited, as docs/bounds.md says."""
+"""How much memory a replica, a primary and the connection between them can use is limited, as docs/reference/limits.md says."""
 import random
 import time
 

@@ -1,4 +1,4 @@
-"""18.7c of docs/spec/sentinel.md: what operators and charts of Kubernetes say to sentinels, and read in their answers."""
+"""18.7c of docs/internals/spec/sentinel.md: what operators and charts of Kubernetes say to sentinels, and read in their answers."""
 import hashlib
 import os
 import re
@@ -61,11 +61,11 @@ def test_a_chart_writes_the_file_with_names(lab):
 
 
 def test_the_guide_shows_what_works(lab):
-    """Each command of docs/sentinel.md, as it stands there."""
+    """Each command of docs/guides/sentinel.md, as it stands there."""
     primary, replica = start_pair(lab)
     sentinel = add_sentinel(lab, ['monitor mymaster 127.0.0.1 %d 1' % primary.port]).start()
     wait_for(lambda: dict(map(tuple, sentinel.ask('CANDIDATES', NAME))) == {replica.address.encode(): b'ok'}, 'the replica could take over')
-    with open(os.path.join(ROOT, 'docs', 'sentinel.md')) as file:
+    with open(os.path.join(ROOT, 'docs', 'guides', 'sentinel.md')) as file:
         lines = set(re.findall(r'`(SENTINEL [^`]+)`', file.read())) - {'SENTINEL CANDIDATES'}  # Named there without its word.
     assert len(lines) > 20
     for line in sorted(lines):

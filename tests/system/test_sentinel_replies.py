@@ -1,4 +1,4 @@
-"""18.1 of docs/spec/sentinel.md: what a sentinel answers is what that of redis-server answers, word by word."""
+"""18.1 of docs/internals/spec/sentinel.md: what a sentinel answers is what that of redis-server answers, word by word."""
 import re
 import shlex
 

@@ -1,6 +1,6 @@
 """Stories: what happens to servers, and what sentinels make of it.
 
-The numbers are those of the acceptance tests in docs/spec/sentinel.md, chapter 18. What needs thousands of runs is in
+The numbers are those of the acceptance tests in docs/internals/spec/sentinel.md, chapter 18. What needs thousands of runs is in
 tests/sentinel_sim/.
 """
 import glob
@@ -46,7 +46,7 @@ def start_one(lab, *lines, **options):
 
 
 def test_each_acceptance_test_is_there():
-    with open(os.path.join(ROOT, 'docs', 'spec', 'sentinel.md')) as file:
+    with open(os.path.join(ROOT, 'docs', 'internals', 'spec', 'sentinel.md')) as file:
         wanted = set(re.findall(r'^\| (18\.\d\w?) \|', file.read(), re.MULTILINE))
     found = set()
     for pattern in 'tests/system/test_sentinel*.py', 'tests/sentinel_sim/*.c', 'server/sentinel/core/*_test.c':
@@ -359,7 +359,7 @@ def test_a_primary_whose_failover_hangs_is_replaced_and_follows(lab, order):
 
 @pytest.mark.skipif(os.geteuid() != 0 or not shutil.which('ip'), reason='cables between networks need root and ip')
 def test_a_network_that_is_cut_in_two(lab):
-    """18.3v: the drill of docs/reliability.md, in short."""
+    """18.3v: the drill of docs/guides/durability.md, in short."""
     words = [sys.executable, os.path.join(ROOT, 'scripts', 'split_brain.py'), '--server', DUNLIN_SERVER, '--cut', '7', '--before', '1']
     figures = json.loads(run(*words).stdout)
     assert figures['new']['lost'] == 0 and figures['new']['longest pause, in seconds'] < 7, figures

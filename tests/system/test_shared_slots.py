@@ -1,4 +1,4 @@
-"""Reads that share their slot (docs/adr/0057), series of writes (adr/0059) and stretches (adr/0065) behave like all other commands."""
+"""Reads that share their slot (docs/internals/adr/0057), series of writes (adr/0059) and stretches (adr/0065) behave like all other commands."""
 import random
 
 import pytest

@@ -21,7 +21,7 @@
  *
  * Names that clients and other sentinels read ("master", "slave") are those of the protocol.
  * *Specification* and a number in the comments of this folder: that section of
- * docs/spec/sentinel.md.
+ * docs/internals/spec/sentinel.md.
  *
  * Memory: a sentinel copies what it keeps; what an input points to must live for the call only.
  * What an effect points to lives until the next sentinel_step or sentinel_effects_clear with these

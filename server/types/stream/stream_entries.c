@@ -1,4 +1,4 @@
-/* Entries: nodes of listpacks in the form of the RDB format (docs/spec/rdb.md 8.5), in a tree by
+/* Entries: nodes of listpacks in the form of the RDB format (spec/rdb.md 8.5), in a tree by
  * id.
  */
 #include "server/base/check.h"

@@ -1,6 +1,6 @@
 /* Vector sets: elements that have a vector each, and perhaps attributes, found by how similar their
  * vectors are to another one. As in Redis 8.0, whose dumps they read and write (adr/0042,
- * docs/spec/vector-sets.md).
+ * docs/internals/spec/vector-sets.md).
  *
  * A set is a graph of vectors (graph.h) and a table of the elements' names. All its vectors have the
  * same form and the same number of dimensions. With a *projection* the vectors of clients have more

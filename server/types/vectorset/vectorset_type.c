@@ -1,4 +1,4 @@
-/* Vector sets as a data type: memory, RDB (docs/spec/vector-sets.md), digest. */
+/* Vector sets as a data type: memory, RDB (docs/internals/spec/vector-sets.md), digest. */
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
