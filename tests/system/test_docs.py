@@ -1,0 +1,69 @@
+"""The generated pages are up to date, and every link of every Markdown file leads somewhere."""
+import pathlib
+import re
+import subprocess
+import sys
+
+import pytest
+
+from harness import ROOT, built
+
+NOT_SOURCE = re.compile(r'(build(-[^/]*)?|run|\.git|\.cache|(.*/)?(node_modules|\.\w+_cache))/')
+LINK = re.compile(r'\]\(<?([^)\s>]+)>?(?: "[^"]*")?\)|^\[[^\]^]+\]: (\S+)', re.M)
+
+
+def test_no_generated_page_is_out_of_date():
+    build = pathlib.Path(built('server/dunlin-server')).parents[1]
+    done = subprocess.run([sys.executable, pathlib.Path(ROOT, 'scripts/reference'), '--check', '--build', build],
+                          capture_output=True, text=True, timeout=300)
+    assert done.returncode == 0, 'build, then run scripts/reference\n' + done.stdout + done.stderr
+
+
+def test_no_two_records_have_one_number():
+    numbers = [path.name[:4] for path in pathlib.Path(ROOT, 'docs/internals/adr').glob('[0-9]*.md')]
+    assert len(numbers) > 60 and len(numbers) == len(set(numbers))
+
+
+def without_fences(page):
+    return re.sub(r'^ *```.*?^ *```', '', page.read_text(encoding='utf-8'), flags=re.M | re.S)
+
+
+def anchors_of(page):
+    """As GitHub makes them: lower case, no punctuation, and a number behind a repeated heading."""
+    text, anchors = without_fences(page), set()
+    for heading in re.findall(r'^#{1,6} +(.*?) *$', text, re.M):
+        anchor = re.sub(r'[^\w\- ]', '', re.sub(r'\]\([^)]*\)', '', heading).lower()).replace(' ', '-')
+        anchors.add(next(name for n in range(len(anchors) + 1) if (name := f'{anchor}-{n}' if n else anchor) not in anchors))
+    return anchors | set(re.findall(r'<a (?:id|name)="([^"]+)"', text))
+
+
+def broken_links(page):
+    broken = []
+    for inline, defined in LINK.findall(re.sub(r'`[^`\n]*`', '', without_fences(page))):
+        link = inline or defined
+        if re.match(r'[a-z]+:', link):  # Tests do not leave the machine.
+            continue
+        path, _, anchor = link.partition('#')
+        target = page.parent / path if path else page
+        if not target.exists() or (anchor and target.suffix == '.md' and anchor not in anchors_of(target)):
+            broken.append(link)
+    return broken
+
+
+def test_no_link_is_broken():
+    tops = [path for path in pathlib.Path(ROOT).iterdir() if path.is_dir() and not NOT_SOURCE.match(path.name + '/')]
+    found = [*pathlib.Path(ROOT).glob('*.md'), *(page for top in tops for page in top.rglob('*.md'))]
+    pages = {name: page for page in found if not NOT_SOURCE.match(name := str(page.relative_to(ROOT)))}
+    assert {'README.md', 'tests/data/README.md', 'docs/reference/options.md'} <= set(pages)
+    assert {name: links for name, page in pages.items() if (links := broken_links(page))} == {}
+
+
+@pytest.mark.parametrize('link, is_broken', [
+    ('other.md', False), ('other.md#a---cluster-verb-20', False), ('other.md#twice-1', False), ('#own', False),
+    ('https://example.org/none.md', False), ('none.md', True), ('other.md#own', True), ('#twice', True),
+    ('other.md#twice-2', True), ('other.md#comment', True)])
+def test_the_check_finds_broken_links(tmp_path, link, is_broken):
+    (tmp_path / 'other.md').write_text('# A `--cluster` verb, 2.0\n## Twice\n## Twice\n```\n# comment\n```\n')
+    page = tmp_path / 'page.md'
+    page.write_text(f'# Own\n[a `text`\nof two lines]({link}), `[code](no-link)`\n\n[name]: {link}\n')
+    assert broken_links(page) == ([link, link] if is_broken else [])
