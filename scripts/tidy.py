@@ -93,7 +93,9 @@ SOCKET_FILES = ('server/net/ring.c', 'server/net/transport.c', 'server/net/socke
 WRITABLE = {
     ('base', 'malloc_conf'): 'the allocator reads its settings there',
     ('base', 'counted'): 'the threads whose allocations are summed: an allocator is one a process',
-    ('base', 'this_thread'): 'counters of the calling thread in the allocator',
+    ('base', 'this_thread'): 'what the calling thread has charged to each account of the ledger',
+    ('base', 'bounds'): 'the bounds of the accounts: like the allocator, the ledger is one a process',
+    ('base', 'own_bytes'): 'counters of the calling thread, where the allocator has none',
     ('base', 'crc16_table'): 'filled once, before its first use',
     ('base', 'crc64_table'): 'filled once, before its first use',
     ('base', 'can_fold'): 'filled once, before its first use',

@@ -4,14 +4,19 @@
 #include <stdio.h>
 
 #include "server/base/check.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
 
 enum { FIRST_CAP = 64, DOUBLING_LIMIT = 1 << 20 };
 
 void buffer_deinit(struct buffer *buffer) {
-    mem_free(buffer->data);
-    *buffer = (struct buffer){0};
+    if (buffer->account == LEDGER_DATA) {
+        mem_free(buffer->data);
+    } else {
+        ledger_free(buffer->account, buffer->data);
+    }
+    *buffer = (struct buffer){.account = buffer->account};
 }
 
 uint8_t *buffer_grow(struct buffer *buffer, size_t extra) {
@@ -20,13 +25,14 @@ uint8_t *buffer_grow(struct buffer *buffer, size_t extra) {
     size_t cap = buffer->cap < FIRST_CAP ? FIRST_CAP : buffer->cap;
     while (cap < need)
         cap += cap < DOUBLING_LIMIT ? cap : cap / 8;
-    buffer->data = mem_realloc(buffer->data, cap);
-    buffer->cap = cap;
+    buffer_set_cap(buffer, cap);
     return buffer->data + buffer->len;
 }
 
 void buffer_set_cap(struct buffer *buffer, size_t cap) {
-    buffer->data = mem_realloc(buffer->data, cap);
+    buffer->data = buffer->account == LEDGER_DATA
+                       ? mem_realloc(buffer->data, cap)
+                       : ledger_realloc(buffer->account, buffer->data, cap);
     buffer->cap = cap;
 }
 

@@ -17,6 +17,7 @@ struct buffer {
     uint8_t *data;
     size_t len;
     size_t cap;
+    uint8_t account; /* See ledger_charge_buffer. */
 };
 
 void buffer_deinit(struct buffer *buffer); /* Frees the bytes; the buffer is empty again. */

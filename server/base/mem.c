@@ -1,7 +1,6 @@
 #include "server/base/mem.h"
 
 #include <malloc.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,10 +10,23 @@
 #include <jemalloc/jemalloc.h>
 #endif
 
+#include "server/base/check.h"
+#include "server/base/mem_internal.h"
+
 #ifdef DUNLIN_JEMALLOC
 /* Read by the allocator when it starts: a block of a megabyte and more goes back to the kernel when
  * it is freed. Tables that grow leave such blocks behind, and nothing of that size follows. */
 const char *malloc_conf = "oversize_threshold:1048576";
+
+/* jemalloc counts each thread's bytes itself. */
+#define COUNT(counter, block) ((void)0)
+#else
+static _Thread_local struct {
+    _Atomic uint64_t allocated;
+    _Atomic uint64_t freed;
+} own_bytes;
+
+#define COUNT(counter, block) (own_bytes.counter += mem_usable_size(block))
 #endif
 
 static NORETURN void out_of_memory(size_t size) {
@@ -23,7 +35,7 @@ static NORETURN void out_of_memory(size_t size) {
 }
 
 void *mem_alloc(size_t size) {
-    void *block = malloc(size);
+    void *block = mem_try_alloc(size);
     if (UNLIKELY(block == NULL)) out_of_memory(size);
     return block;
 }
@@ -31,30 +43,38 @@ void *mem_alloc(size_t size) {
 void *mem_alloc_zero(size_t size) {
     void *block = calloc(1, size);
     if (UNLIKELY(block == NULL)) out_of_memory(size);
+    COUNT(allocated, block);
     return block;
 }
 
 void *mem_alloc_aligned(size_t size, size_t alignment) {
     void *block = NULL;
     if (posix_memalign(&block, alignment, size) != 0) out_of_memory(size);
+    COUNT(allocated, block);
     return block;
 }
 
 void *mem_try_alloc(size_t size) {
-    return malloc(size);
+    void *block = malloc(size);
+    COUNT(allocated, block);
+    return block;
 }
 
 void *mem_try_realloc(void *block, size_t size) {
-    return realloc(block, size);
+    COUNT(freed, block);
+    void *grown = realloc(block, size);
+    COUNT(allocated, grown == NULL && size > 0 ? block : grown);
+    return grown;
 }
 
 void *mem_realloc(void *block, size_t size) {
-    void *grown = realloc(block, size);
+    void *grown = mem_try_realloc(block, size);
     if (UNLIKELY(grown == NULL && size > 0)) out_of_memory(size);
     return grown;
 }
 
 void mem_free(void *block) {
+    COUNT(freed, block);
     free(block);
 }
 
@@ -96,90 +116,17 @@ static size_t read_stat(const char *name) {
     return mallctl(name, &value, &len, NULL, 0) == 0 ? value : 0;
 }
 
-/* Counters of one thread; they lie in its own memory. */
-struct thread_counters {
-    const volatile uint64_t *allocated;
-    const volatile uint64_t *freed;
-};
-
-enum { COUNTED_THREADS_MAX = 256 };
-
-static struct {
-    pthread_mutex_t lock;
-    pthread_key_t ending;
-    bool has_key;
-    uint32_t count;
-    int64_t ended_bytes; /* Of threads that are gone. */
-    struct thread_counters threads[COUNTED_THREADS_MAX];
-} counted = {.lock = PTHREAD_MUTEX_INITIALIZER};
-
-static struct thread_counters own_counters(void) {
-    struct thread_counters own = {NULL, NULL};
-    uint64_t *pointer = NULL;
-    size_t len = sizeof(pointer);
-    if (mallctl("thread.allocatedp", &pointer, &len, NULL, 0) == 0) own.allocated = pointer;
-    if (mallctl("thread.deallocatedp", &pointer, &len, NULL, 0) == 0) own.freed = pointer;
-    return own;
+static const _Atomic uint64_t *find_counter(const char *name) {
+    const _Atomic uint64_t *counter = NULL;
+    size_t len = sizeof(counter);
+    int error = mallctl(name, (void *)&counter, &len, NULL, 0);
+    ASSERT(error == 0); // The allocator was built without statistics.
+    return counter;
 }
 
-static int64_t net_bytes(const struct thread_counters *counters) {
-    return (int64_t)(*counters->allocated - *counters->freed);
-}
-
-static _Thread_local struct thread_counters this_thread;
-
-static void forget_thread(void *arg) {
-    (void)arg;
-    pthread_mutex_lock(&counted.lock);
-    for (uint32_t i = 0; i < counted.count; i++) {
-        if (counted.threads[i].allocated != this_thread.allocated) continue;
-        counted.ended_bytes += net_bytes(&counted.threads[i]);
-        counted.threads[i] = counted.threads[--counted.count];
-        break;
-    }
-    pthread_mutex_unlock(&counted.lock);
-}
-
-static void hold_counted(void) {
-    pthread_mutex_lock(&counted.lock);
-}
-
-static void release_counted(void) {
-    pthread_mutex_unlock(&counted.lock);
-}
-
-/* The first thread. A copy of the process (fork) must not find the lock held by a thread that it
- * lacks. */
-static bool begin_counting(void) {
-    return pthread_key_create(&counted.ending, forget_thread) == 0 &&
-           pthread_atfork(hold_counted, release_counted, release_counted) == 0;
-}
-
-void mem_count_thread(void) {
-    if (this_thread.allocated != NULL) return;
-    struct thread_counters own = own_counters();
-    if (own.allocated == NULL || own.freed == NULL) return;
-    pthread_mutex_lock(&counted.lock);
-    if (!counted.has_key) counted.has_key = begin_counting();
-    bool has_room = counted.has_key && counted.count < COUNTED_THREADS_MAX;
-    if (has_room) counted.threads[counted.count++] = own;
-    pthread_mutex_unlock(&counted.lock);
-    if (!has_room) return;
-    this_thread = own;
-    (void)pthread_setspecific(counted.ending, &counted); // Without it the count stays a bit wrong.
-}
-
-int64_t mem_thread_bytes(void) {
-    return this_thread.allocated == NULL ? 0 : net_bytes(&this_thread);
-}
-
-size_t mem_used_bytes(void) {
-    pthread_mutex_lock(&counted.lock);
-    int64_t sum = counted.ended_bytes;
-    for (uint32_t i = 0; i < counted.count; i++)
-        sum += net_bytes(&counted.threads[i]);
-    pthread_mutex_unlock(&counted.lock);
-    return sum < 0 ? 0 : (size_t)sum;
+struct mem_counters mem_own_counters(void) {
+    return (struct mem_counters){find_counter("thread.allocatedp"),
+                                 find_counter("thread.deallocatedp")};
 }
 
 void mem_stats_read(struct mem_stats *out) {
@@ -232,21 +179,8 @@ size_t mem_good_size(size_t size) {
     return (size + 15) & ~(size_t)15;
 }
 
-/* The sanitizers' allocator knows what is handed out; the C library's is asked. */
-__attribute__((weak)) size_t __sanitizer_get_current_allocated_bytes(void);
-
-void mem_count_thread(void) {
-}
-
-size_t mem_used_bytes(void) {
-    if (__sanitizer_get_current_allocated_bytes != NULL)
-        return __sanitizer_get_current_allocated_bytes();
-    struct mallinfo2 info = mallinfo2();
-    return info.uordblks + info.hblkhd;
-}
-
-int64_t mem_thread_bytes(void) {
-    return (int64_t)mem_used_bytes();
+struct mem_counters mem_own_counters(void) {
+    return (struct mem_counters){&own_bytes.allocated, &own_bytes.freed};
 }
 
 void mem_stats_read(struct mem_stats *out) {

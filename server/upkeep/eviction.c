@@ -1,9 +1,9 @@
 #include "server/upkeep/eviction.h"
 
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/dispatch/between_commands.h"
-#include "server/journal/journal.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/key.h"
 #include "server/waiting/holds.h"
@@ -42,16 +42,15 @@ static const struct memory_options *limits_of(const struct eviction *eviction) {
 /* -- how much is used -- */
 
 uint64_t eviction_uncounted_bytes(const struct eviction *eviction) {
-    struct journal_backlog backlog;
-    if (eviction->options.journal == NULL) return 0;
-    journal_backlog_read(eviction->options.journal, &backlog);
-    return backlog.memory_bytes > backlog.size ? backlog.memory_bytes - backlog.size : 0;
+    (void)eviction;
+    struct ledger_totals totals;
+    ledger_read(&totals);
+    return totals.used_bytes - totals.bytes[LEDGER_DATA];
 }
 
 static uint64_t counted_bytes(const struct eviction *eviction) {
-    uint64_t used = mem_used_bytes();
-    uint64_t uncounted = eviction_uncounted_bytes(eviction);
-    return used > uncounted ? used - uncounted : 0;
+    (void)eviction;
+    return ledger_bytes(LEDGER_DATA);
 }
 
 /* Each worker may use half of what is left, divided by the number of workers, before it checks

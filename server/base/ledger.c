@@ -1,0 +1,262 @@
+/* The allocator counts what each thread allocates and frees. A thread notes that count whenever it
+ * changes its current account, so mem_alloc and mem_free do no work for the ledger, and libraries
+ * that call malloc are covered too. An account's total is the sum over all threads. */
+#include "server/base/ledger.h"
+
+#include <pthread.h>
+#include <sched.h>
+
+#include "server/base/buffer.h"
+#include "server/base/mem.h"
+#include "server/base/mem_internal.h"
+
+/* A crash report may read the ledger of a thread that has stopped in the middle of a change. */
+enum { READ_TRIES_MAX = 10000, READ_SPINS = 16 };
+
+/* Only its own thread writes it. A share is negative if the thread frees what others allocated. */
+struct thread_ledger {
+    _Atomic uint32_t sequence; /* Odd during a change: a sequence lock. */
+    _Atomic(enum ledger_account) current;
+    _Atomic int64_t entered_at; /* net_bytes when `current` was entered. */
+    struct mem_counters counters;
+    _Atomic int64_t shares[LEDGER_ACCOUNT_COUNT]; /* Without what came after `entered_at`. */
+    struct thread_ledger *next;
+};
+
+static struct {
+    pthread_mutex_t lock;
+    pthread_key_t ending;
+    bool has_key;
+    struct thread_ledger *threads;
+    int64_t ended[LEDGER_ACCOUNT_COUNT]; /* The shares of threads that are gone. */
+} counted = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static _Atomic size_t bounds[LEDGER_ACCOUNT_COUNT];
+static _Thread_local struct thread_ledger this_thread;
+
+#define LOAD(field) atomic_load_explicit(&(field), memory_order_acquire)
+#define STORE(field, value) atomic_store_explicit(&(field), (value), memory_order_release)
+
+static inline int64_t net_bytes(const struct thread_ledger *thread) {
+    return (int64_t)(LOAD(*thread->counters.allocated) - LOAD(*thread->counters.freed));
+}
+
+/* -- threads -- */
+
+static void add_shares(const struct thread_ledger *thread, int64_t sums[LEDGER_ACCOUNT_COUNT]) {
+    int64_t shares[LEDGER_ACCOUNT_COUNT];
+    for (int tries = 0; tries < READ_TRIES_MAX; tries++) {
+        uint32_t sequence = LOAD(thread->sequence);
+        for (int i = 0; i < LEDGER_ACCOUNT_COUNT; i++)
+            shares[i] = LOAD(thread->shares[i]);
+        shares[LOAD(thread->current)] += net_bytes(thread) - LOAD(thread->entered_at);
+        if (sequence % 2 == 0 && sequence == LOAD(thread->sequence)) break;
+        if (tries >= READ_SPINS) sched_yield();
+    }
+    for (int i = 0; i < LEDGER_ACCOUNT_COUNT; i++)
+        sums[i] += shares[i];
+}
+
+static void lock_threads(void) {
+    pthread_mutex_lock(&counted.lock);
+}
+
+static void unlock_threads(void) {
+    pthread_mutex_unlock(&counted.lock);
+}
+
+static void forget_thread(void *arg) {
+    struct thread_ledger *thread = arg;
+    lock_threads();
+    struct thread_ledger **link = &counted.threads;
+    while (*link != NULL && *link != thread)
+        link = &(*link)->next;
+    if (*link != NULL) *link = thread->next;
+    add_shares(thread, counted.ended);
+    unlock_threads();
+}
+
+/* After a fork only the calling thread exists, and new ones may reuse the memory of the others. */
+static void forget_other_threads(void) {
+    struct thread_ledger *thread = counted.threads;
+    counted.threads = NULL;
+    for (; thread != NULL; thread = thread->next) {
+        if (thread == &this_thread) {
+            counted.threads = thread;
+        } else {
+            add_shares(thread, counted.ended);
+        }
+    }
+    this_thread.next = NULL;
+    unlock_threads();
+}
+
+void mem_count_thread(void) {
+    if (this_thread.counters.allocated != NULL) return;
+    this_thread.counters = mem_own_counters();
+    lock_threads();
+    if (!counted.has_key) {
+        counted.has_key = pthread_key_create(&counted.ending, forget_thread) == 0 &&
+                          pthread_atfork(lock_threads, unlock_threads, forget_other_threads) == 0;
+    }
+    if (counted.has_key && pthread_setspecific(counted.ending, &this_thread) == 0) {
+        this_thread.next = counted.threads;
+        counted.threads = &this_thread;
+    }
+    unlock_threads();
+}
+
+static inline struct thread_ledger *own_ledger(void) {
+    if (UNLIKELY(this_thread.counters.allocated == NULL)) mem_count_thread();
+    return &this_thread;
+}
+
+/* -- charging -- */
+
+/* Called before and after each change. */
+static inline void step_sequence(struct thread_ledger *thread) {
+    STORE(thread->sequence, LOAD(thread->sequence) + 1);
+}
+
+static inline void add_share(struct thread_ledger *thread, enum ledger_account account,
+                             int64_t bytes) {
+    STORE(thread->shares[account], LOAD(thread->shares[account]) + bytes);
+}
+
+enum ledger_account ledger_enter(enum ledger_account account) {
+    struct thread_ledger *thread = own_ledger();
+    enum ledger_account previous = LOAD(thread->current);
+    if (previous == account) return previous;
+    int64_t now = net_bytes(thread);
+    step_sequence(thread);
+    add_share(thread, previous, now - LOAD(thread->entered_at));
+    STORE(thread->entered_at, now);
+    STORE(thread->current, account);
+    step_sequence(thread);
+    return previous;
+}
+
+void ledger_leave(enum ledger_account previous) {
+    ledger_enter(previous);
+}
+
+void ledger_move(enum ledger_account from, enum ledger_account to, size_t bytes) {
+    struct thread_ledger *thread = own_ledger();
+    step_sequence(thread);
+    add_share(thread, from, -(int64_t)bytes);
+    add_share(thread, to, (int64_t)bytes);
+    step_sequence(thread);
+}
+
+void *ledger_alloc(enum ledger_account account, size_t size) {
+    enum ledger_account previous = ledger_enter(account);
+    void *block = mem_alloc(size);
+    ledger_leave(previous);
+    return block;
+}
+
+void *ledger_alloc_zero(enum ledger_account account, size_t size) {
+    enum ledger_account previous = ledger_enter(account);
+    void *block = mem_alloc_zero(size);
+    ledger_leave(previous);
+    return block;
+}
+
+void *ledger_realloc(enum ledger_account account, void *block, size_t size) {
+    enum ledger_account previous = ledger_enter(account);
+    void *grown = mem_realloc(block, size);
+    ledger_leave(previous);
+    return grown;
+}
+
+void *ledger_try_alloc(enum ledger_account account, size_t size) {
+    return ledger_try_realloc(account, NULL, size);
+}
+
+void *ledger_try_realloc(enum ledger_account account, void *block, size_t size) {
+    enum ledger_account previous = ledger_enter(account);
+    void *grown = mem_try_realloc(block, size);
+    ledger_leave(previous);
+    return grown;
+}
+
+void ledger_free(enum ledger_account account, void *block) {
+    if (block == NULL) return;
+    enum ledger_account previous = ledger_enter(account);
+    mem_free(block);
+    ledger_leave(previous);
+}
+
+void ledger_charge_buffer(enum ledger_account account, struct buffer *buffer) {
+    if (buffer->data != NULL) {
+        enum ledger_account current = LOAD(own_ledger()->current);
+        ledger_move(buffer->account == LEDGER_DATA ? current : buffer->account,
+                    account == LEDGER_DATA ? current : account, mem_usable_size(buffer->data));
+    }
+    buffer->account = (uint8_t)account;
+}
+
+/* -- reading -- */
+
+void ledger_read(struct ledger_totals *out) {
+    int64_t sums[LEDGER_ACCOUNT_COUNT];
+    lock_threads();
+    memcpy(sums, counted.ended, sizeof(sums));
+    for (const struct thread_ledger *thread = counted.threads; thread != NULL;
+         thread = thread->next)
+        add_shares(thread, sums);
+    unlock_threads();
+    out->used_bytes = 0;
+    for (int i = 0; i < LEDGER_ACCOUNT_COUNT; i++) {
+        // Threads are read one after the other, so a free may be seen without its allocation.
+        out->bytes[i] = sums[i] < 0 ? 0 : (size_t)sums[i];
+        out->used_bytes += out->bytes[i];
+    }
+}
+
+size_t ledger_bytes(enum ledger_account account) {
+    struct ledger_totals totals;
+    ledger_read(&totals);
+    return totals.bytes[account];
+}
+
+size_t mem_used_bytes(void) {
+    struct ledger_totals totals;
+    ledger_read(&totals);
+    return totals.used_bytes;
+}
+
+int64_t ledger_thread_bytes(enum ledger_account account) {
+    const struct thread_ledger *thread = own_ledger();
+    int64_t share = LOAD(thread->shares[account]);
+    if (LOAD(thread->current) != account) return share;
+    return share + net_bytes(thread) - LOAD(thread->entered_at);
+}
+
+int64_t mem_thread_bytes(void) {
+    return net_bytes(own_ledger());
+}
+
+const char *ledger_account_name(enum ledger_account account) {
+    static const char *const names[LEDGER_ACCOUNT_COUNT] = {
+        [LEDGER_DATA] = "data",
+        [LEDGER_CLIENTS] = "clients",
+        [LEDGER_REPLICATION] = "replication",
+        [LEDGER_SNAPSHOT] = "snapshot",
+        [LEDGER_AOF] = "aof",
+        [LEDGER_SLOT_MOVES] = "slot_moves",
+        [LEDGER_SCRIPTS] = "scripts",
+        [LEDGER_FREEING] = "freeing",
+    };
+    return names[account];
+}
+
+/* -- bounds -- */
+
+size_t ledger_bound(enum ledger_account account) {
+    return atomic_load_explicit(&bounds[account], memory_order_relaxed);
+}
+
+void ledger_set_bound(enum ledger_account account, size_t bytes) {
+    atomic_store_explicit(&bounds[account], bytes, memory_order_relaxed);
+}

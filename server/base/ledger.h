@@ -1,0 +1,81 @@
+/* The ledger: every allocated byte belongs to one account, by the allocator's real size.
+ *
+ * Each thread has a current account, at first data, and whatever it allocates or frees goes to that
+ * account. Memory that is not data is charged in one of three ways:
+ *
+ *     a block     ledger_alloc(account, ...) and ledger_free(account, ...)
+ *     a buffer    ledger_charge_buffer once; the buffer_* functions do the rest
+ *     a section   ledger_enter ... ledger_leave, around code that allocates by itself
+ *
+ * A block must be freed in the account that it is charged to, on whichever thread. Otherwise both
+ * accounts stay wrong for good. When a block changes its owner, ledger_move goes with it.
+ *
+ * Charging writes only to the calling thread's own memory and takes some nanoseconds. A reader on
+ * another thread never sees a charged block as data, not even for a moment.
+ */
+#pragma once
+
+#include <stddef.h>
+#include <stdint.h>
+
+#include "server/base/compiler.h"
+
+enum ledger_account {
+    LEDGER_DATA,        /* Keys, values, their tables, and what the process needs to start. */
+    LEDGER_CLIENTS,     /* Connections, their buffers, and what is kept on their behalf. */
+    LEDGER_REPLICATION, /* The replication stream: the backlog, links and their buffers. */
+    LEDGER_SNAPSHOT,    /* Copies that a snapshot keeps, and its buffers. */
+    LEDGER_AOF,         /* Writes on their way to the append-only file. */
+    LEDGER_SLOT_MOVES,  /* Keys and changes on their way to or from another node. */
+    LEDGER_SCRIPTS,     /* Interpreters and cached scripts. */
+    LEDGER_FREEING,     /* Deleted, and waiting to be freed in the background. */
+    LEDGER_ACCOUNT_COUNT,
+};
+
+/* -- charging -- */
+
+/* As the mem_* functions of the same names. */
+MUST_USE void *ledger_alloc(enum ledger_account account, size_t size);
+MUST_USE void *ledger_alloc_zero(enum ledger_account account, size_t size);
+MUST_USE void *ledger_realloc(enum ledger_account account, void *block, size_t size);
+MUST_USE void *ledger_try_alloc(enum ledger_account account, size_t size);
+MUST_USE void *ledger_try_realloc(enum ledger_account account, void *block, size_t size);
+void ledger_free(enum ledger_account account, void *block);
+
+/* The buffer's memory, present and future, belongs to `account`, also after buffer_deinit. A copy
+ * of the struct takes the account along. A buffer that was never charged, or is charged to data,
+ * uses the thread's current account, as mem_alloc does. */
+struct buffer;
+void ledger_charge_buffer(enum ledger_account account, struct buffer *buffer);
+
+/* Makes `account` the calling thread's current one, and returns the previous one for ledger_leave.
+ * Sections nest. A thread that works for one account only enters it and never leaves. */
+enum ledger_account ledger_enter(enum ledger_account account);
+void ledger_leave(enum ledger_account previous);
+
+/* Moves bytes between accounts; for a block, its mem_usable_size. */
+void ledger_move(enum ledger_account from, enum ledger_account to, size_t bytes);
+
+/* -- reading -- */
+
+struct ledger_totals {
+    size_t bytes[LEDGER_ACCOUNT_COUNT];
+    size_t used_bytes; /* Their sum. */
+};
+
+/* Both take a mutex and read a few cache lines of each thread: not for every command. */
+void ledger_read(struct ledger_totals *out);
+size_t ledger_bytes(enum ledger_account account);
+
+/* What the calling thread has added to the account, less what it has taken out. The difference of
+ * two calls is the change in between. Some nanoseconds. */
+int64_t ledger_thread_bytes(enum ledger_account account);
+
+const char *ledger_account_name(enum ledger_account account); /* As in INFO: "slot_moves". */
+
+/* -- bounds -- */
+
+/* The bytes that the account may hold, so that the process stays within its memory limit. 0: only
+ * the account's own options limit it. The account's owner enforces the bound. One atomic load. */
+size_t ledger_bound(enum ledger_account account);
+void ledger_set_bound(enum ledger_account account, size_t bytes);

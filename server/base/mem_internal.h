@@ -1,0 +1,13 @@
+/* What the ledger needs of the allocator. */
+#pragma once
+
+#include <stdatomic.h>
+#include <stdint.h>
+
+/* The bytes that one thread has allocated and freed so far. Valid until that thread ends. */
+struct mem_counters {
+    const _Atomic uint64_t *allocated;
+    const _Atomic uint64_t *freed;
+};
+
+struct mem_counters mem_own_counters(void);
