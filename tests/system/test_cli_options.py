@@ -1,4 +1,4 @@
-"""Runs each example of docs/reference/dunlin-cli.md, which lists the differences between dunlin-cli and redis-cli, with both."""
+"""Runs each example of cli_options.tsv with dunlin-cli and redis-cli; docs/reference/dunlin-cli.md has what differs."""
 import os
 import re
 import subprocess
@@ -13,23 +13,23 @@ from terminal import Terminal
 LIMIT_S = 30
 GLANCE_S = 1.5  # How long a mode is watched that does not end.
 
-
-def read_rows():
-    """(options, what dunlin-cli does, example) of each row of the page's tables about options."""
-    with open(os.path.join(ROOT, 'docs', 'reference', 'dunlin-cli.md')) as page:
-        tables = re.findall(r'^\| redis-cli \|.*?\n\n', page.read(), re.M | re.S)
-    for row in [row for table in tables for row in table.strip().split('\n')[2:]]:
-        options, effect, example = [cell.strip() for cell in re.split(r'(?<!\\)\|', row)[1:-1]]
-        yield re.findall('`([^`]+)`', options), effect, example.strip('`').replace(r'\|', '|')
-
-
-ROWS = list(read_rows())
+with open(os.path.join(ROOT, 'tests', 'system', 'cli_options.tsv')) as table:
+    ROWS = [line.rstrip('\n').split('\t') for line in table if not line.startswith('#')]
+EXAMPLES = [row for row in ROWS if row[1] != 'differs']
 
 
 def test_every_option_of_redis_cli_has_a_row():
     options = set(re.findall(r'^ {1,2}(-[\w-]+)', run(REDIS_CLI, '--help').stdout, re.M))
-    explained = {option for options, *_ in ROWS for option in options}
+    explained = {row[0] for row in ROWS}
     assert len(options) > 60 and options <= explained, options - explained
+
+
+def test_the_page_has_what_differs_and_every_cluster_verb():
+    with open(os.path.join(ROOT, 'docs', 'reference', 'dunlin-cli.md')) as page:
+        named = set(re.findall(r'`([\w-]+)', page.read()))
+    verbs = set(re.findall(r'^  ([a-z][\w-]+) ', run(DUNLIN_CLI, '--cluster', 'help').stdout, re.M))
+    wanted = verbs | {row[0] for row in ROWS if row[1] == 'differs'}
+    assert len(verbs) > 20 and wanted <= named, wanted - named
 
 
 class Desk:
@@ -40,7 +40,7 @@ class Desk:
         os.mkdir(self.folder)
         for name in ('ca.crt', 'cas', 'client.crt', 'client.key'):
             os.symlink(tls_files.path(name), os.path.join(self.folder, name))
-        self.tls_port = lab.ports.take()  # The page calls it 6380.
+        self.tls_port = lab.ports.take()  # The examples call it 6380.
         self.node = lab.redis({'unixsocket': os.path.join(self.folder, 'server.sock'), 'maxmemory-policy': 'allkeys-lfu',
                                'tls-port': self.tls_port, **tls_files.server_options()})
         with open(os.path.join(self.folder, 'script.lua'), 'w') as script:
@@ -105,11 +105,10 @@ def desk(request):
     lab.close(request.session.testsfailed > 0)
 
 
-@pytest.mark.parametrize('effect, example', [row[1:] for row in ROWS if row[1].startswith('same')],
-                         ids=[row[0][0] for row in ROWS if row[1].startswith('same')])
-def test_an_option_is_that_of_redis_cli(desk, effect, example):
-    assert example.count('redis-cli'), 'a row that says "same" has an example'
-    if effect.startswith('same lines'):
+@pytest.mark.parametrize('compared, example', [row[1:] for row in EXAMPLES], ids=[row[0] for row in EXAMPLES])
+def test_an_option_is_that_of_redis_cli(desk, compared, example):
+    assert 'redis-cli' in example and compared in ('output', 'lines')
+    if compared == 'lines':
         seen = desk.watch(example)
         assert seen['ours'] == seen['theirs'] and len(seen['ours']) > 1
     else:
