@@ -104,7 +104,7 @@ void acl_destroy(struct acl *acl) {
         user_destroy(acl->users[i]);
     mem_free(acl->users);
     user_destroy(acl->default_before);
-    text_list_clear(&acl->declared);
+    acl_clear_declared(acl);
     denial_log_deinit(&acl->log);
     acl->options->acl = NULL;
     mem_free(acl);
@@ -278,6 +278,40 @@ void acl_change_take(struct acl *acl, struct acl_user *user, struct acl_user *fr
     user_take(user, fresh);
     struct session_walk walk = {acl, user, me};
     each_session(acl, close_if_deaf, &walk);
+}
+
+static bool close_if_gone_or_deaf(void *arg, struct session *session) {
+    struct session_walk walk = *(const struct session_walk *)arg;
+    walk.user = session->user;
+    if (walk.user == NULL) return true;
+    bool is_gone = acl_find(walk.acl, bytes_of(walk.user->name, walk.user->name_len)) == NULL;
+    return is_gone ? close_one(&walk, session) : close_if_deaf(&walk, session);
+}
+
+void acl_replace_take(struct acl *acl, struct acl_user **users, uint32_t count,
+                      const struct session *me) {
+    struct acl_user **before = acl->users;
+    uint32_t before_count = acl->user_count;
+    acl->rules_len = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        // Sessions point to their user, so one that stays keeps its address.
+        struct acl_user *user = acl_find(acl, bytes_of(users[i]->name, users[i]->name_len));
+        if (user != NULL) {
+            user_take(user, users[i]);
+            users[i] = user;
+        }
+        if (user != acl->default_user) acl->rules_len += users[i]->rules_len;
+    }
+    acl->users = users;
+    acl->user_count = count;
+    struct session_walk walk = {acl, NULL, me};
+    each_session(acl, close_if_gone_or_deaf, &walk);
+    for (uint32_t i = 0; i < before_count; i++) {
+        if (acl_find(acl, bytes_of(before[i]->name, before[i]->name_len)) == NULL)
+            user_destroy(before[i]);
+    }
+    mem_free(before);
+    acl_refresh_sessions(acl);
 }
 
 /* -- figures -- */

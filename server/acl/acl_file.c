@@ -1,6 +1,7 @@
 /* Users in files: the `user` lines of the configuration, and the file of ACL LOAD and ACL SAVE. */
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "server/acl/acl_internal.h"
 #include "server/base/log.h"
@@ -15,18 +16,50 @@ static struct bytes name_of(const struct acl_user *user) {
     return bytes_of(user->name, user->name_len);
 }
 
+/* Users that were read, before they replace the others. */
+struct loaded {
+    struct acl_user **users;
+    uint32_t count;
+    uint32_t cap;
+    struct name_set names;
+};
+
+static void loaded_take(struct loaded *loaded, struct acl_user *user) {
+    if (loaded->count == loaded->cap) {
+        loaded->cap = loaded->cap * 2 + 8;
+        loaded->users = mem_realloc(loaded->users, loaded->cap * sizeof(struct acl_user *));
+    }
+    loaded->users[loaded->count++] = user;
+}
+
+static void loaded_deinit(struct loaded *loaded) {
+    for (uint32_t i = 0; i < loaded->count; i++)
+        user_destroy(loaded->users[i]);
+    mem_free(loaded->users);
+    name_set_clear(&loaded->names);
+}
+
+static int compare_users(const void *a, const void *b) {
+    return bytes_compare(name_of(*(struct acl_user *const *)a),
+                         name_of(*(struct acl_user *const *)b));
+}
+
+/* As ACL DELUSER for users that were not read, and as ACL SETUSER for the others. Returns whether
+ * `default` was among them. */
+static bool replace_users(struct acl *acl, struct loaded *loaded, const struct session *me) {
+    bool has_default = !name_set_add(&loaded->names, name_of(acl->default_user));
+    if (!has_default) loaded_take(loaded, acl_create_default(acl));
+    qsort(loaded->users, loaded->count, sizeof(struct acl_user *), compare_users);
+    acl_replace_take(acl, loaded->users, loaded->count, me);
+    *loaded = (struct loaded){.names = loaded->names};
+    return has_default;
+}
+
 /* -- lines of the configuration -- */
 
-static bool has_declared(const struct acl *acl, struct bytes name) {
-    struct words words = {0};
-    bool is_there = false;
-    for (uint32_t i = 0; i < acl->declared.count && !is_there; i++) {
-        struct bytes line = bytes_of_text(acl->declared.items[i]);
-        is_there = words_split(&words, line, CONFIG_LINE_WORDS_MAX) == STATUS_OK &&
-                   bytes_equal(words.items[0], name);
-    }
-    words_deinit(&words);
-    return is_there;
+void acl_clear_declared(struct acl *acl) {
+    text_list_clear(&acl->declared);
+    name_set_clear(&acl->declared_names);
 }
 
 /* A user made of a line, or NULL and why there is none. */
@@ -56,11 +89,11 @@ bool acl_declare(struct acl *acl, const struct bytes *words, size_t count, struc
         return false;
     }
     struct buffer reason = {0};
-    struct acl_user *user = NULL;
-    if (has_declared(acl, words[0])) {
+    struct acl_user *user = user_of_line(acl, words, count, &reason);
+    if (user != NULL && !name_set_add(&acl->declared_names, words[0])) {
         buffer_append_text(&reason, duplicate_text);
-    } else {
-        user = user_of_line(acl, words, count, &reason);
+        user_destroy(user);
+        user = NULL;
     }
     if (user == NULL) {
         wrap_error(words[0], &reason, error);
@@ -82,6 +115,7 @@ bool acl_declare(struct acl *acl, const struct bytes *words, size_t count, struc
 static bool take_declared(struct acl *acl, bool *out_has_default, struct buffer *error) {
     struct words words = {0};
     struct buffer reason = {0};
+    struct loaded loaded = {0};
     bool is_fine = true;
     for (uint32_t i = 0; i < acl->declared.count && is_fine; i++) {
         struct bytes line = bytes_of_text(acl->declared.items[i]);
@@ -91,13 +125,13 @@ static bool take_declared(struct acl *acl, bool *out_has_default, struct buffer 
         if (user == NULL) {
             is_fine = false;
             wrap_error(words.items[0], &reason, error);
-        } else if (bytes_equal_text(name_of(user), "default")) {
-            *out_has_default = true;
-            user_take(acl->default_user, user);
         } else {
-            acl_add_take(acl, user);
+            name_set_add(&loaded.names, name_of(user));
+            loaded_take(&loaded, user);
         }
     }
+    if (is_fine) *out_has_default = replace_users(acl, &loaded, NULL);
+    loaded_deinit(&loaded);
     words_deinit(&words);
     buffer_deinit(&reason);
     return is_fine;
@@ -118,7 +152,7 @@ bool acl_start(struct acl *acl, struct buffer *error) {
         return acl_load(acl, NULL, error);
     }
     if (!take_declared(acl, &has_default, error)) return false;
-    text_list_clear(&acl->declared);
+    acl_clear_declared(acl);
     if (!has_default && acl->options->password[0] != '\0') acl_set_default_password(acl);
     return true;
 }
@@ -145,20 +179,6 @@ bool acl_format_line(const struct acl *acl, size_t index, struct buffer *out) {
 }
 
 /* -- the file -- */
-
-/* The contents of a file, before they replace the users. */
-struct loaded {
-    struct acl_user **users;
-    uint32_t count;
-};
-
-static struct acl_user *find_loaded(const struct loaded *loaded, struct bytes name) {
-    for (uint32_t i = 0; i < loaded->count; i++) {
-        if (loaded->users[i] != NULL && bytes_equal(name_of(loaded->users[i]), name))
-            return loaded->users[i];
-    }
-    return NULL;
-}
 
 static bool is_blank(uint8_t byte) {
     return byte == ' ' || (byte >= '\t' && byte <= '\r');
@@ -190,7 +210,7 @@ static void load_line(struct acl *acl, struct loaded *loaded, struct bytes line,
     } else if (count < 2 || !bytes_equal_text(words[0], "user")) {
         buffer_append_format(
             error, "%s:%u should start with user keyword followed by the username. ", path, number);
-    } else if (find_loaded(loaded, words[1]) != NULL) {
+    } else if (!name_set_add(&loaded->names, words[1])) {
         buffer_append_format(error, "WARNING: Duplicate user '%.*s' found on line %u. ",
                              (int)(words[1].len < 128 ? words[1].len : 128),
                              (const char *)words[1].data, number);
@@ -200,11 +220,9 @@ static void load_line(struct acl *acl, struct loaded *loaded, struct bytes line,
             bool ends_already = reason.data[reason.len - 1] == '.';
             buffer_append_format(error, "%s:%u: %.*s%s ", path, number, (int)reason.len,
                                  (const char *)reason.data, ends_already ? "" : ".");
-            // A name that came with bad rules came all the same: a second one is a duplicate.
-            user = user_create(words[1], acl_rules(acl));
+        } else {
+            loaded_take(loaded, user);
         }
-        loaded->users = mem_realloc(loaded->users, (loaded->count + 1) * sizeof(struct acl_user *));
-        loaded->users[loaded->count++] = user;
     }
     buffer_deinit(&reason);
     mem_free(words);
@@ -222,28 +240,6 @@ static void load_lines(struct acl *acl, struct loaded *loaded, struct bytes text
         }
         load_line(acl, loaded, line, number, error);
     }
-}
-
-/* As ACL DELUSER for users that the file lacks, and as ACL SETUSER for the others. */
-static void replace_users(struct acl *acl, struct loaded *loaded, const struct session *me) {
-    for (uint32_t i = acl->user_count; i-- > 0;) {
-        struct acl_user *user = acl->users[i];
-        if (user != acl->default_user && find_loaded(loaded, name_of(user)) == NULL)
-            acl_delete(acl, user, me);
-    }
-    if (find_loaded(loaded, name_of(acl->default_user)) == NULL)
-        acl_change_take(acl, acl->default_user, acl_create_default(acl), me);
-    for (uint32_t i = 0; i < loaded->count; i++) {
-        struct acl_user *fresh = loaded->users[i];
-        struct acl_user *user = acl_find(acl, name_of(fresh));
-        if (user == NULL) {
-            acl_add_take(acl, fresh);
-        } else {
-            acl_change_take(acl, user, fresh, me);
-        }
-        loaded->users[i] = NULL;
-    }
-    acl_refresh_sessions(acl);
 }
 
 bool acl_load(struct acl *acl, const struct session *me, struct buffer *error) {
@@ -264,9 +260,7 @@ bool acl_load(struct acl *acl, const struct session *me, struct buffer *error) {
         buffer_append_text(error, "WARNING: ACL errors detected, no change to the previously "
                                   "active ACL rules was performed");
     }
-    for (uint32_t i = 0; i < loaded.count; i++)
-        user_destroy(loaded.users[i]);
-    mem_free(loaded.users);
+    loaded_deinit(&loaded);
     buffer_deinit(&text);
     return is_fine;
 }

@@ -5,6 +5,7 @@
 #include <stdatomic.h>
 
 #include "server/acl/acl.h"
+#include "server/acl/name_set.h"
 #include "server/acl/rules_internal.h"
 
 /* Recent denials, newest first. One that repeats within a minute is counted instead of added. */
@@ -45,8 +46,9 @@ struct acl {
     struct acl_user **users; /* In the order of their names. */
     uint32_t user_count;
     struct acl_user *default_user;
-    size_t rules_len;                /* Sum over the other users. */
-    struct text_list declared;       /* The `user` lines of the configuration, until acl_start. */
+    size_t rules_len;          /* Sum over the other users. */
+    struct text_list declared; /* The `user` lines of the configuration, until acl_start. */
+    struct name_set declared_names;
     struct acl_user *default_before; /* As it was before requirepass was set, to go back to. */
     const struct command_modules *modules; /* NULL until acl_serve. */
     struct denial_log log;
@@ -115,3 +117,12 @@ void acl_command_save(struct command_context *context);
 void acl_command_setuser(struct command_context *context);
 void acl_command_users(struct command_context *context);
 void acl_command_whoami(struct command_context *context);
+
+/* Makes `users` the only ones, in one walk over the sessions. They are sorted by name and include
+ * `default`. Takes the array and the users. A session stays if its user does and may still hear its
+ * channels. */
+void acl_replace_take(struct acl *acl, struct acl_user **users, uint32_t count,
+                      const struct session *me);
+
+/* Forgets the `user` lines of the configuration. */
+void acl_clear_declared(struct acl *acl);

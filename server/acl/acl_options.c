@@ -54,7 +54,7 @@ bool acl_apply_options(void *context, struct config_change *change) {
 
 static bool parse_user(void *out, const struct option_input *input, struct buffer *error) {
     struct acl *acl = *(struct acl **)out;
-    if (!input->is_repeated) text_list_clear(&acl->declared);
+    if (!input->is_repeated) acl_clear_declared(acl);
     return acl_declare(acl, input->words, input->word_count, error);
 }
 

@@ -1,0 +1,29 @@
+#include "server/acl/name_set.h"
+
+#include <search.h>
+
+#include "server/base/check.h"
+#include "server/base/mem.h"
+
+static int compare(const void *a, const void *b) {
+    return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b);
+}
+
+bool name_set_add(struct name_set *set, struct bytes name) {
+    if (tfind(&name, &set->root, compare) != NULL) return false;
+    struct bytes *copy = mem_alloc(sizeof(*copy) + name.len);
+    bytes_put((uint8_t *)(copy + 1), name);
+    *copy = bytes_of(copy + 1, name.len);
+    const void *node = tsearch(copy, &set->root, compare);
+    ASSERT(node != NULL);
+    return true;
+}
+
+static void free_name(void *name) {
+    mem_free(name);
+}
+
+void name_set_clear(struct name_set *set) {
+    tdestroy(set->root, free_name);
+    set->root = NULL;
+}

@@ -1,0 +1,15 @@
+/* A set of user names, to find duplicates in a file. */
+#pragma once
+
+#include <stdbool.h>
+
+#include "server/base/bytes.h"
+
+/* All zero: empty. */
+struct name_set {
+    void *root;
+};
+
+/* Copies the name. False: it was there already. O(log n). */
+bool name_set_add(struct name_set *set, struct bytes name);
+void name_set_clear(struct name_set *set);
