@@ -118,6 +118,7 @@ WRITABLE = {
     ('lifecycle', 'crash'): 'a signal handler has no argument to find its state by',
     ('base', 'disk_fault_is_ordered'): 'whether a test ordered a fault of the disk: looked at below all callers',
     ('base', 'disk_faults'): 'the fault that it ordered',
+    ('base', 'settled_ticks_per_us'): 'the speed of the processor\'s counter, the same for the whole process',
     ('base', 'first_ns'): 'when the process began to tell time: set once, before its first use',
     ('base', 'first_ticks'): 'the same, in ticks of the processor',
     ('base', 'lock_holder'): 'the number of the calling thread in the locks that it holds',

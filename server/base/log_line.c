@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "server/base/utf8.h"
+
 enum { TIME_BYTES = 64, TAIL_BYTES = 4 }; /* Room for what ends a line. */
 
 static void format_time(const struct timespec *time, enum log_time_format format, char *out) {
@@ -38,45 +40,57 @@ static const char *role_name(enum log_role role) {
     return "";
 }
 
-/* One character of a message, as it stands between the quotes. `out` has room for 7 bytes. */
+/* Writes what stands for `c` in the format and returns its length; 0: the format has no rule for
+ * it. `out` has room for 7 bytes. */
 static size_t escape(char c, enum log_format format, char *out) {
     static const char plain[] = "\"\\\b\f\n\r\t";
     static const char marks[] = "\"\\bfnrt";
+    if (format == LOG_FORMAT_LEGACY) {
+        out[0] = c;
+        return c == '\n' || c == '\t' ? 1 : 0;
+    }
     if (format == LOG_FORMAT_LOGFMT) {
         // Words and a quoted message are all that readers of this form agree on.
-        out[0] = c == '"' ? '\'' : c == '\n' || c == '\r' ? ' ' : c;
-        return 1;
+        out[0] = c == '"' ? '\'' : c == '\t' ? c : ' ';
+        return c == '"' || c == '\t' || c == '\n' || c == '\r' ? 1 : 0;
     }
-    const char *found = c == '\0' ? NULL : strchr(plain, c);
+    const char *found = strchr(plain, c);
     if (found != NULL) {
         out[0] = '\\';
         out[1] = marks[found - plain];
         return 2;
     }
-    if ((unsigned char)c < 0x20) return (size_t)snprintf(out, 7, "\\u%04x", (unsigned)c);
-    out[0] = c;
-    return 1;
+    return (unsigned char)c < 0x20 ? (size_t)snprintf(out, 7, "\\u%04x", (unsigned)c) : 0;
 }
 
+/* Bytes that are not printable UTF-8 read \xNN. A long message is cut between two characters. */
 static size_t append_escaped(const char *message, enum log_format format, char *out, size_t len) {
-    for (; *message != '\0'; message++) {
+    for (struct bytes rest = bytes_of_text(message); rest.len > 0;) {
         char escaped[8];
-        size_t count = escape(*message, format, escaped);
+        size_t count = escape((char)rest.data[0], format, escaped);
+        size_t printable = count == 0 ? utf8_printable_length(rest) : 0;
+        if (printable > 0) {
+            memcpy(escaped, rest.data, printable);
+            count = printable;
+        } else if (count == 0) {
+            const char *lead = format == LOG_FORMAT_LEGACY ? "\\" : "\\\\";
+            count = (size_t)snprintf(escaped, sizeof(escaped), "%sx%02x", lead, rest.data[0]);
+        }
         if (len + count + TAIL_BYTES > LOG_LINE_BYTES) break;
         memcpy(out + len, escaped, count);
         len += count;
+        rest = bytes_from(rest, printable > 0 ? printable : 1);
     }
     return len;
 }
 
 static size_t format_legacy(const struct log_line *line, const char *time, char *out) {
     static const char marks[] = ".-*#";
-    int len = snprintf(out, LOG_LINE_BYTES, "%d:%c %s %c %s", line->pid, line->role, time,
-                       marks[line->level], line->message);
-    size_t total = len < 0 ? 0 : (size_t)len;
-    if (total > LOG_LINE_BYTES - 2) total = LOG_LINE_BYTES - 2;
-    out[total] = '\n';
-    return total + 1;
+    int head_len = snprintf(out, LOG_LINE_BYTES, "%d:%c %s %c ", line->pid, line->role, time,
+                            marks[line->level]);
+    size_t len = append_escaped(line->message, LOG_FORMAT_LEGACY, out, (size_t)head_len);
+    out[len] = '\n';
+    return len + 1;
 }
 
 size_t log_line_format(const struct log_line *line, enum log_format format,

@@ -1,14 +1,19 @@
 base_lib = static_library(
   'base',
   'bytes.c', 'check.c', 'clock.c', 'cpu_quota.c', 'cpus.c', 'crc.c', 'disk.c', 'disk_fault.c', 'fault_stack.c', 'glob.c', 'ledger.c', 'log.c', 'log_line.c', 'mem.c', 'mem_mover.c', 'number.c', 'rng.c',
-  'slot_tag.c', 'standard_files.c', 'status.c', 'buffer.c', 'lock.c', 'turn.c', 'background.c', 'syscall_filter.c', 'thread.c', 'text.c', 'thread_group.c', 'words.c',
+  'slot_tag.c', 'standard_files.c', 'status.c', 'buffer.c', 'lock.c', 'turn.c', 'background.c', 'syscall_filter.c', 'thread.c', 'text.c', 'thread_group.c', 'utf8.c', 'words.c',
   include_directories: root_inc, dependencies: [threads_dep, jemalloc_dep])
 base_dep = declare_dependency(
   link_with: base_lib, include_directories: root_inc,
   dependencies: [threads_dep, jemalloc_dep, m_dep])
 
+commit_c = vcs_tag(
+  command: ['sh', meson.project_source_root() / 'scripts/commit'], input: 'commit.c.in', output: 'commit.c',
+  fallback: '00000000:0')
+commit_dep = declare_dependency(link_with: static_library('commit', commit_c, include_directories: root_inc))
+
 if criterion_dep.found()
-  foreach name : ['base', 'cpu_quota', 'cpus', 'disk', 'log', 'log_line', 'mem_mover', 'text', 'words']
+  foreach name : ['base', 'cpu_quota', 'cpus', 'disk', 'log', 'log_line', 'mem_mover', 'text', 'utf8', 'words']
     unit = executable(name + '_test', name + '_test.c', dependencies: [base_dep, criterion_dep])
     test(name, unit, suite: ['unit', 'base'])
   endforeach

@@ -15,6 +15,7 @@
 #include "server/base/check.h"
 #include "server/base/compiler.h"
 #include "server/base/log.h"
+#include "server/base/version.h"
 #include "server/command/secrets.h"
 #include "server/dispatch/running.h"
 
@@ -150,7 +151,9 @@ static const char *signal_name(int number) {
 
 static void write_signal(int number, const siginfo_t *info) {
     struct line line = {.len = 0};
-    put(&line, "Dunlin " DUNLIN_VERSION ", pid ");
+    put(&line, "Dunlin " DUNLIN_VERSION ", commit ");
+    put(&line, version_commit);
+    put(&line, ", pid ");
     put_number(&line, (uint64_t)getpid());
     put(&line, ", crashed by signal ");
     put_number(&line, (uint64_t)number);

@@ -9,6 +9,7 @@
 #include "server/base/cpus.h"
 #include "server/base/log.h"
 #include "server/base/syscall_filter.h"
+#include "server/base/version.h"
 #include "server/cluster/cluster.h"
 #include "server/dispatch/module.h"
 #include "server/lifecycle/crash.h"
@@ -79,8 +80,8 @@ static bool check(struct command_modules *modules, struct start_error *error) {
     cpu_list_apply(settings->cpus);
     modules->background_cpus = settings->background_cpus;
     network_decide_workers(modules->settings.network, cpu_count_usable());
-    log_notice("Dunlin %s starts, pid=%d, %u worker thread(s)", DUNLIN_VERSION, (int)getpid(),
-               modules->settings.network->worker_threads.count);
+    log_notice("Dunlin %s starts, pid=%d, %u worker thread(s), commit %s", DUNLIN_VERSION,
+               (int)getpid(), modules->settings.network->worker_threads.count, version_commit);
     log_kept_options(modules->config);
     if (supervisor != wanted && wanted == SUPERVISOR_SYSTEMD)
         log_warning("supervised systemd: NOTIFY_SOCKET is not set, so systemd will not hear that "

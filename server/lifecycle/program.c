@@ -31,12 +31,12 @@ const char *program_family(const char *path) {
 static int print_version(const char *program) {
     bool is_redis = starts_with(program, "redis");
     bool is_valkey = starts_with(program, "valkey");
-    printf("%s server v=%s sha=00000000:0 malloc=%s bits=%zu build=dunlin-%s\n",
+    printf("%s server v=%s sha=%s malloc=%s bits=%zu build=dunlin-%s\n",
            is_redis    ? "Redis"
            : is_valkey ? "Valkey"
                        : "Dunlin",
-           is_redis || is_valkey ? COMPATIBLE_VERSION : DUNLIN_VERSION, mem_allocator_name(),
-           sizeof(void *) * 8, DUNLIN_VERSION);
+           is_redis || is_valkey ? COMPATIBLE_VERSION : DUNLIN_VERSION, version_commit,
+           mem_allocator_name(), sizeof(void *) * 8, DUNLIN_VERSION);
     return 0;
 }
 

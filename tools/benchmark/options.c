@@ -237,7 +237,8 @@ static bool read_old_errors(struct parser *parser, const char *value) {
 
 static bool show_version(struct parser *parser, const char *value) {
     (void)value; // It has none.
-    buffer_append_format(parser->text, "%s %s\n", parser->options->tool, DUNLIN_VERSION);
+    buffer_append_format(parser->text, "%s %s (git:%s)\n", parser->options->tool, DUNLIN_VERSION,
+                         version_commit);
     parser->result = BENCHMARK_PARSE_END;
     return false;
 }

@@ -13,6 +13,7 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/base/text.h"
+#include "server/base/version.h"
 #include "server/rdb/rdb_dialect.h"
 #include "tools/check/check_aof_internal.h"
 
@@ -273,7 +274,7 @@ int check_aof_main(int argc, char **argv, const struct check_aof_io *io) {
     case PARSED:
         break;
     case PARSED_VERSION:
-        fprintf(io->out, "dunlin-check-aof %s\n", DUNLIN_VERSION);
+        fprintf(io->out, "dunlin-check-aof %s (git:%s)\n", DUNLIN_VERSION, version_commit);
         return 0;
     case PARSED_USAGE:
         fprintf(io->out,

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "server/base/mem.h"
+#include "server/base/version.h"
 #include "tools/check/check_rdb.h"
 
 static const char *const called_names[] = {
@@ -66,8 +67,8 @@ static int print_help(const char *program) {
 }
 
 static int print_version(const char *program) {
-    printf("%s v=%s malloc=%s bits=%zu\n", program, DUNLIN_VERSION, mem_allocator_name(),
-           sizeof(void *) * 8);
+    printf("%s v=%s sha=%s malloc=%s bits=%zu\n", program, DUNLIN_VERSION, version_commit,
+           mem_allocator_name(), sizeof(void *) * 8);
     return 0;
 }
 

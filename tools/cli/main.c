@@ -9,6 +9,7 @@
 #include "server/base/mem.h"
 #include "server/base/standard_files.h"
 #include "server/base/text.h"
+#include "server/base/version.h"
 #include "tools/cli/advice.h"
 #include "tools/cli/modes.h"
 #include "tools/cli/options.h"
@@ -141,7 +142,7 @@ int main(int argc, char **argv) {
         usage_print(options.profile, stderr);
         break;
     case CLI_PARSE_VERSION:
-        printf("%s %s\n", options.profile->tool, options.profile->version);
+        printf("%s %s (git:%s)\n", options.profile->tool, options.profile->version, version_commit);
         status = 0;
         break;
     case CLI_PARSE_ERROR:

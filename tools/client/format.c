@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "server/base/utf8.h"
 #include "server/base/words.h"
 
 /* ---- for people ---- */
@@ -214,6 +215,7 @@ void format_json_string(struct bytes text, struct buffer *out) {
     buffer_append_u8(out, '"');
     for (size_t i = 0; i < text.len; i++) {
         uint8_t byte = text.data[i];
+        size_t len = utf8_character_length(bytes_from(text, i));
         const char *letter = NULL;
         for (size_t k = 0; k + 1 < sizeof(letters); k += 2) {
             if ((uint8_t)letters[k] == byte) letter = &letters[k + 1];
@@ -224,8 +226,13 @@ void format_json_string(struct bytes text, struct buffer *out) {
             buffer_append_format(out, "\\%c", *letter);
         } else if (byte < 0x20) {
             buffer_append_format(out, "\\u%04x", byte);
+        } else if (len == 0) {
+            buffer_append_format(out, "\\\\x%02x", byte);
+        } else if (byte == 0xc2 && text.data[i + 1] < 0xa0) { // A terminal may obey a C1 control.
+            buffer_append_format(out, "\\u%04x", text.data[++i]);
         } else {
-            buffer_append_u8(out, byte);
+            buffer_append(out, text.data + i, len);
+            i += len - 1;
         }
     }
     buffer_append_u8(out, '"');

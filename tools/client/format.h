@@ -30,7 +30,7 @@ void format_reply(const struct format *format, const struct reply *reply, struct
 /* Appends the reply in raw form, with `delimiter` between its items and nothing after the last. */
 void format_raw(const struct reply *reply, struct bytes delimiter, struct buffer *out);
 
-/* Appends `text` as a JSON string; bytes from 0x80 on stay as they are. */
+/* Appends `text` as a JSON string; a byte that is not valid UTF-8 reads \xNN in it. */
 void format_json_string(struct bytes text, struct buffer *out);
 
 /* True for commands whose reply is a text for people, printed unchanged (INFO, CLUSTER NODES,

@@ -1,5 +1,6 @@
 /* What SENTINEL MASTERS and its like answer, field by field (specification 10.2). Clients read some
  * of them by position: new fields go to the end. */
+#include "server/base/utf8.h"
 #include "server/sentinel/core/commands_internal.h"
 #include "server/sentinel/core/scripts_internal.h"
 
@@ -326,10 +327,12 @@ void sentinel_write_info(const struct sentinel *s, struct sentinel_now now, stru
     buffer_append_format(out, "sentinel_simulate_failure_flags:%u\r\n", s->simulated_failures);
     for (size_t i = 0; i < s->shard_count; i++) {
         const struct shard *shard = s->shards[i];
+        buffer_append_format(out, "master%zu:name=", i);
+        utf8_append_printable(out, bytes_of_text(shard->name));
         buffer_append_format(out,
-                             "master%zu:name=%s,status=%s,address=%s:%u,slaves=%zu,"
+                             ",status=%s,address=%s:%u,slaves=%zu,"
                              "sentinels=%zu\r\n",
-                             i, shard->name, status_of(shard), shown_host(shard->primary),
+                             status_of(shard), shown_host(shard->primary),
                              shard->primary->address.port, shard->replicas.count,
                              shard->peers.count + 1);
     }
