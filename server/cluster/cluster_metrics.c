@@ -25,6 +25,7 @@ struct cluster_sample {
     bool lacks_disk;
     bool lacks_replicas;
     uint64_t replicas_needed;
+    char shard[NODE_ID_LENGTH + 1];
 };
 
 static uint64_t count_needed_replicas(const struct replication_options *options) {
@@ -66,8 +67,11 @@ static void read_cluster(void *state, struct metric_samples *out) {
     struct cluster_sample *sample = metric_samples_add(out, NULL);
     struct bus_status *status = &sample->status;
     cluster_lock(cluster);
+    struct bus_node_view me;
     bus_status_view(cluster->bus, status);
+    bus_node_view_at(cluster->bus, 0, &me);
     cluster_unlock(cluster);
+    memcpy(sample->shard, me.shard_id.text, NODE_ID_LENGTH);
     const uint64_t *sent = status->sent_bytes;
     const uint64_t *received = status->received_bytes;
     sample->is_ok = status->is_ok && cluster->is_ok;
@@ -124,6 +128,10 @@ static const struct metric cluster_metric_rows[] = {
           "Config epoch of this node; on a replica that of its primary."),
     GAUGE("cluster_id", status.cluster_id,
           "The same number in all nodes of a cluster, and in no other; 0: not agreed yet."),
+    {.name = "cluster_shard",
+     .value = OF(shard),
+     .is_open_only = true,
+     .help = "Id of this node's shard. A failover does not change it."},
     {.name = "cluster_stats_messages_*_sent",
      .value = OF(sent),
      .type = METRIC_COUNTER,

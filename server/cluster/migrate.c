@@ -353,8 +353,10 @@ static void delete_taken(struct migrate_job *job) {
         session.reply.is_muted = true;
         session.db = job->db;
         session.hold = job->hold;
-        dispatch_run(network_dispatch_worker(worker->migrator->modules->network, worker->index),
-                     &session, argv, argc);
+        struct dispatch_worker *runner =
+            network_dispatch_worker(worker->migrator->modules->network, worker->index);
+        dispatch_batch_begin(runner);
+        dispatch_run(runner, &session, argv, argc);
         session_deinit(&session);
         buffer_deinit(&out);
         note_departure(job, argv + 1, argc - 1);

@@ -60,8 +60,9 @@ static bool run_told(struct session *client, const struct told_command *command)
     session_init(&session, command->session_id, &out);
     session.kind = SESSION_INTERNAL;
     session_trust(&session);
-    dispatch_run(network_dispatch_worker(command->modules->network, worker), &session,
-                 command->argv, command->argc);
+    struct dispatch_worker *runner = network_dispatch_worker(command->modules->network, worker);
+    dispatch_batch_begin(runner);
+    dispatch_run(runner, &session, command->argv, command->argc);
     bool is_answered = session.block == SESSION_NOT_BLOCKED;
     if (client != NULL) {
         if (!is_answered) client->block = session.block;

@@ -129,7 +129,9 @@ void moves_run_command(struct slot_moves *moves, const struct bytes *argv, uint3
     session_init(&session, 0, out);
     session.kind = SESSION_INTERNAL;
     session_trust(&session);
-    dispatch_run(moves->cluster->made_of.modules->node_worker, &session, argv, argc);
+    struct dispatch_worker *worker = moves->cluster->made_of.modules->node_worker;
+    dispatch_batch_begin(worker);
+    dispatch_run(worker, &session, argv, argc);
     session_deinit(&session);
 }
 

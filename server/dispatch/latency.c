@@ -31,9 +31,9 @@ uint64_t dispatcher_latency_counts(const struct dispatcher *dispatcher, uint32_t
     memset(out, 0, LATENCY_BUCKETS * sizeof(*out));
     for (const struct dispatch_worker *worker = dispatcher->workers; worker != NULL;
          worker = worker->next) {
-        const uint32_t *counts = __atomic_load_n(&worker->latencies[command_id], __ATOMIC_ACQUIRE);
+        const uint64_t *counts = __atomic_load_n(&worker->latencies[command_id], __ATOMIC_ACQUIRE);
         for (uint32_t i = 0; counts != NULL && i < LATENCY_BUCKETS; i++) {
-            uint32_t count = __atomic_load_n(&counts[i], __ATOMIC_RELAXED);
+            uint64_t count = __atomic_load_n(&counts[i], __ATOMIC_RELAXED);
             out[i] += count;
             total += count;
         }
@@ -41,8 +41,8 @@ uint64_t dispatcher_latency_counts(const struct dispatcher *dispatcher, uint32_t
     return total;
 }
 
-COLD uint32_t *latency_counts_create(struct dispatch_worker *worker, uint32_t command_id) {
-    uint32_t *counts = mem_alloc_zero(LATENCY_BUCKETS * sizeof(*counts));
+COLD uint64_t *latency_counts_create(struct dispatch_worker *worker, uint32_t command_id) {
+    uint64_t *counts = mem_alloc_zero(LATENCY_BUCKETS * sizeof(*counts));
     __atomic_store_n(&worker->latencies[command_id], counts, __ATOMIC_RELEASE);
     return counts;
 }

@@ -4,11 +4,11 @@
 #include "server/dispatch/latency.h"
 #include "server/dispatch/worker_internal.h"
 
-uint32_t *latency_counts_create(struct dispatch_worker *worker, uint32_t command_id);
+uint64_t *latency_counts_create(struct dispatch_worker *worker, uint32_t command_id);
 
 static inline void latency_note(struct dispatch_worker *worker, uint32_t command_id,
                                 uint64_t ticks) {
-    uint32_t *counts = worker->latencies[command_id];
+    uint64_t *counts = worker->latencies[command_id];
     if (UNLIKELY(counts == NULL)) counts = latency_counts_create(worker, command_id);
     counts[latency_bucket(ticks)]++;
 }

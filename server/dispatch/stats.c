@@ -49,7 +49,7 @@ void dispatcher_reset_stats(struct dispatcher *dispatcher) {
         memset(worker->command_stats, 0, count * sizeof(*worker->command_stats));
         for (uint32_t i = 0; i < count; i++) {
             if (worker->latencies[i] != NULL)
-                memset(worker->latencies[i], 0, LATENCY_BUCKETS * sizeof(uint32_t));
+                memset(worker->latencies[i], 0, LATENCY_BUCKETS * sizeof(uint64_t));
         }
         worker->error_code_count = 0;
         if (worker->slot_costs != NULL)

@@ -92,7 +92,7 @@ struct dispatch_worker {
     struct dispatch_stats stats;
     struct dispatch_failure failure;
     struct command_stats *command_stats; /* By id; `usec` in ticks until it is shown. */
-    uint32_t **latencies; /* By id: counts of durations in ticks, made with the first one. */
+    uint64_t **latencies; /* By id: counts of durations in ticks, made with the first one. */
     struct error_count error_counts[ERROR_CODE_MAX];
     uint32_t error_code_count;
     struct session *waiting; /* Its command waits until it can have everything parked. */

@@ -5,7 +5,16 @@
 #include "server/http/http_internal.h"
 
 static const char plain[] = "text/plain; charset=utf-8";
-static const char open_metrics[] = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+static const char *const metrics_types[METRICS_FORMATS] = {
+    [METRICS_OPEN] = "application/openmetrics-text; version=1.0.0; charset=utf-8",
+    [METRICS_PROMETHEUS] = "text/plain; version=0.0.4; charset=utf-8",
+};
+
+struct request {
+    const struct command_modules *modules;
+    struct exposition *exposition;
+    enum metrics_format format;
+};
 
 /* Appends a line for each module that has a reason. False: there is none. */
 static bool append_reasons(const struct command_modules *modules, struct buffer *out) {
@@ -19,17 +28,13 @@ static bool append_reasons(const struct command_modules *modules, struct buffer 
     return out->len > before;
 }
 
-static void answer_live(const struct command_modules *modules, struct exposition *exposition,
-                        struct http_answer *out) {
-    (void)modules;
-    (void)exposition;
+static void answer_live(const struct request *request, struct http_answer *out) {
+    (void)request;
     buffer_append_text(&out->text, "ok\n");
 }
 
-static void answer_ready(const struct command_modules *modules, struct exposition *exposition,
-                         struct http_answer *out) {
-    (void)exposition;
-    if (append_reasons(modules, &out->text)) {
+static void answer_ready(const struct request *request, struct http_answer *out) {
+    if (append_reasons(request->modules, &out->text)) {
         out->status = 503;
     } else {
         buffer_append_text(&out->text, "ok\n");
@@ -37,38 +42,29 @@ static void answer_ready(const struct command_modules *modules, struct expositio
 }
 
 /* These two are true at this moment, whatever the age of the others. */
-static void append_present_state(const struct command_modules *modules, uint64_t age_ms,
+static void append_present_state(const struct request *request, uint64_t age_ms,
                                  struct buffer *out) {
+    static const struct metric ready = {.name = "ready", .help = "Whether /readyz answers 200."};
+    static const struct metric age = {.name = "metrics_age",
+                                      .unit = UNIT_MILLISECONDS,
+                                      .help = "Time since the metrics above were read."};
     struct buffer reasons = {0};
-    bool is_ready = !append_reasons(modules, &reasons);
+    bool is_ready = !append_reasons(request->modules, &reasons);
     buffer_deinit(&reasons);
-    buffer_append_format(out,
-                         "# TYPE dunlin_ready gauge\n"
-                         "# HELP dunlin_ready Whether /readyz answers 200.\n"
-                         "dunlin_ready %d\n",
-                         is_ready);
-    if (age_ms == UINT64_MAX) return;
-    buffer_append_format(out,
-                         "# TYPE dunlin_metrics_age_seconds gauge\n"
-                         "# UNIT dunlin_metrics_age_seconds seconds\n"
-                         "# HELP dunlin_metrics_age_seconds Time since the metrics above were "
-                         "read.\n"
-                         "dunlin_metrics_age_seconds %llu.%03llu\n",
-                         (unsigned long long)(age_ms / 1000), (unsigned long long)(age_ms % 1000));
+    metrics_expose_gauge(&ready, is_ready, request->format, out);
+    if (age_ms != UINT64_MAX) metrics_expose_gauge(&age, (double)age_ms, request->format, out);
 }
 
-static void answer_metrics(const struct command_modules *modules, struct exposition *exposition,
-                           struct http_answer *out) {
-    out->type = open_metrics;
-    uint64_t age_ms = exposition_append(exposition, &out->text);
-    append_present_state(modules, age_ms, &out->text);
-    buffer_append_text(&out->text, METRICS_OPEN_END);
+static void answer_metrics(const struct request *request, struct http_answer *out) {
+    out->type = metrics_types[request->format];
+    uint64_t age_ms = exposition_append(request->exposition, request->format, &out->text);
+    append_present_state(request, age_ms, &out->text);
+    metrics_expose_end(request->format, &out->text);
 }
 
 static const struct route {
     const char *path;
-    void (*answer)(const struct command_modules *modules, struct exposition *exposition,
-                   struct http_answer *out);
+    void (*answer)(const struct request *request, struct http_answer *out);
 } routes[] = {
     {"/livez", answer_live},
     {"/readyz", answer_ready},
@@ -91,7 +87,8 @@ bool http_wants_metrics(const char *method, const char *path) {
 }
 
 void http_answer(const struct command_modules *modules, struct exposition *exposition,
-                 const char *method, const char *path, struct http_answer *out) {
+                 const char *method, const char *path, enum metrics_format format,
+                 struct http_answer *out) {
     const struct route *route = route_of(path);
     *out = (struct http_answer){.status = 200, .type = plain};
     if (route == NULL) {
@@ -102,6 +99,6 @@ void http_answer(const struct command_modules *modules, struct exposition *expos
         out->allow = "GET, HEAD";
         buffer_append_text(&out->text, "Use GET.\n");
     } else {
-        route->answer(modules, exposition, out);
+        route->answer(&(struct request){modules, exposition, format}, out);
     }
 }

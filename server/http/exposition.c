@@ -15,7 +15,7 @@ struct exposition {
     bool is_writing;
     bool is_frozen;
     uint64_t written_ms; /* Monotonic time; 0: never. */
-    struct buffer text;
+    struct buffer texts[METRICS_FORMATS];
     void (*written)(void *arg);
     void *arg;
 };
@@ -32,30 +32,35 @@ void exposition_destroy(struct exposition *exposition) {
     if (exposition == NULL) return;
     exposition_freeze(exposition);
     pthread_mutex_destroy(&exposition->lock);
-    buffer_deinit(&exposition->text);
+    for (unsigned i = 0; i < METRICS_FORMATS; i++)
+        buffer_deinit(&exposition->texts[i]);
     mem_free(exposition);
 }
 
-/* Takes ownership of `text`. */
-static void publish(struct exposition *exposition, struct buffer *text) {
+/* Swaps `texts` with the previous ones. */
+static void publish(struct exposition *exposition, struct buffer texts[METRICS_FORMATS]) {
     pthread_mutex_lock(&exposition->lock);
-    struct buffer before = exposition->text;
-    exposition->text = *text;
+    for (unsigned i = 0; i < METRICS_FORMATS; i++) {
+        struct buffer before = exposition->texts[i];
+        exposition->texts[i] = texts[i];
+        texts[i] = before;
+    }
     exposition->written_ms = clock_monotonic_ms();
     exposition->is_writing = false;
     if (exposition->written != NULL) exposition->written(exposition->arg);
     pthread_mutex_unlock(&exposition->lock);
-    buffer_deinit(&before);
 }
 
 /* Whoever wants everything parked waits for one group of metrics at most. */
 static void write_text(void *arg) {
     struct exposition *exposition = arg;
-    struct buffer text = {0};
-    for (uint32_t i = 0; metrics_append_open_group(exposition->metrics, i, &text); i++) {
+    struct buffer texts[METRICS_FORMATS] = {0};
+    for (uint32_t i = 0; metrics_expose_group(exposition->metrics, i, texts); i++) {
         if (turn_should_yield(&exposition->turn)) turn_yield(&exposition->turn);
     }
-    publish(exposition, &text);
+    publish(exposition, texts);
+    for (unsigned i = 0; i < METRICS_FORMATS; i++)
+        buffer_deinit(&texts[i]);
 }
 
 bool exposition_start(struct exposition *exposition) {
@@ -107,9 +112,10 @@ uint64_t exposition_age_ms(struct exposition *exposition) {
     return age;
 }
 
-uint64_t exposition_append(struct exposition *exposition, struct buffer *out) {
+uint64_t exposition_append(struct exposition *exposition, enum metrics_format format,
+                           struct buffer *out) {
     pthread_mutex_lock(&exposition->lock);
-    buffer_append_bytes(out, buffer_view(&exposition->text));
+    buffer_append_bytes(out, buffer_view(&exposition->texts[format]));
     uint64_t age = age_ms(exposition);
     pthread_mutex_unlock(&exposition->lock);
     return age;

@@ -30,7 +30,8 @@ void exposition_on_written(struct exposition *exposition, void (*written)(void *
 
 /* Appends the last text, without the line that ends the format. Returns its age; UINT64_MAX: there
  * is none yet. Any thread; waits for nobody. */
-uint64_t exposition_append(struct exposition *exposition, struct buffer *out);
+uint64_t exposition_append(struct exposition *exposition, enum metrics_format format,
+                           struct buffer *out);
 uint64_t exposition_age_ms(struct exposition *exposition);
 
 /* -- http_server.c: connections and answers -- */
@@ -60,7 +61,8 @@ struct http_answer {
 
 /* Answers a request; the caller deinits `text`. Waits for nobody. */
 void http_answer(const struct command_modules *modules, struct exposition *exposition,
-                 const char *method, const char *path, struct http_answer *out);
+                 const char *method, const char *path, enum metrics_format format,
+                 struct http_answer *out);
 
 /* Whether the request is one for metrics, which deserves a new text. */
 bool http_wants_metrics(const char *method, const char *path);

@@ -20,6 +20,7 @@
     OF(get_connection_info)                                                                        \
     OF(get_daemon_info)                                                                            \
     OF(get_timeout)                                                                                \
+    OF(get_connection_values)                                                                      \
     OF(queue_response)                                                                             \
     OF(resume_connection)                                                                          \
     OF(run)                                                                                        \

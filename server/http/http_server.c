@@ -16,6 +16,7 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/words.h"
+#include "server/http/accept.h"
 #include "server/http/http_internal.h"
 #include "server/http/http_library.h"
 #include "server/net/link.h"
@@ -191,6 +192,25 @@ static enum MHD_Result send_answer(const struct http_server *server,
     return result;
 }
 
+/* Several Accept headers mean the same as one with commas. */
+static enum MHD_Result collect_accept(void *arg, enum MHD_ValueKind kind, const char *name,
+                                      const char *value) {
+    (void)kind;
+    if (value != NULL && bytes_equal_text_nocase(bytes_of_text(name), MHD_HTTP_HEADER_ACCEPT))
+        buffer_append_format(arg, "%s,", value);
+    return MHD_YES;
+}
+
+static enum metrics_format wanted_format(const struct http_server *server,
+                                         struct MHD_Connection *connection) {
+    struct buffer accept = {0};
+    (void)server->library.get_connection_values(connection, MHD_HEADER_KIND, collect_accept,
+                                                &accept);
+    enum metrics_format format = accept_metrics_format(buffer_view(&accept));
+    buffer_deinit(&accept);
+    return format;
+}
+
 /* Called when the request's headers are there, and again after it was resumed. A body is not
  * waited for. */
 static enum MHD_Result on_request(void *arg, struct MHD_Connection *connection, const char *path,
@@ -207,7 +227,8 @@ static enum MHD_Result on_request(void *arg, struct MHD_Connection *connection, 
         return MHD_YES;
     }
     struct http_answer answer;
-    http_answer(server->modules, server->exposition, method, path, &answer);
+    http_answer(server->modules, server->exposition, method, path,
+                wanted_format(server, connection), &answer);
     enum MHD_Result result = send_answer(server, connection, &answer);
     buffer_deinit(&answer.text);
     return result;

@@ -1,10 +1,6 @@
 /* Prints the tables of docs/reference/metrics.md. */
 #include "server/metrics/metrics_internal.h"
 
-static const char *type_text(const struct metric *row) {
-    return metric_is_text(row) ? "text" : row->type == METRIC_COUNTER ? "counter" : "gauge";
-}
-
 static const char *unit_text(enum metric_unit unit) {
     static const char *const texts[METRIC_UNITS] = {
         [UNIT_NONE] = "",     [UNIT_BYTES] = "bytes",     [UNIT_KILOBYTES_PER_SECOND] = "KiB/s",
@@ -32,14 +28,12 @@ static void describe_row(const struct metric_group *group, const struct metric *
                          struct buffer *out) {
     char open_name[METRIC_OPEN_NAME_SIZE];
     metric_open_name(group, row, open_name);
-    const char *suffix = metric_is_text(row)           ? "_info"
-                         : row->type == METRIC_COUNTER ? "_total"
-                                                       : "";
     append_name(group, row, out);
-    buffer_append_format(out, " | %s | %s | `%s%s` | %s", type_text(row), unit_text(row->unit),
-                         open_name, suffix, row->help);
+    buffer_append_format(out, " | %s | %s | `%s%s` | %s", metric_type_name(row),
+                         unit_text(row->unit), open_name, metric_open_suffix(row), row->help);
     if (row->words != NULL)
         buffer_append_format(out, " `%s` (0) or `%s` (1).", row->words[0], row->words[1]);
+    if (row->is_unconventional) buffer_append_text(out, " Not in Prometheus's text format.");
     buffer_append_text(out, " |\n");
 }
 

@@ -4,6 +4,7 @@
 
 #include "server/base/check.h"
 #include "server/base/compiler.h"
+#include "server/base/utf8.h"
 #include "server/metrics/metrics_internal.h"
 
 static const struct {
@@ -45,7 +46,20 @@ static void append_human(double bytes, struct buffer *out) {
     buffer_append_format(out, "%.*f%c", unit == 0 ? 0 : 2, bytes, units[unit]);
 }
 
-static void append_value(const struct metric *row, const void *sample, struct buffer *out) {
+/* A text may come from a user. Line ends, control characters and `separators` read \xNN. */
+static void append_text(struct bytes text, const char *separators, struct buffer *out) {
+    size_t start = 0;
+    for (size_t at = 0; at < text.len; at++) {
+        if (strchr(separators, text.data[at]) == NULL) continue;
+        utf8_append_printable(out, bytes_of(text.data + start, at - start));
+        buffer_append_format(out, "\\x%02x", text.data[at]);
+        start = at + 1;
+    }
+    if (start < text.len) utf8_append_printable(out, bytes_from(text, start));
+}
+
+static void append_value(const struct metric *row, const void *sample, const char *separators,
+                         struct buffer *out) {
     switch (row->value.type) {
     case METRIC_VALUE_U64:
         buffer_append_format(out, "%" PRIu64, METRIC_MEMBER(uint64_t, sample, row->value));
@@ -68,7 +82,7 @@ static void append_value(const struct metric *row, const void *sample, struct bu
                              metric_number(row, sample));
         break;
     default:
-        buffer_append_bytes(out, metric_text(row, sample));
+        append_text(metric_text(row, sample), separators, out);
     }
     if (row->has_sign) buffer_append_text(out, "%");
 }
@@ -100,7 +114,8 @@ static void append_row(const struct metric *row, const void *sample, const struc
         return;
     }
     if (row->name[0] != '\0') buffer_append_format(out, "%s%s", row->name, layout->assign);
-    append_value(row, sample, out);
+    // A row without a name is the whole line, with its own commas.
+    append_value(row, sample, row->name[0] == '\0' ? "" : layout->between, out);
     buffer_append_text(out, layout->end);
     if (!row->has_human) return;
     buffer_append_format(out, "%s_human%s", row->name, layout->assign);
@@ -124,7 +139,8 @@ static void append_line(const struct metric_group *group, const char *label, con
                         struct buffer *out) {
     char head[2 * METRIC_LABEL_SIZE];
     metric_fill_in(group->line, label, head, sizeof(head));
-    buffer_append_format(out, "%s:", head);
+    append_text(bytes_of_text(head), ":", out);
+    buffer_append_text(out, ":");
     append_rows(group, sample, &one_line, out);
     buffer_append_text(out, "\r\n");
 }

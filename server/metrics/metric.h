@@ -91,6 +91,14 @@ struct metric_series {
     } points[METRIC_POINTS_MAX];
 };
 
+/* Durations in seconds, counted in buckets. Bucket i holds those up to metric_histogram_bound(i)
+ * that fit no earlier one. Only for rows that INFO leaves out. */
+enum { METRIC_HISTOGRAM_BUCKETS = 15 };
+struct metric_histogram {
+    uint64_t counts[METRIC_HISTOGRAM_BUCKETS];
+    double sum;
+};
+
 enum metric_value_type {
     METRIC_VALUE_NONE,
     METRIC_VALUE_BOOL,
@@ -99,10 +107,11 @@ enum metric_value_type {
     METRIC_VALUE_I64,
     METRIC_VALUE_U64,
     METRIC_VALUE_DOUBLE,
-    METRIC_VALUE_TEXT,   /* const char *: valid until the next change of what the group reads. */
-    METRIC_VALUE_CHARS,  /* An array of char, ended by a NUL. */
-    METRIC_VALUE_BUFFER, /* struct buffer: text of any length, freed with the sample. */
-    METRIC_VALUE_SERIES, /* struct metric_series */
+    METRIC_VALUE_TEXT,      /* const char *: valid until the next change of what the group reads. */
+    METRIC_VALUE_CHARS,     /* An array of char, ended by a NUL. */
+    METRIC_VALUE_BUFFER,    /* struct buffer: text of any length, freed with the sample. */
+    METRIC_VALUE_SERIES,    /* struct metric_series */
+    METRIC_VALUE_HISTOGRAM, /* struct metric_histogram */
 };
 
 /* Where a value lies in the sample. */
@@ -124,6 +133,7 @@ struct metric_value {
             const char *: METRIC_VALUE_TEXT,                                                       \
             char *: METRIC_VALUE_CHARS,                                                            \
             struct buffer: METRIC_VALUE_BUFFER,                                                    \
+            struct metric_histogram: METRIC_VALUE_HISTOGRAM,                                       \
             struct metric_series: METRIC_VALUE_SERIES),                                            \
         .offset = offsetof(struct_type, member), \
     }
@@ -141,9 +151,11 @@ struct metric {
     struct metric_value only_if; /* A bool of the sample: false leaves the row out. */
     uint8_t decimals;            /* Of a double or a series; 0: two, and none in a series. */
     bool is_open_only; /* INFO leaves it out, since other servers have no such field there. */
-    bool has_human;    /* INFO adds a line with the size in words: "used_memory_human:1.50M". */
-    bool has_sign;     /* INFO writes "%" behind the number. */
-    const char *help;  /* One line for docs/reference/metrics.md and OpenMetrics. */
+    /* A released name that `promtool check metrics` rejects. Prometheus's text format leaves it out. */
+    bool is_unconventional;
+    bool has_human;   /* INFO adds a line with the size in words: "used_memory_human:1.50M". */
+    bool has_sign;    /* INFO writes "%" behind the number. */
+    const char *help; /* One line for docs/reference/metrics.md and OpenMetrics. */
 };
 #define METRIC_END                                                                                 \
     { .name = NULL }
@@ -174,3 +186,9 @@ void *metric_samples_add(struct metric_samples *samples, const char *label);
 /* Adds a value to a series; beyond METRIC_POINTS_MAX nothing happens. `label` is copied and cut to
  * fit. */
 void metric_series_add(struct metric_series *series, const char *label, double value);
+
+/* From a microsecond to five seconds; that of the last bucket is infinite. */
+double metric_histogram_bound(unsigned bucket);
+
+/* Counts `count` durations of `seconds` each. */
+void metric_histogram_add(struct metric_histogram *histogram, double seconds, uint64_t count);

@@ -1,5 +1,6 @@
 #include "server/metrics/metrics.h"
 
+#include <math.h>
 #include <stdalign.h>
 #include <stdio.h>
 #include <string.h>
@@ -32,6 +33,20 @@ void metric_series_add(struct metric_series *series, const char *label, double v
     struct metric_point *point = &series->points[series->count++];
     snprintf(point->label, sizeof(point->label), "%s", label);
     point->value = value;
+}
+
+double metric_histogram_bound(unsigned bucket) {
+    static const double bounds[METRIC_HISTOGRAM_BUCKETS] = {
+        1e-6, 5e-6, 1e-5, 5e-5, 1e-4, 5e-4, 0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, INFINITY};
+    return bounds[bucket];
+}
+
+void metric_histogram_add(struct metric_histogram *histogram, double seconds, uint64_t count) {
+    unsigned bucket = 0;
+    while (seconds > metric_histogram_bound(bucket))
+        bucket++;
+    histogram->counts[bucket] += count;
+    histogram->sum += seconds * (double)count;
 }
 
 void metric_samples_read(const struct metric_group *group, void *state,
@@ -136,6 +151,7 @@ static void check_row(const struct metric_group *group, const struct metric *row
     ASSERT(row->only_if.type == METRIC_VALUE_NONE || row->only_if.type == METRIC_VALUE_BOOL);
     ASSERT(row->words == NULL || row->value.type == METRIC_VALUE_BOOL);
     ASSERT(is_series == (row->label != NULL) && is_series == (strchr(row->name, '*') != NULL));
+    ASSERT(row->value.type != METRIC_VALUE_HISTOGRAM || row->is_open_only);
     ASSERT(row->name[0] != '\0' || group->line != NULL);
 }
 

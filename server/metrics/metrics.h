@@ -31,16 +31,27 @@ void metrics_append_section(const struct metrics *metrics, enum metric_section s
 /* Appends the lines of one group. */
 void metrics_append_group(const struct metric_group *group, void *state, struct buffer *out);
 
-/* -- OpenMetrics -- */
+/* -- OpenMetrics and Prometheus -- */
 
-/* Appends all that the registry knows in the text format of OpenMetrics 1.0, which Prometheus
- * reads. docs/reference/metrics.md says how names are made. */
-void metrics_append_open(const struct metrics *metrics, struct buffer *out);
+/* The samples have the same names in both. docs/reference/metrics.md says how they are made. */
+enum metrics_format {
+    METRICS_OPEN,       /* OpenMetrics 1.0 */
+    METRICS_PROMETHEUS, /* Prometheus's text format 0.0.4 */
+    METRICS_FORMATS,
+};
 
-/* The same in parts, for a thread that lets others run in between: appends the `index`-th group and
- * returns whether there is one. METRICS_OPEN_END follows the last. */
-bool metrics_append_open_group(const struct metrics *metrics, uint32_t index, struct buffer *out);
-#define METRICS_OPEN_END "# EOF\n"
+/* Appends all that the registry knows. */
+void metrics_expose(const struct metrics *metrics, enum metrics_format format, struct buffer *out);
+
+/* The same in parts, for a thread that lets others run in between: reads the `index`-th group,
+ * appends it to the text of each format, and returns whether there is such a group. */
+bool metrics_expose_group(const struct metrics *metrics, uint32_t index,
+                          struct buffer out[METRICS_FORMATS]);
+/* Appends a gauge that belongs to no group. */
+void metrics_expose_gauge(const struct metric *row, double value, enum metrics_format format,
+                          struct buffer *out);
+/* Appends what follows the last group. */
+void metrics_expose_end(enum metrics_format format, struct buffer *out);
 
 enum { METRIC_OPEN_NAME_SIZE = 160 };
 

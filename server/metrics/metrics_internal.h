@@ -38,6 +38,9 @@ struct metrics {
 
 bool metric_is_text(const struct metric *row);
 
+const char *metric_type_name(const struct metric *row);   /* "counter" */
+const char *metric_open_suffix(const struct metric *row); /* Of its samples' names: "_total". */
+
 /* False: `only_if` leaves the row out, or it is a series without values. */
 bool metric_is_shown(const struct metric *row, const void *sample);
 

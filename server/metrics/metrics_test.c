@@ -138,7 +138,7 @@ static struct buffer open_of(const struct metric_group *const *groups, void *sta
     struct metrics *metrics = metrics_create();
     struct buffer text = {0};
     metrics_add(metrics, groups, state);
-    metrics_append_open(metrics, &text);
+    metrics_expose(metrics, METRICS_OPEN, &text);
     metrics_destroy(metrics);
     return text;
 }

@@ -1,4 +1,4 @@
-/* Prints samples in the text format of OpenMetrics 1.0.
+/* Prints samples in the text formats of OpenMetrics and of Prometheus.
  *
  * A name is that of INFO behind "dunlin_", with the unit at its end: words for the unit and "total"
  * are taken out where they stand, and the base unit is put behind the rest.
@@ -10,6 +10,7 @@
 #include "server/base/check.h"
 #include "server/base/compiler.h"
 #include "server/base/number.h"
+#include "server/base/utf8.h"
 #include "server/metrics/metrics_internal.h"
 
 static const struct unit {
@@ -62,33 +63,29 @@ void metric_open_name(const struct metric_group *group, const struct metric *row
     if (unit != NULL) append_word(out, unit, strlen(unit));
 }
 
-/* -- texts -- */
-
-/* Bytes of the character of UTF-8 that `text` begins with; 0: it begins with none. */
-static size_t character_length(struct bytes text) {
-    uint8_t first = text.data[0];
-    if (first < 0x80) return 1;
-    size_t len = first >= 0xf0 ? 4 : first >= 0xe0 ? 3 : 2;
-    if (first < 0xc2 || first > 0xf4 || len > text.len) return 0;
-    for (size_t i = 1; i < len; i++) {
-        if ((text.data[i] & 0xc0) != 0x80) return 0;
-    }
-    uint8_t second = text.data[1];
-    bool is_overlong = (first == 0xe0 && second < 0xa0) || (first == 0xf0 && second < 0x90);
-    bool is_beyond = (first == 0xed && second > 0x9f) || (first == 0xf4 && second > 0x8f);
-    return is_overlong || is_beyond ? 0 : len;
+const char *metric_open_suffix(const struct metric *row) {
+    return metric_is_text(row) ? "_info" : row->type == METRIC_COUNTER ? "_total" : "";
 }
 
+const char *metric_type_name(const struct metric *row) {
+    if (metric_is_text(row)) return "text";
+    if (row->value.type == METRIC_VALUE_HISTOGRAM) return "histogram";
+    return row->type == METRIC_COUNTER ? "counter" : "gauge";
+}
+
+/* -- texts -- */
+
 /* The format is UTF-8, while a path or an error's code may be anything: other bytes become "?". */
-static void append_escaped(struct buffer *out, struct bytes text) {
+static void append_escaped(struct buffer *out, struct bytes text, bool escapes_quotes) {
     while (text.len > 0) {
-        size_t len = character_length(text);
-        if (len == 0) {
-            buffer_append_text(out, "?");
-        } else if (text.data[0] == '\n') {
+        size_t len = utf8_printable_length(text);
+        if (text.data[0] == '\n') {
             buffer_append_text(out, "\\n");
+        } else if (len == 0) {
+            buffer_append_text(out, "?");
         } else {
-            if (text.data[0] == '"' || text.data[0] == '\\') buffer_append_text(out, "\\");
+            if ((text.data[0] == '"' && escapes_quotes) || text.data[0] == '\\')
+                buffer_append_text(out, "\\");
             buffer_append(out, text.data, len);
         }
         text = bytes_from(text, len == 0 ? 1 : len);
@@ -104,7 +101,7 @@ struct labels {
 
 static void labels_add(struct labels *labels, const char *name, struct bytes value) {
     buffer_append_format(&labels->text, "%s%s=\"", labels->text.len == 0 ? "{" : ",", name);
-    append_escaped(&labels->text, value);
+    append_escaped(&labels->text, value, true);
     buffer_append_text(&labels->text, "\"");
 }
 
@@ -144,15 +141,41 @@ static void append_series(const struct metric *row, const void *sample, const ch
     }
 }
 
+static void append_histogram(const struct metric_histogram *histogram, const char *name,
+                             const struct labels *labels, struct buffer *out) {
+    uint64_t count = 0;
+    for (unsigned i = 0; i < METRIC_HISTOGRAM_BUCKETS; i++) {
+        char bound[24] = "+Inf";
+        double seconds = metric_histogram_bound(i);
+        // The canonical numbers of OpenMetrics: 1e-06, 0.5, 1.0.
+        if (i + 1 < METRIC_HISTOGRAM_BUCKETS)
+            snprintf(bound, sizeof(bound), seconds < 1 ? "%g" : "%.1f", seconds);
+        struct labels all = {0};
+        buffer_append_bytes(&all.text, buffer_view(&labels->text));
+        labels_add(&all, "le", bytes_of_text(bound));
+        append_sample(name, "_bucket", &all, out);
+        count += histogram->counts[i];
+        buffer_append_format(out, "%" PRIu64 "\n", count);
+        buffer_deinit(&all.text);
+    }
+    append_sample(name, "_count", labels, out);
+    buffer_append_format(out, "%" PRIu64 "\n", count);
+    append_sample(name, "_sum", labels, out);
+    buffer_append_format(out, "%.9f\n", histogram->sum);
+}
+
 /* The lines of one row for one sample. */
 static void append_row(const struct metric *row, const void *sample, const char *name,
                        struct labels *labels, struct buffer *out) {
-    const char *suffix = row->type == METRIC_COUNTER ? "_total" : "";
+    const char *suffix = metric_open_suffix(row);
     if (row->value.type == METRIC_VALUE_SERIES) {
         append_series(row, sample, name, suffix, labels, out);
+    } else if (row->value.type == METRIC_VALUE_HISTOGRAM) {
+        append_histogram(&METRIC_MEMBER(struct metric_histogram, sample, row->value), name, labels,
+                         out);
     } else if (metric_is_text(row)) {
         labels_add(labels, "value", metric_text(row, sample));
-        append_sample(name, "_info", labels, out);
+        append_sample(name, suffix, labels, out);
         buffer_append_text(out, "1\n");
     } else {
         append_sample(name, suffix, labels, out);
@@ -161,28 +184,32 @@ static void append_row(const struct metric *row, const void *sample, const char 
     }
 }
 
-static void append_head(const struct metric *row, const char *name, struct buffer *out) {
+/* OpenMetrics names the family; Prometheus names its samples, and knows neither `info` nor units. */
+static void append_head(const struct metric *row, const char *name, enum metrics_format format,
+                        struct buffer *out) {
+    bool is_open = format == METRICS_OPEN;
     const char *unit = units[row->unit].base;
-    const char *type = metric_is_text(row)           ? "info"
-                       : row->type == METRIC_COUNTER ? "counter"
-                                                     : "gauge";
-    buffer_append_format(out, "# TYPE %s %s\n", name, type);
-    if (unit != NULL) buffer_append_format(out, "# UNIT %s %s\n", name, unit);
-    buffer_append_format(out, "# HELP %s ", name);
-    append_escaped(out, bytes_of_text(row->help));
+    const char *suffix = is_open ? "" : metric_open_suffix(row);
+    const char *type = !metric_is_text(row) ? metric_type_name(row) : is_open ? "info" : "gauge";
+    buffer_append_format(out, "# TYPE %s%s %s\n", name, suffix, type);
+    if (is_open && unit != NULL) buffer_append_format(out, "# UNIT %s %s\n", name, unit);
+    buffer_append_format(out, "# HELP %s%s ", name, suffix);
+    append_escaped(out, bytes_of_text(row->help), is_open);
     buffer_append_text(out, "\n");
 }
 
 /* The lines of a family stand together, so all samples are gone through for each row. */
 static void append_family(const struct metric_group *group, const struct metric *row,
-                          const struct metric_samples *samples, struct buffer *out) {
+                          const struct metric_samples *samples, enum metrics_format format,
+                          struct buffer *out) {
+    if (row->is_unconventional && format == METRICS_PROMETHEUS) return;
     char name[METRIC_OPEN_NAME_SIZE];
     metric_open_name(group, row, name);
     bool has_head = false;
     for (uint32_t i = 0; i < samples->count; i++) {
         const void *sample = metric_samples_at(samples, i);
         if (!metric_is_shown(row, sample)) continue;
-        if (!has_head) append_head(row, name, out);
+        if (!has_head) append_head(row, name, format, out);
         has_head = true;
         struct labels labels = {0};
         if (group->line != NULL)
@@ -192,19 +219,39 @@ static void append_family(const struct metric_group *group, const struct metric 
     }
 }
 
-bool metrics_append_open_group(const struct metrics *metrics, uint32_t index, struct buffer *out) {
-    if (index >= metrics->count) return false;
-    const struct metric_entry *entry = &metrics->entries[index];
+/* `out` has a buffer for each format from `first` to `last`. */
+static void append_group(const struct metric_entry *entry, enum metrics_format first,
+                         enum metrics_format last, struct buffer *out) {
     struct metric_samples samples;
     metric_samples_read(entry->group, entry->state, &samples);
-    METRIC_ROWS_EACH(entry->group, row)
-    append_family(entry->group, row, &samples, out);
+    for (enum metrics_format format = first; format <= last; format++) {
+        METRIC_ROWS_EACH(entry->group, row)
+        append_family(entry->group, row, &samples, format, &out[format - first]);
+    }
     metric_samples_deinit(entry->group, &samples);
+}
+
+bool metrics_expose_group(const struct metrics *metrics, uint32_t index,
+                          struct buffer out[METRICS_FORMATS]) {
+    if (index >= metrics->count) return false;
+    append_group(&metrics->entries[index], 0, METRICS_FORMATS - 1, out);
     return true;
 }
 
-void metrics_append_open(const struct metrics *metrics, struct buffer *out) {
-    for (uint32_t i = 0; metrics_append_open_group(metrics, i, out); i++) {
-    }
-    buffer_append_text(out, METRICS_OPEN_END);
+void metrics_expose_gauge(const struct metric *row, double value, enum metrics_format format,
+                          struct buffer *out) {
+    char name[METRIC_OPEN_NAME_SIZE];
+    metric_open_name(&(struct metric_group){0}, row, name);
+    append_head(row, name, format, out);
+    buffer_append_format(out, "%s %.15g\n", name, value * units[row->unit].factor);
+}
+
+void metrics_expose_end(enum metrics_format format, struct buffer *out) {
+    if (format == METRICS_OPEN) buffer_append_text(out, "# EOF\n");
+}
+
+void metrics_expose(const struct metrics *metrics, enum metrics_format format, struct buffer *out) {
+    for (uint32_t i = 0; i < metrics->count; i++)
+        append_group(&metrics->entries[i], format, format, out);
+    metrics_expose_end(format, out);
 }

@@ -9,7 +9,10 @@
 #include "server/base/log.h"
 #include "server/net/network_internal.h"
 
-#define TELLS_NOTHING "A write was carried out here, but a failover may take it back."
+/* One error replaces all replies that wait, those of reads, too. */
+#define TELLS_NOTHING                                                                              \
+    "A failover may undo what the command read or wrote. Repeat a read; check a write before "     \
+    "repeating it."
 
 void held_leave(struct client *client) {
     if (LIKELY(!client->is_gated)) return;

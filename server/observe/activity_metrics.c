@@ -2,6 +2,7 @@
 #include "server/dispatch/tracking.h"
 #include "server/observe/observe_internal.h"
 #include "server/pubsub/pubsub.h"
+#include "server/replication/replication.h"
 #include "server/script/script.h"
 #include "server/upkeep/defrag.h"
 #include "server/upkeep/eviction.h"
@@ -45,6 +46,8 @@ static uint64_t command_microseconds(const struct command_modules *modules) {
 
 static void read_counters(const struct command_modules *modules, struct activity_sample *sample) {
     network_stats_read(modules->network, &sample->network);
+    if (modules->replication != NULL) // The link to a primary is not one of the network's clients.
+        sample->network.input_bytes += replication_traffic(modules->replication).input_bytes;
     dispatcher_stats(modules->dispatcher, &sample->commands);
     eviction_stats_read(modules->eviction, &sample->eviction);
     defrag_stats_read(modules->defrag, &sample->defrag);
@@ -100,13 +103,18 @@ static void read_activity(void *state, struct metric_samples *out) {
 static const struct metric activity_rows[] = {
     COUNTER("total_connections_received", network.connections_received, "Accepted connections."),
     COUNTER("total_commands_processed", commands.commands, "Commands that were run."),
-    GAUGE("instantaneous_ops_per_sec", rates.commands, "Commands a second, lately."),
-    COUNTER_IN(UNIT_BYTES, "total_net_input_bytes", network.input_bytes, "Bytes from clients."),
-    COUNTER_IN(UNIT_BYTES, "total_net_output_bytes", network.output_bytes, "Bytes to clients."),
+    {.name = "instantaneous_ops_per_sec",
+     .value = OF(rates.commands),
+     .is_unconventional = true,
+     .help = "Commands a second, lately."},
+    COUNTER_IN(UNIT_BYTES, "total_net_input_bytes", network.input_bytes,
+               "Bytes from clients and from the primary."),
+    COUNTER_IN(UNIT_BYTES, "total_net_output_bytes", network.output_bytes,
+               "Bytes to clients and to replicas."),
     GAUGE_IN(UNIT_KILOBYTES_PER_SECOND, "instantaneous_input_kbps", input_kbps,
-             "Traffic from clients, lately."),
+             "Traffic from clients and from the primary, lately."),
     GAUGE_IN(UNIT_KILOBYTES_PER_SECOND, "instantaneous_output_kbps", output_kbps,
-             "Traffic to clients, lately."),
+             "Traffic to clients and to replicas, lately."),
     GAUGE_IN(UNIT_KILOBYTES_PER_SECOND, "instantaneous_input_repl_kbps", replication_input_kbps,
              "Traffic from the primary, lately."),
     GAUGE_IN(UNIT_KILOBYTES_PER_SECOND, "instantaneous_output_repl_kbps", replication_output_kbps,
@@ -165,7 +173,10 @@ static const struct metric activity_rows[] = {
     COUNTER_IN(UNIT_MICROSECONDS, "eventloop_duration_sum", busy_us, "Time that these turns took."),
     COUNTER_IN(UNIT_MICROSECONDS, "eventloop_duration_cmd_sum", command_us,
                "Time that commands took."),
-    GAUGE("instantaneous_eventloop_cycles_per_sec", rates.turns, "Turns a second, lately."),
+    {.name = "instantaneous_eventloop_cycles_per_sec",
+     .value = OF(rates.turns),
+     .is_unconventional = true,
+     .help = "Turns a second, lately."},
     GAUGE_IN(UNIT_MICROSECONDS, "instantaneous_eventloop_duration_usec", turn_us,
              "Time of a turn, lately."),
     COUNTER("io_threaded_reads_processed", network.other_reads,

@@ -88,6 +88,7 @@ const struct metric_group command_group = {
 
 struct latency_sample {
     struct metric_series percentiles;
+    struct metric_histogram histogram;
 };
 
 struct latency_reading {
@@ -112,6 +113,12 @@ static void add_latency(const struct observer *observer, const struct command *c
         double ticks = latency_percentile(reading->counts, total, wanted->items[i]);
         metric_series_add(&sample->percentiles, percentile, ticks / clock_ticks_per_us());
     }
+    double ticks_per_s = clock_ticks_per_us() * 1e6;
+    for (uint32_t i = 0; i < LATENCY_BUCKETS; i++) {
+        if (reading->counts[i] == 0) continue;
+        metric_histogram_add(&sample->histogram, latency_bucket_middle(i) / ticks_per_s,
+                             reading->counts[i]);
+    }
 }
 
 static void read_latencies(void *state, struct metric_samples *out) {
@@ -126,10 +133,16 @@ static const struct metric latency_rows[] = {
      .value = METRIC_VALUE(struct latency_sample, percentiles),
      .unit = UNIT_MICROSECONDS,
      .label = "percentile",
-     .open_name = "",
+     .open_name = "latency",
      .decimals = 3,
      .help = "Time within which so many percent of the calls ended. "
              "`latency-tracking-info-percentiles` says which percentiles there are."},
+    {.name = "duration",
+     .value = METRIC_VALUE(struct latency_sample, histogram),
+     .unit = UNIT_SECONDS,
+     .is_open_only = true,
+     .help = "Calls by the time that they took, from a microsecond to five seconds. Needs "
+             "`latency-tracking`."},
     METRIC_END,
 };
 
@@ -140,7 +153,7 @@ const struct metric_group latency_group = {
     .read = read_latencies,
     .line = "latency_percentiles_usec_*",
     .label = "command",
-    .family = "command_latency",
+    .family = "command",
 };
 
 /* -- errors -- */

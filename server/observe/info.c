@@ -162,13 +162,13 @@ void observer_tick(struct observer *observer, uint64_t monotonic_ms) {
     dispatcher_stats(observer->options.modules->dispatcher, &commands);
     network_stats_read(observer->options.modules->network, &network);
     sample(observer, &observer->commands, commands.commands, elapsed_ms);
-    sample(observer, &observer->input, network.input_bytes, elapsed_ms);
     sample(observer, &observer->output, network.output_bytes, elapsed_ms);
     sample(observer, &observer->turns, network.turns, elapsed_ms);
     sample(observer, &observer->busy, network.busy_ticks, elapsed_ms);
     const struct replication *replication = observer->options.modules->replication;
     struct replication_traffic traffic = {0};
     if (replication != NULL) traffic = replication_traffic(replication);
+    sample(observer, &observer->input, network.input_bytes + traffic.input_bytes, elapsed_ms);
     sample(observer, &observer->replication_input, traffic.input_bytes, elapsed_ms);
     sample(observer, &observer->replication_output, traffic.output_bytes, elapsed_ms);
     observer->sample_at = (observer->sample_at + 1) % SAMPLES;
@@ -230,8 +230,10 @@ static bool is_wanted(const struct command_context *context, enum metric_section
 static void info(struct command_context *context) {
     const struct metrics *metrics = context->modules->observer->options.metrics;
     struct buffer text = {0};
-    bool is_open = context->argc == 2 && context_argument_is(context, 1, "openmetrics");
-    if (is_open) metrics_append_open(metrics, &text);
+    if (context->argc == 2 && context_argument_is(context, 1, "openmetrics"))
+        metrics_expose(metrics, METRICS_OPEN, &text);
+    if (context->argc == 2 && context_argument_is(context, 1, "prometheus"))
+        metrics_expose(metrics, METRICS_PROMETHEUS, &text);
     for (enum metric_section section = 0; section < METRIC_SECTIONS; section++) {
         if (is_wanted(context, section)) metrics_append_section(metrics, section, &text);
     }

@@ -16,7 +16,7 @@
 struct server_sample {
     const char *version;
     const char *own_version;
-    const char *git_sha1;
+    char git_sha1[VERSION_COMMIT_DIGITS + 1];
     uint32_t git_dirty;
     const char *mode;
     char os[200];
@@ -49,7 +49,7 @@ static void read_server(void *state, struct metric_samples *out) {
     *sample = (struct server_sample){
         .version = COMPATIBLE_VERSION,
         .own_version = DUNLIN_VERSION,
-        .git_sha1 = "00000000",
+        .git_dirty = version_commit[VERSION_COMMIT_DIGITS + 1] == '1',
         .mode = modules_mode(options->modules),
         .arch_bits = sizeof(void *) * 8,
         .monotonic_clock = "POSIX clock_gettime",
@@ -69,6 +69,7 @@ static void read_server(void *state, struct metric_samples *out) {
         .config_file = options->config_file,
         .availability_zone = options->network->availability_zone,
     };
+    memcpy(sample->git_sha1, version_commit, VERSION_COMMIT_DIGITS);
     snprintf(sample->os, sizeof(sample->os), "%s %s %s", system.sysname, system.release,
              system.machine);
 }
@@ -82,12 +83,19 @@ static const struct metric server_rows[] = {
      .value = OF(own_version),
      .open_name = "version",
      .help = "Version of this server."},
-    {.name = "redis_git_sha1", .value = OF(git_sha1), .help = "Always zeros."},
-    {.name = "redis_git_dirty", .value = OF(git_dirty), .help = "Always 0."},
+    {.name = "redis_git_sha1",
+     .value = OF(git_sha1),
+     .help = "Commit that the server was built from; zeros if it is not known."},
+    {.name = "redis_git_dirty",
+     .value = OF(git_dirty),
+     .help = "1: the source had changes beyond that commit."},
     {.name = "redis_mode", .value = OF(mode), .help = "`standalone`, `cluster` or `sentinel`."},
     {.name = "server_mode", .value = OF(mode), .help = "The same."},
     {.name = "os", .value = OF(os), .help = "Kernel, its release, and the machine's architecture."},
-    {.name = "arch_bits", .value = OF(arch_bits), .help = "Bits of a pointer."},
+    {.name = "arch_bits",
+     .value = OF(arch_bits),
+     .is_unconventional = true,
+     .help = "Bits of a pointer."},
     {.name = "monotonic_clock",
      .value = OF(monotonic_clock),
      .help = "Clock that times are measured by."},
@@ -110,7 +118,10 @@ static const struct metric server_rows[] = {
      .value = OF(uptime_s),
      .unit = UNIT_SECONDS,
      .help = "Time since the start."},
-    {.name = "uptime_in_days", .value = OF(uptime_days), .help = "The same in whole days."},
+    {.name = "uptime_in_days",
+     .value = OF(uptime_days),
+     .is_unconventional = true,
+     .help = "The same in whole days."},
     {.name = "hz", .value = OF(hz), .help = "Runs of the periodic tasks in a second."},
     {.name = "configured_hz", .value = OF(hz), .help = "The option `hz`."},
     {.name = "lru_clock",

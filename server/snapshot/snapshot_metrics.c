@@ -79,6 +79,7 @@ static const struct metric dump_rows[] = {
      .help = "Keys that the current snapshot has written."},
     {.name = "current_save_keys_total",
      .value = OF(keys_total),
+     .is_unconventional = true,
      .help = "Keys that there were when it began."},
     {.name = "rdb_changes_since_last_save",
      .value = OF(changes),

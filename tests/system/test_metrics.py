@@ -5,9 +5,9 @@ import pytest
 
 from harness import DUNLIN_SERVER, run, wait_for
 
-FAMILY = re.compile(r'# TYPE (dunlin_[a-z0-9_]+) (gauge|counter|info)\n(?:# UNIT \1 (\w+)\n)?# HELP \1 (?:[^\\"\n]|\\[\\n"])+\n')
+FAMILY = re.compile(r'# TYPE (dunlin_[a-z0-9_]+) (gauge|counter|info|histogram)\n(?:# UNIT \1 (\w+)\n)?# HELP \1 (?:[^\\"\n]|\\[\\n"])+\n')
 SAMPLE = re.compile(r'(\w+)((?:\{(?:\w+="(?:[^\\"\n]|\\[\\n"])*",?)+\})?) (-?[0-9.]+(?:e[-+]?\d+)?)\n')
-SUFFIXES = {'gauge': '', 'counter': '_total', 'info': '_info'}
+SUFFIXES = {'gauge': [''], 'counter': ['_total'], 'info': ['_info'], 'histogram': ['_bucket', '_count', '_sum']}
 
 
 def printed_tables():
@@ -40,7 +40,7 @@ def test_info_tells_nothing_that_the_page_lacks(nodes):
 
 
 def families(text):
-    """{name: {labels: value}}. Every line must be understood."""
+    """{name: {labels: value}}; in a histogram the labels follow the suffix. Every line must be understood."""
     found, at = {}, 0
     while not text.startswith('# EOF\n', at):
         head = FAMILY.match(text, at)
@@ -49,8 +49,10 @@ def families(text):
         assert name not in found and (unit is None or name.endswith('_' + unit))
         values, at = found.setdefault(name, {}), head.end()
         while sample := SAMPLE.match(text, at):
-            assert sample[1] == name + SUFFIXES[kind] and sample[2] not in values
-            values[sample[2]] = float(sample[3])
+            suffix = sample[1].removeprefix(name)
+            key = suffix + sample[2] if kind == 'histogram' else sample[2]
+            assert suffix in SUFFIXES[kind] and key not in values
+            values[key] = float(sample[3])
             at = sample.end()
         assert values
     assert at + len('# EOF\n') == len(text)
