@@ -15,6 +15,10 @@ TSAN = Build('build-tsan', ('-Dunit-tests=disabled', '-Db_sanitize=thread', '-Db
 TSAN_PROGRAM = 'tests/engine/engine_threads_test'
 TSAN_TESTS = ('acked_writes', 'blocking', 'pubsub', 'shared_slots', 'tracking')
 FAULT_ROUNDS = 'tests/system/test_faults.py'
+MONITORING = 'tests/system/test_prometheus.py'
+UNPACKED = ROOT / 'build-monitoring'
+MONITORING_PATH = f'{UNPACKED}/usr/bin:{os.environ["PATH"]}'
+OWN_STAGES = ('--ignore', FAULT_ROUNDS, '--ignore', MONITORING)
 PEERS = ('VALKEY_SERVER', 'REDIS8_SERVER')  # Variables that name their programs.
 LIMIT_S = 4 * 3600
 SIM_SEEDS = 10000
@@ -50,12 +54,12 @@ def faults(stage: Stage) -> None:
 
 def system(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        stage.pytest(PLAIN, ['tests/system', '--ignore', FAULT_ROUNDS, '-m', 'deep'], usual.SYSTEM_JOBS)
+        stage.pytest(PLAIN, ['tests/system', *OWN_STAGES, '-m', 'deep'], usual.SYSTEM_JOBS)
 
 
 def tls(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        stage.pytest(PLAIN, ['tests/system', '--ignore', FAULT_ROUNDS], 2 * CORES, DUNLIN_TLS='1')
+        stage.pytest(PLAIN, ['tests/system', *OWN_STAGES], 2 * CORES, DUNLIN_TLS='1')
 
 
 def tsan(stage: Stage) -> None:
@@ -76,6 +80,20 @@ def packages(stage: Stage) -> None:
         stage.pytest(PLAIN, ['tests/packages'])
 
 
+def unpack_monitoring_programs(stage: Stage) -> bool:
+    """Installing these packages would start their services, so they are only unpacked."""
+    rows = [line.split() for line in (ROOT / 'scripts/packages').read_text().splitlines()]
+    missing = [row[1] for row in rows if row[:1] == ['monitoring'] and not shutil.which(row[2], path=MONITORING_PATH)]
+    UNPACKED.mkdir(exist_ok=True)
+    return not missing or stage.prepare(
+        'sh', '-ec', 'cd "$0"; apt-get download -q "$@"; for file in *.deb; do dpkg -x "$file" .; done', str(UNPACKED), *missing)
+
+
+def monitoring(stage: Stage) -> None:
+    if unpack_monitoring_programs(stage) and stage.build(PLAIN, *PROGRAMS):
+        stage.pytest(PLAIN, [MONITORING], PATH=MONITORING_PATH)
+
+
 def peers(stage: Stage) -> None:
     missing = [name for name in PEERS if not shutil.which(os.environ.get(name, ''))]
     if missing:
@@ -89,4 +107,4 @@ def peers(stage: Stage) -> None:
 
 STAGES: dict[str, Callable[[Stage], None]] = {
     'stress': stress, 'keys': keys, 'fuzz': fuzz, 'sim': sim, 'faults': faults, 'system': system, 'tls': tls, 'tsan': tsan,
-    'packages': packages, 'peers': peers}
+    'packages': packages, 'monitoring': monitoring, 'peers': peers}

@@ -1,0 +1,298 @@
+# Each alert fires for the node of the job `bad`, and stays quiet for that of the job `good`.
+rule_files: [alerts.yaml]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="bad",instance="a"}', values: 1 0x20}
+      - {series: 'dunlin_ready{job="bad",instance="a"}', values: '1'}
+      - {series: 'up{job="good",instance="a"}', values: 0x20}
+    alert_rule_test:
+      - alertname: DunlinDown
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad, instance: a}
+            exp_annotations:
+              summary: "a does not answer scrapes."
+              runbook: docs/operations/runbooks.md#a-failed-node
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_ready{job="bad",instance="a"}', values: 0x20}
+      - {series: 'dunlin_ready{job="good",instance="a"}', values: 1x20}
+    alert_rule_test:
+      - alertname: DunlinNotReady
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: a}
+            exp_annotations:
+              summary: "a is not ready. Its /readyz says why."
+              runbook: docs/operations/alerts.md#not-ready
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_metrics_age_seconds{job="bad",instance="a"}', values: 60x20}
+      - {series: 'dunlin_metrics_age_seconds{job="good",instance="a"}', values: 60x20}
+      - {series: 'dunlin_loading{job="good",instance="a"}', values: 1x20}
+    alert_rule_test:
+      - alertname: DunlinStalled
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad, instance: a}
+            exp_annotations:
+              summary: "A command, a script or a disk holds a up."
+              runbook: docs/operations/alerts.md#stalled
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_uptime_in_seconds{job="bad",instance="a"}', values: 50 5 50 5 50 5+60x15}
+      - {series: 'dunlin_uptime_in_seconds{job="good",instance="a"}', values: 50 5+60x19}
+    alert_rule_test:
+      - alertname: DunlinRestarting
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: a}
+            exp_annotations:
+              summary: "a has restarted more than twice in 30 minutes."
+              runbook: docs/operations/alerts.md#restarts
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_cluster_state{job="bad",instance="a"}', values: 0x20}
+      - {series: 'dunlin_cluster_state{job="good",instance="a"}', values: 1x20}
+    alert_rule_test:
+      - alertname: DunlinClusterDown
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad}
+            exp_annotations:
+              summary: "Nodes of bad answer CLUSTERDOWN."
+              runbook: docs/operations/runbooks.md#clusterdown
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_cluster_nodes_fail{job="bad",instance="a"}', values: 1x20}
+      - {series: 'dunlin_cluster_nodes_fail{job="good",instance="a"}', values: 0x20}
+    alert_rule_test:
+      - alertname: DunlinNodeFailed
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations:
+              summary: "The cluster bad has marked a node as failed."
+              runbook: docs/operations/runbooks.md#a-failed-node
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_cluster_id{job="bad",instance="a"}', values: 7x20}
+      - {series: 'dunlin_cluster_id{job="bad",instance="b"}', values: 8x20}
+      - {series: 'dunlin_cluster_id{job="good",instance="a"}', values: 7x20}
+      - {series: 'dunlin_cluster_id{job="good",instance="b"}', values: 7x20}
+      - {series: 'dunlin_cluster_id{job="good",instance="c"}', values: 0x20}
+    alert_rule_test:
+      - alertname: DunlinSplitBrain
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad}
+            exp_annotations:
+              summary: "The nodes of bad belong to more than one cluster."
+              runbook: docs/operations/runbooks.md#split-brain
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_cluster_takeovers_total{job="bad",instance="a"}', values: 0x10 1x10}
+      - {series: 'dunlin_cluster_takeovers_total{job="good",instance="a"}', values: 1x20}
+    alert_rule_test:
+      - alertname: DunlinFailover
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: info, job: bad, instance: a}
+            exp_annotations:
+              summary: "a has replaced its primary."
+              runbook: docs/operations/alerts.md#failover
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_cluster_stray_keys{job="bad",instance="a"}', values: 3x20}
+      - {series: 'dunlin_cluster_stray_keys{job="good",instance="a"}', values: 0x10 3x10}
+    alert_rule_test:
+      - alertname: DunlinStrayKeys
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: a}
+            exp_annotations:
+              summary: "a has keys of slots that another node serves."
+              runbook: docs/operations/runbooks.md#stray-keys
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_connected_slaves{job="bad",instance="a"}', values: 1 0x19}
+      - {series: 'dunlin_role_info{value="master",job="bad",instance="a"}', values: 1x20}
+      - {series: 'dunlin_connected_slaves{job="good",instance="a"}', values: 0x20}
+      - {series: 'dunlin_role_info{value="master",job="good",instance="a"}', values: 1x20}
+    alert_rule_test:
+      - alertname: DunlinPrimaryWithoutReplica
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: a}
+            exp_annotations:
+              summary: "The primary a has no replica."
+              runbook: docs/operations/runbooks.md#too-few-replicas
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_errors_total{error="NOREPLICAS",job="bad",instance="a"}', values: 0+9x20}
+      - {series: 'dunlin_errors_total{error="NOREPLICAS",job="good",instance="a"}', values: 9x20}
+      - {series: 'dunlin_cluster_writes_lack_replicas{job="good",instance="a"}', values: 0x20}
+    alert_rule_test:
+      - alertname: DunlinWritesRefused
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad, instance: a}
+            exp_annotations:
+              summary: "a refuses writes: it has too few replicas."
+              runbook: docs/operations/runbooks.md#too-few-replicas
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_master_link_status{job="bad",instance="a"}', values: 0x20}
+      - {series: 'dunlin_master_link_status{job="good",instance="a"}', values: 1x20}
+    alert_rule_test:
+      - alertname: DunlinReplicaDisconnected
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: a}
+            exp_annotations:
+              summary: "The replica a does not follow its primary."
+              runbook: docs/operations/alerts.md#a-replica-does-not-keep-up
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_master_repl_offset_bytes{job="bad",instance="a"}', values: 100000000x20}
+      - {series: 'dunlin_replica_offset_bytes{replica="0",job="bad",instance="a"}', values: 5x20}
+      - {series: 'dunlin_master_repl_offset_bytes{job="good",instance="a"}', values: 100000000x20}
+      - {series: 'dunlin_replica_offset_bytes{replica="0",job="good",instance="a"}', values: 99999000x20}
+    alert_rule_test:
+      - alertname: DunlinReplicaLagging
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: a}
+            exp_annotations:
+              summary: "A replica of a is more than 64 MiB behind."
+              runbook: docs/operations/alerts.md#a-replica-does-not-keep-up
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_rdb_last_bgsave_status{job="bad",instance="a"}', values: 1x20}
+      - {series: 'dunlin_aof_last_write_status{job="bad",instance="a"}', values: 0x20}
+      - {series: 'dunlin_rdb_last_bgsave_status{job="good",instance="a"}', values: 1x20}
+      - {series: 'dunlin_aof_last_write_status{job="good",instance="a"}', values: 1x20}
+    alert_rule_test:
+      - alertname: DunlinDiskFailing
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad, instance: a}
+            exp_annotations:
+              summary: "a can not write its snapshot or its append-only file."
+              runbook: docs/operations/runbooks.md#a-full-disk
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_lost_found_files_total{job="bad",instance="a"}', values: 1x20}
+      - {series: 'dunlin_lost_found_failures_total{job="bad",instance="a"}', values: 0x20}
+      - {series: 'dunlin_uptime_in_seconds{job="bad",instance="a"}', values: 5+60x20}
+      - {series: 'dunlin_lost_found_files_total{job="good",instance="a"}', values: 1x20}
+      - {series: 'dunlin_lost_found_failures_total{job="good",instance="a"}', values: 0x20}
+      - {series: 'dunlin_uptime_in_seconds{job="good",instance="a"}', values: 9000+60x20}
+    alert_rule_test:
+      - alertname: DunlinWritesLost
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: a}
+            exp_annotations:
+              summary: "A failover has taken back writes of a. See its lost+found folder."
+              runbook: docs/operations/runbooks.md#files-in-lostfound
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_used_memory_bytes{job="bad",instance="a"}', values: 95x20}
+      - {series: 'dunlin_maxmemory_bytes{job="bad",instance="a"}', values: 100x20}
+      - {series: 'dunlin_maxmemory_policy_info{value="noeviction",job="bad",instance="a"}', values: 1x20}
+      - {series: 'dunlin_used_memory_bytes{job="good",instance="a"}', values: 95x20}
+      - {series: 'dunlin_maxmemory_bytes{job="good",instance="a"}', values: 0x20}
+      - {series: 'dunlin_maxmemory_policy_info{value="noeviction",job="good",instance="a"}', values: 1x20}
+    alert_rule_test:
+      - alertname: DunlinMemoryHigh
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: a}
+            exp_annotations:
+              summary: "a uses over 90% of maxmemory, and may not evict."
+              runbook: docs/operations/runbooks.md#out-of-memory
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_errors_total{error="OOM",job="bad",instance="a"}', values: 0+9x20}
+      - {series: 'dunlin_errors_total{error="ERR",job="good",instance="a"}', values: 0+9x20}
+    alert_rule_test:
+      - alertname: DunlinOutOfMemory
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad, instance: a}
+            exp_annotations:
+              summary: "a refuses writes: it is out of memory."
+              runbook: docs/operations/runbooks.md#out-of-memory
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_connected_clients{job="bad",instance="a"}', values: 95x20}
+      - {series: 'dunlin_maxclients{job="bad",instance="a"}', values: 100x20}
+      - {series: 'dunlin_connected_clients{job="good",instance="a"}', values: 50x20}
+      - {series: 'dunlin_maxclients{job="good",instance="a"}', values: 100x20}
+    alert_rule_test:
+      - alertname: DunlinTooManyClients
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: a}
+            exp_annotations:
+              summary: "a is near maxclients, or rejects connections."
+              runbook: docs/operations/alerts.md#too-many-clients
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_command_duration_seconds_bucket{command="get",le="0.05",job="bad",instance="a"}', values: 0+90x20}
+      - {series: 'dunlin_command_duration_seconds_bucket{command="get",le="0.1",job="bad",instance="a"}', values: 0+100x20}
+      - {series: 'dunlin_command_duration_seconds_bucket{command="get",le="+Inf",job="bad",instance="a"}', values: 0+100x20}
+      - {series: 'dunlin_command_duration_seconds_bucket{command="get",le="0.05",job="good",instance="a"}', values: 0+100x20}
+      - {series: 'dunlin_command_duration_seconds_bucket{command="get",le="0.1",job="good",instance="a"}', values: 0+100x20}
+      - {series: 'dunlin_command_duration_seconds_bucket{command="get",le="+Inf",job="good",instance="a"}', values: 0+100x20}
+    alert_rule_test:
+      - alertname: DunlinSlowCommands
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: a}
+            exp_annotations:
+              summary: "One command in a hundred takes over 50 ms on a."
+              runbook: docs/operations/alerts.md#slow-commands
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_tls_ca_cert_expires_in_seconds{job="bad",instance="a"}', values: 3600x20}
+      - {series: 'dunlin_tls_ca_cert_serial_info{value="01",job="bad",instance="a"}', values: 1x20}
+      - {series: 'dunlin_tls_ca_cert_expires_in_seconds{job="good",instance="a"}', values: 0x20}
+      - {series: 'dunlin_tls_ca_cert_serial_info{value="none",job="good",instance="a"}', values: 1x20}
+    alert_rule_test:
+      - alertname: DunlinCertificateExpiring
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: a}
+            exp_annotations:
+              summary: "A TLS certificate of a expires within a week."
+              runbook: docs/operations/alerts.md#a-certificate-expires
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_redis_git_sha1_info{value="1a",job="bad",instance="a"}', values: 1x200}
+      - {series: 'dunlin_redis_git_sha1_info{value="2b",job="bad",instance="b"}', values: 1x200}
+      - {series: 'dunlin_redis_git_sha1_info{value="1a",job="good",instance="a"}', values: 1x200}
+      - {series: 'dunlin_redis_git_sha1_info{value="1a",job="good",instance="b"}', values: 1x200}
+    alert_rule_test:
+      - alertname: DunlinVersionMix
+        eval_time: 150m
+        exp_alerts:
+          - exp_labels: {severity: info, job: bad}
+            exp_annotations:
+              summary: "The nodes of bad run different builds."
+              runbook: docs/operations/alerts.md#different-builds
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_sentinel_master_can_failover{job="bad",instance="a"}', values: 0x20}
+      - {series: 'dunlin_sentinel_master_can_failover{job="good",instance="a"}', values: 1x20}
+    alert_rule_test:
+      - alertname: DunlinSentinelNoQuorum
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad, instance: a}
+            exp_annotations:
+              summary: "The sentinel a reaches too few others for a failover."
+              runbook: docs/operations/alerts.md#sentinels-have-no-quorum

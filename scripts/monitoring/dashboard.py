@@ -1,0 +1,189 @@
+#!/usr/bin/env python3
+"""Prints the Grafana dashboard. After a change: scripts/monitoring/dashboard.py > scripts/monitoring/dashboard.json"""
+import json
+from dataclasses import dataclass
+from typing import Any
+
+SOURCE = {'type': 'prometheus', 'uid': '${datasource}'}
+GRID_COLUMNS = 24
+CLUSTER = 'namespace=~"$namespace",job="$job"'
+NODE = CLUSTER + ',instance=~"$instance"'
+# A shard goes by the first eight digits of its id.
+SHARDS = f'label_replace(dunlin_cluster_shard_info{{{CLUSTER},value=~"($shard).*"}}, "shard", "$1", "value", "(.{{8}}).*")'
+
+
+@dataclass
+class Panel:
+    title: str
+    description: str
+    unit: str
+    queries: dict[str, str]  # By legend.
+    kind: str = 'timeseries'
+    alarm: tuple[str, float] | None = None  # Red 'below' or 'from' this value.
+
+
+def gauge(name: str, scope: str = CLUSTER) -> str:
+    return f'dunlin_{name}{{{scope}}}'
+
+
+def rate(name: str, scope: str = CLUSTER) -> str:
+    return f'rate({gauge(name, scope)}[$__rate_interval])'
+
+
+def of_primaries(expression: str) -> str:
+    return f'({expression} and on (instance) dunlin_role_info{{{CLUSTER},value="master"}})'
+
+
+def by_shard(how: str, expression: str) -> str:
+    return f'{how} by (shard) (({expression}) * on (instance) group_left (shard) {SHARDS})'
+
+
+def quantile(share: float, by: str, scope: str = CLUSTER) -> str:
+    return f'histogram_quantile({share}, sum by ({by}) ({rate("command_duration_seconds_bucket", scope)}))'
+
+
+def keys() -> str:
+    """An empty node has no sample for any database."""
+    return of_primaries(f'(sum by (instance) ({gauge("db_keys")}) or on (instance) 0 * {gauge("ready")})')
+
+
+def memory_share(scope: str) -> str:
+    return f'{gauge("used_memory_bytes", scope)} / ({gauge("maxmemory_bytes", scope)} > 0)'
+
+
+def cluster_panels() -> list[Panel]:
+    hits, misses = (f'sum({rate(f"keyspace_{name}_total")})' for name in ('hits', 'misses'))
+    return [
+        Panel('Slots served', 'As the most pessimistic node sees it. A whole cluster has 16384.', 'none',
+              {'': f'min({gauge("cluster_slots_ok")})'}, 'stat', ('below', 16384)),
+        Panel('Shards', 'Primaries that have slots.', 'none', {'': f'max({gauge("cluster_size")})'}, 'stat'),
+        Panel('Nodes ready', 'Nodes whose /readyz answers 200.', 'none', {'': f'sum({gauge("ready")})'}, 'stat', ('below', 1)),
+        Panel('Nodes failed', 'Nodes that the cluster has marked as failed.', 'none',
+              {'': f'max({gauge("cluster_nodes_fail")})'}, 'stat', ('from', 1)),
+        Panel('Keys', 'On the primaries.', 'short', {'': f'sum({keys()})'}, 'stat'),
+        Panel('Fullest node', 'Used memory as a share of maxmemory.', 'percentunit',
+              {'': f'max({memory_share(CLUSTER)})'}, 'stat', ('from', 0.9)),
+        Panel('Commands', 'The ten most frequent, on all nodes. Replicas count the writes that they replicate.', 'ops',
+              {'{{command}}': f'topk(10, sum by (command) ({rate("command_calls_total")}))'}),
+        Panel('Latency', 'Time that commands run, without the network and without waiting in a queue.', 's',
+              {f'p{share * 100:g}': quantile(share, 'le') for share in (0.5, 0.99, 0.999)}),
+        Panel('Slowest commands', 'The five with the highest 99th percentile.', 's',
+              {'{{command}}': f'topk(5, {quantile(0.99, "le, command")} > 0)'}),
+        Panel('Errors', 'Error replies by their code.', 'ops', {'{{error}}': f'sum by (error) ({rate("errors_total")})'}),
+        Panel('Hit ratio', 'Lookups that found their key.', 'percentunit', {'hits': f'{hits} / ({hits} + {misses})'}),
+        Panel('Builds', 'Nodes by version and commit. There are two lines during an upgrade.', 'none',
+              {'{{version}} {{value}}': f'count by (version, value) ({gauge("redis_git_sha1_info")} * on (instance) group_left '
+                                        f'(version) label_replace({gauge("version_info")}, "version", "$1", "value", "(.*)"))'}),
+    ]
+
+
+def shard_panels() -> list[Panel]:
+    def panel(title: str, description: str, unit: str, how: str, expression: str) -> Panel:
+        return Panel(title, description, unit, {'{{shard}}': by_shard(how, expression)})
+
+    lag = f'{gauge("master_repl_offset_bytes")} - ignoring (replica) group_right {gauge("replica_offset_bytes")}'
+    buckets = f'{rate("command_duration_seconds_bucket")} * on (instance) group_left (shard) {SHARDS}'
+    return [
+        Panel('Primaries', 'The primary of each shard. A failover starts a new line.', 'none',
+              {'{{shard}} {{instance}}': f'max by (shard, instance) ({of_primaries(SHARDS)})'}),
+        panel('Replicas by shard', 'Replicas that are connected to the primary.', 'none', 'max',
+              of_primaries(gauge('connected_slaves'))),
+        panel('Replication lag by shard', 'Bytes that the slowest replica has not acknowledged.', 'bytes', 'max', lag),
+        panel('Commands by shard', 'On the primary.', 'ops', 'sum', of_primaries(rate('commands_processed_total'))),
+        Panel('Latency by shard', 'The 99th percentile.', 's',
+              {'{{shard}}': f'histogram_quantile(0.99, sum by (shard, le) ({buckets}))'}),
+        panel('Keys by shard', 'On the primary.', 'short', 'sum', keys()),
+        panel('Memory by shard', 'Of its fullest node.', 'bytes', 'max', gauge('used_memory_bytes')),
+        panel('Evictions by shard', 'Keys evicted because of maxmemory.', 'ops', 'sum', rate('evicted_keys_total')),
+        panel('Expirations by shard', 'Keys that have expired.', 'ops', 'sum', of_primaries(rate('expired_keys_total'))),
+    ]
+
+
+def node_panels() -> list[Panel]:
+    def gauges(**names: str) -> dict[str, str]:
+        return {'{{instance}} ' + legend: gauge(name, NODE) for legend, name in names.items()}
+
+    def rates(**names: str) -> dict[str, str]:
+        return {'{{instance}} ' + legend: rate(name, NODE) for legend, name in names.items()}
+
+    return [
+        Panel('Commands by node', 'Commands that were run.', 'ops', {'{{instance}}': rate('commands_processed_total', NODE)}),
+        Panel('Latency by node', 'The 99th percentile.', 's', {'{{instance}}': quantile(0.99, 'le, instance', NODE)}),
+        Panel('CPU', 'Cores in use.', 'none',
+              {'{{instance}}': f'{rate("used_cpu_user_seconds_total", NODE)} + {rate("used_cpu_sys_seconds_total", NODE)}'}),
+        Panel('Memory', 'What the server has allocated, and what the kernel counts.', 'bytes',
+              gauges(used='used_memory_bytes', resident='used_memory_rss_bytes')),
+        Panel('Share of maxmemory', 'Empty without maxmemory.', 'percentunit', {'{{instance}}': memory_share(NODE)}),
+        Panel('Memory by purpose', 'Summed over the chosen nodes.', 'bytes',
+              {legend: f'sum({gauge(name, NODE)})' for legend, name in (
+                  ('data', 'used_memory_dataset_bytes'), ('clients', 'mem_clients_normal_bytes'),
+                  ('replication', 'mem_total_replication_buffers_bytes'), ('append-only file', 'mem_aof_buffer_bytes'))}),
+        Panel('Clients', 'Connections, and those that wait in a blocking command.', 'none',
+              gauges(connected='connected_clients', blocked='blocked_clients')),
+        Panel('Connections', 'New connections, and those that maxclients rejected.', 'ops',
+              rates(accepted='connections_received_total', rejected='rejected_connections_total')),
+        Panel('Network', 'Traffic of clients and of replication.', 'Bps',
+              rates(received='net_input_bytes_total', sent='net_output_bytes_total')),
+        Panel('Persistence', '1: the last snapshot, or the last write to the append-only file, has succeeded.', 'none',
+              gauges(snapshot='rdb_last_bgsave_status', aof='aof_last_write_status')),
+        Panel('Changes since the last snapshot', 'Without an append-only file or a replica, a crash loses these.', 'short',
+              {'{{instance}}': gauge('rdb_changes_since_last_save', NODE)}),
+        Panel('Uptime', 'Time since the start.', 's', {'{{instance}}': gauge('uptime_in_seconds', NODE)}),
+    ]
+
+
+def thresholds(alarm: tuple[str, float] | None) -> dict[str, Any]:
+    steps: list[dict[str, Any]] = [{'color': 'text', 'value': None}]
+    if alarm is not None:
+        low, high = ('red', 'green') if alarm[0] == 'below' else ('green', 'red')
+        steps = [{'color': low, 'value': None}, {'color': high, 'value': alarm[1]}]
+    return {'mode': 'absolute', 'steps': steps}
+
+
+def panel_json(panel: Panel) -> dict[str, Any]:
+    is_stat = panel.kind == 'stat'
+    defaults: dict[str, Any] = {'unit': panel.unit, 'min': 0}
+    options: dict[str, Any] = {'tooltip': {'mode': 'multi', 'sort': 'desc'}}
+    if is_stat:
+        defaults['thresholds'] = thresholds(panel.alarm)
+        options = {'reduceOptions': {'calcs': ['lastNotNull']}, 'graphMode': 'none'}
+    targets = [{'refId': chr(ord('A') + i), 'datasource': SOURCE, 'expr': query, 'legendFormat': legend, 'instant': is_stat}
+               for i, (legend, query) in enumerate(panel.queries.items())]
+    return {'type': panel.kind, 'title': panel.title, 'description': panel.description, 'datasource': SOURCE,
+            'fieldConfig': {'defaults': defaults, 'overrides': []}, 'options': options, 'targets': targets}
+
+
+def lay_out(rows: dict[str, list[Panel]]) -> list[dict[str, Any]]:
+    boxes: list[tuple[dict[str, Any], int, int]] = []
+    for title, panels in rows.items():
+        boxes.append(({'type': 'row', 'title': title, 'collapsed': False, 'panels': []}, GRID_COLUMNS, 1))
+        boxes += [(panel_json(panel), 4, 4) if panel.kind == 'stat' else (panel_json(panel), 8, 8) for panel in panels]
+    x = y = bottom = 0
+    for number, (box, width, height) in enumerate(boxes, 1):
+        if x + width > GRID_COLUMNS:
+            x, y = 0, bottom
+        box.update(id=number, gridPos={'x': x, 'y': y, 'w': width, 'h': height})
+        x, bottom = x + width, y + height
+    return [box for box, _, _ in boxes]
+
+
+def variable(name: str, label: str, query: str, has_all: bool = True, regex: str = '') -> dict[str, Any]:
+    return {'type': 'query', 'name': name, 'label': label, 'datasource': SOURCE, 'query': query, 'regex': regex, 'refresh': 2,
+            'sort': 1, 'multi': has_all, 'includeAll': has_all, 'allValue': '.*'}
+
+
+def dashboard() -> dict[str, Any]:
+    variables = [
+        {'type': 'datasource', 'name': 'datasource', 'label': 'Data source', 'query': 'prometheus'},
+        variable('namespace', 'Namespace', 'label_values(dunlin_ready, namespace)'),
+        variable('job', 'Cluster', 'label_values(dunlin_ready{namespace=~"$namespace"}, job)', has_all=False),
+        variable('shard', 'Shard', f'label_values({gauge("cluster_shard_info")}, value)', regex='/^(.{8})/'),
+        variable('instance', 'Node', f'label_values({gauge("ready")}, instance)'),
+    ]
+    return {'uid': 'dunlin', 'title': 'Dunlin', 'tags': ['dunlin'], 'schemaVersion': 37, 'graphTooltip': 1, 'refresh': '30s',
+            'time': {'from': 'now-1h', 'to': 'now'}, 'templating': {'list': variables},
+            'panels': lay_out({'Cluster': cluster_panels(), 'Shards': shard_panels(), 'Nodes': node_panels()})}
+
+
+if __name__ == '__main__':
+    print(json.dumps(dashboard(), indent=1))
