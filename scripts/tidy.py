@@ -3,8 +3,8 @@
 
 Checks what the compiler does not: that includes point down the floors of docs/internals/architecture.md, that internal headers
 stay in their folder, that libraries of others are included where they belong, that only the transport calls recv and
-send, that a source file includes its own header first, that headers have `#pragma once`, that each line of
-docs/reference/limits.md names a test that is there, that the pages and data that a comment or a page names are there, that the
+send, that a source file includes its own header first, that headers have `#pragma once`, that tests/limits.tsv names
+a test for each row of docs/reference/limits.md, that the pages and data that a comment or a page names are there, that the
 static libraries of FOLDER (default: the first of build, build-test that is there) have no writable data outside the
 list below, and that in some of them no files call each other in a circle. Prints `file:line: what`; status 1 if any.
 """
@@ -316,8 +316,8 @@ def check_archives(build):
 
 
 def check_bounds():
-    """Each line of docs/reference/limits.md names tests that are there."""
-    path = 'docs/reference/limits.md'
+    """Each row of docs/reference/limits.md has a line in tests/limits.tsv, which names tests that are there."""
+    path, table = 'docs/reference/limits.md', 'tests/limits.tsv'
     tests = set()
     for part in SOURCES:
         for folder, _, names in os.walk(os.path.join(ROOT, part)):
@@ -326,16 +326,21 @@ def check_bounds():
                     with open(os.path.join(folder, name)) as source:
                         tests.update(re.findall(r'^def (test_\w+)|^Test\(\w+, (\w+)', source.read(), re.M))
     known = {name for pair in tests for name in pair}
-    problems = []
     with open(os.path.join(ROOT, path)) as page:
-        for number, line in enumerate(page, 1):
-            if not line.startswith('| ') or line.startswith('| what '):
+        rows = {line.split('|')[1].strip(): number for number, line in enumerate(page, 1)
+                if line.startswith('| ') and not line.startswith('| what |')}
+    problems = []
+    with open(os.path.join(ROOT, table)) as lines:
+        for number, line in enumerate(lines, 1):
+            if line.startswith('#'):
                 continue
-            named = re.findall(r'`(\w+)`', line.rstrip(' |\n').rsplit(' | ', 1)[1])
-            missing = [name for name in named if name not in known]
-            if missing or not named:
-                problems.append((path, number, 'no such test: ' + ', '.join(missing) if missing else 'this bound has no test'))
-    return problems
+            what, _, named = line.partition('\t')
+            missing = [name for name in named.split() if name not in known]
+            if missing or not named.split():
+                problems.append((table, number, 'no such test: ' + ', '.join(missing) if missing else 'this limit has no test'))
+            if rows.pop(what, None) is None:
+                problems.append((table, number, 'no row of %s begins so' % path))
+    return problems + [(path, number, 'this limit has no test: add its first cell to ' + table) for number in rows.values()]
 
 
 def text_files():
