@@ -12,7 +12,8 @@ dunlin-server - sharded in-memory data server
 
 # DESCRIPTION
 
-Keeps data structures in memory and serves them over the Redis protocol, on as many cores as *worker-threads* says. It can
+Keeps data structures in memory and serves them over the Redis protocol, with as many threads as *worker-threads* says: by
+default one for each processor, at most 8. It can
 be a single server, a primary or a replica, and a node of a cluster, beside servers of Redis and Valkey too.
 
 _FILE_ is a configuration file as *dunlin.conf*(5) describes it; those of redis-server and valkey-server have the same

@@ -1,7 +1,7 @@
 /* `--check-system`: checks the settings of the machine that could slow this server down or end it.
  *
  * The checks have the names that operators know from redis-server. The advice fits this server,
- * which never forks.
+ * which does not fork to save.
  */
 #pragma once
 
