@@ -1,6 +1,9 @@
 #include "server/keyspace/memory_options.h"
 
+#include <inttypes.h>
+
 #include "server/base/compiler.h"
+#include "server/base/number.h"
 
 static const struct option_choice policies[] = {
     {"volatile-lru", EVICT_VOLATILE | EVICT_LRU},
@@ -21,6 +24,52 @@ const char *memory_policy_name(int policy) {
     return choice->name;
 }
 
+/* -- maxmemory -- */
+
+static bool parse_max(void *out, const struct option_input *input, struct buffer *error) {
+    const struct max_memory *current = input->current;
+    struct max_memory max = {.whole_bytes = current->whole_bytes};
+    struct bytes text = input->words[0];
+    const char *problem = NULL;
+    if (text.len > 0 && text.data[text.len - 1] == '%') {
+        if (!number_parse_u64(bytes_of(text.data, text.len - 1), &max.percent) || max.percent < 1 ||
+            max.percent > 100)
+            problem = "argument must be a memory value, or a whole percentage from 1% to 100%";
+    } else if (text.len > 0 && !number_parse_memory(text, &max.bytes)) { // "" is 0.
+        problem = "argument must be a memory value";
+    } else if (max.bytes > INT64_MAX) {
+        problem = "argument must be between 0 and 9223372036854775807 inclusive";
+    }
+    if (problem != NULL) {
+        buffer_append_text(error, problem);
+        return false;
+    }
+    *(struct max_memory *)out = max;
+    return true;
+}
+
+/* Always bytes: clients and exporters parse the reply of CONFIG GET as a number. */
+static void format_max(const void *field, struct buffer *out) {
+    buffer_append_format(out, "%" PRIu64, max_memory_bytes(field));
+}
+
+static bool format_max_line(const void *field, size_t index, struct buffer *out) {
+    const struct max_memory *max = field;
+    if (index > 0) return false;
+    if (max->percent > 0) {
+        buffer_append_format(out, "%" PRIu64 "%%", max->percent);
+    } else {
+        buffer_append_size(out, max->bytes);
+    }
+    return true;
+}
+
+static const struct option_ops max_ops = {
+    .parse = parse_max,
+    .format = format_max,
+    .format_line = format_max_line,
+};
+
 #define DEFRAG_NUMBER(name_, member_, initial_, min_, max_, doc_)                                  \
     {                                                                                              \
         .name = (name_), .field = OPTION_UINT(struct memory_options, defrag.member_),              \
@@ -31,11 +80,14 @@ const char *memory_policy_name(int policy) {
 const struct option memory_option_rows[] = {
     {
         .name = "maxmemory",
-        .field = OPTION_MEMORY(struct memory_options, max_bytes),
-        .range = {.initial = 0, .min = 0, .max = INT64_MAX},
+        .field = OPTION_SPECIAL(struct memory_options, max),
+        .ops = &max_ops,
+        .initial_text = "0",
         .live = true,
-        .doc = "Memory limit in bytes; 0: none. Above it the server evicts keys or refuses "
-               "writes, depending on maxmemory-policy.",
+        .doc = "Memory limit for data: bytes, a size such as 10mb, or a percentage such as 75% of "
+               "the container's memory limit, or else of the machine's memory; 0: none. Above it "
+               "the server evicts keys or refuses writes, depending on maxmemory-policy. CONFIG "
+               "GET shows bytes.",
     },
     {
         .name = "maxmemory-policy",

@@ -33,11 +33,26 @@ struct defrag_options {
     uint64_t cycle_us;        /* measured over this time. */
 };
 
+/* The option maxmemory: a size, or a share of the memory that the process may use. */
+struct max_memory {
+    uint64_t bytes;       /* The size, if `percent` is 0. */
+    uint64_t percent;     /* 1 .. 100 */
+    uint64_t whole_bytes; /* The container's limit, or else the machine's memory. */
+};
+
+static inline uint64_t max_memory_bytes(const struct max_memory *max) {
+    return max->percent == 0 ? max->bytes
+                             : (uint64_t)((__uint128_t)max->whole_bytes * max->percent / 100);
+}
+
 struct memory_options {
-    uint64_t max_bytes; /* maxmemory; 0: no limit. */
-    int policy;         /* maxmemory-policy */
-    uint64_t samples;   /* maxmemory-samples: how many keys are compared for each eviction. */
-    uint64_t tenacity;  /* maxmemory-eviction-tenacity: how long one command may evict. */
+    struct max_memory max;
+    /* Both are set by upkeep/container.h; 0: no limit. */
+    uint64_t max_bytes;       /* maxmemory in bytes. */
+    uint64_t container_bytes; /* The memory limit of the process's control group. */
+    int policy;               /* maxmemory-policy */
+    uint64_t samples;         /* maxmemory-samples: how many keys are compared for each eviction. */
+    uint64_t tenacity;        /* maxmemory-eviction-tenacity: how long one command may evict. */
     /* lfu-log-factor: how slowly the counter of an often used key grows. */
     uint64_t lfu_log_factor;
     /* lfu-decay-time: minutes without use that lower the counter by one; 0: never. */
@@ -49,6 +64,11 @@ struct memory_options {
     bool purges_in_background; /* jemalloc-bg-thread */
     bool is_importing;         /* import-mode: expired keys stay until the import is over. */
 };
+
+/* True if the process as a whole keeps within `max.whole_bytes` (upkeep/budget.h). */
+static inline bool memory_is_confined(const struct memory_options *options) {
+    return options->max_bytes > 0 && (options->max.percent > 0 || options->container_bytes > 0);
+}
 
 static inline bool memory_is_lfu(const struct memory_options *options) {
     return (options->policy & EVICT_LFU) != 0;

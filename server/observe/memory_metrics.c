@@ -1,7 +1,6 @@
 /* Figures about memory. */
-#include <unistd.h>
-
 #include "server/base/mem.h"
+#include "server/base/memory_limit.h"
 #include "server/observe/memory_figures.h"
 #include "server/observe/observe_internal.h"
 #include "server/script/script.h"
@@ -23,6 +22,8 @@ struct memory_sample {
     uint64_t interpreters;  /* For scripts and for functions. */
     uint64_t library_bytes; /* Memory beside the interpreters, for both. */
     uint64_t limit;
+    uint64_t limit_percent;
+    uint64_t container_limit;
     const char *policy;
     struct comparison fragmentation;
     struct comparison allocator_resident;
@@ -51,10 +52,12 @@ static void read_memory(void *state, struct metric_samples *out) {
     defrag_stats_read(options->modules->defrag, &sample->defrag);
     sample->peak_percent = memory_ratio(memory->used, memory->peak) * 100;
     sample->data_percent = memory_ratio(memory->data, memory->used) * 100;
-    sample->system = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+    sample->system = memory_limit_of_machine();
     sample->interpreters = sample->scripts.script_memory + sample->scripts.library_memory;
     sample->library_bytes = sample->scripts.script_bytes + sample->scripts.library_bytes;
     sample->limit = limits->max_bytes;
+    sample->limit_percent = limits->max.percent;
+    sample->container_limit = limits->container_bytes;
     sample->policy = memory_policy_name(limits->policy);
     sample->fragmentation = compare(memory->active, memory->allocated);
     sample->allocator_resident = compare(memory->resident, memory->active);
@@ -108,8 +111,15 @@ static const struct metric memory_rows[] = {
               "Memory for libraries outside the interpreters."),
     HUMAN_ROW("used_memory_scripts", library_bytes,
               "Memory for scripts and libraries outside the interpreters."),
-    HUMAN_ROW("maxmemory", limit, "The option `maxmemory`; 0: no limit."),
+    HUMAN_ROW("maxmemory", limit, "The option `maxmemory`, in bytes; 0: no limit."),
     {.name = "maxmemory_policy", .value = OF(policy), .help = "The option `maxmemory-policy`."},
+    {.name = "maxmemory_percent",
+     .value = OF(limit_percent),
+     .unit = UNIT_PERCENT,
+     .open_name = "maxmemory_share",
+     .help = "The option `maxmemory`, if it is a percentage; else 0."},
+    HUMAN_ROW("container_memory_limit", container_limit,
+              "The memory limit of the process's control group; 0: none."),
     RATIO_ROW("allocator_frag_ratio", fragmentation,
               "`allocator_active` over `allocator_allocated`: fragmentation."),
     BYTES_ROW("allocator_frag_bytes", fragmentation.surplus_bytes, "Their difference."),

@@ -4,6 +4,7 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/keyspace/type_options.h"
+#include "server/upkeep/container.h"
 #include "server/upkeep/defrag.h"
 #include "server/upkeep/eviction.h"
 #include "server/upkeep/expiry.h"
@@ -11,6 +12,7 @@
 enum {
     EXPIRE_MS = 20,       /* While keys have deadlines, they are looked for so often, */
     EXPIRE_BUDGET = 2000, /* at most so many per round, times active-expire-effort. */
+    CONTAINER_MS = 2000,  /* A container can be resized while it runs. */
 };
 
 /* -- memory -- */
@@ -33,11 +35,23 @@ static bool apply_memory(void *context, struct config_change *change) {
                                     "Active defragmentation cannot be enabled: it requires a "
                                     "server compiled with jemalloc");
     if (config_change_has(change, "jemalloc-bg-thread")) decide_on_purging(modules);
+    container_apply(&modules->settings.types->memory);
+    if (config_change_has(change, "maxmemory") && !config_change_is_rollback(change))
+        container_log(&modules->settings.types->memory);
     eviction_apply_limits(modules->eviction);
     return true;
 }
 
 /* -- life -- */
+
+static bool check(struct command_modules *modules, struct start_error *error) {
+    (void)error;
+    struct memory_options *limits = &modules->settings.types->memory;
+    limits->container_bytes = container_read_limit(0);
+    container_apply(limits);
+    if (modules->settings.snapshot != NULL) container_log(limits); // A sentinel holds no data.
+    return true;
+}
 
 static uint64_t pending_frees(void *background) {
     return background_pending(background);
@@ -102,7 +116,25 @@ static uint64_t run_defrag(struct command_modules *modules) {
     return rest_ms;
 }
 
+static uint64_t follow_container(struct command_modules *modules) {
+    struct memory_options *limits = &modules->settings.types->memory;
+    uint64_t bytes = container_read_limit(limits->container_bytes);
+    if (bytes == limits->container_bytes) return 0;
+    struct turn *turn = dispatch_worker_turn(modules->node_worker);
+    exclusive_begin(modules->exclusive, turn);
+    limits->container_bytes = bytes;
+    container_apply(limits);
+    if (modules->settings.snapshot != NULL) container_log(limits);
+    eviction_apply_limits(modules->eviction);
+    for (MODULE_EACH(module, modules)) { // Other limits may be a percentage of maxmemory.
+        if (module->follow != NULL) module->follow(modules);
+    }
+    exclusive_end(modules->exclusive, turn);
+    return 0;
+}
+
 static const struct module_task tasks[] = {
+    {.run = follow_container, .period_ms = CONTAINER_MS},
     {.run = run_expiry},
     {.run = run_defrag},
     {.run = NULL},
@@ -131,6 +163,7 @@ const struct module upkeep_module = {
     .settings = MODULE_SETTINGS(types),
     .settings_size = sizeof(struct data_type_options),
     .options = options,
+    .check = check,
     .create = create,
     .destroy = destroy,
     .tasks = tasks,

@@ -2,10 +2,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <criterion/criterion.h>
 
 #include "server/base/cpu_quota.h"
+#include "server/base/memory_limit.h"
 
 /* Files as the kernel shows them, in a folder of the test's own. */
 struct machine {
@@ -13,7 +15,7 @@ struct machine {
 };
 
 static struct machine create(void) {
-    struct machine machine = {"/tmp/cpu_quota_test_XXXXXX"};
+    struct machine machine = {"/tmp/cgroup_test_XXXXXX"};
     cr_assert_not_null(mkdtemp(machine.root));
     return machine;
 }
@@ -83,4 +85,67 @@ Test(cpu_quota, is_found_in_the_old_hierarchies) {
 
 Test(cpu_quota, leaves_at_least_one_processor) {
     cr_expect_geq(cpu_count_usable(), 1);
+}
+
+static uint64_t memory_limit(const struct machine *machine) {
+    uint64_t bytes = 1;
+    cr_assert(memory_limit_read(machine->root, &bytes));
+    return bytes;
+}
+
+Test(memory_limit, is_the_lowest_on_the_way_up) {
+    struct machine machine = create();
+    cr_expect_eq(memory_limit(&machine), 0);
+    put(&machine, "/proc/self/mountinfo", unified_mount);
+    put(&machine, "/proc/self/cgroup", "0::/pod/container\n");
+    put(&machine, "/sys/fs/cgroup/pod/container/memory.max", "max\n");
+    cr_expect_eq(memory_limit(&machine), 0);
+    put(&machine, "/sys/fs/cgroup/pod/memory.max", "3000\n");
+    cr_expect_eq(memory_limit(&machine), 3000);
+    put(&machine, "/sys/fs/cgroup/pod/container/memory.high", "2000\n");
+    cr_expect_eq(memory_limit(&machine), 2000);
+    destroy(&machine);
+}
+
+Test(memory_limit, is_found_in_version_1_with_the_groups_that_are_not_mounted) {
+    struct machine machine = create();
+    put(&machine, "/proc/self/mountinfo",
+        "36 23 0:28 /pod/a\\134x2db /cgroup\\040memory rw - cgroup cgroup rw,memory\n");
+    put(&machine, "/proc/self/cgroup", "4:memory:/pod/a\\x2db/inner\n0::/\n");
+    put(&machine, "/cgroup memory/inner/memory.limit_in_bytes", "9223372036854771712\n");
+    cr_expect_eq(memory_limit(&machine), 0);
+    put(&machine, "/cgroup memory/inner/memory.limit_in_bytes", "5000\n");
+    cr_expect_eq(memory_limit(&machine), 5000);
+    put(&machine, "/cgroup memory/memory.stat", "cache 7\nhierarchical_memory_limit 4000\n");
+    cr_expect_eq(memory_limit(&machine), 4000);
+    destroy(&machine);
+}
+
+Test(memory_limit, is_found_in_a_cgroup_namespace) {
+    struct machine machine = create();
+    put(&machine, "/proc/self/mountinfo", unified_mount);
+    put(&machine, "/proc/self/cgroup", "0::/\n");
+    put(&machine, "/sys/fs/cgroup/memory.max", "9000\n");
+    cr_expect_eq(memory_limit(&machine), 9000);
+
+    char processes[32];
+    snprintf(processes, sizeof(processes), "0\n%d\n", (int)getpid());
+    put(&machine, "/proc/self/mountinfo", "29 23 0:26 /../.. /host rw - cgroup2 cgroup2 rw\n");
+    put(&machine, "/host/pod/a/cgroup.procs", "0\n");
+    put(&machine, "/host/pod/a/memory.max", "1000\n");
+    put(&machine, "/host/pod/b/cgroup.procs", processes);
+    put(&machine, "/host/pod/b/memory.max", "2000\n");
+    cr_expect_eq(memory_limit(&machine), 2000, "mounted outside the namespace");
+    destroy(&machine);
+}
+
+Test(memory_limit, is_unknown_while_a_file_fails_to_open) {
+    struct machine machine = create();
+    put(&machine, "/proc/self/mountinfo", unified_mount);
+    put(&machine, "/proc/self/cgroup", "0::/a\n");
+    put(&machine, "/sys/fs/cgroup/a", "not a folder");
+    uint64_t bytes = 7;
+    cr_expect_not(memory_limit_read(machine.root, &bytes));
+    cr_expect_eq(bytes, 7);
+    destroy(&machine);
 }

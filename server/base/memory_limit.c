@@ -1,0 +1,52 @@
+#include "server/base/memory_limit.h"
+
+#include <string.h>
+#include <unistd.h>
+
+#include "server/base/cgroup.h"
+#include "server/base/number.h"
+
+#define UNLIMITED_BYTES (UINT64_C(1) << 62)
+
+uint64_t memory_limit_parse(const char *text) {
+    uint64_t bytes;
+    if (!number_parse_u64(bytes_of(text, strcspn(text, "\n")), &bytes)) return 0;
+    return bytes < UNLIMITED_BYTES ? bytes : 0;
+}
+
+/* Lowers the limit to the value after `label` in the first line that begins with it. */
+static void lower_to_value(struct cgroup *group, const char *name, const char *label,
+                           uint64_t *lowest) {
+    FILE *file = cgroup_open(group, name);
+    if (file == NULL) return;
+    char line[128];
+    while (fgets(line, sizeof(line), file) != NULL) {
+        if (strncmp(line, label, strlen(label)) != 0) continue;
+        uint64_t bytes = memory_limit_parse(line + strlen(label));
+        if (bytes != 0 && (*lowest == 0 || bytes < *lowest)) *lowest = bytes;
+        break;
+    }
+    fclose(file);
+}
+
+static void lower_to_limits(void *lowest, struct cgroup *group) {
+    if (group->is_unified) {
+        lower_to_value(group, "memory.max", "", lowest);
+        lower_to_value(group, "memory.high", "", lowest);
+    } else {
+        lower_to_value(group, "memory.limit_in_bytes", "", lowest);
+        // This covers the groups above that a container does not mount.
+        lower_to_value(group, "memory.stat", "hierarchical_memory_limit ", lowest);
+    }
+}
+
+bool memory_limit_read(const char *root, uint64_t *out_bytes) {
+    uint64_t lowest = 0;
+    if (!cgroup_walk(root, "memory", lower_to_limits, &lowest)) return false;
+    *out_bytes = lowest;
+    return true;
+}
+
+uint64_t memory_limit_of_machine(void) {
+    return (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+}

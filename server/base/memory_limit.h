@@ -1,0 +1,16 @@
+/* How much memory the process may use before the kernel kills or stalls it. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* The lowest memory limit of the process's control groups (containers, systemd's MemoryMax and
+ * MemoryHigh), in bytes; 0: there is none. `root` is as for cgroup_walk. Returns false, with
+ * `out_bytes` unchanged, if the files can't be read at the moment. */
+bool memory_limit_read(const char *root, uint64_t *out_bytes);
+
+/* Parses the value in a group's file. 0 for "max", for the huge number that means the same in
+ * version 1, and for anything that is not a number. */
+uint64_t memory_limit_parse(const char *text);
+
+uint64_t memory_limit_of_machine(void); /* Physical memory, in bytes. */

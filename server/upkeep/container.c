@@ -1,0 +1,45 @@
+#include "server/upkeep/container.h"
+
+#include <inttypes.h>
+
+#include "server/base/log.h"
+#include "server/base/memory_limit.h"
+#include "server/base/turn.h"
+
+enum { SAFE_PERCENT = 90 };
+
+uint64_t container_read_limit(uint64_t known_bytes) {
+    uint64_t bytes;
+    return memory_limit_read("", &bytes) ? bytes : known_bytes;
+}
+
+void container_apply(struct memory_options *limits) {
+    ASSERT_PARKED();
+    uint64_t machine = memory_limit_of_machine();
+    uint64_t container = limits->container_bytes;
+    limits->max.whole_bytes = container > 0 && container < machine ? container : machine;
+    limits->max_bytes = max_memory_bytes(&limits->max);
+}
+
+void container_log(const struct memory_options *limits) {
+    uint64_t container = limits->container_bytes;
+    uint64_t whole = limits->max.whole_bytes;
+    if (container > 0)
+        log_notice("The container's memory limit is %" PRIu64 " bytes (%" PRIu64 " MB).", container,
+                   container >> 20);
+    if (limits->max.percent > 0)
+        log_notice("maxmemory is %" PRIu64 " bytes: %" PRIu64 "%% of the %s.", limits->max_bytes,
+                   limits->max.percent,
+                   whole == container ? "container's memory limit" : "machine's memory");
+    if (container > 0 && limits->max_bytes == 0) {
+        log_warning("maxmemory is not set, but the container's memory limit is %" PRIu64
+                    " bytes: the kernel kills the server when it grows beyond that. Set "
+                    "`maxmemory 75%%`.",
+                    container);
+    } else if (memory_is_confined(limits) && limits->max_bytes > whole / 100 * SAFE_PERCENT) {
+        log_warning("maxmemory (%" PRIu64 " bytes) leaves too little of the memory limit (%" PRIu64
+                    " bytes) for clients, replicas and snapshots. Data may be limited to less than "
+                    "maxmemory. Set `maxmemory 75%%`.",
+                    limits->max_bytes, whole);
+    }
+}

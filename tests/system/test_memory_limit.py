@@ -1,0 +1,82 @@
+"""The container's memory limit is read, logged and shown, and `maxmemory 75%` is a share of it."""
+import os
+import pathlib
+
+import pytest
+
+from harness import wait_for
+from resp import ReplyError
+
+MB = 1 << 20
+
+
+class Container:
+    """A mount namespace in which a folder of the test lies over the control groups. The kernel does not enforce this limit."""
+
+    def __init__(self, lab):
+        self.lab = lab
+        self.folder = pathlib.Path(lab.folder, 'cgroup')
+        self.folder.mkdir()
+
+    def set_limit(self, limit):
+        for name in ('memory.max', 'memory.limit_in_bytes'):
+            (self.folder / 'next').write_text('%s\n' % limit)
+            (self.folder / 'next').rename(self.folder / name)
+
+    def node(self, limit, options=None, **kwargs):
+        self.set_limit(limit)
+        node = self.lab.node(options, start=False, **kwargs)
+        script = ('findmnt -rn -t cgroup,cgroup2 -o TARGET | while read -r target; do mount --bind "$0" "$target"; done; exec "$@"')
+        binary, node.binary = node.binary, 'unshare'
+        node.spawn('--mount', 'sh', '-ec', script, str(self.folder), binary,
+                   *(node.arguments() if node.by_arguments else [node.conf_path]))
+        node.wait_ready()
+        return node
+
+
+@pytest.fixture
+def container(lab):
+    return Container(lab)
+
+
+def maxmemory(node):
+    in_config = int(node.call('CONFIG', 'GET', 'maxmemory')[1])
+    return in_config if in_config == int(node.info('memory')['maxmemory']) else None
+
+
+def test_without_maxmemory_the_start_warns(container):
+    node = container.node(128 * MB)
+    assert node.info('memory')['container_memory_limit'] == str(128 * MB) and maxmemory(node) == 0
+    assert "maxmemory is not set, but the container's memory limit is 134217728 bytes" in node.log_text()
+    node.call('CONFIG', 'SET', 'maxmemory', '128mb')
+    assert 'leaves too little of the memory limit' in node.log_text()
+
+
+@pytest.mark.parametrize('by_arguments', [False, True])
+def test_a_percentage_is_a_share_of_the_limit(container, by_arguments):
+    node = container.node(128 * MB, {'maxmemory': '75%'}, by_arguments=by_arguments)
+    assert maxmemory(node) == 96 * MB and node.info('memory')['maxmemory_percent'] == '75'
+    assert "75% of the container's memory limit" in node.log_text() and 'maxmemory is not set' not in node.log_text()
+
+
+def test_a_percentage_is_rewritten_as_one_and_follows_the_limit(container):
+    node = container.node(400 * MB, {'maxmemory': '100mb'})
+    for _ in range(2):
+        node.call('CONFIG', 'SET', 'maxmemory', '25%')
+        assert maxmemory(node) == 100 * MB
+    for wrong in ('0%', '101%', '-5%', '7.5%', '%'):
+        with pytest.raises(ReplyError, match='a whole percentage from 1% to 100%'):
+            node.call('CONFIG', 'SET', 'maxmemory', wrong)
+    node.call('CONFIG', 'REWRITE')
+    assert '\nmaxmemory 25%\n' in pathlib.Path(node.conf_path).read_text()
+    container.set_limit(800 * MB)
+    wait_for(lambda: maxmemory(node) == 200 * MB, 'maxmemory follows the limit')
+    node.call('CONFIG', 'SET', 'maxmemory', '10mb')
+    node.call('CONFIG', 'REWRITE')
+    assert '\nmaxmemory 10mb\n' in pathlib.Path(node.conf_path).read_text() and maxmemory(node) == 10 * MB
+
+
+def test_without_a_limit_a_percentage_is_a_share_of_the_machine(container):
+    node = container.node('max', {'maxmemory': '50%'})
+    assert maxmemory(node) == os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGESIZE') // 2
+    assert node.info('memory')['container_memory_limit'] == '0'
