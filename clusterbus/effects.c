@@ -5,6 +5,7 @@
 
 #include "clusterbus/bus_internal.h"
 #include "server/base/check.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 
 struct bus_arena_block {
@@ -137,7 +138,7 @@ void effects_log(struct bus_effects *out, enum log_level level, const char *form
 }
 
 struct bus_packet *packet_create(uint32_t len) {
-    struct bus_packet *packet = mem_alloc(sizeof(*packet) + len);
+    struct bus_packet *packet = ledger_alloc(LEDGER_CLIENTS, sizeof(*packet) + len);
     atomic_init(&packet->ref_count, 1);
     packet->len = len;
     packet->is_message = false;
@@ -150,5 +151,6 @@ struct bus_packet *bus_packet_ref(struct bus_packet *packet) {
 }
 
 void bus_packet_unref(struct bus_packet *packet) {
-    if (packet != NULL && atomic_fetch_sub(&packet->ref_count, 1) == 1) mem_free(packet);
+    if (packet != NULL && atomic_fetch_sub(&packet->ref_count, 1) == 1)
+        ledger_free(LEDGER_CLIENTS, packet);
 }

@@ -23,6 +23,7 @@
 #include "server/lifecycle/stored_data.h"
 #include "server/metrics/metrics.h"
 #include "server/modules.h"
+#include "server/net/loop.h"
 #include "server/net/network.h"
 #include "server/observe/observe.h"
 #include "server/pubsub/pubsub.h"
@@ -30,6 +31,7 @@
 #include "server/script/script.h"
 #include "server/sentinel/sentinel_node.h"
 #include "server/snapshot/snapshot.h"
+#include "server/tls/tls.h"
 #include "server/types/types_module.h"
 #include "server/upkeep/upkeep_module.h"
 #include "tools/check/check_aof_program.h"
@@ -218,6 +220,8 @@ int main(int argc, char **argv) {
     if (status >= 0) return status;
     if (!order_disk_fault()) return 1;
     mem_count_thread();
+    loop_charge_library();
+    tls_charge_library();
     fault_stack_use();
     if (!program_is_sentinel(argc, argv)) return serve(data_node, argc, argv);
     return serve(sentinel_mode, take_out(argc, argv, "--sentinel"), argv);

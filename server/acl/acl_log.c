@@ -3,7 +3,7 @@
 
 #include "server/acl/acl_internal.h"
 #include "server/base/clock.h"
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/waiting/session_host.h"
 
 enum { SAME_MS = 60000, SHOWN_MAX = 4096 /* Bytes of each text. */ };
@@ -13,10 +13,10 @@ void denial_log_init(struct denial_log *log) {
 }
 
 static void denial_free(struct denial *denial) {
-    mem_free(denial->object);
-    mem_free(denial->user_name);
-    mem_free(denial->client);
-    mem_free(denial);
+    ledger_free(LEDGER_CLIENTS, denial->object);
+    ledger_free(LEDGER_CLIENTS, denial->user_name);
+    ledger_free(LEDGER_CLIENTS, denial->client);
+    ledger_free(LEDGER_CLIENTS, denial);
 }
 
 /* Drops all entries after the first `max`. */
@@ -74,16 +74,16 @@ void denial_log_add(struct acl *acl, struct session *session, enum denial_reason
     struct buffer client = {0};
     if (acl->modules != NULL) session_host_describe(acl->modules->host, session, &client);
     if (client.len > SHOWN_MAX) client.len = SHOWN_MAX;
-    struct denial *fresh = mem_alloc(sizeof(*fresh));
+    struct denial *fresh = ledger_alloc(LEDGER_CLIENTS, sizeof(*fresh));
     uint64_t now_ms = clock_wall_ms();
     *fresh = (struct denial){
         .count = 1,
         .reason = (uint8_t)reason,
         .place = (uint8_t)place,
-        .object = bytes_copy_text(object),
+        .object = ledger_copy_text(LEDGER_CLIENTS, object),
         .object_len = object.len,
-        .user_name = bytes_copy_text(user_name),
-        .client = bytes_copy_text(buffer_view(&client)),
+        .user_name = ledger_copy_text(LEDGER_CLIENTS, user_name),
+        .client = ledger_copy_text(LEDGER_CLIENTS, buffer_view(&client)),
         .created_ms = now_ms,
         .updated_ms = now_ms,
     };

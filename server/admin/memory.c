@@ -104,7 +104,12 @@ void admin_memory_stats(struct command_context *context) {
     reply_excess(reply, "rss-overhead.ratio", "rss-overhead.bytes", memory.process,
                  memory.resident);
     reply_excess(reply, "fragmentation", "fragmentation.bytes", memory.process, memory.used);
-    enum { FIXED_FIGURES = 27 };
+    for (int i = 0; i < LEDGER_ACCOUNT_COUNT; i++) {
+        char name[32];
+        snprintf(name, sizeof(name), "account.%s", ledger_account_name(i));
+        reply_figure(reply, name, memory.accounts[i]);
+    }
+    enum { FIXED_FIGURES = 27 + LEDGER_ACCOUNT_COUNT };
     reply_end_map(reply, mark, FIXED_FIGURES + shown);
 }
 
@@ -112,13 +117,41 @@ void admin_memory_stats(struct command_context *context) {
 
 enum { LITTLE_BYTES = 5 << 20, BIG_CLIENT_BYTES = 200 << 10 };
 
+/* What fills the account, and what the server does at its bound. */
+static const char *const account_advice[LEDGER_ACCOUNT_COUNT] = {
+    [LEDGER_CLIENTS] =
+        "CLIENT LIST shows in tot-mem who holds it. At the bound the largest clients are closed.",
+    [LEDGER_REPLICATION] = "A replica is behind. At the bound it is disconnected.",
+    [LEDGER_SNAPSHOT] = "A snapshot is written more slowly than its keys change.",
+    [LEDGER_AOF] = "The disk is slower than the writes. At the bound they wait for it.",
+    [LEDGER_SLOT_MOVES] = "The other end of a slot move is slow.",
+    [LEDGER_SCRIPTS] = "SCRIPT FLUSH frees cached scripts. At the bound no more are loaded.",
+    [LEDGER_FREEING] = "Values are deleted faster than they are freed.",
+};
+
+static void advise_on_accounts(const struct memory_figures *memory, struct buffer *out) {
+    for (int i = LEDGER_DATA + 1; i < LEDGER_ACCOUNT_COUNT; i++) {
+        uint64_t bytes = memory->accounts[i];
+        uint64_t bound = ledger_bound(i);
+        bool is_near_bound = bound != 0 && bytes > bound / 2;
+        if (!is_near_bound && (bytes < LITTLE_BYTES || bytes < memory->accounts[LEDGER_DATA] / 2))
+            continue;
+        buffer_append_format(out, "* Account %s: ", ledger_account_name(i));
+        buffer_append_format(out, "%llu KB", (unsigned long long)(bytes >> 10));
+        if (bound != 0) buffer_append_format(out, " of %llu KB", (unsigned long long)(bound >> 10));
+        buffer_append_format(out, ", which maxmemory does not count. %s\n", account_advice[i]);
+    }
+}
+
 static void advise(const struct command_context *context, const struct memory_figures *memory,
                    struct buffer *out) {
     uint64_t limit = context->types->memory.max_bytes;
     struct network_stats network;
     network_stats_read(context->modules->network, &network);
+    advise_on_accounts(memory, out);
     if (memory->data < LITTLE_BYTES) {
-        buffer_append_text(out, "There is too little data to tell anything from it.\n");
+        if (out->len == 0)
+            buffer_append_text(out, "There is too little data to tell anything from it.\n");
         return;
     }
     if (memory_ratio(memory->peak, memory->used) > 1.5)
@@ -153,7 +186,7 @@ static void advise(const struct command_context *context, const struct memory_fi
                              "* Replication: %llu MB of the journal are held for replicas that are "
                              "behind.\n",
                              (unsigned long long)(memory->backlog >> 20));
-    if (limit > 0 && memory->used > limit - limit / 20)
+    if (limit > 0 && memory->accounts[LEDGER_DATA] > limit - limit / 20)
         buffer_append_format(out, "* Limit: maxmemory is reached; the policy is %s.\n",
                              memory_policy_name(context->types->memory.policy));
     if (out->len == 0) buffer_append_text(out, "Nothing is wrong with the use of memory.\n");

@@ -8,6 +8,7 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/disk.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/thread.h"
@@ -31,6 +32,7 @@ struct aof *aof_create(const struct aof_create_options *options) {
     aof->network = options->modules->network;
     aof->folder = aof->file = -1;
     aof->last_seconds = -1;
+    ledger_charge_buffer(LEDGER_AOF, &aof->pending);
     pthread_mutex_init(&aof->manifest_lock, NULL);
     pthread_mutex_init(&aof->file_lock, NULL);
     pthread_mutex_init(&aof->sync_lock, NULL);

@@ -10,6 +10,7 @@
 #include "server/base/clock.h"
 #include "server/base/cpus.h"
 #include "server/base/disk.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/thread.h"
@@ -18,8 +19,8 @@ enum {
     TICK_MS = 1000,      /* The thread wakes up at least this often. */
     LATE_MS = 2000,      /* A longer fsync is counted as delayed. */
     COMPLAIN_MS = 30000, /* Minimum time between two lines about failed writes. */
-    /* With always: above this size workers write themselves, which slows them down to the disk's
-     * speed. */
+    /* Above this size a worker waits for the write at the end of its turn, whatever the policy. That
+     * slows the workers down to the disk's speed. */
     UNWRITTEN_MAX = 64 << 20,
     KEPT_PENDING_BYTES = 1 << 20, /* A larger buffer is freed after its write. */
     SPIN_ROUNDS = 500,            /* Some 15 microseconds. */
@@ -27,6 +28,12 @@ enum {
 
 static enum aof_sync policy_of(const struct aof *aof) {
     return (enum aof_sync)atomic_load(&aof->sync);
+}
+
+/* Two buffers take turns, and each may be twice as large as its content. */
+static uint64_t unwritten_max(void) {
+    uint64_t share = ledger_bound(LEDGER_AOF) / 4;
+    return share == 0 || share > UNWRITTEN_MAX ? UNWRITTEN_MAX : share;
 }
 
 /* -- errors that can't be handled --
@@ -144,8 +151,9 @@ static void note_late_sync(struct aof *aof) {
 
 static bool write_pending(struct aof *aof) {
     aof->pending_end = journal_take_log(aof->journal, &aof->pending);
+    ledger_charge_buffer(LEDGER_AOF, &aof->pending); // It may be the journal's buffer now.
     if (aof->file < 0) { // The log is closed, so the gathered bytes belong to no file.
-        buffer_clear(&aof->pending);
+        buffer_deinit(&aof->pending);
         atomic_store(&aof->written, aof->pending_end.log_position);
         note_written(aof); // The error went with its file, and no later write may come to clear it.
         return true;
@@ -160,7 +168,8 @@ static bool write_pending(struct aof *aof) {
         return fail_write(aof, done, errno);
     drop_written(aof, done);
     atomic_store(&aof->written_offset, aof->pending_end.offset);
-    if (aof->pending.cap > KEPT_PENDING_BYTES) buffer_deinit(&aof->pending);
+    if (aof->pending.cap > KEPT_PENDING_BYTES || aof->pending.cap > unwritten_max())
+        buffer_deinit(&aof->pending);
     note_written(aof);
     return true;
 }
@@ -351,6 +360,19 @@ static bool write_up_to(struct aof *aof, uint64_t position, bool may_wait) {
     return true;
 }
 
+/* A replica goes on applying its primary's writes while the disk takes none. At the bound the log is
+ * given up as after a failed fsync: aof_tick drops the buffer and starts the log anew. */
+static COLD void give_up_at_bound(struct aof *aof, uint64_t unwritten) {
+    uint64_t bound = ledger_bound(LEDGER_AOF);
+    if (bound == 0 || unwritten < bound / 2 || atomic_load(&aof->has_sync_error) ||
+        (dispatcher_admission(aof->dispatcher) & ADMISSION_REPLICA) == 0)
+        return;
+    if (atomic_exchange(&aof->has_sync_error, true)) return;
+    atomic_store(&aof->not_before_ms, 0);
+    log_warning("The writes that wait for the AOF file have used up their memory. They are "
+                "dropped, and the file will be rewritten.");
+}
+
 bool aof_before_replies(void *state, bool may_wait) {
     struct aof *aof = state;
     uint64_t position = journal_log_position(aof->journal);
@@ -358,8 +380,14 @@ bool aof_before_replies(void *state, bool may_wait) {
     if (LIKELY(position == written)) return true;
     // The thread tries again once a second. On a nearly full disk each try may write most of what
     // has gathered, and take it back.
-    if (UNLIKELY(atomic_load_explicit(&aof->has_write_error, memory_order_relaxed))) return true;
-    if (policy_of(aof) == AOF_SYNC_ALWAYS && position - written < UNWRITTEN_MAX) {
+    if (UNLIKELY(atomic_load_explicit(&aof->has_write_error, memory_order_relaxed))) {
+        if (written < position) give_up_at_bound(aof, position - written);
+        return true;
+    }
+    // Another worker may have written beyond `position` since it was read.
+    if (written < position && position - written >= unwritten_max())
+        return write_up_to(aof, position, true);
+    if (policy_of(aof) == AOF_SYNC_ALWAYS) {
         uint64_t requested = atomic_load_explicit(&aof->requested, memory_order_relaxed);
         if (requested >= position) return true;
         atomic_store_explicit(&aof->requested, position, memory_order_relaxed);

@@ -4,6 +4,7 @@
  */
 #include "server/aof/aof_internal.h"
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/rdb/rdb_commands.h"
@@ -27,6 +28,8 @@ struct aof_conversion {
 
 struct aof_conversion *aof_conversion_create(struct rdb_sink sink, bool has_stamp) {
     struct aof_conversion *conversion = mem_alloc_zero(sizeof(*conversion));
+    ledger_charge_buffer(LEDGER_AOF, &conversion->between);
+    ledger_charge_buffer(LEDGER_AOF, &conversion->taken);
     conversion->sink = sink;
     conversion->has_stamp = has_stamp;
     pthread_mutex_init(&conversion->lock, NULL);

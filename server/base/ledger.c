@@ -20,6 +20,8 @@ struct thread_ledger {
     _Atomic int64_t entered_at; /* net_bytes when `current` was entered. */
     struct mem_counters counters;
     _Atomic int64_t shares[LEDGER_ACCOUNT_COUNT]; /* Without what came after `entered_at`. */
+    _Atomic uint32_t command_depth;
+    _Atomic int64_t data_before_command;
     struct thread_ledger *next;
 };
 
@@ -43,18 +45,26 @@ static inline int64_t net_bytes(const struct thread_ledger *thread) {
 
 /* -- threads -- */
 
-static void add_shares(const struct thread_ledger *thread, int64_t sums[LEDGER_ACCOUNT_COUNT]) {
+/* Returns the bytes of the thread's running command. */
+static int64_t add_shares(const struct thread_ledger *thread, int64_t sums[LEDGER_ACCOUNT_COUNT]) {
     int64_t shares[LEDGER_ACCOUNT_COUNT];
+    int64_t command_bytes = 0;
     for (int tries = 0; tries < READ_TRIES_MAX; tries++) {
         uint32_t sequence = LOAD(thread->sequence);
         for (int i = 0; i < LEDGER_ACCOUNT_COUNT; i++)
             shares[i] = LOAD(thread->shares[i]);
         shares[LOAD(thread->current)] += net_bytes(thread) - LOAD(thread->entered_at);
+        bool is_in_command = thread != &this_thread && LOAD(thread->command_depth) > 0;
+        command_bytes = is_in_command ? shares[LEDGER_DATA] - LOAD(thread->data_before_command) : 0;
         if (sequence % 2 == 0 && sequence == LOAD(thread->sequence)) break;
         if (tries >= READ_SPINS) sched_yield();
     }
+    if (command_bytes < 0) command_bytes = 0;
+    shares[LEDGER_DATA] -= command_bytes;
+    shares[LEDGER_CLIENTS] += command_bytes;
     for (int i = 0; i < LEDGER_ACCOUNT_COUNT; i++)
         sums[i] += shares[i];
+    return command_bytes;
 }
 
 static void lock_threads(void) {
@@ -109,6 +119,12 @@ void mem_count_thread(void) {
 static inline struct thread_ledger *own_ledger(void) {
     if (UNLIKELY(this_thread.counters.allocated == NULL)) mem_count_thread();
     return &this_thread;
+}
+
+static inline int64_t own_share(const struct thread_ledger *thread, enum ledger_account account) {
+    int64_t share = LOAD(thread->shares[account]);
+    if (LOAD(thread->current) != account) return share;
+    return share + net_bytes(thread) - LOAD(thread->entered_at);
 }
 
 /* -- charging -- */
@@ -196,15 +212,39 @@ void ledger_charge_buffer(enum ledger_account account, struct buffer *buffer) {
     buffer->account = (uint8_t)account;
 }
 
+char *ledger_copy_text(enum ledger_account account, struct bytes bytes) {
+    enum ledger_account previous = ledger_enter(account);
+    char *text = bytes_copy_text(bytes);
+    ledger_leave(previous);
+    return text;
+}
+
+void ledger_begin_command(void) {
+    struct thread_ledger *thread = own_ledger();
+    uint32_t depth = LOAD(thread->command_depth);
+    step_sequence(thread);
+    if (depth == 0) STORE(thread->data_before_command, own_share(thread, LEDGER_DATA));
+    STORE(thread->command_depth, depth + 1);
+    step_sequence(thread);
+}
+
+void ledger_end_command(void) {
+    struct thread_ledger *thread = &this_thread;
+    step_sequence(thread);
+    STORE(thread->command_depth, LOAD(thread->command_depth) - 1);
+    step_sequence(thread);
+}
+
 /* -- reading -- */
 
 void ledger_read(struct ledger_totals *out) {
     int64_t sums[LEDGER_ACCOUNT_COUNT];
+    out->command_bytes = 0;
     lock_threads();
     memcpy(sums, counted.ended, sizeof(sums));
     for (const struct thread_ledger *thread = counted.threads; thread != NULL;
          thread = thread->next)
-        add_shares(thread, sums);
+        out->command_bytes += (size_t)add_shares(thread, sums);
     unlock_threads();
     out->used_bytes = 0;
     for (int i = 0; i < LEDGER_ACCOUNT_COUNT; i++) {
@@ -227,10 +267,7 @@ size_t mem_used_bytes(void) {
 }
 
 int64_t ledger_thread_bytes(enum ledger_account account) {
-    const struct thread_ledger *thread = own_ledger();
-    int64_t share = LOAD(thread->shares[account]);
-    if (LOAD(thread->current) != account) return share;
-    return share + net_bytes(thread) - LOAD(thread->entered_at);
+    return own_share(own_ledger(), account);
 }
 
 int64_t mem_thread_bytes(void) {

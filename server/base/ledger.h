@@ -18,6 +18,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "server/base/bytes.h"
 #include "server/base/compiler.h"
 
 enum ledger_account {
@@ -56,11 +57,20 @@ void ledger_leave(enum ledger_account previous);
 /* Moves bytes between accounts; for a block, its mem_usable_size. */
 void ledger_move(enum ledger_account from, enum ledger_account to, size_t bytes);
 
+/* A copy of the bytes with a NUL behind them, as bytes_copy_text. */
+MUST_USE char *ledger_copy_text(enum ledger_account account, struct bytes bytes);
+
+/* A command may allocate much that it frees again before it ends. Between these two calls, other
+ * threads therefore see what this thread adds to data as memory of clients. They nest. */
+void ledger_begin_command(void);
+void ledger_end_command(void);
+
 /* -- reading -- */
 
 struct ledger_totals {
     size_t bytes[LEDGER_ACCOUNT_COUNT];
-    size_t used_bytes; /* Their sum. */
+    size_t used_bytes;    /* Their sum. */
+    size_t command_bytes; /* The part of clients that running commands hold; it may become data. */
 };
 
 /* Both take a mutex and read a few cache lines of each thread: not for every command. */

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/words.h"
@@ -58,7 +59,7 @@ static struct bus_link *find(struct cluster *cluster, uint64_t id) {
 }
 
 static struct bus_link *add(struct cluster *cluster, uint64_t id) {
-    struct bus_link *link = mem_alloc_zero(sizeof(*link));
+    struct bus_link *link = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*link));
     link->id = id;
     link->cluster = cluster;
     cluster_lock(cluster);
@@ -80,7 +81,7 @@ static void forget(struct bus_link *link) {
     *place = link->next;
     cluster->link_count--;
     cluster_unlock(cluster);
-    mem_free(link);
+    ledger_free(LEDGER_CLIENTS, link);
 }
 
 /* Removed from the table first, because other threads read what is in the table. */
@@ -123,14 +124,14 @@ static void step_at_rest(void *arg) {
     dispatch_exclusive_end(worker);
     cluster_after_steps(cluster, false);
     atomic_fetch_sub(&cluster->rest_packet_count, 1);
-    mem_free(packet);
+    ledger_free(LEDGER_CLIENTS, packet);
 }
 
 static void step_packet(struct cluster *cluster, uint64_t link, struct bytes bytes) {
     if (bus_packet_needs_rest(bytes)) {
         if (atomic_load(&cluster->rest_packet_count) == REST_PACKETS_MAX) return;
         atomic_fetch_add(&cluster->rest_packet_count, 1);
-        struct rest_packet *packet = mem_alloc(sizeof(*packet) + bytes.len);
+        struct rest_packet *packet = ledger_alloc(LEDGER_CLIENTS, sizeof(*packet) + bytes.len);
         *packet = (struct rest_packet){.cluster = cluster, .link = link, .len = bytes.len};
         memcpy(packet->data, bytes.data, bytes.len);
         loop_post(cluster->made_of.node_loop, step_at_rest, packet);
@@ -236,17 +237,24 @@ static bool is_stuck(const struct bus_link *link) {
     return since_ms != 0 && clock_monotonic_ms() - since_ms > STUCK_MS;
 }
 
+/* Links share their messages, so the longest queue is what the clients' account holds. */
+static size_t within_bound(size_t bytes, size_t fraction) {
+    size_t share = ledger_bound(LEDGER_CLIENTS) / fraction;
+    return share != 0 && share < bytes ? share : bytes;
+}
+
 /* An operator's limit closes links; so that it need not, half of it is much. */
 static size_t much(const struct cluster *cluster, size_t bytes) {
     uint64_t limit = cluster->options->link_sendbuf_limit;
-    return limit != 0 && limit / 2 < bytes ? limit / 2 : bytes;
+    return within_bound(limit != 0 && limit / 2 < bytes ? limit / 2 : bytes, 16);
 }
 
 bool links_admit_message(struct cluster *cluster, uint64_t id, size_t len) {
     struct bus_link *link = find(cluster, id);
     if (link == NULL) return false;
     size_t waiting = backlog(link);
-    if (waiting > (is_stuck(link) ? MESSAGES_STUCK_MAX : MESSAGES_MAX)) {
+    if (waiting >
+        (is_stuck(link) ? within_bound(MESSAGES_STUCK_MAX, 8) : within_bound(MESSAGES_MAX, 1))) {
         if (atomic_fetch_add(&cluster->dropped_message_count, 1) == 0)
             log_warning("A node of the cluster takes no published messages, and loses some");
         return false;

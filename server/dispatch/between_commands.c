@@ -1,6 +1,7 @@
 #include "server/dispatch/between_commands.h"
 
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/dispatch/blocking.h"
 #include "server/dispatch/effects_internal.h"
@@ -87,7 +88,7 @@ uint32_t dispatcher_worker_count(const struct dispatcher *dispatcher) {
 /* -- room -- */
 
 void dispatch_grant_room(struct dispatch_worker *worker, uint64_t bytes) {
-    worker->room_until = mem_thread_bytes() + (int64_t)bytes;
+    worker->room_until = ledger_thread_bytes(LEDGER_DATA) + (int64_t)bytes;
 }
 
 void dispatch_end_room(struct dispatch_worker *worker) {

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "server/base/check.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/dispatch/calling_internal.h"
@@ -49,10 +50,10 @@ static void waiter_free(struct key_waiter *waiter) {
     if (waiter == NULL) return;
     if (waiter->is_timed) atomic_fetch_sub(&waiter->owner->dispatcher->timed_clients, 1);
     buffer_deinit(&waiter->out);
-    mem_free(waiter->argv);
-    mem_free(waiter->entries);
-    mem_free(waiter->keys);
-    mem_free(waiter);
+    ledger_free(LEDGER_CLIENTS, waiter->argv);
+    ledger_free(LEDGER_CLIENTS, waiter->entries);
+    ledger_free(LEDGER_CLIENTS, waiter->keys);
+    ledger_free(LEDGER_CLIENTS, waiter);
 }
 
 /* -- beginning to wait -- */
@@ -61,7 +62,7 @@ static void copy_arguments(struct key_waiter *waiter, const struct bytes *argv, 
     size_t total = argc * sizeof(struct bytes);
     for (uint32_t i = 0; i < argc; i++)
         total += argv[i].len;
-    waiter->argv = mem_alloc(total);
+    waiter->argv = ledger_alloc(LEDGER_CLIENTS, total);
     waiter->argc = argc;
     uint8_t *at = (uint8_t *)(waiter->argv + argc);
     for (uint32_t i = 0; i < argc; i++) {
@@ -85,19 +86,19 @@ static int compare_keys(const void *a, const void *b) {
 
 /* Of a name that is given several times the first one stays. There may be a million names. */
 static uint32_t drop_repeated(struct key *keys, uint32_t count) {
-    struct key **sorted = mem_alloc((count + 1) * sizeof(*sorted));
+    struct key **sorted = ledger_alloc(LEDGER_CLIENTS, (count + 1) * sizeof(*sorted));
     for (uint32_t i = 0; i < count; i++)
         sorted[i] = &keys[i];
     qsort(sorted, count, sizeof(*sorted), compare_keys);
-    bool *is_repeated = mem_alloc_zero(count + 1);
+    bool *is_repeated = ledger_alloc_zero(LEDGER_CLIENTS, count + 1);
     for (uint32_t i = 1; i < count; i++)
         is_repeated[sorted[i] - keys] = bytes_equal(sorted[i]->name, sorted[i - 1]->name);
     uint32_t kept = 0;
     for (uint32_t i = 0; i < count; i++) {
         if (!is_repeated[i]) keys[kept++] = keys[i];
     }
-    mem_free(is_repeated);
-    mem_free(sorted);
+    ledger_free(LEDGER_CLIENTS, is_repeated);
+    ledger_free(LEDGER_CLIENTS, sorted);
     return kept;
 }
 
@@ -108,16 +109,17 @@ static void collect_keys(struct key_waiter *waiter, const struct command_context
     const struct command *row = context->command;
     int total = command_keys(row, waiter->argv, waiter->argc, NULL, NULL, 0);
     uint32_t count = total > 0 ? (uint32_t)total : 0;
-    uint32_t *positions = mem_alloc((count + 1) * sizeof(*positions));
+    uint32_t *positions = ledger_alloc(LEDGER_CLIENTS, (count + 1) * sizeof(*positions));
     command_keys(row, waiter->argv, waiter->argc, positions, NULL, count);
-    waiter->keys = mem_alloc((request->key_count + count) * sizeof(*waiter->keys));
+    waiter->keys =
+        ledger_alloc(LEDGER_CLIENTS, (request->key_count + count) * sizeof(*waiter->keys));
     for (uint32_t i = 0; i < request->key_count; i++)
         add_key(waiter, context->databases, waiter->argv[positions[i]]);
     if (waiter->key_count > 1) waiter->key_count = drop_repeated(waiter->keys, waiter->key_count);
     waiter->entry_count = waiter->key_count;
     for (uint32_t i = 0; i < count; i++)
         add_key(waiter, context->databases, waiter->argv[positions[i]]);
-    mem_free(positions);
+    ledger_free(LEDGER_CLIENTS, positions);
     waiter->slot_count = dispatch_slots_of_keys(waiter->keys, waiter->key_count, waiter->slots);
 }
 
@@ -139,13 +141,14 @@ bool context_block(struct command_context *context, const struct block_request *
     struct dispatcher *dispatcher = worker->dispatcher;
     if (context->in_transaction || session->kind != SESSION_NORMAL) return false;
     ASSERT(session->waiter == NULL);
-    struct key_waiter *waiter = mem_alloc_zero(sizeof(*waiter));
+    struct key_waiter *waiter = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*waiter));
     waiter->owner = worker;
     waiter->session = session;
     waiter->session_id = session->id;
     waiter->entry = command_table_entry(context->modules->commands, context->command);
     waiter->type = request->type;
     waiter->wants_loss = request->wants_loss;
+    ledger_charge_buffer(LEDGER_CLIENTS, &waiter->out);
     session_init(&waiter->proxy, session->id, &waiter->out);
     waiter->proxy.db = session->db;
     waiter->proxy.reply.resp = session->reply.resp;
@@ -160,7 +163,8 @@ bool context_block(struct command_context *context, const struct block_request *
         copy_arguments(waiter, context->argv, context->argc);
     }
     collect_keys(waiter, context, request);
-    waiter->entries = mem_alloc_zero(waiter->entry_count * sizeof(*waiter->entries));
+    waiter->entries =
+        ledger_alloc_zero(LEDGER_CLIENTS, waiter->entry_count * sizeof(*waiter->entries));
     for (uint32_t i = 0; i < waiter->entry_count; i++) {
         waiter->entries[i].waiter = waiter;
         waiter->entries[i].wants_loss = waiter->wants_loss;

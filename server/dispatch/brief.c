@@ -6,7 +6,7 @@
  * A *stretch* is one such command, and those after it that repeat its name and key. They take the slot
  * once (adr/0065).
  */
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/dispatch/blocking.h"
 #include "server/dispatch/effects_internal.h"
 #include "server/dispatch/errors_internal.h"
@@ -33,7 +33,7 @@ static inline bool is_calm(struct dispatch_worker *worker, uint16_t slot) {
     if (admission == 0) return true;
     if (admission == ADMISSION_CLUSTER) return dispatch_is_at_home(worker, slot);
     if ((admission & ~ADMISSION_CLUSTER) != ADMISSION_MEMORY ||
-        mem_thread_bytes() >= worker->room_until)
+        ledger_thread_bytes(LEDGER_DATA) >= worker->room_until)
         return false;
     worker->is_out_of_memory = false;
     return admission == ADMISSION_MEMORY || dispatch_is_at_home(worker, slot);
@@ -161,9 +161,10 @@ FLATTEN uint32_t dispatch_run_brief(struct dispatch_worker *worker, struct sessi
                                     const struct prepared_command *commands, uint32_t count,
                                     size_t reply_room) {
     const uint32_t may_be_calm = ADMISSION_CLUSTER | ADMISSION_MEMORY;
-    if (UNLIKELY(!is_ordinary(session) || worker->is_exclusive ||
-                 (admission_now(worker->dispatcher) & ~may_be_calm) != 0))
+    uint32_t admission = admission_now(worker->dispatcher);
+    if (UNLIKELY(!is_ordinary(session) || worker->is_exclusive || (admission & ~may_be_calm) != 0))
         return 0;
+    if ((admission & ADMISSION_MEMORY) != 0) ledger_begin_command();
     struct command_context *context = &worker->brief;
     context->session = session;
     context->reply = &session->reply;
@@ -177,6 +178,7 @@ FLATTEN uint32_t dispatch_run_brief(struct dispatch_worker *worker, struct sessi
         bool is_late = dispatch_note_time(worker, session, agenda.next - 1, true);
         if (UNLIKELY(is_late) || needs_owner(session, agenda.reply_until)) break;
     }
+    if ((admission & ADMISSION_MEMORY) != 0) ledger_end_command();
     uint32_t done = (uint32_t)(agenda.next - commands);
     worker->stats.commands += done;
     session->commands_run += done;

@@ -5,6 +5,7 @@
 
 #include "server/base/check.h"
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/dispatch/batch_internal.h"
@@ -538,7 +539,7 @@ static inline bool is_understood(struct dispatch_worker *worker, struct session 
 
 /* While there is a limit: whether the worker may take memory, after keys have made room for it. */
 static inline bool has_room(struct dispatch_worker *worker) {
-    if (LIKELY(mem_thread_bytes() < worker->room_until)) return true;
+    if (LIKELY(ledger_thread_bytes(LEDGER_DATA) < worker->room_until)) return true;
     const struct dispatch_hooks *hooks = &worker->dispatcher->hooks;
     return hooks->make_room(hooks->make_room_state, worker);
 }
@@ -552,21 +553,22 @@ static NOINLINE enum dispatch_result run_checked(struct dispatch_worker *worker,
     dispatch_end_series(worker);
     if (UNLIKELY(!is_understood(worker, session, prepared, argv, argc))) return DISPATCH_DONE;
     bool was_asking = session->is_asking;
-    if (UNLIKELY((admission_now(worker->dispatcher) & ADMISSION_MEMORY) != 0))
+    bool has_limit = (admission_now(worker->dispatcher) & ADMISSION_MEMORY) != 0;
+    if (UNLIKELY(has_limit)) {
         worker->is_out_of_memory = !has_room(worker);
+        ledger_begin_command();
+    }
     enum dispatch_result result =
         LIKELY(prepared->has_key)
             ? run_single_key(worker, session, entry, &prepared->key, argv, argc)
             : run_general(worker, session, entry, argv, argc);
+    if (UNLIKELY(has_limit)) ledger_end_command();
     if (UNLIKELY(worker->noted_count > 0) && !worker->is_exclusive) blocking_serve(worker);
     if (UNLIKELY(result == DISPATCH_PAUSED)) return result;
     if (UNLIKELY(was_asking) && session->transaction == NULL) session->is_asking = false;
     if (UNLIKELY(session->tracking != NULL)) {
         tracking_after_command(session);
-        if (UNLIKELY(atomic_load_explicit(&worker->dispatcher->tracking.counts.keys,
-                                          memory_order_relaxed) >
-                     worker->dispatcher->tracking.max_keys))
-            tracking_shrink(worker);
+        tracking_shrink(worker, argc);
     }
     dispatch_tell_trackers(worker);
     worker->stats.commands++;

@@ -1,5 +1,6 @@
 #include "server/dispatch/long_reply.h"
 
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/dispatch/locks_internal.h"
 #include "server/waiting/session_host.h"
@@ -88,10 +89,12 @@ static void walk_on(struct long_reply *reply, const struct record *record, struc
 }
 
 static void take_copy(struct long_reply *reply, const struct record *record) {
+    enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
     int64_t before = mem_thread_bytes();
     struct databases *databases = reply->dispatcher->databases;
     reply->copy = databases_type(databases, record)->copy(record, reply->key.name);
     reply->copy_bytes = (size_t)(mem_thread_bytes() - before);
+    ledger_leave(previous);
     leave_value(reply);
 }
 
@@ -193,7 +196,9 @@ void reply_walk_value(struct command_context *context, const struct key *key,
     }
     if (!now.step(&now, record, context->reply, PIECE)) {
         struct session *session = context->session;
-        struct long_reply *reply = mem_alloc_zero(sizeof(*reply) + key->name.len);
+        struct long_reply *reply =
+            ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*reply) + key->name.len);
+        ledger_charge_buffer(LEDGER_CLIENTS, &reply->gathered);
         reply->walk = now;
         reply->dispatcher = context->worker->dispatcher;
         reply->owner = context->worker;
@@ -225,9 +230,14 @@ static void free_reply(struct session *session) {
     struct long_reply *reply = session->long_reply;
     session->long_reply = NULL;
     buffer_deinit(&reply->gathered);
-    if (reply->copy != NULL)
+    if (reply->copy != NULL) {
+        // Values are destroyed as data, but other threads must not see the copy as such.
+        ledger_begin_command();
+        ledger_move(LEDGER_CLIENTS, LEDGER_DATA, reply->copy_bytes);
         keyspace_destroy_record(reply->dispatcher->databases, reply->copy, true);
-    mem_free(reply);
+        ledger_end_command();
+    }
+    ledger_free(LEDGER_CLIENTS, reply);
 }
 
 bool long_reply_continue(struct dispatch_worker *worker, struct session *session) {

@@ -1,7 +1,7 @@
 #include "server/dispatch/monitor.h"
 
 #include "server/base/clock.h"
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/command/secrets.h"
 #include "server/dispatch/worker_internal.h"
 #include "server/waiting/session_host.h"
@@ -70,7 +70,7 @@ static void show(struct session *session, void *arg) {
         reply.is_muted |= session->reply_mode == SESSION_REPLY_OFF;
         reply_raw(&reply, bytes_of(shown->line, shown->len));
     }
-    mem_free(shown);
+    ledger_free(LEDGER_CLIENTS, shown);
 }
 
 /* False: too much is on its way there. */
@@ -80,7 +80,7 @@ static bool post_line(struct dispatcher *dispatcher, uint64_t session_id, struct
     bool has_room = session_mail_charge(&dispatcher->mail, worker, sizeof(struct shown) + line.len,
                                         SESSION_MAIL_MAX);
     size_t len = has_room ? line.len : 0;
-    struct shown *shown = mem_alloc(sizeof(*shown) + len);
+    struct shown *shown = ledger_alloc(LEDGER_CLIENTS, sizeof(*shown) + len);
     *shown = (struct shown){.dispatcher = dispatcher, .worker = worker, .len = len};
     memcpy(shown->line, line.data, len);
     session_host_post(host, session_id, show, shown);
@@ -95,7 +95,7 @@ void monitor_feed(struct dispatch_worker *worker, const struct command_context *
 void monitor_show(struct dispatch_worker *worker, const struct command_context *context) {
     struct dispatcher *dispatcher = worker->dispatcher;
     const struct session *session = context->session;
-    struct buffer line = {0};
+    struct buffer line = {.account = LEDGER_CLIENTS};
     int64_t now_us = (int64_t)clock_wall_us();
     buffer_append_format(&line, "+%lld.%06lld [%u %s%s]", (long long)(now_us / 1000000),
                          (long long)(now_us % 1000000), session->db,

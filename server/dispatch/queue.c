@@ -1,13 +1,13 @@
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/dispatch/queue_internal.h"
 
 void transaction_discard(struct session *session) {
     struct transaction *transaction = session->transaction;
     if (transaction == NULL) return;
     for (uint32_t i = 0; i < transaction->count; i++)
-        mem_free(transaction->commands[i].argv);
-    mem_free(transaction->commands);
-    mem_free(transaction);
+        ledger_free(LEDGER_CLIENTS, transaction->commands[i].argv);
+    ledger_free(LEDGER_CLIENTS, transaction->commands);
+    ledger_free(LEDGER_CLIENTS, transaction);
     session->transaction = NULL;
 }
 
@@ -32,7 +32,7 @@ void transaction_queue(struct session *session, const struct command_entry *entr
     size_t total = argc * sizeof(*argv);
     for (uint32_t i = 0; i < argc; i++)
         total += argv[i].len;
-    struct bytes *copy = mem_alloc(total);
+    struct bytes *copy = ledger_alloc(LEDGER_CLIENTS, total);
     transaction->argument_bytes += total;
     uint8_t *at = (uint8_t *)(copy + argc);
     for (uint32_t i = 0; i < argc; i++) {
@@ -42,8 +42,8 @@ void transaction_queue(struct session *session, const struct command_entry *entr
     }
     if (transaction->count == transaction->cap) {
         transaction->cap = transaction->cap == 0 ? 4 : transaction->cap * 2;
-        transaction->commands =
-            mem_realloc(transaction->commands, transaction->cap * sizeof(*transaction->commands));
+        transaction->commands = ledger_realloc(LEDGER_CLIENTS, transaction->commands,
+                                               transaction->cap * sizeof(*transaction->commands));
     }
     transaction->commands[transaction->count++] = (struct queued_command){entry, copy, argc};
     transaction->flags |= entry->row->flags;

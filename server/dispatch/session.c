@@ -1,13 +1,14 @@
 #include "server/dispatch/session.h"
 
 #include "server/base/clock.h"
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/dispatch/transaction.h"
 
 void session_init(struct session *session, uint64_t id, struct buffer *out) {
     *session = (struct session){
         .id = id,
         .out = out,
+        .behind = {.account = LEDGER_CLIENTS},
         .reply = {.out = out, .resp = 2},
         .created_ms = clock_monotonic_ms(),
     };
@@ -39,8 +40,8 @@ NOINLINE void session_append_pushed(struct session *session) {
 void session_deinit(struct session *session) {
     transaction_discard(session);
     buffer_deinit(&session->behind);
-    mem_free(session->name);
-    mem_free(session->lib_name);
-    mem_free(session->lib_version);
+    ledger_free(LEDGER_CLIENTS, session->name);
+    ledger_free(LEDGER_CLIENTS, session->lib_name);
+    ledger_free(LEDGER_CLIENTS, session->lib_version);
     session->name = session->lib_name = session->lib_version = NULL;
 }

@@ -4,13 +4,16 @@
 #include <string.h>
 
 #include "server/base/check.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/dispatch/locks_internal.h"
 #include "server/keyspace/key.h"
 #include "server/waiting/session_host.h"
 
 enum {
-    FORGET_AT_ONCE = 16,     /* Keys too many that one command takes care of. */
+    FORGET_AT_ONCE = 16,  /* Keys that a command may forget beyond those that it has added. */
+    SWEEP_AT_ONCE = 8192, /* Keys that one sweep forgets. */
+    BOUND_SHARE = 8, /* The table may take this fraction of the bound of the clients' account. */
     GATHERED_MAX = 64 << 20, /* Bytes that one command, transaction or script may gather. */
     ALL_WORKERS = SESSION_WORKERS_MAX,
 };
@@ -47,7 +50,7 @@ void tracking_start(struct dispatcher *dispatcher, struct session *session,
     struct tracking *tracking = &dispatcher->tracking;
     static const struct bytes all = {(const uint8_t *)"", 0};
     bool is_new = session->tracking == NULL;
-    if (is_new) session->tracking = mem_alloc_zero(sizeof(*session->tracking));
+    if (is_new) session->tracking = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*session->tracking));
     struct session_tracking *own = session->tracking;
     own->mode = *mode;
     own->is_broken = false;
@@ -62,10 +65,10 @@ void tracking_start(struct dispatcher *dispatcher, struct session *session,
     }
     for (uint32_t i = 0; mode->is_broadcast && i < prefix_count; i++) {
         if (has_prefix(own, prefixes[i])) continue;
-        own->prefixes =
-            mem_realloc(own->prefixes, (own->prefix_count + 1) * sizeof(*own->prefixes));
+        own->prefixes = ledger_realloc(LEDGER_CLIENTS, own->prefixes,
+                                       (own->prefix_count + 1) * sizeof(*own->prefixes));
         own->prefixes[own->prefix_count++] =
-            bytes_of(bytes_copy_text(prefixes[i]), prefixes[i].len);
+            bytes_of(ledger_copy_text(LEDGER_CLIENTS, prefixes[i]), prefixes[i].len);
         session->kept_bytes += sizeof(*own->prefixes) + prefixes[i].len;
         tracked_prefixes_add(&tracking->prefixes, prefixes[i], session->id);
     }
@@ -86,10 +89,10 @@ void tracking_stop(struct dispatcher *dispatcher, struct session *session) {
     atomic_fetch_sub(&tracking->session_count, 1);
     for (uint32_t i = 0; i < own->prefix_count; i++) {
         session->kept_bytes -= sizeof(*own->prefixes) + own->prefixes[i].len;
-        mem_free((void *)own->prefixes[i].data);
+        ledger_free(LEDGER_CLIENTS, (void *)own->prefixes[i].data);
     }
-    mem_free(own->prefixes);
-    mem_free(own);
+    ledger_free(LEDGER_CLIENTS, own->prefixes);
+    ledger_free(LEDGER_CLIENTS, own);
     session->tracking = NULL;
 }
 
@@ -105,6 +108,7 @@ void tracking_stats_read(struct dispatcher *dispatcher, struct tracking_stats *o
         .keys = atomic_load(&tracking->counts.keys),
         .items = atomic_load(&tracking->counts.items),
         .prefixes = atomic_load(&tracking->prefixes.count),
+        .bytes = atomic_load(&tracking->counts.bytes),
     };
 }
 
@@ -166,6 +170,8 @@ static void gather(struct dispatch_worker *worker, const struct session_ids *ids
         buffer_deinit(&worker->invalidations);
         buffer_append(&worker->invalidations, &everything, sizeof(everything));
     }
+    if (worker->invalidations.cap == 0)
+        ledger_charge_buffer(LEDGER_CLIENTS, &worker->invalidations);
     struct invalidation head = {
         .actor_id = is_of_script ? worker->script_client_id : worker->actor_id,
         .id_count = ids->count,
@@ -284,7 +290,7 @@ static void return_redirected(struct session *origin, void *arg) {
     if (own != NULL && redirected->is_lost && !own->is_broken &&
         own->mode.redirect == redirected->target_id)
         tell_broken(redirected->dispatcher, origin);
-    mem_free(redirected);
+    ledger_free(LEDGER_CLIENTS, redirected);
 }
 
 static void tell_redirected(struct session *target, void *arg) {
@@ -297,13 +303,13 @@ static void tell_redirected(struct session *target, void *arg) {
         session_host_post(dispatcher->modules->host, redirected->origin_id, return_redirected,
                           redirected);
     } else {
-        mem_free(redirected);
+        ledger_free(LEDGER_CLIENTS, redirected);
     }
 }
 
 static struct redirected *redirected_create(struct dispatcher *dispatcher,
                                             const struct session *origin, size_t keys_len) {
-    struct redirected *redirected = mem_alloc(sizeof(*redirected) + keys_len);
+    struct redirected *redirected = ledger_alloc(LEDGER_CLIENTS, sizeof(*redirected) + keys_len);
     uint64_t target_id = origin->tracking->mode.redirect;
     *redirected = (struct redirected){
         .dispatcher = dispatcher,
@@ -360,7 +366,7 @@ static void hand_out(void *arg) {
         if (!is_flush && mode->is_no_loop && notice->actor_id == session->id) continue;
         tell_session(notice, session);
     }
-    mem_free(notice);
+    ledger_free(LEDGER_CLIENTS, notice);
 }
 
 static void tell_worker_to_catch_up(struct dispatcher *dispatcher, uint32_t worker);
@@ -372,7 +378,7 @@ static void post_notice(struct dispatcher *dispatcher, struct notice *notice, si
         notice->on_way = bytes;
         session_host_post_worker(dispatcher->modules->host, worker, hand_out, notice);
     } else {
-        mem_free(notice);
+        ledger_free(LEDGER_CLIENTS, notice);
         tell_worker_to_catch_up(dispatcher, worker);
     }
 }
@@ -386,7 +392,7 @@ static void send_notice(struct dispatcher *dispatcher, const struct notice *head
         uint32_t count = parts.begins[worker + 1] - parts.begins[worker];
         if (count == 0) continue;
         size_t bytes = sizeof(struct notice) + count * sizeof(*ids) + keys.len;
-        struct notice *notice = mem_alloc(bytes);
+        struct notice *notice = ledger_alloc(LEDGER_CLIENTS, bytes);
         *notice = *head;
         notice->dispatcher = dispatcher;
         notice->worker = worker;
@@ -460,8 +466,8 @@ NOINLINE void tracking_send(struct dispatch_worker *worker) {
     struct buffer gathered = worker->invalidations;
     worker->invalidations = (struct buffer){0};
     struct gathered_reader reader = {.buffer = &gathered};
-    struct buffer keys = {0};
-    struct buffer ids = {0};
+    struct buffer keys = {.account = LEDGER_CLIENTS};
+    struct buffer ids = {.account = LEDGER_CLIENTS};
     while (read_next(&reader)) {
         if (reader.head.is_told) continue;
         if (UNLIKELY(reader.head.is_everything)) {
@@ -521,13 +527,13 @@ static void catch_up_worker(void *arg) {
     struct worker_behind *behind = arg;
     atomic_store(&behind->dispatcher->tracking.is_catching_up[behind->worker], false);
     tell_of_everything(behind->dispatcher, behind->worker);
-    mem_free(behind);
+    ledger_free(LEDGER_CLIENTS, behind);
 }
 
 /* There was no room for a notice on the way to the worker. */
 static void tell_worker_to_catch_up(struct dispatcher *dispatcher, uint32_t worker) {
     if (atomic_exchange(&dispatcher->tracking.is_catching_up[worker], true)) return;
-    struct worker_behind *behind = mem_alloc(sizeof(*behind));
+    struct worker_behind *behind = ledger_alloc(LEDGER_CLIENTS, sizeof(*behind));
     *behind = (struct worker_behind){dispatcher, worker};
     session_host_post_worker(dispatcher->modules->host, worker, catch_up_worker, behind);
 }
@@ -568,17 +574,47 @@ static bool forget_some_key(struct dispatch_worker *worker, uint16_t index) {
     return tracked != NULL;
 }
 
-void tracking_shrink(struct dispatch_worker *worker) {
+static bool is_too_large(const struct tracking *tracking) {
+    size_t bound = ledger_bound(LEDGER_CLIENTS);
+    return atomic_load(&tracking->counts.keys) > tracking->max_keys ||
+           (bound != 0 && atomic_load(&tracking->counts.bytes) > bound / BOUND_SHARE);
+}
+
+/* Checked without the lock to skip empty slots, and checked again with it. */
+static bool may_have_keys(struct databases *databases, uint16_t index) {
+    return __atomic_load_n(&databases_slot(databases, index)->listeners, __ATOMIC_RELAXED) != NULL;
+}
+
+void tracking_shrink(struct dispatch_worker *worker, uint32_t argc) {
     struct tracking *tracking = &worker->dispatcher->tracking;
+    if (LIKELY(!is_too_large(tracking))) return;
     uint16_t index = (uint16_t)(rng_next(&worker->rng) % SLOT_COUNT);
-    uint32_t forgotten = 0;
-    for (unsigned i = 0; i < SLOT_COUNT && forgotten < FORGET_AT_ONCE; i++) {
-        if (atomic_load(&tracking->counts.keys) <= tracking->max_keys) break;
-        const struct slot *slot = databases_slot(worker->dispatcher->databases, index);
-        // Checked without the lock to skip empty ones, and checked again with it.
-        if (__atomic_load_n(&slot->listeners, __ATOMIC_RELAXED) != NULL)
-            forgotten += forget_some_key(worker, index);
-        index = (uint16_t)((index + 1) % SLOT_COUNT);
+    uint64_t left = (uint64_t)FORGET_AT_ONCE + argc;
+    for (unsigned passed = 0; passed < SLOT_COUNT && left > 0 && is_too_large(tracking);) {
+        if (may_have_keys(worker->dispatcher->databases, index) && forget_some_key(worker, index)) {
+            left--;
+        } else {
+            index = (uint16_t)((index + 1) % SLOT_COUNT);
+            passed++;
+        }
     }
     worker->actor_id = 0;
+}
+
+void tracking_sweep(struct dispatch_worker *worker) {
+    struct tracking *tracking = &worker->dispatcher->tracking;
+    struct databases *databases = worker->dispatcher->databases;
+    uint64_t before = atomic_load(&tracking->counts.keys);
+    for (uint16_t index = 0; before > 0 && index < SLOT_COUNT; index++) {
+        if (atomic_load(&tracking->session_count) > 0 ||
+            atomic_load(&tracking->counts.keys) + SWEEP_AT_ONCE <= before)
+            return;
+        if (!may_have_keys(databases, index)) continue;
+        dispatch_lock_slots(worker, &index, 1);
+        // A session is counted before it reads a key, and it reads with the slot locked.
+        if (atomic_load(&tracking->session_count) == 0)
+            tracked_keys_forget_slot(&tracking->counts, databases_slot(databases, index),
+                                     databases_hasher(databases));
+        dispatch_unlock_slots(worker);
+    }
 }

@@ -69,8 +69,12 @@ struct tracking_stats {
     uint64_t keys;     /* Remembered, */
     uint64_t items;    /* and sessions, summed over the keys. */
     uint64_t prefixes; /* Of broadcasting sessions, each counted once. */
+    uint64_t bytes;    /* Memory of the table of keys. */
 };
 void tracking_stats_read(struct dispatcher *dispatcher, struct tracking_stats *out);
+
+/* While no session tracks: forgets some of the keys that earlier ones have read. Nothing is locked. */
+void tracking_sweep(struct dispatch_worker *worker);
 
 /* -- for dispatch -- */
 
@@ -87,7 +91,8 @@ void tracking_touch(struct dispatch_worker *worker, struct slot *slot,
                     const struct keyspace *keyspace, const struct key *key);
 /* Sends the collected invalidations. After the command's reply. */
 void tracking_send(struct dispatch_worker *worker);
-/* More keys are tracked than may be: forgets some. No slot is locked, or everything parked. */
-void tracking_shrink(struct dispatch_worker *worker);
+/* After a command of `argc` arguments, with no slot locked: invalidates keys while the table is over
+ * its limits. */
+void tracking_shrink(struct dispatch_worker *worker, uint32_t argc);
 /* Empties the slots' tables. Everything parked. */
 void tracking_forget_all(struct dispatcher *dispatcher);

@@ -1,6 +1,6 @@
 #include "server/dispatch/transaction.h"
 
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/command/arguments.h"
 #include "server/dispatch/access.h"
 #include "server/dispatch/calling_internal.h"
@@ -28,7 +28,7 @@ static void multi(struct command_context *context) {
         reply_error(context->reply, "ERR MULTI calls can not be nested");
         return;
     }
-    context->session->transaction = mem_alloc_zero(sizeof(struct transaction));
+    context->session->transaction = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(struct transaction));
     context->session->transaction->db = context->session->db;
     reply_ok(context->reply);
 }

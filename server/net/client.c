@@ -5,6 +5,7 @@
 #include "server/acl/acl.h"
 #include "server/base/check.h"
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/dispatch/blocking.h"
@@ -37,6 +38,8 @@ enum {
     STRANGER_OUTPUT_MAX = 16384,    /* and bytes of replies that were not sent. */
     STRANGERS_BYTES_MAX = 64 << 20, /* Both together, for all such clients. */
 };
+
+#define NO_BUFFER ((struct buffer){.account = LEDGER_CLIENTS})
 
 static void on_readable(struct ev_loop *ev, ev_io *watcher, int events);
 static void on_writable(struct ev_loop *ev, ev_io *watcher, int events);
@@ -172,8 +175,9 @@ struct client *client_create_take(struct worker *worker, const struct newcomer *
     const int fd = newcomer->fd;
     const uint64_t id = newcomer->id;
     const bool is_unix = newcomer->is_unix;
-    struct client *client = mem_alloc_zero(sizeof(*client));
+    struct client *client = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*client));
     client->worker = worker;
+    client->in = client->out = NO_BUFFER;
     transport_init(&client->transport, loop_ev(worker->loop), on_readable, on_writable, client);
     transport_open_take(&client->transport, fd);
     if (newcomer->tls != NULL) transport_secure_take(&client->transport, newcomer->tls);
@@ -246,7 +250,7 @@ static void client_free(struct client *client) {
     loans_truncate(&client->loans, 0);
     // Last: once the peer sees the end, nothing is given to the client or counted for it any more.
     transport_close(&client->transport);
-    mem_free(client);
+    ledger_free(LEDGER_CLIENTS, client);
 }
 
 void client_free_dying(struct worker *worker) {
@@ -269,7 +273,7 @@ static void return_buffer(struct worker *worker, struct buffer *buffer) {
     buffer_clear(buffer);
     if (buffer->cap > 0 && worker->spare_count < SPARE_BUFFERS && buffer->cap <= SPARE_BUFFER_MAX) {
         worker->spares[worker->spare_count++] = *buffer;
-        *buffer = (struct buffer){0};
+        *buffer = NO_BUFFER;
     } else {
         buffer_deinit(buffer);
     }
@@ -402,9 +406,12 @@ static NOINLINE void continue_long_reply(struct client *client) {
     // The worker may be parked while it waits for the slot, and busy.c must then leave the client alone.
     bool was_in_work = client->is_in_work;
     client->is_in_work = true;
+    size_t before = client->out.len;
     bool goes_on = long_reply_continue(client->worker->dispatch, &client->session);
     client->is_in_work = was_in_work;
-    if (client->session.reply.is_cut) {
+    client->long_reply_bytes += client->out.len - before;
+    uint64_t limit = output_limit(client)->hard_bytes;
+    if (client->session.reply.is_cut || (limit != 0 && client->long_reply_bytes > limit)) {
         close_over_output_limit(client);
     } else if (!goes_on) {
         network_resume(client->worker->network, &client->session);
@@ -534,10 +541,7 @@ static NOINLINE bool is_over_output_limit(struct client *client) {
     return now_ms - client->soft_since_ms > limit->soft_seconds * 1000;
 }
 
-static void close_over_output_limit(struct client *client) {
-    log_warning("Client id=%llu addr=%s closed: its replies passed client-output-buffer-limit",
-                (unsigned long long)client->session.id, client->session.peer);
-    client->worker->stats.output_limit_closed++;
+void client_kill_and_drop_output(struct client *client) {
     if (client->is_in_command) { // The output of its own command, or of evictions for it.
         client->session.close_now = client->session.reply.is_muted = true;
         return;
@@ -550,10 +554,19 @@ static void close_over_output_limit(struct client *client) {
     }
 }
 
+static void close_over_output_limit(struct client *client) {
+    log_warning("Client id=%llu addr=%s closed: its replies passed client-output-buffer-limit%s",
+                (unsigned long long)client->session.id, client->session.peer,
+                client_bound_remark());
+    client->worker->stats.output_limit_closed++;
+    client_kill_and_drop_output(client);
+}
+
 void client_pushed(struct client *client) {
     if (client->is_dying || client->session.close_now) return;
     client_want_write(client);
-    if (is_over_output_limit(client)) close_over_output_limit(client);
+    if (is_over_output_limit(client) || client_fills_account(client))
+        close_over_output_limit(client);
 }
 
 void client_check_limits(struct worker *worker) {
@@ -659,6 +672,8 @@ static uint32_t run_commands(struct client *client, const struct prepared_comman
     }
     if (done == 0) done = run_command(client, commands);
     if (done > 0) client->is_retrying = false;
+    if (UNLIKELY(session->long_reply != NULL))
+        client->long_reply_bytes = reply_written_bytes(&session->reply) - session->reply_from;
     session->request = NULL;
     client->is_in_command = false;
     if (UNLIKELY(session->close_now)) client_kill(client);
@@ -679,8 +694,9 @@ static struct request_limits limits_of(const struct client *client) {
 }
 
 static void close_over_query_limit(struct client *client) {
-    log_warning("Closing client id=%llu addr=%s: what it has sent passed client-query-buffer-limit",
-                (unsigned long long)client->session.id, client->session.peer);
+    log_warning(
+        "Closing client id=%llu addr=%s: what it has sent passed client-query-buffer-limit%s",
+        (unsigned long long)client->session.id, client->session.peer, client_bound_remark());
     client->worker->stats.query_limit_closed++;
     client_kill(client);
 }
@@ -764,9 +780,9 @@ static void process_own_buffer(struct client *client) {
     size_t used = process(client, input);
     client->session.input = NULL;
     if (offer.adopter != NULL) {
-        client->in = (struct buffer){0};
+        client->in = NO_BUFFER;
         if (used < input.len) keep_input(client, bytes_from(input, used));
-        blob_release(offer.adopter);
+        blob_give_back(offer.adopter);
         return;
     }
     if (client->is_dying) return;
@@ -776,6 +792,8 @@ static void process_own_buffer(struct client *client) {
 
 static uint64_t input_limit(const struct client *client) {
     uint64_t limit = client->worker->network->options->query_buffer_limit;
+    uint64_t share = ledger_bound(LEDGER_CLIENTS) / 4 * 3;
+    if (share != 0 && share < limit) limit = share;
     bool is_stranger = client->session.access == SESSION_ACCESS_NONE;
     return is_stranger && limit > STRANGER_INPUT_MAX ? STRANGER_INPUT_MAX : limit;
 }
@@ -922,7 +940,9 @@ static void on_readable(struct ev_loop *ev, ev_io *watcher, int events) {
                        wants_ring(client) ? loop_ring(client->worker->loop) : NULL);
     if (UNLIKELY(is_counted_as_stranger(client))) count_stranger(client);
     client_note_memory(client);
-    if (UNLIKELY(turn_should_yield(&client->worker->turn))) turn_yield(&client->worker->turn);
+    struct worker *worker = client->worker;
+    client_evict_if_grown(worker);
+    if (UNLIKELY(turn_should_yield(&worker->turn))) turn_yield(&worker->turn);
 }
 
 void client_resume(struct client *client) {

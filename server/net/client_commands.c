@@ -3,7 +3,7 @@
 
 #include "server/acl/acl.h"
 #include "server/base/clock.h"
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/base/number.h"
 #include "server/dispatch/blocking.h"
 #include "server/dispatch/tracking.h"
@@ -22,8 +22,8 @@ static bool is_printable_word(struct bytes word) {
 }
 
 static void set_text(char **text, struct bytes value) {
-    mem_free(*text);
-    *text = value.len == 0 ? NULL : bytes_copy_text(value);
+    ledger_free(LEDGER_CLIENTS, *text);
+    *text = value.len == 0 ? NULL : ledger_copy_text(LEDGER_CLIENTS, value);
 }
 
 bool session_set_name(struct command_context *context, struct bytes name) {

@@ -1,19 +1,29 @@
-/* How much memory clients use, and maxmemory-clients: if all clients together exceed the limit,
- * those with the most memory are closed.
+/* How much memory clients use. If all together exceed maxmemory-clients, or the clients' account of
+ * the ledger nears its bound, those with the most memory are closed.
  *
  * While there is a limit, each worker keeps the sum of its clients and updates it after each read
- * or write. A worker that finds the total too high parks everybody, counts again and closes
- * clients, those with the most memory first: they may belong to other workers.
+ * or write. It reads the ledger whenever its share of the account has grown by a step. A worker that
+ * finds either too high parks everybody, counts again and closes clients: they may belong to other
+ * workers.
+ *
+ * What closing a client can't free has a fixed part of the bound: connections a half, the tracking
+ * table and messages for the cluster bus an eighth each.
  */
 #include <stdlib.h>
 
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/dispatch/long_reply.h"
 #include "server/keyspace/memory_options.h"
 #include "server/net/network_internal.h"
 
-enum { LIMIT_MIN = 131072 }; /* A lower limit would close clients that only exist. */
+enum {
+    LIMIT_MIN = 131072, /* A lower limit would close clients that only exist. */
+    STEP_BYTES = 65536,
+    SMALL_BYTES = 4096, /* The bound closes no client for so little. */
+    TLS_BYTES = 16384,  /* OpenSSL's memory for an idle connection. */
+};
 
 size_t client_memory(const struct client *client) {
     const struct session *session = &client->session;
@@ -77,6 +87,51 @@ static void count_all(struct network *network) {
     }
 }
 
+/* -- the bound -- */
+
+/* Without running commands: they may be making data, and end by themselves. */
+static uint64_t account_bytes(void) {
+    struct ledger_totals totals;
+    ledger_read(&totals);
+    size_t bytes = totals.bytes[LEDGER_CLIENTS];
+    return bytes > totals.command_bytes ? bytes - totals.command_bytes : 0;
+}
+
+/* Closing begins an eighth below the bound, since other workers go on until they are parked. */
+static uint64_t account_excess(void) {
+    uint64_t allowed = ledger_bound(LEDGER_CLIENTS) / 8 * 7;
+    uint64_t bytes = allowed == 0 ? 0 : account_bytes();
+    return bytes > allowed ? bytes - allowed : 0;
+}
+
+static bool has_grown(struct client_sums *sums) {
+    int64_t charged = ledger_thread_bytes(LEDGER_CLIENTS);
+    bool has_stepped = charged - sums->least_charged >= STEP_BYTES;
+    if (has_stepped || charged < sums->least_charged) sums->least_charged = charged;
+    sums->must_look |= has_stepped;
+    return has_stepped;
+}
+
+/* One command may push to thousands of clients, and nobody can be parked within it. */
+bool client_fills_account(struct client *client) {
+    struct client_sums *sums = &client->worker->sums;
+    size_t bound = ledger_bound(LEDGER_CLIENTS);
+    if (LIKELY(bound == 0)) return false;
+    if (has_grown(sums) || sums->is_account_full) sums->is_account_full = account_bytes() > bound;
+    return sums->is_account_full && is_counted(client) && !client->session.is_no_evict &&
+           client->out.len - client->out_sent + client->session.behind.len > SMALL_BYTES;
+}
+
+uint64_t client_count_bound(bool is_encrypted) {
+    size_t bound = ledger_bound(LEDGER_CLIENTS);
+    if (bound == 0) return UINT64_MAX;
+    return bound / 2 / (mem_good_size(sizeof(struct client)) + (is_encrypted ? TLS_BYTES : 0));
+}
+
+const char *client_bound_remark(void) {
+    return ledger_bound(LEDGER_CLIENTS) == 0 ? "" : " or the memory that is left for clients";
+}
+
 /* -- the limit -- */
 
 void network_limit_client_memory(struct network *network) {
@@ -96,11 +151,11 @@ bool client_output_may_grow(const struct client *client) {
     struct network *network = client->worker->network;
     uint64_t growth = client_output_memory(client);
     uint64_t clients_limit = network->client_memory_limit;
-    uint64_t max_memory = network->types->memory.max_bytes;
+    uint64_t bound = ledger_bound(LEDGER_CLIENTS);
     uint64_t evictable = 0;
     // Both leave room for the commands of others.
     return (clients_limit == 0 || sum_all(network, &evictable) + growth < clients_limit / 2) &&
-           (max_memory == 0 || mem_used_bytes() + 2 * growth < max_memory);
+           (bound == 0 || account_bytes() + growth < bound / 2);
 }
 
 /* -- eviction -- */
@@ -139,26 +194,58 @@ static void evict(struct worker *worker, struct client *client) {
     count(client);
 }
 
+static bool is_over_limit(struct network *network) {
+    uint64_t evictable = 0;
+    // Clients that may not be closed can exceed the limit for long: then there is nothing to do.
+    return network->client_memory_limit != 0 &&
+           sum_all(network, &evictable) > network->client_memory_limit && evictable > 0;
+}
+
+/* Memory of clients that are closed already, and that their workers are about to free. */
+static uint64_t leaving_bytes(const struct network *network) {
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < network->host.worker_count; i++) {
+        const struct worker *worker = &network->workers[i];
+        for (const struct client *client = worker->dying; client != NULL; client = client->next)
+            bytes += client_memory(client);
+        for (const struct client *client = worker->clients; client != NULL; client = client->next)
+            bytes += client->session.close_now ? client_memory(client) : 0;
+    }
+    return bytes;
+}
+
 static void evict_parked(struct worker *worker) {
     struct network *network = worker->network;
-    uint64_t evictable = 0;
     uint32_t count_of_list = 0;
+    uint64_t excess = account_excess();
+    uint64_t freed = leaving_bytes(network);
     count_all(network);
     struct client **list = list_heaviest(network, &count_of_list);
     for (uint32_t i = 0; i < count_of_list; i++) {
-        if (sum_all(network, &evictable) <= network->client_memory_limit) break;
+        uint64_t bytes = list[i]->counted_bytes;
+        bool relieves_account = freed < excess && bytes > sizeof(struct client) + SMALL_BYTES;
+        if (!relieves_account && !is_over_limit(network)) break;
+        freed += bytes;
         evict(worker, list[i]);
     }
     mem_free(list);
 }
 
 void client_evict_heaviest(struct worker *worker) {
-    struct network *network = worker->network;
-    uint64_t evictable = 0;
-    if (LIKELY(network->client_memory_limit == 0)) return;
-    // Clients that may not be closed can exceed the limit for long: then there is nothing to do.
-    if (sum_all(network, &evictable) <= network->client_memory_limit || evictable == 0) return;
+    struct client_sums *sums = &worker->sums;
+    if (LIKELY(worker->network->client_memory_limit == 0 && ledger_bound(LEDGER_CLIENTS) == 0))
+        return;
+    bool looks = has_grown(sums) || sums->must_look;
+    sums->must_look = false;
+    if (!is_over_limit(worker->network) && !(looks && account_excess() > 0)) return;
     dispatch_exclusive_begin(worker->dispatch);
     evict_parked(worker);
     dispatch_exclusive_end(worker->dispatch);
+}
+
+void client_evict_if_grown(struct worker *worker) {
+    if (LIKELY(worker->network->client_memory_limit == 0 && ledger_bound(LEDGER_CLIENTS) == 0))
+        return;
+    has_grown(&worker->sums);
+    if (worker->sums.must_look) client_evict_heaviest(worker);
 }

@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "server/acl/acl.h"
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/base/number.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/monitor.h"
@@ -65,7 +65,7 @@ void connection_reset(struct command_context *context) {
     pubsub_forget(context->modules->pubsub, session);
     monitor_forget(context->modules->dispatcher, session);
     tracking_stop(context->modules->dispatcher, session);
-    mem_free(session->name);
+    ledger_free(LEDGER_CLIENTS, session->name);
     session->name = NULL;
     session->db = 0;
     session->is_readonly = false;

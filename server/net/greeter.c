@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/syscall_filter.h"
@@ -65,7 +66,7 @@ static void leave(struct guest *guest, struct tls_stream *stream) {
     if (greeter->first == NULL) loop_timer_stop(greeter->tick);
     if (stream == NULL) transport_close(&guest->transport);
     guest->greeted(guest->arg, stream);
-    mem_free(guest);
+    ledger_free(LEDGER_CLIENTS, guest);
 }
 
 static void log_refusal(const struct guest *guest, const char *reason) {
@@ -190,7 +191,7 @@ static void arrive(void *arg) {
 
 static struct guest *guest_create(struct greeter *greeter, int fd, greeter_done *greeted,
                                   void *arg) {
-    struct guest *guest = mem_alloc_zero(sizeof(*guest));
+    struct guest *guest = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*guest));
     guest->greeter = greeter;
     guest->greeted = greeted;
     guest->arg = arg;

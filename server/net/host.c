@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "server/base/clock.h"
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/dispatch/blocking.h"
 #include "server/net/network_internal.h"
 
@@ -46,12 +46,12 @@ static void run_post(void *arg) {
     post->fn(client == NULL ? NULL : &client->session, post->arg);
     if (client != NULL && (client->out.len > 0 || client->session.reply.is_cut))
         client_pushed(client);
-    mem_free(post);
+    ledger_free(LEDGER_CLIENTS, post);
 }
 
 static void post(struct session_host *host, uint64_t session_id,
                  void (*fn)(struct session *session, void *arg), void *arg) {
-    struct post *post = mem_alloc(sizeof(*post));
+    struct post *post = ledger_alloc(LEDGER_CLIENTS, sizeof(*post));
     *post = (struct post){host, session_id, fn, arg};
     loop_post(worker_of(host, session_id)->loop, run_post, post);
 }
@@ -232,7 +232,7 @@ static void each(struct session_host *host, bool (*fn)(void *arg, struct session
 
 static void close_posted(struct session *session, void *arg) {
     (void)arg;
-    if (session != NULL) client_kill(client_of(session));
+    if (session != NULL) client_kill_and_drop_output(client_of(session));
 }
 
 static void kill_session(struct session_host *host, struct session *session,

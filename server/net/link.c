@@ -7,6 +7,7 @@
 #include "server/base/buffer.h"
 #include "server/base/check.h"
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/net/acceptor_internal.h"
@@ -48,6 +49,7 @@ struct link {
     struct link_events events;
     void *arg;
     struct transport transport; /* Closed while its host name is being looked up. */
+    enum ledger_account account;
     struct buffer in;
     struct piece *current; /* A part of it is written, so nothing may be sent before the rest. */
     size_t current_sent;
@@ -124,7 +126,7 @@ static void piece_free(struct link *link, struct piece *piece) {
     link->queue_overhead -= sizeof(*piece);
     if (piece->is_urgent) link->urgent_bytes -= piece->bytes.len;
     if (piece->release != NULL) piece->release(piece->owner);
-    mem_free(piece);
+    ledger_free(link->account, piece);
 }
 
 static void queue_piece(struct link *link, struct piece *piece) {
@@ -139,7 +141,7 @@ static void queue_piece(struct link *link, struct piece *piece) {
 
 void link_send(struct link *link, struct bytes bytes) {
     if (link->is_closed || bytes.len == 0) return;
-    struct piece *piece = mem_alloc(sizeof(*piece) + bytes.len);
+    struct piece *piece = ledger_alloc(link->account, sizeof(*piece) + bytes.len);
     *piece = (struct piece){.bytes = bytes_of(piece->copy, bytes.len)};
     memcpy(piece->copy, bytes.data, bytes.len);
     queue_piece(link, piece);
@@ -196,7 +198,7 @@ void link_send_lent(struct link *link, const struct link_loan *loan) {
         loan->release(loan->owner);
         return;
     }
-    struct piece *piece = mem_alloc(sizeof(*piece));
+    struct piece *piece = ledger_alloc(link->account, sizeof(*piece));
     *piece = (struct piece){.bytes = loan->bytes,
                             .release = loan->release,
                             .owner = loan->owner,
@@ -219,7 +221,7 @@ static void link_free(struct link *link) {
     buffer_deinit(&link->in);
     free_pieces(link);
     dialling_free(link->dialling);
-    mem_free(link);
+    ledger_free(link->account, link);
 }
 
 /* During a handshake the socket belongs to the greeting. */
@@ -294,7 +296,7 @@ void link_redeliver(struct link *link) {
 
 void link_detach_received(struct link *link, struct buffer *out) {
     *out = link->in;
-    link->in = (struct buffer){0};
+    link->in = (struct buffer){.account = out->account};
 }
 
 static void on_readable(struct ev_loop *ev, ev_io *watcher, int events) {
@@ -441,7 +443,11 @@ static void on_writable(struct ev_loop *ev, ev_io *watcher, int events) {
 
 static struct link *link_create(struct loop *loop, const struct link_options *options,
                                 const struct link_events *events, void *arg) {
-    struct link *link = mem_alloc_zero(sizeof(*link));
+    enum ledger_account account =
+        options->account == LEDGER_DATA ? LEDGER_CLIENTS : options->account;
+    struct link *link = ledger_alloc_zero(account, sizeof(*link));
+    link->account = account;
+    ledger_charge_buffer(account, &link->in);
     link->loop = loop;
     link->events = *events;
     link->arg = arg;

@@ -12,6 +12,7 @@
 
 #include "server/base/buffer.h"
 #include "server/base/bytes.h"
+#include "server/base/ledger.h"
 #include "server/net/loop.h"
 
 struct certificates;
@@ -39,6 +40,7 @@ struct link_options {
      * kernel's own limit. */
     int unsent_max;
     bool no_delay;
+    enum ledger_account account; /* For the link and its buffers. 0: that of clients. */
     /* The stream is encrypted, and both sides authenticate each other with these. NULL: not
      * encrypted. Must outlive the link. */
     struct certificates *certificates;

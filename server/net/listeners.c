@@ -7,6 +7,7 @@
 
 #include "server/acl/acl.h"
 #include "server/base/check.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/words.h"
@@ -49,7 +50,7 @@ static void adopt(void *arg) {
     if (is_on_its_way) arrive(adoption);
     pthread_mutex_unlock(&network->adoptions_lock);
     if (is_on_its_way) client_create_take(worker, &adoption->newcomer);
-    mem_free(adoption);
+    ledger_free(LEDGER_CLIENTS, adoption);
 }
 
 void network_adopt_all(struct network *network, void (*created)(void *arg, struct client *client),
@@ -90,7 +91,9 @@ static const char protected_text[] =
 static bool admit_connection(struct accept_socket *listener, const struct sockaddr_storage *peer,
                              struct newcomer *newcomer) {
     struct network *network = listener->network;
-    if (atomic_load(&network->client_count) >= network->options->max_clients) {
+    uint64_t count = atomic_load(&network->client_count);
+    if (count >= network->options->max_clients ||
+        count >= client_count_bound(listener->is_encrypted)) {
         turn_away(network, listener, newcomer->fd, "-ERR max number of clients reached\r\n");
         return false;
     }
@@ -114,7 +117,7 @@ static bool admit_connection(struct accept_socket *listener, const struct sockad
 }
 
 static struct adoption *adoption_create(struct network *network, const struct newcomer *newcomer) {
-    struct adoption *adoption = mem_alloc(sizeof(*adoption));
+    struct adoption *adoption = ledger_alloc(LEDGER_CLIENTS, sizeof(*adoption));
     *adoption = (struct adoption){.network = network, .newcomer = *newcomer};
     return adoption;
 }
@@ -140,7 +143,7 @@ static void on_greeted(void *arg, struct tls_stream *stream) {
         return;
     }
     atomic_fetch_sub(&adoption->network->client_count, 1);
-    mem_free(adoption);
+    ledger_free(LEDGER_CLIENTS, adoption);
 }
 
 /* Accepts the next connection. If that fails, `out->fd` is -1 and `*out_error` is the errno. False:

@@ -13,6 +13,7 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/fault_stack.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/thread.h"
@@ -114,7 +115,7 @@ static void run_mailbox(struct loop *loop) {
     while (ordered != NULL) {
         struct message *next = ordered->next;
         ordered->fn(ordered->arg);
-        mem_free(ordered);
+        ledger_free(LEDGER_CLIENTS, ordered);
         ordered = next;
     }
 }
@@ -246,6 +247,16 @@ struct loop_stats loop_stats_read(const struct loop *loop) {
     return loop->stats;
 }
 
+static void *reallocate_for_libev(void *block, long size) {
+    if (size > 0) return ledger_realloc(LEDGER_CLIENTS, block, (size_t)size);
+    ledger_free(LEDGER_CLIENTS, block);
+    return NULL;
+}
+
+void loop_charge_library(void) {
+    ev_set_allocator(reallocate_for_libev);
+}
+
 struct loop *loop_create(const char *thread_name, struct turn *turn) {
     struct loop *loop = mem_alloc_zero(sizeof(*loop));
     loop->ev = ev_loop_new(EVFLAG_NOENV | EVBACKEND_EPOLL);
@@ -269,7 +280,7 @@ void loop_destroy(struct loop *loop) {
     struct message *message = atomic_exchange(&loop->mailbox, NULL);
     while (message != NULL) {
         struct message *next = message->next;
-        mem_free(message);
+        ledger_free(LEDGER_CLIENTS, message);
         message = next;
     }
     ring_destroy(loop->ring);
@@ -342,7 +353,7 @@ bool loop_is_current(const struct loop *loop) {
 }
 
 void loop_post(struct loop *loop, void (*fn)(void *arg), void *arg) {
-    struct message *message = mem_alloc(sizeof(*message));
+    struct message *message = ledger_alloc(LEDGER_CLIENTS, sizeof(*message));
     *message =
         (struct message){atomic_load_explicit(&loop->mailbox, memory_order_relaxed), fn, arg};
     while (!atomic_compare_exchange_weak_explicit(&loop->mailbox, &message->next, message,

@@ -24,6 +24,10 @@ struct loop_stats {
 };
 struct loop_stats loop_stats_read(const struct loop *loop);
 
+/* Charges libev's tables, which grow with the connections, to the clients' account. Before the first
+ * loop. */
+void loop_charge_library(void);
+
 /* `turn` may be NULL for a loop that uses no shared data (tests). */
 struct loop *loop_create(const char *thread_name, struct turn *turn);
 void loop_destroy(struct loop *loop); /* To be called when the thread has ended. NULL is allowed. */

@@ -9,6 +9,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/dispatch/blocking.h"
+#include "server/dispatch/tracking.h"
 #include "server/net/network_internal.h"
 #include "server/net/socket_internal.h"
 
@@ -37,7 +38,10 @@ static void worker_cron(void *arg) {
     const struct tls_options *tls = &worker->network->options->tls;
     client_check_limits(worker);
     balance_measure(worker);
-    if (worker->index == 0) certificates_tick(tls->certificates, tls);
+    if (worker->index != 0) return;
+    worker->sums.must_look = true; // The bound may have been lowered.
+    certificates_tick(tls->certificates, tls);
+    tracking_sweep(worker->dispatch);
 }
 
 static void worker_init(struct network *network, struct worker *worker, uint32_t index) {
@@ -283,9 +287,7 @@ void network_stats_read(struct network *network, struct network_stats *out) {
             out->largest_input_buffer = stats->largest_input;
         if (stats->largest_output > out->largest_output_buffer)
             out->largest_output_buffer = stats->largest_output;
-        out->client_memory_bytes += READ_BUFFER;
     }
-    out->client_memory_bytes += out->connected_clients * sizeof(struct client);
 }
 
 void network_reset_stats(struct network *network) {

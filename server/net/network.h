@@ -184,7 +184,6 @@ struct network_stats {
     uint64_t reads;
     uint64_t ring_reads;
     uint64_t writes;
-    uint64_t client_memory_bytes;
     uint64_t other_reads; /* Of all workers except the first. */
     uint64_t other_writes;
     uint64_t turns; /* Of all workers' loops. */

@@ -78,6 +78,7 @@ struct client {
     bool is_gated;             /* It is in the worker's list of clients whose replies wait. */
     bool is_disowned;          /* They wait in vain: this server has become a replica. */
     bool has_piece;            /* The output begins within a long reply. */
+    size_t long_reply_bytes;   /* The length of that reply so far. */
     struct client *next_gated;
     uint32_t window;     /* When it was last read from, see loop_note_read. */
     uint8_t short_reads; /* In a row, up to RING_AFTER_READS. */
@@ -114,10 +115,13 @@ struct client {
     size_t stranger_bytes; /* The amount that is included in the network's sum. */
 };
 
-/* Memory of a worker's clients, while there is a limit (client_memory.c). */
+/* Memory of a worker's clients, while there is a limit or a bound (client_memory.c). */
 struct client_sums {
     _Atomic uint64_t bytes;
     _Atomic uint64_t evictable_bytes; /* Without clients that use CLIENT NO-EVICT. */
+    int64_t least_charged; /* The worker's lowest share of the account since it last looked. */
+    bool must_look;        /* At the account, as soon as it may close clients. */
+    bool is_account_full;  /* At the last look. */
 };
 
 struct worker_stats {
@@ -269,6 +273,8 @@ bool client_is_alone_in_lane(const struct client *client);
 bool client_move(struct client *client, struct worker *target);
 /* Closes at the end of the turn, or at once if no command of it is running. */
 void client_kill(struct client *client);
+/* The same, and frees its output at once. A command of it that is running ends first. */
+void client_kill_and_drop_output(struct client *client);
 void client_flush_pending(struct worker *worker);
 void client_free_dying(struct worker *worker);
 /* Adds the client to the list of those with output. */
@@ -339,7 +345,15 @@ size_t client_memory(const struct client *client);
 void client_note_memory(struct client *client);
 /* The client is about to be freed. */
 void client_forget_memory(struct client *client);
-/* Whether its output buffer can double, and neither clients nor keys are evicted for that. */
+/* Whether its output buffer can double, and no clients are evicted for that. */
 bool client_output_may_grow(const struct client *client);
-/* At the end of a turn: closes clients if all together exceed the limit. */
+/* After a message was pushed to it: whether the clients' account is full and it has a part in that. */
+bool client_fills_account(struct client *client);
+/* How many connections of this kind the bound of the clients' account allows. */
+uint64_t client_count_bound(bool is_encrypted);
+/* For the log, after the name of a limit that the bound may have lowered. */
+const char *client_bound_remark(void);
+/* After a read: client_evict_heaviest, if the worker's clients have taken more memory. */
+void client_evict_if_grown(struct worker *worker);
+/* At the end of a turn: closes clients if all together exceed the limit or the bound. */
 void client_evict_heaviest(struct worker *worker);

@@ -13,6 +13,7 @@
 #include "server/base/buffer.h"
 #include "server/base/check.h"
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/syscall_filter.h"
 #include "server/net/socket_internal.h"
@@ -282,7 +283,7 @@ static void prepare_chores(struct ring *ring) {
                 prepare_cancel(ring, user_data(socket, OPERATION_RECEIVE), 0);
             socket->is_cancelled = true;
         } else if (socket->fd < 0) {
-            mem_free(socket);
+            ledger_free(LEDGER_CLIENTS, socket);
         }
         if (io_uring_sq_space_left(&ring->uring) < SUBMISSIONS_A_SOCKET) enter(ring);
     }
@@ -415,7 +416,7 @@ void ring_stop(struct ring *ring) {
 void ring_destroy(struct ring *ring) {
     if (ring == NULL) return;
     for (struct ring_socket *socket; (socket = next_chore(ring)) != NULL;)
-        mem_free(socket);
+        ledger_free(LEDGER_CLIENTS, socket);
     ev_idle_stop(ring->ev, &ring->awake);
     ev_check_stop(ring->ev, &ring->herald);
     if (ring->uring.ring_fd >= 0) io_uring_queue_exit(&ring->uring);
@@ -428,8 +429,9 @@ void ring_destroy(struct ring *ring) {
 
 struct ring_socket *ring_socket_create(struct ring *ring, int fd, void (*notify)(void *arg),
                                        void *arg) {
-    struct ring_socket *socket = mem_alloc(sizeof(*socket));
+    struct ring_socket *socket = ledger_alloc(LEDGER_CLIENTS, sizeof(*socket));
     *socket = (struct ring_socket){.ring = ring, .fd = fd, .notify = notify, .arg = arg};
+    ledger_charge_buffer(LEDGER_CLIENTS, &socket->unsent);
     STAILQ_INIT(&socket->inputs);
     return socket;
 }

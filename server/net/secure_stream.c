@@ -9,8 +9,8 @@
  */
 #include <string.h>
 
+#include "server/base/ledger.h"
 #include "server/base/log.h"
-#include "server/base/mem.h"
 #include "server/net/secure_stream_internal.h"
 #include "server/net/socket_internal.h"
 
@@ -48,7 +48,7 @@ bool secure_has_timer(const struct transport *transport) {
 }
 
 void transport_secure_take(struct transport *transport, struct tls_stream *stream) {
-    struct secure_stream *secure = mem_alloc_zero(sizeof(*secure));
+    struct secure_stream *secure = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*secure));
     secure->tls = stream;
     ev_timer_init(&secure->timer, on_timer, 0, 0);
     secure->timer.data = transport;
@@ -60,8 +60,8 @@ struct tls_stream *transport_detach_tls(struct transport *transport) {
     struct secure_stream *secure = transport->secure;
     struct tls_stream *stream = secure->tls;
     ev_timer_stop(transport->ev, &secure->timer);
-    mem_free(secure->unsent);
-    mem_free(secure);
+    ledger_free(LEDGER_CLIENTS, secure->unsent);
+    ledger_free(LEDGER_CLIENTS, secure);
     transport->secure = NULL;
     return stream;
 }
@@ -172,7 +172,7 @@ NOINLINE bool secure_flush(struct transport *transport) {
         secure->unsent_len -= (size_t)sent;
         memmove(secure->unsent, secure->unsent + sent, secure->unsent_len);
         if (secure->unsent_len > 0) continue;
-        mem_free(secure->unsent);
+        ledger_free(LEDGER_CLIENTS, secure->unsent);
         secure->unsent = NULL;
     }
     return true;
@@ -188,7 +188,7 @@ static ssize_t secure_write(struct transport *transport, const void *data, size_
     if (sent < 0) sent = 0;
     size_t rest = len - (size_t)sent;
     secure->unsent_len = rest < TLS_RECORD_MAX ? rest : TLS_RECORD_MAX;
-    secure->unsent = mem_alloc(secure->unsent_len);
+    secure->unsent = ledger_alloc(LEDGER_CLIENTS, secure->unsent_len);
     memcpy(secure->unsent, (const uint8_t *)data + sent, secure->unsent_len);
     return sent + (ssize_t)secure->unsent_len;
 }

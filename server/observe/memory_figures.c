@@ -2,6 +2,7 @@
 
 #include "server/base/mem.h"
 #include "server/cluster/cluster.h"
+#include "server/dispatch/tracking.h"
 #include "server/journal/journal.h"
 #include "server/observe/observe_internal.h"
 #include "server/replication/replication.h"
@@ -30,19 +31,25 @@ static uint64_t growth_bytes(struct databases *databases) {
     return bytes;
 }
 
+static uint64_t without(uint64_t bytes, uint64_t part) {
+    return bytes > part ? bytes - part : 0;
+}
+
 void memory_figures_read(struct observer *observer, struct memory_figures *out) {
     const struct observer_options *options = observer_options(observer);
     struct mem_stats memory;
-    struct network_stats network;
+    struct ledger_totals ledger;
+    struct tracking_stats tracking;
     struct journal_backlog backlog;
     mem_stats_read(&memory);
-    network_stats_read(options->modules->network, &network);
+    ledger_read(&ledger);
+    tracking_stats_read(options->modules->dispatcher, &tracking);
     journal_backlog_read(options->modules->journal, &backlog);
     *out = (struct memory_figures){
-        .used = mem_used_bytes(),
+        .used = ledger.used_bytes,
         .startup = options->memory_at_start,
         .backlog = backlog.memory_bytes,
-        .clients = network.client_memory_bytes,
+        .tracking = tracking.bytes,
         .tables = databases_table_bytes(options->databases),
         .growth = growth_bytes(options->databases),
         .keys = count_keys(options),
@@ -58,7 +65,10 @@ void memory_figures_read(struct observer *observer, struct memory_figures *out) 
     if (options->modules->cluster != NULL)
         out->cluster_links = cluster_link_bytes(options->modules->cluster);
     out->peak = observer_note_peak(observer, out->used);
-    out->overhead = out->startup + out->backlog + out->replica_links + out->clients +
-                    out->cluster_links + out->tables;
-    out->data = out->used > out->overhead ? out->used - out->overhead : 0;
+    for (int i = 0; i < LEDGER_ACCOUNT_COUNT; i++)
+        out->accounts[i] = ledger.bytes[i];
+    out->clients = without(ledger.bytes[LEDGER_CLIENTS],
+                           ledger.command_bytes + out->tracking + out->cluster_links);
+    out->data = without(ledger.bytes[LEDGER_DATA], out->startup + out->tables);
+    out->overhead = out->used - out->data;
 }

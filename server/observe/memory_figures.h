@@ -2,21 +2,24 @@
  * MEMORY DOCTOR. */
 #pragma once
 
+#include "server/base/ledger.h"
 #include "server/observe/observe.h"
 
 /* In bytes, except for `keys`. */
 struct memory_figures {
-    uint64_t used; /* Allocated and not yet freed. */
-    uint64_t peak; /* The highest value of `used` so far. */
+    uint64_t used;                           /* Allocated and not yet freed. */
+    uint64_t accounts[LEDGER_ACCOUNT_COUNT]; /* They add up to `used`. */
+    uint64_t peak;                           /* The highest value of `used` so far. */
     uint64_t startup;
     uint64_t backlog; /* The journal, which replicas read. */
     uint64_t replica_links;
-    uint64_t clients;
+    uint64_t clients; /* Their account, without the next two. */
+    uint64_t tracking;
     uint64_t cluster_links;
     uint64_t tables; /* Buckets of all databases. */
     /* The part of these that will be freed when tables have finished resizing. */
     uint64_t growth;
-    uint64_t overhead; /* All of the above but `used` and `peak`. */
+    uint64_t overhead; /* Startup, tables, and all accounts but that of data. */
     uint64_t data;     /* The rest. */
     uint64_t keys;
     uint64_t allocated; /* As counted by the allocator, including its caches. */

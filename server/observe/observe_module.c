@@ -1,6 +1,6 @@
 #include <unistd.h>
 
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/base/rng.h"
 #include "server/dispatch/key_usage.h"
 #include "server/dispatch/latency.h"
@@ -53,7 +53,7 @@ static struct observer *create_observer(struct command_modules *modules) {
         .types = modules->settings.types,
         .hz = &modules->settings.lifecycle->hz,
         .config_file = config_file == NULL ? "" : config_file,
-        .memory_at_start = mem_used_bytes(),
+        .memory_at_start = ledger_bytes(LEDGER_DATA),
         .supervisor = supervisor_name(lifecycle_supervisor(modules->lifecycle)),
     };
     struct rng rng;

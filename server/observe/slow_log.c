@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/command/secrets.h"
 #include "server/observe/observe.h"
@@ -50,7 +51,7 @@ static void trim(struct slow_log *log, uint64_t max_entries) {
             log->oldest->older = NULL;
         }
         log->count--;
-        mem_free(entry);
+        ledger_free(LEDGER_CLIENTS, entry);
     }
 }
 
@@ -100,8 +101,8 @@ static void collect_words(struct word_places *places, const struct config *confi
 
 static struct slow_entry *entry_create(const struct word_places *places, struct bytes client_name) {
     size_t text_bytes = places->text.len + client_name.len;
-    struct slow_entry *entry =
-        mem_alloc_zero(sizeof(*entry) + places->count * sizeof(entry->words[0]) + text_bytes);
+    struct slow_entry *entry = ledger_alloc_zero(
+        LEDGER_CLIENTS, sizeof(*entry) + places->count * sizeof(entry->words[0]) + text_bytes);
     uint8_t *text = (uint8_t *)&entry->words[places->count];
     if (places->text.len > 0) memcpy(text, places->text.data, places->text.len);
     size_t begin = 0;

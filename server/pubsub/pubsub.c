@@ -4,6 +4,7 @@
 #include <xxhash.h>
 
 #include "server/base/glob.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/rng.h"
 #include "server/pubsub/pubsub_internal.h"
@@ -51,6 +52,7 @@ static void free_listeners(void *arg, struct record *record) {
 void pubsub_destroy(struct pubsub *pubsub) {
     if (pubsub == NULL) return;
     struct table_hasher hasher = hasher_of(pubsub);
+    enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
     for (int kind = 0; kind < KINDS; kind++) {
         for (int i = 0; i < STRIPES; i++) {
             struct stripe *stripe = &pubsub->stripes[kind][i];
@@ -59,6 +61,7 @@ void pubsub_destroy(struct pubsub *pubsub) {
             pthread_mutex_destroy(&stripe->lock);
         }
     }
+    ledger_leave(previous);
     mem_free(pubsub);
 }
 
@@ -100,6 +103,7 @@ static void remove_listener(struct pubsub *pubsub, enum subscription_kind kind, 
     struct table_hasher hasher = hasher_of(pubsub);
     pthread_mutex_lock(&stripe->lock);
     struct table_entry entry = table_find_entry(&stripe->table, name, order);
+    enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
     if (entry.record != NULL) {
         struct session_ids *listeners = record_pointer(entry.record);
         session_ids_remove(listeners, session_id);
@@ -108,6 +112,7 @@ static void remove_listener(struct pubsub *pubsub, enum subscription_kind kind, 
             atomic_fetch_sub(&pubsub->name_counts[kind], 1);
         }
     }
+    ledger_leave(previous);
     pthread_mutex_unlock(&stripe->lock);
 }
 
@@ -141,9 +146,10 @@ bool pubsub_subscribe(struct pubsub *pubsub, struct session *session, enum subsc
     uint64_t order = name_order(&pubsub->seed, name);
     struct table_hasher hasher = hasher_of(pubsub);
     if (session->subscriptions == NULL)
-        session->subscriptions = mem_alloc_zero(sizeof(*session->subscriptions));
+        session->subscriptions = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*session->subscriptions));
     struct table *own = &session->subscriptions->tables[kind];
     if (table_find(own, name, order) != NULL) return false;
+    enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
     struct record *record = record_create(
         &(struct record_spec){.type = RECORD_STRING, .key = name, .payload = BYTES_LITERAL("")});
     table_insert_take(own, record, order, &hasher);
@@ -151,6 +157,7 @@ bool pubsub_subscribe(struct pubsub *pubsub, struct session *session, enum subsc
     session->subscribed[kind]++;
     session->kept_bytes += mem_usable_size(record);
     add_listener(pubsub, kind, name, order, session->id);
+    ledger_leave(previous);
     return true;
 }
 
@@ -164,7 +171,9 @@ bool pubsub_unsubscribe(struct pubsub *pubsub, struct session *session, enum sub
     if (entry.record == NULL) return false;
     remove_listener(pubsub, kind, name, order, session->id);
     session->kept_bytes -= mem_usable_size(entry.record);
+    enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
     record_free(table_detach(own, &entry, &hasher)); // The name may lie in it.
+    ledger_leave(previous);
     session->subscribed[kind]--;
     if (!session_is_subscriber(session)) atomic_fetch_sub(&pubsub->listener_count, 1);
     return true;
@@ -198,6 +207,7 @@ bool pubsub_each_own(struct pubsub *pubsub, const struct session *session, unsig
 
 void pubsub_forget(struct pubsub *pubsub, struct session *session) {
     if (session->subscriptions == NULL) return;
+    enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
     for (int kind = 0; kind < KINDS; kind++) {
         struct name_list list;
         pubsub_list_own(pubsub, session, (enum subscription_kind)kind, &list);
@@ -209,6 +219,7 @@ void pubsub_forget(struct pubsub *pubsub, struct session *session) {
     }
     mem_free(session->subscriptions);
     session->subscriptions = NULL;
+    ledger_leave(previous);
 }
 
 /* -- delivering -- */
@@ -254,7 +265,7 @@ static void hand_out(void *arg) {
         reply_bulk(&reply, delivery->message);
         session_host_pushed(pubsub->host, session);
     }
-    mem_free(delivery);
+    ledger_free(LEDGER_CLIENTS, delivery);
 }
 
 static struct bytes place_copy(uint8_t **at, struct bytes bytes) {
@@ -267,8 +278,9 @@ static struct bytes place_copy(uint8_t **at, struct bytes bytes) {
 static struct delivery *delivery_create(struct pubsub *pubsub, enum subscription_kind kind,
                                         struct bytes name, struct bytes channel,
                                         struct bytes message, uint32_t count) {
-    struct delivery *delivery = mem_alloc(sizeof(*delivery) + count * sizeof(uint64_t) + name.len +
-                                          channel.len + message.len);
+    struct delivery *delivery =
+        ledger_alloc(LEDGER_CLIENTS, sizeof(*delivery) + count * sizeof(uint64_t) + name.len +
+                                         channel.len + message.len);
     uint8_t *at = (uint8_t *)(delivery->ids + count);
     *delivery = (struct delivery){.pubsub = pubsub, .kind = kind};
     delivery->name = place_copy(&at, name);
@@ -288,8 +300,10 @@ struct batch {
 static void batch_add(struct batch *batch, struct delivery *delivery, uint32_t worker) {
     if (batch->count == batch->cap) {
         batch->cap = batch->cap == 0 ? 8 : batch->cap * 2;
-        batch->items = mem_realloc(batch->items, batch->cap * sizeof(*batch->items));
-        batch->workers = mem_realloc(batch->workers, batch->cap * sizeof(*batch->workers));
+        batch->items =
+            ledger_realloc(LEDGER_CLIENTS, batch->items, batch->cap * sizeof(*batch->items));
+        batch->workers =
+            ledger_realloc(LEDGER_CLIENTS, batch->workers, batch->cap * sizeof(*batch->workers));
     }
     batch->items[batch->count] = delivery;
     batch->workers[batch->count++] = worker;
@@ -309,7 +323,8 @@ static struct delivery *give_up(struct pubsub *pubsub, struct delivery *delivery
         remove_listener(pubsub, delivery->kind, delivery->name, order, delivery->ids[i]);
     delivery->is_too_much = true;
     delivery->name = delivery->channel = delivery->message = bytes_of(NULL, 0);
-    return mem_realloc(delivery, sizeof(*delivery) + delivery->count * sizeof(*delivery->ids));
+    return ledger_realloc(LEDGER_CLIENTS, delivery,
+                          sizeof(*delivery) + delivery->count * sizeof(*delivery->ids));
 }
 
 /* To another worker, which may be parked for as long as a script publishes. */
@@ -332,8 +347,8 @@ static void batch_send(struct pubsub *pubsub, struct batch *batch) {
             post(pubsub, batch->items[i], batch->workers[i]);
         }
     }
-    mem_free(batch->items);
-    mem_free(batch->workers);
+    ledger_free(LEDGER_CLIENTS, batch->items);
+    ledger_free(LEDGER_CLIENTS, batch->workers);
 }
 
 /* A delivery for each worker that has listeners. */
@@ -419,7 +434,7 @@ static void end_subscription(void *arg) {
         reply_integer(&reply, session->subscribed[SUBSCRIPTION_SHARD]);
         session_host_pushed(pubsub->host, session);
     }
-    mem_free(delivery);
+    ledger_free(LEDGER_CLIENTS, delivery);
 }
 
 struct drop_walk {
@@ -444,6 +459,6 @@ void pubsub_drop_slots(struct pubsub *pubsub, const uint8_t *slots) {
     for (size_t i = 0; i < walk.batch.count; i++)
         session_host_post_worker(pubsub->host, walk.batch.workers[i], end_subscription,
                                  walk.batch.items[i]);
-    mem_free(walk.batch.items);
-    mem_free(walk.batch.workers);
+    ledger_free(LEDGER_CLIENTS, walk.batch.items);
+    ledger_free(LEDGER_CLIENTS, walk.batch.workers);
 }

@@ -1,6 +1,6 @@
 #include "server/resp/loans.h"
 
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 
 enum { FIRST_CAP = 4 };
 
@@ -15,7 +15,8 @@ void loans_take(struct loans *loans, const struct loan *loan) {
     if (loans->first > loans->count / 2) drop_sent(loans);
     if (loans->count == loans->cap) {
         loans->cap = loans->cap == 0 ? FIRST_CAP : 2 * loans->cap;
-        loans->items = mem_realloc(loans->items, loans->cap * sizeof(*loans->items));
+        loans->items =
+            ledger_realloc(LEDGER_CLIENTS, loans->items, loans->cap * sizeof(*loans->items));
     }
     loans->items[loans->count++] = *loan;
     loans->unsent_bytes += loan->bytes.len;
@@ -71,6 +72,6 @@ void loans_truncate(struct loans *loans, size_t len) {
         loan->give_back(loan->owner);
     }
     if (loans->cap == 0 || loans->count > loans->first) return;
-    mem_free(loans->items);
+    ledger_free(LEDGER_CLIENTS, loans->items);
     *loans = (struct loans){.buffer = loans->buffer};
 }

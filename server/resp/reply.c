@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "server/base/compiler.h"
+#include "server/base/ledger.h"
 #include "server/base/number.h"
 
 /* Room for a type byte, a number and CRLF. */
@@ -23,6 +24,13 @@ static bool admit(struct reply_writer *reply, size_t len) {
 }
 
 static COLD uint8_t *grow(struct reply_writer *reply, size_t len) {
+    // Loans take no memory of their own, so only the buffer is held against the account's bound.
+    bool is_bounded = reply->max_len != 0 && reply->out->account == LEDGER_CLIENTS;
+    size_t bound = is_bounded ? ledger_bound(LEDGER_CLIENTS) : 0;
+    if (bound != 0 && reply->out->len + len > bound / 4 * 3) {
+        reply->is_cut = reply->is_muted = true;
+        return NULL;
+    }
     return admit(reply, len) ? buffer_grow(reply->out, len) : NULL;
 }
 

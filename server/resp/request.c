@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/base/number.h"
 
 enum {
@@ -16,7 +16,7 @@ enum {
 };
 
 void request_deinit(struct request *request) {
-    mem_free(request->argv);
+    ledger_free(LEDGER_CLIENTS, request->argv);
     words_deinit(&request->words);
     *request = (struct request){0};
 }
@@ -31,7 +31,8 @@ static COLD bool grow_arguments(struct request *request, uint32_t count) {
     uint32_t cap = request->cap < FIRST_ARGUMENTS ? FIRST_ARGUMENTS : request->cap;
     while (cap < count)
         cap *= 2;
-    struct bytes *argv = mem_try_realloc(request->argv, cap * sizeof(*request->argv));
+    struct bytes *argv =
+        ledger_try_realloc(LEDGER_CLIENTS, request->argv, cap * sizeof(*request->argv));
     if (argv == NULL) return false;
     request->argv = argv;
     request->cap = cap;
@@ -141,7 +142,7 @@ static NOINLINE enum request_result parse_any(struct request *request, struct by
         return invalid(request, "unauthenticated multibulk length");
     request->argc = 0;
     if (request->cap > BIG_REQUEST && count <= BIG_REQUEST) {
-        mem_free(request->argv);
+        ledger_free(LEDGER_CLIENTS, request->argv);
         request->argv = NULL;
         request->cap = 0;
     }

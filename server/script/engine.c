@@ -5,6 +5,7 @@
 #define OPENSSL_SUPPRESS_DEPRECATED
 #include <openssl/sha.h>
 
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/rng.h"
 #include "server/script/debugger.h"
@@ -58,7 +59,7 @@ static void free_ring(struct kept_ring *ring) {
     struct kept_script *next = NULL;
     for (struct kept_script *kept = ring->newest; kept != NULL; kept = next) {
         next = kept->older;
-        mem_free(kept);
+        ledger_free(LEDGER_SCRIPTS, kept);
     }
     *ring = (struct kept_ring){0};
 }
@@ -262,7 +263,7 @@ static void evict_oldest(struct scripts *scripts) {
     luaL_unref(lua, LUA_REGISTRYINDEX, kept->function);
     scripts->interpreter.kept_bytes -= kept->bytes;
     atomic_fetch_sub(&scripts->text_bytes, kept->text_len);
-    mem_free(kept);
+    ledger_free(LEDGER_SCRIPTS, kept);
     atomic_fetch_sub(&scripts->count, 1);
     atomic_fetch_add(&scripts->evicted, 1);
 }
@@ -272,7 +273,7 @@ static void evict_oldest(struct scripts *scripts) {
 static struct kept_script *keep(struct scripts *scripts, const char *sha1, uint32_t flags,
                                 uint64_t used_before, struct bytes text) {
     struct interpreter *interpreter = &scripts->interpreter;
-    struct kept_script *kept = mem_alloc_zero(sizeof(*kept) + text.len);
+    struct kept_script *kept = ledger_alloc_zero(LEDGER_SCRIPTS, sizeof(*kept) + text.len);
     kept->text_len = text.len;
     if (text.len > 0) memcpy(kept->text, text.data, text.len);
     kept->flags = flags;
@@ -317,6 +318,10 @@ static struct kept_script *compile(struct command_context *context, struct bytes
 static bool may_load(struct command_context *context, struct bytes text) {
     const struct scripts *scripts = context->modules->scripts;
     uint64_t limit = scripts->options->load_limit;
+    if (!context->is_from_primary && !scripts_may_keep(scripts, text.len)) {
+        reply_error(context->reply, "OOM " SCRIPTS_FULL_TEXT);
+        return false;
+    }
     if (limit == 0 || scripts->loaded.bytes + text.len <= limit) return true;
     reply_error(context->reply, "ERR The scripts that SCRIPT LOAD has brought take more than "
                                 "'script-load-limit'. SCRIPT FLUSH forgets them. What varies from "
@@ -333,7 +338,9 @@ struct kept_script *script_keep(struct command_context *context, struct bytes te
     if (kept == NULL) return NULL;
     if (is_loaded) pin(scripts, kept);
     struct kept_ring *recent = &scripts->recent;
-    while (recent->count > RECENT_MAX || (recent->bytes > RECENT_BYTES_MAX && recent->count > 1))
+    uint64_t bytes_max = ledger_bound(LEDGER_SCRIPTS) / 8;
+    if (bytes_max == 0 || bytes_max > RECENT_BYTES_MAX) bytes_max = RECENT_BYTES_MAX;
+    while (recent->count > RECENT_MAX || (recent->bytes > bytes_max && recent->count > 1))
         evict_oldest(scripts);
     return kept;
 }

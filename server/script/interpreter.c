@@ -4,8 +4,8 @@
 
 #include "server/base/check.h"
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
-#include "server/base/mem.h"
 #include "server/dispatch/dispatch.h"
 #include "server/script/debugger.h"
 
@@ -45,7 +45,7 @@ void interpreter_close(struct interpreter *interpreter) {
     lua_close(interpreter->lua);
     scratch_free(interpreter);
     interpreter_show_memory(interpreter);
-    mem_free(interpreter->words);
+    ledger_free(LEDGER_SCRIPTS, interpreter->words);
     *interpreter = (struct interpreter){0};
 }
 
@@ -300,6 +300,8 @@ static void begin(struct script_run *run) {
     };
     scripted_begin(&run->scripted, context, &rights);
     uint64_t limit = call->interpreter->scripts->options->memory_limit;
+    uint64_t bound = ledger_bound(LEDGER_SCRIPTS);
+    if (bound != 0 && (limit == 0 || bound < limit)) limit = bound;
     if (limit != 0 && limit < REPLY_MAX) run->scripted.session.reply.max_len = limit;
     run->began_ms = clock_monotonic_ms();
     call->interpreter->run = run;

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/words.h"
 #include "server/script/script_internal.h"
@@ -200,23 +201,24 @@ static const char *refuse_name(const struct library *library, struct bytes name)
 }
 
 static struct bytes copy_bytes(struct bytes bytes) {
-    return bytes.data == NULL ? bytes : bytes_of(bytes_copy_text(bytes), bytes.len);
+    return bytes.data == NULL ? bytes
+                              : bytes_of(ledger_copy_text(LEDGER_SCRIPTS, bytes), bytes.len);
 }
 
 /* Takes the callback from the top of the stack. */
 static void add_function(lua_State *lua, struct library *library,
                          const struct registration *registration) {
     int reference = luaL_ref(lua, LUA_REGISTRYINDEX); // Must be first, since it may raise an error.
-    struct function *function = mem_alloc_zero(sizeof(*function));
+    struct function *function = ledger_alloc_zero(LEDGER_SCRIPTS, sizeof(*function));
     function->library = library;
-    function->name = bytes_copy_text(registration->name);
+    function->name = ledger_copy_text(LEDGER_SCRIPTS, registration->name);
     function->description = copy_bytes(registration->description);
     function->flags = registration->flags | SCRIPT_HAS_LINE;
     function->reference = reference;
     if (library->count == library->cap) {
         library->cap = library->cap == 0 ? FIRST_FUNCTIONS : library->cap * 2;
-        library->functions =
-            mem_realloc(library->functions, library->cap * sizeof(struct function *));
+        library->functions = ledger_realloc(LEDGER_SCRIPTS, library->functions,
+                                            library->cap * sizeof(struct function *));
     }
     library->functions[library->count++] = function;
 }
@@ -278,7 +280,12 @@ static bool run_source(struct library *library, uint64_t limit_ms, struct buffer
 
 struct library *library_create(struct scripts *scripts, char *name, struct bytes source,
                                uint64_t limit_ms, struct buffer *error) {
-    struct library *library = mem_alloc_zero(sizeof(*library));
+    if (limit_ms != ACCEPTED_LIMIT_MS && !scripts_may_keep(scripts, source.len)) {
+        buffer_append_text(error, SCRIPTS_FULL_TEXT);
+        mem_free(name);
+        return NULL;
+    }
+    struct library *library = ledger_alloc_zero(LEDGER_SCRIPTS, sizeof(*library));
     library->name = name;
     library->source = copy_bytes(source);
     interpreter_open(&library->interpreter, scripts, &scripts->library_memory);
@@ -298,12 +305,12 @@ void library_destroy(struct library *library) {
     if (library == NULL) return;
     interpreter_close(&library->interpreter);
     for (uint32_t i = 0; i < library->count; i++) {
-        mem_free(library->functions[i]->name);
-        mem_free((void *)(uintptr_t)library->functions[i]->description.data);
-        mem_free(library->functions[i]);
+        ledger_free(LEDGER_SCRIPTS, library->functions[i]->name);
+        ledger_free(LEDGER_SCRIPTS, (void *)(uintptr_t)library->functions[i]->description.data);
+        ledger_free(LEDGER_SCRIPTS, library->functions[i]);
     }
-    mem_free(library->functions);
+    ledger_free(LEDGER_SCRIPTS, library->functions);
     mem_free(library->name);
-    mem_free((void *)(uintptr_t)library->source.data);
-    mem_free(library);
+    ledger_free(LEDGER_SCRIPTS, (void *)(uintptr_t)library->source.data);
+    ledger_free(LEDGER_SCRIPTS, library);
 }

@@ -2,7 +2,7 @@
  * and collects garbage afterwards. */
 #include <string.h>
 
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/script/script_internal.h"
 
 enum {
@@ -13,6 +13,7 @@ enum {
     WATCH_BYTES = 8 << 20,     /* A few instructions that allocate this much may take long. */
     GARBAGE_MIN = 1024 * 1024, /* Below this, Lua's own collector is enough. */
     LARGE_TEXT = 1024 * 1024,  /* Strings from this size on may trigger a collection. */
+    ROOM_MIN = 128 * 1024,     /* Small scripts run even if the account is full. */
     COLLECTIONS_MAX = 40,      /* Per run; each one halves Lua's oversized tables. */
     COLLECTOR_PAUSE = 200,     /* Lua's defaults. */
     COLLECTOR_STEP = 200,
@@ -59,15 +60,18 @@ void *interpreter_allocate(void *state, void *block, size_t old_size, size_t siz
     struct interpreter *interpreter = state;
     if (size <= old_size) {
         note_freed(interpreter, old_size - size);
-        if (size > 0) return mem_realloc(block, size); // Lua expects that shrinking never fails.
-        mem_free(block);
+        if (size > 0)
+            return ledger_realloc(LEDGER_SCRIPTS, block,
+                                  size); // Lua expects that shrinking never fails.
+        ledger_free(LEDGER_SCRIPTS, block);
         return NULL;
     }
     void *fresh = NULL;
     if (!interpreter->is_limited) {
-        fresh = mem_realloc(block, size); // No protected call would catch the error.
+        fresh =
+            ledger_realloc(LEDGER_SCRIPTS, block, size); // No protected call would catch the error.
     } else if (may_take(interpreter, size, size - old_size)) {
-        fresh = mem_try_realloc(block, size);
+        fresh = ledger_try_realloc(LEDGER_SCRIPTS, block, size);
     }
     if (fresh == NULL) return NULL;
     interpreter->used += size - old_size;
@@ -83,12 +87,31 @@ void *interpreter_allocate(void *state, void *block, size_t old_size, size_t siz
 
 /* -- the limit -- */
 
+uint64_t scripts_room(const struct scripts *scripts) {
+    // The counters have the sizes that were asked for; the allocator may hold a quarter more.
+    uint64_t allowed = ledger_bound(LEDGER_SCRIPTS) / 4 * 3;
+    if (LIKELY(allowed == 0)) return UINT64_MAX;
+    struct script_figures figures;
+    scripts_read_figures(scripts, &figures);
+    uint64_t used = figures.script_memory + figures.script_bytes + figures.library_memory +
+                    figures.library_bytes;
+    return allowed > used ? allowed - used : 0;
+}
+
+bool scripts_may_keep(const struct scripts *scripts, size_t bytes) {
+    return scripts_room(scripts) >= bytes + ledger_bound(LEDGER_SCRIPTS) / 8 * 3;
+}
+
 /* Cached scripts are not counted, or every SCRIPT LOAD would leave less memory for running
  * scripts. */
 static void begin_limit(struct interpreter *interpreter) {
     uint64_t limit = interpreter->scripts->options->memory_limit;
     interpreter->ceiling =
         limit == 0 || interpreter->has_no_limit ? UINT64_MAX : limit + interpreter->kept_bytes;
+    uint64_t room = interpreter->has_no_limit ? UINT64_MAX : scripts_room(interpreter->scripts);
+    if (room < ROOM_MIN) room = ROOM_MIN;
+    if (room != UINT64_MAX && interpreter->used + room < interpreter->ceiling)
+        interpreter->ceiling = interpreter->used + room;
     interpreter->least_used = interpreter->used;
     interpreter->is_limited = true;
 }

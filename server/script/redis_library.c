@@ -2,8 +2,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "server/base/ledger.h"
 #include "server/base/log.h"
-#include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/base/version.h"
 #include "server/script/debugger.h"
@@ -29,7 +29,8 @@ static void make_text(lua_State *lua, int index) {
 static const char *read_words(lua_State *lua, struct interpreter *interpreter, uint32_t count) {
     if (count == 0) return "ERR Please specify at least one argument for this redis lib call";
     if (count > interpreter->word_cap) {
-        interpreter->words = mem_realloc(interpreter->words, count * sizeof(*interpreter->words));
+        interpreter->words =
+            ledger_realloc(LEDGER_SCRIPTS, interpreter->words, count * sizeof(*interpreter->words));
         interpreter->word_cap = count;
     }
     for (uint32_t i = 0; i < count; i++) {

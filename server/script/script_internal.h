@@ -159,6 +159,13 @@ void interpreter_show_memory(struct interpreter *interpreter);
 
 /* Call after each run: restores the GC settings, and collects if there is much garbage. */
 void interpreter_settle(struct interpreter *interpreter);
+/* What the bound of the scripts' account still allows. UINT64_MAX: there is no bound. */
+uint64_t scripts_room(const struct scripts *scripts);
+/* Whether `bytes` more may be kept for good: half of the bound stays free for running scripts. */
+bool scripts_may_keep(const struct scripts *scripts, size_t bytes);
+#define SCRIPTS_FULL_TEXT                                                                          \
+    "The memory that is left for scripts and functions is used up. SCRIPT FLUSH or FUNCTION "      \
+    "DELETE frees some."
 
 /* scratch_begin empties the buffer, scratch_push pushes its content as a string. Running out of
  * memory raises a Lua error. */

@@ -1,8 +1,10 @@
 #include "server/structs/blob.h"
 
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 
 #define DOUBLING_MAX ((size_t)1 << 20)
+#define ONE_BORROWER (UINT64_C(1) << 32)
 
 static struct blob *blob_init(struct blob *blob, size_t cap) {
     atomic_init(&blob->refs, 1);
@@ -41,7 +43,8 @@ struct blob *blob_adopt(struct blob_offer *offer, struct bytes bytes) {
     blob->data = (uint8_t *)offer->block + offset;
     blob->len = bytes.len;
     blob->cap = size - offset;
-    offer->adopter = blob_retain(blob);
+    ledger_move(LEDGER_CLIENTS, LEDGER_DATA, size);
+    offer->adopter = blob_borrow(blob);
     return blob;
 }
 
@@ -54,11 +57,35 @@ struct blob *blob_retain(struct blob *blob) {
     return blob;
 }
 
-void blob_release(struct blob *blob) {
-    if (blob == NULL) return;
-    if (atomic_fetch_sub_explicit(&blob->refs, 1, memory_order_acq_rel) > 1) return;
+static void blob_free(struct blob *blob) {
     mem_free(blob->block);
     mem_free(blob);
+}
+
+struct blob *blob_borrow(struct blob *blob) {
+    atomic_fetch_add_explicit(&blob->refs, ONE_BORROWER, memory_order_relaxed);
+    return blob;
+}
+
+void blob_give_back(struct blob *blob) {
+    if (atomic_fetch_sub_explicit(&blob->refs, ONE_BORROWER, memory_order_acq_rel) > ONE_BORROWER)
+        return;
+    enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
+    blob_free(blob);
+    ledger_leave(previous);
+}
+
+void blob_release(struct blob *blob) {
+    if (blob == NULL) return;
+    if (LIKELY(!blob_is_shared(blob))) return blob_free(blob);
+    // The owner becomes a borrower first, so that the blob lives while it changes accounts.
+    uint64_t refs = atomic_fetch_add_explicit(&blob->refs, ONE_BORROWER - 1, memory_order_acq_rel);
+    if (refs % ONE_BORROWER == 1) {
+        enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
+        ledger_move(previous, LEDGER_CLIENTS, blob_memory_used(blob));
+        ledger_leave(previous);
+    }
+    blob_give_back(blob);
 }
 
 static size_t grown_cap(size_t old_cap, size_t len) {

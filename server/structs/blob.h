@@ -16,7 +16,7 @@
 #include "server/base/mem_mover.h"
 
 struct blob {
-    _Atomic uint32_t refs;
+    _Atomic uint64_t refs; /* Owners in the low half, borrowers in the high half. */
     size_t len;
     size_t cap;    /* The length of a string that fits into `data`. */
     uint8_t *data; /* Behind this struct, or in `block`. */
@@ -32,11 +32,11 @@ MUST_USE struct blob *blob_try_create(size_t cap);
 MUST_USE struct blob *blob_create_copy(struct bytes bytes);
 
 /* An allocation that its owner would part with, such as the buffer in which a long request has
- * arrived. */
+ * arrived. It is charged to the clients' account. */
 struct blob_offer {
     void *block;
-    /* NULL, or the blob that owns the block now. The old owner has a reference to it, and may read
-     * the whole block until it releases that. */
+    /* NULL, or the blob that owns the block now. The old owner has borrowed it, and may read the
+     * whole block until blob_give_back. */
     struct blob *adopter;
 };
 
@@ -52,6 +52,11 @@ struct blob *blob_retain(struct blob *blob);
 
 /* Drops a reference; the last one frees the blob. NULL is fine. */
 void blob_release(struct blob *blob);
+
+/* The same for a client that only reads the bytes. Once borrowers alone keep a blob, it is no longer
+ * data, and is charged to the clients' account. */
+struct blob *blob_borrow(struct blob *blob);
+void blob_give_back(struct blob *blob);
 
 static inline bool blob_is_shared(const struct blob *blob) {
     return atomic_load_explicit(&blob->refs, memory_order_acquire) > 1;

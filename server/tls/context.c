@@ -13,6 +13,7 @@
 #include <openssl/pem.h>
 
 #include "server/base/check.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/text.h"
 #include "server/tls/tls_internal.h"
@@ -278,6 +279,29 @@ static struct tls_context *create(const struct tls_settings *settings, const SSL
     if (is_good) return context;
     tls_context_unref(context);
     return NULL;
+}
+
+static void *allocate_for_openssl(size_t size, const char *file, int line) {
+    (void)file;
+    (void)line;
+    return size == 0 ? NULL : ledger_try_alloc(LEDGER_CLIENTS, size);
+}
+
+static void free_for_openssl(void *block, const char *file, int line) {
+    (void)file;
+    (void)line;
+    ledger_free(LEDGER_CLIENTS, block);
+}
+
+static void *reallocate_for_openssl(void *block, size_t size, const char *file, int line) {
+    if (size > 0) return ledger_try_realloc(LEDGER_CLIENTS, block, size);
+    free_for_openssl(block, file, line);
+    return NULL;
+}
+
+void tls_charge_library(void) {
+    // It fails if a preloaded library has used OpenSSL already. Then its memory counts as data.
+    (void)CRYPTO_set_mem_functions(allocate_for_openssl, reallocate_for_openssl, free_for_openssl);
 }
 
 struct tls_context *tls_context_create_server(const struct tls_settings *settings, char *error,

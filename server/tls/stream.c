@@ -10,7 +10,7 @@
 #include <openssl/x509v3.h>
 
 #include "server/base/check.h"
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/tls/tls_internal.h"
 
 #define ERROR_TEXT_MAX 256
@@ -36,7 +36,7 @@ struct tls_stream {
 static PRINTF_LIKE(2, 3) COLD enum tls_progress
     fail(struct tls_stream *stream, const char *format, ...) {
     if (stream->error == NULL) {
-        stream->error = mem_alloc(ERROR_TEXT_MAX);
+        stream->error = ledger_alloc(LEDGER_CLIENTS, ERROR_TEXT_MAX);
         va_list arguments;
         va_start(arguments, format);
         vsnprintf(stream->error, ERROR_TEXT_MAX, format, arguments);
@@ -147,11 +147,11 @@ static void note_alert(const SSL *ssl, int where, int alert) {
 }
 
 static struct tls_stream *create(struct tls_context *context, int fd) {
-    struct tls_stream *stream = mem_alloc(sizeof(*stream));
+    struct tls_stream *stream = ledger_alloc(LEDGER_CLIENTS, sizeof(*stream));
     *stream = (struct tls_stream){
         .ssl = SSL_new(context->ssl),
         .context = tls_context_ref(context),
-        .socket = {.fd = fd},
+        .socket = {.fd = fd, .kept = {.account = LEDGER_CLIENTS}},
         .end = TLS_DONE,
     };
     ASSERT(stream->ssl != NULL);
@@ -204,8 +204,8 @@ void tls_stream_destroy(struct tls_stream *stream) {
     ERR_clear_error();
     tls_context_unref(stream->context);
     buffer_deinit(&stream->socket.kept);
-    mem_free(stream->error);
-    mem_free(stream);
+    ledger_free(LEDGER_CLIENTS, stream->error);
+    ledger_free(LEDGER_CLIENTS, stream);
 }
 
 /* --- Data ------------------------------------------------------------------------------------- */

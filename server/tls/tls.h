@@ -17,6 +17,9 @@
 #include "server/base/bytes.h"
 #include "server/base/compiler.h"
 
+/* Charges all memory of OpenSSL to the clients' account. Before any other use of OpenSSL. */
+void tls_charge_library(void);
+
 enum tls_peer_check {
     TLS_PEER_UNCHECKED, /* Servers ask for no certificate, clients accept any. */
     TLS_PEER_OPTIONAL,  /* Servers: a client without a certificate is fine, a bad one is refused. */

@@ -1,7 +1,7 @@
 #include "server/waiting/holds.h"
 
 #include "server/base/buffer.h"
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 
 struct held_key {
     uint64_t order;
@@ -30,10 +30,11 @@ void holds_deinit(struct holds *holds) {
 
 struct key_hold *hold_create(struct holds *holds, uint32_t db, const struct key *keys,
                              uint32_t count) {
-    struct key_hold *hold = mem_alloc_zero(sizeof(*hold));
+    struct key_hold *hold = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*hold));
+    ledger_charge_buffer(LEDGER_CLIENTS, &hold->names);
     hold->db = db;
     hold->count = count;
-    hold->keys = mem_alloc((count + 1) * sizeof(*hold->keys));
+    hold->keys = ledger_alloc(LEDGER_CLIENTS, (count + 1) * sizeof(*hold->keys));
     for (uint32_t i = 0; i < count; i++) {
         hold->keys[i] = (struct held_key){
             .order = keys[i].order,
@@ -62,8 +63,8 @@ bool hold_release(struct holds *holds, struct key_hold *hold) {
     bool has_blocked = hold->has_blocked;
     pthread_mutex_unlock(&holds->lock);
     buffer_deinit(&hold->names);
-    mem_free(hold->keys);
-    mem_free(hold);
+    ledger_free(LEDGER_CLIENTS, hold->keys);
+    ledger_free(LEDGER_CLIENTS, hold);
     return has_blocked;
 }
 

@@ -2,13 +2,13 @@
 
 #include <string.h>
 
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/waiting/session_host.h"
 
 void session_ids_add(struct session_ids *ids, uint64_t id) {
     if (ids->count == ids->cap) {
         ids->cap = ids->cap == 0 ? 2 : ids->cap * 2;
-        ids->items = mem_realloc(ids->items, ids->cap * sizeof(*ids->items));
+        ids->items = ledger_realloc(LEDGER_CLIENTS, ids->items, ids->cap * sizeof(*ids->items));
     }
     ids->items[ids->count++] = id;
 }
@@ -33,14 +33,14 @@ bool session_ids_remove(struct session_ids *ids, uint64_t id) {
 }
 
 void session_ids_deinit(struct session_ids *ids) {
-    mem_free(ids->items);
+    ledger_free(LEDGER_CLIENTS, ids->items);
     *ids = (struct session_ids){0};
 }
 
 void session_parts_make(struct session_parts *out, const struct session_host *host,
                         const uint64_t *ids, uint32_t count) {
     uint32_t next[SESSION_WORKERS_MAX] = {0};
-    out->ids = mem_alloc(count * (sizeof(*ids) + 1) + 1);
+    out->ids = ledger_alloc(LEDGER_CLIENTS, count * (sizeof(*ids) + 1) + 1);
     // Each worker is looked up once: for a thread without a turn it may change meanwhile.
     uint8_t *workers = (uint8_t *)(out->ids + count);
     for (uint32_t i = 0; i < count; i++) {
@@ -59,5 +59,5 @@ void session_parts_make(struct session_parts *out, const struct session_host *ho
 }
 
 void session_parts_deinit(struct session_parts *parts) {
-    mem_free(parts->ids);
+    ledger_free(LEDGER_CLIENTS, parts->ids);
 }

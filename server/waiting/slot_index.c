@@ -1,6 +1,6 @@
 #include "server/waiting/slot_index.h"
 
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 
 enum { FIRST_BITS = 2, CHAIN_LEN = 2 /* On average, before there are more buckets. */ };
 
@@ -27,7 +27,8 @@ static void put(struct slot_index *index, struct slot_index_node *node) {
 }
 
 static struct slot_index *create(uint32_t bits) {
-    struct slot_index *index = mem_alloc_zero(sizeof(*index) + (sizeof(index->buckets[0]) << bits));
+    struct slot_index *index =
+        ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*index) + (sizeof(index->buckets[0]) << bits));
     index->bits = bits;
     return index;
 }
@@ -42,7 +43,7 @@ static void grow(struct slot_index **place) {
             put(index, node);
         }
     }
-    mem_free(old);
+    ledger_free(LEDGER_CLIENTS, old);
     *place = index;
 }
 
@@ -58,7 +59,7 @@ void slot_index_remove(struct slot_index **index, struct slot_index_node *node) 
         link = &(*link)->next;
     *link = node->next;
     if (--(*index)->count > 0) return;
-    mem_free(*index);
+    ledger_free(LEDGER_CLIENTS, *index);
     *index = NULL;
 }
 

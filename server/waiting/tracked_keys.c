@@ -3,14 +3,33 @@
 #include <string.h>
 
 #include "server/base/check.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 
 /* -- keys -- */
+
+/* The tables allocate by themselves, so each change is made in a section of the ledger. */
+struct change {
+    enum ledger_account previous;
+    int64_t bytes_before;
+};
+
+static struct change begin_change(void) {
+    return (struct change){ledger_enter(LEDGER_CLIENTS), ledger_thread_bytes(LEDGER_CLIENTS)};
+}
+
+static void end_change(struct tracked_counts *counts, struct change change) {
+    int64_t growth = ledger_thread_bytes(LEDGER_CLIENTS) - change.bytes_before;
+    if (growth != 0)
+        atomic_fetch_add_explicit(&counts->bytes, (uint64_t)growth, memory_order_relaxed);
+    ledger_leave(change.previous);
+}
 
 void tracked_keys_add(struct tracked_counts *counts, struct slot *slot, const struct key *key,
                       const struct table_hasher *hasher, uint64_t session_id) {
     DEBUG_ASSERT(slot_is_ours(slot));
     struct slot_listeners *listeners = slot_listeners_make(slot);
+    struct change change = begin_change();
     if (listeners->tracked == NULL) listeners->tracked = mem_alloc_zero(sizeof(struct table));
     struct record *record = table_find(listeners->tracked, key->name, key->order);
     if (record == NULL) {
@@ -21,9 +40,11 @@ void tracked_keys_add(struct tracked_counts *counts, struct slot *slot, const st
         atomic_fetch_add_explicit(&counts->keys, 1, memory_order_relaxed);
     }
     struct session_ids *ids = record_pointer(record);
-    if (session_ids_has(ids, session_id)) return;
-    session_ids_add(ids, session_id);
-    atomic_fetch_add_explicit(&counts->items, 1, memory_order_relaxed);
+    if (!session_ids_has(ids, session_id)) {
+        session_ids_add(ids, session_id);
+        atomic_fetch_add_explicit(&counts->items, 1, memory_order_relaxed);
+    }
+    end_change(counts, change);
 }
 
 const struct session_ids *tracked_keys_find(const struct slot *slot, const struct key *key,
@@ -48,22 +69,27 @@ static void free_table(struct slot *slot) {
     table_deinit(slot->listeners->tracked);
     mem_free(slot->listeners->tracked);
     slot->listeners->tracked = NULL;
-    slot_listeners_trim(slot);
 }
 
 void tracked_keys_forget(struct tracked_counts *counts, struct slot *slot,
                          struct table_entry *entry, const struct table_hasher *hasher) {
     DEBUG_ASSERT(slot_is_ours(slot));
+    struct change change = begin_change();
     free_tracked(counts, table_detach(slot_listeners(slot).tracked, entry, hasher));
     if (slot_listeners(slot).tracked->count == 0) free_table(slot);
+    end_change(counts, change);
+    slot_listeners_trim(slot);
 }
 
 void tracked_keys_forget_slot(struct tracked_counts *counts, struct slot *slot,
                               const struct table_hasher *hasher) {
     DEBUG_ASSERT(slot_is_ours(slot));
     if (slot_listeners(slot).tracked == NULL) return;
+    struct change change = begin_change();
     table_walk(slot_listeners(slot).tracked, 0, 0, hasher, free_tracked, counts);
     free_table(slot);
+    end_change(counts, change);
+    slot_listeners_trim(slot);
 }
 
 /* -- prefixes -- */
@@ -85,9 +111,11 @@ void tracked_prefixes_add(struct tracked_prefixes *prefixes, struct bytes text,
     struct tracked_prefix *prefix = find_prefix(prefixes, text);
     if (prefix == NULL) {
         uint32_t count = atomic_load(&prefixes->count);
-        prefixes->items = mem_realloc(prefixes->items, (count + 1) * sizeof(*prefixes->items));
+        prefixes->items =
+            ledger_realloc(LEDGER_CLIENTS, prefixes->items, (count + 1) * sizeof(*prefixes->items));
         prefix = &prefixes->items[count];
-        *prefix = (struct tracked_prefix){.text = bytes_of(bytes_copy_text(text), text.len)};
+        *prefix = (struct tracked_prefix){
+            .text = bytes_of(ledger_copy_text(LEDGER_CLIENTS, text), text.len)};
         atomic_store(&prefixes->count, count + 1);
     }
     session_ids_add(&prefix->sessions, session_id);
@@ -99,7 +127,7 @@ void tracked_prefixes_remove(struct tracked_prefixes *prefixes, struct bytes tex
     if (prefix == NULL) return;
     session_ids_remove(&prefix->sessions, session_id);
     if (prefix->sessions.count > 0) return;
-    mem_free((void *)prefix->text.data);
+    ledger_free(LEDGER_CLIENTS, (void *)prefix->text.data);
     session_ids_deinit(&prefix->sessions);
     uint32_t last = atomic_load(&prefixes->count) - 1;
     *prefix = prefixes->items[last];
@@ -108,5 +136,5 @@ void tracked_prefixes_remove(struct tracked_prefixes *prefixes, struct bytes tex
 
 void tracked_prefixes_deinit(struct tracked_prefixes *prefixes) {
     ASSERT(prefixes->count == 0);
-    mem_free(prefixes->items);
+    ledger_free(LEDGER_CLIENTS, prefixes->items);
 }

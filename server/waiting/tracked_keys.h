@@ -20,6 +20,7 @@
 struct tracked_counts {
     _Atomic uint64_t keys;
     _Atomic uint64_t items; /* Sessions, summed over the keys. */
+    _Atomic uint64_t bytes;
 };
 
 void tracked_keys_add(struct tracked_counts *counts, struct slot *slot, const struct key *key,

@@ -2,7 +2,7 @@
 
 #include <string.h>
 
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 
 struct wait_queue *wait_queue_find(const struct slot *slot, uint32_t db, uint64_t order,
                                    struct bytes name) {
@@ -16,7 +16,7 @@ struct wait_queue *wait_queue_find(const struct slot *slot, uint32_t db, uint64_
 }
 
 static struct wait_queue *create(struct slot *slot, uint32_t db, const struct key *key) {
-    struct wait_queue *queue = mem_alloc(sizeof(*queue) + key->name.len);
+    struct wait_queue *queue = ledger_alloc(LEDGER_CLIENTS, sizeof(*queue) + key->name.len);
     *queue =
         (struct wait_queue){.node = {.order = key->order}, .db = db, .name_len = key->name.len};
     if (key->name.len > 0) memcpy(queue->name, key->name.data, key->name.len);
@@ -51,5 +51,5 @@ void wait_queue_leave(struct wait_counts *counts, struct slot *slot, struct wait
     slot_index_remove(&slot->listeners->waiters, &queue->node);
     slot_listeners_trim(slot);
     atomic_fetch_sub(&counts->keys, 1);
-    mem_free(queue);
+    ledger_free(LEDGER_CLIENTS, queue);
 }

@@ -2,7 +2,7 @@
 
 #include <string.h>
 
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/waiting/slot_index.h"
 
 struct watched_key {
@@ -110,7 +110,7 @@ void watches_touch_all(struct databases *databases) {
 /* -- a session's list -- */
 
 struct watch_list *watch_list_create(struct watch_counts *counts, _Atomic bool *is_dirty) {
-    struct watch_list *list = mem_alloc_zero(sizeof(*list));
+    struct watch_list *list = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*list));
     list->counts = counts;
     list->is_dirty = is_dirty;
     atomic_fetch_add(&counts->clients, 1);
@@ -150,7 +150,7 @@ size_t watch_list_add(struct watch_list *list, struct databases *databases,
     const struct record *record = keyspace_find(keyspace, key);
     bool is_expired =
         record != NULL && record_has_deadline(record) && record_deadline_ms(record) <= now_ms;
-    struct watched_key *watched = mem_alloc(sizeof(*watched) + key->name.len);
+    struct watched_key *watched = ledger_alloc(LEDGER_CLIENTS, sizeof(*watched) + key->name.len);
     *watched = (struct watched_key){
         .node = {.order = key->order},
         .next = list->first,
@@ -181,10 +181,10 @@ size_t watch_list_destroy(struct watch_list *list, struct databases *databases, 
         slot_listeners_trim(slot);
         if (!is_locked) slot_lock_release(&slot->lock);
         bytes += size_of(watched);
-        mem_free(watched);
+        ledger_free(LEDGER_CLIENTS, watched);
     }
     atomic_fetch_sub(&list->counts->clients, 1);
-    mem_free(list);
+    ledger_free(LEDGER_CLIENTS, list);
     return bytes;
 }
 

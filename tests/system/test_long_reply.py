@@ -147,8 +147,7 @@ def test_what_is_pushed_meanwhile_comes_behind(lab, workers):
 
 
 def test_a_slow_reader_holds_little_memory_and_nobody_up(lab, workers):
-    """Under an output limit that is far smaller than the reply."""
-    node = lab.node({'client-output-buffer-limit': 'normal 2mb 0 0'}, workers=workers)
+    node = lab.node(workers=workers)
     with node.connect() as connection:
         fill(connection, 'set')
         used = info(node, 'memory', 'used_memory')
@@ -159,15 +158,37 @@ def test_a_slow_reader_holds_little_memory_and_nobody_up(lab, workers):
         assert info(node, 'memory', 'used_memory') - used < 4 << 20
         for reader in readers:
             assert len(reader.read()) == MEMBERS
-        # A write makes the rest be gathered, and that is over the limit: the writer goes on, the reader is closed.
-        assert connection.call('SADD', 'big:set', 'one more') == 1
-        last = SlowReader(node, 'SMEMBERS', 'big:set')
-        wait_for(lambda: node.call('CLIENT', 'LIST').decode().count('cmd=smembers') == 6, 'it has asked')
-        assert connection.call('SADD', 'big:set', 'another') == 1
-        with pytest.raises(Closed):
-            last.read()
         for reader in readers:
             reader.close()
+
+
+def test_a_reply_above_the_hard_limit_closes_its_client_however_fast_it_reads(lab, workers):
+    node = lab.node({'client-output-buffer-limit': 'normal 300000 0 0'}, workers=workers)
+    node.call('RPUSH', 'list', *['x' * 1000] * 400)
+    node.call('SADD', 'set', *['%01000d' % number for number in range(400)])
+    node.call('ZADD', 'zset', *[word for number in range(400) for word in (number, '%01000d' % number)])
+    node.call('HSET', 'hash', *[word for number in range(400) for word in (number, 'x' * 1000)])
+    too_long = [('LRANGE', 'list', 0, -1), ('SMEMBERS', 'set'), ('ZRANGE', 'zset', 0, -1), ('HGETALL', 'hash'),
+                ('SRANDMEMBER', 'set', -400)]
+    for command in too_long:
+        with node.connect() as connection:
+            for _ in range(3):  # The limit is not on their sum.
+                assert len(connection.call('LRANGE', 'list', 0, 249)) == 250
+            with pytest.raises(Closed):
+                connection.call(*command)
+    assert info(node, 'stats', 'client_output_buffer_limit_disconnections') == len(too_long)
+
+
+def test_a_write_goes_on_when_the_rest_of_a_reply_passes_the_limit(lab, workers):
+    node = lab.node(workers=workers)
+    with node.connect() as connection:
+        fill(connection, 'set')
+        reader = SlowReader(node, 'SMEMBERS', 'big:set')
+        wait_for(lambda: b'cmd=smembers' in node.call('CLIENT', 'LIST'), 'it has asked')
+        connection.call('CONFIG', 'SET', 'client-output-buffer-limit', 'normal 2mb 0 0')
+        assert connection.call('SADD', 'big:set', 'one more') == 1
+        with pytest.raises(Closed):
+            reader.read()
 
 
 def test_a_reader_that_leaves_leaves_nothing(lab, workers):
