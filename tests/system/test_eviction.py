@@ -17,6 +17,12 @@ def info(node, section, field):
     raise AssertionError('INFO %s has no %s' % (section, field))
 
 
+def counted(node):
+    """The memory that is compared with maxmemory."""
+    memory = node.info('memory')
+    return int(memory['used_memory']) - int(memory['mem_not_counted_for_evict'])
+
+
 @pytest.mark.parametrize('policy', ['allkeys-lru', 'allkeys-lfu', 'allkeys-random', 'volatile-lru', 'volatile-lfu',
                                     'volatile-ttl', 'volatile-random'])
 def test_writes_go_on_within_the_limit(lab, workers, policy):
@@ -30,13 +36,13 @@ def test_writes_go_on_within_the_limit(lab, workers, policy):
         writer.start()
     highest = 0
     while any(writer.is_alive() for writer in writers):
-        highest = max(highest, info(node, 'memory', 'used_memory'))
+        highest = max(highest, counted(node))
         time.sleep(0.02)
     for writer in writers:
         writer.join(30)
     # A worker looks again when it took a page, and reading what 500 commands brought takes more.
     assert highest < LIMIT * 1.05
-    wait_for(lambda: info(node, 'memory', 'used_memory') <= LIMIT, 'the rest is within the limit')
+    wait_for(lambda: counted(node) <= LIMIT, 'the rest is within the limit')
     wait_for(lambda: node.call('DBSIZE') + info(node, 'stats', 'evicted_keys') == 80000, 'each key is there or evicted')
     assert node.call('DBSIZE') > 10000
 
@@ -145,7 +151,7 @@ def test_fields_with_a_time_do_not_hide_the_keys_that_may_go(lab, policy):
         assert [connection.read() for _ in range(8000)] == [1] * 8000
         for i in range(30):
             connection.call('SET', 'large:%d' % i, 'v' * 5000, 'EX', 1000)
-        connection.call('CONFIG', 'SET', 'maxmemory', info(node, 'memory', 'used_memory'))
+        connection.call('CONFIG', 'SET', 'maxmemory', counted(node))
         node.fill(50, VALUE)
         assert info(node, 'stats', 'evicted_keys') > 0
         assert connection.call('EXISTS', *['hash:%d' % i for i in range(8000)]) == 8000
