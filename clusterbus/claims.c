@@ -188,15 +188,22 @@ struct claim {
     bool has_dirty;
     bool has_unmoved;
     uint8_t dirty[BUS_SLOT_BYTES];   /* Slots with keys that I have lost. */
-    uint8_t unmoved[BUS_SLOT_BYTES]; /* Those of them that I was moving to the claimant's shard. */
+    uint8_t unmoved[BUS_SLOT_BYTES]; /* The same, where the claimant has not got the keys. */
 };
+
+/* True when the claim may be from a node that has not heard yet that the slot was given to me: its
+ * former owner under an epoch that I did not know, or the target of a second move. */
+static bool may_cross_adoption(const struct bus *bus, uint16_t slot) {
+    return bus->adopted_ms != 0 && bus->now_ms - bus->adopted_ms <= bus->config.node_timeout_ms &&
+           !slot_bits_has(bus->granted, slot);
+}
 
 /* Records that I lose a slot that has keys. If I was moving the slot to the claimant, or to the
  * primary that it has replaced, these keys have not arrived there yet: the move was declared
  * finished too early. */
 static void note_lost_keys(struct bus *bus, struct claim *claim, uint16_t slot) {
     const struct node *target = node_of_member(bus, slot_map_migrating(bus->slots, slot));
-    if (target != NULL && node_same_shard(target, claim->node)) {
+    if (may_cross_adoption(bus, slot) || (target != NULL && node_same_shard(target, claim->node))) {
         slot_bits_add(claim->unmoved, slot);
         claim->has_unmoved = true;
     } else {
@@ -261,6 +268,7 @@ static void follow_open_slot(struct bus *bus, struct claim *claim, uint16_t slot
     bus_save_durably(bus);
     if (owner == bus->myself->member) return;
     slot_assign(bus, slot, bus->myself);
+    bus->adopted_ms = bus->now_ms;
     epoch_bump(bus);
     claim->gave_me_slots = true;
     bus_log(bus, LOG_LEVEL_NOTICE, "Took slot %u over: its source has given it up", slot);
@@ -413,18 +421,12 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
         bus_log(bus, LOG_LEVEL_NOTICE,
                 "My last slot was moved to " ID_FORMAT "; I stay an empty primary.", node->id.text);
     }
-    if (claim.has_unmoved) keep_as_strays(bus, &claim, claim.unmoved, "they were moving there");
+    if (claim.has_unmoved) keep_as_strays(bus, &claim, claim.unmoved, "slots were moving");
     if (!claim.has_dirty) return;
     if (!bus->has_served) {
         for (uint32_t i = 0; i < BUS_SLOT_BYTES; i++)
             bus->left_behind[i] = (uint8_t)(bus->left_behind[i] | claim.dirty[i]);
         keep_as_strays(bus, &claim, claim.dirty, "this node was down");
-        return;
-    }
-    /* A former owner may not know yet that it has lost the slots, and I may not know its latest
-     * epoch. */
-    if (bus->adopted_ms != 0 && bus->now_ms - bus->adopted_ms <= bus->config.node_timeout_ms) {
-        keep_as_strays(bus, &claim, claim.dirty, "this node was getting them");
         return;
     }
     uint8_t *deleted = effects_slots(bus->out, BUS_EFFECT_DELETE_KEYS);

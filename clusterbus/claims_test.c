@@ -350,6 +350,48 @@ Test(claims, a_primary_that_loses_some_slots_deletes_their_keys) {
     fixture_end(&f);
 }
 
+static void receive_slot(struct fixture *f, uint16_t slot) {
+    struct node_id source = fixture_id('b');
+    struct node_id me = fixture_id('a');
+    struct bus_command command = {.type = BUS_COMMAND_SETSLOT_IMPORTING,
+                                  .slot = slot,
+                                  .node = bytes_of(source.text, NODE_ID_LENGTH)};
+    cr_assert_eq(fixture_command(f, command), BUS_OK);
+    command.type = BUS_COMMAND_SETSLOT_NODE;
+    command.node = bytes_of(me.text, NODE_ID_LENGTH);
+    cr_assert_eq(fixture_command(f, command), BUS_OK);
+}
+
+/* The source had a higher epoch than its target knew, and still claims the slot. */
+Test(claims, keys_that_have_just_arrived_outlast_a_claim_of_their_slot) {
+    struct fixture f;
+    struct bus_slot_view slot;
+    fixture_start(&f, fixture_three_primaries);
+    f.key_count = 3;
+    receive_slot(&f, 6000);
+    claim_range(&f, 'b', 5461, 10922, 20);
+    cr_assert_eq(fixture_owner(&f, 6000), 'b');
+    cr_assert_null(fixture_effect(&f, BUS_EFFECT_DELETE_KEYS));
+    bus_slot_view(f.bus, 6000, &slot);
+    cr_assert(slot.is_importing && slot.importing_from.text[0] == 'b');
+    fixture_end(&f);
+}
+
+Test(claims, keys_that_have_just_arrived_are_deleted_when_their_slot_is_handed_on) {
+    struct fixture f;
+    struct slot_range range = {6000, 6000};
+    fixture_start(&f, fixture_three_primaries);
+    f.key_count = 3;
+    receive_slot(&f, 6000);
+    struct bus_command grant = {
+        .type = BUS_COMMAND_GRANT_SLOTS, .ranges = &range, .range_count = 1};
+    cr_assert_eq(fixture_command(&f, grant), BUS_OK);
+    claim(&f, 'c', 6000, 20);
+    cr_assert_not_null(fixture_effect(&f, BUS_EFFECT_DELETE_KEYS));
+    cr_assert(slot_bits_has(f.effects.deleted_keys, 6000));
+    fixture_end(&f);
+}
+
 /* These may be the only copy of the keys. */
 Test(claims, keys_of_others_that_are_found_at_the_start_are_kept_and_shown_as_imported) {
     struct fixture f;

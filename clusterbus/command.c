@@ -287,6 +287,7 @@ static enum bus_result set_slot_node(struct bus *bus, const struct bus_command *
 
     if (!has_keys && slot_map_migrating(bus->slots, slot) != MEMBER_NONE)
         slot_set_migrating(bus, slot, NULL);
+    if (target == me && owner != me && has_keys) bus->adopted_ms = bus->now_ms;
     slot_assign(bus, slot, target);
     save_slot(bus, command);
     /* A replica keeps its link: the primary waits for its confirmation. Then it follows the new
