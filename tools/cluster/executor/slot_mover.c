@@ -23,6 +23,7 @@
 #define REPLACE_TRIES 3u
 #define STALE_WAIT_US 100000u
 #define FLIGHT_MAX 2u
+#define OTHER_MIGRATION "another slot migration is in progress; try again when it has ended"
 
 /* The slots of a group that are still on their way. */
 struct group {
@@ -87,17 +88,26 @@ static bool is_tolerable(const struct reply *reply) {
 }
 
 /* Tells a node the same about each slot of the group, in one round trip. Slots that it refuses
- * leave the group. */
-static void set_slots(struct slot_mover *mover, struct client *client, struct group *group,
-                      const char *state, const char *node_id) {
+ * leave the group. `out_before`, if not NULL, gets the node's view from just before; it stays empty
+ * if the node does not tell. */
+static void swap_slots(struct slot_mover *mover, struct client *client, struct group *group,
+                       const char *state, const char *node_id, struct node_list *out_before) {
     if (group->count == 0) return;
     struct buffer requests = {0};
+    if (out_before != NULL) buffer_append_text(&requests, "CLUSTER NODES\r\n");
     for (size_t i = 0; i < group->count; i++) {
         buffer_append_format(&requests, "CLUSTER SETSLOT %u %s %s\r\n", group->slots[i], state,
                              node_id);
     }
     enum status status = client_send_raw(client, buffer_view(&requests));
     buffer_deinit(&requests);
+    if (out_before != NULL && status == STATUS_OK) {
+        struct reply *view = NULL;
+        status = client_read(client, &view);
+        if (is_error(view) || node_list_parse(view->text, out_before) != STATUS_OK)
+            *out_before = (struct node_list){0};
+        reply_destroy(view);
+    }
     size_t kept = 0;
     for (size_t i = 0; i < group->count; i++) {
         struct reply *reply = NULL;
@@ -112,6 +122,11 @@ static void set_slots(struct slot_mover *mover, struct client *client, struct gr
         reply_destroy(reply);
     }
     group->count = kept;
+}
+
+static void set_slots(struct slot_mover *mover, struct client *client, struct group *group,
+                      const char *state, const char *node_id) {
+    swap_slots(mover, client, group, state, node_id, NULL);
 }
 
 static bool has_slot(const struct group *group, unsigned slot) {
@@ -177,10 +192,35 @@ static void keep_ours(struct slot_mover *mover, struct group *group, bool is_ope
                               ? "the source does not tell which slots it is moving"
                               : client_error(mover->source_client));
     } else if (kept < group->count) {
-        (void)fail(mover, "another slot migration is in progress; try again when it has ended");
+        (void)fail(mover, OTHER_MIGRATION);
     }
     group->count = kept;
     node_list_deinit(&view);
+}
+
+/* Marks the slots at the source. Since our last look another tool may have marked them and moved
+ * all their keys; it would never notice our marks, nor we its. So the look is repeated in the same
+ * write, and a mark that we have overwritten is put back. */
+static void mark_migrating(struct slot_mover *mover, struct group *group) {
+    struct node_list before = {0};
+    swap_slots(mover, mover->source_client, group, "MIGRATING", mover->target->id, &before);
+    const struct cluster_node *source = node_list_find_myself(&before);
+    size_t kept = 0;
+    for (size_t i = 0; i < group->count && source != NULL; i++) {
+        uint16_t slot = group->slots[i];
+        const char *direction = find_direction(source, slot);
+        if (is_ours(mover, direction, slot, false)) {
+            group->slots[kept++] = slot;
+        } else {
+            reply_destroy(executor_ask(mover->source_client, "CLUSTER SETSLOT %u MIGRATING %s",
+                                       slot, direction));
+        }
+    }
+    if (source != NULL && kept < group->count) {
+        (void)fail(mover, OTHER_MIGRATION);
+        group->count = kept;
+    }
+    node_list_deinit(&before);
 }
 
 /* Opens the slots at both nodes. If the source refuses, or someone else was faster, no client has
@@ -190,7 +230,7 @@ static void open_slots(struct slot_mover *mover, struct group *group) {
     set_slots(mover, mover->target_client, group, "IMPORTING", mover->source->id);
     find_empty_slots(mover, group);
     struct group imported = *group;
-    set_slots(mover, mover->source_client, group, "MIGRATING", mover->target->id);
+    mark_migrating(mover, group);
     keep_ours(mover, group, true);
     for (size_t i = 0; i < imported.count; i++) {
         if (has_slot(group, imported.slots[i])) continue;
