@@ -358,7 +358,11 @@ class Cluster:
                     return False
                 pictures.add(slots_picture(node))
             return len(pictures) == 1
-        wait_for(agreed, 'all nodes say ok and agree', timeout, 0.1)
+        try:
+            wait_for(agreed, 'all nodes say ok and agree', timeout, 0.1)
+        except AssertionError as error:
+            views = [(node.port, node.call('CLUSTER', 'NODES')) for node in self.running()]
+            raise AssertionError('%s; their views: %r' % (error, views)) from None
 
     def wait_links(self, timeout=30.0):
         """Every running replica has its link up."""

@@ -1,4 +1,5 @@
 """Two clusters never merge: their nodes turn each other away, and other servers' nodes ignore the id."""
+import socket
 import time
 
 import pytest
@@ -53,7 +54,8 @@ def test_a_meeting_with_nobody_is_answered_soon(lab):
     node = lab.cluster_node()
     start = time.monotonic()
     assert node.call('CLUSTER', 'MEET', '127.0.0.1', lab.ports.take()) == b'OK'
-    assert node.call('CLUSTER', 'MEET', '192.0.2.1', 7000) == b'OK'
+    with socket.create_server(('127.0.0.1', 0)) as silent:
+        assert node.call('CLUSTER', 'MEET', '127.0.0.1', lab.ports.take(), silent.getsockname()[1]) == b'OK'
     assert time.monotonic() - start < 5
 
 

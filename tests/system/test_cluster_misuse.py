@@ -1,10 +1,13 @@
 """Operators' mistakes with a cluster: two tools at once, a node named twice, a missing password."""
 import os
+import re
 import subprocess
+import threading
 import time
 
 import pytest
 
+from gate import Gate
 from harness import DUNLIN_CLI, REDIS_SERVER, wait_for
 
 KEYS = 20000
@@ -49,6 +52,54 @@ def test_two_tools_take_slots_from_one_node(lab, tmp_path, binary):
             wait_for(lambda: run('fix', cluster.nodes[0].address)[0] == 0, 'what is left half way is finished')
         cluster.wait_ok()
         assert count_keys(cluster) == KEYS, told
+
+
+@pytest.mark.parametrize('binary', [None, REDIS_SERVER], ids=['dunlin', 'redis'])
+def test_a_tool_yields_to_one_that_has_overtaken_it(lab, binary):
+    """Between the tool's look at a slot and its mark, another one moves all keys, and has only the owner left to set."""
+    cluster = lab.cluster(3, 0, binary=binary)
+    source, slow, fast = cluster.nodes
+    key = 'key:24358'
+    assert source.call('CLUSTER', 'KEYSLOT', key) == 0
+    source.call('SET', key, 'only copy')
+
+    def overtake():
+        fast.call('CLUSTER', 'SETSLOT', 0, 'IMPORTING', source.id)
+        source.call('CLUSTER', 'SETSLOT', 0, 'MIGRATING', fast.id)
+        source.call('MIGRATE', '127.0.0.1', fast.port, key, 0, 20000)
+
+    with Gate(cluster.nodes, re.compile(rb'SETSLOT 0 MIGRATING ' + slow.id.encode())) as gate:
+        gate.before_step = overtake
+        status, out, err = gate.run([DUNLIN_CLI, '--cluster', 'reshard', source.address, '--cluster-from', source.id,
+                                     '--cluster-to', slow.id, '--cluster-slots', '1', '--cluster-legacy-slot-migration',
+                                     '--cluster-yes'])
+    assert status == 1 and 'another slot migration is in progress' in out + err
+    assert '[0->-%s]' % fast.id in source.call('CLUSTER', 'NODES').decode()
+    for node in (fast, source):
+        node.call('CLUSTER', 'SETSLOT', 0, 'NODE', fast.id)
+    cluster.wait_ok()
+    assert fast.call('GET', key) == b'only copy'
+    assert run('check', source.address)[0] == 0
+
+
+@pytest.mark.parametrize('binary', [None, REDIS_SERVER], ids=['dunlin', 'redis'])
+def test_a_node_joins_although_the_other_stands_still_for_longer_than_a_handshake(lab, binary):
+    cluster = lab.cluster(3, 0, binary=binary)
+    known, new = cluster.nodes[0], lab.cluster_node(binary=binary)
+    resumption = threading.Timer(6, known.resume)
+
+    def stand_still():
+        gate.before_step = None
+        known.pause()
+        resumption.start()
+
+    with Gate([*cluster.nodes, new], re.compile(rb'MEET')) as gate:
+        gate.before_step = stand_still
+        status, out, err = gate.run([DUNLIN_CLI, '--cluster', 'add-node', new.address, known.address])
+    resumption.join(30)
+    assert status == 0, out + err
+    cluster.nodes.append(new)
+    cluster.wait_ok()
 
 
 def test_a_node_that_is_named_twice_is_drained_once(lab):

@@ -450,7 +450,7 @@ def test_names_instead_of_addresses(lab):
     sentinel = add_sentinel(lab, lines).start()
     wait_for(lambda: sentinel.describe('MASTER', NAME)['runid'] != '', 'it is connected')
     assert sentinel.address_of_primary() == ('localhost', primary.port)
-    assert sentinel.ask('MONITOR', 'second', 'localhost', str(primary.port + 1), '1') == b'OK'
+    assert sentinel.ask('MONITOR', 'second', 'localhost', str(lab.ports.take()), '1') == b'OK'
     with pytest.raises(ReplyError, match="ERR (Can't resolve instance hostname.|Invalid IP address or hostname specified)"):
         sentinel.ask('MONITOR', 'third', 'no-such-host.invalid', '1', '1')
 

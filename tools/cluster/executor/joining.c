@@ -177,11 +177,14 @@ void executor_settle(struct executor *executor) {
         size_t view_count = 0;
         bool is_settled = look_at_all(executor, views, &view_count) &&
                           have_replicas_heard(views, view_count) && executor_is_up(executor);
-        if (is_settled || clock_monotonic_ms() >= end || interrupt_is_requested()) break;
-        if (clock_monotonic_ms() >= meet_at) {
+        if (is_settled || interrupt_is_requested()) break;
+        /* Also at the end: a node that stood still meanwhile has given its handshake up. */
+        uint64_t now = clock_monotonic_ms();
+        if (now >= meet_at) {
             meet_again(executor, views, view_count);
             meet_at = end;
         }
+        if (now >= end) break;
         usleep(JOIN_POLL_US);
     }
     mem_free(views);
