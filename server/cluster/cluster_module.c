@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "server/cluster/cluster.h"
+#include "server/cluster/cluster_internal.h"
 #include "server/cluster/migrate.h"
 #include "server/cluster/slot_moves.h"
 #include "server/dispatch/dispatch.h"
@@ -58,7 +59,27 @@ static void follow(struct command_modules *modules) {
     if (modules->cluster != NULL) cluster_apply_options(modules->cluster);
 }
 
+/* Tells replication how many replicas may ask for a snapshot. One that has failed will not. */
+static uint64_t count_replicas(struct command_modules *modules) {
+    struct cluster *cluster = modules->cluster;
+    if (cluster == NULL || !cluster->is_started) return 0;
+    struct bus_node_view me;
+    struct bus_node_view node;
+    uint32_t count = 0;
+    cluster_lock(cluster);
+    bus_node_view_at(cluster->bus, 0, &me);
+    for (size_t i = 1; me.replica_count > 0 && i < bus_node_count(cluster->bus); i++) {
+        bus_node_view_at(cluster->bus, i, &node);
+        count += node.has_primary && node_id_equal(&node.primary_id, &me.id) &&
+                 (node.flags & BUS_NODE_FAILED) == 0;
+    }
+    cluster_unlock(cluster);
+    replication_expect_replicas(modules->replication, count);
+    return 0;
+}
+
 static const struct module_task tasks[] = {
+    {.period_ms = 100, .run = count_replicas},
     {.period_ms = 100, .run = slot_moves_tend},
     {.run = NULL},
 };

@@ -144,11 +144,8 @@ const struct option foreign_option_rows[] = {
     // Files, replication, cluster.
     KEPT_WORDS("rdb-version-check", strictness, 0, "What can't be read is refused."),
     KEPT_WORDS("sanitize-dump-payload", no_yes_clients, 0, "Everything that is loaded is checked."),
-    KEPT_SWITCH("dual-channel-replication-enabled", false, true, "One connection does for both."),
     KEPT("replica-lazy-flush", OPTION_KIND_BOOL, "Old data is freed in the background.",
          .alias = "slave-lazy-flush", .range = {.initial = true}, .live = true),
-    KEPT("replica-full-sync-buffer-limit", OPTION_KIND_MEMORY, "A replica buffers no full copy.",
-         .range = {.max = INT64_MAX}, .live = true),
     KEPT_NUMBER("cluster-compatibility-sample-ratio", 0, 0, 100, "No commands are sampled."),
     KEPT_WORDS("cluster-config-save-behavior", save_behaviors, 0, "nodes.conf is always synced."),
     KEPT_NUMBER("cluster-slot-migration-log-max-len", 1000, 0, INT64_MAX,

@@ -4,12 +4,14 @@
 
 #include "server/base/check.h"
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/lock.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/base/turn.h"
 #include "server/resp/request.h"
 
+/* A block with its header fills a size class of the allocator. */
 enum { BLOCK_BYTES = 64 * 1024, NO_DATABASE = -1 };
 #define NO_UNIT SIZE_MAX
 #define MULTI BYTES_LITERAL("*1\r\n$5\r\nMULTI\r\n")
@@ -25,6 +27,7 @@ struct journal_block {
     _Atomic size_t used;
     size_t cap;
     size_t unit_at;    /* Where the first unit of this server begins in it; NO_UNIT: none does. */
+    bool is_released;  /* The journal has let go of it, so its last reader frees it. */
     int unit_database; /* The database that was selected there. */
     uint8_t bytes[];
 };
@@ -86,15 +89,21 @@ struct journal_reader {
 static inline void end_effect(struct journal_unit *unit, uint32_t db) {
     if (UNLIKELY(unit->count == unit->cap)) {
         unit->cap = unit->cap == 0 ? 8 : unit->cap * 2;
-        unit->effects = mem_realloc(unit->effects, unit->cap * sizeof(*unit->effects));
+        unit->effects =
+            ledger_realloc(LEDGER_REPLICATION, unit->effects, unit->cap * sizeof(*unit->effects));
     }
     unit->effects[unit->count++] =
         (struct journal_effect){.db = db, .end = unit->bytes.len, .targets = JOURNAL_FOR_ALL};
 }
 
+static inline struct buffer *bytes_of_unit(struct journal_unit *unit) {
+    if (UNLIKELY(unit->bytes.cap == 0)) ledger_charge_buffer(LEDGER_REPLICATION, &unit->bytes);
+    return &unit->bytes;
+}
+
 void journal_unit_add(struct journal_unit *unit, uint32_t db, const struct bytes *argv,
                       uint32_t argc) {
-    request_append(&unit->bytes, argv, argc);
+    request_append(bytes_of_unit(unit), argv, argc);
     end_effect(unit, db);
 }
 
@@ -128,7 +137,7 @@ static bool is_canonical(struct bytes request, const struct bytes *argv, uint32_
 bool journal_unit_add_request(struct journal_unit *unit, uint32_t db, struct bytes request,
                               const struct bytes *argv, uint32_t argc) {
     if (!is_canonical(request, argv, argc)) return false;
-    memcpy(buffer_reserve(&unit->bytes, request.len), request.data, request.len);
+    memcpy(buffer_reserve(bytes_of_unit(unit), request.len), request.data, request.len);
     unit->bytes.len += request.len;
     end_effect(unit, db);
     return true;
@@ -136,7 +145,8 @@ bool journal_unit_add_request(struct journal_unit *unit, uint32_t db, struct byt
 
 void journal_unit_move(struct journal_unit *series, struct journal_unit *from) {
     DEBUG_ASSERT(from->count == 1 && (series->count == 0 || series->is_series));
-    memcpy(buffer_reserve(&series->bytes, from->bytes.len), from->bytes.data, from->bytes.len);
+    memcpy(buffer_reserve(bytes_of_unit(series), from->bytes.len), from->bytes.data,
+           from->bytes.len);
     series->bytes.len += from->bytes.len;
     end_effect(series, from->effects->db);
     series->effects[series->count - 1].targets = from->effects->targets;
@@ -162,7 +172,7 @@ void journal_unit_clear(struct journal_unit *unit) {
     buffer_clear(&unit->bytes);
     if (unit->bytes.cap > KEPT_BYTES) buffer_deinit(&unit->bytes);
     if (unit->cap > KEPT_EFFECTS) {
-        mem_free(unit->effects);
+        ledger_free(LEDGER_REPLICATION, unit->effects);
         unit->effects = NULL;
         unit->cap = 0;
     }
@@ -170,19 +180,20 @@ void journal_unit_clear(struct journal_unit *unit) {
 
 void journal_unit_deinit(struct journal_unit *unit) {
     buffer_deinit(&unit->bytes);
-    mem_free(unit->effects);
+    ledger_free(LEDGER_REPLICATION, unit->effects);
     *unit = (struct journal_unit){0};
 }
 
 /* -- blocks -- */
 
-static struct journal_block *block_create(uint64_t first_offset, size_t cap) {
-    struct journal_block *block = mem_alloc(sizeof(*block) + cap);
+static struct journal_block *block_create(uint64_t first_offset) {
+    struct journal_block *block = ledger_alloc(LEDGER_REPLICATION, BLOCK_BYTES);
     block->next = NULL;
     block->first_offset = first_offset;
     block->pins = 0;
     atomic_init(&block->used, 0);
-    block->cap = cap;
+    block->cap = BLOCK_BYTES - sizeof(*block);
+    block->is_released = false;
     block->unit_at = NO_UNIT;
     return block;
 }
@@ -199,8 +210,8 @@ static void drop_old_blocks(struct journal *journal) {
         bool is_backlog = end - block_end(block) < journal->backlog_size;
         if (block->pins > 0 || is_backlog) break;
         journal->first = block->next;
-        journal->memory_bytes -= sizeof(*block) + block->cap;
-        mem_free(block);
+        journal->memory_bytes -= BLOCK_BYTES;
+        ledger_free(LEDGER_REPLICATION, block);
     }
     // A slow reader keeps more than the backlog's size; the backlog then reaches back to the oldest
     // block that is kept.
@@ -216,8 +227,8 @@ static void append_bytes(struct journal *journal, struct bytes bytes) {
         if (used == block->cap) {
             // Readers find the next block through the full one, so it is linked before the block is
             // full.
-            struct journal_block *fresh = block_create(offset, BLOCK_BYTES);
-            journal->memory_bytes += sizeof(*fresh) + fresh->cap;
+            struct journal_block *fresh = block_create(offset);
+            journal->memory_bytes += BLOCK_BYTES;
             __atomic_store_n(&block->next, fresh, __ATOMIC_RELEASE);
             journal->last = fresh;
             continue;
@@ -291,6 +302,7 @@ struct journal *journal_create(void) {
     struct journal *journal = mem_alloc_aligned(sizeof(*journal), CACHE_LINE);
     *journal = (struct journal){.window.database = NO_DATABASE};
     journal->backlog_size = 1024 * 1024;
+    ledger_charge_buffer(LEDGER_AOF, &journal->log);
     journal->database = journal->log_database = NO_DATABASE;
     return journal;
 }
@@ -301,8 +313,9 @@ static void drop_all_blocks(struct journal *journal) {
         journal->first = block->next;
         // Readers that are still open free it when they close (journal_reader_close), and find no
         // more bytes.
+        block->is_released = true;
         if (block->pins == 0)
-            mem_free(block);
+            ledger_free(LEDGER_REPLICATION, block);
         else
             __atomic_store_n(&block->next, NULL, __ATOMIC_RELEASE);
     }
@@ -650,8 +663,8 @@ uint64_t journal_offset(const struct journal *journal) {
 
 static void open_empty(struct journal *journal) {
     uint64_t offset = atomic_load(&journal->offset);
-    journal->first = journal->last = block_create(offset, BLOCK_BYTES);
-    journal->memory_bytes = sizeof(*journal->first) + journal->first->cap;
+    journal->first = journal->last = block_create(offset);
+    journal->memory_bytes = BLOCK_BYTES;
     journal->first_byte_offset = offset + 1;
 }
 
@@ -719,6 +732,8 @@ void journal_backlog_read(const struct journal *journal, struct journal_backlog 
         .length = is_open ? offset + 1 - journal->first_byte_offset : 0,
         .memory_bytes = journal->memory_bytes,
     };
+    if (is_open && out->length > out->size)
+        out->reader_bytes = (out->length - out->size) / journal->first->cap * BLOCK_BYTES;
     unlock(locked);
 }
 
@@ -726,12 +741,7 @@ void journal_backlog_read(const struct journal *journal, struct journal_backlog 
 
 static void unpin(struct journal *journal, struct journal_block *block) {
     block->pins--;
-    if (block->pins > 0) return;
-    // The journal has released this block already, so its last reader frees it.
-    const struct journal_block *kept = journal->first;
-    while (kept != NULL && kept != block)
-        kept = kept->next;
-    if (kept == NULL) mem_free(block);
+    if (block->pins == 0 && block->is_released) ledger_free(LEDGER_REPLICATION, block);
 }
 
 struct journal_reader *journal_reader_open(struct journal *journal, uint64_t offset) {
@@ -744,7 +754,7 @@ struct journal_reader *journal_reader_open(struct journal *journal, uint64_t off
             block = block->next;
         ASSERT(offset >= block->first_offset);
         block->pins++;
-        reader = mem_alloc(sizeof(*reader));
+        reader = ledger_alloc(LEDGER_REPLICATION, sizeof(*reader));
         *reader =
             (struct journal_reader){journal, block, (size_t)(offset - block->first_offset), offset};
     }
@@ -758,7 +768,7 @@ void journal_reader_close(struct journal_reader *reader) {
     unpin(reader->journal, reader->block);
     if (reader->journal->last != NULL) drop_old_blocks(reader->journal);
     unlock(reader->journal);
-    mem_free(reader);
+    ledger_free(LEDGER_REPLICATION, reader);
 }
 
 void journal_find_unit(struct journal *journal, uint64_t offset, uint64_t *out_offset,

@@ -161,6 +161,7 @@ struct journal_backlog {
     uint64_t first_byte_offset; /* 0 without a backlog. */
     uint64_t length;
     uint64_t memory_bytes;
+    uint64_t reader_bytes; /* The part of it that is kept only for readers that lag. */
 };
 void journal_backlog_read(const struct journal *journal, struct journal_backlog *out);
 

@@ -93,6 +93,8 @@ void client_describe(const struct network *network, struct session *session, str
     size_t in_free = client == NULL ? 0 : client->in.cap - client->in.len;
     size_t out_used = client == NULL ? 0 : client_unsent_bytes(client);
     size_t memory = client == NULL ? sizeof(*session) : client_memory(client);
+    size_t fed =
+        client == NULL || client->feed == NULL ? 0 : client->feed->unsent(client->feed_state);
     buffer_append_format(out, "id=%llu addr=%s laddr=%s fd=%d name=%s age=%llu idle=%llu flags=",
                          (unsigned long long)session->id, session->peer, session->local,
                          client == NULL ? -1 : client->transport.fd,
@@ -112,8 +114,8 @@ void client_describe(const struct network *network, struct session *session, str
         session->transaction == NULL ? -1 : (int)transaction_queued(session),
         transaction_watched(session), in_used, in_free, transaction_bytes(session),
         client == NULL ? 0 : client->out.cap, client == NULL ? 0 : client->out.cap, out_used,
-        client == NULL ? 0 : client_output_memory(client), memory, out_used > 0 ? "rw" : "r", name,
-        (int)user.len, (const char *)user.data,
+        client == NULL ? 0 : client_output_memory(client) + fed, memory + fed,
+        out_used > 0 ? "rw" : "r", name, (int)user.len, (const char *)user.data,
         session->tracking == NULL ? -1LL : (long long)session->tracking->mode.redirect,
         session->reply.resp, session->lib_name == NULL ? "" : session->lib_name,
         session->lib_version == NULL ? "" : session->lib_version,

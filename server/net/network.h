@@ -147,6 +147,7 @@ struct client_feed {
     struct bytes (*peek)(void *state);          /* Empty: nothing at the moment. */
     void (*advance)(void *state, size_t count); /* So many bytes were written. */
     void (*closed)(void *state);                /* The client has disconnected. */
+    size_t (*unsent)(const void *state); /* Bytes that are kept for it. Also while it is parked. */
 };
 /* On the session's worker: lets the kernel join small writes into larger packets, with a delay of
  * up to 40 ms. */

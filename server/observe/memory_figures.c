@@ -3,7 +3,6 @@
 #include "server/base/mem.h"
 #include "server/cluster/cluster.h"
 #include "server/dispatch/tracking.h"
-#include "server/journal/journal.h"
 #include "server/observe/observe_internal.h"
 #include "server/replication/replication.h"
 
@@ -40,15 +39,12 @@ void memory_figures_read(struct observer *observer, struct memory_figures *out) 
     struct mem_stats memory;
     struct ledger_totals ledger;
     struct tracking_stats tracking;
-    struct journal_backlog backlog;
     mem_stats_read(&memory);
     ledger_read(&ledger);
     tracking_stats_read(options->modules->dispatcher, &tracking);
-    journal_backlog_read(options->modules->journal, &backlog);
     *out = (struct memory_figures){
         .used = ledger.used_bytes,
         .startup = options->memory_at_start,
-        .backlog = backlog.memory_bytes,
         .tracking = tracking.bytes,
         .tables = databases_table_bytes(options->databases),
         .growth = growth_bytes(options->databases),
@@ -60,8 +56,11 @@ void memory_figures_read(struct observer *observer, struct memory_figures *out) 
         .process = mem_resident_bytes(),
     };
     // A sentinel lacks these.
-    if (options->modules->replication != NULL)
-        out->replica_links = replication_link_bytes(options->modules->replication);
+    if (options->modules->replication != NULL) {
+        struct replication_memory stream = replication_memory(options->modules->replication);
+        out->backlog = stream.backlog_bytes;
+        out->replica_links = stream.replica_bytes;
+    }
     if (options->modules->cluster != NULL)
         out->cluster_links = cluster_link_bytes(options->modules->cluster);
     out->peak = observer_note_peak(observer, out->used);

@@ -6,18 +6,13 @@
 #include "server/base/log.h"
 #include "server/replication/replication_internal.h"
 
-/* Whether it is to have the data at all. */
-static bool is_served(const struct replica *replica) {
-    return replica->state != REPLICA_GREETING && replica->state != REPLICA_DROPPED;
-}
-
 bool replication_caught_up(void *state) {
     struct replication *replication = state;
     bool is_caught_up = true;
     pthread_mutex_lock(&replication->lock);
     for (const struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next) {
-        if (is_served(replica) && !replica_has(replica, replication->end_offset))
+        if (replica_is_listed(replica) && !replica_has(replica, replication->end_offset))
             is_caught_up = false;
     }
     pthread_mutex_unlock(&replication->lock);
@@ -50,7 +45,7 @@ void replication_report_end(void *state) {
     pthread_mutex_lock(&replication->lock);
     for (const struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next) {
-        if (!is_served(replica)) continue;
+        if (!replica_is_listed(replica)) continue;
         count++;
         if (replica_has(replica, replication->end_offset)) continue;
         report_laggard(replication, replica);

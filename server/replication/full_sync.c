@@ -9,6 +9,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/disk.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/thread.h"
@@ -29,7 +30,7 @@ static void free_read_chunks(struct transfer *transfer) {
         struct transfer_chunk *chunk = transfer->first;
         transfer->first = chunk->next;
         if (transfer->first == NULL) transfer->last = NULL;
-        mem_free(chunk);
+        ledger_free(LEDGER_SNAPSHOT, chunk);
     }
     pthread_cond_signal(&transfer->room);
 }
@@ -42,15 +43,15 @@ static void unref_and_unlock(struct transfer *transfer) {
     while (transfer->first != NULL) {
         struct transfer_chunk *chunk = transfer->first;
         transfer->first = chunk->next;
-        mem_free(chunk);
+        ledger_free(LEDGER_SNAPSHOT, chunk);
     }
     pthread_cond_destroy(&transfer->room);
     pthread_mutex_destroy(&transfer->lock);
-    mem_free(transfer);
+    ledger_free(LEDGER_SNAPSHOT, transfer);
 }
 
 static void add_chunk(struct transfer *transfer, struct bytes bytes) {
-    struct transfer_chunk *chunk = mem_alloc(sizeof(*chunk) + bytes.len);
+    struct transfer_chunk *chunk = ledger_alloc(LEDGER_SNAPSHOT, sizeof(*chunk) + bytes.len);
     *chunk = (struct transfer_chunk){.pins = transfer->replica_count, .len = bytes.len};
     memcpy(chunk->bytes, bytes.data, bytes.len);
     if (transfer->last == NULL) {
@@ -236,6 +237,24 @@ static enum sync_way way_of(const struct replication *replication, const struct 
     return needed == RDB_DIALECT_REDIS ? SYNC_AS_REDIS : SYNC_BY_LINKS;
 }
 
+/* A replica whose dump file is being written keeps that snapshot, whatever the options say now. */
+static bool waits_for(const struct replica *replica, enum sync_way way) {
+    return replica->state == REPLICA_WAITING && !replica->has_begun &&
+           way_of(replica->replication, replica) == way;
+}
+
+/* Whether all replicas that the cluster knows are here, so that no other one can share a snapshot.
+ * The list does not change, or is locked. */
+static bool are_all_here(const struct replication *replication) {
+    uint32_t count = 0;
+    for (const struct replica *replica = replication->replicas; replica != NULL;
+         replica = replica->next) {
+        if (replica->state == REPLICA_AWAITING && replica->partner_id == 0) return false;
+        count += replica_is_listed(replica) && !replica->is_rdb_only && !replica->is_plain;
+    }
+    return count >= atomic_load(&replication->expected_count);
+}
+
 /* Whether replicas wait for a snapshot, and long enough to start it. The list does not change, or
  * is locked. */
 static bool is_due(const struct replication *replication, enum sync_way way) {
@@ -246,7 +265,7 @@ static bool is_due(const struct replication *replication, enum sync_way way) {
     bool is_urgent = false;
     for (const struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next) {
-        if (replica->state != REPLICA_WAITING || way_of(replication, replica) != way) continue;
+        if (!waits_for(replica, way)) continue;
         uint64_t waited_ms = now_ms - replica->waiting_since_ms;
         if (waited_ms > longest_ms) longest_ms = waited_ms;
         is_urgent = is_urgent || replica->is_urgent;
@@ -256,7 +275,8 @@ static bool is_due(const struct replication *replication, enum sync_way way) {
     if (way == SYNC_WITHOUT_KEYS) return true;
     if (way == SYNC_BY_FILE) return !replication->is_saving_for_replicas;
     bool is_full = options->diskless_max_replicas > 0 && count >= options->diskless_max_replicas;
-    return is_full || is_urgent || longest_ms >= options->diskless_delay_s * SECOND_MS;
+    return is_full || is_urgent || are_all_here(replication) ||
+           longest_ms >= options->diskless_delay_s * SECOND_MS;
 }
 
 bool full_sync_is_due(struct replication *replication) {
@@ -271,11 +291,18 @@ bool full_sync_is_due(struct replication *replication) {
 static bool start_at_now(struct replica *replica) {
     struct replication *replication = replica->replication;
     uint64_t offset = journal_offset(replication->journal);
-    journal_reader_close(replica->reader);
-    replica->reader = journal_reader_open(replication->journal, offset);
-    if (replica->reader == NULL) return false;
-    replica->begin_offset = offset;
     replica->progress_ms = clock_monotonic_ms();
+    if (replica->is_channel) {
+        replica->has_begun = replica_channel_begin(replica);
+        if (!replica->has_begun)
+            replica_dismiss(replica, "ERR The main link of this RDB channel is closed");
+        return replica->has_begun;
+    }
+    journal_reader_close(replica->reader);
+    replica->reader =
+        replica->is_rdb_only ? NULL : journal_reader_open(replication->journal, offset);
+    replica->has_begun = replica->reader != NULL || replica->is_rdb_only;
+    if (!replica->has_begun) return false;
     if (!replica->is_plain)
         buffer_append_format(&replica->head, "+FULLRESYNC %s %llu\r\n", replication->id,
                              (unsigned long long)offset);
@@ -290,7 +317,7 @@ static void set_receiving(struct replica *replica) {
 }
 
 static void begin_for_links(struct replication *replication, enum sync_way way) {
-    struct transfer *transfer = mem_alloc_zero(sizeof(*transfer));
+    struct transfer *transfer = ledger_alloc_zero(LEDGER_SNAPSHOT, sizeof(*transfer));
     transfer->replication = replication;
     transfer->refs = 1;
     pthread_mutex_init(&transfer->lock, NULL);
@@ -314,8 +341,7 @@ static void begin_for_links(struct replication *replication, enum sync_way way) 
     log_notice("Starting BGSAVE for SYNC with target: replicas sockets");
     for (struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next) {
-        if (replica->state != REPLICA_WAITING || way_of(replication, replica) != way) continue;
-        if (!start_at_now(replica)) continue;
+        if (!waits_for(replica, way) || !start_at_now(replica)) continue;
         buffer_append_format(&replica->head, "$EOF:%s\r\n", transfer->mark);
         replica->transfer = transfer;
         replica->chunk = NULL;
@@ -383,7 +409,7 @@ static void file_is_saved(void *arg, enum status status, const struct snapshot_d
     replication->is_saving_for_replicas = false;
     for (struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next) {
-        bool waits_for_file = replica->state == REPLICA_WAITING && replica->reader != NULL;
+        bool waits_for_file = replica->state == REPLICA_WAITING && replica->has_begun;
         if (!waits_for_file) continue;
         if (status != STATUS_OK || !open_file(replica, dump)) {
             replica_close(replica);
@@ -400,8 +426,7 @@ static void file_is_saved(void *arg, enum status status, const struct snapshot_d
 static void refuse_waiting(struct replication *replication) {
     for (struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next) {
-        if (replica->state != REPLICA_WAITING || way_of(replication, replica) != SYNC_BY_FILE)
-            continue;
+        if (!waits_for(replica, SYNC_BY_FILE)) continue;
         replica_dismiss(replica, "ERR BGSAVE failed, replication can't continue");
     }
 }
@@ -421,8 +446,7 @@ static void begin_for_file(struct replication *replication) {
     log_notice("Starting BGSAVE for SYNC with target: disk");
     for (struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next) {
-        if (replica->state != REPLICA_WAITING || way_of(replication, replica) != SYNC_BY_FILE)
-            continue;
+        if (!waits_for(replica, SYNC_BY_FILE)) continue;
         if (start_at_now(replica)) network_kick(replication->network, replica->session_id);
     }
 }
@@ -431,9 +455,7 @@ static void begin_without_keys(struct replication *replication) {
     journal_forget_database(replication->journal);
     for (struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next) {
-        if (replica->state != REPLICA_WAITING ||
-            way_of(replication, replica) != SYNC_WITHOUT_KEYS || !start_at_now(replica))
-            continue;
+        if (!waits_for(replica, SYNC_WITHOUT_KEYS) || !start_at_now(replica)) continue;
         struct buffer file = {0};
         snapshot_write_without_keys(replication->made_of.modules->snapshotter,
                                     replica->wants_libraries, &file);
@@ -449,7 +471,7 @@ static void begin_without_keys(struct replication *replication) {
 static void refuse_strangers(struct replication *replication) {
     for (struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next) {
-        bool waits = replica->state == REPLICA_WAITING && replica->reader == NULL;
+        bool waits = replica->state == REPLICA_WAITING && !replica->has_begun;
         const char *text = waits ? replica_refusal(replica) : NULL;
         if (text != NULL) replica_dismiss(replica, text);
     }

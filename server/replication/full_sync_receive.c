@@ -1,6 +1,7 @@
-/* A snapshot that comes in: from the link to a thread of its own, which loads it beside the data
- * that is served. Through the dump file by default, so that the old data stays until the new one
- * has arrived whole; straight from the link when the options say so.
+/* A snapshot that comes in: from the link to a thread of its own, which loads it into a new data set.
+ * Through the dump file by default, so that the old data stays until the new one has arrived whole;
+ * straight from the link when the options say so. The old data is served during the load only with
+ * swapdb, and only while both fit into memory (adr/0080).
  */
 #include <errno.h>
 #include <stdio.h>
@@ -10,9 +11,11 @@
 #include <unistd.h>
 
 #include "server/aof/aof.h"
+#include "server/base/background.h"
 #include "server/base/clock.h"
 #include "server/base/disk.h"
 #include "server/base/fault_stack.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
@@ -23,8 +26,12 @@
 #include "server/waiting/watches.h"
 
 enum {
-    QUEUE_BYTES_MAX = 8 << 20, /* Beyond it the link is not read until the loader catches up. */
-    QUEUE_BYTES_LOW = 2 << 20,
+    QUEUE_BYTES_MAX = 8 << 20,   /* Beyond it the link is not read until the loader catches up. */
+    QUEUE_SHARES_OF_LIMIT = 128, /* Under a low memory limit the queue is shorter. */
+    BOTH_SETS_PERCENT = 80,      /* Of the memory limit: what old and new data may take together. */
+    /* Memory is checked before each read, and compressed bytes may grow a hundredfold. */
+    READ_SHARES_OF_LIMIT = 8192,
+    FREEING_POLL_US = 2000,
     HEADER_MAX_BYTES = 128,
     SYNC_EVERY_BYTES = 8 << 20, /* So that the last fsync is not the one that waits for all. */
     PROOF_TIMEOUT_MS = 5000,
@@ -43,6 +50,8 @@ struct loader {
     bool is_waiting;      /* There, and until now nothing was given up. */
     bool is_doubtful;     /* The last synchronisation with this primary has failed, or its link. */
     uint64_t total_bytes; /* 0: the primary does not know. */
+    uint64_t memory_limit;
+    size_t queue_max;
     pthread_t thread;
 
     pthread_mutex_t lock;
@@ -56,6 +65,7 @@ struct loader {
 
     struct buffer taken; /* The thread's own, as everything below. */
     size_t taken_used;
+    bool is_old_in_pass; /* A save may still hold the old data. */
     struct snapshot_data fresh;
     struct snapshot_loaded loaded;
     enum status status;
@@ -67,9 +77,14 @@ struct loader {
 
 /* -- the thread's side -- */
 
+static struct link *snapshot_link(const struct primary_link *primary) {
+    return primary->channel.protocol == CHANNEL_NONE ? primary->link : primary->channel.link;
+}
+
 static void resume_link(void *arg) {
-    struct replication *replication = arg;
-    if (replication->primary.link != NULL) link_pause_reading(replication->primary.link, false);
+    struct primary_link *primary = &((struct replication *)arg)->primary;
+    if (atomic_load(&primary->state) == LINK_RECEIVING)
+        link_pause_reading(snapshot_link(primary), false);
 }
 
 static enum status take_from_queue(void *state, uint8_t *out, size_t cap, size_t *out_len) {
@@ -114,9 +129,14 @@ static enum status take_from_file(void *state, uint8_t *out, size_t cap, size_t 
     return STATUS_OK;
 }
 
+static bool make_room(struct loader *loader);
+
 /* Where the loader reads: directly from the connection, or from the file with the received data. */
 static enum status take_to_load(void *state, uint8_t *out, size_t cap, size_t *out_len) {
     struct loader *loader = state;
+    if (!make_room(loader)) return STATUS_CLOSED;
+    size_t step = loader->memory_limit / READ_SHARES_OF_LIMIT + 1;
+    if (cap > step) cap = step;
     enum status status = loader->is_through_file ? take_from_file(loader, out, cap, out_len)
                                                  : take_from_queue(loader, out, cap, out_len);
     if (status == STATUS_OK)
@@ -127,7 +147,7 @@ static enum status take_to_load(void *state, uint8_t *out, size_t cap, size_t *o
 /* Writes received data to the temporary file until it is complete. */
 static enum status fill_file(struct loader *loader, const char *name) {
     enum { CHUNK_BYTES = 256 * 1024 };
-    uint8_t *chunk = mem_alloc(CHUNK_BYTES);
+    uint8_t *chunk = ledger_alloc(LEDGER_REPLICATION, CHUNK_BYTES);
     enum status status = STATUS_OK;
     size_t unsynced = 0;
     for (;;) {
@@ -145,7 +165,7 @@ static enum status fill_file(struct loader *loader, const char *name) {
         }
         if (is_due) unsynced = 0;
     }
-    mem_free(chunk);
+    ledger_free(LEDGER_REPLICATION, chunk);
     return status;
 }
 
@@ -285,7 +305,9 @@ static bool enter_loading(struct loader *loader, uint32_t bit) {
     exclusive_begin(replication->made_of.exclusive, NULL);
     pthread_mutex_lock(&loader->lock);
     bool is_wanted = !loader->is_aborted && loader->generation == replication->primary.generation;
-    if (is_wanted) {
+    if (is_wanted && loader->has_set_loading) {
+        dispatcher_set_admission(replication->made_of.modules->dispatcher, bit, true);
+    } else if (is_wanted) {
         set_loading(replication, bit, true);
         snapshot_expect_bytes(replication->made_of.modules->snapshotter, loader->total_bytes);
         loader->has_set_loading = true;
@@ -303,6 +325,56 @@ static bool enter_loading(struct loader *loader, uint32_t bit) {
     }
     exclusive_end(replication->made_of.exclusive, NULL);
     return is_wanted;
+}
+
+/* False: the load was cancelled. */
+static bool pause_briefly(struct loader *loader) {
+    pthread_mutex_lock(&loader->lock);
+    if (!loader->is_aborted)
+        thread_wait_until(&loader->changed, &loader->lock, clock_monotonic_us() + FREEING_POLL_US);
+    bool is_aborted = loader->is_aborted;
+    pthread_mutex_unlock(&loader->lock);
+    return !is_aborted;
+}
+
+/* Waits until deleted data is freed, and returns its pages to the kernel: the allocator would not
+ * reuse them for this thread. False: the load was cancelled. */
+static bool await_freeing(struct loader *loader) {
+    const struct background *background = loader->replication->made_of.modules->background;
+    uint64_t end = background_pending(background);
+    end += background_done(background);
+    while (background_done(background) < end && background_pending(background) > 0) {
+        if (!pause_briefly(loader)) return false;
+    }
+    mem_purge();
+    return true;
+}
+
+static bool is_short_of_memory(const struct loader *loader) {
+    return mem_resident_bytes() > loader->memory_limit / 100 * BOTH_SETS_PERCENT;
+}
+
+static bool is_pass_running(const struct loader *loader) {
+    return (dispatcher_admission(loader->replication->made_of.modules->dispatcher) &
+            ADMISSION_PASS) != 0;
+}
+
+/* Near the memory limit the old data must go before more is loaded. It may still be served (swapdb),
+ * or be kept by a save that began before it was deleted. False: the load was cancelled. */
+static bool make_room(struct loader *loader) {
+    if ((loader->drops_old && !loader->is_old_in_pass) || !is_short_of_memory(loader)) return true;
+    if (!loader->drops_old) {
+        log_warning("The old and the new data don't both fit into the memory limit of %llu bytes: "
+                    "deleting the old data now, in spite of repl-diskless-load",
+                    (unsigned long long)loader->memory_limit);
+        loader->drops_old = true;
+        if (!enter_loading(loader, ADMISSION_LOADING)) return false;
+    }
+    while (is_pass_running(loader)) {
+        if (!pause_briefly(loader)) return false;
+    }
+    loader->is_old_in_pass = false;
+    return await_freeing(loader);
 }
 
 static void on_loaded(void *arg);
@@ -327,6 +399,8 @@ static void *run(void *arg) {
     loader->status =
         loader->is_through_file ? receive_to_file(loader) : prepare_diskless_load(loader);
     if (loader->status == STATUS_OK && !enter_loading(loader, bit)) loader->status = STATUS_CLOSED;
+    loader->is_old_in_pass = is_pass_running(loader);
+    if (loader->status == STATUS_OK && !await_freeing(loader)) loader->status = STATUS_CLOSED;
     if (loader->status == STATUS_OK) {
         const struct snapshot_source source = {take_to_load, loader};
         log_notice("MASTER <-> REPLICA sync: Loading DB in memory");
@@ -434,10 +508,7 @@ static void on_loaded(void *arg) {
     } else if (!is_stale) {
         log_notice("MASTER <-> REPLICA sync: Finished with success");
         primary_link_acknowledge(replication);
-        if (primary->link != NULL)
-            primary_link_release_stream(replication);
-        else
-            primary_link_apply_rest(replication);
+        catch_up_begin(replication);
     }
     loader_free(loader);
 }
@@ -463,6 +534,11 @@ static void start_loader(struct replication *replication) {
     loader->guards_data =
         atomic_load(&primary->was_up) && !loader->is_same_history && is_watched(replication);
     loader->total_bytes = primary->total_bytes;
+    loader->memory_limit = replication_memory_limit(replication);
+    loader->queue_max = loader->memory_limit / QUEUE_SHARES_OF_LIMIT;
+    if (loader->queue_max > QUEUE_BYTES_MAX) loader->queue_max = QUEUE_BYTES_MAX;
+    ledger_charge_buffer(LEDGER_REPLICATION, &loader->queue);
+    ledger_charge_buffer(LEDGER_REPLICATION, &loader->taken);
     loader->file = -1;
     loader_open_folder(loader);
     pthread_mutex_init(&loader->lock, NULL);
@@ -492,9 +568,9 @@ static void push(struct loader *loader, const uint8_t *data, size_t len) {
     if (len == 0) return;
     pthread_mutex_lock(&loader->lock);
     buffer_append(&loader->queue, data, len);
-    if (loader->queue.len > QUEUE_BYTES_MAX && !loader->is_link_paused) {
+    if (loader->queue.len > loader->queue_max && !loader->is_link_paused) {
         loader->is_link_paused = true;
-        link_pause_reading(loader->replication->primary.link, true);
+        link_pause_reading(snapshot_link(&loader->replication->primary), true);
     }
     pthread_cond_signal(&loader->changed);
     pthread_mutex_unlock(&loader->lock);
@@ -503,6 +579,8 @@ static void push(struct loader *loader, const uint8_t *data, size_t len) {
 static void end_of_snapshot(struct replication *replication) {
     struct loader *loader = replication->primary.loader;
     primary_link_set_state(replication, LINK_LOADING);
+    primary_channel_close(&replication->primary);
+    primary_link_update_reading(&replication->primary);
     pthread_mutex_lock(&loader->lock);
     loader->is_complete = true;
     pthread_cond_signal(&loader->changed);
@@ -574,7 +652,7 @@ static size_t find_header(struct replication *replication, struct bytes bytes) {
 
 void receive_begin(struct replication *replication) {
     struct primary_link *primary = &replication->primary;
-    primary->has_header = primary->has_mark = primary->holds_stream = false;
+    primary->has_header = primary->has_mark = false;
     primary->tail_len = 0;
     primary->total_bytes = primary->received_bytes = 0;
     primary->progress_ms = clock_monotonic_ms();
@@ -589,8 +667,8 @@ void receive_check_proof(struct replication *replication) {
     struct primary_link *primary = &replication->primary;
     if (is_proven(primary)) {
         atomic_store(&primary->awaits_proof_ms, 0);
-        link_pause_reading(primary->link, false);
-        link_redeliver(primary->link);
+        link_pause_reading(snapshot_link(primary), false);
+        link_redeliver(snapshot_link(primary));
     } else if (clock_monotonic_ms() - primary->progress_ms > PROOF_TIMEOUT_MS) {
         log_warning("The node at %s:%u has not proved that it is my primary, or too few other "
                     "primaries know that I follow it: keeping my data",
@@ -604,7 +682,7 @@ size_t receive_bytes(struct replication *replication, struct bytes bytes) {
     if (!primary->has_header && !is_proven(primary)) {
         if (atomic_exchange(&primary->awaits_proof_ms, primary->connected_ms) == 0)
             primary->progress_ms = clock_monotonic_ms(); // The proof has its time from here on.
-        link_pause_reading(primary->link, true);
+        link_pause_reading(snapshot_link(primary), true);
         return 0;
     }
     primary->progress_ms = clock_monotonic_ms();

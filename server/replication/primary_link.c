@@ -19,17 +19,10 @@
 enum {
     GREETING_MAX = 128 << 10, /* Limit for an answer in the handshake: INFO lists all replicas. */
     RETRY_MS = 1000,
-    /* Limit for commands that arrive while the snapshot before them is being loaded. Above it the
-     * connection is not read: the rest stays with the primary, and counts for its limit for
-     * replicas. */
-    EARLY_STREAM_MAX = 8 << 20,
     /* Limit for applied commands that are not yet in the append-only file because the disk accepts
      * no writes. */
     UNLOGGED_MAX = 64 << 20,
 };
-
-/* The version of Valkey whose snapshots and commands this server supports. */
-#define READS_AS_VALKEY "9.1.0"
 
 static size_t on_received(void *arg, struct link *link, struct bytes bytes);
 static void on_closed(void *arg, struct link *link, int reason);
@@ -45,8 +38,14 @@ static enum link_state state_of(const struct replication *replication) {
     return (enum link_state)atomic_load(&replication->primary.state);
 }
 
-static bool is_stale(const struct primary_link *primary) {
+bool primary_link_is_stale(const struct primary_link *primary) {
     return primary->link_generation != primary->generation;
+}
+
+/* Whether there is something to drop. The snapshot and the stream may outlast their connections. */
+static bool is_in_use(const struct primary_link *primary) {
+    return primary->link != NULL || primary->loader != NULL || catch_up_is_pending(primary) ||
+           primary->session.kind == SESSION_PRIMARY;
 }
 
 /* -- life -- */
@@ -56,6 +55,7 @@ void primary_link_init(struct replication *replication) {
     atomic_store(&replication->primary.proven_ms,
                  UINT64_MAX); // Without a cluster any server at the address is accepted.
     atomic_store(&replication->primary.acknowledged_stream, UINT64_MAX);
+    catch_up_init(replication);
 }
 
 static void close_link(struct primary_link *primary) {
@@ -79,7 +79,8 @@ void primary_link_deinit(struct replication *replication) {
     session_deinit(&primary->session);
     buffer_deinit(&primary->out);
     buffer_deinit(&primary->errors.text);
-    buffer_deinit(&primary->rest);
+    primary_channel_close(primary);
+    catch_up_deinit(replication);
     request_deinit(&primary->request);
 }
 
@@ -92,7 +93,8 @@ static void clean_up(struct replication *replication, bool forgets_history) {
     struct primary_link *primary = &replication->primary;
     enum link_state state = state_of(replication);
     receive_abort(replication);
-    buffer_deinit(&primary->rest);
+    primary_channel_close(primary);
+    catch_up_clear(replication);
     primary->waits_for_log = false; // The next connection is read until it has to wait, too.
     if (primary->session.kind == SESSION_PRIMARY) {
         // An open MULTI is dropped; its commands are sent again when the replica continues.
@@ -126,14 +128,19 @@ static void on_greeting_closed(void *arg, int reason) {
 
 static void on_closed(void *arg, struct link *link, int reason) {
     struct replication *replication = arg;
+    (void)link;
     (void)reason;
     replication->primary.link = NULL;
     log_notice("Connection with master lost.");
+    bool is_current = !primary_link_is_stale(&replication->primary);
     // A snapshot that has arrived completely is still loaded: the old data has already been deleted
-    // for it, as a rule.
-    if (state_of(replication) == LINK_LOADING && !is_stale(&replication->primary) &&
-        !receive_has_given_up_nothing(replication)) {
-        link_detach_received(link, &replication->primary.rest);
+    // for it, as a rule. The stream that has arrived is still applied.
+    if (is_current && state_of(replication) == LINK_LOADING &&
+        !receive_has_given_up_nothing(replication))
+        return;
+    if (is_current && state_of(replication) == LINK_CONNECTED &&
+        catch_up_is_pending(&replication->primary)) {
+        catch_up_resume(replication);
         return;
     }
     clean_up(replication, false);
@@ -142,8 +149,8 @@ static void on_closed(void *arg, struct link *link, int reason) {
 static void look_after(void *arg) {
     struct replication *replication = arg;
     struct primary_link *primary = &replication->primary;
-    if (!is_stale(primary)) return;
-    if (primary->link != NULL || primary->loader != NULL) primary_link_drop(replication, false);
+    if (!primary_link_is_stale(primary)) return;
+    if (is_in_use(primary)) primary_link_drop(replication, false);
     primary->tried_ms = 0; // A new address is tried at once.
     stream_errors_forget(replication);
     primary_link_tick(replication);
@@ -167,25 +174,30 @@ void primary_link_retarget(struct replication *replication) {
 
 static void on_connected(void *arg);
 
-static void connect_now(struct replication *replication) {
-    static const struct resp_client_events events = {.connected = on_connected,
-                                                     .closed = on_greeting_closed};
-    struct primary_link *primary = &replication->primary;
+struct resp_client *primary_link_connect(struct replication *replication,
+                                         const struct resp_client_events *events) {
     const struct tls_options *tls = &replication->made_of.network->tls;
     const struct resp_client_options options = {
         .link = {.certificates = tls->encrypts_replication ? tls->certificates : NULL,
                  .bind_source = replication->made_of.network->bind_source,
                  .receive_max = SIZE_MAX / 2,
                  .keepalive_s = (int)replication->made_of.network->keepalive_s,
-                 .no_delay = true},
+                 .no_delay = true,
+                 .account = LEDGER_REPLICATION},
         .reply_max = GREETING_MAX,
     };
+    return resp_client_connect(replication->loop, replication->target.host,
+                               replication->target.port, &options, events, replication);
+}
+
+static void connect_now(struct replication *replication) {
+    static const struct resp_client_events events = {.connected = on_connected,
+                                                     .closed = on_greeting_closed};
+    struct primary_link *primary = &replication->primary;
     primary->tried_ms = clock_monotonic_ms();
     primary->link_generation = primary->generation;
     log_notice("Connecting to MASTER %s:%u", replication->target.host, replication->target.port);
-    primary->greeter =
-        resp_client_connect(replication->loop, replication->target.host, replication->target.port,
-                            &options, &events, replication);
+    primary->greeter = primary_link_connect(replication, &events);
     if (primary->greeter == NULL) {
         log_warning("Unable to connect to MASTER: %s", strerror(errno));
         return;
@@ -204,7 +216,7 @@ static void on_pong(void *arg, const struct reply *reply);
 static void on_connected(void *arg) {
     static const char *const ping[] = {"PING", NULL};
     struct replication *replication = arg;
-    if (is_stale(&replication->primary)) return;
+    if (primary_link_is_stale(&replication->primary)) return;
     log_notice("Non blocking connect for SYNC fired the event.");
     replication->primary.connected_ms = clock_monotonic_ms();
     primary_link_set_state(replication, LINK_GREETING);
@@ -213,7 +225,7 @@ static void on_connected(void *arg) {
 
 static void on_authenticated(void *arg, const struct reply *reply) {
     struct replication *replication = arg;
-    if (is_stale(&replication->primary) || reply->kind != REPLY_ERROR) return;
+    if (primary_link_is_stale(&replication->primary) || reply->kind != REPLY_ERROR) return;
     log_warning("Unable to AUTH to MASTER: -%.*s", BYTES_PRINTED(reply->text));
     primary_link_drop(replication, false);
 }
@@ -222,7 +234,7 @@ static void ask_for_stream(struct replication *replication);
 
 static void on_informed(void *arg, const struct reply *reply) {
     struct replication *replication = arg;
-    if (is_stale(&replication->primary)) return;
+    if (primary_link_is_stale(&replication->primary)) return;
     if (reply->kind == REPLY_ERROR)
         log_verbose("(Non critical) Master does not understand a REPLCONF: -%.*s",
                     BYTES_PRINTED(reply->text));
@@ -232,7 +244,7 @@ static void on_informed(void *arg, const struct reply *reply) {
 /* Where its history has left the one that this server wrote as a primary. */
 static void on_info(void *arg, const struct reply *reply) {
     struct replication *replication = arg;
-    if (is_stale(&replication->primary)) return;
+    if (primary_link_is_stale(&replication->primary)) return;
     if (reply->kind == REPLY_BULK) own_writes_read_info(replication, reply->text);
     on_informed(replication, reply);
 }
@@ -241,28 +253,54 @@ static void inform(struct replication *replication, const char *const *words) {
     resp_client_send_words(replication->primary.greeter, words, on_informed, replication);
 }
 
-/* The port at which other servers reach this one: encrypted if the connection to the primary is. */
-static uint64_t own_port(const struct network_options *network) {
+/* By default the encrypted port, if the connection to the primary is encrypted. */
+uint64_t primary_link_own_port(const struct replication *replication) {
+    const struct network_options *network = replication->made_of.network;
+    if (replication->options->announce_port != 0) return replication->options->announce_port;
     bool is_encrypted = network->tls.encrypts_replication && network->tls.port != 0;
     return is_encrypted ? network->tls.port : network_first_port(network);
+}
+
+void primary_link_login(struct replication *replication, struct resp_client *client,
+                        resp_client_answer *answer) {
+    const struct resp_login login = {.user = replication->options->primary_user,
+                                     .password = replication->options->primary_auth};
+    resp_client_login(client, &login, answer, replication);
+}
+
+static void name_capabilities(struct replication *replication) {
+    enum { WORDS_MAX = 16 };
+    const struct replication_options *options = replication->options;
+    bool has_channel = primary_channel_is_offered(&replication->primary);
+    const char *const names[] = {
+        "eof",
+        "psync2",
+        "slot-moves",
+        has_channel ? "snapshot-channel" : NULL,
+        has_channel && options->uses_rdb_channel ? "rdb-channel-repl" : NULL,
+        has_channel && options->uses_dual_channel ? "dual-channel" : NULL,
+    };
+    const char *words[WORDS_MAX] = {"REPLCONF"};
+    size_t count = 1;
+    for (size_t i = 0; i < ARRAY_COUNT(names); i++) {
+        if (names[i] == NULL) continue;
+        words[count++] = "capa";
+        words[count++] = names[i];
+    }
+    inform(replication, words);
 }
 
 /* All commands before PSYNC are sent at once. */
 static void introduce(struct replication *replication) {
     const struct replication_options *options = replication->options;
-    const struct resp_login login = {.user = options->primary_user,
-                                     .password = options->primary_auth};
     char port[NUMBER_TEXT_MAX];
-    resp_client_login(replication->primary.greeter, &login, on_authenticated, replication);
-    uint64_t announced = options->announce_port != 0 ? options->announce_port
-                                                     : own_port(replication->made_of.network);
-    snprintf(port, sizeof(port), "%llu", (unsigned long long)announced);
+    primary_link_login(replication, replication->primary.greeter, on_authenticated);
+    snprintf(port, sizeof(port), "%llu", (unsigned long long)primary_link_own_port(replication));
     inform(replication, (const char *const[]){"REPLCONF", "listening-port", port, NULL});
     if (options->announce_ip[0] != '\0')
         inform(replication,
                (const char *const[]){"REPLCONF", "ip-address", options->announce_ip, NULL});
-    inform(replication, (const char *const[]){"REPLCONF", "capa", "eof", "capa", "psync2", "capa",
-                                              "slot-moves", NULL});
+    name_capabilities(replication);
     // Valkey requires it before it sends a snapshot that older servers can't read.
     inform(replication, (const char *const[]){"REPLCONF", "version", READS_AS_VALKEY, NULL});
     if (replication->node_id[0] != '\0')
@@ -284,7 +322,7 @@ static bool is_welcome(const struct reply *reply) {
 
 static void on_pong(void *arg, const struct reply *reply) {
     struct replication *replication = arg;
-    if (is_stale(&replication->primary)) return;
+    if (primary_link_is_stale(&replication->primary)) return;
     if (is_welcome(reply)) {
         log_notice("Master replied to PING, replication can continue...");
         introduce(replication);
@@ -320,31 +358,44 @@ static void ask_for_stream(struct replication *replication) {
 
 /* -- the answer to PSYNC -- */
 
-/* After this answer a snapshot or the stream follows. */
-static void end_greeting(struct replication *replication) {
+void primary_link_end_greeting(struct replication *replication) {
     struct primary_link *primary = &replication->primary;
     primary->link = resp_client_detach_link(primary->greeter, &stream_events, replication);
     primary->greeter = NULL;
 }
 
-static void begin_full(struct replication *replication, struct bytes words) {
+void primary_link_begin_snapshot(struct replication *replication, const struct sync_line *line) {
     struct primary_link *primary = &replication->primary;
-    const uint8_t *blank = words.len == 0 ? NULL : memchr(words.data, ' ', words.len);
-    size_t id_len = blank == NULL ? 0 : (size_t)(blank - words.data);
-    uint64_t offset = 0;
-    if (id_len != REPLICATION_ID_LEN || !number_parse_u64(bytes_from(words, id_len + 1), &offset)) {
-        log_warning("Master replied with wrong +FULLRESYNC syntax.");
-        memset(primary->id, '0', REPLICATION_ID_LEN);
-    } else {
-        memcpy(primary->id, words.data, REPLICATION_ID_LEN);
-        log_notice("Full resync from master: %.*s:%llu", REPLICATION_ID_LEN, primary->id,
-                   (unsigned long long)offset);
-    }
-    primary->id[REPLICATION_ID_LEN] = '\0';
-    primary->offset = offset;
-    end_greeting(replication);
+    memcpy(primary->id, line->id, sizeof(primary->id));
+    primary->offset = line->offset;
+    log_notice("Full resync from master: %s:%llu", line->id, (unsigned long long)line->offset);
     own_writes_find(replication);
     receive_begin(replication);
+}
+
+static void begin_full(struct replication *replication, struct bytes text) {
+    struct sync_line line;
+    if (!sync_line_parse_full(text, &line)) {
+        log_warning("Master replied with wrong +FULLRESYNC syntax.");
+        line = (struct sync_line){0};
+        memset(line.id, '0', REPLICATION_ID_LEN);
+    }
+    primary_link_end_greeting(replication);
+    primary_link_begin_snapshot(replication, &line);
+    failover_answered(replication, true);
+}
+
+/* Valkey's main link has more requests to send. With the other protocol only the stream follows. */
+static void begin_channel(struct replication *replication, struct bytes text) {
+    struct sync_line line = {0};
+    bool is_dual = bytes_equal_text(text, "DUALCHANNELSYNC");
+    if (!is_dual && !sync_line_parse_rdb_channel(text, &line)) {
+        log_warning("Master replied with wrong +RDBCHANNELSYNC syntax.");
+        primary_link_drop(replication, false);
+        return;
+    }
+    if (!is_dual) primary_link_end_greeting(replication);
+    primary_channel_open(replication, is_dual ? CHANNEL_DUAL : CHANNEL_RDB, line.client_id);
     failover_answered(replication, true);
 }
 
@@ -363,9 +414,9 @@ static void begin_partial(struct replication *replication, struct bytes words) {
     log_notice("Successful partial resynchronization with master.");
     while (words.len > 0 && words.data[0] == ' ')
         words = bytes_from(words, 1);
-    end_greeting(replication);
+    primary_link_end_greeting(replication);
     replication_begin_exclusive(replication);
-    if (!is_stale(&replication->primary)) {
+    if (!primary_link_is_stale(&replication->primary)) {
         own_writes_forget(replication);
         if (replication->log_history.can_continue) adopt_loaded_history(replication);
         if (words.len == REPLICATION_ID_LEN &&
@@ -394,7 +445,7 @@ static void ask_with_sync(struct replication *replication, const struct reply *r
     rng_hex(&replication->rng, primary->id, REPLICATION_ID_LEN);
     primary->id[REPLICATION_ID_LEN] = '\0';
     primary->offset = 0;
-    end_greeting(replication);
+    primary_link_end_greeting(replication);
     link_send(primary->link, BYTES_LITERAL("SYNC\r\n"));
     own_writes_find(replication);
     receive_begin(replication);
@@ -404,9 +455,12 @@ static void on_psync_answered(void *arg, const struct reply *reply) {
     struct replication *replication = arg;
     struct bytes text = reply->text;
     bool is_error = reply->kind == REPLY_ERROR;
-    if (is_stale(&replication->primary)) return;
+    if (primary_link_is_stale(&replication->primary)) return;
     if (!is_error && bytes_start_with(text, "FULLRESYNC ")) {
-        begin_full(replication, bytes_from(text, strlen("FULLRESYNC ")));
+        begin_full(replication, text);
+    } else if (!is_error && (bytes_start_with(text, "RDBCHANNELSYNC") ||
+                             bytes_equal_text(text, "DUALCHANNELSYNC"))) {
+        begin_channel(replication, text);
     } else if (!is_error && bytes_start_with(text, "CONTINUE") &&
                !replication->primary.asked_partial) {
         log_warning("Master continues a history that this server does not have.");
@@ -491,7 +545,7 @@ void primary_link_begin_stream(struct replication *replication, int database) {
     uint64_t heard_ms = clock_monotonic_ms();
     if (!is_there) {
         heard_ms = primary->progress_ms;
-    } else if (primary->holds_stream) {
+    } else if (primary->catch_up.is_full) {
         heard_ms = link_received_ms(primary->link); // It may have disconnected since.
     }
     if (is_there) name_peer(session, primary->link);
@@ -606,13 +660,13 @@ static size_t apply(struct replication *replication, struct bytes bytes) {
     primary->need_bytes = 0;
     primary->is_applying = true;
     dispatch_batch_begin(replication->worker);
-    while (!is_stale(primary) && apply_one(replication, &is_broken)) {
+    while (!primary_link_is_stale(primary) && apply_one(replication, &is_broken)) {
         if (turn_should_yield(turn)) turn_yield(turn);
         if (primary->session.close_now || primary->errors.has_diverged) break;
     }
     primary->is_applying = false;
     primary->batch = bytes_of(NULL, 0);
-    if (is_stale(primary)) return bytes.len;
+    if (primary_link_is_stale(primary)) return bytes.len;
     if (primary->errors.has_diverged) {
         stream_errors_end_link(replication);
         return bytes.len;
@@ -625,35 +679,11 @@ static size_t apply(struct replication *replication, struct bytes bytes) {
     return primary->unit_at;
 }
 
-void primary_link_apply_rest(struct replication *replication) {
-    struct buffer rest = replication->primary.rest;
-    replication->primary.rest = (struct buffer){0};
-    size_t used = 0;
-    while (used < rest.len && state_of(replication) == LINK_CONNECTED) {
-        size_t step = apply(replication, bytes_from(buffer_view(&rest), used));
-        if (step == 0) break;
-        used += step;
-    }
-    buffer_deinit(&rest);
-    if (!is_stale(&replication->primary)) primary_link_drop(replication, false);
-}
-
 /* -- bytes from the primary -- */
 
-/* The stream continues after a snapshot that is still being loaded. Bytes that are not read here
- * wait in the sockets and at the primary. The other direction stays open, so that the tick can tell
- * the primary that this replica is alive. */
-static void hold_stream(struct primary_link *primary, size_t waiting_bytes) {
-    if (waiting_bytes < EARLY_STREAM_MAX) return;
-    primary->holds_stream = true;
-    link_pause_reading(primary->link, true);
-}
-
-void primary_link_release_stream(struct replication *replication) {
-    struct primary_link *primary = &replication->primary;
-    if (primary->holds_stream) link_pause_reading(primary->link, false);
-    primary->holds_stream = false;
-    link_redeliver(primary->link);
+void primary_link_update_reading(struct primary_link *primary) {
+    if (primary->link != NULL)
+        link_pause_reading(primary->link, primary->waits_for_log || primary->catch_up.is_full);
 }
 
 /* If the disk is full, writes of clients are refused, but those of the primary must not be: they
@@ -668,39 +698,37 @@ static void wait_for_log(struct replication *replication) {
                                          "stream of the MASTER waits for it."
                                        : "The append-only file is written again, and the stream of "
                                          "the MASTER goes on.");
-    link_pause_reading(primary->link, primary->waits_for_log);
+    primary_link_update_reading(primary);
     if (primary->waits_for_log) loop_timer_start(replication->tick_timer, TICK_MS, 0);
-    if (!primary->waits_for_log) link_redeliver(primary->link);
+    if (!primary->waits_for_log) catch_up_resume(replication);
+}
+
+size_t primary_link_apply(struct replication *replication, struct bytes bytes) {
+    if (bytes.len == 0) return 0;
+    size_t used = apply(replication, bytes);
+    if (state_of(replication) != LINK_CONNECTED) return used;
+    atomic_fetch_add(&replication->stats.input_bytes, used);
+    if (!replication->primary.waits_for_log) wait_for_log(replication);
+    return used;
 }
 
 static size_t on_received(void *arg, struct link *link, struct bytes bytes) {
     struct replication *replication = arg;
     struct primary_link *primary = &replication->primary;
     size_t used = 0;
-    if (is_stale(primary)) return bytes.len;
-    if (state_of(replication) == LINK_CONNECTED)
+    if (primary_link_is_stale(primary)) return bytes.len;
+    if (state_of(replication) == LINK_CONNECTED) {
         atomic_store(&primary->heard_ms, link_received_ms(link));
-    while (used < bytes.len && primary->link == link && !is_stale(primary)) {
-        struct bytes rest = bytes_from(bytes, used);
-        enum link_state state = state_of(replication);
-        size_t step = 0;
-        if (state == LINK_RECEIVING) {
-            step = receive_bytes(replication, rest);
-        } else if (state == LINK_CONNECTED) {
-            step = apply(replication, rest);
-        }
-        if (step == 0) break;
-        used += step;
-        if (state == LINK_CONNECTED) {
-            atomic_fetch_add(&replication->stats.input_bytes, step);
-            break;
-        }
+        if (!catch_up_is_pending(primary)) return primary_link_apply(replication, bytes);
     }
-    if (primary->link != link) return bytes.len;
-    if (state_of(replication) == LINK_LOADING) hold_stream(primary, bytes.len - used);
-    if (state_of(replication) == LINK_CONNECTED && !primary->waits_for_log)
-        wait_for_log(replication);
-    return used;
+    while (used < bytes.len && state_of(replication) == LINK_RECEIVING &&
+           primary->channel.protocol == CHANNEL_NONE) {
+        size_t step = receive_bytes(replication, bytes_from(bytes, used));
+        if (step == 0) return used;
+        used += step;
+    }
+    if (primary->link == link) catch_up_add(replication, bytes_from(bytes, used));
+    return bytes.len;
 }
 
 /* -- the clock -- */
@@ -708,13 +736,18 @@ static size_t on_received(void *arg, struct link *link, struct bytes bytes) {
 /* Whether nothing has arrived from the primary for too long, although this server was ready to
  * read. */
 static bool is_silent(const struct replication *replication) {
-    return link_silent_ms(replication->primary.link) > replication->options->timeout_s * SECOND_MS;
+    const struct primary_link *primary = &replication->primary;
+    if (primary->link == NULL) return false;
+    uint64_t silent_ms = primary->channel.protocol != CHANNEL_NONE
+                             ? primary_channel_silent_ms(primary)
+                             : link_silent_ms(primary->link);
+    return silent_ms > replication->options->timeout_s * SECOND_MS;
 }
 
 void primary_link_tick(struct replication *replication) {
     struct primary_link *primary = &replication->primary;
     uint64_t now_ms = clock_monotonic_ms();
-    if ((primary->link != NULL || primary->loader != NULL) && is_stale(primary))
+    if (is_in_use(primary) && primary_link_is_stale(primary))
         return; // look_after is already posted.
     if (atomic_load(&primary->is_gone)) {
         if (primary->link != NULL && state_of(replication) != LINK_LOADING)

@@ -11,8 +11,8 @@
 #include <unistd.h>
 
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
-#include "server/base/mem.h"
 #include "server/dispatch/slot_costs.h"
 #include "server/replication/replication_internal.h"
 #include "server/waiting/session_host.h"
@@ -40,7 +40,9 @@ struct replica *replica_of(struct command_context *context) {
     struct replica *replica = replica_find(context->session);
     if (replica != NULL) return replica;
     struct replication *replication = context->modules->replication;
-    replica = mem_alloc_zero(sizeof(*replica));
+    replica = ledger_alloc_zero(LEDGER_REPLICATION, sizeof(*replica));
+    ledger_charge_buffer(LEDGER_REPLICATION, &replica->head);
+    ledger_charge_buffer(LEDGER_SNAPSHOT, &replica->file_bytes);
     replica->replication = replication;
     replica->session = context->session;
     replica->session_id = context->session->id;
@@ -68,7 +70,8 @@ const char *replica_name(const struct replica *replica, char *out, size_t cap) {
 const char *replica_refusal(const struct replica *replica) {
     const struct databases *databases = replica->replication->made_of.databases;
     // A client that only asks for a file gets the format that the options say.
-    if (replica->dialect != RDB_DIALECT_COMMON || replica->has_filter || replica->is_rdb_only ||
+    bool wants_file = replica->is_rdb_only && !replica->is_channel;
+    if (replica->dialect != RDB_DIALECT_COMMON || replica->has_filter || wants_file ||
         !databases_have_timed_parts(databases))
         return NULL;
     // After any other error code it would try again at once, forever.
@@ -77,7 +80,10 @@ const char *replica_refusal(const struct replica *replica) {
 }
 
 const char *replica_state_text(const struct replica *replica) {
+    const struct replica *channel = replica_partner(replica);
     switch (replica->state) {
+    case REPLICA_AWAITING:
+        return channel != NULL && channel->file >= 0 ? "send_bulk" : "wait_bgsave";
     case REPLICA_WAITING:
         return "wait_bgsave";
     case REPLICA_RECEIVING:
@@ -89,10 +95,20 @@ const char *replica_state_text(const struct replica *replica) {
     }
 }
 
+static bool is_served(enum replica_state state) {
+    return state != REPLICA_GREETING && state != REPLICA_DROPPED;
+}
+
+bool replica_is_listed(const struct replica *replica) {
+    return is_served(replica->state) && !replica->is_channel;
+}
+
 static void set_state(struct replica *replica, enum replica_state state) {
     struct replication *replication = replica->replication;
     pthread_mutex_lock(&replication->lock);
     bool was_online = replica->state == REPLICA_ONLINE;
+    if (is_served(replica->state) != is_served(state))
+        atomic_fetch_add(&replication->served_count, is_served(state) ? 1 : (uint32_t)-1);
     replica->state = state;
     if (was_online != (state == REPLICA_ONLINE)) {
         atomic_fetch_add(&replication->online_count, was_online ? (uint32_t)-1 : 1);
@@ -112,28 +128,56 @@ void replica_release(struct replica *replica) {
     replica->reader = NULL;
 }
 
+/* One more may be good enough for writes. */
+static void note_first_acknowledgement(void *arg) {
+    replication_update_admission(arg);
+}
+
+static void count_acknowledgement(struct replica *replica, bool is_first) {
+    struct replication *replication = replica->replication;
+    if (is_first) loop_post(replication->loop, note_first_acknowledgement, replication);
+    waiters_check(replication);
+    acks_advance(replication);
+}
+
 /* -- the feed -- */
 
-static void come_online(struct replica *replica) {
+void replica_come_online(struct replica *replica) {
+    char name[256];
+    replica->ack_ms = clock_monotonic_ms();
+    set_state(replica, REPLICA_ONLINE);
+    log_notice("Synchronization with replica %s succeeded",
+               replica_name(replica, name, sizeof(name)));
+    if (replica->has_acked) count_acknowledgement(replica, true); // It has overtaken the channel.
+}
+
+/* Closes the link when all that was fed is written. */
+static void finish_posted(struct session *session, void *arg) {
+    if (session != NULL) session_host_close(arg, session, false);
+}
+
+static void end_snapshot(struct replica *replica) {
+    struct session_host *host = replica->replication->host;
     char name[256];
     bool was_diskless = replica->file < 0;
     if (replica->file >= 0) close(replica->file);
     replica->file = -1;
     buffer_deinit(&replica->file_bytes);
-    replica->ack_ms = clock_monotonic_ms();
     if (replica->is_rdb_only) {
-        log_notice("The snapshot was sent to %s, which asked for nothing else.",
-                   replica_name(replica, name, sizeof(name)));
+        if (replica->is_channel) {
+            replica_channel_finish(replica);
+        } else {
+            log_notice("The snapshot was sent to %s, which asked for nothing else.",
+                       replica_name(replica, name, sizeof(name)));
+        }
         set_state(replica, REPLICA_DROPPED);
-        replica_close(replica);
+        session_host_post(host, replica->session_id, finish_posted, host);
         return;
     }
     // The end of a snapshot without length is known to a replica once it has read the mark: until
     // it says so the stream waits, since old replicas look for the mark at the end of what came.
     replica->holds_stream = was_diskless && !replica->is_plain;
-    set_state(replica, REPLICA_ONLINE);
-    log_notice("Synchronization with replica %s succeeded",
-               replica_name(replica, name, sizeof(name)));
+    replica_come_online(replica);
 }
 
 /* The first deadline of a field came into the data, and is the next thing in the stream. */
@@ -160,11 +204,14 @@ static struct bytes feed_peek(void *state) {
         bool is_file = replica->file >= 0;
         replica->fed_from = is_file ? FEED_FILE : FEED_TRANSFER;
         bytes = is_file ? file_peek(replica) : transfer_peek(replica);
+        if (bytes.len > 0 && replica->is_channel && replica_channel_yields(replica))
+            return bytes_of(NULL, 0); // The next write or tick asks again.
         if (bytes.len > 0) return bytes;
         if (is_file ? replica->file_left > 0 : replica->transfer != NULL) return bytes;
-        if (replica->state == REPLICA_RECEIVING) come_online(replica);
+        if (replica->state == REPLICA_RECEIVING) end_snapshot(replica);
     }
-    if (replica->state != REPLICA_ONLINE || replica->holds_stream) return bytes_of(NULL, 0);
+    bool reads_journal = replica->state == REPLICA_ONLINE || replica->state == REPLICA_AWAITING;
+    if (!reads_journal || replica->holds_stream) return bytes_of(NULL, 0);
     if (UNLIKELY(replica->dialect == RDB_DIALECT_COMMON) && ends_at_fields(replica))
         return bytes_of(NULL, 0);
     replica->fed_from = FEED_JOURNAL;
@@ -192,6 +239,9 @@ static void feed_advance(void *state, size_t count) {
         break;
     case FEED_JOURNAL:
         journal_reader_advance(replica->reader, count);
+        if (LIKELY(replica->state == REPLICA_ONLINE)) break;
+        atomic_store(&replica->sent_offset, journal_reader_offset(replica->reader));
+        atomic_store(&replica->sent_ms, clock_monotonic_ms());
         break;
     default:
         break;
@@ -202,7 +252,8 @@ static void feed_closed(void *state) {
     struct replica *replica = state;
     struct replication *replication = replica->replication;
     char name[256];
-    if (replica->state != REPLICA_GREETING)
+    replica_channel_note_closed(replica);
+    if (replica->state != REPLICA_GREETING && !replica->is_channel)
         log_notice("Connection with replica %s lost.", replica_name(replica, name, sizeof(name)));
     set_state(replica, REPLICA_DROPPED);
     pthread_mutex_lock(&replication->lock);
@@ -213,13 +264,17 @@ static void feed_closed(void *state) {
     pthread_mutex_unlock(&replication->lock);
     replica_release(replica);
     buffer_deinit(&replica->head);
-    mem_free(replica);
+    ledger_free(LEDGER_REPLICATION, replica);
 }
 
-static const struct client_feed replica_feed = {feed_peek, feed_advance, feed_closed};
+static size_t feed_unsent(const void *state) {
+    const struct replica *replica = state;
+    return replica->reader == NULL ? 0 : journal_reader_lag(replica->reader);
+}
 
-/* Own worker: there is more to feed. */
-static void feed_more(struct replica *replica) {
+static const struct client_feed replica_feed = {feed_peek, feed_advance, feed_closed, feed_unsent};
+
+void replica_feed_more(struct replica *replica) {
     network_set_feed(replica->replication->network, replica->session, &replica_feed, replica);
 }
 
@@ -249,24 +304,68 @@ void replica_dismiss(struct replica *replica, const char *text) {
                       (void *)text);
 }
 
+/* -- limits -- */
+
+uint64_t replicas_lag_max(const struct replication *replication) {
+    uint64_t max = replication_output_limit(replication)->hard_bytes;
+    if (max == 0) max = UINT64_MAX;
+    // Blocks that the backlog keeps anyway do not count.
+    if (max < replication->options->backlog_size) max = replication->options->backlog_size;
+    // All replicas share the journal, so the slowest one decides its size.
+    uint64_t bound = ledger_bound(LEDGER_REPLICATION);
+    if (bound == 0) return max;
+    uint64_t spooled = atomic_load(&replication->primary.catch_up.memory_bytes);
+    bound -= spooled < bound / 2 ? spooled : bound / 2;
+    return bound < max ? bound : max;
+}
+
+static bool is_over_soft_limit(struct replica *replica, uint64_t lag) {
+    const struct output_limit *limit = replication_output_limit(replica->replication);
+    if (limit->soft_bytes == 0 || lag <= limit->soft_bytes) {
+        replica->soft_since_ms = 0;
+        return false;
+    }
+    uint64_t now_ms = clock_monotonic_ms();
+    if (replica->soft_since_ms == 0) replica->soft_since_ms = now_ms;
+    return now_ms - replica->soft_since_ms > limit->soft_seconds * SECOND_MS;
+}
+
+/* Drops a replica that is too far behind, and feeds any other. Own worker. */
+static void feed_or_drop(struct replica *replica) {
+    struct replication *replication = replica->replication;
+    char name[256];
+    uint64_t lag = feed_unsent(replica);
+    if (lag <= replicas_lag_max(replication) && !is_over_soft_limit(replica, lag)) {
+        replica_feed_more(replica);
+        return;
+    }
+    log_warning("Client %s scheduled to be closed ASAP for overcoming of output buffer limits: the "
+                "replica lacks %llu bytes of the stream.",
+                replica_name(replica, name, sizeof(name)), (unsigned long long)lag);
+    set_state(replica, REPLICA_DROPPED);
+    replica_release(replica);
+    session_host_close(replication->host, replica->session, true);
+}
+
 /* -- the journal has more -- */
 
 static void served(struct session *session, void *arg) {
     struct replication *replication = arg;
     journal_readers_served(replication->journal);
     struct replica *replica = session == NULL ? NULL : replica_find(session);
-    if (replica != NULL) feed_more(replica);
+    if (replica != NULL && is_served(replica->state)) feed_or_drop(replica);
 }
 
-/* On the appending thread, slots locked: posts only. */
+/* On the appending thread, slots locked: posts only. Replicas that get no stream yet are woken, too,
+ * because their limits must be checked as the journal grows. */
 void replicas_wake(void *state) {
     struct replication *replication = state;
     bool is_posted = false;
-    if (atomic_load_explicit(&replication->online_count, memory_order_relaxed) > 0) {
+    if (atomic_load_explicit(&replication->served_count, memory_order_relaxed) > 0) {
         pthread_mutex_lock(&replication->lock);
         for (struct replica *replica = replication->replicas; replica != NULL;
              replica = replica->next) {
-            if (replica->state != REPLICA_ONLINE) continue;
+            if (!is_served(replica->state)) continue;
             session_host_post(replication->host, replica->session_id, served, replication);
             is_posted = true;
         }
@@ -295,7 +394,7 @@ void replica_serve_partial(struct replica *replica, struct journal_reader *reade
     set_state(replica, REPLICA_ONLINE);
     atomic_fetch_add(&replication->stats.sync_partial_ok, 1);
     replication->last_replica_ms = clock_monotonic_ms();
-    feed_more(replica);
+    replica_feed_more(replica);
     replication_update_admission(replication);
     waiters_check(replication);
 }
@@ -316,10 +415,10 @@ void replica_ask_full(struct replica *replica) {
     struct replication *replication = replica->replication;
     replica_release(replica);
     replica->session->kind = SESSION_REPLICA;
-    replica->has_acked = false;
-    replica->is_urgent = !replica->is_rdb_only && is_short_of_replicas(replication);
+    replica->has_acked = replica->has_begun = false;
+    replica->is_urgent =
+        (replica->is_channel || !replica->is_rdb_only) && is_short_of_replicas(replication);
     replica->waiting_since_ms = replica->ack_ms = clock_monotonic_ms();
-    atomic_fetch_add(&replication->stats.sync_full, 1);
     replication->last_replica_ms = replica->waiting_since_ms;
     if (!journal_has_backlog(replication->journal)) {
         // Earlier changes were not kept in the backlog, so nobody may continue from an older
@@ -330,13 +429,14 @@ void replica_ask_full(struct replica *replica) {
                    replication->id, replication->second_id);
         log_history_note(replication);
     }
+    if (!replica->is_channel && replica_channel_invite(replica)) {
+        set_state(replica, REPLICA_AWAITING);
+        replica_feed_more(replica);
+        return;
+    }
+    atomic_fetch_add(&replication->stats.sync_full, 1);
     set_state(replica, REPLICA_WAITING);
     full_sync_begin_if_due(replication);
-}
-
-/* One more may be good enough for writes. */
-static void note_first_acknowledgement(void *arg) {
-    replication_update_admission(arg);
 }
 
 void replica_acknowledge(struct replica *replica, uint64_t offset, int64_t durable_offset) {
@@ -350,13 +450,11 @@ void replica_acknowledge(struct replica *replica, uint64_t offset, int64_t durab
     if (replica->ack_offset > replication->confirmed_offset)
         replication->confirmed_offset = replica->ack_offset;
     pthread_mutex_unlock(&replication->lock);
-    if (is_first) loop_post(replication->loop, note_first_acknowledgement, replication);
     if (replica->state == REPLICA_ONLINE && replica->holds_stream) {
         replica->holds_stream = false;
-        feed_more(replica);
+        replica_feed_more(replica);
     }
-    waiters_check(replication);
-    acks_advance(replication);
+    count_acknowledgement(replica, is_first);
 }
 
 void replicas_drop_all(struct replication *replication, const char *why) {
@@ -364,7 +462,7 @@ void replicas_drop_all(struct replication *replication, const char *why) {
     bool has_any = false;
     for (struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next) {
-        if (replica->state == REPLICA_GREETING || replica->state == REPLICA_DROPPED) continue;
+        if (!is_served(replica->state)) continue;
         set_state(replica, REPLICA_DROPPED);
         replica_release(replica);
         replica_close(replica);
@@ -445,30 +543,12 @@ uint32_t replicas_count(struct replication *replication) {
     pthread_mutex_lock(&replication->lock);
     for (const struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next)
-        count += replica->state != REPLICA_GREETING && replica->state != REPLICA_DROPPED;
+        count += replica_is_listed(replica);
     pthread_mutex_unlock(&replication->lock);
     return count;
 }
 
 /* -- once a second -- */
-
-static bool is_over_limit(struct replica *replica, uint64_t now_ms) {
-    struct replication *replication = replica->replication;
-    if (replica->reader == NULL) return false;
-    const struct output_limit *limit = &replication->made_of.network->output_limits[1];
-    uint64_t lag = journal_reader_lag(replica->reader);
-    uint64_t backlog = replication->options->backlog_size;
-    uint64_t hard = limit->hard_bytes;
-    // Blocks that the backlog keeps anyway do not count.
-    if (hard > 0 && hard < backlog) hard = backlog;
-    if (hard > 0 && lag > hard) return true;
-    if (limit->soft_bytes == 0 || lag <= limit->soft_bytes) {
-        replica->soft_since_ms = 0;
-        return false;
-    }
-    if (replica->soft_since_ms == 0) replica->soft_since_ms = now_ms;
-    return now_ms - replica->soft_since_ms > limit->soft_seconds * SECOND_MS;
-}
 
 /* On the replica's worker. */
 static void tick_posted(struct session *session, void *arg) {
@@ -483,22 +563,20 @@ static void tick_posted(struct session *session, void *arg) {
     pthread_mutex_lock(&replication->lock);
     if (session->active_ms > replica->ack_ms) replica->ack_ms = session->active_ms;
     pthread_mutex_unlock(&replication->lock);
-    if (replica->state == REPLICA_WAITING) {
-        buffer_append_u8(&replica->head, '\n');
-        feed_more(replica);
-    }
+    if (replica->state == REPLICA_WAITING) buffer_append_u8(&replica->head, '\n');
     bool is_silent = replica->state == REPLICA_ONLINE && !replica->is_plain &&
                      now_ms - replica->ack_ms > timeout_ms;
-    bool is_stuck =
-        replica->state == REPLICA_RECEIVING && now_ms - replica->progress_ms > timeout_ms;
+    // While its channel is at work, a main link has no timeout of its own.
+    bool is_alone =
+        replica->state == REPLICA_AWAITING && (replica->partner_id == 0 || replica->has_snapshot);
+    bool is_stuck = (replica->state == REPLICA_RECEIVING || is_alone) &&
+                    now_ms - replica->progress_ms > timeout_ms;
     if (is_silent || is_stuck) {
         log_warning("Disconnecting timedout replica (%s sync): %s",
                     is_silent ? "streaming" : "full", replica_name(replica, name, sizeof(name)));
         session_host_close(replication->host, session, true);
-    } else if (is_over_limit(replica, now_ms)) {
-        log_warning("Client %s scheduled to be closed ASAP for overcoming of output buffer limits.",
-                    replica_name(replica, name, sizeof(name)));
-        session_host_close(replication->host, session, true);
+    } else if (is_served(replica->state)) {
+        feed_or_drop(replica);
     }
 }
 
@@ -506,7 +584,7 @@ void replicas_tick(struct replication *replication) {
     pthread_mutex_lock(&replication->lock);
     for (const struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next) {
-        if (replica->state != REPLICA_GREETING && replica->state != REPLICA_DROPPED)
+        if (is_served(replica->state))
             session_host_post(replication->host, replica->session_id, tick_posted, replication);
     }
     pthread_mutex_unlock(&replication->lock);

@@ -7,8 +7,10 @@
 #include "server/aof/aof.h"
 #include "server/base/check.h"
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/memory_limit.h"
 #include "server/dispatch/blocking.h"
 #include "server/dispatch/module.h"
 #include "server/replication/replication_internal.h"
@@ -254,6 +256,10 @@ void replication_refuse_replicas(struct replication *replication, bool is_refusi
     atomic_store(&replication->refuses_replicas, is_refusing);
 }
 
+void replication_expect_replicas(struct replication *replication, uint32_t count) {
+    atomic_store(&replication->expected_count, count);
+}
+
 void replication_on_link_changed(struct replication *replication, void (*changed)(void *arg),
                                  void *arg) {
     replication->link_changed = changed;
@@ -322,6 +328,13 @@ bool replication_removes_sync_files(const struct replication *replication) {
            !snapshot_wants_save(modules->snapshotter);
 }
 
+/* Under a bound of the ledger the backlog gets half of it, so that replicas have room to lag. */
+static void size_backlog(struct replication *replication) {
+    uint64_t size = replication->options->backlog_size;
+    uint64_t share = ledger_bound(LEDGER_REPLICATION) / 2;
+    journal_set_backlog_size(replication->journal, share > 0 && share < size ? share : size);
+}
+
 /* Whether one tick a second is too little. Any thread. */
 static bool is_busy(struct replication *replication) {
     int state = atomic_load(&replication->primary.state);
@@ -372,6 +385,7 @@ static void on_second(void *arg) {
         full_sync_remove_file(replication);
         replication_end_exclusive(replication);
     }
+    size_backlog(replication); // The bound may have changed.
     replicas_tick(replication);
     waiters_tick(replication);
     log_history_tick(replication);
@@ -381,8 +395,17 @@ static void on_second(void *arg) {
 
 /* -- options -- */
 
+const struct output_limit *replication_output_limit(const struct replication *replication) {
+    return &replication->made_of.network->output_limits[1];
+}
+
+uint64_t replication_memory_limit(const struct replication *replication) {
+    uint64_t bytes = replication->made_of.modules->settings.types->memory.container_bytes;
+    return bytes > 0 ? bytes : replication->machine_bytes;
+}
+
 static void apply_options(struct replication *replication) {
-    journal_set_backlog_size(replication->journal, replication->options->backlog_size);
+    size_backlog(replication);
     acks_apply_options(replication);
     replication_update_admission(replication);
 }
@@ -406,6 +429,8 @@ struct replication *replication_create(const struct replication_create_options *
     replication->worker = network_dispatch_worker(replication->network, 0);
     replication->stream_database = NO_DATABASE;
     replication->has_history = true;
+    replication->expected_count = UINT32_MAX;
+    replication->machine_bytes = memory_limit_of_machine();
     pthread_mutex_init(&replication->lock, NULL);
     pthread_mutex_init(&replication->own_writes.saving, NULL);
     rng_seed_from_os(&replication->rng);

@@ -66,11 +66,14 @@ struct replication_options {
     bool is_diskless_sync;
     uint64_t diskless_delay_s;
     uint64_t diskless_max_replicas;
-    int diskless_load;        /* enum replication_diskless_load */
-    int error_behavior;       /* enum replication_error_behavior */
-    bool removes_sync_files;  /* rdb-del-sync-files */
-    bool gathers_writes;      /* repl-disable-tcp-nodelay */
-    bool ignores_disk_errors; /* replica-ignore-disk-write-errors */
+    int diskless_load;          /* enum replication_diskless_load */
+    int error_behavior;         /* enum replication_error_behavior */
+    bool removes_sync_files;    /* rdb-del-sync-files */
+    bool gathers_writes;        /* repl-disable-tcp-nodelay */
+    bool ignores_disk_errors;   /* replica-ignore-disk-write-errors */
+    bool uses_dual_channel;     /* dual-channel-replication-enabled */
+    bool uses_rdb_channel;      /* repl-rdb-channel */
+    uint64_t sync_buffer_limit; /* replica-full-sync-buffer-limit */
     uint64_t ping_period_s;
     uint64_t timeout_s;
     uint64_t backlog_size;
@@ -129,7 +132,14 @@ uint64_t replication_wake_if_busy(struct command_modules *modules);
 void replication_read_history(void *replication, struct snapshot_replication *out);
 
 extern const struct metric_group *const replication_metrics[]; /* Their state is the replication. */
-uint64_t replication_link_bytes(struct replication *replication); /* What replicas take here. */
+/* The memory of the stream, in bytes. Any thread. */
+struct replication_memory {
+    uint64_t backlog_bytes;
+    uint64_t replica_bytes;     /* The links of replicas, and what they lack beyond the backlog. */
+    uint64_t sync_buffer_bytes; /* What this replica has received, and not applied yet. */
+    uint64_t stream_bytes;      /* All of these but the links themselves. */
+};
+struct replication_memory replication_memory(struct replication *replication);
 /* Bytes from the primary, and to replicas, since the start or the last reset. */
 struct replication_traffic {
     uint64_t input_bytes;
@@ -224,6 +234,10 @@ void replication_acknowledge_up_to(struct replication *replication, uint64_t str
 /* While this is true, replicas can't synchronise with this node: its data may be older than theirs
  * and must not replace it. Any thread. */
 void replication_refuse_replicas(struct replication *replication, bool is_refusing);
+
+/* The cluster knows so many replicas of this node. When all of them are here, a snapshot does not
+ * wait for more. Any thread. */
+void replication_expect_replicas(struct replication *replication, uint32_t count);
 
 /* While this is true, min-replicas-to-ack counts as 0. Any thread. */
 void replication_waive_acks(struct replication *replication, bool is_waived);

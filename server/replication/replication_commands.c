@@ -123,10 +123,23 @@ static struct journal_reader *open_history(struct replica *replica, struct bytes
     return reader;
 }
 
+/* The second PSYNC of Valkey's dual channel. */
+static void continue_after_snapshot(struct command_context *context) {
+    struct replica *replica = replica_find(context->session);
+    int64_t offset = 0;
+    bool is_number = number_parse_i64(context->argv[2], &offset);
+    replica_channel_continue(replica,
+                             is_number ? open_history(replica, context->argv[1], offset) : NULL);
+}
+
 void replication_command_psync(struct command_context *context) {
     struct replication *replication = context->modules->replication;
     struct session *session = context->session;
     bool is_sync = strcmp(context->command->name, "sync") == 0;
+    if (!is_sync && replica_channel_awaits_psync(replica_find(session))) {
+        continue_after_snapshot(context);
+        return;
+    }
     if (session->kind != SESSION_NORMAL || session->is_monitor) return;
     if (!is_sync && context->argc > 4) {
         reply_syntax_error(context->reply);
@@ -140,8 +153,16 @@ void replication_command_psync(struct command_context *context) {
     }
     struct replica *replica = replica_of(context);
     char name[256];
-    log_notice("Replica %s asks for synchronization", replica_name(replica, name, sizeof(name)));
     replica->is_plain = is_sync;
+    if (replica->is_channel) {
+        if (replica_channel_join(replica)) {
+            replica_ask_full(replica);
+        } else {
+            reply_error(context->reply, "ERR No replica waits for this RDB channel");
+        }
+        return;
+    }
+    log_notice("Replica %s asks for synchronization", replica_name(replica, name, sizeof(name)));
     if (replication->options->gathers_writes) network_gather_writes(session);
     text = replica_refusal(replica);
     if (text != NULL) {
@@ -219,6 +240,52 @@ static bool set_rdb_only(struct command_context *context, uint32_t i) {
     return true;
 }
 
+static bool set_channel(struct command_context *context, uint32_t i) {
+    int64_t flag = 0;
+    if (!context_integer_in(context, i, 0, 1, &flag, NULL)) return false;
+    if (context->session->kind == SESSION_NORMAL) replica_of(context)->is_channel = flag == 1;
+    return true;
+}
+
+static bool set_main_id(struct command_context *context, uint32_t i) {
+    int64_t id = 0;
+    if (!context_integer(context, i, &id, NULL)) return false;
+    if (!replica_channel_is_awaited(context->modules->replication, (uint64_t)id)) {
+        reply_error_format(context->reply, "ERR Unrecognized RDB client id: %lld", (long long)id);
+        return false;
+    }
+    replica_of(context)->main_id = (uint64_t)id;
+    return true;
+}
+
+/* The main link has a reader at the snapshot's offset already, so the id is not needed. Its answer
+ * goes through the feed, because a replica's link gets no replies. */
+static void answer_channel_id(struct command_context *context, uint32_t i) {
+    struct replica *replica = replica_find(context->session);
+    int64_t id = 0;
+    if (!context_integer(context, i, &id, NULL)) return;
+    if (!replica_channel_awaits_psync(replica)) {
+        reply_error_format(context->reply, "ERR Unrecognized RDB client id %lld", (long long)id);
+        return;
+    }
+    if (replica->head.len == 0) buffer_append_text(&replica->head, "+OK\r\n");
+    replica_feed_more(replica);
+}
+
+static void set_capability(struct command_context *context, uint32_t i) {
+    struct replica *replica = replica_of(context);
+    if (context_argument_is(context, i, "eof")) replica->has_eof = true;
+    if (context_argument_is(context, i, "psync2")) replica->has_psync2 = true;
+    if (context_argument_is(context, i, "slot-moves")) replica->knows_moves = true;
+    if (context_argument_is(context, i, "dual-channel")) replica->has_dual_channel = true;
+    if (context_argument_is(context, i, "snapshot-channel")) replica->wants_channel = true;
+    if (context_argument_is(context, i, "rdb-channel-repl")) {
+        replica->has_rdb_channel = true;
+        // Redis says this from 8.0 on, and nothing about its version.
+        if (replica->dialect == RDB_DIALECT_COMMON) replica->dialect = RDB_DIALECT_REDIS;
+    }
+}
+
 static bool set_filter(struct command_context *context, uint32_t i) {
     enum { FILTER_WORDS_MAX = 64 };
     struct words words = {0};
@@ -273,14 +340,14 @@ void replication_command_replconf(struct command_context *context) {
         } else if (context_argument_is(context, i, "ip-address")) {
             if (!set_ip(context, i + 1)) return;
         } else if (context_argument_is(context, i, "capa")) {
-            struct replica *replica = replica_of(context);
-            if (context_argument_is(context, i + 1, "eof")) replica->has_eof = true;
-            if (context_argument_is(context, i + 1, "psync2")) replica->has_psync2 = true;
-            if (context_argument_is(context, i + 1, "slot-moves")) replica->knows_moves = true;
-            // Redis says this from 8.0 on, and nothing about its version.
-            if (context_argument_is(context, i + 1, "rdb-channel-repl") &&
-                replica->dialect == RDB_DIALECT_COMMON)
-                replica->dialect = RDB_DIALECT_REDIS;
+            set_capability(context, i + 1);
+        } else if (context_argument_is(context, i, "rdb-channel")) {
+            if (!set_channel(context, i + 1)) return;
+        } else if (context_argument_is(context, i, "main-ch-client-id")) {
+            if (!set_main_id(context, i + 1)) return;
+        } else if (context_argument_is(context, i, "set-rdb-client-id")) {
+            answer_channel_id(context, i + 1);
+            return;
         } else if (context_argument_is(context, i, "rdb-only")) {
             if (!set_rdb_only(context, i + 1)) return;
         } else if (context_argument_is(context, i, "set-cluster-node-id")) {

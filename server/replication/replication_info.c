@@ -27,8 +27,17 @@ void replication_reset_stats(struct replication *replication) {
     atomic_store(&stats->sync_partial_err, 0);
 }
 
-uint64_t replication_link_bytes(struct replication *replication) {
-    return replicas_count(replication) * sizeof(struct replica);
+struct replication_memory replication_memory(struct replication *replication) {
+    struct journal_backlog journal;
+    journal_backlog_read(replication->journal, &journal);
+    uint64_t sync_buffer_bytes = atomic_load(&replication->primary.catch_up.memory_bytes);
+    return (struct replication_memory){
+        .backlog_bytes = journal.memory_bytes - journal.reader_bytes,
+        .replica_bytes =
+            journal.reader_bytes + replicas_count(replication) * sizeof(struct replica),
+        .sync_buffer_bytes = sync_buffer_bytes,
+        .stream_bytes = journal.memory_bytes + sync_buffer_bytes,
+    };
 }
 
 /* -- ROLE -- */

@@ -9,14 +9,26 @@
 #include "server/journal/journal.h"
 #include "server/net/resp_client.h"
 #include "server/replication/replication.h"
+#include "server/replication/spool.h"
+#include "server/replication/sync_line.h"
 #include "server/resp/request.h"
 
 enum {
-    REPLICATION_ID_LEN = 40,
     TICK_MS = 100,
     SECOND_MS = 1000,
     NO_DATABASE = -1,
     NOTHING_DURABLE = -1, /* The durable offset of a replica without an append-only file. */
+};
+
+/* The version of Valkey whose snapshots and commands this server supports. */
+#define READS_AS_VALKEY "9.1.0"
+
+/* The handshake of a snapshot channel: a second connection, which carries the snapshot while the
+ * main link carries the stream. */
+enum channel_protocol {
+    CHANNEL_NONE,
+    CHANNEL_RDB,  /* Redis 8's RDB channel; also between nodes of Dunlin. */
+    CHANNEL_DUAL, /* Valkey's dual channel. */
 };
 
 /* -- replicas, as a primary (or a replica with replicas of its own) sees them -- */
@@ -25,8 +37,9 @@ enum replica_state {
     REPLICA_GREETING,  /* Has sent REPLCONF, but not PSYNC. */
     REPLICA_WAITING,   /* For a snapshot to begin. */
     REPLICA_RECEIVING, /* The snapshot. */
-    REPLICA_ONLINE,    /* Reads the journal. */
-    REPLICA_DROPPED,   /* Its link is being closed: it gets nothing more. */
+    REPLICA_AWAITING, /* The end of the snapshot on its channel; it may read the journal already. */
+    REPLICA_ONLINE,   /* Reads the journal. */
+    REPLICA_DROPPED,  /* Its link is being closed: it gets nothing more. */
 };
 
 enum { CLUSTER_NODE_ID_LEN = 40 };
@@ -54,7 +67,9 @@ struct replica {
     /* Whether the cluster considered it failed when SETSLOT last asked. */
     bool has_failed;
     enum rdb_dialect dialect; /* In which it reads deadlines of fields; COMMON: in none. */
-    bool holds_stream;        /* The stream starts with the acknowledgement of the snapshot. */
+    /* The stream starts later: with the acknowledgement of the snapshot, or when the offset of its
+     * channel's snapshot is settled. */
+    bool holds_stream;
     bool is_urgent; /* Writes are refused until it is in sync: its snapshot is not delayed. */
     uint64_t waiting_since_ms;
     uint64_t ack_ms; /* Monotonic: last sign of life. */
@@ -63,11 +78,23 @@ struct replica {
     bool has_acked;
     uint64_t ack_offset;
     int64_t durable_offset; /* On its disk, as it says; or NOTHING_DURABLE. */
-    uint64_t begin_offset;  /* Offset at which its snapshot was taken. */
+    bool has_begun;         /* Its snapshot is being taken. */
     uint64_t soft_since_ms;
     uint64_t progress_ms; /* Time when it last took bytes of the snapshot. */
     bool is_too_slow;     /* Writers have waited for it, and it is closed. */
     struct journal_reader *reader;
+
+    /* The snapshot channel (replica_channel.c). */
+    bool has_rdb_channel; /* Its capabilities. */
+    bool has_dual_channel;
+    bool wants_channel; /* Dunlin: whatever the options say. */
+    bool is_channel;    /* This entry is no replica, but the channel of one. */
+    bool has_snapshot;  /* The channel has sent all of it. */
+    enum channel_protocol protocol;
+    uint64_t main_id;             /* The main link that a channel has named. */
+    uint64_t partner_id;          /* The session of the other connection; 0: none. */
+    _Atomic uint64_t sent_ms;     /* When the main link last sent a part of the stream, */
+    _Atomic uint64_t sent_offset; /* and up to where. */
 
     /* What it gets now: first lines, then the snapshot, then the journal. */
     struct buffer head;
@@ -150,6 +177,28 @@ struct stream_errors {
     uint64_t disk_warned_ms;              /* When a full or broken disk was last logged. */
 };
 
+/* The connection that carries the snapshot, if it is not the main link (primary_channel.c). */
+struct primary_channel {
+    enum channel_protocol protocol; /* CHANNEL_NONE: there is none. */
+    struct link *link;
+    struct resp_client *greeter; /* Owns `link` during the handshake. */
+    struct sync_line line;
+    uint64_t asked_ms; /* Since when it waits for the main link's PSYNC; 0: it does not. */
+    uint32_t failures; /* Channels in a row that gave no snapshot. */
+};
+
+/* The stream that is not applied yet, because it came before the end of the load (catch_up.c). */
+struct catch_up {
+    struct spool spool;
+    struct buffer taken;  /* Out of the spool: the beginning of a command or a transaction. */
+    size_t arrived_bytes; /* Since the last step. */
+    bool is_full;         /* The link is not read. */
+    struct loop_timer *timer;
+    _Atomic uint64_t memory_bytes; /* The spool's figures, for other threads. */
+    _Atomic uint64_t peak_bytes;
+    _Atomic uint64_t file_bytes;
+};
+
 struct primary_link {
     /* Of the target: incremented with each change of role or address. */
     uint64_t generation;
@@ -173,8 +222,9 @@ struct primary_link {
     uint64_t received_bytes;
     uint64_t progress_ms;
     struct loader *loader;
-    bool holds_stream;  /* The link is not read until the snapshot has been loaded, */
-    bool waits_for_log; /* or while too much of the append-only file is unwritten. */
+    struct primary_channel channel;
+    struct catch_up catch_up;
+    bool waits_for_log; /* The link is not read: too much of the append-only file is unwritten. */
 
     /* The stream. */
     struct session session;
@@ -184,9 +234,6 @@ struct primary_link {
     size_t unit_at;     /* where its unit in work begins (a command, or MULTI to EXEC), */
     size_t apply_at;    /* and where the next command of that does. */
     size_t need_bytes;  /* No command is shorter than this. */
-    /* Commands that followed the snapshot, from a primary that has disconnected while the snapshot
-     * is being loaded. */
-    struct buffer rest;
     bool is_applying;
     struct stream_errors errors;
 
@@ -281,6 +328,7 @@ struct replication {
     _Atomic bool is_quiet;   /* `tick_timer` is off, so an idle worker sleeps for a second. */
     _Atomic bool is_stopped; /* The process is ending. */
     struct rng rng;
+    uint64_t machine_bytes; /* Its physical memory. */
 
     /* The history; changed while everything is parked. */
     char node_id[CLUSTER_NODE_ID_LEN + 1]; /* In a cluster; else "". */
@@ -313,6 +361,8 @@ struct replication {
     struct replica *replicas;
     struct waiter *waiters;
     _Atomic uint32_t online_count;
+    _Atomic uint32_t served_count;   /* Entries between PSYNC and their end. */
+    _Atomic uint32_t expected_count; /* See replication_expect_replicas; UINT32_MAX: unknown. */
     _Atomic uint64_t arrivals;
     bool has_asked;        /* In this history a GETACK was put into the stream, */
     uint64_t asked_offset; /* the last one after this offset. */
@@ -345,6 +395,10 @@ bool replication_has_data(const struct replication *replication);
 void replication_set_role(struct replication *replication, bool is_replica);
 /* Sets the bits of admission that follow from role, link and options. */
 void replication_update_admission(struct replication *replication);
+/* client-output-buffer-limit of the class replica. */
+const struct output_limit *replication_output_limit(const struct replication *replication);
+/* The memory that the process may use: the container's limit, or the machine's memory. */
+uint64_t replication_memory_limit(const struct replication *replication);
 
 /* -- replica.c: links of replicas -- */
 
@@ -353,6 +407,12 @@ struct replica *replica_find(const struct session *session);
 /* PSYNC and SYNC. Everything parked. */
 void replica_serve_partial(struct replica *replica, struct journal_reader *reader);
 void replica_ask_full(struct replica *replica);
+/* Whether the entry stands for a replica: it has sent PSYNC, is not dropped, and is no channel. */
+bool replica_is_listed(const struct replica *replica);
+void replica_come_online(struct replica *replica); /* Its snapshot is sent. Own worker. */
+void replica_feed_more(struct replica *replica);   /* There may be more to send. Own worker. */
+/* How far a replica may be behind before it is dropped at once; UINT64_MAX: any distance. */
+uint64_t replicas_lag_max(const struct replication *replication);
 void replica_acknowledge(struct replica *replica, uint64_t offset, int64_t durable_offset);
 /* Closes all replica links: their history is no longer ours. Everything parked. */
 void replicas_drop_all(struct replication *replication, const char *why);
@@ -381,10 +441,33 @@ uint64_t replication_full_offset(struct replication *replication);
 /* The error for a replica that does not support fields with deadlines, if there are any: it would
  * lose them silently. NULL: it may have the data. */
 const char *replica_refusal(const struct replica *replica);
-const char *replica_state_text(const struct replica *replica);
+const char *replica_state_text(const struct replica *replica); /* The lock is held. */
 const char *replica_name(const struct replica *replica, char *out, size_t cap);
 /* Closes the replica's journal reader and the source of its snapshot. */
 void replica_release(struct replica *replica);
+
+/* -- replica_channel.c: the snapshot channel of a replica -- */
+
+/* The other connection of the pair, or NULL. The lock is held, or everything is parked. */
+struct replica *replica_partner(const struct replica *replica);
+/* Tells a replica that needs a snapshot to open a channel. False: it gets the snapshot on this link.
+ * Everything is parked. */
+bool replica_channel_invite(struct replica *replica);
+bool replica_channel_is_awaited(struct replication *replication, uint64_t main_id);
+/* Pairs a channel with its main link. False: none waits for it. Everything is parked. */
+bool replica_channel_join(struct replica *channel);
+/* The snapshot begins now, and so does the main link's stream. False: the main link is gone.
+ * Everything is parked. */
+bool replica_channel_begin(struct replica *channel);
+/* Whether this is a main link of Valkey before its second PSYNC. NULL is allowed. */
+bool replica_channel_awaits_psync(const struct replica *replica);
+/* Answers that PSYNC; without a reader it is refused. Everything is parked. */
+void replica_channel_continue(struct replica *main_link, struct journal_reader *reader);
+/* Whether the channel is to send nothing for now, in favour of the stream. */
+bool replica_channel_yields(const struct replica *channel);
+void replica_channel_finish(struct replica *channel); /* It has sent the whole snapshot. */
+/* One connection of a pair has ended. Before the end of the snapshot that closes the other one. */
+void replica_channel_note_closed(const struct replica *replica);
 
 /* -- full_sync.c: snapshots for replicas -- */
 
@@ -417,15 +500,48 @@ void primary_link_acknowledge(struct replication *replication);
 void primary_link_retarget(struct replication *replication);
 /* Applies the complete commands that were received and not yet applied. Everything is parked. */
 void primary_link_finish_batch(struct replication *replication);
-/* The snapshot is loaded: applies the commands that followed it, and continues to read. Worker
- * 0. */
-void primary_link_release_stream(struct replication *replication);
-
-/* The snapshot is loaded, but its primary has disconnected meanwhile: applies the commands that had
- * arrived. */
-void primary_link_apply_rest(struct replication *replication);
+/* Whether the connection is for an earlier target; its input is then ignored. */
+bool primary_link_is_stale(const struct primary_link *primary);
+/* Starts a connection to the target. NULL with errno if not even an attempt was possible. */
+struct resp_client *primary_link_connect(struct replication *replication,
+                                         const struct resp_client_events *events);
+void primary_link_login(struct replication *replication, struct resp_client *client,
+                        resp_client_answer *answer);
+uint64_t primary_link_own_port(const struct replication *replication); /* As it is announced. */
+/* The main link's handshake is over: a snapshot or the stream follows. */
+void primary_link_end_greeting(struct replication *replication);
+/* The primary has announced a snapshot at this place of its history. */
+void primary_link_begin_snapshot(struct replication *replication, const struct sync_line *line);
+/* Applies the complete commands and transactions in `bytes`, and returns their length. The rest must
+ * be passed again. May drop the link. */
+size_t primary_link_apply(struct replication *replication, struct bytes bytes);
+/* Pauses or resumes the main link, after a change of waits_for_log or catch_up.is_full. */
+void primary_link_update_reading(struct primary_link *primary);
 /* The stream begins at `offset` with this database selected. Worker 0. Everything parked. */
 void primary_link_begin_stream(struct replication *replication, int database);
+
+/* -- primary_channel.c -- */
+
+/* Whether the next handshake offers a channel. Not if the last ones have failed: a proxy or
+ * maxclients may allow only one connection. */
+bool primary_channel_is_offered(struct primary_link *primary);
+/* `main_id` is the primary's number for the main link, with CHANNEL_RDB. May drop the link. */
+void primary_channel_open(struct replication *replication, enum channel_protocol protocol,
+                          uint64_t main_id);
+void primary_channel_close(struct primary_link *primary); /* Fine if there is none. */
+uint64_t primary_channel_silent_ms(const struct primary_link *primary);
+
+/* -- catch_up.c -- */
+
+void catch_up_init(struct replication *replication);
+void catch_up_deinit(struct replication *replication);
+void catch_up_add(struct replication *replication, struct bytes bytes);
+bool catch_up_is_pending(const struct primary_link *primary); /* Then new bytes must be added. */
+/* The snapshot is loaded. If the primary has disconnected, the link is dropped after the last
+ * command. */
+void catch_up_begin(struct replication *replication);
+void catch_up_resume(struct replication *replication); /* Schedules the next step. */
+void catch_up_clear(struct replication *replication);
 
 /* -- log_history.c -- */
 

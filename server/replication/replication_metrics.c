@@ -16,6 +16,9 @@ struct primary_sample {
     int64_t stalled_s;
     int64_t down_s;
     int64_t priority;
+    uint64_t buffer_bytes;
+    uint64_t buffer_peak_bytes;
+    uint64_t buffer_file_bytes;
     double percent;
     uint32_t port;
     uint32_t replicas;
@@ -57,6 +60,9 @@ static void read_link(const struct replication *replication, struct primary_samp
     sample->is_receiving = state == LINK_RECEIVING || state == LINK_LOADING;
     sample->silent_s = sample->is_linked ? (int64_t)((now_ms - heard_ms) / SECOND_MS) : -1;
     sample->offset = (int64_t)journal_offset(replication->journal);
+    sample->buffer_bytes = atomic_load(&primary->catch_up.memory_bytes);
+    sample->buffer_peak_bytes = atomic_load(&primary->catch_up.peak_bytes);
+    sample->buffer_file_bytes = atomic_load(&primary->catch_up.file_bytes);
     if (sample->is_receiving) read_transfer(primary, now_ms, sample);
     sample->down_s = lost_ms == 0 ? -1 : (int64_t)((now_ms - lost_ms) / SECOND_MS);
     snprintf(sample->failed_command, sizeof(sample->failed_command), "%s", primary->errors.command);
@@ -112,6 +118,23 @@ static const struct metric primary_rows[] = {
      .unit = UNIT_BYTES,
      .only_if = OF(is_replica),
      .help = "Replication offset that was applied."},
+    {.name = "replicas_repl_buffer_size",
+     .value = OF(buffer_bytes),
+     .unit = UNIT_BYTES,
+     .only_if = OF(is_replica),
+     .help =
+         "Memory for the stream that came during a full synchronisation and is not applied yet."},
+    {.name = "replicas_repl_buffer_peak",
+     .value = OF(buffer_peak_bytes),
+     .unit = UNIT_BYTES,
+     .only_if = OF(is_replica),
+     .help = "The most that it has been."},
+    {.name = "replicas_repl_buffer_on_disk",
+     .value = OF(buffer_file_bytes),
+     .unit = UNIT_BYTES,
+     .only_if = OF(is_replica),
+     .help =
+         "The part of that stream that waits in a file, beyond `replica-full-sync-buffer-limit`."},
     {.name = "master_sync_total_bytes",
      .value = OF(total_bytes),
      .unit = UNIT_BYTES,
@@ -192,7 +215,7 @@ static void read_replicas(void *state, struct metric_samples *out) {
     pthread_mutex_lock(&replication->lock);
     for (const struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next) {
-        if (replica->state == REPLICA_GREETING || replica->state == REPLICA_DROPPED) continue;
+        if (!replica_is_listed(replica)) continue;
         char label[16];
         snprintf(label, sizeof(label), "%u", index++);
         struct replica_sample *sample = metric_samples_add(out, label);
@@ -403,32 +426,27 @@ static const struct metric_group traffic_group = {
     .read = read_traffic,
 };
 
-struct replication_memory_sample {
-    struct journal_backlog backlog;
-    uint64_t link_bytes;
-};
-
 static void read_memory(void *state, struct metric_samples *out) {
-    struct replication *replication = state;
-    struct replication_memory_sample *sample = metric_samples_add(out, NULL);
-    journal_backlog_read(replication->journal, &sample->backlog);
-    sample->link_bytes = replication_link_bytes(replication);
+    struct replication_memory *sample = metric_samples_add(out, NULL);
+    *sample = replication_memory(state);
 }
 
-#define OF(member) METRIC_VALUE(struct replication_memory_sample, member)
+#define OF(member) METRIC_VALUE(struct replication_memory, member)
 static const struct metric memory_rows[] = {
     {.name = "mem_replication_backlog",
-     .value = OF(backlog.memory_bytes),
+     .value = OF(backlog_bytes),
      .unit = UNIT_BYTES,
      .help = "Memory for the replication backlog."},
     {.name = "mem_total_replication_buffers",
-     .value = OF(backlog.memory_bytes),
+     .value = OF(stream_bytes),
      .unit = UNIT_BYTES,
-     .help = "The same: replicas read from the backlog."},
+     .help = "Memory for the stream: the backlog, what replicas lack beyond it, and what this "
+             "replica has not applied yet."},
     {.name = "mem_clients_slaves",
-     .value = OF(link_bytes),
+     .value = OF(replica_bytes),
      .unit = UNIT_BYTES,
-     .help = "Memory for the connections of replicas."},
+     .help = "Memory for replicas: their connections, and the stream that they lack beyond the "
+             "backlog."},
     METRIC_END,
 };
 #undef OF
@@ -437,7 +455,7 @@ static const struct metric_group memory_group = {
     .section = METRIC_SECTION_MEMORY,
     .order = 2,
     .rows = memory_rows,
-    .sample_size = sizeof(struct replication_memory_sample),
+    .sample_size = sizeof(struct replication_memory),
     .read = read_memory,
 };
 

@@ -124,10 +124,10 @@ const struct option replication_option_rows[] = {
         .field = OPTION_SECONDS(struct replication_options, diskless_delay_s),
         .range = {.initial = 5, .min = 0, .max = INT32_MAX},
         .live = true,
-        .doc =
-            "Seconds to wait for more replicas before a snapshot starts, because all of them "
-            "can share it. There is no wait while writes are refused for lack of replicas "
-            "(min-replicas-to-ack, min-replicas-to-write), unless the primary has started empty.",
+        .doc = "Seconds to wait for more replicas before a snapshot starts, because all of them "
+               "can share it. There is no wait while writes are refused for lack of replicas "
+               "(min-replicas-to-ack, min-replicas-to-write), unless the primary has started "
+               "empty, and none in a cluster when all known replicas of the node are connected.",
     },
     {
         .name = "repl-diskless-sync-max-replicas",
@@ -144,7 +144,34 @@ const struct option replication_option_rows[] = {
         .doc = "How a replica loads a snapshot. disabled: it writes it to a file first. "
                "on-empty-db: directly from the connection if it has no data. swapdb: directly "
                "from the connection, while it serves the old data until the new data is complete; "
-               "that needs memory for both.",
+               "if both don't fit into the memory limit, the old data is deleted early. "
+               "flush-before-load: directly from the connection, after deleting the old data.",
+    },
+    {
+        .name = "dual-channel-replication-enabled",
+        .field = OPTION_BOOL(struct replication_options, uses_dual_channel),
+        .live = true,
+        .doc = "With Valkey as primary or replica, a full synchronisation sends the snapshot over "
+               "a second connection, and the replica buffers the stream. Valkey needs the same "
+               "setting. Nodes of Dunlin always do this with each other.",
+    },
+    {
+        .name = "repl-rdb-channel",
+        .field = OPTION_BOOL(struct replication_options, uses_rdb_channel),
+        .range = {.initial = 1},
+        .live = true,
+        .doc = "With Redis 8 as primary or replica, a full synchronisation sends the snapshot over "
+               "a second connection, and the replica buffers the stream.",
+    },
+    {
+        .name = "replica-full-sync-buffer-limit",
+        .field = OPTION_MEMORY(struct replication_options, sync_buffer_limit),
+        .range = {.initial = 0, .min = 0, .max = INT64_MAX},
+        .live = true,
+        .doc = "Memory in which a replica buffers the stream during a full synchronisation; the "
+               "rest goes to a temporary file in dir. 0: the hard client-output-buffer-limit of "
+               "replicas, or 256 MB if there is none. Never more than a sixteenth of the memory of "
+               "the container or the machine.",
     },
     {
         .name = "propagation-error-behavior",

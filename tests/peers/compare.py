@@ -4,6 +4,7 @@
 Other servers of the Redis family beside Dunlin, each given by the path of its binary (valkey-server 8 and 9, redis-server
 7 and 8, ...). With each of them data of every type go both ways, by replication, as dump files and as DUMP payloads: what
 the other side then holds must be the same, field by field. Fields of hashes have deadlines where both know them.
+With Valkey and Redis 8 a full synchronisation must also end while more is written than the primary may buffer.
 
 It says what it did with each server; its status is 0 when nothing differed.
 
@@ -20,6 +21,7 @@ import time
 sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', 'system')]
 
 import harness  # noqa: E402
+import relay  # noqa: E402
 from resp import ReplyError  # noqa: E402
 from values import DATABASES, fill, picture, time_fields, write_some  # noqa: E402
 
@@ -96,6 +98,44 @@ def hand_over_payloads(source, target, is_timed):
     return expect_same('DUMP and RESTORE', source, target, is_timed)
 
 
+def synchronise_under_writes(lab, binary, is_from_peer, options):
+    """Over two connections, with a password, and with a replica that has its snapshot late."""
+    options = {**OPTIONS, 'repl-backlog-size': '1mb', 'client-output-buffer-limit': 'replica 2mb 0 0', **options}
+    peer, ours = lab.node(options, binary=binary), lab.node(options, workers=2)
+    source, target = (peer, ours) if is_from_peer else (ours, peer)
+    source.call('ACL', 'SETUSER', 'copier', 'on', '>secret', '+psync', '+sync', '+replconf', '+ping')
+    target.call('CONFIG', 'SET', 'masteruser', 'copier', 'masterauth', 'secret',
+                'client-output-buffer-limit', 'replica 256mb 0 0')
+    relay.fill(source)
+    with relay.Relay(lab, source) as proxy:
+        proxy.hold_snapshot_of(target)
+        # While these servers load from a connection that stands still, they read nothing else.
+        proxy.write(2 if 'repl-diskless-load' in options and not is_from_peer else 80)
+        proxy.released.set()
+        harness.wait_for(lambda: target.info('replication')['master_link_status'] == 'up', 'the link is up')
+        proxy.write(4)
+        source.wait_replicated(target)
+        harness.wait_for(lambda: 'state=online' in source.info('replication')['slave0'], 'the replica is online')
+        good = expect_same('second connection', source, target, False) and source.info('stats')['sync_full'] == '1'
+    peer.stop()
+    ours.stop()
+    return good
+
+
+def compare_channels(lab, binary, version):
+    is_valkey = 'valkey_version' in version
+    if int(version['valkey_version' if is_valkey else 'redis_version'].split('.')[0]) < 8:
+        return True
+    good = True
+    for is_from_peer in (True, False):
+        cells = [{}, {'repl-diskless-load': 'swapdb'}] + ([] if is_from_peer else [{'repl-diskless-sync': 'no'}])
+        for options in cells:
+            print(' %s it under writes %s' % ('from' if is_from_peer else 'to', options or ''))
+            dual = {'dual-channel-replication-enabled': 'yes'} if is_valkey else {}
+            good = synchronise_under_writes(lab, binary, is_from_peer, {**options, **dual}) and good
+    return good
+
+
 def compare(lab, binary, arguments):
     peer = lab.node(OPTIONS, binary=binary)
     version = peer.info('server')
@@ -121,7 +161,7 @@ def compare(lab, binary, arguments):
                 good = hand_over_payloads(source, target, is_timed) and good
             ours.stop()
     peer.stop()
-    return good
+    return compare_channels(lab, binary, version) and good
 
 
 def main():

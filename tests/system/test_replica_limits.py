@@ -26,12 +26,12 @@ def fill(node):
 
 
 @pytest.mark.parametrize('kind, threads', [('redis', 1), ('dunlin', 4)])
-def test_a_replica_that_loads_leaves_the_stream_with_its_primary(lab, kind, threads):
+def test_a_replica_that_loads_keeps_little_of_the_stream_in_memory(lab, kind, threads):
     """For longer than a silence may last: neither side takes the other one for dead."""
     options = {**DEBUG, 'repl-diskless-sync': 'no', 'repl-timeout': 3}
     primary = lab.redis(options) if kind == 'redis' else lab.node(options, workers=threads)
     primary.call('DEBUG', 'POPULATE', 50000)
-    replica = lab.node({**options, 'key-load-delay': 100}, workers=threads)
+    replica = lab.node({**options, 'key-load-delay': 100, 'replica-full-sync-buffer-limit': '8mb'}, workers=threads)
     replica.call('REPLICAOF', '127.0.0.1', primary.port)
     wait_for(lambda: replica.info('persistence')['loading'] == '1', 'the replica loads', every=0.01)
     write(primary, 100)
