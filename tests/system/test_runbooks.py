@@ -1,0 +1,323 @@
+"""Each runbook of docs/operations/runbooks.md is followed on the fault that it describes.
+
+A test unpacks all blocks of its runbook, so a block that is added to the page fails the test until it is run.
+"""
+import os
+import shutil
+
+import pytest
+
+from harness import NODE_TIMEOUT_MS, Cluster, wait_for
+from pages import Terminal, read_sections
+from resp import ClusterClient, ReplyError
+from test_full_disk import VALUE, check, disk, write_until_refused  # noqa: F401
+from test_slots_in_motion import migrate, slot_of, tag_of
+from tls_mode import PLAIN
+
+RUNBOOKS = read_sections('operations', 'runbooks.md')
+KEYS = ['key:%d' % i for i in range(50)]
+OPTIONS = {'repl-diskless-sync-delay': 0, **PLAIN}
+CALM_MS = 60000  # A node timeout that a busy machine does not reach, so that roles change only by the test's fault.
+
+
+@pytest.fixture
+def terminal(lab):
+    terminal = Terminal(lab)
+    yield terminal
+    terminal.close()
+
+
+def name_hosts(terminal, nodes):
+    """`nodes` is {n: the node that the page calls 10.0.0.n}."""
+    for number, node in nodes.items():
+        host = '10.0.0.%d' % number
+        terminal.names['-h ' + host] = '-p %d' % node.port
+        for separator in ': -':
+            terminal.names[host + separator + '6379'] = '127.0.0.1%s%d' % (separator, node.port)
+
+
+def log_in(terminal, node):
+    """The page's paths are now those of this node."""
+    terminal.names.update({'/var/lib/dunlin': node.options['dir'], '/var/log/dunlin/dunlin-server.log': node.log_path})
+
+
+def cluster_node(lab):
+    return lab.cluster_node({**OPTIONS, 'cluster-node-timeout': CALM_MS, 'cluster-ping-interval': 300})
+
+
+def start_cluster(lab, terminal, replicas=1):
+    """The cluster of the page, with KEYS. Returns it and its nodes by their numbers."""
+    cluster = Cluster([cluster_node(lab) for _ in range(3 * (1 + replicas))]).create(replicas)
+    primaries = cluster.primaries()
+    nodes = dict(enumerate(primaries + [cluster.replica_of(primary) for primary in primaries if replicas], 1))
+    name_hosts(terminal, nodes)
+    call_all(nodes[1], 'SET', 'v')
+    for number in range(1, 1 + 3 * replicas):
+        nodes[number].wait_replicated(nodes[number + 3])
+    return cluster, nodes
+
+
+def call_all(node, command, *arguments):
+    client = ClusterClient([node.port])
+    try:
+        return [client.call(command, key, *arguments) for key in KEYS]
+    finally:
+        client.close()
+
+
+def assert_keys_kept(node):
+    wait_for(lambda: call_all(node, 'GET') == [b'v'] * len(KEYS), 'all keys are served')
+
+
+def set_node_timeout(cluster, milliseconds):
+    for node in cluster.running():
+        node.call('CONFIG', 'SET', 'cluster-node-timeout', milliseconds)
+
+
+def kill(cluster, *nodes):
+    for node in nodes:
+        node.kill()
+    set_node_timeout(cluster, NODE_TIMEOUT_MS)
+
+
+def split(lab, terminal, options=None):
+    """A primary stands still, its replica is promoted, and the old one goes on taking writes."""
+    old, new = lab.node({**OPTIONS, **(options or {})}), lab.node(OPTIONS)
+    new.follow(old)
+    old.call('SET', 'shared', 1)
+    old.wait_replicated(new)
+    old.pause()
+    new.call('REPLICAOF', 'NO', 'ONE')
+    old.resume()
+    old.call('SET', 'order:17', 'paid')
+    new.call('SET', 'order:18', 'open')
+    name_hosts(terminal, {1: old, 4: new})
+    log_in(terminal, old)
+    return old, new
+
+
+def test_every_runbook_has_a_test():
+    names = [name for name in globals() if name.startswith('test_')]
+    for title in RUNBOOKS:
+        wanted = 'test_' + title.lower().replace(' ', '_').replace('+', '_')
+        assert any(name.startswith(wanted) for name in names), title
+
+
+def test_split_brain(lab, terminal):
+    look, remedy, verify = RUNBOOKS['Split brain']
+    old, new = split(lab, terminal)
+    terminal.watch(look)
+    terminal.run(remedy)
+    terminal.watch(verify)
+    assert old.keys() == new.keys() == {b'shared', b'order:18'}
+    assert old.restart().role() == 'slave'
+
+
+@pytest.mark.parametrize('choice', range(3), ids=['delete', 'raise', 'evict'])
+def test_out_of_memory(lab, terminal, choice):
+    symptom, look, delete, raise_limit, evict, verify = RUNBOOKS['Out of memory']
+    node = lab.node(OPTIONS)
+    name_hosts(terminal, {1: node})
+    node.call('SET', 'report:2025', 'x' * 8_000_000)
+    node.fill(200, 'x' * 50_000)
+    node.call('CONFIG', 'SET', 'maxmemory', '16mb')
+    terminal.watch(symptom + look)
+    terminal.run((delete, raise_limit, evict)[choice])
+    terminal.watch(verify)
+
+
+def test_a_failed_node(lab, terminal):
+    look, remedy, verify = RUNBOOKS['A failed node']
+    cluster, nodes = start_cluster(lab, terminal)
+    kill(cluster, nodes[1])
+    wait_for(lambda: nodes[4].role() == 'master', 'the replica takes over', 60)
+    cluster.wait_ok()
+    set_node_timeout(cluster, CALM_MS)
+    terminal.watch(look)
+    spare = cluster_node(lab)
+    name_hosts(terminal, {7: spare})
+    terminal.run(remedy)
+    terminal.watch(verify)
+    assert spare.keys() == nodes[4].keys() != set()
+    assert_keys_kept(nodes[2])
+
+
+def test_clusterdown_without_a_majority(lab, terminal):
+    symptom, look, verify, remedy, _, _ = RUNBOOKS['CLUSTERDOWN']
+    cluster, nodes = start_cluster(lab, terminal)
+    kill(cluster, nodes[1], nodes[2])
+    terminal.watch(symptom + look)
+    terminal.run(remedy)
+    terminal.watch(verify)
+    assert_keys_kept(nodes[3])
+
+
+def test_clusterdown_without_a_shard(lab, terminal):
+    symptom, look, verify, _, remedy, _ = RUNBOOKS['CLUSTERDOWN']
+    cluster, nodes = start_cluster(lab, terminal, replicas=0)
+    lost = nodes[1].keys()
+    kill(cluster, nodes[1])
+    wait_for(lambda: all(node.cluster_info()['cluster_nodes_fail'] == '1' for node in cluster.running()), 'it has failed', 60)
+    set_node_timeout(cluster, CALM_MS)
+    terminal.watch(symptom + look)
+    terminal.run(remedy)
+    terminal.watch(verify)
+    left = [None if key.encode() in lost else b'v' for key in KEYS]
+    wait_for(lambda: call_all(nodes[3], 'GET') == left, 'the keys of the other shards are served')
+
+
+def test_clusterdown_with_slots_that_have_no_owner(lab, terminal):
+    symptom, look, verify, _, _, remedy = RUNBOOKS['CLUSTERDOWN']
+    nodes = {number: cluster_node(lab) for number in (1, 2, 3)}
+    name_hosts(terminal, nodes)
+    for number, node in nodes.items():
+        node.call('CLUSTER', 'SET-CONFIG-EPOCH', number)
+        node.call('CLUSTER', 'ADDSLOTSRANGE', (number - 1) * 5460, number * 5460 - 1)
+    for number in 2, 3:
+        nodes[number].call('CLUSTER', 'MEET', '127.0.0.1', nodes[1].port)
+    wait_for(lambda: all(node.cluster_info()['cluster_slots_assigned'] == '16380' for node in nodes.values()), 'all have met', 60)
+    terminal.watch(symptom + look)
+    terminal.run(remedy)
+    terminal.watch(verify)
+
+
+def test_no_election(lab, terminal):
+    look, remedy, verify = RUNBOOKS['No election']
+    cluster, nodes = start_cluster(lab, terminal)
+    nodes[4].call('CONFIG', 'SET', 'cluster-replica-no-failover', 'yes')
+    nodes[4].call('CONFIG', 'SET', 'cluster-manual-failover-timeout', CALM_MS)
+    kill(cluster, nodes[1])
+    log_in(terminal, nodes[4])
+    terminal.watch(look)
+    set_node_timeout(cluster, CALM_MS)
+    assert nodes[4].role() == 'slave'
+    terminal.run(remedy)
+    terminal.watch(verify)
+    assert_keys_kept(nodes[2])
+
+
+def test_a_full_disk(lab, terminal, disk):  # noqa: F811
+    symptom, look, make_room, save, verify = RUNBOOKS['A full disk']
+    node = lab.node({**OPTIONS, 'appendonly': 'yes', 'save': '3600 1', 'rdbcompression': 'no', 'dir': disk})
+    name_hosts(terminal, {1: node})
+    log_in(terminal, node)
+    terminal.names['/backup/'] = terminal.folder
+    os.mkdir(os.path.join(disk, 'lost+found'))
+    with open(os.path.join(disk, 'lost+found', 'old.rdb'), 'wb') as file:
+        file.write(bytes(shutil.disk_usage(disk).free - 100 * len(VALUE)))
+    answered = []
+    assert write_until_refused(node, answered).startswith('MISCONF')
+    node.call('BGSAVE')
+    wait_for(lambda: node.info('persistence')['rdb_last_bgsave_status'] == 'err', 'the snapshot fails, too')
+    terminal.watch(symptom + look)
+    terminal.run(make_room)
+    terminal.watch(save + verify)
+    check(node.restart(), answered)
+
+
+def test_a_lost_volume(lab, terminal):
+    look, remedy, verify, _, _, _ = RUNBOOKS['A lost volume']
+    cluster, nodes = start_cluster(lab, terminal)
+    kill(cluster, nodes[1])
+    shutil.rmtree(nodes[1].folder)
+    os.mkdir(nodes[1].folder)
+    nodes[1].write_conf()
+    nodes[1].start()
+    terminal.watch(look)
+    Cluster(cluster.nodes[1:]).wait_ok(known=6)
+    set_node_timeout(cluster, CALM_MS)
+    assert_keys_kept(nodes[2])
+    terminal.run(remedy)
+    terminal.watch(verify)
+    assert nodes[1].keys() == nodes[4].keys() != set()
+
+
+def test_a_lost_volume_and_no_replica_with_the_data(lab, terminal):
+    _, _, _, look, remedy, verify = RUNBOOKS['A lost volume']
+    cluster, nodes = start_cluster(lab, terminal)
+    key = next(iter(nodes[1].keys()))
+    nodes[4].kill()
+    nodes[1].restart()
+    set_node_timeout(cluster, NODE_TIMEOUT_MS)
+    wait_for(lambda: nodes[1].cluster_info()['cluster_nodes_fail'] == '1', 'the replica is known to be gone', 60)
+    set_node_timeout(cluster, CALM_MS)
+    terminal.watch(look)
+    with pytest.raises(ReplyError, match='^CLUSTERDOWN'):
+        nodes[1].call('GET', key)
+    terminal.run(remedy)
+    terminal.watch(verify)
+    assert nodes[1].call('SET', key, 'new') == b'OK'
+
+
+def test_too_few_replicas(lab, terminal):
+    symptom, look, remedy, verify = RUNBOOKS['Too few replicas']
+    primary, replica = lab.node({**OPTIONS, 'min-replicas-to-ack': 1}), lab.node(OPTIONS)
+    name_hosts(terminal, {1: primary})
+    replica.follow(primary)
+    replica.kill()
+    terminal.watch(look + symptom)
+    terminal.run(remedy + verify)
+
+
+def interrupt_move(source, target):
+    """Three of six keys of a slot have moved. Returns the slot and the keys."""
+    tag = tag_of(source)
+    slot, keys = slot_of(tag), ['{%s}%d' % (tag, i) for i in range(6)]
+    for key in keys:
+        source.call('SET', key, 'old')
+    target.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', source.id)
+    source.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', target.id)
+    migrate(source, target, keys[:3])
+    return slot, keys
+
+
+def values_of(cluster, slot, keys):
+    cluster.wait_ok()
+    return cluster.owner_of(slot).call('MGET', *keys)
+
+
+def test_open_slots(lab, terminal):
+    look, remedy, verify = RUNBOOKS['Open slots']
+    cluster, nodes = start_cluster(lab, terminal, replicas=0)
+    slot, keys = interrupt_move(nodes[1], nodes[2])
+    terminal.watch(look, may_fail=True)
+    terminal.run(remedy)
+    terminal.watch(verify)
+    assert values_of(cluster, slot, keys) == [b'old'] * 6
+
+
+@pytest.mark.parametrize('choice', ['move', 'delete', 'conflict'])
+def test_stray_keys(lab, terminal, choice):
+    look, move, delete, verify, replace, undo = RUNBOOKS['Stray keys']
+    cluster, nodes = start_cluster(lab, terminal, replicas=0)
+    slot, keys = interrupt_move(nodes[1], nodes[2])
+    for number in 1, 2:
+        nodes[number].call('CLUSTER', 'SETSLOT', slot, 'STABLE')
+    if choice == 'conflict':
+        nodes[1].call('SET', keys[0], 'new')
+    terminal.watch(look, may_fail=True)
+    terminal.run({'move': move, 'delete': delete, 'conflict': replace}[choice])
+    terminal.watch(verify)
+    assert values_of(cluster, slot, keys) == [None if choice == 'delete' else b'old'] * 3 + [b'old'] * 3
+    if choice == 'conflict':
+        terminal.run(undo)
+        assert values_of(cluster, slot, keys[:1]) == [b'new']
+
+
+@pytest.mark.parametrize('kind', ['aof', 'rdb'])
+def test_files_in_lost_found(lab, terminal, kind):
+    look, replay, copy, verify = RUNBOOKS['Files in lost+found']
+    old, new = split(lab, terminal, {'appendonly': 'yes'})
+    if kind == 'rdb':
+        old.restart()
+    old.follow(new)
+    terminal.names['6390'] = str(lab.ports.take())
+    terminal.watch(look)
+    assert new.call('GET', 'order:17') is None
+    if kind == 'aof':
+        terminal.run(replay)
+    else:
+        terminal.run(copy[:2])
+        terminal.watch(copy[2:])
+    terminal.run(verify)
+    assert new.call('GET', 'order:18') == b'open'
