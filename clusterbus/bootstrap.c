@@ -15,9 +15,8 @@
  *      the same range does no harm.
  *   4. When it has done, the owners agree on the cluster's id (cluster_id.c). Before that none of them
  *      serves a client, so slots without keys change hands.
- *   5. Each spare that is left becomes a replica where one is missing. All count alike, in the order of
- *      their ids. This goes on for the cluster's life: late nodes, and those that have replaced others,
- *      find their place. Who was replaced is forgotten.
+ *   5. Each spare that is left becomes a replica (pairing.c). This goes on for the cluster's life: late
+ *      nodes, and those that have replaced others, find their place. Who was replaced is forgotten.
  *
  * Without the planner fewer than expected are left, so there is no second plan. If it never returns,
  * and nobody but it had slots, the others start anew.
@@ -25,11 +24,11 @@
 #include <string.h>
 
 #include "clusterbus/bus_internal.h"
-#include "server/base/mem.h"
 
 #define ORDER_MS 2000u      /* Then another node gets the range. */
 #define ORDER_AGAIN_MS 300u /* The packet may be lost. */
 #define SETTLE_MS 1000u     /* So long a spare hears of no new node before it chooses a primary. */
+#define TURN_MS 1000u       /* And so much longer for each spare that chooses before it. */
 #define LOG_EVERY_MS 10000u
 #define RETURN_MAX_MS 30000u /* A machine may take so long to start again. */
 
@@ -67,6 +66,10 @@ static bool is_fellow(const struct node *node) {
     return node_is_reachable(node) && node->own_flags & WIRE_IS_SPARE &&
            node_is(node, BUS_NODE_PRIMARY) &&
            !node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED | BUS_NODE_HANDSHAKE);
+}
+
+bool bootstrap_is_free(const struct bus *bus, const struct node *node) {
+    return is_fellow(node) && node_slot_count(bus, node) == 0;
 }
 
 bool bootstrap_wants(const struct bus *bus, const struct wire_header *header) {
@@ -191,6 +194,26 @@ static struct node *find_by_name(const struct bus *bus, uint64_t name) {
     return NULL;
 }
 
+/* The spare that is furthest from the primaries so far: a zone should not hold most of the votes. */
+static struct node *furthest_fellow(const struct bus *bus) {
+    struct node *best = NULL;
+    uint32_t lowest = UINT32_MAX;
+    for (uint32_t i = 1; i < bus->node_count; i++) {
+        struct node *node = bus->nodes[i];
+        if (!bootstrap_is_free(bus, node)) continue;
+        uint32_t score = 0;
+        for (uint32_t k = 0; k < bus->node_count; k++) {
+            if (node_is_voting(bus, bus->nodes[k])) score += pairing_closeness(node, bus->nodes[k]);
+        }
+        if (score > lowest ||
+            (score == lowest && best != NULL && node_id_compare(&node->id, &best->id) > 0))
+            continue;
+        best = node;
+        lowest = score;
+    }
+    return best;
+}
+
 /* The next spare after the one that did not take the last order; the first if there is none. */
 static struct node *next_fellow(const struct bus *bus, uint64_t last) {
     struct node *first = NULL;
@@ -198,7 +221,7 @@ static struct node *next_fellow(const struct bus *bus, uint64_t last) {
     const struct node *before = find_by_name(bus, last);
     for (uint32_t i = 1; i < bus->node_count; i++) {
         struct node *node = bus->nodes[i];
-        if (!is_fellow(node) || node_slot_count(bus, node) > 0) continue;
+        if (!bootstrap_is_free(bus, node)) continue;
         if (first == NULL || node_id_compare(&node->id, &first->id) < 0) first = node;
         if (before == NULL || node_id_compare(&node->id, &before->id) <= 0) continue;
         if (next == NULL || node_id_compare(&node->id, &next->id) < 0) next = node;
@@ -213,7 +236,7 @@ static void give(struct bus *bus, struct slot_range range) {
     bool is_running = node != NULL && is_fellow(node) && bus->now_ms - boot->order_ms < ORDER_MS;
     if (is_running && bus->now_ms - boot->asked_ms < ORDER_AGAIN_MS) return;
     if (!is_running) {
-        node = next_fellow(bus, is_same ? boot->order_for : 0);
+        node = is_same ? next_fellow(bus, boot->order_for) : furthest_fellow(bus);
         if (node == NULL) {
             log_now_and_then(bus, "A new primary is missing: its slots wait for another node");
             return;
@@ -265,45 +288,14 @@ void bootstrap_obey(struct bus *bus, const struct node *sender, const struct wir
 
 /* ---- Replicas ---- */
 
-/* The primary with the fewest replicas, if that is too few; `extra` are on their way. */
-static struct node *neediest(const struct bus *bus, const uint32_t *extra) {
-    struct node *best = NULL;
-    uint32_t fewest = bus->config.bootstrap_replicas;
-    for (uint32_t i = 1; i < bus->node_count; i++) {
-        struct node *node = bus->nodes[i];
-        if (!node_is_voting(bus, node)) continue;
-        uint32_t count = node_working_replicas(node) + extra[i];
-        bool is_smaller =
-            best != NULL && count == fewest && node_id_compare(&node->id, &best->id) < 0;
-        if (count >= fewest && !is_smaller) continue;
-        best = node;
-        fewest = count;
-    }
-    return best;
-}
-
-/* Every spare counts the others before itself in the same way, so they spread. */
-static struct node *choose_primary(struct bus *bus) {
-    uint32_t *extra = mem_alloc_zero(bus->node_count * sizeof(*extra));
-    struct node *best = neediest(bus, extra);
-    for (uint32_t i = 1; i < bus->node_count && best != NULL; i++) {
-        const struct node *other = bus->nodes[i];
-        bool is_before = is_fellow(other) && node_slot_count(bus, other) == 0 &&
-                         node_id_compare(&other->id, &bus->myself->id) < 0;
-        if (!is_before) continue;
-        extra[best->index]++;
-        best = neediest(bus, extra);
-    }
-    mem_free(extra);
-    return best;
-}
-
 /* Whose replica a node is, it says itself; it counts when that primary is known, too. */
 static bool has_heard_all(const struct bus *bus) {
     for (uint32_t i = 1; i < bus->node_count; i++) {
         const struct node *node = bus->nodes[i];
         if (node_is(node, BUS_NODE_FAILED)) continue;
         if (node->data_received_ms == 0) return false;
+        /* Its zone and machine arrive with its shard's id, which the handshake does not bring. */
+        if (is_fellow(node) && !node->tells_shard) return false;
         if (node_is(node, BUS_NODE_REPLICA) && node->primary == NULL) return false;
     }
     return true;
@@ -315,7 +307,10 @@ static void find_place(struct bus *bus) {
     boot->known_nodes = bus->node_count;
     if (boot->settled_ms == 0) boot->settled_ms = bus->now_ms;
     if (bus->now_ms - boot->settled_ms < SETTLE_MS) return;
-    struct node *primary = choose_primary(bus);
+    /* One spare after the other, so that each sees the choices before its own. */
+    uint32_t rank;
+    struct node *primary = pairing_choose_primary(bus, &rank);
+    if (bus->now_ms - boot->settled_ms < SETTLE_MS + (uint64_t)rank * TURN_MS) return;
     if (primary == NULL || !node_is_reachable(primary) ||
         node_is(primary, BUS_NODE_SUSPECTED | BUS_NODE_FAILED))
         return;

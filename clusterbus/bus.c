@@ -76,6 +76,7 @@ void myself_configure(struct bus *bus) {
         [NAME_ZONE] = gossip_is_name(bytes_of_text(config->availability_zone))
                           ? config->availability_zone
                           : "",
+        [NAME_MACHINE] = config->announce_machine,
         [NAME_CLIENT_PORT] = client_port,
         [NAME_CLIENT_TLS_PORT] = client_tls_port,
     };

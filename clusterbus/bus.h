@@ -101,6 +101,7 @@ struct bus_config {
     uint16_t announce_client_tls_port;
     char announce_hostname[BUS_NAME_CAP];
     char announce_human_nodename[BUS_NAME_CAP];
+    char announce_machine[BUS_NAME_CAP];
     char availability_zone[BUS_NAME_CAP]; /* Sent to nodes that can store it (nodes.conf). */
 };
 

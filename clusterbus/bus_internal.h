@@ -46,6 +46,7 @@ enum node_name {
     NAME_CLIENT_IPV4,
     NAME_CLIENT_IPV6,
     NAME_ZONE,
+    NAME_MACHINE,
     NAME_CLIENT_PORT, /* As text; so is the next. */
     NAME_CLIENT_TLS_PORT,
     NAME_COUNT,
@@ -548,6 +549,14 @@ void seeds_answered(struct bus *bus, const struct node *probe);
 /* An address that was found lately and has not answered yet; NULL: there is none. */
 const struct seed_address *seeds_silent(struct bus *bus);
 
+/* ---- pairing.c ---- */
+
+/* 0 when the two nodes share no zone or machine, as far as is known; more for a machine. */
+uint32_t pairing_closeness(const struct node *a, const struct node *b);
+/* The primary that this spare should replicate; NULL: none. `out_rank` gets the number of spares
+ * with smaller ids that have yet to follow theirs. Cost: the square of the number of spares. */
+struct node *pairing_choose_primary(const struct bus *bus, uint32_t *out_rank);
+
 /* ---- bootstrap.c ---- */
 
 void bootstrap_run(struct bus *bus);              /* At each tick. */
@@ -555,6 +564,7 @@ bool bootstrap_is_seeking(const struct bus *bus); /* A new node that wants to jo
 bool bootstrap_is_forming(const struct bus *bus); /* Its slots may still get another owner. */
 /* Whether the node with this header, which is new here, is one to join. */
 bool bootstrap_wants(const struct bus *bus, const struct wire_header *header);
+bool bootstrap_is_free(const struct bus *bus, const struct node *node); /* Another healthy spare. */
 void bootstrap_leave(struct bus *bus);
 void bootstrap_yield(struct bus *bus);
 void bootstrap_fill(const struct bus *bus, struct wire_header *header);

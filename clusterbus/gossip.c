@@ -176,6 +176,9 @@ static bool name_of_extension(const struct wire_extension *extension,
     case WIRE_EXTENSION_CLIENT_IPV6:
         *out_which = NAME_CLIENT_IPV6;
         return is_address(*out_text, AF_INET6);
+    case WIRE_EXTENSION_MACHINE:
+        *out_which = NAME_MACHINE;
+        return gossip_is_name(*out_text);
     case WIRE_EXTENSION_ZONE:
         *out_which = NAME_ZONE;
         return gossip_is_name(*out_text);

@@ -1,5 +1,5 @@
 clusterbus_sources = files(
-  'acked_data.c', 'bootstrap.c', 'bus.c', 'claims.c', 'cluster_id.c', 'command.c', 'cron.c', 'effects.c', 'failover.c', 'failure.c', 'gossip.c',
+  'acked_data.c', 'bootstrap.c', 'pairing.c', 'bus.c', 'claims.c', 'cluster_id.c', 'command.c', 'cron.c', 'effects.c', 'failover.c', 'failure.c', 'gossip.c',
   'leftovers.c', 'links.c', 'manual_failover.c', 'message.c', 'node_table.c', 'nodes_conf.c', 'open_slots.c', 'receive.c',
   'replica_migration.c', 'result.c', 'seeds.c', 'slot_map.c', 'strays.c', 'successor.c', 'taken_slots.c', 'terms.c', 'view.c', 'watch.c',
   'wire.c')

@@ -83,6 +83,7 @@ enum wire_extension_type {
     WIRE_EXTENSION_CLIENT_TLS_PORT,
     WIRE_EXTENSION_ZONE,
     WIRE_EXTENSION_OPEN_SLOTS = 0x444c, /* Our own extension: open_slots.c. */
+    WIRE_EXTENSION_MACHINE,             /* Ours, too: cluster-announce-machine. */
 };
 
 struct wire_header {

@@ -62,6 +62,7 @@ struct cluster_options {
     uint64_t announce_bus_port;
     char *announce_hostname;
     char *announce_human_nodename;
+    char *announce_machine;
     uint64_t announce_client_port;
     uint64_t announce_client_tls_port;
     char *announce_client_ipv4;

@@ -59,6 +59,13 @@ static bool check_node_name(const char *value, struct buffer *error) {
     return false;
 }
 
+static bool check_machine(const char *value, struct buffer *error) {
+    if (strlen(value) < BUS_NAME_CAP && is_plain(value)) return true;
+    buffer_append_text(error,
+                       "The machine's name is too long, or has a space or a special character");
+    return false;
+}
+
 static bool check_address(const char *value, int family, const char *text, struct buffer *error) {
     uint8_t address[sizeof(struct in6_addr)];
     if (value[0] == '\0' || inet_pton(family, value, address) == 1) return true;
@@ -279,7 +286,8 @@ const struct option cluster_option_rows[] = {
         .range = {.initial = 1, .min = 0, .max = 100},
         .live = true,
         .doc = "Number of replicas for each primary, with cluster-bootstrap-expect. Nodes without "
-               "slots become replicas of primaries that have fewer.",
+               "slots become replicas of primaries that have fewer. If there is none, they form "
+               "shards without slots, which a rebalance can fill.",
     },
     {
         .name = "cluster-announce-ip",
@@ -323,6 +331,16 @@ const struct option cluster_option_rows[] = {
         .check = check_node_name,
         .live = true,
         .doc = "A name for this node in log messages.",
+    },
+    {
+        .name = "cluster-announce-machine",
+        .field = OPTION_STRING(struct cluster_options, announce_machine),
+        .check = check_machine,
+        .live = true,
+        .doc = "The machine that this node runs on, where its address does not tell, as in a "
+               "container. cluster-bootstrap-expect and `dunlin-cli --cluster ensure` put the "
+               "copies of a shard into different zones (availability-zone), or else on different "
+               "machines. Empty: nodes with the same address share a machine.",
     },
     {
         .name = "cluster-announce-client-port",

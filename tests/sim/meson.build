@@ -22,7 +22,7 @@ foreach scenario : [
     'election', 'refused-connections', 'two-replicas', 'partition', 'no-majority', 'manual-failover', 'takeover',
     'many-at-once', 'silent-machine', 'two-of-three', 'old-data', 'moved-slot', 'slot-as-a-whole', 'slot-collision', 'epoch-collision',
     'replica-migration', 'refused-commands',
-    'alert', 'cut-off-pair', 'back-in-office', 'new-cluster', 'new-addresses', 'firewall', 'firewall-and-acks']
+    'alert', 'cut-off-pair', 'back-in-office', 'new-cluster', 'spare-shard', 'new-addresses', 'firewall', 'firewall-and-acks']
   test('scenario-' + scenario, scenario_exe, args: files(scenario + '.scenario'), suite: 'sim')
 endforeach
 

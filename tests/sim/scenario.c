@@ -129,6 +129,14 @@ static bool is_replica_of(struct scenario *scenario, const struct match *match) 
            node_id_equal(&view.primary_id, &scenario->sim->machines[match->nodes[1]].id);
 }
 
+static bool count_replicas(struct scenario *scenario, const struct match *match) {
+    struct bus_node_view view;
+    uint64_t count = 0;
+    for (uint32_t node = 0; node < scenario->options.node_count; node++)
+        count += see(scenario->sim, node, node, &view) && view.has_primary;
+    return count == match->numbers[0];
+}
+
 static bool sees_node(struct scenario *scenario, const struct match *match) {
     struct bus_node_view view;
     if (!see(scenario->sim, match->nodes[0], match->nodes[1], &view)) return false;
@@ -216,6 +224,7 @@ static const struct {
     {"NODE is a primary", are_primaries},
     {"NODES are primaries", are_primaries},
     {"NODE is a replica of NODE", is_replica_of},
+    {"NUMBER nodes are replicas", count_replicas},
     {"NODE sees slot NUMBER at NODE", sees_slot},
     {"NODE sees NODE WORD", sees_node},
     {"NODE is up", is_up},
