@@ -215,6 +215,8 @@ which keys are evicted next. Ctrl-C ends them with what is known so far.
 	Bring nodes into the wanted cluster, from whatever there is: wait for those that do not answer yet, create, add,
 	replicate, replace dead replicas, balance. Given again, it has nothing to do. A name that has all addresses, as
 	that of a headless service of Kubernetes, is enough. For start scripts; any number of them may run at a time.
+	With *--cluster-exact* the cluster ends with just these nodes and that many shards: other shards are drained, and
+	other members removed.
 
 *--cluster create* _host:port_ ... [--cluster-replicas _count_]
 	Make a cluster of empty nodes. Given again, it goes on where it was interrupted.

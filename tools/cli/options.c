@@ -362,6 +362,7 @@ static const struct row rows[] = {
     FLAG("--cluster-only-primaries", CLUSTER(only_primaries)),
     FLAG("--cluster-only-replicas", CLUSTER(only_replicas)),
     FLAG("--cluster-allow-few-masters", CLUSTER(allows_few_primaries)),
+    FLAG("--cluster-exact", CLUSTER(is_exact)),
     FLAG("--cluster-plan-compat", CLUSTER(plans_like_reference)),
     FLAG("--cluster-force-role", CLUSTER(forces_role)),
     FLAG("--cluster-ignore-missing", CLUSTER(ignores_missing)),

@@ -97,7 +97,7 @@ static const struct subcommand subcommands[] = {
      "host1:port1 ... hostN:portN, or a name that has all their addresses",
      {"--cluster-masters <arg>", "--cluster-replicas <arg>", "--cluster-zone <host=zone,...>",
       "--cluster-threshold <arg>", "--cluster-wait <seconds>", "--cluster-allow-few-masters",
-      "--cluster-fix-with-unreachable-masters"}},
+      "--cluster-exact", "--cluster-fix-with-unreachable-masters"}},
     {"top", -1, executor_top, ANY_NODE, {"-i <seconds>", "--cluster-top-count <arg>"}},
     {"map",
      -1,

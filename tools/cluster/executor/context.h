@@ -30,6 +30,7 @@ struct cluster_options {
     bool ignores_missing;        /* del-node: already gone is fine. */
     bool drains;                 /* del-node: moves its slots away first. */
     bool allows_few_primaries;   /* create with less than three. */
+    bool is_exact;               /* ensure: drains and removes what is beyond the shape. */
     bool only_primaries;         /* call. */
     bool only_replicas;          /* call. */
     bool searches_owners;        /* check, fix: slots with more than one owner. */

@@ -52,6 +52,7 @@ static void read_visited(struct visit *visit) {
     bool is_ready = says(info, "cluster_enabled:1") && !says(info, "\nloading:1");
     visit->is_no_cluster_node = says(info, "cluster_enabled:0");
     visit->has_keys = says(info, "# Keyspace\r\ndb");
+    bool is_link_up = says(info, "\nmaster_link_status:up");
     if (info != NULL && info->kind == REPLY_ERROR) {
         buffer_append_format(&visit->error, "Node %s:%d replied with error:\n%s\n",
                              visit->address.host, visit->address.port,
@@ -67,6 +68,8 @@ static void read_visited(struct visit *visit) {
         visit->node = NULL;
         return;
     }
+    visit->node->facts.is_link_up = is_link_up;
+    executor_read_machine(visit->client, visit->node);
     executor_read_details(visit->client, &visit->view, false);
     snprintf(visit->node->zone, sizeof(visit->node->zone), "%s",
              node_list_find_myself(&visit->view)->zone);

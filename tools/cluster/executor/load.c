@@ -118,6 +118,14 @@ void executor_read_details(struct client *client, struct node_list *nodes, bool 
     reply_destroy(shards);
 }
 
+void executor_read_machine(struct client *client, struct cluster_node *node) {
+    struct reply *reply = executor_ask(client, "CONFIG GET cluster-announce-machine");
+    if (reply != NULL)
+        bytes_to_text(find_text(reply, "cluster-announce-machine"), node->machine,
+                      sizeof(node->machine));
+    reply_destroy(reply);
+}
+
 /* ---- all nodes ---- */
 
 /* Data from one node that the entry node knows. */

@@ -26,6 +26,9 @@ struct member *executor_member(struct executor *executor, const struct cluster_n
 void executor_add_member(struct executor *executor, struct cluster_node *node,
                          struct client *client, struct node_list view);
 
+/* Asks a node which machine it runs on. Other servers, and Dunlin by default, do not say. */
+void executor_read_machine(struct client *client, struct cluster_node *node);
+
 /* Asks a node for the zones of all nodes, and, with `uses_endpoint`, for their preferred addresses,
  * and writes them into `nodes`. Servers before 7.0 have neither. */
 void executor_read_details(struct client *client, struct node_list *nodes, bool uses_endpoint);

@@ -104,6 +104,8 @@ static void run_plan(struct executor *executor, struct course *course) {
     if (slots > 0) executor_progress_begin(executor, "Balancing", "slots", slots);
     bool is_done = executor_run_plan(executor, &course->plan);
     if (slots > 0) executor_progress_end(executor);
+    /* Time spent moving slots is progress, and does not count against --cluster-wait. */
+    if (slots > 0 && is_done) course->changed_ms = clock_monotonic_ms();
     course->has_changed_something |= is_done;
     course->wish.is_new = false; /* It was: from now on clients may use it. */
     buffer_clear(&course->failure);

@@ -6,6 +6,7 @@
 #include "server/base/mem.h"
 #include "tools/cluster/plan/allocation.h"
 #include "tools/cluster/plan/rebalance_plan.h"
+#include "tools/cluster/plan/reshape_plan.h"
 #include "tools/cluster/plan/spread.h"
 
 #define NOBODY SIZE_MAX
@@ -24,6 +25,7 @@ struct seat {
 };
 
 struct planner {
+    const struct ensure_node *nodes;
     struct seat *seats;
     size_t count;
     const struct ensure_wish *wish;
@@ -180,7 +182,8 @@ static void count_nodes(struct planner *planner) {
         struct seat *seat = &planner->seats[i];
         seat->takes_part = answers(seat);
         wanted += seat->at->is_wanted;
-        answering += answers(seat); /* Members that were not named count, too. */
+        /* Members that were not named count, too, unless they are going to leave. */
+        answering += answers(seat) && (seat->at->is_wanted || !wish->is_exact);
         if (!seat->at->is_wanted || answers(seat)) continue;
         planner->is_waiting = true;
         say(planner, "%s:%d does not answer", seat->node->host, seat->node->port);
@@ -241,11 +244,10 @@ static size_t choose_new_primary(const struct planner *planner) {
         const struct seat *seat = &planner->seats[i];
         if (!seat->takes_part || !seat->at->is_wanted) continue;
         if (seat->is_primary || seat->node->is_replica) continue;
-        struct copy one = {.host = seat->node->host, .zone = seat->node->zone};
+        struct copy one = spread_copy_of(seat->node);
         uint64_t score = 0;
         for (size_t k = 0; k < planner->count; k++) {
-            const struct cluster_node *other = planner->seats[k].node;
-            struct copy two = {.host = other->host, .zone = other->zone};
+            struct copy two = spread_copy_of(planner->seats[k].node);
             if (planner->seats[k].is_primary) score += spread_pair_score(&one, &two);
         }
         if (score >= best) continue;
@@ -369,6 +371,7 @@ static struct copy copy_of(const struct planner *planner, size_t i) {
     return (struct copy){
         .host = seat->node->host,
         .zone = seat->node->zone,
+        .machine = seat->node->machine,
         .shard = seat->is_primary || seat->primary == NOBODY ? i : seat->primary,
         .is_primary = seat->is_primary,
         .is_fixed = !seat->is_placed,
@@ -538,11 +541,13 @@ static void plan_meetings(struct planner *planner) {
     bool has_guests = false;
     for (size_t i = 0; i < planner->count && host == NULL; i++) {
         const struct seat *seat = &planner->seats[i];
-        if (answers(seat) && seat->cluster == planner->home) host = seat;
+        bool leaves = planner->wish->is_exact && !seat->at->is_wanted && is_alone(seat);
+        if (answers(seat) && seat->cluster == planner->home && !leaves) host = seat;
     }
     for (size_t i = 0; i < planner->count && host != NULL; i++) {
         const struct seat *seat = &planner->seats[i];
         if (!seat->takes_part || seat == host) continue;
+        if (planner->wish->is_exact && !seat->at->is_wanted) continue;
         if (knows(seat, host->node) && knows(host, seat->node)) continue;
         struct step *step = plan_add(planner->plan, STEP_MEET, seat->node, host->node);
         step_set_reason(step, "it is no member yet");
@@ -568,11 +573,25 @@ static bool is_damaged(struct planner *planner) {
     return true;
 }
 
+/* The shape changes only while all wanted nodes are members and nothing else is going on. */
+static void plan_exact_shape(struct planner *planner) {
+    if (!planner->is_waiting) plan_forgetting(planner);
+    plan_meetings(planner);
+    if (planner->is_waiting || planner->plan->count > 0 || plan_open_slots(planner)) return;
+    reshape_plan(planner->nodes, planner->count, planner->primaries, planner->wish, planner->plan,
+                 planner->why);
+    planner->is_waiting = planner->why->len > 0;
+}
+
 static void plan_all(struct planner *planner) {
     if (!find_owners(planner)) return;
     bool has_free = !slot_set_is_empty(&planner->free);
     if (has_free && planner->is_waiting) return; /* Either all nodes are created, or none yet. */
     if (is_damaged(planner)) return;
+    if (planner->wish->is_exact && !has_free) {
+        plan_exact_shape(planner);
+        return;
+    }
     choose_primaries(planner);
     plan_epochs(planner);
     if (!planner->is_waiting) plan_forgetting(planner);
@@ -587,7 +606,8 @@ static void plan_all(struct planner *planner) {
 enum ensure_verdict ensure_plan(const struct ensure_node *nodes, size_t count,
                                 const struct ensure_wish *wish, struct plan *plan,
                                 struct buffer *why) {
-    struct planner planner = {.count = count, .wish = wish, .plan = plan, .why = why};
+    struct planner planner = {
+        .nodes = nodes, .count = count, .wish = wish, .plan = plan, .why = why};
     planner.seats = mem_alloc_zero((count + 1) * sizeof(*planner.seats));
     for (size_t i = 0; i < count; i++) {
         planner.seats[i] = (struct seat){.at = &nodes[i], .node = nodes[i].node, .primary = NOBODY};

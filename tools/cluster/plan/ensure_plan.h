@@ -5,7 +5,8 @@
  * way. It depends only on these views and on the order of the nodes, so that several runs at once
  * plan the same steps. After an interruption a new plan has the remaining steps.
  *
- * No key moves or is deleted, except that slots move to primaries that have none.
+ * No key moves or is deleted, except that slots move to primaries that have none. With `is_exact`
+ * shards and members may also go, and a plan has only the next stage (reshape_plan.h).
  */
 #pragma once
 
@@ -29,6 +30,7 @@ struct ensure_wish {
     size_t replicas;     /* Of each primary, at least. */
     double threshold;    /* Percent that a primary may be off its share of the slots. */
     bool allows_few;     /* Less than three primaries are fine. */
+    bool is_exact;       /* No more than `primaries` shards, and only the wanted nodes. */
     bool is_new;         /* Refuse a cluster that has keys or other members. */
     bool finishes_moves; /* Open slots were left by a run that has ended. */
     /* Slots of a dead primary without replicas go to other primaries, empty. */

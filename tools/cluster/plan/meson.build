@@ -21,6 +21,7 @@ cluster_plan_lib = static_library(
   'progress.c',
   'rebalance_plan.c',
   'report.c',
+  'reshape_plan.c',
   'reshard_plan.c',
   'slot_dispute.c',
   'slot_picture.c',
@@ -46,6 +47,7 @@ if criterion_dep.found()
     'plan',
     'plan_file',
     'rebalance_plan',
+    'reshape',
     'spread_plan',
     'view',
   ]

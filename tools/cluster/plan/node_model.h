@@ -62,9 +62,10 @@ struct cluster_node {
     char host[NODE_HOST_MAX]; /* Empty when the view does not know it. */
     int port;
     int bus_port;
-    char hostname[NODE_HOST_MAX];     /* Its announced name; empty: none. */
-    char zone[NODE_ZONE_MAX];         /* Where it runs, as far as loading has found out. */
-    char flags[NODE_FLAGS_MAX];       /* The server's words, without "myself". */
+    char hostname[NODE_HOST_MAX]; /* Its announced name; empty: none. */
+    char zone[NODE_ZONE_MAX];     /* Where it runs, as far as loading has found out. */
+    char machine[NODE_HOST_MAX];  /* cluster-announce-machine; empty: not set or not asked for. */
+    char flags[NODE_FLAGS_MAX];   /* The server's words, without "myself". */
     char primary_id[NODE_ID_LEN + 1]; /* Of a replica; else empty. */
     uint64_t config_epoch;
     bool is_myself;

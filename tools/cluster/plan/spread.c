@@ -8,16 +8,22 @@
 #define EXACT_MAX 7u /* So many replicas are placed by trying all permutations. */
 #define SEARCH_STEPS_PER_COPY 500u
 
-static bool is_known(const char *zone) {
-    return zone != NULL && zone[0] != 0;
+static bool is_known(const char *name) {
+    return name != NULL && name[0] != 0;
 }
 
 /* Different zones have different machines, even with the same address. */
 static uint64_t score_sharing(const struct copy *a, const struct copy *b) {
     bool has_zones = is_known(a->zone) && is_known(b->zone);
     if (has_zones && strcmp(a->zone, b->zone) != 0) return 0;
-    if (strcmp(a->host, b->host) == 0) return SPREAD_SAME_HOST;
+    bool has_machines = is_known(a->machine) && is_known(b->machine);
+    if (has_machines ? strcmp(a->machine, b->machine) == 0 : strcmp(a->host, b->host) == 0)
+        return SPREAD_SAME_HOST;
     return has_zones ? SPREAD_SAME_ZONE : 0;
+}
+
+struct copy spread_copy_of(const struct cluster_node *node) {
+    return (struct copy){.host = node->host, .zone = node->zone, .machine = node->machine};
 }
 
 uint64_t spread_pair_score(const struct copy *a, const struct copy *b) {

@@ -10,6 +10,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "tools/cluster/plan/node_model.h"
+
 /* What two copies of one shard add to the score. */
 #define SPREAD_SAME_ZONE 1u
 #define SPREAD_SAME_HOST 2u
@@ -17,11 +19,15 @@
 
 struct copy {
     const char *host;
-    const char *zone; /* NULL or empty: not known; then the host alone counts. */
-    size_t shard;     /* Any number below the number of copies. */
-    bool is_primary;  /* It stays in its shard. */
-    bool is_fixed;    /* A replica that stays, too. */
+    const char *zone;    /* NULL or empty: not known; then the host alone counts. */
+    const char *machine; /* Counts instead of the host where both copies have one. */
+    size_t shard;        /* Any number below the number of copies. */
+    bool is_primary;     /* It stays in its shard. */
+    bool is_fixed;       /* A replica that stays, too. */
 };
+
+/* Where the node runs; the other members are zero. Borrows the node's texts. */
+struct copy spread_copy_of(const struct cluster_node *node);
 
 /* The score of one pair that belongs together. */
 uint64_t spread_pair_score(const struct copy *a, const struct copy *b);

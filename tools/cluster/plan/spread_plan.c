@@ -41,6 +41,7 @@ static void find_copies(struct planner *planner) {
         planner->copies[i] = (struct copy){
             .host = node->host,
             .zone = node->zone,
+            .machine = node->machine,
             .shard = shard == NOBODY ? i : shard,
             .is_primary = !node->is_replica,
             .is_fixed = shard == NOBODY || !node->is_reachable || !node->facts.is_link_up,

@@ -20,9 +20,12 @@ static const struct entry verbs[] = {
      "Brings nodes into the wanted cluster from whatever there is: waits for those that do not\n"
      "answer yet, creates, adds, replicates, replaces dead replicas, balances. It asks nothing,\n"
      "does nothing twice, and any number of callers may give it at the same time: for start\n"
-     "scripts and Kubernetes jobs. It never removes a node that answers and never gives up keys;\n"
-     "slots of a dead master without replicas go to others, empty, only with\n"
-     "--cluster-fix-with-unreachable-masters.\n"},
+     "scripts and jobs. It never gives up keys; slots of a dead master without replicas go to\n"
+     "others, empty, only with --cluster-fix-with-unreachable-masters.\n"
+     "It removes no node that answers, unless --cluster-exact is given: then the cluster ends "
+     "with\n"
+     "just the named nodes and --cluster-masters shards. Other shards are drained, other members\n"
+     "removed, and replicas leave their master's host or zone where they can.\n"},
     {"check",
      "Shows the nodes and says whether they agree, whether slots are on their way, and whether\n"
      "each slot has an owner.\n"},
@@ -81,6 +84,7 @@ static const struct entry options[] = {
     {"--cluster-check-extra", "more findings; they don't change the exit status"},
     {"--cluster-copy", "the source keeps its keys"},
     {"--cluster-drain", "moves the node's slots away first"},
+    {"--cluster-exact", "drains further shards, and removes members that are not named"},
     {"--cluster-fix-coverage", "--cluster-yes answers the questions about uncovered slots, too"},
     {"--cluster-fix-with-unreachable-masters",
      "goes on although that may give up keys of dead masters"},
