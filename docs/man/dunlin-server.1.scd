@@ -70,6 +70,11 @@ cluster-enabled yes
 
 systemd hears when the data is loaded, and waits as long as a load or a last save makes progress.
 
+# ENVIRONMENT
+
+*DUNLIN_DEFAULTS*
+	Lines of configuration that are read before the file and the command line. The container image sets it.
+
 # FILES
 
 _/etc/dunlin/dunlin.conf_

@@ -1,5 +1,6 @@
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "server/base/mem.h"
@@ -365,11 +366,20 @@ static enum status load_options(struct config *config, int argc, char *const *ar
     return first;
 }
 
+/* Lines that a container image puts before everything else, however the server is started. */
+static enum status load_defaults(struct config *config, struct config_error *out_error) {
+    const char *text = getenv("DUNLIN_DEFAULTS");
+    if (text == NULL) return STATUS_OK;
+    struct origin origin = {CONFIG_PLACE_INCLUDE, "$DUNLIN_DEFAULTS", 0, 0};
+    return load_lines(config, bytes_of_text(text), origin, out_error);
+}
+
 enum status config_load_arguments(struct config *config, int argc, char *const *argv,
                                   struct config_error *out_error) {
-    enum status status = STATUS_OK;
     bool wants_stdin = false;
     config->error_count = 0;
+    enum status status = load_defaults(config, out_error);
+    if (status != STATUS_OK) return status;
     if (argc > 0 && strcmp(argv[argc - 1], "-") == 0) {
         wants_stdin = true;
         argc--;
