@@ -94,6 +94,11 @@ def monitoring(stage: Stage) -> None:
         stage.pytest(PLAIN, [MONITORING], PATH=MONITORING_PATH)
 
 
+def kubernetes(stage: Stage) -> None:
+    """Installs nothing, since containerd's package starts a service. The tests name what is missing."""
+    stage.pytest(PLAIN, ['tests/kubernetes'])
+
+
 def peers(stage: Stage) -> None:
     missing = [name for name in PEERS if not shutil.which(os.environ.get(name, ''))]
     if missing:
@@ -107,4 +112,4 @@ def peers(stage: Stage) -> None:
 
 STAGES: dict[str, Callable[[Stage], None]] = {
     'stress': stress, 'keys': keys, 'fuzz': fuzz, 'sim': sim, 'faults': faults, 'system': system, 'tls': tls, 'tsan': tsan,
-    'packages': packages, 'monitoring': monitoring, 'peers': peers}
+    'packages': packages, 'monitoring': monitoring, 'kubernetes': kubernetes, 'peers': peers}

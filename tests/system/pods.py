@@ -3,7 +3,9 @@
 A `Network` has a bridge and a name server, and the test itself runs in it until it is closed. A `Pod` has an ordinal, a volume
 and, at each start, a new address. The name server answers for the service (`dunlin`: all pods) and for each pod
 (`dunlin-3.dunlin`). What runs in a pod is read from scripts/kubernetes/dunlin.yaml. Needs root.
+tests/kubernetes has the tests on a real Kubernetes.
 """
+import contextlib
 import os
 import signal
 import socket
@@ -19,11 +21,20 @@ from resp import Connection
 MANIFEST = os.path.join(harness.ROOT, 'scripts', 'kubernetes', 'dunlin.yaml')
 NEW_NET = 0x40000000
 HERE = '10.42.0.1'
+PASSWORD = 'a "b" \\c #d $e'
+DOMAIN = '.default.svc.cluster.local'
 
 
 def manifest(kind):
     with open(MANIFEST, encoding='utf-8') as file:
         return next(part for part in yaml.safe_load_all(file) if part['kind'] == kind)
+
+
+@contextlib.contextmanager
+def connect(address):
+    with Connection(6379, address) as connection:
+        connection.call('AUTH', PASSWORD)
+        yield connection
 
 
 def ip(*words):
@@ -113,7 +124,7 @@ class Pod:
         self.sandbox = self.address = None
 
     def call(self, *words):
-        with Connection(6379, self.address) as connection:
+        with connect(self.address) as connection:
             return connection.call(*words)
 
     def cluster_info(self):
@@ -140,7 +151,15 @@ class Network:
         self.resolv = self.write('resolv.conf', 'nameserver %s\noptions timeout:1 attempts:2\n' % HERE)
         self.nsswitch = self.write('nsswitch.conf', 'passwd: files\ngroup: files\nhosts: files dns\n')
         self.names = NameServer(self.addresses_of)
-        self.config = manifest('ConfigMap')['data']['dunlin.conf']
+        self.spec = manifest('StatefulSet')['spec']['template']['spec']
+        self.write('password', PASSWORD + '\n')
+        for name, text in manifest('ConfigMap')['data'].items():
+            text = text.replace('cluster-node-timeout 5000', 'cluster-node-timeout 2000')  # The test waits for it.
+            self.write(name, self.localize(text).replace('dir /data', ''))
+
+    def localize(self, text):
+        """The ConfigMap and the Secret are in the test's folder, and the pod's own files in its working directory."""
+        return text.replace('/etc/dunlin', self.folder).replace('/var/run/secrets/auth', self.folder).replace('/run/dunlin/', './')
 
     def write(self, name, text):
         path = os.path.join(self.folder, name)
@@ -153,19 +172,20 @@ class Network:
         return '10.42.0.%d' % self.last_address
 
     def addresses_of(self, name):
+        name = name.removesuffix(DOMAIN)
         running = {pod.name + '.dunlin': pod.address for pod in self.pods if pod.address}
         if name == 'dunlin':
             return list(running.values())
         return [running[name]] if name in running else None
 
     def command(self, pod):
-        """The container's command with its volumes in the pod's folder."""
-        container = manifest('StatefulSet')['spec']['template']['spec']['containers'][0]
-        config = self.config.replace('dir /data', 'dir ' + pod.folder)
-        config = config.replace('cluster-node-timeout 5000', 'cluster-node-timeout 2000')  # The test waits for it.
-        config = self.write(pod.name + '.conf', config)
-        words = [word.replace('$(POD_NAME)', pod.name) for word in container['command'] + container['args']]
-        return [{'dunlin-server': harness.DUNLIN_SERVER, '/etc/dunlin/dunlin.conf': config}.get(word, word) for word in words]
+        """The init container's command, then the container's. Even and odd pods are on two machines."""
+        init, container = self.spec['initContainers'][0], self.spec['containers'][0]
+        values = {**{entry['name']: entry.get('value') for entry in init['env']}, 'MEMORY_LIMIT': 1 << 30,
+                  'POD_NAME': pod.name, 'POD_NAMESPACE': 'default', 'NODE_NAME': 'machine%d' % (pod.ordinal % 2),
+                  'PATH': os.path.dirname(os.path.abspath(harness.DUNLIN_SERVER)) + ':' + os.environ['PATH']}
+        script = self.localize('%s && exec %s' % (' '.join(init['command']), ' '.join(container['command'])))
+        return ['env', '--chdir', pod.folder, *('%s=%s' % pair for pair in values.items()), 'sh', '-c', script]
 
     def scale(self, count):
         while len(self.pods) < count:

@@ -9,8 +9,8 @@ import threading
 import pytest
 
 import box
-from harness import DUNLIN_CLI, is_stand_in, run, slots_picture, wait_for
-from resp import Closed, Connection, ReplyError, slot_of
+from harness import DUNLIN_CLI, DUNLIN_SERVER, ROOT, is_stand_in, run, slots_picture, wait_for
+from resp import Closed, ReplyError, slot_of
 
 pytest.importorskip('yaml')
 import pods  # noqa: E402
@@ -52,7 +52,7 @@ def call(running, *words):
     address = running[0].address
     for _ in range(5):
         try:
-            with Connection(6379, address) as connection:
+            with pods.connect(address) as connection:
                 return connection.call(*words)
         except ReplyError as error:
             if error.code != 'MOVED':
@@ -89,6 +89,9 @@ def test_the_life_of_a_cluster(network):
     running = network.pods
     wait_formed(running)
     wait_for(lambda: roles(running) == ['master'] * 3 + ['slave'] * 3, 'each primary has a replica')
+    for pod in running:
+        role, other_machine = pod.call('ROLE'), [one.address for one in running[1 - pod.ordinal % 2::2]]
+        assert role[0] == b'master' or role[1].decode() in other_machine
     cluster_id = running[0].cluster_info()['cluster_id']
     before = ids(running)
     keys = ['k%d' % i for i in range(20)]
@@ -126,7 +129,7 @@ def test_the_life_of_a_cluster(network):
     assert roles(running) == ['master'] * 4 + ['slave'] * 3, 'no primary lacks a replica, so it is spare'
 
     # One pod less, after it was taken out.
-    run(DUNLIN_CLI, '--cluster', 'del-node', running[0].address + ':6379', ids(running[6:])[0].decode())
+    run(DUNLIN_CLI, '-a', pods.PASSWORD, '--cluster', 'del-node', running[0].address + ':6379', ids(running[6:])[0].decode())
     network.scale(6)
     wait_formed(running)
 
@@ -138,3 +141,13 @@ def test_the_life_of_a_cluster(network):
     lost.start()
     wait_for(lambda: lost.call('ROLE')[0] == b'slave' and lost.call('ROLE')[3] == b'connected', 'it replicates', 40)
     wait_formed(running)  # The old node is forgotten.
+
+
+def test_the_compose_file_forms_a_cluster(network):
+    with open(os.path.join(ROOT, 'scripts', 'container', 'compose.yaml'), encoding='utf-8') as file:
+        services = list(pods.yaml.safe_load(file)['services'].values())
+    network.command = lambda pod: ['env', '--chdir', pod.folder, os.path.abspath(DUNLIN_SERVER), *(
+        pods.PASSWORD if word.startswith('${DUNLIN_PASSWORD') else word for word in services[pod.ordinal]['command'])]
+    network.scale(len(services))
+    wait_for(lambda: roles(network.pods) == ['master'] * 3 + ['slave'] * 3, 'each primary has a replica', 60, 0.2)
+    wait_formed(network.pods)

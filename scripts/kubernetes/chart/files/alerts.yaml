@@ -1,0 +1,173 @@
+# Prometheus alert rules for Dunlin. The nodes of one cluster share the labels `job` and, if they have it, `namespace`.
+# `runbook` is a page of Dunlin's manual. Test: promtool test rules alerts_test.yaml
+groups:
+  - name: dunlin
+    rules:
+      - alert: DunlinDown
+        expr: up == 0 and on (namespace, job, instance) last_over_time(dunlin_ready[1d])
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer scrapes."
+          runbook: docs/operations/runbooks.md#a-failed-node
+      - alert: DunlinNotReady
+        expr: dunlin_ready == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is not ready. Its /readyz says why."
+          runbook: docs/operations/alerts.md#not-ready
+      - alert: DunlinStalled
+        expr: dunlin_metrics_age_seconds > 30 unless on (namespace, job, instance) dunlin_loading == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A command, a script or a disk holds {{ $labels.instance }} up."
+          runbook: docs/operations/alerts.md#stalled
+      - alert: DunlinRestarting
+        expr: resets(dunlin_uptime_in_seconds[30m]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has restarted more than twice in 30 minutes."
+          runbook: docs/operations/alerts.md#restarts
+      - alert: DunlinClusterDown
+        expr: min by (namespace, job) (dunlin_cluster_state) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Nodes of {{ $labels.job }} answer CLUSTERDOWN."
+          runbook: docs/operations/runbooks.md#clusterdown
+      - alert: DunlinNodeFailed
+        expr: max by (namespace, job) (dunlin_cluster_nodes_fail) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster {{ $labels.job }} has marked a node as failed."
+          runbook: docs/operations/runbooks.md#a-failed-node
+      - alert: DunlinSplitBrain
+        expr: count by (namespace, job) (count_values by (namespace, job) ("id", dunlin_cluster_id != 0)) > 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The nodes of {{ $labels.job }} belong to more than one cluster."
+          runbook: docs/operations/runbooks.md#split-brain
+      - alert: DunlinFailover
+        expr: increase(dunlin_cluster_takeovers_total[10m]) > 0
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} has replaced its primary."
+          runbook: docs/operations/alerts.md#failover
+      - alert: DunlinStrayKeys
+        expr: dunlin_cluster_stray_keys > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has keys of slots that another node serves."
+          runbook: docs/operations/runbooks.md#stray-keys
+      - alert: DunlinPrimaryWithoutReplica
+        expr: |
+          dunlin_connected_slaves == 0 and on (namespace, job, instance) dunlin_role_info{value="master"}
+          and on (namespace, job) (max_over_time(dunlin_connected_slaves[1d]) > 0)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The primary {{ $labels.instance }} has no replica."
+          runbook: docs/operations/runbooks.md#too-few-replicas
+      - alert: DunlinWritesRefused
+        expr: |
+          dunlin_cluster_writes_lack_replicas == 1
+          or max without (error) (rate(dunlin_errors_total{error="NOREPLICAS"}[2m])) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes: it has too few replicas."
+          runbook: docs/operations/runbooks.md#too-few-replicas
+      - alert: DunlinReplicaDisconnected
+        expr: dunlin_master_link_status == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The replica {{ $labels.instance }} does not follow its primary."
+          runbook: docs/operations/alerts.md#a-replica-does-not-keep-up
+      - alert: DunlinReplicaLagging
+        expr: |
+          max without (replica) (dunlin_master_repl_offset_bytes - ignoring (replica) group_right dunlin_replica_offset_bytes)
+          > 64 * 1024 * 1024
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A replica of {{ $labels.instance }} is more than 64 MiB behind."
+          runbook: docs/operations/alerts.md#a-replica-does-not-keep-up
+      - alert: DunlinDiskFailing
+        expr: dunlin_rdb_last_bgsave_status == 0 or dunlin_aof_last_write_status == 0 or dunlin_aof_last_bgrewrite_status == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} can not write its snapshot or its append-only file."
+          runbook: docs/operations/runbooks.md#a-full-disk
+      - alert: DunlinWritesLost
+        expr: |
+          increase(dunlin_lost_found_files_total[1h]) > 0 or increase(dunlin_lost_found_failures_total[1h]) > 0
+          # A restarted primary does this before its first scrape.
+          or (dunlin_lost_found_files_total + dunlin_lost_found_failures_total > 0 and dunlin_uptime_in_seconds < 3600)
+        labels: {severity: warning}
+        annotations:
+          summary: "A failover has taken back writes of {{ $labels.instance }}. See its lost+found folder."
+          runbook: docs/operations/runbooks.md#files-in-lostfound
+      - alert: DunlinMemoryHigh
+        expr: |
+          dunlin_used_memory_bytes / (dunlin_maxmemory_bytes > 0) > 0.9
+          and on (namespace, job, instance) dunlin_maxmemory_policy_info{value="noeviction"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses over 90% of maxmemory, and may not evict."
+          runbook: docs/operations/runbooks.md#out-of-memory
+      - alert: DunlinOutOfMemory
+        expr: max without (error) (rate(dunlin_errors_total{error="OOM"}[2m])) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes: it is out of memory."
+          runbook: docs/operations/runbooks.md#out-of-memory
+      - alert: DunlinTooManyClients
+        expr: dunlin_connected_clients / dunlin_maxclients > 0.9 or rate(dunlin_rejected_connections_total[5m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is near maxclients, or rejects connections."
+          runbook: docs/operations/alerts.md#too-many-clients
+      - alert: DunlinSlowCommands
+        expr: histogram_quantile(0.99, sum without (command) (rate(dunlin_command_duration_seconds_bucket[5m]))) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "One command in a hundred takes over 50 ms on {{ $labels.instance }}."
+          runbook: docs/operations/alerts.md#slow-commands
+      - alert: DunlinCertificateExpiring
+        expr: |
+          (dunlin_tls_server_cert_expires_in_seconds < 7 * 86400
+            unless on (namespace, job, instance) dunlin_tls_server_cert_serial_info{value="none"})
+          or (dunlin_tls_client_cert_expires_in_seconds < 7 * 86400
+            unless on (namespace, job, instance) dunlin_tls_client_cert_serial_info{value="none"})
+          or (dunlin_tls_ca_cert_expires_in_seconds < 7 * 86400
+            unless on (namespace, job, instance) dunlin_tls_ca_cert_serial_info{value="none"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A TLS certificate of {{ $labels.instance }} expires within a week."
+          runbook: docs/operations/alerts.md#a-certificate-expires
+      - alert: DunlinVersionMix
+        expr: count by (namespace, job) (count by (namespace, job, value) (dunlin_redis_git_sha1_info)) > 1
+        for: 2h
+        labels: {severity: info}
+        annotations:
+          summary: "The nodes of {{ $labels.job }} run different builds."
+          runbook: docs/operations/alerts.md#different-builds
+      - alert: DunlinSentinelNoQuorum
+        expr: dunlin_sentinel_master_can_failover == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The sentinel {{ $labels.instance }} reaches too few others for a failover."
+          runbook: docs/operations/alerts.md#sentinels-have-no-quorum

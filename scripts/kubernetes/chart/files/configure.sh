@@ -1,0 +1,53 @@
+#!/bin/sh
+# Writes the pod's dunlin.conf into memory: what only the pod knows, then the chart's lines, which include the user's.
+set -eu
+
+# A file's text in quotes with every byte escaped, so that any password is one word.
+quoted() {
+    text=$(tr -d '\r\n' <"$2")
+    [ -n "$text" ] || { echo "The Secret's key ${2##*/} is missing or empty." >&2; exit 1; }
+    printf '"%s%s"' "$1" "$(printf %s "$text" | od -An -v -tx1 | tr -d '\n' | sed 's/ /\\x/g')"
+}
+
+# Pods can't read their node's labels, but the EndpointSlices of the service have the zone of each pod's node.
+find_zone() {
+    account=/var/run/secrets/zone
+    [ -f $account/token ] || return 0
+    case $KUBERNETES_SERVICE_HOST in *:*) host="[$KUBERNETES_SERVICE_HOST]" ;; *) host=$KUBERNETES_SERVICE_HOST ;; esac
+    url="https://$host:$KUBERNETES_SERVICE_PORT/apis/discovery.k8s.io/v1/namespaces/$POD_NAMESPACE/endpointslices"
+    failures=0
+    for _ in $(seq 30); do
+        slices=$(echo "Authorization: Bearer $(cat $account/token)" | curl -fsSg -m 3 --noproxy '*' --cacert $account/ca.crt -H @- \
+            "$url?pretty=false&labelSelector=kubernetes.io/service-name=$SERVICE") || failures=$((failures + 1))
+        endpoint=$(printf %s "$slices" | tr '[' '\n' | grep -F -m 1 "\"nodeName\":\"$NODE_NAME\"") && {
+            printf '%s\n' "$endpoint" | sed -n 's/.*"zone":"\([^"]*\)".*/\1/p'
+            return
+        }
+        [ $failures -lt 3 ] || break
+        sleep 1
+    done
+    echo "The zone is not known, so this pod is paired by its machine only." >&2
+}
+
+password=$(quoted '' /var/run/secrets/auth/password)
+zone=$(find_zone)
+umask 077
+{
+    printf 'requirepass %s\nmasterauth %s\n' "$password" "$password"
+    while read -r name rules; do
+        [ -n "$name" ] || continue
+        password=$(quoted '>' "/var/run/secrets/auth/user-$name")
+        printf 'user %s on %s %s\n' "$name" "$password" "$rules"
+    done </etc/dunlin/users
+    echo "cluster-announce-hostname $POD_NAME.$SERVICE.$POD_NAMESPACE.svc.$CLUSTER_DOMAIN"
+    echo "cluster-announce-human-nodename $POD_NAME"
+    [ -z "$zone" ] || echo "availability-zone $zone"
+    if dunlin-server --print-config | grep -q cluster-announce-machine; then
+        echo "cluster-announce-machine $NODE_NAME"
+        echo "maxmemory $MAXMEMORY_PERCENT%"
+    else
+        # Version 0.1.0, which a rollback may bring back, knows neither.
+        echo "maxmemory $((MEMORY_LIMIT * MAXMEMORY_PERCENT / 100))"
+    fi
+    cat /etc/dunlin/shape.conf /etc/dunlin/dunlin.conf
+} >/run/dunlin/dunlin.conf

@@ -1,0 +1,145 @@
+{{- define "dunlin.name" -}}
+{{- $name := ternary .Release.Name (printf "%s-dunlin" .Release.Name) (contains "dunlin" .Release.Name) -}}
+{{- .Values.fullnameOverride | default $name | replace "." "-" | trunc 36 | trimSuffix "-" -}}
+{{- end -}}
+
+{{- define "dunlin.podCount" -}}
+{{- mul .Values.shards (add1 .Values.replicasPerShard) -}}
+{{- end -}}
+
+{{- define "dunlin.labels" -}}
+app.kubernetes.io/name: dunlin
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end -}}
+
+{{- define "dunlin.authSecret" -}}
+{{- .Values.auth.existingSecret | default (include "dunlin.name" .) -}}
+{{- end -}}
+
+{{- define "dunlin.tlsSecret" -}}
+{{- .Values.tls.existingSecret | default (printf "%s-tls" (include "dunlin.name" .)) -}}
+{{- end -}}
+
+{{- define "dunlin.backupClaim" -}}
+{{- .Values.backup.existingClaim | default (printf "%s-backups" (include "dunlin.name" .)) -}}
+{{- end -}}
+
+{{/* The reshape Job compares this with the ConfigMap's copy to tell whether Helm has applied the release yet. */}}
+{{- define "dunlin.release" -}}
+{{- printf "%v %v %d" .Values.shards .Values.replicasPerShard .Release.Revision -}}
+{{- end -}}
+
+{{/* The shape is not in here, so that changing it restarts no pod. */}}
+{{- define "dunlin.conf" -}}
+dir /data
+appendonly yes
+metrics-port 9121
+cluster-enabled yes
+cluster-seeds {{ include "dunlin.name" . }}
+cluster-node-timeout 5000
+repl-diskless-sync-delay 0
+shutdown-on-sigterm failover
+{{- if .Values.tls.enabled }}
+port 0
+tls-port 6379
+tls-cluster yes
+tls-replication yes
+tls-cert-file /var/run/secrets/tls/tls.crt
+tls-key-file /var/run/secrets/tls/tls.key
+tls-ca-cert-file /var/run/secrets/tls/ca.crt
+tls-auth-clients {{ ternary "yes" "no" .Values.tls.authClients }}
+tls-auto-reload-interval 60
+cluster-preferred-endpoint-type hostname
+{{- end }}
+{{- with .Values.config }}
+{{ . }}
+{{- end }}
+{{- end -}}
+
+{{- define "dunlin.users" -}}
+{{- range $name, $rules := .Values.auth.users -}}
+{{ $name }} {{ $rules }}
+{{ end -}}
+{{- end -}}
+
+{{/* What all pods have in common, what all containers have, and their mounts and volumes. */}}
+{{- define "dunlin.pod" -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ . }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
+{{- define "dunlin.container" -}}
+image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext: {{- toYaml .Values.securityContext | nindent 2 }}
+{{- end -}}
+
+{{- define "dunlin.mounts" -}}
+- {name: chart, mountPath: /etc/dunlin, readOnly: true}
+- {name: auth, mountPath: /var/run/secrets/auth, readOnly: true}
+{{- if .Values.tls.enabled }}
+- {name: tls, mountPath: /var/run/secrets/tls, readOnly: true}
+{{- end }}
+{{- end -}}
+
+{{/* Takes a dict: root, and optional (the pod may run before the release's resources exist). */}}
+{{- define "dunlin.volumes" -}}
+- name: chart
+  configMap: {name: {{ include "dunlin.name" .root }}, defaultMode: 0555, optional: {{ .optional }}}
+- name: auth
+  secret: {secretName: {{ include "dunlin.authSecret" .root }}, defaultMode: 0440, optional: {{ .optional }}}
+{{- if .root.Values.tls.enabled }}
+- name: tls
+  secret: {secretName: {{ include "dunlin.tlsSecret" .root }}, defaultMode: 0440, optional: {{ .optional }}}
+{{- end }}
+{{- end -}}
+
+{{/* The labels of a pod that runs a script. They differ from the servers', so that no service or budget counts it. */}}
+{{- define "dunlin.jobLabels" -}}
+{{ include "dunlin.labels" . }}
+app: {{ include "dunlin.name" . }}-job
+{{- end -}}
+
+{{/* The spec of such a pod. Takes a dict: root, name, script, env, and the flags optional and backups. */}}
+{{- define "dunlin.jobSpec" -}}
+restartPolicy: Never
+{{ include "dunlin.pod" .root }}
+containers:
+  - name: {{ .name }}
+    {{- include "dunlin.container" .root | nindent 4 }}
+    command:
+      - sh
+      - -c
+      - | {{- .script | trim | nindent 8 }}
+    env:
+      - {name: SERVICE, value: {{ include "dunlin.name" .root }}}
+      {{- range $name, $value := .env }}
+      - {name: {{ $name }}, value: {{ $value | toString | quote }}}
+      {{- end }}
+    resources: {{- toYaml .root.Values.jobResources | nindent 6 }}
+    terminationMessagePolicy: FallbackToLogsOnError
+    volumeMounts:
+      {{- include "dunlin.mounts" .root | nindent 6 }}
+      {{- if .backups }}
+      - {name: backups, mountPath: /backups}
+      {{- end }}
+volumes:
+  {{- include "dunlin.volumes" (dict "root" .root "optional" (.optional | default false)) | nindent 2 }}
+  {{- if .backups }}
+  - name: backups
+    persistentVolumeClaim: {claimName: {{ include "dunlin.backupClaim" .root }}}
+  {{- end }}
+{{- end -}}

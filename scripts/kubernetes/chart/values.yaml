@@ -1,0 +1,122 @@
+# The shape. `helm upgrade` with other numbers moves slots and replicas; never scale the StatefulSet directly.
+# Automatic failover needs at least three shards.
+shards: 3
+replicasPerShard: 1
+
+image:
+  # Built from scripts/container/Containerfile. `localhost/` is never pulled from a public registry: load the image into the
+  # nodes, or name your own registry.
+  repository: localhost/dunlin
+  # Empty: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+auth:
+  # A Secret with the key `password`, and `user-NAME` for each of the users. Empty: the chart generates one, and keeps it across
+  # upgrades. Tools that only render the chart can't read the old password, and need a Secret of your own.
+  existingSecret: ""
+  # ACL users beside `default`, with their rules but without passwords. Example: {reader: "~news:* +@read +@connection"}
+  users: {}
+
+tls:
+  # Encrypts clients, replication and the cluster bus. It can't be switched on or off in a running cluster.
+  enabled: false
+  # A Secret with tls.crt, tls.key and ca.crt. The certificate must be valid for servers and clients.
+  existingSecret: ""
+  certManager:
+    # Instead of that Secret: the issuer of a private CA. Example: {name: my-ca, kind: ClusterIssuer}
+    issuerRef: {}
+  # Clients must show a certificate of the same CA.
+  authClients: false
+
+resources:
+  requests: {cpu: 100m, memory: 1Gi}
+  limits: {memory: 1Gi}
+# maxmemory as a share of the memory limit. The server keeps its buffers within the rest.
+maxmemoryPercent: 75
+
+# More lines of dunlin.conf. They win over the chart's own. Example: "maxmemory-policy allkeys-lru"
+config: ""
+
+persistence:
+  size: 10Gi
+  # Empty: the cluster's default class.
+  storageClass: ""
+
+backup:
+  enabled: true
+  schedule: "17 3 * * *"
+  # Older backups are deleted.
+  keep: 4
+  # Holds writes back for at most so many milliseconds, so that all shards are saved at one moment. 0: no pause.
+  pauseMs: 0
+  # A claim of your own. Empty: the chart makes one, which `helm uninstall` leaves in place.
+  existingClaim: ""
+  size: 10Gi
+  storageClass: ""
+
+restore:
+  # The folder of the backup, such as 20270131T031700Z, or `latest`.
+  backup: latest
+  # What happens to a key that exists with another value: fail (nothing is written), skip or replace.
+  onConflict: fail
+
+reshape:
+  # Slots are balanced after an upgrade if a shard is further than this from its share.
+  thresholdPercent: 2
+  # The Job gives up when nothing has progressed for so long. A replica's full synchronisation must fit.
+  waitSeconds: 600
+
+networkPolicy:
+  enabled: true
+  # NetworkPolicy peers that may reach the client port. The default is every pod in the Kubernetes cluster.
+  clients:
+    - namespaceSelector: {}
+  # The same for /metrics, which has no password. The default is this namespace and `monitoring`.
+  metrics:
+    - podSelector: {}
+    - namespaceSelector:
+        matchLabels: {kubernetes.io/metadata.name: monitoring}
+
+monitoring:
+  # true, false, or auto: if the Prometheus operator's resources are installed.
+  serviceMonitor: auto
+  rules: auto
+  # Labels by which your Prometheus selects the two.
+  labels: {}
+  interval: 30s
+
+# Each pod reads its zone from the service's EndpointSlices, with a Role that may list them. false: no Role, and replicas are
+# paired by machine only.
+zoneLookup: true
+
+clusterDomain: cluster.local
+# Empty: the release's name, followed by -dunlin unless it contains that word.
+fullnameOverride: ""
+terminationGracePeriodSeconds: 60
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+# Empty: the pods prefer different machines and zones.
+affinity: {}
+topologySpreadConstraints: []
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 999
+  runAsGroup: 999
+  fsGroup: 999
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+
+# For the Jobs that reshape, back up, restore and test.
+jobResources:
+  requests: {cpu: 10m, memory: 64Mi}
+  limits: {memory: 1Gi}

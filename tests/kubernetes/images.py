@@ -1,0 +1,83 @@
+"""Builds images with buildah, without a daemon, a registry or a network. Their base is a root made of Debian's packages."""
+import hashlib
+import pathlib
+import shutil
+import subprocess
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+FOLDER = ROOT / 'build-kubernetes'
+SOURCES = [path for path in ('/etc/apt/sources.list.d/debian.sources', '/etc/apt/sources.list') if pathlib.Path(path).exists()]
+PROGRAMS = ('dunlin-server', 'dunlin-cli', 'dunlin-benchmark', 'dunlin-check-aof', 'dunlin-check-rdb')
+
+
+def run(*words, limit_s=3600):
+    done = subprocess.run(list(map(str, words)), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                          text=True, errors='replace', timeout=limit_s)
+    assert done.returncode == 0, '%s\n%s' % (words, done.stdout[-6000:])
+    return done.stdout
+
+
+def buildah(*words):
+    """Its storage and its temporary files stay in FOLDER."""
+    (FOLDER / 'storage').mkdir(parents=True, exist_ok=True)
+    script = 'mount --bind "$0" /var/lib; mount -t tmpfs none /run; exec buildah --storage-driver vfs "$@"'
+    return run('unshare', '--net', '--mount', 'sh', '-ec', script, FOLDER / 'storage', *words)
+
+
+def policy():
+    FOLDER.mkdir(exist_ok=True)
+    (FOLDER / 'policy.json').write_text('{"default": [{"type": "insecureAcceptAnything"}]}')
+    return '--signature-policy', FOLDER / 'policy.json'
+
+
+def build(name, containerfile, context, *options):
+    buildah('bud', *policy(), '--cni-config-dir', FOLDER / 'cni', '--isolation', 'chroot', '--pull-never', '--format', 'docker',
+            '-f', containerfile, '-t', name, *options, context)
+    return name
+
+
+def build_from_files(name, lines, files):
+    context = FOLDER / 'context'
+    shutil.rmtree(context, ignore_errors=True)
+    context.mkdir(parents=True)
+    for file in files:
+        shutil.copy(file, context)
+    (context / 'Containerfile').write_text('FROM scratch\n' + lines)
+    return build(name, context / 'Containerfile', context)
+
+
+def export(name):
+    archive = FOLDER / (name.split('/')[1].replace(':', '-') + '.tar')
+    archive.unlink(missing_ok=True)
+    buildah('push', *policy(), '--disable-compression', name, 'oci-archive:%s:%s' % (archive, name))
+    return archive
+
+
+def base(*purposes):
+    """A Debian that has the packages of these purposes, so that the Containerfile finds nothing to download."""
+    rows = [line.split() for line in (ROOT / 'scripts' / 'packages').read_text().splitlines() if line.strip()]
+    packages = ','.join(sorted({row[1] for row in rows if row[0] in purposes}))
+    root = FOLDER / ('root-%s.tar' % hashlib.sha256(packages.encode()).hexdigest()[:12])
+    if not root.exists():
+        FOLDER.mkdir(exist_ok=True)
+        run('mmdebstrap', '--quiet', '--mode=root', '--variant=apt', '--include=passwd,' + packages,
+            '--dpkgopt=path-exclude=/usr/share/doc/*', '--dpkgopt=path-exclude=/usr/share/locale/*', 'bookworm',
+            FOLDER / 'new.tar', *SOURCES[:1])
+        (FOLDER / 'new.tar').rename(root)
+    return build_from_files('localhost/base:1', 'ADD %s /\n' % root.name, [root])
+
+
+def pause():
+    lines = 'COPY catatonit /pause\nUSER 65535\nENTRYPOINT ["/pause", "-P"]\n'
+    return export(build_from_files('localhost/pause:1', lines, [shutil.which('catatonit')]))
+
+
+def dunlin(tag, folder=None):
+    """The project's image: of the programs under `folder`, or compiled from the tree."""
+    options = ['--build-arg', 'BASE=' + (base('image') if folder else base('image', 'image-build', 'build'))]
+    if folder:
+        files = [next(path for path in pathlib.Path(folder).rglob(name) if path.is_file()) for name in PROGRAMS]
+        options += ['--build-arg', 'PROGRAMS=' + build_from_files('localhost/programs:1', 'COPY dunlin-* /usr/bin/\n', files)]
+    archive = export(build('localhost/dunlin:' + tag, ROOT / 'scripts' / 'container' / 'Containerfile', ROOT, *options))
+    shutil.rmtree(FOLDER / 'storage')
+    return archive

@@ -1,0 +1,171 @@
+"""The Helm chart on a real Kubernetes, under a writer that checks every write that was acknowledged."""
+import json
+import re
+import subprocess
+
+import pytest
+import yaml
+
+from images import ROOT, run
+from lab import CHART, wait_for
+
+LIBRARY = "#!lua name=lab\nredis.register_function('answer', function() return 42 end)"
+PASSWORD = 'a "b" \\c #d $e'
+
+
+def make_certificate(space, folder):
+    """Returns the CA's file."""
+    run('openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-days', '2',
+        '-subj', '/CN=lab', '-keyout', folder / 'tls.key', '-out', folder / 'tls.crt')
+    space.kubectl('create', 'secret', 'generic', 'certificate', *(
+        '--from-file=%s=%s' % (key, folder / key.replace('ca.', 'tls.')) for key in ('tls.key', 'tls.crt', 'ca.crt')))
+    return folder / 'tls.crt'
+
+
+def identities(space):
+    return {pod['metadata']['name']: pod['metadata']['uid'] for pod in space.pods()}
+
+
+def restarts(space):
+    return sum(status['restartCount'] for pod in space.pods() for status in pod['status']['containerStatuses'])
+
+
+def test_upgrade_and_reshape_with_tls(space, tmp_path):
+    ca_file = make_certificate(space, tmp_path)
+    space.install('image.tag=previous', 'tls.enabled=true', 'tls.existingSecret=certificate', 'auth.users.reader=~* +@read')
+    space.wait_shape(3, 1)
+    passwords = space.secret(), space.secret('user-reader')
+    space.start_writer(ca_file)
+    space.cli('--cluster', 'call', 'dunlin:6379', 'FUNCTION', 'LOAD', LIBRARY, '--cluster-only-masters')
+
+    space.upgrade('image.tag=new')
+    space.wait_shape(3, 1)
+    space.expect_no_loss('rolling upgrade')
+    assert (space.secret(), space.secret('user-reader')) == passwords
+    assert 'NOPERM' in space.cli('--user', 'reader', '--pass', passwords[1], 'FLUSHALL')
+    assert space.cli('CONFIG', 'GET', 'availability-zone').split()[1] == 'zone-a'
+    assert space.cli('CONFIG', 'GET', 'cluster-announce-machine').split()[1] == 'node1'
+    assert re.match(r'MOVED \d+ dunlin-\d\.dunlin\.%s\.svc\.cluster\.local:6379' % space.name,
+                    space.cli('GET', 'key', pod=min(set(range(6)) - set(space.primaries()))))
+    space.helm('test', 'dunlin')
+    before = identities(space)
+
+    space.upgrade('shards=4')
+    space.wait_shape(4, 1)
+    assert space.expect_no_loss('3 to 4 shards')['seen_without_replica'] == 0
+    assert all('answer' in space.cli('FUNCTION', 'LIST', pod=pod) for pod in range(8))
+
+    space.upgrade('shards=3')
+    space.wait_shape(3, 1)
+    assert space.expect_no_loss('4 to 3 shards')['seen_without_replica'] == 0
+
+    # The volumes of the pods that went are used again.
+    space.helm('rollback', 'dunlin', '--wait')
+    space.wait_shape(4, 1)
+    assert space.expect_no_loss('rollback to 4 shards')['seen_without_replica'] == 0
+
+    space.upgrade('shards=2', 'replicasPerShard=2')
+    space.wait_shape(2, 2)
+    assert space.expect_no_loss('to 2 shards with 2 replicas')['seen_without_replica'] == 0
+    assert identities(space) == before and restarts(space) == 0, 'another shape restarts no pod'
+    space.helm('test', 'dunlin')
+
+
+def test_losses_and_restore(space):
+    space.install('image.tag=new', 'backup.keep=1')
+    space.wait_shape(3, 1)
+    space.start_writer()
+
+    space.kubectl('delete', 'pod', 'dunlin-%d' % space.primaries()[0])
+    space.wait_shape(3, 1)
+    space.expect_no_loss("a primary's pod deleted")
+
+    victim = space.primaries()[-1]
+    space.kubectl('delete', 'pvc/data-dunlin-%d' % victim, 'pod/dunlin-%d' % victim)
+    space.wait_shape(3, 1)
+    space.expect_no_loss("a primary's pod and volume deleted")
+
+    space.kubectl('delete', 'pods', '-l', 'app=dunlin')
+    space.wait_shape(3, 1)
+    space.expect_no_loss('all pods deleted')
+
+    space.run_job('backup')
+    assert space.check_writes('before the backup', 'stop')['lost'] == 0
+    assert re.search(r'^Backups: \d+T\d+Z$', space.run_job('backup'), re.M), 'only the newest is kept'
+
+    # All is lost but the backups and the password, and the new cluster has another shape.
+    password = space.secret()
+    space.helm('uninstall', 'dunlin', '--wait')
+    space.kubectl('delete', 'pvc', '-l', 'app=dunlin')
+    space.kubectl('create', 'secret', 'generic', 'dunlin', '--from-literal=password=' + password)
+    space.install('image.tag=new', 'auth.existingSecret=dunlin', 'shards=4', 'replicasPerShard=0')
+    assert space.check_writes('all volumes deleted')['lost'] > 0
+    space.run_job('restore')
+    assert space.check_writes('restored')['lost'] == 0
+
+
+def test_memory_limit_under_a_flood(space):
+    space.install('image.tag=new', 'resources.limits.memory=128Mi', 'resources.requests.memory=128Mi', 'backup.enabled=false')
+    space.wait_shape(3, 1)
+    space.start_writer()
+    assert space.cli('CONFIG', 'GET', 'maxmemory').split()[1] == str(96 << 20)
+
+    def flood():
+        """More than twice the memory of the three primaries. Returns the servers' errors."""
+        space.lab.run('ctr', '-n', 'k8s.io', 'run', '--rm', '--net-host', 'localhost/dunlin:new', 'flood', 'dunlin-benchmark',
+                      '--cluster', '-h', space.pods()[0]['status']['podIP'], '-a', space.secret(), '-t', 'set', '-d', '10000',
+                      '-r', '100000000', '-n', '100000', '-P', '8', '-q', check=False)
+        return ''.join(space.cli('INFO', 'errorstats', 'stats', pod=pod) for pod in space.primaries())
+
+    assert 'errorstat_OOM' in flood()
+    victim = space.primaries()[-1]
+    space.kubectl('delete', 'pvc/data-dunlin-%d' % victim, 'pod/dunlin-%d' % victim)
+    space.wait_shape(3, 1)
+    assert space.check_writes('flood, then a full synchronisation', 'stop')['lost'] == 0
+
+    space.cli('--cluster', 'config', 'dunlin:6379', 'set', 'maxmemory-policy', 'allkeys-lru')
+    assert re.search('evicted_keys:[1-9]', flood())
+    space.wait_shape(3, 1)
+    assert restarts(space) == 0, 'no server was killed'
+
+
+def test_manifest_without_helm(space):
+    manifest = (ROOT / 'scripts' / 'kubernetes' / 'dunlin.yaml').read_text()
+    space.kubectl('create', 'secret', 'generic', 'dunlin', '--from-literal=password=' + PASSWORD)
+    space.kubectl('apply', '-f', '-', stdin=re.sub('image: localhost/dunlin:.*', 'image: localhost/dunlin:new', manifest))
+    wait_for(lambda: len(space.pods()) == 6, 'the pods are admitted')
+    space.wait_shape(3, 1)
+    assert space.cli('-a', PASSWORD, '-c', 'SET', 'key', 'value') == 'OK'
+
+    # The guide's steps to another password. The rollout ends only if old and new pods can replicate each other.
+    space.cli('--cluster', 'call', 'dunlin:6379', 'ACL', 'SETUSER', 'default', '>next')
+    space.cli('--cluster', 'call', 'dunlin:6379', 'CONFIG', 'SET', 'masterauth', 'next')
+    space.kubectl('patch', 'secret', 'dunlin', '-p', json.dumps({'stringData': {'password': 'next'}}))
+    space.kubectl('rollout', 'restart', 'statefulset', 'dunlin')
+    space.kubectl('rollout', 'status', 'statefulset', 'dunlin', '--timeout=300s')
+    assert space.cli('-c', 'GET', 'key') == 'value'
+    assert 'WRONGPASS' in space.cli('AUTH', PASSWORD)
+
+
+def test_the_manifest_is_what_the_chart_renders(tmp_path):
+    run(CHART.parent / 'render', tmp_path / 'dunlin.yaml')
+    assert (tmp_path / 'dunlin.yaml').read_text() == (CHART.parent / 'dunlin.yaml').read_text()
+
+
+def test_operators_get_their_resources():
+    text = run('helm', 'template', 'cache', CHART, '--api-versions', 'monitoring.coreos.com/v1', '--set', 'tls.enabled=true',
+               '--set-json', 'tls.certManager.issuerRef=' + json.dumps({'name': 'ca'}))
+    kinds = {part['kind']: part for part in yaml.safe_load_all(text) if part}
+    assert kinds['PrometheusRule']['spec'] == yaml.safe_load((ROOT / 'scripts' / 'monitoring' / 'alerts.yaml').read_text())
+    assert kinds['ServiceMonitor']['spec']['selector']['matchLabels'] == {'app': 'cache-dunlin'}
+    assert '*.cache-dunlin.default.svc.cluster.local' in kinds['Certificate']['spec']['dnsNames']
+    assert 'secretName: ' + kinds['Certificate']['spec']['secretName'] + ',' in text
+
+
+@pytest.mark.parametrize('setting, reason', [
+    ('shards=0', 'shards'), ('replicas=2', 'replicas'), ('auth.users.default=+@all', 'default'),
+    ('resources.limits=null', 'limits'), ('tls.enabled=true', 'tls.existingSecret'),
+    ('tls.existingSecret=certificate', 'tls.enabled')])
+def test_wrong_values_are_refused(setting, reason):
+    done = subprocess.run(['helm', 'template', CHART, '--set', setting], capture_output=True, text=True, timeout=60)
+    assert done.returncode != 0 and reason in done.stderr

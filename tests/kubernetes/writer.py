@@ -1,0 +1,99 @@
+"""usage: writer.py HOST PASSWORD [CA-FILE]
+
+Writes numbered keys to a cluster and remembers which writes were acknowledged. For each line on its standard input it reads all
+of them back and prints what happened since the last line, as JSON. The line `stop` ends the writing.
+"""
+import json
+import select
+import sys
+import time
+
+import redis
+
+LIFETIME_S = 3600
+CHECK_LIMIT_S = 120
+BATCH = 500
+
+
+class Client:
+    def __init__(self, host, password, ca_file=None):
+        self.seed = host
+        self.options = {'password': password, 'socket_timeout': 5, 'socket_connect_timeout': 0.3, 'decode_responses': True}
+        if ca_file:
+            self.options.update(ssl=True, ssl_ca_certs=ca_file)
+        self.connections = {}
+        self.owners = {}  # Host by hash tag.
+
+    def ask(self, host, *words):
+        if host not in self.connections:
+            self.connections[host] = redis.Redis(host, **self.options)
+            self.connections[host].response_callbacks.clear()
+        return self.connections[host].execute_command(*words)
+
+    def call(self, tag, *words):
+        """Follows redirections. After any other failure the next call starts at the seed."""
+        host = self.owners.pop(tag, self.seed)
+        for _ in range(5):
+            try:
+                reply = self.ask(host, *words)
+            except redis.ResponseError as error:
+                if not str(error).startswith('MOVED '):
+                    raise
+                host = str(error).split()[2].rsplit(':', 1)[0]
+                continue
+            self.owners[tag] = host
+            return reply
+        raise redis.ResponseError('too many redirections')
+
+    def has_shard_without_replica(self):
+        rows = [line.split() for line in self.ask(self.seed, 'CLUSTER', 'NODES').splitlines()]
+        followed = {row[3] for row in rows if 'fail' not in row[2]}
+        return any(len(row) > 8 and row[8][0].isdigit() and row[0] not in followed for row in rows)
+
+
+def key_of(number):
+    return 'written:{%d}:%d' % (number % 32, number)
+
+
+def count_lost(client, acknowledged):
+    lost, end = 0, time.monotonic() + CHECK_LIMIT_S
+    for tag in range(32):
+        numbers = [number for number in acknowledged if number % 32 == tag]
+        while numbers:
+            try:
+                values = client.call(tag, 'MGET', *map(key_of, numbers[:BATCH]))
+            except redis.RedisError:
+                if time.monotonic() > end:
+                    raise
+                time.sleep(0.2)
+                continue
+            lost += sum(value != str(number) for number, value in zip(numbers, values))
+            numbers = numbers[BATCH:]
+    return lost
+
+
+def main():
+    client, acknowledged, end = Client(*sys.argv[1:]), [], time.monotonic() + LIFETIME_S
+    number, is_writing = 0, True
+    while time.monotonic() < end:
+        before, pause_s, bare, served_at = len(acknowledged), 0, 0, [time.monotonic()] * 32
+        while not select.select([sys.stdin], [], [], 0.01 if is_writing else 1)[0] and time.monotonic() < end:
+            number += 1
+            try:
+                if is_writing:
+                    client.call(number % 32, 'SET', key_of(number), number)
+                    acknowledged.append(number)
+                    pause_s, served_at[number % 32] = max(pause_s, time.monotonic() - served_at[number % 32]), time.monotonic()
+                    bare += number % 32 == 0 and client.has_shard_without_replica()
+            except redis.RedisError:
+                pass
+        line = sys.stdin.readline()
+        if not line:
+            return
+        is_writing &= line != 'stop\n'
+        print(json.dumps({'written': len(acknowledged) - before, 'lost': count_lost(client, acknowledged),
+                          'longest_pause_s': round(pause_s, 1), 'seen_without_replica': bare}), flush=True)
+
+
+if __name__ == '__main__':
+    main()
