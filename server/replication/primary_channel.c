@@ -139,6 +139,7 @@ static size_t on_received(void *arg, struct link *link, struct bytes bytes) {
                           ? take_first_line(replication, rest)
                           : receive_bytes(replication, rest);
         if (step == 0) break;
+        atomic_fetch_add(&replication->stats.input_bytes, step);
         used += step;
     }
     return used;

@@ -725,6 +725,7 @@ static size_t on_received(void *arg, struct link *link, struct bytes bytes) {
            primary->channel.protocol == CHANNEL_NONE) {
         size_t step = receive_bytes(replication, bytes_from(bytes, used));
         if (step == 0) return used;
+        atomic_fetch_add(&replication->stats.input_bytes, step);
         used += step;
     }
     if (primary->link == link) catch_up_add(replication, bytes_from(bytes, used));

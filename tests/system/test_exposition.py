@@ -83,10 +83,11 @@ def test_times_neither_fall_nor_exceed_the_uptime(lab):
         assert all(before[command] <= after[command] < readings[1]['dunlin_uptime_in_seconds'][''] + 1 for command in before)
 
 
-def test_a_replica_counts_what_it_receives(lab):
+def test_a_replica_counts_the_snapshot_and_the_stream(lab):
     primary, replica = lab.node({'repl-diskless-sync-delay': 0}), lab.node()
+    primary.call('SET', 'in-snapshot', os.urandom(300000))
     replica.follow(primary)
-    primary.call('SET', 'in-stream', os.urandom(500000))
+    primary.call('SET', 'in-stream', os.urandom(200000))
 
     def has_counted():
         stats = replica.info('stats')
