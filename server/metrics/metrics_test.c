@@ -215,7 +215,7 @@ Test(metrics, open_metrics_uses_base_units_and_escapes_texts) {
                "# TYPE dunlin_level_ratio gauge\n# UNIT dunlin_level_ratio ratio\n"
                "# HELP dunlin_level_ratio Ash.\ndunlin_level_ratio 0.125\n"
                "# TYPE dunlin_note info\n# HELP dunlin_note A note.\n"
-               "dunlin_note_info{value=\"say \\\"\xc3\xa4\\\\\\n??\"} 1\n"
+               "dunlin_note_info{value=\"say \\\"\xc3\xa4\\\\\\n\\\\xff\\\\xc3\"} 1\n"
                "# TYPE dunlin_burnt_pieces counter\n# HELP dunlin_burnt_pieces What it has burnt.\n"
                "dunlin_burnt_pieces_total{fuel=\"coal\"} 7\n"
                "dunlin_burnt_pieces_total{fuel=\"wood\"} 9007199254740991\n"

@@ -75,14 +75,15 @@ const char *metric_type_name(const struct metric *row) {
 
 /* -- texts -- */
 
-/* The format is UTF-8, while a path or an error's code may be anything: other bytes become "?". */
+/* The format is UTF-8, while a path or an error's code may be anything: other bytes read \xNN, so
+ * that different labels stay different. */
 static void append_escaped(struct buffer *out, struct bytes text, bool escapes_quotes) {
     while (text.len > 0) {
         size_t len = utf8_printable_length(text);
         if (text.data[0] == '\n') {
             buffer_append_text(out, "\\n");
         } else if (len == 0) {
-            buffer_append_text(out, "?");
+            buffer_append_format(out, "\\\\x%02x", text.data[0]);
         } else {
             if ((text.data[0] == '"' && escapes_quotes) || text.data[0] == '\\')
                 buffer_append_text(out, "\\");

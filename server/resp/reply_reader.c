@@ -20,7 +20,8 @@ struct frame {
 struct reply_reader {
     struct buffer input;
     size_t position; /* Everything in `input` before this is consumed. */
-    struct frame frames[REPLY_DEPTH_MAX];
+    struct frame *frames;
+    unsigned frame_cap;
     unsigned depth;
     bool skips_line_feeds;
     struct reply *attributes; /* Complete, waiting for the value that they belong to. */
@@ -60,6 +61,7 @@ void reply_reader_destroy(struct reply_reader *reader) {
         reply_deinit(&reader->frames[i].reply);
     reply_destroy(reader->attributes);
     buffer_deinit(&reader->input);
+    mem_free(reader->frames);
     mem_free(reader);
 }
 
@@ -140,7 +142,8 @@ static enum head find_line(struct reply_reader *reader, struct bytes *line) {
     const uint8_t *cr = searched == 0 ? NULL : memchr(rest.data, '\r', searched);
     if (cr == NULL) {
         if (searched == REPLY_LINE_MAX + 2) {
-            return fail(reader, STATUS_TOO_BIG, "Protocol error, line too long");
+            return fail(reader, STATUS_TOO_BIG,
+                        "Protocol error, line too long: the limit is 64 KiB");
         }
         return HEAD_INCOMPLETE;
     }
@@ -255,7 +258,12 @@ static enum head read_aggregate(struct reply_reader *reader, struct bytes line, 
     if (count == -1) reply->kind = REPLY_NULL;
     if (count <= 0 && !is_attributes) return HEAD_VALUE;
     if (reader->depth == REPLY_DEPTH_MAX) {
-        return fail(reader, STATUS_TOO_BIG, "Too deep nesting of replies");
+        return fail(reader, STATUS_TOO_BIG,
+                    "Too deep nesting of replies: the limit is 1024 levels");
+    }
+    if (reader->depth == reader->frame_cap) {
+        reader->frame_cap = reader->frame_cap * 2 + 4;
+        reader->frames = mem_realloc(reader->frames, reader->frame_cap * sizeof(*reader->frames));
     }
     struct frame *frame = &reader->frames[reader->depth++];
     *frame = (struct frame){.reply = *reply, .is_attributes = is_attributes};

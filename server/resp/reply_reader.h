@@ -19,7 +19,7 @@
 #include "server/base/compiler.h"
 #include "server/base/status.h"
 
-#define REPLY_DEPTH_MAX 64u                     /* Aggregates inside one another. */
+#define REPLY_DEPTH_MAX 1024u                   /* Aggregates inside one another. */
 #define REPLY_BULK_MAX (1024u * 1024u * 1024u)  /* Bytes of one string. */
 #define REPLY_COUNT_MAX (1024u * 1024u * 1024u) /* Items of one aggregate. */
 #define REPLY_LINE_MAX (64u * 1024u)            /* Bytes of one line, CRLF not counted. */

@@ -306,7 +306,7 @@ def bring_in(scene):
         scene.values['import:%d' % i] = i
     out = scene.tool.run('import', scene.entry, '--cluster-from', source.address)
     expect_lines(out, r'^\*\*\* Importing 30 keys from DB 0$')
-    assert len(re.findall(r'^Migrating import:\d+ to \S+: OK$', out, re.M)) == 30, out[-500:]
+    assert len(re.findall(r'^Migrating import:\d+ to \S+: OK$', out, re.M)) == 30 or re.search('^30 keys (copied|moved)', out, re.M), out
     assert source.call('DBSIZE') == 0
     scene.expect_whole()
 

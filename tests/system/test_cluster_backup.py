@@ -182,7 +182,7 @@ def test_conflicts(lab):
     router.call('DEL', 'k8')
     refused = tool(cluster, 'restore', path, check=False)
     assert refused.returncode == 1
-    assert '1 key(s) are there with another value: Key "k7": BUSYKEY Target key name already exists.' in refused.stdout
+    assert '1 key(s) are there with another value: Key "k7": the cluster has another value' in refused.stdout
     assert router.call('GET', 'k8') is None  # Nothing is written before a conflict is found.
     tool(cluster, 'restore', path, '--cluster-restore-on-conflict', 'skip')
     assert (router.call('GET', 'k7'), router.call('GET', 'k8')) == (b'other', b'8')

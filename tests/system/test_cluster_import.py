@@ -35,7 +35,7 @@ def test_all_types_go_through(lab, family, copies):
     done = bring(cluster, source.address, *(['--cluster-copy'] if copies else []))
     assert without_expiry(picture(cluster)) == before
     assert '*** Importing %d keys from DB 0\n' % len(before) in done.stdout
-    assert done.stdout.count(': OK\n') == len(before)
+    assert '\n%d keys ' % len(before) in done.stdout
     assert source.call('DBSIZE') == (len(before) if copies else 0)
 
 

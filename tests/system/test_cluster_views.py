@@ -46,7 +46,7 @@ def test_map(lab, family):
 
     cluster.owner_of(0).call('SET', '{3560}x', 1)  # A key of slot 0.
     shaded = tool(node, 'map', '--cluster-map-by', 'keys', '--cluster-map-rows', '1').stdout
-    assert shaded.startswith('     0 9' + '0' * 63 + '\n')
+    assert shaded.startswith('     0 9' + '0' * 63 + ' A B C\n') and shaded.endswith('A cell has 256 slots. 0: no keys, 9: 1.\n')
 
     objects = read_lines(tool(node, 'map', '--json', '--by', 'keys').stdout)
     assert [each['type'] for each in objects] == ['map', 'result'] and objects[1]['ok']
@@ -66,6 +66,40 @@ def test_map_as_a_file(lab):
     assert titles[:2] == ['0-2: ' + node.address, '3-127: nobody'] and titles[-1] == '16383-16383: ' + node.address
     missing = tool(node, 'map', '--svg', lab.folder + '/none/map.svg', check=False)
     assert missing.returncode == 1 and 'No such file or directory' in missing.stdout
+
+
+def test_the_heat_map_explains_itself(lab):
+    cluster = lab.cluster(3, 0)
+    for number in range(18):
+        cluster.owner_of(0).call('SET', '{3560}%d' % number, 1)  # Keys of slot 0.
+    path = lab.folder + '/map.svg'
+    assert len(tool(cluster.nodes[0], 'map', '--cluster-map-by', 'keys', '--svg', path).stdout.splitlines()) < 24
+    drawing = xml.dom.minidom.parse(path)
+    texts = [each.firstChild.data for each in drawing.getElementsByTagName('text')]
+    assert texts[0] == 'Slots by keys' and texts[-13:-3] == ['0', '1-3', '4-5', '6-7', '8-9', '10-11', '12-13', '14-15', '16-17', '18']
+    assert texts[-3] == 'A: %s, 5461 slots, 18 keys' % cluster.nodes[0].address
+    borders = drawing.getElementsByTagName('path')[0].getAttribute('d')
+    assert (borders.count('h'), borders.count('v')) == (2 * 128, 2)
+
+
+def test_top_tells_names_zones_memory_and_only_the_latency_of_clients(lab):
+    cluster = lab.cluster(3, 1, {'repl-backlog-size': '100kb'})
+    node = cluster.nodes[0]
+    node.call('CONFIG', 'SET', 'cluster-announce-human-nodename', 'first', 'availability-zone', 'north')
+
+    def sample():
+        objects = read_lines(tool(node, 'top', '--cluster-top-count', 2, '-i', '0.1', '--json').stdout)
+        return [{each['id']: each for each in table['nodes']} for table in objects[:2]]
+    assert not [each for table in sample() for each in table.values() if 'latency_us' in each or 'memory_percent' in each]
+    node.call('CONFIG', 'SET', 'maxmemory', node.used_memory() + 3000000, 'maxmemory-policy', 'allkeys-random')
+    for number in range(80):
+        node.call('SET', '{3560}%d' % number, os.urandom(100000))
+    first, second = (table[node.id] for table in sample())
+    assert first['evicted_keys'] > 0 and first['evictions'] > 0 and first['latency_us'] > 0 and 'latency_us' not in second
+    assert (second['name'], second['zone']) == ('first', 'north')
+    assert abs(second['memory_percent'] - 100 * second['memory'] / second['maxmemory']) < 0.1
+    table = tool(node, 'top', '--cluster-top-count', 1).stdout
+    assert re.search(r'^NODE +NAME +ZONE .* MEM% EVICT/s ', table, re.M) and re.search(node.id[:4] + ' +first north M', table)
 
 
 def test_map_refuses(lab):

@@ -18,11 +18,18 @@ from harness import DUNLIN_CLI, REDIS_CLI, REDIS_SERVER, die_with_parent, run
 from resp import ClusterClient, slot_of
 
 PLAIN = {'TERM': 'dumb'}  # redis-cli colours whatever it finds a terminal type for.
+AS_REDIS = {**PLAIN, 'DUNLINCLI_COMPAT': 'redis'}  # As when it is called redis-cli.
 
 
-def cluster_command(tool, *words, check=False, timeout=120.0, stdin=None):
-    done = run(tool, '--cluster', *words, check=check, timeout=timeout, stdin=stdin, env=PLAIN)
+def cluster_command(tool, *words, check=False, timeout=120.0, stdin=None, env=PLAIN):
+    done = run(tool, '--cluster', *words, check=check, timeout=timeout, stdin=stdin, env=env)
     return done.returncode, done.stdout, done.stderr
+
+
+def moved_count(out):
+    """Slots of the steps of a rebalance that have shown all their marks."""
+    steps = re.findall(r'^Moving (\d+) slots .*\n(#+)$', out, re.M)
+    return sum(int(count) for count, marks in steps if len(marks) == min(int(count), 64))
 
 
 def slot_counts(cluster):
@@ -56,7 +63,7 @@ def test_rebalance_says_what_redis_cli_says(lab):
         ['--cluster-weight', 'nobody=1'], ['--cluster-weight', second[:8] + '=1'],
     ]
     for words in situations:
-        assert cluster_command(DUNLIN_CLI, 'rebalance', address, *words) == \
+        assert cluster_command(DUNLIN_CLI, 'rebalance', address, *words, env=AS_REDIS) == \
             cluster_command(REDIS_CLI, 'rebalance', address, *words), words
     cluster.nodes[1].call('CLUSTER', 'SETSLOT', 6000, 'MIGRATING', cluster.nodes[0].id)
     ours, theirs = (cluster_command(tool, 'rebalance', address) for tool in (DUNLIN_CLI, REDIS_CLI))
@@ -79,7 +86,7 @@ def test_both_tools_bring_the_same_cluster_to_the_same_end(lab, binary):
         cluster.wait_ok()
         weights = ['%s=%d' % (node.id, weight) for node, weight in zip(cluster.nodes, (5430, 5430, 5430, 94))]
         texts.append(cluster_command(tool, 'rebalance', source.address, '--cluster-use-empty-masters',
-                                     '--cluster-weight', *weights))
+                                     '--cluster-weight', *weights, env=AS_REDIS))
         cluster.wait_ok()
         for i in range(300):
             assert client.call('GET', 'key:%d' % i) == b'%d' % i
@@ -146,7 +153,7 @@ def check_whole(cluster, counts):
 
 
 def start_tool(folder, *words):
-    return subprocess.Popen([DUNLIN_CLI, '--cluster', *words, '--cluster-state-dir', os.path.join(folder, 'state')],
+    return subprocess.Popen([DUNLIN_CLI, '--cluster', *words, '--cluster-state-dir', os.path.join(folder, 'state'), '--verbose'],
                             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
                             preexec_fn=die_with_parent)
 
@@ -345,7 +352,7 @@ def test_pairs_of_nodes_work_side_by_side(lab):
     words = ['rebalance', cluster.nodes[0].address, '--cluster-weight',
              *('%s=%d' % (node.id, weight) for node, weight in zip(cluster.nodes, (4300, 3900, 4292, 3892)))]
     expected = cluster_command(DUNLIN_CLI, *words, '--cluster-simulate')
-    assert expected[1].count('\nMoving ') == 2 and expected[1].count('#') == 400
+    assert expected[1].count('\nMoving ') == 2 and expected[1].count('#') == 2 * 64 and moved_count(expected[1]) == 400
     assert cluster_command(DUNLIN_CLI, *words) == expected
     cluster.wait_ok()
     assert slot_counts(cluster) == [4300, 3900, 4292, 3892]
@@ -403,7 +410,7 @@ def test_servers_that_hand_slots_over_by_themselves_do_so(lab):
     cluster.wait_ok()
     assert slot_counts(cluster)[:3] == [4861, 6062, 5461]
     status, out, err = cluster_command(DUNLIN_CLI, 'rebalance', source.address)
-    assert status == 0 and out.count('#') == 600, out + err
+    assert status == 0 and moved_count(out) == 600, out + err
     cluster.wait_ok()
     writer.finish()
     check_whole(cluster, writer.counts)
@@ -432,7 +439,7 @@ def test_a_plan_is_shown_kept_and_carried_out(lab):
     with open(plan, 'w', encoding='utf-8-sig', newline='\r\n') as file:
         file.write(text)
     status, out, err = cluster_command(DUNLIN_CLI, 'rebalance', address, '--cluster-apply', plan)
-    assert status == 0 and out.count('#') == 94, out + err
+    assert status == 0 and moved_count(out) == 94, out + err
     cluster.wait_ok()
     assert slot_counts(cluster) == [5430, 5430, 5430, 94]
     status, out, err = cluster_command(DUNLIN_CLI, 'rebalance', address, '--cluster-apply', plan)

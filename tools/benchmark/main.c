@@ -5,19 +5,15 @@
 
 #include "server/base/standard_files.h"
 #include "tools/benchmark/session.h"
+#include "tools/client/input.h"
 #include "tools/client/interrupt.h"
 
-#define STDIN_CHUNK 65536u
-
-static void append_stdin(struct word_list *words) {
+static bool append_stdin(struct word_list *words) {
     struct buffer text = {0};
-    for (;;) {
-        ssize_t n = read(STDIN_FILENO, buffer_reserve(&text, STDIN_CHUNK), STDIN_CHUNK);
-        if (n <= 0) break;
-        text.len += (size_t)n;
-    }
-    word_list_append(words, buffer_view(&text));
+    bool is_read = input_read_all(STDIN_FILENO, "standard input", &text);
+    if (is_read) word_list_append(words, buffer_view(&text));
     buffer_deinit(&text);
+    return is_read;
 }
 
 /* Opens the connections and waits until the program is killed. */
@@ -79,7 +75,7 @@ static int run_session(struct session *session) {
                         "clients/requests\n");
     }
     session_prepare(session);
-    if (options->stdin_is_last_argument) append_stdin(&options->words);
+    if (options->stdin_is_last_argument && !append_stdin(&options->words)) return SESSION_FAILED;
     if (options->only_idles) {
         idle(session);
         return session->status;

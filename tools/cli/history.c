@@ -10,6 +10,7 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/base/text.h"
+#include "tools/client/input.h"
 
 struct history {
     char *path; /* Owned; NULL: no file. */
@@ -35,21 +36,20 @@ static bool append(struct history *history, struct bytes line, bool is_hidden) {
     return true;
 }
 
+#define HISTORY_LINE_BYTES_MAX ((size_t)64 << 20)
+
 struct history *history_create(const char *path) {
     struct history *history = mem_alloc_zero(sizeof(*history));
     if (path == NULL || strcmp(path, "/dev/null") == 0) return history;
     history->path = bytes_copy_text(bytes_of_text(path));
     FILE *file = fopen(path, "r");
     if (file == NULL) return history;
-    char *line = NULL;
-    size_t cap = 0;
-    ssize_t len;
-    while ((len = getline(&line, &cap, file)) >= 0) {
-        if (len > 0 && line[len - 1] == '\n') len--;
-        if (len > 0 && line[len - 1] == '\r') len--;
-        append(history, text_skip_mark(bytes_of(line, (size_t)len)), false);
+    struct buffer line = {0};
+    while (input_read_line(file, HISTORY_LINE_BYTES_MAX, &line)) {
+        if (line.len > 0 && line.data[line.len - 1] == '\r') line.len--;
+        append(history, text_skip_mark(buffer_view(&line)), false);
     }
-    free(line);
+    buffer_deinit(&line);
     fclose(file);
     return history;
 }

@@ -8,6 +8,7 @@
 #include "server/base/text.h"
 #include "tools/cli/builtin.h"
 #include "tools/cli/run.h"
+#include "tools/client/input.h"
 
 #define READ_CHUNK (64u * 1024u)
 
@@ -17,6 +18,7 @@ struct source {
     struct bytes rest; /* The end of `input` that no line has taken. */
     struct text_splitter splitter;
     bool has_ended;
+    bool has_failed;
 };
 
 /* Shows messages of a subscription until standard input has something. */
@@ -32,8 +34,9 @@ static void wait_for_input(struct session *session) {
 
 static void read_more(struct source *source) {
     buffer_consume(&source->input, source->input.len - source->rest.len);
-    uint8_t *room = buffer_reserve(&source->input, READ_CHUNK);
-    ssize_t len = read(STDIN_FILENO, room, READ_CHUNK);
+    source->has_failed = !input_make_room(&source->input, READ_CHUNK, "a line of standard input");
+    if (source->has_failed) return;
+    ssize_t len = read(STDIN_FILENO, source->input.data + source->input.len, READ_CHUNK);
     if (len > 0) source->input.len += (size_t)len;
     source->rest = buffer_view(&source->input);
     source->has_ended = len == 0 || (len < 0 && errno != EINTR);
@@ -45,6 +48,7 @@ static bool next_line(struct source *source, struct session *session, struct byt
         if (source->has_ended) return false;
         wait_for_input(session);
         read_more(source);
+        if (source->has_failed) return false;
     }
     return true;
 }
@@ -71,7 +75,7 @@ int run_lines(const struct cli_options *options, bool is_terminal) {
         goes_on = unreadable == NULL && builtin_run_line(builtin, line);
     }
     buffer_deinit(&source.input);
-    int status = builtin_status(builtin) | failure;
+    int status = builtin_status(builtin) | failure | source.has_failed;
     builtin_destroy(builtin);
     return status;
 }

@@ -1,4 +1,3 @@
-#include <errno.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -6,17 +5,7 @@
 #include "tools/cli/run.h"
 #include "tools/cli/script_command.h"
 #include "tools/cli/session.h"
-
-#define READ_CHUNK (64u * 1024u)
-
-static void read_stdin(struct buffer *out) {
-    for (;;) {
-        uint8_t *room = buffer_reserve(out, READ_CHUNK);
-        ssize_t n = read(STDIN_FILENO, room, READ_CHUNK);
-        if (n > 0) out->len += (size_t)n;
-        if (n == 0 || (n < 0 && errno != EINTR)) return;
-    }
-}
+#include "tools/client/input.h"
 
 /* Puts all of standard input where -x or -X wants it. */
 static bool add_stdin(const struct cli_options *options, struct word_list *words) {
@@ -31,7 +20,10 @@ static bool add_stdin(const struct cli_options *options, struct word_list *words
         }
     }
     struct buffer input = {0};
-    read_stdin(&input);
+    if (!input_read_all(STDIN_FILENO, "standard input", &input)) {
+        buffer_deinit(&input);
+        return false;
+    }
     if (at == words->count) {
         word_list_append(words, buffer_view(&input));
     } else {

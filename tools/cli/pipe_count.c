@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "server/base/clock.h"
+#include "tools/client/format.h"
 #include "tools/client/human_size.h"
 
 #define SHOW_EVERY_MS 1000u
@@ -12,7 +13,7 @@ void pipe_count_reply(struct pipe_count *count, const struct reply *reply) {
     count->replies++;
     if (reply->kind != REPLY_ERROR) return;
     count->errors++;
-    fprintf(stderr, "%s\n", (const char *)reply->text.data);
+    format_print_error(reply->text);
 }
 
 void pipe_count_show(struct pipe_count *count) {

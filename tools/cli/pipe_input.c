@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "tools/client/client.h"
+#include "tools/client/input.h"
 #include "tools/client/word_list.h"
 
 #define READ_CHUNK (64u * 1024u)
@@ -50,6 +51,12 @@ static void convert_pending(struct pipe_input *input, bool is_end, struct buffer
 
 void pipe_input_add(struct pipe_input *input, struct bytes bytes, struct buffer *out,
                     struct buffer *errors) {
+    if (!input->is_protocol &&
+        !input_make_room(&input->pending, bytes.len, "a line of standard input")) {
+        input->bad_line_count++;
+        input->is_refused = true;
+        return;
+    }
     buffer_append_bytes(input->is_protocol ? out : &input->pending, bytes);
     if (!input->is_protocol) convert_pending(input, false, out, errors);
 }

@@ -16,7 +16,7 @@
 /* An all-zero struct is ready. */
 struct pipe_input {
     bool is_protocol;
-    bool is_refused;       /* The input has another encoding; the rest of it is not read. */
+    bool is_refused;       /* Another encoding, or a line over the limit: the rest is not read. */
     struct buffer pending; /* The start of a line. */
     struct text_splitter splitter;
     size_t line_number;

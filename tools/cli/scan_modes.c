@@ -8,7 +8,6 @@
 #include <unistd.h>
 
 #include "server/base/clock.h"
-#include "server/base/words.h"
 #include "tools/cli/live_view.h"
 #include "tools/cli/recent_keys.h"
 #include "tools/cli/run.h"
@@ -73,19 +72,17 @@ static void print(struct buffer *text, FILE *file) {
     buffer_clear(text);
 }
 
-static void append_keys(const struct scan_batch *batch, bool is_quoted, struct buffer *out) {
-    for (size_t i = 0; i < batch->count; i++) {
-        if (is_quoted) {
-            words_append_quoted(out, batch->keys[i].name);
-        } else {
-            buffer_append_bytes(out, batch->keys[i].name);
-        }
-        buffer_append_u8(out, '\n');
-    }
+/* A line for each key, as a reply with that string looks. */
+static void append_keys(const struct scan_batch *batch, enum format_style style,
+                        struct buffer *out) {
+    const struct format format = {.style = style, .reply_delimiter = BYTES_LITERAL("\n")};
+    for (size_t i = 0; i < batch->count; i++)
+        format_reply(&format, &(struct reply){.kind = REPLY_BULK, .text = batch->keys[i].name},
+                     out);
 }
 
 /* Prints the keys of all batches. False when some are missing. */
-static bool print_all_keys(struct scan *scan, bool is_quoted) {
+static bool print_all_keys(struct scan *scan, enum format_style style) {
     struct buffer lines = {0};
     struct scan_batch batch;
     bool is_complete = true;
@@ -93,7 +90,7 @@ static bool print_all_keys(struct scan *scan, bool is_quoted) {
     while (result == SCAN_BATCH || result == SCAN_NODE_LOST) {
         result = scan_next(scan, &batch);
         if (result == SCAN_BATCH) {
-            append_keys(&batch, is_quoted, &lines);
+            append_keys(&batch, style, &lines);
             print(&lines, stdout);
         } else if (result == SCAN_NODE_LOST || result == SCAN_FAILED) {
             fprintf(stderr, "%s\n", scan_error(scan));
@@ -108,11 +105,11 @@ int run_scan(const struct cli_options *options, bool is_terminal) {
     int stop_fd = interrupt_open();
     struct scan_settings settings = read_settings(options, 0, stop_fd);
     struct scan *scan = scan_create(&settings);
-    bool is_quoted = cli_options_format(options, is_terminal).style == FORMAT_STANDARD;
+    enum format_style style = cli_options_format(options, is_terminal).style;
     bool is_complete = false;
     bool is_open = scan_nodes_add(scan, options, false, &is_complete);
     interrupt_catch(stop_fd);
-    bool is_printed = is_open && print_all_keys(scan, is_quoted);
+    bool is_printed = is_open && print_all_keys(scan, style);
     interrupt_release(stop_fd);
     scan_destroy(scan);
     return is_printed && is_complete ? 0 : 1;

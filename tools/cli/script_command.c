@@ -1,24 +1,23 @@
 #include "tools/cli/script_command.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "server/base/buffer.h"
 #include "server/base/number.h"
 #include "server/base/text.h"
-
-#define READ_CHUNK (16u * 1024u)
+#include "tools/client/input.h"
 
 static bool read_script(const char *path, struct buffer *out) {
-    FILE *file = fopen(path, "r");
-    bool is_read = file != NULL;
-    while (is_read && !feof(file)) {
-        uint8_t *room = buffer_reserve(out, READ_CHUNK);
-        out->len += fread(room, 1, READ_CHUNK, file);
-        is_read = !ferror(file);
+    int file = open(path, O_RDONLY | O_CLOEXEC);
+    if (file < 0) {
+        fprintf(stderr, "Can't open file '%s': %s\n", path, strerror(errno));
+        return false;
     }
-    if (!is_read) fprintf(stderr, "Can't open file '%s': %s\n", path, strerror(errno));
-    if (file != NULL) fclose(file);
+    bool is_read = input_read_all(file, path, out);
+    close(file);
     return is_read;
 }
 

@@ -4,6 +4,7 @@
 
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/utf8.h"
 #include "tools/cli/advice.h"
 #include "tools/cli/pager.h"
 #include "tools/cli/replica_stream.h"
@@ -315,8 +316,9 @@ static void show(struct session *session, const struct reply *reply) {
     buffer_deinit(&text);
 }
 
-/* Texts for people are shown as they are, unless JSON or CSV was asked for by name. */
-static void show_text(struct session *session, const struct reply *reply) {
+/* Texts for people are shown as they are, unless JSON or CSV was asked for by name. Only a picture
+ * may send control characters to a terminal. */
+static void show_text(struct session *session, const struct reply *reply, bool is_picture) {
     bool is_structured = session->has_style && session->settings.format.style != FORMAT_STANDARD &&
                          session->settings.format.style != FORMAT_RAW;
     if (is_structured) {
@@ -325,6 +327,12 @@ static void show_text(struct session *session, const struct reply *reply) {
     }
     struct buffer text = {0};
     format_raw(reply, BYTES_LITERAL("\n"), &text);
+    if (session->settings.is_terminal && !is_picture) {
+        struct buffer raw = text;
+        text = (struct buffer){0};
+        utf8_append_printable_lines(&text, buffer_view(&raw));
+        buffer_deinit(&raw);
+    }
     bool ends_line = text.len > 0 && text.data[text.len - 1] == '\n';
     if (session->settings.is_terminal && !ends_line) buffer_append_u8(&text, '\n');
     write_reply(session, buffer_view(&text));
@@ -381,11 +389,11 @@ static enum session_result finish(struct session *session, size_t argc, const st
     bool was_queued = session->state.in_transaction;
     session_state_note(&session->state, argc, argv, reply);
     if (reply->kind == REPLY_ERROR && options->errors_fail > 0) {
-        fprintf(stderr, "%s\n", (const char *)reply->text.data);
+        format_print_error(reply->text);
         return SESSION_ERROR_REPLY;
     }
     if (format_is_text_command(argc, argv) && !was_queued) {
-        show_text(session, reply);
+        show_text(session, reply, bytes_equal_text_nocase(argv[0], "lolwut"));
     } else {
         show(session, reply);
     }

@@ -85,7 +85,7 @@ static bool is_invalidate(const struct reply *reply) {
 static void standard_line(const char *before, struct bytes text, const char *after,
                           struct buffer *out) {
     buffer_append_text(out, before);
-    buffer_append_bytes(out, text);
+    utf8_append_printable_lines(out, text);
     buffer_append_text(out, after);
     buffer_append_u8(out, '\n');
 }
@@ -384,4 +384,12 @@ bool format_is_text_command(size_t argc, const struct bytes *argv) {
         if (argc > 1 && bytes_equal_text_nocase(argv[1], commands[i].subcommand)) return true;
     }
     return false;
+}
+
+void format_print_error(struct bytes text) {
+    struct buffer line = {0};
+    utf8_append_printable_lines(&line, text);
+    buffer_append_u8(&line, '\n');
+    fwrite(line.data, 1, line.len, stderr);
+    buffer_deinit(&line);
 }

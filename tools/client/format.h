@@ -33,6 +33,9 @@ void format_raw(const struct reply *reply, struct bytes delimiter, struct buffer
 /* Appends `text` as a JSON string; a byte that is not valid UTF-8 reads \xNN in it. */
 void format_json_string(struct bytes text, struct buffer *out);
 
+/* Prints a server's error as a line on standard error, without its control characters. */
+void format_print_error(struct bytes text);
+
 /* True for commands whose reply is a text for people, printed unchanged (INFO, CLUSTER NODES,
  * ...). */
 bool format_is_text_command(size_t argc, const struct bytes *argv);

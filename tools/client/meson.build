@@ -5,6 +5,7 @@ client_lib = static_library(
   'format.c',
   'histogram.c',
   'human_size.c',
+  'input.c',
   'interrupt.c',
   'json.c',
   'parallel.c',

@@ -63,3 +63,7 @@ const struct profile *profile_find(const char *program, const char *wanted) {
     }
     return &profiles[0];
 }
+
+bool profile_is_own(const struct profile *profile) {
+    return strcmp(profile->tool, "dunlin-cli") == 0;
+}

@@ -9,9 +9,9 @@
 #include <stdbool.h>
 
 struct profile {
-    const char *tool;          /* "dunlin-cli" */
-    const char *version;       /* "0.1.0"; with the other names first what programs may expect. */
-    const char *server;        /* In connect errors: "Dunlin". */
+    const char *tool;    /* "dunlin-cli" */
+    const char *version; /* DUNLIN_VERSION; with the other names first what programs may expect. */
+    const char *server;  /* In connect errors: "Dunlin". */
     const char *prompt_server; /* In the prompt of a socket: "dunlin". */
     const char *env_prefix;    /* "DUNLINCLI" */
     const char *dot_name;      /* "dunlincli": of the history and preferences files. */
@@ -26,3 +26,6 @@ struct profile {
 /* The profile of a program name (its base name counts), or the one that `wanted` ("redis",
  * "valkey", "dunlin"; may be NULL) asks for. */
 const struct profile *profile_find(const char *program, const char *wanted);
+
+/* False under the name of another family's tool, whose exact texts scripts may expect. */
+bool profile_is_own(const struct profile *profile);

@@ -9,8 +9,11 @@ void executor_translate(const struct executor *executor, struct address *address
 }
 
 void executor_tell_invalid_address(const struct cluster_context *context) {
-    fprintf(context->err, "[ERR] Invalid arguments: you need to pass either a valid address (ie. "
-                          "120.0.0.1:7000) or space separated IP and port (ie. 120.0.0.1 7000)\n");
+    const char *host = profile_is_own(context->profile) ? "127.0.0.1" : "120.0.0.1";
+    fprintf(context->err,
+            "[ERR] Invalid arguments: you need to pass either a valid address (ie. "
+            "%s:7000) or space separated IP and port (ie. %s 7000)\n",
+            host, host);
 }
 
 size_t executor_entry_address(struct executor *executor, size_t count, const struct bytes *words,

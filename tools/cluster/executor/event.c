@@ -10,6 +10,7 @@
 #define BAR_EVERY_MS 250u
 #define EVENT_EVERY_MS 500u
 #define LINE_EVERY_MS 10000u
+#define MARKS_MAX 64u
 #define WIDTH_UNKNOWN 80u
 
 /* ---- objects for programs ---- */
@@ -92,11 +93,6 @@ void executor_progress_begin(struct executor *executor, const char *title, const
     progress_begin(&executor->progress, title, unit, total, executor->shown_ms);
 }
 
-/* Called redis-cli or valkey-cli, the tool writes nothing into logs that those would not. */
-static bool is_under_other_name(const struct executor *executor) {
-    return strcmp(executor->context->profile->tool, "dunlin-cli") != 0;
-}
-
 void executor_progress(struct executor *executor, uint64_t done, uint64_t bytes_done) {
     const struct cluster_context *context = executor->context;
     uint64_t now = clock_monotonic_ms();
@@ -111,9 +107,13 @@ void executor_progress(struct executor *executor, uint64_t done, uint64_t bytes_
         write_progress(executor);
     } else if (context->shows_bar) {
         show_bar(executor);
-    } else if (!is_under_other_name(executor)) {
+    } else if (profile_is_own(context->profile)) {
         show_line(executor);
     }
+}
+
+size_t executor_count_marks(const struct executor *executor, size_t moved, size_t total) {
+    return executor_is_terse(executor) && total > MARKS_MAX ? moved * MARKS_MAX / total : moved;
 }
 
 void executor_progress_end(struct executor *executor) {

@@ -17,3 +17,6 @@ void executor_progress_begin(struct executor *executor, const char *title, const
                              uint64_t total);
 void executor_progress(struct executor *executor, uint64_t done, uint64_t bytes_done);
 void executor_progress_end(struct executor *executor);
+
+/* How many "#" show that `moved` of a step's `total` slots have arrived. */
+size_t executor_count_marks(const struct executor *executor, size_t moved, size_t total);

@@ -84,3 +84,7 @@ void executor_flush(struct executor *executor) {
     if (fflush(executor->context->out) != 0) interrupt_by_closed_output();
     buffer_clear(&executor->report.text);
 }
+
+bool executor_is_terse(const struct executor *executor) {
+    return profile_is_own(executor->context->profile) && !executor->context->options.is_verbose;
+}

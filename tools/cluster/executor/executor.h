@@ -56,3 +56,7 @@ MUST_USE bool executor_prepare(struct executor *executor);
 
 /* Prints the collected text of the report. */
 void executor_flush(struct executor *executor);
+
+/* True: sums and ranges stand for a line or a mark for each key or slot. False with --verbose, and
+ * under another tool's name. */
+bool executor_is_terse(const struct executor *executor);

@@ -156,11 +156,13 @@ static bool is_primary(const struct member *member) {
 
 bool executor_load_library(struct executor *executor, struct bytes code,
                            enum sender_conflict on_conflict, uint64_t *loaded) {
+    uint64_t copies = 0;
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct member *member = &executor->members[i];
-        if (is_primary(member) && !load_on(executor, member, code, on_conflict, loaded))
+        if (is_primary(member) && !load_on(executor, member, code, on_conflict, &copies))
             return false;
     }
+    *loaded += copies > 0;
     return true;
 }
 

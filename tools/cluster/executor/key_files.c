@@ -45,7 +45,11 @@ struct reading {
     uint64_t total_bytes;
     uint64_t elsewhere; /* Keys that another file answers for. */
     uint64_t libraries;
-    uint64_t evicted; /* Keys of the files that the cluster has confirmed and not kept. */
+    uint32_t db;       /* Of the previous key. */
+    bool lacks_db;     /* The cluster has no such database. */
+    uint32_t told_db;  /* The highest one that a warning has named. */
+    uint64_t left_out; /* Keys of such databases. */
+    uint64_t evicted;  /* Keys of the files that the cluster has confirmed and not kept. */
 };
 
 bool executor_conflict_policy(const struct executor *executor, enum sender_conflict *out) {
@@ -78,6 +82,47 @@ static bool take_library(struct reading *reading, struct bytes code) {
 
 /* ---- keys ---- */
 
+bool executor_has_database(struct executor *executor, uint32_t db) {
+    struct client *client = executor->members[0].client;
+    if (db == 0) return true;
+    struct reply *reply = executor_ask(client, "SELECT %u", db);
+    bool has = reply != NULL && reply->kind != REPLY_ERROR;
+    reply_destroy(reply);
+    reply_destroy(executor_ask(client, "SELECT 0"));
+    return has;
+}
+
+void executor_tell_database_stays(const struct executor *executor, uint32_t db) {
+    fprintf(executor->context->err,
+            "*** Keys of DB %u stay: the cluster has no such database. Raise cluster-databases, or "
+            "put them into database 0 with --cluster-from-db %u\n",
+            db, db);
+}
+
+void executor_tell_conflict_options(struct executor *executor) {
+    report_reason(&executor->report,
+                  "--cluster-replace overwrites such keys; --cluster-restore-on-conflict skip "
+                  "keeps them%s.\n",
+                  strcmp(executor->op, "import") == 0 ? " (from a server: with --cluster-copy)"
+                                                      : "");
+}
+
+/* An import goes on without the keys of a database that the cluster lacks, as it does from a
+ * server. A restore must be complete, so it fails at such a key. */
+static bool is_left_out(struct reading *reading, uint64_t db) {
+    if (strcmp(reading->executor->op, "import") != 0 || db > INT32_MAX) return false;
+    if (db != reading->db) {
+        reading->db = (uint32_t)db;
+        reading->lacks_db = !executor_has_database(reading->executor, reading->db);
+    }
+    if (reading->lacks_db && db > reading->told_db) {
+        reading->told_db = reading->db;
+        executor_tell_database_stays(reading->executor, reading->db);
+    }
+    reading->left_out += reading->lacks_db;
+    return reading->lacks_db;
+}
+
 static bool is_wanted(struct reading *reading, const struct key_file *file,
                       const struct rdb_keys_item *item) {
     const struct cluster_options *options = &reading->executor->context->options;
@@ -104,6 +149,7 @@ static bool take_key(struct reading *reading, const struct key_file *file,
         .idle_seconds = item->idle_seconds,
         .freq = item->freq,
     };
+    if (is_left_out(reading, key.db)) return true;
     if (key_sender_send(reading->sender, &key)) return true;
     buffer_append_text(&reading->error, key_sender_error(reading->sender));
     return tell(reading);
@@ -196,7 +242,7 @@ static bool run_pass(struct reading *reading, enum pass pass, struct key_sender_
     reading->pass = pass;
     reading->sender = create_sender(reading);
     reading->keys = mem_alloc_zero((reading->count + 1) * sizeof(*reading->keys));
-    reading->elsewhere = 0;
+    reading->elsewhere = reading->left_out = 0;
     bool is_done = open_files(reading);
     executor_progress_begin(reading->executor, pass == PASS_WRITE ? "Restoring" : "Looking", "MiB",
                             reading->total_bytes / MIB);
@@ -217,6 +263,7 @@ static bool run_pass(struct reading *reading, enum pass pass, struct key_sender_
         report_error(&reading->executor->report,
                      "[ERR] %llu key(s) are there with another value: %s\n",
                      (unsigned long long)out->conflicts, key_sender_error(reading->sender));
+        executor_tell_conflict_options(reading->executor);
         is_done = false;
     }
     for (size_t i = 0; i < reading->count; i++)
@@ -281,6 +328,7 @@ static void tell_counts(struct reading *reading, const struct key_sender_counts 
         {"expired", "have expired", counts->expired},
         {"evicted", "were evicted by the cluster", reading->evicted},
         {"elsewhere", "belonged to slots of other nodes", reading->elsewhere},
+        {"left_out", "are in databases that the cluster lacks", reading->left_out},
         {"libraries", "libraries of functions loaded", reading->libraries},
     };
     struct json *json = executor_event(reading->executor, "keys");

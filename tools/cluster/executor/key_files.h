@@ -19,3 +19,12 @@ MUST_USE bool executor_restore_files(struct executor *executor, size_t count,
 
 /* What --cluster-restore-on-conflict and --cluster-replace say. */
 MUST_USE bool executor_conflict_policy(const struct executor *executor, enum sender_conflict *out);
+
+/* Whether the clients of the loaded cluster may select the database. */
+bool executor_has_database(struct executor *executor, uint32_t db);
+
+/* Warns that an import leaves the keys of a database where they are. */
+void executor_tell_database_stays(const struct executor *executor, uint32_t db);
+
+/* After a conflict: names the options that settle it. */
+void executor_tell_conflict_options(struct executor *executor);

@@ -447,7 +447,7 @@ static void take_comparison(struct key_sender *sender, struct entry *entry,
         sender->counts.same++;
         tell(sender, entry, target);
     } else {
-        take_conflict(sender, entry, "BUSYKEY Target key name already exists.");
+        take_conflict(sender, entry, "the cluster has another value");
     }
     mem_free(entry);
 }
@@ -526,7 +526,9 @@ static void take_preparation(struct key_sender *sender, struct entry *entry,
                              const struct reply *reply) {
     char reason[256];
     if (reply->kind == REPLY_ERROR && entry->stage == STAGE_SELECT) {
-        snprintf(reason, sizeof(reason), "The cluster has no database %llu: %.160s",
+        snprintf(reason, sizeof(reason),
+                 "The cluster has no database %llu (%.100s). Raise cluster-databases, or choose "
+                 "one with --cluster-from-db",
                  (unsigned long long)entry->db, (const char *)reply->text.data);
         struct entry *key = entry->next != NULL ? entry->next : entry;
         fail(sender, key, reason);

@@ -47,6 +47,8 @@ struct job {
     bool is_export; /* The servers move the slots; set before the first news. */
 
     /* Guarded by the pool's lock. */
+    size_t moved_count;
+    size_t mark_count;
     struct buffer text;      /* Not printed yet. */
     struct slot_set arrived; /* The main thread has not heard of them yet. */
     bool has_ended;
@@ -162,7 +164,10 @@ static void wait_for_replicas(const struct job *job) {
 static void report_group(struct job *job, const struct slot_set *arrived) {
     struct report *report = &job->mover.report;
     pthread_mutex_lock(&job->pool->lock);
-    for (size_t i = 0; job->mover.is_quiet && !report->is_json && i < slot_set_count(arrived); i++)
+    job->moved_count += slot_set_count(arrived);
+    size_t marks = executor_count_marks(job->pool->executor, job->moved_count,
+                                        slot_set_count(&job->step->slots));
+    for (; job->mover.is_quiet && !report->is_json && job->mark_count < marks; job->mark_count++)
         buffer_append_u8(&job->text, '#');
     if (job->mover.is_quiet && !report->is_json && report->text.len > 0) {
         buffer_append_u8(&job->text, '\n');

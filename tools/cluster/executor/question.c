@@ -1,28 +1,54 @@
 #include "tools/cluster/executor/question.h"
 
 #include <stdio.h>
-#include <stdlib.h>
+#include <string.h>
 
 #include "server/base/text.h"
+#include "tools/client/input.h"
 #include "tools/client/interrupt.h"
+
+#define ANSWER_BYTES_MAX 4096u
+
+/* The options that answer a verb's questions in advance. */
+static const char *answering_options(const char *verb) {
+    if (strcmp(verb, "fix") == 0) return "--cluster-yes --cluster-fix-coverage";
+    if (strcmp(verb, "reshard") == 0)
+        return "--cluster-from, --cluster-to, --cluster-slots and --cluster-yes";
+    return "--cluster-yes";
+}
+
+static void tell_no_answer(const struct executor *executor, bool is_too_long) {
+    if (interrupt_is_requested() || !profile_is_own(executor->context->profile)) return;
+    if (is_too_long) {
+        fprintf(executor->context->err, "\n[ERR] An answer has at most %u bytes.\n",
+                ANSWER_BYTES_MAX);
+    } else {
+        fprintf(
+            executor->context->err,
+            "\n[ERR] Standard input ended without an answer. Answer on a terminal, or pass %s.\n",
+            answering_options(executor->op));
+    }
+}
 
 bool executor_read_answer(struct executor *executor, const char *question, char *out, size_t cap) {
     report_plain(&executor->report, "%s", question);
     executor_flush(executor);
-    char *line = NULL;
-    size_t line_cap = 0;
+    struct buffer line = {0};
     interrupt_end_reads(true);
-    ssize_t len = interrupt_is_requested() ? -1 : getline(&line, &line_cap, executor->context->in);
+    bool is_read = !interrupt_is_requested() &&
+                   input_read_line(executor->context->in, ANSWER_BYTES_MAX, &line);
     interrupt_end_reads(false);
-    if (len < 0) {
-        free(line);
+    if (!is_read) {
+        tell_no_answer(executor, line.len > ANSWER_BYTES_MAX);
+        buffer_deinit(&line);
         return false;
     }
-    struct bytes answer = bytes_trim(text_skip_mark(bytes_of(line, (size_t)len)));
+    buffer_append_u8(&line, '\n'); // An empty line has no bytes to point to.
+    struct bytes answer = bytes_trim(text_skip_mark(buffer_view(&line)));
     const char *unreadable = text_encoding_error(answer);
     if (unreadable != NULL) fprintf(executor->context->err, "Standard input: %s\n", unreadable);
     bytes_to_text(answer, out, cap);
-    free(line);
+    buffer_deinit(&line);
     return unreadable == NULL;
 }
 

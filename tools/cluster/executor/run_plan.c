@@ -13,6 +13,7 @@
 #include "tools/cluster/executor/question.h"
 #include "tools/cluster/executor/readiness.h"
 #include "tools/cluster/executor/repair_internal.h"
+#include "tools/cluster/executor/slot_stats.h"
 #include "tools/cluster/executor/transfer.h"
 
 /* ---- proposals ---- */
@@ -20,6 +21,8 @@
 enum proposal executor_propose(struct executor *executor, const struct plan *plan,
                                const char *question) {
     if (!executor_write_plan(executor, plan)) return PROPOSAL_REFUSED;
+    if (executor->context->options.only_plans)
+        executor_measure_steps(executor, plan->items, plan->count);
     struct json *json = executor_event(executor, "plan");
     if (json != NULL) {
         plan_write_json(plan, json);

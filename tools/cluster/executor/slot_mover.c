@@ -53,7 +53,13 @@ static const char *error_text(const struct client *client, const struct reply *r
 }
 
 void slot_mover_fail(struct slot_mover *mover, const char *why) {
-    if (!mover->has_failed) {
+    if (!mover->has_failed && profile_is_own(mover->report.profile)) {
+        report_error(&mover->report,
+                     "[ERR] Moving slots from %s:%d to %s:%d failed: %s\nWhen that is mended, run "
+                     "the command again; --cluster fix closes slots that were left open.\n",
+                     mover->source->host, mover->source->port, mover->target->host,
+                     mover->target->port, why);
+    } else if (!mover->has_failed) {
         report_error(&mover->report,
                      mover->is_quiet ? "*** clusterManagerMoveSlot: %s\n"
                                      : "clusterManagerMoveSlot failed: %s\n",
@@ -392,6 +398,8 @@ static bool may_replace(struct slot_mover *mover, const struct batch *batch) {
 static bool tell_migrate_error(struct slot_mover *mover, const struct reply *reply) {
     if (mover->has_failed) return false; /* The other slots of the group have the same trouble. */
     report_plain(&mover->report, "\n");
+    if (profile_is_own(mover->report.profile))
+        return fail(mover, error_text(mover->source_client, reply));
     report_error(&mover->report, "Node %s:%d replied with error:\n%s\n", mover->source->host,
                  mover->source->port, error_text(mover->source_client, reply));
     mover->has_failed = true;

@@ -1,7 +1,9 @@
 /* Asks a node how much its slots hold. */
 #include "tools/cluster/executor/slot_stats.h"
 
+#include "server/base/mem.h"
 #include "tools/cluster/executor/connection.h"
+#include "tools/cluster/executor/load.h"
 #include "tools/cluster/plan/slot_stats.h"
 
 #define REQUEST_BATCH 1024u /* Requests in flight. */
@@ -46,4 +48,39 @@ bool executor_load_slot_stats(struct executor *executor, struct slot_stats *stat
         if (!executor_add_slot_stats(executor, member, stats)) return false;
     }
     return true;
+}
+
+static bool read_sizes(struct executor *executor, const struct member *member,
+                       struct slot_stats *stats) {
+    memset(stats, 0, sizeof(*stats));
+    if (member == NULL || member->client == NULL) return false;
+    struct reply *reply =
+        executor_ask(member->client, "CLUSTER SLOT-STATS SLOTSRANGE 0 %u FULL", CLUSTER_SLOTS - 1);
+    bool is_known = reply != NULL && reply->kind != REPLY_ERROR && slot_stats_add(stats, reply);
+    reply_destroy(reply);
+    return is_known || executor_add_slot_stats(executor, member, stats);
+}
+
+static uint64_t sum_over(const struct slot_set *slots, const uint64_t counts[CLUSTER_SLOTS]) {
+    uint64_t sum = 0;
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
+        if (slot_set_has(slots, slot)) sum += counts[slot];
+    }
+    return sum;
+}
+
+void executor_measure_steps(struct executor *executor, struct step *steps, size_t count) {
+    struct slot_stats *stats = mem_alloc(sizeof(*stats));
+    const struct cluster_node *measured = NULL;
+    for (struct step *step = steps; count > 0; count--, step++) {
+        if (step->kind != STEP_MOVE_SLOTS || step->keys != STEP_SIZE_UNKNOWN) continue;
+        if (step->node != measured)
+            measured = read_sizes(executor, executor_member(executor, step->node), stats)
+                           ? step->node
+                           : NULL;
+        if (measured == NULL) continue;
+        step->keys = sum_over(&step->slots, stats->keys);
+        if (stats->has_memory) step->bytes = sum_over(&step->slots, stats->memory);
+    }
+    mem_free(stats);
 }

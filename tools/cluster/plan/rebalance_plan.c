@@ -415,6 +415,9 @@ static bool read_weight(const struct node_list *nodes, struct bytes word, double
     }
     report_error(report, "*** No such %s node %.*s\n", report->profile->primary, (int)name_len,
                  (const char *)word.data);
+    if (node != NULL && profile_is_own(report->profile))
+        report_reason(report, "%s:%d is a replica. Give the weight to its master, %s.\n",
+                      node->host, node->port, node->primary_id);
     return false;
 }
 

@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "server/base/utf8.h"
 #include "tools/client/json.h"
 
 #define TONE_INFO "\033[29;1m"
@@ -35,18 +36,21 @@ static void append_message(struct report *report, const char *severity, struct b
 }
 
 static void append(struct report *report, struct tone tone, const char *format, va_list args) {
-    if (report->is_json) {
-        if (tone.severity == NULL) return;
-        struct buffer text = {0};
-        buffer_append_format_list(&text, format, args);
+    struct buffer text = {0};
+    buffer_append_format_list(&text, format, args);
+    if (!report->is_json) {
+        bool is_toned = tone.color != NULL && report->has_color;
+        if (is_toned) buffer_append_text(&report->text, tone.color);
+        utf8_append_printable_lines(&report->text, buffer_view(&text));
+        if (is_toned) buffer_append_text(&report->text, TONE_RESET);
+    } else if (tone.severity != NULL) {
         append_message(report, tone.severity, buffer_view(&text));
-        buffer_deinit(&text);
-        return;
     }
-    bool is_toned = tone.color != NULL && report->has_color;
-    if (is_toned) buffer_append_text(&report->text, tone.color);
-    buffer_append_format_list(&report->text, format, args);
-    if (is_toned) buffer_append_text(&report->text, TONE_RESET);
+    buffer_deinit(&text);
+}
+
+void report_value(struct report *report, struct bytes value) {
+    if (!report->is_json) utf8_append_printable(&report->text, value);
 }
 
 #define DEFINE_TONE(name, ...)                                                                     \

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "server/base/mem.h"
+#include "server/base/utf8.h"
 #include "tools/cluster/plan/figures.h"
 
 #define ID_SHOWN 4 /* Characters of a node's id. */
@@ -10,8 +11,9 @@
 /* ---- colours: numbers of the 256 that terminals have ---- */
 
 static const uint8_t shard_colors[] = {33, 208, 34, 160, 135, 130, 205, 102, 142, 37, 61, 222};
-static const uint8_t heat_colors[] = {236, 17, 18, 54, 90, 126, 161, 202, 214, 226};
+static const uint8_t heat_colors[] = {236, 17, 20, 56, 91, 126, 161, 202, 214, 226};
 static const uint8_t trouble_color = 196;
+static const uint8_t heat_trouble_color = 51; /* Red is a part of the scale. */
 
 /* The same colour for a browser. */
 static unsigned color_rgb(uint8_t color) {
@@ -151,7 +153,9 @@ static unsigned heat_level(uint64_t weight, uint64_t most) {
 static struct cell look_at(const struct slot_picture *picture, unsigned first, unsigned end,
                            uint64_t most) {
     char trouble = cell_trouble(picture, first, end);
-    if (trouble != 0) return (struct cell){trouble, trouble_color};
+    if (trouble != 0)
+        return (struct cell){trouble,
+                             picture->weights == NULL ? trouble_color : heat_trouble_color};
     if (picture->weights != NULL) {
         unsigned level = heat_level(weight_of(picture, first, end), most);
         return (struct cell){(char)('0' + level), heat_colors[level]};
@@ -159,6 +163,37 @@ static struct cell look_at(const struct slot_picture *picture, unsigned first, u
     uint16_t owner = cell_owner(picture, first, end);
     char base = is_shared(picture, first, end) ? 'a' : 'A';
     return (struct cell){(char)(base + owner % 26), shard_color(owner)};
+}
+
+static char shard_letter(size_t shard) {
+    return (char)('A' + shard % 26);
+}
+
+/* What the weights count, in words. */
+static const char *unit_of(const struct slot_picture *picture) {
+    if (strcmp(picture->measure, "bytes") == 0) return "bytes of network traffic";
+    return strcmp(picture->measure, "keys") == 0 ? "keys" : "microseconds of commands";
+}
+
+/* The letters of the shards that have slots from `first` to `end`; at most a few. */
+static void append_letters(const struct slot_picture *picture, unsigned first, unsigned end,
+                           struct buffer *out) {
+    enum { LETTERS_MAX = 4 };
+    uint16_t shown[LETTERS_MAX];
+    unsigned count = 0;
+    for (unsigned slot = first; slot < end; slot++) {
+        uint16_t owner = picture->owners[slot];
+        bool is_new = owner < picture->shard_count;
+        for (unsigned i = 0; i < count; i++)
+            is_new &= shown[i] != owner;
+        if (!is_new) continue;
+        if (count == LETTERS_MAX) {
+            buffer_append_text(out, " +");
+            return;
+        }
+        shown[count++] = owner;
+        buffer_append_format(out, " %c", shard_letter(owner));
+    }
 }
 
 /* ---- for a terminal ---- */
@@ -179,7 +214,8 @@ static uint64_t most_weight(const struct slot_picture *picture, unsigned per_cel
 
 static void append_cell(struct cell cell, bool has_color, int *background, struct buffer *out) {
     if (has_color && *background != cell.color) {
-        buffer_append_format(out, "\033[38;5;%dm\033[48;5;%dm", cell.color == 226 ? 16 : 231,
+        buffer_append_format(out, "\033[38;5;%dm\033[48;5;%dm",
+                             cell.color == 226 || cell.color == heat_trouble_color ? 16 : 231,
                              cell.color);
         *background = cell.color;
     }
@@ -190,7 +226,7 @@ static void append_shard(const struct slot_picture *picture, size_t index, bool 
                          struct buffer *out) {
     const struct picture_shard *shard = &picture->shards[index];
     size_t slots = slot_set_count(&shard->primary->slots);
-    char letter = (char)('A' + index % 26);
+    char letter = shard_letter(index);
     if (has_color) {
         buffer_append_format(out, "\033[38;5;231m\033[48;5;%dm%c\033[0m", shard_color(index),
                              letter);
@@ -227,11 +263,17 @@ void slot_picture_draw(const struct slot_picture *picture, const struct picture_
             unsigned end = min(first + per_cell, CLUSTER_SLOTS);
             append_cell(look_at(picture, first, end, most), size->has_color, &background, out);
         }
-        buffer_append_text(out, size->has_color ? "\033[0m\n" : "\n");
+        if (size->has_color) buffer_append_text(out, "\033[0m");
+        if (picture->weights != NULL)
+            append_letters(picture, row, min(row + per_cell * size->columns, CLUSTER_SLOTS), out);
+        buffer_append_u8(out, '\n');
     }
     buffer_append_u8(out, '\n');
     for (size_t i = 0; i < picture->shard_count; i++)
         append_shard(picture, i, size->has_color, out);
+    if (picture->weights == NULL) return;
+    buffer_append_format(out, "A cell has %u slots. 0: no %s, 9: %llu.\n", per_cell,
+                         unit_of(picture), (unsigned long long)most);
 }
 
 /* ---- for a browser ---- */
@@ -240,18 +282,25 @@ enum {
     SVG_COLUMNS = 128, /* Slots in a row. */
     SVG_CELL = 6,      /* Pixels of a slot, both ways. */
     SVG_MARGIN = 44,   /* Left of the rows, for their numbers. */
-    SVG_TOP = 12,
-    SVG_LINE = 18, /* Of the legend. */
+    SVG_TOP = 40,      /* Above the rows, for the title. */
+    SVG_RIGHT = 60,    /* Right of the rows, for the letters of their shards. */
+    SVG_GAP = 14,
+    SVG_SWATCH = SVG_COLUMNS * SVG_CELL / 10, /* Width of a step of the scale. */
+    SVG_BAND = 8,                             /* Rows between two labels. */
+    SVG_LINE = 18,                            /* Of the legend. */
 };
 
 static void append_xml(const char *text, struct buffer *out) {
-    for (; *text != 0; text++) {
-        if (strchr("<>&\"'", *text) != NULL || (unsigned char)*text < 0x20) {
-            buffer_append_format(out, "&#%d;", (unsigned char)*text);
+    struct buffer printable = {0};
+    utf8_append_printable(&printable, bytes_of_text(text));
+    for (size_t i = 0; i < printable.len; i++) {
+        if (strchr("<>&\"'", printable.data[i]) != NULL) {
+            buffer_append_format(out, "&#%d;", printable.data[i]);
         } else {
-            buffer_append_u8(out, (uint8_t)*text);
+            buffer_append_u8(out, printable.data[i]);
         }
     }
+    buffer_deinit(&printable);
 }
 
 static void append_owner_name(const struct slot_picture *picture, unsigned slot,
@@ -303,40 +352,134 @@ static void append_rows(const struct slot_picture *picture, struct buffer *out) 
         append_run(picture, first, end, rgb, out);
         first = end;
     }
-    for (unsigned row = 0; row < CLUSTER_SLOTS / SVG_COLUMNS; row += 8) {
+    for (unsigned row = 0; row < CLUSTER_SLOTS / SVG_COLUMNS; row += SVG_BAND) {
+        unsigned y = SVG_TOP + row * SVG_CELL;
         buffer_append_format(out, "<text x=\"%d\" y=\"%u\" text-anchor=\"end\">%u</text>\n",
-                             SVG_MARGIN - 4, SVG_TOP + row * SVG_CELL + 9, row * SVG_COLUMNS);
+                             SVG_MARGIN - 4, y + 9, row * SVG_COLUMNS);
+        buffer_append_format(out, "<text x=\"%d\" y=\"%u\" font-weight=\"bold\">",
+                             SVG_MARGIN + SVG_COLUMNS * SVG_CELL + 6,
+                             y + SVG_BAND * SVG_CELL / 2 + 4);
+        append_letters(picture, row * SVG_COLUMNS, (row + SVG_BAND) * SVG_COLUMNS, out);
+        buffer_append_text(out, "</text>\n");
     }
 }
 
-static void append_legend(const struct slot_picture *picture, unsigned top, struct buffer *out) {
-    for (size_t i = 0; i < picture->shard_count; i++) {
-        const struct cluster_node *primary = picture->shards[i].primary;
-        unsigned y = top + (unsigned)i * SVG_LINE;
-        if (picture->weights == NULL) {
-            buffer_append_format(
-                out, "<rect x=\"%d\" y=\"%u\" width=\"12\" height=\"12\" fill=\"#%06x\"/>\n",
-                SVG_MARGIN, y, color_rgb(shard_color(i)));
-        }
-        buffer_append_format(out, "<text x=\"%d\" y=\"%u\">", SVG_MARGIN + 18, y + 10);
-        append_xml(primary->host, out);
-        buffer_append_format(out, ":%d  %zu slots</text>\n", primary->port,
-                             slot_set_count(&primary->slots));
+/* A line wherever neighbouring slots have different owners. */
+static void append_borders(const struct slot_picture *picture, struct buffer *out) {
+    buffer_append_text(out, "<path fill=\"none\" stroke=\"#fff\" stroke-width=\"2\" "
+                            "stroke-linecap=\"square\" d=\"M0 0");
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
+        unsigned x = SVG_MARGIN + slot % SVG_COLUMNS * SVG_CELL;
+        unsigned y = SVG_TOP + slot / SVG_COLUMNS * SVG_CELL;
+        if (slot % SVG_COLUMNS > 0 && picture->owners[slot] != picture->owners[slot - 1])
+            buffer_append_format(out, "M%u %uv%d", x, y, SVG_CELL);
+        if (slot >= SVG_COLUMNS && picture->owners[slot] != picture->owners[slot - SVG_COLUMNS])
+            buffer_append_format(out, "M%u %uh%d", x, y, SVG_CELL);
     }
+    buffer_append_text(out, "\"/>\n");
+}
+
+static void append_swatch(unsigned x, unsigned y, unsigned width, uint8_t color,
+                          struct buffer *out) {
+    buffer_append_format(out,
+                         "<rect x=\"%u\" y=\"%u\" width=\"%u\" height=\"12\" fill=\"#%06x\"/>\n", x,
+                         y, width, color_rgb(color));
+}
+
+/* The lowest weight that has at least this level; most + 1 if there is none. */
+static uint64_t level_start(unsigned level, uint64_t most) {
+    uint64_t low = 0;
+    uint64_t high = most + 1;
+    while (low < high) {
+        uint64_t middle = low + (high - low) / 2;
+        if (heat_level(middle, most) >= level) {
+            high = middle;
+        } else {
+            low = middle + 1;
+        }
+    }
+    return low;
+}
+
+/* The colours that a slot can have, each with its range. Takes two lines. */
+static void append_scale(const struct slot_picture *picture, unsigned y, struct buffer *out) {
+    uint64_t most = most_weight(picture, 1);
+    unsigned x = SVG_MARGIN;
+    for (unsigned level = 0; level < sizeof(heat_colors); level++) {
+        uint64_t from = level_start(level, most);
+        uint64_t end = level_start(level + 1, most);
+        if (from == end) continue;
+        append_swatch(x, y, SVG_SWATCH, heat_colors[level], out);
+        buffer_append_format(out, "<text x=\"%u\" y=\"%u\" text-anchor=\"middle\">",
+                             x + SVG_SWATCH / 2, y + 24);
+        figures_append_count(from, out);
+        if (end - from > 1) {
+            buffer_append_text(out, "-");
+            figures_append_count(end - 1, out);
+        }
+        buffer_append_text(out, "</text>\n");
+        x += SVG_SWATCH;
+    }
+}
+
+static void append_shard_line(const struct slot_picture *picture, size_t index, unsigned y,
+                              struct buffer *out) {
+    const struct cluster_node *primary = picture->shards[index].primary;
+    if (picture->weights == NULL) append_swatch(SVG_MARGIN, y, 12, shard_color(index), out);
+    buffer_append_format(
+        out, "<text x=\"%d\" y=\"%u\">%c: ", SVG_MARGIN + (picture->weights == NULL ? 18 : 0),
+        y + 10, shard_letter(index));
+    append_xml(primary->host, out);
+    buffer_append_format(out, ":%d, %zu slots", primary->port, slot_set_count(&primary->slots));
+    if (picture->weights != NULL) {
+        uint64_t sum = 0;
+        for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
+            sum += picture->owners[slot] == index ? picture->weights[slot] : 0;
+        buffer_append_text(out, ", ");
+        figures_append_count(sum, out);
+        buffer_append_format(out, " %s", unit_of(picture));
+    }
+    buffer_append_text(out, "</text>\n");
+}
+
+/* Returns where it ends. */
+static unsigned append_legend(const struct slot_picture *picture, unsigned y, struct buffer *out) {
+    if (picture->weights != NULL) {
+        append_scale(picture, y, out);
+        y += 2 * SVG_LINE;
+    }
+    for (size_t i = 0; i < picture->shard_count; i++, y += SVG_LINE)
+        append_shard_line(picture, i, y, out);
+    if (cell_trouble(picture, 0, CLUSTER_SLOTS) == 0) return y;
+    append_swatch(SVG_MARGIN, y, 12, look_at(picture, 0, CLUSTER_SLOTS, 1).color, out);
+    buffer_append_format(out,
+                         "<text x=\"%d\" y=\"%u\">open, without an owner, or with several</text>\n",
+                         SVG_MARGIN + 18, y + 10);
+    return y + SVG_LINE;
 }
 
 void slot_picture_write_svg(const struct slot_picture *picture, struct buffer *out) {
-    unsigned width = SVG_MARGIN + SVG_COLUMNS * SVG_CELL + SVG_TOP;
-    unsigned bottom = SVG_TOP * 2 + CLUSTER_SLOTS / SVG_COLUMNS * SVG_CELL;
-    unsigned height = bottom + (unsigned)picture->shard_count * SVG_LINE + SVG_TOP;
+    struct buffer body = {0};
+    buffer_append_format(
+        &body,
+        "<text x=\"%d\" y=\"18\" font-size=\"15\" font-weight=\"bold\">Slots by %s</text>\n"
+        "<text x=\"%d\" y=\"33\">A square is a slot, %d to a row. White lines divide the "
+        "shards.</text>\n",
+        SVG_MARGIN, picture->weights == NULL ? "shard" : unit_of(picture), SVG_MARGIN, SVG_COLUMNS);
+    append_rows(picture, &body);
+    append_borders(picture, &body);
+    unsigned width = SVG_MARGIN + SVG_COLUMNS * SVG_CELL + SVG_RIGHT;
+    unsigned height =
+        append_legend(picture, SVG_TOP + CLUSTER_SLOTS / SVG_COLUMNS * SVG_CELL + SVG_GAP, &body) +
+        SVG_GAP;
     buffer_append_format(out,
                          "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"%u\" height=\"%u\" "
                          "viewBox=\"0 0 %u %u\" font-family=\"sans-serif\" font-size=\"10\">\n"
                          "<rect width=\"100%%\" height=\"100%%\" fill=\"#fff\"/>\n",
                          width, height, width, height);
-    append_rows(picture, out);
-    append_legend(picture, bottom, out);
+    buffer_append_bytes(out, buffer_view(&body));
     buffer_append_text(out, "</svg>\n");
+    buffer_deinit(&body);
 }
 
 /* ---- for programs ---- */

@@ -51,11 +51,13 @@ struct picture_size {
     bool has_color;
 };
 
-/* Appends the rows, each led by its first slot, and a line for each shard. */
+/* Appends the rows, each led by its first slot, and a line for each shard. With weights a row ends
+ * with the letters of its shards, and a last line explains the digits. */
 void slot_picture_draw(const struct slot_picture *picture, const struct picture_size *size,
                        struct buffer *out);
 
-/* Appends the picture as an SVG file, in which each run of slots names its owner. */
+/* Appends the picture as an SVG file, with a title, the borders of the shards and a legend. Each run of
+ * slots names its owner. */
 void slot_picture_write_svg(const struct slot_picture *picture, struct buffer *out);
 
 /* Writes "shards", "uncovered", "open", "several" and, if there are any, "weights" into the open

@@ -8,6 +8,9 @@ static void add_counter(struct slot_stats *stats, unsigned slot, struct bytes na
     uint64_t amount = value > 0 ? (uint64_t)value : 0;
     if (bytes_equal_text(name, "key-count")) {
         stats->keys[slot] += amount;
+    } else if (bytes_equal_text(name, "memory-bytes")) {
+        stats->memory[slot] += amount;
+        stats->has_memory = true;
     } else if (bytes_equal_text(name, "cpu-usec")) {
         stats->busy_us[slot] += amount;
         stats->has_traffic = true;

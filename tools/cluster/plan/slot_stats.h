@@ -16,6 +16,8 @@ struct slot_stats {
     uint64_t keys[CLUSTER_SLOTS];
     uint64_t bytes[CLUSTER_SLOTS];   /* Over the network, both ways, since the node started. */
     uint64_t busy_us[CLUSTER_SLOTS]; /* Of commands, since the node started. */
+    uint64_t memory[CLUSTER_SLOTS];  /* Bytes of keys and values. */
+    bool has_memory;                 /* Only Dunlin tells it, and only when asked. */
     bool has_traffic;                /* `bytes` and `busy_us` are counted. */
 };
 

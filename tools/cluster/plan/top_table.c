@@ -1,14 +1,18 @@
 #include "tools/cluster/plan/top_table.h"
 
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/text.h"
+#include "server/base/utf8.h"
 #include "tools/cluster/plan/figures.h"
 #include "tools/cluster/plan/info_text.h"
 
 #define ID_SHOWN 4
+#define NAME_SHOWN_MAX 24
 
 /* ---- taking a sample ---- */
 
@@ -22,6 +26,8 @@ void top_sample_init(struct top_sample *sample, const struct node_list *nodes) {
         snprintf(node->id, sizeof(node->id), "%s", from->id);
         snprintf(node->primary_id, sizeof(node->primary_id), "%s", from->primary_id);
         snprintf(node->address, sizeof(node->address), "%s:%d", from->host, from->port);
+        snprintf(node->name, sizeof(node->name), "%s", from->hostname);
+        snprintf(node->zone, sizeof(node->zone), "%s", from->zone);
         node->is_replica = from->is_replica;
         node->slot_count = slot_set_count(&from->slots);
         node->migrating_count = from->migrating.count;
@@ -53,6 +59,33 @@ static uint64_t sum_of(struct bytes text, const char *name) {
     return sum;
 }
 
+/* Commands that tools, replicas and the nodes themselves send, this tool among them. `name` is the
+ * rest of a line of INFO commandstats. */
+static bool is_housekeeping(struct bytes name) {
+    static const char *const commands[] = {"auth",     "client", "cluster", "command", "config",
+                                           "hello",    "info",   "latency", "ping",    "psync",
+                                           "replconf", "role",   "select",  "slowlog", "sync"};
+    size_t len = 0;
+    while (len < name.len && name.data[len] != ':' && name.data[len] != '|')
+        len++;
+    for (size_t i = 0; i < ARRAY_COUNT(commands); i++) {
+        if (bytes_equal_text(bytes_of(name.data, len), commands[i])) return true;
+    }
+    return false;
+}
+
+static void read_commands(struct top_node *node, struct bytes text) {
+    static const char prefix[] = "cmdstat_";
+    struct text_splitter splitter = {.syntax = TEXT_PLAIN};
+    struct bytes line;
+    while (text_take_line(&splitter, &text, true, &line)) {
+        if (!bytes_start_with(line, prefix) || is_housekeeping(bytes_from(line, strlen(prefix))))
+            continue;
+        node->calls += sum_of(line, ":calls=");
+        node->busy_us += sum_of(line, ",usec=");
+    }
+}
+
 static uint64_t kilobytes(struct bytes info, const char *name) {
     struct bytes text;
     double value = 0;
@@ -71,11 +104,17 @@ void top_node_read(struct top_node *node, struct bytes info, struct bytes comman
     node->offset = info_number(info, node->is_replica ? "slave_repl_offset" : "master_repl_offset");
     node->hits = info_number(info, "keyspace_hits");
     node->misses = info_number(info, "keyspace_misses");
-    node->calls = sum_of(commands, ":calls=");
-    node->busy_us = sum_of(commands, ",usec=");
+    node->max_memory_bytes = info_number(info, "maxmemory");
+    node->evicted = info_number(info, "evicted_keys");
+    node->time_us = info_number(info, "server_time_usec");
+    node->uptime_s = info_number(info, "uptime_in_seconds");
+    read_commands(node, commands);
+    struct bytes zone;
+    if (node->zone[0] == 0 && info_find(info, "availability_zone", &zone))
+        bytes_to_text(zone, node->zone, sizeof(node->zone));
 }
 
-static const struct top_node *find(const struct top_sample *sample, const char *id) {
+const struct top_node *top_sample_find(const struct top_sample *sample, const char *id) {
     for (size_t i = 0; i < sample->count; i++) {
         if (strcmp(sample->nodes[i].id, id) == 0) return &sample->nodes[i];
     }
@@ -91,18 +130,30 @@ static double share(uint64_t part, uint64_t part_before, uint64_t whole, uint64_
     return wholes == 0 ? -1 : (double)parts / (double)wholes;
 }
 
+static double evictions_per_second(const struct top_node *node, const struct top_node *old) {
+    if (old->has_answered && node->evicted >= old->evicted && node->time_us > old->time_us)
+        return (double)(node->evicted - old->evicted) * 1e6 /
+               (double)(node->time_us - old->time_us);
+    return (double)node->evicted / (double)(node->uptime_s > 0 ? node->uptime_s : 1);
+}
+
 void top_sample_finish(struct top_sample *sample, const struct top_sample *before) {
     static const struct top_node nothing;
     for (size_t i = 0; i < sample->count; i++) {
         struct top_node *node = &sample->nodes[i];
-        const struct top_node *old = find(before, node->id);
+        const struct top_node *old = top_sample_find(before, node->id);
         if (old == NULL) old = &nothing;
         double hits =
             share(node->hits, old->hits, node->hits + node->misses, old->hits + old->misses);
         node->hit_percent = hits < 0 ? -1 : hits * 100;
         node->latency_us = share(node->busy_us, old->busy_us, node->calls, old->calls);
+        node->evictions = evictions_per_second(node, old);
+        node->memory_percent = node->max_memory_bytes == 0 ? -1
+                                                           : (double)node->memory_bytes * 100 /
+                                                                 (double)node->max_memory_bytes;
         node->lag_bytes = -1;
-        const struct top_node *primary = node->is_replica ? find(sample, node->primary_id) : NULL;
+        const struct top_node *primary =
+            node->is_replica ? top_sample_find(sample, node->primary_id) : NULL;
         if (primary == NULL || !primary->has_answered || !node->has_answered) continue;
         /* They were asked one after the other: the replica may seem to be ahead. */
         node->lag_bytes =
@@ -140,7 +191,48 @@ static int compare_ranks(const void *a, const void *b) {
 
 /* ---- lines ---- */
 
-enum { NAME_COLUMNS = 28 };
+/* Of the columns with texts; 0: no node has one, so it is left out. */
+struct widths {
+    int node;
+    int name;
+    int zone;
+};
+
+/* A long host name is cut to its first label, which in Kubernetes names the pod. */
+static void append_short(struct buffer *out, const char *text) {
+    size_t len = strlen(text) > NAME_SHOWN_MAX ? strcspn(text, ".") : strlen(text);
+    utf8_append_printable(out, bytes_of(text, len));
+}
+
+static void widen(int *width, const char *title, const char *text) {
+    struct buffer shown = {0};
+    append_short(&shown, text);
+    if (shown.len > 0 && *width == 0) *width = (int)strlen(title);
+    if ((int)shown.len > *width) *width = (int)shown.len;
+    buffer_deinit(&shown);
+}
+
+static struct widths measure(const struct top_sample *sample) {
+    struct widths widths = {0};
+    for (size_t i = 0; i < sample->count; i++) {
+        const struct top_node *node = &sample->nodes[i];
+        int len = (int)strlen(node->address) + 3 + ID_SHOWN; // With a replica's indentation.
+        if (len > widths.node) widths.node = len;
+        widen(&widths.name, "NAME", node->name);
+        widen(&widths.zone, "ZONE", node->zone);
+    }
+    return widths;
+}
+
+/* Left in a column. */
+static void append_text(struct buffer *out, int width, const char *text) {
+    if (width == 0) return;
+    buffer_append_u8(out, ' ');
+    size_t end = out->len + (size_t)width;
+    append_short(out, text[0] == 0 ? "-" : text);
+    while (out->len < end)
+        buffer_append_u8(out, ' ');
+}
 
 /* Right in a column. */
 static void append_cell(struct buffer *out, int width, const struct buffer *text) {
@@ -174,11 +266,14 @@ static void append_moves(struct buffer *out, const struct top_node *node) {
     if (node->importing_count > 0) buffer_append_format(out, "  in %zu", node->importing_count);
 }
 
-static void append_node(struct buffer *out, const struct top_node *node) {
+static void append_node(struct buffer *out, const struct top_node *node, struct widths widths) {
     char name[sizeof(node->address) + 16];
     snprintf(name, sizeof(name), "%s%s %.*s", node->is_replica ? "  " : "", node->address, ID_SHOWN,
              node->id);
-    buffer_append_format(out, "%-*s %s", NAME_COLUMNS, name, node->is_replica ? "r" : "M");
+    buffer_append_format(out, "%-*s", widths.node, name);
+    append_text(out, widths.name, node->name);
+    append_text(out, widths.zone, node->zone);
+    buffer_append_text(out, node->is_replica ? " r" : " M");
     if (node->is_replica) {
         buffer_append_text(out, "     -");
     } else {
@@ -190,6 +285,8 @@ static void append_node(struct buffer *out, const struct top_node *node) {
     }
     append_count(out, 7, node->keys);
     append_size(out, 7, node->memory_bytes);
+    append_real(out, 5, node->memory_percent);
+    append_count(out, 7, (uint64_t)ceil(node->evictions));
     append_count(out, 7, node->ops);
     append_real(out, 5, node->hit_percent);
     append_count(out, 5, node->clients);
@@ -206,12 +303,16 @@ static void append_node(struct buffer *out, const struct top_node *node) {
 
 /* Ends the line that began at `start`, and cuts it. */
 static void end_line(struct buffer *out, size_t start, unsigned columns) {
-    if (columns > 0 && out->len - start > columns) out->len = start + columns;
+    if (columns > 0 && out->len - start > columns) {
+        out->len = start + columns;
+        while (out->len > start && (out->data[out->len] & 0xc0) == 0x80) // Not inside a character.
+            out->len--;
+    }
     buffer_append_u8(out, '\n');
 }
 
 static void append_head(const struct top_sample *sample, const struct top_look *look,
-                        struct buffer *out) {
+                        struct widths widths, struct buffer *out) {
     size_t primaries = 0;
     uint64_t keys = 0;
     uint64_t bytes = 0;
@@ -239,16 +340,18 @@ static void append_head(const struct top_sample *sample, const struct top_look *
     buffer_append_format(out, "  %s", look->clock);
     end_line(out, start, look->columns);
     start = out->len;
-    buffer_append_format(out, "%-*s %s %5s %7s %7s %7s %5s %5s %7s %7s %7s %7s", NAME_COLUMNS,
-                         "NODE", "R", "SLOTS", "KEYS", "MEM", "OPS/s", "HIT%", "CLI", "LAT(us)",
-                         "LAG", "IN/s", "OUT/s");
+    buffer_append_format(out, "%-*s", widths.node, "NODE");
+    append_text(out, widths.name, "NAME");
+    append_text(out, widths.zone, "ZONE");
+    buffer_append_text(out, " R SLOTS    KEYS     MEM  MEM% EVICT/s   OPS/s  HIT%   CLI LAT(us)    "
+                            " LAG    IN/s   OUT/s");
     end_line(out, start, look->columns);
 }
 
 static void append_line(const struct top_node *node, const struct top_look *look,
-                        struct buffer *out) {
+                        struct widths widths, struct buffer *out) {
     size_t start = out->len;
-    append_node(out, node);
+    append_node(out, node, widths);
     end_line(out, start, look->columns);
 }
 
@@ -256,21 +359,23 @@ void top_sample_draw(const struct top_sample *sample, const struct top_look *loo
                      struct buffer *out) {
     struct rank *ranks = mem_alloc((sample->count + 1) * sizeof(*ranks));
     size_t primaries = 0;
-    append_head(sample, look, out);
+    struct widths widths = measure(sample);
+    append_head(sample, look, widths, out);
     for (size_t i = 0; i < sample->count; i++) {
-        if (sample->nodes[i].is_replica && find(sample, sample->nodes[i].primary_id) != NULL)
+        if (sample->nodes[i].is_replica &&
+            top_sample_find(sample, sample->nodes[i].primary_id) != NULL)
             continue;
         ranks[primaries++] = (struct rank){sort_value(&sample->nodes[i], look->order), i};
     }
     qsort(ranks, primaries, sizeof(*ranks), compare_ranks);
     for (size_t i = 0; i < primaries; i++) {
         const struct top_node *primary = &sample->nodes[ranks[i].index];
-        append_line(primary, look, out);
+        append_line(primary, look, widths, out);
         for (size_t k = 0; k < sample->count; k++) {
             const struct top_node *replica = &sample->nodes[k];
             if (replica != primary && replica->is_replica &&
                 strcmp(replica->primary_id, primary->id) == 0)
-                append_line(replica, look, out);
+                append_line(replica, look, widths, out);
         }
     }
     mem_free(ranks);
@@ -285,6 +390,8 @@ void top_sample_write_json(const struct top_sample *sample, struct json *json) {
         json_object(json, NULL);
         json_text(json, "id", bytes_of_text(node->id));
         json_text(json, "address", bytes_of_text(node->address));
+        json_text(json, "name", bytes_of_text(node->name));
+        json_text(json, "zone", bytes_of_text(node->zone));
         json_text(json, "role", bytes_of_text(node->is_replica ? "replica" : "master"));
         if (node->is_replica) json_text(json, "master", bytes_of_text(node->primary_id));
         json_bool(json, "reachable", node->has_answered);
@@ -293,6 +400,10 @@ void top_sample_write_json(const struct top_sample *sample, struct json *json) {
         json_number(json, "importing", (int64_t)node->importing_count);
         json_number(json, "keys", (int64_t)node->keys);
         json_number(json, "memory", (int64_t)node->memory_bytes);
+        json_number(json, "maxmemory", (int64_t)node->max_memory_bytes);
+        if (node->memory_percent >= 0) json_real(json, "memory_percent", node->memory_percent, 1);
+        json_number(json, "evicted_keys", (int64_t)node->evicted);
+        json_real(json, "evictions", node->evictions, 1);
         json_number(json, "ops", (int64_t)node->ops);
         json_number(json, "clients", (int64_t)node->clients);
         json_number(json, "in_bytes", (int64_t)node->in_bytes);

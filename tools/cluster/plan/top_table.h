@@ -16,10 +16,14 @@
 #include "tools/client/json.h"
 #include "tools/cluster/plan/node_model.h"
 
+#define TOP_NAME_MAX 256u
+
 struct top_node {
     char id[NODE_ID_LEN + 1];
     char primary_id[NODE_ID_LEN + 1]; /* Of a replica; else empty. */
     char address[NODE_HOST_MAX + 8];
+    char name[TOP_NAME_MAX]; /* Its human name, else its announced host name; may be empty. */
+    char zone[NODE_ZONE_MAX];
     bool is_replica;
     bool has_answered; /* All below are 0 if not. */
     size_t slot_count;
@@ -27,7 +31,8 @@ struct top_node {
     size_t importing_count;
     uint64_t keys;
     uint64_t memory_bytes;
-    uint64_t ops; /* A second, as is the traffic. */
+    uint64_t max_memory_bytes; /* 0: no limit. */
+    uint64_t ops;              /* A second, as is the traffic. */
     uint64_t in_bytes;
     uint64_t out_bytes;
     uint64_t clients;
@@ -36,11 +41,16 @@ struct top_node {
     /* Totals since the node started, and the rates computed from them. */
     uint64_t hits;
     uint64_t misses;
-    uint64_t calls;
+    uint64_t evicted;
+    uint64_t time_us; /* By the node's clock. */
+    uint64_t uptime_s;
+    uint64_t calls; /* Of applications: not those of monitoring and replication. */
     uint64_t busy_us;
-    double hit_percent; /* Negative: unknown. */
-    double latency_us;  /* Of a command, without its way; negative: there was none. */
-    int64_t lag_bytes;  /* Behind the primary; negative: it is none's replica. */
+    double evictions;      /* A second. */
+    double memory_percent; /* Of maxmemory; negative: no limit. */
+    double hit_percent;    /* Negative: unknown. */
+    double latency_us;     /* Of a command, without its way; negative: there was none. */
+    int64_t lag_bytes;     /* Behind the primary; negative: it is none's replica. */
 };
 
 struct top_sample {
@@ -54,6 +64,9 @@ enum top_order { TOP_BY_OPS, TOP_BY_MEMORY, TOP_BY_KEYS, TOP_BY_LATENCY };
 /* Starts a sample with the nodes of the cluster's view. */
 void top_sample_init(struct top_sample *sample, const struct node_list *nodes);
 void top_sample_deinit(struct top_sample *sample);
+
+/* NULL when the sample has no such node. */
+const struct top_node *top_sample_find(const struct top_sample *sample, const char *id);
 
 /* Takes a node's answers to INFO and INFO commandstats. */
 void top_node_read(struct top_node *node, struct bytes info, struct bytes commands);

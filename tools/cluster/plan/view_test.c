@@ -102,7 +102,7 @@ Test(slot_picture, shades_by_weight) {
     picture.weights = weights;
     picture.measure = "keys";
     slot_picture_draw(&picture, &(struct picture_size){.columns = 4, .rows = 1}, &out);
-    cr_assert_eq(memcmp(out.data, "     0 9104\n", 12), 0);
+    cr_assert_eq(memcmp(out.data, "     0 9104 A", 13), 0);
     buffer_deinit(&out);
     slot_picture_deinit(&picture);
     node_list_deinit(&nodes);
@@ -163,10 +163,12 @@ Test(slot_stats, adds_both_protocols_and_refuses_others) {
 
 #define INFO(keys, offset)                                                                         \
     "used_memory:1048576\r\ninstantaneous_ops_per_sec:1500\r\nconnected_clients:3\r\n"             \
+    "maxmemory:4194304\r\nevicted_keys:30\r\nuptime_in_seconds:10\r\n"                             \
     "instantaneous_input_kbps:2.50\r\ninstantaneous_output_kbps:0.00\r\nkeyspace_hits:30\r\n"      \
     "keyspace_misses:10\r\nmaster_repl_offset:" offset "\r\nslave_repl_offset:" offset             \
     "\r\ndb0:keys=" keys ",expires=0\r\n"
 #define COMMANDS                                                                                   \
+    "cmdstat_info:calls=9,usec=9000\r\ncmdstat_cluster|nodes:calls=1,usec=700\r\n"                 \
     "cmdstat_get:calls=40,usec=100,usec_per_call=2.5\r\ncmdstat_set:calls=10,usec=150,x=1\r\n"
 
 static struct top_sample sample_of(const struct node_list *nodes, const struct top_sample *before) {
@@ -186,15 +188,16 @@ Test(top_table, orders_primaries_and_keeps_replicas_with_them) {
     struct top_sample sample = sample_of(&nodes, &(struct top_sample){0});
     struct buffer out = {0};
     top_sample_draw(&sample, &(struct top_look){.order = TOP_BY_KEYS, .clock = "12:01:33"}, &out);
-    expect(&out, "cluster  2 masters  1 replicas  16384/16384 slots  7 keys  1.0M  1.5k ops/s  1 "
-                 "SILENT  12:01:33\n"
-                 "NODE                         R SLOTS    KEYS     MEM   OPS/s  HIT%   CLI LAT(us) "
-                 "    LAG    IN/s   OUT/s\n"
-                 "10.0.0.1:7000 cb80           M  5461       7    1.0M    1.5k  75.0     3     5.0 "
-                 "      -    2.5K      0B\n"
-                 "  10.0.0.3:7000 7d40         r     -    1.2k    1.0M    1.5k  75.0     3     5.0 "
-                 "   600B    2.5K      0B\n"
-                 "10.0.0.2:7000 fb4b           M 10923  does not answer\n");
+    expect(&out,
+           "cluster  2 masters  1 replicas  16384/16384 slots  7 keys  1.0M  1.5k ops/s  1 "
+           "SILENT  12:01:33\n"
+           "NODE                 R SLOTS    KEYS     MEM  MEM% EVICT/s   OPS/s  HIT%   CLI LAT(us) "
+           "    LAG    IN/s   OUT/s\n"
+           "10.0.0.1:7000 cb80   M  5461       7    1.0M  25.0       3    1.5k  75.0     3     5.0 "
+           "      -    2.5K      0B\n"
+           "  10.0.0.3:7000 7d40 r     -    1.2k    1.0M  25.0       3    1.5k  75.0     3     5.0 "
+           "   600B    2.5K      0B\n"
+           "10.0.0.2:7000 fb4b   M 10923  does not answer\n");
     top_sample_draw(&sample, &(struct top_look){.columns = 10, .clock = ""}, &out);
     cr_assert_eq(out.len, 5 * 11);
     buffer_deinit(&out);

@@ -349,11 +349,17 @@ static void take_over(struct backup *backup) {
 
 static bool is_folder_usable(struct backup *backup) {
     bool is_usable = access(backup->folder, W_OK | X_OK) == 0;
-    if (!is_usable) {
+    if (is_usable) return true;
+    if (profile_is_own(backup->executor->report.profile)) {
+        fprintf(backup->executor->context->err, "[ERR] Can't write into '%s': %s. %s\n",
+                backup->folder, strerror(errno),
+                errno == ENOENT ? "Create the directory first."
+                                : "Name a directory that this user may write to.");
+    } else {
         fprintf(backup->executor->context->err, "Error opening '%s': %s\n", backup->folder,
                 strerror(errno));
     }
-    return is_usable;
+    return false;
 }
 
 /* Without an unreachable primary the backup would be incomplete. */
@@ -436,7 +442,9 @@ int executor_backup(struct executor *executor, size_t count, const struct bytes 
     backup.folder = folder;
     bool is_done = run(&backup);
     if (!is_done) {
-        report_error(&executor->report, "[ERR] Failed to back cluster!\n");
+        report_error(&executor->report, profile_is_own(executor->report.profile)
+                                            ? "[ERR] The backup is not complete.\n"
+                                            : "[ERR] Failed to back cluster!\n");
     } else if (!executor->context->options.only_plans) {
         report_ok(&executor->report, "[OK] Backup created into: %s\n", folder);
     }

@@ -1,8 +1,10 @@
 /* call and set-timeout: the same command for all nodes at the same time. */
 #include <stdio.h>
+#include <unistd.h>
 
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/utf8.h"
 #include "tools/client/format.h"
 #include "tools/client/parallel.h"
 #include "tools/cluster/executor/connection.h"
@@ -66,7 +68,14 @@ static void show_reply(struct executor *executor, const struct member *member,
     if (reply == NULL) {
         report_plain(report, "Failed!\n");
     } else {
-        format_raw(reply, BYTES_LITERAL("\n"), &report->text);
+        struct buffer text = {0};
+        format_raw(reply, BYTES_LITERAL("\n"), &text);
+        if (isatty(fileno(executor->context->out))) {
+            utf8_append_printable_lines(&report->text, buffer_view(&text));
+        } else {
+            buffer_append_bytes(&report->text, buffer_view(&text));
+        }
+        buffer_deinit(&text);
         report_plain(report, "\n");
     }
     executor_flush(executor);

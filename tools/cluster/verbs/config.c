@@ -71,7 +71,8 @@ static void show_value(struct executor *executor, struct reply **replies, struct
         json_text(json, "value", value);
         json_array(json, "nodes");
     } else {
-        report_plain(report, "%.*s %.*s", BYTES_PRINTED(name), BYTES_PRINTED(value));
+        report_plain(report, "%.*s ", BYTES_PRINTED(name));
+        report_value(report, value);
     }
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct cluster_node *node = executor->nodes.items[i];

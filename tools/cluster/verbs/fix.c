@@ -171,9 +171,20 @@ static bool is_wanted(struct repair *repair, const struct coverage_question *que
     struct executor *executor = repair->executor;
     const struct cluster_options *options = &executor->context->options;
     struct buffer list = {0};
-    slot_set_append_each(slots, &list);
-    report_plain(&executor->report, "%s[%.*s]\n", question->text,
-                 BYTES_PRINTED(buffer_view(&list)));
+    bool is_own = profile_is_own(executor->report.profile);
+    const char *text = question->text;
+    if (is_own && question->holders == FIX_HELD_BY_NONE && executor->unreachable_primary_count > 0)
+        text = "The following uncovered slots have no keys on the nodes that answer. Keys that an "
+               "unreachable master has in them are lost once they are covered:\n";
+    if (executor_is_terse(executor)) {
+        slot_set_append_runs(slots, false, &list);
+    } else {
+        slot_set_append_each(slots, &list);
+    }
+    report_plain(&executor->report, "%s[%.*s]\n", text, BYTES_PRINTED(buffer_view(&list)));
+    if (is_own && options->says_yes && !options->fixes_coverage)
+        report_warning(&executor->report,
+                       "*** --cluster-yes answers this only with --cluster-fix-coverage.\n");
     buffer_deinit(&list);
     return (options->says_yes && options->fixes_coverage) ||
            executor_ask_user(executor, question->question);

@@ -5,6 +5,7 @@
  * leave the source, which only the source itself can do without losing a write: MIGRATE, with many
  * keys for one node at a time.
  */
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -13,7 +14,6 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/base/slot_tag.h"
-#include "server/base/words.h"
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/connection.h"
 #include "tools/cluster/executor/entry.h"
@@ -53,39 +53,43 @@ struct import {
     const struct cluster_node *owners[CLUSTER_SLOTS];
     size_t together; /* Keys in the next MIGRATE. */
     uint64_t done;
+    uint64_t moved;     /* Keys that have left the source, of all databases. */
     uint64_t evictions; /* Of the cluster, before the first key. */
 };
 
 /* ---- lines ---- */
 
-/* Names that would spoil the line are quoted. */
-static void append_name(struct buffer *out, struct bytes name) {
-    for (size_t i = 0; i < name.len; i++) {
-        if (name.data[i] >= 0x20 && name.data[i] != 0x7f) continue;
-        words_append_quoted(out, name);
-        return;
-    }
-    buffer_append_bytes(out, name);
-}
-
 static void tell_key(struct import *import, struct bytes name, const char *host, int port,
                      const char *result) {
-    struct buffer text = {0};
-    append_name(&text, name);
-    report_plain(&import->executor->report, "Migrating %.*s to %s:%d: %s",
-                 BYTES_PRINTED(buffer_view(&text)), host, port, result);
-    buffer_deinit(&text);
+    struct report *report = &import->executor->report;
+    report_plain(report, "Migrating ");
+    report_value(report, name);
+    report_plain(report, " to %s:%d: %s", host, port, result);
+}
+
+static void tell_success(struct import *import, struct bytes name, const char *host, int port) {
+    if (!executor_is_terse(import->executor)) tell_key(import, name, host, port, "OK\n");
 }
 
 static void tell_arrival(void *context, struct bytes name, const char *host, int port) {
     struct import *import = context;
-    tell_key(import, name, host, port, "OK\n");
+    tell_success(import, name, host, port);
     executor_progress(import->executor, ++import->done, 0);
 }
 
 static bool tell_failure(struct import *import, const char *reason) {
     report_reason(&import->executor->report, "Source %s:%d replied with error:\n%s\n",
                   import->address.host, import->address.port, reason);
+    return false;
+}
+
+static bool tell_conflict(struct import *import) {
+    if (!profile_is_own(import->executor->report.profile))
+        return tell_failure(
+            import,
+            "ERR Target instance replied with error: BUSYKEY Target key name already exists.");
+    report_error(&import->executor->report, "[ERR] The cluster has this key with another value.\n");
+    executor_tell_conflict_options(import->executor);
     return false;
 }
 
@@ -257,10 +261,17 @@ static bool move_key(struct import *import, const struct member *from,
         reply = migrate(import, from, to, 1, &key, true);
     }
     bool is_moved = reply != NULL && reply->kind != REPLY_ERROR;
-    tell_key(import, key, to->host, to->port, is_moved ? "OK\n" : "");
-    if (!is_moved) {
-        tell_failure(import,
-                     reply == NULL ? client_error(from->client) : (const char *)reply->text.data);
+    import->moved += is_moved;
+    if (is_moved) {
+        tell_success(import, key, to->host, to->port);
+    } else {
+        tell_key(import, key, to->host, to->port, "");
+        if (executor_is_error(reply, "BUSYKEY")) {
+            tell_conflict(import);
+        } else {
+            tell_failure(import, reply == NULL ? client_error(from->client)
+                                               : (const char *)reply->text.data);
+        }
     }
     reply_destroy(reply);
     return is_moved;
@@ -282,7 +293,8 @@ static bool move_batch(struct import *import, const struct member *from,
     reply_destroy(reply);
     for (size_t i = 0; i < count; i++) {
         if (is_moved) {
-            tell_key(import, keys[i], to->host, to->port, "OK\n");
+            tell_success(import, keys[i], to->host, to->port);
+            import->moved++;
         } else if (!client_is_connected(from->client)) {
             return tell_failure(import, client_error(from->client));
         } else if (!move_key(import, from, to, keys[i])) {
@@ -369,16 +381,6 @@ static bool import_keys(struct import *import, const struct member *from) {
     return true;
 }
 
-static bool has_database(struct import *import, uint32_t db) {
-    struct client *client = import->executor->members[0].client;
-    if (db == 0) return true;
-    struct reply *reply = executor_ask(client, "SELECT %u", db);
-    bool has = reply != NULL && reply->kind != REPLY_ERROR;
-    reply_destroy(reply);
-    reply_destroy(executor_ask(client, "SELECT 0"));
-    return has;
-}
-
 static uint64_t database_size(struct import *import, uint32_t db) {
     uint64_t size = 0;
     for (size_t i = 0; i < import->source.nodes.count; i++) {
@@ -396,12 +398,8 @@ static bool import_database(struct import *import, uint32_t db, bool is_silent) 
     const struct cluster_options *options = &import->executor->context->options;
     if (options->from_db >= 0 && db != (uint32_t)options->from_db) return true;
     import->target_db = options->from_db >= 0 ? 0 : db;
-    if (!has_database(import, import->target_db)) {
-        fprintf(
-            import->executor->context->err,
-            "*** Keys of DB %u stay: the cluster has no such database. --cluster-from-db %u puts "
-            "them into database 0\n",
-            db, db);
+    if (!executor_has_database(import->executor, import->target_db)) {
+        if (!is_silent || options->only_plans) executor_tell_database_stays(import->executor, db);
         return true;
     }
     uint64_t size = database_size(import, db);
@@ -450,6 +448,7 @@ static bool tell_sender_failure(struct import *import) {
     char reason[512];
     if (key_sender_error(import->sender)[0] == 0) return false; /* The error was reported. */
     tell_key(import, failure.name, failure.host, failure.port, "");
+    if (key_sender_counts(import->sender).conflicts > 0) return tell_conflict(import);
     snprintf(reason, sizeof(reason), "ERR Target instance replied with error: %s", failure.reason);
     return tell_failure(import, reason);
 }
@@ -482,8 +481,13 @@ static bool copy_all(struct import *import) {
     /* Keys that were sent must arrive, also when the run is about to end. */
     bool is_copied = import_databases(import, false);
     is_copied = key_sender_finish(import->sender) && is_copied;
-    if (!is_copied || key_sender_counts(import->sender).refused > 0)
-        return tell_sender_failure(import);
+    struct key_sender_counts counts = key_sender_counts(import->sender);
+    if (!is_copied || counts.refused > 0) return tell_sender_failure(import);
+    if (profile_is_own(import->executor->report.profile)) {
+        report_plain(&import->executor->report, "%llu keys copied, %llu were there already\n",
+                     (unsigned long long)counts.arrived,
+                     (unsigned long long)counts.same + counts.skipped);
+    }
     if (on_conflict != SENDER_SKIP) return compare(import, SENDING_NOTHING_BUT_COMPARING);
     return !has_evicted(import) || compare(import, SENDING_NOTHING_BUT_COUNTING);
 }
@@ -603,8 +607,10 @@ static int run(struct import *import, const struct address *cluster) {
     executor_wait_for_writes(executor);
     import->evictions = executor_count_evictions(executor);
     if (!import_functions(import)) return CLUSTER_FAILED;
-    bool is_done =
-        executor->context->options.copies ? copy_all(import) : import_databases(import, false);
+    if (executor->context->options.copies) return copy_all(import) ? CLUSTER_DONE : CLUSTER_FAILED;
+    bool is_done = import_databases(import, false);
+    if (profile_is_own(executor->report.profile))
+        report_plain(&executor->report, "%llu keys moved\n", (unsigned long long)import->moved);
     return is_done ? CLUSTER_DONE : CLUSTER_FAILED;
 }
 
@@ -658,11 +664,17 @@ int executor_import(struct executor *executor, size_t count, const struct bytes 
     if (access(from, F_OK) == 0) {
         return import_file(executor, &cluster, from) ? CLUSTER_DONE : CLUSTER_FAILED;
     }
-    if (!address_parse(bytes_of_text(from), &source)) {
+    const char *file_error = strerror(errno);
+    if (strchr(from, '/') == NULL && address_parse(bytes_of_text(from), &source))
+        return import_live(executor, &cluster, &source);
+    if (profile_is_own(executor->context->profile)) {
         fprintf(executor->context->err,
-                "[ERR] Invalid --cluster-from host. You need to pass a valid "
-                "address (ie. 120.0.0.1:7000).\n");
-        return CLUSTER_FAILED;
+                "[ERR] --cluster-from '%s' is neither a file (%s) nor an address such as "
+                "127.0.0.1:6379.\n",
+                from, file_error);
+    } else {
+        fprintf(executor->context->err, "[ERR] Invalid --cluster-from host. You need to pass a "
+                                        "valid address (ie. 120.0.0.1:7000).\n");
     }
-    return import_live(executor, &cluster, &source);
+    return CLUSTER_FAILED;
 }

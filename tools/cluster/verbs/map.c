@@ -17,7 +17,8 @@
 #include "tools/cluster/plan/slot_stats.h"
 #include "tools/cluster/verbs/verbs.h"
 
-#define SIDE_DEFAULT 64u
+#define COLUMNS_DEFAULT 64u
+#define ROWS_DEFAULT 16u
 
 static uint64_t count_keys(const struct member *member) {
     struct reply *reply =
@@ -61,8 +62,8 @@ static bool write_svg(struct executor *executor, const struct slot_picture *pict
     return is_written;
 }
 
-static unsigned side(int64_t wanted) {
-    if (wanted <= 0) return SIDE_DEFAULT;
+static unsigned side(int64_t wanted, unsigned usual) {
+    if (wanted <= 0) return usual;
     return wanted < PICTURE_SIDE_MAX ? (unsigned)wanted : PICTURE_SIDE_MAX;
 }
 
@@ -75,8 +76,8 @@ static void show(struct executor *executor, const struct slot_picture *picture) 
         return;
     }
     struct picture_size size = {
-        .columns = side(context->options.map_width),
-        .rows = side(context->options.map_rows),
+        .columns = side(context->options.map_width, COLUMNS_DEFAULT),
+        .rows = side(context->options.map_rows, ROWS_DEFAULT),
         .has_color = context->has_color,
     };
     slot_picture_draw(picture, &size, &executor->report.text);

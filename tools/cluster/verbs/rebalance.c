@@ -4,6 +4,7 @@
 
 #include "server/base/mem.h"
 #include "tools/cluster/executor/entry.h"
+#include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/executor.h"
 #include "tools/cluster/executor/journal.h"
 #include "tools/cluster/executor/load.h"
@@ -30,6 +31,42 @@ static bool check(struct executor *executor) {
     return is_clean;
 }
 
+/* A primary that gives its last slot away follows the node that gets it. */
+static void tell_emptied(struct executor *executor, const struct plan *steps) {
+    for (size_t i = 0; i < executor->nodes.count && profile_is_own(executor->report.profile); i++) {
+        const struct cluster_node *node = executor->nodes.items[i];
+        size_t left = slot_set_count(&node->slots);
+        if (left == 0) continue;
+        for (size_t k = 0; k < steps->count; k++) {
+            const struct step *step = &steps->items[k];
+            if (step->kind != STEP_MOVE_SLOTS) continue;
+            if (step->other == node) left += slot_set_count(&step->slots);
+            if (step->node == node) left -= slot_set_count(&step->slots);
+        }
+        if (left > 0) continue;
+        report_warning(&executor->report,
+                       "*** %s:%d gives away all its slots, and then becomes a replica unless it "
+                       "has cluster-allow-replica-migration no.\n",
+                       node->host, node->port);
+    }
+}
+
+static void tell_if_none_is_empty(struct executor *executor) {
+    if (!executor->context->options.uses_empty_primaries ||
+        !profile_is_own(executor->report.profile))
+        return;
+    bool has_replica = false;
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct cluster_node *node = executor->nodes.items[i];
+        if (!node->is_replica && slot_set_is_empty(&node->slots)) return;
+        has_replica |= node->is_replica;
+    }
+    if (!has_replica) return;
+    report_warning(&executor->report,
+                   "*** No master is empty. One that gave away all its slots has become a replica: "
+                   "remove it with del-node, and add it again with add-node.\n");
+}
+
 static void describe(struct executor *executor, const struct rebalance_plan *plan) {
     struct report *report = &executor->report;
     const char *measure = executor->context->options.measure;
@@ -48,13 +85,15 @@ static void simulate(struct executor *executor, const struct plan *steps) {
     for (size_t i = 0; i < steps->count; i++) {
         report_plain(&executor->report, "%s", steps->items[i].intro);
         if (steps->items[i].kind != STEP_MOVE_SLOTS) continue;
-        for (size_t k = slot_set_count(&steps->items[i].slots); k > 0; k--)
+        size_t total = slot_set_count(&steps->items[i].slots);
+        for (size_t k = executor_count_marks(executor, total, total); k > 0; k--)
             report_plain(&executor->report, "#");
         report_plain(&executor->report, "\n");
     }
 }
 
 static int carry_out(struct executor *executor, const struct rebalance_plan *plan) {
+    tell_emptied(executor, &plan->steps);
     switch (executor_propose(executor, &plan->steps, NULL)) {
     case PROPOSAL_SHOWN:
         return executor_plan_status(&plan->steps);
@@ -80,6 +119,7 @@ static int run(struct executor *executor, const struct rebalance_plan *plan) {
         report_warning(report,
                        "*** No rebalancing needed! All nodes are within the %.2f%% threshold.\n",
                        executor->context->options.threshold);
+        tell_if_none_is_empty(executor);
         break;
     case REBALANCE_STUCK:
         report_warning(report, "*** No slot can be moved so that the load gets more even.\n");

@@ -251,7 +251,8 @@ static size_t read_addresses(struct restore *restore, size_t count, const struct
     size_t taken = executor_entry_address(executor, count, words, out);
     if (taken == 0 || taken == count) return taken == 0 ? 0 : 1;
     fprintf(executor->context->err,
-            "[ERR] Wrong number of arguments for specified --cluster sub command\n");
+            "[ERR] restore takes one node of an existing cluster. To form a cluster of several "
+            "fresh nodes, add --cluster-restore-mode seed.\n");
     return 0;
 }
 

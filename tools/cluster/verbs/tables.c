@@ -26,6 +26,7 @@
 
 static const char *address_text(const struct cluster_node *node, char *out, size_t cap) {
     if (node == NULL) return "nobody";
+    if (node->host[0] == 0) return "(no address)";
     snprintf(out, cap, "%s:%d", node->host, node->port);
     return out;
 }
@@ -52,10 +53,21 @@ static void show_node(struct executor *executor, const struct cluster_node *node
         char other[NODE_HOST_MAX + 8];
         snprintf(role, sizeof(role), "of %s", address_text(primary, other, sizeof(other)));
     }
-    report_plain(&executor->report, "%-40s  %-*s  %-24s  %5zu  %5llu  %-11s  %s\n", node->id,
+    report_plain(&executor->report, "%-40s  %-*s  %-24s  %5zu  %5llu  %-11s  ", node->id,
                  ADDRESS_WIDTH, address_text(node, address, sizeof(address)), role,
                  slot_set_count(&node->slots), (unsigned long long)node->config_epoch,
-                 state_of(node), node->zone);
+                 state_of(node));
+    report_value(&executor->report, bytes_of_text(node->zone));
+    report_plain(&executor->report, "\n");
+}
+
+static void tell_replaced(const struct executor *executor, const struct cluster_node *node) {
+    const struct cluster_node *entry = executor->nodes.items[0];
+    if (node->host[0] != 0 || executor->context->is_json) return;
+    fprintf(executor->context->err,
+            "*** Another node has taken the address of %.8s. If it is gone for good: %s --cluster "
+            "del-node %s:%d %s\n",
+            node->id, executor->context->profile->tool, entry->host, entry->port, node->id);
 }
 
 int executor_nodes(struct executor *executor, size_t count, const struct bytes *words) {
@@ -68,6 +80,9 @@ int executor_nodes(struct executor *executor, size_t count, const struct bytes *
         executor_write_member(executor, node);
         show_node(executor, node);
     }
+    executor_flush(executor);
+    for (size_t i = 0; i < executor->nodes.count; i++)
+        tell_replaced(executor, executor->nodes.items[i]);
     return is_known ? CLUSTER_DONE : CLUSTER_FAILED;
 }
 
@@ -151,7 +166,7 @@ int executor_slot(struct executor *executor, size_t count, const struct bytes *w
         }
         report_plain(&executor->report, "%u ", slot);
         if (owner != NULL) report_plain(&executor->report, "%s:%d ", owner->host, owner->port);
-        buffer_append_bytes(&executor->report.text, words[i]);
+        report_value(&executor->report, words[i]);
         report_plain(&executor->report, "\n");
     }
     return CLUSTER_DONE;

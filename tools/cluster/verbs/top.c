@@ -8,6 +8,7 @@
 #include "server/base/mem.h"
 #include "tools/client/interrupt.h"
 #include "tools/client/screen.h"
+#include "tools/cluster/executor/connection.h"
 #include "tools/cluster/executor/entry.h"
 #include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/executor.h"
@@ -76,6 +77,21 @@ static struct reply *read_answer(struct client *client) {
     return reply;
 }
 
+/* Only the node's options have its human name. It is asked once, since the user may lack the right
+ * to, and each refusal is logged. */
+static void find_name(struct top_node *node, const struct top_sample *before,
+                      struct client *client) {
+    const struct top_node *old = top_sample_find(before, node->id);
+    if (old != NULL && (old->has_answered || !node->has_answered)) {
+        memcpy(node->name, old->name, sizeof(node->name));
+    } else if (node->has_answered) {
+        struct reply *reply = executor_ask(client, "CONFIG GET cluster-announce-human-nodename");
+        if (reply != NULL && reply->count == 2 && reply->items[1].text.len > 0)
+            bytes_to_text(reply->items[1].text, node->name, sizeof(node->name));
+        reply_destroy(reply);
+    }
+}
+
 /* All nodes are asked before the first answer is read. */
 static void take_sample(struct top *top) {
     struct executor *executor = top->executor;
@@ -95,6 +111,7 @@ static void take_sample(struct top *top) {
             top_node_read(&top->sample.nodes[i], info->text, commands->text);
         reply_destroy(info);
         reply_destroy(commands);
+        find_name(&top->sample.nodes[i], &before, executor->members[i].client);
     }
     top_sample_finish(&top->sample, &before);
     top_sample_deinit(&before);
