@@ -1,5 +1,7 @@
 #include "server/base/turn.h"
 
+#include <time.h>
+
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/lock.h"
@@ -75,6 +77,12 @@ void turn_end(struct turn *turn) {
 
 void turn_yield(struct turn *turn) {
     turn_end(turn);
+    turn_begin(turn);
+}
+
+void turn_nap(struct turn *turn) {
+    turn_end(turn);
+    nanosleep(&(struct timespec){.tv_nsec = 50 * 1000L}, NULL);
     turn_begin(turn);
 }
 

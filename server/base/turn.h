@@ -46,6 +46,9 @@ bool turn_should_yield(const struct turn *turn);
  * locked. */
 void turn_yield(struct turn *turn);
 
+/* The same with a sleep of some 100 us in between, for a thread that waits for another one. */
+void turn_nap(struct turn *turn);
+
 /* Parks every other thread. `own` is the caller's turn (held, or NULL for a thread without one). */
 void exclusive_begin(struct exclusive *exclusive, struct turn *own);
 void exclusive_end(struct exclusive *exclusive, struct turn *own);

@@ -12,6 +12,13 @@ enum {
 
 /* -- one command -- */
 
+static inline bool has_large_value(const struct bytes *argv, uint32_t argc) {
+    size_t bytes = 0;
+    for (uint32_t i = 2; i < argc; i++)
+        bytes += argv[i].len;
+    return bytes >= DISPATCH_LARGE_WRITE_BYTES;
+}
+
 void dispatch_prepare_entry(const struct dispatch_worker *worker, const struct command_entry *entry,
                             const struct bytes *argv, uint32_t argc, struct prepared_command *out) {
     out->entry = entry;
@@ -21,7 +28,8 @@ void dispatch_prepare_entry(const struct dispatch_worker *worker, const struct c
     out->is_repeat = false;
     out->has_key = entry != NULL && entry->locked_key < argc;
     out->is_brief = out->has_key && entry->is_brief && argc <= LONG_REQUEST &&
-                    command_arity_fits(entry->row, argv, argc);
+                    command_arity_fits(entry->row, argv, argc) &&
+                    LIKELY(!has_large_value(argv, argc));
     if (LIKELY(out->has_key))
         key_init(&out->key, worker->dispatcher->databases, argv[entry->single_key]);
 }
@@ -93,7 +101,7 @@ static FLATTEN NOINLINE struct bytes read_same_command(struct command_batch *bat
     if (!request_head_of(command[-1].request, limits, &head)) return input;
     for (; command < batch->commands + BATCH_COMMANDS_MAX; command++, request++) {
         size_t len = request_parse_with_head(request, input, &head);
-        if (len == 0) break;
+        if (len == 0 || UNLIKELY(len >= DISPATCH_LARGE_WRITE_BYTES)) break;
         command->entry = entry;
         command->argv = request->argv;
         command->argc = head.argc;

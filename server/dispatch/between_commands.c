@@ -29,7 +29,7 @@ void dispatch_drop_key(struct dispatch_worker *worker, struct session *session,
     dispatch_touch(worker, context.keyspace, key);
     dispatch_notify(worker, context.keyspace, key->name, event_class, event);
     keyspace_before_removal(context.keyspace, key, entry->record);
-    keyspace_delete(context.keyspace, key, entry, true);
+    keyspace_delete(context.keyspace, key, entry, is_lazy);
     dispatch_commit(worker, session);
 }
 

@@ -108,7 +108,7 @@ static COLD void delete_expired(struct command_context *context, const struct ke
     dispatch_touch(context->worker, context->keyspace, key);
     keyspace_before_removal(context->keyspace, key, entry->record);
     dispatch_notify(context->worker, context->keyspace, key->name, EVENT_EXPIRED, "expired");
-    keyspace_delete(context->keyspace, key, entry, true);
+    keyspace_delete(context->keyspace, key, entry, context->types->lazy_expire);
     context->worker->stats.expired_keys++;
 }
 
@@ -279,7 +279,7 @@ void context_replace_take(struct command_context *context, const struct key *key
     record_set_access(record, memory_is_lfu(&context->types->memory)
                                   ? record_access(entry->record)
                                   : access_clock(context->now_ms));
-    keyspace_replace_take(context->keyspace, key, entry, record);
+    keyspace_replace_take(context->keyspace, key, entry, record, context->types->lazy_server_del);
     note_deadline(context, key, record, KEYSPACE_OWN_KEY | KEYSPACE_OWN_PARTS);
 }
 
@@ -299,12 +299,12 @@ void context_moved(struct command_context *context, const struct key *key,
 
 void context_delete(struct command_context *context, const struct key *key,
                     struct table_entry *entry) {
-    keyspace_delete(context->keyspace, key, entry, true);
+    keyspace_delete(context->keyspace, key, entry, context->types->lazy_server_del);
 }
 
 void context_unlink(struct command_context *context, const struct key *key,
                     struct table_entry *entry) {
-    keyspace_delete(context->keyspace, key, entry, true);
+    keyspace_delete(context->keyspace, key, entry, context->types->lazy_server_del);
 }
 
 struct record *context_detach(struct command_context *context, const struct key *key,

@@ -280,7 +280,7 @@ void context_moved(struct command_context *context, const struct key *key,
 void context_delete(struct command_context *context, const struct key *key,
                     struct table_entry *entry);
 
-/* Deletes and frees big values in the background (UNLINK). */
+/* Deletes; big values are freed as lazyfree-lazy-server-del says. */
 void context_unlink(struct command_context *context, const struct key *key,
                     struct table_entry *entry);
 

@@ -537,11 +537,23 @@ static inline bool is_understood(struct dispatch_worker *worker, struct session 
     return false;
 }
 
+/* The size of the arguments of a command that may add data; else 0. */
+static inline uint64_t write_bytes_of(const struct prepared_command *prepared) {
+    const uint32_t may_add = COMMAND_DENY_OOM | COMMAND_MAY_REPLICATE;
+    uint32_t flags = prepared->entry->row->flags;
+    if ((flags & may_add) == 0 || (flags & COMMAND_PUBSUB) != 0) return 0;
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < prepared->argc; i++)
+        bytes += prepared->argv[i].len;
+    return bytes;
+}
+
 /* While there is a limit: whether the worker may take memory, after keys have made room for it. */
-static inline bool has_room(struct dispatch_worker *worker) {
-    if (LIKELY(ledger_thread_bytes(LEDGER_DATA) < worker->room_until)) return true;
+static inline bool has_room(struct dispatch_worker *worker, uint64_t write_bytes) {
+    if (LIKELY(ledger_thread_bytes(LEDGER_DATA) + (int64_t)write_bytes < worker->room_until))
+        return true;
     const struct dispatch_hooks *hooks = &worker->dispatcher->hooks;
-    return hooks->make_room(hooks->make_room_state, worker);
+    return hooks->make_room(hooks->make_room_state, worker, write_bytes);
 }
 
 /* Any command, of any session, in any state of the node. */
@@ -555,7 +567,7 @@ static NOINLINE enum dispatch_result run_checked(struct dispatch_worker *worker,
     bool was_asking = session->is_asking;
     bool has_limit = (admission_now(worker->dispatcher) & ADMISSION_MEMORY) != 0;
     if (UNLIKELY(has_limit)) {
-        worker->is_out_of_memory = !has_room(worker);
+        worker->is_out_of_memory = !has_room(worker, write_bytes_of(prepared));
         ledger_begin_command();
     }
     enum dispatch_result result =

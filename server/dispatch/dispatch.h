@@ -71,6 +71,9 @@ struct remarkable {
     uint64_t from_reply_bytes;
 };
 
+/* A command with so many bytes of arguments asks for room before it runs (hooks.make_room). */
+#define DISPATCH_LARGE_WRITE_BYTES 65536u
+
 /* What dispatch asks of modules above it. Each fills in its own functions when it is created; where
  * none has, nothing sets the state that asks for them. */
 struct dispatch_hooks {
@@ -102,8 +105,9 @@ struct dispatch_hooks {
                    const char *event);
     void *notify_state;
     /* With ADMISSION_MEMORY, before a command, when the worker has used up its room; nothing is
-     * locked. False: more memory is used than may be and no key can go (upkeep/eviction.h). */
-    bool (*make_room)(void *state, struct dispatch_worker *worker);
+     * locked. `write_bytes` is the size of its arguments, or 0 for a command that adds no data.
+     * False: more memory is used than may be and no key can go (upkeep/eviction.h). */
+    bool (*make_room)(void *state, struct dispatch_worker *worker, uint64_t write_bytes);
     void *make_room_state;
     /* All databases have been emptied. Everything parked. */
     void (*flushed)(void *state);

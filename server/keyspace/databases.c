@@ -168,7 +168,9 @@ static void put_aside(struct databases *databases, struct keyspace *keyspace, bo
         struct keyspace_pass *pass = databases->passes[i];
         if (pass != NULL) pass->put_aside(pass, keyspace);
     }
-    if (is_lazy && databases->defer != NULL) {
+    is_lazy = is_lazy && databases->defer != NULL;
+    if (is_lazy || atomic_load(&keyspace->refs) > 1) keyspace_charge_freeing(keyspace);
+    if (is_lazy) {
         databases->defer(databases->defer_state, unref_job, keyspace);
     } else {
         keyspace_unref(keyspace);
@@ -338,11 +340,7 @@ unsigned databases_next_slot(const struct databases *databases, unsigned db, uns
 
 unsigned databases_random_slot(const struct databases *databases, unsigned db, struct rng *rng) {
     const struct keyspace *keyspace = keyspace_at(databases, db);
-    if (keyspace == NULL) return SLOT_COUNT;
-    unsigned slot = keyspace_random_slot(keyspace, rng);
-    if (slot == SLOT_COUNT || LIKELY(!databases_is_hidden(databases, (uint16_t)slot))) return slot;
-    slot = databases_next_slot(databases, db, slot);
-    return slot < SLOT_COUNT ? slot : databases_next_slot(databases, db, 0);
+    return keyspace == NULL ? SLOT_COUNT : keyspace_random_slot(keyspace, rng);
 }
 
 uint64_t databases_own_count(const struct databases *databases, unsigned db) {

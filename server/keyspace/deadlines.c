@@ -22,14 +22,22 @@ static struct timed_counts *counts_of(struct keyspace *keyspace, uint16_t slot) 
 void count_deadline(struct keyspace *keyspace, uint16_t slot, int64_t deadline_ms) {
     struct timed_counts *counts = counts_of(keyspace, slot);
     lower_earliest(keyspace, slot, table_coarse_deadline(deadline_ms));
+    slot_tables_count_deadline(&keyspace->tables, slot, 1);
     atomic_fetch_add_explicit(&counts->deadlines, 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&counts->sum_ms, (uint64_t)deadline_ms, memory_order_relaxed);
 }
 
 void uncount_deadline(struct keyspace *keyspace, uint16_t slot, int64_t deadline_ms) {
     struct timed_counts *counts = counts_of(keyspace, slot);
+    slot_tables_count_deadline(&keyspace->tables, slot, -1);
     atomic_fetch_sub_explicit(&counts->deadlines, 1, memory_order_relaxed);
     atomic_fetch_sub_explicit(&counts->sum_ms, (uint64_t)deadline_ms, memory_order_relaxed);
+}
+
+void move_deadline(struct keyspace *keyspace, uint16_t slot, int64_t from_ms, int64_t to_ms) {
+    lower_earliest(keyspace, slot, table_coarse_deadline(to_ms));
+    atomic_fetch_add_explicit(&counts_of(keyspace, slot)->sum_ms,
+                              (uint64_t)to_ms - (uint64_t)from_ms, memory_order_relaxed);
 }
 
 void count_timed(struct keyspace *keyspace, uint16_t slot, const struct record *record) {

@@ -4,10 +4,7 @@
 #include "server/base/mem.h"
 #include "server/keyspace/keyspace_internal.h"
 
-enum {
-    SHARE_MAX = 400,  /* The most keys that a slot gets room for in advance. */
-    LAZY_EFFORT = 64, /* Values of more allocations than this are freed in the background. */
-};
+enum { SHARE_MAX = 400 }; /* The most keys that a slot gets room for in advance. */
 
 struct keyspace *keyspace_create(struct databases *databases, unsigned db, bool is_central) {
     uint32_t timed_count = is_central ? TIMED_PARTS : 1; // A power of two.
@@ -23,27 +20,6 @@ struct keyspace *keyspace_create(struct databases *databases, unsigned db, bool 
 
 void keyspace_ref(struct keyspace *keyspace) {
     atomic_fetch_add(&keyspace->refs, 1);
-}
-
-static void destroy_visit(void *arg, struct record *record) {
-    keyspace_destroy_record(arg, record, false);
-}
-
-void keyspace_destroy(struct keyspace *keyspace, void (*visit)(void *arg, struct record *record)) {
-    for (unsigned slot = slot_tables_next(&keyspace->tables, 0); slot < SLOT_COUNT;
-         slot = slot_tables_next(&keyspace->tables, slot + 1)) {
-        struct table *table = slot_tables_find(&keyspace->tables, (uint16_t)slot);
-        table_walk(table, 0, 0, &keyspace->databases->hasher, visit, keyspace->databases);
-        table_deinit(table);
-    }
-    slot_tables_deinit(&keyspace->tables);
-    mem_free(keyspace);
-}
-
-void keyspace_unref(struct keyspace *keyspace) {
-    if (atomic_fetch_sub(&keyspace->refs, 1) != 1) return;
-    own_deadlines_destroy(keyspace);
-    keyspace_destroy(keyspace, destroy_visit);
 }
 
 unsigned keyspace_database(const struct keyspace *keyspace) {
@@ -211,8 +187,13 @@ static void part_with(struct keyspace *keyspace, struct record *record,
     }
 }
 
+static inline bool has_only_deadline(const struct record *record) {
+    return record_has_deadline(record) && !record_has_timed_parts(record);
+}
+
 NOINLINE void keyspace_replace_take(struct keyspace *keyspace, const struct key *key,
-                                    struct table_entry *entry, struct record *record) {
+                                    struct table_entry *entry, struct record *record,
+                                    bool is_lazy) {
     DEBUG_ASSERT(is_ours(keyspace->databases, key->slot));
     struct record *old = entry->record;
     struct keyspace_orphan *orphan = passes_give_whole(keyspace, key, old);
@@ -221,13 +202,15 @@ NOINLINE void keyspace_replace_take(struct keyspace *keyspace, const struct key 
     } else {
         passes_mark_newborn(keyspace, key, record);
     }
-    if (record_is_timed(old)) {
-        uncount_timed(keyspace, key->slot, old);
-        keyspace_forget_own(keyspace, key);
+    if (has_only_deadline(old) && has_only_deadline(record)) {
+        move_deadline(keyspace, key->slot, record_deadline_ms(old), record_deadline_ms(record));
+    } else {
+        if (record_is_timed(old)) uncount_timed(keyspace, key->slot, old);
+        if (record_is_timed(record)) count_timed(keyspace, key->slot, record);
     }
-    if (record_is_timed(record)) count_timed(keyspace, key->slot, record);
+    if (record_is_timed(old)) keyspace_forget_own(keyspace, key);
     table_swap(slot_tables_find(&keyspace->tables, key->slot), entry, record);
-    part_with(keyspace, old, orphan, true);
+    part_with(keyspace, old, orphan, is_lazy);
 }
 
 NOINLINE void keyspace_delete(struct keyspace *keyspace, const struct key *key,
@@ -243,49 +226,24 @@ NOINLINE struct record *keyspace_set_deadline(struct keyspace *keyspace, const s
     struct record *record = entry->record;
     passes_check_seen(keyspace, key, record);
     if (record_has_deadline(record)) {
-        uncount_deadline(keyspace, key->slot, record_deadline_ms(record));
+        if (deadline_ms != 0) {
+            move_deadline(keyspace, key->slot, record_deadline_ms(record), deadline_ms);
+        } else {
+            uncount_deadline(keyspace, key->slot, record_deadline_ms(record));
+        }
         forget_own(keyspace, key, KEYSPACE_OWN_KEY);
+    } else if (deadline_ms != 0) {
+        count_deadline(keyspace, key->slot, deadline_ms);
     }
-    if (deadline_ms != 0) count_deadline(keyspace, key->slot, deadline_ms);
     record = record_with_deadline(record, deadline_ms != 0, deadline_ms);
     table_swap(slot_tables_find(&keyspace->tables, key->slot), entry, record);
     return record;
-}
-
-/* -- destruction -- */
-
-struct doomed {
-    const struct data_type *type;
-    struct record *record;
-};
-
-static void destroy_job(void *arg) {
-    struct doomed *doomed = arg;
-    doomed->type->destroy(doomed->record);
-    record_free(doomed->record);
-    mem_free(doomed);
-}
-
-void keyspace_destroy_record(struct databases *databases, struct record *record, bool is_lazy) {
-    const struct data_type *type = databases_type(databases, record);
-    if (is_lazy && databases->defer != NULL && type->free_effort(record) > LAZY_EFFORT) {
-        struct doomed *doomed = mem_alloc(sizeof(*doomed));
-        *doomed = (struct doomed){type, record};
-        databases->defer(databases->defer_state, destroy_job, doomed);
-        return;
-    }
-    type->destroy(record);
-    record_free(record);
 }
 
 /* -- walking -- */
 
 unsigned keyspace_next_slot(const struct keyspace *keyspace, unsigned from) {
     return slot_tables_next_used(&keyspace->tables, from);
-}
-
-unsigned keyspace_random_slot(const struct keyspace *keyspace, struct rng *rng) {
-    return slot_tables_random(&keyspace->tables, rng);
 }
 
 size_t keyspace_table_bytes(const struct keyspace *keyspace) {

@@ -316,9 +316,10 @@ void keyspace_make_room(struct keyspace *keyspace, uint16_t slot);
 void keyspace_prefetch_slot(const struct keyspace *keyspace, uint16_t slot);
 
 /* Replaces the record of a key, after keyspace_before_change or _removal. The old value is
- * destroyed, in the background when it is big, or goes to the passes that have not seen it. */
+ * destroyed, in the background when it is big and `is_lazy`, or goes to the passes that have not
+ * seen it. */
 void keyspace_replace_take(struct keyspace *keyspace, const struct key *key,
-                           struct table_entry *entry, struct record *record);
+                           struct table_entry *entry, struct record *record, bool is_lazy);
 
 /* Stores the new address of a record that the caller moved with record_with_*. The value is the
  * same. */
@@ -382,7 +383,8 @@ unsigned keyspace_next_slot(const struct keyspace *keyspace, unsigned from);
 /* Bit i is set when one of the slots from i * SLOT_GROUP on has keys. */
 uint64_t keyspace_used_groups(const struct keyspace *keyspace);
 
-/* A random slot, with a chance in proportion to its keys. SLOT_COUNT when there are no keys. */
+/* A random slot, with a chance in proportion to its keys. Hidden slots are left out. SLOT_COUNT
+ * when there are no keys, or if other threads delete some meanwhile. */
 unsigned keyspace_random_slot(const struct keyspace *keyspace, struct rng *rng);
 
 /* A lower bound of the earliest deadline in the slot, as table_coarse_deadline. Any thread. */

@@ -27,6 +27,7 @@ struct keyspace {
     /* Names and deadlines that the replica itself looks after; NULL: there never were any. */
     struct keyspace *own;
     uint32_t pass_indexes[PASS_MAX]; /* See keyspace_set_pass_index. */
+    size_t freeing_bytes;            /* See keyspace_charge_freeing. */
     uint32_t timed_count;
     struct timed_counts timed[];
 };
@@ -82,6 +83,11 @@ uint64_t key_order_standalone(const void *state, struct bytes name);
 
 /* `is_central`: one block of half a megabyte for all tables, which is the shortest path to them. */
 struct keyspace *keyspace_create(struct databases *databases, unsigned db, bool is_central);
+
+/* -- freeing.c -- */
+
+/* Moves the memory of a keyspace that was replaced to the ledger's account "freeing". */
+void keyspace_charge_freeing(struct keyspace *keyspace);
 /* Calls `visit` for each record, and frees the keyspace. */
 void keyspace_destroy(struct keyspace *keyspace, void (*visit)(void *arg, struct record *record));
 
@@ -92,6 +98,8 @@ void count_timed(struct keyspace *keyspace, uint16_t slot, const struct record *
 void uncount_timed(struct keyspace *keyspace, uint16_t slot, const struct record *record);
 void count_deadline(struct keyspace *keyspace, uint16_t slot, int64_t deadline_ms);
 void uncount_deadline(struct keyspace *keyspace, uint16_t slot, int64_t deadline_ms);
+/* Both at once, for a key that keeps a deadline: this writes to fewer shared cache lines. */
+void move_deadline(struct keyspace *keyspace, uint16_t slot, int64_t from_ms, int64_t to_ms);
 
 void own_deadline_forget(struct keyspace *keyspace, const struct key *key, unsigned kinds);
 /* Forgets the key, since its deadline, or its parts', or the key itself has gone (KEYSPACE_OWN_*).

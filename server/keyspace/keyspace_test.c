@@ -140,7 +140,7 @@ Test(keyspace, forgets_a_deadline_that_is_no_longer_its_own) {
     cr_expect_eq(databases_own_count(databases, 0), 1);
     entry = keyspace_find_entry(keyspace, &replaced);
     keyspace_replace_take(keyspace, &replaced, &entry,
-                          record_create(&(struct record_spec){.key = replaced.name}));
+                          record_create(&(struct record_spec){.key = replaced.name}), false);
     cr_expect_eq(databases_own_count(databases, 0), 0);
     databases_destroy(databases);
 }

@@ -105,7 +105,8 @@ const struct option memory_option_rows[] = {
         .field = OPTION_BOOL(struct memory_options, is_importing),
         .live = true,
         .doc = "For copying data from another server: keep expired keys until the source deletes "
-               "them, and show them only to clients that import (CLIENT IMPORT-SOURCE).",
+               "them, and show them only to clients that import (CLIENT IMPORT-SOURCE). No key "
+               "is evicted: at maxmemory writes are refused.",
     },
     {
         .name = "maxmemory-samples",
@@ -120,8 +121,9 @@ const struct option memory_option_rows[] = {
         .field = OPTION_UINT(struct memory_options, tenacity),
         .range = {.initial = 10, .min = 0, .max = 100},
         .live = true,
-        .doc = "How long evictions may delay a command: 10 is half a millisecond, 100 is "
-               "unlimited.",
+        .doc =
+            "How long a command may evict after maxmemory was lowered: 10 is half a millisecond, "
+            "100 is unlimited. A write always evicts enough to keep data from growing.",
     },
     {
         .name = "lfu-log-factor",
@@ -143,7 +145,8 @@ const struct option memory_option_rows[] = {
         .field = OPTION_BOOL(struct memory_options, is_lazy),
         .range = {.initial = 1},
         .live = true,
-        .doc = "Write UNLINK instead of DEL to replicas and the append-only file for evicted keys.",
+        .doc = "Free the large values of evicted keys in the background, and propagate UNLINK "
+               "instead of DEL.",
     },
     {
         .name = "replica-ignore-maxmemory",
@@ -165,8 +168,10 @@ const struct option memory_option_rows[] = {
         .name = "activedefrag",
         .field = OPTION_BOOL(struct memory_options, defrag.is_on),
         .live = true,
-        .doc = "Defragment memory: move values so that pages which are mostly empty after "
-               "deletions can be freed.",
+        .doc =
+            "Defragment memory: move values so that pages which are mostly empty after "
+            "deletions can be freed. With no this happens only when fragmentation would take the "
+            "process beyond its memory limit.",
     },
     {
         .name = "active-defrag-ignore-bytes",

@@ -9,10 +9,6 @@ void slot_tables_make_block(struct slot_tables *tables) {
     tables->block = mem_alloc_zero(SLOT_COUNT * sizeof(struct table));
 }
 
-static struct slot_group *group_at(const struct slot_tables *tables, unsigned slot) {
-    return __atomic_load_n(&tables->groups[slot / SLOT_GROUP], __ATOMIC_ACQUIRE);
-}
-
 static unsigned leaf_of(unsigned slot) {
     return slot % SLOT_GROUP / SLOT_LEAF;
 }
@@ -24,6 +20,7 @@ void slot_tables_deinit(struct slot_tables *tables) {
         for (unsigned leaf = 0; leaf < SLOT_LEAVES; leaf++)
             mem_free(group->leaves[leaf]);
         mem_free((void *)group->due);
+        mem_free(group->deadlines);
         mem_free(group);
     }
     mem_free(tables->block);
@@ -31,7 +28,7 @@ void slot_tables_deinit(struct slot_tables *tables) {
 }
 
 struct table *slot_tables_find_leaf(const struct slot_tables *tables, uint16_t slot) {
-    const struct slot_group *group = group_at(tables, slot);
+    const struct slot_group *group = slot_tables_group(tables, slot);
     if (group == NULL) return NULL;
     struct table *leaf = __atomic_load_n(&group->leaves[leaf_of(slot)], __ATOMIC_ACQUIRE);
     return leaf == NULL ? NULL : &leaf[slot % SLOT_LEAF];
@@ -61,7 +58,7 @@ static COLD struct slot_group *make_group(struct slot_tables *tables, unsigned s
 }
 
 static inline struct slot_group *get_or_make_group(struct slot_tables *tables, unsigned slot) {
-    struct slot_group *group = group_at(tables, slot);
+    struct slot_group *group = slot_tables_group(tables, slot);
     return LIKELY(group != NULL) ? group : make_group(tables, slot);
 }
 
@@ -80,7 +77,7 @@ unsigned slot_tables_next(const struct slot_tables *tables, unsigned from) {
     while (from < SLOT_COUNT) {
         const struct table *table = slot_tables_find(tables, (uint16_t)from);
         if (table == NULL) {
-            unsigned step = group_at(tables, from) == NULL ? SLOT_GROUP : SLOT_LEAF;
+            unsigned step = slot_tables_group(tables, from) == NULL ? SLOT_GROUP : SLOT_LEAF;
             from = (from / step + 1) * step;
         } else if (table->bucket_count > 0) {
             return from;
@@ -99,7 +96,7 @@ void slot_tables_count(struct slot_tables *tables, uint16_t slot, uint64_t chang
 }
 
 static uint64_t group_count(const struct slot_tables *tables, unsigned slot) {
-    const struct slot_group *group = group_at(tables, slot);
+    const struct slot_group *group = slot_tables_group(tables, slot);
     return group == NULL ? 0 : atomic_load_explicit(&group->key_count, memory_order_relaxed);
 }
 
@@ -137,29 +134,20 @@ unsigned slot_tables_next_used(const struct slot_tables *tables, unsigned from) 
     return SLOT_COUNT;
 }
 
-unsigned slot_tables_random(const struct slot_tables *tables, struct rng *rng) {
-    // Counts may change while they are added up. A few tries find a slot; else any slot with keys
-    // will do.
-    for (int attempt = 0; attempt < 4; attempt++) {
-        uint64_t total = slot_tables_key_count(tables);
-        if (total == 0) return SLOT_COUNT;
-        uint64_t pick = rng_below(rng, total);
-        unsigned first = 0;
-        for (; first < SLOT_COUNT && pick >= group_count(tables, first); first += SLOT_GROUP)
-            pick -= group_count(tables, first);
-        for (unsigned slot = first; first < SLOT_COUNT && slot < first + SLOT_GROUP; slot++) {
-            uint32_t count = slot_count(tables, slot);
-            if (pick < count) return slot;
-            pick -= count;
-        }
-    }
-    return slot_tables_next_used(tables, 0);
-}
-
 /* -- deadlines -- */
 
+void slot_tables_count_deadline(struct slot_tables *tables, unsigned slot, int change) {
+    struct slot_group *group = get_or_make_group(tables, slot);
+    uint32_t *counts = __atomic_load_n(&group->deadlines, __ATOMIC_ACQUIRE);
+    if (UNLIKELY(counts == NULL))
+        counts = claim((void **)&group->deadlines, mem_alloc_zero(SLOT_GROUP * sizeof(*counts)));
+    uint32_t *count = &counts[slot % SLOT_GROUP];
+    __atomic_store_n(count, *count + (uint32_t)change, __ATOMIC_RELAXED);
+    atomic_fetch_add_explicit(&group->deadline_count, (uint64_t)change, memory_order_relaxed);
+}
+
 static _Atomic uint32_t *due_at(const struct slot_tables *tables, unsigned slot) {
-    struct slot_group *group = group_at(tables, slot);
+    struct slot_group *group = slot_tables_group(tables, slot);
     return group == NULL ? NULL : atomic_load_explicit(&group->due, memory_order_acquire);
 }
 
@@ -233,10 +221,12 @@ unsigned slot_tables_next_due(struct slot_tables *tables, unsigned from, uint32_
 size_t slot_tables_memory_used(const struct slot_tables *tables) {
     size_t bytes = tables->block == NULL ? 0 : SLOT_COUNT * sizeof(struct table);
     for (unsigned slot = 0; slot < SLOT_COUNT; slot += SLOT_GROUP) {
-        const struct slot_group *group = group_at(tables, slot);
+        const struct slot_group *group = slot_tables_group(tables, slot);
         if (group == NULL) continue;
         bytes += sizeof(*group);
         if (atomic_load(&group->due) != NULL) bytes += SLOT_GROUP * sizeof(uint32_t);
+        if (__atomic_load_n(&group->deadlines, __ATOMIC_RELAXED) != NULL)
+            bytes += SLOT_GROUP * sizeof(uint32_t);
         for (unsigned i = 0; i < SLOT_LEAVES; i++) {
             if (__atomic_load_n(&group->leaves[i], __ATOMIC_RELAXED) != NULL)
                 bytes += SLOT_LEAF * sizeof(struct table);

@@ -13,7 +13,6 @@
 
 #include <stdatomic.h>
 
-#include "server/base/rng.h"
 #include "server/structs/table.h"
 
 #define SLOT_COUNT 16384u
@@ -25,7 +24,9 @@ enum { SLOT_GROUPS = SLOT_COUNT / SLOT_GROUP, SLOT_LEAVES = SLOT_GROUP / SLOT_LE
 struct slot_group {
     /* In a cache line of its own, since writers of all slots change it. */
     _Atomic uint64_t key_count;
+    _Atomic uint64_t deadline_count; /* Keys that have a deadline. */
     _Atomic(_Atomic uint32_t *) due; /* By slot, as TABLE_NO_DEADLINE - value; NULL: no deadline. */
+    uint32_t *deadlines;             /* `deadline_count` by slot; NULL: there never was one. */
     struct table *leaves[SLOT_LEAVES] CACHE_ALIGNED;
 };
 
@@ -43,6 +44,12 @@ void slot_tables_make_block(struct slot_tables *tables);
 
 /* Frees everything but the buckets of the tables, which the caller has freed with table_deinit. */
 void slot_tables_deinit(struct slot_tables *tables);
+
+/* The slot's group, or NULL when none of its slots was ever used. */
+static inline struct slot_group *slot_tables_group(const struct slot_tables *tables,
+                                                   unsigned slot) {
+    return __atomic_load_n(&tables->groups[slot / SLOT_GROUP], __ATOMIC_ACQUIRE);
+}
 
 /* The slow half of slot_tables_find. */
 struct table *slot_tables_find_leaf(const struct slot_tables *tables, uint16_t slot);
@@ -78,10 +85,18 @@ uint64_t slot_tables_key_count(const struct slot_tables *tables);
 uint64_t slot_tables_used_groups(const struct slot_tables *tables);
 /* The next slot at or after `from` that has a key, or SLOT_COUNT. */
 unsigned slot_tables_next_used(const struct slot_tables *tables, unsigned from);
-/* A random slot, with a chance in proportion to its keys. SLOT_COUNT when there are no keys. */
-unsigned slot_tables_random(const struct slot_tables *tables, struct rng *rng);
 
 /* -- deadlines; any thread -- */
+
+/* Counts a key of the slot that got a deadline (1) or lost it (-1). The slot is locked. */
+void slot_tables_count_deadline(struct slot_tables *tables, unsigned slot, int change);
+/* How many keys of the slot have a deadline. */
+static inline uint32_t slot_tables_deadlines(const struct slot_tables *tables, unsigned slot) {
+    const struct slot_group *group = slot_tables_group(tables, slot);
+    const uint32_t *counts =
+        group == NULL ? NULL : __atomic_load_n(&group->deadlines, __ATOMIC_ACQUIRE);
+    return counts == NULL ? 0 : __atomic_load_n(&counts[slot % SLOT_GROUP], __ATOMIC_RELAXED);
+}
 
 /* A lower bound of the earliest deadline in the slot, as table_coarse_deadline. */
 uint32_t slot_tables_earliest(const struct slot_tables *tables, unsigned slot);

@@ -87,18 +87,3 @@ Test(slot_tables, knows_where_something_is_due) {
         destroy(&tables);
     }
 }
-
-Test(slot_tables, picks_slots_by_their_keys) {
-    struct slot_tables tables = create(false);
-    struct rng rng;
-    rng_seed(&rng, 1);
-    cr_expect_eq(slot_tables_random(&tables, &rng), SLOT_COUNT);
-    put(&tables, 3);
-    put(&tables, 4000);
-    unsigned hits[2] = {0};
-    for (int i = 0; i < 1000; i++)
-        hits[slot_tables_random(&tables, &rng) == 4000]++;
-    cr_expect_gt(hits[0], 400);
-    cr_expect_gt(hits[1], 400);
-    destroy(&tables);
-}

@@ -1,4 +1,5 @@
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/metrics/metrics.h"
 #include "server/net/network.h"
@@ -229,7 +230,10 @@ static bool is_wanted(const struct command_context *context, enum metric_section
 
 static void info(struct command_context *context) {
     const struct metrics *metrics = context->modules->observer->options.metrics;
+    // The report must not count its own memory as data.
+    enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
     struct buffer text = {0};
+    ledger_charge_buffer(LEDGER_CLIENTS, &text);
     if (context->argc == 2 && context_argument_is(context, 1, "openmetrics"))
         metrics_expose(metrics, METRICS_OPEN, &text);
     if (context->argc == 2 && context_argument_is(context, 1, "prometheus"))
@@ -241,6 +245,7 @@ static void info(struct command_context *context) {
         buffer_append_text(&text, text.len > 0 ? "\r\n# Sentinel\r\n" : "# Sentinel\r\n");
         sentinel_node_info(context->modules->sentinel, &text);
     }
+    ledger_leave(previous);
     if (context->modules->sentinel != NULL)
         reply_bulk(context->reply, buffer_view(&text)); // As other sentinels answer, in RESP3, too.
     else

@@ -21,7 +21,7 @@ static void move_record(struct databases *databases, struct keyspace *from, stru
         return;
     }
     keyspace_before_removal(to, &key, entry.record);
-    keyspace_replace_take(to, &key, &entry, record);
+    keyspace_replace_take(to, &key, &entry, record, true);
 }
 
 static void move_records(struct databases *databases, struct keyspace *from, struct keyspace *to) {

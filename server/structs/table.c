@@ -707,15 +707,29 @@ static uint32_t sample_bucket(const struct table_bucket *bucket, bool has_deadli
     return found;
 }
 
+static bool has_timed(const struct table_bucket *bucket) {
+    for (; bucket != NULL; bucket = bucket_next(bucket)) {
+        unsigned used = ~bucket_match(bucket, 0) & bucket_limit(bucket);
+        for (; used != 0; used &= used - 1) {
+            if (record_is_timed(bucket_pointer(bucket, (unsigned)__builtin_ctz(used)))) return true;
+        }
+    }
+    return false;
+}
+
 /* Collects from the buckets around `first`, in the table or in the old half of one that grows. */
-static uint32_t sample_buckets(const struct table_bucket *buckets, const uint32_t *bounds,
-                               uint32_t count, uint32_t first, bool has_deadline,
-                               struct record **out, uint32_t found, uint32_t cap) {
+static uint32_t sample_buckets(const struct table_bucket *buckets, uint32_t *bounds, uint32_t count,
+                               uint32_t first, bool has_deadline, struct record **out,
+                               uint32_t found, uint32_t cap) {
     if (has_deadline && bounds == NULL) return found;
     for (uint32_t i = 0; i < count && found < cap; i++) {
         uint32_t at = first + i < count ? first + i : first + i - count;
         if (has_deadline && bounds[at] == TABLE_NO_DEADLINE) continue;
+        uint32_t before = found;
         found = sample_bucket(&buckets[at], has_deadline, out, found, cap);
+        // The bound is left from deleted keys. Without it the next sample skips this bucket.
+        if (has_deadline && found == before && !has_timed(&buckets[at]))
+            bounds[at] = TABLE_NO_DEADLINE;
     }
     return found;
 }

@@ -136,7 +136,7 @@ struct record *table_random(const struct table *table, struct rng *rng);
 /* Up to `cap` different records from neighbouring buckets, starting at a random bucket. With
  * `has_deadline` only records that have one. Returns how many; fewer than `cap` only when the table
  * has no more. Cost: about cap / 7 buckets, or, with `has_deadline`, the bounds up to enough
- * records. */
+ * records; it corrects those of buckets without deadlines. */
 uint32_t table_sample(const struct table *table, struct rng *rng, bool has_deadline,
                       struct record **out, uint32_t cap);
 

@@ -12,7 +12,8 @@ enum {
     LOOK_US = 1000000, /* Between two checks of how much is wasted, which lock the allocator; */
     CACHES_US = 100 * 1000,  /* after which threads have given back their caches; */
     VAIN_REST_US = 30000000, /* after a walk that moved almost nothing. */
-    VAIN_SHARE = 1000,       /* "Almost nothing" is one block in so many. */
+    VAIN_FORCED_REST_US = 2000000,
+    VAIN_SHARE = 1000, /* "Almost nothing" is one block in so many. */
     TIMER_STEP_US = 1000,
     STRETCH_US = 50,
     ROUND_SLACK_US = 10000, /* The node has other work. */
@@ -30,9 +31,11 @@ struct defrag {
     bool is_in_slot;
     uint64_t moved_before; /* The walk. */
     uint64_t stayed_before;
-    uint64_t look_us;  /* When to look again how much is wasted. Monotonic. */
-    uint64_t owed_us;  /* Rest that timers were too coarse for. */
-    uint64_t commands; /* Run by clients up to the last round. */
+    uint64_t look_us;      /* When to look again how much is wasted. Monotonic. */
+    uint64_t owed_us;      /* Rest that timers were too coarse for. */
+    uint64_t commands;     /* Run by clients up to the last round. */
+    _Atomic bool is_taken; /* By the thread that may use the fields above. */
+    _Atomic uint64_t vain_until_us;
     _Atomic uint32_t percent;
     _Atomic uint64_t active_us;
     _Atomic uint64_t active_since_us; /* 0: it rests. */
@@ -137,6 +140,7 @@ static void end_walk(struct defrag *defrag, uint64_t now_us) {
     if (moved > seen / VAIN_SHARE) return;
     set_active(defrag, 0, now_us);
     defrag->look_us = now_us + VAIN_REST_US;
+    atomic_store(&defrag->vain_until_us, now_us + VAIN_FORCED_REST_US);
 }
 
 /* The next slot that has keys; false: there is none. */
@@ -236,7 +240,7 @@ static uint64_t work(struct defrag *defrag, struct dispatch_worker *worker) {
     return rest / TIMER_STEP_US;
 }
 
-uint64_t defrag_continue(struct defrag *defrag, struct dispatch_worker *worker) {
+static uint64_t run_round(struct defrag *defrag, struct dispatch_worker *worker) {
     bool moves_all = defrag->compaction.mover.moves_all;
     if (LIKELY(!options_of(defrag)->is_on && !moves_all &&
                atomic_load_explicit(&defrag->percent, memory_order_relaxed) == 0))
@@ -256,6 +260,35 @@ uint64_t defrag_continue(struct defrag *defrag, struct dispatch_worker *worker) 
         look(defrag, now_us);
     }
     return atomic_load(&defrag->percent) == 0 ? 0 : work(defrag, worker);
+}
+
+uint64_t defrag_continue(struct defrag *defrag, struct dispatch_worker *worker) {
+    if (atomic_exchange(&defrag->is_taken, true)) return 0;
+    uint64_t rest_ms = run_round(defrag, worker);
+    atomic_store(&defrag->is_taken, false);
+    return rest_ms;
+}
+
+bool defrag_force_round(struct defrag *defrag, struct dispatch_worker *worker) {
+    if (atomic_exchange(&defrag->is_taken, true)) return false;
+    struct turn *turn = dispatch_worker_turn(worker);
+    uint64_t end_us = clock_monotonic_us() + TIMER_STEP_US;
+    if (!defrag->is_walking) begin_walk(defrag);
+    bool has_more;
+    do {
+        has_more = work_a_stretch(defrag, worker);
+    } while (has_more && clock_monotonic_us() < end_us && !turn_should_yield(turn));
+    if (!has_more) end_walk(defrag, clock_monotonic_us());
+    publish(defrag);
+    atomic_store(&defrag->is_taken, false);
+    if (turn_should_yield(turn)) turn_yield(turn);
+    return true;
+}
+
+bool defrag_may_help(const struct defrag *defrag) {
+    return defrag->can_tell &&
+           (dispatcher_admission(defrag->setup.dispatcher) & ADMISSION_LOADING) == 0 &&
+           clock_monotonic_us() >= atomic_load(&defrag->vain_until_us);
 }
 
 void defrag_move_values(struct defrag *defrag, bool is_on) {

@@ -35,6 +35,14 @@ bool defrag_is_possible(const struct defrag *defrag);
  * do, and it is enough to ask ten times a second. */
 uint64_t defrag_continue(struct defrag *defrag, struct dispatch_worker *worker);
 
+/* For a process that is about to outgrow its memory limit: works for a millisecond, whatever the
+ * options say. Any worker, with its turn held and no slot locked. False: another thread is at it. */
+bool defrag_force_round(struct defrag *defrag, struct dispatch_worker *worker);
+
+/* False if defragmentation is not possible, and for some seconds after a walk that moved almost
+ * nothing. Any thread. */
+bool defrag_may_help(const struct defrag *defrag);
+
 /* DEBUG MOVE-VALUES: rounds without end, in which everything moves. Everything parked. */
 void defrag_move_values(struct defrag *defrag, bool is_on);
 

@@ -1,24 +1,31 @@
 #include "server/upkeep/eviction.h"
 
+#include "server/base/background.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/dispatch/between_commands.h"
-#include "server/keyspace/access.h"
-#include "server/keyspace/key.h"
-#include "server/waiting/holds.h"
+#include "server/upkeep/budget.h"
+#include "server/upkeep/victims.h"
 
 enum {
     ROOM_MAX = 64 * 1024, /* A worker takes no more than this without looking. */
-    SAMPLES_MAX = 64,
-    TRIES = 64,          /* Slots that are looked into before it is given up. */
-    LOOKS_AT_CLOCK = 16, /* Keys evicted between two looks at the clock. */
+    SLACK_SHARE = 128,    /* Data may exceed its level by this part of the limit. */
+    LOOKS_AT_CLOCK = 16,  /* Keys evicted between two looks at the clock. */
     TENACITY_DEFAULT_US = 500,
+    WAIT_MAX_US = 1000 * 1000, /* For the reclaimer, by one write. */
+    BACKLOG_REST_MS = 1,
 };
 
+#define NO_LEVEL UINT64_MAX
+
+/* A level is the lowest that a figure has been, but not below the limit. Writes are held to the
+ * level and not to the limit, so that none of them has to work off an old backlog. */
 struct eviction {
     struct eviction_options options;
-    struct databases *databases;
+    struct budget *budget;
+    _Atomic uint64_t data_level; /* Of data, since the limit could last not be enforced. */
+    _Atomic uint64_t held_level; /* Of data plus "freeing", since the reclaimer was last idle. */
     _Atomic uint64_t evicted_keys;
     _Atomic uint64_t exceeded_us;
     _Atomic uint64_t exceeded_since_us; /* 0: it is not. */
@@ -27,11 +34,12 @@ struct eviction {
 struct eviction *eviction_create(const struct eviction_options *options) {
     struct eviction *eviction = mem_alloc_zero(sizeof(*eviction));
     eviction->options = *options;
-    eviction->databases = dispatcher_databases(options->dispatcher);
+    eviction->budget = budget_create(options->limits, options->defrag);
     return eviction;
 }
 
 void eviction_destroy(struct eviction *eviction) {
+    if (eviction != NULL) budget_destroy(eviction->budget);
     mem_free(eviction);
 }
 
@@ -48,9 +56,19 @@ uint64_t eviction_uncounted_bytes(const struct eviction *eviction) {
     return totals.used_bytes - totals.bytes[LEDGER_DATA];
 }
 
-static uint64_t counted_bytes(const struct eviction *eviction) {
-    (void)eviction;
-    return ledger_bytes(LEDGER_DATA);
+/* Lowers the level to `bytes`, and returns it. Of two racing threads either may win. */
+static uint64_t follow_level(_Atomic uint64_t *level, uint64_t bytes) {
+    uint64_t limit = ledger_bound(LEDGER_DATA);
+    uint64_t known = atomic_load_explicit(level, memory_order_relaxed);
+    uint64_t lowest = bytes < known ? bytes : known;
+    if (lowest < limit) lowest = limit;
+    if (lowest != known) atomic_store_explicit(level, lowest, memory_order_relaxed);
+    return lowest;
+}
+
+static void forget_level(_Atomic uint64_t *level) {
+    if (atomic_load_explicit(level, memory_order_relaxed) != NO_LEVEL)
+        atomic_store_explicit(level, NO_LEVEL, memory_order_relaxed);
 }
 
 /* Each worker may use half of what is left, divided by the number of workers, before it checks
@@ -68,6 +86,9 @@ void eviction_apply_limits(struct eviction *eviction) {
     dispatcher_set_admission(dispatcher, ADMISSION_MEMORY, limits->max_bytes > 0);
     dispatcher_set_admission(dispatcher, ADMISSION_IMPORT, limits->is_importing);
     dispatcher_end_rooms(dispatcher);
+    budget_apply_limits(eviction->budget);
+    forget_level(&eviction->data_level);
+    forget_level(&eviction->held_level);
 }
 
 static void note_exceeded(struct eviction *eviction, bool is_exceeded) {
@@ -87,213 +108,41 @@ void eviction_stats_read(const struct eviction *eviction, struct eviction_stats 
     out->exceeded_us = atomic_load(&eviction->exceeded_us) + out->current_exceeded_us;
 }
 
-/* -- one key -- */
+/* -- waiting for the reclaimer -- */
 
-static uint64_t score_of(const struct memory_options *options, const struct record *record,
-                         int64_t now_ms) {
-    if ((options->policy & EVICT_TTL) != 0)
-        return record_has_deadline(record) ? UINT64_MAX - (uint64_t)record_deadline_ms(record) : 0;
-    if ((options->policy & EVICT_LFU) != 0) return 255 - access_counter(options, record, now_ms);
-    return (uint64_t)access_idle_ms(record, now_ms);
+static uint64_t pending_frees(const struct eviction *eviction) {
+    const struct background *reclaimer = eviction->options.reclaimer;
+    return reclaimer == NULL ? 0 : background_pending(reclaimer);
 }
 
-static uint64_t eligible_count(const struct eviction *eviction, unsigned db) {
-    const struct databases *databases = eviction->databases;
-    return (limits_of(eviction)->policy & EVICT_ALL_KEYS) != 0
-               ? databases_key_count(databases, db)
-               : databases_deadline_count(databases, db);
-}
-
-static uint64_t eligible_total(const struct eviction *eviction) {
-    uint64_t total = 0;
-    const struct databases *databases = eviction->databases;
-    DATABASES_EACH (databases, db)
-        total += eligible_count(eviction, db);
-    return total;
-}
-
-/* A database, picked by how many keys of it may go. False: none may. */
-static bool pick_database(const struct eviction *eviction, struct dispatch_worker *worker,
-                          unsigned *out_db) {
-    const struct databases *databases = eviction->databases;
-    uint64_t total = eligible_total(eviction);
-    if (total == 0) return false;
-    uint64_t pick = rng_below(dispatch_worker_rng(worker), total);
-    DATABASES_EACH (databases, db) {
-        uint64_t count = eligible_count(eviction, db);
-        *out_db = db;
-        if (pick < count) return true;
-        pick -= count;
-    }
-    return false; // Another worker deleted keys meanwhile.
-}
-
-/* A slot of a database, by their numbers: nothing is locked. */
-struct place {
-    unsigned db;
-    uint16_t slot;
-};
-
-/* The next slot with deadlines at or after `from`; after the last slot comes the first one.
- * SLOT_COUNT when there is none. */
-static unsigned next_timed_slot(const struct databases *databases, unsigned db, unsigned from) {
-    unsigned slot = databases_next_due(databases, db, from, TABLE_NO_DEADLINE - 1, false);
-    if (slot < SLOT_COUNT) return slot;
-    return databases_next_due(databases, db, 0, TABLE_NO_DEADLINE - 1, false);
-}
-
-/* A slot that has keys that may go. False: there is none. */
-static bool pick_slot(const struct eviction *eviction, struct dispatch_worker *worker,
-                      struct place *out) {
-    const struct databases *databases = eviction->databases;
-    if (!pick_database(eviction, worker, &out->db)) return false;
-    unsigned slot;
-    if ((limits_of(eviction)->policy & EVICT_ALL_KEYS) != 0) {
-        slot = databases_random_slot(databases, out->db, dispatch_worker_rng(worker));
-    } else {
-        unsigned first = (unsigned)rng_below(dispatch_worker_rng(worker), SLOT_COUNT);
-        slot = next_timed_slot(databases, out->db, first);
-    }
-    out->slot = (uint16_t)slot;
-    return slot != SLOT_COUNT;
-}
-
-/* Returns the next slot after `place` that may have keys with a deadline. A picked slot may turn
- * out to have only hashes whose fields have deadlines; these can't be evicted. */
-static bool move_on(const struct eviction *eviction, struct place *place) {
-    const struct databases *databases = eviction->databases;
-    if ((limits_of(eviction)->policy & EVICT_ALL_KEYS) != 0 ||
-        databases_timed_parts_count(databases, place->db) == 0)
-        return false;
-    unsigned slot = next_timed_slot(databases, place->db, place->slot + 1u);
-    place->slot = (uint16_t)slot;
-    return slot != SLOT_COUNT;
-}
-
-/* Locks a slot; only then its keyspace can be had. */
-static struct keyspace *lock_place(const struct eviction *eviction, struct dispatch_worker *worker,
-                                   const struct place *place) {
-    dispatch_lock_slots(worker, &place->slot, 1);
-    return databases_keyspace(eviction->databases, place->db, place->slot);
-}
-
-/* Deletes the key with its slot locked. False: it is on its way to another node. */
-static bool evict(struct eviction *eviction, struct dispatch_worker *worker,
-                  struct keyspace *keyspace, const struct key *key, struct table_entry *entry) {
-    unsigned db = keyspace_database(keyspace);
-    struct dispatcher *dispatcher = eviction->options.dispatcher;
-    if ((dispatcher_admission(dispatcher) & ADMISSION_HOLD) != 0 &&
-        holds_block(dispatcher_holds(dispatcher), db, key, 1, NULL))
-        return false;
-    struct session session = {.kind = SESSION_NORMAL, .db = db};
-    dispatch_drop_key(worker, &session, key, entry, limits_of(eviction)->is_lazy, EVENT_EVICTED,
-                      "evicted");
-    atomic_fetch_add_explicit(&eviction->evicted_keys, 1, memory_order_relaxed);
-    return true;
-}
-
-static uint32_t sample(const struct eviction *eviction, struct dispatch_worker *worker,
-                       struct keyspace *keyspace, uint16_t slot, struct record **out,
-                       uint32_t cap) {
-    bool has_deadline = (limits_of(eviction)->policy & EVICT_ALL_KEYS) == 0;
-    return table_sample(keyspace_table(keyspace, slot), dispatch_worker_rng(worker), has_deadline,
-                        out, cap);
-}
-
-/* Offers up to `wanted` keys of a slot as candidates; returns how many. */
-static uint32_t look_at_slot(const struct eviction *eviction, struct dispatch_worker *worker,
-                             const struct place *place, uint32_t wanted) {
-    struct record *records[SAMPLES_MAX];
-    int64_t now_ms = (int64_t)clock_wall_ms();
-    struct keyspace *keyspace = lock_place(eviction, worker, place);
-    uint32_t found = sample(eviction, worker, keyspace, place->slot, records, wanted);
-    for (uint32_t i = 0; i < found; i++)
-        candidates_offer(dispatch_candidates(worker), place->db, record_key(records[i]),
-                         score_of(limits_of(eviction), records[i], now_ms));
-    dispatch_unlock_slots(worker);
-    return found;
-}
-
-static bool evict_any_of_slot(struct eviction *eviction, struct dispatch_worker *worker,
-                              const struct place *place) {
-    struct record *record;
-    bool is_evicted = false;
-    struct keyspace *keyspace = lock_place(eviction, worker, place);
-    if (sample(eviction, worker, keyspace, place->slot, &record, 1) == 1) {
-        struct key key;
-        key_init(&key, eviction->databases, record_key(record));
-        struct table_entry entry = keyspace_find_entry(keyspace, &key);
-        is_evicted = evict(eviction, worker, keyspace, &key, &entry);
-    }
-    dispatch_unlock_and_serve(worker);
-    return is_evicted;
-}
-
-/* Evicts the best candidate that has not changed since it was sampled. False: there is none
- * left. */
-static bool evict_best(struct eviction *eviction, struct dispatch_worker *worker) {
-    struct candidates *candidates = dispatch_candidates(worker);
-    const struct candidate *best;
-    const struct memory_options *options = limits_of(eviction);
-    struct databases *databases = eviction->databases;
-    bool is_evicted = false;
-    while (!is_evicted && (best = candidates_best(candidates)) != NULL) {
-        struct key key;
-        key_init(&key, databases, buffer_view(&best->name));
-        struct keyspace *keyspace =
-            lock_place(eviction, worker, &(struct place){.db = best->db, .slot = key.slot});
-        struct table_entry entry = keyspace_find_entry(keyspace, &key);
-        bool is_eligible = entry.record != NULL && ((options->policy & EVICT_ALL_KEYS) != 0 ||
-                                                    record_has_deadline(entry.record));
-        // The key was used after it was sampled, so others may be better now.
-        bool is_worse =
-            is_eligible && score_of(options, entry.record, (int64_t)clock_wall_ms()) < best->score;
-        if (is_eligible && !is_worse) is_evicted = evict(eviction, worker, keyspace, &key, &entry);
-        dispatch_unlock_and_serve(worker);
-        candidates_drop_best(candidates);
-    }
-    return is_evicted;
-}
-
-/* Without a policy that compares: whichever key comes first. */
-static bool evict_any(struct eviction *eviction, struct dispatch_worker *worker) {
-    struct place place;
-    for (int i = 0; i < TRIES; i++) {
-        if (!pick_slot(eviction, worker, &place)) return false;
-        unsigned slots = 0;
-        do {
-            if (evict_any_of_slot(eviction, worker, &place)) return true;
-        } while (slots++ < SLOT_COUNT && move_on(eviction, &place));
-    }
-    return false;
-}
-
-/* Samples maxmemory-samples keys, and continues in further slots if one has fewer. */
-static void look_around(const struct eviction *eviction, struct dispatch_worker *worker) {
-    uint64_t samples = limits_of(eviction)->samples;
-    uint32_t wanted = samples > SAMPLES_MAX ? SAMPLES_MAX : (uint32_t)samples;
-    struct place place;
-    for (int i = 0; i < TRIES && wanted > 0; i++) {
-        if (!pick_slot(eviction, worker, &place)) return;
-        unsigned slots = 0;
-        uint32_t found = look_at_slot(eviction, worker, &place, wanted);
-        while (found == 0 && slots++ < SLOT_COUNT && move_on(eviction, &place))
-            found = look_at_slot(eviction, worker, &place, wanted);
-        wanted -= found;
+/* Waits until data, with or without what is being freed, is at most `bytes`, or until the jobs that
+ * are queued now are done. */
+static void await_reclaimer(const struct eviction *eviction, struct dispatch_worker *worker,
+                            bool counts_freeing, uint64_t bytes) {
+    const struct background *reclaimer = eviction->options.reclaimer;
+    uint64_t last_job = background_done(reclaimer);
+    last_job += background_pending(reclaimer);
+    uint64_t end_us = clock_monotonic_us() + WAIT_MAX_US;
+    while (background_done(reclaimer) < last_job && clock_monotonic_us() < end_us) {
+        struct ledger_totals totals;
+        ledger_read(&totals);
+        if (totals.bytes[LEDGER_DATA] + (counts_freeing ? totals.bytes[LEDGER_FREEING] : 0) <=
+            bytes)
+            return;
+        turn_nap(dispatch_worker_turn(worker));
     }
 }
 
-/* False: no key may go. */
-static bool evict_one(struct eviction *eviction, struct dispatch_worker *worker) {
-    int policy = limits_of(eviction)->policy;
-    if (policy == EVICT_NOTHING) return false;
-    if ((policy & EVICT_RANDOM) != 0) return evict_any(eviction, worker);
-    for (int i = 0; i < TRIES; i++) { // All candidates may have been used or deleted meanwhile.
-        look_around(eviction, worker);
-        if (evict_best(eviction, worker)) return true;
-        if (eligible_total(eviction) == 0) return false;
-    }
-    return false;
+/* The remedy of the account "freeing". */
+static void keep_behind_reclaimer(struct eviction *eviction, struct dispatch_worker *worker,
+                                  uint64_t incoming) {
+    if (pending_frees(eviction) == 0) return forget_level(&eviction->held_level);
+    struct ledger_totals totals;
+    ledger_read(&totals);
+    uint64_t held = totals.bytes[LEDGER_DATA] + totals.bytes[LEDGER_FREEING];
+    uint64_t most = follow_level(&eviction->held_level, held) + ledger_bound(LEDGER_FREEING);
+    if (held + incoming > most)
+        await_reclaimer(eviction, worker, true, most > incoming ? most - incoming : 0);
 }
 
 /* -- until it is enough -- */
@@ -311,64 +160,109 @@ static uint64_t tenacity_us(uint64_t tenacity) {
 /* States in which this node must not delete keys by itself. */
 static bool may_evict(const struct eviction *eviction) {
     uint32_t admission = dispatcher_admission(eviction->options.dispatcher);
-    if ((admission & (ADMISSION_LOADING | ADMISSION_PAUSE_WRITES | ADMISSION_PAUSE_ALL)) != 0)
+    if ((admission & ADMISSION_MEMORY) == 0 ||
+        (admission & (ADMISSION_LOADING | ADMISSION_PAUSE_WRITES | ADMISSION_PAUSE_ALL)) != 0)
         return false;
     return (admission & ADMISSION_REPLICA) == 0 || !limits_of(eviction)->replica_ignores;
 }
 
-/* Values that are being freed in the background: their memory is as good as free. */
-static bool is_freeing(const struct eviction *eviction) {
-    return eviction->options.pending_frees(eviction->options.state) > 0;
+/* What a command needs. */
+struct demand {
+    bool is_write;
+    uint64_t incoming_bytes; /* Of a large write; else 0. */
+};
+
+/* Data as it will be once the command has run. */
+static uint64_t expected_bytes(struct demand demand) {
+    return ledger_bytes(LEDGER_DATA) + demand.incoming_bytes;
 }
 
-static bool has_eligible(const struct eviction *eviction) {
-    return limits_of(eviction)->policy != EVICT_NOTHING && eligible_total(eviction) > 0;
+/* With more data than this the command must not run yet. */
+static uint64_t tolerated_bytes(struct eviction *eviction, struct demand demand,
+                                uint64_t expected) {
+    uint64_t level = follow_level(&eviction->data_level, expected - demand.incoming_bytes);
+    return demand.is_write ? level + ledger_bound(LEDGER_DATA) / SLACK_SHARE : UINT64_MAX;
 }
 
-/* True if the used memory is within the limit, or will be soon. */
+/* Evicts until the data fits, or the time is up and the rest is backlog. False: no key may go. */
 static bool evict_until_enough(struct eviction *eviction, struct dispatch_worker *worker,
-                               uint64_t used) {
-    uint64_t limit = limits_of(eviction)->max_bytes;
+                               struct demand demand) {
+    struct turn *turn = dispatch_worker_turn(worker);
     uint64_t budget_us = tenacity_us(limits_of(eviction)->tenacity);
     uint64_t began_us = clock_monotonic_us();
-    for (uint32_t evicted = 1; used > limit; evicted++) {
-        if (is_freeing(eviction)) return has_eligible(eviction);
-        if (!evict_one(eviction, worker)) return false;
-        used = counted_bytes(eviction);
-        if (used > limit && evicted % LOOKS_AT_CLOCK == 0 &&
-            clock_monotonic_us() - began_us >= budget_us)
-            return true;
+    for (uint32_t evicted = 0; may_evict(eviction); evicted++) {
+        uint64_t expected = expected_bytes(demand);
+        if (expected <= ledger_bound(LEDGER_DATA)) break;
+        if (evicted > 0 && evicted % LOOKS_AT_CLOCK == 0 &&
+            clock_monotonic_us() - began_us >= budget_us &&
+            expected <= tolerated_bytes(eviction, demand, expected))
+            break;
+        if (!victims_evict_one(worker, limits_of(eviction)))
+            return expected_bytes(demand) <= ledger_bound(LEDGER_DATA);
+        atomic_fetch_add_explicit(&eviction->evicted_keys, 1, memory_order_relaxed);
+        if (turn_should_yield(turn)) {
+            dispatch_end_changes(worker);
+            turn_yield(turn);
+        }
     }
-    note_exceeded(eviction, false);
-    grant_room(eviction, worker, limit - used);
     return true;
 }
 
-bool eviction_make_room(void *state, struct dispatch_worker *worker) {
-    struct eviction *eviction = state;
-    if (dispatch_has_everything(worker) || !may_evict(eviction)) return true;
-    uint64_t used = counted_bytes(eviction);
-    uint64_t limit = limits_of(eviction)->max_bytes;
-    if (used <= limit) {
-        note_exceeded(eviction, false);
-        grant_room(eviction, worker, limit - used);
-        return true;
+/* The size of a value that is being freed is an estimate, and data falls further if it was too low.
+ * So no key is evicted before earlier values are freed; only a write that would let data grow waits
+ * for that. */
+static bool make_up_for_excess(struct eviction *eviction, struct dispatch_worker *worker,
+                               struct demand demand, uint64_t expected) {
+    uint64_t tolerated = tolerated_bytes(eviction, demand, expected);
+    if (pending_frees(eviction) > 0) {
+        if (expected <= tolerated && victims_exist(worker, limits_of(eviction))) return true;
+        if (!demand.is_write) return false;
+        await_reclaimer(eviction, worker, false, ledger_bound(LEDGER_DATA) - demand.incoming_bytes);
     }
-    dispatch_end_room(worker);
-    note_exceeded(eviction, true);
-    bool is_enough = evict_until_enough(eviction, worker, used);
+    bool is_enough = evict_until_enough(eviction, worker, demand);
     dispatch_end_changes(worker);
+    if (!is_enough) forget_level(&eviction->data_level);
     return is_enough;
 }
 
+bool eviction_make_room(void *state, struct dispatch_worker *worker, uint64_t write_bytes) {
+    struct eviction *eviction = state;
+    if (dispatch_has_everything(worker)) return true;
+    struct demand demand = {write_bytes > 0,
+                            write_bytes >= DISPATCH_LARGE_WRITE_BYTES ? write_bytes : 0};
+    if (demand.is_write) {
+        keep_behind_reclaimer(eviction, worker, demand.incoming_bytes);
+        budget_before_write(eviction->budget, worker);
+    }
+    if (!may_evict(eviction)) {
+        forget_level(&eviction->data_level);
+        return true;
+    }
+    uint64_t limit = ledger_bound(LEDGER_DATA);
+    if (demand.incoming_bytes >= limit) return false; // It would not fit even without any key.
+    uint64_t expected = expected_bytes(demand);
+    note_exceeded(eviction, expected - demand.incoming_bytes > limit);
+    if (expected <= limit) {
+        follow_level(&eviction->data_level, expected);
+        grant_room(eviction, worker, limit - expected);
+        return true;
+    }
+    dispatch_end_room(worker);
+    if (!make_up_for_excess(eviction, worker, demand, expected)) return false;
+    if (ledger_bytes(LEDGER_DATA) <= limit) note_exceeded(eviction, false);
+    return true;
+}
+
 uint64_t eviction_continue(struct eviction *eviction, struct dispatch_worker *worker) {
-    if ((dispatcher_admission(eviction->options.dispatcher) & ADMISSION_MEMORY) == 0) return 0;
-    if (counted_bytes(eviction) <= limits_of(eviction)->max_bytes) {
+    struct dispatcher *dispatcher = eviction->options.dispatcher;
+    if ((dispatcher_admission(dispatcher) & ADMISSION_MEMORY) == 0) return 0;
+    uint64_t rest_ms = budget_continue(eviction->budget, worker);
+    if (ledger_bytes(LEDGER_DATA) <= ledger_bound(LEDGER_DATA)) {
         note_exceeded(eviction, false);
-        return 0;
+        return rest_ms;
     }
     uint64_t began_us = clock_monotonic_us();
-    dispatch_end_room(worker);
-    eviction_make_room(eviction, worker);
-    return clock_monotonic_us() - began_us;
+    bool can_go_on = eviction_make_room(eviction, worker, 0) && may_evict(eviction);
+    dispatcher_note_event(dispatcher, "eviction-cycle", clock_monotonic_us() - began_us);
+    return can_go_on ? BACKLOG_REST_MS : rest_ms;
 }

@@ -1,28 +1,31 @@
-/* Eviction: deletes keys when more memory than `maxmemory` is used.
+/* Eviction: deletes keys when data takes more memory than `maxmemory`.
  *
- * Before a command runs, with no slot locked, its worker compares the used memory with the limit
- * and evicts keys, one slot at a time, until it is below. If no key can be evicted, commands that
- * could use more memory are refused with OOM. The check costs a few nanoseconds: a worker that may
- * still take some kilobytes only looks at how much it has taken since the last check.
+ * Only the ledger's data account counts. Before a command runs, with no slot locked, its worker
+ * compares data with the limit and evicts keys (victims.h) until it is below. The arguments of a
+ * large write count in advance. If no key can be evicted, commands that could use more memory are
+ * refused with OOM. The check costs a few nanoseconds: a worker that may still take some kilobytes
+ * only looks at how much it has taken since the last check.
  *
- * The evicted key is the best of maxmemory-samples keys, plus good candidates from earlier samples.
- * The samples are neighbours in a random slot, or in several slots if each has few keys. The part
- * of the journal that is kept for replicas beyond the backlog does not count, so that a slow
- * replica does not cause evictions on its primary.
+ * maxmemory-eviction-tenacity limits how long a command works off a backlog, as after the limit was
+ * lowered. It does not let data grow: a write always evicts enough to make up for earlier writes.
+ *
+ * Values that are being freed in the background count as gone. A write waits for the reclaimer when
+ * new data outruns it by more than the bound of the account "freeing".
  */
 #pragma once
 
 #include "server/dispatch/dispatch.h"
 #include "server/keyspace/memory_options.h"
 
+struct background;
+struct defrag;
 struct eviction;
 
 struct eviction_options {
     struct dispatcher *dispatcher;
-    const struct memory_options *limits;    /* They change while everything is parked. */
-    const struct journal *journal;          /* NULL: there is none. */
-    uint64_t (*pending_frees)(void *state); /* How many values are being freed meanwhile. */
-    void *state;
+    const struct memory_options *limits; /* They change while everything is parked. */
+    const struct background *reclaimer;  /* NULL: values are freed at once. */
+    struct defrag *defrag;               /* For budget.h; may be NULL. */
 };
 
 struct eviction *eviction_create(const struct eviction_options *options);
@@ -32,12 +35,12 @@ void eviction_destroy(struct eviction *eviction);
 void eviction_apply_limits(struct eviction *eviction);
 
 /* For hooks.make_room, `eviction` being its state: before a command, with nothing locked. False
- * when more memory is used than may be and no key can go. */
-bool eviction_make_room(void *eviction, struct dispatch_worker *worker);
+ * when the command's data does not fit and no key can go. */
+bool eviction_make_room(void *eviction, struct dispatch_worker *worker, uint64_t write_bytes);
 
 /* Goes on with what commands left undone, for instance after the limit was lowered; for a timer.
- * The worker's turn is held, no slot locked. Returns microseconds spent evicting, 0 for nothing to
- * do. */
+ * The worker's turn is held, no slot locked. Returns after how many milliseconds to call again; 0:
+ * with the next tick. */
 uint64_t eviction_continue(struct eviction *eviction, struct dispatch_worker *worker);
 
 struct eviction_stats {

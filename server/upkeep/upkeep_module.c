@@ -53,26 +53,21 @@ static bool check(struct command_modules *modules, struct start_error *error) {
     return true;
 }
 
-static uint64_t pending_frees(void *background) {
-    return background_pending(background);
-}
-
 static bool create(struct command_modules *modules, struct start_error *error) {
     (void)error;
     const struct data_type_options *settings = modules->settings.types;
     decide_on_purging(modules);
     modules->expiry = expiry_create(modules->dispatcher, settings);
-    modules->eviction = eviction_create(&(struct eviction_options){
-        .dispatcher = modules->dispatcher,
-        .limits = &settings->memory,
-        .journal = modules->journal,
-        .pending_frees = pending_frees,
-        .state = modules->background,
-    });
     modules->defrag = defrag_create(&(struct defrag_setup){
         .dispatcher = modules->dispatcher,
         .options = &settings->memory.defrag,
         .host = modules->host,
+    });
+    modules->eviction = eviction_create(&(struct eviction_options){
+        .dispatcher = modules->dispatcher,
+        .limits = &settings->memory,
+        .reclaimer = modules->background,
+        .defrag = modules->defrag,
     });
     struct dispatch_hooks *hooks = dispatcher_hooks(modules->dispatcher);
     hooks->make_room = eviction_make_room;
@@ -102,9 +97,11 @@ static uint64_t run_expiry(struct command_modules *modules) {
     uint32_t effort = (uint32_t)modules->settings.types->memory.expire_effort;
     dispatcher_note_event(modules->dispatcher, "expire-cycle",
                           expiry_run_round(modules->expiry, worker, EXPIRE_BUDGET * effort));
-    uint64_t evicted_us = eviction_continue(modules->eviction, worker);
-    dispatcher_note_event(modules->dispatcher, "eviction-cycle", evicted_us);
-    return evicted_us > 0 || has_deadlines(modules->databases) ? EXPIRE_MS : 0;
+    return has_deadlines(modules->databases) ? EXPIRE_MS : 0;
+}
+
+static uint64_t run_eviction(struct command_modules *modules) {
+    return eviction_continue(modules->eviction, modules->node_worker);
 }
 
 static uint64_t run_defrag(struct command_modules *modules) {
@@ -136,6 +133,7 @@ static uint64_t follow_container(struct command_modules *modules) {
 static const struct module_task tasks[] = {
     {.run = follow_container, .period_ms = CONTAINER_MS},
     {.run = run_expiry},
+    {.run = run_eviction},
     {.run = run_defrag},
     {.run = NULL},
 };

@@ -4,8 +4,10 @@
 #include "server/base/mem.h"
 #include "server/dispatch/between_commands.h"
 #include "server/keyspace/key.h"
+#include "server/upkeep/budget.h"
 #include "server/upkeep/eviction.h"
 #include "server/upkeep/expiry.h"
+#include "server/upkeep/victims.h"
 #include "server/waiting/holds.h"
 
 enum { KEYS = 40, HOUR_MS = 3600000 };
@@ -95,11 +97,6 @@ Test(upkeep, expiry_deletes_what_is_due_and_goes_on_where_it_stopped) {
     node_destroy(node);
 }
 
-static uint64_t no_frees(void *state) {
-    (void)state;
-    return 0;
-}
-
 Test(upkeep, eviction_takes_every_key_but_those_that_are_held) {
     struct node *node = node_create();
     node->types.memory = (struct memory_options){
@@ -107,7 +104,6 @@ Test(upkeep, eviction_takes_every_key_but_those_that_are_held) {
     struct eviction *eviction = eviction_create(&(struct eviction_options){
         .dispatcher = node->dispatcher,
         .limits = &node->types.memory,
-        .pending_frees = no_frees,
     });
     eviction_apply_limits(eviction);
     struct key held = put(node, 0, 0);
@@ -115,14 +111,65 @@ Test(upkeep, eviction_takes_every_key_but_those_that_are_held) {
         put(node, i, 0);
     struct holds *holds = dispatcher_holds(node->dispatcher);
     struct key_hold *hold = hold_create(holds, 0, &held, 1);
-    cr_assert(!eviction_make_room(eviction, node->worker), "one byte is never enough");
+    cr_assert(!eviction_make_room(eviction, node->worker, 1), "one byte is never enough");
     cr_assert_eq(databases_key_count(node->databases, 0), 1u);
     hold_release(holds, hold);
-    cr_assert(!eviction_make_room(eviction, node->worker));
+    cr_assert(!eviction_make_room(eviction, node->worker, 1));
     cr_assert_eq(databases_key_count(node->databases, 0), 0u);
     struct eviction_stats stats;
     eviction_stats_read(eviction, &stats);
     cr_assert_eq(stats.evicted_keys, (uint64_t)KEYS);
     eviction_destroy(eviction);
     node_destroy(node);
+}
+
+Test(upkeep, the_one_key_that_is_not_held_is_found) {
+    struct node *node = node_create();
+    struct memory_options limits = {.policy = EVICT_ALL_KEYS | EVICT_RANDOM};
+    struct key held[2 * KEYS - 1];
+    for (unsigned i = 0; i < ARRAY_COUNT(held); i++)
+        held[i] = put(node, i, 0);
+    struct holds *holds = dispatcher_holds(node->dispatcher);
+    struct key_hold *hold = hold_create(holds, 0, held, ARRAY_COUNT(held));
+    for (int round = 0; round < 10; round++) {
+        put(node, ARRAY_COUNT(held), 0);
+        cr_assert(victims_evict_one(node->worker, &limits));
+    }
+    cr_assert_not(victims_evict_one(node->worker, &limits));
+    hold_release(holds, hold);
+    node_destroy(node);
+}
+
+#define MB(count) ((uint64_t)(count) << 20)
+
+static struct budget_facts full_cache(uint64_t waste_bytes) {
+    return (struct budget_facts){
+        .whole_bytes = MB(1024),
+        .max_bytes = MB(768),
+        .totals = {.bytes[LEDGER_DATA] = MB(768), .used_bytes = MB(768)},
+        .waste_bytes = waste_bytes,
+    };
+}
+
+Test(budget, accounts_that_grow_to_their_bounds_stay_inside_and_take_no_data) {
+    for (uint64_t waste = 0; waste <= MB(160); waste += MB(20)) {
+        struct budget_facts facts = full_cache(waste);
+        for (int round = 0; round < 10; round++) {
+            for (int account = LEDGER_DATA + 1; account < LEDGER_ACCOUNT_COUNT; account++) {
+                struct budget_plan plan = budget_plan(&facts);
+                cr_assert_eq(plan.bounds[LEDGER_DATA], facts.max_bytes);
+                facts.totals.used_bytes += plan.bounds[account] - facts.totals.bytes[account];
+                facts.totals.bytes[account] = plan.bounds[account];
+                cr_assert_leq(facts.totals.used_bytes + waste, facts.whole_bytes);
+            }
+        }
+    }
+}
+
+Test(budget, data_yields_only_to_waste_that_defragmentation_can_not_recover) {
+    struct budget_facts facts = full_cache(MB(200));
+    cr_expect_eq(budget_plan(&facts).bounds[LEDGER_DATA], MB(1024 - 32 - 64 - 200));
+    facts.fragmented_bytes = MB(100);
+    cr_expect_eq(budget_plan(&facts).bounds[LEDGER_DATA], facts.max_bytes);
+    cr_expect(budget_plan(&facts).is_full);
 }

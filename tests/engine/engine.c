@@ -54,11 +54,6 @@ static void defer(void *state, void (*job)(void *arg), void *arg) {
     background_defer(state, job, arg);
 }
 
-static uint64_t pending_frees(void *state) {
-    const struct engine *engine = state;
-    return engine->reclaimer == NULL ? 0 : background_pending(engine->reclaimer);
-}
-
 static void create_workers(struct engine *engine, uint32_t count) {
     engine->worker_count = count;
     for (uint32_t i = 0; i < count; i++) {
@@ -98,9 +93,7 @@ struct engine *engine_create(const struct engine_options *options) {
     modules->eviction = eviction_create(&(struct eviction_options){
         .dispatcher = modules->dispatcher,
         .limits = &engine->types.memory,
-        .journal = modules->journal,
-        .pending_frees = pending_frees,
-        .state = engine,
+        .reclaimer = engine->reclaimer,
     });
     modules->defrag = defrag_create(&(struct defrag_setup){
         .dispatcher = modules->dispatcher,

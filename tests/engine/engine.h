@@ -23,8 +23,9 @@ struct engine_options {
     bool is_cluster;       /* The keys' slots are those of a cluster. */
     uint32_t worker_count; /* 1 .. ENGINE_WORKERS_MAX */
     bool has_reclaimer;    /* A thread that frees big values; else they are freed at once. */
-    bool (*make_room)(void *state, struct dispatch_worker *worker); /* NULL: by eviction. */
-    struct session_host *host; /* NULL if nobody waits for anything. */
+    bool (*make_room)(void *state, struct dispatch_worker *worker,
+                      uint64_t write_bytes); /* NULL: by eviction. */
+    struct session_host *host;               /* NULL if nobody waits for anything. */
 };
 
 struct engine {

@@ -39,7 +39,8 @@ static struct reference *reference;
  * what they call. */
 static _Thread_local bool is_out_of_memory;
 
-static bool make_room(void *state, struct dispatch_worker *worker) {
+static bool make_room(void *state, struct dispatch_worker *worker, uint64_t write_bytes) {
+    (void)write_bytes;
     (void)state;
     (void)worker;
     return !is_out_of_memory;

@@ -1,0 +1,152 @@
+#include "server/keyspace/draw.h"
+
+#include "server/base/check.h"
+#include "server/keyspace/keyspace_internal.h"
+
+enum {
+    GROUP_WORDS = SLOT_GROUP / 64, /* Words of `hidden` for one group. */
+    DENSE_SHARE = 16, /* If one key in so many has a deadline, random tries soon find one. */
+    DENSE_TRIES = 8 * DENSE_SHARE,
+    SPARSE_WINDOW = 16,
+};
+
+/* The keys of one keyspace that can be drawn. */
+struct population {
+    const struct keyspace *keyspace;
+    bool has_deadline;
+};
+
+static inline uint32_t slot_size(struct population of, unsigned slot) {
+    const struct slot_tables *tables = &of.keyspace->tables;
+    if (of.has_deadline) return slot_tables_deadlines(tables, slot);
+    return __atomic_load_n(&slot_tables_view(tables, (uint16_t)slot)->count, __ATOMIC_RELAXED);
+}
+
+static inline uint64_t hidden_word(struct population of, unsigned index) {
+    return atomic_load_explicit(&of.keyspace->databases->hidden[index], memory_order_relaxed);
+}
+
+static uint64_t hidden_size(struct population of, unsigned group) {
+    uint64_t size = 0;
+    for (unsigned i = group * GROUP_WORDS; i < (group + 1) * GROUP_WORDS; i++) {
+        for (uint64_t word = hidden_word(of, i); word != 0; word &= word - 1)
+            size += slot_size(of, i * 64 + (unsigned)__builtin_ctzll(word));
+    }
+    return size;
+}
+
+static inline uint64_t group_size(struct population of, unsigned index) {
+    const struct slot_group *group = slot_tables_group(&of.keyspace->tables, index * SLOT_GROUP);
+    if (group == NULL) return 0;
+    uint64_t size = atomic_load_explicit(
+        of.has_deadline ? &group->deadline_count : &group->key_count, memory_order_relaxed);
+    if (LIKELY(atomic_load_explicit(&of.keyspace->databases->hidden_count, memory_order_relaxed) ==
+               0))
+        return size;
+    uint64_t hidden = hidden_size(of, index);
+    return hidden < size ? size - hidden : 0;
+}
+
+static uint64_t keyspace_size(struct population of) {
+    uint64_t size = 0;
+    for (uint64_t made = atomic_load(&of.keyspace->tables.made); made != 0; made &= made - 1)
+        size += group_size(of, (unsigned)__builtin_ctzll(made));
+    return size;
+}
+
+/* The slot of the group's key number `rank`; SLOT_COUNT if the group has shrunk meanwhile. */
+static unsigned slot_at_rank(struct population of, unsigned group, uint64_t rank) {
+    for (unsigned slot = group * SLOT_GROUP; slot < (group + 1) * SLOT_GROUP;) {
+        uint64_t hidden = hidden_word(of, slot / 64);
+        for (unsigned end = slot + 64; slot < end; slot++, hidden >>= 1) {
+            uint32_t size = (hidden & 1) != 0 ? 0 : slot_size(of, slot);
+            if (rank < size) return slot;
+            rank -= size;
+        }
+    }
+    return SLOT_COUNT;
+}
+
+/* One pass over all keys, by groups, that turns ranks into slots. */
+struct draws {
+    uint64_t ranks[DRAWS_MAX]; /* Ascending. */
+    uint32_t count;
+    uint32_t next;
+    uint64_t passed; /* Keys before the current group. */
+    struct drawn_slot *out;
+    uint32_t found;
+};
+
+static void draws_init(struct draws *draws, struct rng *rng, uint64_t size, struct drawn_slot *out,
+                       uint32_t count) {
+    ASSERT(count <= DRAWS_MAX);
+    draws->count = size == 0 ? 0 : count;
+    draws->next = draws->found = 0;
+    draws->passed = 0;
+    draws->out = out;
+    for (uint32_t i = 0; i < draws->count; i++) {
+        uint64_t rank = rng_below(rng, size);
+        uint32_t at = i;
+        for (; at > 0 && draws->ranks[at - 1] > rank; at--)
+            draws->ranks[at] = draws->ranks[at - 1];
+        draws->ranks[at] = rank;
+    }
+}
+
+static void pass_keyspace(struct draws *draws, struct population of) {
+    uint64_t made = atomic_load(&of.keyspace->tables.made);
+    for (; made != 0 && draws->next < draws->count; made &= made - 1) {
+        unsigned group = (unsigned)__builtin_ctzll(made);
+        uint64_t end = draws->passed + group_size(of, group);
+        for (; draws->next < draws->count && draws->ranks[draws->next] < end; draws->next++) {
+            unsigned slot = slot_at_rank(of, group, draws->ranks[draws->next] - draws->passed);
+            if (slot < SLOT_COUNT)
+                draws->out[draws->found++] = (struct drawn_slot){of.keyspace->db, (uint16_t)slot};
+        }
+        draws->passed = end;
+    }
+}
+
+uint64_t draw_population(const struct databases *databases, bool has_deadline) {
+    uint64_t size = 0;
+    DATABASES_EACH (databases, db)
+        size += keyspace_size((struct population){keyspace_at(databases, db), has_deadline});
+    return size;
+}
+
+uint32_t draw_slots(const struct databases *databases, bool has_deadline, struct rng *rng,
+                    struct drawn_slot *out, uint32_t count) {
+    struct draws draws;
+    draws_init(&draws, rng, draw_population(databases, has_deadline), out, count);
+    for (unsigned db = databases_next(databases, 0); db < DATABASE_MAX && draws.next < draws.count;
+         db = databases_next(databases, db + 1))
+        pass_keyspace(&draws, (struct population){keyspace_at(databases, db), has_deadline});
+    return draws.found;
+}
+
+unsigned keyspace_random_slot(const struct keyspace *keyspace, struct rng *rng) {
+    struct population of = {keyspace, false};
+    struct drawn_slot drawn;
+    struct draws draws;
+    draws_init(&draws, rng, keyspace_size(of), &drawn, 1);
+    pass_keyspace(&draws, of);
+    return draws.found == 1 ? drawn.slot : SLOT_COUNT;
+}
+
+struct record *draw_record(const struct keyspace *keyspace, uint16_t slot, bool has_deadline,
+                           struct rng *rng) {
+    const struct table *table = keyspace_table(keyspace, slot);
+    if (!has_deadline) return table_random(table, rng);
+    uint32_t size = slot_tables_deadlines(&keyspace->tables, slot);
+    if (size > SPARSE_WINDOW && size >= table->count / DENSE_SHARE) {
+        for (int i = 0; i < DENSE_TRIES; i++) {
+            struct record *record = table_random(table, rng);
+            if (record_has_deadline(record)) return record;
+        }
+    }
+    // The first key after a random place would favour keys after long gaps. A choice among the
+    // next few evens that out, and is exact if the slot has no more.
+    struct record *window[SPARSE_WINDOW];
+    size = table_sample(table, rng, true, window, size < SPARSE_WINDOW ? size : SPARSE_WINDOW);
+    return size == 0 ? NULL : window[rng_below(rng, size)];
+}

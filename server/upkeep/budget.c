@@ -1,0 +1,173 @@
+#include "server/upkeep/budget.h"
+
+#include "server/base/clock.h"
+#include "server/base/mem.h"
+#include "server/upkeep/defrag.h"
+
+enum {
+    BOUND_MIN_BYTES = 1 << 20,
+    MARGIN_MIN_BYTES = 2 << 20,
+    MARGIN_SHARE = 32,          /* Of the whole, as a divisor. */
+    DATA_MIN_SHARE = 4,         /* Of the whole. */
+    POOL_MIN_SHARE = 4,         /* Of the rest. */
+    FREEING_SHARE = 16,         /* Of maxmemory. */
+    PURGE_SHARE = 256,          /* Of the whole: fewer free pages are not worth a purge. */
+    DENSE_SHARE = 16,           /* Fragmentation up to this share of the allocated memory stays. */
+    GROWTH_BYTES_PER_US = 4096, /* The process is assumed to grow no faster. */
+    REVIEW_MIN_US = 1000,
+    REVIEW_MAX_US = 100 * 1000,
+    ASSIST_MAX_US = 100 * 1000, /* For one write. */
+    TIMER_MIN_MS = 10,
+    DEFRAG_REST_MS = 3, /* After each round in the background. */
+};
+
+struct budget {
+    const struct memory_options *limits;
+    struct defrag *defrag;
+    _Atomic uint64_t review_at_us;
+    _Atomic bool wants_defrag;
+    _Atomic bool needs_defrag; /* Writers must help. */
+    _Atomic bool is_reviewing;
+    /* Covered by `is_reviewing`: the waste besides fragmentation that the last purge left. */
+    uint64_t unpurged_bytes;
+};
+
+static uint64_t less(uint64_t bytes, uint64_t taken) {
+    return bytes > taken ? bytes - taken : 0;
+}
+
+static uint64_t lower(uint64_t a, uint64_t b) {
+    return a < b ? a : b;
+}
+
+static uint64_t higher(uint64_t a, uint64_t b) {
+    return a > b ? a : b;
+}
+
+static uint64_t freeing_bound(uint64_t max_bytes) {
+    return max_bytes == 0 ? 0 : higher(max_bytes / FREEING_SHARE, BOUND_MIN_BYTES);
+}
+
+struct budget_plan budget_plan(const struct budget_facts *facts) {
+    const struct ledger_totals *totals = &facts->totals;
+    uint64_t whole = facts->whole_bytes;
+    uint64_t margin = higher(whole / MARGIN_SHARE, MARGIN_MIN_BYTES);
+    uint64_t pool_min = higher(less(whole, facts->max_bytes) / POOL_MIN_SHARE, margin);
+    uint64_t spare = less(whole, margin + totals->bytes[LEDGER_DATA]);
+    uint64_t pool = higher(less(spare, facts->waste_bytes), pool_min);
+    uint64_t lasting_waste = less(facts->waste_bytes, facts->fragmented_bytes);
+    struct budget_plan plan = {
+        .is_wasteful = facts->waste_bytes > spare / 2,
+        .is_full = facts->waste_bytes + pool_min > spare,
+    };
+    uint64_t pooled = totals->used_bytes - totals->bytes[LEDGER_DATA];
+    for (int account = LEDGER_DATA + 1; account < LEDGER_ACCOUNT_COUNT; account++) {
+        uint64_t others = pooled - totals->bytes[account];
+        uint64_t left = less(pool, others);
+        // Clients stay connected while another account is over its bound.
+        if (account == LEDGER_CLIENTS) left = higher(left, pool_min / 3);
+        plan.bounds[account] = higher(left / 3 * 2, BOUND_MIN_BYTES);
+    }
+    uint64_t data_room =
+        higher(less(whole, margin + pool_min + lasting_waste), whole / DATA_MIN_SHARE);
+    plan.bounds[LEDGER_DATA] = lower(facts->max_bytes, data_room);
+    plan.bounds[LEDGER_FREEING] =
+        lower(plan.bounds[LEDGER_FREEING], freeing_bound(facts->max_bytes));
+    return plan;
+}
+
+/* -- measuring -- */
+
+static uint64_t measure(struct budget_facts *facts) {
+    uint64_t resident = mem_resident_bytes();
+    ledger_read(&facts->totals);
+    facts->waste_bytes = less(resident, facts->totals.used_bytes);
+    return resident;
+}
+
+/* Purges free pages if enough have gathered, and finds out what defragmentation could recover. */
+static void examine_waste(struct budget *budget, struct budget_facts *facts) {
+    struct mem_stats stats;
+    mem_stats_read(&stats);
+    uint64_t fragmented = less(stats.active_bytes, stats.allocated_bytes);
+    uint64_t unpurged = less(facts->waste_bytes, fragmented);
+    if (unpurged > budget->unpurged_bytes + facts->whole_bytes / PURGE_SHARE) {
+        mem_purge();
+        measure(facts);
+        budget->unpurged_bytes = less(facts->waste_bytes, fragmented);
+    }
+    budget->unpurged_bytes = lower(budget->unpurged_bytes, unpurged);
+    if (budget->defrag != NULL && defrag_may_help(budget->defrag))
+        facts->fragmented_bytes = less(fragmented, stats.allocated_bytes / DENSE_SHARE);
+}
+
+/* The nearer the process is to its limit, the sooner the next review. */
+static void review(struct budget *budget, uint64_t now_us) {
+    struct budget_facts facts = {
+        .whole_bytes = budget->limits->max.whole_bytes,
+        .max_bytes = budget->limits->max_bytes,
+    };
+    uint64_t resident = measure(&facts);
+    struct budget_plan plan = budget_plan(&facts);
+    if (plan.is_wasteful || plan.is_full) {
+        examine_waste(budget, &facts);
+        plan = budget_plan(&facts);
+    }
+    for (int account = 0; account < LEDGER_ACCOUNT_COUNT; account++)
+        ledger_set_bound((enum ledger_account)account, plan.bounds[account]);
+    atomic_store(&budget->wants_defrag, facts.fragmented_bytes > 0);
+    atomic_store(&budget->needs_defrag, facts.fragmented_bytes > 0 && plan.is_full);
+    uint64_t rest_us = less(facts.whole_bytes, resident) / GROWTH_BYTES_PER_US;
+    atomic_store(&budget->review_at_us,
+                 now_us + lower(higher(rest_us, REVIEW_MIN_US), REVIEW_MAX_US));
+}
+
+/* Returns the time. */
+static uint64_t review_if_due(struct budget *budget) {
+    uint64_t now_us = clock_monotonic_us();
+    if (now_us >= atomic_load(&budget->review_at_us) &&
+        !atomic_exchange(&budget->is_reviewing, true)) {
+        review(budget, now_us);
+        atomic_store(&budget->is_reviewing, false);
+    }
+    return now_us;
+}
+
+struct budget *budget_create(const struct memory_options *limits, struct defrag *defrag) {
+    struct budget *budget = mem_alloc_zero(sizeof(*budget));
+    budget->limits = limits;
+    budget->defrag = defrag;
+    return budget;
+}
+
+void budget_destroy(struct budget *budget) {
+    mem_free(budget);
+}
+
+void budget_apply_limits(struct budget *budget) {
+    ASSERT_PARKED();
+    if (memory_is_confined(budget->limits)) return review(budget, clock_monotonic_us());
+    uint64_t max_bytes = budget->limits->max_bytes;
+    for (int account = 0; account < LEDGER_ACCOUNT_COUNT; account++)
+        ledger_set_bound((enum ledger_account)account, 0);
+    ledger_set_bound(LEDGER_DATA, max_bytes);
+    ledger_set_bound(LEDGER_FREEING, freeing_bound(max_bytes));
+    atomic_store(&budget->needs_defrag, false);
+}
+
+void budget_before_write(struct budget *budget, struct dispatch_worker *worker) {
+    if (!memory_is_confined(budget->limits)) return;
+    uint64_t end_us = review_if_due(budget) + ASSIST_MAX_US;
+    while (UNLIKELY(atomic_load(&budget->needs_defrag))) {
+        if (!defrag_force_round(budget->defrag, worker)) turn_nap(dispatch_worker_turn(worker));
+        if (!memory_is_confined(budget->limits) || review_if_due(budget) >= end_us) break;
+    }
+}
+
+uint64_t budget_continue(struct budget *budget, struct dispatch_worker *worker) {
+    if (!memory_is_confined(budget->limits)) return 0;
+    uint64_t now_us = review_if_due(budget);
+    if (atomic_load(&budget->wants_defrag) && defrag_force_round(budget->defrag, worker))
+        return DEFRAG_REST_MS;
+    return higher(less(atomic_load(&budget->review_at_us), now_us) / 1000, TIMER_MIN_MS);
+}

@@ -1,0 +1,57 @@
+/* Keeps the process as a whole inside its container's limit, or inside the machine's memory if
+ * maxmemory is a percentage (memory_is_confined).
+ *
+ *     |<------------ maxmemory ------------>|<------ the rest ------>|
+ *     | data                                | waste | pool  | margin |
+ *
+ *     waste    resident memory that is not allocated: fragmentation, free pages that the allocator
+ *              keeps, stacks and code
+ *     pool     shared by the ledger's other accounts. Each may hold two thirds of what the others
+ *              leave, so that none starves the others
+ *     margin   for the kernel: page tables, sockets, and file pages on their way to the disk
+ *
+ * Growing waste meets these remedies, in order: free pages go back to the kernel; values are
+ * defragmented in the background; the pool shrinks, down to a quarter of the rest; writers help to
+ * defragment; and the limit of data falls below maxmemory. The other accounts never lower it.
+ */
+#pragma once
+
+#include "server/base/ledger.h"
+#include "server/dispatch/dispatch.h"
+#include "server/keyspace/memory_options.h"
+
+struct budget;
+struct defrag;
+
+/* `defrag` may be NULL. `limits` change while everything is parked. */
+struct budget *budget_create(const struct memory_options *limits, struct defrag *defrag);
+void budget_destroy(struct budget *budget); /* NULL is fine. */
+
+/* The limits have changed: sets the ledger's bounds. That of data is maxmemory, or less while
+ * waste leaves no room for it. Everything parked. */
+void budget_apply_limits(struct budget *budget);
+
+/* Before a write. Measures the process if that is due, and defragments for a bounded time if the
+ * write would not fit otherwise. The worker's turn is held, no slot is locked. */
+void budget_before_write(struct budget *budget, struct dispatch_worker *worker);
+
+/* The same for a timer. Returns after how many milliseconds to call again; 0: with the next tick. */
+uint64_t budget_continue(struct budget *budget, struct dispatch_worker *worker);
+
+/* -- the arithmetic -- */
+
+struct budget_facts {
+    uint64_t whole_bytes;
+    uint64_t max_bytes;
+    struct ledger_totals totals;
+    uint64_t waste_bytes;
+    uint64_t fragmented_bytes; /* The part of the waste that defragmentation can recover. */
+};
+
+struct budget_plan {
+    uint64_t bounds[LEDGER_ACCOUNT_COUNT];
+    bool is_wasteful; /* Waste takes over half of what data leaves. */
+    bool is_full;     /* Data and waste reach into the smallest pool. */
+};
+
+struct budget_plan budget_plan(const struct budget_facts *facts);

@@ -1,0 +1,185 @@
+#include "server/upkeep/victims.h"
+
+#include "server/base/clock.h"
+#include "server/base/mem.h"
+#include "server/dispatch/between_commands.h"
+#include "server/keyspace/access.h"
+#include "server/keyspace/draw.h"
+#include "server/keyspace/key.h"
+#include "server/waiting/holds.h"
+
+enum { ROUNDS = 16 }; /* Of sampling, before all slots are searched. */
+
+struct search {
+    struct dispatch_worker *worker;
+    struct dispatcher *dispatcher;
+    struct databases *databases;
+    const struct memory_options *limits;
+    bool has_deadline; /* The policy takes only keys with a deadline. */
+    int64_t now_ms;
+};
+
+static bool is_volatile(const struct memory_options *limits) {
+    return (limits->policy & EVICT_ALL_KEYS) == 0;
+}
+
+/* The higher, the sooner the key goes. */
+static uint64_t score_of(const struct search *search, const struct record *record) {
+    int policy = search->limits->policy;
+    if ((policy & EVICT_TTL) != 0)
+        return record_has_deadline(record) ? UINT64_MAX - (uint64_t)record_deadline_ms(record) : 0;
+    if ((policy & EVICT_LFU) != 0)
+        return 255 - access_counter(search->limits, record, search->now_ms);
+    return (uint64_t)access_idle_ms(record, search->now_ms);
+}
+
+/* NULL if the database is gone or the slot was hidden meanwhile. The slot is locked either way. */
+static struct keyspace *lock_slot(struct search *search, unsigned db, uint16_t slot) {
+    dispatch_lock_slots(search->worker, &slot, 1);
+    if (databases_is_hidden(search->databases, slot)) return NULL;
+    // Read after the lock: to an older time, a key that was just used would look 194 days idle.
+    search->now_ms = (int64_t)clock_wall_ms();
+    return databases_keyspace_if_any(search->databases, db, slot);
+}
+
+/* Deletes the key with its slot locked. False: it is on its way to another node. */
+static bool evict(const struct search *search, struct keyspace *keyspace, const struct key *key,
+                  struct table_entry *entry) {
+    unsigned db = keyspace_database(keyspace);
+    if ((dispatcher_admission(search->dispatcher) & ADMISSION_HOLD) != 0 &&
+        holds_block(dispatcher_holds(search->dispatcher), db, key, 1, NULL))
+        return false;
+    struct session session = {.kind = SESSION_NORMAL, .db = db};
+    dispatch_drop_key(search->worker, &session, key, entry, search->limits->is_lazy, EVENT_EVICTED,
+                      "evicted");
+    return true;
+}
+
+static bool evict_record(const struct search *search, struct keyspace *keyspace,
+                         const struct record *record) {
+    struct key key;
+    key_init(&key, search->databases, record_key(record));
+    struct table_entry entry = keyspace_find_entry(keyspace, &key);
+    return evict(search, keyspace, &key, &entry);
+}
+
+/* Locks the slot and draws one of its keys; NULL if it has none by now. */
+static struct record *lock_and_draw(struct search *search, const struct drawn_slot *drawn,
+                                    struct keyspace **out_keyspace) {
+    *out_keyspace = lock_slot(search, drawn->db, drawn->slot);
+    if (*out_keyspace == NULL) return NULL;
+    return draw_record(*out_keyspace, drawn->slot, search->has_deadline,
+                       dispatch_worker_rng(search->worker));
+}
+
+static bool evict_random(struct search *search) {
+    struct drawn_slot drawn;
+    struct keyspace *keyspace;
+    if (draw_slots(search->databases, search->has_deadline, dispatch_worker_rng(search->worker),
+                   &drawn, 1) == 0)
+        return false;
+    struct record *record = lock_and_draw(search, &drawn, &keyspace);
+    bool is_evicted = record != NULL && evict_record(search, keyspace, record);
+    dispatch_unlock_and_serve(search->worker);
+    return is_evicted;
+}
+
+static void offer_samples(struct search *search) {
+    struct drawn_slot drawn[DRAWS_MAX];
+    uint64_t samples = search->limits->samples;
+    uint32_t count =
+        draw_slots(search->databases, search->has_deadline, dispatch_worker_rng(search->worker),
+                   drawn, samples < DRAWS_MAX ? (uint32_t)samples : DRAWS_MAX);
+    for (uint32_t i = 0; i < count; i++)
+        databases_prefetch_slot(search->databases, drawn[i].db, drawn[i].slot, false);
+    for (uint32_t i = 0; i < count; i++) {
+        struct keyspace *keyspace;
+        const struct record *record = lock_and_draw(search, &drawn[i], &keyspace);
+        if (record != NULL)
+            candidates_offer(dispatch_candidates(search->worker), drawn[i].db, record_key(record),
+                             score_of(search, record));
+        dispatch_unlock_slots(search->worker);
+    }
+}
+
+/* Evicts the best candidate that has not been used since it was sampled. False: none is left. */
+static bool evict_best(struct search *search) {
+    struct candidates *candidates = dispatch_candidates(search->worker);
+    const struct candidate *best;
+    bool is_evicted = false;
+    offer_samples(search);
+    while (!is_evicted && (best = candidates_best(candidates)) != NULL) {
+        struct key key;
+        key_init(&key, search->databases, buffer_view(&best->name));
+        struct keyspace *keyspace = lock_slot(search, best->db, key.slot);
+        struct table_entry entry = {0};
+        if (keyspace != NULL) entry = keyspace_find_entry(keyspace, &key);
+        if (entry.record != NULL && (!search->has_deadline || record_has_deadline(entry.record)) &&
+            score_of(search, entry.record) >= best->score)
+            is_evicted = evict(search, keyspace, &key, &entry);
+        dispatch_unlock_and_serve(search->worker);
+        candidates_drop_best(candidates);
+    }
+    return is_evicted;
+}
+
+static bool evict_first_of_slot(struct search *search, unsigned db, uint16_t slot) {
+    struct keyspace *keyspace = lock_slot(search, db, slot);
+    bool is_evicted = false;
+    if (keyspace != NULL && keyspace_slot_count(keyspace, slot) > 0) {
+        struct record **records =
+            table_list(keyspace_table(keyspace, slot), keyspace_hasher(keyspace));
+        for (uint32_t i = keyspace_slot_count(keyspace, slot); i > 0 && !is_evicted; i--) {
+            if (!search->has_deadline || record_has_deadline(records[i - 1]))
+                is_evicted = evict_record(search, keyspace, records[i - 1]);
+        }
+        mem_free(records);
+    }
+    dispatch_unlock_and_serve(search->worker);
+    return is_evicted;
+}
+
+static unsigned next_slot(const struct search *search, unsigned db, unsigned from) {
+    return search->has_deadline
+               ? databases_next_due(search->databases, db, from, TABLE_NO_DEADLINE - 1, false)
+               : databases_next_slot(search->databases, db, from);
+}
+
+/* Sampling fails if nearly all keys that the policy may take are held by MIGRATE. */
+static bool evict_first(struct search *search) {
+    DATABASES_EACH (search->databases, db) {
+        for (unsigned slot = next_slot(search, db, 0); slot < SLOT_COUNT;
+             slot = next_slot(search, db, slot + 1)) {
+            if (evict_first_of_slot(search, db, (uint16_t)slot)) return true;
+        }
+    }
+    return false;
+}
+
+/* In import mode the source of the data decides which keys go. */
+static bool may_take_keys(const struct memory_options *limits) {
+    return limits->policy != EVICT_NOTHING && !limits->is_importing;
+}
+
+bool victims_exist(struct dispatch_worker *worker, const struct memory_options *limits) {
+    const struct databases *databases = dispatcher_databases(dispatch_worker_dispatcher(worker));
+    return may_take_keys(limits) && draw_population(databases, is_volatile(limits)) > 0;
+}
+
+bool victims_evict_one(struct dispatch_worker *worker, const struct memory_options *limits) {
+    if (!may_take_keys(limits)) return false;
+    struct dispatcher *dispatcher = dispatch_worker_dispatcher(worker);
+    struct search search = {
+        .worker = worker,
+        .dispatcher = dispatcher,
+        .databases = dispatcher_databases(dispatcher),
+        .limits = limits,
+        .has_deadline = is_volatile(limits),
+    };
+    for (int i = 0; i < ROUNDS; i++) {
+        if ((limits->policy & EVICT_RANDOM) != 0 ? evict_random(&search) : evict_best(&search))
+            return true;
+        if (!victims_exist(worker, limits)) return false;
+    }
+    return evict_first(&search);
+}
