@@ -138,7 +138,7 @@ def test_a_cluster_that_never_kept_anything_is_soon_back(lab):
 
 def test_a_replica_that_was_just_moved_cannot_take_over(lab):
     """Its data are another shard's until the first synchronisation is complete."""
-    cluster = lab.cluster(primaries=3, replicas=1, options={'repl-diskless-sync-delay': 3})
+    cluster = lab.cluster(primaries=3, replicas=1)
     source, target = cluster.primaries()[:2]
     moved, sibling = cluster.replica_of(source), cluster.replica_of(target)
     key = keys_on(cluster, target, 1)[0]
@@ -146,6 +146,7 @@ def test_a_replica_that_was_just_moved_cannot_take_over(lab):
     for foreign in keys_on(cluster, source, 50):
         source.call('SET', foreign, 'x' * 200)  # The offset of this shard is far greater.
     wait_for(lambda: sibling.call('DBSIZE') == 1, 'the sibling has the key')
+    target.call('CONFIG', 'SET', 'rdb-key-save-delay', 30000000)  # Its snapshot does not end.
     assert moved.call('CLUSTER', 'REPLICATE', target.id) == b'OK'
     for how in ('FORCE', 'TAKEOVER'):
         with pytest.raises(ReplyError, match='not synchronised'):

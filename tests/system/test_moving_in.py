@@ -45,7 +45,7 @@ def test_options_that_need_nothing_are_kept_and_named_once(lab):
     assert len(lines) == 1, lines
     named = set(lines[0].rpartition(': ')[2].split(', '))
     works = {'disable-thp', 'tls-port', 'tls-cert-file', 'tls-session-caching', 'activedefrag', 'active-defrag-ignore-bytes', 'latency-tracking', 'commandlog-reply-larger-than',
-             'repl-disable-tcp-nodelay', 'bgsave-cpulist'}
+             'repl-disable-tcp-nodelay', 'bgsave-cpulist', 'dual-channel-replication-enabled'}
     assert named == set(KEPT) - works, 'what works is not among them'
     assert node.call('CONFIG', 'SET', 'activerehashing', 'no', 'rdma-port', '0') == b'OK'
     assert node.call('CONFIG', 'REWRITE') == b'OK'
