@@ -824,7 +824,9 @@ void journal_reader_advance(struct journal_reader *reader, size_t count) {
 }
 
 uint64_t journal_reader_lag(const struct journal_reader *reader) {
-    return atomic_load(&reader->journal->offset) - reader->offset;
+    // An append publishes its bytes before its offset, so a reader can be ahead for a moment.
+    uint64_t end = atomic_load(&reader->journal->offset);
+    return end > reader->offset ? end - reader->offset : 0;
 }
 
 uint64_t journal_reader_offset(const struct journal_reader *reader) {
