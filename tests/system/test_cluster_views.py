@@ -92,12 +92,12 @@ def test_top_tells_names_zones_memory_and_only_the_latency_of_clients(lab):
         return [{each['id']: each for each in table['nodes']} for table in objects[:2]]
     assert not [each for table in sample() for each in table.values() if 'latency_us' in each or 'memory_percent' in each]
     node.call('CONFIG', 'SET', 'maxmemory', node.used_memory() + 3000000, 'maxmemory-policy', 'allkeys-random')
-    for number in range(80):
+    for number in range(120):
         node.call('SET', '{3560}%d' % number, os.urandom(100000))
     first, second = (table[node.id] for table in sample())
     assert first['evicted_keys'] > 0 and first['evictions'] > 0 and first['latency_us'] > 0 and 'latency_us' not in second
     assert (second['name'], second['zone']) == ('first', 'north')
-    assert abs(second['memory_percent'] - 100 * second['memory'] / second['maxmemory']) < 0.1
+    assert 50 < second['memory_percent'] < 100 * second['memory'] / second['maxmemory'] + 0.1
     table = tool(node, 'top', '--cluster-top-count', 1).stdout
     assert re.search(r'^NODE +NAME +ZONE .* MEM% EVICT/s ', table, re.M) and re.search(node.id[:4] + ' +first north M', table)
 

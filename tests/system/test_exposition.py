@@ -116,8 +116,9 @@ def test_a_tree_without_git_knows_the_commit_that_was_written_into_it(tmp_path, 
     script = tmp_path / 'scripts/commit'
     script.parent.mkdir()
     shutil.copy(os.path.join(ROOT, 'scripts/commit'), script)
-    script.write_text(re.sub(r'(?m)^archived=.*', f"archived='{stamp}'", script.read_text()))
+    script.write_text(re.sub(r'(?m)^archived=.*', f"archived='{stamp}'", script.read_text(), count=1))
     assert run('sh', script).stdout == wanted + '\n'
+    assert run('sh', script, env={'DUNLIN_COMMIT': '00c0ffee:1'}).stdout == '00c0ffee:1\n'
 
 
 def test_dashboard_and_alerts_use_only_metrics_that_exist():

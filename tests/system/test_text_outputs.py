@@ -97,3 +97,10 @@ def test_endless_input_ends_with_an_error(lab, kilobytes, said):
                                str(node.port), *words[1:]], capture_output=True, text=True, timeout=120)
         assert done.returncode == 1 and said in done.stderr, (words, done.stderr)
     assert node.call('DBSIZE') == 0
+
+
+def test_an_endless_answer_is_refused(lab):
+    addresses = [lab.cluster_node().address for _ in range(3)]
+    with open('/dev/zero') as zeros:
+        done = subprocess.run([DUNLIN_CLI, '--cluster', 'create', *addresses], stdin=zeros, capture_output=True, timeout=60)
+    assert done.returncode == 1 and b'at most 4096 bytes' in done.stderr

@@ -1,7 +1,9 @@
 """The messages of dunlin-cli --cluster name their cause and the remedy."""
 import os
 import re
+import socket
 import subprocess
+import threading
 
 import pytest
 
@@ -99,6 +101,40 @@ def test_fix_and_nodes_after_a_primary_was_replaced_by_an_empty_node(lab):
     assert '(no address)' in said and ' :0' not in said and f'del-node {entry.address} {lost_id}' in said
     verb('del-node', entry.address, lost_id)
     assert lost_id not in verb('nodes', entry.address)
+
+
+def test_a_wrong_call_points_to_the_right_one(lab):
+    assert '--cluster help' in verb('nonsense', status=1)
+    assert 'Usage: dunlin-cli --cluster top <host:port>' in verb('top', status=1)
+    node = lab.cluster_node()
+    assert node.address in tool('-h', '127.0.0.1', '-p', node.port, '--cluster', 'top', '--cluster-top-count', 1)
+
+
+def test_ensure_says_why_a_node_is_of_no_use(lab):
+    def ensure(address, *words):
+        return verb('ensure', address, '--cluster-allow-few-masters', '--plan', *words, status=1)
+    node = lab.cluster_node({'requirepass': 'secret'})
+    assert 'asks for a password (NOAUTH): pass -a' in ensure(node.address)
+    assert 'refuses the password' in ensure(node.address, '-a', 'wrong')
+    with socket.create_server(('127.0.0.1', lab.ports.take())) as listener:  # As a port for TLS treats plain text.
+        listener.settimeout(60)
+        closer = threading.Thread(target=lambda: listener.accept()[0].close())
+        closer.start()
+        assert '--tls' in ensure('%s:%d' % listener.getsockname())
+        closer.join()
+
+
+def test_ensure_says_what_differs_from_the_wish(lab):
+    addresses = [lab.cluster_node().address for _ in range(4)]
+    assert 'No shard has a replica' in verb('ensure', *addresses)
+    said = verb('ensure', *addresses, '--cluster-masters', 3)
+    assert 'as wanted' not in said and '--cluster-exact' in said
+    tool('-c', '-p', addresses[0].split(':')[1], 'SET', 'key', 1)
+    other = lab.cluster_node()
+    other.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    wait_for(lambda: other.cluster_info()['cluster_state'] == 'ok', 'it serves')
+    other.call('SET', 'key', 1)
+    assert '--cluster import' in verb('ensure', *addresses, other.address, status=1)
 
 
 def test_a_read_that_waited_in_vain_is_not_told_that_it_wrote(lab):

@@ -216,13 +216,26 @@ static void write_result(struct executor *executor, int status) {
 
 int cluster_run(const struct cluster_context *context, size_t count, const struct bytes *words) {
     const struct subcommand *subcommand = find(words[0]);
+    bool is_own = profile_is_own(context->profile);
     if (subcommand == NULL) {
         fprintf(context->err, "Unknown --cluster subcommand\n");
+        if (is_own) fprintf(context->err, "dunlin-cli --cluster help lists them.\n");
         return 1;
+    }
+    if (is_own && count == 1 && context->host != NULL &&
+        strcmp(subcommand->arguments, ANY_NODE) == 0) {
+        char port[16]; // The node of -h and -p.
+        snprintf(port, sizeof(port), "%d", context->port);
+        const struct bytes completed[] = {words[0], bytes_of_text(context->host),
+                                          bytes_of_text(port)};
+        return cluster_run(context, ARRAY_COUNT(completed), completed);
     }
     if (!has_arity(subcommand, count - 1)) {
         fprintf(context->err,
                 "[ERR] Wrong number of arguments for specified --cluster sub command\n");
+        if (is_own)
+            fprintf(context->err, "Usage: dunlin-cli --cluster %s %s\n", subcommand->name,
+                    subcommand->arguments);
         return 1;
     }
     if (!has_one_address(subcommand, count - 1, words + 1)) {

@@ -24,6 +24,7 @@ struct visit {
     struct cluster_node *node; /* NULL: it does not answer, or is not ready. */
     struct node_list view;
     struct buffer error;
+    const char *refusal;
     bool has_keys;
     bool is_no_cluster_node;
 };
@@ -47,6 +48,28 @@ static bool says(const struct reply *reply, const char *part) {
            memmem(reply->text.data, reply->text.len, part, strlen(part)) != NULL;
 }
 
+/* What an error of a node that was reached means for the user; NULL: nothing. */
+static const char *explain_refusal(struct bytes error) {
+    static const struct {
+        const char *part;
+        const char *text;
+    } causes[] = {
+        {"NOAUTH", "asks for a password (NOAUTH): pass -a, or set DUNLINCLI_AUTH"},
+        {"WRONGPASS", "refuses the password (WRONGPASS): check -a and --user"},
+        {"without any password", "has no password: leave -a out, or set requirepass"},
+        {"NOPERM", "denies this user a command (NOPERM): use one that has +@admin and +info"},
+        {"DENIED", "is in protected mode: give it a password"},
+        {"max number of clients", "has reached maxclients"},
+        {"SSL", "fails the TLS handshake: check --tls, --cacert, --cert and --key"},
+        {"replied with error", "refuses the tool's commands. If it expects TLS, pass --tls"},
+    };
+    for (size_t i = 0; i < ARRAY_COUNT(causes) && error.len > 0; i++) {
+        if (memmem(error.data, error.len, causes[i].part, strlen(causes[i].part)) != NULL)
+            return causes[i].text;
+    }
+    return NULL;
+}
+
 static void read_visited(struct visit *visit) {
     struct reply *info = executor_ask(visit->client, "INFO");
     bool is_ready = says(info, "cluster_enabled:1") && !says(info, "\nloading:1");
@@ -58,6 +81,13 @@ static void read_visited(struct visit *visit) {
                              visit->address.host, visit->address.port,
                              (const char *)info->text.data);
     }
+    if (info == NULL) {
+        buffer_append_format(&visit->error, "Node %s:%d: %s\n", visit->address.host,
+                             visit->address.port, client_error(visit->client));
+        visit->refusal = "accepts the connection and sends no reply. If it expects TLS, check "
+                         "--tls, --cacert, --cert and --key";
+    }
+    if (says(info, "\nloading:1")) visit->refusal = "is loading its data";
     reply_destroy(info);
     if (!is_ready) return;
     visit->node = executor_read_node(visit->client, visit->address.host, &visit->view);
@@ -135,8 +165,10 @@ static void keep(struct executor *executor, struct visit *visit, struct gatherin
     executor_add_member(executor, node, visit->client, visit->view);
     size_t count = executor->nodes.count;
     gathering->nodes = mem_realloc(gathering->nodes, count * sizeof(*gathering->nodes));
-    gathering->nodes[count - 1] = (struct ensure_node){
-        .node = node, .is_wanted = visit->known == NULL, .has_keys = visit->has_keys};
+    gathering->nodes[count - 1] = (struct ensure_node){.node = node,
+                                                       .is_wanted = visit->known == NULL,
+                                                       .has_keys = visit->has_keys,
+                                                       .refusal = visit->refusal};
 }
 
 /* Visits the nodes in `visits`. False when one of them can never be a member. */
@@ -156,6 +188,7 @@ static bool run_visits(struct executor *executor, struct visits *visits,
             buffer_clear(&gathering->last_error);
             buffer_append_bytes(&gathering->last_error, buffer_view(&visit->error));
         }
+        if (visit->refusal == NULL) visit->refusal = explain_refusal(buffer_view(&visit->error));
         buffer_deinit(&visit->error);
         keep(executor, visit, gathering);
     }

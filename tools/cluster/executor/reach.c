@@ -133,8 +133,19 @@ static int finish(struct executor *executor, const struct course *course) {
         json_number(json, "replicas", (int64_t)replica_count);
         executor_event_end(executor);
     }
-    report_ok(&executor->report, "[OK] The cluster is as wanted: %zu %s, %zu %s%s.\n",
-              primary_count, executor->report.profile->primaries, replica_count,
+    if (replica_count == 0 && course->has_changed_something && strcmp(executor->op, "ensure") == 0)
+        report_warning(&executor->report,
+                       "*** No shard has a replica, so the loss of one node stops the cluster. "
+                       "--cluster-replicas 1 gives each shard one.\n");
+    bool has_more = course->wish.primaries > 0 && primary_count > course->wish.primaries;
+    if (has_more)
+        report_warning(
+            &executor->report,
+            "*** %zu shards were asked for. ensure removes the others only with --cluster-exact.\n",
+            course->wish.primaries);
+    report_ok(&executor->report, "[OK] The cluster %s: %zu %s, %zu %s%s.\n",
+              has_more ? "has more than was asked for" : "is as wanted", primary_count,
+              executor->report.profile->primaries, replica_count,
               executor->report.profile->replicas,
               course->has_changed_something ? "" : ", nothing to do");
     executor_flush(executor);

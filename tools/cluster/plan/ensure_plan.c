@@ -146,12 +146,20 @@ static bool is_foreign(struct planner *planner, const struct seat *seat,
     if (planner->wish->is_new && (seat->at->has_keys || !seat->at->is_wanted)) {
         say(planner, "%s:%d is in use", node->host, node->port);
     } else if (!is_home && seat->at->has_keys) {
-        say(planner, "%s:%d holds keys of its own", node->host, node->port);
+        say(planner,
+            "%s:%d holds keys of its own. Leave it out, or save them with --cluster import and "
+            "empty it with FLUSHALL",
+            node->host, node->port);
     } else if (!is_home && !seat->at->is_wanted) {
-        say(planner, "%s:%d, a member of another cluster, knows nodes that are wanted here",
+        say(planner,
+            "%s:%d, a member of another cluster, knows nodes that are wanted here. Reset those "
+            "with CLUSTER RESET, or leave them out",
             node->host, node->port);
     } else if (!is_home && planner->has_keys && overlap(&node->slots, owned)) {
-        say(planner, "%s:%d claims slots of which others hold the keys", node->host, node->port);
+        say(planner,
+            "%s:%d claims slots of which others hold the keys. Leave one of the two clusters out, "
+            "or empty this node with CLUSTER RESET",
+            node->host, node->port);
     } else {
         return false;
     }
@@ -186,7 +194,8 @@ static void count_nodes(struct planner *planner) {
         answering += answers(seat) && (seat->at->is_wanted || !wish->is_exact);
         if (!seat->at->is_wanted || answers(seat)) continue;
         planner->is_waiting = true;
-        say(planner, "%s:%d does not answer", seat->node->host, seat->node->port);
+        say(planner, "%s:%d %s", seat->node->host, seat->node->port,
+            seat->at->refusal != NULL ? seat->at->refusal : "does not answer");
     }
     planner->primaries =
         wish->primaries > 0 ? wish->primaries : allocation_primary_count(wanted, wish->replicas);

@@ -23,6 +23,7 @@ struct ensure_node {
     const struct node_list *view; /* Its view of all nodes. NULL: it does not answer. */
     bool is_wanted;               /* It is one of those that shall make up the cluster. */
     bool has_keys;
+    const char *refusal; /* Why a node that accepts connections is of no use; NULL: not known. */
 };
 
 struct ensure_wish {

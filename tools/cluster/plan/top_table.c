@@ -105,6 +105,7 @@ void top_node_read(struct top_node *node, struct bytes info, struct bytes comman
     node->hits = info_number(info, "keyspace_hits");
     node->misses = info_number(info, "keyspace_misses");
     node->max_memory_bytes = info_number(info, "maxmemory");
+    node->uncounted_bytes = info_number(info, "mem_not_counted_for_evict");
     node->evicted = info_number(info, "evicted_keys");
     node->time_us = info_number(info, "server_time_usec");
     node->uptime_s = info_number(info, "uptime_in_seconds");
@@ -148,9 +149,9 @@ void top_sample_finish(struct top_sample *sample, const struct top_sample *befor
         node->hit_percent = hits < 0 ? -1 : hits * 100;
         node->latency_us = share(node->busy_us, old->busy_us, node->calls, old->calls);
         node->evictions = evictions_per_second(node, old);
-        node->memory_percent = node->max_memory_bytes == 0 ? -1
-                                                           : (double)node->memory_bytes * 100 /
-                                                                 (double)node->max_memory_bytes;
+        double counted = fmax((double)node->memory_bytes - (double)node->uncounted_bytes, 0);
+        node->memory_percent =
+            node->max_memory_bytes == 0 ? -1 : counted * 100 / (double)node->max_memory_bytes;
         node->lag_bytes = -1;
         const struct top_node *primary =
             node->is_replica ? top_sample_find(sample, node->primary_id) : NULL;

@@ -31,6 +31,7 @@ struct top_node {
     size_t importing_count;
     uint64_t keys;
     uint64_t memory_bytes;
+    uint64_t uncounted_bytes;  /* The part of it that maxmemory leaves out. */
     uint64_t max_memory_bytes; /* 0: no limit. */
     uint64_t ops;              /* A second, as is the traffic. */
     uint64_t in_bytes;
