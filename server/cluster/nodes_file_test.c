@@ -261,7 +261,7 @@ static void put_many(int count, int out) {
     nodes_file_wait(file, nodes_file_put(file, BYTES_LITERAL("0000"), true));
     pthread_create(&saver, NULL, save_on, file);
     for (int i = 1; i <= count; i++) {
-        char state[8];
+        char state[16];
         snprintf(state, sizeof(state), "%04d", i);
         nodes_file_wait(file, nodes_file_put(file, bytes_of(state, 4), false));
         if (write(out, state, 4) != 4) _exit(1);

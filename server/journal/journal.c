@@ -739,7 +739,7 @@ void journal_backlog_read(const struct journal *journal, struct journal_backlog 
 
 /* -- readers -- */
 
-static void unpin(struct journal *journal, struct journal_block *block) {
+static void unpin(struct journal_block *block) {
     block->pins--;
     if (block->pins == 0 && block->is_released) ledger_free(LEDGER_REPLICATION, block);
 }
@@ -765,7 +765,7 @@ struct journal_reader *journal_reader_open(struct journal *journal, uint64_t off
 void journal_reader_close(struct journal_reader *reader) {
     if (reader == NULL) return;
     lock(reader->journal);
-    unpin(reader->journal, reader->block);
+    unpin(reader->block);
     if (reader->journal->last != NULL) drop_old_blocks(reader->journal);
     unlock(reader->journal);
     ledger_free(LEDGER_REPLICATION, reader);
@@ -797,7 +797,7 @@ static bool step_block(struct journal_reader *reader) {
         return false;
     }
     next->pins++;
-    unpin(reader->journal, reader->block);
+    unpin(reader->block);
     drop_old_blocks(reader->journal);
     unlock(reader->journal);
     reader->block = next;

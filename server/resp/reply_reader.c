@@ -288,7 +288,7 @@ static enum head read_value(struct reply_reader *reader, struct reply *reply) {
     while (known < ARRAY_COUNT(types) && (uint8_t)types[known].type != type)
         known++;
     if (known == ARRAY_COUNT(types)) return fail_type(reader, type);
-    struct bytes line;
+    struct bytes line = {0};
     enum head head = find_line(reader, &line);
     if (head != HEAD_VALUE) return head;
     *reply = (struct reply){.kind = types[known].kind};
