@@ -9,6 +9,7 @@
 #include "server/base/buffer.h"
 #include "server/base/mem.h"
 #include "server/base/mem_internal.h"
+#include "server/base/processor.h"
 
 /* A crash report may read the ledger of a thread that has stopped in the middle of a change. */
 enum { READ_TRIES_MAX = 10000, READ_SPINS = 16 };
@@ -149,6 +150,7 @@ enum ledger_account ledger_enter(enum ledger_account account) {
     STORE(thread->entered_at, now);
     STORE(thread->current, account);
     step_sequence(thread);
+    processor_order_stores(); // A reader that sees the next allocation also sees its account.
     return previous;
 }
 

@@ -16,6 +16,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/processor.h"
 #include "server/base/thread.h"
 #include "server/net/resolver.h"
 #include "server/net/ring.h"
@@ -104,7 +105,8 @@ struct loop_timer {
 
 /* Runs posted functions in their order. */
 static void run_mailbox(struct loop *loop) {
-    struct message *taken = atomic_exchange_explicit(&loop->mailbox, NULL, memory_order_acquire);
+    // Also a release: libev has cleared the watcher's mark, and that must not come after this read.
+    struct message *taken = atomic_exchange(&loop->mailbox, NULL);
     struct message *ordered = NULL;
     while (taken != NULL) {
         struct message *next = taken->next;
@@ -332,7 +334,7 @@ bool loop_try_start(struct loop *loop) {
 
 void loop_stop(struct loop *loop) {
     atomic_store(&loop->is_stopping, true);
-    ev_async_send(loop->ev, &loop->wake);
+    loop_wake(loop);
 }
 
 void loop_join(struct loop *loop) {
@@ -359,10 +361,13 @@ void loop_post(struct loop *loop, void (*fn)(void *arg), void *arg) {
     while (!atomic_compare_exchange_weak_explicit(&loop->mailbox, &message->next, message,
                                                   memory_order_release, memory_order_relaxed)) {
     }
-    ev_async_send(loop->ev, &loop->wake);
+    loop_wake(loop);
 }
 
+/* libev marks the watcher with a plain store. If the loop saw the mark before the caller's message,
+ * it would clear the mark, find nothing, and leave the message until the next one. */
 void loop_wake(struct loop *loop) {
+    processor_order_stores();
     ev_async_send(loop->ev, &loop->wake);
 }
 
