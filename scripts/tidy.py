@@ -87,7 +87,7 @@ PLACES = {
 # or about names that are looked up, would not hold otherwise.
 SOCKET_CALL = re.compile(r'(?<![\w.>])(recv|recvmsg|recvfrom|send|sendmsg|sendto|accept4?|connect|readv|writev|getaddrinfo)\(')
 SOCKET_FILES = ('server/net/ring.c', 'server/net/transport.c', 'server/net/socket.c', 'server/net/resolver.c',
-                'server/tls/socket_bio.c', 'server/tls/stream.c')
+                'server/tls/socket_bio.c', 'server/tls/stream.c', 'server/lifecycle/supervisor.c')
 
 # Writable data that may exist: (library, symbol) -> why. A static of a function has a number behind a dot.
 WRITABLE = {

@@ -1,18 +1,22 @@
 #include "server/lifecycle/supervisor.h"
 
+#include <errno.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
-#include <systemd/sd-daemon.h>
+#include <sys/socket.h>
+#include <sys/un.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "server/base/check.h"
 #include "server/base/fault_stack.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/number.h"
 #include "server/base/thread.h"
 
 enum {
@@ -54,9 +58,41 @@ const char *supervisor_name(enum supervisor supervisor) {
     return names[supervisor];
 }
 
+/* Sends one datagram, as sd_notify(3) describes it. `name` is a path, or an abstract name after an
+ * '@'. Returns 0 or an errno. */
+static int notify(const char *name, const char *text) {
+    struct sockaddr_un address = {.sun_family = AF_UNIX};
+    if (name == NULL || (name[0] != '/' && name[0] != '@')) return EAFNOSUPPORT;
+    size_t len = strlen(name);
+    if (len > sizeof(address.sun_path)) return ENAMETOOLONG;
+    memcpy(address.sun_path, name, len);
+    if (name[0] == '@') address.sun_path[0] = '\0';
+    int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) return errno;
+    ssize_t sent = TEMP_FAILURE_RETRY(
+        sendto(fd, text, strlen(text), MSG_NOSIGNAL, (const struct sockaddr *)&address,
+               (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len)));
+    int error = sent < 0 ? errno : 0;
+    close(fd);
+    return error;
+}
+
 static void tell(const char *text) {
-    int result = sd_notify(0, text);
-    if (result < 0) log_warning("Can't report the state to systemd: %s", strerror(-result));
+    int error = notify(getenv("NOTIFY_SOCKET"), text);
+    if (error != 0) log_warning("Can't report the state to systemd: %s", strerror(error));
+}
+
+/* 0 if the variable is not set or is not a number. */
+static uint64_t number_in_environment(const char *name) {
+    const char *text = getenv(name);
+    uint64_t number;
+    return text != NULL && number_parse_u64(bytes_of_text(text), &number) ? number : 0;
+}
+
+/* A watchdog that names another process was inherited, and is not for this one. */
+static uint64_t read_watchdog_us(void) {
+    uint64_t pid = number_in_environment("WATCHDOG_PID");
+    return pid == 0 || pid == (uint64_t)getpid() ? number_in_environment("WATCHDOG_USEC") : 0;
 }
 
 static uint64_t clock_us(clockid_t clock) {
@@ -150,7 +186,7 @@ struct supervision *supervision_create(enum supervisor supervisor,
     pthread_cond_init(&supervision->changed, &attributes);
     pthread_condattr_destroy(&attributes);
     if (supervisor != SUPERVISOR_SYSTEMD) return supervision;
-    if (sd_watchdog_enabled(0, &supervision->watchdog_us) <= 0) supervision->watchdog_us = 0;
+    supervision->watchdog_us = read_watchdog_us();
     tell("STATUS=Loading");
     thread_start_or_exit(&supervision->thread, "supervision", run, supervision);
     pthread_setname_np(supervision->thread, "supervision");

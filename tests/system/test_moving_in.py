@@ -92,10 +92,10 @@ def test_threads_have_the_names_of_other_servers(lab):
 class Manager:
     """What systemd would hear of a server that runs under it."""
 
-    def __init__(self, node, **environment):
-        self.path = os.path.join(node.folder, 'notify')
+    def __init__(self, node, path=None, **environment):
+        self.path = path or os.path.join(node.folder, 'notify')
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-        self.socket.bind(self.path)
+        self.socket.bind(re.sub('^@', '\0', self.path))
         self.socket.settimeout(60)
         # WATCHDOG_PID would have to be the server's: without it the watchdog is for whoever reads that.
         node.spawn(node.conf_path, '--daemonize', 'yes', env={**os.environ, **environment, 'NOTIFY_SOCKET': self.path})
@@ -146,6 +146,22 @@ def test_the_watchdog_is_fed_while_everything_stands_still(lab):
         connection.send('EVAL', 'local sum = 0 for i = 1, 1e9 do sum = sum + i end', '0')
         for _ in range(3):
             manager.hear('WATCHDOG=1')
+
+
+def test_systemd_may_listen_on_an_abstract_name_and_watch_another_process(lab):
+    node = lab.node({'supervised': 'systemd'}, start=False)
+    manager = Manager(node, '@' + os.path.basename(lab.folder), WATCHDOG_USEC='3000', WATCHDOG_PID='1')
+    said = manager.hear('READY=1')
+    assert node.stop() == 0
+    assert 'WATCHDOG=1' not in said + manager.hear('STOPPING=1')
+
+
+@pytest.mark.parametrize('name', ['/' + 'x' * 200, 'relative', '/no/such/socket'], ids=['long', 'relative', 'missing'])
+def test_the_server_runs_when_systemd_cannot_be_reached(lab, name):
+    node = lab.node({'supervised': 'systemd'}, start=False)
+    node.spawn(node.conf_path, env={**os.environ, 'NOTIFY_SOCKET': name})
+    node.wait_ready()
+    assert "Can't report the state to systemd" in node.log_text()
 
 
 def test_an_end_that_fails_is_taken_back(lab, tmp_path):
