@@ -192,9 +192,8 @@ static void debug_panic(struct command_context *context) {
 
 /* A write to a page that may only be read, as a stray pointer would do it. */
 static void debug_segfault(struct command_context *context) {
-    enum { PAGE_BYTES = 4096 };
     log_warning("DEBUG SEGFAULT: on request of %s", context->session->peer);
-    volatile char *page = mmap(NULL, PAGE_BYTES, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    volatile char *page = mmap(NULL, 1, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if ((volatile void *)page == MAP_FAILED) UNREACHABLE();
     page[1] = 1;
 }

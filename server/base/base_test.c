@@ -13,6 +13,7 @@
 #include "server/base/glob.h"
 #include "server/base/lock.h"
 #include "server/base/number.h"
+#include "server/base/processor.h"
 #include "server/base/rng.h"
 #include "server/base/slot_tag.h"
 #include "server/base/thread_group.h"
@@ -36,6 +37,16 @@ Test(crc, crc16_is_the_same_as_bit_by_bit_for_any_length) {
         for (size_t i = 0; i < len; i++)
             data[i] = (uint8_t)rng_next(&rng);
         cr_assert_eq(crc16(bytes_of(data, len)), crc16_bit_by_bit(bytes_of(data, len)));
+    }
+}
+
+Test(processor, matches_any_set_of_sixteen_bytes) {
+    for (unsigned mask = 0; mask <= 0xffff; mask++) {
+        uint8_t bytes[PROCESSOR_MATCH_BYTES + 1];
+        uint8_t wanted = (uint8_t)(mask * 7);
+        for (unsigned i = 0; i < PROCESSOR_MATCH_BYTES; i++)
+            bytes[i + 1] = (uint8_t)(mask >> i & 1 ? wanted : wanted ^ 1u << i % 8);
+        if (processor_match_bytes(bytes + 1, wanted) != mask) cr_assert_fail("mask %x", mask);
     }
 }
 

@@ -6,9 +6,66 @@
 
 #if defined(__x86_64__)
 #include <immintrin.h>
+#elif defined(__aarch64__)
+#include <arm_neon.h>
+#include <sys/auxv.h>
 #endif
 
 #include "server/base/compiler.h"
+
+/* Carry-less multiplication, which not every processor of either kind has. PAIR is a register with
+ * two words of 64 bits; a function that multiplies is marked FOLDING. */
+#if defined(__x86_64__)
+
+#define PAIR __m128i
+#define FOLDING __attribute__((target("pclmul")))
+
+static bool can_multiply(void) {
+    return __builtin_cpu_supports("pclmul") != 0;
+}
+
+static inline PAIR pair_of(uint64_t first, uint64_t second) {
+    return _mm_set_epi64x((int64_t)second, (int64_t)first);
+}
+
+static inline FOLDING PAIR multiply_first(PAIR a, PAIR b) {
+    return _mm_clmulepi64_si128(a, b, 0x00);
+}
+
+static inline FOLDING PAIR multiply_second(PAIR a, PAIR b) {
+    return _mm_clmulepi64_si128(a, b, 0x11);
+}
+
+#elif defined(__aarch64__)
+
+/* Assembly, since compilers disagree on how one function may use the intrinsics. It is volatile so
+ * that it is never moved ahead of the test of can_fold. */
+#define PAIR uint64x2_t
+#define FOLDING
+
+static bool can_multiply(void) {
+    return (getauxval(AT_HWCAP) & HWCAP_PMULL) != 0;
+}
+
+static inline PAIR pair_of(uint64_t first, uint64_t second) {
+    return (PAIR){first, second};
+}
+
+static inline PAIR multiply_first(PAIR a, PAIR b) {
+    PAIR out;
+    __asm__ volatile(".arch_extension aes; pmull %0.1q, %1.1d, %2.1d" : "=w"(out) : "w"(a), "w"(b));
+    return out;
+}
+
+static inline PAIR multiply_second(PAIR a, PAIR b) {
+    PAIR out;
+    __asm__ volatile(".arch_extension aes; pmull2 %0.1q, %1.2d, %2.2d"
+                     : "=w"(out)
+                     : "w"(a), "w"(b));
+    return out;
+}
+
+#endif
 
 /* Every key of a request is hashed. Table k has the checksum of each byte value with k zero bytes
  * behind it, so four bytes are looked up at a time. */
@@ -47,8 +104,8 @@ static void build_factors(uint64_t polynomial) {
     fold_by_64[1] = power_of_x(polynomial, 512 - 1);
     fold_by_16[0] = power_of_x(polynomial, 128 + 64 - 1);
     fold_by_16[1] = power_of_x(polynomial, 128 - 1);
-#if defined(__x86_64__)
-    can_fold = __builtin_cpu_supports("pclmul") != 0;
+#ifdef FOLDING
+    can_fold = can_multiply();
 #endif
 }
 
@@ -94,7 +151,7 @@ static NOINLINE uint16_t crc16_by_table(struct bytes bytes) {
     return (uint16_t)crc;
 }
 
-#if defined(__x86_64__)
+#ifdef FOLDING
 
 /* x^64 and x^128 modulo the polynomial of CRC16, and x^80 divided by it, without the top bit. */
 enum { CRC16_X64 = 0xb861, CRC16_X128 = 0xaefc };
@@ -108,23 +165,23 @@ static inline uint64_t big_endian_word(const uint8_t *at) {
 
 /* For eight bytes and more. Leading zeros don't change this checksum, so the first word is the short
  * one. The words are folded into one, whose remainder is found by Barrett's reduction. */
-__attribute__((target("pclmul"))) static uint16_t crc16_by_folding(struct bytes bytes) {
-    const __m128i factors = _mm_set_epi64x(CRC16_X128, CRC16_X64);
+static FOLDING uint16_t crc16_by_folding(struct bytes bytes) {
+    const PAIR factors = pair_of(CRC16_X64, CRC16_X128);
     size_t zeros = -bytes.len % 8;
-    __m128i sum = _mm_cvtsi64_si128((int64_t)(big_endian_word(bytes.data) >> zeros * 8));
+    PAIR sum = pair_of(big_endian_word(bytes.data) >> zeros * 8, 0);
     for (size_t at = 8 - zeros; at < bytes.len; at += 8)
-        sum = _mm_clmulepi64_si128(sum, factors, 0x00) ^ _mm_clmulepi64_si128(sum, factors, 0x11) ^
-              _mm_cvtsi64_si128((int64_t)big_endian_word(bytes.data + at));
-    sum ^= _mm_clmulepi64_si128(sum, factors, 0x01);
-    __m128i product = _mm_clmulepi64_si128(sum, _mm_cvtsi64_si128(CRC16_RECIPROCAL), 0x00);
-    uint32_t quotient = (uint32_t)_mm_cvtsi128_si32(sum ^ _mm_srli_si128(product, 8));
+        sum = multiply_first(sum, factors) ^ multiply_second(sum, factors) ^
+              pair_of(big_endian_word(bytes.data + at), 0);
+    sum ^= multiply_second(sum, pair_of(0, CRC16_X64));
+    PAIR product = multiply_first(sum, pair_of(CRC16_RECIPROCAL, 0));
+    uint32_t quotient = (uint32_t)(sum[0] ^ product[1]);
     return (uint16_t)(quotient ^ quotient << 5 ^ quotient << 12);
 }
 
 #endif
 
 uint16_t crc16(struct bytes bytes) {
-#if defined(__x86_64__)
+#ifdef FOLDING
     if (LIKELY(can_fold && bytes.len >= 8)) return crc16_by_folding(bytes);
 #endif
     return crc16_by_table(bytes);
@@ -147,32 +204,31 @@ static uint64_t crc64_by_table(uint64_t crc, struct bytes bytes) {
     return crc;
 }
 
-#if defined(__x86_64__)
+#ifdef FOLDING
 
-__attribute__((target("pclmul"))) static __m128i fold(__m128i sum, __m128i factors, __m128i next) {
-    __m128i upper = _mm_clmulepi64_si128(sum, factors, 0x00);
-    __m128i lower = _mm_clmulepi64_si128(sum, factors, 0x11);
-    return _mm_xor_si128(_mm_xor_si128(upper, lower), next);
+static FOLDING PAIR fold(PAIR sum, PAIR factors, PAIR next) {
+    return multiply_first(sum, factors) ^ multiply_second(sum, factors) ^ next;
 }
 
-static __m128i load(const uint8_t *at) {
-    return _mm_loadu_si128((const __m128i *)(const void *)at);
+static PAIR load(const void *at) {
+    PAIR pair;
+    memcpy(&pair, at, sizeof(pair));
+    return pair;
 }
 
 /* At least FOLD_BYTES bytes. */
-__attribute__((target("pclmul"))) static uint64_t crc64_by_folding(uint64_t crc,
-                                                                   struct bytes bytes) {
-    const __m128i by_64 = load((const uint8_t *)fold_by_64);
-    const __m128i by_16 = load((const uint8_t *)fold_by_16);
+static FOLDING uint64_t crc64_by_folding(uint64_t crc, struct bytes bytes) {
+    const PAIR by_64 = load(fold_by_64);
+    const PAIR by_16 = load(fold_by_16);
     const uint8_t *at = bytes.data;
     const uint8_t *end = at + bytes.len;
-    __m128i sums[4] = {load(at), load(at + 16), load(at + 32), load(at + 48)};
-    sums[0] = _mm_xor_si128(sums[0], _mm_set_epi64x(0, (int64_t)crc));
+    PAIR sums[4] = {load(at), load(at + 16), load(at + 32), load(at + 48)};
+    sums[0] ^= pair_of(crc, 0);
     for (at += FOLD_BYTES; end - at >= FOLD_BYTES; at += FOLD_BYTES) {
         for (int i = 0; i < 4; i++)
             sums[i] = fold(sums[i], by_64, load(at + 16 * (size_t)i));
     }
-    __m128i sum = sums[0];
+    PAIR sum = sums[0];
     for (int i = 1; i < 4; i++)
         sum = fold(sum, by_16, sums[i]);
     uint8_t left[16];

@@ -3,18 +3,19 @@
 #include <signal.h>
 #include <stdint.h>
 #include <sys/mman.h>
+#include <unistd.h>
 
 #include "server/base/compiler.h"
 
-enum { FAULT_STACK_BYTES = 64 * 1024, PAGE_BYTES = 4096 };
+enum { FAULT_STACK_BYTES = 64 * 1024 };
 
 /* The C library has cleared the thread's storage and so touched all of its pages. This gives whole
  * pages back until a fault needs them. */
 static UNUSED void give_back(char *stack, size_t size) {
-    uintptr_t first = ((uintptr_t)stack + PAGE_BYTES - 1) & ~(uintptr_t)(PAGE_BYTES - 1);
-    uintptr_t end = ((uintptr_t)stack + size) & ~(uintptr_t)(PAGE_BYTES - 1);
-    // Fails where pages are larger; then they stay.
-    (void)madvise(stack + (first - (uintptr_t)stack), end - first, MADV_DONTNEED);
+    uintptr_t page = (uintptr_t)sysconf(_SC_PAGESIZE);
+    uintptr_t first = ((uintptr_t)stack + page - 1) & ~(page - 1);
+    uintptr_t end = ((uintptr_t)stack + size) & ~(page - 1);
+    if (first < end) (void)madvise(stack + (first - (uintptr_t)stack), end - first, MADV_DONTNEED);
 }
 
 void fault_stack_use(void) {

@@ -6,6 +6,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "server/base/processor.h"
+
 enum { SPIN_ROUNDS = 200, SHARER_NAP_NS = 20000 };
 
 _Thread_local uint32_t lock_holder = SLOT_LOCK_NOBODY;
@@ -62,7 +64,7 @@ static void wait_for_sharers(const struct slot_lock *lock) {
     ASSERT(!slot_lock_is_shared(lock));
     for (uint64_t round = 0; has_sharer(lock); round++) {
         if (round < SPIN_ROUNDS) {
-            __builtin_ia32_pause();
+            processor_pause();
         } else {
             nanosleep(&(struct timespec){0, SHARER_NAP_NS}, NULL);
         }
@@ -73,7 +75,7 @@ NOINLINE bool slot_lock_share_later(const struct slot_lock *lock) {
     for (int i = 0; i < SPIN_ROUNDS; i++) {
         if (slot_lock_try_share(lock)) return true;
         if (atomic_load_explicit(&lock->word, memory_order_relaxed) == 0) break;
-        __builtin_ia32_pause();
+        processor_pause();
     }
     return false;
 }
@@ -133,7 +135,7 @@ bool slot_lock_wait(struct slot_lock *lock) {
     for (int i = 0; i < SPIN_ROUNDS; i++) {
         uint32_t seen = atomic_load_explicit(&lock->word, memory_order_relaxed);
         if (is_free(seen) && take(lock, seen, 0)) return true;
-        __builtin_ia32_pause();
+        processor_pause();
     }
     uint32_t word;
     if (take_or_mark(lock, &word)) return true;

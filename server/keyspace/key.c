@@ -2,10 +2,9 @@
 #include "server/keyspace/key.h"
 
 #define XXH_INLINE_ALL
-#include <emmintrin.h>
-
 #include <xxhash.h>
 
+#include "server/base/processor.h"
 #include "server/base/slot_tag.h"
 #include "server/keyspace/keyspace_internal.h"
 
@@ -37,11 +36,10 @@ NOINLINE uint16_t key_hash_slot(struct bytes name) {
 
 /* True when a name of 16 to 32 bytes has no hash tag: cheaper than a call of memchr. */
 static inline bool is_short_and_untagged(struct bytes name) {
-    if (name.len < sizeof(__m128i) || name.len > 2 * sizeof(__m128i)) return false;
-    const __m128i brace = _mm_set1_epi8('{');
-    __m128i head = _mm_loadu_si128((const __m128i *)name.data);
-    __m128i tail = _mm_loadu_si128((const __m128i *)(name.data + name.len) - 1);
-    return _mm_movemask_epi8(_mm_cmpeq_epi8(head, brace) | _mm_cmpeq_epi8(tail, brace)) == 0;
+    const size_t width = PROCESSOR_MATCH_BYTES;
+    if (name.len < width || name.len > 2 * width) return false;
+    return (processor_match_bytes(name.data, '{') |
+            processor_match_bytes(name.data + name.len - width, '{')) == 0;
 }
 
 static NOINLINE void set_cluster_slot(struct key *key) {

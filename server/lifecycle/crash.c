@@ -215,6 +215,7 @@ static void write_registers(const ucontext_t *context) {
     }
     write_register("sp", context->uc_mcontext.sp);
     write_register("pc", context->uc_mcontext.pc);
+    write_register("pstate", context->uc_mcontext.pstate);
 #else
     (void)context;
     write_text("not known on this processor");

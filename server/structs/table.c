@@ -2,10 +2,7 @@
 
 #include "server/base/check.h"
 #include "server/base/mem.h"
-
-#ifdef __SSE2__
-#include <emmintrin.h>
-#endif
+#include "server/base/processor.h"
 
 enum {
     ENTRIES = 9,
@@ -94,15 +91,7 @@ static inline unsigned bucket_limit(const struct table_bucket *bucket) {
 
 /* Bit i is set when entry i has this tag. */
 static inline unsigned bucket_match(const struct table_bucket *bucket, uint8_t tag) {
-#ifdef __SSE2__
-    __m128i tags = _mm_load_si128((const __m128i *)bucket);
-    unsigned mask = (unsigned)_mm_movemask_epi8(_mm_cmpeq_epi8(tags, _mm_set1_epi8((char)tag)));
-#else
-    unsigned mask = 0;
-    for (unsigned i = 0; i < ENTRIES; i++)
-        mask |= (unsigned)(bucket->tags[i] == tag) << i;
-#endif
-    return mask & bucket_limit(bucket);
+    return processor_match_bytes(bucket, tag) & bucket_limit(bucket);
 }
 
 static inline struct table_bucket *bucket_next(const struct table_bucket *bucket) {

@@ -53,6 +53,31 @@ Test(vectors, bits_count_the_signs_that_differ) {
     cr_expect_float_eq(vector_distance(&shape, &a, &b), 2.0f / 3, 1e-6f);
 }
 
+Test(vectors, the_kernels_of_this_processor_are_exact_for_any_length) {
+    enum { LONGEST = 3 * 65536 + 24 };
+    const struct vector_kernels *kernels = vector_shape_of(VECTOR_BYTES, 1).kernels;
+    uint8_t *a = mem_alloc(LONGEST);
+    uint8_t *b = mem_alloc(LONGEST);
+    int64_t dot = 0;
+    uint32_t bits = 0;
+    struct rng rng;
+    rng_seed(&rng, 7);
+    for (uint32_t len = 1; len <= LONGEST; len++) {
+        // Beyond the random start the sum grows as fast as it can, and passes 32 bits.
+        int left = len < 200 ? (int)rng_below(&rng, 255) - 127 : -127;
+        int right = len < 200 ? (int)rng_below(&rng, 255) - 127 : 127;
+        a[len - 1] = (uint8_t)left;
+        b[len - 1] = (uint8_t)right;
+        dot += (int64_t)left * right;
+        bits += (uint32_t)__builtin_popcount(a[len - 1] ^ b[len - 1]);
+        if (len > 200 && len % 65536 > 24) continue;
+        cr_assert_eq(kernels->dot_bytes(a, b, len), dot, "%u bytes", len);
+        if (len % 8 == 0) cr_assert_eq(kernels->different_bits(a, b, len), bits, "%u bytes", len);
+    }
+    mem_free(a);
+    mem_free(b);
+}
+
 Test(vectors, what_is_no_number_is_far_away) {
     static const float odd[][2] = {{NAN, 1}, {INFINITY, 1}, {0, 0}, {3e38f, 3e38f}, {1e-40f, 0}};
     for (int form = VECTOR_FLOATS; form <= VECTOR_BITS; form++) {

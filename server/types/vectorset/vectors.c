@@ -6,6 +6,8 @@
 #if defined(__x86_64__)
 #include <immintrin.h>
 #define WIDE __attribute__((target("avx2,fma,popcnt")))
+#elif defined(__aarch64__)
+#include <arm_neon.h>
 #endif
 
 /* A sum of products of bytes fits into 32 bits for so many dimensions. */
@@ -18,32 +20,10 @@ static int32_t dot_block(const int8_t *a, const int8_t *b, uint32_t dim) {
     return sum;
 }
 
-static int64_t dot_bytes(const uint8_t *a, const uint8_t *b, uint32_t dim) {
-    int64_t sum = 0;
-    for (uint32_t at = 0; at < dim; at += BLOCK_DIMS) {
-        uint32_t count = dim - at < BLOCK_DIMS ? dim - at : BLOCK_DIMS;
-        sum += dot_block((const int8_t *)a + at, (const int8_t *)b + at, count);
-    }
-    return sum;
-}
-
 static float float_at(const uint8_t *data, size_t index) {
     float value;
     memcpy(&value, data + index * sizeof(value), sizeof(value));
     return value;
-}
-
-/* Four sums, so that one addition need not wait for the other. */
-static float dot_floats(const uint8_t *a, const uint8_t *b, uint32_t dim) {
-    float sums[4] = {0};
-    uint32_t i = 0;
-    for (; i + 4 <= dim; i += 4) {
-        for (uint32_t lane = 0; lane < 4; lane++)
-            sums[lane] += float_at(a, i + lane) * float_at(b, i + lane);
-    }
-    for (; i < dim; i++)
-        sums[0] += float_at(a, i) * float_at(b, i);
-    return (sums[0] + sums[1]) + (sums[2] + sums[3]);
 }
 
 static uint64_t word_at(const uint8_t *data, size_t offset) {
@@ -59,7 +39,33 @@ static uint32_t different_bits(const uint8_t *a, const uint8_t *b, size_t bytes)
     return count;
 }
 
+#if !defined(__aarch64__)
+
+static int64_t dot_bytes(const uint8_t *a, const uint8_t *b, uint32_t dim) {
+    int64_t sum = 0;
+    for (uint32_t at = 0; at < dim; at += BLOCK_DIMS) {
+        uint32_t count = dim - at < BLOCK_DIMS ? dim - at : BLOCK_DIMS;
+        sum += dot_block((const int8_t *)a + at, (const int8_t *)b + at, count);
+    }
+    return sum;
+}
+
+/* Four sums, so that one addition need not wait for the other. */
+static float dot_floats(const uint8_t *a, const uint8_t *b, uint32_t dim) {
+    float sums[4] = {0};
+    uint32_t i = 0;
+    for (; i + 4 <= dim; i += 4) {
+        for (uint32_t lane = 0; lane < 4; lane++)
+            sums[lane] += float_at(a, i + lane) * float_at(b, i + lane);
+    }
+    for (; i < dim; i++)
+        sums[0] += float_at(a, i) * float_at(b, i);
+    return (sums[0] + sums[1]) + (sums[2] + sums[3]);
+}
+
 static const struct vector_kernels plain_kernels = {dot_bytes, dot_floats, different_bits};
+
+#endif
 
 #if defined(__x86_64__)
 
@@ -132,6 +138,64 @@ static const struct vector_kernels *choose_kernels(void) {
     bool is_wide = __builtin_cpu_supports("avx2") && __builtin_cpu_supports("fma") &&
                    __builtin_cpu_supports("popcnt");
     return is_wide ? &wide_kernels : &plain_kernels;
+}
+
+#elif defined(__aarch64__)
+
+/* Every aarch64 processor has NEON, so there is nothing to choose. */
+
+static int64_t neon_dot_bytes(const uint8_t *a, const uint8_t *b, uint32_t dim) {
+    const int8_t *left = (const int8_t *)a;
+    const int8_t *right = (const int8_t *)b;
+    int64_t sum = 0;
+    uint32_t i = 0;
+    while (dim - i >= 16) {
+        int32x4_t low = vdupq_n_s32(0);
+        int32x4_t high = low;
+        for (uint32_t count = 0; count < BLOCK_DIMS && dim - i >= 16; count += 16, i += 16) {
+            int8x16_t x = vld1q_s8(left + i);
+            int8x16_t y = vld1q_s8(right + i);
+            low = vpadalq_s16(low, vmull_s8(vget_low_s8(x), vget_low_s8(y)));
+            high = vpadalq_s16(high, vmull_high_s8(x, y));
+        }
+        sum += vaddlvq_s32(vaddq_s32(low, high));
+    }
+    return sum + dot_block(left + i, right + i, dim - i);
+}
+
+static float32x4_t add_products(float32x4_t sum, const uint8_t *a, const uint8_t *b, size_t index) {
+    return vfmaq_f32(sum, vreinterpretq_f32_u8(vld1q_u8(a + index * sizeof(float))),
+                     vreinterpretq_f32_u8(vld1q_u8(b + index * sizeof(float))));
+}
+
+/* Adds in the same order as wide_dot_floats. */
+static float neon_dot_floats(const uint8_t *a, const uint8_t *b, uint32_t dim) {
+    float32x4_t sums[4] = {0};
+    uint32_t i = 0;
+    for (; i + 16 <= dim; i += 16) {
+        sums[0] = add_products(sums[0], a, b, i);
+        sums[1] = add_products(sums[1], a, b, i + 4);
+        sums[2] = add_products(sums[2], a, b, i + 8);
+        sums[3] = add_products(sums[3], a, b, i + 12);
+    }
+    float sum = vaddvq_f32((sums[0] + sums[2]) + (sums[1] + sums[3]));
+    for (; i < dim; i++)
+        sum = fmaf(float_at(a, i), float_at(b, i), sum);
+    return sum;
+}
+
+static uint32_t neon_different_bits(const uint8_t *a, const uint8_t *b, size_t bytes) {
+    uint32x4_t counts = vdupq_n_u32(0);
+    size_t at = 0;
+    for (; at + 16 <= bytes; at += 16)
+        counts = vpadalq_u16(counts, vpaddlq_u8(vcntq_u8(vld1q_u8(a + at) ^ vld1q_u8(b + at))));
+    return vaddvq_u32(counts) + different_bits(a + at, b + at, bytes - at);
+}
+
+static const struct vector_kernels *choose_kernels(void) {
+    static const struct vector_kernels neon_kernels = {neon_dot_bytes, neon_dot_floats,
+                                                       neon_different_bits};
+    return &neon_kernels;
 }
 
 #else
