@@ -11,6 +11,10 @@ project(
 )
 
 cc = meson.get_compiler('c')
+if host_machine.system() != 'linux' or host_machine.endian() != 'little' or cc.sizeof('void *') != 8
+  error('Dunlin needs 64-bit little-endian Linux, such as x86-64 or aarch64')
+endif
+is_x86_64 = host_machine.cpu_family() == 'x86_64'
 add_project_arguments(
   '-D_GNU_SOURCE',
   '-DDUNLIN_VERSION="@0@"'.format(meson.project_version()),
@@ -27,10 +31,16 @@ add_project_arguments(
     '-mmemset-strategy=unrolled_loop:256:noalign,libcall:-1:noalign',
     '-mmemcpy-strategy=unrolled_loop:256:noalign,libcall:-1:noalign'),
   language: 'c')
+# Replicas compute what their primary computed, also on another processor: no fused multiply-add, which rounds differently,
+# and one kind of char. Both are the default for x86-64-v2.
+march = get_option('march') == '' and is_x86_64 ? 'x86-64-v2' : get_option('march')
+if march != 'x86-64-v2'
+  add_project_arguments('-ffp-contract=off', '-fsigned-char', language: 'c')
+endif
 # The rows of commands and options are full of pointers. Packed, their relocations take far less resident memory.
 server_link_args = cc.get_supported_link_arguments('-Wl,-z,pack-relative-relocs')
 if get_option('buildtype') == 'release'
-  add_project_arguments('-march=' + get_option('march'), language: 'c')
+  add_project_arguments(march == '' ? [] : '-march=' + march, language: 'c')
   # A command passes through a dozen small modules: let the compiler inline across them. Only the server is linked
   # that way, since tests replace functions with the linker's --wrap.
   if cc.get_id() == 'gcc'
@@ -52,11 +62,18 @@ crypto_dep = dependency('libcrypto')
 ssl_dep = dependency('openssl', version: '>=3.0') # libssl and libcrypto
 lzf_dep = cc.find_library('lzf')
 jsonc_dep = dependency('json-c')
-systemd_dep = dependency('libsystemd')
 # Loaded when it is needed (server/http/http_library.h).
 microhttpd_headers_dep = dependency('libmicrohttpd').partial_dependency(compile_args: true, includes: true)
 m_dep = cc.find_library('m', required: false)
 criterion_dep = dependency('criterion', required: get_option('unit-tests'))
+# A cross file may name a program that runs what is built, such as qemu-aarch64.
+emulator = meson.is_cross_build() ? find_program('exe_wrapper', required: false) : disabler()
+if criterion_dep.found() and meson.is_cross_build() and emulator.found()
+  criterion_dep = declare_dependency(
+    dependencies: criterion_dep,
+    link_whole: static_library(
+      'emulated_exec', 'tests/machines/emulated_exec.c', c_args: '-DEMULATOR="@0@"'.format(emulator.full_path())))
+endif
 
 # A sanitizer brings an allocator of its own, so jemalloc stays out of such a build.
 if get_option('b_sanitize') == 'none'
@@ -99,4 +116,5 @@ subdir('server/http')
 subdir('tools/check')
 subdir('server')
 subdir('tools')
+subdir('scripts/install')
 subdir('tests')

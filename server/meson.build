@@ -1,4 +1,4 @@
-executable(
+server_exe = executable(
   'dunlin-server', 'main.c', 'modules.c', 'core.c',
   dependencies: [
     base_dep, dispatch_dep, config_dep, keyspace_dep, net_dep, observe_dep, admin_dep, http_dep, lifecycle_dep,

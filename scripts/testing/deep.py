@@ -12,6 +12,12 @@ from usual import PLAIN, PROGRAMS
 ASAN = Build('build-asan', ('-Dunit-tests=disabled', '-Doptimization=1', *usual.SANITIZERS))
 TSAN = Build('build-tsan', ('-Dunit-tests=disabled', '-Db_sanitize=thread', '-Db_lundef=false', '-Doptimization=1',
                             usual.LINES_ONLY))
+STRICT = ('-Dunit-tests=enabled', '-Dwerror=true', '-Ddebug=false')
+ARM = Build('build-arm', ('--cross-file', 'scripts/aarch64.ini', '-Doptimization=1', *STRICT))
+DEBIAN_13 = Build('build-debian13', STRICT)
+CLANG = Build('build-clang', ('-Doptimization=1', *STRICT))
+# For another system or compiler: tests of most modules and libraries, which hold with any version of redis-server.
+SAMPLE_TESTS = ('aof', 'blocking', 'crash_report', 'install', 'io_uring', 'pubsub', 'script_libraries', 'vector_sets')
 TSAN_PROGRAM = 'tests/engine/engine_threads_test'
 TSAN_TESTS = ('acked_writes', 'blocking', 'pubsub', 'shared_slots', 'tracking')
 FAULT_ROUNDS = 'tests/system/test_faults.py'
@@ -110,6 +116,33 @@ def peers(stage: Stage) -> None:
         stage.pytest(PLAIN, ['tests/system/test_rebalance.py::test_servers_that_hand_slots_over_by_themselves_do_so'])
 
 
+def arm(stage: Stage) -> None:
+    if not (stage.build(PLAIN, *PROGRAMS) and stage.prepare('scripts/package', '--arm64')):
+        return
+    stage.prefix = ('scripts/in-debian', 'bookworm')
+    if stage.prepare('scripts/setup', 'cross', 'sample', 'image') and stage.build(ARM):  # "image": the peer's libraries.
+        stage.meson_test(ARM, ['--suite', 'unit', '--timeout-multiplier', '10'], QEMU_PAGESIZE='65536')
+        stage.pytest(PLAIN, ['tests/machines'], DUNLIN_ARM_BUILD=ARM.folder)
+
+
+def test_sample(stage: Stage, build: Build) -> None:
+    if stage.build(build):
+        stage.meson_test(build, ['--suite', 'unit'])
+        stage.pytest(build, [*usual.system_files(SAMPLE_TESTS), *usual.NOT_DEEP], usual.SYSTEM_JOBS)
+
+
+def debian13(stage: Stage) -> None:
+    stage.prefix = ('scripts/in-debian', 'trixie')
+    if stage.prepare('scripts/setup', 'build', 'unit', 'sample'):
+        test_sample(stage, DEBIAN_13)
+
+
+def clang(stage: Stage) -> None:
+    stage.prefix = ('env', 'CC=' + os.environ.get('CC', 'clang-14'))
+    test_sample(stage, CLANG)
+
+
 STAGES: dict[str, Callable[[Stage], None]] = {
     'stress': stress, 'keys': keys, 'fuzz': fuzz, 'sim': sim, 'faults': faults, 'system': system, 'tls': tls, 'tsan': tsan,
-    'packages': packages, 'monitoring': monitoring, 'kubernetes': kubernetes, 'peers': peers}
+    'packages': packages, 'monitoring': monitoring, 'kubernetes': kubernetes, 'peers': peers, 'arm': arm,
+    'debian13': debian13, 'clang': clang}

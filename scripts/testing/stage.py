@@ -35,6 +35,7 @@ class Stage:
         self.result = Result(name)
         self.is_background = is_background
         self.limit_s = limit_s
+        self.prefix: Sequence[str] = ()  # Put before every command, to run it with another system or compiler.
         self.log = LOGS / f'{name}.log'
         LOGS.mkdir(exist_ok=True)
         self.log.write_text('')
@@ -46,8 +47,8 @@ class Stage:
             log.write(f'$ {shlex.join(command)}\n'.encode())
             log.flush()
             start = log.tell()
-            done = subprocess.run([*supervisor, *command], cwd=ROOT, env={**os.environ, **environment}, stdin=subprocess.DEVNULL,
-                                  stdout=log, stderr=subprocess.STDOUT, start_new_session=True)
+            done = subprocess.run([*supervisor, *self.prefix, *command], cwd=ROOT, env={**os.environ, **environment},
+                                  stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, start_new_session=True)
             log.seek(start)
             tail = [line[:300] for line in log.read().decode(errors='replace').splitlines()[-TAIL_LINES:]]
         return Outcome(done.returncode, '\n'.join([f'{shlex.join(command)[:200]}: status {done.returncode}', *tail]))

@@ -1,4 +1,4 @@
-lua_dep = dependency('lua5.1')
+lua_dep = dependency('lua5.1', 'lua-5.1', 'lua51') # Distributions differ in the name.
 
 script_lib = static_library(
   'script', 'bits.c', 'debugger.c', 'debugger_session.c', 'engine.c', 'function_commands.c', 'interpreter.c', 'json.c', 'json_decode.c', 'libraries.c',

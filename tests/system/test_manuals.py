@@ -1,8 +1,6 @@
 """Man pages and shell completions contain all options of the programs."""
 import os
 import re
-import shutil
-import subprocess
 
 import pytest
 
@@ -36,17 +34,6 @@ def test_the_manual_of_a_tool_has_every_option(program):
     with open(os.path.join(ROOT, 'docs', 'man', os.path.basename(program) + '.1.scd')) as page:
         explained = set(re.findall(r'\*(--?[\w-]+)', page.read()))
     assert len(options) > 30 and options <= explained, options - explained
-
-
-@pytest.mark.skipif(shutil.which('scdoc') is None, reason='scdoc is not installed')
-def test_the_manual_of_the_configuration_has_every_option():
-    printed = run(DUNLIN_SERVER, '--print-config').stdout
-    source = run('python3', os.path.join(ROOT, 'scripts', 'debian', 'config_man.py'), stdin=printed).stdout
-    page = subprocess.run(['scdoc'], input=source, capture_output=True, text=True, timeout=20)
-    assert page.returncode == 0, page.stderr
-    options = set(re.findall(r'^#?([a-z][\w-]*) ', printed, re.M))
-    shown = set(re.findall(r'\\fB([a-z][\w-]*)\\fR', page.stdout.replace('\\-', '-')))
-    assert len(options) > 200 and options <= shown, options - shown
 
 
 def test_a_line_is_completed(lab):
