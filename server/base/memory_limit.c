@@ -47,6 +47,16 @@ bool memory_limit_read(const char *root, uint64_t *out_bytes) {
     return true;
 }
 
+uint64_t memory_limit_usage(void) {
+    FILE *file = fopen("/proc/self/statm", "re");
+    if (file == NULL) return 0;
+    unsigned long resident = 0;
+    unsigned long of_files = 0;
+    int fields = fscanf(file, "%*u %lu %lu", &resident, &of_files); // NOLINT(cert-err34-c)
+    fclose(file);
+    return fields == 2 ? (resident - of_files) * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
+}
+
 uint64_t memory_limit_of_machine(void) {
     return (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
 }

@@ -13,4 +13,7 @@ bool memory_limit_read(const char *root, uint64_t *out_bytes);
  * version 1, and for anything that is not a number. */
 uint64_t memory_limit_parse(const char *text);
 
+/* The resident memory of the process that the kernel can't take back: all but pages of files. */
+uint64_t memory_limit_usage(void);
+
 uint64_t memory_limit_of_machine(void); /* Physical memory, in bytes. */

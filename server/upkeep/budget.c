@@ -2,11 +2,12 @@
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/base/memory_limit.h"
 #include "server/upkeep/defrag.h"
 
 enum {
     BOUND_MIN_BYTES = 1 << 20,
-    MARGIN_MIN_BYTES = 2 << 20,
+    MARGIN_MIN_BYTES = 6 << 20,
     MARGIN_SHARE = 32,          /* Of the whole, as a divisor. */
     DATA_MIN_SHARE = 4,         /* Of the whole. */
     POOL_MIN_SHARE = 4,         /* Of the rest. */
@@ -16,6 +17,8 @@ enum {
     GROWTH_BYTES_PER_US = 4096, /* The process is assumed to grow no faster. */
     REVIEW_MIN_US = 1000,
     REVIEW_MAX_US = 100 * 1000,
+    YIELD_ALL_US =
+        20 * 1000 * 1000,       /* The limit of data falls at this pace, from maxmemory to 0. */
     ASSIST_MAX_US = 100 * 1000, /* For one write. */
     TIMER_MIN_MS = 10,
     DEFRAG_REST_MS = 3, /* After each round in the background. */
@@ -28,8 +31,9 @@ struct budget {
     _Atomic bool wants_defrag;
     _Atomic bool needs_defrag; /* Writers must help. */
     _Atomic bool is_reviewing;
-    /* Covered by `is_reviewing`: the waste besides fragmentation that the last purge left. */
-    uint64_t unpurged_bytes;
+    /* These two are covered by `is_reviewing`. */
+    uint64_t unpurged_bytes; /* The waste besides fragmentation that the last purge left. */
+    uint64_t reviewed_us;
 };
 
 static uint64_t less(uint64_t bytes, uint64_t taken) {
@@ -48,10 +52,14 @@ static uint64_t freeing_bound(uint64_t max_bytes) {
     return max_bytes == 0 ? 0 : higher(max_bytes / FREEING_SHARE, BOUND_MIN_BYTES);
 }
 
+static uint64_t margin_of(uint64_t whole_bytes) {
+    return higher(whole_bytes / MARGIN_SHARE, MARGIN_MIN_BYTES);
+}
+
 struct budget_plan budget_plan(const struct budget_facts *facts) {
     const struct ledger_totals *totals = &facts->totals;
     uint64_t whole = facts->whole_bytes;
-    uint64_t margin = higher(whole / MARGIN_SHARE, MARGIN_MIN_BYTES);
+    uint64_t margin = margin_of(whole);
     uint64_t pool_min = higher(less(whole, facts->max_bytes) / POOL_MIN_SHARE, margin);
     uint64_t spare = less(whole, margin + totals->bytes[LEDGER_DATA]);
     uint64_t pool = higher(less(spare, facts->waste_bytes), pool_min);
@@ -79,19 +87,19 @@ struct budget_plan budget_plan(const struct budget_facts *facts) {
 /* -- measuring -- */
 
 static uint64_t measure(struct budget_facts *facts) {
-    uint64_t resident = mem_resident_bytes();
+    uint64_t resident = memory_limit_usage();
     ledger_read(&facts->totals);
     facts->waste_bytes = less(resident, facts->totals.used_bytes);
     return resident;
 }
 
 /* Purges free pages if enough have gathered, and finds out what defragmentation could recover. */
-static void examine_waste(struct budget *budget, struct budget_facts *facts) {
+static void examine_waste(struct budget *budget, struct budget_facts *facts, bool is_full) {
     struct mem_stats stats;
     mem_stats_read(&stats);
     uint64_t fragmented = less(stats.active_bytes, stats.allocated_bytes);
     uint64_t unpurged = less(facts->waste_bytes, fragmented);
-    if (unpurged > budget->unpurged_bytes + facts->whole_bytes / PURGE_SHARE) {
+    if (is_full || unpurged > budget->unpurged_bytes + facts->whole_bytes / PURGE_SHARE) {
         mem_purge();
         measure(facts);
         budget->unpurged_bytes = less(facts->waste_bytes, fragmented);
@@ -99,6 +107,18 @@ static void examine_waste(struct budget *budget, struct budget_facts *facts) {
     budget->unpurged_bytes = lower(budget->unpurged_bytes, unpurged);
     if (budget->defrag != NULL && defrag_may_help(budget->defrag))
         facts->fragmented_bytes = less(fragmented, stats.allocated_bytes / DENSE_SHARE);
+}
+
+/* Waste jumps for a moment whenever a large buffer is freed, and evicted keys don't come back. So the
+ * limit of data falls slowly, unless the process has reached the margin. */
+static uint64_t lowest_data_limit(const struct budget *budget, const struct budget_facts *facts,
+                                  uint64_t now_us) {
+    uint64_t resident = facts->totals.used_bytes + facts->waste_bytes;
+    if (budget->reviewed_us == 0 || resident + margin_of(facts->whole_bytes) > facts->whole_bytes)
+        return 0;
+    uint64_t elapsed_us = lower(less(now_us, budget->reviewed_us), REVIEW_MAX_US);
+    return less(ledger_bound(LEDGER_DATA),
+                (uint64_t)((double)facts->max_bytes * (double)elapsed_us / YIELD_ALL_US));
 }
 
 /* The nearer the process is to its limit, the sooner the next review. */
@@ -110,9 +130,12 @@ static void review(struct budget *budget, uint64_t now_us) {
     uint64_t resident = measure(&facts);
     struct budget_plan plan = budget_plan(&facts);
     if (plan.is_wasteful || plan.is_full) {
-        examine_waste(budget, &facts);
+        examine_waste(budget, &facts, plan.is_full);
         plan = budget_plan(&facts);
     }
+    plan.bounds[LEDGER_DATA] =
+        higher(plan.bounds[LEDGER_DATA], lowest_data_limit(budget, &facts, now_us));
+    budget->reviewed_us = now_us;
     for (int account = 0; account < LEDGER_ACCOUNT_COUNT; account++)
         ledger_set_bound((enum ledger_account)account, plan.bounds[account]);
     atomic_store(&budget->wants_defrag, facts.fragmented_bytes > 0);
@@ -146,6 +169,7 @@ void budget_destroy(struct budget *budget) {
 
 void budget_apply_limits(struct budget *budget) {
     ASSERT_PARKED();
+    budget->reviewed_us = 0;
     if (memory_is_confined(budget->limits)) return review(budget, clock_monotonic_us());
     uint64_t max_bytes = budget->limits->max_bytes;
     for (int account = 0; account < LEDGER_ACCOUNT_COUNT; account++)

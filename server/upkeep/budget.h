@@ -5,10 +5,10 @@
  *     | data                                | waste | pool  | margin |
  *
  *     waste    resident memory that is not allocated: fragmentation, free pages that the allocator
- *              keeps, stacks and code
+ *              keeps, and stacks
  *     pool     shared by the ledger's other accounts. Each may hold two thirds of what the others
  *              leave, so that none starves the others
- *     margin   for the kernel: page tables, sockets, and file pages on their way to the disk
+ *     margin   for code and the kernel: page tables, sockets, file pages on their way to the disk
  *
  * Growing waste meets these remedies, in order: free pages go back to the kernel; values are
  * defragmented in the background; the pool shrinks, down to a quarter of the rest; writers help to
