@@ -200,10 +200,10 @@ tests:
               runbook: docs/operations/runbooks.md#files-in-lostfound
   - interval: 1m
     input_series:
-      - {series: 'dunlin_used_memory_bytes{job="bad",instance="a"}', values: 95x20}
+      - {series: 'dunlin_mem_account_data_bytes{job="bad",instance="a"}', values: 95x20}
       - {series: 'dunlin_maxmemory_bytes{job="bad",instance="a"}', values: 100x20}
       - {series: 'dunlin_maxmemory_policy_info{value="noeviction",job="bad",instance="a"}', values: 1x20}
-      - {series: 'dunlin_used_memory_bytes{job="good",instance="a"}', values: 95x20}
+      - {series: 'dunlin_mem_account_data_bytes{job="good",instance="a"}', values: 95x20}
       - {series: 'dunlin_maxmemory_bytes{job="good",instance="a"}', values: 0x20}
       - {series: 'dunlin_maxmemory_policy_info{value="noeviction",job="good",instance="a"}', values: 1x20}
     alert_rule_test:

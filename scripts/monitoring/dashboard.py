@@ -48,7 +48,7 @@ def keys() -> str:
 
 
 def memory_share(scope: str) -> str:
-    return f'{gauge("used_memory_bytes", scope)} / ({gauge("maxmemory_bytes", scope)} > 0)'
+    return f'{gauge("mem_account_data_bytes", scope)} / ({gauge("maxmemory_bytes", scope)} > 0)'
 
 
 def cluster_panels() -> list[Panel]:
@@ -115,9 +115,8 @@ def node_panels() -> list[Panel]:
               gauges(used='used_memory_bytes', resident='used_memory_rss_bytes')),
         Panel('Share of maxmemory', 'Empty without maxmemory.', 'percentunit', {'{{instance}}': memory_share(NODE)}),
         Panel('Memory by purpose', 'Summed over the chosen nodes.', 'bytes',
-              {legend: f'sum({gauge(name, NODE)})' for legend, name in (
-                  ('data', 'used_memory_dataset_bytes'), ('clients', 'mem_clients_normal_bytes'),
-                  ('replication', 'mem_total_replication_buffers_bytes'), ('append-only file', 'mem_aof_buffer_bytes'))}),
+              {name.replace('_', ' '): 'sum(%s)' % gauge(f'mem_account_{name}_bytes', NODE) for name in (
+                  'data', 'clients', 'replication', 'snapshot', 'aof', 'slot_moves', 'scripts', 'freeing')}),
         Panel('Clients', 'Connections, and those that wait in a blocking command.', 'none',
               gauges(connected='connected_clients', blocked='blocked_clients')),
         Panel('Connections', 'New connections, and those that maxclients rejected.', 'ops',

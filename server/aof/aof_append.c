@@ -151,7 +151,6 @@ static void note_late_sync(struct aof *aof) {
 
 static bool write_pending(struct aof *aof) {
     aof->pending_end = journal_take_log(aof->journal, &aof->pending);
-    ledger_charge_buffer(LEDGER_AOF, &aof->pending); // It may be the journal's buffer now.
     if (aof->file < 0) { // The log is closed, so the gathered bytes belong to no file.
         buffer_deinit(&aof->pending);
         atomic_store(&aof->written, aof->pending_end.log_position);
@@ -159,6 +158,7 @@ static bool write_pending(struct aof *aof) {
         return true;
     }
     if (aof->pending.len == 0) {
+        buffer_deinit(&aof->pending); // An idle log keeps no buffer.
         atomic_store(&aof->written_offset, aof->pending_end.offset);
         return true;
     }
@@ -315,6 +315,7 @@ static void *run(void *arg) {
     while (wait_for_work(aof, next_ms)) {
         bool is_tick = clock_monotonic_ms() >= next_ms;
         if (is_tick) next_ms = clock_monotonic_ms() + TICK_MS;
+        if (is_tick && aof_buffer_bytes(aof) == 0) aof_write_out(aof); // Frees a buffer.
         // A retired file is fsynced at once: no later file may be durable before it.
         if (is_tick || policy_of(aof) == AOF_SYNC_ALWAYS || has_retired(aof)) look_after(aof);
     }

@@ -1,5 +1,6 @@
 /* All databases, with the slots that they share. */
 #include "server/base/check.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/keyspace/keyspace_internal.h"
 
@@ -47,7 +48,8 @@ struct slot_mark *databases_slot_mark(struct databases *databases, uint16_t slot
 /* The pointer is stored atomically, since threads without the lock look whether it is NULL. */
 struct slot_listeners *slot_listeners_make(struct slot *slot) {
     if (slot->listeners == NULL)
-        __atomic_store_n(&slot->listeners, mem_alloc_zero(sizeof(*slot->listeners)),
+        __atomic_store_n(&slot->listeners,
+                         ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*slot->listeners)),
                          __ATOMIC_RELAXED);
     return slot->listeners;
 }
@@ -57,7 +59,7 @@ void slot_listeners_trim(struct slot *slot) {
     if (listeners->watchers != NULL || listeners->waiters != NULL || listeners->tracked != NULL)
         return;
     __atomic_store_n(&slot->listeners, NULL, __ATOMIC_RELAXED);
-    mem_free(listeners);
+    ledger_free(LEDGER_CLIENTS, listeners);
 }
 
 unsigned databases_count(const struct databases *databases) {

@@ -279,6 +279,11 @@ static void return_buffer(struct worker *worker, struct buffer *buffer) {
     }
 }
 
+void worker_free_spares(struct worker *worker) {
+    while (worker->spare_count > 0)
+        buffer_deinit(&worker->spares[--worker->spare_count]);
+}
+
 static void give_output_buffer(struct client *client) {
     give_buffer(client->worker, &client->out);
 }

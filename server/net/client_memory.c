@@ -217,6 +217,8 @@ static uint64_t leaving_bytes(const struct network *network) {
 static void evict_parked(struct worker *worker) {
     struct network *network = worker->network;
     uint32_t count_of_list = 0;
+    for (uint32_t i = 0; i < network->host.worker_count; i++)
+        worker_free_spares(&network->workers[i]);
     uint64_t excess = account_excess();
     uint64_t freed = leaving_bytes(network);
     count_all(network);

@@ -37,6 +37,7 @@ static void worker_cron(void *arg) {
     struct worker *worker = arg;
     const struct tls_options *tls = &worker->network->options->tls;
     client_check_limits(worker);
+    worker_free_spares(worker); // A burst may have left megabytes; refilling is cheap.
     balance_measure(worker);
     if (worker->index != 0) return;
     worker->sums.must_look = true; // The bound may have been lowered.

@@ -286,6 +286,8 @@ void network_resume(struct network *network, struct session *session);
 void client_resume(struct client *client);
 /* Output was queued outside of a command of this client: it is written at the end of the turn. */
 void client_pushed(struct client *client);
+/* Empties the pool of buffers. On the worker's thread, or with everything parked. */
+void worker_free_spares(struct worker *worker);
 /* While a script runs for long: writes pending output, then reads input, runs it with
  * dispatch_run_busy and answers. False: there is output left; call it again. Everything parked,
  * and the append-only file is written. */

@@ -5,7 +5,6 @@
 #include "server/observe/observe_internal.h"
 #include "server/script/script.h"
 #include "server/upkeep/defrag.h"
-#include "server/upkeep/eviction.h"
 
 /* Two quantities that should be close to each other. */
 struct comparison {
@@ -30,6 +29,7 @@ struct memory_sample {
     struct comparison process_resident;
     struct comparison process_used;
     uint64_t uncounted;
+    uint64_t bounds[LEDGER_ACCOUNT_COUNT];
     const char *allocator;
     struct defrag_stats defrag;
     uint64_t frees_pending;
@@ -63,7 +63,9 @@ static void read_memory(void *state, struct metric_samples *out) {
     sample->allocator_resident = compare(memory->resident, memory->active);
     sample->process_resident = compare(memory->process, memory->resident);
     sample->process_used = compare(memory->process, memory->used);
-    sample->uncounted = eviction_uncounted_bytes(options->modules->eviction);
+    sample->uncounted = memory->used - memory->accounts[LEDGER_DATA];
+    for (int i = 0; i < LEDGER_ACCOUNT_COUNT; i++)
+        sample->bounds[i] = ledger_bound(i);
     sample->allocator = mem_allocator_name();
     sample->frees_pending = background_pending(options->background);
     sample->frees_done = background_done(options->background);
@@ -81,6 +83,10 @@ static void read_memory(void *state, struct metric_samples *out) {
         .name = (name_), .value = OF(member), .unit = UNIT_PERCENT, .has_sign = true,              \
         .help = (help_)                                                                            \
     }
+#define ACCOUNT_ROWS(name_, account, help_)                                                        \
+    BYTES_ROW("mem_account_" name_, memory.accounts[account], help_),                              \
+        BYTES_ROW("mem_bound_" name_, bounds[account],                                             \
+                  "The bound of that account; 0: only its options limit it.")
 static const struct metric memory_rows[] = {
     HUMAN_ROW("used_memory", memory.used, "Memory that the server has allocated."),
     HUMAN_ROW("used_memory_rss", memory.process, "Resident memory of the process."),
@@ -132,8 +138,26 @@ static const struct metric memory_rows[] = {
     RATIO_ROW("mem_fragmentation_ratio", process_used, "`used_memory_rss` over `used_memory`."),
     BYTES_ROW("mem_fragmentation_bytes", process_used.surplus_bytes, "Their difference."),
     BYTES_ROW("mem_not_counted_for_evict", uncounted,
-              "The part of the replication backlog beyond its size: not counted for `maxmemory`."),
-    BYTES_ROW("mem_clients_normal", memory.clients, "Memory for clients' buffers."),
+              "All accounts but that of data: not counted for `maxmemory`."),
+    ACCOUNT_ROWS("data", LEDGER_DATA,
+                 "Keys, values, their tables and the start-up memory: what `maxmemory` limits. The "
+                 "eight accounts add up to `used_memory`."),
+    ACCOUNT_ROWS("clients", LEDGER_CLIENTS,
+                 "Connections with their buffers, what is kept for them, and running commands."),
+    ACCOUNT_ROWS("replication", LEDGER_REPLICATION,
+                 "The replication stream: backlog, links and their buffers."),
+    ACCOUNT_ROWS("snapshot", LEDGER_SNAPSHOT, "Copies and buffers of snapshots."),
+    ACCOUNT_ROWS("aof", LEDGER_AOF, "Buffers of the append-only file."),
+    ACCOUNT_ROWS("slot_moves", LEDGER_SLOT_MOVES,
+                 "Keys and changes on their way to or from another node."),
+    ACCOUNT_ROWS("scripts", LEDGER_SCRIPTS, "Interpreters, cached scripts and functions."),
+    ACCOUNT_ROWS("freeing", LEDGER_FREEING,
+                 "Deleted values that wait to be freed in the background."),
+    BYTES_ROW(
+        "mem_clients_normal", memory.clients,
+        "The account of clients without running commands, the tracking table and the cluster bus."),
+    BYTES_ROW("mem_tracking_table", memory.tracking,
+              "The table of keys that tracking clients have read."),
     BYTES_ROW("mem_cluster_links", memory.cluster_links, "Buffers of the cluster bus."),
     BYTES_ROW("mem_overhead_db_hashtable_rehashing", memory.growth,
               "Memory that will be free once tables have been resized."),

@@ -41,8 +41,8 @@ const struct option script_option_rows[] = {
         .field = OPTION_MEMORY(struct script_options, load_limit),
         .range = {.initial = 1024 * 1024 * 1024, .max = INT64_MAX},
         .live = true,
-        .doc = "Memory limit for all scripts of SCRIPT LOAD; above it SCRIPT LOAD fails. 0: no "
-               "limit.",
+        .doc = "Memory limit for all scripts of SCRIPT LOAD, and the same for all libraries of "
+               "FUNCTION LOAD; above it these commands fail. 0: no limit.",
     },
 };
 const uint32_t script_option_count = sizeof(script_option_rows) / sizeof(script_option_rows[0]);
@@ -319,7 +319,7 @@ static bool may_load(struct command_context *context, struct bytes text) {
     const struct scripts *scripts = context->modules->scripts;
     uint64_t limit = scripts->options->load_limit;
     if (!context->is_from_primary && !scripts_may_keep(scripts, text.len)) {
-        reply_error(context->reply, "OOM " SCRIPTS_FULL_TEXT);
+        reply_error(context->reply, "ERR " SCRIPTS_FULL_TEXT);
         return false;
     }
     if (limit == 0 || scripts->loaded.bytes + text.len <= limit) return true;

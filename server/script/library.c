@@ -278,10 +278,22 @@ static bool run_source(struct library *library, uint64_t limit_ms, struct buffer
     return is_fine;
 }
 
+static bool has_room(const struct scripts *scripts, struct bytes source, struct buffer *error) {
+    uint64_t limit = scripts->options->load_limit;
+    uint64_t used = atomic_load(&scripts->library_memory) + atomic_load(&scripts->library_bytes);
+    if (limit != 0 && used + source.len > limit) {
+        buffer_append_text(error, "The libraries of functions take more than 'script-load-limit'. "
+                                  "FUNCTION DELETE frees some.");
+        return false;
+    }
+    if (scripts_may_keep(scripts, source.len)) return true;
+    buffer_append_text(error, SCRIPTS_FULL_TEXT);
+    return false;
+}
+
 struct library *library_create(struct scripts *scripts, char *name, struct bytes source,
                                uint64_t limit_ms, struct buffer *error) {
-    if (limit_ms != ACCEPTED_LIMIT_MS && !scripts_may_keep(scripts, source.len)) {
-        buffer_append_text(error, SCRIPTS_FULL_TEXT);
+    if (limit_ms != ACCEPTED_LIMIT_MS && !has_room(scripts, source, error)) {
         mem_free(name);
         return NULL;
     }

@@ -98,9 +98,9 @@ def test_scripts_that_were_loaded_have_a_limit(lab):
         assert connection.call('SCRIPT', 'LOAD', 'return 1') == one
 
 
-def test_libraries_count_as_data(lab):
-    node = lab.node({'maxmemory': '8mb'})
-    with node.connect() as connection, pytest.raises(ReplyError, match='^OOM'):
+def test_libraries_have_a_limit(lab):
+    node = lab.node({'script-load-limit': '5mb'})
+    with node.connect() as connection, pytest.raises(ReplyError, match='script-load-limit'):
         for i in range(1000):
             connection.call('FUNCTION', 'LOAD', "#!lua name=l%d\nredis.register_function('f%d', function() end)" % (i, i))
     assert node.used_memory() < 10 * MB
