@@ -1,5 +1,6 @@
 command_lib = static_library(
-  'command', 'command.c', 'arguments.c', 'command_words.c', 'rename.c', 'secrets.c', dependencies: [base_dep, config_dep])
+  'command', 'command.c', 'arguments.c', 'command_words.c', 'command_writer.c', 'rename.c', 'secrets.c',
+  dependencies: [base_dep, config_dep])
 command_dep = declare_dependency(link_with: command_lib, dependencies: [base_dep, config_dep])
 
 if criterion_dep.found()

@@ -32,6 +32,7 @@ enum record_type {
 struct rdb_writer;
 struct rdb_reader;
 struct command_context;
+struct command_writer;
 struct key;
 struct table_entry;
 
@@ -127,6 +128,14 @@ struct data_type {
      * move. NULL: `save` is one step. */
     bool (*save_step)(const struct record *record, struct save_walk *walk,
                       struct rdb_writer *writer, size_t max_bytes);
+
+    /* Writes the next commands of those that build the value from a missing key, until the writer
+     * is full (command/command_writer.h), and advances the walk. True at the end. For huge values
+     * only. The key is a valid value after each command. The value must not change between steps. */
+    bool (*rebuild_step)(const struct record *record, struct save_walk *walk,
+                         struct command_writer *writer);
+    /* These commands are Dunlin's own: other servers need the value in one RESTORE. */
+    bool has_own_rebuild;
 
     /* Makes another record with the same key, deadline and value in O(1). Later changes of one do
      * not affect the other. NULL, or returning NULL: this value can't be shared. */

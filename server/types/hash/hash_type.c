@@ -1,5 +1,6 @@
 /* Hashes as a data type: encodings, memory, RDB, digest. */
 #include "server/base/mem.h"
+#include "server/command/command_writer.h"
 #include "server/keyspace/digest.h"
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_reader.h"
@@ -207,6 +208,38 @@ static void digest(const struct record *record, struct digest *digest) {
     hash_walk(record, 0, 0, digest_pair, digest);
 }
 
+/* -- rebuilding -- */
+
+/* Fields without a deadline gather in one HSET; each of the others needs its own command. */
+static void rebuild_pair(void *arg, const struct hash_pair *pair) {
+    struct command_writer *writer = arg;
+    char scratch[NUMBER_TEXT_MAX];
+    if (pair->deadline_ms != 0) {
+        command_writer_begin(writer, "HSETEX");
+        command_writer_add_text(writer, "PXAT");
+        command_writer_add_number(writer, pair->deadline_ms);
+        command_writer_add_text(writer, "FIELDS");
+        command_writer_add_number(writer, 1);
+    } else if (!command_writer_is_open(writer)) {
+        command_writer_begin(writer, "HSET");
+    }
+    command_writer_add(writer, element_text(&pair->field, scratch));
+    command_writer_add(writer, element_text(&pair->value, scratch));
+    if (pair->deadline_ms != 0) command_writer_end(writer);
+}
+
+/* place[0]: place in the table's order. */
+static bool rebuild_step(const struct record *record, struct save_walk *walk,
+                         struct command_writer *writer) {
+    const struct hash_table *hash = hash_table_of(record);
+    do {
+        uint64_t next = hash == NULL ? 0 : table_place_after(&hash->table, walk->place[0], 1);
+        hash_walk(record, walk->place[0], next, rebuild_pair, writer);
+        walk->place[0] = next;
+    } while (walk->place[0] != 0 && !command_writer_is_full(writer));
+    return walk->place[0] == 0;
+}
+
 const struct data_type hash_type = {
     .name = "hash",
     .code = RECORD_HASH,
@@ -219,6 +252,7 @@ const struct data_type hash_type = {
     .rdb_type = rdb_type,
     .save = save,
     .save_step = save_step,
+    .rebuild_step = rebuild_step,
     .loads = loads,
     .load = load,
     .prefetch = hash_prefetch,

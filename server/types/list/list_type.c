@@ -1,5 +1,6 @@
 /* Lists as a data type: encodings, memory, RDB, digest. */
 #include "server/base/mem.h"
+#include "server/command/command_writer.h"
 #include "server/keyspace/digest.h"
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_reader.h"
@@ -136,6 +137,24 @@ static void digest(const struct record *record, struct digest *digest) {
     list_walk_blocks(record, digest_block, digest);
 }
 
+/* -- rebuilding -- */
+
+static void rebuild_block(void *arg, const uint8_t *block) {
+    char scratch[NUMBER_TEXT_MAX];
+    for (size_t at = listpack_first(block); at != 0; at = listpack_next(block, at))
+        command_writer_add(arg, listpack_text(block, at, scratch));
+}
+
+/* place[0]: index of the next element. */
+static bool rebuild_step(const struct record *record, struct save_walk *walk,
+                         struct command_writer *writer) {
+    command_writer_begin(writer, "RPUSH");
+    do {
+        walk->place[0] = list_visit_block(record, walk->place[0], rebuild_block, writer);
+    } while (walk->place[0] < list_count(record) && !command_writer_is_full(writer));
+    return walk->place[0] >= list_count(record);
+}
+
 const struct data_type list_type = {
     .name = "list",
     .code = RECORD_LIST,
@@ -149,6 +168,7 @@ const struct data_type list_type = {
     .rdb_type = rdb_type,
     .save = save,
     .save_step = save_step,
+    .rebuild_step = rebuild_step,
     .loads = loads,
     .load = load,
     .compact = list_compact,

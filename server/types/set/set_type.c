@@ -1,5 +1,6 @@
 /* Sets as a data type: encodings, memory, RDB, digest. */
 #include "server/base/mem.h"
+#include "server/command/command_writer.h"
 #include "server/keyspace/digest.h"
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_reader.h"
@@ -167,6 +168,35 @@ static void digest(const struct record *record, struct digest *digest) {
     set_walk(record, digest_member, digest);
 }
 
+/* -- rebuilding -- */
+
+static void rebuild_member(void *arg, const struct listpack_value *member) {
+    char scratch[NUMBER_TEXT_MAX];
+    if (!command_writer_is_open(arg)) command_writer_begin(arg, "SADD");
+    command_writer_add(arg, element_text(member, scratch));
+}
+
+static void rebuild_record(void *arg, struct record *member) {
+    rebuild_member(arg, &(struct listpack_value){.text = record_key(member)});
+}
+
+/* place[0]: place in the table's order. */
+static bool rebuild_step(const struct record *record, struct save_walk *walk,
+                         struct command_writer *writer) {
+    const struct set_table *set = set_table_of(record);
+    if (set == NULL) {
+        set_walk(record, rebuild_member, writer);
+        return true;
+    }
+    struct table_hasher hasher = set_hasher(set);
+    do {
+        uint64_t next = table_place_after(&set->table, walk->place[0], 1);
+        table_walk(&set->table, walk->place[0], next, &hasher, rebuild_record, writer);
+        walk->place[0] = next;
+    } while (walk->place[0] != 0 && !command_writer_is_full(writer));
+    return walk->place[0] == 0;
+}
+
 const struct data_type set_type = {
     .name = "set",
     .code = RECORD_SET,
@@ -179,6 +209,7 @@ const struct data_type set_type = {
     .rdb_type = rdb_type,
     .save = save,
     .save_step = save_step,
+    .rebuild_step = rebuild_step,
     .loads = loads,
     .load = load,
     .prefetch = set_prefetch,

@@ -119,6 +119,8 @@ MUST_USE struct stream *stream_create(void);
 void stream_free(struct stream *stream);
 /* See struct data_type. */
 bool stream_compact(struct record *record, struct save_walk *walk, struct mem_mover *mover);
+bool stream_rebuild_step(const struct record *record, struct save_walk *walk,
+                         struct command_writer *writer);
 MUST_USE struct stream *stream_clone(const struct stream *stream);
 static inline struct stream *stream_of(const struct record *record) {
     return record_pointer(record);

@@ -428,6 +428,7 @@ const struct data_type stream_type = {
     .rdb_type = rdb_type,
     .save = save,
     .save_step = save_step,
+    .rebuild_step = stream_rebuild_step,
     .loads = loads,
     .load = load,
     .compact = stream_compact,

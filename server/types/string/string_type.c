@@ -1,5 +1,6 @@
 /* Strings as a data type: encodings, memory, RDB, digest. */
 #include "server/base/number.h"
+#include "server/command/command_writer.h"
 #include "server/keyspace/digest.h"
 #include "server/rdb/rdb_reader.h"
 #include "server/rdb/rdb_writer.h"
@@ -18,9 +19,10 @@ static const char *encoding_name(const struct record *record) {
     }
 }
 
+/* Giving 64 KB back to the kernel counts as one allocation. */
 static size_t free_effort(const struct record *record) {
-    (void)record;
-    return 1;
+    if (record_encoding(record) != STRING_BLOB || blob_is_shared(record_pointer(record))) return 1;
+    return 1 + (string_memory_used(record) >> 16);
 }
 
 static struct record *copy(const struct record *record, struct bytes key) {
@@ -84,6 +86,23 @@ static void digest(const struct record *record, struct digest *digest) {
     digest_mix(digest, string_view(record, scratch));
 }
 
+/* -- rebuilding -- */
+
+/* The last piece comes first, so that the string gets its final size at once and is never copied.
+ * place[0]: how many bytes are written. */
+static bool rebuild_step(const struct record *record, struct save_walk *walk,
+                         struct command_writer *writer) {
+    char scratch[NUMBER_TEXT_MAX];
+    struct bytes value = string_view(record, scratch);
+    size_t end = value.len - walk->place[0];
+    size_t len = end < COMMAND_WRITER_STEP_BYTES ? end : COMMAND_WRITER_STEP_BYTES;
+    command_writer_begin(writer, "SETRANGE");
+    command_writer_add_number(writer, (int64_t)(end - len));
+    command_writer_add(writer, bytes_of(value.data + end - len, len));
+    walk->place[0] += len;
+    return len == end;
+}
+
 const struct data_type string_type = {
     .name = "string",
     .code = RECORD_STRING,
@@ -96,6 +115,7 @@ const struct data_type string_type = {
     .rdb_type = rdb_type,
     .save = save,
     .share = share,
+    .rebuild_step = rebuild_step,
     .loads = loads,
     .load = load,
     .compact = compact,

@@ -1,4 +1,7 @@
 /* Strings as values of keys, for commands of this and other modules. */
+#include <sys/mman.h>
+#include <unistd.h>
+
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/types/string/string_internal.h"
@@ -85,6 +88,23 @@ static uint8_t *no_memory(struct command_context *context) {
     return NULL;
 }
 
+/* Zeroing hundreds of megabytes would take as many milliseconds. Pages that are given back to the
+ * kernel read as zeros, and cost nothing until they are written. */
+static void zero_bytes(uint8_t *bytes, size_t len) {
+    enum { BY_PAGES_MIN = 1 << 20 };
+    if (len >= BY_PAGES_MIN) {
+        size_t page = (size_t)sysconf(_SC_PAGESIZE);
+        size_t head = -(uintptr_t)bytes % page;
+        size_t whole = (len - head) / page * page;
+        if (madvise(bytes + head, whole, MADV_DONTNEED) == 0) {
+            memset(bytes, 0, head);
+            bytes += head + whole;
+            len -= head + whole;
+        }
+    }
+    memset(bytes, 0, len);
+}
+
 static uint8_t *create_writable(struct command_context *context, const struct key *key,
                                 size_t len) {
     struct record *record = NULL;
@@ -97,7 +117,7 @@ static uint8_t *create_writable(struct command_context *context, const struct ke
         record = string_record_create_blob(key->name, blob, false, 0);
     }
     uint8_t *bytes = string_bytes(record);
-    memset(bytes, 0, len);
+    zero_bytes(bytes, len);
     context_insert_take(context, key, record);
     return bytes;
 }
@@ -136,7 +156,7 @@ static struct blob *extend_to_blob(const struct record *record, size_t len) {
         if (blob == NULL) return NULL;
         memcpy(blob->data, old.data, old.len);
     }
-    memset(blob->data + old_len, 0, len - old_len);
+    zero_bytes(blob->data + old_len, len - old_len);
     blob->len = len;
     return blob;
 }

@@ -19,4 +19,7 @@ if get_option('fuzzers')
   executable(
     'filter_fuzz', 'filter_fuzz.c', vectorset_sources, dependencies: [base_dep, m_dep], c_args: '-fsanitize=fuzzer',
     link_args: '-fsanitize=fuzzer')
+  executable(
+    'vector_pieces_fuzz', 'vector_pieces_fuzz.c', 'vectorset_type.c', dependencies: [vectorset_dep, xxhash_dep],
+    c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
 endif

@@ -64,6 +64,12 @@ void vectorset_remove(struct vectorset *set, uint32_t node);
 uint32_t vectorset_append(struct vectorset *set, struct bytes name, const struct vector *vector,
                           struct bytes attributes, uint32_t level);
 
+/* Adds the nodes of a VRESTORE payload to the set, or with NULL to a new set for `key`, and returns
+ * the set. NULL: the payload is invalid, and nothing has changed. */
+MUST_USE struct vectorset *vectorset_add_piece(struct vectorset *set, struct bytes key,
+                                               struct bytes piece,
+                                               const struct data_type_load_context *context);
+
 size_t vectorset_memory_used(const struct vectorset *set, size_t samples);
 bool vectorset_compact(struct record *record, struct save_walk *walk, struct mem_mover *mover);
 
@@ -82,6 +88,7 @@ void vectorset_reply_number(struct reply_writer *reply, double number);
 /* vectorset_write.c */
 void vectorset_vadd(struct command_context *context);
 void vectorset_vrem(struct command_context *context);
+void vectorset_vrestore(struct command_context *context);
 void vectorset_vsetattr(struct command_context *context);
 
 /* vectorset_read.c */

@@ -87,6 +87,13 @@ static const struct argument vrandmember_arguments[] = {
     {.name = NULL},
 };
 
+static const struct argument vrestore_arguments[] = {
+    {.name = "key", .kind = ARGUMENT_KEY},
+    {.name = "first", .kind = ARGUMENT_INTEGER},
+    {.name = "payload", .kind = ARGUMENT_STRING},
+    {.name = NULL},
+};
+
 static const struct argument vsetattr_arguments[] = {
     {.name = "key", .kind = ARGUMENT_KEY},
     {.name = "element", .kind = ARGUMENT_STRING},
@@ -232,6 +239,20 @@ const struct command vectorset_commands[] = {
         .summary = "Take an element out of a vector set.",
         .complexity = "O(1)",
         .arguments = key_element_arguments,
+    },
+    {
+        .name = "vrestore",
+        .arity = 4,
+        .group = GROUP_MODULE,
+        .class = COMMAND_CLASS_KEYS,
+        .flags = COMMAND_DENY_OOM | COMMAND_WRITE,
+        .categories = CATEGORY_DANGEROUS,
+        .keys = KEYS_AT(1, KEY_RW | KEY_INSERT),
+        .handler = vectorset_vrestore,
+        .since = "8.0.0",
+        .summary = "An internal command that adds a piece of a vector set whose slot is moving.",
+        .complexity = "O(N) for the N elements of the piece.",
+        .arguments = vrestore_arguments,
     },
     {
         .name = "vsetattr",

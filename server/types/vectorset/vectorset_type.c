@@ -3,6 +3,7 @@
 #include <xxhash.h>
 
 #include "server/base/mem.h"
+#include "server/command/command_writer.h"
 #include "server/keyspace/digest.h"
 #include "server/rdb/rdb_module.h"
 #include "server/types/vectorset/vectorset_internal.h"
@@ -74,18 +75,26 @@ static void save_head(const struct vectorset *set, struct rdb_writer *writer) {
     rdb_write_module_string(writer, bytes_of(set->projection, bytes));
 }
 
-/* Nodes have ids from 1 on. */
-static void save_links(const struct graph *graph, uint32_t node, uint32_t level,
+static uint32_t count_links(const struct graph_links *links, uint32_t below) {
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < links->count; i++)
+        count += links->nodes[i] < below;
+    return count;
+}
+
+/* Only links to nodes with a number below `below` are written. Nodes have ids from 1 on. */
+static void save_links(const struct graph *graph, uint32_t node, uint32_t level, uint32_t below,
                        struct rdb_writer *writer) {
     const struct graph_links *links = graph_links_of(graph, node, level);
     uint32_t limit = graph_links_limit(graph, level);
-    rdb_write_module_number(writer, links->count);
+    rdb_write_module_number(writer, count_links(links, below));
     rdb_write_module_number(writer, links->count > limit ? links->count : limit);
     for (uint32_t i = 0; i < links->count; i++)
-        rdb_write_module_number(writer, links->nodes[i] + (uint64_t)1);
+        if (links->nodes[i] < below) rdb_write_module_number(writer, links->nodes[i] + (uint64_t)1);
 }
 
-static void save_node(const struct vectorset *set, uint32_t node, struct rdb_writer *writer) {
+static void save_node(const struct vectorset *set, uint32_t node, uint32_t below,
+                      struct rdb_writer *writer) {
     const struct graph *graph = &set->graph;
     const struct graph_node *found = graph->nodes[node];
     rdb_write_module_string(writer, vectorset_name(set, node));
@@ -93,12 +102,12 @@ static void save_node(const struct vectorset *set, uint32_t node, struct rdb_wri
     rdb_write_module_string(writer, bytes_of(found->data, graph->shape.bytes));
     uint64_t numbers = 3;
     for (uint32_t level = 0; level <= found->level; level++)
-        numbers += 2u + graph_links_of(graph, node, level)->count;
+        numbers += 2u + count_links(graph_links_of(graph, node, level), below);
     rdb_write_module_number(writer, numbers);
     rdb_write_module_number(writer, node + (uint64_t)1);
     rdb_write_module_number(writer, found->level);
     for (uint32_t level = 0; level <= found->level; level++)
-        save_links(graph, node, level, writer);
+        save_links(graph, node, level, below, writer);
     rdb_write_module_number(writer, (uint64_t)bits_of(found->range) << 32 | bits_of(found->norm));
 }
 
@@ -110,7 +119,7 @@ static bool save_step(const struct record *record, struct save_walk *walk,
     if (walk->place[0] == 0) save_head(set, writer);
     uint32_t node = walk->place[0] == 0 ? 0 : (uint32_t)(walk->place[0] - 1);
     while (node < set->graph.count) {
-        save_node(set, node++, writer);
+        save_node(set, node++, set->graph.count, writer);
         if (rdb_writer_offset(writer) - begin >= max_bytes) break;
     }
     walk->place[0] = node + (uint64_t)1;
@@ -372,6 +381,18 @@ static enum status link_all(struct load *load, uint64_t seed) {
     return status;
 }
 
+static void load_deinit(struct load *load) {
+    buffer_deinit(&load->ids);
+    buffer_deinit(&load->links);
+    buffer_deinit(&load->name);
+    buffer_deinit(&load->attributes);
+    buffer_deinit(&load->data);
+}
+
+static uint64_t uid_of(struct bytes key, const struct data_type_load_context *context) {
+    return XXH3_64bits_withSeed(key.data, key.len, context->hash_seed) >> 32;
+}
+
 static enum status load(uint8_t type, struct rdb_reader *reader, struct bytes key,
                         const struct data_type_load_context *context, struct record **out_record) {
     (void)type;
@@ -382,13 +403,9 @@ static enum status load(uint8_t type, struct rdb_reader *reader, struct bytes ke
         status = load_node(&load);
     if (status == STATUS_OK) status = rdb_read_module_end(reader);
     if (status == STATUS_OK && count > 0) status = link_all(&load, context->hash_seed);
-    buffer_deinit(&load.ids);
-    buffer_deinit(&load.links);
-    buffer_deinit(&load.name);
-    buffer_deinit(&load.attributes);
-    buffer_deinit(&load.data);
+    load_deinit(&load);
     if (status == STATUS_OK && count > 0) {
-        load.set->uid = XXH3_64bits_withSeed(key.data, key.len, context->hash_seed) >> 32;
+        load.set->uid = uid_of(key, context);
         *out_record = vectorset_record_create(key, load.set);
     } else if (load.set != NULL) {
         vectorset_free(load.set);
@@ -398,6 +415,103 @@ static enum status load(uint8_t type, struct rdb_reader *reader, struct bytes ke
 
 static bool loads(uint8_t type) {
     return type == RDB_TYPE_MODULE;
+}
+
+/* -- pieces: the payloads of VRESTORE --
+ *
+ *     [head, in the first piece]  whether nodes have attributes  node count  nodes
+ *
+ * A node lists only its links to earlier nodes, and the receiver adds both directions. So the set
+ * is a valid one after each piece, and has all of the sender's links after the last.
+ */
+
+/* place[0]: how many nodes are written. */
+static bool rebuild_step(const struct record *record, struct save_walk *walk,
+                         struct command_writer *writer) {
+    const struct vectorset *set = vectorset_of(record);
+    uint32_t first = (uint32_t)walk->place[0];
+    uint32_t node = first;
+    struct rdb_writer nodes;
+    struct rdb_writer piece;
+    rdb_writer_init(&nodes, &(struct rdb_writer_options){0});
+    rdb_writer_init(&piece, &(struct rdb_writer_options){0});
+    for (; node < set->graph.count && nodes.buffer.len < COMMAND_WRITER_STEP_BYTES; node++)
+        save_node(set, node, node, &nodes);
+    if (first == 0) save_head(set, &piece);
+    rdb_write_module_number(&piece, set->attribute_count > 0);
+    rdb_write_module_number(&piece, node - first);
+    rdb_write_raw(&piece, buffer_view(&nodes.buffer));
+    command_writer_begin(writer, "VRESTORE");
+    command_writer_add_number(writer, first);
+    command_writer_add(writer, buffer_view(&piece.buffer));
+    rdb_writer_deinit(&nodes);
+    rdb_writer_deinit(&piece);
+    walk->place[0] = node;
+    return node == set->graph.count;
+}
+
+/* A set that was saved and loaded between two pieces may have got links of its own. So a link may
+ * exist already, or a node may be full. */
+static void link_if_new(struct graph *graph, uint32_t node, uint32_t level, uint32_t to) {
+    const struct graph_links *links = graph_links_of(graph, node, level);
+    uint32_t most = graph->links * GRAPH_LOADABLE_LINKS_FACTOR;
+    if (graph_links_of(graph, to, level)->count >= most || links->count >= most) return;
+    for (uint32_t i = 0; i < links->count; i++)
+        if (links->nodes[i] == to) return;
+    graph_append_link(graph, node, level, to);
+    graph_append_link(graph, to, level, node);
+}
+
+/* Checks the links of the nodes from `first` on; with `is_adding` it adds them, too. */
+static bool link_piece(struct load *load, uint32_t first, bool is_adding) {
+    struct graph *graph = &load->set->graph;
+    size_t at = 0;
+    for (uint32_t node = first; node < graph->count; node++) {
+        for (uint32_t level = 0; level <= graph->nodes[node]->level; level++) {
+            for (uint64_t left = number_at(&load->links, at++); left > 0; left--) {
+                uint64_t to = number_at(&load->links, at++) - 1;
+                if (to >= node || graph->nodes[to]->level < level) return false;
+                if (is_adding) link_if_new(graph, node, level, (uint32_t)to);
+            }
+        }
+        if (is_adding && graph->nodes[node]->level > graph->nodes[graph->entry]->level)
+            graph->entry = node;
+    }
+    return true;
+}
+
+static bool load_piece(struct load *load, size_t len) {
+    uint32_t first = load->set->graph.count;
+    uint64_t has_attributes = 0;
+    uint64_t count = 0;
+    enum status status = rdb_read_module_number(load->reader, &has_attributes);
+    if (status == STATUS_OK) status = rdb_read_module_number(load->reader, &count);
+    load->has_attributes = has_attributes != 0;
+    for (uint64_t i = 0; i < count && status == STATUS_OK; i++)
+        status = load_node(load);
+    if (status == STATUS_OK && count > 0 && rdb_reader_offset(load->reader) == len &&
+        link_piece(load, first, false)) {
+        load->set->last_id += count;
+        return link_piece(load, first, true);
+    }
+    while (load->set->graph.count > first)
+        vectorset_remove(load->set, load->set->graph.count - 1);
+    return false;
+}
+
+struct vectorset *vectorset_add_piece(struct vectorset *set, struct bytes key, struct bytes piece,
+                                      const struct data_type_load_context *context) {
+    struct rdb_reader reader;
+    struct load load = {.reader = &reader, .set = set};
+    uint64_t total = 0;
+    rdb_reader_init_memory(&reader, piece);
+    bool is_added = (set != NULL || load_head(&load, context, &total) == STATUS_OK) &&
+                    load_piece(&load, piece.len);
+    load_deinit(&load);
+    rdb_reader_deinit(&reader);
+    if (set == NULL && is_added) load.set->uid = uid_of(key, context);
+    if (set == NULL && !is_added && load.set != NULL) vectorset_free(load.set);
+    return is_added ? load.set : NULL;
 }
 
 /* -- digest -- */
@@ -429,6 +543,8 @@ const struct data_type vectorset_type = {
     .rdb_type = rdb_type,
     .save = save,
     .save_step = save_step,
+    .rebuild_step = rebuild_step,
+    .has_own_rebuild = true,
     .loads = loads,
     .load = load,
     .compact = vectorset_compact,

@@ -172,6 +172,30 @@ void vectorset_vrem(struct command_context *context) {
     reply_bool(context->reply, node != VECTORSET_NONE);
 }
 
+void vectorset_vrestore(struct command_context *context) {
+    struct key key = context_key(context, 0);
+    struct table_entry entry;
+    int64_t first = 0;
+    if (!context_integer(context, 2, &first, NULL) ||
+        !context_find_typed_for_write(context, &key, RECORD_VECTORSET, &entry))
+        return;
+    struct vectorset *set = entry.record == NULL ? NULL : vectorset_of(entry.record);
+    if (first != (set == NULL ? 0 : set->graph.count)) {
+        reply_error(context->reply, "ERR the piece does not begin where the vector set ends");
+        return;
+    }
+    const struct data_type_load_context load_context = {
+        .options = context->types, .hash_seed = databases_seed(context->databases)};
+    set = vectorset_add_piece(set, key.name, context->argv[3], &load_context);
+    if (set == NULL) {
+        reply_error(context->reply, "ERR Bad data format");
+        return;
+    }
+    if (first == 0) context_insert_take(context, &key, vectorset_record_create(key.name, set));
+    context_changed(context, &key, EVENT_MODULE, "vrestore");
+    reply_ok(context->reply);
+}
+
 void vectorset_vsetattr(struct command_context *context) {
     struct key key = context_key(context, 0);
     struct table_entry entry;

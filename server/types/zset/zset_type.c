@@ -2,6 +2,7 @@
 #include <math.h>
 
 #include "server/base/mem.h"
+#include "server/command/command_writer.h"
 #include "server/keyspace/digest.h"
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_reader.h"
@@ -173,6 +174,27 @@ static void digest(const struct record *record, struct digest *digest) {
     }
 }
 
+/* -- rebuilding -- */
+
+/* place[0]: how many members are written. */
+static bool rebuild_step(const struct record *record, struct save_walk *walk,
+                         struct command_writer *writer) {
+    struct zset_cursor cursor;
+    zset_cursor_begin(&cursor, record, walk->place[0]);
+    command_writer_begin(writer, "ZADD");
+    do {
+        struct zset_element element = zset_cursor_get(&cursor);
+        char scratch[NUMBER_TEXT_MAX];
+        char score[NUMBER_DOUBLE_TEXT_MAX];
+        size_t len = number_format_double(element.score, score, sizeof(score));
+        command_writer_add(writer, bytes_of(score, len));
+        command_writer_add(writer, element_text(&element.member, scratch));
+        walk->place[0]++;
+        zset_cursor_next(&cursor);
+    } while (zset_cursor_has(&cursor) && !command_writer_is_full(writer));
+    return !zset_cursor_has(&cursor);
+}
+
 const struct data_type zset_type = {
     .name = "zset",
     .code = RECORD_ZSET,
@@ -185,6 +207,7 @@ const struct data_type zset_type = {
     .rdb_type = rdb_type,
     .save = save,
     .save_step = save_step,
+    .rebuild_step = rebuild_step,
     .loads = loads,
     .load = load,
     .prefetch = zset_prefetch,

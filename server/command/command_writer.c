@@ -1,0 +1,60 @@
+#include "server/command/command_writer.h"
+
+#include "server/base/number.h"
+#include "server/command/command.h"
+
+void command_writer_deinit(struct command_writer *writer) {
+    buffer_deinit(&writer->out);
+    buffer_deinit(&writer->arguments);
+}
+
+static void append_header(struct buffer *out, uint8_t kind, size_t length) {
+    buffer_append_u8(out, kind);
+    buffer_append_i64(out, (int64_t)length);
+    buffer_append(out, "\r\n", 2);
+}
+
+void command_writer_add(struct command_writer *writer, struct bytes argument) {
+    append_header(&writer->arguments, '$', argument.len);
+    buffer_append_bytes(&writer->arguments, argument);
+    buffer_append(&writer->arguments, "\r\n", 2);
+    writer->argument_count++;
+}
+
+void command_writer_add_text(struct command_writer *writer, const char *argument) {
+    command_writer_add(writer, bytes_of_text(argument));
+}
+
+void command_writer_add_number(struct command_writer *writer, int64_t argument) {
+    char digits[NUMBER_TEXT_MAX];
+    command_writer_add(writer, bytes_of(digits, number_format_i64(argument, digits)));
+}
+
+void command_writer_end(struct command_writer *writer) {
+    if (!command_writer_is_open(writer)) return;
+    append_header(&writer->out, '*', writer->argument_count);
+    buffer_append_bytes(&writer->out, buffer_view(&writer->arguments));
+    buffer_clear(&writer->arguments);
+    writer->argument_count = 0;
+    writer->count++;
+}
+
+static void open_command(struct command_writer *writer, const char *name) {
+    struct bytes declared = bytes_of_text(name);
+    command_writer_end(writer);
+    command_writer_add(writer, writer->commands == NULL
+                                   ? declared
+                                   : command_table_name_now(writer->commands, declared));
+}
+
+void command_writer_begin(struct command_writer *writer, const char *name) {
+    open_command(writer, name);
+    command_writer_add(writer, writer->key);
+}
+
+void command_writer_begin_subcommand(struct command_writer *writer, const char *name,
+                                     const char *subcommand) {
+    open_command(writer, name);
+    command_writer_add_text(writer, subcommand);
+    command_writer_add(writer, writer->key);
+}

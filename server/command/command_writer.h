@@ -1,0 +1,47 @@
+/* Encodes commands about one key as RESP requests, argument by argument. Data types use it to turn
+ * a big value into commands that build it again (`rebuild_step` of struct data_type). */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "server/base/buffer.h"
+
+struct command_table;
+
+/* The size of one step: its commands take about 100 microseconds to run. */
+enum { COMMAND_WRITER_STEP_BYTES = 16 << 10 };
+
+/* Set the first two members and zero the rest. */
+struct command_writer {
+    const struct command_table *commands; /* For renamed commands; NULL: none is renamed. */
+    struct bytes key;                     /* Borrowed. */
+    struct buffer out;                    /* The complete commands, */
+    uint32_t count;                       /* and their number. */
+    struct buffer arguments;              /* Of the open command, */
+    uint32_t argument_count;              /* 0: no command is open. */
+};
+
+void command_writer_deinit(struct command_writer *writer);
+
+/* Completes the open command, if any, and opens `name key` or `name subcommand key`. */
+void command_writer_begin(struct command_writer *writer, const char *name);
+void command_writer_begin_subcommand(struct command_writer *writer, const char *name,
+                                     const char *subcommand);
+
+/* Add an argument to the open command. */
+void command_writer_add(struct command_writer *writer, struct bytes argument);
+void command_writer_add_text(struct command_writer *writer, const char *argument);
+void command_writer_add_number(struct command_writer *writer, int64_t argument);
+
+/* Moves the open command, if any, to `out`. */
+void command_writer_end(struct command_writer *writer);
+
+static inline bool command_writer_is_open(const struct command_writer *writer) {
+    return writer->argument_count > 0;
+}
+
+/* True when the writer holds enough for one step. */
+static inline bool command_writer_is_full(const struct command_writer *writer) {
+    return writer->out.len + writer->arguments.len >= COMMAND_WRITER_STEP_BYTES;
+}
