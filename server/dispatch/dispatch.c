@@ -251,6 +251,13 @@ static enum admission_verdict admit(struct dispatch_worker *worker, struct comma
     uint32_t admission = admission_now(dispatcher);
     bool is_write = (flags & COMMAND_WRITE) != 0;
     bool is_exec = is_exec_in_transaction(session, context->command);
+    bool runs_now = session->transaction == NULL || is_exec;
+    // Only a running script knows whether it writes its keys.
+    bool may_change = is_write || ((flags & COMMAND_MAY_REPLICATE) != 0 &&
+                                   (is_exec || context->command->group == GROUP_SCRIPTING));
+    if (UNLIKELY((admission & ADMISSION_PASS) != 0) && session->waits_for_passes && is_write &&
+        runs_now && pass_blocks(context, is_exec, keys, key_count))
+        return PUT_ASIDE;
     if (session->kind == SESSION_PRIMARY || session->kind == SESSION_LOADER ||
         session->kind == SESSION_INTERNAL)
         return ADMITTED;
@@ -262,9 +269,8 @@ static enum admission_verdict admit(struct dispatch_worker *worker, struct comma
         return REFUSED;
     if (UNLIKELY(session->takes_redirects) && is_for_primary(admission, session, flags))
         return redirect_to_primary(context);
-    if (UNLIKELY((admission & ADMISSION_SLOTS_LEAVE) != 0) && key_count > 0 &&
-        (session->transaction == NULL || is_exec) &&
-        dispatcher->hooks.is_leaving(context->modules->cluster, keys, key_count, is_write))
+    if (UNLIKELY((admission & ADMISSION_SLOTS_LEAVE) != 0) && key_count > 0 && runs_now &&
+        dispatcher->hooks.is_leaving(context->modules->cluster, keys, key_count, may_change))
         return PUT_ASIDE;
     if ((admission & ADMISSION_CLUSTER) != 0 && key_count > 0 &&
         dispatcher->hooks.redirect(context->modules->cluster, context, flags, keys, key_count))
@@ -291,8 +297,7 @@ static enum admission_verdict admit(struct dispatch_worker *worker, struct comma
     const uint32_t of_data = COMMAND_WRITE | COMMAND_READONLY | COMMAND_MAY_REPLICATE;
     if (UNLIKELY(session->kind == SESSION_REPLICA || session->is_monitor) && (flags & of_data) != 0)
         return refuse(context, "ERR Replica can't interact with the keyspace");
-    if (is_write && (session->transaction == NULL || is_exec) &&
-        keys_are_in_use(context, is_exec, keys, key_count))
+    if (may_change && runs_now && keys_are_in_use(context, is_exec, keys, key_count))
         return PUT_ASIDE;
     if (UNLIKELY((admission & ADMISSION_HOLD) != 0) &&
         (flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) != 0 &&

@@ -55,8 +55,9 @@ static const char *refuse_keys(struct scripted *scripted, struct command_context
     struct dispatcher *dispatcher = worker->dispatcher;
     const struct key *keys = worker->keys;
     bool is_write = (context->command->flags & COMMAND_WRITE) != 0;
+    // A script that has begun is not refused just to slow a slot's writers down.
     if (UNLIKELY((admission_now(dispatcher) & ADMISSION_SLOTS_LEAVE) != 0) &&
-        dispatcher->hooks.is_leaving(context->modules->cluster, keys, count, is_write))
+        dispatcher->hooks.is_leaving(context->modules->cluster, keys, count, false))
         return "ERR Script attempted to access a key of a slot that is on its way to another node";
     // The script has waited for the held keys of its own slot only.
     if (UNLIKELY((admission_now(dispatcher) & ADMISSION_HOLD) != 0) && is_write &&

@@ -1,5 +1,7 @@
 /* Passes that save records as they were, and replies that still read a value that is about to
  * change. */
+#include "server/keyspace/passes.h"
+
 #include "server/base/check.h"
 #include "server/base/mem.h"
 #include "server/keyspace/keyspace_internal.h"
@@ -23,6 +25,10 @@ void databases_detach_pass(struct databases *databases, struct keyspace_pass *pa
         databases->passes[i] = NULL;
         databases->pass_count--;
     }
+}
+
+unsigned databases_pass_count(const struct databases *databases) {
+    return databases->pass_count;
 }
 
 void databases_forget_passes(struct databases *databases) {
@@ -52,16 +58,79 @@ static bool is_unseen(struct keyspace_pass *pass, const struct keyspace *keyspac
            !pass->is_behind(pass, keyspace, key->slot, key->order);
 }
 
+struct record *keyspace_share_huge(const struct databases *databases, const struct record *record) {
+    const struct data_type *type = databases_type(databases, record);
+    if (type->share == NULL || !keyspace_is_huge(databases, record)) return NULL;
+    struct record *shared = type->share(record);
+    if (shared != NULL) record_set_access(shared, record_access(record));
+    return shared;
+}
+
+/* -- orphans -- */
+
+struct charged_orphan {
+    struct keyspace_orphan base; /* Must be first. */
+    enum ledger_account account; /* LEDGER_DATA: not charged yet. */
+    size_t bytes;
+};
+
+static struct keyspace_orphan *orphan_create(struct databases *databases, struct record *record) {
+    struct charged_orphan *orphan = mem_alloc(sizeof(*orphan));
+    *orphan = (struct charged_orphan){.base = {.databases = databases, .record = record},
+                                      .account = LEDGER_DATA};
+    atomic_store(&orphan->base.refs, 1);
+    return &orphan->base;
+}
+
+size_t keyspace_orphan_charge(struct keyspace_orphan *base, enum ledger_account account) {
+    enum { SAMPLES = 256 };
+    struct charged_orphan *orphan = (struct charged_orphan *)base;
+    if (orphan->account != LEDGER_DATA) return orphan->bytes;
+    orphan->account = account;
+    orphan->bytes =
+        mem_usable_size(orphan) + record_memory_used(base->record) +
+        databases_type(base->databases, base->record)->memory_used(base->record, SAMPLES);
+    ledger_move(LEDGER_DATA, account, orphan->bytes);
+    return orphan->bytes;
+}
+
+void keyspace_orphan_unref(struct keyspace_orphan *base) {
+    if (atomic_fetch_sub(&base->refs, 1) != 1) return;
+    struct charged_orphan *orphan = (struct charged_orphan *)base;
+    // In this order: data must not look larger for a moment, or keys would be evicted.
+    keyspace_destroy_record(base->databases, base->record, true);
+    ledger_move(orphan->account, LEDGER_DATA, orphan->bytes);
+    mem_free(orphan);
+}
+
+static void give_orphan(struct keyspace_pass *pass, struct keyspace *keyspace,
+                        const struct key *key, struct keyspace_orphan *orphan) {
+    atomic_fetch_add(&orphan->refs, 1);
+    pass->take(pass, keyspace, key, orphan);
+}
+
+/* -- changes -- */
+
+/* A huge value that can be shared is given as an orphan, and may then be changed in place. */
 static void give_to_passes(struct keyspace *keyspace, const struct key *key,
                            struct record *record) {
+    struct databases *databases = keyspace->databases;
+    struct keyspace_orphan *orphan = NULL;
     for (unsigned i = 0; i < PASS_MAX; i++) {
-        struct keyspace_pass *pass = keyspace->databases->passes[i];
+        struct keyspace_pass *pass = databases->passes[i];
         if (!is_unseen(pass, keyspace, key, record)) continue;
-        pass->save(pass, keyspace, key, record);
+        struct record *shared = orphan == NULL ? keyspace_share_huge(databases, record) : NULL;
+        if (shared != NULL) orphan = orphan_create(databases, shared);
+        if (orphan != NULL) {
+            give_orphan(pass, keyspace, key, orphan);
+        } else {
+            pass->save(pass, keyspace, key, record);
+        }
         // The pass postponed this key and has left its place behind it, so it checks no mark there.
         if (!pass->is_behind(pass, keyspace, key->slot, key->order))
             record_set_marks(record, record_marks(record) | pass->mark);
     }
+    if (orphan != NULL) keyspace_orphan_unref(orphan);
 }
 
 static void tell_readers(struct keyspace *keyspace, const struct key *key, struct record *record) {
@@ -72,7 +141,6 @@ static void tell_readers(struct keyspace *keyspace, const struct key *key, struc
 
 static NOINLINE void announce_change(struct keyspace *keyspace, const struct key *key,
                                      struct record *record, bool is_removal) {
-    // Sharing costs nothing, and the value may then be changed in place.
     const struct databases *databases = keyspace->databases;
     if (databases->pass_count > 0 &&
         (!is_removal || databases_type(databases, record)->share != NULL ||
@@ -119,21 +187,10 @@ struct keyspace_orphan *passes_give_whole(struct keyspace *keyspace, const struc
     for (unsigned i = 0; i < PASS_MAX; i++) {
         struct keyspace_pass *pass = keyspace->databases->passes[i];
         if (!is_unseen(pass, keyspace, key, record)) continue;
-        if (orphan == NULL) {
-            orphan = mem_alloc(sizeof(*orphan));
-            *orphan = (struct keyspace_orphan){.databases = keyspace->databases, .record = record};
-            atomic_store(&orphan->refs, 1);
-        }
-        atomic_fetch_add(&orphan->refs, 1);
-        pass->take(pass, keyspace, key, orphan);
+        if (orphan == NULL) orphan = orphan_create(keyspace->databases, record);
+        give_orphan(pass, keyspace, key, orphan);
     }
     return orphan;
-}
-
-void keyspace_orphan_unref(struct keyspace_orphan *orphan) {
-    if (atomic_fetch_sub(&orphan->refs, 1) != 1) return;
-    keyspace_destroy_record(orphan->databases, orphan->record, true);
-    mem_free(orphan);
 }
 
 void passes_mark_newborn(struct keyspace *keyspace, const struct key *key, struct record *record) {

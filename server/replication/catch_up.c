@@ -1,5 +1,6 @@
-/* The stream that arrives before its snapshot is loaded. It waits in a spool, and is applied in
- * steps afterwards. New bytes go through the spool until it is empty, so the primary keeps nothing
+/* The stream that arrives before its snapshot is loaded, or while a save of this server needs a huge
+ * value unchanged. It waits in a spool, and is applied in steps afterwards.
+ * New bytes go through the spool until it is empty, so the primary keeps nothing
  * for this replica in the meantime. Acknowledgements name only what was applied. Worker 0.
  */
 #include <errno.h>
@@ -14,6 +15,7 @@ enum {
     STEP_BYTES = 128 << 10,
     LAST_STEPS_BYTES = 8 << 20, /* The primary is gone, and a promotion may come at any time. */
     MEMORY_DEFAULT_BYTES = 256 << 20,
+    PASS_RETRY_MS = 1,
     SHARES_OF_MEMORY_LIMIT = 16,
 };
 
@@ -83,7 +85,8 @@ static void step(void *arg) {
     size_t bytes = primary->link == NULL ? LAST_STEPS_BYTES : STEP_BYTES;
     if (bytes < catch_up->arrived_bytes) bytes = catch_up->arrived_bytes;
     catch_up->arrived_bytes = 0;
-    if (!spool_read(&catch_up->spool, bytes, &catch_up->taken)) {
+    if ((!primary->waits_for_pass || catch_up->taken.len == 0) &&
+        !spool_read(&catch_up->spool, bytes, &catch_up->taken)) {
         log_warning("Can't read the buffered stream of the MASTER: %s", strerror(errno));
         primary_link_drop(replication, false);
         return;
@@ -92,7 +95,9 @@ static void step(void *arg) {
     if (!is_streaming(primary)) return;
     buffer_consume(&catch_up->taken, used);
     note_change(replication);
-    if (!spool_is_empty(&catch_up->spool)) {
+    if (primary->waits_for_pass) {
+        loop_timer_start(catch_up->timer, PASS_RETRY_MS, 0);
+    } else if (!spool_is_empty(&catch_up->spool)) {
         catch_up_resume(replication);
     } else if (primary->link == NULL) {
         primary_link_drop(replication, false);

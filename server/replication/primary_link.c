@@ -269,13 +269,14 @@ void primary_link_login(struct replication *replication, struct resp_client *cli
 }
 
 static void name_capabilities(struct replication *replication) {
-    enum { WORDS_MAX = 16 };
+    enum { WORDS_MAX = 18 };
     const struct replication_options *options = replication->options;
     bool has_channel = primary_channel_is_offered(&replication->primary);
     const char *const names[] = {
         "eof",
         "psync2",
         "slot-moves",
+        "vrestore",
         has_channel ? "snapshot-channel" : NULL,
         has_channel && options->uses_rdb_channel ? "rdb-channel-repl" : NULL,
         has_channel && options->uses_dual_channel ? "dual-channel" : NULL,
@@ -588,7 +589,8 @@ static void run_command(struct replication *replication) {
     uint64_t failures = dispatch_last_failure(replication->worker)->count;
     session->active_ms = dispatch_batch_now_ms(replication->worker);
     if (is_expected(replication, request)) {
-        dispatch_run(replication->worker, session, request->argv, request->argc);
+        primary->waits_for_pass = dispatch_run(replication->worker, session, request->argv,
+                                               request->argc) == DISPATCH_PAUSED;
         session->block = SESSION_NOT_BLOCKED; // Nothing would ever wake it.
     } else {
         log_warning("A command that is no part of a stream came from the primary and was left out: "
@@ -599,7 +601,8 @@ static void run_command(struct replication *replication) {
         stream_errors_note(replication, name);
 }
 
-/* Runs the next command of the batch. False: it is not complete, or the stream is invalid. */
+/* Runs the next command of the batch. False: it is not complete or has to wait, or the stream is
+ * invalid. */
 static bool apply_one(struct replication *replication, bool *out_is_broken) {
     struct primary_link *primary = &replication->primary;
     static const struct request_limits limits = {UINT64_MAX / 4, true};
@@ -626,6 +629,11 @@ static bool apply_one(struct replication *replication, bool *out_is_broken) {
     session->stream =
         bytes_of(primary->batch.data + primary->unit_at, primary->apply_at - primary->unit_at);
     if (primary->request.argc > 0) run_command(replication);
+    if (UNLIKELY(primary->waits_for_pass)) {
+        primary->apply_at -= consumed;
+        session->stream = bytes_of(NULL, 0);
+        return false;
+    }
     if (session->transaction == NULL) {
         // Commands that dispatch has not journaled under its locks, because it ran nothing.
         if (session->stream.len > 0) journal_append_raw(replication->journal, session->stream);
@@ -640,6 +648,7 @@ void primary_link_finish_batch(struct replication *replication) {
     struct primary_link *primary = &replication->primary;
     if (!primary->is_applying) return;
     bool is_broken = false;
+    primary->session.waits_for_passes = false;
     dispatch_lend(replication->worker, true);
     while (apply_one(replication, &is_broken)) {
     }
@@ -651,6 +660,9 @@ static size_t apply(struct replication *replication, struct bytes bytes) {
     struct primary_link *primary = &replication->primary;
     struct turn *turn = dispatch_worker_turn(replication->worker);
     bool is_broken = false;
+    primary->waits_for_pass = false;
+    // When the primary is gone, a promotion may come at any time.
+    primary->session.waits_for_passes = primary->link != NULL;
     if (bytes.len < primary->need_bytes) return 0;
     stream_errors_check_disk(replication);
     // If the unit began earlier, its part up to apply_at is already queued.
@@ -719,7 +731,10 @@ static size_t on_received(void *arg, struct link *link, struct bytes bytes) {
     if (primary_link_is_stale(primary)) return bytes.len;
     if (state_of(replication) == LINK_CONNECTED) {
         atomic_store(&primary->heard_ms, link_received_ms(link));
-        if (!catch_up_is_pending(primary)) return primary_link_apply(replication, bytes);
+        if (!catch_up_is_pending(primary)) {
+            used = primary_link_apply(replication, bytes);
+            if (!primary->waits_for_pass) return used;
+        }
     }
     while (used < bytes.len && state_of(replication) == LINK_RECEIVING &&
            primary->channel.protocol == CHANNEL_NONE) {

@@ -206,6 +206,9 @@ bool replication_can_tell_slots(struct replication *replication);
 /* The same of CLUSTER SYNCSLOTS in the stream: only ours. */
 bool replication_knows_moves(struct replication *replication);
 
+/* Whether no replica would fail on VRESTORE in the stream. */
+bool replication_all_know_vrestore(struct replication *replication);
+
 /* How often a replica has come online. It may lack what was said in the stream before. */
 uint64_t replication_arrivals(const struct replication *replication);
 

@@ -277,6 +277,7 @@ static void set_capability(struct command_context *context, uint32_t i) {
     if (context_argument_is(context, i, "eof")) replica->has_eof = true;
     if (context_argument_is(context, i, "psync2")) replica->has_psync2 = true;
     if (context_argument_is(context, i, "slot-moves")) replica->knows_moves = true;
+    if (context_argument_is(context, i, "vrestore")) replica->knows_vrestore = true;
     if (context_argument_is(context, i, "dual-channel")) replica->has_dual_channel = true;
     if (context_argument_is(context, i, "snapshot-channel")) replica->wants_channel = true;
     if (context_argument_is(context, i, "rdb-channel-repl")) {

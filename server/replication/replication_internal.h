@@ -64,6 +64,7 @@ struct replica {
     bool is_plain;        /* SYNC: no offsets, no acknowledgements. */
     bool knows_setslot;   /* Carries out CLUSTER SETSLOT of its primary's stream. */
     bool knows_moves;     /* The same of CLUSTER SYNCSLOTS. */
+    bool knows_vrestore;
     /* Whether the cluster considered it failed when SETSLOT last asked. */
     bool has_failed;
     enum rdb_dialect dialect; /* In which it reads deadlines of fields; COMMON: in none. */
@@ -224,6 +225,8 @@ struct primary_link {
     struct loader *loader;
     struct primary_channel channel;
     struct catch_up catch_up;
+    /* The next command waits until a snapshot has written a value; the rest is in `catch_up`. */
+    bool waits_for_pass;
     bool waits_for_log; /* The link is not read: too much of the append-only file is unwritten. */
 
     /* The stream. */

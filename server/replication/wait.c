@@ -274,15 +274,18 @@ struct audience {
     /* Those that are online. Not those that the cluster holds for failed: a hanging replica keeps
      * its connection until repl-timeout. They are told all the same, since they may come back. */
     uint32_t awaited;
-    bool all_know_setslot, all_know_moves;
+    bool all_know_setslot, all_know_moves, all_know_vrestore;
 };
 
 static struct audience find_audience(struct replication *replication) {
-    struct audience audience = {.all_know_setslot = true, .all_know_moves = true};
+    struct audience audience = {
+        .all_know_setslot = true, .all_know_moves = true, .all_know_vrestore = true};
     pthread_mutex_lock(&replication->lock);
     for (const struct replica *replica = replication->replicas; replica != NULL;
          replica = replica->next) {
         if (replica->state == REPLICA_GREETING || replica->state == REPLICA_DROPPED) continue;
+        if (!replica->is_rdb_only && !replica->is_channel && !replica->knows_vrestore)
+            audience.all_know_vrestore = false;
         if (replica->is_rdb_only || replica->is_plain) continue; // Tools, which never take over.
         audience.count++;
         audience.awaited += replica_has(replica, 0) && !replica->has_failed;
@@ -296,6 +299,10 @@ static struct audience find_audience(struct replication *replication) {
 bool replication_knows_moves(struct replication *replication) {
     struct audience audience = find_audience(replication);
     return audience.count > 0 && audience.all_know_moves;
+}
+
+bool replication_all_know_vrestore(struct replication *replication) {
+    return find_audience(replication).all_know_vrestore;
 }
 
 bool replication_can_tell_slots(struct replication *replication) {

@@ -5,6 +5,7 @@
 #include "server/base/clock.h"
 #include "server/base/cpus.h"
 #include "server/base/fault_stack.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/syscall_filter.h"
@@ -12,6 +13,7 @@
 #include "server/base/version.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/key.h"
+#include "server/keyspace/passes.h"
 #include "server/snapshot/snapshot_internal.h"
 
 enum {
@@ -244,6 +246,7 @@ static void walk(struct snapshot_pass *pass) {
     }
     atomic_store(&pass->slot_place, (uint64_t)pass->part_count << 16);
     pass_values_write(pass);
+    pass_output_merge(pass);
     turn_end(pass->turn);
 }
 
@@ -264,10 +267,11 @@ static void retire(struct snapshot_pass *pass) {
     snapshotter->turn_is_used[pass->turn_index] = false;
     for (unsigned i = 0; i < pass->part_count; i++)
         keyspace_unref(pass->parts[i].keyspace);
-    mem_free(pass->parts);
+    ledger_free(LEDGER_SNAPSHOT, pass->parts);
     pass_output_deinit(pass);
-    mem_free(pass);
-    if (atomic_fetch_sub(&snapshotter->pass_count, 1) == 1)
+    ledger_free(LEDGER_SNAPSHOT, pass);
+    atomic_fetch_sub(&snapshotter->pass_count, 1);
+    if (databases_pass_count(snapshotter->options.databases) == 0)
         dispatcher_set_admission(snapshotter->options.modules->dispatcher, ADMISSION_PASS, false);
 }
 
@@ -311,7 +315,8 @@ static void run(void *arg) {
 /* -- beginning -- */
 
 bool snapshot_has_room(const struct snapshotter *snapshotter) {
-    return !snapshotter->is_stopped && atomic_load(&snapshotter->pass_count) < PASS_MAX;
+    return !snapshotter->is_stopped &&
+           databases_pass_count(snapshotter->options.databases) < PASS_MAX;
 }
 
 static int free_turn(const struct snapshotter *snapshotter) {
@@ -330,7 +335,8 @@ static uint64_t add_part(struct snapshot_pass *pass, struct keyspace *keyspace, 
     pass->main.database = (int)number;
     if (pass->part_count == pass->part_cap) {
         pass->part_cap = pass->part_cap == 0 ? 16 : pass->part_cap * 2;
-        pass->parts = mem_realloc(pass->parts, pass->part_cap * sizeof(*pass->parts));
+        pass->parts =
+            ledger_realloc(LEDGER_SNAPSHOT, pass->parts, pass->part_cap * sizeof(*pass->parts));
     }
     keyspace_ref(keyspace);
     keyspace_set_pass_index(keyspace, &pass->base, pass->part_count);
@@ -354,9 +360,9 @@ static bool start_threads(struct snapshot_pass *pass) {
 static struct snapshot_pass *begin(struct snapshotter *snapshotter,
                                    const struct snapshot_sink *sink, bool is_log_base) {
     int turn = free_turn(snapshotter);
-    if (turn < 0 || snapshotter->is_stopped) return NULL;
+    if (turn < 0 || !snapshot_has_room(snapshotter)) return NULL;
     struct databases *databases = snapshotter->options.databases;
-    struct snapshot_pass *pass = mem_alloc_zero(sizeof(*pass));
+    struct snapshot_pass *pass = ledger_alloc_zero(LEDGER_SNAPSHOT, sizeof(*pass));
     pass->base = (struct keyspace_pass){
         .is_behind = is_behind,
         .save = save_preimage,
@@ -404,6 +410,9 @@ bool snapshot_is_aborted(const struct snapshot_pass *pass) {
 
 uint64_t snapshot_writers_wait_ms(const struct snapshot_pass *pass) {
     uint64_t since_ms = atomic_load(&pass->refused_ms);
+    // A command that waits for a huge value waits for the sink only while that is at the limit.
+    if (since_ms == 0 && atomic_load(&pass->is_wanted_at_limit))
+        since_ms = atomic_load(&pass->sending_ms);
     return since_ms == 0 ? 0 : clock_monotonic_ms() - since_ms;
 }
 

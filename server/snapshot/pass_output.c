@@ -8,15 +8,13 @@
 
 #include "server/base/check.h"
 #include "server/base/clock.h"
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/snapshot/snapshot_internal.h"
 #include "server/waiting/session_host.h"
 
 enum {
-    HAND_OVER_BYTES = 1 << 16, /* Bytes that are gathered before they go to the sink. */
-    AHEAD_BYTES = 1 << 20,     /* How many bytes the walk may be ahead of the sink. */
+    AHEAD_BYTES = 1 << 20, /* How many bytes the walk may be ahead of the sink. */
     SPARE_CHUNKS = 16,
-    SPARE_ASIDE_BYTES = 1 << 18,
     WINK_NS = 1000,
     WORK_US = 250, /* The walk works this long without sleeping, */
     REST_US = 50,  /* and then sleeps this long. */
@@ -24,49 +22,23 @@ enum {
 
 /* -- chunks -- */
 
+/* The pass's lock is held, here and for the lists. */
 static struct pass_chunk *new_chunk(struct snapshot_pass *pass) {
-    pthread_mutex_lock(&pass->lock);
     struct pass_chunk *chunk = pass->spare_chunks;
     if (chunk != NULL) {
         pass->spare_chunks = chunk->next;
         pass->spare_chunk_count--;
+    } else {
+        chunk = ledger_alloc(LEDGER_SNAPSHOT, sizeof(*chunk));
     }
-    pthread_mutex_unlock(&pass->lock);
-    if (chunk == NULL) chunk = mem_alloc(sizeof(*chunk));
     chunk->next = NULL;
     chunk->len = 0;
     return chunk;
 }
 
-/* The sink owns these bytes from now on. */
-static void pass_on(struct snapshot_pass *pass) {
-    struct pass_chunk *chunk = pass->filling;
-    pass->filling = NULL;
-    if (chunk == NULL) return;
-    pthread_mutex_lock(&pass->lock);
-    if (pass->last_chunk != NULL) {
-        pass->last_chunk->next = chunk;
-    } else {
-        pass->first_chunk = chunk;
-    }
-    pass->last_chunk = chunk;
-    pass->outgoing_bytes += chunk->len;
-    pthread_cond_signal(&pass->has_output);
-    pthread_mutex_unlock(&pass->lock);
-}
-
-static struct pass_chunk *take_chunk(struct snapshot_pass *pass) {
-    struct pass_chunk *chunk = pass->first_chunk;
-    if (chunk == NULL) return NULL;
-    pass->first_chunk = chunk->next;
-    if (pass->first_chunk == NULL) pass->last_chunk = NULL;
-    pass->outgoing_bytes -= chunk->len;
-    return chunk;
-}
-
 static void keep_chunk(struct snapshot_pass *pass, struct pass_chunk *chunk) {
     if (pass->spare_chunk_count == SPARE_CHUNKS) {
-        mem_free(chunk);
+        ledger_free(LEDGER_SNAPSHOT, chunk);
         return;
     }
     chunk->next = pass->spare_chunks;
@@ -74,31 +46,79 @@ static void keep_chunk(struct snapshot_pass *pass, struct pass_chunk *chunk) {
     pass->spare_chunk_count++;
 }
 
+static void push_chunk(struct pass_chunks *chunks, struct pass_chunk *chunk) {
+    *(chunks->last == NULL ? &chunks->first : &chunks->last->next) = chunk;
+    chunks->last = chunk;
+    chunks->bytes += sizeof(*chunk);
+}
+
+static struct pass_chunk *pop_chunk(struct pass_chunks *chunks) {
+    struct pass_chunk *chunk = chunks->first;
+    chunks->first = chunk->next;
+    if (chunks->first == NULL) chunks->last = NULL;
+    chunks->bytes -= sizeof(*chunk);
+    return chunk;
+}
+
 static void free_chunks(struct pass_chunk *chunk) {
     while (chunk != NULL) {
         struct pass_chunk *next = chunk->next;
-        mem_free(chunk);
+        ledger_free(LEDGER_SNAPSHOT, chunk);
         chunk = next;
     }
+}
+
+static bool is_filled(const struct pass_chunk *chunk) {
+    return chunk->len == sizeof(chunk->data);
+}
+
+/* Returns the bytes that did not fit. */
+static struct bytes fill_chunk(struct pass_chunk *chunk, struct bytes bytes) {
+    size_t room = sizeof(chunk->data) - chunk->len;
+    size_t len = bytes.len < room ? bytes.len : room;
+    memcpy(chunk->data + chunk->len, bytes.data, len);
+    chunk->len += len;
+    return bytes_from(bytes, len);
+}
+
+/* Gives the main lane's chunk to the sink, and begins the next one. */
+static void pass_on(struct snapshot_pass *pass) {
+    pthread_mutex_lock(&pass->lock);
+    push_chunk(&pass->outgoing, pass->filling);
+    pass->filling = new_chunk(pass);
+    pthread_cond_signal(&pass->has_output);
+    pthread_mutex_unlock(&pass->lock);
 }
 
 static enum status gather(void *context, struct bytes bytes) {
     struct snapshot_pass *pass = context;
     if (atomic_load_explicit(&pass->is_aborted, memory_order_relaxed)) return STATUS_OK;
     while (bytes.len > 0) {
-        if (pass->filling == NULL) pass->filling = new_chunk(pass);
-        struct pass_chunk *chunk = pass->filling;
-        size_t room = sizeof(chunk->data) - chunk->len;
-        size_t len = bytes.len < room ? bytes.len : room;
-        memcpy(chunk->data + chunk->len, bytes.data, len);
-        chunk->len += len;
-        bytes = bytes_from(bytes, len);
-        if (chunk->len >= HAND_OVER_BYTES) pass_on(pass);
+        if (is_filled(pass->filling)) pass_on(pass);
+        bytes = fill_chunk(pass->filling, bytes);
+    }
+    if (is_filled(pass->filling)) pass_on(pass);
+    return STATUS_OK;
+}
+
+/* The pass's lock is held. */
+static enum status gather_aside(void *context, struct bytes bytes) {
+    struct snapshot_pass *pass = context;
+    while (bytes.len > 0) {
+        if (pass->aside.last == NULL || is_filled(pass->aside.last))
+            push_chunk(&pass->aside, new_chunk(pass));
+        bytes = fill_chunk(pass->aside.last, bytes);
     }
     return STATUS_OK;
 }
 
 /* -- life -- */
+
+void pass_output_init_writer(struct rdb_writer *writer, const struct rdb_writer_options *options) {
+    rdb_writer_init(writer, options);
+    ledger_charge_buffer(LEDGER_SNAPSHOT, &writer->buffer);
+    ledger_charge_buffer(LEDGER_SNAPSHOT, &writer->packed);
+}
 
 void pass_output_init(struct snapshot_pass *pass) {
     const struct snapshot_options *options = pass->snapshotter->options.options;
@@ -107,23 +127,27 @@ void pass_output_init(struct snapshot_pass *pass) {
     pthread_mutex_init(&pass->lock, NULL);
     pthread_cond_init(&pass->has_output, NULL);
     pthread_cond_init(&pass->has_room, NULL);
-    rdb_writer_init(&pass->main.writer, &(struct rdb_writer_options){
-                                            .sink = {gather, pass},
-                                            .has_checksum = options->has_checksum,
-                                            .is_compressing = is_compressing,
-                                            .dialect = dialect,
-                                        });
-    rdb_writer_init(&pass->side.writer, &(struct rdb_writer_options){
-                                            .is_compressing = is_compressing, .dialect = dialect});
+    pass_output_init_writer(&pass->main.writer, &(struct rdb_writer_options){
+                                                    .sink = {gather, pass},
+                                                    .has_checksum = options->has_checksum,
+                                                    .is_compressing = is_compressing,
+                                                    .dialect = dialect,
+                                                });
+    pass_output_init_writer(&pass->side.writer, &(struct rdb_writer_options){
+                                                    .sink = {gather_aside, pass},
+                                                    .is_compressing = is_compressing,
+                                                    .dialect = dialect,
+                                                });
+    pass->filling = new_chunk(pass);
     pass->main.database = pass->side.database = -1;
 }
 
 void pass_output_deinit(struct snapshot_pass *pass) {
     rdb_writer_deinit(&pass->main.writer);
     rdb_writer_deinit(&pass->side.writer);
-    buffer_deinit(&pass->spare_aside);
     free_chunks(pass->filling);
-    free_chunks(pass->first_chunk);
+    free_chunks(pass->aside.first);
+    free_chunks(pass->outgoing.first);
     free_chunks(pass->spare_chunks);
     pthread_cond_destroy(&pass->has_output);
     pthread_cond_destroy(&pass->has_room);
@@ -146,33 +170,44 @@ struct rdb_writer *pass_output_side(struct snapshot_pass *pass, unsigned number)
     return select_database(&pass->side, number);
 }
 
-/* The lock is held only while the buffers are exchanged. */
+/* The lock is held only between the chunks. */
 void pass_output_merge(struct snapshot_pass *pass) {
     pthread_mutex_lock(&pass->lock);
-    struct buffer aside = pass->side.writer.buffer;
-    int database = pass->side.database;
-    if (aside.len > 0) {
-        pass->side.writer.buffer = pass->spare_aside;
-        pass->side.database = -1;
-    }
+    rdb_writer_flush(&pass->side.writer);
+    struct pass_chunks aside = pass->aside;
+    if (aside.first != NULL) pass->main.database = pass->side.database;
+    pass->aside = (struct pass_chunks){0};
+    pass->merging_bytes = aside.bytes;
+    pass->side.database = -1;
     pthread_mutex_unlock(&pass->lock);
-    if (aside.len == 0) return;
-    rdb_write_raw(&pass->main.writer, buffer_view(&aside));
-    pass->main.database = database;
-    buffer_clear(&aside);
-    if (aside.cap > SPARE_ASIDE_BYTES) buffer_deinit(&aside);
-    pass->spare_aside = aside;
+    while (aside.first != NULL) {
+        struct pass_chunk *chunk = pop_chunk(&aside);
+        rdb_write_raw(&pass->main.writer, bytes_of(chunk->data, chunk->len));
+        pthread_mutex_lock(&pass->lock);
+        keep_chunk(pass, chunk);
+        pass->merging_bytes = aside.bytes;
+        pthread_mutex_unlock(&pass->lock);
+        if (aside.first != NULL) pass_output_wait(pass);
+    }
 }
 
 /* -- room -- */
 
 static size_t held_bytes(const struct snapshot_pass *pass) {
-    return pass->outgoing_bytes + pass->sent_bytes + pass->side.writer.buffer.len +
+    return pass->outgoing.bytes + pass->sent_bytes + pass->aside.bytes + pass->merging_bytes +
            pass->values_bytes;
 }
 
+/* The option, or this pass's share of what the ledger allows if that is less. 0: no limit. */
+static size_t limit_bytes(const struct snapshot_pass *pass) {
+    size_t limit = pass->snapshotter->options.options->buffer_limit;
+    uint32_t count = atomic_load_explicit(&pass->snapshotter->pass_count, memory_order_relaxed);
+    size_t share = ledger_bound(LEDGER_SNAPSHOT) / (count > 0 ? count : 1);
+    return limit == 0 || (share != 0 && share < limit) ? share : limit;
+}
+
 void pass_output_measure(struct snapshot_pass *pass) {
-    uint64_t limit = pass->snapshotter->options.options->buffer_limit;
+    size_t limit = limit_bytes(pass);
     size_t held = held_bytes(pass);
     snapshot_note_longest(&pass->snapshotter->held_bytes_max, held);
     if (limit == 0 || atomic_load(&pass->is_aborted) || held <= limit / 2) {
@@ -186,9 +221,13 @@ void pass_output_measure(struct snapshot_pass *pass) {
     }
 }
 
+/* A value for which a command waits is written to memory at full speed, as far as the limit leaves
+ * room for other writers. */
 static bool is_ahead(const struct snapshot_pass *pass) {
-    return pass->outgoing_bytes + pass->sent_bytes >= AHEAD_BYTES && pass->wanted_count == 0 &&
-           !atomic_load(&pass->is_aborted);
+    size_t unsent = pass->outgoing.bytes + pass->sent_bytes;
+    if (unsent < AHEAD_BYTES || atomic_load(&pass->is_aborted)) return false;
+    size_t limit = limit_bytes(pass);
+    return pass->wanted_count == 0 || (limit != 0 && unsent >= limit / 4);
 }
 
 /* Without a spare core, a thread that never sleeps makes the workers wait until the scheduler
@@ -219,8 +258,11 @@ void pass_output_wait(struct snapshot_pass *pass) {
         pthread_mutex_unlock(&pass->lock);
         turn_end(pass->turn);
         pthread_mutex_lock(&pass->lock);
-        while (is_ahead(pass))
+        while (is_ahead(pass)) {
+            atomic_store(&pass->is_wanted_at_limit, pass->wanted_count > 0);
             pthread_cond_wait(&pass->has_room, &pass->lock);
+        }
+        atomic_store(&pass->is_wanted_at_limit, false);
         pthread_mutex_unlock(&pass->lock);
         turn_begin(pass->turn);
         return;
@@ -234,8 +276,9 @@ void pass_output_wait(struct snapshot_pass *pass) {
 /* -- the sink's thread -- */
 
 static void hand_over(struct snapshot_pass *pass) {
-    struct pass_chunk *chunk = take_chunk(pass);
-    pass->sent_bytes = chunk->len;
+    struct pass_chunk *chunk = pop_chunk(&pass->outgoing);
+    pass->sent_bytes = sizeof(*chunk);
+    atomic_store(&pass->sending_ms, clock_monotonic_ms());
     pthread_mutex_unlock(&pass->lock);
     if (!atomic_load(&pass->is_aborted) &&
         pass->sink.write(pass->sink.state, bytes_of(chunk->data, chunk->len)) != STATUS_OK)
@@ -243,14 +286,15 @@ static void hand_over(struct snapshot_pass *pass) {
     pthread_mutex_lock(&pass->lock);
     keep_chunk(pass, chunk);
     pass->sent_bytes = 0;
+    atomic_store(&pass->sending_ms, 0);
     pass_output_measure(pass);
     pthread_cond_signal(&pass->has_room);
 }
 
 void pass_output_feed(struct snapshot_pass *pass) {
     pthread_mutex_lock(&pass->lock);
-    while (!pass->is_complete || pass->first_chunk != NULL) {
-        if (pass->first_chunk == NULL) {
+    while (!pass->is_complete || pass->outgoing.first != NULL) {
+        if (pass->outgoing.first == NULL) {
             pthread_cond_wait(&pass->has_output, &pass->lock);
         } else {
             hand_over(pass);
@@ -260,9 +304,8 @@ void pass_output_feed(struct snapshot_pass *pass) {
 }
 
 void pass_output_finish(struct snapshot_pass *pass) {
-    pass_output_merge(pass);
     rdb_write_end(&pass->main.writer);
-    pass_on(pass);
+    if (pass->filling->len > 0) pass_on(pass);
     pthread_mutex_lock(&pass->lock);
     pass->is_complete = true;
     pthread_cond_signal(&pass->has_output);

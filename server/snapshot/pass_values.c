@@ -1,14 +1,15 @@
 /* Values that a pass writes in steps: huge ones, and values that have left the keyspace.
  *
- * Such a value is in one of three states. In the keyspace: each step locks its slot, and a command
- * that must change the value earlier writes the rest itself. An orphan: it was deleted or replaced,
- * and the pass owns it. Shared: the pass has a record that points to the same bytes.
+ * While such a value is in the keyspace, each step locks its slot, and a command that must change
+ * the value earlier writes the rest itself. Once it is an orphan, the pass owns it and needs no
+ * lock. A huge string can't be encoded in steps; the pass shares it and needs no lock either.
  */
 #include <string.h>
 
 #include "server/base/check.h"
 #include "server/base/clock.h"
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
+#include "server/keyspace/passes.h"
 #include "server/snapshot/snapshot_internal.h"
 #include "server/waiting/session_host.h"
 
@@ -17,10 +18,6 @@ enum { STEP_BYTES = 1 << 14 }; /* Encoding these many bytes takes some fifty mic
 static const struct data_type *type_of(const struct snapshot_pass *pass,
                                        const struct record *record) {
     return databases_type(pass->snapshotter->options.databases, record);
-}
-
-static bool is_detached(const struct pass_value *value) {
-    return value->orphan != NULL || value->shared != NULL;
 }
 
 /* -- the list; the pass's lock is held -- */
@@ -38,7 +35,7 @@ static struct pass_value *find_value(struct snapshot_pass *pass, const struct ke
 
 static struct pass_value *add_value(struct snapshot_pass *pass, struct keyspace *keyspace,
                                     unsigned number, const struct key *key) {
-    struct pass_value *value = mem_alloc_zero(sizeof(*value) + key->name.len);
+    struct pass_value *value = ledger_alloc_zero(LEDGER_SNAPSHOT, sizeof(*value) + key->name.len);
     value->keyspace = keyspace;
     value->number = number;
     if (key->name.len > 0) memcpy(value->name, key->name.data, key->name.len);
@@ -68,13 +65,6 @@ static void want(struct snapshot_pass *pass, struct pass_value *value) {
     pthread_cond_signal(&pass->has_room);
 }
 
-static void hold(struct snapshot_pass *pass, struct pass_value *value,
-                 const struct record *record) {
-    value->held_bytes = type_of(pass, record)->memory_used(record, 5);
-    pass->values_bytes += value->held_bytes;
-    pass_output_measure(pass);
-}
-
 static void drop_value(struct snapshot_pass *pass, struct pass_value *value) {
     struct pass_value **link = &pass->values;
     while (*link != value)
@@ -87,10 +77,8 @@ static void drop_value(struct snapshot_pass *pass, struct pass_value *value) {
 
 static void free_value(struct snapshot_pass *pass, struct pass_value *value) {
     if (value->orphan != NULL) keyspace_orphan_unref(value->orphan);
-    if (value->shared != NULL)
-        keyspace_destroy_record(pass->snapshotter->options.databases, value->shared, false);
     if (value->is_wanted) session_host_retry_paused(pass->snapshotter->options.modules->host);
-    mem_free(value);
+    ledger_free(LEDGER_SNAPSHOT, value);
 }
 
 /* -- writing -- */
@@ -114,16 +102,6 @@ static bool step(struct snapshot_pass *pass, struct pass_value *value, const str
     return is_done;
 }
 
-/* The pass's lock is held. */
-static bool share(struct snapshot_pass *pass, struct pass_value *value,
-                  const struct record *record) {
-    const struct data_type *type = type_of(pass, record);
-    value->shared = type->share == NULL ? NULL : type->share(record);
-    if (value->shared == NULL) return false;
-    record_set_access(value->shared, record_access(record));
-    return true;
-}
-
 /* The slot is locked, so the pass can't move from one side of the value's place to the other. */
 static void set_mark(struct snapshot_pass *pass, const struct pass_value *value,
                      struct record *record) {
@@ -131,77 +109,102 @@ static void set_mark(struct snapshot_pass *pass, const struct pass_value *value,
         record_set_marks(record, record_marks(record) | pass->base.mark);
 }
 
-/* The value in the keyspace that the next step writes; NULL: none. The slot is locked. */
+static struct slot_lock *lock_of(const struct snapshot_pass *pass, const struct pass_value *value) {
+    return &databases_slot(pass->snapshotter->options.databases, value->key.slot)->lock;
+}
+
+/* The value's record, if it is in the keyspace and not written yet. The slot is locked. */
 static struct record *record_for_step(const struct pass_value *value) {
-    if (value->is_done || is_detached(value)) return NULL;
+    if (value->is_done || value->orphan != NULL) return NULL;
     struct record *record = keyspace_find(value->keyspace, &value->key);
     ASSERT(record != NULL);
     return record;
 }
 
-/* True while values in the keyspace are left. */
-static bool step_in_keyspace(struct snapshot_pass *pass, struct pass_value *value) {
-    struct databases *databases = pass->snapshotter->options.databases;
-    struct slot_lock *lock = &databases_slot(databases, value->key.slot)->lock;
+/* The slot is locked. `record` is that of record_for_step. */
+static void finish(struct snapshot_pass *pass, struct pass_value *value, struct record *record) {
+    pthread_mutex_lock(&pass->lock);
+    value->is_done = true;
+    pthread_mutex_unlock(&pass->lock);
+    if (record != NULL) set_mark(pass, value, record);
+}
+
+/* What is left of a value after step_in_keyspace. */
+struct rest {
+    const struct record *record; /* To be written without the slot's lock; NULL: nothing. */
+    struct record *shared;       /* The same record, if the pass has to destroy it. */
+};
+
+/* True while more steps in the keyspace follow. */
+static bool step_in_keyspace(struct snapshot_pass *pass, struct pass_value *value,
+                             struct rest *out_rest) {
+    struct slot_lock *lock = lock_of(pass, value);
+    bool has_more = false;
     slot_lock_acquire(lock);
     uint64_t began_us = clock_monotonic_us();
     struct record *record = record_for_step(value);
-    if (record != NULL) {
-        pthread_mutex_lock(&pass->lock);
-        bool is_aborted = atomic_load(&pass->is_aborted);
-        if (is_aborted) value->is_done = true;
-        bool is_over = is_aborted || (!value->is_begun && share(pass, value, record));
-        pthread_mutex_unlock(&pass->lock);
-        if (!is_over) step(pass, value, record, STEP_BYTES);
+    if (atomic_load(&pass->is_aborted)) {
+        finish(pass, value, record);
+    } else if (record == NULL) {
+        if (!value->is_done) out_rest->record = value->orphan->record;
+    } else {
+        out_rest->record = out_rest->shared =
+            keyspace_share_huge(pass->snapshotter->options.databases, record);
+        has_more = out_rest->shared == NULL && !step(pass, value, record, STEP_BYTES);
+        if (value->is_done) set_mark(pass, value, record);
     }
-    bool has_more = !value->is_done && !is_detached(value);
-    if (record != NULL && !has_more) set_mark(pass, value, record);
     snapshot_note_longest(&pass->snapshotter->step_us_max, clock_monotonic_us() - began_us);
     pass_release_slot(lock);
     return has_more;
 }
 
-static void append_pieces(struct snapshot_pass *pass, struct bytes bytes) {
+/* The sink of a value that is encoded without the turn: passes it on at the pace of the pass. */
+static enum status append_pieces(void *context, struct bytes bytes) {
+    struct snapshot_pass *pass = context;
+    turn_begin(pass->turn);
     while (bytes.len > 0 && !atomic_load(&pass->is_aborted)) {
         struct bytes piece = bytes_of(bytes.data, bytes.len < STEP_BYTES ? bytes.len : STEP_BYTES);
         rdb_write_raw(&pass->main.writer, piece);
         pass_output_wait(pass);
         bytes = bytes_from(bytes, piece.len);
     }
+    turn_end(pass->turn);
+    return STATUS_OK;
 }
 
-/* The pass owns the value, so it is encoded without a lock. */
-static void write_detached(struct snapshot_pass *pass, struct pass_value *value) {
-    const struct record *record = value->shared != NULL ? value->shared : value->orphan->record;
+/* Nobody else changes this record, so it is encoded without a lock. */
+static void write_rest(struct snapshot_pass *pass, struct pass_value *value,
+                       const struct record *record) {
     const struct data_type *type = type_of(pass, record);
+    struct rdb_writer_options options = pass->side.writer.options;
     struct rdb_writer body;
-    rdb_writer_init(&body, &pass->side.writer.options);
+    options.sink = (struct rdb_sink){append_pieces, pass};
+    pass_output_init_writer(&body, &options);
     if (!value->is_begun)
         snapshot_write_key(pass->snapshotter, pass_output_main(pass, value->number), record);
     pthread_mutex_lock(&pass->lock);
     value->is_begun = true;
     pthread_mutex_unlock(&pass->lock);
-    bool has_more = true;
-    while (has_more && !atomic_load(&pass->is_aborted)) {
-        turn_end(pass->turn);
-        has_more = type->save_step != NULL &&
-                   !type->save_step(record, &value->walk, &body, STEP_BYTES * 4);
-        if (type->save_step == NULL) type->save(record, &body);
-        turn_begin(pass->turn);
-        append_pieces(pass, buffer_view(&body.buffer));
-        buffer_clear(&body.buffer);
+    turn_end(pass->turn);
+    if (type->save_step == NULL) type->save(record, &body);
+    while (type->save_step != NULL && !atomic_load(&pass->is_aborted) &&
+           !type->save_step(record, &value->walk, &body, STEP_BYTES)) {
     }
+    rdb_writer_flush(&body);
     rdb_writer_deinit(&body);
-    pthread_mutex_lock(&pass->lock);
-    value->is_done = true;
-    pthread_mutex_unlock(&pass->lock);
+    turn_begin(pass->turn);
+    slot_lock_acquire(lock_of(pass, value));
+    finish(pass, value, record_for_step(value));
+    slot_lock_release(lock_of(pass, value));
 }
 
 static void write_value(struct snapshot_pass *pass, struct pass_value *value) {
-    while (step_in_keyspace(pass, value))
+    struct rest rest = {0};
+    while (step_in_keyspace(pass, value, &rest))
         pass_output_wait(pass);
-    if (is_detached(value) && !value->is_done && !atomic_load(&pass->is_aborted))
-        write_detached(pass, value);
+    if (rest.record != NULL) write_rest(pass, value, rest.record);
+    if (rest.shared != NULL)
+        keyspace_destroy_record(pass->snapshotter->options.databases, rest.shared, true);
     pthread_mutex_lock(&pass->lock);
     pass->keys_written++;
     drop_value(pass, value);
@@ -238,27 +241,10 @@ bool pass_values_has(struct snapshot_pass *pass, const struct keyspace *keyspace
     for (const struct pass_value *value = pass->values; value != NULL && !has;
          value = value->next) {
         has = value->keyspace == keyspace && value->key.slot == slot && value->key.order == order &&
-              !value->is_done && !is_detached(value);
+              !value->is_done && value->orphan == NULL;
     }
     pthread_mutex_unlock(&pass->lock);
     return has;
-}
-
-/* Postpones a key whose value is not begun. The pass's lock is held. */
-static void save_whole(struct snapshot_pass *pass, struct pass_value *value,
-                       struct keyspace *keyspace, unsigned number, const struct key *key,
-                       const struct record *record) {
-    if (value == NULL && type_of(pass, record)->share != NULL &&
-        keyspace_is_huge(pass->snapshotter->options.databases, record))
-        value = add_value(pass, keyspace, number, key);
-    if (value != NULL && share(pass, value, record)) {
-        hold(pass, value, record);
-        return;
-    }
-    if (value != NULL) value->is_done = true;
-    snapshot_write_record(pass->snapshotter, pass_output_side(pass, number), record);
-    pass->preimages_written++;
-    pass_output_measure(pass);
 }
 
 void pass_values_save(struct snapshot_pass *pass, struct keyspace *keyspace, unsigned number,
@@ -267,10 +253,11 @@ void pass_values_save(struct snapshot_pass *pass, struct keyspace *keyspace, uns
     struct pass_value *value = find_value(pass, keyspace, key);
     bool is_aborted = atomic_load(&pass->is_aborted);
     bool is_begun = value != NULL && value->is_begun;
-    if (is_aborted) {
-        if (value != NULL) value->is_done = true;
-    } else if (!is_begun) {
-        save_whole(pass, value, keyspace, number, key, record);
+    if (value != NULL && (is_aborted || !is_begun)) value->is_done = true;
+    if (!is_aborted && !is_begun) {
+        snapshot_write_record(pass->snapshotter, pass_output_side(pass, number), record);
+        pass->preimages_written++;
+        pass_output_measure(pass);
     }
     pthread_mutex_unlock(&pass->lock);
     if (is_aborted || !is_begun) return;
@@ -282,11 +269,14 @@ void pass_values_take(struct keyspace_pass *base, struct keyspace *keyspace, con
                       struct keyspace_orphan *orphan) {
     struct snapshot_pass *pass = (struct snapshot_pass *)base;
     unsigned number = pass_part_of(pass, keyspace)->number;
+    size_t bytes = keyspace_orphan_charge(orphan, LEDGER_SNAPSHOT);
     pthread_mutex_lock(&pass->lock);
     struct pass_value *value = find_value(pass, keyspace, key);
     if (value == NULL) value = add_value(pass, keyspace, number, key);
     value->orphan = orphan;
-    hold(pass, value, orphan->record);
+    value->held_bytes = bytes;
+    pass->values_bytes += bytes;
+    pass_output_measure(pass);
     pthread_mutex_unlock(&pass->lock);
     atomic_fetch_add_explicit(&pass->snapshotter->preimages, 1, memory_order_relaxed);
 }
@@ -305,7 +295,7 @@ bool pass_values_must_wait(struct keyspace_pass *base, struct keyspace *keyspace
     bool must_wait = false;
     pthread_mutex_lock(&pass->lock);
     struct pass_value *value = find_value(pass, keyspace, key);
-    if (value != NULL && (value->is_begun || value->shared != NULL)) {
+    if (value != NULL && value->is_begun) {
         must_wait = change != KEYSPACE_CHANGE_WHOLE;
     } else if (!is_seen && pass->is_full) {
         if (!pass->has_refused) atomic_store(&pass->refused_ms, clock_monotonic_ms());

@@ -21,9 +21,8 @@ struct pass_value {
     bool is_begun;
     bool is_done;
     bool is_wanted;                 /* A command waits until the value is written. */
-    struct keyspace_orphan *orphan; /* The value has left the keyspace, and the pass owns it, */
-    struct record *shared;          /* or the pass has a record that shares the value. */
-    size_t held_bytes;              /* Memory that the value keeps in use. */
+    struct keyspace_orphan *orphan; /* The value has left the keyspace, and the pass owns it. */
+    size_t held_bytes;              /* Memory that the orphan keeps in use. */
     uint8_t name[];
 };
 
@@ -37,7 +36,13 @@ struct pass_lane {
 struct pass_chunk {
     struct pass_chunk *next;
     size_t len;
-    uint8_t data[(1 << 17) - 16];
+    uint8_t data[(1 << 16) - 16];
+};
+
+struct pass_chunks {
+    struct pass_chunk *first;
+    struct pass_chunk *last;
+    size_t bytes; /* Allocated. */
 };
 
 /* A keyspace as it was when the pass began: a reference, and the number it had then. */
@@ -72,7 +77,6 @@ struct snapshot_pass {
      */
     struct pass_lane main;
     struct pass_chunk *filling; /* The chunk that collects the main lane's output, or NULL. */
-    struct buffer spare_aside;  /* Only for the pass's thread. */
 
     /* A leaf lock for all fields that follow. No step is encoded while it is held. */
     pthread_mutex_t lock;
@@ -80,10 +84,11 @@ struct snapshot_pass {
     pthread_cond_t has_room;
     /* The side lane: what writers save. The pass moves it to the main lane. */
     struct pass_lane side;
-    struct pass_chunk *first_chunk; /* Chunks that wait for the sink, */
-    struct pass_chunk *last_chunk;
-    size_t outgoing_bytes; /* their bytes, */
-    size_t sent_bytes;     /* and the bytes that the sink is writing. */
+    struct pass_chunks aside;    /* The side lane's output, */
+    size_t merging_bytes;        /* and the part that is being moved to the main lane. */
+    struct pass_chunks outgoing; /* Chunks that wait for the sink, */
+    size_t sent_bytes;           /* the bytes that it is writing, */
+    _Atomic uint64_t sending_ms; /* and since when (monotonic); 0: it is not writing. */
     struct pass_chunk *spare_chunks;
     unsigned spare_chunk_count;
     bool is_complete; /* The output is complete. */
@@ -91,10 +96,11 @@ struct snapshot_pass {
     struct pass_value *values; /* In the order in which they will be written. */
     _Atomic uint32_t value_count;
     uint32_t wanted_count;
-    size_t values_bytes;         /* Memory that these values keep in use. */
-    _Atomic bool is_full;        /* The pass holds as much as it may, so changes wait. */
-    bool has_refused;            /* A command waits for that, */
-    _Atomic uint64_t refused_ms; /* since this time (monotonic); 0: none waits. */
+    size_t values_bytes;             /* Memory that these values keep in use. */
+    _Atomic bool is_full;            /* The pass holds as much as it may, so changes wait. */
+    bool has_refused;                /* A command waits for that, */
+    _Atomic uint64_t refused_ms;     /* since this time (monotonic); 0: none waits. */
+    _Atomic bool is_wanted_at_limit; /* A command waits for a value, and that for the sink. */
     uint64_t keys_written;
     uint64_t preimages_written;
 };
@@ -185,6 +191,8 @@ void snapshot_cancel_save(struct snapshotter *snapshotter);
 
 /* -- pass_output.c: lanes and the sink -- */
 
+/* As rdb_writer_init, with the buffers charged to snapshots. */
+void pass_output_init_writer(struct rdb_writer *writer, const struct rdb_writer_options *options);
 void pass_output_init(struct snapshot_pass *pass); /* The sink is set. */
 void pass_output_deinit(struct snapshot_pass *pass);
 /* The work of the thread `pump`: feeds the sink until pass_output_finish. */
@@ -197,7 +205,7 @@ struct rdb_writer *pass_output_main(struct snapshot_pass *pass, unsigned number)
 /* The same for the side lane. The pass's lock is held. */
 struct rdb_writer *pass_output_side(struct snapshot_pass *pass, unsigned number);
 /* Moves the side lane's content to the main lane. Called by the pass's thread, between two
- * values. */
+ * values; only the turn is held. */
 void pass_output_merge(struct snapshot_pass *pass);
 /* Checks whether the pass holds more than it may. The pass's lock is held. */
 void pass_output_measure(struct snapshot_pass *pass);
@@ -216,7 +224,7 @@ void pass_values_put_off(struct snapshot_pass *pass, struct keyspace *keyspace, 
 /* True when the key is still in its keyspace and not written yet. The slot is locked. */
 bool pass_values_has(struct snapshot_pass *pass, const struct keyspace *keyspace, uint16_t slot,
                      uint64_t order);
-/* Writes or shares a value that a command is about to change. The slot is locked. */
+/* Writes a value that a command is about to change. The slot is locked. */
 void pass_values_save(struct snapshot_pass *pass, struct keyspace *keyspace, unsigned number,
                       const struct key *key, const struct record *record);
 /* For struct keyspace_pass. */

@@ -235,6 +235,59 @@ def test_a_huge_value_may_go_as_a_whole(lab, change):
     assert digest_of_file(lab, node) == digest
 
 
+@pytest.mark.parametrize('writer', ['script', 'primary'])
+def test_scripts_and_primaries_wait_for_a_huge_value_instead_of_encoding_it(lab, writer):
+    """Encoding it at once would stop the other clients of their worker."""
+    node = lab.node({**DEBUG, 'rdb-key-save-delay': 10000000})
+    source = lab.node({'repl-diskless-sync-delay': 0}) if writer == 'primary' else node
+    with source.connect() as connection:
+        connection.call('HSET', 'huge', *range(40000))
+        connection.call('MSET', *range(20000))
+    if source is not node:
+        node.call('CONFIG', 'SET', 'rdb-key-save-delay', 0)
+        node.follow(source)
+        node.call('CONFIG', 'SET', 'rdb-key-save-delay', 10000000)
+    digest = begin_save(node)
+    for _ in range(3):
+        source.call('EVAL', "redis.call('HINCRBY', KEYS[1], 'n', 1) redis.call('HINCRBY', KEYS[1], 'n', 1)", 1, 'huge')
+        source.call('HINCRBY', 'huge', 'n', 1)
+    wait_for(lambda: node.call('HGET', 'huge', 'n') == b'9', 'the writes are applied')
+    assert int(node.info('persistence')['snapshot_preimages']) == 0
+    node.call('CONFIG', 'SET', 'rdb-key-save-delay', 0)
+    if source is not node:
+        source.wait_replicated(node)
+        assert node.call('DEBUG', 'DIGEST') != digest and int(source.info('stats')['sync_full']) == 1
+
+
+def test_old_values_for_a_stalled_snapshot_are_no_data(lab):
+    node = lab.node({'maxmemory-policy': 'allkeys-random', 'repl-diskless-sync-delay': 0})
+    noise = random.Random(1).randbytes(200000)
+
+    def accounts():
+        stats = node.call('MEMORY', 'STATS')
+        return dict(zip(stats[::2], stats[1::2]))
+
+    def write():
+        with node.connect() as connection:
+            for i in range(100):
+                connection.call('SET', 'small:%d' % i, noise[:40000])
+                connection.call('SET', 'huge:%d' % i, noise)
+                connection.call('DEL', 'list:%d' % i)
+                connection.call('RPUSH', 'list:%d' % i, *[noise[:1000]] * 100)
+
+    write()
+    node.call('CONFIG', 'SET', 'maxmemory', node.used_memory() + (4 << 20))
+    before = accounts()[b'account.snapshot']
+    with node.connect() as replica:
+        replica.call('REPLCONF', 'capa', 'eof')
+        replica.send('PSYNC', '?', -1)
+        wait_for(lambda: accounts()[b'account.snapshot'] > before + 500000, 'the snapshot waits for the replica')
+        write()
+        assert accounts()[b'account.snapshot'] > 15 << 20
+        assert int(node.info('stats')['evicted_keys']) == 0
+    wait_for(lambda: accounts()[b'account.snapshot'] == before, 'the snapshot has ended')
+
+
 def test_writes_wait_when_too_much_is_held(lab):
     node = lab.node({**DEBUG, 'rdb-key-save-delay': 2000, 'snapshot-buffer-limit': '1mb', 'rdbcompression': 'no'}, workers=2)
     with node.connect() as connection:
