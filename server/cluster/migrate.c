@@ -6,10 +6,12 @@
 #include <string.h>
 
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/cluster/cluster_internal.h"
+#include "server/cluster/dump_steps.h"
 #include "server/net/resp_client.h"
 #include "server/resp/request.h"
 #include "server/types/generic/generic.h"
@@ -96,8 +98,9 @@ struct migrate_job {
     struct buffer names; /* Of the keys that exist. */
     size_t *name_ends;
     uint32_t count;
-    uint32_t next_key; /* The first key whose value has not been sent. */
-    uint32_t *sent;    /* Keys whose values have been sent, in the order of the replies. */
+    uint32_t next_key;        /* The first key whose value has not been sent. */
+    struct dump_steps *steps; /* That value, while it is encoded in steps. */
+    uint32_t *sent;           /* Keys whose values have been sent, in the order of the replies. */
     uint32_t sent_count;
     uint32_t restore_replies;
     bool *is_taken; /* By key: whether the other server has answered OK. */
@@ -178,34 +181,65 @@ static struct bytes name_at(const struct migrate_job *job, uint32_t index) {
     return bytes_of(job->names.data + begin, job->name_ends[index] - begin);
 }
 
-/* The RESTORE of one key. */
+/* The RESTORE of the job's next key. */
 struct restore {
-    const struct migrate_job *job;
-    struct bytes name;
-    struct buffer text;
+    struct migrate_job *job;
+    enum dump_progress progress; /* DUMP_IS_DONE: the payload is in the job's steps. */
+    struct buffer payload;       /* DUMP_IS_STALE: it is here. */
+    int64_t ttl_ms;
 };
 
-static void append_restore(void *arg, const struct record *record) {
+static void encode_value(void *arg, const struct record *record) {
     struct restore *restore = arg;
-    const struct migrate_job *job = restore->job;
-    struct databases *databases = job->worker->migrator->databases;
-    struct buffer *out = &restore->text;
-    struct buffer payload = {0};
-    char digits[NUMBER_TEXT_MAX];
-    int64_t ttl_ms = 0;
+    struct migrate_job *job = restore->job;
+    const struct migrator *migrator = job->worker->migrator;
+    struct databases *databases = migrator->databases;
     if (record_has_deadline(record)) {
-        ttl_ms = record_deadline_ms(record) - (int64_t)clock_wall_ms();
-        if (ttl_ms < 1) ttl_ms = 1;
+        restore->ttl_ms = record_deadline_ms(record) - (int64_t)clock_wall_ms();
+        if (restore->ttl_ms < 1) restore->ttl_ms = 1;
     }
-    generic_write_payload(databases_type(databases, record), record, job->types, &payload);
-    buffer_append_format(out, "*%d\r\n", job->is_replace ? 5 : 4);
-    request_append_word(out, databases_is_cluster(databases) ? BYTES_LITERAL("RESTORE-ASKING")
-                                                             : BYTES_LITERAL("RESTORE"));
-    request_append_word(out, restore->name);
-    request_append_word(out, bytes_of(digits, number_format_i64(ttl_ms, digits)));
-    request_append_word(out, buffer_view(&payload));
-    if (job->is_replace) request_append_word(out, BYTES_LITERAL("REPLACE"));
-    buffer_deinit(&payload);
+    if (job->steps == NULL) job->steps = dump_steps_create(databases, job->db, record, job->types);
+    // A primary's stream does not wait for held keys.
+    bool is_held = (dispatcher_admission(migrator->modules->dispatcher) & ADMISSION_REPLICA) == 0;
+    restore->progress =
+        job->steps != NULL && is_held ? dump_steps_continue(job->steps, record) : DUMP_IS_STALE;
+    if (restore->progress == DUMP_IS_STALE)
+        generic_write_payload(databases_type(databases, record), record, job->types,
+                              &restore->payload);
+}
+
+static void on_restored(void *arg, const struct reply *reply);
+
+static void send_restore(const struct restore *restore, struct bytes name) {
+    struct migrate_job *job = restore->job;
+    struct resp_client *client = job->target->client;
+    bool is_in_steps = restore->progress == DUMP_IS_DONE;
+    struct buffer out = {0};
+    ledger_charge_buffer(LEDGER_SLOT_MOVES, &out);
+    char digits[NUMBER_TEXT_MAX];
+    buffer_append_format(&out, "*%d\r\n", job->is_replace ? 5 : 4);
+    request_append_word(&out, databases_is_cluster(job->worker->migrator->databases)
+                                  ? BYTES_LITERAL("RESTORE-ASKING")
+                                  : BYTES_LITERAL("RESTORE"));
+    request_append_word(&out, name);
+    request_append_word(&out, bytes_of(digits, number_format_i64(restore->ttl_ms, digits)));
+    if (is_in_steps) {
+        buffer_append_format(&out, "$%zu\r\n", dump_steps_length(job->steps));
+        link_send(resp_client_link(client), buffer_view(&out));
+        dump_steps_send(job->steps, resp_client_link(client));
+        buffer_clear(&out);
+        buffer_append_text(&out, "\r\n");
+    } else {
+        request_append_word(&out, buffer_view(&restore->payload));
+    }
+    if (job->is_replace) request_append_word(&out, BYTES_LITERAL("REPLACE"));
+    resp_client_send_encoded(client, buffer_view(&out), on_restored, job);
+    buffer_deinit(&out);
+}
+
+static void drop_steps(struct migrate_job *job) {
+    dump_steps_destroy(job->steps);
+    job->steps = NULL;
 }
 
 /* Whether everything was sent and answered. */
@@ -244,18 +278,25 @@ static void on_restored(void *arg, const struct reply *reply) {
 static void write_more(struct migrate_job *job) {
     const struct migrate_worker *worker = job->worker;
     struct network *network = worker->migrator->modules->network;
-    struct resp_client *client = job->target->client;
-    const struct link *link = resp_client_link(client);
+    const struct link *link = resp_client_link(job->target->client);
     if (job->preparing > 0) return;
     while (job->next_key < job->count && link_queued_bytes(link) < AHEAD_BYTES) {
-        uint32_t index = job->next_key++;
-        struct restore restore = {.job = job, .name = name_at(job, index)};
-        if (!dispatch_show_value(network_dispatch_worker(network, worker->index), job->db,
-                                 restore.name, append_restore, &restore))
-            continue;
-        resp_client_send_encoded(client, buffer_view(&restore.text), on_restored, job);
-        buffer_deinit(&restore.text);
-        job->sent[job->sent_count++] = index;
+        struct restore restore = {.job = job};
+        struct bytes name = name_at(job, job->next_key);
+        ledger_charge_buffer(LEDGER_SLOT_MOVES, &restore.payload);
+        bool is_there = dispatch_show_value(network_dispatch_worker(network, worker->index),
+                                            job->db, name, encode_value, &restore);
+        if (is_there && restore.progress == DUMP_GOES_ON) {
+            loop_timer_start(job->timer, 0, 0);
+            return;
+        }
+        if (is_there) {
+            send_restore(&restore, name);
+            job->sent[job->sent_count++] = job->next_key;
+        }
+        job->next_key++;
+        drop_steps(job);
+        buffer_deinit(&restore.payload);
     }
 }
 
@@ -277,6 +318,7 @@ static void job_free(struct migrate_job *job) {
         link = &(*link)->next;
     if (*link == job) *link = job->next;
     loop_timer_destroy(job->timer);
+    drop_steps(job);
     buffer_deinit(&job->login);
     buffer_deinit(&job->names);
     buffer_deinit(&job->error);
@@ -380,6 +422,7 @@ static bool must_await_mark(struct migrate_job *job) {
 static void conclude(struct migrate_job *job) {
     struct dispatcher *dispatcher = job->worker->migrator->modules->dispatcher;
     job->is_deleting = true;
+    loop_timer_stop(job->timer);
     if (!job->is_copy) {
         if ((dispatcher_admission(dispatcher) & ADMISSION_REPLICA) != 0) {
             set_error(job, "ERR This node became a replica during the MIGRATE: its keys are left "
@@ -445,6 +488,7 @@ static void give_back(struct migrate_job *job, bool is_good) {
 static void begin(struct migrate_job *job) {
     struct target *target = job->target;
     loop_timer_stop(job->timer); // A second attempt may already have started.
+    drop_steps(job);
     job->has_begun = true;
     job->replies = job->restore_replies = 0;
     job->next_key = job->sent_count = job->preparing = 0;
@@ -507,7 +551,8 @@ static bool connect_target(struct migrate_job *job, bool wants_fresh) {
     const struct resp_client_options options = {
         .link = {.certificates = tls->encrypts_cluster ? tls->certificates : NULL,
                  .bind_source = migrator->network->bind_source,
-                 .no_delay = true}};
+                 .no_delay = true,
+                 .account = LEDGER_SLOT_MOVES}};
     struct target *target = mem_alloc_zero(sizeof(*target));
     target->worker = worker;
     target->port = job->port;
@@ -565,7 +610,11 @@ static void on_timer(void *arg) {
         conclude(job);
         return;
     }
-    begin(job);
+    if (job->has_begun) {
+        write_more(job);
+    } else {
+        begin(job);
+    }
     if (is_answered(job)) end(job);
 }
 

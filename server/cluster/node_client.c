@@ -30,7 +30,8 @@ struct resp_client *node_client_connect(struct cluster *cluster, const struct no
     const struct resp_client_options options = {
         .link = {.certificates = tls->encrypts_cluster ? tls->certificates : NULL,
                  .bind_source = made_of->network->bind_source,
-                 .no_delay = true},
+                 .no_delay = true,
+                 .account = LEDGER_SLOT_MOVES},
         .timeout_ms = ANSWER_MS,
     };
     char ip[BUS_IP_CAP];

@@ -5,11 +5,14 @@
 
 #include "server/base/check.h"
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/cluster/node_client.h"
 #include "server/cluster/slot_moves_internal.h"
+#include "server/cluster/slot_pace.h"
+#include "server/net/network.h"
 #include "server/replication/replication.h"
 #include "server/waiting/session_host.h"
 
@@ -18,11 +21,12 @@ enum {
     ASK_AGAIN_MS = 100, /* and how often it is asked. */
     TELL_MS =
         3000, /* So long the own replicas have to learn of a grant; then they are told again. */
-    WALK_US = 300,             /* The node's loop walks for so long before it does other work. */
-    AHEAD_BYTES = 2 << 20,     /* What may be queued for the target; the walk waits then, */
-    LATE_BYTES = 16 << 20,     /* and beyond this writers wait, too, */
-    CAUGHT_UP_BYTES = 1 << 20, /* until there is no more than this. */
-    CAUGHT_UP_REQUESTS = 512,  /* Unanswered ones: then the rest is sent within a moment. */
+    WALK_US = 300,          /* The node's loop walks for so long before it does other work. */
+    AHEAD_BYTES = 2 << 20,  /* What the walk may queue for the target. */
+    LINK_BYTES = 1 << 20,   /* The part of the queue that is copied to the connection. */
+    WINDOW_BYTES = 4 << 20, /* Sent and not answered: the target may have to keep them in memory. */
+    LIMIT_MIN_BYTES = 2 * AHEAD_BYTES,
+    CAUGHT_UP_REQUESTS = 512, /* Unanswered ones: then the rest is sent within a moment. */
 };
 
 /* The slots are marked as granted before the target is asked whether it is ready. */
@@ -35,15 +39,24 @@ struct slot_export {
     uint64_t number;
     struct resp_client *client; /* NULL: not connected. */
     struct slot_stream *stream;
+    struct slot_pace pace;
+    uint64_t flushed_bytes; /* Of the stream, since the beginning. */
+    uint64_t answers;
+    uint64_t answered_bytes;
+    /* The next position at which answered_bytes is updated: in requests, and in bytes. */
+    uint64_t check_requests;
+    uint64_t check_bytes;
     uint64_t since_ms; /* Monotonic: when the target was asked first. */
     struct handover_grant grant;
-    uint64_t paused_ms;   /* Monotonic: since when the slots' clients wait; 0: they don't. */
-    uint64_t unconfirmed; /* Changes that were sent and that the target has not answered yet. */
-    uint64_t ask_ms;      /* When to ask it again; 0: not. */
-    uint64_t claim;       /* With grant.is_reclaimed: the promise of our own claim. */
-    uint8_t mark;         /* enum grant_mark */
-    uint8_t mark_count;   /* Of the disk and the replicas, those that do not have it yet. */
-    bool is_requested;    /* By the target. */
+    uint64_t paused_ms;      /* Monotonic: since when the slots' clients wait; 0: they don't. */
+    uint64_t unconfirmed;    /* Changes that were sent and that the target has not answered yet. */
+    uint64_t ask_ms;         /* When to ask it again; 0: not. */
+    uint64_t claim;          /* With grant.is_reclaimed: the promise of our own claim. */
+    uint8_t mark;            /* enum grant_mark */
+    uint8_t mark_count;      /* Of the disk and the replicas, those that do not have it yet. */
+    bool is_requested;       /* By the target. */
+    bool is_accepted;        /* The target has agreed to the move. */
+    bool knows_own_commands; /* The target and its replicas can take any value in steps. */
     bool asks_ready;
     bool wants_back; /* The target has not claimed the slots. */
     bool is_slowing; /* Writers wait for the target. */
@@ -82,6 +95,7 @@ static void finish(struct slot_export *export, enum move_state state, const char
     export->move->unsent_bytes = 0;
     if (export->paused_ms != 0) export->move->paused_ms = clock_monotonic_ms() - export->paused_ms;
     set_stream(export, NULL);
+    if (export->stream != NULL) slot_stream_abort(export->stream);
     set_waits(export, SLOT_WAITS_NOT);
     if (export->mark != GRANT_UNMARKED) {
         slot_copies_grant(moves->copies, export->move->slots, false);
@@ -132,6 +146,10 @@ static void on_applied(void *arg, const struct reply *reply) {
         return;
     }
     export->unconfirmed--;
+    if (++export->answers == export->check_requests) {
+        export->answered_bytes = export->check_bytes;
+        exports_wake(export->moves);
+    }
     if (export->paused_ms != 0) {
         grant_if_confirmed(export);
     } else if (export->move->state == MOVE_STREAM && !export->asks_ready &&
@@ -144,26 +162,106 @@ static size_t queued(const struct slot_export *export) {
     return link_queued_bytes(resp_client_link(export->client));
 }
 
-static void flush(struct slot_export *export) {
-    struct buffer out = {0};
-    uint32_t count = slot_stream_take(export->stream, &out);
-    export->unconfirmed += count;
-    if (count > 0)
-        resp_client_send_many(export->client, buffer_view(&out), count, on_applied, export);
-    buffer_deinit(&out);
-    export->move->heard_ms = clock_wall_ms();
+static bool has_room(const struct slot_export *export) {
+    return queued(export) < LINK_BYTES &&
+           export->flushed_bytes - export->answered_bytes < WINDOW_BYTES;
 }
 
-/* Writers that are faster than the target would never be done. */
-static void slow_writers(struct slot_export *export) {
-    size_t waiting = slot_stream_bytes(export->stream);
-    bool must_slow = waiting > (export->is_slowing ? CAUGHT_UP_BYTES : LATE_BYTES);
-    export->move->unsent_bytes = waiting + queued(export);
+/* Passes requests to the connection: all, or as many as it has room for. */
+static void flush(struct slot_export *export, bool is_all) {
+    struct slot_chunk *chunk;
+    if (export->unconfirmed == 0) export->answered_bytes = export->flushed_bytes;
+    while ((is_all || has_room(export)) && (chunk = slot_stream_take(export->stream)) != NULL) {
+        export->unconfirmed += chunk->count;
+        export->flushed_bytes += chunk->len;
+        export->move->heard_ms = clock_wall_ms();
+        resp_client_send_many(export->client, bytes_of(chunk->data, chunk->len), chunk->count,
+                              on_applied, export);
+        slot_chunk_free(chunk);
+    }
+    if (export->answers < export->check_requests) return;
+    export->check_requests = export->answers + export->unconfirmed;
+    export->check_bytes = export->flushed_bytes;
+}
+
+/* The memory that one export may use: as much as a replica's output, and its share of what the
+ * ledger allows. */
+static size_t limit_bytes(const struct slot_export *export) {
+    enum { REPLICA_CLASS = 1 };
+    const struct network_options *network = export->moves->cluster->made_of.network;
+    size_t limit = network->output_limits[REPLICA_CLASS].hard_bytes;
+    size_t count = 1;
+    for (const struct slot_export *other = export->moves->exports; other != NULL;
+         other = other->next)
+        count += other != export && !other->is_over;
+    size_t share = ledger_bound(LEDGER_SLOT_MOVES) / count;
+    if (limit == 0) limit = SIZE_MAX;
+    if (share != 0 && share < limit) limit = share;
+    return limit > LIMIT_MIN_BYTES ? limit : LIMIT_MIN_BYTES;
+}
+
+/* With how many bytes still on the way the slots are handed over. None at all would rarely come
+ * about while clients write. */
+static size_t handover_lag_bytes(const struct slot_export *export) {
+    enum { LEAST = 64 << 10 };
+    uint64_t bytes = export->moves->cluster->options->handover_lag_bytes;
+    return bytes > LEAST ? bytes : LEAST;
+}
+
+/* Whether the target has nearly everything that could be sent. */
+static bool is_caught_up(const struct slot_export *export) {
+    size_t unsent = slot_stream_state(export->stream).ready_bytes + queued(export);
+    if (export->move->state == MOVE_SNAPSHOT) return unsent < AHEAD_BYTES;
+    return unsent <= handover_lag_bytes(export) &&
+           resp_client_unanswered(export->client) < CAUGHT_UP_REQUESTS;
+}
+
+static void pace_writers(struct slot_export *export) {
+    struct slot_stream_state state = slot_stream_state(export->stream);
+    size_t in_link = queued(export);
+    // The connection also carries a few requests that are not the stream's.
+    uint64_t sent = export->flushed_bytes > in_link ? export->flushed_bytes - in_link : 0;
+    const struct slot_pace_view view = {
+        .now_ms = clock_monotonic_ms(),
+        .writer_bytes = state.writer_bytes,
+        .sent_bytes = sent > export->pace.last.sent_bytes ? sent : export->pace.last.sent_bytes,
+        .answers = export->answers,
+        .queued_bytes = state.ready_bytes + state.held_bytes + in_link,
+        .limit_bytes = limit_bytes(export),
+        .is_caught_up = is_caught_up(export),
+        .is_idle = state.ready_bytes + in_link == 0,
+        .is_wanted = state.is_wanted,
+    };
+    export->move->unsent_bytes = view.queued_bytes;
+    enum slot_pace_verdict verdict = slot_pace_judge(&export->pace, &view);
+    if (verdict == SLOT_PACE_GIVE_UP) {
+        fail(export, "The target takes no data, and the changes for it have reached their limit");
+        return;
+    }
+    bool must_slow = verdict == SLOT_PACE_SLOW;
     if (must_slow == export->is_slowing) return;
     export->is_slowing = must_slow;
     dispatch_exclusive_begin(worker_of(export));
     if (!export->is_over) set_waits(export, must_slow ? SLOT_WRITERS_WAIT : SLOT_WAITS_NOT);
     dispatch_exclusive_end(worker_of(export));
+}
+
+/* -- which commands the target knows -- */
+
+static void on_features(void *arg, const struct reply *reply) {
+    struct slot_export *export = arg;
+    if (export->is_over) return;
+    export->knows_own_commands =
+        reply->kind == REPLY_SIMPLE && bytes_equal_text(reply->text, MOVE_FEATURE_VRESTORE);
+    if (!export->knows_own_commands && export->stream != NULL)
+        fail(export, "The target has got a replica that can't take a vector set in pieces");
+}
+
+/* An older release answers with an error. */
+static void ask_features(struct slot_export *export) {
+    resp_client_send_words(export->client,
+                           (const char *const[]){"CLUSTER", "SYNCSLOTS", "FEATURES", NULL},
+                           on_features, export);
 }
 
 /* -- the hand-over -- */
@@ -219,7 +317,7 @@ static void on_ready(void *arg, const struct reply *reply) {
     }
     dispatch_exclusive_end(worker_of(export));
     if (!is_on) return;
-    flush(export);
+    flush(export, true);
     grant_if_confirmed(export);
 }
 
@@ -227,6 +325,7 @@ static void ask_if_ready(struct slot_export *export) {
     const struct cluster_options *options = export->moves->cluster->options;
     char grant_ms[NUMBER_TEXT_MAX];
     export->asks_ready = true;
+    if (slot_stream_state(export->stream).has_own_commands) ask_features(export);
     export->grant.grant_ms =
         options->handover_pause_ms == 0 || options->handover_pause_ms > GRANT_MS
             ? GRANT_MS
@@ -341,15 +440,27 @@ static void on_begun(void *arg, const struct reply *reply) {
         }
         return;
     }
-    export->stream =
-        slot_stream_create(export->moves->cluster->made_of.modules, export->move->slots);
+    export->is_accepted = true;
+    exports_wake(export->moves);
+}
+
+static void wake_exports(void *moves) {
+    exports_wake(moves);
+}
+
+/* While snapshots use all passes this does nothing, and is tried again. */
+static void start_stream(struct slot_export *export) {
+    struct slot_moves *moves = export->moves;
     dispatch_exclusive_begin(worker_of(export));
-    if (!export->is_over) {
+    if (!export->is_over && moves->pass == NULL)
+        moves->pass = slot_pass_create(moves->cluster->made_of.modules, wake_exports, moves);
+    if (!export->is_over && moves->pass != NULL) {
+        export->stream =
+            slot_stream_create(moves->pass, export->move->slots, export->knows_own_commands);
         move_set_state(export->move, MOVE_SNAPSHOT, NULL);
         set_stream(export, export->stream);
     }
     dispatch_exclusive_end(worker_of(export));
-    exports_wake(export->moves);
 }
 
 static void ask_to_begin(struct slot_export *export) {
@@ -431,7 +542,9 @@ static void connect_target(struct slot_export *export) {
         resp_client_send_encoded(export->client, buffer_view(&functions), on_functions, export);
     buffer_deinit(&functions);
     export->since_ms = clock_monotonic_ms();
-    if (!export->is_over) ask_to_begin(export);
+    if (export->is_over) return;
+    ask_features(export);
+    ask_to_begin(export);
 }
 
 static struct slot_export *find_number(const struct slot_moves *moves, uint64_t number) {
@@ -578,32 +691,40 @@ static void mark_grant(struct slot_export *export) {
 
 /* -- on the node's loop -- */
 
-/* With how many bytes still on the way the slots are handed over. None at all would rarely come
- * about while clients write. */
-static size_t handover_lag_bytes(const struct slot_export *export) {
-    enum { LEAST = 64 << 10 };
-    uint64_t bytes = export->moves->cluster->options->handover_lag_bytes;
-    return bytes > LEAST ? bytes : LEAST;
+/* Returns whether there is room to go on at once. */
+static bool walk(struct slot_export *export) {
+    struct slot_stream_state state = slot_stream_state(export->stream);
+    size_t unsent = state.ready_bytes + queued(export);
+    bool is_ahead = unsent >= AHEAD_BYTES;
+    if (is_ahead &&
+        !(state.is_wanted && slot_pace_has_room(unsent + state.held_bytes, limit_bytes(export))))
+        return false;
+    if (slot_stream_walk(export->stream, worker_of(export), WALK_US, is_ahead)) return true;
+    if (!slot_stream_state(export->stream).is_aborted)
+        move_set_state(export->move, MOVE_STREAM, NULL);
+    return false;
 }
 
 /* Returns whether the walk goes on at once. */
 static bool carry_on(struct slot_export *export) {
-    if (export->client == NULL || export->stream == NULL || export->paused_ms != 0) return false;
-    bool has_room = queued(export) < AHEAD_BYTES;
-    if (has_room && export->move->state == MOVE_SNAPSHOT &&
-        !slot_stream_walk(export->stream, worker_of(export), WALK_US))
-        move_set_state(export->move, MOVE_STREAM, NULL);
-    if (has_room) flush(export);
-    slow_writers(export);
+    if (export->client == NULL || !export->is_accepted || export->paused_ms != 0) return false;
+    if (export->stream == NULL) start_stream(export);
+    if (export->stream == NULL) return false;
+    bool has_more = export->move->state == MOVE_SNAPSHOT && walk(export);
+    if (slot_stream_state(export->stream).is_aborted) {
+        fail(export, "The data were flushed or exchanged on the source");
+        return false;
+    }
+    flush(export, false);
+    pace_writers(export);
     if (export->is_over) return false;
     // Slots that have only just arrived may still be another node's.
     if (export->move->state == MOVE_STREAM && !export->asks_ready && !export->moves->has_claimed &&
-        queued(export) <= handover_lag_bytes(export) &&
-        resp_client_unanswered(export->client) < CAUGHT_UP_REQUESTS) {
+        is_caught_up(export)) {
         if (export->mark == GRANT_UNMARKED) mark_grant(export);
         if (export->mark == GRANT_MARKED) ask_if_ready(export);
     }
-    return export->move->state == MOVE_SNAPSHOT && queued(export) < AHEAD_BYTES;
+    return has_more;
 }
 
 static void export_free(struct slot_export *export) {
@@ -612,17 +733,34 @@ static void export_free(struct slot_export *export) {
     mem_free(export);
 }
 
-/* Frees those that are over. */
-static void reap(struct slot_moves *moves) {
+/* Frees those that are over. Returns whether one of them still has marks to clear. */
+static bool reap(struct slot_moves *moves) {
+    struct dispatch_worker *worker = moves->cluster->made_of.node_worker;
+    bool has_more = false;
+    for (struct slot_export *export = moves->exports; export != NULL; export = export->next) {
+        if (!export->is_over || export->stream == NULL) continue;
+        resp_client_close(export->client);
+        export->client = NULL;
+        if (slot_stream_walk(export->stream, worker, WALK_US, false)) {
+            has_more = true;
+            continue;
+        }
+        dispatch_exclusive_begin(worker);
+        slot_stream_destroy(export->stream);
+        export->stream = NULL;
+        if (slot_pass_release(moves->pass)) moves->pass = NULL;
+        dispatch_exclusive_end(worker);
+    }
     for (struct slot_export **link = &moves->exports; *link != NULL;) {
         struct slot_export *export = *link;
-        if (!export->is_over) {
+        if (!export->is_over || export->stream != NULL) {
             link = &export->next;
             continue;
         }
         *link = export->next;
         export_free(export);
     }
+    return has_more;
 }
 
 static void look_posted(void *arg) {
@@ -632,7 +770,7 @@ static void look_posted(void *arg) {
     for (struct slot_export *export = moves->exports; export != NULL; export = export->next) {
         if (!export->is_over) has_more |= carry_on(export);
     }
-    reap(moves);
+    has_more |= reap(moves);
     requests_tend(moves);
     if (has_more) exports_wake(moves);
 }
@@ -653,7 +791,7 @@ void exports_tend(struct slot_moves *moves) {
                 fail(export, "The target has not confirmed the last changes in time");
         } else if (export->client != NULL && export->ask_ms != 0 && now_ms >= export->ask_ms) {
             ask_to_begin(export);
-        } else if (export->mark == GRANT_MARKED && !export->asks_ready) {
+        } else if (export->is_accepted) {
             exports_wake(moves);
         }
     }
@@ -733,4 +871,5 @@ void exports_destroy(struct slot_moves *moves) {
         moves->exports = export->next;
         export_free(export);
     }
+    slot_pass_destroy(moves->pass);
 }

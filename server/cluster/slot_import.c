@@ -428,6 +428,9 @@ void cluster_command_syncslots(struct command_context *context) {
     if ((context_argument_is(context, 2, "BEGIN") || context_argument_is(context, 2, "COMPLY")) &&
         context->argc >= 7) {
         begin(context, moves);
+    } else if (context_argument_is(context, 2, "FEATURES") && context->argc == 3) {
+        bool knows = replication_all_know_vrestore(context->modules->replication);
+        reply_simple(context->reply, knows ? MOVE_FEATURE_VRESTORE : "none");
     } else if (context_argument_is(context, 2, "REQUEST") && context->argc >= 7) {
         moves_obey_request(context, moves);
     } else if (context_argument_is(context, 2, "READY") && context->argc == 5 && is_own) {

@@ -316,9 +316,8 @@ struct effect {
     unsigned db;
     const struct command *row;
     struct request request; /* Its words. */
-    uint32_t *keys;         /* Which of them are keys. */
-    uint32_t key_count;
-    uint32_t key_cap;
+    bool has_key;
+    uint32_t first_key; /* Its index in the words. */
 };
 
 static void read_effect(const struct slot_moves *moves, const struct journal_unit *unit,
@@ -329,7 +328,7 @@ static void read_effect(const struct slot_moves *moves, const struct journal_uni
     size_t need;
     out->bytes = bytes_of(unit->bytes.data + begin, unit->effects[index].end - begin);
     out->db = unit->effects[index].db;
-    out->key_count = 0;
+    out->has_key = false;
     out->row = NULL;
     if (request_parse(&out->request, out->bytes, &limits, &consumed, &need) != REQUEST_COMPLETE)
         return;
@@ -337,17 +336,7 @@ static void read_effect(const struct slot_moves *moves, const struct journal_uni
     uint32_t argc = out->request.argc;
     out->row = command_table_find_line(moves->cluster->made_of.modules->commands, argv, argc);
     if (out->row == NULL) return;
-    int count = command_keys(out->row, argv, argc, out->keys, NULL, out->key_cap);
-    if (count > 0 && (uint32_t)count > out->key_cap) {
-        out->key_cap = (uint32_t)count;
-        out->keys = mem_realloc(out->keys, out->key_cap * sizeof(*out->keys));
-        count = command_keys(out->row, argv, argc, out->keys, NULL, out->key_cap);
-    }
-    out->key_count = count > 0 ? (uint32_t)count : 0;
-}
-
-static unsigned slot_of(const struct effect *effect, uint32_t key) {
-    return key_hash_slot(effect->request.argv[effect->keys[key]]);
+    out->has_key = command_keys(out->row, argv, argc, &out->first_key, NULL, 1) > 0;
 }
 
 /* Everything goes, or changes its database: no stream can say that of a few slots. */
@@ -359,33 +348,12 @@ static bool is_flush(const struct command *row) {
     return false;
 }
 
-/* Whether the effect can't be sent as it is: the target would find other values, in a slot that the
- * walk is in, in another slot or in another database. */
-static bool needs_values(const struct slot_moves *moves, const struct effect *effect) {
-    for (uint32_t i = 0; i < effect->key_count; i++) {
-        unsigned slot = slot_of(effect, i);
-        const struct slot_stream *stream = moves->streams[slot];
-        if (stream == NULL) continue;
-        if (stream->phases[slot] == SLOT_IN_WALK || slot != slot_of(effect, 0) ||
-            effect->row->databases != DATABASES_SELECTED)
-            return true;
-    }
-    return false;
-}
-
-static void pass_on(struct slot_moves *moves, const struct effect *effect, bool as_values) {
-    size_t waiting = 0;
-    for (uint32_t i = 0; i < effect->key_count; i++) {
-        unsigned slot = slot_of(effect, i);
-        struct slot_stream *stream = moves->streams[slot];
-        if (stream == NULL || stream->phases[slot] == SLOT_AHEAD) continue;
-        if (!as_values) {
-            waiting = slot_stream_add_effect(stream, effect->db, effect->bytes);
-            break;
-        }
-        waiting = slot_stream_add_key(stream, effect->request.argv[effect->keys[i]]);
-    }
-    if (waiting > 0) exports_wake(moves);
+/* In a cluster all keys of a command are in one slot. */
+static void pass_on(struct slot_moves *moves, const struct effect *effect) {
+    if (!effect->has_key) return;
+    uint16_t slot = key_hash_slot(effect->request.argv[effect->first_key]);
+    if (moves->streams[slot] != NULL)
+        slot_stream_add_effect(moves->streams[slot], slot, effect->db, effect->bytes);
 }
 
 static bool concerns(const struct slot_moves *moves, const uint16_t *slots, uint32_t slot_count) {
@@ -399,22 +367,15 @@ void slot_moves_unit_done(struct cluster *cluster, const struct journal_unit *un
                           const uint16_t *slots, uint32_t slot_count) {
     struct slot_moves *moves = cluster->moves;
     struct effect effect = {0};
-    bool as_values = false;
     if (!concerns(moves, slots, slot_count)) return;
     for (uint32_t i = 0; i < unit->count; i++) {
         read_effect(moves, unit, i, &effect);
-        as_values = as_values || needs_values(moves, &effect);
+        pass_on(moves, &effect);
         if (!is_flush(effect.row)) continue;
         exports_stop(moves, NULL, MOVE_FAILED, "The data were flushed or exchanged on the source");
         imports_stop(moves, "The data were flushed or exchanged on the target");
     }
-    // A value is that after the whole unit, so no effect of the unit may follow it.
-    for (uint32_t i = 0; i < unit->count; i++) {
-        read_effect(moves, unit, i, &effect);
-        pass_on(moves, &effect, as_values);
-    }
     request_deinit(&effect.request);
-    mem_free(effect.keys);
 }
 
 /* -- life -- */

@@ -7,6 +7,7 @@
  * of its keys at every moment, and clients see one redirection instead of a slot in two halves.
  *
  *     source                                      target
+ *     FEATURES                          ->        says whether it and its replicas know VRESTORE
  *     BEGIN name source slots           ->        marks the slots as copies (slot_copies.h)
  *     RESTORE ..., SET ..., DEL ...     ->        applies them where no client sees them
  *     (disk and replicas learn that the slots will be granted)

@@ -13,6 +13,9 @@ enum {
     GRANT_MS = 3000,
 };
 
+/* The answer to CLUSTER SYNCSLOTS FEATURES when the node and all its replicas know that command. */
+#define MOVE_FEATURE_VRESTORE "vrestore"
+
 enum move_state {
     MOVE_WAITS,    /* For the disk, a connection, the target's consent. */
     MOVE_SNAPSHOT, /* Keys are being sent. */
@@ -56,6 +59,7 @@ struct slot_moves {
     struct slot_copies *copies;
     struct slot_move *newest;
     struct slot_export *exports;
+    struct slot_pass *pass; /* While any export has a stream. */
     struct slot_import *imports;
     struct slot_request *requests;
     uint64_t export_count;  /* Since the start: the number of the last one. */

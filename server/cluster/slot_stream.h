@@ -1,59 +1,68 @@
-/* What the source of a move sends: the keys of some slots, and every change after that.
+/* What the source of a move sends: for each slot a snapshot of its keys, and then its changes.
  *
  * One thread walks over the slots. Writers add the effects of their commands while the slot is
- * locked, as the journal has them. So the stream has the order of each slot:
+ * locked, as the journal has them:
  *
  *     the walk has not reached the slot    nothing is added: the walk will find the new value
- *     it is in the slot                    the new value of each key that lies behind it
- *     it has passed the slot               the effect itself
+ *     it is in the slot                    the effect is held back until the slot's keys are sent
+ *     it has passed the slot               the effect is sent
  *
- * A value is a RESTORE that replaces what is there, so it does not matter if a key is sent twice.
+ * In its current slot the walk is a pass (keyspace.h): it sends each key once, as it was when the
+ * walk entered the slot. A key that is about to change is sent first. A small value is one RESTORE.
+ * A huge one is sent in steps, as commands that build it (`rebuild_step` of struct data_type), and
+ * commands that would change a part of it wait until it is queued.
  */
 #pragma once
 
-#include <pthread.h>
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "clusterbus/bus.h"
-#include "server/base/buffer.h"
+#include "server/cluster/slot_queue.h"
 #include "server/dispatch/dispatch.h"
-#include "server/keyspace/data_type.h"
 
-struct command_table;
+struct slot_stream;
 
-enum slot_phase { SLOT_AHEAD, SLOT_IN_WALK, SLOT_BEHIND };
+/* The one pass that all streams of a node share, since their slots are different ones. */
+struct slot_pass;
 
-struct slot_stream {
-    struct databases *databases;
-    const struct data_type_options *types;
-    const struct command_table *commands;
-    const uint8_t *slots;
-    /* The slot's lock covers its phase, and the walk's place while it is in the slot. */
-    uint8_t phases[BUS_SLOT_COUNT]; /* enum slot_phase */
-    unsigned slot;
-    unsigned db;
-    uint64_t place;
-    pthread_mutex_t lock; /* A leaf, for all that follows. */
-    struct buffer out;    /* Requests that nobody has taken yet. */
-    uint32_t count;       /* How many. */
-    int64_t selected;     /* Database that the stream has selected last; -1: none. */
-};
+/* `wake` is called on any thread when a stream has got work that the walk did not start. NULL:
+ * snapshots use all passes at the moment. Everything is parked. */
+struct slot_pass *slot_pass_create(const struct command_modules *modules, void (*wake)(void *arg),
+                                   void *arg);
+/* Ends and frees the pass if it has no streams, and returns whether it did. Everything is parked. */
+bool slot_pass_release(struct slot_pass *pass);
+/* Only frees it, when no worker runs any more. NULL is fine. */
+void slot_pass_destroy(struct slot_pass *pass);
 
-/* `slots` is borrowed. */
-struct slot_stream *slot_stream_create(const struct command_modules *modules, const uint8_t *slots);
-void slot_stream_destroy(struct slot_stream *stream); /* NULL is fine. */
+/* `knows_own_commands`: the target can take values whose type `has_own_rebuild` in steps.
+ * Everything is parked. */
+struct slot_stream *slot_stream_create(struct slot_pass *pass, const uint8_t *slots,
+                                       bool knows_own_commands);
+/* When slot_stream_walk has returned false, or no worker runs any more. NULL is fine. */
+void slot_stream_destroy(struct slot_stream *stream);
 
-/* Walks on for about `budget_us`, one slot locked at a time. False: it has seen all keys. */
+/* Ends the stream. What is left for the walk is to clear its marks. Everything is parked. */
+void slot_stream_abort(struct slot_stream *stream);
+
+/* Walks on for about `budget_us`, one slot locked at a time. With `is_urgent_only` it sends only
+ * values for which commands wait. False: the walk is over. */
 bool slot_stream_walk(struct slot_stream *stream, struct dispatch_worker *worker,
-                      uint64_t budget_us);
+                      uint64_t budget_us, bool is_urgent_only);
 
-/* Moves what has gathered to `out`, which is empty. Returns how many requests. */
-uint32_t slot_stream_take(struct slot_stream *stream, struct buffer *out);
-size_t slot_stream_bytes(struct slot_stream *stream); /* What nobody has taken yet. */
+/* An effect in `db`, as the journal has it. Its slot is locked. */
+void slot_stream_add_effect(struct slot_stream *stream, uint16_t slot, unsigned db,
+                            struct bytes effect);
 
-/* An effect in `db` on one slot, as the journal has it. The slot is locked and behind the walk.
- * Returns how many bytes wait now. */
-size_t slot_stream_add_effect(struct slot_stream *stream, unsigned db, struct bytes effect);
-/* The values that a key has now, in all databases. Its slot is locked. */
-size_t slot_stream_add_key(struct slot_stream *stream, struct bytes name);
+/* As slot_queue_take, for the requests that can be sent. */
+struct slot_chunk *slot_stream_take(struct slot_stream *stream);
+
+struct slot_stream_state {
+    size_t ready_bytes; /* Requests that can be sent, */
+    size_t held_bytes;  /* and effects that are held back, with deleted values that are not sent. */
+    uint64_t writer_bytes; /* What writers have added since the beginning. */
+    bool is_wanted;        /* A command waits for the walk. */
+    bool is_aborted;       /* Also when a database was replaced during the walk. */
+    bool has_own_commands; /* Some of the requests are for Dunlin only. */
+};
+/* On the walk's thread. */
+struct slot_stream_state slot_stream_state(struct slot_stream *stream);

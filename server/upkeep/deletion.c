@@ -14,7 +14,7 @@ static void drop(struct dispatch_worker *worker, struct keyspace *keyspace,
     struct key key;
     key_init(&key, databases_of(worker), record_key(record));
     struct table_entry entry = keyspace_find_entry(keyspace, &key);
-    dispatch_drop_key(worker, &session, &key, &entry, false, 0, NULL);
+    dispatch_drop_key(worker, &session, &key, &entry, true, 0, NULL);
 }
 
 static uint32_t delete_slot_of(struct dispatch_worker *worker, unsigned db, uint16_t slot) {

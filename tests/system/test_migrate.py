@@ -57,3 +57,16 @@ def test_indirect_writes_to_a_key_on_its_way_are_kept(lab, commands):
         for _ in commands:
             writer.read()
     assert source.call('GET', 'key') == b'new'
+
+
+def test_big_values_are_encoded_in_steps_into_one_payload(lab):
+    debug = {'enable-debug-command': 'yes'}
+    source, target = lab.node(debug), lab.node(debug, binary=REDIS_SERVER)
+    keys = ('hash', 'small', 'set', 'zset', 'list', 'stream')
+    source.call('EVAL', """for i = 1, 4000 do local text = string.rep(redis.sha1hex(i), 2)
+        redis.call('HSET', 'hash', i, text) redis.call('SADD', 'set', text) redis.call('ZADD', 'zset', i, text)
+        redis.call('RPUSH', 'list', text) redis.call('XADD', 'stream', '*', 'f', text) end""", 0)
+    source.call('SET', 'small', 'v')
+    digests = source.call('DEBUG', 'DIGEST-VALUE', *keys)
+    assert migrate(source, target, '', 0, 30000, 'KEYS', *keys) == b'OK'
+    assert target.call('DEBUG', 'DIGEST-VALUE', *keys) == digests and source.call('DBSIZE') == 0

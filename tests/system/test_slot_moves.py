@@ -161,27 +161,6 @@ def test_it_can_be_stopped(lab):
     wait_for_end(source)
 
 
-def test_writers_wait_for_a_slow_target(lab):
-    """Otherwise the source would fill its memory, or the move would never end."""
-    cluster = lab.cluster(3, 0, {'cluster-node-timeout': 30000})
-    source, target, keys = stalled_move(cluster, 2000, 100000)
-    target.pause()
-    before = source.used_memory()
-    first = min(keys, key=slot_of)
-    with source.connect() as writer:
-        writer.socket.settimeout(2)
-        with pytest.raises(OSError):
-            for _ in range(1000):
-                writer.call('SETRANGE', first, 0, 'y' * 100000)  # Of a slot that has been sent.
-        assert source.used_memory() - before < 80 << 20
-        assert source.call('PING') == b'PONG'
-        target.resume()
-        writer.socket.settimeout(30)
-        assert writer.read() == 100000
-    wait_for_end(source)
-    assert target.call('GET', first) == b'y' * 100000
-
-
 def test_flushing_ends_it(lab):
     cluster = lab.cluster(3, 0, {'cluster-node-timeout': 30000})
     source, target, _ = stalled_move(cluster)
