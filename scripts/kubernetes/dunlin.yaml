@@ -77,6 +77,7 @@ data:
     cluster-enabled yes
     cluster-seeds dunlin
     cluster-node-timeout 5000
+    masteruser default
     repl-diskless-sync-delay 0
     shutdown-on-sigterm failover
   shape.conf: |
@@ -244,7 +245,7 @@ spec:
         app: dunlin
       annotations:
         kubectl.kubernetes.io/default-container: dunlin
-        checksum/config: 3322989d2760acd5356313489bd2aa58714de036cd57c6acbc19db62727ab692
+        checksum/config: b13224d4911b80317ae0f74061f3b3d44a2588f651e1ed7f35298bede13ef64e
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -584,4 +585,4 @@ spec:
               secret: {secretName: dunlin, defaultMode: 0440, optional: false}
             - name: backups
               persistentVolumeClaim: {claimName: dunlin-backups}
-# sha256 f5283fb25170846d16bf0351fd8b4631257d0ae6c1fa36092b29dc9418707cde
+# sha256 3fbee26ecf561be882ab017e15afc228e67528942d1f621b5ac15037818c320c

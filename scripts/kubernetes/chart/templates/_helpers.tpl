@@ -37,6 +37,7 @@ metrics-port 9121
 cluster-enabled yes
 cluster-seeds {{ include "dunlin.name" . }}
 cluster-node-timeout 5000
+masteruser default
 repl-diskless-sync-delay 0
 shutdown-on-sigterm failover
 {{- if .Values.tls.enabled }}
