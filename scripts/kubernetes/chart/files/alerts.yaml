@@ -116,7 +116,7 @@ groups:
           runbook: docs/operations/runbooks.md#files-in-lostfound
       - alert: DunlinMemoryHigh
         expr: |
-          dunlin_used_memory_bytes / (dunlin_maxmemory_bytes > 0) > 0.9
+          dunlin_mem_account_data_bytes / (dunlin_maxmemory_bytes > 0) > 0.9
           and on (namespace, job, instance) dunlin_maxmemory_policy_info{value="noeviction"}
         for: 5m
         labels: {severity: warning}

@@ -1,0 +1,41 @@
+"""What the image and the chart need, as far as it can be checked without a container engine and without Helm."""
+import hashlib
+import os
+import pathlib
+import re
+import subprocess
+
+from harness import DUNLIN_SERVER, ROOT
+
+SCRIPTS = pathlib.Path(ROOT, 'scripts')
+CHART = SCRIPTS / 'kubernetes' / 'chart'
+STALE = 'run scripts/kubernetes/render'
+
+
+def print_config(defaults, *arguments):
+    return subprocess.run([DUNLIN_SERVER, '--print-config', *arguments], env={**os.environ, 'DUNLIN_DEFAULTS': defaults},
+                          capture_output=True, text=True, timeout=30)
+
+
+def test_defaults_of_the_environment_yield_to_the_file_and_the_command_line(tmp_path):
+    (tmp_path / 'a.conf').write_text('hz 30\nmaxclients 30\n')
+    done = print_config('protected-mode no\nhz 20\nmaxclients 20', tmp_path / 'a.conf', '--maxclients', '40')
+    assert {'protected-mode no', 'hz 30', 'maxclients 40'} <= set(done.stdout.splitlines())
+
+
+def test_a_mistake_in_the_defaults_names_the_variable():
+    done = print_config('protected-mode maybe')
+    assert done.returncode == 1 and 'DUNLIN_DEFAULTS' in done.stderr
+
+
+def test_the_manifest_was_rendered_from_this_chart():
+    text, checksum = (CHART.parent / 'dunlin.yaml').read_bytes().rsplit(b'# sha256 ', 1)
+    sources = sorted(str(path) for path in CHART.rglob('*') if path.is_file() and path.name != 'alerts.yaml')
+    chart = b''.join(pathlib.Path(path).read_bytes() for path in sources)
+    assert hashlib.sha256(chart + text).hexdigest() == checksum.decode().strip(), STALE
+
+
+def test_the_chart_has_the_version_and_the_alert_rules_of_the_tree():
+    version = re.search(r"^  version: '(.*)',$", pathlib.Path(ROOT, 'meson.build').read_text(), re.M)[1]
+    assert 'appVersion: ' + version in (CHART / 'Chart.yaml').read_text().splitlines(), STALE
+    assert (CHART / 'files' / 'alerts.yaml').read_text() == (SCRIPTS / 'monitoring' / 'alerts.yaml').read_text(), STALE
