@@ -11,7 +11,7 @@
 #define FIRST_BLOB_DOUBLING_MAX ((size_t)64 * 1024)
 
 static void give_back_blob(void *blob) {
-    blob_release(blob);
+    blob_give_back(blob);
 }
 
 static NOINLINE void reply_integer_or_blob(struct reply_writer *reply,
@@ -24,7 +24,7 @@ static NOINLINE void reply_integer_or_blob(struct reply_writer *reply,
     if (LIKELY(value.len < LOAN_MIN_BYTES)) {
         reply_bulk(reply, value);
     } else {
-        reply_bulk_take(reply, value, give_back_blob, blob_retain(record_pointer(record)));
+        reply_bulk_take(reply, value, give_back_blob, blob_borrow(record_pointer(record)));
     }
 }
 
