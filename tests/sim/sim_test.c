@@ -152,7 +152,7 @@ static bool run_year(uint64_t seed, const struct deed *only, bool prints_trace,
 /* New nodes form a cluster by themselves, while some of them crash. Up to three are spare. */
 static bool run_bootstrap(uint64_t seed, bool prints_trace, struct sim_counts *total) {
     struct sim_options options = {.seed = seed,
-                                  .node_count = 6 + seed % 2 + seed / 8 % 2 * 2,
+                                  .node_count = (unsigned)(6 + seed % 2 + seed / 8 % 2 * 2),
                                   .primary_count = 3,
                                   .node_timeout_ms = 1000 + seed % 3 * 2000,
                                   .has_seeds = true,

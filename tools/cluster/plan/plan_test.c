@@ -304,7 +304,7 @@ Test(membership, moves_the_replicas_of_a_leaving_primary) {
 }
 
 static bool is_complete(const struct node_view *views, size_t count) {
-    struct join_word words[4];
+    struct join_word words[4] = {0};
     for (size_t i = 0; i < count; i++)
         words[i] = join_read(views[i].view, views, count);
     bool is_complete = join_is_complete(words, count);
