@@ -13,6 +13,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/processor.h"
 #include "server/base/thread.h"
 
 enum {
@@ -354,7 +355,7 @@ static bool write_up_to(struct aof *aof, uint64_t position, bool may_wait) {
             pthread_mutex_lock(&aof->file_lock);
             break;
         }
-        __builtin_ia32_pause();
+        processor_pause();
     }
     if (atomic_load(&aof->written) < position) write_pending(aof);
     pthread_mutex_unlock(&aof->file_lock);

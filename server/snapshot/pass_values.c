@@ -215,7 +215,7 @@ static void write_value(struct snapshot_pass *pass, struct pass_value *value) {
 }
 
 void pass_values_write(struct snapshot_pass *pass) {
-    while (atomic_load_explicit(&pass->value_count, memory_order_relaxed) > 0) {
+    while (atomic_load(&pass->value_count) > 0) {
         pthread_mutex_lock(&pass->lock);
         struct pass_value *value = next_value(pass);
         pthread_mutex_unlock(&pass->lock);
@@ -235,7 +235,7 @@ void pass_values_put_off(struct snapshot_pass *pass, struct keyspace *keyspace, 
 
 bool pass_values_has(struct snapshot_pass *pass, const struct keyspace *keyspace, uint16_t slot,
                      uint64_t order) {
-    if (LIKELY(atomic_load_explicit(&pass->value_count, memory_order_relaxed) == 0)) return false;
+    if (LIKELY(atomic_load(&pass->value_count) == 0)) return false;
     bool has = false;
     pthread_mutex_lock(&pass->lock);
     for (const struct pass_value *value = pass->values; value != NULL && !has;
@@ -289,7 +289,7 @@ bool pass_values_must_wait(struct keyspace_pass *base, struct keyspace *keyspace
     bool is_seen = (record_marks(record) & base->mark) != 0 ||
                    base->is_behind(base, keyspace, key->slot, key->order);
     // While no value is postponed, only huge ones that the pass has not seen make a command wait.
-    if (atomic_load_explicit(&pass->value_count, memory_order_relaxed) == 0 &&
+    if (atomic_load(&pass->value_count) == 0 &&
         (is_seen || (change != KEYSPACE_CHANGE_INSIDE && !atomic_load(&pass->is_full))))
         return false;
     bool must_wait = false;
