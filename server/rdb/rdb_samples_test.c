@@ -302,7 +302,7 @@ static void compare_key(struct comparison *it, const struct rdb_item *item,
     if (expiry != NULL) cr_assert_eq(json_object_get_int64(expiry), item->expires_at_ms);
     const char *type = json_object_get_string(json_object_object_get(key, "type"));
     if (it->is_written)
-        cr_assert_eq(json_object_get_int(json_object_object_get(key, "rdb_type")), item->type);
+        cr_assert_eq(json_object_get_int(json_object_object_get(key, "rdb_type")), (int)item->type);
     if (strcmp(type, "stream") != 0) {
         struct lines expected = lines_of_json(type, json_object_object_get(key, "value"));
         cr_assert_eq(lines->count, expected.count, "%s: %s", it->path, text);

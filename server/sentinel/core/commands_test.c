@@ -120,8 +120,8 @@ Test(sentinel_commands, a_failover_tells_its_steps) {
         "+selected-slave slave 127.0.0.1:7001 127.0.0.1 7001 @ mymaster 127.0.0.1 7000\n",
         "+failover-state-send-slaveof-noone slave 127.0.0.1:7001 ",
         "+failover-state-wait-promotion slave 127.0.0.1:7001 ",
-        "-role-change slave 127.0.0.1:7001 127.0.0.1 7001 @ mymaster 127.0.0.1 7000 new reported "
-        "role is master\n",
+        ("-role-change slave 127.0.0.1:7001 127.0.0.1 7001 @ mymaster 127.0.0.1 7000 new reported "
+         "role is master\n"),
         "+promoted-slave slave 127.0.0.1:7001 ",
         "+failover-state-reconf-slaves master mymaster 127.0.0.1 7000\n",
         "+failover-end master mymaster 127.0.0.1 7000\n",
