@@ -1,0 +1,80 @@
+"""`meson install` installs all that a service needs, and scripts/setup helps on any system."""
+import json
+import os
+import pathlib
+import re
+import shutil
+
+from harness import DUNLIN_SERVER, ROOT, built, run
+
+BUILD = os.path.dirname(built('build.ninja'))
+PROGRAMS = ('dunlin-server', 'dunlin-cli', 'dunlin-benchmark', 'dunlin-check-rdb', 'dunlin-check-aof')
+
+
+def install(destination):
+    """Returns the folder that a directory option of meson leads to."""
+    run('meson', 'install', '-C', BUILD, '--no-rebuild', '--destdir', destination)
+    options = json.loads(pathlib.Path(BUILD, 'meson-info', 'intro-buildoptions.json').read_text())
+    values = {option['name']: option['value'] for option in options}
+    return lambda name: destination / os.path.join(values['prefix'], values[name]).lstrip('/')
+
+
+def test_an_installation_is_complete_and_keeps_the_operators_configuration(lab):
+    root = pathlib.Path(lab.folder, 'root')
+    folder = install(root)
+    for program in PROGRAMS:
+        assert os.access(folder('bindir') / program, os.X_OK)
+        assert '.SH' in (folder('mandir') / 'man1' / f'{program}.1').read_text()
+        assert program in (folder('datadir') / 'bash-completion/completions' / program).read_text()
+    for program in PROGRAMS[:3]:
+        assert (folder('datadir') / f'zsh/site-functions/_{program}').exists()
+        assert (folder('datadir') / f'fish/vendor_completions.d/{program}.fish').exists()
+
+    options = set(re.findall(r'^#?([a-z][\w-]*) ', run(DUNLIN_SERVER, '--print-config').stdout, re.M))
+    manual = (folder('mandir') / 'man5/dunlin.conf.5').read_text().replace('\\-', '-')
+    shown = set(re.findall(r'\\fB([a-z][\w-]*)\\fR', manual))
+    assert len(options) > 200 and options <= shown, options - shown
+
+    conf = folder('sysconfdir') / 'dunlin/dunlin.conf'
+    for name, file in ('dunlin.service', 'dunlin.conf'), ('dunlin@.service', '%i.conf'):
+        unit = (folder('prefix') / 'lib/systemd/system' / name).read_text()
+        program, argument = re.search(r'^ExecStart=/(\S+) /(\S+)', unit, re.M).groups()
+        assert root / program == folder('bindir') / 'dunlin-server' and root / argument == conf.with_name(file)
+        assert f'\nReadWritePaths=-/{conf.parent.relative_to(root)}\n' in unit and '\nUser=dunlin\n' in unit
+    assert (folder('prefix') / 'lib/sysusers.d/dunlin.conf').read_text().startswith('u dunlin ')
+    assert f'/{conf.relative_to(root)} 0640' in (folder('prefix') / 'lib/tmpfiles.d/dunlin.conf').read_text()
+
+    node = lab.node(binary=str(folder('bindir') / 'dunlin-server'), start=False)
+    node.spawn(conf, *node.arguments(), '--logfile', '')
+    node.wait_ready()
+    node.stop()
+
+    conf.write_text('maxmemory 1gb\n')
+    install(root)
+    assert conf.read_text() == 'maxmemory 1gb\n'
+
+
+def setup_with(lab, scripts, *purposes):
+    """Runs scripts/setup where the only programs are a few basic ones and these shell scripts."""
+    programs = pathlib.Path(lab.folder, 'bin')
+    programs.mkdir()
+    for name in 'awk', 'dirname', 'env', 'grep':
+        (programs / name).symlink_to(shutil.which(name))
+    for name, text in scripts.items():
+        (programs / name).write_text(f'#!/bin/sh\n{text}\n')
+        (programs / name).chmod(0o755)
+    done = run(os.path.join(ROOT, 'scripts', 'setup'), *purposes, env={'PATH': str(programs)})
+    return done.stdout + done.stderr
+
+
+def test_setup_lists_the_libraries_on_a_system_without_apt(lab):
+    said = setup_with(lab, {'meson': ''}, 'build', 'test')
+    assert {'libev-dev', 'liburing-dev', 'libjemalloc-dev', 'libcriterion-dev', 'ninja-build'} <= set(said.split())
+    assert 'meson' not in said and 'not found' not in said
+
+
+def test_setup_lists_what_this_release_of_debian_lacks_and_installs_the_rest(lab):
+    said = setup_with(lab, {'id': 'echo 0', 'dpkg-query': 'exit 1', 'apt-get': 'echo "apt-get $*"',
+                            'apt-cache': '[ "$2" = clang-tidy-14 ] || echo "  Candidate: 1"'}, 'check')
+    installed = re.search('^apt-get install.*', said, re.M).group().split()
+    assert 'shellcheck' in installed and 'clang-tidy-14' not in installed and 'clang-tidy-14' in said
