@@ -460,7 +460,7 @@ Test(acl, users_have_no_more_rules_than_a_file_can_keep) {
     struct acl_user *users[3];
     struct buffer error = {0};
     for (int i = 0; i < 3; i++) {
-        users[i] = user_create(bytes_of("abc" + i, 1), acl_rules(acl));
+        users[i] = user_create(bytes_of(&"abc"[i], 1), acl_rules(acl));
         cr_assert(user_apply(users[i], acl_rules(acl), rules, 2, true, &error));
         cr_assert_gt(users[i]->rules_len, 20u);
         cr_assert(acl_has_room(acl, NULL, users[i], &problem));

@@ -48,9 +48,9 @@ static int open_log(const char *path) {
 static void make_absolute(const char *path, char out[PATH_MAX]) {
     char folder[PATH_MAX] = "";
     bool is_relative = path[0] != '/';
-    if (is_relative && getcwd(folder, sizeof(folder)) == NULL) path = "";
-    int len = snprintf(out, PATH_MAX, "%s%s%s", folder, is_relative ? "/" : "", path);
-    if (path[0] == '\0' || len < 0 || len >= PATH_MAX) out[0] = '\0';
+    if (path[0] == '\0' || (is_relative && getcwd(folder, sizeof(folder)) == NULL) ||
+        snprintf(out, PATH_MAX, "%s%s%s", folder, is_relative ? "/" : "", path) >= PATH_MAX)
+        out[0] = '\0';
 }
 
 static void hold_log(void) {

@@ -5,7 +5,7 @@ tls_dep = declare_dependency(link_with: tls_lib, dependencies: [base_dep, ssl_de
 if criterion_dep.found()
   # Keys and certificates are made anew for each build, so none that anybody could trust is in the tree.
   tls_test_files = custom_target(
-    'tls_test_files', output: 'certificates',
+    'tls_test_files', output: 'certificates', build_by_default: true,
     command: ['/usr/bin/python3', files('../../tests/system/tls_files.py'), '@OUTPUT@'],
     depend_files: files('../../scripts/certificates.py'))
   tls_test = executable('tls_test', 'tls_test.c', dependencies: [tls_dep, criterion_dep])

@@ -135,8 +135,8 @@ static const char *const rare_lines[] = {
     "SWAPDB 0 1",
     "FLUSHDB",
     "FLUSHALL ASYNC",
-    "EVAL \"redis.call('INCR', KEYS[1]) return redis.call('RPUSH', KEYS[2], ARGV[1])\" 2 <string> "
-    "<list> <value>",
+    ("EVAL \"redis.call('INCR', KEYS[1]) return redis.call('RPUSH', KEYS[2], ARGV[1])\" 2 <string> "
+     "<list> <value>"),
     "EVAL \"for i = 1, 10 do redis.call('HSET', KEYS[1], i, ARGV[1]) end\" 1 <hash> <value>",
     "EVAL \"return redis.call('SPOP', KEYS[1])\" 1 <set>",
 };
@@ -149,7 +149,7 @@ static const char *const huge_lines[] = {
     "<hash> "
     "<value>",
     "EVAL \"for i = 1, 3000 do redis.call('RPUSH', KEYS[1], ARGV[1] .. i * 10000000000000) end\" 1 "
-    "<list> <value>",
+     "<list> <value>"),
     "EVAL \"for i = 1, 3000 do redis.call('SADD', KEYS[1], ARGV[1] .. i * 10000000000000) end\" 1 "
     "<set> "
     "<value>",

@@ -146,8 +146,8 @@ static void assert_fair(unsigned kind, size_t members, size_t picked) {
         set_pick_different(record, &rng, picked, note_member, counts);
     double wanted = (double)ROUNDS * (double)picked / (double)members;
     for (size_t i = 0; i < members; i++) {
-        cr_assert(counts[i] > wanted * 0.85 && counts[i] < wanted * 1.15, "member %zu: %zu for %f",
-                  i, counts[i], wanted);
+        cr_assert((double)counts[i] > wanted * 0.85 && (double)counts[i] < wanted * 1.15,
+                  "member %zu: %zu for %f", i, counts[i], wanted);
     }
     destroy(record);
 }

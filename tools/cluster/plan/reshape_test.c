@@ -141,7 +141,7 @@ static enum ensure_verdict run_round(struct model *model) {
     for (size_t i = 0; i < model->count; i++) {
         if (model->has_left[i]) continue;
         nodes[view.count] =
-            (struct ensure_node){model->nodes[i], &view, i < size_of(model->to), true};
+            (struct ensure_node){model->nodes[i], &view, i < size_of(model->to), true, NULL};
         members[view.count++] = model->nodes[i];
     }
     struct ensure_wish wish = {.primaries = model->to.shards,
