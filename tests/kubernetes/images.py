@@ -74,10 +74,13 @@ def pause():
 
 def dunlin(tag, folder=None):
     """The project's image: of the programs under `folder`, or compiled from the tree."""
-    options = ['--build-arg', 'BASE=' + (base('image') if folder else base('image', 'image-build', 'build'))]
+    text = (ROOT / 'scripts' / 'container' / 'Containerfile').read_text()
+    debian = base('image') if folder else base('image', 'image-build', 'build')
     if folder:
         files = [next(path for path in pathlib.Path(folder).rglob(name) if path.is_file()) for name in PROGRAMS]
-        options += ['--build-arg', 'PROGRAMS=' + build_from_files('localhost/programs:1', 'COPY dunlin-* /usr/bin/\n', files)]
-    archive = export(build('localhost/dunlin:' + tag, ROOT / 'scripts' / 'container' / 'Containerfile', ROOT, *options))
+        programs = build_from_files('localhost/programs:1', 'COPY dunlin-* /usr/bin/\n', files)
+        text = text[:text.index('\nFROM ')] + '\nFROM %s AS build' % programs + text[text.rindex('\nFROM '):]
+    (FOLDER / 'Containerfile').write_text(text)
+    archive = export(build('localhost/dunlin:' + tag, FOLDER / 'Containerfile', ROOT, '--build-arg', 'BASE=' + debian))
     shutil.rmtree(FOLDER / 'storage')
     return archive

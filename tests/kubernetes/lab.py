@@ -94,6 +94,10 @@ class Namespace:
             self.writer.communicate(timeout=LIMIT_S)
         print(self.kubectl('get', 'pods,jobs,pvc'), self.kubectl('get', 'events', '--field-selector', 'type=Warning')[-3000:],
               self.kubectl('logs', '-l', 'app', '--all-containers', '--prefix', '--tail', '20', check=False))
+        for pod in self.pods():
+            if any(status['restartCount'] for status in pod['status'].get('containerStatuses', [])):
+                name = pod['metadata']['name']
+                print(name, 'before its restart:', self.kubectl('logs', name, '--previous', '--tail', '20', check=False))
         self.lab.run('kubectl', 'delete', 'namespace', self.name, '--wait=false')
 
     def kubectl(self, *words, **options):
