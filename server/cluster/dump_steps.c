@@ -5,7 +5,6 @@
 #include "server/base/clock.h"
 #include "server/base/crc.h"
 #include "server/base/ledger.h"
-#include "server/keyspace/key.h"
 #include "server/net/link.h"
 #include "server/rdb/rdb_writer.h"
 #include "server/waiting/watches.h"
@@ -51,19 +50,17 @@ static void free_piece(void *piece) {
 }
 
 struct dump_steps *dump_steps_create(struct databases *databases, uint32_t db,
-                                     const struct record *record,
+                                     const struct key *key, const struct record *record,
                                      const struct data_type_options *types) {
     const struct data_type *type = databases_type(databases, record);
     if (type->save_step == NULL || !keyspace_is_huge(databases, record)) return NULL;
     struct dump_steps *steps = ledger_alloc_zero(LEDGER_SLOT_MOVES, sizeof(*steps));
-    struct key key;
-    key_init(&key, databases, record_key(record));
     steps->databases = databases;
     steps->type = type;
     steps->address = (uintptr_t)record_pointer(record);
     steps->end = &steps->first;
     steps->watch = watch_list_create(&steps->counts, &steps->is_dirty);
-    watch_list_add(steps->watch, databases, databases_keyspace(databases, db, key.slot), &key,
+    watch_list_add(steps->watch, databases, databases_keyspace(databases, db, key->slot), key,
                    (int64_t)clock_wall_ms());
     enum rdb_dialect dialect =
         record_has_timed_parts(record) ? (enum rdb_dialect)types->rdb_dialect : RDB_DIALECT_COMMON;

@@ -9,7 +9,7 @@ struct link;
 
 /* NULL: the value is not huge, or can't be encoded in steps. The slot is locked. */
 struct dump_steps *dump_steps_create(struct databases *databases, uint32_t db,
-                                     const struct record *record,
+                                     const struct key *key, const struct record *record,
                                      const struct data_type_options *types);
 void dump_steps_destroy(struct dump_steps *steps); /* No slot is locked. NULL is fine. */
 

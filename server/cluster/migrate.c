@@ -97,6 +97,7 @@ struct migrate_job {
     uint32_t replies;    /* Replies so far, on this connection. */
     struct buffer names; /* Of the keys that exist. */
     size_t *name_ends;
+    struct key *keys; /* Their names are valid only during the command: see name_at. */
     uint32_t count;
     uint32_t next_key;        /* The first key whose value has not been sent. */
     struct dump_steps *steps; /* That value, while it is encoded in steps. */
@@ -198,7 +199,10 @@ static void encode_value(void *arg, const struct record *record) {
         restore->ttl_ms = record_deadline_ms(record) - (int64_t)clock_wall_ms();
         if (restore->ttl_ms < 1) restore->ttl_ms = 1;
     }
-    if (job->steps == NULL) job->steps = dump_steps_create(databases, job->db, record, job->types);
+    struct key key = job->keys[job->next_key];
+    key.name = name_at(job, job->next_key);
+    if (job->steps == NULL)
+        job->steps = dump_steps_create(databases, job->db, &key, record, job->types);
     // A primary's stream does not wait for held keys.
     bool is_held = (dispatcher_admission(migrator->modules->dispatcher) & ADMISSION_REPLICA) == 0;
     restore->progress =
@@ -323,6 +327,7 @@ static void job_free(struct migrate_job *job) {
     buffer_deinit(&job->names);
     buffer_deinit(&job->error);
     mem_free(job->name_ends);
+    mem_free(job->keys);
     mem_free(job->sent);
     mem_free(job->is_taken);
     mem_free(job);
@@ -637,6 +642,7 @@ static struct migrate_job *job_create(struct command_context *context,
     if (context->modules->cluster != NULL)
         job->mark_promise = atomic_load(&context->modules->cluster->mark_promise);
     job->name_ends = mem_alloc((words->key_count + 1) * sizeof(*job->name_ends));
+    job->keys = mem_alloc((words->key_count + 1) * sizeof(*job->keys));
     job->sent = mem_alloc((words->key_count + 1) * sizeof(*job->sent));
     job->is_taken = mem_alloc_zero((words->key_count + 1) * sizeof(*job->is_taken));
     bytes_to_text(words->host, job->host, sizeof(job->host));
@@ -649,11 +655,10 @@ static void migrate(struct command_context *context) {
     struct migrate_words words;
     if (!parse_words(context, &words)) return;
     struct migrate_job *job = job_create(context, &words);
-    struct key *keys = mem_alloc((words.key_count + 1) * sizeof(*keys));
     for (uint32_t i = 0; i < words.key_count; i++) {
         struct key key = context_key(context, i);
         if (context_peek(context, &key) == NULL) continue;
-        keys[job->count] = key;
+        job->keys[job->count] = key;
         buffer_append_bytes(&job->names, key.name);
         job->name_ends[job->count++] = job->names.len;
     }
@@ -674,12 +679,11 @@ static void migrate(struct command_context *context) {
         job->timer = loop_timer_create(worker->loop, on_timer, job);
         job->next = worker->jobs;
         worker->jobs = job;
-        job->hold =
-            hold_create(dispatcher_holds(context->modules->dispatcher), job->db, keys, job->count);
+        job->hold = hold_create(dispatcher_holds(context->modules->dispatcher), job->db, job->keys,
+                                job->count);
         context->session->block = SESSION_BLOCKED_SAVE;
         loop_timer_start(job->timer, 0, 0); // Sends the values when nothing is locked any more.
     }
-    mem_free(keys);
 }
 
 /* -- life -- */

@@ -396,6 +396,7 @@ bool slot_stream_walk(struct slot_stream *stream, struct dispatch_worker *worker
 
 struct slot_pass *slot_pass_create(const struct command_modules *modules,
                                    void (*wake_fn)(void *arg), void *arg) {
+    ASSERT_PARKED();
     if (databases_pass_count(modules->databases) == PASS_MAX) return NULL;
     struct slot_pass *pass = ledger_alloc_zero(LEDGER_SLOT_MOVES, sizeof(*pass));
     pass->base = (struct keyspace_pass){
@@ -418,6 +419,7 @@ void slot_pass_destroy(struct slot_pass *pass) {
 }
 
 bool slot_pass_release(struct slot_pass *pass) {
+    ASSERT_PARKED();
     if (pass->stream_count > 0) return false;
     databases_detach_pass(pass->modules->databases, &pass->base);
     if (databases_pass_count(pass->modules->databases) == 0)

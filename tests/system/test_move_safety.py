@@ -102,8 +102,8 @@ def test_a_source_grants_no_slot_before_the_last_change_is_confirmed(lab, troubl
             stream.socket.close()
             stream.socket = accepted
             accepted.settimeout(20)
-            assert stream.read()[2] == b'BEGIN'
-            stream.send_raw(b'+OK\r\n')
+            assert [stream.read()[2] for _ in range(2)] == [b'FEATURES', b'BEGIN']
+            stream.send_raw(b'-ERR syntax error\r\n+OK\r\n')
             assert stream.read()[2] == b'READY'
             source.call('SET', KEY, 'last')
             stream.send_raw(b'+OK\r\n')

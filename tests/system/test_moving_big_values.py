@@ -35,7 +35,8 @@ def make_big_values(node):
             commands.append(('HPEXPIREAT', '{b}timed', LATER_MS + i, 'FIELDS', 1, i))
     for i in range(600):
         vector = struct.pack('128f', *(random.random() for _ in range(128)))
-        commands.append(('VADD', '{b}vectors', 'FP32', vector, i, 'NOQUANT', 'EF', 20) + (('SETATTR', '{"a":1}') if i % 2 else ()))
+        attributes = ('SETATTR', '{"a":1}') if i % 2 else ()
+        commands.append(('VADD', '{b}vectors', 'FP32', vector, i, 'NOQUANT', 'EF', 20, *attributes))
     # Pending entries of which some are trimmed and some deleted, in two groups.
     commands += [('XGROUP', 'CREATE', '{b}stream', group, 0) for group in 'gh']
     commands += [('XREADGROUP', 'GROUP', group, consumer, 'COUNT', count, 'STREAMS', '{b}stream', '>')
@@ -128,8 +129,8 @@ def test_writes_are_served_and_sent_as_writes_while_the_target_stalls(lab):
     for i in range(8):
         pipe(source, [('HINCRBY', '{b}hash', 'count', 1), ('LMOVE', '{b}list', '{b}list%d' % i, 'LEFT', 'RIGHT'),
                       ('SETRANGE', '{b}string', 5, i), ('EVAL', "redis.call('ZINCRBY', '{b}zset', 1, 'm')", 0)] * 20)
-        pipe(source, [('APPEND', '{b}%d' % i, 'x'), ('RENAME', '{b}%d' % (i + 10), '{b}new%d' % i), ('MOVE', '{b}%d' % (i + 20), 1),
-                      ('COPY', '{b}%d' % (i + 30), '{b}copy%d' % i), ('SUNIONSTORE', '{b}union', '{b}set'),
+        pipe(source, [('APPEND', '{b}%d' % i, 'x'), ('RENAME', '{b}%d' % (i + 10), '{b}new%d' % i),
+                      ('MOVE', '{b}%d' % (i + 20), 1), ('COPY', '{b}%d' % (i + 30), '{b}copy%d' % i), ('SUNIONSTORE', '{b}union', '{b}set'),
                       ('DEL', '{b}hash%d' % i), ('HINCRBY', '{b}hash%d' % i, 'count', 1), ('SET', '{b}string%d' % i, i)])
     pipe(source, [('HPEXPIRE', '{b}timed', 1, 'FIELDS', 1, 0), ('PEXPIRE', '{b}stream', 1)])
     wait_for(lambda: source.call('HLEN', '{b}timed') == 1499 and not source.call('EXISTS', '{b}stream'), 'they have expired')
@@ -178,7 +179,8 @@ def test_a_bad_piece_of_a_vector_set_changes_nothing(lab):
 
     def piece(name, link):
         """One node on level 0 with one link."""
-        return numbers(0, 1) + b'\x05\x01' + name + b'\x05\x08' + struct.pack('2f', 0, 1) + numbers(6, 2, 0, 1, 32, link, 0x3f800000)
+        vector = struct.pack('2f', 0, 1)
+        return numbers(0, 1) + b'\x05\x01' + name + b'\x05\x08' + vector + numbers(6, 2, 0, 1, 32, link, 0x3f800000)
 
     node.call('VADD', 'v', 'VALUES', 2, 1, 0, 'a', 'NOQUANT')
     digest = node.call('DEBUG', 'DIGEST')
