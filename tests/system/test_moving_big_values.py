@@ -130,7 +130,8 @@ def test_writes_are_served_and_sent_as_writes_while_the_target_stalls(lab):
         pipe(source, [('HINCRBY', '{b}hash', 'count', 1), ('LMOVE', '{b}list', '{b}list%d' % i, 'LEFT', 'RIGHT'),
                       ('SETRANGE', '{b}string', 5, i), ('EVAL', "redis.call('ZINCRBY', '{b}zset', 1, 'm')", 0)] * 20)
         pipe(source, [('APPEND', '{b}%d' % i, 'x'), ('RENAME', '{b}%d' % (i + 10), '{b}new%d' % i),
-                      ('MOVE', '{b}%d' % (i + 20), 1), ('COPY', '{b}%d' % (i + 30), '{b}copy%d' % i), ('SUNIONSTORE', '{b}union', '{b}set'),
+                      ('MOVE', '{b}%d' % (i + 20), 1), ('COPY', '{b}%d' % (i + 30), '{b}copy%d' % i),
+                      ('SUNIONSTORE', '{b}union', '{b}set'),
                       ('DEL', '{b}hash%d' % i), ('HINCRBY', '{b}hash%d' % i, 'count', 1), ('SET', '{b}string%d' % i, i)])
     pipe(source, [('HPEXPIRE', '{b}timed', 1, 'FIELDS', 1, 0), ('PEXPIRE', '{b}stream', 1)])
     wait_for(lambda: source.call('HLEN', '{b}timed') == 1499 and not source.call('EXISTS', '{b}stream'), 'they have expired')
