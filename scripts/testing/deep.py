@@ -31,6 +31,7 @@ SIM_SEEDS = 10000
 STRESS_SECONDS = 300
 KEYS_SECONDS = 60
 FUZZ_SECONDS = 60
+MEMORY_SECONDS = 600
 
 
 def stress(stage: Stage) -> None:
@@ -56,6 +57,12 @@ def sim(stage: Stage) -> None:
 def faults(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
         stage.pytest(PLAIN, [FAULT_ROUNDS, '-m', 'deep'])
+
+
+def memory(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS):
+        seconds = os.environ.get('DUNLIN_MEMORY_SECONDS', str(MEMORY_SECONDS))
+        stage.check(sys.executable, 'tests/memory/run.py', '--seconds', seconds, DUNLIN_BUILD=PLAIN.folder)
 
 
 def system(stage: Stage) -> None:
@@ -143,6 +150,7 @@ def clang(stage: Stage) -> None:
 
 
 STAGES: dict[str, Callable[[Stage], None]] = {
-    'stress': stress, 'keys': keys, 'fuzz': fuzz, 'sim': sim, 'faults': faults, 'system': system, 'tls': tls, 'tsan': tsan,
+    'stress': stress, 'keys': keys, 'fuzz': fuzz, 'sim': sim, 'faults': faults, 'memory': memory,
+    'system': system, 'tls': tls, 'tsan': tsan,
     'packages': packages, 'monitoring': monitoring, 'kubernetes': kubernetes, 'peers': peers, 'arm': arm,
     'debian13': debian13, 'clang': clang}

@@ -26,7 +26,7 @@ class Container:
     def node(self, limit, options=None, **kwargs):
         self.set_limit(limit)
         node = self.lab.node(options, start=False, **kwargs)
-        script = ('findmnt -rn -t cgroup,cgroup2 -o TARGET | while read -r target; do mount --bind "$0" "$target"; done; exec "$@"')
+        script = 'findmnt -rn -t cgroup,cgroup2 -o TARGET | while read -r path; do mount --bind "$0" "$path"; done; exec "$@"'
         binary, node.binary = node.binary, 'unshare'
         node.spawn('--mount', 'sh', '-ec', script, str(self.folder), binary,
                    *(node.arguments() if node.by_arguments else [node.conf_path]))
@@ -80,3 +80,17 @@ def test_without_a_limit_a_percentage_is_a_share_of_the_machine(container):
     node = container.node('max', {'maxmemory': '50%'})
     assert maxmemory(node) == os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGESIZE') // 2
     assert node.info('memory')['container_memory_limit'] == '0'
+
+
+def test_the_other_accounts_are_bounded_by_what_data_leaves(container):
+    node = container.node(1024 * MB, {'maxmemory': '75%'})
+
+    def bounds():
+        memory = node.info('memory')
+        return [int(memory['mem_bound_' + name]) for name in 'clients replication snapshot aof slot_moves scripts'.split()]
+    assert all(0 < bound < 700 * MB for bound in bounds())
+    before = max(bounds())
+    node.call('SETRANGE', 'large', 60 * MB, 'v')
+    wait_for(lambda: max(bounds()) < before - 20 * MB, 'the bounds shrink')
+    node.call('CONFIG', 'SET', 'maxmemory', 0)
+    assert set(bounds()) == {0}
