@@ -3,6 +3,7 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/memory_limit.h"
+#include "server/dispatch/between_commands.h"
 #include "server/upkeep/defrag.h"
 
 enum {
@@ -20,6 +21,7 @@ enum {
     YIELD_ALL_US =
         20 * 1000 * 1000,       /* The limit of data falls at this pace, from maxmemory to 0. */
     ASSIST_MAX_US = 100 * 1000, /* For one write. */
+    CACHES_US = 200 * 1000,
     TIMER_MIN_MS = 10,
     DEFRAG_REST_MS = 3, /* After each round in the background. */
 };
@@ -28,12 +30,15 @@ struct budget {
     const struct memory_options *limits;
     struct defrag *defrag;
     _Atomic uint64_t review_at_us;
+    _Atomic bool is_loading;
+    _Atomic bool is_wasteful;
     _Atomic bool wants_defrag;
     _Atomic bool needs_defrag; /* Writers must help. */
     _Atomic bool is_reviewing;
     /* These two are covered by `is_reviewing`. */
     uint64_t unpurged_bytes; /* The waste besides fragmentation that the last purge left. */
     uint64_t reviewed_us;
+    uint64_t caches_at_us; /* When the timer may have caches given back again. */
 };
 
 static uint64_t less(uint64_t bytes, uint64_t taken) {
@@ -61,7 +66,8 @@ struct budget_plan budget_plan(const struct budget_facts *facts) {
     uint64_t whole = facts->whole_bytes;
     uint64_t margin = margin_of(whole);
     uint64_t pool_min = higher(less(whole, facts->max_bytes) / POOL_MIN_SHARE, margin);
-    uint64_t spare = less(whole, margin + totals->bytes[LEDGER_DATA]);
+    uint64_t data = higher(totals->bytes[LEDGER_DATA], facts->is_loading ? facts->max_bytes : 0);
+    uint64_t spare = less(whole, margin + data);
     uint64_t pool = higher(less(spare, facts->waste_bytes), pool_min);
     uint64_t lasting_waste = less(facts->waste_bytes, facts->fragmented_bytes);
     struct budget_plan plan = {
@@ -126,6 +132,7 @@ static void review(struct budget *budget, uint64_t now_us) {
     struct budget_facts facts = {
         .whole_bytes = budget->limits->max.whole_bytes,
         .max_bytes = budget->limits->max_bytes,
+        .is_loading = atomic_load(&budget->is_loading),
     };
     uint64_t resident = measure(&facts);
     struct budget_plan plan = budget_plan(&facts);
@@ -138,6 +145,7 @@ static void review(struct budget *budget, uint64_t now_us) {
     budget->reviewed_us = now_us;
     for (int account = 0; account < LEDGER_ACCOUNT_COUNT; account++)
         ledger_set_bound((enum ledger_account)account, plan.bounds[account]);
+    atomic_store(&budget->is_wasteful, plan.is_wasteful);
     atomic_store(&budget->wants_defrag, facts.fragmented_bytes > 0);
     atomic_store(&budget->needs_defrag, facts.fragmented_bytes > 0 && plan.is_full);
     uint64_t rest_us = less(facts.whole_bytes, resident) / GROWTH_BYTES_PER_US;
@@ -190,7 +198,15 @@ void budget_before_write(struct budget *budget, struct dispatch_worker *worker) 
 
 uint64_t budget_continue(struct budget *budget, struct dispatch_worker *worker) {
     if (!memory_is_confined(budget->limits)) return 0;
+    uint32_t admission = dispatcher_admission(dispatch_worker_dispatcher(worker));
+    atomic_store(&budget->is_loading,
+                 (admission & (ADMISSION_LOADING | ADMISSION_ASYNC_LOADING)) != 0);
     uint64_t now_us = review_if_due(budget);
+    if (atomic_load(&budget->is_wasteful) && budget->defrag != NULL &&
+        now_us >= budget->caches_at_us) {
+        defrag_give_back_caches(budget->defrag);
+        budget->caches_at_us = now_us + CACHES_US;
+    }
     if (atomic_load(&budget->wants_defrag) && defrag_force_round(budget->defrag, worker))
         return DEFRAG_REST_MS;
     return higher(less(atomic_load(&budget->review_at_us), now_us) / 1000, TIMER_MIN_MS);

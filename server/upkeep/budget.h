@@ -43,6 +43,7 @@ uint64_t budget_continue(struct budget *budget, struct dispatch_worker *worker);
 struct budget_facts {
     uint64_t whole_bytes;
     uint64_t max_bytes;
+    bool is_loading; /* Data is about to grow to maxmemory, and will not wait for room. */
     struct ledger_totals totals;
     uint64_t waste_bytes;
     uint64_t fragmented_bytes; /* The part of the waste that defragmentation can recover. */

@@ -109,8 +109,7 @@ static void give_back_cache(void *arg) {
     mem_give_back_cache();
 }
 
-/* All threads that free values. */
-static void give_back_caches(const struct defrag *defrag) {
+void defrag_give_back_caches(const struct defrag *defrag) {
     struct session_host *host = defrag->setup.host;
     mem_give_back_cache();
     databases_defer(defrag->databases, give_back_cache, NULL);
@@ -119,7 +118,7 @@ static void give_back_caches(const struct defrag *defrag) {
 }
 
 static void begin_walk(struct defrag *defrag) {
-    give_back_caches(defrag);
+    defrag_give_back_caches(defrag);
     defrag->is_walking = true;
     defrag->is_in_slot = false;
     defrag->db = 0;
@@ -135,7 +134,7 @@ static void end_walk(struct defrag *defrag, uint64_t now_us) {
     uint64_t moved = mover->moved - defrag->moved_before;
     uint64_t seen = moved + mover->stayed - defrag->stayed_before;
     defrag->is_walking = false;
-    give_back_caches(defrag);
+    defrag_give_back_caches(defrag);
     defrag->look_us = now_us + CACHES_US;
     if (moved > seen / VAIN_SHARE) return;
     set_active(defrag, 0, now_us);

@@ -39,6 +39,10 @@ uint64_t defrag_continue(struct defrag *defrag, struct dispatch_worker *worker);
  * options say. Any worker, with its turn held and no slot locked. False: another thread is at it. */
 bool defrag_force_round(struct defrag *defrag, struct dispatch_worker *worker);
 
+/* Asks all threads that free values to empty their allocator caches: each block there keeps a run of
+ * pages in use. Any thread, once the workers run. */
+void defrag_give_back_caches(const struct defrag *defrag);
+
 /* False if defragmentation is not possible, and for some seconds after a walk that moved almost
  * nothing. Any thread. */
 bool defrag_may_help(const struct defrag *defrag);
