@@ -14,7 +14,6 @@
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
-#include "server/base/mem.h"
 #include "server/base/syscall_filter.h"
 #include "server/net/socket_internal.h"
 
@@ -385,7 +384,7 @@ static int open_parts(struct ring *ring) {
 }
 
 struct ring *ring_create(struct ev_loop *ev) {
-    struct ring *ring = mem_alloc_zero(sizeof(*ring));
+    struct ring *ring = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*ring));
     ring->ev = ev;
     ring->shared = MAP_FAILED;
     TAILQ_INIT(&ring->news);
@@ -422,7 +421,7 @@ void ring_destroy(struct ring *ring) {
     if (ring->uring.ring_fd >= 0) io_uring_queue_exit(&ring->uring);
     if (ring->shared != MAP_FAILED) munmap(ring->shared, sizeof(*ring->shared));
     pthread_mutex_destroy(&ring->exchange_lock);
-    mem_free(ring);
+    ledger_free(LEDGER_CLIENTS, ring);
 }
 
 /* -- sockets -- */
