@@ -1,0 +1,140 @@
+"""Under a container's memory limit, clients, scripts and the append-only buffer stay within their bounds and evict nothing."""
+import contextlib
+import socket
+
+import pytest
+
+from harness import wait_for
+from resp import Closed, ReplyError
+from test_memory_accounts import MB, accounts, names, pipeline
+from test_memory_limit import Container
+
+LIMIT = 64 * MB
+
+
+def start(lab, options=None, **kwargs):
+    node = Container(lab).node(LIMIT, {'maxmemory': '75%', 'maxmemory-policy': 'allkeys-lru', **(options or {})}, **kwargs)
+    assert 0 < bound(node, 'clients') < LIMIT
+    return node
+
+
+def bound(node, account):
+    return int(node.info('memory')['mem_bound_' + account])
+
+
+def closed_count(node):
+    stats = node.info('stats')
+    return sum(int(stats[name]) for name in ('evicted_clients', 'client_output_buffer_limit_disconnections',
+                                             'client_query_buffer_limit_disconnections'))
+
+
+def connect_slow_reader(node):
+    connection = node.connect()
+    connection.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+    connection.call('PING')
+    return connection
+
+
+def ask_for_much(node, clients):
+    for client in clients:
+        client.send('MGET', *['small'] * 1000)
+
+
+def ask_for_too_much_at_once(node, clients):
+    clients[0].send('MGET', *['small'] * 30000)
+
+
+def send_half_requests(node, clients):
+    for client in clients:
+        with contextlib.suppress(OSError):
+            client.send_raw(b'*2\r\n$4\r\nECHO\r\n$%d\r\n' % (5 * MB) + b'x' * 4 * MB)
+
+
+def hear_one_long_message(node, clients):
+    for client in clients:
+        client.call('SUBSCRIBE', 'news')
+    node.call('PUBLISH', 'news', 'x' * 6 * MB)
+
+
+def keep_old_values(node, clients):
+    for client in clients:
+        node.call('SETRANGE', 'long', 7 * MB, 'x')
+        client.send('GET', 'long')
+        with contextlib.suppress(Closed, OSError):
+            client._line()
+        node.call('DEL', 'long')
+
+
+@pytest.mark.parametrize('press', [ask_for_much, ask_for_too_much_at_once, send_half_requests, hear_one_long_message,
+                                   keep_old_values])
+def test_clients_are_closed_at_their_bound(lab, press):
+    node = start(lab, workers=2)
+    node.call('SET', 'small', 'x' * 8000)
+    with contextlib.ExitStack() as stack:
+        idle = stack.enter_context(node.connect())
+        press(node, [stack.enter_context(connect_slow_reader(node)) for _ in range(14)])
+        wait_for(lambda: closed_count(node) > 0, 'a client is closed')
+        wait_for(lambda: accounts(node)['clients'] <= bound(node, 'clients'), 'the rest is within the bound')
+        assert idle.call('STRLEN', 'small') == 8000
+    assert node.info('stats')['evicted_keys'] == '0'
+    assert int(node.info('memory')['used_memory_peak']) < LIMIT
+
+
+def test_a_string_that_is_larger_than_the_bound_is_served(lab):
+    node = start(lab)
+    node.call('SETRANGE', 'long', 28 * MB - 1, 'x')
+    wait_for(lambda: bound(node, 'clients') < 28 * MB, 'the bound follows the data')
+    assert len(node.call('GET', 'long')) == 28 * MB
+
+
+def test_the_tracking_table_forgets_keys_at_its_part_of_the_bound(lab):
+    node = start(lab)
+    with node.connect() as connection:
+        connection.call('CLIENT', 'TRACKING', 'ON')
+        keys = names(30000)
+        for first in range(0, len(keys), 500):
+            connection.call('MGET', *keys[first:first + 500])
+        assert 0 < int(node.info('memory')['mem_tracking_table']) < LIMIT / 8
+    assert closed_count(node) == 0
+
+
+def load_script(connection, number):
+    connection.call('SCRIPT', 'LOAD', 'return "%0200000d"' % number)
+
+
+def load_library(connection, number):
+    source = "#!lua name=l%d\nredis.register_function('f%d', function() return '%0200000d' end)"
+    connection.call('FUNCTION', 'LOAD', source % (number, number, number))
+
+
+def test_scripts_fail_at_their_bound(lab):
+    node = start(lab)
+    with node.connect() as connection:
+        with pytest.raises(ReplyError, match='memory'):
+            connection.call('EVAL', 'local t = {} for i = 1, 1000 do t[i] = i .. string.rep("x", 100000) end', 0)
+        for load in (load_script, load_library):
+            with pytest.raises(ReplyError, match='left for scripts and functions is used up'):
+                for number in range(300):
+                    load(connection, number)
+            assert accounts(node)['scripts'] <= bound(node, 'scripts')
+            assert connection.call('EVAL', 'return #string.rep("x", 100000)', 0) == 100000
+            connection.call('SCRIPT', 'FLUSH')
+
+
+def test_a_replica_with_a_full_disk_gives_up_its_buffer_and_rewrites(lab):
+    primary = lab.node({'repl-diskless-sync-delay': 0})
+    replica = start(lab, {'appendonly': 'yes', 'enable-debug-command': 'yes', 'replica-ignore-disk-write-errors': 'yes'})
+    replica.follow(primary)
+    wait_for(lambda: replica.info('persistence')['aof_rewrite_in_progress'] == '0', 'it has its base')
+    replica.call('DEBUG', 'DISK-FAULT', 'ENOSPC', 'write', 1, '*.incr.aof')
+    with primary.connect() as connection:
+        for _ in range(40):
+            pipeline(connection, [['SET', 'key', 'x' * 100000]] * 10 + [['INCR', 'count']])
+            primary.wait_replicated(replica)
+    wait_for(lambda: 'have used up their memory' in replica.log_text() and accounts(replica)['aof'] < LIMIT / 2, 'it is dropped')
+    replica.call('DEBUG', 'DISK-FAULT', 'OFF')
+    wait_for(lambda: replica.info('persistence')['aof_last_write_status'] == 'ok', 'the file is whole again')
+    wait_for(lambda: replica.info('persistence')['aof_rewrite_in_progress'] == '0', 'the rewrite is over')
+    primary.kill()
+    replica.kill()
+    assert lab.node({'appendonly': 'yes'}, folder=replica.folder).call('GET', 'count') == b'40'
