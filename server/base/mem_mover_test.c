@@ -7,7 +7,8 @@
 #include "server/base/mem_mover.h"
 #include "server/base/rng.h"
 
-enum { BLOCKS = 40000 };
+/* Each size class keeps a run that is partly filled: some 3 MB together where pages have 64 KB. */
+enum { BLOCKS = 160000 };
 
 static void *blocks[BLOCKS];
 

@@ -15,6 +15,7 @@ import values  # noqa: E402
 from harness import DUNLIN_CLI, DUNLIN_SERVER, ROOT, Cluster, Lab, Ports, run, wait_for  # noqa: E402
 
 ARM_BUILD = pathlib.Path(ROOT, os.environ.get('DUNLIN_ARM_BUILD', 'build-arm'))
+CPU = 'neoverse-n1'  # With the default one, which has SVE, qemu 7.2 crashes in the C library when pages are large.
 OPTIONS = {'enable-debug-command': 'yes', 'repl-diskless-sync-delay': 0}
 PORTS = Ports()
 both_ways = pytest.mark.parametrize('first, second', [('arm', 'x86'), ('x86', 'arm')])
@@ -26,7 +27,7 @@ class Machines:
 
     def emulated(self, program):
         path = pathlib.Path(self.lab.folder, os.path.basename(program))
-        path.write_text(f'#!/bin/sh\nexec qemu-aarch64 -p {self.page_bytes} "{ARM_BUILD / program}" "$@"\n')
+        path.write_text(f'#!/bin/sh\nexec qemu-aarch64 -cpu {CPU} -p {self.page_bytes} "{ARM_BUILD / program}" "$@"\n')
         path.chmod(0o755)
         return str(path)
 
