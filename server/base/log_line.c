@@ -51,7 +51,7 @@ static size_t escape(char c, enum log_format format, char *out) {
     }
     if (format == LOG_FORMAT_LOGFMT) {
         // Words and a quoted message are all that readers of this form agree on.
-        out[0] = c == '"' ? '\'' : c == '\t' ? c : ' ';
+        out[0] = (char)(c == '"' ? '\'' : c == '\t' ? c : ' ');
         return c == '"' || c == '\t' || c == '\n' || c == '\r' ? 1 : 0;
     }
     const char *found = strchr(plain, c);

@@ -105,7 +105,10 @@ static void finish(struct slot_export *export, enum move_state state, const char
     // Which are copies now depends on the owner.
     static const uint8_t none[BUS_SLOT_BYTES];
     moves_change_copies(moves, none, false, NULL, NULL);
-    log_notice("Move of slots to %.40s: %s%s%s", export->move->target.text,
+    // A node that finds a grant after a restart or a failover does not know who got it.
+    const char *target = export->move->target.text;
+    log_notice("Move of slots to %.40s: %s%s%s",
+               target[0] != '\0' ? target : "the node they were granted to earlier",
                state == MOVE_DONE        ? "done"
                : state == MOVE_CANCELLED ? "cancelled"
                                          : "failed",

@@ -405,3 +405,38 @@ def test_sort_reads_other_keys_only_by_a_selector_that_allows_it(lab, selector, 
             bob.send(*before, 'SORT', 'list', 'GET', 'secret*')
             reply = bob.read()
             assert reply == [b'hidden'] if is_allowed else 'insufficient ACL permissions' in str(reply)
+
+
+def write_users(path, numbers):
+    with open(path, 'w') as file:
+        file.writelines(f'user u{number} on >p{number} ~t{number}:* +get +ping\n' for number in numbers)
+
+
+def test_a_load_keeps_changes_and_removes_users_in_any_order(lab):
+    path = lab.folder + '/users.acl'
+    write_users(path, range(0, 600, 2))
+    node = lab.node({'aclfile': path})
+    with node.connect() as stays, node.connect() as goes:
+        stays.call('AUTH', 'u6', 'p6')
+        goes.call('AUTH', 'u4', 'p4')
+        write_users(path, range(597, -1, -3))
+        node.call('ACL', 'LOAD')
+        assert node.call('ACL', 'USERS') == sorted([b'default', *(b'u%d' % number for number in range(0, 600, 3))])
+        assert stays.call('GET', 't6:x') is None and b'user=u4 ' not in node.call('CLIENT', 'LIST')
+    write_users(path, [*range(600), 17])
+    with pytest.raises(ReplyError, match="Duplicate user 'u17' found on line 601"):
+        node.call('ACL', 'LOAD')
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize('has_own_file', [True, False])
+def test_eight_times_the_users_do_not_take_sixty_times_the_cpu(lab, has_own_file):
+    def cpu_seconds(count):
+        path = f'{lab.folder}/{count}.acl'
+        write_users(path, range(count, 0, -1))
+        node = lab.node({'aclfile' if has_own_file else 'include': path})
+        if has_own_file:
+            node.call('ACL', 'LOAD')
+        assert len(node.call('ACL', 'USERS')) == count + 1
+        return float(node.info('cpu')['used_cpu_user'])
+    assert cpu_seconds(40000) < 20 * max(cpu_seconds(5000), 0.05)

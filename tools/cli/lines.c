@@ -10,7 +10,7 @@
 #include "tools/cli/run.h"
 #include "tools/client/input.h"
 
-#define READ_CHUNK (64u * 1024u)
+#define READ_CHUNK ((size_t)64 << 10)
 
 /* Standard input, cut into lines. */
 struct source {
