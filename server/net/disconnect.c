@@ -44,6 +44,12 @@ void disconnect_lose_output(struct client *client) {
     client_want_write(client);
 }
 
+void network_drop_lagging(struct session *session) {
+    struct client *client = client_of(session);
+    client->worker->stats.output_limit_closed++;
+    client_kill(client);
+}
+
 void disconnect_end_input(struct client *client, bool has_failed) {
     struct session *session = &client->session;
     struct network *network = client->worker->network;

@@ -155,6 +155,8 @@ void network_gather_writes(struct session *session);
 void network_set_feed(struct network *network, struct session *session,
                       const struct client_feed *feed, void *state);
 void *network_feed_state(const struct session *session); /* NULL if it has none. */
+/* On the session's worker: closes it at once, and counts it as over its output limit. */
+void network_drop_lagging(struct session *session);
 
 /* Any thread: there may be more to send to this client. */
 void network_kick(struct network *network, uint64_t session_id);

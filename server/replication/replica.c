@@ -319,6 +319,14 @@ uint64_t replicas_lag_max(const struct replication *replication) {
     return bound < max ? bound : max;
 }
 
+/* The ledger's bound may fall below the backlog for a moment. A drop would then free nothing. */
+static bool is_over_hard_limit(const struct replication *replication, uint64_t lag) {
+    if (LIKELY(lag <= replicas_lag_max(replication))) return false;
+    struct journal_backlog backlog;
+    journal_backlog_read(replication->journal, &backlog);
+    return lag > backlog.size;
+}
+
 static bool is_over_soft_limit(struct replica *replica, uint64_t lag) {
     const struct output_limit *limit = replication_output_limit(replica->replication);
     if (limit->soft_bytes == 0 || lag <= limit->soft_bytes) {
@@ -335,7 +343,7 @@ static void feed_or_drop(struct replica *replica) {
     struct replication *replication = replica->replication;
     char name[256];
     uint64_t lag = feed_unsent(replica);
-    if (lag <= replicas_lag_max(replication) && !is_over_soft_limit(replica, lag)) {
+    if (!is_over_hard_limit(replication, lag) && !is_over_soft_limit(replica, lag)) {
         replica_feed_more(replica);
         return;
     }
@@ -344,7 +352,7 @@ static void feed_or_drop(struct replica *replica) {
                 replica_name(replica, name, sizeof(name)), (unsigned long long)lag);
     set_state(replica, REPLICA_DROPPED);
     replica_release(replica);
-    session_host_close(replication->host, replica->session, true);
+    network_drop_lagging(replica->session);
 }
 
 /* -- the journal has more -- */

@@ -160,9 +160,10 @@ static uint64_t tenacity_us(uint64_t tenacity) {
 /* States in which this node must not delete keys by itself. */
 static bool may_evict(const struct eviction *eviction) {
     uint32_t admission = dispatcher_admission(eviction->options.dispatcher);
-    if ((admission & ADMISSION_MEMORY) == 0 ||
-        (admission & (ADMISSION_LOADING | ADMISSION_PAUSE_WRITES | ADMISSION_PAUSE_ALL)) != 0)
-        return false;
+    // While a snapshot is loaded beside the served data, the account of data has both sets.
+    const uint32_t blocking =
+        ADMISSION_LOADING | ADMISSION_ASYNC_LOADING | ADMISSION_PAUSE_WRITES | ADMISSION_PAUSE_ALL;
+    if ((admission & ADMISSION_MEMORY) == 0 || (admission & blocking) != 0) return false;
     return (admission & ADMISSION_REPLICA) == 0 || !limits_of(eviction)->replica_ignores;
 }
 

@@ -180,10 +180,37 @@ def test_the_old_data_is_freed_before_the_new_is_loaded(lab):
 
 @pytest.mark.parametrize('keys, fits', [(1000, True), (20000, False)])
 def test_a_replica_holds_two_data_sets_only_if_they_fit(lab, keys, fits):
-    options = {'enable-debug-command': 'yes', 'repl-diskless-sync-delay': 0, 'repl-diskless-load': 'swapdb', 'lost-found-limit': 0}
+    options = {**OPTIONS, 'repl-diskless-load': 'swapdb', 'lost-found-limit': 0}
     primary, replica = lab.node(options), Container(lab).node(128 * MB, options)
     primary.call('DEBUG', 'POPULATE', keys, 'new', 4000)
     replica.call('DEBUG', 'POPULATE', keys, 'old', 4000)
     replica.follow(primary)
     assert replica.peak_rss_bytes() < 128 * MB and replica.call('DBSIZE') == keys
     assert ('deleting the old data now' not in replica.log_text()) == fits
+
+
+def test_neither_data_set_evicts_the_other(lab):
+    primary = lab.node({**OPTIONS, 'repl-backlog-size': '16kb'})
+    replica = lab.node({**OPTIONS, 'repl-diskless-load': 'swapdb', 'maxmemory': '32mb', 'maxmemory-policy': 'allkeys-lru',
+                        'replica-ignore-maxmemory': 'no'})
+    primary.call('DEBUG', 'POPULATE', 5000, 'key', 4000)
+    replica.follow(primary)
+    replica.call('CONFIG', 'SET', 'key-load-delay', 100)
+    replica.pause()
+    primary.call('CLIENT', 'KILL', 'TYPE', 'replica')
+    primary.fill(3, b'x' * VALUE_BYTES, first=10000)
+    replica.resume()
+    wait_for(lambda: replica.call('GET', 'key:1') and replica.call('DBSIZE') == primary.call('DBSIZE'), 'it has the new keys')
+    assert primary.info('stats')['sync_full'] == '2' and replica.info('stats')['evicted_keys'] == '0'
+
+
+def test_the_memory_limit_drops_a_replica_that_has_no_limit_of_its_own(lab):
+    primary = Container(lab).node(128 * MB, {**OPTIONS, 'maxmemory': '75%', 'client-output-buffer-limit': 'replica 0 0 0'})
+    with primary.connect() as replica, primary.connect() as writer:
+        replica.call('REPLCONF', 'capa', 'eof')
+        replica.send('PSYNC', '?', -1)
+        wait_for(lambda: 'state=online' in primary.info('replication').get('slave0', ''), 'the snapshot is sent')
+        for _ in range(150):
+            writer.call('SET', 'key', b'x' * MB)
+        assert primary.info('replication')['connected_slaves'] == '0' and primary.peak_rss_bytes() < 128 * MB
+        assert primary.info('stats')['client_output_buffer_limit_disconnections'] == '1'
