@@ -31,6 +31,7 @@ enum {
     BOTH_SETS_PERCENT = 80,      /* Of the memory limit: what old and new data may take together. */
     /* Memory is checked before each read, and compressed bytes may grow a hundredfold. */
     READ_SHARES_OF_LIMIT = 8192,
+    PURGE_SHARES_OF_LIMIT = 32, /* Beyond that, free pages are returned after so much growth. */
     FREEING_POLL_US = 2000,
     HEADER_MAX_BYTES = 128,
     SYNC_EVERY_BYTES = 8 << 20, /* So that the last fsync is not the one that waits for all. */
@@ -65,7 +66,9 @@ struct loader {
 
     struct buffer taken; /* The thread's own, as everything below. */
     size_t taken_used;
-    bool is_old_in_pass; /* A save may still hold the old data. */
+    bool has_made_room;
+    uint64_t resident_before; /* The process's memory at the start of the load. */
+    uint64_t resident_max;    /* Above it the loader makes room. */
     struct snapshot_data fresh;
     struct snapshot_loaded loaded;
     enum status status;
@@ -350,10 +353,6 @@ static bool await_freeing(struct loader *loader) {
     return true;
 }
 
-static bool is_short_of_memory(const struct loader *loader) {
-    return mem_resident_bytes() > loader->memory_limit / 100 * BOTH_SETS_PERCENT;
-}
-
 static bool is_pass_running(const struct loader *loader) {
     return (dispatcher_admission(loader->replication->made_of.modules->dispatcher) &
             ADMISSION_PASS) != 0;
@@ -362,7 +361,11 @@ static bool is_pass_running(const struct loader *loader) {
 /* Near the memory limit the old data must go before more is loaded. It may still be served (swapdb),
  * or be kept by a save that began before it was deleted. False: the load was cancelled. */
 static bool make_room(struct loader *loader) {
-    if ((loader->drops_old && !loader->is_old_in_pass) || !is_short_of_memory(loader)) return true;
+    // Keys that are read may not be decoded yet, so the primary's own figure comes first.
+    bool will_fit = loader->has_made_room ||
+                    loader->resident_before + loader->loaded.used_memory <= loader->resident_max;
+    if (will_fit && mem_resident_bytes() <= loader->resident_max) return true;
+    loader->has_made_room = true;
     if (!loader->drops_old) {
         log_warning("The old and the new data don't both fit into the memory limit of %llu bytes: "
                     "deleting the old data now, in spite of repl-diskless-load",
@@ -373,8 +376,10 @@ static bool make_room(struct loader *loader) {
     while (is_pass_running(loader)) {
         if (!pause_briefly(loader)) return false;
     }
-    loader->is_old_in_pass = false;
-    return await_freeing(loader);
+    if (!await_freeing(loader)) return false;
+    uint64_t next = mem_resident_bytes() + loader->memory_limit / PURGE_SHARES_OF_LIMIT;
+    if (next > loader->resident_max) loader->resident_max = next;
+    return true;
 }
 
 static void on_loaded(void *arg);
@@ -399,10 +404,11 @@ static void *run(void *arg) {
     loader->status =
         loader->is_through_file ? receive_to_file(loader) : prepare_diskless_load(loader);
     if (loader->status == STATUS_OK && !enter_loading(loader, bit)) loader->status = STATUS_CLOSED;
-    loader->is_old_in_pass = is_pass_running(loader);
     if (loader->status == STATUS_OK && !await_freeing(loader)) loader->status = STATUS_CLOSED;
     if (loader->status == STATUS_OK) {
         const struct snapshot_source source = {take_to_load, loader};
+        loader->resident_before = mem_resident_bytes();
+        loader->resident_max = loader->memory_limit / 100 * BOTH_SETS_PERCENT;
         log_notice("MASTER <-> REPLICA sync: Loading DB in memory");
         snapshot_data_init(replication->made_of.modules->snapshotter, &loader->fresh);
         loader->status = snapshot_load(replication->made_of.modules->snapshotter, &source,

@@ -77,6 +77,7 @@ static void take_aux(struct load *load, const struct rdb_item *item) {
     } else if (bytes_equal_text_nocase(item->name, "used-mem") &&
                number_parse_i64(item->value, &number) && number >= 0) {
         atomic_store(&load->snapshotter->loading_used_memory, (uint64_t)number);
+        load->loaded->used_memory = (uint64_t)number;
     } else if (bytes_equal_text(item->name, "dunlin-moves") &&
                number_parse_i64(item->value, &number) && number >= 0) {
         load->loaded->moves = (uint64_t)number;

@@ -203,9 +203,10 @@ struct snapshot_loaded {
     struct snapshot_replication replication;
     uint64_t keys;
     uint64_t expired;
-    uint64_t moves;  /* The number that the saving server gave to snapshot_set_moves. */
-    uint64_t bytes;  /* Length of the RDB. The file may continue after it. */
-    char error[256]; /* The error text for the log. */
+    uint64_t moves;       /* The number that the saving server gave to snapshot_set_moves. */
+    uint64_t used_memory; /* Of the saving server, from the header; 0: not known (yet). */
+    uint64_t bytes;       /* Length of the RDB. The file may continue after it. */
+    char error[256];      /* The error text for the log. */
 };
 
 /* Loads a whole RDB file into `into`, which is empty and not used by other threads. With
