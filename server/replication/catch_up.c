@@ -16,7 +16,7 @@ enum {
     LAST_STEPS_BYTES = 8 << 20, /* The primary is gone, and a promotion may come at any time. */
     MEMORY_DEFAULT_BYTES = 256 << 20,
     PASS_RETRY_MS = 1,
-    SHARES_OF_MEMORY_LIMIT = 16,
+    SHARES_OF_MEMORY_LIMIT = 32,
 };
 
 static uint64_t lower_limit(uint64_t limit, uint64_t other) {

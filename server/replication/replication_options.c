@@ -170,7 +170,7 @@ const struct option replication_option_rows[] = {
         .live = true,
         .doc = "Memory in which a replica buffers the stream during a full synchronisation; the "
                "rest goes to a temporary file in dir. 0: the hard client-output-buffer-limit of "
-               "replicas, or 256 MB if there is none. Never more than a sixteenth of the memory of "
+               "replicas, or 256 MB if there is none. Never more than 1/32 of the memory of "
                "the container or the machine.",
     },
     {
