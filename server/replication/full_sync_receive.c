@@ -33,6 +33,8 @@ enum {
     READ_SHARES_OF_LIMIT = 8192,
     PURGE_SHARES_OF_LIMIT = 32, /* Beyond that, free pages are returned after so much growth. */
     FREEING_POLL_US = 2000,
+    PURGE_TRIES = 100,
+    UNPURGED_BYTES = 12 << 20, /* The allocator's own data stays. */
     HEADER_MAX_BYTES = 128,
     SYNC_EVERY_BYTES = 8 << 20, /* So that the last fsync is not the one that waits for all. */
     PROOF_TIMEOUT_MS = 5000,
@@ -325,6 +327,8 @@ static bool enter_loading(struct loader *loader, uint32_t bit) {
         snapshot_data_init(replication->made_of.modules->snapshotter, &nothing);
         replace_data(replication, &nothing);
         replication_drop_history(replication); // This synchronisation may be cut.
+        journal_set_offset(replication->journal,
+                           journal_offset(replication->journal)); // Frees the backlog.
     }
     exclusive_end(replication->made_of.exclusive, NULL);
     return is_wanted;
@@ -340,22 +344,34 @@ static bool pause_briefly(struct loader *loader) {
     return !is_aborted;
 }
 
-/* Waits until deleted data is freed, and returns its pages to the kernel: the allocator would not
- * reuse them for this thread. False: the load was cancelled. */
-static bool await_freeing(struct loader *loader) {
-    const struct background *background = loader->replication->made_of.modules->background;
-    uint64_t end = background_pending(background);
-    end += background_done(background);
-    while (background_done(background) < end && background_pending(background) > 0) {
-        if (!pause_briefly(loader)) return false;
-    }
-    mem_purge();
-    return true;
-}
-
 static bool is_pass_running(const struct loader *loader) {
     return (dispatcher_admission(loader->replication->made_of.modules->dispatcher) &
             ADMISSION_PASS) != 0;
+}
+
+static bool has_free_pages(void) {
+    struct mem_stats memory;
+    mem_stats_read(&memory);
+    return memory.resident_bytes > memory.active_bytes + memory.active_bytes / 16 + UNPURGED_BYTES;
+}
+
+/* Waits until deleted data is freed, unless a save holds it, and returns its pages to the kernel:
+ * the allocator would not reuse them for this thread. False: the load was cancelled. */
+static bool await_freeing(struct loader *loader) {
+    const struct background *background = loader->replication->made_of.modules->background;
+    // Later jobs are not waited for. One job may be between the two counts.
+    uint64_t end = background_pending(background) + 1;
+    end += background_done(background);
+    while (background_pending(background) > 0 && background_done(background) < end) {
+        if (!pause_briefly(loader)) return false;
+    }
+    // A purge skips an arena that the allocator's own thread is purging.
+    mem_purge();
+    for (int i = 0; i < PURGE_TRIES && has_free_pages(); i++) {
+        if (!pause_briefly(loader)) return false;
+        mem_purge();
+    }
+    return true;
 }
 
 /* Near the memory limit the old data must go before more is loaded. It may still be served (swapdb),
@@ -414,6 +430,8 @@ static void *run(void *arg) {
         loader->status = snapshot_load(replication->made_of.modules->snapshotter, &source,
                                        &loader->fresh, false, &loader->loaded);
     }
+    buffer_deinit(&loader->taken);
+    mem_purge(); // The load's buffers: the stream needs that memory next.
     if (loader->removes_file) remove_file(loader);
     if (loader->file >= 0) close(loader->file);
     __atomic_store_n(&loader->has_ended, true, __ATOMIC_RELEASE);
