@@ -149,7 +149,7 @@ static const char *const huge_lines[] = {
     "<hash> "
     "<value>",
     "EVAL \"for i = 1, 3000 do redis.call('RPUSH', KEYS[1], ARGV[1] .. i * 10000000000000) end\" 1 "
-     "<list> <value>"),
+    "<list> <value>",
     "EVAL \"for i = 1, 3000 do redis.call('SADD', KEYS[1], ARGV[1] .. i * 10000000000000) end\" 1 "
     "<set> "
     "<value>",
