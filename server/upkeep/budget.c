@@ -15,6 +15,7 @@ enum {
     FREEING_SHARE = 16,         /* Of maxmemory. */
     PURGE_SHARE = 256,          /* Of the whole: fewer free pages are not worth a purge. */
     DENSE_SHARE = 16,           /* Fragmentation up to this share of the allocated memory stays. */
+    FULL_DENSE_SHARE = 32,      /* The same when the pool is at its smallest. */
     GROWTH_BYTES_PER_US = 4096, /* The process is assumed to grow no faster. */
     REVIEW_MIN_US = 1000,
     REVIEW_MAX_US = 100 * 1000,
@@ -68,7 +69,8 @@ struct budget_plan budget_plan(const struct budget_facts *facts) {
     uint64_t pool_min = higher(less(whole, facts->max_bytes) / POOL_MIN_SHARE, margin);
     uint64_t data = higher(totals->bytes[LEDGER_DATA], facts->is_loading ? facts->max_bytes : 0);
     uint64_t spare = less(whole, margin + data);
-    uint64_t pool = higher(less(spare, facts->waste_bytes), pool_min);
+    // Waste can grow faster than an account gives memory back, so the pool keeps its distance.
+    uint64_t pool = higher(less(spare, facts->waste_bytes + margin), pool_min);
     uint64_t lasting_waste = less(facts->waste_bytes, facts->fragmented_bytes);
     struct budget_plan plan = {
         .is_wasteful = facts->waste_bytes > spare / 2,
@@ -112,7 +114,8 @@ static void examine_waste(struct budget *budget, struct budget_facts *facts, boo
     }
     budget->unpurged_bytes = lower(budget->unpurged_bytes, unpurged);
     if (budget->defrag != NULL && defrag_may_help(budget->defrag))
-        facts->fragmented_bytes = less(fragmented, stats.allocated_bytes / DENSE_SHARE);
+        facts->fragmented_bytes =
+            less(fragmented, stats.allocated_bytes / (is_full ? FULL_DENSE_SHARE : DENSE_SHARE));
 }
 
 /* Waste jumps for a moment whenever a large buffer is freed, and evicted keys don't come back. So the
