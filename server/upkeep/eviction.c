@@ -49,13 +49,6 @@ static const struct memory_options *limits_of(const struct eviction *eviction) {
 
 /* -- how much is used -- */
 
-uint64_t eviction_uncounted_bytes(const struct eviction *eviction) {
-    (void)eviction;
-    struct ledger_totals totals;
-    ledger_read(&totals);
-    return totals.used_bytes - totals.bytes[LEDGER_DATA];
-}
-
 /* Lowers the level to `bytes`, and returns it. Of two racing threads either may win. */
 static uint64_t follow_level(_Atomic uint64_t *level, uint64_t bytes) {
     uint64_t limit = ledger_bound(LEDGER_DATA);

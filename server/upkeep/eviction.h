@@ -48,6 +48,4 @@ struct eviction_stats {
     uint64_t exceeded_us;         /* Time with more used than allowed, up to now, */
     uint64_t current_exceeded_us; /* and of the time that has not ended yet. */
 };
-/* Bytes that are not counted: INFO's mem_not_counted_for_evict. */
-uint64_t eviction_uncounted_bytes(const struct eviction *eviction);
 void eviction_stats_read(const struct eviction *eviction, struct eviction_stats *out);
