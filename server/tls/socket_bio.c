@@ -15,6 +15,11 @@ static bool may_succeed_later(int error) {
 static int socket_read(BIO *bio, char *out, int cap) {
     struct tls_socket *socket = BIO_get_data(bio);
     BIO_clear_retry_flags(bio);
+    if (socket->skips_next_read) {
+        socket->skips_next_read = false;
+        BIO_set_retry_read(bio);
+        return -1;
+    }
     ssize_t len = socket->carrier != NULL
                       ? socket->carrier->receive(socket->carrier_arg, out, (size_t)cap)
                       : recv(socket->fd, out, (size_t)cap, socket->may_not_wait ? MSG_DONTWAIT : 0);
@@ -50,7 +55,9 @@ static int socket_write(BIO *bio, const char *data, int len) {
     BIO_clear_retry_flags(bio);
     ssize_t sent = tls_socket_flush(socket) ? send_some(socket, data, (size_t)len) : -1;
     if (sent == len) return len;
-    if (socket->error != 0) return -1;
+    // After a failed write OpenSSL 3.5 reads no more, but an alert may be waiting that says why. So
+    // the writer of data finds the failure in `error` alone.
+    if (socket->error != 0) return socket->keeps_rests ? len : -1;
     if (socket->keeps_rests) {
         size_t taken = sent < 0 ? 0 : (size_t)sent;
         buffer_append(&socket->kept, data + taken, (size_t)len - taken);

@@ -210,14 +210,27 @@ void tls_stream_destroy(struct tls_stream *stream) {
 
 /* --- Data ------------------------------------------------------------------------------------- */
 
+/* When keys change, OpenSSL 3.5 sets aside the records that it has read ahead, and asks for input as
+ * if it had none. No event would tell of them, so this reads on until OpenSSL turns to the socket.
+ * The socket is not read again, which bounds the work. */
+static int read_record(struct tls_stream *stream, int (*read)(SSL *, void *, size_t, size_t *),
+                       void *out, size_t cap, size_t *out_len) {
+    int result = read(stream->ssl, out, cap, out_len);
+    stream->socket.skips_next_read = true;
+    while (result <= 0 && stream->socket.skips_next_read &&
+           SSL_get_error(stream->ssl, result) == SSL_ERROR_WANT_READ)
+        result = read(stream->ssl, out, cap, out_len);
+    stream->socket.skips_next_read = false;
+    return result;
+}
+
 /* OpenSSL may hold encrypted bytes without knowing whether they are a whole record. Decrypting the
  * next one now makes SSL_pending exact, and an end is found that no event would tell of. */
 static void look_ahead(struct tls_stream *stream) {
-    if (SSL_pending(stream->ssl) > 0 || !SSL_has_pending(stream->ssl)) return;
     char byte;
     size_t len;
     stream->socket.may_not_wait = true;
-    int result = SSL_peek_ex(stream->ssl, &byte, 1, &len);
+    int result = read_record(stream, SSL_peek_ex, &byte, 1, &len);
     stream->has_untold_outcome = result <= 0 && progress_after(stream, result) != TLS_WANTS_READ;
     stream->socket.may_not_wait = false;
 }
@@ -230,6 +243,8 @@ enum tls_progress tls_stream_handshake(struct tls_stream *stream) {
     stream->is_established = true;
     stream->uses_kernel =
         stream->context->wants_ktls && BIO_get_ktls_send(SSL_get_wbio(stream->ssl));
+    // The keys have just changed, so SSL_has_pending may miss the peer's first data.
+    stream->socket.skips_next_read = !SSL_has_pending(stream->ssl);
     look_ahead(stream);
     return TLS_DONE;
 }
@@ -244,17 +259,17 @@ enum tls_progress tls_stream_read(struct tls_stream *stream, void *out, size_t c
     enum tls_progress progress = TLS_DONE;
     do {
         size_t len = 0;
-        int result = SSL_read_ex(stream->ssl, (char *)out + total, cap - total, &len);
+        int result = read_record(stream, SSL_read_ex, (char *)out + total, cap - total, &len);
         if (result <= 0) progress = progress_after(stream, result);
         total += len;
         stream->socket.may_not_wait = true; /* There is something to return. */
     } while (progress == TLS_DONE && total < cap && SSL_has_pending(stream->ssl));
     stream->socket.may_not_wait = false;
     if (total == 0) return progress;
-    if (progress == TLS_DONE)
-        look_ahead(stream);
-    else
+    if (progress != TLS_DONE)
         stream->has_untold_outcome = progress != TLS_WANTS_READ;
+    else if (SSL_pending(stream->ssl) == 0 && SSL_has_pending(stream->ssl))
+        look_ahead(stream);
     *out_len = total;
     return TLS_DONE;
 }
@@ -264,7 +279,7 @@ static COLD enum tls_progress fail_by_write(struct tls_stream *stream) {
     char byte;
     size_t len;
     stream->socket.may_not_wait = true;
-    int result = SSL_peek_ex(stream->ssl, &byte, 1, &len);
+    int result = read_record(stream, SSL_peek_ex, &byte, 1, &len);
     if (result <= 0 && SSL_get_error(stream->ssl, result) == SSL_ERROR_SSL)
         return fail_by_protocol(stream);
     return fail_to_write(stream, stream->socket.error);
@@ -288,7 +303,7 @@ static size_t write_records(struct tls_stream *stream, struct bytes bytes,
     while (total < bytes.len) {
         size_t len = 0;
         int result = SSL_write_ex(stream->ssl, bytes.data + total, bytes.len - total, &len);
-        if (UNLIKELY(result <= 0)) {
+        if (UNLIKELY(result <= 0 || stream->socket.error != 0)) {
             *out_progress =
                 stream->socket.error != 0 ? fail_by_write(stream) : progress_after(stream, result);
             return total;

@@ -23,9 +23,10 @@ struct tls_socket {
     int fd;
     const struct tls_carrier *carrier; /* NULL: recv and send. */
     void *carrier_arg;
-    bool may_not_wait; /* Even if the socket is a blocking one. */
-    bool has_ended;    /* The peer sends no more. */
-    int error;         /* errno of the last call that failed for good, or 0. */
+    bool may_not_wait;    /* Even if the socket is a blocking one. */
+    bool has_ended;       /* The peer sends no more. */
+    bool skips_next_read; /* The next read finds nothing, and clears this. */
+    int error;            /* errno of the last call that failed for good, or 0. */
 
     /* The rest of a record that the socket did not take. OpenSSL would want the record's text
      * again, whole; a server's output is cut anew each time. */
