@@ -95,9 +95,15 @@ Test(nodes_file, a_new_node_is_durable_in_nodes_conf_first) {
     expect("new");
 }
 
+static pid_t fork_saver(void) {
+    if (getenv("QEMU_CPU") != NULL)
+        cr_skip_test("qemu-user 7.2 aborts when the child of a process with threads starts one");
+    return fork();
+}
+
 /* A child process ends by SIGKILL right after it has put a state. */
 static void put_and_die(const char *last) {
-    pid_t child = fork();
+    pid_t child = fork_saver();
     if (child == 0) {
         struct buffer text = {0};
         struct nodes_file *file = open_file(&text);
@@ -142,7 +148,7 @@ Test(nodes_file, without_nodes_conf_a_node_is_new) {
 /* A lone node's text has no times in it, so it may come back. */
 Test(nodes_file, a_state_that_comes_back_counts) {
     struct buffer text = {0};
-    pid_t child = fork();
+    pid_t child = fork_saver();
     if (child == 0) {
         static const char *const states[] = {"one", "one", "two", "one"};
         struct nodes_file *file = open_file(&text);
@@ -164,7 +170,7 @@ Test(nodes_file, a_state_that_comes_back_counts) {
 
 /* A child process ends before nodes.conf has its last state. */
 static void vote_and_die(const char *first, const char *last) {
-    pid_t child = fork();
+    pid_t child = fork_saver();
     if (child == 0) {
         struct buffer text = {0};
         struct nodes_file *file = open_file(&text);
@@ -227,7 +233,7 @@ Test(nodes_file, a_file_without_a_name_takes_no_state) {
     struct buffer longer = {0};
     for (int i = 0; i < 100000; i++)
         buffer_append_u8(&longer, 'x');
-    pid_t child = fork();
+    pid_t child = fork_saver();
     if (child == 0) {
         struct nodes_file *file = open_file(&text);
         nodes_file_wait(file, nodes_file_put(file, BYTES_LITERAL("first"), true));
@@ -277,7 +283,7 @@ Test(nodes_file, no_moment_of_a_replacement_loses_a_state) {
         char last[5] = "";
         int count = 20 + round;
         cr_assert_eq(pipe(said), 0);
-        pid_t child = fork();
+        pid_t child = fork_saver();
         if (child == 0) put_many(count, said[1]);
         for (int i = 0; i < count; i++)
             cr_assert_eq(read(said[0], last, 4), 4);

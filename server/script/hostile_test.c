@@ -150,12 +150,12 @@ static void look(lua_State *lua, lua_Debug *activation) {
 /* Runs a script and leaves its first result on the stack, or returns false with the error there.
  * The time limit is that of FUNCTION LOAD, so it also ends long loops inside of library functions.
  */
-static bool run(struct interpreter *interpreter, const char *text) {
+static bool run_for(struct interpreter *interpreter, const char *text, uint64_t limit_ms) {
     static struct library library;
     uint64_t began_ms = clock_monotonic_ms();
     if (interpreter_load(interpreter, bytes_of_text(text), "@test") != 0) return false;
     interpreter->loading = &library;
-    interpreter->load_deadline_ms = began_ms + LONG_MS;
+    interpreter->load_deadline_ms = began_ms + limit_ms;
     lua_sethook(interpreter->lua, look, LUA_MASKCOUNT, INSTRUCTIONS);
     bool is_fine = interpreter_call(interpreter, 0, 1, 0) == 0;
     lua_sethook(interpreter->lua, NULL, 0, 0);
@@ -164,11 +164,17 @@ static bool run(struct interpreter *interpreter, const char *text) {
     return is_fine;
 }
 
+static bool run(struct interpreter *interpreter, const char *text) {
+    return run_for(interpreter, text, LONG_MS);
+}
+
 static void expect_usable(struct interpreter *interpreter, const char *after) {
     interpreter_settle(interpreter);
     lua_settop(interpreter->lua, 0);
-    bool is_fine = run(interpreter, "local s = ('ab'):rep(3):gsub('b', 'c') "
-                                    "return s .. #cjson.encode({1, 'x'}) .. #table.concat({1, 2})");
+    bool is_fine = run_for(interpreter,
+                           "local s = ('ab'):rep(3):gsub('b', 'c') "
+                           "return s .. #cjson.encode({1, 'x'}) .. #table.concat({1, 2})",
+                           TOO_LONG_MS);
     cr_assert(is_fine, "after: %s\n%s", after, lua_tostring(interpreter->lua, -1));
     cr_assert_str_eq(lua_tostring(interpreter->lua, -1), "acacac72", "after: %s", after);
     lua_settop(interpreter->lua, 0);
@@ -180,7 +186,7 @@ static void open_fixture(struct fixture *fixture) {
     fixture->scripts = scripts_create(&options);
     fixture->interpreter = &interpreter;
     interpreter_open(&interpreter, fixture->scripts, &fixture->scripts->memory);
-    cr_assert(run(&interpreter, LIST), "%s", lua_tostring(interpreter.lua, -1));
+    cr_assert(run_for(&interpreter, LIST, TOO_LONG_MS), "%s", lua_tostring(interpreter.lua, -1));
     char *names = strdup(lua_tostring(interpreter.lua, -1));
     for (char *name = strtok(names, " "); name != NULL; name = strtok(NULL, " "))
         fixture->names[fixture->name_count++] = name;

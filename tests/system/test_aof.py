@@ -605,9 +605,11 @@ def test_a_base_of_commands(lab, workers):
     fill_streams(node)
     for start in range(0, 20000, 1000):
         node.call('RPUSH', 'long', *range(start, start + 1000))
-        node.call('ZADD', 'wide', *[word for number in range(start, start + 1000) for word in (number / 7, number)])
     node.call('RPUSH', 'long', 'y' * 300000)
     node.call('SET', 'big', 'z' * 3000000)
+    without_wide = digest(node)
+    for start in range(0, 20000, 1000):
+        node.call('ZADD', 'wide', *[word for number in range(start, start + 1000) for word in (number / 7, number)])
     before, before_streams = digest(node), streams(node)
     rewrite(node)
     assert files(node) == ['appendonly.aof.2.base.aof', 'appendonly.aof.2.incr.aof', 'appendonly.aof.manifest']
@@ -622,8 +624,11 @@ def test_a_base_of_commands(lab, workers):
     real = lab.redis(AOF, start=False)
     shutil.copytree(folder(node), folder(real))
     real.start()
-    assert digest(real) == before
     assert streams(real) == before_streams
+    # A digest has scores as text, which newer versions of redis-server write with fewer digits.
+    assert [float(score) for score in real.call('ZRANGE', 'wide', 0, -1, 'WITHSCORES')[1::2]] == [n / 7 for n in range(20000)]
+    real.call('DEL', 'wide')
+    assert digest(real) == without_wide
     node.start()
     node.call('CONFIG', 'SET', 'aof-use-rdb-preamble', 'yes')
     rewrite(node)
