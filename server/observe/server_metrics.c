@@ -303,8 +303,8 @@ static void read_cpu(void *state, struct metric_samples *out) {
 static const struct metric cpu_rows[] = {
     CPU_ROW("used_cpu_sys", system_s, "Processor time that the kernel took for the server."),
     CPU_ROW("used_cpu_user", user_s, "Processor time of the server itself."),
-    CPU_ROW("used_cpu_sys_children", system_children_s, "Always 0: nothing forks."),
-    CPU_ROW("used_cpu_user_children", user_children_s, "Always 0: nothing forks."),
+    CPU_ROW("used_cpu_sys_children", system_children_s, "Always 0: saving does not fork."),
+    CPU_ROW("used_cpu_user_children", user_children_s, "Always 0: saving does not fork."),
     CPU_ROW("used_cpu_sys_main_thread", main_system_s, "As `used_cpu_sys`, of the main thread."),
     CPU_ROW("used_cpu_user_main_thread", main_user_s, "As `used_cpu_user`, of the main thread."),
     CPU_ROW("used_active_time_main_thread", main_active_s,
