@@ -298,7 +298,6 @@ spec:
               memory: 1Gi
             requests:
               cpu: 100m
-              memory: 1Gi
           volumeMounts:
             - {name: chart, mountPath: /etc/dunlin, readOnly: true}
             - {name: auth, mountPath: /var/run/secrets/auth, readOnly: true}
@@ -334,7 +333,6 @@ spec:
               memory: 1Gi
             requests:
               cpu: 100m
-              memory: 1Gi
           volumeMounts:
             - {name: chart, mountPath: /etc/dunlin, readOnly: true}
             - {name: auth, mountPath: /var/run/secrets/auth, readOnly: true}
@@ -344,7 +342,7 @@ spec:
         - name: chart
           configMap: {name: dunlin, defaultMode: 0555, optional: false}
         - name: auth
-          secret: {secretName: dunlin, defaultMode: 0440, optional: false}
+          secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
         - name: run
           emptyDir: {medium: Memory, sizeLimit: 4Mi}
         - name: zone
@@ -420,9 +418,9 @@ spec:
         - name: chart
           configMap: {name: dunlin, defaultMode: 0555, optional: false}
         - name: auth
-          secret: {secretName: dunlin, defaultMode: 0440, optional: false}
+          secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
         - name: backups
-          persistentVolumeClaim: {claimName: dunlin-backups}
+          persistentVolumeClaim: {claimName: "dunlin-backups"}
 
 ---
 # Source: dunlin/templates/backup.yaml
@@ -504,9 +502,9 @@ spec:
             - name: chart
               configMap: {name: dunlin, defaultMode: 0555, optional: false}
             - name: auth
-              secret: {secretName: dunlin, defaultMode: 0440, optional: false}
+              secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
             - name: backups
-              persistentVolumeClaim: {claimName: dunlin-backups}
+              persistentVolumeClaim: {claimName: "dunlin-backups"}
 ---
 # Source: dunlin/templates/backup.yaml
 # Never runs by itself: kubectl create job restore --from cronjob/dunlin-restore
@@ -582,7 +580,7 @@ spec:
             - name: chart
               configMap: {name: dunlin, defaultMode: 0555, optional: false}
             - name: auth
-              secret: {secretName: dunlin, defaultMode: 0440, optional: false}
+              secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
             - name: backups
-              persistentVolumeClaim: {claimName: dunlin-backups}
-# sha256 3fbee26ecf561be882ab017e15afc228e67528942d1f621b5ac15037818c320c
+              persistentVolumeClaim: {claimName: "dunlin-backups"}
+# sha256 647f5cc4ae53bb2025bde347cda12c96020de0549e06d5a0a906c9d7e10ec24c

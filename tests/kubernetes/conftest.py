@@ -1,4 +1,4 @@
-"""One Kubernetes for all tests, and a namespace for each. CONTRIBUTING.md says what they need."""
+"""One Kubernetes for all tests, and a namespace for each. docs/internals/testing.md says what they need."""
 import os
 import re
 import shutil

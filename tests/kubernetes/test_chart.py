@@ -159,13 +159,51 @@ def test_operators_get_their_resources():
     assert kinds['PrometheusRule']['spec'] == yaml.safe_load((ROOT / 'scripts' / 'monitoring' / 'alerts.yaml').read_text())
     assert kinds['ServiceMonitor']['spec']['selector']['matchLabels'] == {'app': 'cache-dunlin'}
     assert '*.cache-dunlin.default.svc.cluster.local' in kinds['Certificate']['spec']['dnsNames']
-    assert 'secretName: ' + kinds['Certificate']['spec']['secretName'] + ',' in text
+    assert 'secretName: "%s",' % kinds['Certificate']['spec']['secretName'] in text
+
+
+def stateful_set(folder, values, release='cache'):
+    (folder / 'values.yaml').write_text(yaml.safe_dump(values))
+    text = run('helm', 'template', release, CHART, '--values', folder / 'values.yaml')
+    return next(part for part in yaml.safe_load_all(text) if part and part['kind'] == 'StatefulSet')
+
+
+@pytest.mark.parametrize('tag, ending', [(20270131, ':20270131'), ('1.10', ':1.10'), ('sha256:ab', '@sha256:ab'),
+                                         ('1@sha256:ab', ':1@sha256:ab')])
+def test_tags_and_digests(tmp_path, tag, ending):
+    pod = stateful_set(tmp_path, {'image': {'repository': 'registry:5000/dunlin', 'tag': tag}})['spec']['template']['spec']
+    assert pod['containers'][0]['image'] == 'registry:5000/dunlin' + ending
+
+
+def test_releases_get_valid_names_of_their_own(tmp_path):
+    releases = ['1cache', 'a.b', 'x' * 52 + 'a', 'x' * 52 + 'b', '9' * 53]
+    names = {stateful_set(tmp_path, {}, release)['metadata']['name'] for release in releases}
+    assert len(names) == len(releases) and all(re.fullmatch('[a-z][a-z0-9-]{0,34}[a-z0-9]', name) for name in names)
+
+
+def test_names_that_look_like_numbers_stay_text(tmp_path):
+    spec = stateful_set(tmp_path, {'auth': {'existingSecret': '1'}, 'priorityClassName': '2',
+                                   'persistence': {'storageClass': '3'}})['spec']
+    pod = spec['template']['spec']
+    assert [volume['secret']['secretName'] for volume in pod['volumes'] if 'secret' in volume] == ['1']
+    assert pod['priorityClassName'] == '2' and spec['volumeClaimTemplates'][0]['spec']['storageClassName'] == '3'
+
+
+def test_the_memory_request_follows_the_limit(tmp_path):
+    pod = stateful_set(tmp_path, {'resources': {'limits': {'memory': '256Mi'}}})['spec']['template']['spec']
+    assert pod['containers'][0]['resources'] == {'requests': {'cpu': '100m'}, 'limits': {'memory': '256Mi'}}
+
+
+def test_a_parent_chart_may_pass_its_condition(tmp_path):
+    assert stateful_set(tmp_path, {'enabled': True, 'global': {'any': 1}})['spec']['replicas'] == 6
 
 
 @pytest.mark.parametrize('setting, reason', [
     ('shards=0', 'shards'), ('replicas=2', 'replicas'), ('auth.users.default=+@all', 'default'),
     ('resources.limits=null', 'limits'), ('tls.enabled=true', 'tls.existingSecret'),
-    ('tls.existingSecret=certificate', 'tls.enabled')])
+    ('tls.existingSecret=certificate', 'tls.enabled'), ('image.repository=dunlin:1', 'repository'), ('podLabels.app=x', 'app'),
+    ('fullnameOverride=on', 'fullnameOverride'), ('persistence.storageClass=-', 'storageClass'), ('enabled=false', 'enabled'),
+    ('backup.keep=1000000', 'keep')])
 def test_wrong_values_are_refused(setting, reason):
     done = subprocess.run(['helm', 'template', CHART, '--set', setting], capture_output=True, text=True, timeout=60)
     assert done.returncode != 0 and reason in done.stderr

@@ -7,7 +7,7 @@ image:
   # Built from scripts/container/Containerfile. `localhost/` is never pulled from a public registry: load the image into the
   # nodes, or name your own registry.
   repository: localhost/dunlin
-  # Empty: the chart's appVersion.
+  # A tag, or a digest (sha256:...). Empty: the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
@@ -31,7 +31,8 @@ tls:
   authClients: false
 
 resources:
-  requests: {cpu: 100m, memory: 1Gi}
+  # Without a request for memory, Kubernetes requests the limit.
+  requests: {cpu: 100m}
   limits: {memory: 1Gi}
 # maxmemory as a share of the memory limit. The server keeps its buffers within the rest.
 maxmemoryPercent: 75
@@ -92,7 +93,7 @@ monitoring:
 zoneLookup: true
 
 clusterDomain: cluster.local
-# Empty: the release's name, followed by -dunlin unless it contains that word.
+# Empty: the release's name, followed by -dunlin unless it contains that word, in at most 36 characters.
 fullnameOverride: ""
 terminationGracePeriodSeconds: 60
 priorityClassName: ""

@@ -1,6 +1,9 @@
+{{/* A service's name starts with a letter. A name that is cut ends with a hash, so that two releases never share one. */}}
 {{- define "dunlin.name" -}}
-{{- $name := ternary .Release.Name (printf "%s-dunlin" .Release.Name) (contains "dunlin" .Release.Name) -}}
-{{- .Values.fullnameOverride | default $name | replace "." "-" | trunc 36 | trimSuffix "-" -}}
+{{- $name := ternary .Release.Name (printf "%s-dunlin" .Release.Name) (contains "dunlin" .Release.Name) | replace "." "-" -}}
+{{- if regexMatch "^[0-9]" $name }}{{ $name = printf "dunlin-%s" .Release.Name | replace "." "-" }}{{ end -}}
+{{- if gt (len $name) 36 }}{{ $name = printf "%s-%s" (trunc 29 $name | trimSuffix "-") (sha256sum .Release.Name | trunc 6) }}{{ end -}}
+{{- .Values.fullnameOverride | default $name -}}
 {{- end -}}
 
 {{- define "dunlin.podCount" -}}
@@ -72,7 +75,7 @@ securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
 imagePullSecrets: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- with .Values.priorityClassName }}
-priorityClassName: {{ . }}
+priorityClassName: {{ quote . }}
 {{- end }}
 {{- with .Values.nodeSelector }}
 nodeSelector: {{- toYaml . | nindent 2 }}
@@ -82,8 +85,15 @@ tolerations: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end -}}
 
+{{/* Helm reads a number in a values file as a float, and would print the tag 20270131 with an exponent. */}}
+{{- define "dunlin.image" -}}
+{{- $tag := .Values.image.tag -}}
+{{- $tag = ternary $tag (int64 $tag | toString) (kindIs "string" $tag) | default .Chart.AppVersion -}}
+{{ .Values.image.repository }}{{ ternary "@" ":" (hasPrefix "sha256:" $tag) }}{{ $tag }}
+{{- end -}}
+
 {{- define "dunlin.container" -}}
-image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+image: {{ include "dunlin.image" . }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext: {{- toYaml .Values.securityContext | nindent 2 }}
 {{- end -}}
@@ -101,10 +111,10 @@ securityContext: {{- toYaml .Values.securityContext | nindent 2 }}
 - name: chart
   configMap: {name: {{ include "dunlin.name" .root }}, defaultMode: 0555, optional: {{ .optional }}}
 - name: auth
-  secret: {secretName: {{ include "dunlin.authSecret" .root }}, defaultMode: 0440, optional: {{ .optional }}}
+  secret: {secretName: {{ include "dunlin.authSecret" .root | quote }}, defaultMode: 0440, optional: {{ .optional }}}
 {{- if .root.Values.tls.enabled }}
 - name: tls
-  secret: {secretName: {{ include "dunlin.tlsSecret" .root }}, defaultMode: 0440, optional: {{ .optional }}}
+  secret: {secretName: {{ include "dunlin.tlsSecret" .root | quote }}, defaultMode: 0440, optional: {{ .optional }}}
 {{- end }}
 {{- end -}}
 
@@ -141,6 +151,6 @@ volumes:
   {{- include "dunlin.volumes" (dict "root" .root "optional" (.optional | default false)) | nindent 2 }}
   {{- if .backups }}
   - name: backups
-    persistentVolumeClaim: {claimName: {{ include "dunlin.backupClaim" .root }}}
+    persistentVolumeClaim: {claimName: {{ include "dunlin.backupClaim" .root | quote }}}
   {{- end }}
 {{- end -}}

@@ -52,7 +52,7 @@ metadata:
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .Values.backup.storageClass }}
-  storageClassName: {{ . }}
+  storageClassName: {{ quote . }}
   {{- end }}
   resources:
     requests: {storage: {{ .Values.backup.size }}}

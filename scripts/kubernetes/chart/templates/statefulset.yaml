@@ -102,7 +102,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.persistence.storageClass }}
-        storageClassName: {{ . }}
+        storageClassName: {{ quote . }}
         {{- end }}
         resources:
           requests: {storage: {{ .Values.persistence.size }}}
