@@ -5,6 +5,8 @@ import pathlib
 import re
 import subprocess
 
+import pytest
+
 from harness import DUNLIN_SERVER, ROOT
 
 SCRIPTS = pathlib.Path(ROOT, 'scripts')
@@ -26,6 +28,17 @@ def test_defaults_of_the_environment_yield_to_the_file_and_the_command_line(tmp_
 def test_a_mistake_in_the_defaults_names_the_variable():
     done = print_config('protected-mode maybe')
     assert done.returncode == 1 and 'DUNLIN_DEFAULTS' in done.stderr
+
+
+@pytest.mark.parametrize('given, expected', [(0o022, '0077'), (0o007, '0007')])
+def test_the_entry_point_makes_data_files_private(tmp_path, given, expected):
+    # The programs that it calls: an unprivileged user's `id`, and a server that reports its umask.
+    for name, script in ('id', 'echo 999'), ('dunlin-server', 'umask'):
+        (tmp_path / name).write_text('#!/bin/sh\n%s\n' % script)
+        (tmp_path / name).chmod(0o755)
+    done = subprocess.run([SCRIPTS / 'container' / 'entrypoint', '--save', ''], cwd=tmp_path, umask=given, timeout=30,
+                          env={'PATH': '%s:%s' % (tmp_path, os.environ['PATH'])}, capture_output=True, text=True)
+    assert done.stdout.strip() == expected, done.stderr
 
 
 def test_the_manifest_was_rendered_from_this_chart():
