@@ -29,11 +29,17 @@ port 6379.
 	Writes a configuration file in which every option is explained, and ends. What _FILE_ and the command line set is set in
 	it; the other options stand behind a '#' with their initial values.
 
+*--sentinel*
+	Runs as a sentinel, which keeps its state in _FILE_.
+
+*--check-system*
+	Reports kernel settings that should be changed, and ends.
+
 *--print-metrics*
 	Writes a table of all that INFO tells, with the names in OpenMetrics, and ends.
 
 *-v*, *--version*
-	Says the version.
+	Prints the version and the commit.
 
 *-h*, *--help*
 	Says how to call the program.
@@ -41,7 +47,7 @@ port 6379.
 # SIGNALS
 
 *SIGTERM*, *SIGINT*
-	End the server: it waits for its replicas (*shutdown-timeout*), saves if there are save points, and goes.
+	End the server: it waits for its replicas (*shutdown-timeout*), saves if there are save points, and exits.
 	*shutdown-on-sigterm* and *shutdown-on-sigint* say otherwise. A second SIGINT ends it at once.
 
 # EXIT STATUS
