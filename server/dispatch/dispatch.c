@@ -276,7 +276,7 @@ static enum admission_verdict admit(struct dispatch_worker *worker, struct comma
         dispatcher->hooks.redirect(context->modules->cluster, context, flags, keys, key_count))
         return REFUSED;
     if (UNLIKELY((admission & ADMISSION_MEMORY) != 0) && worker->is_out_of_memory &&
-        ((flags & COMMAND_DENY_OOM) != 0 || would_queue(session, context->command)))
+        (flags & COMMAND_DENY_OOM) != 0)
         return refuse(context, "OOM command not allowed when used memory > 'maxmemory'.");
     if ((admission & (ADMISSION_DISK_ERROR | ADMISSION_LOG_ERROR)) != 0 &&
         (is_write || strcmp(context->command->name, "ping") == 0))

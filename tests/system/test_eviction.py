@@ -90,10 +90,14 @@ def test_without_a_policy_writes_are_refused_until_there_is_room(lab, workers):
         refusal = connection.read()
         assert str(refusal) == "OOM command not allowed when used memory > 'maxmemory'."
         connection.send('MULTI')
-        connection.send('GET', 'key:1')
+        connection.send('SET', 'one more', 'x')
         connection.send('EXEC')
         replies = [str(connection.read()) for _ in range(3)]
         assert replies[1].startswith('OOM') and replies[2].startswith('EXECABORT')
+        connection.call('MULTI')
+        connection.call('STRLEN', 'key:1')
+        connection.call('DEL', 'key:1')
+        assert connection.call('EXEC') == [20000, 1]
         connection.call('CONFIG', 'SET', 'maxmemory', 2 * LIMIT)
         assert connection.call('SET', 'one more', 'x') == b'OK'
         connection.call('MULTI')
