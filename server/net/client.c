@@ -438,12 +438,19 @@ bool client_waits_for_server(const struct client *client) {
     return client->session.block == SESSION_BLOCKED_SAVE || buffers_long_reply(client);
 }
 
+static void note_output_gone(struct client *client) {
+    if (LIKELY(!client->awaits_reading)) return;
+    client->awaits_reading = false;
+    network_resume(client->worker->network, &client->session);
+}
+
 /* The connection has failed, but its commands still run. */
 static NOINLINE void discard_output(struct client *client) {
     transport_watch_output(&client->transport, false);
     held_leave(client);
     return_output_buffer(client);
     buffer_deinit(&client->session.behind);
+    note_output_gone(client);
     if (client->session.close_after_reply) {
         client_kill(client);
     } else if (client->session.long_reply != NULL) {
@@ -464,6 +471,7 @@ void client_flush(struct client *client) {
     if (UNLIKELY(client->session.close_after_reply)) client->transport.may_defer = false;
     if (UNLIKELY(!transport_flush(&client->transport))) result = FLUSH_SOCKET_IS_FULL;
     bool is_done = result == FLUSHED;
+    if (is_done) note_output_gone(client);
     bool is_buffering = buffers_long_reply(client);
     if (UNLIKELY(client->session.long_reply != NULL) && (is_done || is_buffering)) {
         continue_long_reply(client);
@@ -585,7 +593,7 @@ void client_check_limits(struct worker *worker) {
             close_over_output_limit(client);
         } else if (timeout_ms > 0 && idle_timeout_is_over(client, now_ms, timeout_ms)) {
             log_verbose("Closing idle client");
-            if (session->long_reply != NULL && client->in.len > 0) {
+            if (client_has_input_behind_output(client)) {
                 disconnect_lose_output(client); // The commands behind the reply still run.
             } else {
                 client_kill(client);
@@ -624,7 +632,7 @@ static void after_command(struct session *session) {
 static inline bool may_run(const struct client *client) {
     return !client->is_dying && !client->session.close_after_reply &&
            client->session.block == SESSION_NOT_BLOCKED && !client->is_put_aside &&
-           LIKELY(client->session.long_reply == NULL);
+           LIKELY(client->session.long_reply == NULL) && LIKELY(!client->awaits_reading);
 }
 
 /* A replica's connection carries the stream: a reply in it would be read as a part of that. */
@@ -719,10 +727,13 @@ static size_t run_batch(struct client *client, const uint8_t *input_end) {
         i += done;
         end = batch->commands[i - 1].request.data + batch->commands[i - 1].request.len;
         // The replies to a pipeline count before its last command has run.
-        if (UNLIKELY(client_unsent_bytes(client) > STRANGER_OUTPUT_MAX) && !client->is_dying &&
-            is_over_output_limit(client)) {
+        bool has_much = UNLIKELY(client_unsent_bytes(client) > STRANGER_OUTPUT_MAX);
+        if (has_much && !client->is_dying && is_over_output_limit(client)) {
             dispatch_end_series(worker->dispatch);
             close_over_output_limit(client);
+        } else if (has_much && end < input_end && may_run(client) &&
+                   client_must_read_first(client, (size_t)(input_end - end))) {
+            client->awaits_reading = true;
         } else if (end < input_end && UNLIKELY(turn_should_yield(&worker->turn))) {
             rest(client);
         }
@@ -863,6 +874,8 @@ static bool receive_into_own(struct client *client) {
 
 static void read_into_own(struct client *client) {
     if (!receive_into_own(client)) return;
+    if (UNLIKELY(client->awaits_reading))
+        client->awaits_reading = client_must_read_first(client, client->in.len);
     loop_run_posted(client->worker->loop);
     if (!client->is_dying) process_own_buffer(client);
 }

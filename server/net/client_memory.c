@@ -122,6 +122,20 @@ bool client_fills_account(struct client *client) {
            client->out.len - client->out_sent + client->session.behind.len > SMALL_BYTES;
 }
 
+/* Leaves room for the commands of others. */
+static bool account_has_room(uint64_t growth) {
+    uint64_t bound = ledger_bound(LEDGER_CLIENTS);
+    return bound == 0 || account_bytes() + growth < bound / 2;
+}
+
+/* A client may send a whole pipeline before it reads. Waiting then only piles up its input. */
+bool client_must_read_first(const struct client *client, size_t input_bytes) {
+    size_t unsent = client_unsent_bytes(client);
+    return unsent > STEP_BYTES && input_bytes < unsent &&
+           input_bytes < ledger_bound(LEDGER_CLIENTS) / 8 && is_counted(client) &&
+           !account_has_room(client_output_memory(client));
+}
+
 uint64_t client_count_bound(bool is_encrypted) {
     size_t bound = ledger_bound(LEDGER_CLIENTS);
     if (bound == 0) return UINT64_MAX;
@@ -151,11 +165,10 @@ bool client_output_may_grow(const struct client *client) {
     struct network *network = client->worker->network;
     uint64_t growth = client_output_memory(client);
     uint64_t clients_limit = network->client_memory_limit;
-    uint64_t bound = ledger_bound(LEDGER_CLIENTS);
     uint64_t evictable = 0;
     // Both leave room for the commands of others.
     return (clients_limit == 0 || sum_all(network, &evictable) + growth < clients_limit / 2) &&
-           (bound == 0 || account_bytes() + growth < bound / 2);
+           account_has_room(growth);
 }
 
 /* -- eviction -- */

@@ -28,8 +28,7 @@ void disconnect_close_if_done(struct client *client) {
     const struct session *session = &client->session;
     bool is_delayed = client->is_put_aside || session->block == SESSION_BLOCKED_SAVE;
     if (is_delayed) client->has_left_in_delay = true;
-    if (is_delayed || (session->long_reply != NULL && client->in.len > 0))
-        return; // client_resume calls again.
+    if (is_delayed || client_has_input_behind_output(client)) return; // client_resume calls again.
     close_after_replies(client);
 }
 

@@ -84,6 +84,7 @@ struct client {
     uint8_t short_reads; /* In a row, up to RING_AFTER_READS. */
     bool is_pending;     /* It is in the worker's list of clients with output. */
     bool is_put_aside;   /* It waits because of a pause. */
+    bool awaits_reading; /* Its next command waits until its replies are sent. */
     bool is_dying;       /* To be freed at the end of the turn. */
     bool is_in_work;     /* Its input is being processed, further up the stack of its worker, */
     bool is_resting;     /* which is parked between two of its commands. */
@@ -222,6 +223,11 @@ static inline size_t client_unsent_bytes(const struct client *client) {
     return client->out.len - client->out_sent + client->loans.unsent_bytes;
 }
 
+/* Commands wait until replies are sent or discarded. */
+static inline bool client_has_input_behind_output(const struct client *client) {
+    return (client->session.long_reply != NULL || client->awaits_reading) && client->in.len > 0;
+}
+
 /* Calls the function of network_before_replies. Always true with `may_wait`. */
 static inline bool network_may_reply(const struct network *network, bool may_wait) {
     return network->before_replies == NULL ||
@@ -349,6 +355,8 @@ void client_note_memory(struct client *client);
 void client_forget_memory(struct client *client);
 /* Whether its output buffer can double, and no clients are evicted for that. */
 bool client_output_may_grow(const struct client *client);
+/* Whether `input_bytes` of further commands should wait until the client has read its replies. */
+bool client_must_read_first(const struct client *client, size_t input_bytes);
 /* After a message was pushed to it: whether the clients' account is full and it has a part in that. */
 bool client_fills_account(struct client *client);
 /* How many connections of this kind the bound of the clients' account allows. */

@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from harness import wait_for
-from resp import Closed, ReplyError
+from resp import Closed, ReplyError, encode
 from test_memory_accounts import MB, accounts, names, pipeline
 from test_memory_limit import Container
 
@@ -78,6 +78,43 @@ def test_clients_are_closed_at_their_bound(lab, press):
         assert idle.call('STRLEN', 'small') == 8000
     assert node.info('stats')['evicted_keys'] == '0'
     assert int(node.info('memory')['used_memory_peak']) < LIMIT
+
+
+READS = 4000  # Of 10 KB each: more than the bound of clients.
+
+
+def send_many_reads(node, connection):
+    node.call('SET', 'small', 'x' * 10000)
+    connection.send_raw(encode('GET', 'small') * READS + encode('INCR', 'done'))
+
+
+@pytest.mark.parametrize('half_closes', [False, True])
+def test_a_pipeline_of_reads_waits_for_its_reader(lab, half_closes):
+    node = start(lab, workers=2)
+    assert bound(node, 'clients') < READS * 10000
+    with node.connect() as connection:
+        send_many_reads(node, connection)
+        if half_closes:
+            connection.socket.shutdown(socket.SHUT_WR)
+        wait_for(lambda: accounts(node)['clients'] > 4 * MB, 'replies pile up')
+        assert all(len(connection.read()) == 10000 for _ in range(READS))
+        assert connection.read() == 1
+    assert closed_count(node) == 0
+
+
+def test_a_waiting_pipeline_runs_to_its_end_when_its_client_leaves(lab):
+    node = start(lab)
+    with node.connect() as connection:
+        send_many_reads(node, connection)
+        wait_for(lambda: int(node.info('stats')['total_net_input_bytes']) > READS * len(encode('GET', 'small')), 'all is read')
+    wait_for(lambda: node.call('GET', 'done') == b'1', 'the last command has run')
+
+
+def test_a_client_may_send_much_before_it_reads(lab):
+    node = start(lab)
+    node.call('SET', 'small', 'x' * 10000)
+    with node.connect() as connection:
+        assert pipeline(connection, [['GET', 'small']] * 1500 + [['SET', 'key', 'x' * 10000]] * READS)[-1] == b'OK'
 
 
 def test_a_string_that_is_larger_than_the_bound_is_served(lab):
