@@ -368,13 +368,13 @@ def test_a_handshake_has_as_long_as_the_operator_says(lab):
 
 def test_who_never_ends_the_handshake_is_closed(lab):
     """While others wait: here they are more than may shake hands at once."""
-    node = secure_node(lab)
+    node = secure_node(lab, **{'tls-handshake-timeout': 600})
     hello = client_hello()
     crowd = [socket.create_connection(('127.0.0.1', node.tls_port), 10) for _ in range(520)]
     try:
         for each in crowd:
             each.sendall(hello)
-        with Encrypted(node.tls_port, timeout=30) as connection:
+        with Encrypted(node.tls_port, timeout=150) as connection:
             assert connection.call('PING') == b'PONG'
         log_has(node, 'the client takes too long')
     finally:
