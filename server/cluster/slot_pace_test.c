@@ -40,7 +40,7 @@ Test(slot_pace, a_slow_target_catches_up) {
     do {
         tick(&move, MB / 8, MB / 64);
         cr_assert_neq(move.verdict, SLOT_PACE_GIVE_UP);
-        cr_assert_lt(move.view.queued_bytes, 2 * SLOT_PACE_BURST_BYTES);
+        cr_assert_lt(move.view.queued_bytes, (uint64_t)2 * SLOT_PACE_BURST_BYTES);
     } while (!move.view.is_caught_up && ++ms < 10000);
     cr_assert(move.view.is_caught_up);
 }

@@ -86,7 +86,7 @@ static int compare_keys(const void *a, const void *b) {
 
 /* Of a name that is given several times the first one stays. There may be a million names. */
 static uint32_t drop_repeated(struct key *keys, uint32_t count) {
-    struct key **sorted = ledger_alloc(LEDGER_CLIENTS, (count + 1) * sizeof(*sorted));
+    struct key **sorted = ledger_alloc(LEDGER_CLIENTS, (count + 1) * sizeof(struct key *));
     for (uint32_t i = 0; i < count; i++)
         sorted[i] = &keys[i];
     qsort(sorted, count, sizeof(*sorted), compare_keys);

@@ -301,7 +301,7 @@ static void batch_add(struct batch *batch, struct delivery *delivery, uint32_t w
     if (batch->count == batch->cap) {
         batch->cap = batch->cap == 0 ? 8 : batch->cap * 2;
         batch->items =
-            ledger_realloc(LEDGER_CLIENTS, batch->items, batch->cap * sizeof(*batch->items));
+            ledger_realloc(LEDGER_CLIENTS, batch->items, batch->cap * sizeof(struct delivery *));
         batch->workers =
             ledger_realloc(LEDGER_CLIENTS, batch->workers, batch->cap * sizeof(*batch->workers));
     }

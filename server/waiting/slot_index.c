@@ -27,8 +27,8 @@ static void put(struct slot_index *index, struct slot_index_node *node) {
 }
 
 static struct slot_index *create(uint32_t bits) {
-    struct slot_index *index =
-        ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*index) + (sizeof(index->buckets[0]) << bits));
+    struct slot_index *index = ledger_alloc_zero(
+        LEDGER_CLIENTS, sizeof(*index) + (sizeof(struct slot_index_node *) << bits));
     index->bits = bits;
     return index;
 }

@@ -4,6 +4,10 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#ifndef EMULATOR /* The build names the one of its cross file. */
+#define EMULATOR "/usr/bin/qemu-aarch64"
+#endif
+
 enum { ARGUMENTS_MAX = 64 };
 
 int execve(const char *path, char *const argv[], char *const envp[]) {

@@ -481,6 +481,7 @@ static bool link_piece(struct load *load, uint32_t first, bool is_adding) {
 }
 
 static bool load_piece(struct load *load, size_t len) {
+    ASSERT(load->set != NULL);
     uint32_t first = load->set->graph.count;
     uint64_t has_attributes = 0;
     uint64_t count = 0;
