@@ -128,8 +128,7 @@ def arm(stage: Stage) -> None:
         return
     stage.prefix = ('scripts/in-debian', 'bookworm')
     if stage.prepare('scripts/setup', 'cross', 'sample', 'image') and stage.build(ARM):  # "image": the peer's libraries.
-        stage.meson_test(ARM, ['--suite', 'unit', '--timeout-multiplier', '10'], QEMU_PAGESIZE='65536',
-                         QEMU_CPU='neoverse-n1')  # As in tests/machines.
+        stage.meson_test(ARM, ['--suite', 'unit'], QEMU_PAGESIZE='65536', QEMU_CPU='neoverse-n1')  # As in tests/machines.
         stage.pytest(PLAIN, ['tests/machines'], DUNLIN_ARM_BUILD=ARM.folder)
 
 

@@ -95,7 +95,7 @@ class Stage:
     def meson_test(self, build: Build, selection: Sequence[str], **environment: str) -> None:
         name = f'log-{self.result.stage}'
         report = ROOT / build.folder / 'meson-logs' / f'{name}.json'
-        patience = ['--timeout-multiplier', '10'] if self.is_background else []
+        patience = ['--timeout-multiplier', '10']  # Meson's 30 s are too few under a sanitizer, an emulator or low priority.
         with self.reported(report, 'meson', 'test', '-C', build.folder, '--no-rebuild', '--logbase', name, *patience, *selection,
                            CRITERION_VERBOSITY_LEVEL='1', **environment) as exists:  # Criterion then names what it skips.
             if exists:
