@@ -272,10 +272,10 @@ tests:
               runbook: docs/operations/alerts.md#a-certificate-expires
   - interval: 1m
     input_series:
-      - {series: 'dunlin_redis_git_sha1_info{value="1a",job="bad",instance="a"}', values: 1x200}
-      - {series: 'dunlin_redis_git_sha1_info{value="2b",job="bad",instance="b"}', values: 1x200}
-      - {series: 'dunlin_redis_git_sha1_info{value="1a",job="good",instance="a"}', values: 1x200}
-      - {series: 'dunlin_redis_git_sha1_info{value="1a",job="good",instance="b"}', values: 1x200}
+      - {series: 'dunlin_commit_info{value="1a",job="bad",instance="a"}', values: 1x200}
+      - {series: 'dunlin_commit_info{value="2b",job="bad",instance="b"}', values: 1x200}
+      - {series: 'dunlin_commit_info{value="1a",job="good",instance="a"}', values: 1x200}
+      - {series: 'dunlin_commit_info{value="1a",job="good",instance="b"}', values: 1x200}
     alert_rule_test:
       - alertname: DunlinVersionMix
         eval_time: 150m

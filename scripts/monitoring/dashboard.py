@@ -72,7 +72,7 @@ def cluster_panels() -> list[Panel]:
         Panel('Errors', 'Error replies by their code.', 'ops', {'{{error}}': f'sum by (error) ({rate("errors_total")})'}),
         Panel('Hit ratio', 'Lookups that found their key.', 'percentunit', {'hits': f'{hits} / ({hits} + {misses})'}),
         Panel('Builds', 'Nodes by version and commit. There are two lines during an upgrade.', 'none',
-              {'{{version}} {{value}}': f'count by (version, value) ({gauge("redis_git_sha1_info")} * on (instance) group_left '
+              {'{{version}} {{value}}': f'count by (version, value) ({gauge("commit_info")} * on (instance) group_left '
                                         f'(version) label_replace({gauge("version_info")}, "version", "$1", "value", "(.*)"))'}),
     ]
 

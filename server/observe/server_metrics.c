@@ -16,7 +16,8 @@
 struct server_sample {
     const char *version;
     const char *own_version;
-    char git_sha1[VERSION_COMMIT_DIGITS + 1];
+    char commit[VERSION_COMMIT_DIGITS + 1];
+    const char *git_sha1;
     uint32_t git_dirty;
     const char *mode;
     char os[200];
@@ -49,6 +50,7 @@ static void read_server(void *state, struct metric_samples *out) {
     *sample = (struct server_sample){
         .version = COMPATIBLE_VERSION,
         .own_version = DUNLIN_VERSION,
+        .git_sha1 = "00000000",
         .git_dirty = version_commit[VERSION_COMMIT_DIGITS + 1] == '1',
         .mode = modules_mode(options->modules),
         .arch_bits = sizeof(void *) * 8,
@@ -69,7 +71,7 @@ static void read_server(void *state, struct metric_samples *out) {
         .config_file = options->config_file,
         .availability_zone = options->network->availability_zone,
     };
-    memcpy(sample->git_sha1, version_commit, VERSION_COMMIT_DIGITS);
+    memcpy(sample->commit, version_commit, VERSION_COMMIT_DIGITS);
     snprintf(sample->os, sizeof(sample->os), "%s %s %s", system.sysname, system.release,
              system.machine);
 }
@@ -83,12 +85,14 @@ static const struct metric server_rows[] = {
      .value = OF(own_version),
      .open_name = "version",
      .help = "Version of this server."},
-    {.name = "redis_git_sha1",
-     .value = OF(git_sha1),
+    {.name = "dunlin_commit",
+     .value = OF(commit),
+     .open_name = "commit",
      .help = "Commit that the server was built from; zeros if it is not known."},
+    {.name = "redis_git_sha1", .value = OF(git_sha1), .help = "Always zeros."},
     {.name = "redis_git_dirty",
      .value = OF(git_dirty),
-     .help = "1: the source had changes beyond that commit."},
+     .help = "1: the source had changes beyond `dunlin_commit`."},
     {.name = "redis_mode", .value = OF(mode), .help = "`standalone`, `cluster` or `sentinel`."},
     {.name = "server_mode", .value = OF(mode), .help = "The same."},
     {.name = "os", .value = OF(os), .help = "Kernel, its release, and the machine's architecture."},

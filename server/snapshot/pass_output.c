@@ -13,7 +13,8 @@
 #include "server/waiting/session_host.h"
 
 enum {
-    AHEAD_BYTES = 1 << 20, /* How many bytes the walk may be ahead of the sink. */
+    AHEAD_BYTES = 1 << 20,  /* How many bytes the walk may be ahead of the sink. */
+    RESUME_BYTES = 1 << 20, /* Waiting writers go on when the sink has taken this much. */
     SPARE_CHUNKS = 16,
     WINK_NS = 1000,
     WORK_US = 250, /* The walk works this long without sleeping, */
@@ -210,7 +211,8 @@ void pass_output_measure(struct snapshot_pass *pass) {
     size_t limit = limit_bytes(pass);
     size_t held = held_bytes(pass);
     snapshot_note_longest(&pass->snapshotter->held_bytes_max, held);
-    if (limit == 0 || atomic_load(&pass->is_aborted) || held <= limit / 2) {
+    size_t room = limit / 2 < RESUME_BYTES ? limit / 2 : RESUME_BYTES;
+    if (limit == 0 || atomic_load(&pass->is_aborted) || held + room <= limit) {
         bool has_refused = pass->is_full && pass->has_refused;
         pass->is_full = false;
         pass->has_refused = false;

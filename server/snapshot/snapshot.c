@@ -472,7 +472,7 @@ const struct option snapshot_option_rows[] = {
     {
         .name = "snapshot-buffer-limit",
         .field = OPTION_MEMORY(struct snapshot_options, buffer_limit),
-        .range = {.initial = 0, .min = 0, .max = INT64_MAX},
+        .range = {.initial = 268435456, .min = 0, .max = INT64_MAX},
         .live = true,
         .doc = "How many bytes of old values may be kept for a snapshot while its disk or replica "
                "is slow; above that writes wait. 0: at most one old value of each key, and with "

@@ -100,13 +100,13 @@ def test_all_programs_name_version_and_commit(lab):
     version = re.search(r"^  version: '(.*)',$", pathlib.Path(ROOT, 'meson.build').read_text(), re.M)[1]
     node = lab.node()
     info = node.info('server')
-    assert info['dunlin_version'] == version and re.fullmatch('[0-9a-f]{8}', info['redis_git_sha1'])
-    assert info['redis_git_sha1'] != '00000000' or run('sh', os.path.join(ROOT, 'scripts/commit')).stdout == '00000000:0\n'
-    assert 'dunlin_redis_git_sha1_info{value="%s"} 1' % info['redis_git_sha1'] in node.call('INFO', 'prometheus').decode()
+    assert info['dunlin_version'] == version and re.fullmatch('[0-9a-f]{8}', info['dunlin_commit'])
+    assert info['dunlin_commit'] != '00000000' or run('sh', os.path.join(ROOT, 'scripts/commit')).stdout == '00000000:0\n'
+    assert 'dunlin_commit_info{value="%s"} 1' % info['dunlin_commit'] in node.call('INFO', 'prometheus').decode()
     tools = 'check/dunlin-check-rdb', 'check/dunlin-check-aof', 'benchmark/dunlin-benchmark'
     for program in DUNLIN_SERVER, DUNLIN_CLI, *(built('tools/' + tool) for tool in tools):
         said = run(program, '--version').stdout
-        assert version in said and info['redis_git_sha1'] in said, said
+        assert version in said and info['dunlin_commit'] in said, said
     assert f'\n## {version}\n' in pathlib.Path(ROOT, 'CHANGELOG.md').read_text()
 
 

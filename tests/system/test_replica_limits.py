@@ -5,6 +5,7 @@ import time
 import pytest
 
 from harness import wait_for
+from resp import encode
 
 MB = 1 << 20
 DEBUG = {'enable-debug-command': 'yes', 'repl-diskless-sync-delay': 0, 'repl-ping-replica-period': 1,
@@ -93,6 +94,23 @@ def test_writers_do_not_wait_for_a_replica_that_stands_still(lab, workers):
             longest = max(longest, time.monotonic() - begin)
         assert 0.5 < longest < 8, 'a second, and not repl-timeout'
     assert 'takes its snapshot so slowly' in primary.log_text()
+
+
+@pytest.mark.deep  # A machine that stands still for a second would drop the replica.
+def test_writers_go_at_the_pace_of_a_replica_that_reads(lab):
+    """They resume long before half of the limit is free: that wait would get the replica dropped."""
+    primary = lab.node({**DEBUG, 'repl-diskless-sync': 'yes', 'snapshot-buffer-limit': '24mb', 'rdbcompression': 'no'})
+    primary.fill(1000, random.Random(1).randbytes(50000))
+    with ask_for_snapshot(primary) as replica, primary.connect(timeout=30) as writer:
+        writer.send_raw(b''.join(encode('SET', 'key:%d' % i, 'new') for i in range(1000)))
+        taken = 0
+        while primary.call('STRLEN', 'key:999') != 3:
+            piece = replica.socket.recv(65536)
+            assert piece, primary.log_tail()
+            taken += len(piece)
+            time.sleep(len(piece) / (8 * MB))
+    assert int(primary.info('everything')['snapshot_paused_writes']) > 0
+    assert 'takes its snapshot so slowly' not in primary.log_text()
 
 
 def test_a_snapshot_waits_for_its_file(lab, workers):

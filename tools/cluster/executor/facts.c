@@ -61,9 +61,9 @@ static void read_version(struct bytes info, struct node_facts *facts) {
         struct bytes version;
         snprintf(name, sizeof(name), "%s_version", servers[i]);
         if (!info_find(info, name, &version) || version.len > 16) continue;
-        // Two builds of Dunlin may share a version. The first release has zeros for its commit.
+        // Two builds of Dunlin may share a version. Zeros stand for an unknown commit.
         struct bytes commit = BYTES_LITERAL("");
-        bool has_commit = i == 0 && info_find(info, "redis_git_sha1", &commit) &&
+        bool has_commit = i == 0 && info_find(info, "dunlin_commit", &commit) &&
                           !bytes_equal_text(commit, "00000000");
         snprintf(facts->version, sizeof(facts->version), "%s %.*s%s%.*s", servers[i],
                  BYTES_PRINTED(version), has_commit ? "+" : "", has_commit ? (int)commit.len : 0,

@@ -158,7 +158,7 @@ groups:
           summary: "A TLS certificate of {{ $labels.instance }} expires within a week."
           runbook: docs/operations/alerts.md#a-certificate-expires
       - alert: DunlinVersionMix
-        expr: count by (namespace, job) (count by (namespace, job, value) (dunlin_redis_git_sha1_info)) > 1
+        expr: count by (namespace, job) (count by (namespace, job, value) (dunlin_commit_info)) > 1
         for: 2h
         labels: {severity: info}
         annotations:
