@@ -164,6 +164,7 @@ bool epoch_bump(struct bus *bus) {
 static void resolve_collision(struct bus *bus, const struct node *sender, uint64_t epoch) {
     struct node *me = bus->myself;
     if (!i_am_primary(bus) || !node_is(sender, BUS_NODE_PRIMARY) || bus->has_granted) return;
+    if (bus->boot.shares) return; /* A new epoch would outrank the ranges that it gives away. */
     if (epoch != me->config_epoch || sender->config_epoch != me->config_epoch) return;
     if (node_id_compare(&sender->id, &me->id) <= 0) return;
     bus->current_epoch++;
@@ -401,8 +402,10 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
 
     if (follows && claim.served != NULL && node_slot_count(bus, claim.served) == 0) {
         struct node *heir = claim.same_shard || !i_am_primary(bus) ? NULL : find_heir(bus);
+        /* In a new cluster the node is a spare again, and pairing.c finds its place. */
+        bool may_migrate = bus->config.allow_replica_migration && !bootstrap_is_forming(bus);
         bool may_follow = is_successor(&claim, claimed) || heir != NULL ||
-                          (bus->config.allow_replica_migration && !keeps_strays(bus, &claim));
+                          (may_migrate && !keeps_strays(bus, &claim));
         if (may_follow) {
             struct node *primary = heir != NULL ? heir : node;
             bool is_mine = heir != NULL || claim.same_shard;

@@ -261,6 +261,33 @@ static void tell_shard(struct fixture *f, char sender, char shard) {
     fixture_say(f, BUS_LINK_NONE, &header, bytes_of(payload, sizeof(payload)));
 }
 
+/* The planner has not heard in time that this node took the range, and has given it to another. */
+Test(claims, a_new_node_whose_range_is_given_again_does_not_follow_the_winner) {
+    static const char conf[] = FIXTURE_LINE("aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa", "7000",
+                                            "myself,master - 0 0 0 connected")
+        FIXTURE_LINE("bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb", "7001",
+                     "master - 0 0 2 connected 0-16383")
+            FIXTURE_LINE("cccccccccccccccccccccccccccccccccccccccc", "7002",
+                         "master - 0 0 1 connected") "vars currentEpoch 2 lastVoteEpoch 0\n";
+    struct fixture f;
+    struct wire_header order;
+    fixture_start_fresh(&f, conf);
+    f.config.bootstrap_expect = 3;
+    bus_step(f.bus, &(struct bus_input){.type = BUS_INPUT_CONFIG, .config = &f.config}, f.now,
+             &f.rng, &f.effects);
+    fixture_header(&f, 'b', WIRE_PONG, &order);
+    order.message_flags[2] = WIRE_TELLS_CLUSTER | WIRE_SHARES_SLOTS | WIRE_GIVES_SLOTS;
+    order.given = (struct slot_range){8192, 16383};
+    order.given_epoch = 3;
+    fixture_say(&f, BUS_LINK_NONE, &order, nothing);
+    cr_assert_eq(fixture_owner(&f, 8192), 'a');
+    tell_shard(&f, 'c', 'h');
+    claim_range(&f, 'c', 8192, 16383, 4);
+    cr_assert_eq(fixture_owner(&f, 8192), 'c');
+    cr_assert(bus_epochs_view(f.bus).is_primary, "c may be on the same machine");
+    fixture_end(&f);
+}
+
 Test(claims, an_empty_primary_follows_who_serves_its_shard) {
     struct fixture f;
     struct node_id shard_id = fixture_id('h');
