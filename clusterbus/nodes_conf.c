@@ -177,6 +177,11 @@ void nodes_conf_write(const struct bus *bus, struct buffer *out) {
     if (bus->gossip->plan.is_forming)
         buffer_append_format(out, " forming %d",
                              bus->gossip->plan.shares ? FORMING_SHARES : FORMING);
+    for (uint32_t i = 1; i < bus->table->count; i++) {
+        const struct node *node = bus->table->nodes[i];
+        if (node->is_awaited && !node_is(node, BUS_NODE_HANDSHAKE))
+            buffer_append_format(out, " meeting %llu", (unsigned long long)node_id_hash(&node->id));
+    }
     buffer_append_u8(out, '\n');
 }
 
@@ -370,6 +375,11 @@ static bool is_obsolete_var(struct bytes name) {
     return bytes_start_with(name, "announced") || bytes_start_with(name, "term");
 }
 
+static void load_meeting(struct bus *bus, uint64_t id_hash) {
+    for (uint32_t i = 1; i < bus->table->count; i++)
+        bus->table->nodes[i]->is_awaited |= node_id_hash(&bus->table->nodes[i]->id) == id_hash;
+}
+
 static bool load_vars(struct bus *bus, struct bytes line) {
     for (struct bytes name = conf_take_word(&line); name.len > 0; name = conf_take_word(&line)) {
         struct bytes value = conf_take_word(&line);
@@ -397,6 +407,8 @@ static bool load_vars(struct bus *bus, struct bytes line) {
         else if (bytes_equal_text(name, "forming"))
             bus->gossip->plan =
                 (struct plan){.is_forming = true, .shares = number == FORMING_SHARES};
+        else if (bytes_equal_text(name, "meeting"))
+            load_meeting(bus, number);
         else if (!is_obsolete_var(name))
             bus_log(bus, LOG_LEVEL_NOTICE, "Skipping unknown cluster config variable '%.*s'",
                     (int)name.len, (const char *)name.data);

@@ -425,7 +425,10 @@ static void receive_unpacked(struct bus *bus, struct link *link, struct bytes pa
         note_sender(bus, sender, &message);
         note_cluster_id(bus, sender, &message.header);
     }
-    if (knows_me(link) && link->node != NULL) link->node->is_awaited = false;
+    if (knows_me(link) && link->node != NULL && link->node->is_awaited) {
+        link->node->is_awaited = false;
+        bus_save(bus);
+    }
     dispatch(bus, link, sender, &message);
     link->has_spoken = true; /* Closed links are freed when the step ends. */
 }

@@ -118,6 +118,7 @@ void fixture_commit_all(struct fixture *fixture, const struct fixture_entry *lis
         struct topology_entry entry = entry_of(fixture, list[i].kind, list[i].node, list[i].other);
         entry.seen_index = log.applied_index + i;
         entry.flag = list[i].flag;
+        entry.incarnation += entry.kind == TOPOLOGY_RESTART && list[i].node != 'a';
         buffer_clear(&command);
         topology_entry_encode(&entry, &command);
         raft_entry_encode(&(struct raft_entry){1, RAFT_ENTRY_COMMAND, buffer_view(&command)},

@@ -47,18 +47,26 @@ static bool is_up_to_date(const struct bus *bus, const struct mate *mate, const 
            node->log.told.incarnation == mate->incarnation;
 }
 
+/* Positive: the node has told a later position than this one's. */
+static int compare_positions(const struct bus *bus, const struct node *node) {
+    const struct wire_log_status *its = &node->log.told;
+    const struct wire_log_status *mine = &bus->log.status;
+    return topology_position_compare((struct topology_position){its->term, its->offset},
+                                     (struct topology_position){mine->term, mine->offset});
+}
+
 /* An older word does not count: the member may have been synchronised since. */
-static bool are_all_empty(const struct bus *bus) {
+static bool is_none_ahead(const struct bus *bus) {
     const struct in_sync *set = &bus->agreement->in_sync;
     for (const struct mate *mate = set->mates; mate < set->mates + set->mate_count; mate++) {
         const struct node *node = node_find(bus, &mate->id);
-        if (node == NULL || !is_up_to_date(bus, mate, node) || node->log.told.offset > 0)
+        if (node == NULL || !is_up_to_date(bus, mate, node) || compare_positions(bus, node) > 0)
             return false;
     }
     return true;
 }
 
-/* For are_all_empty. Gossip's own pace would take half a node timeout. */
+/* For is_none_ahead. Gossip's own pace would take half a node timeout. */
 static void ask_outdated(struct bus *bus) {
     const struct in_sync *set = &bus->agreement->in_sync;
     for (const struct mate *mate = set->mates; mate < set->mates + set->mate_count; mate++) {
@@ -69,15 +77,22 @@ static void ask_outdated(struct bus *bus) {
     }
 }
 
+/* It has lost its data, or its file may be from before the first write. In a confirming shard the
+ * log compares the files. */
+static bool may_lack_all_keys(const struct bus *bus) {
+    if (bus->host.key_count(bus->host.context) > 0) return false;
+    return bus->log.status.offset == 0 ||
+           (member_of(bus, &bus->myself->id)->standing != TOPOLOGY_IN_SYNC &&
+            !my_shard(bus)->is_confirming);
+}
+
 static bool has_fit_data(const struct bus *bus) {
     if (i_am_primary(bus))
-        return bus->log.status.offset > 0 || bus->config.allow_data_loss || are_all_empty(bus);
+        return bus->log.status.offset > 0 || bus->config.allow_data_loss || is_none_ahead(bus);
     if (is_safe_successor(bus)) return !bus->facts.data_are_incomplete;
-    /* The last winner may have lost its data before it learnt of its victory. */
-    if (node_id_is_zero(&my_shard(bus)->primary) && bus->log.status.offset == 0 &&
-        !bus->facts.data_are_incomplete && bus->host.key_count(bus->host.context) == 0 &&
-        are_all_empty(bus))
-        return true;
+    if (node_id_is_zero(&my_shard(bus)->primary) && !bus->config.allow_data_loss &&
+        may_lack_all_keys(bus))
+        return !bus->facts.data_are_incomplete && is_none_ahead(bus);
     /* Age does not matter if there is no primary to wait for, or if it has kept this node in the set. */
     bool is_any_age_fit = node_id_is_zero(&my_shard(bus)->primary) ||
                           member_of(bus, &bus->myself->id)->standing == TOPOLOGY_IN_SYNC;
@@ -114,10 +129,7 @@ bool candidacy_may_stand(const struct bus *bus) {
 
 /* Of equal positions the former primary's goes first, then that of the smaller id. */
 static bool is_better(const struct bus *bus, const struct node *rival) {
-    const struct wire_log_status *its = &rival->log.told;
-    const struct wire_log_status *mine = &bus->log.status;
-    int order = topology_position_compare((struct topology_position){its->term, its->offset},
-                                          (struct topology_position){mine->term, mine->offset});
+    int order = compare_positions(bus, rival);
     if (order != 0) return order > 0;
     /* Each goes by the role that the other tells of itself, so that both come to the same result. */
     bool is_rival_primary = !node_id_is_zero(&rival->log.told_shard);
@@ -131,6 +143,12 @@ static uint64_t news_ms(const struct bus *bus) {
     if (!i_am_primary(bus))
         return my_shard(bus)->is_confirming ? RESTARTED_NEWS_MS : REPLICA_NEWS_MS;
     return bus->log.status.offset == OFFSET_COMPLETE ? 0 : RESTARTED_NEWS_MS;
+}
+
+/* A primary that comes back keeps its mark as failed for a while. */
+static bool is_absent(const struct bus *bus, const struct node *node) {
+    return node_is_gone(node) && (node_refuses(node) || bus->now_ms - node->data_received_ms >
+                                                            bus->config.node_timeout_ms);
 }
 
 /* Asks the other members for their positions. */
@@ -150,8 +168,8 @@ static bool is_my_turn(struct bus *bus) {
                              : !node_is(node, BUS_NODE_NOFAILOVER) && !is_safe_successor(bus);
         bool is_rival = has_told && may_stand && is_better(bus, node);
         /* A former primary waits for a better replica that is gone again. */
-        rank += is_rival && (i_am_primary(bus) || !node_is_gone(node));
-        lacks_news |= !is_informed && !node_is_gone(node);
+        rank += is_rival && (i_am_primary(bus) || !is_absent(bus, node));
+        lacks_news |= !is_informed && !is_absent(bus, node);
         if (bus->now_ms - node->log.told_ms >= (is_informed ? BUS_TICK_MS : ASK_AGAIN_MS))
             message_ping_if_idle(bus, node);
     }
@@ -221,7 +239,7 @@ void candidacy_run(struct bus *bus) {
     bool may_stand = candidacy_may_stand(bus);
     if (!may_stand || !log_has_leader(bus)) agreement->blocked_ms = bus->now_ms;
     if (!may_stand) {
-        if (bus->log.status.offset == 0) ask_outdated(bus);
+        ask_outdated(bus);
         explain_not_standing(bus);
     } else if (is_my_turn(bus) && !is_catching_up(bus)) {
         stand(bus, false);

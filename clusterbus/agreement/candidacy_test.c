@@ -131,16 +131,20 @@ Test(candidacy, a_primary_that_never_saw_its_replacement_refuses_its_held_replie
     fixture_end(&f);
 }
 
-static void hear_empty(struct fixture *f, char sender, uint64_t applied_index) {
+static void hear_status(struct fixture *f, char sender, struct wire_log_status status) {
     uint8_t extension[WIRE_EXTENSION_SIZE(WIRE_LOG_STATUS_LEN)];
-    struct wire_log_status status = fixture_log_status(sender);
     struct wire_header header;
-    status.applied_index = applied_index;
     fixture_header(f, sender, WIRE_PING, &header);
     header.message_flags[1] |= WIRE_SPEAKS_LOG;
     header.extension_count = 1;
     wire_put_log_status(extension, &status);
     fixture_say(f, BUS_LINK_NONE, &header, bytes_of(extension, sizeof(extension)));
+}
+
+static void hear_empty(struct fixture *f, char sender, uint64_t applied_index) {
+    struct wire_log_status status = fixture_log_status(sender);
+    status.applied_index = applied_index;
+    hear_status(f, sender, status);
 }
 
 static bool tells_that_it_stands(struct fixture *f) {
@@ -163,5 +167,52 @@ Test(candidacy, an_empty_node_stands_only_when_the_others_say_anew_that_they_are
     bus_log_view(f.bus, &log);
     hear_empty(&f, 'e', log.applied_index);
     cr_assert(tells_that_it_stands(&f));
+    fixture_end(&f);
+}
+
+/* I am outside the set, and d has restarted. Returns what d tells when it is ahead of me. */
+static struct wire_log_status restart_primary(struct fixture *f) {
+    struct bus_log_view log;
+    struct wire_log_status status = fixture_log_status('d');
+    fixture_commit(f, TOPOLOGY_REMOVE_IN_SYNC, 'd', 'a', false);
+    fixture_commit(f, TOPOLOGY_RESTART, 'd', 'd', false);
+    bus_log_view(f->bus, &log);
+    status.applied_index = log.applied_index;
+    status.incarnation++;
+    status.flags |= WIRE_LOG_MAY_STAND;
+    status.term = status.offset = 1000;
+    return status;
+}
+
+Test(candidacy, a_replica_without_keys_does_not_stand_while_another_node_may_be_ahead) {
+    struct fixture f;
+    start(&f);
+    struct wire_log_status status = restart_primary(&f);
+    cr_assert(!tells_that_it_stands(&f), "d has not said what it has");
+    hear_status(&f, 'd', status);
+    cr_assert(!tells_that_it_stands(&f));
+    status.term = status.offset = 0;
+    hear_status(&f, 'd', status);
+    cr_assert(tells_that_it_stands(&f));
+    fixture_end(&f);
+}
+
+static bool proposes_after(struct fixture *f, struct wire_log_status status) {
+    hear_status(f, 'd', status);
+    if (fixture_sent(f, 'b', WIRE_LOG, NULL)) return true;
+    fixture_tick(f);
+    return fixture_sent(f, 'b', WIRE_LOG, NULL);
+}
+
+Test(candidacy, a_better_node_goes_first_although_it_is_still_marked_as_failed) {
+    struct fixture f;
+    start(&f);
+    f.key_count = 1;
+    fixture_say_fail(&f, 'd', 'd');
+    struct wire_log_status status = restart_primary(&f);
+    for (int i = 0; i < 7; i++)
+        cr_assert(!proposes_after(&f, status), "in tick %d", i);
+    status.term = status.offset = 0;
+    cr_assert(proposes_after(&f, status));
     fixture_end(&f);
 }

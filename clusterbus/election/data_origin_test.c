@@ -578,3 +578,25 @@ Test(data_origin, a_primary_without_data_waits_for_a_replica_that_missed_its_ele
     cr_assert(!bus_awaits_successor(f.bus));
     fixture_end(&f);
 }
+
+/* d led my shard before me and has kept some slots. Its replica b has d's data, not mine. */
+Test(data_origin, a_primary_without_data_does_not_wait_for_the_replica_of_another_owner) {
+    struct fixture f;
+    struct buffer conf = {0};
+    struct node_id a = fixture_id('a'), b = fixture_id('b'), d = fixture_id('d');
+    buffer_append_format(
+        &conf,
+        "%.40s 127.0.0.1:7000@17000,,shard-id=%.40s myself,master - 0 0 2 connected 0-99\n"
+        "%.40s 127.0.0.1:7003@17003,,shard-id=%.40s master - 0 0 1 connected 100-16383\n"
+        "%.40s 127.0.0.1:7001@17001,,shard-id=%.40s slave %.40s 0 0 1 connected\n"
+        "vars currentEpoch 2 lastVoteEpoch 0\n",
+        a.text, a.text, d.text, a.text, b.text, a.text, d.text);
+    buffer_append_u8(&conf, 0);
+    fixture_start_fresh(&f, (const char *)conf.data);
+    buffer_deinit(&conf);
+    fixture_load(&f, BUS_LOADED_NOTHING);
+    say_offset_of(&f, 'b', 100);
+    fixture_live(&f, 2000, "b");
+    cr_assert(!bus_awaits_successor(f.bus));
+    fixture_end(&f);
+}

@@ -193,6 +193,20 @@ Test(failover, a_quorum_of_votes_promotes_and_one_short_does_not) {
     fixture_end(&f);
 }
 
+Test(failover, a_winner_serves_at_once_although_it_has_just_started) {
+    struct fixture f;
+    fixture_start_fresh(&f, fixture_replica);
+    fixture_hear_primary(&f);
+    fixture_say_fail(&f, 'c', 'b');
+    cr_assert_leq(fixture_wait_for_request(&f, 3000), 1200u);
+    cr_assert(!bus_is_ok(f.bus));
+    fixture_vote(&f, 'c', 4);
+    fixture_vote(&f, 'd', 4);
+    fixture_live(&f, 2 * BUS_TICK_MS, "b");
+    cr_assert(bus_is_ok(f.bus));
+    fixture_end(&f);
+}
+
 /* Others have taken over from c and d meanwhile, and have not been heard yet. */
 Test(failover, a_vote_is_no_majority_because_the_other_voters_are_replicas_now) {
     struct fixture f;

@@ -104,14 +104,16 @@ static void serve_all_the_same(struct bus *bus) {
     bus->wants_state = true;
 }
 
-/* Nodes that have missed my election still follow the former primary, or think that they are it. */
+/* Nodes that have missed my election still follow the former primary, or think that they are it.
+ * One that has kept some slots is a shard of its own, whatever its id says. */
 static bool may_have_my_data(const struct bus *bus, const struct node *node) {
     bool is_mate = node_same_shard(node, bus->myself);
-    if (node->primary == bus->myself || (node->primary != NULL && is_mate))
+    bool follows_former = node->primary != NULL && is_mate && !node_is_voting(bus, node->primary);
+    if (node->primary == bus->myself || follows_former)
         return node->answered_ms == 0 || node->repl_offset > 0;
     /* A primary that has restarted may tell no offset. It does when it has become my replica. */
-    return is_mate && node->tells_shard && node_slot_count(bus, node) == 0 &&
-           (node->repl_offset > 0 || !is_away(node));
+    return is_mate && node->primary == NULL && node->tells_shard &&
+           node_slot_count(bus, node) == 0 && (node->repl_offset > 0 || !is_away(node));
 }
 
 /* After this node has lost its data, only a replica can have any. It is waited for without a limit,

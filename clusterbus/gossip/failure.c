@@ -263,7 +263,8 @@ void state_update(struct bus *bus) {
     }
     bus->gossip->state.size = count_shards(bus);
 
-    if (i_am_primary(bus) && !bus->gossip->state.is_ok &&
+    /* A node that has started as a primary may have been replaced. */
+    if (i_am_primary(bus) && !bus->gossip->state.is_ok && !bus->gossip->state.is_new_primary &&
         bus->now_ms - bus->gossip->state.first_evaluation_ms < STARTUP_WRITABLE_DELAY_MS)
         return;
     bool is_ok = is_covered || !bus->config.require_full_coverage;

@@ -740,6 +740,31 @@ Test(membership, a_node_that_missed_half_of_the_meeting_is_met_again) {
     fixture_end(&f);
 }
 
+Test(membership, a_meeting_that_a_restart_has_interrupted_is_repeated) {
+    struct fixture f;
+    struct wire_header pong;
+    struct bus_node_view view;
+    struct buffer conf = {0};
+    fixture_start(&f, fixture_three_primaries);
+    meet_silent_node(&f, &pong);
+    nodes_conf_write(f.bus, &conf);
+    buffer_append_u8(&conf, 0);
+    fixture_end(&f);
+    fixture_start_fresh(&f, (const char *)conf.data);
+    buffer_deinit(&conf);
+    cr_assert(fixture_view(&f, 'x', &view));
+    cr_assert(is_met_again(&f, view.out_link, &pong, FIXTURE_NT * 2));
+
+    struct wire_header ping = pong;
+    ping.type = WIRE_PING;
+    uint64_t inbound = fixture_accept(&f);
+    fixture_say(&f, inbound, &ping, nothing);
+    fixture_say(&f, inbound, &ping, nothing);
+    cr_assert_not_null(fixture_effect(&f, BUS_EFFECT_PERSIST));
+    cr_assert(!conf_has(&f, "meeting"), "a node that forgets us later is not met after a restart");
+    fixture_end(&f);
+}
+
 /* It dialled us, but our answer was lost, and its handshake timed out. */
 Test(membership, a_node_that_gave_up_its_handshake_is_met_again) {
     struct fixture f;
