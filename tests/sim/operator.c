@@ -107,13 +107,20 @@ void sim_move_house(struct sim *sim) {
     }
 }
 
+/* An order whose result is open or in doubt may yet take the replica to another shard. */
+static bool may_leave(const struct sim *sim, uint32_t node) {
+    struct request order = sim->machines[node].replicate_order;
+    return !sim_has_result(sim, &order) || order.result == BUS_NO_MAJORITY;
+}
+
 /* A primary with a replica that has all data and runs. */
 static bool is_covered(const struct sim *sim, uint32_t node) {
     struct bus_node_view view;
     if (!has_slots(sim, node, &view)) return false;
     for (uint32_t i = 0; i < sim->options.node_count; i++) {
         const struct server *server = &sim->machines[i].server;
-        if (server->stream != 0 && server->primary == node && server->memory.shard != NO_SHARD)
+        if (server->stream != 0 && server->primary == node && server->memory.shard != NO_SHARD &&
+            !may_leave(sim, i))
             return true;
     }
     return false;
@@ -227,7 +234,7 @@ void sim_lose_minority(struct sim *sim) {
 void sim_order_replicate(struct sim *sim, uint32_t replica, uint32_t primary) {
     if (!sim->machines[replica].server.replicates) return;
     sim_trace(sim, replica, "operator: REPLICATE n%u", primary);
-    sim_command(
+    sim->machines[replica].replicate_order = sim_command(
         sim, replica,
         (struct bus_command){.type = BUS_COMMAND_REPLICATE, .node = sim_id_of(sim, primary)});
 }

@@ -249,9 +249,10 @@ struct machine {
     struct disk disk;
     struct answer answers[ANSWERS_MAX]; /* A ring of pending and answered commands. */
     uint32_t answer_count;
-    struct buffer refusal; /* The text of its last error. */
-    uint64_t ordered_ms;   /* When its operator last ordered it to take over. */
-    bool is_forced;        /* By such an order with FORCE or TAKEOVER, which may commit late. */
+    struct buffer refusal;          /* The text of its last error. */
+    struct request replicate_order; /* Its operator's last REPLICATE. */
+    uint64_t ordered_ms;            /* When its operator last ordered it to take over. */
+    bool is_forced; /* By such an order with FORCE or TAKEOVER, which may commit late. */
     bool is_forgotten;
     bool is_sync_unnoted; /* Its bus has yet to note a full synchronisation in nodes.conf. */
     bool is_new;          /* It has lost its folder, and has no job yet. */
