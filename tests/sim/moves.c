@@ -120,7 +120,8 @@ static void receive_parcel(struct sim *sim, uint32_t key) {
         return;
     sim_trace(sim, node, "key %u: has write %u by move %" PRIu64, key, parcel.write, parcel.id);
     sim_set_value(sim, node, key, parcel.write, true);
-    if (parcel.id == 0 || !bus_is_bound(machine->bus)) {
+    if (parcel.id == 0 ||
+        (!bus_is_bound(machine->bus) && bus_move_state(machine->bus, parcel.id) != BUS_MOVE_OPEN)) {
         if (sim->now_ms < parcel.arrives_ms + PATIENCE_MS) take_slot(sim, node, key, CLAIM_EPOCHS);
         return;
     }
