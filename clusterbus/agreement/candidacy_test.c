@@ -216,3 +216,29 @@ Test(candidacy, a_better_node_goes_first_although_it_is_still_marked_as_failed) 
     cr_assert(proposes_after(&f, status));
     fixture_end(&f);
 }
+
+/* Its file would name the older term, and lose against the winner's file with fewer writes. */
+Test(candidacy, a_winner_counts_an_acknowledgement_only_from_a_replica_that_has_its_term) {
+    const struct fixture_entry elections[] = {{TOPOLOGY_ELECT, 'd', 'd', false},
+                                              {TOPOLOGY_ELECT, 'a', 'a', false}};
+    struct bus_replica_link link = {.id = 7, .node = fixture_id('d'), .incarnation = 'd'};
+    struct wire_log_status status = fixture_log_status('d');
+    struct node_id id = fixture_id('a');
+    struct bus_member_view me;
+    struct fixture f;
+    fixture_start_with_log(&f, 'a');
+    fixture_advance(&f, 2000);
+    f.facts.confirms_some = f.facts.confirms_all = true;
+    f.facts.replicas = &link;
+    f.facts.replica_count = 1;
+    fixture_commit_all(&f, elections, 2);
+    cr_assert(bus_member_view(f.bus, &id, &me));
+    status.term = me.term - 1;
+    hear_status(&f, 'd', status);
+    cr_assert_eq(bus_confirmation_view(f.bus).limit_offset, 0);
+    status.term = me.term;
+    hear_status(&f, 'd', status);
+    cr_assert_eq(bus_confirmation_view(f.bus).limit_offset, UINT64_MAX);
+    cr_assert_eq(bus_confirmation_view(f.bus).link_count, 1);
+    fixture_end(&f);
+}

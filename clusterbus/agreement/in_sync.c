@@ -65,12 +65,28 @@ static const struct bus_replica_link *find_link(const struct bus *bus, const str
     return found;
 }
 
+/* A replica whose file still names an older term would lose an election against a file with fewer
+ * writes. It takes the new term when its primary sends something, so this asks for an acknowledgement. */
+static bool has_told_term(struct bus *bus, const struct mate *mate) {
+    const struct node *node = node_find(bus, &mate->id);
+    if (!bus->facts.confirms_some) return true;
+    if (node == NULL) return false;
+    const struct wire_log_status *told = &node->log.told;
+    if (told->incarnation == mate->incarnation && told->term >= bus->agreement->in_sync.term)
+        return true;
+    if (bus->now_ms == bus->agreement->ticked_ms) {
+        effects_add(bus->out, BUS_EFFECT_ASK_ACKS);
+        message_ping_if_idle(bus, node);
+    }
+    return false;
+}
+
 /* The log has a restarted member's position, so what it acknowledges since must not count. */
-static void read_link(const struct bus *bus, struct mate *mate) {
+static void read_link(struct bus *bus, struct mate *mate) {
     const struct bus_replica_link *link = find_link(bus, &mate->id);
     mate->link = 0;
     if (link == NULL || link->incarnation != mate->incarnation ||
-        mate->standing == TOPOLOGY_RESTARTED)
+        mate->standing == TOPOLOGY_RESTARTED || !has_told_term(bus, mate))
         return;
     mate->link = link->id;
     mate->linked_ms = bus->now_ms;
@@ -162,19 +178,6 @@ static bool may_enter(const struct mate *mate) {
     return mate->is_joining && has_goal(mate) && mate->acked_ms >= mate->goal_ms;
 }
 
-/* A replica whose file still names an older term would lose an election against a file with fewer
- * writes. It takes the new term when its primary sends something, so this asks for an acknowledgement. */
-static bool has_told_term(struct bus *bus, const struct mate *mate) {
-    const struct node *node = node_find(bus, &mate->id);
-    if (!bus->facts.confirms_some || node->log.told.term >= bus->agreement->in_sync.term)
-        return true;
-    if (bus->now_ms == bus->agreement->ticked_ms) {
-        effects_add(bus->out, BUS_EFFECT_ASK_ACKS);
-        message_ping_if_idle(bus, node);
-    }
-    return false;
-}
-
 static bool propose_change(struct bus *bus, uint32_t in_sync_count) {
     struct in_sync *set = &bus->agreement->in_sync;
     struct mate *entering = NULL;
@@ -185,7 +188,7 @@ static bool propose_change(struct bus *bus, uint32_t in_sync_count) {
             log_propose(bus, PROPOSER_IN_SYNC, &entry);
             return true;
         }
-        if (entering == NULL && may_enter(mate) && has_told_term(bus, mate)) entering = mate;
+        if (entering == NULL && may_enter(mate)) entering = mate;
     }
     if (entering == NULL) return false;
     struct topology_entry entry = entry_of(bus, TOPOLOGY_ADD_IN_SYNC);

@@ -80,9 +80,15 @@ void position_update(struct bus *bus) {
                          : later_of(position->term, reached_term(bus, serves));
 
     struct topology_position at = position_now(bus);
-    if (at.term > bus->log.status.term && i_am_bound(bus)) bus_save_durably(bus);
+    bool is_new_term = at.term > bus->log.status.term && i_am_bound(bus);
     bus->log.status.term = at.term;
     bus->log.status.offset = agreement->serves_alone ? OFFSET_COMPLETE : at.offset;
+    if (!is_new_term) return;
+    bus_save_durably(bus);
+    /* The primary counts no acknowledgement before it knows. */
+    const struct node *primary = bus->myself->primary;
+    if (primary != NULL && node_is_reachable(primary))
+        message_send_gossip(bus, primary->out_link, WIRE_PONG);
 }
 
 struct bus_position bus_position_view(const struct bus *bus) {
