@@ -20,6 +20,8 @@
 enum {
     GREETING_MAX = 128 << 10, /* Limit for an answer in the handshake: INFO lists all replicas. */
     RETRY_MS = 1000,
+    RETRY_MIN_MS = 10,
+    QUICK_RETRIES_MS = 200, /* After a change of the target. */
     /* Limit for applied commands that are not yet in the append-only file because the disk accepts
      * no writes. */
     UNLOGGED_MAX = 64 << 20,
@@ -151,7 +153,8 @@ static void look_after(void *arg) {
     struct primary_link *primary = &replication->primary;
     if (!primary_link_is_stale(primary)) return;
     if (is_in_use(primary)) primary_link_drop(replication, false);
-    primary->tried_ms = 0; // A new address is tried at once.
+    primary->targeted_ms = clock_monotonic_ms();
+    primary->next_try_ms = 0; // A new address is tried at once.
     stream_errors_forget(replication);
     primary_link_tick(replication);
 }
@@ -194,7 +197,7 @@ static void connect_now(struct replication *replication) {
     static const struct resp_client_events events = {.connected = on_connected,
                                                      .closed = on_greeting_closed};
     struct primary_link *primary = &replication->primary;
-    primary->tried_ms = clock_monotonic_ms();
+    primary->next_try_ms = clock_monotonic_ms() + RETRY_MS;
     primary->link_generation = primary->generation;
     log_notice("Connecting to MASTER %s:%u", replication->target.host, replication->target.port);
     primary->greeter = primary_link_connect(replication, &events);
@@ -333,6 +336,15 @@ static void on_pong(void *arg, const struct reply *reply) {
     log_warning("Error reply to PING from master: '%s%.*s'", sign_of(reply),
                 BYTES_PRINTED(reply->text));
     primary_link_drop(replication, false);
+}
+
+/* A replica may hear of an election before the winner has taken over. The pauses grow by half. */
+static void try_again_soon(struct replication *replication) {
+    struct primary_link *primary = &replication->primary;
+    uint64_t waited_ms = clock_monotonic_ms() - primary->targeted_ms;
+    if (waited_ms > QUICK_RETRIES_MS) return;
+    primary->next_try_ms = 0;
+    loop_timer_start(replication->tick_timer, RETRY_MIN_MS + waited_ms / 2, 0);
 }
 
 static void on_psync_answered(void *arg, const struct reply *reply);
@@ -474,6 +486,7 @@ static void on_psync_answered(void *arg, const struct reply *reply) {
         log_notice("Master is currently unable to PSYNC but should be in the future: -%.*s",
                    BYTES_PRINTED(text));
         primary_link_drop(replication, false);
+        try_again_soon(replication);
     } else if (replication->primary.is_failover) {
         failover_answered(replication, false);
     } else {
@@ -814,7 +827,7 @@ void primary_link_tick(struct replication *replication) {
     case LINK_NONE:
         break;
     case LINK_DUE:
-        if (now_ms - primary->tried_ms >= RETRY_MS && now_ms >= primary->errors.retry_ms)
+        if (now_ms >= primary->next_try_ms && now_ms >= primary->errors.retry_ms)
             connect_now(replication);
         break;
     case LINK_CONNECTING:
@@ -841,7 +854,7 @@ void primary_link_tick(struct replication *replication) {
         break;
     case LINK_CONNECTED:
         if (primary->session.close_now) {
-            primary->tried_ms = 0;
+            primary->next_try_ms = 0;
             primary_link_drop(replication, false);
         } else if (is_silent(replication)) {
             log_warning("MASTER timeout: no data nor PING received...");

@@ -251,7 +251,8 @@ struct primary_link {
     uint64_t getack_offset; /* The offset before the last one. */
     struct stream_errors errors;
 
-    uint64_t tried_ms;
+    uint64_t targeted_ms; /* When it got this target. */
+    uint64_t next_try_ms;
     uint64_t acked_ms;
     _Atomic uint64_t heard_ms;
     _Atomic uint64_t lost_ms; /* 0: was never up. */
