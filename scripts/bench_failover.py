@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """usage: scripts/bench_failover.py [--rounds N] [--timeout MS] [--fast] [--confirmed] [--replica] [--server PATH]...
-                                 [--frozen | --half PRIMARIES | --idle NODES]
+                                 [--replicas N] [--frozen | --half PRIMARIES | --idle NODES]
 
 How long a shard of a cluster takes no writes when its primary fails: from kill -9 until its replica has taken a write.
 Each round has a new cluster of three primaries with a replica each, and the node timeout MS.
@@ -8,6 +8,7 @@ Each round has a new cluster of three primaries with a replica each, and the nod
   --fast             Dunlin has cluster-fast-failover yes.
   --confirmed        Dunlin has confirm-writes yes. On other servers a write counts after WAIT 1, while the shard has a replica.
   --replica          The replica fails instead: the time until its primary has taken a write.
+  --replicas N       Each primary has so many replicas.
   --frozen           The node is stopped (SIGSTOP) instead of killed. What is printed is the time beyond the node timeout.
   --half PRIMARIES   Half of so many primaries are killed at once: the time until all slots take writes again.
   --idle NODES       No failure: the CPU time of a node in such a cluster, half of them replicas, in percent of a core,
@@ -56,22 +57,30 @@ def settings(options, server):
     return lines
 
 
+def replicas_of(cluster, primary):
+    return [node for node in cluster.nodes if node.info('replication').get('master_port') == str(primary.port)]
+
+
 def time_without_writes(lab, options, server):
     """Of the slowest of the shards that lose a node at the same moment."""
     count = options.half or 3
-    cluster = lab.cluster(count, 1, settings(options, server), binary=server)
+    cluster = lab.cluster(count, options.replicas, settings(options, server), binary=server)
     if options.confirmed and not is_stand_in(server):
         wait_in_sync(cluster)
     primaries = cluster.primaries()
+    keys = {primary: keys_on(cluster, primary, 1)[0] for primary in primaries}
     victims, waiting = [], []
-    for primary in primaries:
-        replica, key = cluster.replica_of(primary), keys_on(cluster, primary, 1)[0]
+    for primary, key in keys.items():
+        replicas = replicas_of(cluster, primary)
         primary.call('SET', key, 'v')
-        primary.wait_replicated(replica)
+        for replica in replicas:
+            primary.wait_replicated(replica)
         if len(victims) < count // 2:
-            victims.append(replica if options.replica else primary)
-            waiting.append((primary if options.replica else replica, key))
+            victims.append(replicas[0] if options.replica else primary)
+            waiting.append(([primary] if options.replica else replicas, key))
     time.sleep(options.timeout / 2000 + 1)  # A round of heartbeats.
+    for primary, key in keys.items():
+        primary.call('GET', key)  # With confirmed writes, a winner has to wait for the end of this read's lease.
     began = time.monotonic()
     for victim in victims:
         if options.frozen:
@@ -81,7 +90,8 @@ def time_without_writes(lab, options, server):
     while waiting:
         if time.monotonic() - began > LIMIT_S:
             sys.exit('not all slots take writes after %d s' % LIMIT_S)
-        waiting = [pair for pair in waiting if not takes(*pair, options.confirmed and is_stand_in(server))]
+        waits = options.confirmed and is_stand_in(server)
+        waiting = [(nodes, key) for nodes, key in waiting if not any(takes(node, key, waits) for node in nodes)]
         time.sleep(0.001)
     return time.monotonic() - began - (options.timeout / 1000 if options.frozen else 0)
 
@@ -133,6 +143,7 @@ def main():
     arguments.add_argument('--server', action='append', default=[], metavar='PATH')
     arguments.add_argument('--fast', action='store_true')
     arguments.add_argument('--confirmed', action='store_true')
+    arguments.add_argument('--replicas', type=int, default=1)
     arguments.add_argument('--replica', action='store_true')
     what = arguments.add_mutually_exclusive_group()
     what.add_argument('--frozen', action='store_true')

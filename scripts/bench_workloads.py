@@ -18,6 +18,7 @@ from bench_servers import WAIT_MAX_S, Bench, Deployment, Failure, Product, Setup
 
 RATE = 20000  # Requests a second without pipelining.
 DEPTH = 16
+PAIRS = 5  # Short loads without and with confirmation take turns, since a machine's speed drifts.
 QUICK_DIVISOR = 50  # Of the number of keys.
 KEY_DIGITS = 12
 LIMITER = "local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('EXPIRE', KEYS[1], 60) end return n"
@@ -273,21 +274,23 @@ def save_and_synchronise(run: Run) -> None:
     wait_for(run.servers.add_replica(primary).is_replicating, 'a full synchronisation')
 
 
-def confirm_writes(run: Run) -> None:
+def confirm_writes(run: Run, is_on: bool) -> None:
     """By Dunlin's options. Other servers get WAIT after each write."""
     primary = run.servers.primaries[0]
     if run.product.is_dunlin and run.servers.setup.is_cluster:
         wait_for(lambda: b'cluster_shard_in_sync:2' in primary.call('CLUSTER', 'INFO'), 'the replica to be in sync')
         for server in (primary, *run.servers.replicas):
-            server.call('CONFIG', 'SET', 'confirm-writes', 'yes')
+            server.call('CONFIG', 'SET', 'confirm-writes', 'yes' if is_on else 'no')
     elif run.product.is_dunlin:
-        primary.call('CONFIG', 'SET', 'min-replicas-to-ack', 1)
+        primary.call('CONFIG', 'SET', 'min-replicas-to-ack', int(is_on))
 
 
-def note_unpipelined(run: Run, mix: str, row: str) -> float:
+def note_unpipelined(run: Run, mix: str, row: str, is_confirmed: bool) -> float:
     """Each client sends its next request when it has a reply. Returns the rate."""
     run.settle()
-    report, cpu_us = run.timed(mix, '--duration', str(run.plan.seconds / 2))
+    confirm_writes(run, is_confirmed)
+    report, cpu_us = run.timed(mix, '--duration', str(run.plan.seconds / PAIRS))
+    row = row if is_confirmed else f'{row}, unconfirmed'
     run.note('requests a second, depth 1', report['rps'], row)
     run.note(f'{CPU}, depth 1', cpu_us, row)
     return float(report['rps'])
@@ -304,12 +307,11 @@ def durable_store(run: Run) -> None:
     with run.deploy(has_replica=True, has_aof=True) as servers:
         servers.start()
         run.write_each_key('HSET __key__ ' + ' '.join(f'field{i} __data__' for i in range(10)))
-        rates = {row: note_unpipelined(run, mix_of(reads, ''), f'{row}, unconfirmed') for row, reads in rows.items()}
-        run.settle()
-        confirm_writes(run)
-        for row, reads in rows.items():
-            rate = note_unpipelined(run, mix_of(reads, confirmation), row)
-            run.note('requests a second, confirmed over unconfirmed', rate / rates[row], row)
+        for row, reads in PAIRS * list(rows.items()):
+            unconfirmed = note_unpipelined(run, mix_of(reads, ''), row, False)
+            confirmed = note_unpipelined(run, mix_of(reads, confirmation), row, True)
+            run.note('requests a second, confirmed over unconfirmed', confirmed / unconfirmed, row)
+        confirm_writes(run, True)
         run.require_hits(run.measure(mix))
         if run.plan.profiles is None:
             report = run.disturbed(mix, lambda: save_and_synchronise(run), run.plan.seconds)
