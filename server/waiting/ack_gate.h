@@ -38,6 +38,8 @@ struct ack_need {
     /* It has looked at keys since its last write. No acknowledgement shows that this node was still
      * the primary then, so the lease must. */
     bool has_read;
+    /* A bit for each durability that the session has given up since. It still holds for these replies. */
+    uint16_t durabilities;
 };
 
 static inline bool ack_need_is_none(const struct ack_need *need) {

@@ -101,6 +101,31 @@ def test_one_connection_may_ask_for_more_replicas_than_others(lab):
             careful.call('CLIENT', 'DURABILITY', word)
 
 
+def test_a_later_change_of_durability_releases_no_reply(lab):
+    options = {'repl-diskless-sync-delay': 0, 'min-replicas-to-ack-timeout': 0, 'min-replicas-max-lag': 100}
+    primary, replica = make_pair(lab, 4, options)
+    write, lower = ('SET', 'key', 'value'), ('CLIENT', 'DURABILITY', 0)
+    pipelines = [([write, lower], [b'OK', b'OK']),
+                 ([write, ('RESET',)], [b'OK', b'RESET']),
+                 ([('MULTI',), write, lower, ('EXEC',)], [b'OK', b'QUEUED', b'QUEUED', [b'OK', b'OK']])]
+    clients = [primary.connect() for _ in pipelines]
+    for client in clients:
+        client.call('CLIENT', 'DURABILITY', 1)
+        wait_for(lambda: succeeds(client), 'the replica counts')
+    replica.pause()
+    for client, (commands, _) in zip(clients, pipelines):
+        for words in commands:
+            client.send(*words)
+    wait_for(lambda: all(b'durability=1' not in line for line in primary.call('CLIENT', 'LIST').splitlines()), 'all have run')
+    wait_held(primary, len(clients))
+    assert clients[0].is_silent(0.1) and clients[1].is_silent(0.1)
+    replica.resume()
+    for client, (_, replies) in zip(clients, pipelines):
+        assert [client.read() for _ in replies] == replies
+    replica.pause()
+    assert all(client.call(*write) == b'OK' for client in clients), 'later replies do not wait'
+
+
 def test_transactions_scripts_and_blocked_pops_wait_too(lab):
     primary, replica = make_pair(lab, 4)
     transaction, script, popping, pushing = (primary.connect() for _ in range(4))

@@ -189,6 +189,14 @@ static inline void session_answered(struct session *session) {
     if (UNLIKELY(session->behind.len > 0)) session_append_pushed(session);
 }
 
+/* A transaction's needs are noted only at its end. */
+static inline void session_set_durability(struct session *session, uint8_t durability,
+                                          bool in_transaction) {
+    if (in_transaction || !ack_need_is_none(&session->needs))
+        session->needs.durabilities |= (uint16_t)(1u << session->durability);
+    session->durability = durability;
+}
+
 /* Whether it listens to anything: in RESP2 it may send little else then. */
 static inline bool session_is_subscriber(const struct session *session) {
     return session->subscriptions != NULL &&

@@ -38,17 +38,26 @@ void held_recheck(struct worker *worker) {
 
 /* -- verdicts -- */
 
-static enum ack_verdict check_acks(const struct client *client, const struct ack_need *need) {
-    struct ack_gate *acks = client->worker->network->acks;
-    unsigned durability = client->session.durability;
-    if (!atomic_load_explicit(&acks->is_on, memory_order_relaxed)) return ACK_PASSES;
-    if (ack_need_is_none(need) || !ack_gate_holds(acks, durability)) return ACK_PASSES;
+static enum ack_verdict check_durability(struct ack_gate *acks, unsigned durability,
+                                         const struct ack_need *need) {
+    if (!ack_gate_holds(acks, durability)) return ACK_PASSES;
     uint64_t now_ms = 0; // Only the lease needs the time.
     if (need->has_read) {
         now_ms = clock_monotonic_ms();
         ack_gate_use_lease(acks, now_ms);
     }
     return ack_gate_check(acks, durability, need, now_ms);
+}
+
+static enum ack_verdict check_acks(const struct client *client, const struct ack_need *need) {
+    struct ack_gate *acks = client->worker->network->acks;
+    if (!atomic_load_explicit(&acks->is_on, memory_order_relaxed) || ack_need_is_none(need))
+        return ACK_PASSES;
+    unsigned left = client->session.needs.durabilities | 1u << client->session.durability;
+    enum ack_verdict verdict = ACK_PASSES;
+    for (; left != 0 && verdict == ACK_PASSES; left &= left - 1)
+        verdict = check_durability(acks, (unsigned)__builtin_ctz(left), need);
+    return verdict;
 }
 
 static bool may_pass(const struct client *client, uint64_t position, const struct ack_need *need) {

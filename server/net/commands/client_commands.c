@@ -207,7 +207,9 @@ void client_durability(struct command_context *context) {
     struct dispatcher *dispatcher = context_modules(context)->dispatcher;
     struct ack_gate *gate = dispatcher_acks(dispatcher);
     struct session *session = context->session;
-    if (!parse_durability(context, &session->durability)) return;
+    uint8_t durability = DURABILITY_DEFAULT;
+    if (!parse_durability(context, &durability)) return;
+    session_set_durability(session, durability, context->in_transaction);
     if (session->durability != DURABILITY_DEFAULT && ack_gate_holds(gate, session->durability)) {
         atomic_store(&gate->has_own_wishes, true);
         dispatcher_enable_acks(dispatcher, true);

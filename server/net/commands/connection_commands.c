@@ -80,7 +80,7 @@ void connection_reset(struct command_context *context) {
     session->is_readonly = false;
     session->is_asking = false;
     session->is_no_evict = false;
-    session->durability = 0;
+    session_set_durability(session, DURABILITY_DEFAULT, false);
     session->is_no_touch = false;
     session->is_import_source = false;
     session->debugging = SESSION_DEBUGS_NOTHING;
