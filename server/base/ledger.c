@@ -9,6 +9,7 @@
 #include "server/base/buffer.h"
 #include "server/base/mem.h"
 #include "server/base/mem_internal.h"
+#include "server/base/mem_reuse.h"
 #include "server/base/processor.h"
 
 /* A crash report may read the ledger of a thread that has stopped in the middle of a change. */
@@ -111,6 +112,7 @@ static void forget_other_threads(void) {
 void mem_count_thread(void) {
     if (this_thread.counters.allocated != NULL) return;
     this_thread.counters = mem_own_counters();
+    mem_reuse_adopt_limit();
     lock_threads();
     if (!counted.has_key) {
         counted.has_key = pthread_key_create(&counted.ending, forget_thread) == 0 &&

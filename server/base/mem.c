@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #ifdef DUNLIN_JEMALLOC
@@ -12,12 +13,33 @@
 
 #include "server/base/check.h"
 #include "server/base/mem_internal.h"
+#include "server/base/mem_reuse.h"
 #include "server/base/memory_limit.h"
 
 #ifdef DUNLIN_JEMALLOC
-/* Read by the allocator when it starts: a block of a megabyte and more goes back to the kernel when
- * it is freed. Tables that grow leave such blocks behind, and nothing of that size follows. */
-const char *malloc_conf = "oversize_threshold:1048576";
+#define QUOTE(number) #number
+#define OVERSIZE_OPTION(bytes) "oversize_threshold:" QUOTE(bytes)
+
+/* Read by the allocator when it starts. By default it would split no free run that is 64 times as
+ * large as a request, and would take fresh pages from the kernel while that run stays resident. */
+const char *malloc_conf = OVERSIZE_OPTION(MEM_REUSE_MAX_BYTES) ",lg_extent_max_active_fit:16";
+
+enum { OUTGROWN_MIN_BYTES = 8 << 20 };
+
+/* A block that grows in steps leaves several times its size behind, in pieces that are too small for
+ * its next step. So the pages of an outgrown block go back to the kernel at once. */
+static NOINLINE void *grow_large(void *block, size_t size) {
+    if (xallocx(block, size, 0, 0) >= size) return block;
+    void *grown = malloc(size);
+    if (grown == NULL) return NULL;
+    size_t old_size = mem_usable_size(block);
+    memcpy(grown, block, old_size);
+    size_t page = (size_t)sysconf(_SC_PAGESIZE);
+    size_t head = -(uintptr_t)block % page;
+    (void)madvise((uint8_t *)block + head, (old_size - head) / page * page, MADV_DONTNEED);
+    free(block);
+    return grown;
+}
 
 /* jemalloc counts each thread's bytes itself. */
 #define COUNT(counter, block) ((void)0)
@@ -63,6 +85,11 @@ void *mem_try_alloc(size_t size) {
 
 void *mem_try_realloc(void *block, size_t size) {
     if (block == NULL) return mem_try_alloc(size); // jemalloc's realloc has no fast path for this.
+#ifdef DUNLIN_JEMALLOC
+    if (UNLIKELY(size > OUTGROWN_MIN_BYTES) && size > mem_usable_size(block) &&
+        mem_usable_size(block) >= OUTGROWN_MIN_BYTES)
+        return grow_large(block, size);
+#endif
     COUNT(freed, block);
     void *grown = realloc(block, size);
     COUNT(allocated, grown == NULL && size > 0 ? block : grown);

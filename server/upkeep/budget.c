@@ -2,6 +2,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/base/mem_reuse.h"
 #include "server/base/memory_limit.h"
 #include "server/dispatch/execution/between_commands.h"
 #include "server/upkeep/defrag.h"
@@ -9,13 +10,14 @@
 enum {
     BOUND_MIN_BYTES = 1 << 20,
     MARGIN_MIN_BYTES = 6 << 20,
-    MARGIN_SHARE = 32,          /* Of the whole, as a divisor. */
-    DATA_MIN_SHARE = 4,         /* Of the whole. */
-    POOL_MIN_SHARE = 4,         /* Of the rest. */
-    FREEING_SHARE = 16,         /* Of maxmemory. */
-    PURGE_SHARE = 256,          /* Of the whole: fewer free pages are not worth a purge. */
-    DENSE_SHARE = 16,           /* Fragmentation up to this share of the allocated memory stays. */
-    FULL_DENSE_SHARE = 32,      /* The same when the pool is at its smallest. */
+    MARGIN_SHARE = 32,     /* Of the whole, as a divisor. */
+    DATA_MIN_SHARE = 4,    /* Of the whole. */
+    POOL_MIN_SHARE = 4,    /* Of the rest. */
+    FREEING_SHARE = 16,    /* Of maxmemory. */
+    PURGE_SHARE = 256,     /* Of the whole: fewer free pages are not worth a purge. */
+    REUSE_SHARE = 100,     /* Of maxmemory: a few such runs of free pages fit into the margin. */
+    DENSE_SHARE = 16,      /* Fragmentation up to this share of the allocated memory stays. */
+    FULL_DENSE_SHARE = 32, /* The same when the pool is at its smallest. */
     GROWTH_BYTES_PER_US = 4096, /* The process is assumed to grow no faster. */
     REVIEW_MIN_US = 1000,
     REVIEW_MAX_US = 100 * 1000,
@@ -90,6 +92,11 @@ struct budget_plan budget_plan(const struct budget_facts *facts) {
     plan.bounds[LEDGER_FREEING] =
         lower(plan.bounds[LEDGER_FREEING], freeing_bound(facts->max_bytes));
     return plan;
+}
+
+uint64_t budget_reuse_limit(uint64_t whole_bytes, uint64_t max_bytes) {
+    uint64_t bytes = max_bytes == 0 ? whole_bytes : lower(max_bytes, whole_bytes);
+    return higher(lower(bytes / REUSE_SHARE, MEM_REUSE_MAX_BYTES), BOUND_MIN_BYTES);
 }
 
 /* -- measuring -- */
@@ -181,8 +188,9 @@ void budget_destroy(struct budget *budget) {
 void budget_apply_limits(struct budget *budget) {
     ASSERT_PARKED();
     budget->reviewed_us = 0;
-    if (memory_is_confined(budget->limits)) return review(budget, clock_monotonic_us());
     uint64_t max_bytes = budget->limits->max_bytes;
+    mem_reuse_set_limit(budget_reuse_limit(budget->limits->max.whole_bytes, max_bytes));
+    if (memory_is_confined(budget->limits)) return review(budget, clock_monotonic_us());
     for (int account = 0; account < LEDGER_ACCOUNT_COUNT; account++)
         ledger_set_bound((enum ledger_account)account, 0);
     ledger_set_bound(LEDGER_DATA, max_bytes);

@@ -56,3 +56,6 @@ struct budget_plan {
 };
 
 struct budget_plan budget_plan(const struct budget_facts *facts);
+
+/* The allocator's reuse limit (base/mem_reuse.h). `max_bytes` 0: there is no maxmemory. */
+uint64_t budget_reuse_limit(uint64_t whole_bytes, uint64_t max_bytes);

@@ -173,3 +173,11 @@ Test(budget, data_yields_only_to_waste_that_defragmentation_can_not_recover) {
     cr_expect_eq(budget_plan(&facts).bounds[LEDGER_DATA], facts.max_bytes);
     cr_expect(budget_plan(&facts).is_full);
 }
+
+Test(budget, free_memory_is_kept_in_proportion_to_the_limits) {
+    cr_expect_eq(budget_reuse_limit(MB(32), MB(20)), MB(1));
+    cr_expect_eq(budget_reuse_limit(MB(1024), MB(800)), MB(8));
+    cr_expect_eq(budget_reuse_limit(MB(1000), 0), MB(10));
+    cr_expect_eq(budget_reuse_limit(MB(1000), MB(4000)), MB(10));
+    cr_expect_eq(budget_reuse_limit(MB(65536), 0), MB(64));
+}
