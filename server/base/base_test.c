@@ -96,6 +96,10 @@ Test(glob, matches_as_keys_does) {
         {"a*b*c", "axxbyy", false}, {"**a**", "bbabb", true},
         {"foo", "foo", true},       {"", "", true},
         {"", "a", false},           {"[a", "a", true},
+        {"*ab", "aaab", true},      {"*ab", "aaba", false},
+        {"*b*", "aaa", false},      {"*b*d", "abcbd", true},
+        {"*\\?", "a?", true},       {"*[bc]", "aac", true},
+        {"*?", "a", true},          {"a*a", "a", false},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         cr_assert_eq(
@@ -103,6 +107,7 @@ Test(glob, matches_as_keys_does) {
             cases[i].matches, "%s against %s", cases[i].pattern, cases[i].text);
     }
     cr_assert(glob_matches(BYTES_LITERAL("MAX*"), BYTES_LITERAL("maxmemory"), true));
+    cr_assert(glob_matches(BYTES_LITERAL("*MEM*"), BYTES_LITERAL("maxmemory"), true));
 }
 
 Test(bytes, are_trimmed_at_both_ends) {

@@ -1,5 +1,7 @@
 #include "server/base/glob.h"
 
+#include <string.h>
+
 static uint8_t fold(uint8_t c, bool ignore_case) {
     return ignore_case ? (uint8_t)ascii_lower((char)c) : c;
 }
@@ -62,6 +64,16 @@ static bool element_matches(struct bytes pattern, size_t at, uint8_t c, bool ign
     return matched;
 }
 
+/* The first position from `from` on where the element at `at` may match; the text's length if there
+ * is none. */
+static size_t first_candidate(struct bytes pattern, size_t at, struct bytes text, size_t from,
+                              bool ignore_case) {
+    uint8_t c = pattern.data[at];
+    if (ignore_case || c == '*' || c == '?' || c == '[' || c == '\\') return from;
+    const uint8_t *found = memchr(text.data + from, c, text.len - from);
+    return found == NULL ? text.len : (size_t)(found - text.data);
+}
+
 /* Only the last star ever needs another try: the last one can match whatever an earlier one could.
  * That limits the work to the product of both lengths. */
 bool glob_matches(struct bytes pattern, struct bytes text, bool ignore_case) {
@@ -74,14 +86,15 @@ bool glob_matches(struct bytes pattern, struct bytes text, bool ignore_case) {
         size_t next = 0;
         if (p < pattern.len && pattern.data[p] == '*') {
             star_pattern = ++p;
-            star_text = t;
+            if (p == pattern.len) return true;
+            t = star_text = first_candidate(pattern, p, text, t, ignore_case);
         } else if (p < pattern.len &&
                    element_matches(pattern, p, text.data[t], ignore_case, &next)) {
             p = next;
             t++;
         } else if (star_pattern != SIZE_MAX) {
             p = star_pattern;
-            t = ++star_text;
+            t = star_text = first_candidate(pattern, p, text, star_text + 1, ignore_case);
         } else {
             return false;
         }
