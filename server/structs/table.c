@@ -432,11 +432,12 @@ static inline bool is_over_full(uint32_t records, uint32_t bucket_count) {
 
 /* The tables of all slots grow through the same size classes at about the same time. The last ones
  * in a class would each keep a nearly empty run of pages, so small tables move together now and
- * then while they fill. */
+ * then while they fill. A table that has grown has over five records a bucket; one with fewer was
+ * reserved, and is being filled in one go. */
 static void move_together(struct table *table) {
     enum { EVERY = 4, BUCKETS_MIN = 5, BUCKETS_MAX = 32 };
     if (table->bucket_count < BUCKETS_MIN || table->bucket_count > BUCKETS_MAX ||
-        table->count % EVERY != 0)
+        table->count % EVERY != 0 || table->count <= table->bucket_count * 5)
         return;
     struct table_bucket *old = table->buckets;
     size_t bytes = table->bucket_count * sizeof(*old);

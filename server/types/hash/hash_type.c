@@ -190,6 +190,8 @@ static enum status load(uint8_t type, struct rdb_reader *reader, struct bytes ke
     struct rdb_pairs pairs;
     enum status status = rdb_pairs_init(&pairs, reader, type);
     if (status != STATUS_OK) return status;
+    enum { RESERVED_MAX = 1 << 20 }; // The count comes from a file, and may be wrong.
+    policy.expected_count = pairs.count < RESERVED_MAX ? (uint32_t)pairs.count : RESERVED_MAX;
     struct record *record = hash_record_create(key);
     status = add_pairs(record, &pairs, &policy);
     rdb_pairs_deinit(&pairs);
