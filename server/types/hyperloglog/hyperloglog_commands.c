@@ -172,8 +172,10 @@ void hyperloglog_pfmerge(struct command_context *context) {
     if (!collect_sources(context, max, &is_dense) || !change_begin(context, 0, &change)) return;
     if (change.in_place != NULL) {
         hll_merge_dense(change.in_place, max);
+    } else if (is_dense) {
+        hll_set_dense(&change.copy, max);
+        hll_drop_cached_count(change.copy.data);
     } else {
-        if (is_dense) (void)hll_to_dense(&change.copy);
         hll_merge(&change.copy, max, context->types->hll_sparse_max_bytes);
     }
     change_store(context, &change);

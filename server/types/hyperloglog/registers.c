@@ -129,7 +129,7 @@ struct run {
 };
 
 /* Reads the run at `at`. False when it is cut off. */
-static bool read_run(struct bytes value, size_t at, struct run *out) {
+static ALWAYS_INLINE bool read_run(struct bytes value, size_t at, struct run *out) {
     if (at >= value.len) return false;
     uint8_t byte = value.data[at];
     if ((byte & 0x80) != 0) {
@@ -267,14 +267,18 @@ bool hll_collect(struct bytes value, uint8_t max[HLL_REGISTERS]) {
     return index == HLL_REGISTERS;
 }
 
-enum hll_result hll_to_dense(struct buffer *value) {
-    uint8_t registers[HLL_REGISTERS] = {0};
-    if (hll_is_dense(buffer_view(value))) return HLL_SAME;
-    if (!hll_collect(buffer_view(value), registers)) return HLL_CORRUPT;
+void hll_set_dense(struct buffer *value, const uint8_t registers[HLL_REGISTERS]) {
     value->len = HLL_HEADER_BYTES;
     hll_kernels()->pack(registers, buffer_reserve(value, HLL_DENSE_BYTES - HLL_HEADER_BYTES));
     value->len = HLL_DENSE_BYTES;
     value->data[ENCODING_AT] = DENSE;
+}
+
+enum hll_result hll_to_dense(struct buffer *value) {
+    uint8_t registers[HLL_REGISTERS] = {0};
+    if (hll_is_dense(buffer_view(value))) return HLL_SAME;
+    if (!hll_collect(buffer_view(value), registers)) return HLL_CORRUPT;
+    hll_set_dense(value, registers);
     return HLL_CHANGED;
 }
 
@@ -348,14 +352,20 @@ uint64_t hll_count_registers(const uint8_t registers[HLL_REGISTERS]) {
 
 static bool count_sparse(struct bytes value, uint64_t *out) {
     unsigned occurrences[HLL_VALUES] = {0};
+    unsigned zeros = 0; // Every other run adds to it, so it is kept in a register.
     unsigned index = 0;
     struct run run;
     for (size_t at = HLL_HEADER_BYTES; at < value.len; at += run.bytes) {
         if (!read_run(value, at, &run) || index + run.len > HLL_REGISTERS) return false;
-        occurrences[run.value] += run.len;
+        if (run.value == 0) {
+            zeros += run.len;
+        } else {
+            occurrences[run.value] += run.len;
+        }
         index += run.len;
     }
     if (index != HLL_REGISTERS) return false;
+    occurrences[0] = zeros;
     *out = estimate(occurrences);
     return true;
 }

@@ -49,6 +49,8 @@ enum hll_result hll_add_dense(uint8_t *value, struct bytes element);
 enum hll_result hll_raise(struct buffer *value, unsigned index, unsigned count,
                           uint64_t sparse_max);
 enum hll_result hll_to_dense(struct buffer *value);
+/* Makes it a dense value with these registers. The cached count stays. */
+void hll_set_dense(struct buffer *value, const uint8_t registers[HLL_REGISTERS]);
 
 /* Raises max[i] to the value of register i. False: corrupt. */
 bool hll_collect(struct bytes value, uint8_t max[HLL_REGISTERS]);
