@@ -137,8 +137,22 @@ static struct array_leaf *push(struct array_leaf *leaf, const struct array_item 
     return leaf;
 }
 
-/* Removes inner items of a leaf that has gaps already, so the other entries keep their distances. */
+/* Gives the entries of a leaf without gaps their distances, which take one byte. */
+static struct array_leaf *add_distances(struct array_leaf *leaf) {
+    _Static_assert(ARRAY_LEAF_COUNT_MAX <= UINT8_MAX, "a distance fits into a byte");
+    leaf = reserve(leaf, leaf_bytes(leaf) + leaf->count);
+    leaf->distance_bytes = 1;
+    uint8_t *entries = leaf->data + leaf->value_bytes;
+    for (size_t i = leaf->count; i-- > 0;) {
+        memmove(entries + i * (OFFSET_BYTES + 1), entries + i * OFFSET_BYTES, OFFSET_BYTES);
+        entries[i * (OFFSET_BYTES + 1) + OFFSET_BYTES] = (uint8_t)i;
+    }
+    return leaf;
+}
+
+/* Removes items other than the first and the last, so the other entries keep their distances. */
 static struct array_leaf *remove_inner(struct array_leaf *leaf, uint32_t at, uint32_t removed) {
+    if (leaf->distance_bytes == 0) leaf = add_distances(leaf);
     uint64_t offset = offset_of(leaf, at);
     uint64_t cut_bytes = offset_of(leaf, at + removed) - offset;
     size_t gap = entry_place(leaf, at) - cut_bytes;
@@ -193,7 +207,7 @@ struct array_leaf *array_leaf_splice(struct array_leaf *leaf, uint32_t at, uint3
         return push(leaf, items);
     if (added == 1 && removed == 1 && array_leaf_index(leaf, at) == items->index)
         return replace(leaf, at, items->value);
-    if (added == 0 && at > 0 && at + removed < leaf->count && leaf->distance_bytes > 0)
+    if (added == 0 && removed > 0 && at > 0 && at + removed < leaf->count)
         return remove_inner(leaf, at, removed);
     return rewrite(leaf, at, removed, items, added);
 }
