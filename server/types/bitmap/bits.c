@@ -51,6 +51,7 @@ static PROCESSOR_AVX2 ALWAYS_INLINE __m256i add_carry(__m256i *sum, __m256i a, _
 
 /* Harley and Seal's method: eight vectors are added bitwise, and only the carries are counted. */
 static PROCESSOR_AVX2 uint64_t avx2_count(struct bytes bytes) {
+    enum { AHEAD_BYTES = 2048 };
     __m256i ones = _mm256_setzero_si256();
     __m256i twos = ones;
     __m256i fours = ones;
@@ -58,6 +59,9 @@ static PROCESSOR_AVX2 uint64_t avx2_count(struct bytes bytes) {
     size_t at = 0;
     for (; at + 256 <= bytes.len; at += 256) {
         const uint8_t *data = bytes.data + at;
+        // The processor's own prefetching stops at the end of each page.
+        for (size_t line = 0; at + AHEAD_BYTES < bytes.len && line < 256; line += CACHE_LINE)
+            PREFETCH(data + AHEAD_BYTES + line - 256);
         __m256i a = add_carry(&ones, load(data), load(data + 32));
         __m256i b = add_carry(&ones, load(data + 64), load(data + 96));
         __m256i first_half = add_carry(&twos, a, b);
