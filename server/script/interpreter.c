@@ -16,9 +16,12 @@ enum { WATCH_INSTRUCTIONS = 1000, WATCH_SLOW_INSTRUCTIONS = 10, SLOW_MS = 3 };
 enum { WATCH_WORK = 1 << 20 }; /* C functions need about 10 ms for this much work. */
 enum { SERVICE_MS = 10 };      /* A long script attends to the rest of the server this often. */
 
-/* The registry's key of note_place, which is kept there so that no run allocates a closure. */
-static const char handler_key;
+/* The first references in the registry: values that every run needs, and would otherwise have to
+ * allocate or hash. */
+enum reference { REF_GLOBALS = 1, REF_KEYS_NAME, REF_ARGV_NAME, REF_NOTE_PLACE, REF_RUN_PROTECTED };
+
 static int note_place(lua_State *lua);
+static int run_protected(lua_State *lua);
 
 /* -- life -- */
 
@@ -35,6 +38,29 @@ static int on_panic(lua_State *lua) {
     return 0;
 }
 
+/* Takes the value from the top of the stack. */
+static void keep_as(lua_State *lua, enum reference reference) {
+    int given = luaL_ref(lua, LUA_REGISTRYINDEX);
+    ASSERT(given == (int)reference);
+}
+
+static void keep_references(lua_State *lua) {
+    lua_pushvalue(lua, LUA_GLOBALSINDEX); // The real table, before the sandbox hides it.
+    keep_as(lua, REF_GLOBALS);
+    lua_pushliteral(lua, "KEYS");
+    keep_as(lua, REF_KEYS_NAME);
+    lua_pushliteral(lua, "ARGV");
+    keep_as(lua, REF_ARGV_NAME);
+    lua_pushcfunction(lua, note_place);
+    keep_as(lua, REF_NOTE_PLACE);
+    lua_pushcfunction(lua, run_protected);
+    keep_as(lua, REF_RUN_PROTECTED);
+}
+
+static void push_kept(lua_State *lua, enum reference reference) {
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, (int)reference);
+}
+
 void interpreter_open(struct interpreter *interpreter, struct scripts *scripts,
                       _Atomic uint64_t *memory) {
     *interpreter = (struct interpreter){.scripts = scripts, .memory = memory};
@@ -43,9 +69,8 @@ void interpreter_open(struct interpreter *interpreter, struct scripts *scripts,
     ASSERT(interpreter->lua != NULL);
     lua_atpanic(interpreter->lua, on_panic);
     lua_strings_check(interpreter->lua);
+    keep_references(interpreter->lua);
     sandbox_open(interpreter->lua);
-    lua_pushcfunction(interpreter->lua, note_place);
-    script_register(interpreter->lua, &handler_key);
 }
 
 void interpreter_close(struct interpreter *interpreter) {
@@ -175,11 +200,21 @@ static void push_words(lua_State *lua, const struct bytes *words, uint32_t count
 static int hand_over_words(lua_State *lua, const struct command_context *context,
                            const struct script_call *call) {
     const struct bytes *keys = context->argv + 3;
+    uint32_t argument_count = context->argc - 3 - call->key_count;
+    if (call->is_function) {
+        push_words(lua, keys, call->key_count);
+        push_words(lua, keys + call->key_count, argument_count);
+        return 2;
+    }
+    push_kept(lua, REF_GLOBALS);
+    push_kept(lua, REF_KEYS_NAME);
     push_words(lua, keys, call->key_count);
-    if (!call->is_function) sandbox_set_global(lua, "KEYS");
-    push_words(lua, keys + call->key_count, context->argc - 3 - call->key_count);
-    if (!call->is_function) sandbox_set_global(lua, "ARGV");
-    return call->is_function ? 2 : 0;
+    lua_rawset(lua, -3);
+    push_kept(lua, REF_ARGV_NAME);
+    push_words(lua, keys + call->key_count, argument_count);
+    lua_rawset(lua, -3);
+    lua_pop(lua, 1);
+    return 0;
 }
 
 const char *script_busy_text(const struct script_run *run) {
@@ -377,18 +412,20 @@ static void end(struct script_run *run) {
  * it. */
 static void forget_traces(lua_State *lua) {
     json_reset(&interpreter_of(lua)->json);
-    lua_pushnil(lua);
-    sandbox_set_global(lua, "KEYS");
-    lua_pushnil(lua);
-    sandbox_set_global(lua, "ARGV");
+    push_kept(lua, REF_GLOBALS);
+    for (enum reference name = REF_KEYS_NAME; name <= REF_ARGV_NAME; name++) {
+        push_kept(lua, name);
+        lua_pushnil(lua);
+        lua_rawset(lua, -3);
+    }
+    lua_pop(lua, 1);
 }
 
 /* The part of a run that may raise errors. */
 static int run_protected(lua_State *lua) {
-    struct script_run *run = lua_touserdata(lua, 1);
+    struct script_run *run = interpreter_of(lua)->run;
     struct reply_writer *reply = run->context->reply;
-    lua_settop(lua, 0);
-    script_push_registered(lua, &handler_key);
+    push_kept(lua, REF_NOTE_PLACE);
     lua_rawgeti(lua, LUA_REGISTRYINDEX, run->call->function);
     int parameters = hand_over_words(lua, run->context, run->call);
     if (lua_pcall(lua, parameters, 1, 1) != 0) return lua_error(lua);
@@ -403,7 +440,8 @@ void script_run(struct command_context *context, const struct script_call *call)
     struct script_run run = {.call = call, .context = context, .debugger = call->debugger};
     if (run.debugger != NULL) debugger_begin(run.debugger, &run);
     begin(&run);
-    if (!interpreter_try(interpreter, run_protected, &run)) {
+    push_kept(interpreter->lua, REF_RUN_PROTECTED);
+    if (interpreter_call(interpreter, 0, 0, 0) != 0) {
         if (run.is_answering)
             // Drops a reply that is only half written.
             context->reply->out->len = run.answered;

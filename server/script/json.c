@@ -91,6 +91,19 @@ static char escape_of(uint8_t byte) {
     return byte < ' ' || byte == 0x7f ? 'u' : 0;
 }
 
+/* How many bytes at the start need no escape. */
+static size_t plain_length(struct bytes text) {
+    // A bit for each byte below 64, and for each from there to 127.
+    static const uint64_t escaped[4] = {
+        UINT32_MAX | UINT64_C(1) << '"' | UINT64_C(1) << '/',
+        UINT64_C(1) << ('\\' - 64) | UINT64_C(1) << (0x7f - 64),
+    };
+    size_t len = 0;
+    while (len < text.len && (escaped[text.data[len] / 64] >> text.data[len] % 64 & 1) == 0)
+        len++;
+    return len;
+}
+
 static size_t escaped_length(struct bytes text) {
     size_t len = text.len;
     for (size_t i = 0; i < text.len; i++) {
@@ -104,11 +117,13 @@ static void encode_string(struct encoder *encoder) {
     static const char hexadecimal[] = "0123456789abcdef";
     size_t len = 0;
     const char *data = lua_tolstring(encoder->lua, -1, &len);
-    struct bytes text = bytes_of(data, len);
     script_work(encoder->lua, WORK_OF_BYTES(len));
-    uint8_t *at = scratch_reserve(encoder->out, escaped_length(text) + 2);
+    size_t plain = plain_length(bytes_of(data, len));
+    struct bytes text = bytes_of(data + plain, len - plain);
+    uint8_t *at = scratch_reserve(encoder->out, plain + escaped_length(text) + 2);
     uint8_t *begin = at;
     *at++ = '"';
+    at = mempcpy(at, data, plain);
     for (size_t i = 0; i < text.len; i++) {
         uint8_t byte = text.data[i];
         char letter = escape_of(byte);

@@ -204,18 +204,37 @@ static enum token read_word(struct decoder *decoder, const char *begin) {
     return fail(decoder, begin, "invalid token");
 }
 
+/* TOKEN_ERROR: it is no punctuation mark. */
+static enum token token_of_mark(char mark) {
+    switch (mark) {
+    case '{':
+        return TOKEN_OBJECT_BEGIN;
+    case '}':
+        return TOKEN_OBJECT_END;
+    case '[':
+        return TOKEN_ARRAY_BEGIN;
+    case ']':
+        return TOKEN_ARRAY_END;
+    case ':':
+        return TOKEN_COLON;
+    case ',':
+        return TOKEN_COMMA;
+    default:
+        return TOKEN_ERROR;
+    }
+}
+
 static enum token read_token(struct decoder *decoder) {
-    static const char marks[] = "{}[]:,";
-    static const enum token of_marks[] = {TOKEN_OBJECT_BEGIN, TOKEN_OBJECT_END, TOKEN_ARRAY_BEGIN,
-                                          TOKEN_ARRAY_END,    TOKEN_COLON,      TOKEN_COMMA};
-    const char *begin = decoder->next + strspn(decoder->next, " \t\r\n");
+    const char *begin = decoder->next;
+    while (*begin == ' ' || *begin == '\t' || *begin == '\r' || *begin == '\n')
+        begin++;
     decoder->where = begin;
     if (*begin == '\0') return TOKEN_END;
     if (*begin == '"') return read_string(decoder, begin);
-    const char *mark = strchr(marks, *begin);
-    if (mark == NULL) return read_word(decoder, begin);
+    enum token mark = token_of_mark(*begin);
+    if (mark == TOKEN_ERROR) return read_word(decoder, begin);
     decoder->next = begin + 1;
-    return of_marks[mark - marks];
+    return mark;
 }
 
 static enum token advance(struct decoder *decoder) {

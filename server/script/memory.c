@@ -142,13 +142,6 @@ int interpreter_load(struct interpreter *interpreter, struct bytes text, const c
     return status;
 }
 
-bool interpreter_try(struct interpreter *interpreter, lua_CFunction work, void *argument) {
-    begin_limit(interpreter);
-    int status = lua_cpcall(interpreter->lua, work, argument);
-    interpreter->is_limited = false;
-    return status == 0;
-}
-
 void script_make_room(lua_State *lua, size_t len) {
     struct interpreter *interpreter = interpreter_of(lua);
     if (len < LARGE_TEXT || !interpreter->is_limited) return;

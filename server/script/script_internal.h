@@ -193,7 +193,6 @@ void *interpreter_allocate(void *state, void *block, size_t old_size, size_t siz
  * stack. Code outside of them must not raise errors; allocations don't fail there. */
 int interpreter_call(struct interpreter *interpreter, int parameters, int results, int handler);
 int interpreter_load(struct interpreter *interpreter, struct bytes text, const char *name);
-bool interpreter_try(struct interpreter *interpreter, lua_CFunction work, void *argument);
 
 /* Collects garbage if a string of this length would otherwise exceed the limit. */
 void script_make_room(lua_State *lua, size_t len);

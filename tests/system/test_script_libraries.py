@@ -153,6 +153,11 @@ NUMBERS = ['', '-', '.', '-.', '-0', '-0.0', '007', '1.', '.5', '1..2', '1-2', '
            '0.1234567890123', '0.12345678901234', '0.123456789012345', '9007199254740993', '1' * 30, '1' * 6000, '0.' + '0' * 400 + '1']
 
 
+def test_cjson_escapes_each_byte_as_redis_does(both):
+    script = 'local all = {} for i = 0, 255 do all[i + 1] = cjson.encode("a" .. string.char(i) .. "b/") end return all'
+    assert ask(both[0], script) == ask(both[1], script)
+
+
 def test_numbers_are_read_and_written_as_by_redis(both):
     rng = random.Random(9)
     drawn = ['%.*f' % (rng.randrange(16), rng.uniform(-1, 1) * 10 ** rng.randrange(-4, 17)) for _ in range(150)]
