@@ -66,6 +66,30 @@ def test_replies_are_those_of_redis(lab, resp):
             assert is_same(reply, wanted), step['cmd']
 
 
+def test_ranges_of_names_follow_additions_and_removals(lab):
+    node = lab.node()
+    chance = random.Random(1)
+
+    def name():
+        return bytes(chance.choices(b'\x00ab\xff', k=chance.randint(1, 5)))
+
+    names = set()
+    with node.connect() as connection:
+        for _ in range(600):
+            names.add(added := name())
+            connection.call('VADD', 'k', 'VALUES', 2, chance.random(), 1, added)
+            if chance.random() < 0.3 and (removed := name()) != added:
+                names.discard(removed)
+                connection.call('VREM', 'k', removed)
+            low, high = sorted([name(), name()])
+            low_kind, high_kind, count = chance.choice([b'[', b'(']), chance.choice([b'[', b'(']), chance.randint(1, 200)
+            wanted = [each for each in sorted(names) if low <= each <= high and
+                      (each, b'(') not in ((low, low_kind), (high, high_kind))]
+            assert connection.call('VRANGE', 'k', low_kind + low, high_kind + high, count) == wanted[:count]
+        connection.call('VADD', 'k', 'VALUES', 2, 1, 1, '')
+        assert connection.call('VRANGE', 'k', '-', '+') == [b'', *sorted(names)]
+
+
 def test_a_projection_has_a_limit(lab):
     node = lab.node()
     with pytest.raises(ReplyError, match='too large a projection'):

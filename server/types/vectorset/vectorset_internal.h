@@ -4,11 +4,13 @@
 #include "server/dispatch/context.h"
 #include "server/structs/table.h"
 #include "server/types/vectorset/graph.h"
+#include "server/types/vectorset/name_index.h"
 #include "server/types/vectorset/vectorset.h"
 
 struct vectorset {
     struct table table; /* Elements by name: a record has the node's number, then attributes. */
     uint64_t seed;      /* Of the order in the table. */
+    struct leaf_tree *names; /* The same records in the order of their names. */
     struct graph graph;
     float *projection;  /* graph.shape.dim rows of input_dim numbers; NULL: none. */
     uint32_t input_dim; /* 0: none. */

@@ -244,7 +244,7 @@ const struct command vectorset_commands[] = {
         .handler = vectorset_vrange,
         .since = "8.4.0",
         .summary = "The names in a vector set that lie between two bounds, in byte order.",
-        .complexity = "O(N log M), with N elements in the set and M in the reply",
+        .complexity = "O(log(N)+M), with N elements in the set and M in the reply",
         .arguments = vrange_arguments,
     },
     {

@@ -44,6 +44,23 @@ static enum status load(struct bytes bytes, struct record **out) {
     return status;
 }
 
+/* The index has exactly the set's records, in order, and finds each. */
+static void assert_indexed(const struct vectorset *set) {
+    struct name_cursor cursor;
+    struct bytes last = BYTES_LITERAL("");
+    uint32_t count = 0;
+    bool has_names = name_index_seek(set->names, last, &cursor);
+    for (const struct record *member; has_names && (member = name_index_next(&cursor)); count++) {
+        struct bytes name = record_key(member);
+        struct name_cursor found;
+        cr_assert(bytes_compare(last, name) < 0 && name_index_seek(set->names, name, &found) &&
+                  name_index_next(&found) == member &&
+                  set->graph.nodes[vectorset_find(set, name)]->member == member);
+        last = name;
+    }
+    cr_assert_eq(count, set->graph.count);
+}
+
 /* Writes the set in steps and reads it back. */
 static void assert_survives(const struct record *record) {
     struct rdb_writer writer;
@@ -54,6 +71,7 @@ static void assert_survives(const struct record *record) {
     }
     cr_assert_eq(load(buffer_view(&writer.buffer), &loaded), STATUS_OK);
     assert_same(record, loaded);
+    assert_indexed(vectorset_of(loaded));
     destroy(loaded);
     rdb_writer_deinit(&writer);
 }
@@ -80,6 +98,7 @@ static void change_randomly(struct record *record, struct rng *rng, int steps) {
         if (step % 5 == 0) value_mover_step(&mover, &vectorset_type, record);
         set = vectorset_of(record);
     }
+    assert_indexed(set);
 }
 
 Test(vectorset, survives_changes_copies_moves_and_files) {
@@ -103,6 +122,30 @@ Test(vectorset, survives_changes_copies_moves_and_files) {
         destroy(copy);
         destroy(record);
     }
+}
+
+Test(vectorset, names_stay_in_order_while_a_large_set_is_moved_and_emptied) {
+    enum { COUNT = 8000 };
+    struct rng rng;
+    struct value_mover mover;
+    rng_seed(&rng, 1);
+    value_mover_init(&mover);
+    struct record *record = create(VECTOR_BITS, 0);
+    const float values[DIM] = {1};
+    uint8_t data[64];
+    struct vector vector = vector_encode(&vectorset_of(record)->graph.shape, values, data);
+    while (vectorset_of(record)->graph.count < COUNT) {
+        uint32_t name = (uint32_t)rng_next(&rng);
+        vectorset_append(vectorset_of(record), bytes_of(&name, sizeof(name)), &vector,
+                         BYTES_LITERAL(""), 0);
+    }
+    for (uint32_t left = COUNT; left > 0; left--) {
+        if (left % 1000 == 0) assert_indexed(vectorset_of(record));
+        if (left % 4 == 0) value_mover_step(&mover, &vectorset_type, record);
+        vectorset_remove(vectorset_of(record), (uint32_t)rng_below(&rng, left));
+    }
+    assert_indexed(vectorset_of(record));
+    destroy(record);
 }
 
 Test(vectorset, long_attributes_are_kept) {

@@ -1,4 +1,4 @@
-/* The structure of a vector set: its table of names beside the graph of vectors. */
+/* The structure of a vector set: its table and its index of names, beside the graph of vectors. */
 #define XXH_INLINE_ALL
 #include <math.h>
 
@@ -93,9 +93,12 @@ struct vectorset *vectorset_create(const struct vectorset_spec *spec) {
     set->seed = spec->seed;
     set->uid = spec->uid;
     graph_init(&set->graph, vector_shape_of(spec->form, spec->dim), spec->links);
-    if (spec->input_dim == 0 || fill_projection(set, spec->dim, spec->input_dim)) return set;
-    mem_free(set);
-    return NULL;
+    if (spec->input_dim != 0 && !fill_projection(set, spec->dim, spec->input_dim)) {
+        mem_free(set);
+        return NULL;
+    }
+    set->names = leaf_tree_create(true);
+    return set;
 }
 
 void vectorset_free(struct vectorset *set) {
@@ -103,6 +106,7 @@ void vectorset_free(struct vectorset *set) {
         free_member(set->graph.nodes[i]->member);
     graph_deinit(&set->graph);
     table_deinit(&set->table);
+    leaf_tree_destroy(set->names, mem_free);
     mem_free(set->projection);
     mem_free(set);
 }
@@ -114,12 +118,14 @@ struct record *vectorset_record_create(struct bytes key, struct vectorset *set) 
 static void insert_member(struct vectorset *set, struct record *member) {
     struct table_hasher hasher = vectorset_hasher(set);
     table_insert_take(&set->table, member, member_order(&set->seed, record_key(member)), &hasher);
+    name_index_insert(set->names, member);
 }
 
 struct vectorset *vectorset_clone(const struct vectorset *set) {
     struct vectorset *copy = mem_alloc(sizeof(*copy));
     *copy = *set;
     copy->table = (struct table){0};
+    copy->names = leaf_tree_create(true);
     graph_copy(&set->graph, &copy->graph);
     if (set->projection != NULL) {
         size_t bytes = (size_t)set->graph.shape.dim * set->input_dim * sizeof(float);
@@ -220,6 +226,8 @@ void vectorset_set_attributes(struct vectorset *set, uint32_t node, struct bytes
     set->attribute_count += (attributes.len > 0) - (attributes_of(old).len > 0);
     struct table_entry entry = table_find_entry(&set->table, name, member_order(&set->seed, name));
     table_swap(&set->table, &entry, member);
+    struct name_cursor cursor;
+    if (name_index_seek(set->names, name, &cursor)) name_index_replace(&cursor, member);
     set->graph.nodes[node]->member = member;
     free_member(old);
 }
@@ -230,6 +238,7 @@ void vectorset_remove(struct vectorset *set, uint32_t node) {
     struct table_hasher hasher = vectorset_hasher(set);
     struct table_entry entry = table_find_entry(&set->table, name, member_order(&set->seed, name));
     table_detach(&set->table, &entry, &hasher);
+    name_index_remove(set->names, name);
     set->attribute_count -= attributes_of(member).len > 0;
     drop_node(set, node);
     free_member(member);
@@ -244,7 +253,8 @@ static size_t member_bytes(const struct record *member) {
 
 size_t vectorset_memory_used(const struct vectorset *set, size_t samples) {
     const struct graph *graph = &set->graph;
-    size_t bytes = mem_usable_size(set) + table_memory_used(&set->table) + graph_array_bytes(graph);
+    size_t bytes = mem_usable_size(set) + table_memory_used(&set->table) +
+                   graph_array_bytes(graph) + name_index_memory_used(set->names);
     if (set->projection != NULL) bytes += mem_usable_size(set->projection);
     uint32_t count = samples == 0 || samples > graph->count ? graph->count : (uint32_t)samples;
     if (count == 0) return bytes;
@@ -262,7 +272,12 @@ struct compacting {
 static struct record *compact_member(void *arg, struct record *member) {
     const struct compacting *state = arg;
     struct graph *graph = &state->set->graph;
-    member = mem_mover_compact(state->mover, member);
+    struct name_cursor cursor;
+    if (mem_mover_wants(state->mover, member) &&
+        name_index_seek(state->set->names, record_key(member), &cursor)) {
+        member = mem_mover_move(state->mover, member);
+        name_index_replace(&cursor, member);
+    }
     struct blob *blob = blob_of(member);
     if (blob != NULL) {
         blob = blob_compact(blob, state->mover);
@@ -274,16 +289,20 @@ static struct record *compact_member(void *arg, struct record *member) {
     return member;
 }
 
-/* place[0]: place in the table's order. */
+/* Stage 0, place[0]: place in the table's order. Stage 1, place[1]: rank in the index of names. */
 bool vectorset_compact(struct record *record, struct save_walk *walk, struct mem_mover *mover) {
+    if (walk->stage == 1)
+        return leaf_tree_compact_leaves(vectorset_of(record)->names, &walk->place[1], mover, NULL);
     if (walk->place[0] == 0) {
         record_set_pointer(record, mem_mover_compact(mover, record_pointer(record)));
         struct vectorset *set = vectorset_of(record);
         graph_compact_array(&set->graph, mover);
         set->projection = mem_mover_compact(mover, set->projection);
+        set->names = leaf_tree_compact(set->names, mover);
     }
     struct vectorset *set = vectorset_of(record);
     struct compacting state = {set, mover};
     walk->place[0] = table_compact(&set->table, walk->place[0], mover, compact_member, &state);
-    return walk->place[0] == 0;
+    if (walk->place[0] == 0) walk->stage = 1;
+    return false;
 }
