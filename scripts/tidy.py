@@ -30,6 +30,7 @@ FLOORS = {
     'server/compression': 5,
     'server/net': 6,
     'server/aof': 7, 'server/replication': 7, 'server/cluster': 7, 'server/sentinel': 7,
+    'server/forward': 7,
     'server/observe': 8, 'server/admin': 8, 'server/http': 8, 'server/lifecycle': 8, 'server': 8,
 }
 # The rooms of the cluster bus. Its public headers are below all of them, and the files at its top above.
@@ -80,6 +81,8 @@ SAME_FLOOR = {
     ('server/acl', 'server/types'): 'its unit test asks about real commands',
     ('server/acl', 'server/pubsub'): 'whoever may not hear a channel any more is closed',
     ('server/cluster', 'server/replication'): 'a node that becomes a replica or a primary turns its link',
+    ('server/forward', 'server/cluster'): 'a command goes to the owner of its slot',
+    ('server/forward', 'server/replication'): 'a tunnel logs in as a replica does',
     ('server/observe', 'server/lifecycle'): 'INFO tells how the process was started, and a crash report has its sections',
     ('server/admin', 'server/observe'): 'INFO and CONFIG RESETSTAT read the counters',
     ('server', 'server/admin'): 'main wires every module',

@@ -166,6 +166,15 @@ void acl_login_by_certificate(struct acl *acl, struct session *session, struct b
     }
 }
 
+bool acl_login_forwarded(struct acl *acl, struct session *session, struct bytes user) {
+    // Like any connection, the session keeps a user that was switched off after it logged in.
+    const struct acl_user *found = acl_find(acl, user);
+    if (found == NULL || (!found->is_on && !(session->is_authenticated && session->user == found)))
+        return false;
+    login(acl, session, found);
+    return true;
+}
+
 bool acl_authenticate(struct acl *acl, struct command_context *context, struct bytes user,
                       struct bytes password) {
     const struct acl_user *found = acl_find(acl, user);

@@ -69,6 +69,8 @@ bool acl_authenticate(struct acl *acl, struct command_context *context, struct b
 /* A client whose certificate names this user has come: it is logged in, if there is such a user and
  * it is on. */
 void acl_login_by_certificate(struct acl *acl, struct session *session, struct bytes user);
+/* Another node has authenticated this user. False: there is no such user here, or it is off. */
+bool acl_login_forwarded(struct acl *acl, struct session *session, struct bytes user);
 bool acl_user_is_on(struct acl *acl, struct bytes user); /* False also if there is none. */
 
 /* "(superuser)" for the server's own. Valid while nothing changes users. */

@@ -107,6 +107,7 @@ static void set_route(struct cluster *cluster, uint16_t slot, const struct route
     count_refs(route, 1);
     place->route = route;
     if (owner_of(old) != owner_of(route)) {
+        cluster->owners_version++;
         slot_costs_forget(cluster->made_of.modules->dispatcher, slot);
         key_usage_forget_slot(cluster->made_of.modules->dispatcher, slot);
     }

@@ -160,6 +160,7 @@ struct cluster {
 
     /* Changed while everything is parked. */
     struct route_node *nodes;
+    uint64_t owners_version;
     bool is_primary;
     _Atomic bool is_ok;    /* Which any thread may read. */
     uint64_t grace_end_ms; /* Monotonic: until then blocked clients get no CLUSTERDOWN; or 0. */
@@ -321,6 +322,12 @@ const char *route_endpoint(const struct cluster *cluster, const struct route_nod
  * address family. */
 const char *route_ip(const char *ip, const char *client_ipv4, const char *client_ipv6,
                      const struct session *session);
+
+/* Sends the client to a node with "MOVED" or "ASK". Returns true. */
+bool route_send_to(const struct cluster *cluster, struct command_context *context, const char *word,
+                   uint16_t slot, const struct route_node *node);
+/* Answers that the command can't run here now, and may later. Returns true. */
+bool route_refuse(struct command_context *context, const char *text);
 
 /* -- scan_command.c -- */
 

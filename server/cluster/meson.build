@@ -2,6 +2,7 @@ cluster_lib = static_library(
   'cluster', 'answers.c', 'apply.c', 'cluster.c', 'cluster_cursor.c', 'cluster_metrics.c', 'cluster_module.c', 'cluster_options.c', 'cluster_rows.c', 'conf_edits.c', 'confirmation.c', 'departed.c', 'dump_steps.c', 'flush_slot.c',
   'latest_states.c', 'links.c', 'log_file.c', 'log_metrics.c', 'meetings.c', 'migrate.c', 'migration_command.c', 'moved_keys.c', 'names.c', 'node_client.c', 'nodes_file.c', 'promises.c', 'read_commands.c', 'redirect.c',
   'scan_command.c', 'set_slot.c', 'slot_copies.c', 'slot_export.c', 'slot_import.c', 'slot_move_commands.c', 'slot_moves.c', 'slot_requests.c',
+  'owners.c',
   'slot_pace.c', 'slot_queue.c', 'slot_sets.c', 'slot_stats.c', 'slot_stream.c', 'stalls.c', 'trim_slots.c', 'write_commands.c',
   dependencies: [clusterbus_dep, dispatch_dep, config_dep, generic_dep, net_dep, pubsub_dep, rdb_dep, replication_dep, upkeep_dep])
 cluster_dep = declare_dependency(

@@ -8,6 +8,7 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/cluster/cluster_internal.h"
+#include "server/cluster/slot_moves_internal.h"
 #include "server/dispatch/session/transaction.h"
 
 static bool is_ipv6(const struct session *session) {
@@ -33,16 +34,22 @@ const char *route_endpoint(const struct cluster *cluster, const struct route_nod
     }
 }
 
-static bool refuse(struct command_context *context, const char *text) {
+bool route_refuse(struct command_context *context, const char *text) {
+    if (context->session->forwarding == FORWARDING_STREAM) session_decline(context->session);
     reply_error(context->reply, text);
     return true;
 }
 
-static bool send_to(const struct cluster *cluster, struct command_context *context,
-                    const char *word, uint16_t slot, const struct route_node *node) {
+bool route_send_to(const struct cluster *cluster, struct command_context *context, const char *word,
+                   uint16_t slot, const struct route_node *node) {
+    if (context->session->forwarding == FORWARDING_STREAM) {
+        session_decline(context->session);
+        reply_error_format(context->reply, "%s %.*s", word, NODE_ID_LENGTH, node->id.text);
+        return true;
+    }
     // Another node has this node's address, so its own address is unknown.
     if (UNLIKELY(node->ip[0] == '\0' && node->tcp_port == 0 && node->tls_port == 0))
-        return refuse(context, "CLUSTERDOWN Hash slot not served");
+        return route_refuse(context, "CLUSTERDOWN Hash slot not served");
     reply_error_format(context->reply, "%s %u %s:%u", word, slot,
                        route_endpoint(cluster, node, context->session),
                        port_for(context->session, node->tcp_port, node->tls_port));
@@ -79,9 +86,10 @@ static bool refuse_when_down(const struct cluster *cluster, struct command_conte
     } else if (cluster->options->allows_reads_when_down &&
                !atomic_load(&cluster->awaits_successor)) {
         if ((flags & COMMAND_WRITE) == 0) return false;
-        return refuse(context, "CLUSTERDOWN The cluster is down and only accepts read commands");
+        return route_refuse(context,
+                            "CLUSTERDOWN The cluster is down and only accepts read commands");
     }
-    return refuse(context, "CLUSTERDOWN The cluster is down");
+    return route_refuse(context, "CLUSTERDOWN The cluster is down");
 }
 
 /* The command could create the key on this node while it exists on the other one, in a database
@@ -105,6 +113,24 @@ static bool is_clusterscan(const struct command_context *context) {
     return strcmp(context->command->name, "clusterscan") == 0;
 }
 
+/* Only a forwarded command may use several slots. All must be this node's and at rest, since a slot
+ * that moves takes along only the commands on its own keys. */
+static bool refuse_slots(const struct cluster *cluster, struct command_context *context,
+                         uint32_t flags, const struct key *keys, uint32_t key_count, bool is_down) {
+    if (context->session->forwarding != FORWARDING_STREAM ||
+        strcmp(context->command->name, "migrate") == 0) {
+        reply_error(context->reply, "CROSSSLOT Keys in request don't hash to the same slot");
+        return true;
+    }
+    for (uint32_t i = 0; i < key_count; i++) {
+        const struct route *route = databases_slot(context->databases, keys[i].slot)->route;
+        if (route == NULL || route->is_open || !route->owner->is_me ||
+            cluster->moves->streams[keys[i].slot] != NULL)
+            return route_refuse(context, "TRYAGAIN A slot of the request is moving, or has moved");
+    }
+    return is_down && refuse_when_down(cluster, context, flags, false);
+}
+
 static inline bool is_sent_away(struct cluster *cluster, struct command_context *context,
                                 uint32_t flags, const struct key *keys, uint32_t key_count,
                                 bool is_down) {
@@ -112,7 +138,7 @@ static inline bool is_sent_away(struct cluster *cluster, struct command_context 
     const struct route *route = databases_slot(context->databases, number)->route;
     const struct session *session = context->session;
     if (route == NULL || route->owner == NULL)
-        return refuse(context, "CLUSTERDOWN Hash slot not served");
+        return route_refuse(context, "CLUSTERDOWN Hash slot not served");
     const struct route_node *owner = route->owner;
     bool is_shard_channel = (flags & COMMAND_PUBSUB) != 0;
     bool may_be_open = route->is_open && (cluster->is_primary || session->is_readonly);
@@ -125,7 +151,7 @@ static inline bool is_sent_away(struct cluster *cluster, struct command_context 
     // Before any is looked up: keys of too many slots to be queued have none of them locked.
     for (uint32_t i = 1; i < key_count; i++) {
         if (keys[i].slot != number)
-            return refuse(context, "CROSSSLOT Keys in request don't hash to the same slot");
+            return refuse_slots(cluster, context, flags, keys, key_count, is_down);
     }
     for (uint32_t i = 1; i < key_count; i++)
         is_multiple = is_multiple || !bytes_equal(keys[i].name, keys[0].name);
@@ -136,20 +162,21 @@ static inline bool is_sent_away(struct cluster *cluster, struct command_context 
     if (UNLIKELY(is_migrating || is_importing)) {
         if (cluster->is_primary && strcmp(context->command->name, "migrate") == 0) return false;
         if (is_migrating && is_scan && cluster_scan_goes_on_elsewhere(context->argv[1]))
-            return send_to(cluster, context, "ASK", number, route->migrating_to);
+            return route_send_to(cluster, context, "ASK", number, route->migrating_to);
         bool is_asking = session->is_asking || (flags & COMMAND_ASKING) != 0;
         if ((is_migrating || is_asking) && leaves_database(context))
-            return refuse(context, "TRYAGAIN Multiple keys request during rehashing of slot");
+            return route_refuse(context, "TRYAGAIN Multiple keys request during rehashing of slot");
         if (is_migrating && missing > 0) {
             if (missing < key_count)
-                return refuse(context, "TRYAGAIN Multiple keys request during rehashing of slot");
+                return route_refuse(context,
+                                    "TRYAGAIN Multiple keys request during rehashing of slot");
             // If a failover brought the key back, it would hide what the client writes at the target.
             context_note_read(context, number);
-            return send_to(cluster, context, "ASK", number, route->migrating_to);
+            return route_send_to(cluster, context, "ASK", number, route->migrating_to);
         }
         if (is_importing && is_asking) {
             if (!is_multiple || missing == 0) return false;
-            return refuse(context, "TRYAGAIN Multiple keys request during rehashing of slot");
+            return route_refuse(context, "TRYAGAIN Multiple keys request during rehashing of slot");
         }
     }
     if (LIKELY(owner->is_me)) return false;
@@ -159,7 +186,7 @@ static inline bool is_sent_away(struct cluster *cluster, struct command_context 
     bool is_replica_read = (session->is_readonly || is_shard_channel) &&
                            (flags & COMMAND_WRITE) == 0 && owner->is_my_primary;
     if (is_replica_read) return false;
-    return send_to(cluster, context, "MOVED", number, owner);
+    return route_send_to(cluster, context, "MOVED", number, owner);
 }
 
 /* The old primary may learn of its successor first, and the two would send a client back and forth. */

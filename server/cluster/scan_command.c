@@ -7,11 +7,13 @@
  */
 #include "server/cluster/cluster_cursor.h"
 #include "server/cluster/cluster_internal.h"
+#include "server/cluster/owners.h"
 #include "server/types/generic/key_walk.h"
 
 struct scan {
     struct key_walk walk;
-    bool has_slot; /* SLOT was given. */
+    bool is_forwarded; /* It is a SCAN: no SLOT, and a number as its cursor (owners.h). */
+    bool has_slot;     /* SLOT was given. */
     uint16_t slot;
 };
 
@@ -57,13 +59,15 @@ static bool take_options(struct command_context *context, struct scan *scan) {
         enum key_walk_option option = key_walk_take_option(&scan->walk, &at);
         if (option == KEY_WALK_TAKEN) continue;
         if (option == KEY_WALK_REFUSED) return false;
-        if (at + 1 == context->argc || !context_argument_is(context, at, "SLOT")) {
+        if (scan->is_forwarded || at + 1 == context->argc ||
+            !context_argument_is(context, at, "SLOT")) {
             reply_syntax_error(context->reply);
             return false;
         }
         if (!take_slot(context, &at, scan)) return false;
     }
-    if (scan->walk.type.data == NULL || is_type(context, scan->walk.type)) return true;
+    if (scan->is_forwarded || scan->walk.type.data == NULL || is_type(context, scan->walk.type))
+        return true;
     char name[129];
     reply_error_format(context->reply, "ERR unknown type name '%s'",
                        bytes_to_text(scan->walk.type, name, sizeof(name)));
@@ -125,11 +129,26 @@ static struct cluster_cursor cursor_after(const struct command_context *context,
     return (struct cluster_cursor){(uint16_t)position.slot, CURSOR_BY_NOBODY, 0};
 }
 
-static void reply_scan(struct reply_writer *reply, const struct cluster_cursor *cursor,
+/* The maker in 15 bits. CURSOR_BY_NOBODY and CURSOR_BY_IMPORTER stay as they are. */
+static uint64_t short_maker(uint64_t maker) {
+    enum { ORDERS = (1 << 14) - 1 };
+    return maker < 2 ? maker : (maker / 2 % ORDERS + 1) * 2 + maker % 2;
+}
+
+static uint64_t number_of(const struct cluster_cursor *cursor) {
+    return short_maker(cursor->maker) << CLUSTER_SCAN_MAKER_SHIFT |
+           (uint64_t)cursor->slot << CLUSTER_SCAN_PLACE_BITS |
+           cursor->place >> (64 - CLUSTER_SCAN_PLACE_BITS);
+}
+
+static void reply_scan(const struct scan *scan, const struct cluster_cursor *cursor,
                        const struct buffer *names, uint64_t count) {
+    struct reply_writer *reply = scan->walk.context->reply;
     struct buffer text = {0};
     if (cursor == NULL) {
         buffer_append_u8(&text, '0');
+    } else if (scan->is_forwarded) {
+        buffer_append_i64(&text, (int64_t)number_of(cursor));
     } else {
         cluster_cursor_write(cursor, &text);
     }
@@ -150,7 +169,7 @@ static void run_scan(struct command_context *context, struct scan *scan,
     position = walk_slots(&scan->walk, position, last);
     struct cluster_cursor next = cursor_after(context, from, position);
     bool is_over = position.slot > last && next.maker == CURSOR_BY_NOBODY;
-    reply_scan(context->reply, is_over ? NULL : &next, &names, scan->walk.found);
+    reply_scan(scan, is_over ? NULL : &next, &names, scan->walk.found);
     buffer_deinit(&names);
 }
 
@@ -172,12 +191,56 @@ void cluster_command_clusterscan(struct command_context *context) {
         return;
     }
     if (!find_bounds(&scan, &first, &last) || (!is_first && cursor.slot > last)) {
-        reply_scan(context->reply, NULL, &no_names, 0);
+        reply_scan(&scan, NULL, &no_names, 0);
     } else if (is_first || cursor.slot < first) {
         // Another node may serve the slot: the client finds it by the cursor.
         cursor = (struct cluster_cursor){(uint16_t)first, CURSOR_BY_NOBODY, 0};
-        reply_scan(context->reply, &cursor, &no_names, 0);
+        reply_scan(&scan, &cursor, &no_names, 0);
     } else {
+        run_scan(context, &scan, &cursor, last);
+    }
+}
+
+/* SCAN has no key, so the dispatcher has not routed it. */
+static bool is_sent_away(struct command_context *context, const struct cluster_cursor *cursor) {
+    const struct cluster *cluster = context_modules(context)->cluster;
+    const struct route *route = route_of(context, cursor->slot);
+    if (route == NULL || route->owner == NULL)
+        return route_refuse(context, "CLUSTERDOWN Hash slot not served");
+    if (!route->owner->is_me) {
+        bool is_asked = route->importing_from != NULL && context->session->is_asking;
+        return !is_asked && route_send_to(cluster, context, "MOVED", cursor->slot, route->owner);
+    }
+    return route->migrating_to != NULL && cursor->maker % 2 == 1 &&
+           route_send_to(cluster, context, "ASK", cursor->slot, route->migrating_to);
+}
+
+void cluster_scan_forwarded(struct command_context *context) {
+    struct scan scan = {
+        .walk = {.context = context,
+                 .count = 10,
+                 .coarse_bits = UINT64_MAX >> CLUSTER_SCAN_PLACE_BITS},
+        .is_forwarded = true,
+    };
+    const struct buffer no_names = {0};
+    uint64_t number;
+    unsigned first;
+    unsigned last;
+    if (!scan_cursor_parse(context->argv[1], &number)) {
+        reply_error(context->reply, "ERR invalid cursor");
+        return;
+    }
+    if (!take_options(context, &scan)) return;
+    struct cluster_cursor cursor = {cluster_scan_slot(number), number >> CLUSTER_SCAN_MAKER_SHIFT,
+                                    number << (64 - CLUSTER_SCAN_PLACE_BITS)};
+    uint64_t mine = my_number(context, cursor.slot);
+    cursor.maker = (cursor.maker / 2 == short_maker(mine) / 2 ? mine : 0) + cursor.maker % 2;
+    if (!find_bounds(&scan, &first, &last) || cursor.slot > last) {
+        reply_scan(&scan, NULL, &no_names, 0);
+    } else if (cursor.slot < first) {
+        cursor = (struct cluster_cursor){(uint16_t)first, CURSOR_BY_NOBODY, 0};
+        reply_scan(&scan, &cursor, &no_names, 0);
+    } else if (!is_sent_away(context, &cursor)) {
         run_scan(context, &scan, &cursor, last);
     }
 }

@@ -12,6 +12,7 @@
 #include "server/cluster/node_client.h"
 #include "server/cluster/slot_moves_internal.h"
 #include "server/cluster/slot_pace.h"
+#include "server/dispatch/session/blocking.h"
 #include "server/net/network.h"
 #include "server/replication/replication.h"
 #include "server/waiting/session_host.h"
@@ -488,6 +489,8 @@ static void start_stream(struct slot_export *export) {
             slot_stream_create(moves->pass, export->move->slots, export->knows_own_commands);
         move_set_state(export->move, MOVE_SNAPSHOT, NULL);
         set_stream(export, export->stream);
+        // A forwarded command that blocks may use several slots, which must be at rest.
+        blocking_refuse(worker_of(export), cluster_redirect_blocked, moves->cluster);
     }
     dispatch_exclusive_end(worker_of(export));
 }

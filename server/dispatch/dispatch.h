@@ -87,6 +87,24 @@ struct script_plan {
     bool is_parallel; /* It needs no slots but those of its declared keys. */
 };
 
+/* A request of a session that takes part in forwarding (hooks.forward). */
+struct forward_request {
+    const struct command_request *request;
+    /* For FORWARDING_CLIENT. False: it is unknown, malformed or not allowed, or a long script has
+     * stopped this worker. It is answered here, and only its place among the replies is open. */
+    bool may_leave;
+    const struct key *keys; /* With may_leave; for EXEC those of the queued commands. */
+    uint32_t key_count;
+    const char *refusal; /* Set by the hook for FORWARD_REFUSED. */
+};
+
+enum forward_verdict {
+    FORWARD_HERE,    /* It takes the ordinary path. */
+    FORWARD_SENT,    /* The hook writes the reply later. It may have blocked the session. */
+    FORWARD_WAITS,   /* It is put aside until earlier commands have their replies. */
+    FORWARD_REFUSED, /* It gets the error in `refusal`. */
+};
+
 /* What dispatch asks of modules above it. Each fills in its own functions when it is created; where
  * none has, nothing sets the state that asks for them. */
 struct dispatch_hooks {
@@ -108,6 +126,9 @@ struct dispatch_hooks {
      * everything is parked. */
     void (*unit_done)(struct cluster *cluster, const struct journal_unit *unit,
                       const uint16_t *slots, uint32_t slot_count);
+    /* Before anything else, for sessions that take part in forwarding. Nothing is locked. */
+    enum forward_verdict (*forward)(struct forward *forward, struct session *session,
+                                    struct forward_request *request);
     /* With ADMISSION_REPLICA: "host:port" of the primary, for clients that support redirections. */
     void (*primary_address)(const struct replication *replication, char *out, size_t size);
     /* With ADMISSION_DISK_ERROR or ADMISSION_LOG_ERROR: the MISCONF text. */

@@ -47,6 +47,8 @@ struct admin_settings;
 struct sentinel_file_options;
 struct sentinel_node;
 struct http;
+struct forward;
+struct forward_options;
 
 /* The values of each module's options; NULL: this server lacks the module. They change while
  * everything is parked. */
@@ -63,6 +65,7 @@ struct module_settings {
     struct aof_options *aof;
     struct replication_options *replication;
     struct cluster_options *cluster;
+    struct forward_options *forward;
     struct observe_options *observe;
     struct http_options *http;
     struct admin_settings *admin;
@@ -118,6 +121,9 @@ struct command_modules {
     struct replication *replication;
     struct migrator *migrator;
     struct cluster *cluster; /* NULL outside cluster mode. */
+    struct forward *forward; /* The same. */
+    /* The handler of a forwarded SCAN, whose cursor covers the cluster. */
+    void (*scan_cluster)(struct command_context *context);
     struct observer *observer;
     struct http *http; /* The port of probes and metrics. */
     struct stored_data *stored_data;

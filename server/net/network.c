@@ -264,7 +264,7 @@ void network_kick(struct network *network, uint64_t session_id) {
 
 /* Without replicas, and with the link to a primary. */
 static uint64_t count_clients(const struct network *network) {
-    uint64_t count = atomic_load(&network->client_count) - atomic_load(&network->replica_count);
+    uint64_t count = network_connection_count(network) - atomic_load(&network->replica_count);
     for (size_t i = 0; i < ARRAY_COUNT(network->guests); i++)
         count += network->guests[i] != NULL;
     return count;

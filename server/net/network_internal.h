@@ -7,6 +7,7 @@
 
 #include "server/base/buffer.h"
 #include "server/dispatch/execution/batch.h"
+#include "server/net/forwarding.h"
 #include "server/net/io/acceptor.h"
 #include "server/net/io/descriptors.h"
 #include "server/net/io/greeter.h"
@@ -25,7 +26,7 @@ enum {
     WORKERS_AUTO = 8,             /* The highest default. */
     ACCEPTORS_MAX = 3,            /* Workers that accept: a new connection wakes each of them. */
     BIND_MAX = 16,                /* Number of addresses to listen on. */
-    ENDPOINTS_MAX = 2 * BIND_MAX, /* Each address can have an unencrypted and an encrypted port. */
+    ENDPOINTS_MAX = 3 * BIND_MAX, /* Each address can have a plain, a TLS and a forwarding port. */
 };
 
 /* An address to listen on. */
@@ -33,7 +34,8 @@ struct endpoint {
     char address[256]; /* One word of `bind`. */
     uint16_t port;
     bool is_encrypted;
-    bool is_optional; /* The machine may lack the address. */
+    bool is_optional;   /* The machine may lack the address. */
+    bool is_forwarding; /* cluster-forwarding-port */
 };
 
 struct accept_socket {
@@ -54,6 +56,7 @@ struct newcomer {
     int fd;
     uint64_t id;
     bool is_unix;
+    bool is_forwarding;
     struct tls_stream *tls; /* After its handshake; NULL: not encrypted. */
     const char *refusal;    /* An error that is its only reply; a literal, or NULL. */
 };
@@ -95,6 +98,7 @@ struct client {
     bool is_input_over;     /* The end of the stream or an error was read. */
     bool is_output_lost;    /* The connection has failed, so replies are discarded. */
     bool has_left_in_delay; /* It left while the server delayed one of its commands. */
+    bool is_own_stream;     /* FORWARDING_STREAM, for a client of this node. */
     bool is_retrying;       /* The first command of its input has been put aside before. */
     /* Bytes in the socket's send queue at the last look (idle_timeout.c). */
     uint32_t send_queue_bytes;
@@ -186,6 +190,9 @@ struct network {
     _Atomic uint64_t last_id;
     _Atomic uint64_t client_count;
     _Atomic uint64_t replica_count; /* Among those. */
+    _Atomic uint64_t stream_count;  /* Also among those: FORWARDING_STREAM. */
+    const struct forwarding_calls *forwarding;
+    uint16_t forwarding_port; /* 0: none. */
     /* Total size of the buffers of clients that have not authenticated. */
     _Atomic size_t unauthenticated_bytes;
     _Atomic uint64_t rejected_count;
@@ -212,6 +219,13 @@ static inline size_t client_unsent_bytes(const struct client *client) {
 /* Commands wait until replies are sent or discarded. */
 static inline bool client_has_input_behind_output(const struct client *client) {
     return (client->session.long_reply != NULL || client->awaits_reading) && client->in.len > 0;
+}
+
+/* Clients with a socket. The two numbers change at different moments, so it may be a little off. */
+static inline uint64_t network_connection_count(const struct network *network) {
+    uint64_t streams = atomic_load(&network->stream_count);
+    uint64_t clients = atomic_load(&network->client_count);
+    return clients > streams ? clients - streams : 0;
 }
 
 /* Calls the function of network_before_replies. */

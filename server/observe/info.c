@@ -275,6 +275,26 @@ static bool is_wanted(const struct command_context *context, enum metric_section
            is_named(context, metric_section_name(section), metric_section_is_default(section));
 }
 
+/* Clients of the forwarding port must find a standalone primary. */
+static void show_as_standalone(struct buffer *text) {
+    static const char *const changes[][2] = {
+        {"\nredis_mode:cluster\r", "\nredis_mode:standalone\r"},
+        {"\nserver_mode:cluster\r", "\nserver_mode:standalone\r"},
+        {"\ncluster_enabled:1\r", "\ncluster_enabled:0\r"},
+        {"\nrole:slave\r", "\nrole:master\r"},
+    };
+    for (size_t i = 0; i < ARRAY_COUNT(changes); i++) {
+        size_t old_len = strlen(changes[i][0]);
+        size_t new_len = strlen(changes[i][1]);
+        (void)buffer_reserve(text, new_len);
+        uint8_t *at = memmem(text->data, text->len, changes[i][0], old_len);
+        if (at == NULL) continue;
+        memmove(at + new_len, at + old_len, (size_t)(text->data + text->len - at) - old_len);
+        memcpy(at, changes[i][1], new_len);
+        text->len += new_len - old_len;
+    }
+}
+
 static void info(struct command_context *context) {
     const struct metrics *metrics = context_modules(context)->observer->options.metrics;
     // The report must not count its own memory as data.
@@ -293,6 +313,7 @@ static void info(struct command_context *context) {
         buffer_append_text(&text, text.len > 0 ? "\r\n# Sentinel\r\n" : "# Sentinel\r\n");
         sentinel_node_info(context_modules(context)->sentinel, &text);
     }
+    if (context->session->forwarding != FORWARDING_NONE) show_as_standalone(&text);
     ledger_leave(previous);
     if (context_modules(context)->sentinel != NULL)
         reply_bulk(context->reply, buffer_view(&text)); // As other sentinels answer, in RESP3, too.

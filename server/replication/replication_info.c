@@ -66,7 +66,9 @@ void replication_command_role(struct command_context *context) {
     struct replication *replication = context_modules(context)->replication;
     struct reply_writer *reply = context->reply;
     int64_t offset = (int64_t)journal_offset(replication->journal);
-    if (atomic_load(&replication->is_replica)) {
+    // The forwarding port takes writes on every node.
+    if (atomic_load(&replication->is_replica) &&
+        context->session->forwarding != FORWARDING_CLIENT) {
         int state = atomic_load(&replication->primary.state);
         reply_array(reply, 5);
         reply_bulk_text(reply, "slave");

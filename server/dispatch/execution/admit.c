@@ -13,6 +13,9 @@ enum {
     PAUSES = PAUSE_BITS | ADMISSION_STALLED,
     /* A command that is only queued does not wait for these. Its EXEC does. */
     WAITS = ADMISSION_SLOTS_LEAVE | KEYS_IN_USE | ADMISSION_BUS_FULL | PAUSES,
+    /* All that concerns a command that is queued here and may run on another node. */
+    OF_QUEUE_ALONE = ADMISSION_ACCESS | ADMISSION_SUBSCRIBER | ADMISSION_IN_MULTI | ADMISSION_BUSY |
+                     ADMISSION_QUEUE,
 };
 
 /* -- which checks concern a command -- */
@@ -69,7 +72,8 @@ uint32_t admit_checks_of(const struct command_entry *entry, uint32_t flags) {
 /* The checks that the session is exempt from. */
 static uint32_t exemptions(const struct session *session, const struct command *row) {
     uint32_t exempt = 0;
-    if (UNLIKELY(session->transaction != NULL) && !command_is_exec(row)) exempt = WAITS;
+    if (UNLIKELY(session->transaction != NULL) && !command_is_exec(row))
+        exempt = session->forwarding == FORWARDING_CLIENT ? ~(uint32_t)OF_QUEUE_ALONE : WAITS;
     if (LIKELY(session->kind == SESSION_NORMAL) || session->kind == SESSION_IMPORTER) return exempt;
     if (session->kind == SESSION_REPLICA) return exempt | PAUSES;
     // History and the server's own commands are never refused. A primary's stream can wait.

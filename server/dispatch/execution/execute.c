@@ -2,6 +2,7 @@
 #include "server/dispatch/execution/acquire_internal.h"
 #include "server/dispatch/execution/admit_internal.h"
 #include "server/dispatch/execution/commit_internal.h"
+#include "server/dispatch/execution/forward_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
 #include "server/dispatch/execution/resolve_internal.h"
@@ -72,7 +73,14 @@ FLATTEN enum dispatch_result dispatch_execute(struct dispatch_worker *worker,
     struct plan plan = {.slot = SLOT_COUNT};
     uint64_t ticks = 0;
 
-    if (LIKELY(resolve_request(worker, session, request))) {
+    enum forward_verdict verdict = FORWARD_HERE;
+    if (UNLIKELY(session->forwarding != FORWARDING_NONE)) {
+        verdict = forward_offer(worker, session, request);
+        if (verdict == FORWARD_WAITS) return DISPATCH_PAUSED;
+        if (verdict == FORWARD_SENT)
+            return session->block == SESSION_NOT_BLOCKED ? DISPATCH_DONE : DISPATCH_BLOCKED;
+    }
+    if (LIKELY(verdict == FORWARD_HERE && resolve_request(worker, session, request))) {
         plan_keys(worker, session, request, &plan);
         outcome = run_guarded(worker, session, request, &plan, &ticks);
     }

@@ -56,6 +56,7 @@ void scripted_begin(struct scripted *scripted, struct command_context *outer,
     scripted->session.access = outer->session->access;
     scripted->session.is_readonly = outer->session->is_readonly;
     scripted->session.is_encrypted = outer->session->is_encrypted;
+    scripted->session.forwarding = outer->session->forwarding;
     scripted->session.is_no_touch = outer->session->is_no_touch;
     scripted->session.is_import_source = outer->session->is_import_source;
     // The slow log names the client that sent the script.

@@ -220,6 +220,7 @@ bool context_block(struct command_context *context, const struct block_request *
     waiter->proxy.is_readonly = session->is_readonly;
     waiter->proxy.is_asking = session->is_asking;
     waiter->proxy.takes_redirects = session->takes_redirects;
+    waiter->proxy.forwarding = session->forwarding;
     waiter->proxy.is_no_touch = session->is_no_touch;
     if (request->argv != NULL) {
         copy_arguments(waiter, request->argv, request->argc);

@@ -1,4 +1,5 @@
 #include "server/base/ledger.h"
+#include "server/dispatch/dispatch.h"
 #include "server/dispatch/session/queue_internal.h"
 
 void transaction_discard(struct session *session) {
@@ -17,6 +18,17 @@ void transaction_fail(struct session *session) {
 
 uint32_t transaction_queued(const struct session *session) {
     return session->transaction == NULL ? 0 : session->transaction->count;
+}
+
+struct transaction_view transaction_view(const struct session *session) {
+    const struct transaction *transaction = session->transaction;
+    return (struct transaction_view){transaction->count, transaction->db, transaction->is_failed};
+}
+
+struct command_request transaction_command_at(const struct session *session, uint32_t index) {
+    const struct queued_command *queued = &session->transaction->commands[index];
+    return (struct command_request){
+        .entry = queued->entry, .argv = queued->argv, .argc = queued->argc};
 }
 
 size_t transaction_bytes(const struct session *session) {

@@ -56,6 +56,15 @@ enum session_block {
     SESSION_BLOCKED_SHUTDOWN, /* SHUTDOWN that waits for replicas */
     SESSION_BLOCKED_SAVE,     /* SAVE, DEBUG RELOAD, MIGRATE: until a background thread is done */
     SESSION_BLOCKED_KEYS,     /* BLPOP and its like */
+    SESSION_BLOCKED_OWNER,    /* The same, or WAIT, forwarded to another session */
+};
+
+/* The session's part in forwarding (server/forward/forward.h). */
+enum session_forwarding {
+    FORWARDING_NONE,
+    FORWARDING_CLIENT, /* It came through cluster-forwarding-port. */
+    FORWARDING_TUNNEL, /* Another node's connection, which carries streams instead of commands. */
+    FORWARDING_STREAM, /* It runs the commands of such a client here. It has no socket. */
 };
 
 enum session_reply_mode {
@@ -126,6 +135,9 @@ struct session {
     size_t kept_bytes;
     struct session_tracking *tracking; /* CLIENT TRACKING, see tracking.h; NULL: off. */
     uint32_t errors_when_blocked;  /* Its reply's error_count, when its command began to wait. */
+    uint8_t forwarding;            /* enum session_forwarding */
+    bool awaits_owners;            /* Some of its forwarded commands have no reply yet. */
+    bool watches_at_owner;         /* Its WATCH was forwarded, and still applies. */
     struct key_waiter *waiter;     /* SESSION_BLOCKED_KEYS, see blocking.h. */
     struct long_reply *long_reply; /* The unsent rest of its last reply, see long_reply.h. */
     struct waiting_write *waiting_write; /* Its command waits for others' long replies. */
@@ -151,6 +163,7 @@ struct session {
     struct stepping_aside stepping_aside;
     char peer[64]; /* "127.0.0.1:50000" or "/path:0" */
     char local[64];
+    void *forwarding_state; /* Owned by server/forward; NULL: none. */
 };
 
 /* A zeroed session becomes a usable one: database 0, RESP2. `out` outlives it. */
@@ -195,6 +208,16 @@ static inline void session_set_durability(struct session *session, uint8_t durab
     if (in_transaction || !ack_need_is_none(&session->needs))
         session->needs.durabilities |= (uint16_t)(1u << session->durability);
     session->durability = durability;
+}
+
+/* No reply begins with this byte, so no script can imitate it. */
+#define SESSION_DECLINED "^"
+
+/* For FORWARDING_STREAM, before an error: tells the client's node that neither this command nor any
+ * later one of the stream has run. */
+static inline void session_decline(struct session *session) {
+    reply_raw(&session->reply, BYTES_LITERAL(SESSION_DECLINED));
+    session->close_after_reply = true;
 }
 
 /* Whether it listens to anything: in RESP2 it may send little else then. */

@@ -15,6 +15,7 @@ uint32_t transaction_watched(const struct session *session) {
 }
 
 void transaction_unwatch(struct databases *databases, struct session *session, bool is_locked) {
+    session->watches_at_owner = false;
     if (session->watches == NULL) return;
     is_locked |= exclusive_is_mine(); // A frozen script may hold one of the slots.
     session->kept_bytes -= watch_list_destroy(session->watches, databases, is_locked);

@@ -24,6 +24,16 @@ uint32_t transaction_watched(const struct session *session); /* Keys; 0 after EX
 /* Bytes that its queue holds. */
 size_t transaction_bytes(const struct session *session);
 
+/* For a transaction that runs on another node. */
+struct transaction_view {
+    uint32_t count;
+    uint32_t db; /* The one that is selected after its last command. */
+    bool is_failed;
+};
+struct transaction_view transaction_view(const struct session *session);
+/* Borrows the index-th queued command. */
+struct command_request transaction_command_at(const struct session *session, uint32_t index);
+
 /* Writes the database of each of the first `count` keys of a command that is being admitted. It is
  * not the session's after a queued SELECT; the keys of EXEC are those of its queue. */
 void transaction_key_databases(const struct command_context *context, uint32_t *out,

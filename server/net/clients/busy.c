@@ -35,6 +35,8 @@ static void serve_client(struct client *client, struct request *request) {
     struct network *network = client->worker->network;
     // The next piece of a long reply would need its slot.
     if (client->session.kind != SESSION_NORMAL || client->session.long_reply != NULL) return;
+    // Tunnels are served by their own workers only.
+    if (client->session.forwarding > FORWARDING_CLIENT || client->session.awaits_owners) return;
     if (client->is_in_work) {
         if (client->is_resting) flush(client);
         return;

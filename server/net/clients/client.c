@@ -68,28 +68,33 @@ static void refuse(struct client *client, const char *refusal) {
     client_want_write(client);
 }
 
-struct client *client_create_take(struct worker *worker, const struct newcomer *newcomer) {
+struct client *client_create(struct worker *worker, uint64_t id) {
     struct network *network = worker->network;
-    const int fd = newcomer->fd;
-    const uint64_t id = newcomer->id;
-    const bool is_unix = newcomer->is_unix;
     struct client *client = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*client));
     client->worker = worker;
     client->in = client->out = NO_BUFFER;
     transport_init(&client->transport, loop_ev(worker->loop), client_on_readable, on_writable,
                    client);
-    transport_open_take(&client->transport, fd);
-    if (newcomer->tls != NULL) transport_secure_take(&client->transport, newcomer->tls);
     session_init(&client->session, id, &client->out);
     client->session.pushes = push_queue_of(&network->host, id);
     client->loans.buffer = &client->out;
     client->session.reply.loans = &client->loans;
     acl_session_begin(network->modules->acl, &client->session);
-    socket_prepare(fd, !is_unix, is_unix ? 0 : (int)network->options->keepalive_s);
-    name_peers(client, is_unix);
     ev_timer_init(&client->block_timer, on_block_timer, 0, 0);
     client->block_timer.data = client;
     client_enlist(client);
+    return client;
+}
+
+struct client *client_create_take(struct worker *worker, const struct newcomer *newcomer) {
+    const bool is_unix = newcomer->is_unix;
+    struct client *client = client_create(worker, newcomer->id);
+    transport_open_take(&client->transport, newcomer->fd);
+    if (newcomer->tls != NULL) transport_secure_take(&client->transport, newcomer->tls);
+    socket_prepare(newcomer->fd, !is_unix,
+                   is_unix ? 0 : (int)worker->network->options->keepalive_s);
+    name_peers(client, is_unix);
+    if (newcomer->is_forwarding) client->session.forwarding = FORWARDING_CLIENT;
     worker->stats.connections++;
     client->session.is_encrypted = newcomer->tls != NULL;
     if (newcomer->tls != NULL) login_by_certificate(client);

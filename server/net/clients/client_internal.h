@@ -155,6 +155,8 @@ void client_resume(struct client *client);
 
 /* -- client.c -- */
 
+/* A client without a socket so far. */
+struct client *client_create(struct worker *worker, uint64_t id);
 /* Takes over a connected socket. */
 struct client *client_create_take(struct worker *worker, const struct newcomer *newcomer);
 

@@ -36,6 +36,8 @@ NOINLINE void client_kill(struct client *client) {
     worker->dying = client;
     if (client->session.kind == SESSION_REPLICA)
         atomic_fetch_sub(&worker->network->replica_count, 1);
+    if (client->session.forwarding == FORWARDING_STREAM)
+        atomic_fetch_sub(&worker->network->stream_count, 1);
     atomic_fetch_sub(&worker->network->client_count, 1);
 }
 
@@ -55,6 +57,8 @@ void client_kill_and_drop_output(struct client *client) {
 static void client_free(struct client *client) {
     struct worker *worker = client->worker;
     client_leave_bucket(client);
+    if (client->session.forwarding_state != NULL)
+        worker->network->forwarding->closed(&client->session);
     blocking_forget(worker->network->dispatcher, &client->session, false);
     transaction_unwatch(dispatcher_databases(worker->network->dispatcher), &client->session, false);
     long_reply_forget(&client->session);

@@ -24,9 +24,15 @@ static void close_after_replies(struct client *client) {
     client_want_write(client);
 }
 
+/* Forwarded commands may have to be sent again, and their replies are owed. */
+static bool awaits_owners(const struct session *session) {
+    return session->awaits_owners && session->block == SESSION_NOT_BLOCKED;
+}
+
 void disconnect_close_if_done(struct client *client) {
     const struct session *session = &client->session;
-    bool is_delayed = client->is_put_aside || session->block == SESSION_BLOCKED_SAVE;
+    bool is_delayed =
+        client->is_put_aside || session->block == SESSION_BLOCKED_SAVE || awaits_owners(session);
     if (is_delayed) client->has_left_in_delay = true;
     if (is_delayed || client_has_input_behind_output(client)) return; // client_resume calls again.
     close_after_replies(client);
@@ -59,7 +65,8 @@ void disconnect_end_input(struct client *client, bool has_failed) {
     bool is_paused = client->is_put_aside && dispatcher_writes_paused(network->dispatcher);
     if (session->kind != SESSION_NORMAL) {
         if (session->block != SESSION_BLOCKED_SAVE) client_kill(client);
-    } else if (!is_paused && (client->in.len > 0 || session->block != SESSION_NOT_BLOCKED)) {
+    } else if (awaits_owners(session) ||
+               (!is_paused && (client->in.len > 0 || session->block != SESSION_NOT_BLOCKED))) {
         // Its wait may just have ended. The mailbox keeps the order, so that news comes first.
         network_resume(network, session);
     } else {

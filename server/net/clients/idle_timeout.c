@@ -9,7 +9,10 @@
 static bool is_exempt(const struct client *client) {
     const struct session *session = &client->session;
     if (session->kind != SESSION_NORMAL || client->gate_end != 0) return true;
+    // A stream lives as long as its client, and a tunnel as long as its node.
+    if (session->forwarding > FORWARDING_CLIENT) return true;
     if (session->close_after_reply) return false;
+    if (session->awaits_owners && client_unsent_bytes(client) == 0) return true;
     return session->block != SESSION_NOT_BLOCKED || client->is_put_aside ||
            client_waits_for_server(client) || session->is_monitor || session_is_subscriber(session);
 }

@@ -17,6 +17,7 @@ enum {
      * place, and a connection for one request is not worth the ring's setup. */
     RING_AFTER_READS = 8,
     SHORT_READ_MAX = 16384,
+    BEHIND_OWNERS_MAX = 4 * READ_BUFFER, /* Input that waits behind forwarded commands. */
 };
 
 static void note_read(struct client *client, size_t len) {
@@ -50,11 +51,18 @@ static size_t make_input_room(struct client *client) {
     return missing + READ_AHEAD;
 }
 
+/* A client may send faster than the owners of its keys answer. */
+static bool is_ahead_of_owners(const struct client *client) {
+    return client->session.awaits_owners && client->is_put_aside &&
+           client->in.len > BEHIND_OWNERS_MAX && !client_must_read_first(client, client->in.len);
+}
+
 /* Reads into the client's own buffer. False: nothing arrived, or the connection is being closed. */
 bool client_receive(struct client *client) {
     // Input that piles up because of the server must not cost the client its connection.
-    if (client->in.len + 2 * (size_t)READ_BUFFER > client_input_limit(client) &&
-        client_waits_for_server(client)) {
+    if ((client->in.len + 2 * (size_t)READ_BUFFER > client_input_limit(client) &&
+         client_waits_for_server(client)) ||
+        is_ahead_of_owners(client)) {
         transport_watch_input(&client->transport, false); // Until client_resume.
         return false;
     }

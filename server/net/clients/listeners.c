@@ -88,7 +88,7 @@ static bool admit_connection(struct accept_socket *listener, const struct sockad
                              struct newcomer *newcomer) {
     struct network *network = listener->network;
     uint64_t count = atomic_load(&network->client_count);
-    if (count >= network->options->max_clients ||
+    if (network_connection_count(network) >= network->options->max_clients ||
         count >= client_count_bound(listener->is_encrypted)) {
         turn_away(network, listener, newcomer->fd, "-ERR max number of clients reached\r\n");
         return false;
@@ -148,8 +148,9 @@ static bool accept_next(struct accept_socket *listener, struct newcomer *out, in
     struct network *network = listener->network;
     struct sockaddr_storage peer;
     pthread_mutex_lock(&network->accept_lock);
-    *out =
-        (struct newcomer){.fd = socket_accept(listener->fd, &peer), .is_unix = listener->is_unix};
+    *out = (struct newcomer){.fd = socket_accept(listener->fd, &peer),
+                             .is_unix = listener->is_unix,
+                             .is_forwarding = listener->endpoint.is_forwarding};
     *out_error = out->fd < 0 ? errno : 0;
     bool is_admitted = out->fd >= 0 && admit_connection(listener, &peer, out);
     pthread_mutex_unlock(&network->accept_lock);
@@ -301,6 +302,11 @@ static uint32_t wanted_endpoints(const struct network *network, struct endpoint 
     if (words_split(&words, bytes_of_text(options->bind), BIND_MAX) == STATUS_OK) {
         count = add_endpoints(&words, options->port, false, out);
         count += add_endpoints(&words, options->tls.port, true, out + count);
+        uint32_t first = count;
+        count +=
+            add_endpoints(&words, network->forwarding_port, options->tls.port != 0, out + count);
+        for (uint32_t i = first; i < count; i++)
+            out[i].is_forwarding = true;
     }
     words_deinit(&words);
     return count;

@@ -21,8 +21,17 @@ static void note_write(struct client *client, size_t len) {
     if (len > SHORT_WRITE_MAX) client->send_queue_bytes = SEND_QUEUE_UNKNOWN;
 }
 
+static NOINLINE ssize_t write_to_stream(struct client *client, const struct iovec *piece) {
+    size_t taken = client->worker->network->forwarding->write(
+        &client->session, bytes_of(piece->iov_base, piece->iov_len));
+    client->output_bytes += taken;
+    return (ssize_t)taken;
+}
+
 /* Writes some bytes. Returns how many; 0 if the socket is full, -1 if the connection has failed. */
 static ssize_t write_some(struct client *client, const struct iovec *pieces, int count) {
+    if (UNLIKELY(client->session.forwarding == FORWARDING_STREAM))
+        return write_to_stream(client, pieces);
     for (;;) {
         ssize_t sent = transport_write_pieces(&client->transport, pieces, count);
         if (sent >= 0) {
@@ -123,6 +132,8 @@ static NOINLINE void continue_long_reply(struct client *client) {
 }
 
 static void note_output_gone(struct client *client) {
+    if (UNLIKELY(client->session.awaits_owners))
+        client->worker->network->forwarding->drained(&client->session);
     if (LIKELY(!client->awaits_reading)) return;
     client->awaits_reading = false;
     network_resume(client->worker->network, &client->session);
@@ -162,7 +173,9 @@ void client_flush(struct client *client) {
         if (client->is_dying) return;
         transport_watch_output(&client->transport, result != FLUSH_AT_GATE);
         // The socket may stay full, so the mailbox brings the client back for the next piece.
-        if (is_buffering && client->session.long_reply != NULL)
+        // A stream has no socket that would.
+        bool has_no_event = is_done && client->session.forwarding == FORWARDING_STREAM;
+        if ((is_buffering || has_no_event) && client->session.long_reply != NULL)
             network_resume(client->worker->network, &client->session);
         return;
     }

@@ -109,6 +109,8 @@ size_t client_run_requests(struct client *client, struct bytes input) {
     struct session *session = &client->session;
     const struct network_options *options = worker->network->options;
     size_t at = 0;
+    if (UNLIKELY(session->forwarding == FORWARDING_TUNNEL))
+        return worker->network->forwarding->receive(session, input);
     client_take_output_buffer(client);
     dispatch_batch_begin(worker->dispatch);
     session->active_ms = dispatch_batch_now_ms(worker->dispatch);
@@ -123,6 +125,8 @@ size_t client_run_requests(struct client *client, struct bytes input) {
         if (result == REQUEST_INCOMPLETE) break;
         if (result == REQUEST_COMPLETE) {
             at += run_batch(client, input.data + input.len);
+        } else if (session->awaits_owners) {
+            client_set_put_aside(client, true); // The error follows the replies.
         } else {
             reject_protocol(client, worker->batch.requests[0].error);
             at = input.len;

@@ -409,6 +409,7 @@ bool client_filter_matches(const struct client_filter *filter, const struct netw
     ASSERT_PARKED();
     // A killed connection counts as closed, although its worker has not freed it yet.
     if (session == filter->spared || session->close_now) return false;
+    if (session->forwarding == FORWARDING_STREAM) return false; // It is no connection.
     uint64_t now_ms = clock_monotonic_ms();
     if ((int64_t)((now_ms - session->created_ms) / 1000) < filter->min_age_s) return false;
     if ((int64_t)((now_ms - session->active_ms) / 1000) < filter->min_idle_s) return false;

@@ -152,11 +152,13 @@ static void reply_hello(struct command_context *context) {
     reply_bulk_text(context->reply, "id");
     reply_integer(context->reply, (int64_t)session->id);
     reply_bulk_text(context->reply, "mode");
-    reply_bulk_text(context->reply, modules_mode(context_modules(context)));
+    bool is_alone = session->forwarding == FORWARDING_CLIENT; // As far as the client can tell.
+    reply_bulk_text(context->reply,
+                    is_alone ? "standalone" : modules_mode(context_modules(context)));
     if (has_role) {
         reply_bulk_text(context->reply, "role");
         reply_bulk_text(context->reply,
-                        (admission & ADMISSION_REPLICA) != 0 ? "replica" : "master");
+                        (admission & ADMISSION_REPLICA) != 0 && !is_alone ? "replica" : "master");
     }
     reply_bulk_text(context->reply, "modules");
     reply_empty_array(context->reply);

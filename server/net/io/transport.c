@@ -69,7 +69,7 @@ static bool waits_for_input(const struct transport *transport) {
 }
 
 static void set_watching(struct transport *transport, ev_io *watcher, bool is_watching) {
-    if (is_watching) {
+    if (is_watching && transport->fd >= 0) {
         ev_io_start(transport->ev, watcher);
     } else if (ev_is_active(watcher) || ev_is_pending(watcher)) {
         ev_io_stop(transport->ev, watcher);

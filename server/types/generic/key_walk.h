@@ -16,6 +16,7 @@ struct key_walk {
     struct bytes type;    /* Without data: every type. */
     /* Look at about this many keys, including those that do not match. */
     int64_t count;
+    uint64_t coarse_bits;       /* The walk stops only at places in which these bits are 0. */
     unsigned last_slot;         /* The walk ends after this slot. */
     struct reply_writer *reply; /* Where the names are written. */
     uint64_t seen;              /* How many keys the walk has looked at, */

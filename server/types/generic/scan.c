@@ -2,6 +2,7 @@
 #include "server/base/buffer.h"
 #include "server/base/glob.h"
 #include "server/base/number.h"
+#include "server/dispatch/modules.h"
 #include "server/rdb/rdb_module.h"
 #include "server/types/generic/generic_internal.h"
 #include "server/types/generic/key_walk.h"
@@ -40,6 +41,7 @@ static struct scan_position walk_step(struct key_walk *walk, struct scan_positio
     const struct table_hasher *hasher = databases_hasher(walk->context->databases);
     const struct table *table = context_lock_slot(walk->context, position.slot);
     uint64_t next = scan_place_after(table, position.place, buckets);
+    next = (next + walk->coarse_bits) & ~walk->coarse_bits; // An overflow is the end.
     table_walk(table, position.place, next, hasher, visit, walk);
     context_unlock_slot(walk->context, position.slot);
     if (next != 0) return (struct scan_position){position.slot, next};
@@ -132,6 +134,10 @@ static bool parse_scan_options(struct key_walk *walk) {
 }
 
 void generic_scan(struct command_context *context) {
+    if (context->session->forwarding == FORWARDING_STREAM && !context->in_transaction) {
+        context_modules(context)->scan_cluster(context);
+        return;
+    }
     uint64_t cursor;
     if (!scan_cursor_parse(context->argv[1], &cursor)) {
         reply_error(context->reply, "ERR invalid cursor");

@@ -1,0 +1,57 @@
+#include "server/cluster/owners.h"
+
+#include <stdio.h>
+
+#include "server/cluster/cluster_internal.h"
+
+const struct node_id *cluster_slot_owner(const struct cluster *cluster, uint16_t slot) {
+    const struct route *route = databases_slot(cluster->made_of.databases, slot)->route;
+    return route == NULL || route->owner == NULL ? NULL : &route->owner->id;
+}
+
+bool cluster_owns_slot(const struct cluster *cluster, uint16_t slot) {
+    const struct route *route = databases_slot(cluster->made_of.databases, slot)->route;
+    return route != NULL && route->owner != NULL && route->owner->is_me;
+}
+
+uint64_t cluster_owners_version(const struct cluster *cluster) {
+    return cluster->owners_version;
+}
+
+/* The lock is held. */
+static void describe(const struct cluster *cluster, const struct bus_node_view *node,
+                     struct cluster_peer *out) {
+    const uint16_t doubts =
+        BUS_NODE_SUSPECTED | BUS_NODE_FAILED | BUS_NODE_HANDSHAKE | BUS_NODE_NOADDR;
+    *out = (struct cluster_peer){
+        .id = node->id,
+        .is_me = (node->flags & BUS_NODE_MYSELF) != 0,
+        .is_reachable = (node->flags & doubts) == 0,
+        .has_slots = node->slot_count > 0,
+        .port = cluster->made_of.network->tls.encrypts_cluster ? node->tls_port : node->tcp_port,
+    };
+    snprintf(out->ip, sizeof(out->ip), "%s", node->ip);
+}
+
+bool cluster_find_peer(struct cluster *cluster, const struct node_id *id,
+                       struct cluster_peer *out) {
+    struct bus_node_view node;
+    cluster_lock(cluster);
+    bool is_known = cluster->is_started &&
+                    bus_node_find(cluster->bus, bytes_of(id->text, NODE_ID_LENGTH), &node);
+    if (is_known) describe(cluster, &node, out);
+    cluster_unlock(cluster);
+    return is_known;
+}
+
+bool cluster_peer_at(struct cluster *cluster, size_t index, struct cluster_peer *out) {
+    struct bus_node_view node;
+    cluster_lock(cluster);
+    bool is_known = cluster->is_started && index < bus_node_count(cluster->bus);
+    if (is_known) {
+        bus_node_view_at(cluster->bus, index, &node);
+        describe(cluster, &node, out);
+    }
+    cluster_unlock(cluster);
+    return is_known;
+}

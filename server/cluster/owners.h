@@ -1,0 +1,35 @@
+/* Who owns the slots, and how to reach them: what server/forward needs of the cluster. In a turn. */
+#pragma once
+
+#include "clusterbus/bus.h"
+#include "server/cluster/cluster.h"
+
+/* NULL: the slot has no owner. Slots of one owner get the same pointer, which is valid until the
+ * calling thread is parked. */
+const struct node_id *cluster_slot_owner(const struct cluster *cluster, uint16_t slot);
+bool cluster_owns_slot(const struct cluster *cluster, uint16_t slot);
+/* Changes whenever a slot gets another owner. */
+uint64_t cluster_owners_version(const struct cluster *cluster);
+
+struct cluster_peer {
+    struct node_id id;
+    bool is_me;
+    bool is_reachable; /* Its address is known, and it is not suspected to have failed. */
+    bool has_slots;
+    char ip[BUS_IP_CAP];
+    uint16_t port; /* For clients, encrypted with tls-cluster; 0: unknown. */
+};
+
+/* These two take the bus's lock. False: there is no such node. This node has the index 0. */
+bool cluster_find_peer(struct cluster *cluster, const struct node_id *id, struct cluster_peer *out);
+bool cluster_peer_at(struct cluster *cluster, size_t index, struct cluster_peer *out);
+
+/* A forwarded SCAN is a CLUSTERSCAN whose cursor is a number that a double holds:
+ *
+ *     maker (15 bits) | slot (14 bits) | place (24 bits)
+ */
+enum { CLUSTER_SCAN_PLACE_BITS = 24, CLUSTER_SCAN_MAKER_SHIFT = 38 };
+static inline uint16_t cluster_scan_slot(uint64_t cursor) {
+    return (uint16_t)((cursor >> CLUSTER_SCAN_PLACE_BITS) % BUS_SLOT_COUNT);
+}
+void cluster_scan_forwarded(struct command_context *context);

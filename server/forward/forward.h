@@ -1,0 +1,26 @@
+/* Forwarding: a port on which a node of a cluster looks like a standalone server (adr/0118).
+ *
+ * Terms
+ *   entry     the node that the client is connected to
+ *   owner     the node that runs a command; it may be the entry
+ *   tunnel    the one connection between a worker of the entry and an owner (tunnel.c)
+ *   stream    the bytes of one client in a tunnel (mux.h). At the owner it is a client without a
+ *             socket (streams.c), so it has a user, watches, blocks and waits like any other
+ *   pipeline  a client's commands that have no reply yet, in their order (pipeline.c)
+ *
+ *     client -> dispatch -> route.c -> pipeline.c -> tunnel -> streams.c -> dispatch
+ *
+ * Everything of a client stays on its worker, so nothing here takes a lock.
+ */
+#pragma once
+
+#include <stdint.h>
+
+struct module;
+
+struct forward_options {
+    uint64_t port;       /* 0: none. */
+    uint64_t timeout_ms; /* 0: derived from cluster-node-timeout. */
+};
+
+extern const struct module forward_module;

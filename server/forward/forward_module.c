@@ -1,0 +1,280 @@
+/* The module: its options, FORWARDLINK, its metrics, and what dispatch and the network call. */
+#include <stdio.h>
+
+#include "server/base/mem.h"
+#include "server/dispatch/module.h"
+#include "server/forward/pipeline_internal.h"
+#include "server/waiting/session_host.h"
+
+/* -- workers -- */
+
+/* Replies that have arrived make clients due, and their retries make tunnels due. What is left after
+ * a few rounds waits for the next iteration, so that a long transfer holds up nobody. */
+static void before_sleep(void *arg) {
+    enum { ROUNDS_MAX = 3 };
+    struct forward_worker *worker = arg;
+    for (int round = 0; worker->due_tunnels != NULL || worker->due_pipelines != NULL; round++) {
+        if (round == ROUNDS_MAX) {
+            loop_wake(worker->loop);
+            return;
+        }
+        tunnels_flush(worker);
+        pipelines_advance(worker);
+        network_flush(worker->forward->modules->network, worker->index);
+    }
+}
+
+static struct forward_worker *worker_of(struct forward *forward, const struct session *session) {
+    return &forward->workers[session_host_worker_of(forward->modules->host, session->id)];
+}
+
+/* On the worker's own thread. Until then its loop does nothing for this module. */
+static void start_worker(struct forward_worker *worker) {
+    worker->is_started = true;
+    worker->tunnel_timer = loop_timer_create(worker->loop, tunnels_tick, worker);
+    worker->retry_timer = loop_timer_create(worker->loop, pipelines_tick, worker);
+    rng_seed_from_os(&worker->rng);
+    loop_before_sleep(worker->loop, before_sleep, worker);
+}
+
+/* -- hooks -- */
+
+static enum forward_verdict on_request(struct forward *forward, struct session *session,
+                                       struct forward_request *offer) {
+    if (session->forwarding == FORWARDING_STREAM) return stream_screen(forward, session, offer);
+    if (session->forwarding == FORWARDING_TUNNEL) {
+        session->close_after_reply = true;
+        offer->refusal = "ERR A command has followed FORWARDLINK";
+        return FORWARD_REFUSED;
+    }
+    struct pipeline *pipeline = session->forwarding_state;
+    struct forward_worker *worker =
+        pipeline != NULL ? pipeline->worker : worker_of(forward, session);
+    if (UNLIKELY(!worker->is_started) && offer->may_leave) start_worker(worker);
+    return route_request(worker, session, offer);
+}
+
+static void on_drained(struct session *session) {
+    pipeline_set_due(session->forwarding_state);
+}
+
+static void on_closed(struct session *session) {
+    if (session->forwarding == FORWARDING_STREAM) {
+        stream_closed(session);
+    } else {
+        pipeline_destroy(session->forwarding_state);
+    }
+}
+
+static const struct forwarding_calls calls = {tunnel_receive, stream_write, on_drained, on_closed};
+
+/* -- FORWARDLINK -- */
+
+/* The connection will act for any user. So its own user must have all rights, and gains none. */
+static const char *check_link(const struct command_context *context) {
+    struct cluster *cluster = context_modules(context)->cluster;
+    const struct session *session = context->session;
+    struct cluster_peer me;
+    if (cluster == NULL) return "ERR This instance has cluster support disabled";
+    if (session->access != SESSION_ACCESS_ALL)
+        return "NOPERM FORWARDLINK needs a user with all rights";
+    if (session->kind != SESSION_NORMAL || session->subscriptions != NULL ||
+        session->tracking != NULL || session->is_monitor || network_feed_state(session) != NULL)
+        return "ERR FORWARDLINK needs a connection of its own";
+    if (!bytes_equal_text(context->argv[1], FORWARD_VERSION))
+        return "ERR This node knows only version " FORWARD_VERSION " of forwarding";
+    if (!cluster_peer_at(cluster, 0, &me) ||
+        !bytes_equal(context->argv[2], bytes_of(me.id.text, NODE_ID_LENGTH)))
+        return "TRYAGAIN Another node has this address";
+    return NULL;
+}
+
+static void forwardlink(struct command_context *context) {
+    const char *error = check_link(context);
+    if (error != NULL) {
+        reply_error(context->reply, error);
+        return;
+    }
+    struct forward_worker *worker = worker_of(context_modules(context)->forward, context->session);
+    if (!worker->is_started) start_worker(worker);
+    reply_ok(context->reply);
+    tunnel_accept(worker, context->session);
+}
+
+static const struct argument forwardlink_arguments[] = {
+    {.name = "version", .kind = ARGUMENT_INTEGER},
+    {.name = "node-id", .kind = ARGUMENT_STRING},
+    {.name = NULL},
+};
+
+static const struct command commands[] = {
+    {
+        .name = "forwardlink",
+        .arity = 3,
+        .group = GROUP_CLUSTER,
+        .class = COMMAND_CLASS_CLIENT,
+        .flags =
+            COMMAND_ADMIN | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT | COMMAND_STALE | COMMAND_SYSTEM,
+        .handler = forwardlink,
+        .since = "8.0.0",
+        .summary = "Between nodes: this connection carries forwarded commands from now on.",
+        .complexity = "O(1)",
+        .arguments = forwardlink_arguments,
+    },
+    COMMAND_END,
+};
+
+/* -- metrics -- */
+
+static void read_forward_stats(void *state, struct metric_samples *out) {
+    const struct forward *forward = state;
+    if (forward->options->port == 0) return;
+    struct forward_stats *sum = metric_samples_add(out, NULL);
+    for (uint32_t i = 0; i < forward->modules->host->worker_count; i++) {
+        const struct forward_stats *stats = &forward->workers[i].stats;
+        sum->commands += stats->commands;
+        sum->retries += stats->retries;
+        sum->uncertain += stats->uncertain;
+        sum->timeouts += stats->timeouts;
+        sum->tunnels += stats->tunnels;
+    }
+}
+
+#define COUNTER(name_, member, help_)                                                              \
+    {                                                                                              \
+        .name = (name_), .value = METRIC_VALUE(struct forward_stats, member),                      \
+        .type = METRIC_COUNTER, .help = (help_),                                                   \
+    }
+static const struct metric stats_rows[] = {
+    COUNTER("forwarded_commands", commands,
+            "Commands of `cluster-forwarding-port` that were sent to the owners of their keys, "
+            "this node included."),
+    COUNTER("forwarded_retries", retries,
+            "Times that such a command was sent again, after a redirection or a failure."),
+    COUNTER("forwarded_uncertain_writes", uncertain,
+            "Forwarded writes that got `UNCERTAIN`, since their owner was lost before its reply."),
+    COUNTER("forwarded_timeouts", timeouts,
+            "Forwarded commands that no node served within `cluster-forwarding-timeout`."),
+    {.name = "forwarding_links",
+     .value = METRIC_VALUE(struct forward_stats, tunnels),
+     .help = "Connections on which this node forwards commands to others."},
+    METRIC_END,
+};
+
+static const struct metric_group stats_group = {
+    .section = METRIC_SECTION_STATS,
+    .order = 4,
+    .rows = stats_rows,
+    .sample_size = sizeof(struct forward_stats),
+    .read = read_forward_stats,
+};
+
+static void reset_statistics(const struct command_modules *modules) {
+    for (uint32_t i = 0; modules->forward != NULL && i < modules->host->worker_count; i++) {
+        struct forward_stats *stats = &modules->forward->workers[i].stats;
+        *stats = (struct forward_stats){.tunnels = stats->tunnels};
+    }
+}
+
+/* -- life -- */
+
+static bool check(struct command_modules *modules, struct start_error *error) {
+    const struct network_options *network = modules->settings.network;
+    uint64_t port = modules->settings.forward->port;
+    const char *problem = NULL;
+    if (port == 0) return true;
+    if (port == network->port || port == network->tls.port)
+        problem = "must differ from port and tls-port";
+    if (!modules->is_cluster) problem = "needs cluster-enabled yes";
+    if (problem == NULL) return true;
+    snprintf(error->text, sizeof(error->text), "cluster-forwarding-port %s", problem);
+    return false;
+}
+
+/* Every node of a cluster can be an owner, also without a forwarding port of its own. */
+static bool create(struct command_modules *modules, struct start_error *error) {
+    (void)error;
+    if (!modules->is_cluster) return true;
+    uint32_t count = modules->host->worker_count;
+    struct forward *forward = modules->forward = mem_alloc(sizeof(*forward));
+    *forward = (struct forward){
+        .modules = modules,
+        .options = modules->settings.forward,
+        .policies = forward_policies_create(modules->commands),
+        .workers = mem_alloc_aligned_zero(count * sizeof(struct forward_worker), CACHE_LINE),
+        .stream_events = &stream_events,
+    };
+    for (uint32_t i = 0; i < count; i++) {
+        forward->workers[i].forward = forward;
+        forward->workers[i].index = i;
+        forward->workers[i].loop = network_loop(modules->network, i);
+    }
+    dispatcher_hooks(modules->dispatcher)->forward = on_request;
+    modules->scan_cluster = cluster_scan_forwarded;
+    network_set_forwarding(modules->network, &calls, (uint16_t)forward->options->port);
+    return true;
+}
+
+/* All clients are gone by now, and the workers' loops still exist. */
+static void destroy(struct command_modules *modules) {
+    struct forward *forward = modules->forward;
+    if (forward == NULL) return;
+    for (uint32_t i = 0; i < modules->host->worker_count; i++) {
+        struct forward_worker *worker = &forward->workers[i];
+        tunnels_destroy(worker);
+        loop_timer_destroy(worker->tunnel_timer);
+        loop_timer_destroy(worker->retry_timer);
+        buffer_deinit(&worker->shards);
+    }
+    mem_free(forward->workers);
+    mem_free(forward->policies);
+    mem_free(forward);
+}
+
+static const struct option rows[] = {
+    {
+        .name = "cluster-forwarding-port",
+        .field = OPTION_UINT(struct forward_options, port),
+        .range = {.initial = 0, .min = 0, .max = 65535},
+        .doc = "A further port for clients, on which this node looks like a standalone server and "
+               "forwards each command to the owner of its keys. It uses TLS if tls-port is set. "
+               "0: none.",
+    },
+    {
+        .name = "cluster-forwarding-timeout",
+        .field = OPTION_MS(struct forward_options, timeout_ms),
+        .range = {.initial = 0, .min = 0, .max = 86400000},
+        .live = true,
+        .doc = "For so many milliseconds a forwarded command waits out a failover or a slot move, "
+               "and an owner may be silent. 0: twice cluster-node-timeout, and 5 seconds more.",
+    },
+};
+static const uint32_t row_count = ARRAY_COUNT(rows);
+
+static const struct module_options options[] = {
+    {
+        .title = "Cluster: clients without cluster support",
+        .rows = rows,
+        .count = &row_count,
+        .settings = MODULE_SETTINGS(forward),
+    },
+    {.rows = NULL},
+};
+
+static const struct module_metrics metrics[] = {
+    {(const struct metric_group *const[]){&stats_group, NULL}, MODULE_STATE(forward)},
+    {.groups = NULL},
+};
+
+const struct module forward_module = {
+    .name = "forward",
+    .settings = MODULE_SETTINGS(forward),
+    .settings_size = sizeof(struct forward_options),
+    .options = options,
+    .commands = (const struct command *const[]){commands, NULL},
+    .metrics = metrics,
+    .check = check,
+    .create = create,
+    .destroy = destroy,
+    .reset_statistics = reset_statistics,
+};

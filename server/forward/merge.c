@@ -1,0 +1,147 @@
+#include "server/forward/merge.h"
+
+#include "server/base/ledger.h"
+#include "server/base/number.h"
+#include "server/forward/reply_end.h"
+
+/* Moves the first reply of `*rest` to `*out`. */
+static bool take_reply(struct bytes *rest, struct bytes *out) {
+    struct reply_end state = {0};
+    size_t len;
+    if (reply_end_find(&state, *rest, &len) != REPLY_END_FOUND) return false;
+    *out = bytes_of(rest->data, len);
+    *rest = bytes_from(*rest, len);
+    return true;
+}
+
+/* Takes a line of this type, with a number that is not negative, from `*rest`. */
+static bool take_number(struct bytes *rest, uint8_t type, int64_t *out) {
+    const uint8_t *end = rest->len == 0 ? NULL : memchr(rest->data, '\n', rest->len);
+    if (end == NULL || end - rest->data < 3 || rest->data[0] != type) return false;
+    size_t len = (size_t)(end - rest->data) + 1;
+    if (!number_parse_i64(bytes_of(rest->data + 1, len - 3), out) || *out < 0) return false;
+    *rest = bytes_from(*rest, len);
+    return true;
+}
+
+/* Takes the header of each array. `out_total` is the number of all elements. */
+static bool open_arrays(struct bytes *parts, uint32_t count, uint64_t *out_total) {
+    *out_total = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        int64_t elements;
+        if (!take_number(&parts[i], '*', &elements)) return false;
+        *out_total += (uint64_t)elements;
+    }
+    return true;
+}
+
+static bool merge_integer(struct bytes *parts, uint32_t count, bool is_sum,
+                          struct reply_writer *out) {
+    int64_t result = is_sum ? 0 : INT64_MAX;
+    for (uint32_t i = 0; i < count; i++) {
+        int64_t value;
+        if (!take_number(&parts[i], ':', &value) || (is_sum && value > INT64_MAX - result))
+            return false;
+        result = is_sum ? result + value : value < result ? value : result;
+    }
+    reply_integer(out, result);
+    return true;
+}
+
+static bool merge_least(struct bytes *parts, uint32_t count, struct reply_writer *out) {
+    if (parts[0].data[0] == ':') return merge_integer(parts, count, false, out);
+    uint64_t total;
+    if (!open_arrays(parts, count, &total) || total % count != 0) return false;
+    reply_array(out, total / count);
+    for (uint64_t i = 0; i < total / count; i++) {
+        if (!merge_integer(parts, count, false, out)) return false;
+    }
+    return true;
+}
+
+static bool merge_join(struct bytes *parts, uint32_t count, struct reply_writer *out) {
+    uint64_t total;
+    if (!open_arrays(parts, count, &total)) return false;
+    reply_array(out, total);
+    for (uint32_t i = 0; i < count; i++)
+        reply_raw(out, parts[i]);
+    return true;
+}
+
+static void merge_any(struct bytes *parts, uint32_t count, uint32_t random,
+                      struct reply_writer *out) {
+    uint32_t found = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        if (parts[i].data[0] != '_' && !bytes_start_with(parts[i], "$-1"))
+            parts[found++] = parts[i];
+    }
+    reply_raw(out, parts[found == 0 ? 0 : random % found]);
+}
+
+static bool merge_by_key(const struct merge *merge, struct bytes *parts, struct reply_writer *out) {
+    uint64_t total;
+    if (!open_arrays(parts, merge->part_count, &total) || total != merge->key_count) return false;
+    reply_array(out, total);
+    for (uint32_t i = 0; i < merge->key_count; i++) {
+        struct bytes value;
+        if (!take_reply(&parts[merge->parts[i]], &value)) return false;
+        reply_raw(out, value);
+    }
+    return true;
+}
+
+/* False: no part has failed. */
+static bool merge_errors(const struct merge *merge, const struct bytes *parts,
+                         struct reply_writer *out) {
+    const struct bytes *error = NULL;
+    bool may_have_run = false;
+    for (uint32_t i = 0; i < merge->part_count; i++) {
+        bool is_error = parts[i].data[0] == '-';
+        may_have_run |= !is_error || bytes_start_with(parts[i], "-UNCERTAIN");
+        if (is_error && error == NULL) error = &parts[i];
+    }
+    if (error == NULL) return false;
+    if (merge->is_write && may_have_run && !bytes_start_with(*error, "-UNCERTAIN")) {
+        reply_raw(out,
+                  BYTES_LITERAL("-UNCERTAIN The command may have run in part. One part got: "));
+        reply_raw(out, bytes_from(*error, 1));
+    } else {
+        reply_raw(out, *error);
+    }
+    return true;
+}
+
+static bool merge_parts(const struct merge *merge, struct bytes *parts, struct reply_writer *out) {
+    uint32_t count = merge->part_count;
+    if (merge_errors(merge, parts, out)) return true;
+    switch (merge->kind) {
+    case MERGE_FIRST:
+        reply_raw(out, parts[0]);
+        return true;
+    case MERGE_SUM:
+        return merge_integer(parts, count, true, out);
+    case MERGE_LEAST:
+        return merge_least(parts, count, out);
+    case MERGE_JOIN:
+        return merge_join(parts, count, out);
+    case MERGE_ANY:
+        merge_any(parts, count, merge->random, out);
+        return true;
+    case MERGE_BY_KEY:
+        return merge_by_key(merge, parts, out);
+    }
+    return false;
+}
+
+void merge_replies(const struct merge *merge, struct bytes replies, struct reply_writer *out) {
+    struct bytes *parts = ledger_alloc(LEDGER_CLIENTS, merge->part_count * sizeof(*parts));
+    size_t begin = out->out->len;
+    bool is_whole = merge->part_count > 0;
+    for (uint32_t i = 0; is_whole && i < merge->part_count; i++)
+        is_whole = take_reply(&replies, &parts[i]);
+    if (!is_whole || !merge_parts(merge, parts, out)) {
+        out->out->len = begin;
+        reply_error(out, "ERR The replies of the shards do not fit together");
+    }
+    ledger_free(LEDGER_CLIENTS, parts);
+}

@@ -1,0 +1,26 @@
+/* Makes one reply out of the replies to the parts of a command. No IO. */
+#pragma once
+
+#include "server/resp/reply.h"
+
+enum merge_kind {
+    MERGE_FIRST,  /* All say the same: MSET, FLUSHALL, SCRIPT LOAD. */
+    MERGE_SUM,    /* DEL, DBSIZE */
+    MERGE_LEAST,  /* An integer, or each of an array of them: WAIT, SCRIPT EXISTS. */
+    MERGE_JOIN,   /* Arrays, one after the other: KEYS. */
+    MERGE_ANY,    /* A random one that is not null: RANDOMKEY. */
+    MERGE_BY_KEY, /* Arrays, with their elements in the order of the keys: MGET. */
+};
+
+struct merge {
+    enum merge_kind kind;
+    bool is_write;
+    uint32_t part_count; /* At least 1. */
+    uint32_t random;     /* For MERGE_ANY. */
+    uint32_t key_count;  /* For MERGE_BY_KEY, */
+    uint32_t parts[];    /* and the part that has each key. */
+};
+
+/* `replies` has one reply for each part. If any is an error, the result is an error. It says so when
+ * other parts of a write have succeeded. */
+void merge_replies(const struct merge *merge, struct bytes replies, struct reply_writer *out);

@@ -1,0 +1,262 @@
+#include "server/forward/mux.h"
+
+#include "server/base/check.h"
+#include "server/base/ledger.h"
+
+enum frame_type { SETTINGS = 1, DATA, CREDIT, CLOSE, PING, PONG };
+enum {
+    HEADER_BYTES = 8,
+    KEPT_OUTPUT = 1 << 16,
+    SHORT_WRITE_MAX = 4096, /* It overtakes the streams that wait for their turn. */
+};
+
+struct mux_stream {
+    struct mux *mux;
+    void *owner;
+    uint32_t id;
+    uint32_t credit;   /* May be sent. */
+    uint32_t received; /* And not given back as credit; */
+    uint32_t consumed; /* this much of it could be. */
+    bool wants_write;
+    bool is_queued; /* Its id is in `writers`. */
+    bool has_turn;  /* It may write one frame, whoever waits. */
+    bool is_closed; /* On this side. It waits for the peer's CLOSE. */
+};
+
+struct mux {
+    const struct mux_events *events;
+    void (*has_work)(void *arg);
+    void *arg;
+    struct mux_stream **streams; /* By id; NULL: free. */
+    uint32_t id_count;
+    uint32_t id_cap;
+    struct buffer free_ids; /* A stack, on the side that opens streams. */
+    struct buffer writers;  /* A queue of ids; those of closed streams are passed over. */
+    size_t writers_done;    /* Bytes of it that a running mux_fill has dealt with. */
+    struct buffer out;
+};
+
+static uint32_t read_u32(const uint8_t *at) {
+    return at[0] | (uint32_t)at[1] << 8 | (uint32_t)at[2] << 16 | (uint32_t)at[3] << 24;
+}
+
+static void append_u32(struct buffer *out, uint32_t value) {
+    const uint8_t bytes[] = {(uint8_t)value, (uint8_t)(value >> 8), (uint8_t)(value >> 16),
+                             (uint8_t)(value >> 24)};
+    buffer_append(out, bytes, sizeof(bytes));
+}
+
+static void put_header(struct mux *mux, enum frame_type type, uint32_t id, size_t len) {
+    ASSERT(len <= MUX_PAYLOAD_MAX);
+    if (mux->out.len == 0) mux->has_work(mux->arg);
+    append_u32(&mux->out, (uint32_t)len << 8 | type);
+    append_u32(&mux->out, id);
+}
+
+/* -- life -- */
+
+struct mux *mux_create(const struct mux_events *events, void (*has_work)(void *arg), void *arg) {
+    struct mux *mux = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*mux));
+    mux->events = events;
+    mux->has_work = has_work;
+    mux->arg = arg;
+    ledger_charge_buffer(LEDGER_CLIENTS, &mux->free_ids);
+    ledger_charge_buffer(LEDGER_CLIENTS, &mux->writers);
+    ledger_charge_buffer(LEDGER_CLIENTS, &mux->out);
+    return mux;
+}
+
+static struct mux_stream *add_stream(struct mux *mux, uint32_t id) {
+    if (id == mux->id_cap) {
+        mux->id_cap = mux->id_cap == 0 ? 16 : mux->id_cap * 2;
+        mux->streams =
+            ledger_realloc(LEDGER_CLIENTS, mux->streams, mux->id_cap * sizeof(struct mux_stream *));
+    }
+    if (id == mux->id_count) mux->id_count++;
+    struct mux_stream *stream = ledger_alloc(LEDGER_CLIENTS, sizeof(*stream));
+    *stream = (struct mux_stream){.mux = mux, .id = id, .credit = MUX_WINDOW};
+    return mux->streams[id] = stream;
+}
+
+static void remove_stream(struct mux *mux, struct mux_stream *stream) {
+    void *owner = stream->owner;
+    mux->streams[stream->id] = NULL;
+    ledger_free(LEDGER_CLIENTS, stream);
+    if (owner != NULL) mux->events->ended(mux->arg, owner);
+}
+
+void mux_destroy(struct mux *mux) {
+    if (mux == NULL) return;
+    for (uint32_t id = 0; id < mux->id_count; id++) {
+        if (mux->streams[id] != NULL) remove_stream(mux, mux->streams[id]);
+    }
+    ledger_free(LEDGER_CLIENTS, mux->streams);
+    buffer_deinit(&mux->free_ids);
+    buffer_deinit(&mux->writers);
+    buffer_deinit(&mux->out);
+    ledger_free(LEDGER_CLIENTS, mux);
+}
+
+/* -- streams -- */
+
+struct mux_stream *mux_open(struct mux *mux, struct bytes settings, void *owner) {
+    uint32_t id = mux->id_count;
+    if (mux->free_ids.len > 0) {
+        mux->free_ids.len -= sizeof(id);
+        id = read_u32(mux->free_ids.data + mux->free_ids.len);
+    }
+    struct mux_stream *stream = add_stream(mux, id);
+    stream->owner = owner;
+    mux_send_settings(stream, settings);
+    return stream;
+}
+
+void mux_adopt(struct mux_stream *stream, void *owner) {
+    stream->owner = owner;
+}
+
+void mux_send_settings(struct mux_stream *stream, struct bytes settings) {
+    put_header(stream->mux, SETTINGS, stream->id, settings.len);
+    buffer_append_bytes(&stream->mux->out, settings);
+}
+
+void mux_want_write(struct mux_stream *stream) {
+    stream->wants_write = true;
+    if (stream->is_queued || stream->credit == 0) return;
+    stream->is_queued = true;
+    append_u32(&stream->mux->writers, stream->id);
+    stream->mux->has_work(stream->mux->arg);
+}
+
+static bool may_write(const struct mux_stream *stream, size_t len) {
+    const struct mux *mux = stream->mux;
+    if (stream->has_turn) return true;
+    if (len <= SHORT_WRITE_MAX) return mux->out.len < 2 * (size_t)MUX_OUTPUT_MAX;
+    return mux->out.len < MUX_OUTPUT_MAX && mux->writers.len == mux->writers_done;
+}
+
+size_t mux_write(struct mux_stream *stream, struct bytes data) {
+    struct mux *mux = stream->mux;
+    size_t taken = 0;
+    while (taken < data.len && stream->credit > 0 && may_write(stream, data.len - taken)) {
+        stream->has_turn = false;
+        size_t len = data.len - taken;
+        if (len > stream->credit) len = stream->credit;
+        if (len > MUX_PAYLOAD_MAX) len = MUX_PAYLOAD_MAX;
+        put_header(mux, DATA, stream->id, len);
+        buffer_append(&mux->out, data.data + taken, len);
+        stream->credit -= (uint32_t)len;
+        taken += len;
+    }
+    if (taken < data.len) mux_want_write(stream);
+    return taken;
+}
+
+void mux_consume(struct mux_stream *stream, size_t count) {
+    ASSERT(count <= stream->received - stream->consumed);
+    stream->consumed += (uint32_t)count;
+    if (stream->consumed < MUX_CREDIT_STEP) return;
+    put_header(stream->mux, CREDIT, stream->id, sizeof(uint32_t));
+    append_u32(&stream->mux->out, stream->consumed);
+    stream->received -= stream->consumed;
+    stream->consumed = 0;
+}
+
+void mux_close(struct mux_stream *stream) {
+    stream->owner = NULL;
+    stream->is_closed = true;
+    put_header(stream->mux, CLOSE, stream->id, 0);
+}
+
+/* -- output -- */
+
+void mux_fill(struct mux *mux) {
+    // A stream that asks again joins the end of the queue, for the next call.
+    size_t end = mux->writers.len;
+    size_t promised = 0; // To streams that use their turn later.
+    while (mux->writers_done < end && mux->out.len + promised < MUX_OUTPUT_MAX) {
+        struct mux_stream *stream = mux->streams[read_u32(mux->writers.data + mux->writers_done)];
+        mux->writers_done += sizeof(uint32_t);
+        if (stream == NULL || stream->owner == NULL || !stream->is_queued) continue;
+        stream->is_queued = stream->wants_write = false;
+        stream->has_turn = true;
+        mux->events->writable(stream->owner);
+        if (stream->has_turn) promised += MUX_PAYLOAD_MAX;
+    }
+    if (mux->writers_done > 0) buffer_consume(&mux->writers, mux->writers_done);
+    mux->writers_done = 0;
+    if (mux->writers.len > 0 && mux->out.len < MUX_OUTPUT_MAX) mux->has_work(mux->arg);
+}
+
+bool mux_has_output(const struct mux *mux) {
+    return mux->out.len > 0;
+}
+
+void mux_take_output(struct mux *mux, struct buffer *spare) {
+    struct buffer out = mux->out;
+    if (spare->cap > KEPT_OUTPUT && out.len < KEPT_OUTPUT) buffer_deinit(spare);
+    mux->out = *spare;
+    buffer_clear(&mux->out);
+    *spare = out;
+    if (mux->writers.len > 0) mux->has_work(mux->arg);
+}
+
+void mux_ping(struct mux *mux) {
+    put_header(mux, PING, 0, 0);
+}
+
+/* -- input -- */
+
+static bool take_settings(struct mux *mux, uint32_t id, struct bytes payload) {
+    if (mux->events->settings == NULL || id > mux->id_count) return false;
+    struct mux_stream *stream = id < mux->id_count ? mux->streams[id] : NULL;
+    if (stream == NULL) stream = add_stream(mux, id);
+    if (!stream->is_closed) mux->events->settings(mux->arg, stream, stream->owner, payload);
+    return true;
+}
+
+static bool take_credit(struct mux_stream *stream, struct bytes payload) {
+    if (payload.len != sizeof(uint32_t) || read_u32(payload.data) > MUX_WINDOW - stream->credit)
+        return false;
+    stream->credit += read_u32(payload.data);
+    if (stream->wants_write && !stream->is_closed) mux_want_write(stream);
+    return true;
+}
+
+static bool take_frame(struct mux *mux, unsigned type, uint32_t id, struct bytes payload) {
+    if (type == SETTINGS) return take_settings(mux, id, payload);
+    // Output that waits is a sign of life, too.
+    if (type == PING && mux->out.len == 0) put_header(mux, PONG, 0, 0);
+    if (type == PING || type == PONG) return true;
+    struct mux_stream *stream = id < mux->id_count ? mux->streams[id] : NULL;
+    if (stream == NULL) return false;
+    switch (type) {
+    case DATA:
+        if (payload.len == 0 || payload.len > MUX_WINDOW - stream->received) return false;
+        stream->received += (uint32_t)payload.len;
+        if (stream->owner != NULL) mux->events->data(stream->owner, payload);
+        return true;
+    case CREDIT:
+        return take_credit(stream, payload);
+    case CLOSE:
+        if (!stream->is_closed) put_header(mux, CLOSE, id, 0);
+        if (mux->events->settings == NULL) append_u32(&mux->free_ids, id);
+        remove_stream(mux, stream);
+        return true;
+    default:
+        return false;
+    }
+}
+
+bool mux_receive(struct mux *mux, struct bytes input, size_t *out_used) {
+    for (*out_used = 0; input.len - *out_used >= HEADER_BYTES;) {
+        const uint8_t *frame = input.data + *out_used;
+        uint32_t len = read_u32(frame) >> 8;
+        if (len > MUX_PAYLOAD_MAX) return false;
+        if (input.len - *out_used < HEADER_BYTES + len) break;
+        if (!take_frame(mux, frame[0], read_u32(frame + 4), bytes_of(frame + HEADER_BYTES, len)))
+            return false;
+        *out_used += HEADER_BYTES + len;
+    }
+    return true;
+}

@@ -1,0 +1,67 @@
+/* Many byte streams over one connection, each with flow control of its own. No IO.
+ *
+ *     frame   type (1 byte) | length (3) | stream id (4) | payload        numbers are little-endian
+ *
+ *     SETTINGS  opens a stream, or changes it; only from the side that opens streams
+ *     DATA      bytes of the stream, as far as its credit goes
+ *     CREDIT    4 bytes: so many more may be sent
+ *     CLOSE     each side sends one; then the id is free
+ *     PING      is answered with PONG
+ *
+ * A stream whose receiver is slow runs out of credit, and the others go on.
+ */
+#pragma once
+
+#include "server/base/buffer.h"
+
+enum {
+    MUX_PAYLOAD_MAX = 1 << 15,
+    MUX_WINDOW = 1 << 18, /* Bytes of a stream that are sent and not consumed. */
+    /* Credit goes back in steps of this size. So a receiver may keep half a window unconsumed while it
+     * waits for more. */
+    MUX_CREDIT_STEP = MUX_WINDOW / 4,
+    MUX_OUTPUT_MAX = 1 << 18, /* With so much output, streams wait for their turn. */
+};
+
+struct mux;
+struct mux_stream;
+
+/* `arg` is the mux's, `owner` a stream's. They may call all functions but mux_receive and
+ * mux_destroy. */
+struct mux_events {
+    /* NULL on the side that opens streams. `owner` is NULL for a new stream: the function calls
+     * mux_adopt or mux_close. */
+    void (*settings)(void *arg, struct mux_stream *stream, void *owner, struct bytes settings);
+    void (*data)(void *owner, struct bytes data);
+    void (*writable)(void *owner);
+    void (*ended)(void *arg, void *owner); /* By the peer, or by mux_destroy. The stream is gone. */
+};
+
+/* `has_work(arg)` is called when mux_fill or mux_take_output has something to do. */
+struct mux *mux_create(const struct mux_events *events, void (*has_work)(void *arg), void *arg);
+void mux_destroy(struct mux *mux); /* NULL is fine. */
+
+/* Handles the complete frames in `input`, and tells their length. False: the peer has broken the
+ * protocol, and the mux is of no more use. */
+MUST_USE bool mux_receive(struct mux *mux, struct bytes input, size_t *out_used);
+
+/* Calls `writable` for streams that wait for it, in turn, while the output has room. */
+void mux_fill(struct mux *mux);
+bool mux_has_output(const struct mux *mux);
+/* Exchanges the output with `spare`, whose contents are dropped. */
+void mux_take_output(struct mux *mux, struct buffer *spare);
+void mux_ping(struct mux *mux);
+
+/* -- streams -- */
+
+/* `settings` has at most MUX_PAYLOAD_MAX bytes. */
+struct mux_stream *mux_open(struct mux *mux, struct bytes settings, void *owner);
+void mux_adopt(struct mux_stream *stream, void *owner);
+void mux_send_settings(struct mux_stream *stream, struct bytes settings);
+/* Returns how many bytes it has taken. After less than all, `writable` is called. */
+size_t mux_write(struct mux_stream *stream, struct bytes data);
+void mux_want_write(struct mux_stream *stream);
+/* The owner has no more use for so many received bytes. */
+void mux_consume(struct mux_stream *stream, size_t count);
+/* No event follows, and the pointer is invalid. */
+void mux_close(struct mux_stream *stream);

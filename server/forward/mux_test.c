@@ -1,0 +1,166 @@
+#include <criterion/criterion.h>
+
+#include "server/forward/mux.h"
+
+enum { STREAMS = 24 };
+
+/* One end of a stream. It writes `to_write` bytes as fast as it may. */
+struct end {
+    struct mux_stream *stream;
+    size_t to_write;
+    size_t received;
+    bool consumes;
+    bool has_ended;
+};
+
+struct pair {
+    struct mux *opener;
+    struct mux *acceptor;
+    struct end opened[STREAMS];
+    struct end accepted[STREAMS];
+};
+
+static void on_settings(void *arg, struct mux_stream *stream, void *owner, struct bytes settings) {
+    struct end *end = &((struct pair *)arg)->accepted[settings.data[0]];
+    if (owner != NULL) return;
+    *end = (struct end){.stream = stream, .consumes = true};
+    mux_adopt(stream, end);
+}
+
+static void on_data(void *owner, struct bytes data) {
+    struct end *end = owner;
+    end->received += data.len;
+    if (end->consumes) mux_consume(end->stream, data.len);
+}
+
+static void on_writable(void *owner) {
+    static const uint8_t zeros[2 * MUX_WINDOW];
+    struct end *end = owner;
+    size_t len = end->to_write < sizeof(zeros) ? end->to_write : sizeof(zeros);
+    end->to_write -= mux_write(end->stream, bytes_of(zeros, len));
+}
+
+static void on_ended(void *arg, void *owner) {
+    (void)arg;
+    ((struct end *)owner)->has_ended = true;
+}
+
+static void ignore(void *arg) {
+    (void)arg;
+}
+
+static const struct mux_events opener_events = {NULL, on_data, on_writable, on_ended};
+static const struct mux_events acceptor_events = {on_settings, on_data, on_writable, on_ended};
+
+static size_t carry(struct mux *from, struct mux *to) {
+    struct buffer wire = {0};
+    size_t used;
+    mux_fill(from);
+    mux_take_output(from, &wire);
+    cr_assert(mux_receive(to, buffer_view(&wire), &used));
+    cr_assert_eq(used, wire.len);
+    cr_assert_leq(used, (size_t)2 * MUX_OUTPUT_MAX + MUX_PAYLOAD_MAX);
+    buffer_deinit(&wire);
+    return used;
+}
+
+static void settle(struct pair *pair) {
+    for (int i = 0; i < 10000; i++) {
+        if (carry(pair->opener, pair->acceptor) + carry(pair->acceptor, pair->opener) == 0) return;
+    }
+    cr_assert_fail("the two never fall silent");
+}
+
+static void open_stream(struct pair *pair, uint8_t index) {
+    pair->opened[index] = (struct end){.consumes = true};
+    pair->opened[index].stream = mux_open(pair->opener, bytes_of(&index, 1), &pair->opened[index]);
+}
+
+static void pair_init(struct pair *pair) {
+    *pair = (struct pair){.opener = mux_create(&opener_events, ignore, pair),
+                          .acceptor = mux_create(&acceptor_events, ignore, pair)};
+    for (int i = 0; i < STREAMS; i++)
+        open_stream(pair, (uint8_t)i);
+    settle(pair);
+}
+
+static void pair_deinit(struct pair *pair) {
+    mux_destroy(pair->opener);
+    mux_destroy(pair->acceptor);
+}
+
+static void begin_writing(struct end *end, size_t len) {
+    end->to_write = len;
+    mux_want_write(end->stream);
+}
+
+Test(mux, a_stream_that_is_not_read_gets_one_window_and_holds_up_no_other) {
+    const size_t len = (size_t)5 * MUX_WINDOW;
+    struct pair pair;
+    pair_init(&pair);
+    pair.opened[0].consumes = false;
+    begin_writing(&pair.accepted[0], len);
+    begin_writing(&pair.accepted[1], len);
+    settle(&pair);
+    cr_assert_eq(pair.opened[0].received, MUX_WINDOW);
+    cr_assert_eq(pair.opened[1].received, len);
+    pair.opened[0].consumes = true;
+    mux_consume(pair.opened[0].stream, MUX_WINDOW);
+    settle(&pair);
+    cr_assert_eq(pair.opened[0].received, len);
+    pair_deinit(&pair);
+}
+
+Test(mux, long_transfers_take_turns) {
+    struct pair pair;
+    pair_init(&pair);
+    for (int i = 0; i < STREAMS; i++)
+        begin_writing(&pair.opened[i], SIZE_MAX);
+    for (int i = 0; i < STREAMS * MUX_PAYLOAD_MAX / MUX_OUTPUT_MAX; i++) {
+        carry(pair.opener, pair.acceptor);
+        carry(pair.acceptor, pair.opener);
+    }
+    for (int i = 0; i < STREAMS; i++)
+        cr_assert_eq(pair.accepted[i].received, MUX_PAYLOAD_MAX);
+    pair_deinit(&pair);
+}
+
+Test(mux, a_new_stream_gets_nothing_of_a_closed_one) {
+    struct pair pair;
+    pair_init(&pair);
+    cr_assert_eq(mux_write(pair.accepted[3].stream, BYTES_LITERAL("late")), 4);
+    mux_close(pair.opened[3].stream);
+    mux_close(pair.opened[4].stream); // Both sides at once.
+    mux_close(pair.accepted[4].stream);
+    mux_close(pair.accepted[5].stream);
+    open_stream(&pair, 3);
+    settle(&pair);
+    cr_assert(pair.opened[5].has_ended && !pair.opened[4].has_ended);
+    open_stream(&pair, 4);
+    open_stream(&pair, 5);
+    settle(&pair);
+    for (int i = 3; i <= 5; i++)
+        begin_writing(&pair.accepted[i], (size_t)i);
+    settle(&pair);
+    for (int i = 3; i <= 5; i++)
+        cr_assert_eq(pair.opened[i].received, (size_t)i);
+    pair_deinit(&pair);
+    cr_assert(pair.opened[0].has_ended && pair.accepted[0].has_ended);
+}
+
+Test(mux, frames_that_break_the_protocol_are_refused) {
+    const struct bytes frames[] = {
+        BYTES_LITERAL("\x09\0\0\0\0\0\0\0"),             // An unknown type.
+        BYTES_LITERAL("\x02\x01\x80\0\0\0\0\0"),         // Too long.
+        BYTES_LITERAL("\x02\x01\0\0\x70\0\0\0x"),        // No such stream.
+        BYTES_LITERAL("\x01\x01\0\0\x70\0\0\0\0"),       // An id far above the others.
+        BYTES_LITERAL("\x03\x04\0\0\0\0\0\0\x01\0\0\0"), // Credit for nothing.
+    };
+    for (size_t i = 0; i < ARRAY_COUNT(frames); i++) {
+        struct pair pair;
+        size_t used;
+        pair_init(&pair);
+        cr_assert_not(mux_receive(pair.acceptor, frames[i], &used), "frame %zu", i);
+        pair_deinit(&pair);
+    }
+}

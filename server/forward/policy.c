@@ -1,0 +1,98 @@
+#include "server/forward/policy.h"
+
+#include "server/base/mem.h"
+
+#define NOT_HERE(what) "ERR " what " is not available on the forwarding port: "
+#define NO_SHARD_CHANNELS NOT_HERE("Subscribing to shard channels") "use SUBSCRIBE and PUBLISH"
+#define NO_REPLICATION NOT_HERE("Replication") "a node has only its own shard's data"
+#define NO_CLUSTER "ERR This instance has cluster support disabled"
+
+/* Commands that are not listed go to the owner of their keys. Those without keys stay here. */
+static const struct {
+    const char *name;
+    struct forward_policy policy;
+} listed[] = {
+    {"mget", {.way = WAY_SPLIT, .merge = MERGE_BY_KEY}},
+    {"mset", {.way = WAY_SPLIT, .merge = MERGE_FIRST}},
+    {"del", {.way = WAY_SPLIT, .merge = MERGE_SUM}},
+    {"unlink", {.way = WAY_SPLIT, .merge = MERGE_SUM}},
+    {"exists", {.way = WAY_SPLIT, .merge = MERGE_SUM}},
+    {"touch", {.way = WAY_SPLIT, .merge = MERGE_SUM}},
+
+    {"scan", {.way = WAY_SCAN}},
+    {"keys", {.way = WAY_SHARDS, .merge = MERGE_JOIN}},
+    {"dbsize", {.way = WAY_SHARDS, .merge = MERGE_SUM}},
+    {"randomkey", {.way = WAY_SHARDS, .merge = MERGE_ANY}},
+    {"flushall", {.way = WAY_SHARDS}},
+    {"flushdb", {.way = WAY_SHARDS}},
+    {"script|load", {.way = WAY_NODES, .is_repeatable = true}},
+    {"script|flush", {.way = WAY_NODES, .is_repeatable = true}},
+    {"script|exists", {.way = WAY_SHARDS, .merge = MERGE_LEAST, .is_repeatable = true}},
+    {"script|show", {.way = WAY_OWNER, .is_repeatable = true}},
+    {"function|list", {.way = WAY_OWNER, .is_repeatable = true}},
+    {"function|dump", {.way = WAY_OWNER, .is_repeatable = true}},
+    {"function|load", {.way = WAY_SHARDS}},
+    {"function|delete", {.way = WAY_SHARDS}},
+    {"function|flush", {.way = WAY_SHARDS}},
+    {"function|restore", {.way = WAY_SHARDS}},
+    {"wait", {.way = WAY_WAIT, .merge = MERGE_LEAST, .is_repeatable = true}},
+    {"waitaof", {.way = WAY_WAIT, .merge = MERGE_LEAST, .is_repeatable = true}},
+
+    {"watch", {.way = WAY_WATCH, .is_repeatable = true}},
+    {"exec", {.way = WAY_EXEC}},
+    {"multi", {.may_travel = true}},
+    {"unwatch", {.may_travel = true}},
+    {"select", {.may_travel = true}},
+    {"ping", {.may_travel = true}},
+    {"echo", {.may_travel = true}},
+    {"time", {.may_travel = true}},
+    {"info", {.may_travel = true}},
+    {"publish", {.may_travel = true}},
+
+    {"readonly", {.way = WAY_HERE}},
+    {"readwrite", {.way = WAY_HERE}},
+    {"trimslots", {.refusal = NO_CLUSTER}},
+    {"clusterscan", {.refusal = NO_CLUSTER}},
+    {"forwardlink", {.refusal = NO_CLUSTER}},
+    {"ssubscribe", {.refusal = NO_SHARD_CHANNELS}},
+    {"sunsubscribe", {.refusal = NO_SHARD_CHANNELS}},
+    {"sync", {.refusal = NO_REPLICATION}},
+    {"psync", {.refusal = NO_REPLICATION}},
+    {"replconf", {.refusal = NO_REPLICATION}},
+    {"client|tracking",
+     {.refusal = NOT_HERE("CLIENT TRACKING") "other nodes would send no invalidations",
+      .only_with = {"on"}}},
+    {"script|debug",
+     {.refusal = NOT_HERE("SCRIPT DEBUG") "connect to the ordinary port of the keys' owner",
+      .only_with = {"yes", "sync"}}},
+};
+
+static struct forward_policy find_policy(const struct command_entry *entry) {
+    char name[96];
+    command_full_name(entry->row, name, sizeof(name));
+    for (size_t i = 0; i < ARRAY_COUNT(listed); i++) {
+        if (strcmp(listed[i].name, name) == 0) return listed[i].policy;
+    }
+    if (entry->row->group == GROUP_CLUSTER) return (struct forward_policy){.refusal = NO_CLUSTER};
+    return (struct forward_policy){.way = entry->has_keys ? WAY_OWNER : WAY_HERE};
+}
+
+static struct forward_policy policy_of(const struct command_entry *entry) {
+    struct forward_policy policy = find_policy(entry);
+    policy.may_travel |= policy.way != WAY_HERE;
+    policy.is_repeatable |= (entry->row->flags & COMMAND_READONLY) != 0;
+    if (policy.refusal != NULL) policy.way = WAY_REFUSED;
+    return policy;
+}
+
+struct forward_policy *forward_policies_create(const struct command_table *commands) {
+    struct forward_policy *policies =
+        mem_alloc_zero(command_table_id_count(commands) * sizeof(*policies));
+    for (uint32_t i = 0; i < command_table_count(commands); i++) {
+        const struct command_entry *entry = command_table_entry_at(commands, i);
+        policies[entry->id] = policy_of(entry);
+        for (uint32_t k = 0; k < entry->subcommand_count; k++)
+            policies[entry->subcommands[k].id] = policy_of(&entry->subcommands[k]);
+    }
+    return policies;
+}

@@ -1,0 +1,30 @@
+/* What forwarding does with each command. */
+#pragma once
+
+#include "server/command/entry.h"
+#include "server/forward/merge.h"
+
+enum forward_way {
+    WAY_HERE,    /* It concerns the connection or this node. */
+    WAY_REFUSED, /* With `refusal`. */
+    WAY_OWNER,   /* To the one node that has all its keys; without keys, to that of slot 0. */
+    WAY_SPLIT,   /* A part for each slot. */
+    WAY_SHARDS,  /* To each primary. */
+    WAY_NODES,   /* The same, and to the replicas that can be reached. */
+    WAY_SCAN,    /* To the owner of its cursor's slot. */
+    WAY_WAIT,    /* To the nodes on which the client has written. */
+    WAY_WATCH,
+    WAY_EXEC,
+};
+
+struct forward_policy {
+    enum forward_way way;
+    enum merge_kind merge;
+    bool may_travel;    /* An owner runs it, if only within a transaction. */
+    bool is_repeatable; /* Running it twice does no harm. */
+    const char *refusal;
+    const char *only_with[2]; /* If there are any, it is refused only with such a third word. */
+};
+
+/* By command id. Free it with mem_free. */
+struct forward_policy *forward_policies_create(const struct command_table *commands);

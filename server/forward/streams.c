@@ -1,0 +1,144 @@
+/* The owner's side: each stream is a client without a socket. Its session's forwarding_state is the
+ * mux's stream. */
+#include "server/acl/acl.h"
+#include "server/dispatch/session/transaction.h"
+#include "server/forward/forward_internal.h"
+#include "server/forward/stream_settings.h"
+#include "server/waiting/watches.h"
+
+/* As CLIENT DURABILITY does. */
+static void set_durability(const struct forward_worker *worker, struct session *session,
+                           uint8_t durability) {
+    const struct command_modules *modules = worker->forward->modules;
+    struct ack_gate *gate = dispatcher_acks(modules->dispatcher);
+    session->durability = durability;
+    if (durability == DURABILITY_DEFAULT || !ack_gate_holds(gate, durability)) return;
+    if (atomic_load(&gate->has_own_wishes) && atomic_load(&gate->is_on)) return;
+    struct dispatch_worker *dispatch = network_dispatch_worker(modules->network, worker->index);
+    dispatch_exclusive_begin(dispatch);
+    atomic_store(&gate->has_own_wishes, true);
+    dispatcher_enable_acks(modules->dispatcher, true);
+    dispatch_exclusive_end(dispatch);
+}
+
+/* Returns an error, or NULL. */
+static const char *apply(const struct forward_worker *worker, struct session *session,
+                         struct bytes payload) {
+    const struct command_modules *modules = worker->forward->modules;
+    struct stream_settings settings;
+    if (!stream_settings_parse(payload, &settings)) return "ERR Invalid settings of a stream";
+    if (!acl_login_forwarded(modules->acl, session, settings.user))
+        return "NOPERM The user does not exist on the node that has the keys, or is off there";
+    if (settings.db >= databases_count(modules->databases))
+        return "ERR DB index is out of range on the node that has the keys";
+    bytes_to_text(settings.address, session->peer, sizeof(session->peer));
+    session->db = settings.db;
+    session->reply.resp = settings.resp;
+    session->is_no_touch = (settings.flags & STREAM_NO_TOUCH) != 0;
+    session->is_asking = (settings.flags & STREAM_ASKING) != 0;
+    if ((settings.flags & STREAM_UNWATCH) != 0)
+        transaction_unwatch(modules->databases, session, false);
+    set_durability(worker, session, settings.durability);
+    return NULL;
+}
+
+static struct session *open_session(struct tunnel *tunnel, struct mux_stream *stream) {
+    const struct forward_worker *worker = tunnel_worker(tunnel);
+    const struct command_modules *modules = worker->forward->modules;
+    struct session *session =
+        network_stream_open(modules->network, worker->index, tunnel_is_own(tunnel));
+    if (session == NULL) return NULL;
+    session->forwarding_state = stream;
+    mux_adopt(stream, session);
+    // WAIT covers what the client has written through an earlier stream.
+    session->write_offset = journal_offset(modules->journal);
+    session->write_position = journal_log_position(modules->journal);
+    return session;
+}
+
+static void on_settings(void *tunnel, struct mux_stream *stream, void *owner,
+                        struct bytes payload) {
+    struct session *session = owner != NULL ? owner : open_session(tunnel, stream);
+    if (session == NULL) {
+        mux_write(stream, BYTES_LITERAL(SESSION_DECLINED "-ERR max number of clients reached on "
+                                                         "the node that has the keys\r\n"));
+        mux_close(stream);
+        return;
+    }
+    if (session->close_now || session->close_after_reply) return;
+    const char *error = apply(tunnel_worker(tunnel), session, payload);
+    if (error == NULL) return;
+    session_decline(session);
+    reply_error(&session->reply, error);
+    network_want_write(session);
+}
+
+/* The entry limits a client's unanswered commands, so their bytes need no second limit here. */
+static void on_data(void *owner, struct bytes data) {
+    struct session *session = owner;
+    mux_consume(session->forwarding_state, data.len);
+    network_stream_input(session, data);
+}
+
+static void on_writable(void *owner) {
+    network_want_write(owner);
+}
+
+static void on_ended(void *tunnel, void *owner) {
+    struct session *session = owner;
+    (void)tunnel;
+    session->forwarding_state = NULL;
+    network_stream_end(session);
+}
+
+const struct mux_events stream_events = {on_settings, on_data, on_writable, on_ended};
+
+size_t stream_write(struct session *session, struct bytes output) {
+    return mux_write(session->forwarding_state, output);
+}
+
+void stream_closed(struct session *session) {
+    mux_close(session->forwarding_state);
+}
+
+/* -- commands -- */
+
+/* Changes of a watched key are not seen here after its slot has left. */
+static void check_watches(const struct command_modules *modules, struct session *session) {
+    struct key key;
+    for (const struct watched_key *at = NULL;
+         session->watches != NULL && watch_list_next(session->watches, &at, &key);) {
+        if (!cluster_owns_slot(modules->cluster, key.slot) && !session->is_asking)
+            atomic_store(&session->is_dirty, true);
+    }
+}
+
+/* Returns why neither this command nor a later one may run, or NULL. */
+static const char *find_obstacle(const struct forward *forward, struct session *session,
+                                 const struct command_request *request) {
+    const struct dispatcher *dispatcher = forward->modules->dispatcher;
+    const struct command_entry *entry = request->entry;
+    if (entry == NULL || !forward->policies[entry->id].may_travel)
+        return "ERR The node that has the keys does not take this command from another node";
+    if (entry->has_keys) return NULL;
+    uint32_t flags = entry->row->flags;
+    if ((flags & (COMMAND_READONLY | COMMAND_WRITE)) != 0 &&
+        (dispatcher_admission(dispatcher) & ADMISSION_REPLICA) != 0)
+        return "TRYAGAIN This node is a replica";
+    if (command_is_exec(entry->row)) {
+        check_watches(forward->modules, session);
+    } else if ((flags & COMMAND_TRANSACTION) != 0 &&
+               access_check_request(dispatcher, session, request, false) != ACCESS_GRANTED) {
+        // After a refused MULTI the commands would run one by one.
+        return "NOPERM The user may not run transactions on the node that has the keys";
+    }
+    return NULL;
+}
+
+enum forward_verdict stream_screen(struct forward *forward, struct session *session,
+                                   struct forward_request *offer) {
+    offer->refusal = find_obstacle(forward, session, offer->request);
+    if (LIKELY(offer->refusal == NULL)) return FORWARD_HERE;
+    session_decline(session);
+    return FORWARD_REFUSED;
+}

@@ -1,0 +1,92 @@
+#include "server/net/forwarding.h"
+
+#include "server/dispatch/session/blocking.h"
+#include "server/net/clients/client_internal.h"
+
+enum { OUTPUT_MAX = 1 << 18 }; /* Relayed bytes that wait for a client's socket. */
+
+void network_set_forwarding(struct network *network, const struct forwarding_calls *calls,
+                            uint16_t port) {
+    network->forwarding = calls;
+    network->forwarding_port = port;
+}
+
+void network_want_write(struct session *session) {
+    client_want_write(client_of(session));
+}
+
+void network_flush(struct network *network, uint32_t worker) {
+    client_flush_pending(&network->workers[worker]);
+    client_free_dying(&network->workers[worker]);
+    client_evict_heaviest(&network->workers[worker]);
+}
+
+/* -- clients of the forwarding port -- */
+
+bool network_takes_replies(struct session *session) {
+    struct client *client = client_of(session);
+    client_take_output_buffer(client);
+    // With the part that was sent: it is freed only when the buffer has become empty.
+    if (client->out.len < OUTPUT_MAX || client->is_output_lost) return true;
+    // A client may send a whole pipeline before it reads, so its input must keep moving.
+    if (client->in.len > 0 && !client_must_read_first(client, client->in.len)) return true;
+    if (!client->is_input_over && !client->is_dying && !session->close_after_reply)
+        transport_watch_input(&client->transport, true);
+    return false;
+}
+
+void network_continue(struct session *session) {
+    struct client *client = client_of(session);
+    if (client->is_put_aside || client->is_input_over)
+        network_resume(client->worker->network, session);
+}
+
+/* -- streams -- */
+
+/* An id tells the worker of its session. */
+static uint64_t next_id_of(struct network *network, uint32_t worker) {
+    uint32_t count = network->host.worker_count;
+    uint64_t last = atomic_load(&network->last_id);
+    uint64_t id;
+    do {
+        id = last + 1 + (worker + count - (last + 1) % count) % count;
+    } while (!atomic_compare_exchange_weak(&network->last_id, &last, id));
+    return id;
+}
+
+struct session *network_stream_open(struct network *network, uint32_t worker, bool is_own) {
+    if (atomic_load(&network->client_count) >= client_count_bound(false)) return NULL;
+    atomic_fetch_add(&network->client_count, 1);
+    atomic_fetch_add(&network->stream_count, 1);
+    struct client *client = client_create(&network->workers[worker], next_id_of(network, worker));
+    client->session.forwarding = FORWARDING_STREAM;
+    client->is_own_stream = is_own;
+    client_note_memory(client);
+    return &client->session;
+}
+
+void network_stream_input(struct session *session, struct bytes input) {
+    struct client *client = client_of(session);
+    if (client->is_dying || session->close_now || session->close_after_reply) return;
+    client->is_in_work = true;
+    if (client->in.len == 0 && client_may_run(client)) {
+        size_t used = client_run_requests(client, input);
+        if (!client->is_dying && used < input.len)
+            client_keep_input(client, bytes_from(input, used));
+    } else if (client->in.len + input.len > client_input_limit(client)) {
+        client_close_over_query_limit(client);
+    } else {
+        client_keep_input(client, input);
+        client_run_buffered(client);
+    }
+    client->is_in_work = false;
+    if (UNLIKELY(client_buffers_long_reply(client))) client_want_write(client);
+    client_note_memory(client);
+}
+
+void network_stream_end(struct session *session) {
+    struct client *client = client_of(session);
+    if (client->is_dying) return;
+    blocking_note_gone(session);
+    disconnect_end_input(client, true);
+}

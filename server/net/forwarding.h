@@ -1,0 +1,50 @@
+/* What the network does for server/forward: a further port, and clients without a socket.
+ *
+ * session.h names the three kinds of sessions (enum session_forwarding). All functions run on the
+ * session's worker.
+ */
+#pragma once
+
+#include "server/net/network.h"
+
+/* For sessions that have a forwarding_state. */
+struct forwarding_calls {
+    /* FORWARDING_TUNNEL: input has arrived. Returns how much was used; the rest comes again. Its
+     * output is a feed (network_set_feed). */
+    size_t (*receive)(struct session *session, struct bytes input);
+    /* FORWARDING_STREAM: takes output and returns how much. After less than all,
+     * network_want_write asks for the rest. */
+    size_t (*write)(struct session *session, struct bytes output);
+    /* FORWARDING_CLIENT with awaits_owners: its output has been sent. May be called by the thread
+     * of a long script, with everything parked. */
+    void (*drained)(struct session *session);
+    /* The session is about to be freed. */
+    void (*closed)(struct session *session);
+};
+
+/* Before network_listen. `port` 0: none. It is encrypted if the server has a TLS port. */
+void network_set_forwarding(struct network *network, const struct forwarding_calls *calls,
+                            uint16_t port);
+
+/* Output is written at the end of the event-loop iteration. */
+void network_want_write(struct session *session);
+/* For a function of loop_before_sleep that has added output: writes it. */
+void network_flush(struct network *network, uint32_t worker);
+
+/* -- FORWARDING_CLIENT -- */
+
+/* Call it before replies are relayed. False: further replies should stay with their owners until the client has read some. */
+bool network_takes_replies(struct session *session);
+/* Forwarded commands have their replies: continues with a command that was put aside, or closes a
+ * connection whose input has ended. */
+void network_continue(struct session *session);
+
+/* -- FORWARDING_STREAM -- */
+
+/* A client of the calling worker. `is_own`: it acts for a client of this node. NULL: the memory for
+ * connections is used up. */
+struct session *network_stream_open(struct network *network, uint32_t worker, bool is_own);
+/* Runs the commands in these bytes, as if a socket had delivered them. */
+void network_stream_input(struct session *session, struct bytes input);
+/* As if its connection had failed. It gets no further `write` call. */
+void network_stream_end(struct session *session);
