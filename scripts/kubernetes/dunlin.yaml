@@ -602,4 +602,4 @@ spec:
                 optional: false
             - name: backups
               persistentVolumeClaim: {claimName: "dunlin-backups"}
-# sha256 6961266e1dc2d3371d0c63ab960de9f4772495d5375a9024620fd3b505fa2201
+# sha256 957e6ba9704983c30dcd9214140ad43c03b37c706f2f33e21f62437cf0345323

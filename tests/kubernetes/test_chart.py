@@ -186,6 +186,22 @@ def test_operators_get_their_resources():
     assert 'secretName: "%s",' % kinds['Certificate']['spec']['secretName'] in text
 
 
+def test_forwarding_gets_a_port_and_a_service():
+    text = run('helm', 'template', 'cache', CHART, '--set', 'forwarding.enabled=true,forwarding.serviceType=LoadBalancer',
+               '--set', 'tls.enabled=true', '--set-json', 'tls.certManager.issuerRef=' + json.dumps({'name': 'ca'}))
+    parts = {(part['kind'], part['metadata']['name']): part for part in yaml.safe_load_all(text) if part}
+    service = parts['Service', 'cache-dunlin-forwarding']['spec']
+    containers = parts['StatefulSet', 'cache-dunlin']['spec']['template']['spec']['containers']
+    ports = {port['name']: port['containerPort'] for container in containers for port in container.get('ports', [])}
+    port = ports[service['ports'][0]['targetPort']]
+    assert service['type'] == 'LoadBalancer'
+    assert 'cluster-forwarding-port %d\n' % port in parts['ConfigMap', 'cache-dunlin']['data']['dunlin.conf']
+    assert {'port': port} in parts['NetworkPolicy', 'cache-dunlin']['spec']['ingress'][1]['ports']
+    assert 'cache-dunlin-forwarding.default.svc' in parts['Certificate', 'cache-dunlin']['spec']['dnsNames']
+    for values in [], ['--set', 'forwarding=null']:  # The values of an older release lack it.
+        assert 'forwarding' not in run('helm', 'template', 'cache', CHART, *values)
+
+
 def test_each_alert_fires_once_beside_other_releases(tmp_path):
     # The other loaders read the series 0x20 as a number.
     suite = yaml.load((ROOT / 'scripts' / 'monitoring' / 'alerts_test.yaml').read_text(), yaml.BaseLoader)
@@ -258,6 +274,7 @@ def test_a_parent_chart_may_pass_its_condition(tmp_path):
     ('tls.existingSecret=certificate', 'tls.enabled'), ('image.repository=dunlin:1', 'repository'), ('podLabels.app=x', 'app'),
     ('fullnameOverride=on', 'fullnameOverride'), ('persistence.storageClass=-', 'storageClass'), ('enabled=false', 'enabled'),
     ('backup.keep=1000000', 'keep'), ('resources.limits.memory=128m', 'Mi'), ('resources.limits.memory=512', 'Mi'),
+    ('config=cluster-forwarding-port 7000', 'cluster-forwarding-port 0'), ('forwarding.serviceType=None', 'serviceType'),
     ('config=hz 20\n PORT 7000', 'port 6379'), ('config=dir /tmp', 'dir /data'), ('config=requirepass x', 'existingSecret')])
 def test_wrong_values_are_refused(setting, reason):
     done = subprocess.run(['helm', 'template', CHART, '--set', setting], capture_output=True, text=True, timeout=60)

@@ -6,6 +6,13 @@ replicasPerShard: 1
 # Replies wait until the shard's in-sync replicas have the write, so a failover loses none. false: asynchronous replication.
 confirmWrites: true
 
+forwarding:
+  # Adds the Service NAME-forwarding for clients without cluster support: each pod forwards commands to the owners of their keys.
+  enabled: false
+  # ClusterIP, NodePort or LoadBalancer. Clients from outside also need an `ipBlock` in networkPolicy.clients.
+  serviceType: ClusterIP
+  serviceAnnotations: {}
+
 image:
   # Built from scripts/container/Containerfile. `localhost/` is never pulled from a public registry: load the image into the
   # nodes, or name your own registry.

@@ -59,6 +59,9 @@ confirm-writes {{ ternary "yes" "no" .Values.confirmWrites }}
 masteruser default
 repl-diskless-sync-delay 0
 shutdown-on-sigterm failover
+{{- if (.Values.forwarding).enabled }}
+cluster-forwarding-port 6380
+{{- end }}
 {{- if .Values.tls.enabled }}
 port 0
 tls-port 6379

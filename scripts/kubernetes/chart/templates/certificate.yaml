@@ -19,7 +19,9 @@ spec:
   privateKey: {algorithm: ECDSA, rotationPolicy: Always}
   usages: [digital signature, server auth, client auth]
   dnsNames:
-    {{- range $host := list $name (printf "*.%s" $name) (printf "%s-client" $name) }}
+    {{- $hosts := list $name (printf "*.%s" $name) (printf "%s-client" $name) }}
+    {{- if (.Values.forwarding).enabled }}{{ $hosts = append $hosts (printf "%s-forwarding" $name) }}{{ end }}
+    {{- range $host := $hosts }}
     - {{ quote $host }}
     - "{{ $host }}.{{ $.Release.Namespace }}"
     - "{{ $host }}.{{ $.Release.Namespace }}.svc"

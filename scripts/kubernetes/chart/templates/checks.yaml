@@ -6,6 +6,7 @@
 {{- end }}
 
 {{- $fixed := dict "dir" "/data" "daemonize" "no" "cluster-enabled" "yes" "cluster-port" "16379" "metrics-port" "9121"
+  "cluster-forwarding-port" (ternary "6380" "0" (not (empty (.Values.forwarding).enabled)))
   "port" (ternary "0" "6379" .Values.tls.enabled) "tls-port" (ternary "6379" "0" .Values.tls.enabled) }}
 {{- range $line := splitList "\n" .Values.config }}
 {{- $words := regexSplit "\\s+" (trim $line | lower) 2 }}

@@ -15,7 +15,7 @@ spec:
       from:
         - podSelector:
             matchLabels: {app: {{ $name }}}
-    - ports: [{port: 6379}]
+    - ports: [{port: 6379}{{ if (.Values.forwarding).enabled }}, {port: 6380}{{ end }}]
       from:
         - podSelector:
             matchLabels: {app: {{ $name }}-job}

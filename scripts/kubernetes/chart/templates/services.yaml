@@ -26,3 +26,21 @@ spec:
   selector: {app: {{ $name }}}
   ports:
     - {name: clients, port: 6379}
+{{- if (.Values.forwarding).enabled }}
+---
+# For clients without cluster support. Any pod that is ready serves all keys.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-forwarding
+  labels: {{- include "dunlin.labels" . | nindent 4 }}
+  {{- with .Values.forwarding.serviceAnnotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ .Values.forwarding.serviceType | default "ClusterIP" }}
+  selector: {app: {{ $name }}}
+  ports:
+    # By name, so that a pod gets clients only when it has restarted with the port.
+    - {name: clients, port: 6379, targetPort: forwarding}
+{{- end }}

@@ -71,6 +71,9 @@ spec:
             - {name: clients, containerPort: 6379}
             - {name: bus, containerPort: 16379}
             - {name: metrics, containerPort: 9121}
+            {{- if (.Values.forwarding).enabled }}
+            - {name: forwarding, containerPort: 6380}
+            {{- end }}
           # /livez also answers while a large data set loads.
           livenessProbe:
             httpGet: {path: /livez, port: metrics}
