@@ -517,6 +517,7 @@ void cluster_apply_options(struct cluster *cluster) {
     struct bus_config config;
     fill_config(cluster, &config);
     cluster_lock(cluster);
+    links_note_secrets(cluster);
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_CONFIG, .config = &config});
     cluster_unlock(cluster);
     cluster_after_steps(cluster, false);
@@ -565,6 +566,7 @@ static bool make_bus(struct cluster *cluster, struct bytes text, char *error, si
     };
     fill_config(cluster, &options.config);
     cluster_lock(cluster);
+    links_note_secrets(cluster);
     enum status status =
         bus_create(&options, cluster_now(), &cluster->rng, &cluster->effects, &cluster->bus);
     if (status == STATUS_OK) take_effects(cluster);

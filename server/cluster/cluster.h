@@ -62,6 +62,8 @@ struct cluster_options {
     bool needs_tls;              /* cluster-bus-port-protected-mode */
     uint64_t archived_moves_max; /* cluster-slot-migration-max-archived-tasks */
     int preferred_endpoint;      /* enum cluster_endpoint */
+    char *secret;
+    char *previous_secret;
     char *seeds;
     uint64_t bootstrap_expect;
     uint64_t bootstrap_replicas;

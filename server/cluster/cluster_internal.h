@@ -7,6 +7,7 @@
 #include "clusterbus/bus.h"
 #include "clusterbus/nodes_conf.h"
 #include "server/cluster/cluster.h"
+#include "server/cluster/link_auth.h"
 #include "server/cluster/log_file.h"
 #include "server/cluster/moved_keys.h"
 #include "server/cluster/nodes_file.h"
@@ -125,6 +126,8 @@ struct cluster {
     struct awaited_answer *awaited_answers; /* Oldest first. */
     pthread_cond_t answer_came;
     struct meeting *meetings; /* Clients of CLUSTER MEET that wait. */
+    struct link_secrets next_secrets;
+    _Atomic bool has_next_secrets; /* The bus's thread has yet to take them. */
 
     struct nodes_file *nodes_file;
     struct log_file *log_file;
@@ -141,6 +144,8 @@ struct cluster {
     struct name_question *questions; /* Names that are being looked up. */
     uint32_t limit_ticks;            /* Calls of links_check_limits. */
     uint64_t last_inbound;
+    struct link_secrets secrets;
+    uint64_t refusal_logged_ms; /* When a peer without the secret was last logged. */
     struct listener *listeners[BUS_LISTENER_MAX];
     uint32_t listener_count;
     uint32_t link_count;
@@ -217,6 +222,9 @@ bool links_listen(struct cluster *cluster, char *error, size_t cap);
 void links_flush(struct cluster *cluster);
 bool links_can_flush(const struct cluster *cluster); /* There is something. The lock is held. */
 void links_check_limits(struct cluster *cluster);
+/* Notes the secrets of the options. Links that rely on others deliver nothing more, and are closed.
+ * Any thread; the lock is held. */
+void links_note_secrets(struct cluster *cluster);
 /* Whether a link has room for a published message of `len` bytes, which is then booked on it. When
  * much is waiting already, the next PUBLISH waits. The lock is held. */
 bool links_admit_message(struct cluster *cluster, uint64_t link, size_t len);

@@ -4,6 +4,7 @@
 #include "clusterbus/bus.h"
 #include "server/base/compiler.h"
 #include "server/cluster/cluster.h"
+#include "server/cluster/link_auth.h"
 
 static bool check_config_file(const char *value, struct buffer *error) {
     if (value[0] != '\0') return true;
@@ -28,6 +29,13 @@ static bool check_hostname(const char *value, struct buffer *error) {
     if (is_word_of(value, "-.")) return true;
     buffer_append_text(error,
                        "Hostnames may only contain alphanumeric characters, hyphens or dots");
+    return false;
+}
+
+static bool check_secret(const char *value, struct buffer *error) {
+    if (value[0] == '\0' || strlen(value) >= LINK_SECRET_MIN) return true;
+    buffer_append_format(error, "A secret has at least %d characters. ACL GENPASS makes a good one",
+                         LINK_SECRET_MIN);
     return false;
 }
 
@@ -294,6 +302,25 @@ const struct option cluster_option_rows[] = {
         .hidden = true,
         .doc = "Number of finished slot moves that CLUSTER MIGRATION STATUS and CLUSTER "
                "GETSLOTMIGRATIONS list.",
+    },
+    {
+        .name = "cluster-secret",
+        .field = OPTION_STRING(struct cluster_options, secret),
+        .check = check_secret,
+        .live = true,
+        .secret = true,
+        .doc = "A random text of at least 16 characters that all nodes of the cluster have. A "
+               "node without it can't join, vote or publish. It authenticates the bus and does "
+               "not encrypt it. Other servers can't be members then. Empty: no secret is needed.",
+    },
+    {
+        .name = "cluster-previous-secret",
+        .field = OPTION_STRING(struct cluster_options, previous_secret),
+        .check = check_secret,
+        .live = true,
+        .secret = true,
+        .doc = "A second secret that counts beside cluster-secret, while that is being changed "
+               "on one node after the other.",
     },
     {
         .name = "cluster-bus-port-protected-mode",

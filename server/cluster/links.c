@@ -26,6 +26,7 @@ enum {
     MESSAGES_STUCK_MAX = 64 << 20,
     MESSAGES_MAX = 1 << 30,
     STUCK_MS = 1000,
+    REFUSAL_LOG_MS = 10000,
     PROGRESS_MS = 100,
     SUM_EVERY = 10, /* Number of ticks. */
     /* Bytes that the kernel may buffer before a heartbeat, beside one message. */
@@ -43,6 +44,7 @@ struct bus_link {
     uint64_t id;
     struct link *link;
     struct cluster *cluster;
+    struct link_auth *auth;      /* NULL: there is no cluster-secret. */
     _Atomic size_t posted_bytes; /* Messages on their way to the bus's thread. */
     uint64_t progress_ms;        /* When the bus was last told that bytes are moving. */
     size_t stranger_bytes;       /* Its part of the cluster's sum. */
@@ -82,6 +84,7 @@ static void forget(struct bus_link *link) {
     *place = link->next;
     cluster->link_count--;
     cluster_unlock(cluster);
+    link_auth_destroy(link->auth);
     ledger_free(LEDGER_CLIENTS, link);
 }
 
@@ -141,13 +144,99 @@ static void step_packet(struct cluster *cluster, uint64_t link, struct bytes byt
     step(cluster, &(struct bus_input){.type = BUS_INPUT_PACKET, .link = link, .packet = bytes});
 }
 
+static void close_broken(struct cluster *cluster, uint64_t id) {
+    struct bus_link *bus_link = find(cluster, id);
+    if (bus_link == NULL) return;
+    close_link(bus_link);
+    step(cluster, &(struct bus_input){.type = BUS_INPUT_LINK_CLOSED, .link = id});
+}
+
+static void tell_connected(struct bus_link *bus_link) {
+    step(bus_link->cluster, &(struct bus_input){.type = BUS_INPUT_LINK_CONNECTED,
+                                                .link = bus_link->id,
+                                                .local_ip = link_local_ip(bus_link->link)});
+}
+
+/* -- cluster-secret -- */
+
+void links_note_secrets(struct cluster *cluster) {
+    const struct link_secrets secrets =
+        link_secrets_of(cluster->options->secret, cluster->options->previous_secret);
+    if (memcmp(&secrets, &cluster->next_secrets, sizeof(secrets)) == 0) return;
+    cluster->next_secrets = secrets;
+    atomic_store(&cluster->has_next_secrets, true);
+}
+
+static bool has_valid_secret(const struct bus_link *link) {
+    const struct link_secrets *secrets = &link->cluster->secrets;
+    return link->auth != NULL ? link_auth_is_valid(link->auth, secrets) : secrets->count == 0;
+}
+
+/* Closes the links that new secrets have outdated. The bus dials again. */
+static void renew_secrets(struct cluster *cluster) {
+    if (LIKELY(!atomic_load(&cluster->has_next_secrets))) return;
+    cluster_lock(cluster);
+    cluster->secrets = cluster->next_secrets;
+    atomic_store(&cluster->has_next_secrets, false);
+    cluster_unlock(cluster);
+    for (unsigned i = 0; i < LINK_BUCKETS; i++) {
+        for (struct bus_link *link = cluster->links[i]; link != NULL;) {
+            bool is_valid = has_valid_secret(link);
+            if (!is_valid) close_broken(cluster, link->id);
+            link = is_valid ? link->next : cluster->links[i]; // The step may change the table.
+        }
+    }
+}
+
+/* Takes the bytes. They are urgent, or packets could overtake them. */
+static void send_handshake(struct bus_link *link, struct buffer *bytes) {
+    if (bytes->len > 0)
+        link_send_lent(link->link,
+                       &(struct link_loan){.trailer = buffer_view(bytes), .is_urgent = true});
+    buffer_deinit(bytes);
+}
+
+static void begin_auth(struct bus_link *link, bool is_dialler) {
+    if (link->cluster->secrets.count == 0) return;
+    uint8_t nonce[LINK_NONCE_BYTES];
+    struct buffer out = {0};
+    rng_fill_from_os(nonce, sizeof(nonce));
+    link->auth = link_auth_create(&link->cluster->secrets, is_dialler, nonce, &out);
+    send_handshake(link, &out);
+}
+
+static bool is_in_handshake(const struct bus_link *link) {
+    return link->auth != NULL && !link_auth_is_done(link->auth);
+}
+
+static void refuse_peer(struct bus_link *link, const char *why) {
+    struct cluster *cluster = link->cluster;
+    uint64_t now_ms = clock_monotonic_ms();
+    if (cluster->refusal_logged_ms == 0 || now_ms - cluster->refusal_logged_ms >= REFUSAL_LOG_MS) {
+        cluster->refusal_logged_ms = now_ms;
+        log_warning("Bus: the peer at %s %s, so its link is closed", link_peer_ip(link->link), why);
+    }
+    close_broken(cluster, link->id);
+}
+
+/* Returns how many bytes it has used. The link may be closed afterwards. */
+static size_t shake_hands(struct bus_link *link, struct bytes bytes) {
+    struct bytes rest = bytes;
+    struct buffer out = {0};
+    enum status status = link_auth_shake(link->auth, &rest, &out);
+    send_handshake(link, &out);
+    if (status == STATUS_BAD_FORMAT) refuse_peer(link, "has no cluster-secret");
+    if (status == STATUS_BAD_CHECKSUM) refuse_peer(link, "has another cluster-secret");
+    if (status == STATUS_OK && link->id >= BUS_LINK_OUTBOUND) tell_connected(link);
+    return bytes.len - rest.len;
+}
+
 /* -- events -- */
 
 static void on_connected(void *arg, struct link *link) {
     struct bus_link *bus_link = arg;
-    step(bus_link->cluster, &(struct bus_input){.type = BUS_INPUT_LINK_CONNECTED,
-                                                .link = bus_link->id,
-                                                .local_ip = link_local_ip(link)});
+    (void)link;
+    if (bus_link->auth == NULL) tell_connected(bus_link);
 }
 
 static void on_closed(void *arg, struct link *link, int reason) {
@@ -160,13 +249,6 @@ static void on_closed(void *arg, struct link *link, int reason) {
     forget(bus_link);
     step(cluster,
          &(struct bus_input){.type = BUS_INPUT_LINK_CLOSED, .link = id, .is_refused = is_refused});
-}
-
-static void close_broken(struct cluster *cluster, uint64_t id) {
-    struct bus_link *bus_link = find(cluster, id);
-    if (bus_link == NULL) return;
-    close_link(bus_link);
-    step(cluster, &(struct bus_input){.type = BUS_INPUT_LINK_CLOSED, .link = id});
 }
 
 /* A long packet is on its way. */
@@ -203,6 +285,11 @@ static size_t on_received(void *arg, struct link *link, struct bytes bytes) {
     size_t used = 0;
     size_t len = 0;
     (void)link;
+    renew_secrets(cluster);
+    if (find(cluster, id) != NULL && is_in_handshake(bus_link)) used = shake_hands(bus_link, bytes);
+    if (find(cluster, id) == NULL) return bytes.len;
+    if (is_in_handshake(bus_link)) return used;
+    size_t trailer_len = bus_link->auth != NULL ? LINK_TRAILER_BYTES : 0;
     while (used < bytes.len) {
         struct bytes rest = bytes_from(bytes, used);
         len = 0;
@@ -213,10 +300,15 @@ static size_t on_received(void *arg, struct link *link, struct bytes bytes) {
             close_broken(cluster, id);
             return bytes.len;
         }
-        if (status == STATUS_AGAIN || rest.len < len) break;
-        step_packet(cluster, id, bytes_of(rest.data, len));
+        if (status == STATUS_AGAIN || rest.len < len + trailer_len) break;
+        struct bytes packet = bytes_of(rest.data, len);
+        if (bus_link->auth != NULL && !link_auth_check(bus_link->auth, packet, rest.data + len)) {
+            refuse_peer(bus_link, "has sent a packet that is not authentic");
+            return bytes.len;
+        }
+        step_packet(cluster, id, packet);
         if (find(cluster, id) == NULL) return bytes.len; // The step closed it.
-        used += len;
+        used += len + trailer_len;
     }
     if (!may_hold(bus_link, bytes.len - used, len)) {
         log_verbose("Bus: who is no node of the cluster sends too much, its link is closed");
@@ -316,9 +408,11 @@ static struct link_options link_options_of(const struct cluster *cluster) {
 static void on_accepted(void *arg, int fd) {
     struct cluster *cluster = arg;
     struct link_options options = link_options_of(cluster);
+    renew_secrets(cluster);
     struct bus_link *bus_link = add(cluster, ++cluster->last_inbound);
     uint64_t id = bus_link->id;
     bus_link->link = link_adopt_take(cluster->loop, fd, &options, &link_events, bus_link);
+    begin_auth(bus_link, false);
     char peer[64];
     char local[64];
     snprintf(peer, sizeof(peer), "%s", link_peer_ip(bus_link->link));
@@ -343,7 +437,10 @@ static void connect_to(struct cluster *cluster, const struct outgoing *effect) {
     struct bus_link *bus_link = add(cluster, effect->link);
     bus_link->link =
         link_connect(cluster->loop, effect->ip, effect->port, &options, &link_events, bus_link);
-    if (bus_link->link != NULL) return;
+    if (bus_link->link != NULL) {
+        begin_auth(bus_link, true);
+        return;
+    }
     log_debug("Bus: can't connect to %s:%u: %s", effect->ip, effect->port, strerror(errno));
     forget(bus_link);
     end_link(cluster, effect->link);
@@ -351,6 +448,19 @@ static void connect_to(struct cluster *cluster, const struct outgoing *effect) {
 
 static void release_packet(void *packet) {
     bus_packet_unref(packet);
+}
+
+static void send_packet(struct bus_link *link, struct bus_packet *packet) {
+    uint8_t trailer[LINK_TRAILER_BYTES];
+    struct link_loan loan = {.bytes = bytes_of(packet->data, packet->len),
+                             .release = release_packet,
+                             .owner = bus_packet_ref(packet),
+                             .is_urgent = !packet->is_message};
+    if (link->auth != NULL) {
+        link_auth_sign(link->auth, loan.bytes, packet->is_message, trailer);
+        loan.trailer = bytes_of(trailer, sizeof(trailer));
+    }
+    link_send_lent(link->link, &loan);
 }
 
 static void carry_out(struct cluster *cluster, const struct outgoing *effect) {
@@ -363,11 +473,7 @@ static void carry_out(struct cluster *cluster, const struct outgoing *effect) {
     if (bus_link == NULL) return; // It broke in the meantime; the bus has heard of that.
     if (effect->type == BUS_EFFECT_SEND) {
         struct bus_packet *packet = effect->packet;
-        link_send_lent(bus_link->link,
-                       &(struct link_loan){.bytes = bytes_of(packet->data, packet->len),
-                                           .release = release_packet,
-                                           .owner = bus_packet_ref(packet),
-                                           .is_urgent = !packet->is_message});
+        if (!is_in_handshake(bus_link)) send_packet(bus_link, packet);
         if (packet->is_message) bus_link->posted_bytes -= packet->len;
         if (link_urgent_bytes(bus_link->link) <= ANSWERS_MAX) return;
         log_verbose("Bus: a peer does not take what it is answered, its link is closed");
@@ -423,6 +529,7 @@ void links_flush(struct cluster *cluster) {
 void links_check_limits(struct cluster *cluster) {
     uint64_t limit = cluster->options->link_sendbuf_limit;
     uint64_t sum = 0;
+    renew_secrets(cluster);
     let_publish(cluster);
     // Without a limit only the sum is wanted, for INFO.
     if (limit == 0 && ++cluster->limit_ticks % SUM_EVERY != 0) return;
@@ -478,6 +585,7 @@ static bool listen_on(struct cluster *cluster, const char *word, uint16_t port, 
 bool links_listen(struct cluster *cluster, char *error, size_t cap) {
     uint16_t port = bus_config_view(cluster->bus)->bus_port;
     struct words words = {0};
+    renew_secrets(cluster);
     bool is_fine = words_split(&words, bytes_of_text(cluster->made_of.network->bind),
                                BUS_LISTENER_MAX) == STATUS_OK;
     if (!is_fine || words.count == 0)

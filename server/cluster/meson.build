@@ -4,12 +4,21 @@ cluster_lib = static_library(
   'scan_command.c', 'set_slot.c', 'slot_copies.c', 'slot_export.c', 'slot_import.c', 'slot_move_commands.c', 'slot_moves.c', 'slot_requests.c',
   'owners.c',
   'slot_pace.c', 'slot_queue.c', 'slot_sets.c', 'slot_stats.c', 'slot_stream.c', 'stalls.c', 'trim_slots.c', 'write_commands.c',
-  dependencies: [clusterbus_dep, dispatch_dep, config_dep, generic_dep, net_dep, pubsub_dep, rdb_dep, replication_dep, upkeep_dep])
+  'link_auth.c',
+  dependencies: [crypto_dep, clusterbus_dep, dispatch_dep, config_dep, generic_dep, net_dep, pubsub_dep, rdb_dep, replication_dep, upkeep_dep])
 cluster_dep = declare_dependency(
   link_with: cluster_lib,
   dependencies: [clusterbus_dep, dispatch_dep, config_dep, generic_dep, net_dep, pubsub_dep, replication_dep, upkeep_dep])
 
+if get_option('fuzzers')
+  executable('link_auth_fuzz', 'link_auth_fuzz.c', 'link_auth.c', dependencies: [base_dep, crypto_dep],
+             c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
+endif
+
 if criterion_dep.found()
+  link_auth_test = executable('link_auth_test', 'link_auth_test.c', 'link_auth.c',
+                              dependencies: [base_dep, crypto_dep, criterion_dep])
+  test('link_auth', link_auth_test, suite: ['unit', 'cluster'])
   slot_pace_test = executable('slot_pace_test', 'slot_pace_test.c', 'slot_pace.c', dependencies: [base_dep, criterion_dep])
   test('slot_pace', slot_pace_test, suite: ['unit', 'cluster'])
   log_file_test = executable('log_file_test', 'log_file_test.c', 'log_file.c', dependencies: [base_dep, criterion_dep])

@@ -36,6 +36,7 @@ struct piece {
     void (*release)(void *owner);
     void *owner;
     bool is_urgent;
+    uint32_t trailer_len; /* A loan's trailer is in `copy`. */
     uint8_t copy[];
 };
 
@@ -123,18 +124,22 @@ static struct piece *take_next(struct link *link) {
     return piece != NULL ? piece : pop(&link->others);
 }
 
+static size_t piece_len(const struct piece *piece) {
+    return piece->bytes.len + piece->trailer_len;
+}
+
 static void piece_free(struct link *link, struct piece *piece) {
     link->queue_overhead -= sizeof(*piece);
-    if (piece->is_urgent) link->urgent_bytes -= piece->bytes.len;
+    if (piece->is_urgent) link->urgent_bytes -= piece_len(piece);
     if (piece->release != NULL) piece->release(piece->owner);
     ledger_free(link->account, piece);
 }
 
 static void queue_piece(struct link *link, struct piece *piece) {
     if (link->queued_bytes == 0) link->stuck_since_ms = clock_monotonic_ms();
-    link->queued_bytes += piece->bytes.len;
+    link->queued_bytes += piece_len(piece);
     link->queue_overhead += sizeof(*piece);
-    if (piece->is_urgent) link->urgent_bytes += piece->bytes.len;
+    if (piece->is_urgent) link->urgent_bytes += piece_len(piece);
     push(piece->is_urgent ? &link->urgent : &link->others, piece);
     // Runs before the loop sleeps: everything queued in a turn is written at once.
     if (!link->is_connecting) transport_watch_output(&link->transport, true);
@@ -150,18 +155,28 @@ void link_send(struct link *link, struct bytes bytes) {
     if (link->events.sent == NULL) ev_prepare_start(link->transport.ev, &link->sender);
 }
 
-/* Collects the next pieces, in order, for one write. */
-static int gather(const struct link *link, struct iovec *out) {
+/* Adds what follows the first `sent` bytes of a piece. Returns the number of entries, at most 2. */
+static int gather_piece(const struct piece *piece, size_t sent, struct iovec *out) {
+    const struct bytes parts[] = {piece->bytes, bytes_of(piece->copy, piece->trailer_len)};
     int count = 0;
-    if (link->current != NULL) {
-        struct bytes rest = bytes_from(link->current->bytes, link->current_sent);
+    for (int i = 0; i < 2; i++) {
+        size_t skipped = sent < parts[i].len ? sent : parts[i].len;
+        sent -= skipped;
+        if (skipped == parts[i].len) continue;
+        struct bytes rest = bytes_from(parts[i], skipped);
         out[count++] = (struct iovec){(void *)(uintptr_t)rest.data, rest.len};
     }
+    return count;
+}
+
+/* Collects the next pieces, in order, for one write. */
+static int gather(const struct link *link, struct iovec *out) {
+    int count = link->current != NULL ? gather_piece(link->current, link->current_sent, out) : 0;
     const struct piece *heads[] = {link->urgent.first, link->others.first};
     for (int i = 0; i < 2; i++) {
-        for (const struct piece *piece = heads[i]; piece != NULL && count < PIECES_A_WRITE;
+        for (const struct piece *piece = heads[i]; piece != NULL && count + 2 <= PIECES_A_WRITE;
              piece = piece->next)
-            out[count++] = (struct iovec){(void *)(uintptr_t)piece->bytes.data, piece->bytes.len};
+            count += gather_piece(piece, 0, out + count);
     }
     return count;
 }
@@ -175,7 +190,7 @@ static void note_sent(struct link *link, size_t sent) {
             link->current = take_next(link);
             link->current_sent = 0;
         }
-        size_t rest = link->current->bytes.len - link->current_sent;
+        size_t rest = piece_len(link->current) - link->current_sent;
         if (sent < rest) {
             link->current_sent += sent;
             return;
@@ -206,16 +221,18 @@ static void on_turn_end(struct ev_loop *ev, ev_prepare *watcher, int events) {
 
 void link_send_lent(struct link *link, const struct link_loan *loan) {
     if (link->is_closed) {
-        loan->release(loan->owner);
+        if (loan->release != NULL) loan->release(loan->owner);
         return;
     }
-    struct piece *piece = ledger_alloc(link->account, sizeof(*piece));
+    struct piece *piece = ledger_alloc(link->account, sizeof(*piece) + loan->trailer.len);
     *piece = (struct piece){.bytes = loan->bytes,
                             .release = loan->release,
                             .owner = loan->owner,
-                            .is_urgent = loan->is_urgent};
+                            .is_urgent = loan->is_urgent,
+                            .trailer_len = (uint32_t)loan->trailer.len};
+    if (loan->trailer.len > 0) memcpy(piece->copy, loan->trailer.data, loan->trailer.len);
     queue_piece(link, piece);
-    bool is_alone = link->queued_bytes == loan->bytes.len;
+    bool is_alone = link->queued_bytes == piece_len(piece);
     if (loan->is_urgent && is_alone && !link->is_connecting) try_at_once(link);
 }
 

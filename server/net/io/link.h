@@ -72,9 +72,10 @@ void link_send(struct link *link, struct bytes bytes);
  */
 struct link_loan {
     struct bytes bytes;
-    void (*release)(void *owner);
+    void (*release)(void *owner); /* May be NULL. */
     void *owner;
     bool is_urgent;
+    struct bytes trailer; /* Copied, and sent after `bytes` with nothing in between. */
 };
 void link_send_lent(struct link *link, const struct link_loan *loan);
 
