@@ -210,6 +210,12 @@ enum bus_result bus_step(struct bus *bus, const struct bus_input *input, struct 
     case BUS_INPUT_RENEW_LEASE:
         agreement_renew_lease(bus);
         break;
+    case BUS_INPUT_SHARE:
+        agreement_share(bus, input->packet);
+        break;
+    case BUS_INPUT_NOTE:
+        agreement_send_note(bus, input->to, input->packet);
+        break;
     }
     end_step(bus);
     return result;

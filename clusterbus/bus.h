@@ -242,6 +242,8 @@ enum bus_input_type {
     /* A reply needs the read lease, which is over or ends within BUS_LEASE_RENEW_MS. Give it again
      * each tick or so while the reply waits. */
     BUS_INPUT_RENEW_LEASE,
+    BUS_INPUT_SHARE, /* packet: propose this change of the shared state (sharing.h). */
+    BUS_INPUT_NOTE,  /* packet: send it `to` that member. */
 };
 
 /* What the data was loaded from, and so how much of it may be missing. */
@@ -334,6 +336,7 @@ struct bus_input {
     struct bus_position position;    /* DATASET_LOADED: as the file tells it. */
     bool has_failed;                 /* LOG_WRITTEN */
     struct bus_command command;      /* COMMAND */
+    const struct node_id *to;        /* NOTE */
 };
 
 /* ---- Results of commands ----
@@ -478,6 +481,7 @@ enum bus_effect_type {
     BUS_EFFECT_MOVE_ENDED, /* bus_move_state may have changed. */
     BUS_EFFECT_DELIVER,    /* channel, message, is_shard: pass it to local subscribers. */
     BUS_EFFECT_LOG,        /* level, text (NUL-terminated). */
+    BUS_EFFECT_NOTE,       /* sender, note: that member's BUS_INPUT_NOTE. */
 };
 
 struct bus_effect {
@@ -518,6 +522,10 @@ struct bus_effect {
         struct {
             enum log_level level;
             const char *text;
+        };
+        struct {
+            struct node_id sender;
+            struct bytes note;
         };
     };
 };

@@ -109,6 +109,12 @@ void agreement_receive(struct bus *bus, struct node *sender, struct bytes messag
     case LOG_MESSAGE_LEASE_GRANT:
         lease_on_grant(bus, sender, body);
         break;
+    case LOG_MESSAGE_NOTE: {
+        struct bus_effect *effect = effects_add(bus->out, BUS_EFFECT_NOTE);
+        effect->sender = sender->id;
+        effect->note = body;
+        break;
+    }
     default:
         break;
     }

@@ -13,6 +13,7 @@ enum log_message {
     LOG_MESSAGE_HEARTBEAT,   /* Nothing. */
     LOG_MESSAGE_LEASE_ASK,   /* term, the sender's time, length in ms */
     LOG_MESSAGE_LEASE_GRANT, /* The same again, and the sender's incarnation. */
+    LOG_MESSAGE_NOTE,        /* The server's own bytes: clusterbus/sharing.h. */
 };
 
 /* Each of these has at most one proposal under way. */
@@ -23,6 +24,7 @@ enum proposer {
     PROPOSER_REQUEST,
     PROPOSER_MOVES,
     PROPOSER_MEMBERS,
+    PROPOSER_SHARING,
     PROPOSER_COUNT,
 };
 
@@ -42,6 +44,7 @@ struct log_driver {
     struct node_id leader;
     uint64_t leaderless_ms; /* Since when no leader is known; 0: one is. */
     struct proposal proposals[PROPOSER_COUNT];
+    uint64_t applied_bytes; /* Of the entries since this node last made a snapshot. */
     uint32_t running_writes;
     uint32_t void_writes;     /* Of those, the ones of a Raft server that was reset. */
     struct buffer last_state; /* LOG_MESSAGE_LAST_STATE of the log that has ended last. */

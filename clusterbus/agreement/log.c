@@ -4,8 +4,9 @@
 
 #define ELECTION_MIN_MS 250u
 #define ELECTION_MAX_MS 2000u
-#define REPEAT_MS 500u       /* A proposal that was not applied by then may be lost. */
-#define COMPACT_ENTRIES 256u /* Applied entries that a snapshot replaces. */
+#define REPEAT_MS 500u           /* A proposal that was not applied by then may be lost. */
+#define COMPACT_ENTRIES 256u     /* Applied entries that a snapshot replaces. */
+#define COMPACT_BYTES (2u << 20) /* Changes of the shared state can be long. */
 #define RELAY_ASK_MS 300u
 
 /* A silent leader is replaced well before a silent primary is suspected. */
@@ -75,6 +76,7 @@ static void restore(struct bus *bus, struct bytes state) {
 static void apply(struct bus *bus, uint64_t index, struct bytes bytes) {
     struct log_driver *log = &bus->agreement->log;
     struct topology_entry entry;
+    log->applied_bytes += bytes.len;
     if (log->view == NULL || topology_entry_decode(bytes, &entry) != STATUS_OK) return;
     enum topology_verdict verdict = topology_apply(log->view, index, &entry);
     bus_log(bus, LOG_LEVEL_VERBOSE, "Metadata log entry %llu, %s of " ID_FORMAT ": %s",
@@ -250,6 +252,7 @@ enum topology_verdict log_propose(struct bus *bus, enum proposer proposer,
 
 static void compact(struct bus *bus) {
     struct buffer state = {0};
+    bus->agreement->log.applied_bytes = 0;
     topology_encode(bus->agreement->log.view, &state);
     log_step(bus, (struct raft_input){.type = RAFT_INPUT_COMPACT, .bytes = buffer_view(&state)});
     buffer_deinit(&state);
@@ -266,7 +269,9 @@ void log_watch_leader(struct bus *bus) {
     log_step(bus, (struct raft_input){.type = is_cut ? RAFT_INPUT_LINK_DOWN : RAFT_INPUT_TICK,
                                       .node = log->leader});
     uint64_t first_index = raft_stored_view(log->raft)->entries.snapshot.index;
-    if (log->view != NULL && log->applied_index - first_index > COMPACT_ENTRIES) compact(bus);
+    if (log->view != NULL &&
+        (log->applied_index - first_index > COMPACT_ENTRIES || log->applied_bytes > COMPACT_BYTES))
+        compact(bus);
     /* The ping tells that this node has no leader, and the answer whether that one has. */
     if (log->leaderless_ms != 0 && bus->now_ms - log->leaderless_ms > RELAY_ASK_MS &&
         bus->now_ms - agreement->asked_ms > RELAY_ASK_MS && bus->table->count > 1) {

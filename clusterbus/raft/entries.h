@@ -8,7 +8,7 @@
 #include "clusterbus/raft/voters.h"
 #include "server/base/buffer.h"
 
-#define RAFT_COMMAND_MAX_BYTES 4096u
+#define RAFT_COMMAND_MAX_BYTES ((2u << 20) + 4096u)
 #define RAFT_SNAPSHOT_MAX_BYTES (8u << 20)
 
 enum raft_entry_kind {

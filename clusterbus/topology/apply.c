@@ -1,5 +1,7 @@
 /* The rules that all entries share, and the phases of a log. */
+#include "clusterbus/topology/shared_state.h"
 #include "clusterbus/topology/topology_internal.h"
+#include "server/base/check.h"
 
 const char *topology_verdict_text(enum topology_verdict verdict) {
 #define VERDICT_TEXT(name, meaning) meaning,
@@ -29,6 +31,25 @@ static enum topology_verdict check_ready(const struct topology_request *request)
     return request->node->incarnation != 0 ? TOPOLOGY_UNCHANGED : TOPOLOGY_VALID;
 }
 
+static enum topology_verdict check_share(const struct topology *topology, struct bytes change) {
+    struct buffer next = {0};
+    enum status status = shared_state_apply(buffer_view(&topology->shared), change, &next);
+    buffer_deinit(&next);
+    return status == STATUS_OK ? TOPOLOGY_VALID : TOPOLOGY_STALE;
+}
+
+static void share(struct topology *topology, struct bytes change) {
+    struct buffer next = {0};
+    struct shared_state state;
+    bool is_valid =
+        shared_state_apply(buffer_view(&topology->shared), change, &next) == STATUS_OK &&
+        shared_state_decode(buffer_view(&next), &state) == STATUS_OK;
+    ASSERT(is_valid);
+    buffer_deinit(&topology->shared);
+    topology->shared = next;
+    topology->shared_version = state.version;
+}
+
 enum topology_verdict topology_check(const struct topology *topology,
                                      const struct topology_entry *entry) {
     if (topology->phase == TOPOLOGY_ENDED)
@@ -44,6 +65,7 @@ enum topology_verdict topology_check(const struct topology *topology,
         return entry->kind == TOPOLOGY_FORGET ? TOPOLOGY_UNCHANGED : TOPOLOGY_UNKNOWN_NODE;
     if (request.other == NULL && topology_entry_names_other(entry->kind))
         return TOPOLOGY_UNKNOWN_NODE;
+    if (entry->kind == TOPOLOGY_SHARE) return check_share(topology, entry->change);
     if (entry->kind == TOPOLOGY_READY) return check_ready(&request);
     if (is_stale_for(topology, request.node, entry) || is_stale_for(topology, request.other, entry))
         return TOPOLOGY_STALE;
@@ -78,6 +100,8 @@ enum topology_verdict topology_apply(struct topology *topology, uint64_t index,
         note_ready(topology, &request);
     else if (entry->kind == TOPOLOGY_ADMIT)
         topology_admit(topology, index, entry);
+    else if (entry->kind == TOPOLOGY_SHARE)
+        share(topology, entry->change);
     else if (entry->kind >= TOPOLOGY_ADD_SLOTS)
         topology_change_slots(topology, index, &request);
     else

@@ -1,6 +1,6 @@
 #include "clusterbus/topology/entry.h"
 
-enum field { OTHER = 1, SLOTS = 2, FLAG = 4, MOVE = 8, FILES = 16 };
+enum field { OTHER = 1, SLOTS = 2, FLAG = 4, MOVE = 8, FILES = 16, CHANGE = 32 };
 
 static const struct {
     const char *name;
@@ -27,6 +27,7 @@ static const struct {
     [TOPOLOGY_BEGIN_MOVE] = {"BEGIN_MOVE", OTHER | SLOTS},
     [TOPOLOGY_COMMIT_MOVE] = {"COMMIT_MOVE", MOVE},
     [TOPOLOGY_ABORT_MOVE] = {"ABORT_MOVE", MOVE},
+    [TOPOLOGY_SHARE] = {"SHARE", CHANGE},
 };
 
 const char *topology_entry_kind_text(enum topology_entry_kind kind) {
@@ -54,6 +55,7 @@ void topology_entry_encode(const struct topology_entry *entry, struct buffer *ou
         codec_write(out, 8, entry->position.term);
         codec_write(out, 8, entry->position.offset);
     }
+    if (fields & CHANGE) codec_write_string(out, entry->change);
 }
 
 enum status topology_entry_decode(struct bytes bytes, struct topology_entry *out_entry) {
@@ -74,6 +76,7 @@ enum status topology_entry_decode(struct bytes bytes, struct topology_entry *out
         entry.position.term = codec_read_counter(&reader);
         entry.position.offset = codec_read_u64(&reader);
     }
+    if (fields & CHANGE) entry.change = codec_read_string(&reader, UINT32_MAX);
     if (!codec_is_done(&reader)) return STATUS_BAD_FORMAT;
     *out_entry = entry;
     return STATUS_OK;

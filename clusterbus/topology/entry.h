@@ -2,7 +2,8 @@
  *
  *   all         kind (1), request id (8), seen index (8), node (40), incarnation (8)
  *   then        what the kind uses, in this order: other (40), slots (slot_set.h), flag (1),
- *               move id (8), complete for (8), position's term (8) and offset (8)
+ *               move id (8), complete for (8), position's term (8) and offset (8),
+ *               length (4) and change (shared_state.h)
  *
  * docs/internals/spec/agreed-topology.md says who proposes each, and when.
  */
@@ -55,6 +56,8 @@ enum topology_entry_kind {
     TOPOLOGY_BEGIN_MOVE,    /* Its `slots` begin to move to `other` as a whole. */
     TOPOLOGY_COMMIT_MOVE,   /* It is the target of `move_id`, and its set has the data. */
     TOPOLOGY_ABORT_MOVE,    /* It is either side of `move_id`. */
+
+    TOPOLOGY_SHARE, /* A `change` of the shared state. It names no shard, and has its own base. */
     TOPOLOGY_ENTRY_KIND_COUNT,
 };
 
@@ -71,6 +74,7 @@ struct topology_entry {
     uint64_t move_id;
     uint64_t complete_for; /* The incarnation whose data the node's files hold in full; 0: none. */
     struct topology_position position;
+    struct bytes change; /* Borrowed; when decoded, from the entry's bytes. */
 };
 
 const char *topology_entry_kind_text(enum topology_entry_kind kind);

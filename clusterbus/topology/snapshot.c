@@ -6,9 +6,11 @@
  *   members  count (2); id (40), shard (2), standing (1), incarnation (8), [position (16)]
  *   owners   for each run of slots its length (2) and its shard (2)
  *   moves    count (2); id (8), kind (1), source (2), target (2), slots
+ *   shared   the shared state (shared_state.h), if there is one
  *
  * The version also stands for the encoding of entries and for the rules: a log has one for life.
  */
+#include "clusterbus/topology/shared_state.h"
 #include "clusterbus/topology/topology_internal.h"
 
 #define VERSION 1u
@@ -113,12 +115,21 @@ void topology_encode(const struct topology *topology, struct buffer *out) {
     codec_write(out, 2, topology->move_count);
     for (uint32_t i = 0; i < topology->move_count; i++)
         write_move(&topology->moves[i], out);
+    buffer_append_bytes(out, buffer_view(&topology->shared));
 }
 
 static void read_list(struct codec_reader *reader, struct topology *topology, uint32_t max_count,
                       void (*read_item)(struct codec_reader *, struct topology *)) {
     for (uint64_t left = codec_read(reader, 2, max_count); left > 0 && !reader->is_bad; left--)
         read_item(reader, topology);
+}
+
+static void read_shared(struct codec_reader *reader, struct topology *topology) {
+    struct shared_state state;
+    struct bytes bytes = codec_read_bytes(reader, reader->rest.len);
+    codec_require(reader, shared_state_decode(bytes, &state) == STATUS_OK);
+    if (state.version != 0) buffer_append_bytes(&topology->shared, bytes);
+    topology->shared_version = state.version;
 }
 
 enum status topology_decode(struct bytes bytes, struct topology **out_topology) {
@@ -133,6 +144,7 @@ enum status topology_decode(struct bytes bytes, struct topology **out_topology) 
     read_list(&reader, topology, TOPOLOGY_MEMBERS_MAX, read_member);
     read_owners(&reader, topology);
     read_list(&reader, topology, TOPOLOGY_MOVES_MAX, read_move);
+    read_shared(&reader, topology);
     if (!codec_is_done(&reader) || !topology_is_consistent(topology)) {
         topology_destroy(topology);
         return STATUS_BAD_FORMAT;

@@ -14,6 +14,7 @@ void topology_destroy(struct topology *topology) {
     mem_free(topology->members);
     mem_free(topology->shards);
     mem_free(topology->moves);
+    buffer_deinit(&topology->shared);
     mem_free(topology);
 }
 

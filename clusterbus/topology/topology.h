@@ -75,6 +75,8 @@ struct topology {
     struct topology_move *moves;
     uint32_t member_count, shard_count, move_count;
     uint16_t owners[TOPOLOGY_SLOT_COUNT]; /* The number of a shard, or TOPOLOGY_NO_SHARD. */
+    struct buffer shared;                 /* shared_state.h. A log begins without. */
+    uint64_t shared_version;
 };
 
 /* A node as gossip shows it when a log is founded. */

@@ -7,6 +7,7 @@
 #include "server/base/mem.h"
 #include "server/base/rng.h"
 #include "server/command/command_words.h"
+#include "server/dispatch/dispatch.h"
 
 enum { PASSWORD_BITS = 256, PASSWORD_BITS_MAX = 4096, LOG_SHOWN = 10 };
 
@@ -17,6 +18,7 @@ static void reply_failure(struct command_context *context, const struct buffer *
 /* -- changing users -- */
 
 void acl_command_setuser(struct command_context *context) {
+    if (dispatch_share(context)) return;
     struct acl *acl = context_modules(context)->acl;
     struct bytes name = context->argv[2];
     if (!user_name_is_valid(name)) {
@@ -47,6 +49,7 @@ void acl_command_setuser(struct command_context *context) {
 }
 
 void acl_command_deluser(struct command_context *context) {
+    if (dispatch_share(context)) return;
     struct acl *acl = context_modules(context)->acl;
     for (uint32_t i = 2; i < context->argc; i++) {
         if (!bytes_equal_text(context->argv[i], "default")) continue;
@@ -75,6 +78,7 @@ static bool require_file(struct command_context *context) {
 }
 
 void acl_command_load(struct command_context *context) {
+    if (dispatch_share(context)) return;
     if (!require_file(context)) return;
     struct buffer error = {0};
     if (acl_load(context_modules(context)->acl, context->session, &error)) {

@@ -184,8 +184,7 @@ static bool is_blank(uint8_t byte) {
     return byte == ' ' || (byte >= '\t' && byte <= '\r');
 }
 
-/* Cuts at blanks; nothing is quoted in this file. mem_free the array. */
-static struct bytes *cut_line(struct bytes line, uint32_t *out_count) {
+struct bytes *acl_cut_line(struct bytes line, uint32_t *out_count) {
     struct bytes *words = mem_alloc((line.len / 2 + 1) * sizeof(*words));
     uint32_t count = 0;
     for (size_t at = 0; at < line.len;) {
@@ -203,7 +202,7 @@ static void load_line(struct acl *acl, struct loaded *loaded, struct bytes line,
                       struct buffer *error) {
     const char *path = acl->options->file;
     uint32_t count = 0;
-    struct bytes *words = cut_line(line, &count);
+    struct bytes *words = acl_cut_line(line, &count);
     struct buffer reason = {0};
     if (count == 0) {
         // An empty line.

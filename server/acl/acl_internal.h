@@ -80,6 +80,8 @@ void acl_refresh_sessions(struct acl *acl);
 
 /* A `user` line of the configuration. */
 bool acl_declare(struct acl *acl, const struct bytes *words, size_t count, struct buffer *error);
+/* Cuts at blanks; nothing is quoted in the file. mem_free the array. */
+struct bytes *acl_cut_line(struct bytes line, uint32_t *out_count);
 /* Reads the file; on failure nothing has changed and `error` has all reasons. */
 bool acl_load(struct acl *acl, const struct session *me, struct buffer *error);
 /* Replaces the file. errno says why not. */

@@ -31,6 +31,7 @@ static void reply_config_error(struct command_context *context, struct buffer *t
 }
 
 void admin_config_set(struct command_context *context) {
+    if (dispatch_share(context)) return;
     uint32_t words = context->argc - 2;
     if (words % 2 != 0) {
         reply_syntax_error(context->reply);

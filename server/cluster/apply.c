@@ -8,6 +8,7 @@
 #include "server/base/mem.h"
 #include "server/cluster/cluster_internal.h"
 #include "server/cluster/confirmation.h"
+#include "server/cluster/sharing.h"
 #include "server/cluster/slot_moves.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/tracking.h"
@@ -316,5 +317,6 @@ void cluster_apply_posted(void *arg) {
     turn_begin(turn);
     dispatch_exclusive_begin(cluster->made_of.node_worker);
     cluster_apply(cluster, cluster->made_of.node_worker);
+    sharing_run(cluster->sharing);
     dispatch_exclusive_end(cluster->made_of.node_worker);
 }

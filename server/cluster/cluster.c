@@ -14,6 +14,7 @@
 #include "server/base/thread.h"
 #include "server/cluster/cluster_internal.h"
 #include "server/cluster/confirmation.h"
+#include "server/cluster/sharing.h"
 #include "server/cluster/slot_moves.h"
 #include "server/dispatch/stats/slot_costs.h"
 #include "server/journal/journal.h"
@@ -126,6 +127,9 @@ static void take_effect(struct cluster *cluster, const struct bus_effect *effect
     case BUS_EFFECT_LOOK_UP:
         names_look_up(cluster, effect);
         break;
+    case BUS_EFFECT_NOTE:
+        sharing_take_note(cluster->sharing, effect);
+        break;
     case BUS_EFFECT_MET:
         meetings_end(cluster, effect);
         break;
@@ -215,6 +219,7 @@ enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *in
     if (input->type == BUS_INPUT_TICK || input->type == BUS_INPUT_DATASET_LOADED)
         atomic_store(&cluster->awaits_sync, awaits_sync(cluster->bus, &facts));
     take_effects(cluster);
+    sharing_note_step(cluster->sharing);
     replication_prove_primary(cluster->made_of.modules->replication,
                               bus_primary_proven_mono_ms(cluster->bus),
                               bus_primary_is_gone(cluster->bus));
@@ -247,8 +252,8 @@ static void plan_early_tick(struct cluster *cluster, uint64_t due_ms) {
 void cluster_after_steps(struct cluster *cluster, bool is_bus_thread) {
     cluster_lock(cluster);
     uint64_t due_ms = bus_due_mono_ms(cluster->bus);
-    bool has_more =
-        cluster->pending_first != NULL || cluster->has_changed_slots || cluster->has_changed_nodes;
+    bool has_more = cluster->pending_first != NULL || cluster->has_changed_slots ||
+                    cluster->has_changed_nodes || sharing_is_due(cluster->sharing);
     if (!has_more && !cluster->is_apply_posted) cluster_renew_certainty(cluster);
     bool must_apply = has_more && !cluster->is_apply_posted;
     bool must_flush = !is_bus_thread && links_can_flush(cluster) && !cluster->is_flush_posted;
@@ -321,7 +326,8 @@ static void before_log_write(void *context, uint64_t promise) {
 }
 
 static void open_log_file(struct cluster *cluster, struct buffer *out) {
-    const struct log_file_events events = {cluster, before_log_write, on_log_written};
+    const struct log_file_events events = {
+        .context = cluster, .before = before_log_write, .written = on_log_written};
     char path[1024];
     snprintf(path, sizeof(path), "%.990s.raft", cluster->options->config_file);
     cluster->log_file = log_file_open(path, &events, out);
@@ -518,6 +524,7 @@ void cluster_apply_options(struct cluster *cluster) {
     fill_config(cluster, &config);
     cluster_lock(cluster);
     links_note_secrets(cluster);
+    sharing_note_options(cluster->sharing);
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_CONFIG, .config = &config});
     cluster_unlock(cluster);
     cluster_after_steps(cluster, false);
@@ -604,7 +611,8 @@ struct cluster *cluster_create(const struct cluster_create_options *options, cha
     bool is_fine = cluster->nodes_file != NULL && make_bus(cluster, buffer_view(&text), error, cap);
     bool is_new_node = text.len == 0;
     buffer_deinit(&text);
-    if (!is_fine) {
+    if (is_fine) cluster->sharing = sharing_create(cluster, error, cap);
+    if (cluster->sharing == NULL) {
         cluster_destroy(cluster);
         return NULL;
     }
@@ -648,6 +656,7 @@ bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
     if (!links_listen(cluster, error, cap)) return false;
     departed_delete(cluster);
     slot_moves_start(cluster->moves);
+    sharing_start(cluster->sharing);
     cluster_confirmation_start(cluster->confirmation, cluster->logged);
     cluster_lock(cluster);
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_DATASET_LOADED,
@@ -727,6 +736,7 @@ void cluster_destroy(struct cluster *cluster) {
     log_file_close(cluster->log_file);     // Its thread uses nodes.conf.
     nodes_file_close(cluster->nodes_file); // Its thread uses the rest.
     slot_moves_destroy(cluster->moves);
+    sharing_destroy(cluster->sharing);
     promises_deinit(cluster);
     answers_deinit(cluster);
     meetings_deinit(cluster);

@@ -57,6 +57,7 @@ struct cluster_options {
     bool replica_no_failover;
     int fast_failover; /* enum cluster_fast_failover */
     bool speaks_log;
+    bool shares_state;
     bool allows_data_loss;
     int slot_figures;            /* cluster-slot-stats-enabled; 0: none are measured. */
     bool needs_tls;              /* cluster-bus-port-protected-mode */

@@ -134,6 +134,7 @@ struct cluster {
     struct moved_keys *moved_keys;
     struct slot_moves *moves;
     struct cluster_confirmation *confirmation;
+    struct sharing *sharing;
 
     /* The bus thread's. */
     struct loop *loop;

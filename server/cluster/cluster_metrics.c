@@ -3,6 +3,7 @@
 #include "clusterbus/wire/wire.h"
 #include "server/cluster/cluster_internal.h"
 #include "server/cluster/log_metrics.h"
+#include "server/cluster/sharing.h"
 #include "server/cluster/slot_moves.h"
 #include "server/dispatch/write_refusal.h"
 #include "server/replication/replication.h"
@@ -237,6 +238,7 @@ void cluster_command_info(struct command_context *context) {
     buffer_set_cap(&text, USUAL_INFO_BYTES);
     metrics_append_group(&cluster_group, context_modules(context)->cluster, &text);
     metrics_append_group(&cluster_log_group, context_modules(context)->cluster, &text);
+    metrics_append_group(&sharing_group, context_modules(context)->cluster, &text);
     reply_verbatim(context->reply, buffer_view(&text));
     buffer_deinit(&text);
 }

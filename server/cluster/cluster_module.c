@@ -4,6 +4,7 @@
 #include "server/cluster/cluster_internal.h"
 #include "server/cluster/log_metrics.h"
 #include "server/cluster/migrate.h"
+#include "server/cluster/sharing.h"
 #include "server/cluster/slot_moves.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/module.h"
@@ -90,6 +91,7 @@ static const struct module_task tasks[] = {
     {.period_ms = 100, .run = count_replicas},
     {.period_ms = 100, .run = slot_moves_tend},
     {.period_ms = 100, .run = cluster_end_grace},
+    {.period_ms = 100, .run = sharing_tend},
     {.run = NULL},
 };
 
@@ -106,6 +108,8 @@ static void reset_statistics(const struct command_modules *modules) {
 static const char *unready(const struct command_modules *modules) {
     const struct cluster *cluster = modules->cluster;
     if (cluster == NULL) return NULL;
+    if (sharing_keeps_clients_out(cluster->sharing))
+        return "this node has yet to get the shared users from the other nodes";
     if (!cluster_is_serving(cluster))
         return "the cluster is down, or this node is not a part of it";
     return atomic_load(&cluster->awaits_sync) ? "the replica can't take over yet" : NULL;
@@ -124,7 +128,8 @@ static const struct module_options options[] = {
 static const struct module_metrics metrics[] = {
     {migrate_metrics, MODULE_STATE(migrator)},
     {cluster_metrics, MODULE_STATE(cluster)},
-    {(const struct metric_group *const[]){&cluster_log_group, NULL}, MODULE_STATE(cluster)},
+    {(const struct metric_group *const[]){&cluster_log_group, &sharing_group, NULL},
+     MODULE_STATE(cluster)},
     {.groups = NULL},
 };
 

@@ -304,6 +304,16 @@ const struct option cluster_option_rows[] = {
                "GETSLOTMIGRATIONS list.",
     },
     {
+        .name = "cluster-shared-state",
+        .field = OPTION_BOOL(struct cluster_options, shares_state),
+        .live = true,
+        .doc =
+            "Keep users, libraries of functions and the options of CLUSTER CONFIG in the metadata "
+            "log, so that a change at any node holds on all. It needs cluster-secret or "
+            "tls-cluster, and nodes with the same users and libraries. It comes on when all "
+            "nodes start with it. CONFIG SET at one node switches it for all.",
+    },
+    {
         .name = "cluster-secret",
         .field = OPTION_STRING(struct cluster_options, secret),
         .check = check_secret,

@@ -53,8 +53,8 @@ struct log_file *log_file_open(const char *path, const struct log_file_events *e
     int error = read_file(path, out);
     if (error != 0) out->len = old_len;
     if (error != 0 && error != ENOENT)
-        log_warning("Can't read %s: %s. The metadata log will be fetched from the other nodes.",
-                    path, strerror(error));
+        log_warning("Can't read %s: %s. Its contents will be fetched from the other nodes.", path,
+                    strerror(error));
     file->thread = background_create("metadata-log", "");
     return file;
 }
@@ -96,8 +96,10 @@ static void carry_out(void *arg) {
                           ? replace(file, bytes)
                           : !file->has_failed && write_durably(file->path, O_APPEND, bytes);
     if (!is_written && !file->has_failed)
-        log_warning("Can't write %s: %s. This node does not vote in the metadata log until it can.",
-                    file->path, strerror(errno));
+        log_warning("Can't write %s: %s. %s", file->path, strerror(errno),
+                    file->events.consequence != NULL
+                        ? file->events.consequence
+                        : "This node does not vote in the metadata log until it can.");
     if (is_written && file->has_failed) log_notice("%s can be written again", file->path);
     file->has_failed = !is_written;
     mem_free(write);

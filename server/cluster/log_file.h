@@ -18,6 +18,7 @@ struct log_file_events {
     void *context;
     void (*before)(void *context, uint64_t tag); /* May wait for what must be durable first. */
     void (*written)(void *context, bool has_failed);
+    const char *consequence; /* Of a failed write, for another file than the log's. A literal. */
 };
 
 /* Starts the thread, and appends the file's contents to `out`. A file that can't be read is logged

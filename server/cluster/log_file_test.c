@@ -31,7 +31,8 @@ static void written(void *context, bool has_failed) {
 static bool reopens_with(const char *text) {
     struct buffer contents = {0};
     log_file_close(f.file);
-    f.file = log_file_open(f.path, &(struct log_file_events){NULL, before, written}, &contents);
+    const struct log_file_events events = {.before = before, .written = written};
+    f.file = log_file_open(f.path, &events, &contents);
     bool is_equal = bytes_equal_text(buffer_view(&contents), text);
     buffer_deinit(&contents);
     return is_equal;

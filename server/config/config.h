@@ -69,6 +69,18 @@ void config_ignore(struct config *config, const struct option *rows, size_t coun
 /* Calls fn after each successful CONFIG SET. For modules that use other modules' options. */
 void config_on_changed(struct config *config, void (*fn)(void *context), void *context);
 
+/* Calls fn in each CONFIG SET, with the new values and before any `apply`. It may refuse, for a rule
+ * about the options of several modules. It is not called for a rollback. */
+void config_on_changing(struct config *config, config_apply *fn, void *context);
+
+/* The row with this name or alias, if CONFIG GET knows it; else NULL. */
+const struct option *config_find_row(const struct config *config, struct bytes name);
+
+/* Appends what CONFIG GET would show after the option of this row was set to `value`. Changes nothing
+ * and calls no module. False: the value is bad, and `out` has the reason. */
+bool config_try_value(const struct config *config, const struct option *row, struct bytes value,
+                      struct buffer *out);
+
 /* Gives an option of text, a number or yes and no another initial value than its row has, as long
  * as nothing was loaded. A literal. */
 void config_set_initial(struct config *config, const char *name, const char *initial_text);

@@ -50,6 +50,8 @@ struct config {
     bool is_behind_include;         /* See struct option_input. */
     void (*changed)(void *context); /* See config_on_changed. */
     void *changed_context;
+    config_apply *changing; /* See config_on_changing. */
+    void *changing_context;
     struct config_error *errors; /* Errors of the last load, in the order of their lines. */
     size_t error_count;
 };

@@ -165,7 +165,7 @@ static const char *blamed_name(const struct config_change *change) {
             return staged->entry->row->name;
         }
     }
-    return "";
+    return change->staged[0].entry->row->name;
 }
 
 /* Sets the values and calls the modules; restores everything when one refuses. */
@@ -178,7 +178,9 @@ static enum status commit(struct config *config, struct staged *staged, size_t c
         swap_value(config, &staged[i]);
     }
     struct config_change change = {.staged = staged, .count = count};
-    enum status status = STATUS_OK;
+    bool is_allowed =
+        config->changing == NULL || config->changing(config->changing_context, &change);
+    enum status status = is_allowed ? STATUS_OK : STATUS_BUSY;
     for (size_t s = 0; s < config->section_count && status == STATUS_OK; s++) {
         change.section_index = s;
         if (!apply_section(config, &change)) status = STATUS_BUSY;
@@ -189,7 +191,7 @@ static enum status commit(struct config *config, struct staged *staged, size_t c
             swap_value(config, &staged[i - 1]);
         change.is_rollback = true;
         // The module that refused may have applied a part, so it is called as well.
-        for (size_t s = change.section_index + 1; s > 0; s--) {
+        for (size_t s = change.section_index + 1; is_allowed && s > 0; s--) {
             change.section_index = s - 1;
             apply_section(config, &change);
         }
@@ -220,4 +222,32 @@ enum status config_set(struct config *config, const struct bytes *pairs, size_t 
     }
     mem_free(staged);
     return status;
+}
+
+void config_on_changing(struct config *config, config_apply *fn, void *context) {
+    config->changing = fn;
+    config->changing_context = context;
+}
+
+const struct option *config_find_row(const struct config *config, struct bytes name) {
+    const struct config_entry *entry = config_find(config, name);
+    return entry != NULL && !entry->row->file_only ? entry->row : NULL;
+}
+
+bool config_try_value(const struct config *config, const struct option *row, struct bytes value,
+                      struct buffer *out) {
+    const struct option_input input = {
+        .words = &value,
+        .word_count = 1,
+        .current = config_field(config, config_find(config, bytes_of_text(row->name))),
+        .is_live = true,
+    };
+    void *parsed = mem_alloc_zero(row->field.size);
+    bool is_good = value_parse(row, &input, parsed, out);
+    if (is_good) {
+        value_format(row, parsed, out);
+        value_deinit(row, parsed);
+    }
+    mem_free(parsed);
+    return is_good;
 }

@@ -122,3 +122,9 @@ void dispatch_batch_begin(struct dispatch_worker *worker) {
 uint64_t dispatch_batch_now_ms(const struct dispatch_worker *worker) {
     return worker->clock.monotonic_ms;
 }
+
+bool dispatch_share(struct command_context *context) {
+    const struct dispatcher *dispatcher = context->worker->dispatcher;
+    return dispatcher->hooks.share != NULL &&
+           dispatcher->hooks.share(dispatcher->modules->cluster, context);
+}

@@ -23,7 +23,7 @@ struct dispatch_worker;
  * bits are states of the node, which dispatcher_set_admission changes. Those marked "session" follow
  * from the state of a session. */
 enum {
-    ADMISSION_ACCESS = 1 << 0,         /* Session: its user has ACL rules. */
+    ADMISSION_ACCESS = 1 << 0,         /* Session: it has ACL rules. Node: hooks.refuse_client. */
     ADMISSION_SUBSCRIBER = 1 << 1,     /* Session: it may have subscriptions. */
     ADMISSION_IN_MULTI = 1 << 2,       /* Session: some commands are refused in a transaction. */
     ADMISSION_BUSY = 1 << 3,           /* A script runs for too long. */
@@ -129,6 +129,13 @@ struct dispatch_hooks {
     /* Before anything else, for sessions that take part in forwarding. Nothing is locked. */
     enum forward_verdict (*forward)(struct forward *forward, struct session *session,
                                     struct forward_request *request);
+    /* With ADMISSION_ACCESS as a state of the node: its users may be outdated, so no client's
+     * command runs. Returns the error, or NULL if the command is to wait. */
+    const char *(*refuse_client)(const struct cluster *cluster);
+    /* Whether this subcommand changes what the nodes of the cluster share, instead of this node's
+     * own state. It is then allowed on a replica, and not in a transaction. */
+    bool (*is_shared)(const struct cluster *cluster, const struct command *row);
+    bool (*share)(struct cluster *cluster, struct command_context *context); /* dispatch_share */
     /* With ADMISSION_REPLICA: "host:port" of the primary, for clients that support redirections. */
     void (*primary_address)(const struct replication *replication, char *out, size_t size);
     /* With ADMISSION_DISK_ERROR or ADMISSION_LOG_ERROR: the MISCONF text. */
@@ -177,6 +184,10 @@ struct dispatch_options {
 /* The command for which the session was blocked has its answer: an error counts like any other. On
  * the session's worker. */
 void dispatch_note_late_answer(struct dispatch_worker *worker, struct session *session);
+
+/* For handlers that change users, libraries or options, before anything else. True: the cluster has
+ * taken the command over, and answers it. Everything is parked. */
+bool dispatch_share(struct command_context *context);
 
 /* Everything parked, or before the workers start. */
 void dispatcher_watch_costs(struct dispatcher *dispatcher, const struct remarkable *from);

@@ -16,6 +16,9 @@ enum {
     /* All that concerns a command that is queued here and may run on another node. */
     OF_QUEUE_ALONE = ADMISSION_ACCESS | ADMISSION_SUBSCRIBER | ADMISSION_IN_MULTI | ADMISSION_BUSY |
                      ADMISSION_QUEUE,
+    /* Reasons why this node's data can't change. What the cluster shares still can. */
+    NO_WRITES_HERE = ADMISSION_DISK_ERROR | ADMISSION_LOG_ERROR | ADMISSION_FEW_REPLICAS |
+                     ADMISSION_ACKS | ADMISSION_READ_ONLY | ADMISSION_STALE,
 };
 
 /* -- which checks concern a command -- */
@@ -82,6 +85,15 @@ static uint32_t exemptions(const struct session *session, const struct command *
     return exempt | ~kept;
 }
 
+static uint32_t adjust_for_sharing(const struct command_context *context, uint32_t checks) {
+    const struct dispatcher *dispatcher = context->worker->dispatcher;
+    if (dispatcher->hooks.is_shared == NULL || context->session->kind != SESSION_NORMAL ||
+        !dispatcher->hooks.is_shared(dispatcher->modules->cluster, context->command))
+        return checks;
+    if (context->session->transaction != NULL) checks |= ADMISSION_IN_MULTI;
+    return checks & ~(uint32_t)NO_WRITES_HERE;
+}
+
 /* -- the checks -- */
 
 static enum outcome refuse(const struct command_context *context, const char *text) {
@@ -96,6 +108,12 @@ static enum outcome wait_if(bool must_wait) {
 static enum outcome check_access(const struct command_context *context) {
     const struct dispatcher *dispatcher = context->worker->dispatcher;
     struct session *session = context->session;
+    uint32_t admission = admission_now(dispatcher);
+    if (UNLIKELY((admission & ADMISSION_ACCESS) != 0)) {
+        const char *text = dispatcher->hooks.refuse_client(dispatcher->modules->cluster);
+        bool must_wait = text == NULL || (admission & ADMISSION_HOLD_ALL) != 0;
+        return must_wait ? OUTCOME_PUT_ASIDE : refuse(context, text);
+    }
     // Its user may have been deleted while the command waited for its locks.
     if (needs_authentication(session, context->command)) return refuse(context, NOT_AUTHENTICATED);
     if (UNLIKELY(session->access == SESSION_ACCESS_NONE)) return OUTCOME_RUN;
@@ -305,6 +323,7 @@ static inline enum outcome check(struct command_context *context, const struct p
 NOINLINE enum outcome admit_check_each(struct command_context *context, const struct plan *plan,
                                        uint32_t checks) {
     checks &= ~exemptions(context->session, context->command);
+    if (UNLIKELY(context->command->container != NULL)) checks = adjust_for_sharing(context, checks);
     for (; checks != 0; checks &= checks - 1) {
         enum outcome outcome = check(context, plan, checks & -checks); // The lowest bit.
         if (outcome != OUTCOME_RUN) return outcome;

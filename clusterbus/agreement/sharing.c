@@ -1,0 +1,34 @@
+/* Carries the server's shared state and its notes. */
+#include "clusterbus/sharing.h"
+
+#include "clusterbus/agreement/agreement_internal.h"
+
+void agreement_share(struct bus *bus, struct bytes change) {
+    if (!bus->agreement->is_current) return;
+    struct topology_entry entry = entry_of(bus, TOPOLOGY_SHARE);
+    entry.change = change;
+    bus->agreement->log.proposals[PROPOSER_SHARING].sent_ms = 0; /* The server sets the pace. */
+    log_propose(bus, PROPOSER_SHARING, &entry);
+}
+
+void agreement_send_note(struct bus *bus, const struct node_id *to, struct bytes note) {
+    log_send(bus, node_find(bus, to), LOG_MESSAGE_NOTE, note);
+}
+
+struct bus_sharing_view bus_sharing_view(const struct bus *bus) {
+    const struct topology *view = bus->agreement->is_current ? bus->agreement->log.view : NULL;
+    return (struct bus_sharing_view){
+        .bus_version = bus->version,
+        .generation = bus->log.status.generation,
+        .is_current = view != NULL,
+        .is_leader = log_is_leader(bus),
+        .version = view != NULL ? view->shared_version : 0,
+        .state = view != NULL ? buffer_view(&view->shared) : BYTES_LITERAL(""),
+    };
+}
+
+struct bus_peer_view bus_peer_view_at(const struct bus *bus, size_t index) {
+    const struct node *node = bus->table->nodes[index];
+    return (struct bus_peer_view){.is_other_kind = node->kind == NODE_OTHER_KIND,
+                                  .is_gone = node_is_gone(node)};
+}

@@ -1,0 +1,248 @@
+/* The life of the shared state on a node, and the order in which its parts run. */
+#include "server/cluster/sharing.h"
+
+#include <stdio.h>
+
+#include "server/acl/acl_sharing.h"
+#include "server/base/clock.h"
+#include "server/base/log.h"
+#include "server/base/mem.h"
+#include "server/cluster/sharing_internal.h"
+#include "server/dispatch/dispatch.h"
+#include "server/waiting/session_host.h"
+
+enum {
+    HOLD_MS = 5000,             /* So long clients wait for the state, before they get an error. */
+    IDLE_MS = 1000,             /* Between runs that only look for members who have come back. */
+    NOTES_MAX_BYTES = 64 << 20, /* Further notes are dropped; their senders repeat them. */
+};
+
+struct received_note {
+    struct received_note *next;
+    struct node_id sender;
+    size_t len;
+    uint8_t data[];
+};
+
+/* -- what the bus's steps leave -- */
+
+void sharing_note_step(struct sharing *sharing) {
+    const struct bus_sharing_view now = bus_sharing_view(sharing->cluster->bus);
+    const struct bus_sharing_view *seen = &sharing->seen;
+    bool is_other_log = now.generation != seen->generation || now.is_current != seen->is_current;
+    // It is copied here, since the log may end before the next run.
+    if (now.version != 0 && (now.version != seen->version || is_other_log)) {
+        buffer_clear(&sharing->logged);
+        buffer_append_bytes(&sharing->logged, now.state);
+        sharing->is_due = true;
+    }
+    sharing->is_due |= sharing->is_watching && (is_other_log || now.is_leader != seen->is_leader ||
+                                                now.bus_version != seen->bus_version);
+    sharing->seen = now;
+}
+
+void sharing_note_options(struct sharing *sharing) {
+    sharing->is_due |=
+        sharing->is_watching != sharing_is_wished(sharing) || sharing->logged.len > 0;
+}
+
+void sharing_take_note(struct sharing *sharing, const struct bus_effect *effect) {
+    size_t size = sizeof(struct received_note) + effect->note.len;
+    if (sharing->note_bytes + size > NOTES_MAX_BYTES) return;
+    struct received_note *note = mem_alloc(size);
+    *note = (struct received_note){.sender = effect->sender, .len = effect->note.len};
+    memcpy(note->data, effect->note.data, note->len);
+    *(sharing->first_note == NULL ? &sharing->first_note : &sharing->last_note->next) = note;
+    sharing->last_note = note;
+    sharing->note_bytes += size;
+    sharing->is_due = true;
+}
+
+bool sharing_is_due(const struct sharing *sharing) {
+    return sharing->is_due;
+}
+
+static struct received_note *free_first(struct received_note *note) {
+    struct received_note *next = note->next;
+    mem_free(note);
+    return next;
+}
+
+/* -- clients -- */
+
+/* A session gets its first rights when it connects, from the users of that moment. */
+static bool recheck_session(void *arg, struct session *session) {
+    const struct sharing *sharing = arg;
+    if (session->created_ms > sharing->kept_out_since_ms)
+        acl_session_recheck(sharing->modules->acl, session);
+    return true;
+}
+
+static void update_access(struct sharing *sharing) {
+    struct command_modules *modules = sharing->modules;
+    bool is_used = sharing_is_wished(sharing);
+    bool keeps_out = is_used && sharing->peer_count > 0 && !sharing->is_fresh;
+    sharing->takes_commands = sharing->state.is_on || (is_used && sharing->peer_count > 0);
+    if (keeps_out == atomic_load(&sharing->keeps_clients_out)) return;
+    atomic_store(&sharing->keeps_clients_out, keeps_out);
+    dispatcher_set_admission(modules->dispatcher, ADMISSION_ACCESS, keeps_out);
+    if (keeps_out) {
+        sharing->kept_out_since_ms = sharing->now_ms;
+        if (sharing->now_ms != 0) atomic_store(&sharing->hold_until_ms, sharing->now_ms + HOLD_MS);
+        return;
+    }
+    session_host_each(modules->host, recheck_session, sharing);
+    session_host_retry_paused(modules->host);
+}
+
+bool sharing_keeps_clients_out(const struct sharing *sharing) {
+    return atomic_load(&sharing->keeps_clients_out);
+}
+
+bool sharing_is_on(const struct sharing *sharing) {
+    return sharing->state.is_on;
+}
+
+/* -- a run -- */
+
+/* It is new, or was reset. The lock is held. */
+static bool has_no_cluster(const struct sharing *sharing) {
+    struct bus_node_view me;
+    bus_node_view_at(sharing->cluster->bus, 0, &me);
+    return sharing->peer_count == 0 && me.slot_count == 0;
+}
+
+void sharing_run(struct sharing *sharing) {
+    ASSERT_PARKED();
+    bool is_authenticated = sharing_bus_is_authenticated(sharing);
+    struct buffer logged = {0};
+    cluster_lock(sharing->cluster);
+    bool is_due = sharing->is_due;
+    struct received_note *note = sharing->first_note;
+    sharing->is_due = false;
+    sharing->first_note = NULL;
+    sharing->note_bytes = 0;
+    if (is_due && is_authenticated) {
+        logged = sharing->logged;
+        sharing->logged = (struct buffer){0};
+        sharing->bus = sharing->seen;
+        sharing_list_peers(sharing);
+    }
+    bool has_left = has_no_cluster(sharing);
+    cluster_unlock(sharing->cluster);
+    if (!is_due) return;
+
+    sharing->now_ms = sharing->ran_ms = clock_monotonic_ms();
+    if (logged.len > 0) sharing_adopt(sharing, buffer_view(&logged), true);
+    if (has_left) sharing_adopt(sharing, BYTES_LITERAL(""), true);
+    buffer_deinit(&logged);
+    if (sharing->peer_count == 0) sharing->is_fresh = false;
+    sharing->is_fresh |= sharing_is_logged(sharing);
+    for (; note != NULL; note = free_first(note)) {
+        if (is_authenticated)
+            sharing_on_note(sharing, &note->sender, bytes_of(note->data, note->len));
+    }
+    sharing_settle(sharing);
+    sharing_run_requests(sharing);
+    sharing_answer_owed(sharing);
+    update_access(sharing);
+    cluster_lock(sharing->cluster);
+    sharing->is_watching = sharing_is_wished(sharing) || sharing->first_request != NULL;
+    cluster_unlock(sharing->cluster);
+    cluster_after_steps(sharing->cluster, false);
+}
+
+uint64_t sharing_tend(struct command_modules *modules) {
+    if (modules->cluster == NULL) return 0;
+    struct sharing *sharing = modules->cluster->sharing;
+    if (!sharing_is_wished(sharing) && sharing->first_request == NULL) return 0;
+    uint64_t now_ms = clock_monotonic_ms();
+    bool keeps_out = sharing_keeps_clients_out(sharing);
+    if (keeps_out && now_ms >= atomic_load(&sharing->hold_until_ms))
+        session_host_retry_paused(modules->host);
+    bool is_at_rest =
+        sharing->peer_count == 0 || (sharing->state.is_on && sharing_is_logged(sharing));
+    if (!keeps_out && sharing->first_request == NULL &&
+        (is_at_rest || now_ms - sharing->ran_ms < IDLE_MS))
+        return 0;
+    cluster_lock(sharing->cluster);
+    sharing->is_due = true;
+    cluster_unlock(sharing->cluster);
+    cluster_after_steps(sharing->cluster, false);
+    return 0;
+}
+
+/* -- life -- */
+
+static void before_write(void *context, uint64_t tag) {
+    (void)context;
+    (void)tag;
+}
+
+/* A failure is logged. The file only has to last until the other members answer. */
+static void on_written(void *context, bool has_failed) {
+    (void)context;
+    (void)has_failed;
+}
+
+static void open_file(struct sharing *sharing) {
+    const struct log_file_events events = {
+        .before = before_write,
+        .written = on_written,
+        .consequence = "After a restart this node gets the shared state from the others."};
+    struct buffer bytes = {0};
+    struct bytes state;
+    char path[1024];
+    snprintf(path, sizeof(path), "%.990s.shared", sharing->options->config_file);
+    sharing->file = log_file_open(path, &events, &bytes);
+    cluster_lock(sharing->cluster);
+    sharing_list_peers(sharing);
+    bool is_new_node = has_no_cluster(sharing);
+    cluster_unlock(sharing->cluster);
+    if (bytes.len > 0 && is_new_node) {
+        log_file_write(sharing->file, BYTES_LITERAL(""), true, 0);
+    } else if (shared_file_decode(buffer_view(&bytes), &state)) {
+        sharing_adopt(sharing, state, false);
+    } else if (bytes.len > 0) {
+        log_warning("%s is damaged: this node gets the shared state from the others", path);
+        sharing->options->shares_state = true;
+    }
+    buffer_deinit(&bytes);
+}
+
+struct sharing *sharing_create(struct cluster *cluster, char *error, size_t cap) {
+    struct sharing *sharing = mem_alloc_zero(sizeof(*sharing));
+    sharing->cluster = cluster;
+    sharing->modules = cluster->made_of.modules;
+    sharing->options = sharing->modules->settings.cluster;
+    open_file(sharing);
+    const char *lack = sharing_is_wished(sharing) ? sharing_find_lack(sharing) : NULL;
+    if (lack != NULL) {
+        snprintf(error, cap, "%s%s", lack,
+                 sharing->state.is_on ? ", and this node's cluster has switched it on" : "");
+        sharing_destroy(sharing);
+        return NULL;
+    }
+    sharing->is_due = sharing_is_wished(sharing);
+    sharing_set_hooks(sharing);
+    update_access(sharing);
+    return sharing;
+}
+
+void sharing_start(struct sharing *sharing) {
+    atomic_store(&sharing->hold_until_ms, clock_monotonic_ms() + HOLD_MS);
+}
+
+void sharing_destroy(struct sharing *sharing) {
+    if (sharing == NULL) return;
+    log_file_close(sharing->file);
+    sharing_drop_requests(sharing);
+    while (sharing->first_note != NULL)
+        sharing->first_note = free_first(sharing->first_note);
+    struct buffer *buffers[] = {&sharing->logged, &sharing->held, &sharing->own_items,
+                                &sharing->differences, &sharing->obstacle};
+    for (size_t i = 0; i < ARRAY_COUNT(buffers); i++)
+        buffer_deinit(buffers[i]);
+    mem_free(sharing->peers);
+    mem_free(sharing);
+}

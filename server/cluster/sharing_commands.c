@@ -1,0 +1,136 @@
+/* Where the shared state meets commands and options: what it takes over, refuses and shows. */
+#include <string.h>
+
+#include "server/base/clock.h"
+#include "server/cluster/sharing_internal.h"
+#include "server/dispatch/dispatch.h"
+
+#define OPTION_NAME "cluster-shared-state"
+
+const char *sharing_find_lack(const struct sharing *sharing) {
+    if (!sharing_bus_is_authenticated(sharing))
+        return OPTION_NAME " needs an authenticated bus: cluster-secret or tls-cluster";
+    return sharing->options->speaks_log ? NULL : OPTION_NAME " needs cluster-metadata-log";
+}
+
+static bool has_peers(const struct sharing *sharing) {
+    cluster_lock(sharing->cluster);
+    bool has_some = sharing_has_peers(sharing);
+    cluster_unlock(sharing->cluster);
+    return has_some;
+}
+
+/* -- hooks of dispatch -- */
+
+static const char *refuse_client(const struct cluster *cluster) {
+    if (clock_monotonic_ms() < atomic_load(&cluster->sharing->hold_until_ms)) return NULL;
+    return "LOADING This node has yet to get the shared users from the other nodes of its cluster";
+}
+
+static bool is_shared(const struct cluster *cluster, const struct command *row) {
+    static const char *const names[][2] = {
+        {"acl", "setuser"},
+        {"acl", "deluser"},
+        {"acl", "load"},
+    };
+    for (size_t i = 0; cluster->sharing->takes_commands && i < ARRAY_COUNT(names); i++) {
+        if (strcmp(row->container, names[i][0]) == 0 && strcmp(row->name, names[i][1]) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* What it leaves alone is set as any option, or refused by may_change_options. */
+static bool take_config_set(struct sharing *sharing, struct command_context *context) {
+    if (context->argc != 4 || !context_argument_is(context, 2, OPTION_NAME)) return false;
+    if (sharing->state.is_on && context_argument_is(context, 3, "no")) {
+        sharing_submit(sharing, context, REQUEST_SWITCH_OFF);
+        return true;
+    }
+    if (sharing->state.is_on || !context_argument_is(context, 3, "yes") || !has_peers(sharing) ||
+        sharing_find_lack(sharing) != NULL)
+        return false;
+    sharing_submit(sharing, context, REQUEST_SWITCH_ON);
+    return true;
+}
+
+static bool take_command(struct cluster *cluster, struct command_context *context) {
+    struct sharing *sharing = cluster->sharing;
+    if (strcmp(context->command->container, "config") == 0)
+        return take_config_set(sharing, context);
+    if (!sharing->takes_commands || sharing->is_in_trial) return false;
+    sharing_submit(sharing, context, REQUEST_COMMAND);
+    return true;
+}
+
+/* -- CONFIG SET -- */
+
+/* The options have their new values. */
+static bool may_change_options(void *context, struct config_change *change) {
+    const struct sharing *sharing = context;
+    bool is_needed =
+        sharing_is_wished(sharing) || sharing->state.is_on || sharing->first_request != NULL;
+    const char *lack = is_needed ? sharing_find_lack(sharing) : NULL;
+    if (lack != NULL) return config_change_refuse(change, OPTION_NAME, "%s", lack);
+    if (config_change_has(change, OPTION_NAME) &&
+        (sharing->state.is_on || (sharing_is_wished(sharing) && has_peers(sharing))))
+        return config_change_refuse(
+            change, OPTION_NAME, "it is switched for all nodes, so it needs a command of its own");
+    if (config_change_has(change, "requirepass") && sharing->takes_commands)
+        return config_change_refuse(change, "requirepass",
+                                    "the cluster shares its users: ACL SETUSER default resetpass "
+                                    ">password sets it on all nodes");
+    return true;
+}
+
+void sharing_set_hooks(struct sharing *sharing) {
+    struct dispatch_hooks *hooks = dispatcher_hooks(sharing->modules->dispatcher);
+    hooks->refuse_client = refuse_client;
+    hooks->is_shared = is_shared;
+    hooks->share = take_command;
+    config_on_changing(sharing->modules->config, may_change_options, sharing);
+}
+
+/* -- CLUSTER INFO -- */
+
+const char *sharing_state_text(const struct sharing *sharing) {
+    if (!sharing->state.is_on) return sharing_is_wished(sharing) ? "waiting" : "off";
+    return sharing_is_logged(sharing) || sharing->peer_count == 0 ? "on" : "frozen";
+}
+
+struct sharing_sample {
+    const char *state;
+    uint64_t version;
+    uint64_t bytes;
+};
+
+static void read_sharing(void *state, struct metric_samples *samples) {
+    const struct sharing *sharing = ((const struct cluster *)state)->sharing;
+    if (!sharing_is_wished(sharing)) return;
+    struct sharing_sample *out = metric_samples_add(samples, NULL);
+    *out = (struct sharing_sample){sharing_state_text(sharing), sharing->state.version,
+                                   sharing->held.len};
+}
+
+#define OF(member) METRIC_VALUE(struct sharing_sample, member)
+static const struct metric rows[] = {
+    {.name = "cluster_shared_state",
+     .value = OF(state),
+     .help = "Only with `cluster-shared-state`: `waiting` until it is switched on, then `on`, or "
+             "`frozen` while no metadata log takes changes."},
+    {.name = "cluster_shared_version",
+     .value = OF(version),
+     .help = "Version of the shared state on this node; each change raises it."},
+    {.name = "cluster_shared_bytes",
+     .value = OF(bytes),
+     .unit = UNIT_BYTES,
+     .help = "Size of the shared state; the limit is 2 MB."},
+    METRIC_END,
+};
+
+const struct metric_group sharing_group = {
+    .section = METRIC_SECTION_CLUSTER_INFO,
+    .rows = rows,
+    .sample_size = sizeof(struct sharing_sample),
+    .read = read_sharing,
+};

@@ -1,0 +1,147 @@
+/* Shared by the files of cluster-shared-state. Each calls only those above it here. */
+#pragma once
+
+#include "clusterbus/sharing.h"
+#include "server/cluster/cluster_internal.h"
+#include "server/cluster/sharing.h"
+#include "server/cluster/sharing_formats.h"
+
+enum {
+    SHARING_REPEAT_MS = 1000, /* A proposal that was not applied by then may be lost. */
+};
+
+/* A question to all members, repeated until each has answered. */
+enum round_slot {
+    ROUND_SETTLE,  /* While the log has no state: who holds a later one? */
+    ROUND_REQUEST, /* For the first request. */
+    ROUND_COUNT,
+};
+
+struct round {
+    uint64_t id; /* 0: none runs. */
+    uint64_t wanted_version;
+    bool wants_items;
+};
+
+/* Another member. */
+struct sharing_peer {
+    struct node_id id;
+    char address[BUS_IP_CAP + 8];
+    struct bus_peer_view view;
+    uint64_t answered[ROUND_COUNT]; /* The last round that it has answered. */
+    uint64_t asked[ROUND_COUNT], asked_ms[ROUND_COUNT];
+    bool wishes;
+    uint64_t owed_round, owed_version; /* Its question that waits for a version; 0: none. */
+};
+
+struct received_note;
+struct sharing_request;
+
+struct sharing {
+    struct cluster *cluster;
+    struct command_modules *modules;
+    struct cluster_options *options;
+    struct log_file *file;
+
+    /* Under the cluster's lock. */
+    bool is_due;
+    bool is_watching;             /* Every change of the bus makes it due. */
+    struct bus_sharing_view seen; /* After the last step. */
+    struct buffer logged;         /* The log's state, if it has changed since the last run. */
+    struct received_note *first_note, *last_note;
+    size_t note_bytes;
+
+    /* The bus at the beginning of the run, without the state. */
+    struct bus_sharing_view bus;
+    struct sharing_peer *peers; /* Sorted by id. */
+    uint32_t peer_count;
+    uint64_t now_ms, ran_ms;
+
+    struct buffer held;
+    struct shared_state state; /* `held`, decoded. */
+    bool takes_commands;
+    bool is_fresh; /* It has learnt the latest state since it started or joined. */
+    _Atomic bool keeps_clients_out;
+    _Atomic uint64_t hold_until_ms; /* Until then such clients wait. Later they are refused. */
+    uint64_t kept_out_since_ms;
+
+    struct round rounds[ROUND_COUNT];
+    uint64_t settled_generation, settled_version; /* For which ROUND_SETTLE was begun. */
+    uint64_t seeded_ms;
+    struct buffer own_items;   /* At the beginning of a round that wants items, */
+    struct buffer differences; /* and where the answers differ from them. */
+
+    struct sharing_request *first_request, *last_request;
+    size_t request_bytes;
+    uint64_t progress_ms;   /* When a request was last committed. */
+    uint64_t attempted_ms;  /* When this node last tried to switch on by itself, */
+    struct buffer obstacle; /* and why that failed. */
+    uint64_t asker_id;      /* The session of the first request; 0: none. */
+    bool is_in_trial;
+};
+
+/* The option is set. It follows the state whenever that is switched. */
+static inline bool sharing_is_wished(const struct sharing *sharing) {
+    return sharing->options->shares_state;
+}
+
+static inline bool sharing_is_logged(const struct sharing *sharing) {
+    return sharing->bus.version != 0;
+}
+
+/* The log has a state, or this node has yet to learn whether it has. */
+static inline bool sharing_log_decides(const struct sharing *sharing) {
+    return sharing_is_logged(sharing) || (sharing->bus.generation != 0 && !sharing->bus.is_current);
+}
+
+/* Anybody could be a member of another bus, so nothing that comes over it counts. */
+static inline bool sharing_bus_is_authenticated(const struct sharing *sharing) {
+    return sharing->options->secret[0] != '\0' || sharing->options->previous_secret[0] != '\0' ||
+           sharing->modules->settings.network->tls.encrypts_cluster;
+}
+
+/* -- sharing_items.c: the state and the server -- */
+
+/* Appends this node's users and libraries as items. */
+void sharing_list_own(const struct sharing *sharing, uint64_t version, struct buffer *out);
+/* Appends a line for each item in which `others` differ from `items`, up to a limit. */
+void sharing_describe_differences(struct bytes items, struct bytes others, const char *prefix,
+                                  struct buffer *out);
+/* Runs a command on copies of the users and libraries. Appends its reply, and the items that it has
+ * changed. */
+void sharing_try_command(struct sharing *sharing, const struct command *row,
+                         const struct bytes *argv, uint32_t argc, struct buffer *reply,
+                         struct buffer *items);
+/* Makes a committed state the held one, and puts it in force. No bytes: none. */
+void sharing_adopt(struct sharing *sharing, struct bytes state, bool must_save);
+
+/* -- sharing_peers.c: the other members -- */
+
+bool sharing_has_peers(const struct sharing *sharing); /* The lock is held. */
+void sharing_list_peers(struct sharing *sharing);      /* The same. */
+void sharing_propose(struct sharing *sharing, struct bytes change);
+void sharing_on_note(struct sharing *sharing, const struct node_id *sender, struct bytes bytes);
+void sharing_begin_round(struct sharing *sharing, enum round_slot slot, struct round round);
+/* Asks again where that is due. Returns a member that has not answered, or NULL. */
+const struct sharing_peer *sharing_run_round(struct sharing *sharing, enum round_slot slot,
+                                             bool skips_gone);
+void sharing_settle(struct sharing *sharing);
+void sharing_answer_owed(struct sharing *sharing);
+
+/* -- sharing_requests.c: commands that wait for the log -- */
+
+enum sharing_request_kind { REQUEST_COMMAND, REQUEST_SWITCH_ON, REQUEST_SWITCH_OFF };
+
+/* Queues the context's command and blocks its client, or answers with an error. */
+void sharing_submit(struct sharing *sharing, struct command_context *context,
+                    enum sharing_request_kind kind);
+void sharing_run_requests(struct sharing *sharing);
+void sharing_drop_requests(struct sharing *sharing);
+
+/* -- sharing_commands.c: hooks of dispatch and of the options -- */
+
+void sharing_set_hooks(struct sharing *sharing);
+/* NULL, or why this node's options don't allow a shared state. */
+const char *sharing_find_lack(const struct sharing *sharing);
+/* "off", "waiting", "on" or "frozen". */
+const char *sharing_state_text(const struct sharing *sharing);

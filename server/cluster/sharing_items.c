@@ -1,0 +1,149 @@
+/* Between the items of the shared state and the server's users and libraries. */
+#include "server/acl/acl_sharing.h"
+#include "server/base/log.h"
+#include "server/base/mem.h"
+#include "server/base/utf8.h"
+#include "server/cluster/sharing_internal.h"
+#include "server/waiting/session_host.h"
+
+enum { DIFFERENCES_MAX_BYTES = 4096, NAME_SHOWN_BYTES = 128 };
+
+/* -- from the server -- */
+
+void sharing_list_own(const struct sharing *sharing, uint64_t version, struct buffer *out) {
+    const struct acl *acl = sharing->modules->acl;
+    struct buffer rules = {0};
+    for (uint32_t i = 0; i < acl_user_count(acl); i++) {
+        buffer_clear(&rules);
+        struct bytes name = acl_describe_user(acl, i, &rules);
+        shared_item_encode(&(struct shared_item){SHARED_USER, version, name, buffer_view(&rules)},
+                           out);
+    }
+    buffer_deinit(&rules);
+}
+
+void sharing_describe_differences(struct bytes items, struct bytes others, const char *prefix,
+                                  struct buffer *out) {
+    static const char *const kinds[SHARED_KIND_COUNT] = {"user", "library", "option"};
+    struct shared_pair pair;
+    while (out->len < DIFFERENCES_MAX_BYTES && shared_pair_next(&items, &others, &pair)) {
+        if (!shared_pair_differs(&pair)) continue;
+        struct bytes name = pair.left.name;
+        if (name.len > NAME_SHOWN_BYTES) name.len = NAME_SHOWN_BYTES;
+        buffer_append_format(out, "%s%s %s '", prefix,
+                             pair.right.version == 0  ? "lacks the"
+                             : pair.left.version == 0 ? "has the additional"
+                                                      : "has a different",
+                             kinds[pair.left.kind]);
+        utf8_append_printable(out, name);
+        buffer_append_text(out, out->len < DIFFERENCES_MAX_BYTES - 2 ? "'\n" : "', and so on\n");
+    }
+}
+
+/* The command's own handler runs, so it has the same checks and replies as on a single server. */
+static void run_on_copies(struct sharing *sharing, struct command_context *context,
+                          struct buffer *items) {
+    struct command_modules *modules = sharing->modules;
+    struct acl *served_users = modules->acl;
+    modules->acl = acl_copy(served_users);
+    sharing->is_in_trial = true;
+    context->command->handler(context);
+    sharing->is_in_trial = false;
+    sharing_list_own(sharing, sharing->state.version + 1, items);
+    acl_destroy_copy(modules->acl);
+    modules->acl = served_users;
+}
+
+void sharing_try_command(struct sharing *sharing, const struct command *row,
+                         const struct bytes *argv, uint32_t argc, struct buffer *reply,
+                         struct buffer *items) {
+    struct command_modules *modules = sharing->modules;
+    struct buffer before = {0};
+    struct buffer after = {0};
+    struct session session;
+    session_init(&session, 0, reply);
+    session_trust(&session);
+    struct command_context context = {.command = row,
+                                      .argv = argv,
+                                      .argc = argc,
+                                      .reply = &session.reply,
+                                      .session = &session,
+                                      .databases = modules->databases,
+                                      .types = modules->settings.types,
+                                      .worker = modules->node_worker,
+                                      .is_exclusive = true};
+    sharing_list_own(sharing, 1, &before);
+    run_on_copies(sharing, &context, &after);
+    session_deinit(&session);
+    struct bytes left = buffer_view(&before);
+    struct bytes right = buffer_view(&after);
+    struct shared_pair pair;
+    while (shared_pair_next(&left, &right, &pair)) {
+        if (shared_pair_differs(&pair)) shared_item_encode(&pair.right, items);
+    }
+    buffer_deinit(&before);
+    buffer_deinit(&after);
+}
+
+/* -- to the server -- */
+
+/* The names of the items, and after them their values. mem_free the array. */
+static struct bytes *split_items(struct bytes items, uint32_t *out_count) {
+    struct shared_item item;
+    uint32_t count = 0;
+    for (struct bytes rest = items; shared_item_next(&rest, &item);)
+        count++;
+    struct bytes *parts = mem_alloc((2 * (size_t)count + 1) * sizeof(*parts));
+    for (uint32_t i = 0; shared_item_next(&items, &item); i++) {
+        parts[i] = item.name;
+        parts[count + i] = item.value;
+    }
+    *out_count = count;
+    return parts;
+}
+
+static void adopt_users(struct sharing *sharing, struct bytes items) {
+    struct command_modules *modules = sharing->modules;
+    uint32_t count = 0;
+    struct bytes *parts = split_items(items, &count);
+    // A client that deletes its own user still gets its reply.
+    const struct session *asker =
+        sharing->asker_id != 0 ? session_host_find(modules->host, sharing->asker_id) : NULL;
+    acl_adopt_users(modules->acl, parts, parts + count, count, asker);
+    mem_free(parts);
+}
+
+static void save(const struct sharing *sharing) {
+    struct buffer bytes = {0};
+    if (sharing->held.len > 0) shared_file_encode(buffer_view(&sharing->held), &bytes);
+    log_file_write(sharing->file, buffer_view(&bytes), true, 0);
+    buffer_deinit(&bytes);
+}
+
+static bool is_kind_changed(const struct shared_state *old, const struct shared_state *state,
+                            enum shared_kind kind) {
+    return state->is_on && (!old->is_on || !bytes_equal(shared_items_of_kind(old->items, kind),
+                                                        shared_items_of_kind(state->items, kind)));
+}
+
+void sharing_adopt(struct sharing *sharing, struct bytes bytes, bool must_save) {
+    ASSERT_PARKED();
+    if (bytes_equal(bytes, buffer_view(&sharing->held))) return;
+    struct buffer old_bytes = sharing->held;
+    const struct shared_state old = sharing->state;
+    const struct shared_state *state = &sharing->state;
+    sharing->held = (struct buffer){0};
+    buffer_append_bytes(&sharing->held, bytes);
+    enum status status = shared_state_decode(buffer_view(&sharing->held), &sharing->state);
+    ASSERT(status == STATUS_OK);
+    if (must_save) save(sharing);
+    if (state->is_on != old.is_on) {
+        // A node that has only left its cluster is ready for the next one.
+        if (state->version != 0) sharing->options->shares_state = state->is_on;
+        buffer_clear(&sharing->obstacle);
+        log_notice("The shared state of the cluster is %s here", state->is_on ? "on" : "off");
+    }
+    if (is_kind_changed(&old, state, SHARED_USER))
+        adopt_users(sharing, shared_items_of_kind(state->items, SHARED_USER));
+    buffer_deinit(&old_bytes);
+}

@@ -1,0 +1,188 @@
+"""cluster-shared-state: users, libraries and options that are set at one node and hold on all."""
+import concurrent.futures
+import hashlib
+import pathlib
+
+import pytest
+
+from harness import Cluster, StartFailed, wait_for
+from resp import ReplyError, encode
+from tls_mode import PLAIN
+
+SECRET = {'cluster-secret': 'the-secret-of-the-cluster'}
+CALM = {'cluster-node-timeout': 60000, 'cluster-ping-interval': 200, 'enable-debug-command': 'yes'}
+SHARED = {**CALM, **SECRET, 'cluster-shared-state': 'yes'}
+ALL = ('on', '~*', '+@all')
+
+
+def state_of(node):
+    return node.cluster_info().get('cluster_shared_state', 'off')
+
+
+def wait_state(nodes, state):
+    for node in nodes:
+        wait_for(lambda: state_of(node) == state, 'the shared state is %s on %s' % (state, node.name), timeout=40)
+
+
+def form(lab, count, options, replicas=0):
+    """The first node has all slots, and the last ones are its replicas."""
+    nodes = [lab.cluster_node(options) for _ in range(count)]
+    nodes[0].call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    for node in nodes[1:]:
+        node.call('CLUSTER', 'MEET', '127.0.0.1', nodes[0].port)
+    Cluster(nodes).wait_ok()
+    for node in nodes[count - replicas:]:
+        node.call('CLUSTER', 'REPLICATE', nodes[0].id)
+    for node in nodes:
+        wait_for(lambda: node.cluster_info()['cluster_log_state'] == 'on', 'the log is on', timeout=40)
+    if options.get('cluster-shared-state') == 'yes':
+        wait_state(nodes, 'on')
+    if count == 3:
+        wait_for(lambda: all(node.cluster_info()['cluster_log_voters_reachable'] == '3' for node in nodes), 'all vote')
+    return nodes
+
+
+def on_all(nodes, words, expected):
+    """A reply waits only three seconds for a slow node, so this waits, too."""
+    for node in nodes:
+        wait_for(lambda: node.call(*words) == expected, '%s answers %r with %r' % (node.name, words, expected))
+
+
+def refused(node, text, *words):
+    with pytest.raises(ReplyError, match=text):
+        node.call(*words)
+
+
+def first_connection(node):
+    node.spawn(node.conf_path)
+    return wait_for(node.connect, 'the node listens', every=0.002)
+
+
+def test_users_are_changed_at_any_node(lab):
+    first, second, replica = nodes = form(lab, 3, SHARED, replicas=1)
+    second.call('CONFIG', 'SET', 'acl-pubsub-default', 'allchannels')
+    assert replica.call('ACL', 'SETUSER', 'app', '>clear-text', *ALL, '(+get %R~other:*)') == b'OK'
+    assert second.call('ACL', 'SETUSER', 'app', '-flushall') == b'OK'
+    on_all(nodes, ['ACL', 'LIST'], second.call('ACL', 'LIST'))
+    on_all(nodes, ['AUTH', 'app', 'clear-text'], b'OK')
+    assert b'resetchannels +@all -flushall (%R~other:* resetchannels' in first.call('ACL', 'LIST')[0]
+    for name in ('nodes.conf.raft', 'nodes.conf.shared'):
+        path = pathlib.Path(first.folder, name)
+        wait_for(lambda: hashlib.sha256(b'clear-text').hexdigest().encode() in path.read_bytes(), 'the hash is in ' + name)
+        assert b'clear-text' not in path.read_bytes()
+
+    refused(first, "Error in ACL SETUSER modifier 'nonsense'", 'ACL', 'SETUSER', 'app', 'off', 'nonsense')
+    refused(first, 'cannot be removed', 'ACL', 'DELUSER', 'default')
+    refused(first, 'would take more than 2 MB', 'ACL', 'SETUSER', 'big', '~' + 'x' * 2200000)
+    refused(first, 'shares its users', 'CONFIG', 'SET', 'requirepass', 'local')
+    refused(first, 'needs an authenticated bus', 'CONFIG', 'SET', 'cluster-secret', '')
+    refused(first, 'not allowed from script', 'EVAL', "return redis.call('ACL', 'DELUSER', 'app')", 0)
+    with first.connect() as client:
+        client.send_raw(encode('MULTI') + encode('ACL', 'DELUSER', 'app') + encode('EXEC'))
+        assert [str(client.read())[:9] for _ in range(3)] == ["b'OK'", 'ERR Comma', 'EXECABORT']
+
+    def add_patterns(node):
+        for number in range(5):
+            node.call('ACL', 'SETUSER', 'racer', '~%d:%d' % (node.port, number))
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(add_patterns, nodes))
+    on_all(nodes, ['ACL', 'LIST'], wait_for(lambda: (users := first.call('ACL', 'LIST'))[2].count(b'~') == 15 and users, 'all'))
+
+    with first.connect() as here, second.connect() as there:
+        for client in (here, there):
+            client.call('AUTH', 'app', 'clear-text')
+        assert here.call('ACL', 'DELUSER', 'app', 'nobody') == 1
+        for client in (here, there):
+            assert client.socket.recv(1) == b''
+
+
+def test_a_node_that_was_down_refuses_a_deleted_user_from_its_first_answer_on(lab):
+    first, second, late = form(lab, 3, SHARED)
+    first.call('ACL', 'SETUSER', 'gone', '>old', *ALL)
+    wait_for(lambda: b'gone' in pathlib.Path(late.folder, 'nodes.conf.shared').read_bytes(), 'the user is in the file')
+    late.kill()
+    first.call('ACL', 'DELUSER', 'gone')
+    first.call('ACL', 'SETUSER', 'default', '>new')
+    del late.options['cluster-shared-state']  # Its file says that the cluster shares its users.
+    late.write_conf()
+    for node in (first, second):
+        node.pause()
+    with first_connection(late) as deleted, late.connect() as anonymous:
+        deleted.send('AUTH', 'gone', 'old')
+        anonymous.send('ACL', 'WHOAMI')
+        assert deleted.is_silent() or deleted.read().code == 'LOADING'
+        for node in (first, second):
+            node.resume()
+
+        def answer(client, *words):
+            client.send(*words)
+            code = client.read().code  # Any reply but an error fails here.
+            return code != 'LOADING' and code
+        assert wait_for(lambda: answer(deleted, 'AUTH', 'gone', 'old'), 'the node knows', timeout=60) == 'WRONGPASS'
+        assert wait_for(lambda: answer(anonymous, 'ACL', 'WHOAMI'), 'the node knows') == 'NOAUTH'
+        assert late.call('AUTH', 'default', 'new') == b'OK'
+
+
+def test_the_state_outlives_the_log_and_reaches_nodes_that_join(lab):
+    first, second = nodes = form(lab, 2, SHARED)
+    first.call('ACL', 'SETUSER', 'kept', '>p', *ALL)
+    joiner = lab.cluster_node({**CALM, **SECRET, 'user': 'own on nopass'})
+    joiner.call('CLUSTER', 'MEET', '127.0.0.1', first.port)
+    wait_state([joiner], 'on')
+    assert joiner.call('ACL', 'USERS') == [b'default', b'kept']
+    nodes.append(joiner)
+
+    guest = lab.cluster_node({**CALM, **SECRET, 'cluster-metadata-log': 'no'})
+    guest.call('CLUSTER', 'MEET', '127.0.0.1', first.port)
+    Cluster([*nodes, guest]).wait_ok()
+    wait_state(nodes, 'frozen')
+    refused(second, 'is a member of another kind', 'ACL', 'DELUSER', 'kept')
+    second.kill()
+    pathlib.Path(second.folder, 'nodes.conf.shared').write_bytes(b'damaged')
+    assert second.start(timeout=60).call('AUTH', 'kept', 'p') == b'OK'
+
+    guest.call('CONFIG', 'SET', 'cluster-metadata-log', 'yes')
+    nodes.append(guest)
+    wait_state(nodes, 'on')
+    on_all(nodes, ['AUTH', 'kept', 'p'], b'OK')
+    assert guest.call('ACL', 'DELUSER', 'kept') == 1
+    on_all(nodes, ['ACL', 'USERS'], [b'default'])
+
+
+def test_switching_on_needs_equal_nodes(lab):
+    first, second = nodes = form(lab, 2, {**CALM, **SECRET, 'aclfile': '/dev/null'})
+    switch = ('CONFIG', 'SET', 'cluster-shared-state')
+    first.call('ACL', 'SETUSER', 'one')
+    second.call('ACL', 'SETUSER', 'two')
+    second.call('ACL', 'SETUSER', 'default', '-flushall')
+    refused(first, "%s has a different user 'default'; %s lacks the user 'one'; %s has the additional user 'two'$"
+            % ((second.address,) * 3), *switch, 'yes')
+    refused(first, 'a command of its own', *switch, 'yes', 'timeout', 0)
+    assert [state_of(node) for node in nodes] == ['off', 'off']
+    assert not list(pathlib.Path(first.folder).glob('*.shared'))
+
+    for node in nodes:
+        node.call('ACL', 'LOAD')
+    assert first.call(*switch, 'yes') == b'OK'
+    on_all(nodes, ['CONFIG', 'GET', switch[2]], [switch[2].encode(), b'yes'])
+    first.call('ACL', 'SETUSER', 'both')
+    on_all(nodes, ['ACL', 'USERS'], [b'both', b'default'])
+    assert second.call('ACL', 'LOAD') == b'OK'
+    on_all(nodes, ['ACL', 'USERS'], [b'default'])
+
+    assert second.call(*switch, 'no') == b'OK'
+    wait_state(nodes, 'off')
+    first.call('ACL', 'SETUSER', 'local')
+    assert second.call('ACL', 'USERS') == [b'default']
+    first.call('ACL', 'DELUSER', 'local')
+
+    guest = lab.cluster_node({**CALM, **SECRET, 'cluster-metadata-log': 'no'})
+    guest.call('CLUSTER', 'MEET', '127.0.0.1', first.port)
+    wait_for(lambda: first.cluster_info()['cluster_log_off_reason'] == 'a-member-does-not-speak-it', 'the log ends')
+    refused(first, '%s is a member of another kind' % guest.address, *switch, 'yes')
+
+
+def test_the_option_needs_an_authenticated_bus(lab):
+    with pytest.raises(StartFailed, match='needs an authenticated bus'):
+        lab.cluster_node({'cluster-shared-state': 'yes', **PLAIN})
+    refused(lab.cluster_node(PLAIN), 'needs an authenticated bus', 'CONFIG', 'SET', 'cluster-shared-state', 'yes')
