@@ -145,6 +145,7 @@ void sharing_run(struct sharing *sharing) {
     sharing_settle(sharing);
     sharing_run_requests(sharing);
     sharing_answer_owed(sharing);
+    sharing_journal_libraries(sharing);
     update_access(sharing);
     cluster_lock(sharing->cluster);
     sharing->is_watching = sharing_is_wished(sharing) || sharing->first_request != NULL;
@@ -152,19 +153,22 @@ void sharing_run(struct sharing *sharing) {
     cluster_after_steps(sharing->cluster, false);
 }
 
-uint64_t sharing_tend(struct command_modules *modules) {
-    if (modules->cluster == NULL) return 0;
-    struct sharing *sharing = modules->cluster->sharing;
-    if (!sharing_is_wished(sharing) && sharing->first_request == NULL) return 0;
-    uint64_t now_ms = clock_monotonic_ms();
-    bool keeps_out = sharing_keeps_clients_out(sharing);
-    if (keeps_out && now_ms >= atomic_load(&sharing->hold_until_ms))
-        session_host_retry_paused(modules->host);
+/* Whether something waits for time to pass, or for a member. */
+static bool has_work(const struct sharing *sharing, uint64_t now_ms) {
+    if (sharing_keeps_clients_out(sharing) || sharing->first_request != NULL ||
+        sharing_can_journal(sharing))
+        return true;
     bool is_at_rest =
         sharing->peer_count == 0 || (sharing->state.is_on && sharing_is_logged(sharing));
-    if (!keeps_out && sharing->first_request == NULL &&
-        (is_at_rest || now_ms - sharing->ran_ms < IDLE_MS))
-        return 0;
+    return sharing_is_wished(sharing) && !is_at_rest && now_ms - sharing->ran_ms >= IDLE_MS;
+}
+
+uint64_t sharing_tend(struct command_modules *modules) {
+    uint64_t now_ms = clock_monotonic_ms();
+    if (modules->cluster == NULL || !has_work(modules->cluster->sharing, now_ms)) return 0;
+    struct sharing *sharing = modules->cluster->sharing;
+    if (sharing_keeps_clients_out(sharing) && now_ms >= atomic_load(&sharing->hold_until_ms))
+        session_host_retry_paused(modules->host);
     cluster_lock(sharing->cluster);
     sharing->is_due = true;
     cluster_unlock(sharing->cluster);
@@ -239,8 +243,8 @@ void sharing_destroy(struct sharing *sharing) {
     sharing_drop_requests(sharing);
     while (sharing->first_note != NULL)
         sharing->first_note = free_first(sharing->first_note);
-    struct buffer *buffers[] = {&sharing->logged, &sharing->held, &sharing->own_items,
-                                &sharing->differences, &sharing->obstacle};
+    struct buffer *buffers[] = {&sharing->logged,      &sharing->held,     &sharing->own_items,
+                                &sharing->differences, &sharing->obstacle, &sharing->deleted};
     for (size_t i = 0; i < ARRAY_COUNT(buffers); i++)
         buffer_deinit(buffers[i]);
     mem_free(sharing->peers);

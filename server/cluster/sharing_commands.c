@@ -29,9 +29,9 @@ static const char *refuse_client(const struct cluster *cluster) {
 
 static bool is_shared(const struct cluster *cluster, const struct command *row) {
     static const char *const names[][2] = {
-        {"acl", "setuser"},
-        {"acl", "deluser"},
-        {"acl", "load"},
+        {"acl", "setuser"},      {"acl", "deluser"},     {"acl", "load"},
+        {"function", "load"},    {"function", "delete"}, {"function", "flush"},
+        {"function", "restore"},
     };
     for (size_t i = 0; cluster->sharing->takes_commands && i < ARRAY_COUNT(names); i++) {
         if (strcmp(row->container, names[i][0]) == 0 && strcmp(row->name, names[i][1]) == 0)
@@ -59,7 +59,14 @@ static bool take_command(struct cluster *cluster, struct command_context *contex
     if (strcmp(context->command->container, "config") == 0)
         return take_config_set(sharing, context);
     if (!sharing->takes_commands || sharing->is_in_trial) return false;
-    sharing_submit(sharing, context, REQUEST_COMMAND);
+    if (context->is_from_primary || context->session->kind == SESSION_INTERNAL) {
+        // History may be older than the shared state. It is passed on, and changes nothing here.
+        if (!sharing->state.is_on) return false;
+        context->changes++;
+        reply_ok(context->reply);
+    } else {
+        sharing_submit(sharing, context, REQUEST_COMMAND);
+    }
     return true;
 }
 

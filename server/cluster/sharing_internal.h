@@ -59,6 +59,8 @@ struct sharing {
 
     struct buffer held;
     struct shared_state state; /* `held`, decoded. */
+    struct buffer deleted;     /* Libraries that other nodes have deleted lately. */
+    bool is_unjournaled;       /* The libraries have changed since they were last journaled. */
     bool takes_commands;
     bool is_fresh; /* It has learnt the latest state since it started or joined. */
     _Atomic bool keeps_clients_out;
@@ -76,6 +78,7 @@ struct sharing {
     uint64_t progress_ms;   /* When a request was last committed. */
     uint64_t attempted_ms;  /* When this node last tried to switch on by itself, */
     struct buffer obstacle; /* and why that failed. */
+    uint64_t change_id;     /* The last change that this node has proposed. */
     uint64_t asker_id;      /* The session of the first request; 0: none. */
     bool is_in_trial;
 };
@@ -99,6 +102,13 @@ static inline bool sharing_bus_is_authenticated(const struct sharing *sharing) {
     return sharing->options->secret[0] != '\0' || sharing->options->previous_secret[0] != '\0' ||
            sharing->modules->settings.network->tls.encrypts_cluster;
 }
+
+/* -- sharing_functions.c -- */
+
+void sharing_note_deleted(struct sharing *sharing, struct bytes old_items, struct bytes items);
+bool sharing_was_just_deleted(const struct sharing *sharing, struct bytes name);
+bool sharing_can_journal(const struct sharing *sharing); /* It is due and possible. In a turn. */
+void sharing_journal_libraries(struct sharing *sharing);
 
 /* -- sharing_items.c: the state and the server -- */
 

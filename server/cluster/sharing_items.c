@@ -1,9 +1,12 @@
 /* Between the items of the shared state and the server's users and libraries. */
+#include <string.h>
+
 #include "server/acl/acl_sharing.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/utf8.h"
 #include "server/cluster/sharing_internal.h"
+#include "server/script/library_sharing.h"
 #include "server/waiting/session_host.h"
 
 enum { DIFFERENCES_MAX_BYTES = 4096, NAME_SHOWN_BYTES = 128 };
@@ -20,6 +23,12 @@ void sharing_list_own(const struct sharing *sharing, uint64_t version, struct bu
                            out);
     }
     buffer_deinit(&rules);
+    const struct libraries *libraries = scripts_libraries(sharing->modules->scripts);
+    for (uint32_t i = 0; i < libraries_count(libraries); i++)
+        shared_item_encode(&(struct shared_item){SHARED_LIBRARY, version,
+                                                 libraries_name_view(libraries, i),
+                                                 libraries_source_view(libraries, i)},
+                           out);
 }
 
 void sharing_describe_differences(struct bytes items, struct bytes others, const char *prefix,
@@ -46,17 +55,18 @@ static void run_on_copies(struct sharing *sharing, struct command_context *conte
     struct command_modules *modules = sharing->modules;
     struct acl *served_users = modules->acl;
     modules->acl = acl_copy(served_users);
+    scripts_begin_trial(modules->scripts);
     sharing->is_in_trial = true;
     context->command->handler(context);
     sharing->is_in_trial = false;
     sharing_list_own(sharing, sharing->state.version + 1, items);
+    scripts_end_trial(modules->scripts);
     acl_destroy_copy(modules->acl);
     modules->acl = served_users;
 }
 
-void sharing_try_command(struct sharing *sharing, const struct command *row,
-                         const struct bytes *argv, uint32_t argc, struct buffer *reply,
-                         struct buffer *items) {
+static void try_once(struct sharing *sharing, const struct command *row, const struct bytes *argv,
+                     uint32_t argc, struct buffer *reply, struct buffer *items) {
     struct command_modules *modules = sharing->modules;
     struct buffer before = {0};
     struct buffer after = {0};
@@ -85,6 +95,39 @@ void sharing_try_command(struct sharing *sharing, const struct command *row,
     buffer_deinit(&after);
 }
 
+/* The same command with REPLACE. False: it is of another kind. */
+static bool add_replace(const struct command *row, const struct bytes *argv, uint32_t argc,
+                        struct bytes out[4]) {
+    bool is_load = strcmp(row->name, "load") == 0 && argc == 3;
+    bool is_restore = strcmp(row->name, "restore") == 0 &&
+                      (argc == 3 || (argc == 4 && bytes_equal_text_nocase(argv[3], "APPEND")));
+    if (!is_load && !is_restore) return false;
+    memcpy(out, argv, 3 * sizeof(*argv));
+    out[3] = argv[2];
+    out[is_load ? 2 : 3] = BYTES_LITERAL("REPLACE");
+    return true;
+}
+
+/* Cluster clients send a change of libraries to every primary. So what is so already succeeds. */
+void sharing_try_command(struct sharing *sharing, const struct command *row,
+                         const struct bytes *argv, uint32_t argc, struct buffer *reply,
+                         struct buffer *items) {
+    struct bytes replacing[4];
+    struct buffer second = {0};
+    try_once(sharing, row, argv, argc, reply, items);
+    if (!bytes_start_with(buffer_view(reply), "-ERR Library ")) return;
+    if (add_replace(row, argv, argc, replacing)) {
+        try_once(sharing, row, replacing, ARRAY_COUNT(replacing), &second, items);
+    } else if (strcmp(row->name, "delete") == 0 && sharing_was_just_deleted(sharing, argv[2])) {
+        buffer_append_text(&second, "+OK\r\n");
+    }
+    if (second.len > 0 && second.data[0] != '-' && items->len == 0) {
+        buffer_clear(reply);
+        buffer_append_bytes(reply, buffer_view(&second));
+    }
+    buffer_deinit(&second);
+}
+
 /* -- to the server -- */
 
 /* The names of the items, and after them their values. mem_free the array. */
@@ -111,6 +154,21 @@ static void adopt_users(struct sharing *sharing, struct bytes items) {
         sharing->asker_id != 0 ? session_host_find(modules->host, sharing->asker_id) : NULL;
     acl_adopt_users(modules->acl, parts, parts + count, count, asker);
     mem_free(parts);
+}
+
+static void adopt_libraries(struct sharing *sharing, const struct shared_state *old) {
+    const struct shared_state *state = &sharing->state;
+    struct bytes items = shared_items_of_kind(state->items, SHARED_LIBRARY);
+    uint32_t count = 0;
+    struct bytes *parts = split_items(items, &count);
+    struct scripts *scripts = sharing->modules->scripts;
+    sharing->is_unjournaled |= count > 0 || libraries_count(scripts_libraries(scripts)) > 0;
+    scripts_adopt_sources(scripts, parts, parts + count, count);
+    mem_free(parts);
+    bool is_own = shared_state_has_id(state, sharing->change_id) &&
+                  !shared_state_has_id(old, sharing->change_id);
+    if (!is_own)
+        sharing_note_deleted(sharing, shared_items_of_kind(old->items, SHARED_LIBRARY), items);
 }
 
 static void save(const struct sharing *sharing) {
@@ -145,5 +203,7 @@ void sharing_adopt(struct sharing *sharing, struct bytes bytes, bool must_save) 
     }
     if (is_kind_changed(&old, state, SHARED_USER))
         adopt_users(sharing, shared_items_of_kind(state->items, SHARED_USER));
+    if (is_kind_changed(&old, state, SHARED_LIBRARY)) adopt_libraries(sharing, &old);
+    scripts_share_libraries(sharing->modules->scripts, state->is_on);
     buffer_deinit(&old_bytes);
 }

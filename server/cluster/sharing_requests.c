@@ -85,6 +85,7 @@ static void propose(struct sharing *sharing, struct sharing_request *request, bo
     uint64_t base = is_local ? state->version : sharing->bus.version;
     struct buffer next = {0};
     rng_fill_from_os(&request->id, sizeof(request->id));
+    sharing->change_id = request->id;
     request->version = state->version + 1;
     request->proposed_ms = 0;
     request->stage = STAGE_PROPOSED;

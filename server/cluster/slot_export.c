@@ -10,6 +10,7 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/cluster/node_client.h"
+#include "server/cluster/sharing.h"
 #include "server/cluster/slot_moves_internal.h"
 #include "server/cluster/slot_pace.h"
 #include "server/dispatch/session/blocking.h"
@@ -550,7 +551,8 @@ static void write_functions(const struct slot_export *export, struct buffer *out
         bus_node_find(cluster->bus, bytes_of(export->move->target.text, NODE_ID_LENGTH), &target) &&
         target.slot_count == 0;
     cluster_unlock(cluster);
-    if (is_new) moves_run_command(export->moves, words, ARRAY_COUNT(words), &dump);
+    if (is_new && !sharing_is_on(cluster->sharing))
+        moves_run_command(export->moves, words, ARRAY_COUNT(words), &dump);
     struct bytes bulk = buffer_view(&dump); // Encoded like an argument of a request.
     if (bytes_start_with(bulk, "$") && !bytes_start_with(bulk, no_libraries)) {
         buffer_append_text(out, "*4\r\n$8\r\nFUNCTION\r\n$7\r\nRESTORE\r\n");

@@ -14,7 +14,7 @@
 #include "server/dispatch/module.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/replication/replication_internal.h"
-#include "server/script/libraries.h"
+#include "server/script/library_sharing.h"
 #include "server/waiting/session_host.h"
 
 /* -- history -- */
@@ -78,8 +78,10 @@ void replication_restore(struct replication *replication, const struct snapshot_
 
 bool replication_has_data(const struct replication *replication) {
     ASSERT_PARKED();
+    const struct scripts *scripts = replication->made_of.modules->scripts;
     return !databases_are_empty(replication->made_of.databases) ||
-           libraries_count(scripts_libraries(replication->made_of.modules->scripts)) > 0;
+           (libraries_count(scripts_libraries(scripts)) > 0 &&
+            !scripts_have_shared_libraries(scripts));
 }
 
 uint64_t replication_own_count(const struct replication *replication) {

@@ -51,6 +51,7 @@ static uint64_t limit_of(const struct command_context *context, uint64_t limit_m
 }
 
 static void function_load(struct command_context *context) {
+    if (dispatch_share(context)) return;
     uint32_t last = context->argc - 1;
     enum library_clash clash = LIBRARY_CLASH_FAILS;
     for (uint32_t i = 2; i < last; i++) {
@@ -75,6 +76,7 @@ static void function_load(struct command_context *context) {
 }
 
 static void function_delete(struct command_context *context) {
+    if (dispatch_share(context)) return;
     if (!libraries_remove(context_modules(context)->scripts->libraries, context->argv[2])) {
         reply_error(context->reply, "ERR Library not found");
         return;
@@ -100,6 +102,7 @@ static void replace_libraries(struct command_context *context, struct libraries 
 }
 
 static void function_flush(struct command_context *context) {
+    if (dispatch_share(context)) return;
     bool is_lazy = context->types->lazy_user_flush;
     if (context->argc > 3) {
         context_misuse_error(context);
@@ -149,6 +152,7 @@ static bool put_restored(struct command_context *context, struct libraries *rest
 }
 
 static void function_restore(struct command_context *context) {
+    if (dispatch_share(context)) return;
     struct rdb_dump dump;
     enum restore_policy policy;
     struct buffer error = {0};

@@ -60,6 +60,10 @@ void scripts_note_libraries(struct scripts *scripts) {
 
 void scripts_adopt_libraries(struct scripts *scripts, struct libraries *taken) {
     ASSERT_PARKED();
+    if (scripts->are_libraries_shared && scripts->before_trial == NULL) {
+        libraries_destroy(taken);
+        return;
+    }
     libraries_destroy(scripts->libraries);
     scripts->libraries = taken;
     scripts_note_libraries(scripts);
@@ -162,6 +166,16 @@ static void insert_take(struct libraries *libraries, struct library *library) {
     libraries->count++;
     libraries->bytes += library_bytes(library);
     index_functions(libraries, library);
+}
+
+struct library *libraries_find(const struct libraries *libraries, struct bytes name) {
+    uint32_t index = 0;
+    return find_library(libraries, name, &index) ? libraries->items[index] : NULL;
+}
+
+void libraries_add_again(struct libraries *libraries, struct library *library) {
+    atomic_fetch_add(&library->further_sets, 1);
+    insert_take(libraries, library);
 }
 
 bool libraries_remove(struct libraries *libraries, struct bytes name) {

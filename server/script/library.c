@@ -326,7 +326,7 @@ struct library *library_create(struct scripts *scripts, char *name, struct bytes
 }
 
 void library_destroy(struct library *library) {
-    if (library == NULL) return;
+    if (library == NULL || atomic_fetch_sub(&library->further_sets, 1) > 0) return;
     interpreter_close(&library->interpreter);
     for (uint32_t i = 0; i < library->count; i++) {
         ledger_free(LEDGER_SCRIPTS, library->functions[i]->name);

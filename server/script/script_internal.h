@@ -177,6 +177,8 @@ struct scripts {
     _Atomic uint64_t memory;
     _Atomic uint64_t library_memory; /* Memory of all libraries' interpreters. */
     struct libraries *libraries;     /* The libraries that FCALL uses. */
+    struct libraries *before_trial;  /* See scripts_begin_trial; else NULL. */
+    bool are_libraries_shared;
     _Atomic uint64_t function_count; /* Their number, and that of their functions, */
     _Atomic uint64_t library_count;
     _Atomic uint64_t library_bytes; /* and their memory besides the interpreters. */
@@ -380,6 +382,7 @@ struct library {
     struct function **functions;
     uint32_t count;
     uint32_t cap;
+    _Atomic uint32_t further_sets; /* It is in so many sets beside the first. */
 };
 
 /* Parses the name in the first line of a source, for library_create. The caller owns it. NULL after
@@ -390,7 +393,8 @@ char *library_parse_name(struct bytes source, struct buffer *error);
  * appended to `error`; running for longer than limit_ms is one. */
 struct library *library_create(struct scripts *scripts, char *name, struct bytes source,
                                uint64_t limit_ms, struct buffer *error);
-void library_destroy(struct library *library); /* NULL is fine. Any thread. */
+/* Its last set frees it. NULL is fine. Any thread. */
+void library_destroy(struct library *library);
 
 /* Raises an error when the library that is being loaded takes too long. */
 void library_watch(lua_State *lua);
@@ -422,6 +426,9 @@ bool libraries_add(struct libraries *libraries, struct bytes source, enum librar
 /* Moves all libraries of `other` into `libraries`, or none after an error. */
 bool libraries_join(struct libraries *libraries, struct libraries *other, enum library_clash clash,
                     struct buffer *error);
+struct library *libraries_find(const struct libraries *libraries, struct bytes name); /* Or NULL. */
+/* Adds a library that stays in its other sets, too. It clashes with none here. */
+void libraries_add_again(struct libraries *libraries, struct library *library);
 /* False: there is no library of this name. */
 bool libraries_remove(struct libraries *libraries, struct bytes name);
 struct function *libraries_find_function(const struct libraries *libraries, struct bytes name);

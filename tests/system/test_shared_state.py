@@ -182,6 +182,60 @@ def test_switching_on_needs_equal_nodes(lab):
     refused(first, '%s is a member of another kind' % guest.address, *switch, 'yes')
 
 
+def library(name, result):
+    return "#!lua name=%s\nredis.register_function{function_name='%s', flags={'no-writes'}, callback=function() return %d end}" % (
+        name, name, result)
+
+
+def libraries(node):
+    return sorted(entry[1].decode() for entry in node.call('FUNCTION', 'LIST'))
+
+
+def test_libraries_are_changed_at_any_node(lab):
+    first, second, replica = nodes = form(lab, 3, SHARED, replicas=1)
+    assert replica.call('FUNCTION', 'LOAD', library('a', 1)) == b'a'
+    on_all(nodes, ['FCALL_RO', 'a', 0], 1)
+    refused(second, "Library 'a' already exists", 'FUNCTION', 'LOAD', library('a', 2))
+    refused(second, 'Function a already exists', 'FUNCTION', 'LOAD', library('a', 2).replace('name=a', 'name=b'))
+    refused(second, 'Error compiling', 'FUNCTION', 'LOAD', '#!lua name=c\nnonsense')
+    refused(second, 'Library not found', 'FUNCTION', 'DELETE', 'b')
+    second.call('FUNCTION', 'LOAD', 'REPLACE', library('a', 2) + ' --' + 'long' * 300000)
+    on_all(nodes, ['FCALL_RO', 'a', 0], 2)
+    dump = first.call('FUNCTION', 'DUMP')
+    first.call('FUNCTION', 'FLUSH', 'ASYNC')
+    on_all(nodes, ['FUNCTION', 'LIST'], [])
+    for node in nodes:  # As cluster clients do it.
+        assert node.call('FUNCTION', 'RESTORE', dump) == b'OK'
+        assert node.call('FUNCTION', 'LOAD', library('b', 3)) == b'b'
+    on_all(nodes, ['FCALL_RO', 'a', 0], 2)
+    assert first.call('FUNCTION', 'DELETE', 'b') == second.call('FUNCTION', 'DELETE', 'b') == b'OK'
+    refused(second, 'Library not found', 'FUNCTION', 'DELETE', 'c')
+
+
+def test_files_and_streams_bring_no_deleted_library_back(lab):
+    first, second, replica = nodes = form(lab, 3, {**SHARED, 'appendonly': 'yes'}, replicas=1)
+    first.call('FUNCTION', 'LOAD', library('gone', 1))
+    on_all(nodes, ['FCALL_RO', 'gone', 0], 1)
+    second.call('SAVE')
+    first.wait_replicated(replica)
+    replica.stop()
+    first.call('FUNCTION', 'DELETE', 'gone')
+    second.call('FUNCTION', 'LOAD', library('kept', 2))
+    second.call('DEBUG', 'RELOAD', 'NOSAVE')
+    replica.start(timeout=60)
+    assert libraries(second) == libraries(replica) == ['kept']
+
+    first.wait_replicated(replica)
+    first.call('CONFIG', 'SET', 'cluster-shared-state', 'no')
+    wait_state(nodes, 'off')
+    first.wait_replicated(replica)
+    for node in (replica, first):  # Their own files have the libraries now.
+        node.stop()
+        node.options.update({'cluster-enabled': 'no'})
+        node.write_conf()
+        assert libraries(node.start()) == ['kept']
+
+
 def test_the_option_needs_an_authenticated_bus(lab):
     with pytest.raises(StartFailed, match='needs an authenticated bus'):
         lab.cluster_node({'cluster-shared-state': 'yes', **PLAIN})
