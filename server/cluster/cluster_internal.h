@@ -372,6 +372,7 @@ void cluster_command_bumpepoch(struct command_context *context);
 void cluster_command_failover(struct command_context *context);
 void cluster_command_reset(struct command_context *context);
 void cluster_command_saveconfig(struct command_context *context);
+void cluster_command_config(struct command_context *context);
 
 void cluster_command_myid(struct command_context *context);
 void cluster_command_myshardid(struct command_context *context);

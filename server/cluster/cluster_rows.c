@@ -7,6 +7,29 @@ static const char *const varying_tips[] = {"nondeterministic_output", NULL};
 static const char *const all_shards_tips[] = {"nondeterministic_output",
                                               "request_policy:all_shards", NULL};
 
+static const struct argument config_pair_arguments[] = {
+    {.name = "parameter", .kind = ARGUMENT_STRING},
+    {.name = "value", .kind = ARGUMENT_STRING},
+    {.name = NULL},
+};
+
+static const struct argument config_action_arguments[] = {
+    {.name = "set",
+     .kind = ARGUMENT_BLOCK,
+     .token = "SET",
+     .is_multiple = true,
+     .children = config_pair_arguments},
+    {.name = "pattern", .kind = ARGUMENT_STRING, .token = "GET", .is_multiple = true},
+    {.name = "parameter", .kind = ARGUMENT_STRING, .token = "RESET", .is_multiple = true},
+    {.name = "diff", .kind = ARGUMENT_PURE_TOKEN, .token = "DIFF"},
+    {.name = NULL},
+};
+
+static const struct argument config_arguments[] = {
+    {.name = "action", .kind = ARGUMENT_ONE_OF, .children = config_action_arguments},
+    {.name = NULL},
+};
+
 static const struct argument slots_arguments[] = {
     {.name = "slot", .kind = ARGUMENT_INTEGER, .is_multiple = true},
     {.name = NULL},
@@ -284,6 +307,19 @@ static const struct command cluster_subcommands[] = {
         .since = "9.0.0",
         .summary = "Stop the moves of slots that this node has begun.",
         .complexity = "O(N) for the moves.",
+    },
+    {
+        .name = "config",
+        .arity = -3,
+        .group = GROUP_CLUSTER,
+        .flags = COMMAND_ADMIN | COMMAND_STALE | COMMAND_NO_SCRIPT,
+        .container = "cluster",
+        .handler = cluster_command_config,
+        .since = "8.0.0",
+        .summary = "Sets, shows or resets options that hold on all nodes (cluster-shared-state).",
+        .complexity = "O(N) for the size of the shared state.",
+        .arguments = config_arguments,
+        .tips = varying_tips,
     },
     {
         .name = "count-failure-reports",

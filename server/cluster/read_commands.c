@@ -513,6 +513,8 @@ void cluster_command_help(struct command_context *context) {
         "    Raise the configuration epoch of this node above all others.",
         "CANCELSLOTMIGRATIONS",
         "    Stop the moves of slots that this node has begun.",
+        "CONFIG SET <option> <value> [...] | GET <pattern> [...] | RESET <option> [...] | DIFF",
+        "    Options that hold on all nodes (cluster-shared-state), and where this node differs.",
         "COUNT-FAILURE-REPORTS <node-id>",
         "    How many nodes say that this one has failed.",
         "COUNTKEYSINSLOT <slot>",

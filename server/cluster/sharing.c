@@ -136,6 +136,7 @@ void sharing_run(struct sharing *sharing) {
     if (logged.len > 0) sharing_adopt(sharing, buffer_view(&logged), true);
     if (has_left) sharing_adopt(sharing, BYTES_LITERAL(""), true);
     buffer_deinit(&logged);
+    sharing_apply_options(sharing);
     if (sharing->peer_count == 0) sharing->is_fresh = false;
     sharing->is_fresh |= sharing_is_logged(sharing);
     for (; note != NULL; note = free_first(note)) {
@@ -243,8 +244,10 @@ void sharing_destroy(struct sharing *sharing) {
     sharing_drop_requests(sharing);
     while (sharing->first_note != NULL)
         sharing->first_note = free_first(sharing->first_note);
-    struct buffer *buffers[] = {&sharing->logged,      &sharing->held,     &sharing->own_items,
-                                &sharing->differences, &sharing->obstacle, &sharing->deleted};
+    struct buffer *buffers[] = {
+        &sharing->logged,          &sharing->held,       &sharing->own_items,
+        &sharing->differences,     &sharing->obstacle,   &sharing->deleted,
+        &sharing->applied_options, &sharing->own_values, &sharing->option_refusal};
     for (size_t i = 0; i < ARRAY_COUNT(buffers); i++)
         buffer_deinit(buffers[i]);
     mem_free(sharing->peers);

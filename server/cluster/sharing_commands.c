@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "server/base/clock.h"
+#include "server/base/glob.h"
 #include "server/cluster/sharing_internal.h"
 #include "server/dispatch/dispatch.h"
 
@@ -31,7 +32,7 @@ static bool is_shared(const struct cluster *cluster, const struct command *row) 
     static const char *const names[][2] = {
         {"acl", "setuser"},      {"acl", "deluser"},     {"acl", "load"},
         {"function", "load"},    {"function", "delete"}, {"function", "flush"},
-        {"function", "restore"},
+        {"function", "restore"}, {"cluster", "config"},
     };
     for (size_t i = 0; cluster->sharing->takes_commands && i < ARRAY_COUNT(names); i++) {
         if (strcmp(row->container, names[i][0]) == 0 && strcmp(row->name, names[i][1]) == 0)
@@ -98,10 +99,91 @@ void sharing_set_hooks(struct sharing *sharing) {
     config_on_changing(sharing->modules->config, may_change_options, sharing);
 }
 
+/* -- CLUSTER CONFIG -- */
+
+static bool is_asked_for(const struct command_context *context, struct bytes name) {
+    for (uint32_t i = 3; i < context->argc; i++) {
+        const struct option *row =
+            config_find_row(context_modules(context)->config, context->argv[i]);
+        if (row != NULL ? bytes_equal_text(name, row->name)
+                        : glob_matches(context->argv[i], name, true))
+            return true;
+    }
+    return false;
+}
+
+static void reply_options(const struct sharing *sharing, struct command_context *context) {
+    struct bytes items = shared_items_of_kind(sharing->state.items, SHARED_OPTION);
+    size_t mark = reply_begin(context->reply);
+    size_t count = 0;
+    struct shared_item item;
+    while (shared_item_next(&items, &item)) {
+        if (!is_asked_for(context, item.name)) continue;
+        reply_bulk(context->reply, item.name);
+        reply_bulk(context->reply, item.value);
+        count++;
+    }
+    reply_end_map(context->reply, mark, count);
+}
+
+static void describe_node(const struct sharing *sharing, struct buffer *out) {
+    if (sharing->state.is_on) {
+        struct bytes items = sharing->state.items;
+        struct buffer own = {0};
+        items.len -= shared_items_of_kind(items, SHARED_OPTION).len;
+        sharing_list_own(sharing, 1, &own);
+        sharing_describe_differences(items, buffer_view(&own), "", out);
+        sharing_describe_options(sharing, out);
+        buffer_deinit(&own);
+    } else if (sharing->obstacle.len > 0) {
+        buffer_append_format(out, "says: %.*s\n", BYTES_PRINTED(buffer_view(&sharing->obstacle)));
+    } else {
+        buffer_append_text(out, "waits for " OPTION_NAME " to come on\n");
+    }
+}
+
+static void reply_differences(const struct sharing *sharing, struct command_context *context) {
+    struct buffer text = {0};
+    size_t mark = reply_begin(context->reply);
+    size_t count = 0;
+    describe_node(sharing, &text);
+    for (size_t start = 0, end = 0; end < text.len; end++) {
+        if (text.data[end] != '\n') continue;
+        reply_bulk(context->reply, bytes_of(text.data + start, end - start));
+        start = end + 1;
+        count++;
+    }
+    reply_end_array(context->reply, mark, count);
+    buffer_deinit(&text);
+}
+
+void cluster_command_config(struct command_context *context) {
+    if (!cluster_is_enabled(context)) return;
+    struct sharing *sharing = context_modules(context)->cluster->sharing;
+    uint32_t count = context->argc - 3;
+    bool is_get = context_argument_is(context, 2, "GET") && count > 0;
+    bool is_diff = context_argument_is(context, 2, "DIFF") && count == 0;
+    bool is_change = count > 0 && (context_argument_is(context, 2, "RESET") ||
+                                   (context_argument_is(context, 2, "SET") && count % 2 == 0));
+    if (!is_get && !is_diff && !is_change) {
+        context_misuse_error(context);
+    } else if (!sharing_is_wished(sharing)) {
+        reply_error(context->reply, "ERR CLUSTER CONFIG needs " OPTION_NAME);
+    } else if (is_get) {
+        reply_options(sharing, context);
+    } else if (is_diff) {
+        reply_differences(sharing, context);
+    } else if (!sharing->takes_commands) {
+        reply_error(context->reply, "ERR This node has no other nodes to share options with");
+    } else {
+        sharing_submit(sharing, context, REQUEST_OPTIONS);
+    }
+}
+
 /* -- CLUSTER INFO -- */
 
-const char *sharing_state_text(const struct sharing *sharing) {
-    if (!sharing->state.is_on) return sharing_is_wished(sharing) ? "waiting" : "off";
+static const char *state_text(const struct sharing *sharing) {
+    if (!sharing->state.is_on) return "waiting";
     return sharing_is_logged(sharing) || sharing->peer_count == 0 ? "on" : "frozen";
 }
 
@@ -115,8 +197,7 @@ static void read_sharing(void *state, struct metric_samples *samples) {
     const struct sharing *sharing = ((const struct cluster *)state)->sharing;
     if (!sharing_is_wished(sharing)) return;
     struct sharing_sample *out = metric_samples_add(samples, NULL);
-    *out = (struct sharing_sample){sharing_state_text(sharing), sharing->state.version,
-                                   sharing->held.len};
+    *out = (struct sharing_sample){state_text(sharing), sharing->state.version, sharing->held.len};
 }
 
 #define OF(member) METRIC_VALUE(struct sharing_sample, member)

@@ -58,9 +58,12 @@ struct sharing {
     uint64_t now_ms, ran_ms;
 
     struct buffer held;
-    struct shared_state state; /* `held`, decoded. */
-    struct buffer deleted;     /* Libraries that other nodes have deleted lately. */
-    bool is_unjournaled;       /* The libraries have changed since they were last journaled. */
+    struct shared_state state;     /* `held`, decoded. */
+    struct buffer deleted;         /* Libraries that other nodes have deleted lately. */
+    bool is_unjournaled;           /* The libraries have changed since they were last journaled. */
+    struct buffer applied_options; /* The items that were last given to the configuration, */
+    struct buffer own_values;      /* and for each the value that it had before it was shared. */
+    struct buffer option_refusal;  /* Why this node has refused an option of the last change. */
     bool takes_commands;
     bool is_fresh; /* It has learnt the latest state since it started or joined. */
     _Atomic bool keeps_clients_out;
@@ -110,6 +113,15 @@ bool sharing_was_just_deleted(const struct sharing *sharing, struct bytes name);
 bool sharing_can_journal(const struct sharing *sharing); /* It is due and possible. In a turn. */
 void sharing_journal_libraries(struct sharing *sharing);
 
+/* -- sharing_options.c -- */
+
+/* As sharing_try_command, for CLUSTER CONFIG SET and RESET with the right number of arguments. */
+void sharing_try_options(const struct sharing *sharing, const struct bytes *argv, uint32_t argc,
+                         struct buffer *out, struct buffer *items);
+void sharing_apply_options(struct sharing *sharing); /* Not before all modules have started. */
+/* Appends a line for each shared option that has another value here. */
+void sharing_describe_options(const struct sharing *sharing, struct buffer *out);
+
 /* -- sharing_items.c: the state and the server -- */
 
 /* Appends this node's users and libraries as items. */
@@ -122,8 +134,9 @@ void sharing_describe_differences(struct bytes items, struct bytes others, const
 void sharing_try_command(struct sharing *sharing, const struct command *row,
                          const struct bytes *argv, uint32_t argc, struct buffer *reply,
                          struct buffer *items);
-/* Makes a committed state the held one, and puts it in force. No bytes: none. */
-void sharing_adopt(struct sharing *sharing, struct bytes state, bool must_save);
+/* Makes a committed state the held one, and puts it in force. No bytes: none. Unless it is news, it
+ * comes from the file at the start, and its options are left to the first run. */
+void sharing_adopt(struct sharing *sharing, struct bytes state, bool is_news);
 
 /* -- sharing_peers.c: the other members -- */
 
@@ -140,7 +153,12 @@ void sharing_answer_owed(struct sharing *sharing);
 
 /* -- sharing_requests.c: commands that wait for the log -- */
 
-enum sharing_request_kind { REQUEST_COMMAND, REQUEST_SWITCH_ON, REQUEST_SWITCH_OFF };
+enum sharing_request_kind {
+    REQUEST_COMMAND,
+    REQUEST_OPTIONS,
+    REQUEST_SWITCH_ON,
+    REQUEST_SWITCH_OFF
+};
 
 /* Queues the context's command and blocks its client, or answers with an error. */
 void sharing_submit(struct sharing *sharing, struct command_context *context,
@@ -153,5 +171,3 @@ void sharing_drop_requests(struct sharing *sharing);
 void sharing_set_hooks(struct sharing *sharing);
 /* NULL, or why this node's options don't allow a shared state. */
 const char *sharing_find_lack(const struct sharing *sharing);
-/* "off", "waiting", "on" or "frozen". */
-const char *sharing_state_text(const struct sharing *sharing);

@@ -184,7 +184,7 @@ static bool is_kind_changed(const struct shared_state *old, const struct shared_
                                                         shared_items_of_kind(state->items, kind)));
 }
 
-void sharing_adopt(struct sharing *sharing, struct bytes bytes, bool must_save) {
+void sharing_adopt(struct sharing *sharing, struct bytes bytes, bool is_news) {
     ASSERT_PARKED();
     if (bytes_equal(bytes, buffer_view(&sharing->held))) return;
     struct buffer old_bytes = sharing->held;
@@ -194,7 +194,7 @@ void sharing_adopt(struct sharing *sharing, struct bytes bytes, bool must_save) 
     buffer_append_bytes(&sharing->held, bytes);
     enum status status = shared_state_decode(buffer_view(&sharing->held), &sharing->state);
     ASSERT(status == STATUS_OK);
-    if (must_save) save(sharing);
+    if (is_news) save(sharing);
     if (state->is_on != old.is_on) {
         // A node that has only left its cluster is ready for the next one.
         if (state->version != 0) sharing->options->shares_state = state->is_on;
@@ -205,5 +205,7 @@ void sharing_adopt(struct sharing *sharing, struct bytes bytes, bool must_save) 
         adopt_users(sharing, shared_items_of_kind(state->items, SHARED_USER));
     if (is_kind_changed(&old, state, SHARED_LIBRARY)) adopt_libraries(sharing, &old);
     scripts_share_libraries(sharing->modules->scripts, state->is_on);
+    buffer_clear(&sharing->option_refusal);
+    if (is_news) sharing_apply_options(sharing);
     buffer_deinit(&old_bytes);
 }

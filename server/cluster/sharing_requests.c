@@ -104,8 +104,12 @@ static void propose(struct sharing *sharing, struct sharing_request *request, bo
 static void plan(struct sharing *sharing, struct sharing_request *request) {
     struct buffer items = {0};
     buffer_clear(&request->reply);
-    sharing_try_command(sharing, request->row, request->argv, request->argc, &request->reply,
-                        &items);
+    if (request->kind == REQUEST_OPTIONS) {
+        sharing_try_options(sharing, request->argv, request->argc, &request->reply, &items);
+    } else {
+        sharing_try_command(sharing, request->row, request->argv, request->argc, &request->reply,
+                            &items);
+    }
     if (has_failed(request)) {
         request->stage = STAGE_DONE;
     } else {
@@ -124,6 +128,9 @@ static void await_commit(struct sharing *sharing, struct sharing_request *reques
         sharing->progress_ms = request->committed_ms = sharing->now_ms;
         sharing_begin_round(sharing, ROUND_REQUEST,
                             (struct round){.wanted_version = request->version});
+        if (request->kind == REQUEST_OPTIONS && sharing->option_refusal.len > 0)
+            fail(request, "ERR This is the cluster's value now, but this node refuses it: %.*s",
+                 BYTES_PRINTED(buffer_view(&sharing->option_refusal)));
         request->stage = STAGE_SPREADING;
     } else if (state->version - request->version >= SHARED_IDS_MAX && !request->is_switching) {
         fail(request, "ERR This node fell behind the metadata log, so this may or may not have "

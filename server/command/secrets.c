@@ -31,5 +31,7 @@ bool command_word_is_secret(const struct config *config, const struct command *r
         return is_behind(argv, 6, index, "AUTH", 1) || is_behind(argv, 6, index, "AUTH2", 2);
     if (is_row(row, "config", "set") && config != NULL && index >= 3 && index % 2 == 1)
         return config_option_is_secret(config, argv[index - 1]);
+    if (is_row(row, "cluster", "config") && config != NULL && index >= 4)
+        return config_option_is_secret(config, argv[index - 1]);
     return false;
 }

@@ -1,11 +1,12 @@
 """cluster-shared-state: users, libraries and options that are set at one node and hold on all."""
 import concurrent.futures
 import hashlib
+import json
 import pathlib
 
 import pytest
 
-from harness import Cluster, StartFailed, wait_for
+from harness import DUNLIN_CLI, Cluster, StartFailed, run, wait_for
 from resp import ReplyError, encode
 from tls_mode import PLAIN
 
@@ -234,6 +235,55 @@ def test_files_and_streams_bring_no_deleted_library_back(lab):
         node.options.update({'cluster-enabled': 'no'})
         node.write_conf()
         assert libraries(node.start()) == ['kept']
+
+
+def test_options_are_set_for_all_and_check_shows_a_local_value(lab):
+    first, second, late = nodes = form(lab, 3, {**SHARED, 'timeout': 500})
+    for name in ('port', 'dir', 'bind', 'cluster-announce-ip', 'tls-cert-file', 'appendonly', 'masterauth', 'databases'):
+        refused(first, "The option '%s' can't be shared" % name, 'CLUSTER', 'CONFIG', 'SET', 'timeout', 1, name, 1)
+    refused(first, "Unknown option 'nonsense'", 'CLUSTER', 'CONFIG', 'RESET', 'nonsense')
+    refused(first, "Bad value for 'maxmemory'", 'CLUSTER', 'CONFIG', 'SET', 'maxmemory', 'much')
+    refused(first, 'named twice', 'CLUSTER', 'CONFIG', 'SET', 'slave-read-only', 'no', 'replica-read-only', 'no')
+    assert first.call('CLUSTER', 'CONFIG', 'GET', '*') == []
+
+    late.kill()
+    assert second.call('CLUSTER', 'CONFIG', 'SET', 'timeout', 600, 'MaxMemory', '1gb') == b'OK'
+    assert late.start(timeout=60).call('CONFIG', 'GET', 'timeout') == [b'timeout', b'600']
+    on_all(nodes, ['CONFIG', 'GET', 'maxmemory'], [b'maxmemory', b'1073741824'])
+    on_all(nodes, ['CLUSTER', 'CONFIG', 'GET', 'max*'], [b'maxmemory', b'1073741824'])
+    Cluster(nodes).wait_ok()
+    check = (DUNLIN_CLI, '--cluster', 'check', first.address)
+    assert 'No node differs' in run(*check).stdout
+
+    second.call('CONFIG', 'SET', 'timeout', 700)
+    first.call('CLUSTER', 'CONFIG', 'SET', 'maxmemory', '50%')
+    on_all(nodes, ['CLUSTER', 'CONFIG', 'GET', 'maxmemory'], [b'maxmemory', b'50%'])
+    difference = "has timeout '700' instead of '600'"
+    assert [line for line in run(*check).stdout.splitlines() if 'WARNING' in line] == [
+        '[WARNING] Node %s %s' % (second.address, difference)]
+    events = map(json.loads, run(check[0], '--json', *check[1:]).stdout.splitlines())
+    assert [(event['node']['port'], event['text']) for event in events if event['type'] == 'difference'] == [
+        (second.port, difference)]
+    first.call('CLUSTER', 'CONFIG', 'SET', 'timeout', 600)
+    on_all(nodes, ['CONFIG', 'GET', 'timeout'], [b'timeout', b'600'])
+    late.call('CLUSTER', 'CONFIG', 'RESET', 'timeout')
+    on_all(nodes, ['CONFIG', 'GET', 'timeout'], [b'timeout', b'500'])
+    on_all(nodes, ['CLUSTER', 'CONFIG', 'GET', '*'], [b'maxmemory', b'50%'])
+
+
+def test_nodes_that_start_with_different_users_wait_and_say_so(lab):
+    first, second = nodes = [lab.cluster_node({**SHARED, 'user': 'app on >%d' % number}) for number in range(2)]
+    first.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    second.call('CLUSTER', 'MEET', '127.0.0.1', first.port)
+    Cluster(nodes).wait_ok()
+    wait_for(lambda: "has a different user 'app'" in run(DUNLIN_CLI, '--cluster', 'check', first.address).stdout, 'check says why')
+    refused(first, "can't be switched on.* has a different user 'app'", 'ACL', 'SETUSER', 'other')
+    assert [state_of(node) for node in nodes] == ['waiting', 'waiting']
+    second.call('CONFIG', 'SET', 'cluster-shared-state', 'no')
+    second.call('ACL', 'SETUSER', 'app', 'resetpass', '>0')
+    refused(first, 'set here and not on %s' % second.address, 'ACL', 'SETUSER', 'other')
+    second.call('CONFIG', 'SET', 'cluster-shared-state', 'yes')
+    wait_state(nodes, 'on')
 
 
 def test_the_option_needs_an_authenticated_bus(lab):

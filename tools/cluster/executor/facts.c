@@ -115,6 +115,8 @@ static void learn_facts(void *context, size_t i) {
             .is_cluster_up = is_value(cluster->text, "cluster_state", "ok"),
             .writes = executor_read_write_facts(cluster->text),
         };
+        struct bytes shared;
+        facts->shares_state = info_find(cluster->text, "cluster_shared_state", &shared);
         facts->awaits_replica = !facts->is_cluster_up && awaits_replica(member);
         read_version(info->text, facts);
         reply_destroy(cluster);

@@ -22,7 +22,7 @@ cluster_executor_lib = static_library(
   'readiness.c',
   'repair.c',
   'run_plan.c',
-  'show.c',
+  'shared_state.c', 'show.c',
   'slot_export.c',
   'slot_mover.c',
   'slot_stats.c',

@@ -54,6 +54,7 @@ struct node_facts {
     bool is_link_up;          /* A replica's link to its primary. */
     bool is_cluster_up;       /* It serves requests: cluster_state:ok. */
     bool awaits_replica;      /* A restarted primary: a replica may have newer data. */
+    bool shares_state;        /* It has cluster-shared-state. */
     struct write_facts writes;
 };
 

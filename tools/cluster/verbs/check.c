@@ -3,6 +3,7 @@
 #include "tools/cluster/executor/executor.h"
 #include "tools/cluster/executor/facts.h"
 #include "tools/cluster/executor/load.h"
+#include "tools/cluster/executor/shared_state.h"
 #include "tools/cluster/executor/show.h"
 #include "tools/cluster/plan/findings.h"
 #include "tools/cluster/verbs/verbs.h"
@@ -19,6 +20,7 @@ int executor_run_check(struct executor *executor, size_t count, const struct byt
     // Scripts read the last lines, and expect another family's text under that family's name.
     if (!executor->context->is_json && profile_is_own(executor->report.profile))
         log_summary_describe(&log, true, &executor->report.text);
+    executor_show_differences(executor);
     slot_set_fill(&all);
     if (executor->context->options.searches_owners) {
         is_clean &= executor_load_slot_keys(executor, &all);

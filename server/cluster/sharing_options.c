@@ -1,0 +1,233 @@
+/* The options of CLUSTER CONFIG: which there may be, and how they reach a node's configuration.
+ *
+ * An option is set on a node when its item changes, and after a start. So a local CONFIG SET holds
+ * until then.
+ */
+#include <stdlib.h>
+#include <string.h>
+
+#include "server/base/glob.h"
+#include "server/base/log.h"
+#include "server/base/mem.h"
+#include "server/base/utf8.h"
+#include "server/cluster/sharing_internal.h"
+
+enum { WORD_CAP = 129 };
+
+/* NULL, or why the option can't be shared. */
+static const char *why_own(const struct option *row) {
+    static const char *const own[] = {
+        // Ports, addresses and places.
+        "port",
+        "*-port",
+        "bind*",
+        "*-bind",
+        "*-ip",
+        "*announce*",
+        "cluster-seeds",
+        "availability-zone",
+        // Folders and files. Shared options are set after the data was loaded.
+        "dir",
+        "*-dir",
+        "*file",
+        "*filename",
+        "*dirname",
+        "unixsocket*",
+        "appendonly",
+        "tls-*",
+        // The node's part in its cluster.
+        "cluster-shared-state",
+        "cluster-metadata-log",
+        "cluster-allow-data-loss",
+        "cluster-replica-no-failover",
+        "import-mode",
+    };
+    if (row->secret) return "the metadata log holds no secrets";
+    for (size_t i = 0; i < ARRAY_COUNT(own); i++) {
+        if (glob_matches(bytes_of_text(own[i]), bytes_of_text(row->name), false))
+            return "it is a node's own";
+    }
+    if (!row->live) return "it can't change while a node runs";
+    return row->guarded ? "it is protected" : NULL;
+}
+
+/* -- CLUSTER CONFIG SET and RESET -- */
+
+struct setting {
+    const struct option *row;
+    struct buffer value;
+};
+
+static int compare_settings(const void *a, const void *b) {
+    return strcmp(((const struct setting *)a)->row->name, ((const struct setting *)b)->row->name);
+}
+
+/* `value` NULL: RESET. False: an error was answered. */
+static bool read_setting(const struct config *config, struct bytes name, const struct bytes *value,
+                         struct setting *out, struct reply_writer *reply) {
+    char text[WORD_CAP];
+    out->row = config_find_row(config, name);
+    if (out->row == NULL) {
+        reply_error_format(reply, "ERR Unknown option '%s'",
+                           bytes_to_text(name, text, sizeof(text)));
+        return false;
+    }
+    if (why_own(out->row) != NULL) {
+        reply_error_format(reply, "ERR The option '%s' can't be shared: %s", out->row->name,
+                           why_own(out->row));
+        return false;
+    }
+    if (value == NULL) return true;
+    if (!config_try_value(config, out->row, *value, &out->value)) {
+        reply_error_format(reply, "ERR Bad value for '%s': %.*s", out->row->name,
+                           BYTES_PRINTED(buffer_view(&out->value)));
+        return false;
+    }
+    if (value->len > 0 && value->data[value->len - 1] == '%') { // Each node has its own memory.
+        buffer_clear(&out->value);
+        buffer_append_bytes(&out->value, *value);
+    }
+    return true;
+}
+
+void sharing_try_options(const struct sharing *sharing, const struct bytes *argv, uint32_t argc,
+                         struct buffer *out, struct buffer *items) {
+    struct reply_writer reply = {.out = out, .resp = 2};
+    bool is_set = bytes_equal_text_nocase(argv[2], "SET");
+    struct setting *settings = mem_alloc_zero(argc * sizeof(*settings));
+    size_t count = 0;
+    bool is_fine = true;
+    for (uint32_t at = 3; at < argc && is_fine; at += is_set ? 2 : 1) {
+        struct setting *setting = &settings[count++];
+        is_fine = read_setting(sharing->modules->config, argv[at], is_set ? &argv[at + 1] : NULL,
+                               setting, &reply);
+        for (const struct setting *other = settings; other < setting && is_fine; other++) {
+            is_fine = other->row != setting->row;
+            if (!is_fine)
+                reply_error_format(&reply, "ERR The option '%s' is named twice", other->row->name);
+        }
+    }
+    if (is_fine) {
+        qsort(settings, count, sizeof(*settings), compare_settings);
+        reply_ok(&reply);
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (is_fine)
+            shared_item_encode(&(struct shared_item){SHARED_OPTION,
+                                                     is_set ? sharing->state.version + 1 : 0,
+                                                     bytes_of_text(settings[i].row->name),
+                                                     buffer_view(&settings[i].value)},
+                               items);
+        buffer_deinit(&settings[i].value);
+    }
+    mem_free(settings);
+}
+
+/* -- to the configuration -- */
+
+/* NULL: this node's release does not know the option, or does not share it. */
+static const struct option *row_of(const struct sharing *sharing, const struct shared_item *item) {
+    const struct option *row = config_find_row(sharing->modules->config, item->name);
+    return row != NULL && why_own(row) == NULL ? row : NULL;
+}
+
+/* Whether the option has the item's value. Appends the value that it has. */
+static bool is_in_force(const struct sharing *sharing, const struct option *row,
+                        const struct shared_item *item, struct buffer *value) {
+    const struct config *config = sharing->modules->config;
+    struct buffer wanted = {0};
+    bool is_equal = config_get_one(config, row->name, value) &&
+                    config_try_value(config, row, item->value, &wanted) &&
+                    bytes_equal(buffer_view(value), buffer_view(&wanted));
+    buffer_deinit(&wanted);
+    return is_equal;
+}
+
+/* Some options depend on each other, so they are first tried together. */
+static void set_options(struct sharing *sharing, struct bytes items) {
+    struct config *config = sharing->modules->config;
+    struct bytes *pairs =
+        mem_alloc(items.len * sizeof(*pairs) / 4 + 1); // An item has over 8 bytes.
+    struct buffer *error = &sharing->option_refusal;
+    struct shared_item item;
+    size_t count = 0;
+    for (; shared_item_next(&items, &item); count++) {
+        pairs[2 * count] = item.name;
+        pairs[2 * count + 1] = item.value;
+    }
+    if (count > 0 && config_set(config, pairs, count, false, error) != STATUS_OK) {
+        buffer_clear(error);
+        for (size_t i = 0; i < count; i++) {
+            struct buffer reason = {0};
+            if (config_set(config, pairs + 2 * i, 1, false, &reason) != STATUS_OK) {
+                log_warning("A shared option is not in force on this node: %.*s",
+                            BYTES_PRINTED(buffer_view(&reason)));
+                if (error->len == 0) utf8_append_printable(error, buffer_view(&reason));
+            }
+            buffer_deinit(&reason);
+        }
+    }
+    mem_free(pairs);
+}
+
+/* Adds what one option is to be set to, and the value to which a later RESET will return. */
+static void plan_option(const struct sharing *sharing, const struct shared_pair *pair,
+                        struct shared_item own, struct buffer *settings,
+                        struct buffer *own_values) {
+    const struct option *row = row_of(sharing, &pair->left);
+    struct buffer value = {0};
+    bool was_in_force = row != NULL && is_in_force(sharing, row, &pair->left, &value);
+    if (pair->left.version == 0)
+        own = (struct shared_item){SHARED_OPTION, 1, pair->left.name, buffer_view(&value)};
+    if (pair->has_right) shared_item_encode(&own, own_values);
+    if (!pair->has_right && was_in_force) shared_item_encode(&own, settings);
+    if (pair->has_right && row != NULL &&
+        (pair->left.version != pair->right.version || shared_pair_differs(pair)))
+        shared_item_encode(&pair->right, settings);
+    buffer_deinit(&value);
+}
+
+void sharing_apply_options(struct sharing *sharing) {
+    const struct bytes items = shared_items_of_kind(sharing->state.items, SHARED_OPTION);
+    if (bytes_equal(items, buffer_view(&sharing->applied_options))) return;
+    struct bytes left = buffer_view(&sharing->applied_options);
+    struct bytes right = items;
+    struct bytes old_values = buffer_view(&sharing->own_values);
+    struct buffer own_values = {0};
+    struct buffer settings = {0};
+    struct shared_pair pair;
+    // After switching off, the options stay as they are.
+    while (sharing->state.is_on && shared_pair_next(&left, &right, &pair)) {
+        struct shared_item own = {0};
+        if (pair.left.version != 0) shared_item_next(&old_values, &own);
+        plan_option(sharing, &pair, own, &settings, &own_values);
+    }
+    set_options(sharing, buffer_view(&settings));
+    buffer_deinit(&settings);
+    buffer_deinit(&sharing->own_values);
+    sharing->own_values = own_values;
+    buffer_clear(&sharing->applied_options);
+    buffer_append_bytes(&sharing->applied_options, items);
+}
+
+void sharing_describe_options(const struct sharing *sharing, struct buffer *out) {
+    struct bytes items = shared_items_of_kind(sharing->state.items, SHARED_OPTION);
+    struct buffer value = {0};
+    struct shared_item item;
+    while (shared_item_next(&items, &item)) {
+        const struct option *row = row_of(sharing, &item);
+        buffer_clear(&value);
+        if (row != NULL && is_in_force(sharing, row, &item, &value)) continue;
+        buffer_append_text(out, row != NULL ? "has " : "does not take ");
+        utf8_append_printable(out, item.name);
+        if (row != NULL) {
+            buffer_append_text(out, " '");
+            utf8_append_printable(out, buffer_view(&value));
+            buffer_append_text(out, "' instead of");
+        }
+        buffer_append_text(out, " '");
+        utf8_append_printable(out, item.value);
+        buffer_append_text(out, "'\n");
+    }
+    buffer_deinit(&value);
+}
