@@ -12,7 +12,12 @@ void agreement_share(struct bus *bus, struct bytes change) {
 }
 
 void agreement_send_note(struct bus *bus, const struct node_id *to, struct bytes note) {
-    log_send(bus, node_find(bus, to), LOG_MESSAGE_NOTE, note);
+    const struct node *node = node_find(bus, to);
+    /* A note names no sender. The receiver learns whose the link is from a ping, and in a large
+     * cluster gossip replaces most pings. */
+    if (node != NULL && bus->now_ms - node->answered_ms > bus->config.node_timeout_ms)
+        message_ping_if_idle(bus, node);
+    log_send(bus, node, LOG_MESSAGE_NOTE, note);
 }
 
 struct bus_sharing_view bus_sharing_view(const struct bus *bus) {

@@ -127,6 +127,7 @@ struct cluster {
     pthread_cond_t answer_came;
     struct meeting *meetings; /* Clients of CLUSTER MEET that wait. */
     struct link_secrets next_secrets;
+    bool next_needs_proof;
     _Atomic bool has_next_secrets; /* The bus's thread has yet to take them. */
 
     struct nodes_file *nodes_file;
@@ -146,6 +147,7 @@ struct cluster {
     uint32_t limit_ticks;            /* Calls of links_check_limits. */
     uint64_t last_inbound;
     struct link_secrets secrets;
+    bool needs_proof;           /* The bus carries rights, so a link needs a secret or TLS. */
     uint64_t refusal_logged_ms; /* When a peer without the secret was last logged. */
     struct listener *listeners[BUS_LISTENER_MAX];
     uint32_t listener_count;

@@ -44,7 +44,8 @@ struct bus_link {
     uint64_t id;
     struct link *link;
     struct cluster *cluster;
-    struct link_auth *auth;      /* NULL: there is no cluster-secret. */
+    struct link_auth *auth; /* NULL: there is no cluster-secret. */
+    bool is_encrypted;
     _Atomic size_t posted_bytes; /* Messages on their way to the bus's thread. */
     uint64_t progress_ms;        /* When the bus was last told that bytes are moving. */
     size_t stranger_bytes;       /* Its part of the cluster's sum. */
@@ -162,14 +163,19 @@ static void tell_connected(struct bus_link *bus_link) {
 void links_note_secrets(struct cluster *cluster) {
     const struct link_secrets secrets =
         link_secrets_of(cluster->options->secret, cluster->options->previous_secret);
-    if (memcmp(&secrets, &cluster->next_secrets, sizeof(secrets)) == 0) return;
+    if (memcmp(&secrets, &cluster->next_secrets, sizeof(secrets)) == 0 &&
+        cluster->next_needs_proof == cluster->options->shares_state)
+        return;
+    cluster->next_needs_proof = cluster->options->shares_state;
     cluster->next_secrets = secrets;
     atomic_store(&cluster->has_next_secrets, true);
 }
 
 static bool has_valid_secret(const struct bus_link *link) {
     const struct link_secrets *secrets = &link->cluster->secrets;
-    return link->auth != NULL ? link_auth_is_valid(link->auth, secrets) : secrets->count == 0;
+    if (link->auth != NULL) return link_auth_is_valid(link->auth, secrets);
+    // CONFIG SET tls-cluster leaves older links as they are.
+    return secrets->count == 0 && (link->is_encrypted || !link->cluster->needs_proof);
 }
 
 /* Closes the links that new secrets have outdated. The bus dials again. */
@@ -177,6 +183,7 @@ static void renew_secrets(struct cluster *cluster) {
     if (LIKELY(!atomic_load(&cluster->has_next_secrets))) return;
     cluster_lock(cluster);
     cluster->secrets = cluster->next_secrets;
+    cluster->needs_proof = cluster->next_needs_proof;
     atomic_store(&cluster->has_next_secrets, false);
     cluster_unlock(cluster);
     for (unsigned i = 0; i < LINK_BUCKETS; i++) {
@@ -412,6 +419,7 @@ static void on_accepted(void *arg, int fd) {
     struct bus_link *bus_link = add(cluster, ++cluster->last_inbound);
     uint64_t id = bus_link->id;
     bus_link->link = link_adopt_take(cluster->loop, fd, &options, &link_events, bus_link);
+    bus_link->is_encrypted = options.certificates != NULL;
     begin_auth(bus_link, false);
     char peer[64];
     char local[64];
@@ -438,6 +446,7 @@ static void connect_to(struct cluster *cluster, const struct outgoing *effect) {
     bus_link->link =
         link_connect(cluster->loop, effect->ip, effect->port, &options, &link_events, bus_link);
     if (bus_link->link != NULL) {
+        bus_link->is_encrypted = options.certificates != NULL;
         begin_auth(bus_link, true);
         return;
     }

@@ -4,7 +4,7 @@ cluster_lib = static_library(
   'scan_command.c', 'set_slot.c', 'slot_copies.c', 'slot_export.c', 'slot_import.c', 'slot_move_commands.c', 'slot_moves.c', 'slot_requests.c',
   'owners.c',
   'slot_pace.c', 'slot_queue.c', 'slot_sets.c', 'slot_stats.c', 'slot_stream.c', 'stalls.c', 'trim_slots.c', 'write_commands.c',
-  'link_auth.c', 'sharing.c', 'sharing_commands.c', 'sharing_formats.c', 'sharing_functions.c', 'sharing_items.c', 'sharing_options.c', 'sharing_peers.c',
+  'link_auth.c', 'sharing.c', 'sharing_commands.c', 'sharing_file.c', 'sharing_formats.c', 'sharing_functions.c', 'sharing_items.c', 'sharing_options.c', 'sharing_peers.c',
   'sharing_requests.c',
   dependencies: [acl_dep, script_dep, crypto_dep, clusterbus_dep, dispatch_dep, config_dep, generic_dep, net_dep, pubsub_dep, rdb_dep, replication_dep, upkeep_dep])
 cluster_dep = declare_dependency(

@@ -81,7 +81,9 @@ static bool recheck_session(void *arg, struct session *session) {
 static void update_access(struct sharing *sharing) {
     struct command_modules *modules = sharing->modules;
     bool is_used = sharing_is_wished(sharing);
-    bool keeps_out = is_used && sharing->peer_count > 0 && !sharing->is_fresh;
+    // A node that is alone waits only for the first run, which sets the shared options.
+    bool keeps_out = sharing->peer_count > 0 ? is_used && !sharing->is_fresh
+                                             : sharing->state.is_on && sharing->ran_ms == 0;
     sharing->takes_commands = sharing->state.is_on || (is_used && sharing->peer_count > 0);
     if (keeps_out == atomic_load(&sharing->keeps_clients_out)) return;
     atomic_store(&sharing->keeps_clients_out, keeps_out);
@@ -149,6 +151,7 @@ void sharing_run(struct sharing *sharing) {
     sharing_journal_libraries(sharing);
     update_access(sharing);
     cluster_lock(sharing->cluster);
+    links_note_secrets(sharing->cluster);
     sharing->is_watching = sharing_is_wished(sharing) || sharing->first_request != NULL;
     cluster_unlock(sharing->cluster);
     cluster_after_steps(sharing->cluster, false);
@@ -179,37 +182,21 @@ uint64_t sharing_tend(struct command_modules *modules) {
 
 /* -- life -- */
 
-static void before_write(void *context, uint64_t tag) {
-    (void)context;
-    (void)tag;
-}
-
-/* A failure is logged. The file only has to last until the other members answer. */
-static void on_written(void *context, bool has_failed) {
-    (void)context;
-    (void)has_failed;
-}
-
-static void open_file(struct sharing *sharing) {
-    const struct log_file_events events = {
-        .before = before_write,
-        .written = on_written,
-        .consequence = "After a restart this node gets the shared state from the others."};
+static void load(struct sharing *sharing) {
     struct buffer bytes = {0};
     struct bytes state;
-    char path[1024];
-    snprintf(path, sizeof(path), "%.990s.shared", sharing->options->config_file);
-    sharing->file = log_file_open(path, &events, &bytes);
+    bool has_file = sharing_read_file(sharing, &bytes);
     cluster_lock(sharing->cluster);
     sharing_list_peers(sharing);
     bool is_new_node = has_no_cluster(sharing);
     cluster_unlock(sharing->cluster);
-    if (bytes.len > 0 && is_new_node) {
-        log_file_write(sharing->file, BYTES_LITERAL(""), true, 0);
+    if (has_file && is_new_node) {
+        sharing_save(sharing);
     } else if (shared_file_decode(buffer_view(&bytes), &state)) {
         sharing_adopt(sharing, state, false);
-    } else if (bytes.len > 0) {
-        log_warning("%s is damaged: this node gets the shared state from the others", path);
+    } else if (has_file) {
+        log_warning("%s.shared is damaged: this node gets the shared state from the others",
+                    sharing->options->config_file);
         sharing->options->shares_state = true;
     }
     buffer_deinit(&bytes);
@@ -220,7 +207,7 @@ struct sharing *sharing_create(struct cluster *cluster, char *error, size_t cap)
     sharing->cluster = cluster;
     sharing->modules = cluster->made_of.modules;
     sharing->options = sharing->modules->settings.cluster;
-    open_file(sharing);
+    load(sharing);
     const char *lack = sharing_is_wished(sharing) ? sharing_find_lack(sharing) : NULL;
     if (lack != NULL) {
         snprintf(error, cap, "%s%s", lack,

@@ -106,6 +106,12 @@ static inline bool sharing_bus_is_authenticated(const struct sharing *sharing) {
            sharing->modules->settings.network->tls.encrypts_cluster;
 }
 
+/* -- sharing_file.c -- */
+
+bool sharing_read_file(struct sharing *sharing, struct buffer *out); /* False: there is none. */
+void sharing_save(
+    struct sharing *sharing); /* Later, on another thread. No state removes the file. */
+
 /* -- sharing_functions.c -- */
 
 void sharing_note_deleted(struct sharing *sharing, struct bytes old_items, struct bytes items);

@@ -171,13 +171,6 @@ static void adopt_libraries(struct sharing *sharing, const struct shared_state *
         sharing_note_deleted(sharing, shared_items_of_kind(old->items, SHARED_LIBRARY), items);
 }
 
-static void save(const struct sharing *sharing) {
-    struct buffer bytes = {0};
-    if (sharing->held.len > 0) shared_file_encode(buffer_view(&sharing->held), &bytes);
-    log_file_write(sharing->file, buffer_view(&bytes), true, 0);
-    buffer_deinit(&bytes);
-}
-
 static bool is_kind_changed(const struct shared_state *old, const struct shared_state *state,
                             enum shared_kind kind) {
     return state->is_on && (!old->is_on || !bytes_equal(shared_items_of_kind(old->items, kind),
@@ -194,7 +187,7 @@ void sharing_adopt(struct sharing *sharing, struct bytes bytes, bool is_news) {
     buffer_append_bytes(&sharing->held, bytes);
     enum status status = shared_state_decode(buffer_view(&sharing->held), &sharing->state);
     ASSERT(status == STATUS_OK);
-    if (is_news) save(sharing);
+    if (is_news) sharing_save(sharing);
     if (state->is_on != old.is_on) {
         // A node that has only left its cluster is ready for the next one.
         if (state->version != 0) sharing->options->shares_state = state->is_on;

@@ -286,6 +286,21 @@ def test_nodes_that_start_with_different_users_wait_and_say_so(lab):
     wait_state(nodes, 'on')
 
 
+def test_the_last_node_keeps_the_state_until_it_is_reset(lab):
+    first, second = form(lab, 2, SHARED)
+    first.call('ACL', 'SETUSER', 'kept')
+    first.call('CLUSTER', 'FORGET', second.id)
+    second.kill()
+    wait_for(lambda: first.cluster_info()['cluster_log_off_reason'] == 'single-node', 'the log has ended')
+    assert first.call('CLUSTER', 'CONFIG', 'SET', 'timeout', 700) == b'OK'
+    first.restart()
+    assert first.call('CONFIG', 'GET', 'timeout') == [b'timeout', b'700']
+    assert first.call('ACL', 'USERS') == [b'default', b'kept']
+    first.call('CLUSTER', 'RESET')
+    wait_for(lambda: not list(pathlib.Path(first.folder).glob('*.shared')), 'the file is removed')
+    assert state_of(first) == 'waiting'
+
+
 def test_the_option_needs_an_authenticated_bus(lab):
     with pytest.raises(StartFailed, match='needs an authenticated bus'):
         lab.cluster_node({'cluster-shared-state': 'yes', **PLAIN})
