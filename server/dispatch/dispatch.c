@@ -124,6 +124,7 @@ uint64_t dispatch_batch_now_ms(const struct dispatch_worker *worker) {
 }
 
 bool dispatch_share(struct command_context *context) {
+    ASSERT_PARKED();
     const struct dispatcher *dispatcher = context->worker->dispatcher;
     return dispatcher->hooks.share != NULL &&
            dispatcher->hooks.share(dispatcher->modules->cluster, context);
