@@ -84,7 +84,6 @@ static void update_access(struct sharing *sharing) {
     // A node that is alone waits only for the first run, which sets the shared options.
     bool keeps_out = sharing->peer_count > 0 ? is_used && !sharing->is_fresh
                                              : sharing->state.is_on && sharing->ran_ms == 0;
-    sharing->takes_commands = sharing->state.is_on || (is_used && sharing->peer_count > 0);
     if (keeps_out == atomic_load(&sharing->keeps_clients_out)) return;
     atomic_store(&sharing->keeps_clients_out, keeps_out);
     dispatcher_set_admission(modules->dispatcher, ADMISSION_ACCESS, keeps_out);

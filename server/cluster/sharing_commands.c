@@ -21,6 +21,11 @@ static bool has_peers(const struct sharing *sharing) {
     return has_some;
 }
 
+/* A node that waits for the state to come on refuses local changes, which would make it differ. */
+static bool takes_commands(const struct sharing *sharing) {
+    return sharing->state.is_on || (sharing_is_wished(sharing) && has_peers(sharing));
+}
+
 /* -- hooks of dispatch -- */
 
 static const char *refuse_client(const struct cluster *cluster) {
@@ -34,7 +39,8 @@ static bool is_shared(const struct cluster *cluster, const struct command *row) 
         {"function", "load"},    {"function", "delete"}, {"function", "flush"},
         {"function", "restore"}, {"cluster", "config"},
     };
-    for (size_t i = 0; cluster->sharing->takes_commands && i < ARRAY_COUNT(names); i++) {
+    if (!takes_commands(cluster->sharing)) return false;
+    for (size_t i = 0; i < ARRAY_COUNT(names); i++) {
         if (strcmp(row->container, names[i][0]) == 0 && strcmp(row->name, names[i][1]) == 0)
             return true;
     }
@@ -59,7 +65,7 @@ static bool take_command(struct cluster *cluster, struct command_context *contex
     struct sharing *sharing = cluster->sharing;
     if (strcmp(context->command->container, "config") == 0)
         return take_config_set(sharing, context);
-    if (!sharing->takes_commands || sharing->is_in_trial) return false;
+    if (!takes_commands(sharing) || sharing->is_in_trial) return false;
     if (context->is_from_primary || context->session->kind == SESSION_INTERNAL) {
         // History may be older than the shared state. It is passed on, and changes nothing here.
         if (!sharing->state.is_on) return false;
@@ -80,11 +86,10 @@ static bool may_change_options(void *context, struct config_change *change) {
         sharing_is_wished(sharing) || sharing->state.is_on || sharing->first_request != NULL;
     const char *lack = is_needed ? sharing_find_lack(sharing) : NULL;
     if (lack != NULL) return config_change_refuse(change, OPTION_NAME, "%s", lack);
-    if (config_change_has(change, OPTION_NAME) &&
-        (sharing->state.is_on || (sharing_is_wished(sharing) && has_peers(sharing))))
+    if (config_change_has(change, OPTION_NAME) && takes_commands(sharing))
         return config_change_refuse(
             change, OPTION_NAME, "it is switched for all nodes, so it needs a command of its own");
-    if (config_change_has(change, "requirepass") && sharing->takes_commands)
+    if (config_change_has(change, "requirepass") && takes_commands(sharing))
         return config_change_refuse(change, "requirepass",
                                     "the cluster shares its users: ACL SETUSER default resetpass "
                                     ">password sets it on all nodes");
@@ -173,7 +178,7 @@ void cluster_command_config(struct command_context *context) {
         reply_options(sharing, context);
     } else if (is_diff) {
         reply_differences(sharing, context);
-    } else if (!sharing->takes_commands) {
+    } else if (!takes_commands(sharing)) {
         reply_error(context->reply, "ERR This node has no other nodes to share options with");
     } else {
         sharing_submit(sharing, context, REQUEST_OPTIONS);

@@ -64,8 +64,7 @@ struct sharing {
     struct buffer applied_options; /* The items that were last given to the configuration, */
     struct buffer own_values;      /* and for each the value that it had before it was shared. */
     struct buffer option_refusal;  /* Why this node has refused an option of the last change. */
-    bool takes_commands;
-    bool is_fresh; /* It has learnt the latest state since it started or joined. */
+    bool is_fresh;                 /* It has learnt the latest state since it started or joined. */
     _Atomic bool keeps_clients_out;
     _Atomic uint64_t hold_until_ms; /* Until then such clients wait. Later they are refused. */
     uint64_t kept_out_since_ms;

@@ -184,8 +184,8 @@ def test_switching_on_needs_equal_nodes(lab):
 
 
 def library(name, result):
-    return "#!lua name=%s\nredis.register_function{function_name='%s', flags={'no-writes'}, callback=function() return %d end}" % (
-        name, name, result)
+    register = "redis.register_function{function_name='%s', flags={'no-writes'}, callback=function() return %d end}"
+    return '#!lua name=%s\n' % name + register % (name, result)
 
 
 def libraries(node):
@@ -226,10 +226,11 @@ def test_files_and_streams_bring_no_deleted_library_back(lab):
     replica.start(timeout=60)
     assert libraries(second) == libraries(replica) == ['kept']
 
-    first.wait_replicated(replica)
+    for node in (first, replica):
+        wait_for(lambda: any(b'kept' in path.read_bytes() for path in pathlib.Path(node.folder).glob('appendonlydir/*.*.*.*')),
+                 'the library is in the append-only file')
     first.call('CONFIG', 'SET', 'cluster-shared-state', 'no')
     wait_state(nodes, 'off')
-    first.wait_replicated(replica)
     for node in (replica, first):  # Their own files have the libraries now.
         node.stop()
         node.options.update({'cluster-enabled': 'no'})
@@ -276,7 +277,8 @@ def test_nodes_that_start_with_different_users_wait_and_say_so(lab):
     first.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
     second.call('CLUSTER', 'MEET', '127.0.0.1', first.port)
     Cluster(nodes).wait_ok()
-    wait_for(lambda: "has a different user 'app'" in run(DUNLIN_CLI, '--cluster', 'check', first.address).stdout, 'check says why')
+    wait_for(lambda: "has a different user 'app'" in run(DUNLIN_CLI, '--cluster', 'check', first.address).stdout,
+             'check says why')
     refused(first, "can't be switched on.* has a different user 'app'", 'ACL', 'SETUSER', 'other')
     assert [state_of(node) for node in nodes] == ['waiting', 'waiting']
     second.call('CONFIG', 'SET', 'cluster-shared-state', 'no')
