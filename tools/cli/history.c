@@ -109,7 +109,9 @@ static bool is_any(const struct word_list *words, size_t at, const char *const *
 
 /* Names of parameters that hold passwords, or users that go with them. */
 static bool is_secret_parameter(const struct word_list *words, size_t at) {
-    static const char *const names[] = {"masterauth",
+    static const char *const names[] = {"cluster-previous-secret",
+                                        "cluster-secret",
+                                        "masterauth",
                                         "masteruser",
                                         "primaryauth",
                                         "primaryuser",
@@ -163,6 +165,7 @@ bool history_is_secret(struct bytes line) {
     /* A line with wrong quotes never ran, and may be a secret mistyped. */
     if (!word_list_append_line(&words, line)) return true;
     size_t at = words.count > 0 && number_parse_i64(words.items[0], &repeats) ? 1 : 0;
+    if (is_word(&words, at, "cluster") && is_word(&words, at + 1, "config")) at++;
     if (is_word(&words, at, "auth")) {
         is_secret = true;
     } else if (is_word(&words, at, "acl")) {

@@ -158,6 +158,8 @@ Test(history, knows_which_lines_carry_secrets) {
         {"acl list", false},
         {"config set requirepass pw", true},
         {"config set maxmemory 1 masterauth pw", true},
+        {"config set cluster-secret pw", true},
+        {"cluster config set requirepass pw", true},
         {"config set tls-key-file-pass pw", true},
         {"config set somepass pw", true},
         {"config set maxmemory 1", false},
