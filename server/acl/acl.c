@@ -166,13 +166,18 @@ void acl_login_by_certificate(struct acl *acl, struct session *session, struct b
     }
 }
 
-bool acl_login_forwarded(struct acl *acl, struct session *session, struct bytes user) {
-    // Like any connection, the session keeps a user that was switched off after it logged in.
+bool acl_login_forwarded(struct acl *acl, struct session *session, struct bytes user,
+                         bool is_nopass) {
     const struct acl_user *found = acl_find(acl, user);
-    if (found == NULL || (!found->is_on && !(session->is_authenticated && session->user == found)))
-        return false;
+    // Like any connection, the session stays logged in when its user is switched off.
+    if (found != NULL && found == session->user && session->is_authenticated) return true;
+    if (found == NULL || !found->is_on || (is_nopass && !found->needs_no_password)) return false;
     login(acl, session, found);
     return true;
+}
+
+bool acl_session_is_nopass(const struct session *session) {
+    return session->user == NULL || session->user->needs_no_password;
 }
 
 bool acl_authenticate(struct acl *acl, struct command_context *context, struct bytes user,

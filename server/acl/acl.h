@@ -69,8 +69,11 @@ bool acl_authenticate(struct acl *acl, struct command_context *context, struct b
 /* A client whose certificate names this user has come: it is logged in, if there is such a user and
  * it is on. */
 void acl_login_by_certificate(struct acl *acl, struct session *session, struct bytes user);
-/* Another node has authenticated this user. False: there is no such user here, or it is off. */
-bool acl_login_forwarded(struct acl *acl, struct session *session, struct bytes user);
+/* Another node has let a client in as this user; `is_nopass`: it asks for no password there. False:
+ * there is no such user here, it is off, or it needs a password only here. */
+bool acl_login_forwarded(struct acl *acl, struct session *session, struct bytes user,
+                         bool is_nopass);
+bool acl_session_is_nopass(const struct session *session);
 bool acl_user_is_on(struct acl *acl, struct bytes user); /* False also if there is none. */
 
 /* "(superuser)" for the server's own. Valid while nothing changes users. */

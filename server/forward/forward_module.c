@@ -75,7 +75,8 @@ static const char *check_link(const struct command_context *context) {
     struct cluster *cluster = context_modules(context)->cluster;
     const struct session *session = context->session;
     struct cluster_peer me;
-    if (cluster == NULL) return "ERR This instance has cluster support disabled";
+    if (context_modules(context)->forward == NULL)
+        return "ERR This node has no cluster-forwarding-port";
     if (session->access != SESSION_ACCESS_ALL)
         return "NOPERM FORWARDLINK needs a user with all rights";
     if (session->kind != SESSION_NORMAL || session->subscriptions != NULL ||
@@ -128,7 +129,6 @@ static const struct command commands[] = {
 
 static void read_forward_stats(void *state, struct metric_samples *out) {
     const struct forward *forward = state;
-    if (forward->options->port == 0) return;
     struct forward_stats *sum = metric_samples_add(out, NULL);
     for (uint32_t i = 0; i < forward->modules->host->worker_count; i++) {
         const struct forward_stats *stats = &forward->workers[i].stats;
@@ -191,10 +191,9 @@ static bool check(struct command_modules *modules, struct start_error *error) {
     return false;
 }
 
-/* Every node of a cluster can be an owner, also without a forwarding port of its own. */
 static bool create(struct command_modules *modules, struct start_error *error) {
     (void)error;
-    if (!modules->is_cluster) return true;
+    if (modules->settings.forward->port == 0) return true;
     uint32_t count = modules->host->worker_count;
     struct forward *forward = modules->forward = mem_alloc(sizeof(*forward));
     *forward = (struct forward){
@@ -238,7 +237,7 @@ static const struct option rows[] = {
         .range = {.initial = 0, .min = 0, .max = 65535},
         .doc = "A further port for clients, on which this node looks like a standalone server and "
                "forwards each command to the owner of its keys. It uses TLS if tls-port is set. "
-               "0: none.",
+               "All nodes need one, since a node without it takes no forwarded commands. 0: none.",
     },
     {
         .name = "cluster-forwarding-timeout",

@@ -85,7 +85,8 @@ void lane_tell(struct lane *lane, uint8_t flags) {
     if (lane->has_ended) return;
     const struct session *session = lane->pipeline->session;
     const struct stream_settings settings = {
-        .flags = flags | (session->is_no_touch ? STREAM_NO_TOUCH : 0),
+        .flags = flags | (session->is_no_touch ? STREAM_NO_TOUCH : 0) |
+                 (acl_session_is_nopass(session) ? STREAM_NOPASS : 0),
         .resp = session->reply.resp,
         .durability = session->durability,
         .db = session->db,

@@ -469,6 +469,8 @@ static void tidy(struct pipeline *pipeline) {
 static void advance(struct pipeline *pipeline) {
     struct session_host *host = pipeline->worker->forward->modules->host;
     struct session *session = pipeline->session;
+    // It is about to be closed, and may have lost its user: nothing may be sent again in its name.
+    if (session->close_now) return;
     uint32_t count_before = pipeline->count;
     size_t len_before = session->out->len;
     while (pipeline->count > 0 && advance_head(pipeline)) {
@@ -476,6 +478,7 @@ static void advance(struct pipeline *pipeline) {
     tidy(pipeline);
     session->awaits_owners = pipeline->count > 0;
     if (session->out->len > len_before) session_host_pushed(host, session);
+    if (pipeline->count > 0) network_note_gathered(session, pipeline->gathered.len);
     if (pipeline->count == count_before) return;
     if (pipeline->count == 0 && session->block == SESSION_BLOCKED_OWNER) {
         session_host_unblock(host, session);

@@ -386,6 +386,14 @@ static bool is_refused(const struct forward_policy *policy, const struct command
     return policy->only_with[0] == NULL;
 }
 
+/* With cluster-shared-state, a change of libraries at this node reaches all. */
+static bool is_shared(const struct routing *routing) {
+    const struct command *row = routing->request->entry->row;
+    struct dispatcher *dispatcher = routing->worker->forward->modules->dispatcher;
+    return routing->policy->way == WAY_SHARDS && row->container != NULL &&
+           dispatcher_hooks(dispatcher)->is_shared(routing->cluster, row);
+}
+
 enum forward_verdict route_request(struct forward_worker *worker, struct session *session,
                                    struct forward_request *offer) {
     if (!offer->may_leave) return run_here(session);
@@ -399,10 +407,9 @@ enum forward_verdict route_request(struct forward_worker *worker, struct session
                               .policy = policy};
     if (UNLIKELY(policy->way == WAY_REFUSED))
         return is_refused(policy, request) ? refuse(&routing, policy->refusal) : run_here(session);
+    if (policy->way == WAY_HERE || is_shared(&routing)) return run_here(session);
     // The ordinary path tells a RESP2 subscriber what it may send.
-    if (policy->way == WAY_HERE ||
-        (session->subscriptions != NULL && session_is_subscriber(session) &&
-         !reply_is_resp3(&session->reply)))
+    if (session_is_subscriber(session) && !reply_is_resp3(&session->reply))
         return run_here(session);
     if (LIKELY(session->transaction == NULL) || policy->way == WAY_EXEC) return send_away(&routing);
     const char *refusal = policy->way == WAY_WATCH ? NULL : check_queued(&routing);

@@ -2,7 +2,10 @@
 
 #include "server/waiting/ack_gate.h"
 
-enum { FIXED_BYTES = 8, ALL_FLAGS = STREAM_NO_TOUCH | STREAM_ASKING | STREAM_UNWATCH };
+enum {
+    FIXED_BYTES = 8,
+    ALL_FLAGS = STREAM_NO_TOUCH | STREAM_ASKING | STREAM_UNWATCH | STREAM_NOPASS
+};
 
 void stream_settings_write(const struct stream_settings *settings, struct buffer *out) {
     buffer_append_u8(out, settings->flags);

@@ -11,6 +11,7 @@ enum {
     STREAM_NO_TOUCH = 1 << 0,
     STREAM_ASKING = 1 << 1,  /* For the next command or transaction. */
     STREAM_UNWATCH = 1 << 2, /* Now. */
+    STREAM_NOPASS = 1 << 3,  /* The user needs no password at the entry. */
     STREAM_ADDRESS_MAX = 63,
 };
 

@@ -27,8 +27,10 @@ static const char *apply(const struct forward_worker *worker, struct session *se
     const struct command_modules *modules = worker->forward->modules;
     struct stream_settings settings;
     if (!stream_settings_parse(payload, &settings)) return "ERR Invalid settings of a stream";
-    if (!acl_login_forwarded(modules->acl, session, settings.user))
-        return "NOPERM The user does not exist on the node that has the keys, or is off there";
+    if (!acl_login_forwarded(modules->acl, session, settings.user,
+                             (settings.flags & STREAM_NOPASS) != 0))
+        return "NOPERM The user does not exist on the node that has the keys, is off there, or "
+               "needs a password only there";
     if (settings.db >= databases_count(modules->databases))
         return "ERR DB index is out of range on the node that has the keys";
     bytes_to_text(settings.address, session->peer, sizeof(session->peer));

@@ -27,7 +27,9 @@ enum {
 #define REFUSED_LOGIN                                                                              \
     "-ERR The owner of the slot refuses this node: forwarding needs masteruser and masterauth of " \
     "a user with all rights\r\n"
-#define REFUSED_KIND "-ERR The owner of the slot is a server that takes no forwarded commands\r\n"
+#define REFUSED_KIND                                                                               \
+    "-ERR The owner of the slot takes no forwarded commands: all nodes need "                      \
+    "cluster-forwarding-port\r\n"
 
 struct tunnel {
     struct forward_worker *worker;

@@ -22,7 +22,7 @@ struct forwarding_calls {
     void (*closed)(struct session *session);
 };
 
-/* Before network_listen. `port` 0: none. It is encrypted if the server has a TLS port. */
+/* Before network_listen. The port is encrypted if the server has a TLS port. */
 void network_set_forwarding(struct network *network, const struct forwarding_calls *calls,
                             uint16_t port);
 
@@ -33,8 +33,12 @@ void network_flush(struct network *network, uint32_t worker);
 
 /* -- FORWARDING_CLIENT -- */
 
-/* Call it before replies are relayed. False: further replies should stay with their owners until the client has read some. */
+/* Call it before replies are relayed. False: further replies should stay with their owners until
+ * the client has read some. */
 bool network_takes_replies(struct session *session);
+/* Counts the session's kept_bytes anew. Of those, `len` are parts of a reply that has yet to be
+ * merged: the client is closed if they pass its output limit. */
+void network_note_gathered(struct session *session, size_t len);
 /* Forwarded commands have their replies: continues with a command that was put aside, or closes a
  * connection whose input has ended. */
 void network_continue(struct session *session);

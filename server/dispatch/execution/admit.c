@@ -105,15 +105,24 @@ static enum outcome wait_if(bool must_wait) {
     return must_wait ? OUTCOME_PUT_ASIDE : OUTCOME_RUN;
 }
 
+enum outcome admit_check_users(const struct dispatcher *dispatcher, struct session *session,
+                               const struct command *row) {
+    uint32_t admission = admission_now(dispatcher);
+    if (LIKELY((admission & ADMISSION_ACCESS) == 0)) return OUTCOME_RUN;
+    const char *text = dispatcher->hooks.refuse_client(dispatcher->modules->cluster);
+    if (text == NULL || (admission & ADMISSION_HOLD_ALL) != 0 || session->awaits_owners)
+        return OUTCOME_PUT_ASIDE;
+    // Scripts wait for this before they start the next node, without which there is no majority.
+    if (is_named(row, "ping")) return OUTCOME_RUN;
+    reply_refusal(&session->reply, row, text);
+    return OUTCOME_REFUSED;
+}
+
 static enum outcome check_access(const struct command_context *context) {
     const struct dispatcher *dispatcher = context->worker->dispatcher;
     struct session *session = context->session;
-    uint32_t admission = admission_now(dispatcher);
-    if (UNLIKELY((admission & ADMISSION_ACCESS) != 0)) {
-        const char *text = dispatcher->hooks.refuse_client(dispatcher->modules->cluster);
-        bool must_wait = text == NULL || (admission & ADMISSION_HOLD_ALL) != 0;
-        return must_wait ? OUTCOME_PUT_ASIDE : refuse(context, text);
-    }
+    enum outcome outcome = admit_check_users(dispatcher, session, context->command);
+    if (UNLIKELY(outcome != OUTCOME_RUN)) return outcome;
     // Its user may have been deleted while the command waited for its locks.
     if (needs_authentication(session, context->command)) return refuse(context, NOT_AUTHENTICATED);
     if (UNLIKELY(session->access == SESSION_ACCESS_NONE)) return OUTCOME_RUN;

@@ -40,3 +40,7 @@ static inline enum outcome admit_command(struct command_context *context, const 
     uint32_t checks = states & plan->checks;
     return LIKELY(checks == 0) ? OUTCOME_RUN : admit_check_each(context, plan, checks);
 }
+
+/* Keeps clients out while the node's users may be outdated. With OUTCOME_REFUSED it has answered. */
+enum outcome admit_check_users(const struct dispatcher *dispatcher, struct session *session,
+                               const struct command *row);

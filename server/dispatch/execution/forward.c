@@ -1,3 +1,4 @@
+#include "server/dispatch/execution/admit_internal.h"
 #include "server/dispatch/execution/forward_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
 #include "server/dispatch/execution/resolve_internal.h"
@@ -27,6 +28,11 @@ NOINLINE enum forward_verdict forward_offer(struct dispatch_worker *worker, stru
         }
         is_valid = false;
     }
+    // The owner relies on this node to have authenticated the client.
+    enum outcome outcome =
+        is_valid ? admit_check_users(dispatcher, session, request->entry->row) : OUTCOME_RUN;
+    if (UNLIKELY(outcome != OUTCOME_RUN))
+        return outcome == OUTCOME_PUT_ASIDE ? FORWARD_WAITS : FORWARD_REFUSED;
     offer.may_leave = is_valid && !is_denied(dispatcher, session, request);
     if (LIKELY(offer.may_leave)) {
         struct plan plan = {0};

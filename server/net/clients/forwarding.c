@@ -35,6 +35,13 @@ bool network_takes_replies(struct session *session) {
     return false;
 }
 
+void network_note_gathered(struct session *session, size_t len) {
+    struct client *client = client_of(session);
+    client_note_memory(client);
+    if (!client->is_dying && len > client_hard_output_limit(client))
+        client_close_over_output_limit(client);
+}
+
 void network_continue(struct session *session) {
     struct client *client = client_of(session);
     if (client->is_put_aside || client->is_input_over)

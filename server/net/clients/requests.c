@@ -136,7 +136,9 @@ size_t client_run_requests(struct client *client, struct bytes input) {
     // Queued commands, watched keys and the like use memory as unprocessed input does.
     bool has_kept =
         session->kept_bytes > 0 || session->transaction != NULL || session->waiter != NULL;
-    if (UNLIKELY(has_kept) && session_kept_bytes(session) > options->query_buffer_limit) {
+    // Forwarded commands and their replies have limits of their own.
+    if (UNLIKELY(has_kept) && !session->awaits_owners &&
+        session_kept_bytes(session) > options->query_buffer_limit) {
         client_close_over_query_limit(client);
         return input.len;
     }
