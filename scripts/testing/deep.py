@@ -25,6 +25,8 @@ COMPRESSED_TESTS = ('replay', 'random_data_sets', 'moving_big_values', 'moving_l
                     'hash_deadlines')
 FAULT_ROUNDS = 'tests/system/test_faults.py'
 MONITORING = 'tests/system/test_prometheus.py'
+FORWARDING_TESTS = ('cluster_secret', 'forwarding', 'forwarding_clients', 'forwarding_faults', 'shared_state')
+FORWARDING_COST = 'test_a_forwarded_get_costs'
 UNPACKED = ROOT / 'build-monitoring'
 MONITORING_PATH = f'{UNPACKED}/usr/bin:{os.environ["PATH"]}'
 OWN_STAGES = ('--ignore', FAULT_ROUNDS, '--ignore', MONITORING)
@@ -79,7 +81,15 @@ def memory(stage: Stage) -> None:
 
 def system(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        stage.pytest(PLAIN, ['tests/system', *OWN_STAGES, '-m', 'deep'], usual.SYSTEM_JOBS)
+        others = [f'--ignore={path}' for path in usual.system_files(FORWARDING_TESTS)]
+        stage.pytest(PLAIN, ['tests/system', *OWN_STAGES, *others, '-m', 'deep'], usual.SYSTEM_JOBS)
+
+
+def forwarding(stage: Stage) -> None:
+    if stage.build(PLAIN, 'server/dunlin-server', 'tools/cli/dunlin-cli'):
+        tests = [*usual.system_files(FORWARDING_TESTS), '-m', 'deep']
+        stage.pytest(PLAIN, [*tests, '-k', f'not {FORWARDING_COST}'], CORES)
+        stage.pytest(PLAIN, [*tests, '-k', FORWARDING_COST, '-s'])  # Alone, since it measures.
 
 
 def tls(stage: Stage) -> None:
@@ -176,6 +186,6 @@ def clang(stage: Stage) -> None:
 
 STAGES: dict[str, Callable[[Stage], None]] = {
     'stress': stress, 'keys': keys, 'fuzz': fuzz, 'sim': sim, 'model': model, 'faults': faults, 'memory': memory,
-    'system': system, 'tls': tls, 'compression': compression, 'tsan': tsan,
+    'system': system, 'forwarding': forwarding, 'tls': tls, 'compression': compression, 'tsan': tsan,
     'packages': packages, 'monitoring': monitoring, 'kubernetes': kubernetes, 'peers': peers, 'arm': arm,
     'debian13': debian13, 'clang': clang}

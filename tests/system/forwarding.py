@@ -6,7 +6,9 @@ from resp import Connection, ReplyError, encode, slot_of
 
 def forwarding_node(lab, options=None, **kwargs):
     """A node of a cluster with the attribute `forwarding_port`."""
-    port = tls_mode.mark(lab.ports.take())
+    port = lab.ports.take()
+    if (options or {}).get('tls-port') != 0:
+        tls_mode.mark(port)
     node = lab.cluster_node({'cluster-forwarding-port': port, **(options or {})}, **kwargs)
     node.forwarding_port = port
     return node

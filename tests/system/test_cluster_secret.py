@@ -62,6 +62,7 @@ def test_the_secret_is_set_changed_and_revoked_while_the_cluster_runs(lab):
         assert listener.read()[2] == b'from a member'
 
 
+@pytest.mark.deep
 def test_heartbeats_overtake_long_messages_on_a_signed_link(lab):
     first, second = pair(lab, {'cluster-secret': OLD, 'cluster-ping-interval': 1})
     wait_heard(first, second)

@@ -17,11 +17,10 @@ OPTIONS = {'cluster-databases': 4, 'cluster-node-timeout': 60000}
 
 @pytest.fixture(scope='module')
 def nodes():
-    """Two owners, of which the second has no forwarding port, and a node without slots."""
+    """Two owners, and a node without slots."""
     lab = harness.Lab(harness.Ports(), 'forwarding')
     try:
-        made = [forwarding_node(lab, OPTIONS, workers=2), lab.cluster_node(OPTIONS, workers=2),
-                forwarding_node(lab, OPTIONS, workers=2)]
+        made = [forwarding_node(lab, OPTIONS, workers=2) for _ in range(3)]
         join(made, [LOW, HIGH])
         yield made
         assert [node.stop() for node in made] == [0, 0, 0]
@@ -60,7 +59,14 @@ def test_the_port_looks_like_a_standalone_server(client, entry, high):
     with entry.connect() as ordinary:
         assert error_of(ordinary, 'GET', B) == 'MOVED %d %s' % (slot_of(B), high.address)
         assert error_of(ordinary, 'MGET', A, A2).startswith('CROSSSLOT')
-    assert entry.info()['redis_mode'] == 'cluster' and 'forwarded_commands' not in high.info()
+    assert entry.info()['redis_mode'] == 'cluster'
+
+
+def test_a_node_without_the_port_takes_no_links(lab):
+    for node in lab.cluster_node(), lab.node():
+        with node.connect() as connection:
+            assert 'has no cluster-forwarding-port' in error_of(connection, 'FORWARDLINK', 1, 'a' * 40)
+        assert 'forwarded_commands' not in node.info()
 
 
 def test_a_pipeline_keeps_its_order(client):
@@ -129,6 +135,14 @@ def test_the_rights_of_both_nodes_hold(client, entry, high, request):
     assert client.call('GET', B) == b'1'
     high.call('ACL', 'DELUSER', user)
     assert error_of(client, 'GET', B).startswith('NOPERM')
+
+
+def test_a_node_that_asks_for_no_password_is_no_way_around_the_owners(client, entry, high, request):
+    user = 'open-' + request.node.callspec.id
+    entry.call('ACL', 'SETUSER', user, 'on', 'nopass', '~*', '+@all')
+    high.call('ACL', 'SETUSER', user, 'on', '>secret', '~*', '+@all')
+    client.call('AUTH', user, 'guess')
+    assert 'needs a password only there' in error_of(client, 'SET', B, 1) and high.call('GET', B) is None
 
 
 def frame(kind, payload=b'', stream=0):
@@ -278,6 +292,16 @@ def test_large_values_pass_and_a_client_that_does_not_read_holds_up_nobody(clien
         connection.close()
 
 
+def test_a_long_pipeline_does_not_count_as_unread_input(client, entry):
+    before = entry.call('CONFIG', 'GET', 'client-query-buffer-limit')
+    entry.call('CONFIG', 'SET', 'client-query-buffer-limit', '1mb')
+    try:
+        assert pipeline(client, [('SET', B, b'x' * 100000)] * 30) == [b'OK'] * 30
+    finally:
+        entry.call('CONFIG', 'SET', *before)
+
+
+@pytest.mark.deep
 def test_a_long_script_can_be_killed_through_the_port_of_its_node(lab):
     [node] = join([forwarding_node(lab, {'busy-reply-threshold': 1})], [(0, 16383)]).nodes
     with plain(node) as running, plain(node) as client:

@@ -71,7 +71,6 @@ def test_libraries_lose_and_double_nothing_through_a_reshard_and_a_crash(lab, tm
     cluster = forwarding_cluster(lab, 3, 1, {'confirm-writes': 'yes', 'cluster-forwarding-timeout': 60000, **tls_mode.PLAIN},
                                  workers=2)
     entry, source, victim = (cluster.owner_of(slot) for slot in (0, 5461, 16383))
-    tls_mode.forget(entry.forwarding_port)
     wait_for(lambda: victim.cluster_info()['cluster_shard_in_sync'] == '2', 'the replica is in sync')
     keys = keys_in((0, 5460), 2) + keys_in((5461, 5490), 3) + keys_in((5491, 5520), 3) + keys_in((11000, 16383), 2)
     python = Appender(entry.forwarding_port, keys)
@@ -155,7 +154,7 @@ def cpu_seconds(*nodes):
 @pytest.mark.deep
 def test_a_forwarded_get_costs_at_most_two_and_a_half_local_ones(lab):
     """Processor time of both nodes against that of the owner alone: 50 clients with pipelines of 16, the best of three runs."""
-    owner, entry = (forwarding_node(lab, {'cluster-node-timeout': 60000}) for _ in range(2))
+    owner, entry = (forwarding_node(lab, {'cluster-node-timeout': 60000, **tls_mode.PLAIN}) for _ in range(2))
     join([owner, entry], [(0, 16383)])
     count = 200000
 

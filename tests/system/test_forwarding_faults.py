@@ -7,12 +7,12 @@ import pytest
 import tls_files
 import tls_mode
 from forwarding import error_of, forwarding_cluster, forwarding_node, join, keys_in, move_slots, pipeline, plain, wait_blocked
-from harness import wait_for
+from harness import Lab, Ports, wait_for
 from resp import Closed, ReplyError, encode, slot_of
 
 LOW, HIGH = (0, 8191), (8192, 16383)
 A, A2 = keys_in(LOW, 2)
-B, B2 = keys_in(HIGH, 2)
+B, B2, C, D, D2 = keys_in(HIGH, 5)
 PATIENT = {'cluster-node-timeout': 60000}
 
 
@@ -25,9 +25,28 @@ def pair(lab):
     return join([forwarding_node(lab, PATIENT) for _ in range(2)], [LOW, HIGH])
 
 
-def test_pipelines_follow_a_slot_that_moves_key_by_key(pair):
-    low, high = pair.nodes
-    slot, stays, moves, new = slot_of(B), B, '{%s}moves' % B, '{%s}new' % B
+@pytest.fixture(scope='module')
+def lasting_pair():
+    lab = Lab(Ports(), 'forwarding-faults')
+    try:
+        yield join([forwarding_node(lab, PATIENT) for _ in range(2)], [LOW, HIGH])
+    finally:
+        lab.close(False)
+
+
+@pytest.fixture
+def empty_pair(lasting_pair):
+    """For tests that end no node. Each moves other slots: that of C, or that of D."""
+    for node in lasting_pair.nodes:
+        node.call('FLUSHALL')
+        node.call('CONFIG', 'RESETSTAT')
+        wait_blocked(node, 0)
+    return lasting_pair
+
+
+def test_pipelines_follow_a_slot_that_moves_key_by_key(empty_pair):
+    low, high = empty_pair.nodes
+    slot, stays, moves, new = slot_of(C), C, '{%s}moves' % C, '{%s}new' % C
     with plain(low) as client:
         client.call('MSET', stays, 0, moves, 0)
         low.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', high.id)
@@ -53,26 +72,27 @@ def test_pipelines_follow_a_slot_that_moves_key_by_key(pair):
         for node in low, high:
             node.call('CLUSTER', 'SETSLOT', slot, 'NODE', low.id)
         assert [client.read(), client.read()] == [[b'20', b'21'], 21]
+    empty_pair.wait_ok()
 
 
-def test_blocked_and_watching_clients_when_their_slot_moves(pair):
-    low, high = pair.nodes
+def test_blocked_and_watching_clients_when_their_slot_moves(empty_pair):
+    low, high = empty_pair.nodes
     with plain(low) as blocked, plain(low) as on_two, plain(low) as watching, plain(low) as watching_other:
-        blocked.send('BLPOP', B, 0)
-        on_two.send('BLMOVE', B2, B, 'LEFT', 'LEFT', 0)
+        blocked.send('BLPOP', D, 0)
+        on_two.send('BLMOVE', D2, D, 'LEFT', 'LEFT', 0)
         wait_blocked(high, 2)
         for client in watching, watching_other:
-            client.call('WATCH', '{%s}w' % B)
-        move_slots(pair, high, low, slot_of(B), slot_of(B))
+            client.call('WATCH', '{%s}w' % D)
+        move_slots(empty_pair, high, low, slot_of(D), slot_of(D))
         assert on_two.read().code == 'CROSSSLOT'
-        low.call('RPUSH', B, 'x')
-        assert blocked.read() == [B.encode(), b'x']
-        assert pipeline(watching, [('MULTI',), ('SET', B, 1), ('EXEC',)])[-1] is None
+        low.call('RPUSH', D, 'x')
+        assert blocked.read() == [D.encode(), b'x']
+        assert pipeline(watching, [('MULTI',), ('SET', D, 1), ('EXEC',)])[-1] is None
         assert pipeline(watching_other, [('MULTI',), ('PING',), ('EXEC',)])[-1] is None
 
 
-def test_a_write_without_its_reply_is_not_sent_again(pair):
-    low, high = pair.nodes
+def test_a_write_without_its_reply_is_not_sent_again(empty_pair):
+    low, high = empty_pair.nodes
 
     def cut_link():
         [link] = [line for line in high.call('CLIENT', 'LIST').split(b'\n') if b'cmd=forwardlink' in line]
@@ -95,6 +115,26 @@ def test_a_write_without_its_reply_is_not_sent_again(pair):
         assert client.call('GET', B) == b'1' and low.info()['forwarded_uncertain_writes'] == '2'
 
 
+def test_the_parts_of_a_split_reply_count_against_the_output_limit(empty_pair):
+    """The part of the second node does not come, so only the limit can end the command."""
+    low, high = empty_pair.nodes
+    keys = keys_in(LOW, 8)
+    for key in keys:
+        low.call('SETRANGE', key, 1 << 20, 'x')
+    before = low.call('CONFIG', 'GET', 'client-output-buffer-limit')
+    high.pause()
+    try:
+        with plain(low) as client:
+            client.call('PING')
+            low.call('CONFIG', 'SET', 'client-output-buffer-limit', 'normal 4mb 0 0')
+            client.send('MGET', *keys, B)
+            pytest.raises(Closed, client.read)
+    finally:
+        high.resume()
+        low.call('CONFIG', 'SET', *before)
+
+
+@pytest.mark.deep
 def test_a_dead_owner_holds_up_only_its_own_commands_and_those_within_the_limit(pair):
     low, high = pair.nodes
     with plain(low) as client, plain(low) as other:
@@ -126,8 +166,9 @@ def test_a_reply_that_breaks_off_closes_its_client(pair):
 
 
 @pytest.mark.deep
-def test_an_owner_of_another_kind_is_named(lab):
-    nodes = [forwarding_node(lab), lab.redis({'cluster-enabled': 'yes'})]
+@pytest.mark.parametrize('kind', ['redis', 'cluster_node'])
+def test_an_owner_without_the_port_is_named(lab, kind):
+    nodes = [forwarding_node(lab), getattr(lab, kind)({'cluster-enabled': 'yes'})]
     join(nodes, [LOW, HIGH])
     with plain(nodes[0]) as client:
         assert 'takes no forwarded commands' in error_of(client, 'GET', B) and client.call('INCR', A) == 1

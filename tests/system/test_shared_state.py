@@ -6,6 +6,7 @@ import pathlib
 
 import pytest
 
+from forwarding import forwarding_node, plain
 from harness import DUNLIN_CLI, Cluster, StartFailed, run, wait_for
 from resp import ReplyError, encode
 from tls_mode import PLAIN
@@ -25,10 +26,11 @@ def wait_state(nodes, state):
         wait_for(lambda: state_of(node) == state, 'the shared state is %s on %s' % (state, node.name), timeout=40)
 
 
-def form(lab, count, options, replicas=0):
-    """The first node has all slots, and the last ones are its replicas."""
-    nodes = [lab.cluster_node(options) for _ in range(count)]
-    nodes[0].call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+def form(lab, count, options, replicas=0, primaries=1):
+    """The first nodes have the slots, and the last ones are replicas of the first."""
+    nodes = [forwarding_node(lab, options) for _ in range(count)]
+    for index in range(primaries):
+        nodes[index].call('CLUSTER', 'ADDSLOTSRANGE', index * 16384 // primaries, (index + 1) * 16384 // primaries - 1)
     for node in nodes[1:]:
         node.call('CLUSTER', 'MEET', '127.0.0.1', nodes[0].port)
     Cluster(nodes).wait_ok()
@@ -54,19 +56,28 @@ def refused(node, text, *words):
         node.call(*words)
 
 
+def start(node):
+    """A node answers PING before it lets clients in."""
+    wait_for(node.start(timeout=60).cluster_info, 'it lets clients in', timeout=60)
+    return node
+
+
 def first_connection(node):
     node.spawn(node.conf_path)
     return wait_for(node.connect, 'the node listens', every=0.002)
 
 
 def test_users_are_changed_at_any_node(lab):
-    first, second, replica = nodes = form(lab, 3, SHARED, replicas=1)
+    first, second, replica = nodes = form(lab, 3, {**SHARED, 'slowlog-log-slower-than': 0, 'loglevel': 'debug'}, replicas=1)
     second.call('CONFIG', 'SET', 'acl-pubsub-default', 'allchannels')
     assert replica.call('ACL', 'SETUSER', 'app', '>clear-text', *ALL, '(+get %R~other:*)') == b'OK'
     assert second.call('ACL', 'SETUSER', 'app', '-flushall') == b'OK'
     on_all(nodes, ['ACL', 'LIST'], second.call('ACL', 'LIST'))
     on_all(nodes, ['AUTH', 'app', 'clear-text'], b'OK')
     assert b'resetchannels +@all -flushall (%R~other:* resetchannels' in first.call('ACL', 'LIST')[0]
+    refused(first, 'holds no secrets', 'CLUSTER', 'CONFIG', 'SET', 'masterauth', 'clear-text')
+    for node in nodes:
+        assert 'clear-text' not in node.log_text() + str(node.call('SLOWLOG', 'GET', -1))
     for name in ('nodes.conf.raft', 'nodes.conf.shared'):
         path = pathlib.Path(first.folder, name)
         wait_for(lambda: hashlib.sha256(b'clear-text').hexdigest().encode() in path.read_bytes(), 'the hash is in ' + name)
@@ -105,12 +116,14 @@ def test_a_node_that_was_down_refuses_a_deleted_user_from_its_first_answer_on(la
     first.call('ACL', 'DELUSER', 'gone')
     first.call('ACL', 'SETUSER', 'default', '>new')
     del late.options['cluster-shared-state']  # Its file says that the cluster shares its users.
+    late.options['masterauth'] = 'new'
     late.write_conf()
     for node in (first, second):
         node.pause()
-    with first_connection(late) as deleted, late.connect() as anonymous:
+    with first_connection(late) as deleted, late.connect() as anonymous, plain(late) as forwarded:
         deleted.send('AUTH', 'gone', 'old')
         anonymous.send('ACL', 'WHOAMI')
+        forwarded.send('SET', 'key', 1)
         assert deleted.is_silent() or deleted.read().code == 'LOADING'
         for node in (first, second):
             node.resume()
@@ -121,9 +134,28 @@ def test_a_node_that_was_down_refuses_a_deleted_user_from_its_first_answer_on(la
             return code != 'LOADING' and code
         assert wait_for(lambda: answer(deleted, 'AUTH', 'gone', 'old'), 'the node knows', timeout=60) == 'WRONGPASS'
         assert wait_for(lambda: answer(anonymous, 'ACL', 'WHOAMI'), 'the node knows') == 'NOAUTH'
+        assert wait_for(lambda: answer(forwarded, 'SET', 'key', 1), 'the node knows') == 'NOAUTH'
         assert late.call('AUTH', 'default', 'new') == b'OK'
+    with plain(late) as client:
+        client.call('AUTH', 'new')
+        assert client.call('GET', 'key') is None
 
 
+@pytest.mark.deep
+def test_nodes_that_all_were_down_can_be_started_one_after_the_other(lab):
+    nodes = form(lab, 3, SHARED)
+    nodes[0].call('ACL', 'SETUSER', 'kept')
+    on_all(nodes, ['ACL', 'USERS'], [b'default', b'kept'])
+    for node in nodes:
+        node.kill()
+    assert nodes[0].start(timeout=60).call('PING') == b'PONG'
+    refused(nodes[0], 'LOADING', 'ACL', 'USERS')
+    for node in nodes[1:]:
+        node.start(timeout=60)
+    on_all(nodes, ['ACL', 'USERS'], [b'default', b'kept'])
+
+
+@pytest.mark.deep
 def test_the_state_outlives_the_log_and_reaches_nodes_that_join(lab):
     first, second = nodes = form(lab, 2, SHARED)
     first.call('ACL', 'SETUSER', 'kept', '>p', *ALL)
@@ -140,7 +172,7 @@ def test_the_state_outlives_the_log_and_reaches_nodes_that_join(lab):
     refused(second, 'is a member of another kind', 'ACL', 'DELUSER', 'kept')
     second.kill()
     pathlib.Path(second.folder, 'nodes.conf.shared').write_bytes(b'damaged')
-    assert second.start(timeout=60).call('AUTH', 'kept', 'p') == b'OK'
+    assert start(second).call('AUTH', 'kept', 'p') == b'OK'
 
     guest.call('CONFIG', 'SET', 'cluster-metadata-log', 'yes')
     nodes.append(guest)
@@ -166,6 +198,7 @@ def test_switching_on_needs_equal_nodes(lab):
         node.call('ACL', 'LOAD')
     assert first.call(*switch, 'yes') == b'OK'
     on_all(nodes, ['CONFIG', 'GET', switch[2]], [switch[2].encode(), b'yes'])
+    assert second.call(*switch, 'yes') == b'OK'  # As a script would that sets it on each node.
     first.call('ACL', 'SETUSER', 'both')
     on_all(nodes, ['ACL', 'USERS'], [b'both', b'default'])
     assert second.call('ACL', 'LOAD') == b'OK'
@@ -193,7 +226,7 @@ def libraries(node):
 
 
 def test_libraries_are_changed_at_any_node(lab):
-    first, second, replica = nodes = form(lab, 3, SHARED, replicas=1)
+    first, second, replica = nodes = form(lab, 3, SHARED, replicas=1, primaries=2)
     assert replica.call('FUNCTION', 'LOAD', library('a', 1)) == b'a'
     on_all(nodes, ['FCALL_RO', 'a', 0], 1)
     refused(second, "Library 'a' already exists", 'FUNCTION', 'LOAD', library('a', 2))
@@ -212,7 +245,19 @@ def test_libraries_are_changed_at_any_node(lab):
     assert first.call('FUNCTION', 'DELETE', 'b') == second.call('FUNCTION', 'DELETE', 'b') == b'OK'
     refused(second, 'Library not found', 'FUNCTION', 'DELETE', 'c')
 
+    with plain(replica) as client:  # On the forwarding port, each is one entry of the log.
+        version = int(replica.cluster_info()['cluster_shared_version'])
+        assert client.call('FUNCTION', 'LOAD', library('c', 4)) == b'c'
+        assert client.call('ACL', 'SETUSER', 'app', '>p', *ALL) == b'OK'
+        assert int(replica.cluster_info()['cluster_shared_version']) == version + 2
+        on_all(nodes, ['AUTH', 'app', 'p'], b'OK')
+        client.call('AUTH', 'app', 'p')
+        assert client.call('FCALL', 'c', 1, 'key') == 4
+        assert client.call('FUNCTION', 'DELETE', 'c') == b'OK'
+        pytest.raises(ReplyError, client.call, 'FUNCTION', 'DELETE', 'c').match('Library not found')
 
+
+@pytest.mark.deep
 def test_files_and_streams_bring_no_deleted_library_back(lab):
     first, second, replica = nodes = form(lab, 3, {**SHARED, 'appendonly': 'yes'}, replicas=1)
     first.call('FUNCTION', 'LOAD', library('gone', 1))
@@ -223,7 +268,7 @@ def test_files_and_streams_bring_no_deleted_library_back(lab):
     first.call('FUNCTION', 'DELETE', 'gone')
     second.call('FUNCTION', 'LOAD', library('kept', 2))
     second.call('DEBUG', 'RELOAD', 'NOSAVE')
-    replica.start(timeout=60)
+    start(replica)
     assert libraries(second) == libraries(replica) == ['kept']
 
     for node in (first, replica):
@@ -233,7 +278,7 @@ def test_files_and_streams_bring_no_deleted_library_back(lab):
     wait_state(nodes, 'off')
     for node in (replica, first):  # Their own files have the libraries now.
         node.stop()
-        node.options.update({'cluster-enabled': 'no'})
+        node.options.update({'cluster-enabled': 'no', 'cluster-forwarding-port': 0})
         node.write_conf()
         assert libraries(node.start()) == ['kept']
 
@@ -249,7 +294,7 @@ def test_options_are_set_for_all_and_check_shows_a_local_value(lab):
 
     late.kill()
     assert second.call('CLUSTER', 'CONFIG', 'SET', 'timeout', 600, 'MaxMemory', '1gb') == b'OK'
-    assert late.start(timeout=60).call('CONFIG', 'GET', 'timeout') == [b'timeout', b'600']
+    assert start(late).call('CONFIG', 'GET', 'timeout') == [b'timeout', b'600']
     on_all(nodes, ['CONFIG', 'GET', 'maxmemory'], [b'maxmemory', b'1073741824'])
     on_all(nodes, ['CLUSTER', 'CONFIG', 'GET', 'max*'], [b'maxmemory', b'1073741824'])
     Cluster(nodes).wait_ok()
@@ -272,6 +317,7 @@ def test_options_are_set_for_all_and_check_shows_a_local_value(lab):
     on_all(nodes, ['CLUSTER', 'CONFIG', 'GET', '*'], [b'maxmemory', b'50%'])
 
 
+@pytest.mark.deep
 def test_nodes_that_start_with_different_users_wait_and_say_so(lab):
     first, second = nodes = [lab.cluster_node({**SHARED, 'user': 'app on >%d' % number}) for number in range(2)]
     first.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
@@ -288,6 +334,7 @@ def test_nodes_that_start_with_different_users_wait_and_say_so(lab):
     wait_state(nodes, 'on')
 
 
+@pytest.mark.deep
 def test_the_last_node_keeps_the_state_until_it_is_reset(lab):
     first, second = form(lab, 2, SHARED)
     first.call('ACL', 'SETUSER', 'kept')
@@ -296,7 +343,8 @@ def test_the_last_node_keeps_the_state_until_it_is_reset(lab):
     wait_for(lambda: first.cluster_info()['cluster_log_off_reason'] == 'single-node', 'the log has ended')
     assert first.call('CLUSTER', 'CONFIG', 'SET', 'timeout', 700) == b'OK'
     refused(first, 'too long for the shared state', 'FUNCTION', 'LOAD', b'x' * (64 << 20))
-    first.restart()
+    first.kill()
+    start(first)
     assert first.call('CONFIG', 'GET', 'timeout') == [b'timeout', b'700']
     assert first.call('ACL', 'USERS') == [b'default', b'kept']
     first.call('CLUSTER', 'RESET')
