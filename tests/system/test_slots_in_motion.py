@@ -87,7 +87,7 @@ def test_a_restart_keeps_the_only_copy_of_keys(lab, how):
     assert target.call('CLUSTER', 'COUNTKEYSINSLOT', slot) == MOVED_KEYS
     assert sorted(target.call('CLUSTER', 'GETKEYSINSLOT', slot, 100)) == sorted(key.encode() for key in keys[:MOVED_KEYS])
     assert open_slots(target) == ['[%d-<-%s]' % (slot, source.id)]
-    assert ask(target, 'GET', keys[0]) == b'v'
+    assert ask(target, 'GET', keys[0]) == ask(target, 'EVAL', 'return redis.call("GET", KEYS[1])', 1, keys[0]) == b'v'
     with pytest.raises(ReplyError, match='MOVED'):
         target.call('GET', keys[0])
     done = fix(source)

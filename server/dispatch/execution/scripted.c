@@ -55,6 +55,7 @@ void scripted_begin(struct scripted *scripted, struct command_context *outer,
     scripted->session.user = outer->session->user;
     scripted->session.access = outer->session->access;
     scripted->session.is_readonly = outer->session->is_readonly;
+    scripted->session.is_asking = outer->session->is_asking;
     scripted->session.is_encrypted = outer->session->is_encrypted;
     scripted->session.forwarding = outer->session->forwarding;
     scripted->session.is_no_touch = outer->session->is_no_touch;
@@ -189,7 +190,9 @@ static const char *refuse_keys(struct scripted *scripted, struct command_context
         scripted->has_slot = true;
         scripted->slot = keys[0].slot;
     }
-    if (scripted->rights.keeps_to_one_slot && scripted->slot != keys[0].slot) return OTHER_SLOT;
+    for (uint32_t i = 0; scripted->rights.keeps_to_one_slot && i < count; i++) {
+        if (keys[i].slot != scripted->slot) return OTHER_SLOT;
+    }
     return NULL;
 }
 
