@@ -9,10 +9,12 @@
 #include "server/base/mem.h"
 #include "server/cluster/sharing_internal.h"
 #include "server/dispatch/dispatch.h"
+#include "server/dispatch/users_lease.h"
 #include "server/waiting/session_host.h"
 
 enum {
-    HOLD_MS = 5000,             /* So long clients wait for the state, before they get an error. */
+    HOLD_MS = 5000, /* So long clients wait for the state, before they get an error. */
+    LEASE_MIN_MS = 3 * BUS_TICK_MS,
     IDLE_MS = 1000,             /* Between runs that only look for members who have come back. */
     NOTES_MAX_BYTES = 64 << 20, /* Further notes are dropped; their senders repeat them. */
 };
@@ -24,9 +26,52 @@ struct received_note {
     uint8_t data[];
 };
 
+/* -- a node that stands still --
+ *
+ * The others answer a change without a node that is suspected or slow. So the bus's steps renew a lease
+ * that is shorter than both. Once it has run out, clients wait until ROUND_WAKE has ended. */
+
+static _Atomic uint64_t *lease_of(const struct sharing *sharing) {
+    return dispatcher_users_lease(sharing->modules->dispatcher);
+}
+
+static uint64_t lease_ms(const struct sharing *sharing) {
+    uint64_t timeout_ms = sharing->options->node_timeout_ms;
+    uint64_t half_ms = (timeout_ms < SHARING_SPREAD_MS ? timeout_ms : SHARING_SPREAD_MS) / 2;
+    return half_ms > LEASE_MIN_MS ? half_ms : LEASE_MIN_MS;
+}
+
+/* The lock is held. */
+static void renew_lease(const struct sharing *sharing) {
+    uint64_t until_ms = atomic_load(lease_of(sharing));
+    if (until_ms == UINT64_MAX) return;
+    uint64_t now_ms = clock_monotonic_ms();
+    if (now_ms <= until_ms) atomic_store(lease_of(sharing), now_ms + sharing->lease_ms);
+}
+
+/* Returns whether clients have to wait. */
+static bool follow_lease(struct sharing *sharing) {
+    struct round *round = &sharing->rounds[ROUND_WAKE];
+    bool needs_lease = sharing->state.is_on && sharing->is_fresh;
+    uint64_t until_ms = atomic_load(lease_of(sharing));
+    if (needs_lease && round->id == 0 && sharing->now_ms > until_ms) {
+        sharing->kept_out_since_ms = until_ms;
+        sharing->woken_ms = sharing->now_ms;
+        sharing_begin_round(sharing, ROUND_WAKE, (struct round){0});
+    }
+    if (needs_lease && round->id != 0 && sharing_is_waking(sharing)) return true;
+    round->id = 0;
+    cluster_lock(sharing->cluster);
+    sharing->lease_ms = lease_ms(sharing);
+    atomic_store(lease_of(sharing), needs_lease ? sharing->now_ms + sharing->lease_ms : UINT64_MAX);
+    cluster_unlock(sharing->cluster);
+    return false;
+}
+
 /* -- what the bus's steps leave -- */
 
 void sharing_note_step(struct sharing *sharing) {
+    renew_lease(sharing);
     const struct bus_sharing_view now = bus_sharing_view(sharing->cluster->bus);
     const struct bus_sharing_view *seen = &sharing->seen;
     bool is_other_log = now.generation != seen->generation || now.is_current != seen->is_current;
@@ -73,9 +118,14 @@ static struct received_note *free_first(struct received_note *note) {
 /* A session gets its first rights when it connects, from the users of that moment. */
 static bool recheck_session(void *arg, struct session *session) {
     const struct sharing *sharing = arg;
-    if (session->created_ms > sharing->kept_out_since_ms)
+    if (session->created_ms > sharing->kept_out_since_ms &&
+        session->forwarding != FORWARDING_STREAM)
         acl_session_recheck(sharing->modules->acl, session);
     return true;
+}
+
+static bool holds_clients(const struct sharing *sharing) {
+    return (dispatcher_admission(sharing->modules->dispatcher) & ADMISSION_ACCESS) != 0;
 }
 
 static void update_access(struct sharing *sharing) {
@@ -84,14 +134,14 @@ static void update_access(struct sharing *sharing) {
     // A node that is alone waits only for the first run, which sets the shared options.
     bool keeps_out = sharing->peer_count > 0 ? is_used && !sharing->is_fresh
                                              : sharing->state.is_on && sharing->ran_ms == 0;
-    if (keeps_out == atomic_load(&sharing->keeps_clients_out)) return;
-    atomic_store(&sharing->keeps_clients_out, keeps_out);
-    dispatcher_set_admission(modules->dispatcher, ADMISSION_ACCESS, keeps_out);
-    if (keeps_out) {
+    if (!atomic_exchange(&sharing->keeps_clients_out, keeps_out) && keeps_out) {
         sharing->kept_out_since_ms = sharing->now_ms;
         if (sharing->now_ms != 0) atomic_store(&sharing->hold_until_ms, sharing->now_ms + HOLD_MS);
-        return;
     }
+    bool holds = follow_lease(sharing) || keeps_out;
+    if (holds == holds_clients(sharing)) return;
+    dispatcher_set_admission(modules->dispatcher, ADMISSION_ACCESS, holds);
+    if (holds) return;
     session_host_each(modules->host, recheck_session, sharing);
     session_host_retry_paused(modules->host);
 }
@@ -158,8 +208,8 @@ void sharing_run(struct sharing *sharing) {
 
 /* Whether something waits for time to pass, or for a member. */
 static bool has_work(const struct sharing *sharing, uint64_t now_ms) {
-    if (sharing_keeps_clients_out(sharing) || sharing->first_request != NULL ||
-        sharing_can_journal(sharing))
+    if (holds_clients(sharing) || now_ms > atomic_load(lease_of(sharing)) ||
+        sharing->first_request != NULL || sharing_can_journal(sharing))
         return true;
     bool is_at_rest =
         sharing->peer_count == 0 || (sharing->state.is_on && sharing_is_logged(sharing));

@@ -14,22 +14,27 @@ const char *sharing_find_lack(const struct sharing *sharing) {
     return sharing->options->speaks_log ? NULL : OPTION_NAME " needs cluster-metadata-log";
 }
 
-static bool has_peers(const struct sharing *sharing) {
+/* It has other members, or all slots. Otherwise it has yet to join the cluster whose state counts. */
+static bool has_cluster(const struct sharing *sharing) {
+    struct bus_node_view me;
     cluster_lock(sharing->cluster);
-    bool has_some = sharing_has_peers(sharing);
+    bus_node_view_at(sharing->cluster->bus, 0, &me);
+    bool has_one = me.slot_count == BUS_SLOT_COUNT || sharing_has_peers(sharing);
     cluster_unlock(sharing->cluster);
-    return has_some;
+    return has_one;
 }
 
 /* A node that waits for the state to come on refuses local changes, which would make it differ. */
 static bool takes_commands(const struct sharing *sharing) {
-    return sharing->state.is_on || (sharing_is_wished(sharing) && has_peers(sharing));
+    return sharing->state.is_on || (sharing_is_wished(sharing) && has_cluster(sharing));
 }
 
 /* -- hooks of dispatch -- */
 
 static const char *refuse_client(const struct cluster *cluster) {
-    if (clock_monotonic_ms() < atomic_load(&cluster->sharing->hold_until_ms)) return NULL;
+    if (!sharing_keeps_clients_out(cluster->sharing) ||
+        clock_monotonic_ms() < atomic_load(&cluster->sharing->hold_until_ms))
+        return NULL;
     return "LOADING This node has yet to get the shared users from the other nodes of its cluster";
 }
 
@@ -54,7 +59,7 @@ static bool take_config_set(struct sharing *sharing, struct command_context *con
         sharing_submit(sharing, context, REQUEST_SWITCH_OFF);
         return true;
     }
-    if (sharing->state.is_on || !context_argument_is(context, 3, "yes") || !has_peers(sharing) ||
+    if (sharing->state.is_on || !context_argument_is(context, 3, "yes") || !has_cluster(sharing) ||
         sharing_find_lack(sharing) != NULL)
         return false;
     sharing_submit(sharing, context, REQUEST_SWITCH_ON);
@@ -179,7 +184,7 @@ void cluster_command_config(struct command_context *context) {
     } else if (is_diff) {
         reply_differences(sharing, context);
     } else if (!takes_commands(sharing)) {
-        reply_error(context->reply, "ERR This node has no other nodes to share options with");
+        reply_error(context->reply, "ERR This node is not a part of a cluster yet");
     } else {
         sharing_submit(sharing, context, REQUEST_OPTIONS);
     }

@@ -8,12 +8,15 @@
 
 enum {
     SHARING_REPEAT_MS = 1000, /* A proposal that was not applied by then may be lost. */
+    SHARING_SPREAD_MS =
+        3000, /* So long a reply waits for members that are slow to apply the change. */
 };
 
 /* A question to all members, repeated until each has answered. */
 enum round_slot {
     ROUND_SETTLE,  /* While the log has no state: who holds a later one? */
     ROUND_REQUEST, /* For the first request. */
+    ROUND_WAKE,    /* After this node has stood still: has it missed a change? */
     ROUND_COUNT,
 };
 
@@ -50,6 +53,7 @@ struct sharing {
     struct buffer logged;         /* The log's state, if it has changed since the last run. */
     struct received_note *first_note, *last_note;
     size_t note_bytes;
+    uint64_t lease_ms;
 
     /* The bus at the beginning of the run, without the state. */
     struct bus_sharing_view bus;
@@ -68,6 +72,7 @@ struct sharing {
     _Atomic bool keeps_clients_out;
     _Atomic uint64_t hold_until_ms; /* Until then such clients wait. Later they are refused. */
     uint64_t kept_out_since_ms;
+    uint64_t woken_ms; /* When ROUND_WAKE was begun. */
 
     struct round rounds[ROUND_COUNT];
     uint64_t settled_generation, settled_version; /* For which ROUND_SETTLE was begun. */
@@ -153,6 +158,8 @@ void sharing_begin_round(struct sharing *sharing, enum round_slot slot, struct r
 /* Asks again where that is due. Returns a member that has not answered, or NULL. */
 const struct sharing_peer *sharing_run_round(struct sharing *sharing, enum round_slot slot,
                                              bool skips_gone);
+/* Whether ROUND_WAKE still waits for answers. */
+bool sharing_is_waking(struct sharing *sharing);
 void sharing_settle(struct sharing *sharing);
 void sharing_answer_owed(struct sharing *sharing);
 

@@ -134,6 +134,7 @@ static void on_answer(struct sharing *sharing, struct sharing_peer *peer,
         const struct round *round = &sharing->rounds[slot];
         if (round->id == 0 || round->id != answer->round || peer->answered[slot] == round->id)
             continue;
+        if (slot == ROUND_WAKE && answer->version > sharing->state.version) continue;
         if (slot == ROUND_SETTLE) {
             // Its log may have a later state, or the state that it has sent was lost.
             if ((answer->flags & NOTE_LOG_DECIDES) != 0 || answer->version > sharing->state.version)
@@ -203,6 +204,20 @@ const struct sharing_peer *sharing_run_round(struct sharing *sharing, enum round
                                 .wanted_version = round->wanted_version});
     }
     return missing;
+}
+
+/* A member counts once this node has its version. Without a majority the node is cut off, and keeps
+ * the users that it has. */
+bool sharing_is_waking(struct sharing *sharing) {
+    const struct round *round = &sharing->rounds[ROUND_WAKE];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < sharing->peer_count; i++)
+        count += sharing->peers[i].answered[ROUND_WAKE] == round->id;
+    if (2 * count >= sharing->peer_count ||
+        sharing->now_ms - sharing->woken_ms >= SHARING_SPREAD_MS)
+        return false;
+    sharing_run_round(sharing, ROUND_WAKE, false);
+    return true;
 }
 
 /* When all members have answered, none holds a later state. None can get one either, until a log

@@ -15,7 +15,6 @@
 enum {
     REQUESTS_MAX_BYTES = 64 << 20,
     TIMEOUT_MIN_MS = 5000,
-    SPREAD_MS = 3000, /* So long a reply waits for members that are slow to apply the change. */
     ATTEMPT_MS = 2000,
 };
 
@@ -72,9 +71,9 @@ static void set_ok(struct sharing_request *request) {
 
 /* Whether the change can be made now. */
 static bool is_ready(const struct sharing *sharing, const struct sharing_request *request) {
-    if (!sharing->state.is_on) return sharing->bus.is_current;
     bool needs_no_log = sharing->peer_count == 0 || request->kind == REQUEST_SWITCH_OFF;
-    return sharing_is_logged(sharing) || (needs_no_log && sharing->bus.generation == 0);
+    if (needs_no_log && sharing->bus.generation == 0) return true;
+    return sharing->state.is_on ? sharing_is_logged(sharing) : sharing->bus.is_current;
 }
 
 static void propose(struct sharing *sharing, struct sharing_request *request, bool is_on,
@@ -263,7 +262,7 @@ static void advance(struct sharing *sharing, struct sharing_request *request) {
     if (stage != STAGE_SPREADING) {
         if (request->stage == stage) time_out(sharing, request);
     } else if (sharing_run_round(sharing, ROUND_REQUEST, true) == NULL ||
-               sharing->now_ms - request->committed_ms >= SPREAD_MS) {
+               sharing->now_ms - request->committed_ms >= SHARING_SPREAD_MS) {
         request->stage = STAGE_DONE;
     }
 }

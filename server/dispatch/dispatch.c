@@ -18,6 +18,7 @@ struct dispatcher *dispatcher_create(const struct dispatch_options *options) {
     dispatcher->types = options->types;
     dispatcher->modules = options->modules;
     dispatcher->tracks_latency = true;
+    dispatcher->users_until_ms = UINT64_MAX;
     dispatcher_watch_costs(dispatcher, &(struct remarkable){UINT64_MAX, UINT64_MAX, UINT64_MAX});
     pthread_mutex_init(&dispatcher->workers_lock, NULL);
     pthread_mutex_init(&dispatcher->long_replies_lock, NULL);
@@ -116,7 +117,11 @@ bool dispatch_is_out_of_memory(const struct dispatch_worker *worker) {
 }
 
 void dispatch_batch_begin(struct dispatch_worker *worker) {
+    struct dispatcher *dispatcher = worker->dispatcher;
     worker_read_clock(worker);
+    if (UNLIKELY(worker->clock.monotonic_ms >
+                 atomic_load_explicit(&dispatcher->users_until_ms, memory_order_relaxed)))
+        dispatcher_set_admission(dispatcher, ADMISSION_ACCESS, true);
 }
 
 uint64_t dispatch_batch_now_ms(const struct dispatch_worker *worker) {

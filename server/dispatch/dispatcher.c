@@ -1,5 +1,6 @@
 #include "server/base/clock.h"
 #include "server/dispatch/dispatch.h"
+#include "server/dispatch/users_lease.h"
 #include "server/dispatch/worker_internal.h"
 
 struct holds *dispatcher_holds(struct dispatcher *dispatcher) {
@@ -8,6 +9,10 @@ struct holds *dispatcher_holds(struct dispatcher *dispatcher) {
 
 struct dispatch_hooks *dispatcher_hooks(struct dispatcher *dispatcher) {
     return &dispatcher->hooks;
+}
+
+_Atomic uint64_t *dispatcher_users_lease(struct dispatcher *dispatcher) {
+    return &dispatcher->users_until_ms;
 }
 
 void dispatcher_note_event(const struct dispatcher *dispatcher, const char *event,

@@ -153,6 +153,7 @@ struct dispatcher {
     _Atomic uint32_t admission;
     const void *home_route; /* See dispatcher_set_home. */
     const _Atomic uint64_t *home_until_ms;
+    _Atomic uint64_t users_until_ms; /* See dispatcher_users_lease. */
     _Atomic uint32_t monitor_count;
     _Atomic uint32_t replica_count; /* Connected replicas, to measure what an effect costs. */
     _Atomic uint32_t worker_count;

@@ -36,6 +36,7 @@ def form(lab, count, options, replicas=0, primaries=1):
     Cluster(nodes).wait_ok()
     for node in nodes[count - replicas:]:
         node.call('CLUSTER', 'REPLICATE', nodes[0].id)
+        wait_for(lambda: node.info('replication')['master_link_status'] == 'up', 'it has loaded the data')
     for node in nodes:
         wait_for(lambda: node.cluster_info()['cluster_log_state'] == 'on', 'the log is on', timeout=40)
     if options.get('cluster-shared-state') == 'yes':
@@ -139,6 +140,27 @@ def test_a_node_that_was_down_refuses_a_deleted_user_from_its_first_answer_on(la
     with plain(late) as client:
         client.call('AUTH', 'new')
         assert client.call('GET', 'key') is None
+
+
+@pytest.mark.deep
+def test_a_node_that_stood_still_refuses_a_deleted_user_from_its_first_answer_on(lab):
+    first, _, late = nodes = form(lab, 3, SHARED)
+    first.call('ACL', 'SETUSER', 'gone', '>old', *ALL)
+    on_all(nodes, ['AUTH', 'gone', 'old'], b'OK')
+    with late.connect() as deleted, late.connect() as other:
+        assert deleted.call('PING') == other.call('PING') == b'PONG'
+        late.pause()
+        assert first.call('ACL', 'DELUSER', 'gone') == 1
+        deleted.send('AUTH', 'gone', 'old')
+        other.send('ACL', 'USERS')
+        late.resume()
+        assert deleted.read().code == 'WRONGPASS' and other.read() == [b'default']
+        for node in nodes:  # When nobody answers, it goes on as a node that is cut off.
+            node.pause()
+        other.send('ACL', 'USERS')
+        assert other.is_silent(2)
+        late.resume()
+        assert other.read() == [b'default']
 
 
 @pytest.mark.deep
@@ -252,6 +274,7 @@ def test_libraries_are_changed_at_any_node(lab):
         assert int(replica.cluster_info()['cluster_shared_version']) == version + 2
         on_all(nodes, ['AUTH', 'app', 'p'], b'OK')
         client.call('AUTH', 'app', 'p')
+        assert client.call('CLUSTER', 'CONFIG', 'SET', 'timeout', 700) == b'OK'
         assert client.call('FCALL', 'c', 1, 'key') == 4
         assert client.call('FUNCTION', 'DELETE', 'c') == b'OK'
         pytest.raises(ReplyError, client.call, 'FUNCTION', 'DELETE', 'c').match('Library not found')
@@ -350,6 +373,20 @@ def test_the_last_node_keeps_the_state_until_it_is_reset(lab):
     first.call('CLUSTER', 'RESET')
     wait_for(lambda: not list(pathlib.Path(first.folder).glob('*.shared')), 'the file is removed')
     assert state_of(first) == 'waiting'
+
+
+@pytest.mark.deep
+def test_a_cluster_of_one_node_passes_its_state_to_the_second(lab):
+    first, second = nodes = [lab.cluster_node(SHARED) for _ in range(2)]
+    refused(first, 'not a part of a cluster', 'CLUSTER', 'CONFIG', 'SET', 'timeout', 700)
+    first.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    first.call('ACL', 'SETUSER', 'early')
+    first.call('CLUSTER', 'CONFIG', 'SET', 'timeout', 700)
+    second.call('CLUSTER', 'MEET', '127.0.0.1', first.port)
+    on_all(nodes, ['ACL', 'USERS'], [b'default', b'early'])
+    on_all(nodes, ['CONFIG', 'GET', 'timeout'], [b'timeout', b'700'])
+    wait_state(nodes, 'on')
+    assert second.call('ACL', 'DELUSER', 'early') == 1
 
 
 def test_the_option_needs_an_authenticated_bus(lab):

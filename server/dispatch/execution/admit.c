@@ -77,6 +77,8 @@ static uint32_t exemptions(const struct session *session, const struct command *
     uint32_t exempt = 0;
     if (UNLIKELY(session->transaction != NULL) && !command_is_exec(row))
         exempt = session->forwarding == FORWARDING_CLIENT ? ~(uint32_t)OF_QUEUE_ALONE : WAITS;
+    // Such a client reads no data of this node.
+    if (UNLIKELY(session->forwarding == FORWARDING_CLIENT)) exempt |= ADMISSION_STALE;
     if (LIKELY(session->kind == SESSION_NORMAL) || session->kind == SESSION_IMPORTER) return exempt;
     if (session->kind == SESSION_REPLICA) return exempt | PAUSES;
     // History and the server's own commands are never refused. A primary's stream can wait.
@@ -108,7 +110,9 @@ static enum outcome wait_if(bool must_wait) {
 enum outcome admit_check_users(const struct dispatcher *dispatcher, struct session *session,
                                const struct command *row) {
     uint32_t admission = admission_now(dispatcher);
-    if (LIKELY((admission & ADMISSION_ACCESS) == 0)) return OUTCOME_RUN;
+    // No user can change before a long script has ended, and somebody may have to kill it.
+    if (LIKELY((admission & (ADMISSION_ACCESS | ADMISSION_BUSY)) != ADMISSION_ACCESS))
+        return OUTCOME_RUN;
     const char *text = dispatcher->hooks.refuse_client(dispatcher->modules->cluster);
     if (text == NULL || (admission & ADMISSION_HOLD_ALL) != 0 || session->awaits_owners)
         return OUTCOME_PUT_ASIDE;
