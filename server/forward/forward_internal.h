@@ -35,6 +35,7 @@ struct forward_worker {
     bool is_retry_timed;
     struct buffer shards;    /* For each primary its first slot, a uint16_t; */
     uint64_t shards_version; /* by this cluster_owners_version, plus 1. */
+    uint64_t refusal_log_ms; /* Monotonic: before it, no refused tunnel is logged. */
     struct rng rng;
     struct forward_stats stats;
 } CACHE_ALIGNED;
@@ -61,10 +62,9 @@ static inline uint64_t forward_timeout_ms(const struct forward *forward) {
 #define FORWARD_VERSION "1"
 
 /* The mux to this node, which is connected if it was not. `events` are for its streams, and their
- * `arg` is the tunnel. NULL: the last attempt has failed a moment ago; then `*out_refusal` is set as
- * by tunnel_refusal. */
+ * `arg` is the tunnel. NULL: the last attempt has failed a moment ago. */
 struct mux *tunnel_to(struct forward_worker *worker, const struct node_id *node,
-                      const struct mux_events *events, const char **out_refusal);
+                      const struct mux_events *events);
 bool tunnel_is_ready(const struct forward_worker *worker, const struct node_id *node);
 /* If the node will not accept a tunnel: a reply that says why, which is a literal. Else NULL. */
 const char *tunnel_refusal(const struct tunnel *tunnel);

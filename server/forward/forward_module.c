@@ -75,8 +75,7 @@ static const char *check_link(const struct command_context *context) {
     struct cluster *cluster = context_modules(context)->cluster;
     const struct session *session = context->session;
     struct cluster_peer me;
-    if (context_modules(context)->forward == NULL)
-        return "ERR This node has no cluster-forwarding-port";
+    if (cluster == NULL) return "ERR This instance has cluster support disabled";
     if (session->access != SESSION_ACCESS_ALL)
         return "NOPERM FORWARDLINK needs a user with all rights";
     if (session->kind != SESSION_NORMAL || session->subscriptions != NULL ||
@@ -129,6 +128,7 @@ static const struct command commands[] = {
 
 static void read_forward_stats(void *state, struct metric_samples *out) {
     const struct forward *forward = state;
+    if (forward->options->port == 0) return;
     struct forward_stats *sum = metric_samples_add(out, NULL);
     for (uint32_t i = 0; i < forward->modules->host->worker_count; i++) {
         const struct forward_stats *stats = &forward->workers[i].stats;
@@ -152,7 +152,7 @@ static const struct metric stats_rows[] = {
     COUNTER("forwarded_retries", retries,
             "Times that such a command was sent again, after a redirection or a failure."),
     COUNTER("forwarded_uncertain_writes", uncertain,
-            "Forwarded writes that got `UNCERTAIN`, since their owner was lost before its reply."),
+            "Forwarded writes whose owner was lost before its reply."),
     COUNTER("forwarded_timeouts", timeouts,
             "Forwarded commands that no node served within `cluster-forwarding-timeout`."),
     {.name = "forwarding_links",
@@ -191,9 +191,10 @@ static bool check(struct command_modules *modules, struct start_error *error) {
     return false;
 }
 
+/* Every node of a cluster can be an owner, also without a forwarding port of its own. */
 static bool create(struct command_modules *modules, struct start_error *error) {
     (void)error;
-    if (modules->settings.forward->port == 0) return true;
+    if (!modules->is_cluster) return true;
     uint32_t count = modules->host->worker_count;
     struct forward *forward = modules->forward = mem_alloc(sizeof(*forward));
     *forward = (struct forward){
@@ -237,7 +238,7 @@ static const struct option rows[] = {
         .range = {.initial = 0, .min = 0, .max = 65535},
         .doc = "A further port for clients, on which this node looks like a standalone server and "
                "forwards each command to the owner of its keys. It uses TLS if tls-port is set. "
-               "All nodes need one, since a node without it takes no forwarded commands. 0: none.",
+               "The owners need none. 0: none.",
     },
     {
         .name = "cluster-forwarding-timeout",

@@ -102,10 +102,9 @@ void lane_tell(struct lane *lane, uint8_t flags) {
     } else if (lane->stream != NULL) {
         mux_send_settings(lane->stream, buffer_view(&payload));
     } else {
-        const char *refusal = NULL;
-        struct mux *mux = tunnel_to(lane->pipeline->worker, &lane->node, &events, &refusal);
+        struct mux *mux = tunnel_to(lane->pipeline->worker, &lane->node, &events);
         if (mux != NULL) lane->stream = mux_open(mux, buffer_view(&payload), lane);
-        if (mux == NULL) end(lane, refusal);
+        if (mux == NULL) end(lane, NULL);
     }
     buffer_deinit(&payload);
 }
@@ -153,6 +152,7 @@ void lane_reset(struct lane *lane) {
     lane->count = 0;
     lane->has_ended = lane->is_watching = false;
     lane->refusal = NULL;
+    memset(lane->scripts, 0, sizeof(lane->scripts));
 }
 
 void lane_lose_writes(struct lane *lane) {

@@ -1,7 +1,7 @@
-forward_deps = [acl_dep, cluster_dep, config_dep, dispatch_dep, net_dep, replication_dep]
+forward_deps = [acl_dep, cluster_dep, config_dep, dispatch_dep, net_dep, replication_dep, script_dep]
 forward_lib = static_library(
   'forward', 'forward_module.c', 'lanes.c', 'merge.c', 'mux.c', 'pipeline.c', 'policy.c', 'reply_end.c', 'route.c',
-  'stream_settings.c', 'streams.c', 'tunnel.c', dependencies: forward_deps)
+  'scripts.c', 'stream_settings.c', 'streams.c', 'tunnel.c', dependencies: forward_deps)
 forward_dep = declare_dependency(link_with: forward_lib, dependencies: forward_deps)
 
 # The decoders, which need no server.

@@ -305,8 +305,13 @@ static void pause_or_time_out(struct pipeline *pipeline) {
 /* The first command's stream has ended without its reply. */
 static void lose_head(struct pipeline *pipeline) {
     struct session *session = pipeline->session;
-    struct lane *lane = pipeline_at(pipeline, 0)->lane;
-    if (session->is_answering) {
+    const struct forwarded *command = pipeline_at(pipeline, 0);
+    struct lane *lane = command->lane;
+    // Workers of job queues connect again after that, and some exit at an error that they don't know.
+    bool may_have_popped = command->is_blocking && !command->is_repeatable &&
+                           lane->answered + command->len <= lane->sent;
+    if (session->is_answering || may_have_popped) {
+        pipeline->worker->stats.uncertain += may_have_popped;
         log_verbose("Client id=%llu addr=%s closed: a forwarded reply has broken off",
                     (unsigned long long)session->id, session->peer);
         drop_all(pipeline);
@@ -406,7 +411,7 @@ static bool read_reply(struct pipeline *pipeline, const struct forwarded *comman
     const struct bytes input = {lane->replies.data + lane->read, lane->replies.len - lane->read};
     if (UNLIKELY(input.data[0] == SESSION_DECLINED[0]) && !head->is_amid)
         return read_decline(pipeline, lane, input);
-    if ((out->cap == 0 || out->len >= HELD_MAX) && !lane->has_ended && !is_part(command) &&
+    if ((out->cap == 0 || out->len >= HELD_MAX) && !lane->has_ended &&
         !network_takes_replies(pipeline->session)) {
         pipeline_set_waiting(pipeline);
         return false;

@@ -17,6 +17,8 @@
 
 #define CROSS_SLOT "CROSSSLOT Keys in request don't hash to the same slot"
 
+enum { LANE_SCRIPTS = 64 };
+
 struct lane {
     struct lane *next;
     struct pipeline *pipeline;
@@ -33,8 +35,10 @@ struct lane {
     bool has_ended;      /* No more replies come. */
     const char *refusal; /* With has_ended: as tunnel_refusal. */
     bool is_watching;
-    bool has_written;    /* WAIT asks its node. */
-    bool is_unconfirmed; /* No WAIT has confirmed its last write. */
+    bool has_written;               /* WAIT asks its node. */
+    bool is_unconfirmed;            /* No WAIT has confirmed its last write. */
+    uint32_t scripts[LANE_SCRIPTS]; /* A ring of those whose text the stream has carried. */
+    uint32_t scripts_sent;
 };
 
 enum command_kind {
@@ -132,6 +136,12 @@ void lane_tidy(struct lane *lane);
 void lane_reset(struct lane *lane);
 /* WAIT can no longer ask its node. */
 void lane_lose_writes(struct lane *lane);
+
+/* -- scripts.c -- */
+
+/* Before a command is sent. True: an EVAL was appended to `out`, to be sent in its place. */
+bool lane_prepare_script(struct lane *lane, const struct command_request *request,
+                         struct buffer *out);
 
 /* -- pipeline.c -- */
 

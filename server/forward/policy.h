@@ -20,8 +20,10 @@ enum forward_way {
 struct forward_policy {
     enum forward_way way;
     enum merge_kind merge;
-    bool may_travel;    /* An owner runs it, if only within a transaction. */
-    bool is_repeatable; /* Running it twice does no harm. */
+    bool may_travel;       /* An owner runs it, if only within a transaction. */
+    bool is_repeatable;    /* Running it twice does no harm. */
+    bool has_script;       /* Its first argument is the text of a script. */
+    const char *with_text; /* For EVALSHA: the command that takes the text instead. */
     const char *refusal;
     const char *only_with[2]; /* If there are any, it is refused only with such a third word. */
 };

@@ -114,9 +114,24 @@ static bool may_block(const struct command_request *request) {
     return false;
 }
 
+/* As lane_prepare_script, for the lane of the command's slot. */
+static bool prepare_script(const struct routing *routing, const struct command_request *request,
+                           struct buffer *out) {
+    if (LIKELY(request->entry->row->group != GROUP_SCRIPTING)) return false;
+    const struct node_id *owner = cluster_slot_owner(routing->cluster, routing->command.slot);
+    return owner != NULL &&
+           lane_prepare_script(lane_to(routing->pipeline, owner, false), request, out);
+}
+
 static enum forward_verdict send_whole(struct routing *routing) {
     if (!take_slots(routing)) return refuse(routing, CROSS_SLOT);
-    pipeline_add(routing->pipeline, &routing->command, routing->request->wire);
+    struct buffer eval = {.account = LEDGER_CLIENTS};
+    if (UNLIKELY(prepare_script(routing, routing->request, &eval))) {
+        pipeline_add(routing->pipeline, &routing->command, buffer_view(&eval));
+        buffer_deinit(&eval);
+    } else {
+        pipeline_add(routing->pipeline, &routing->command, routing->request->wire);
+    }
     return FORWARD_SENT;
 }
 
@@ -286,7 +301,8 @@ static void send_transaction(struct routing *routing, const struct transaction_v
     request_append(&request, &multi, 1);
     for (uint32_t i = 0; i < view->count; i++) {
         const struct command_request queued = transaction_command_at(routing->session, i);
-        request_append(&request, queued.argv, queued.argc);
+        if (!prepare_script(routing, &queued, &request))
+            request_append(&request, queued.argv, queued.argc);
     }
     buffer_append_bytes(&request, routing->request->wire);
     routing->command.kind = KIND_EXEC;

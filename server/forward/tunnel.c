@@ -18,18 +18,16 @@
 
 enum {
     TICK_MS = 250,
-    PING_TICKS = 2,           /* Of silence. */
-    DEPOSED_TICKS = 8,        /* So long a silent node is waited for that has no slots any more. */
-    REDIAL_MS = 50,           /* After a lost connection, */
-    REFUSED_REDIAL_MS = 1000, /* and after a refused one. */
+    PING_TICKS = 2,    /* Of silence. */
+    DEPOSED_TICKS = 8, /* So long a silent node is waited for that has no slots any more. */
+    REDIAL_MS = 50,
+    REFUSAL_LOG_MS = 10000,
 };
 
 #define REFUSED_LOGIN                                                                              \
     "-ERR The owner of the slot refuses this node: forwarding needs masteruser and masterauth of " \
     "a user with all rights\r\n"
-#define REFUSED_KIND                                                                               \
-    "-ERR The owner of the slot takes no forwarded commands: all nodes need "                      \
-    "cluster-forwarding-port\r\n"
+#define REFUSED_KIND "-ERR The owner of the slot is a server that takes no forwarded commands\r\n"
 
 struct tunnel {
     struct forward_worker *worker;
@@ -80,8 +78,7 @@ static void go_down(struct tunnel *tunnel) {
     tunnel->login = NULL;
     tunnel->link = NULL;
     tunnel->is_ready = false;
-    tunnel->redial_ms =
-        clock_monotonic_ms() + (tunnel->refusal != NULL ? REFUSED_REDIAL_MS : REDIAL_MS);
+    tunnel->redial_ms = clock_monotonic_ms() + REDIAL_MS;
     mux_destroy(tunnel->mux);
     tunnel->mux = NULL;
 }
@@ -133,9 +130,12 @@ static void on_refused(struct tunnel *tunnel, const struct reply *reply, const c
     for (size_t i = 0; i < ARRAY_COUNT(passing); i++) {
         if (bytes_start_with(reply->text, passing[i])) refusal = NULL;
     }
-    if (refusal != NULL)
+    uint64_t now_ms = clock_monotonic_ms();
+    if (refusal != NULL && now_ms >= tunnel->worker->refusal_log_ms) {
+        tunnel->worker->refusal_log_ms = now_ms + REFUSAL_LOG_MS;
         log_warning("Forwarding: node %.*s refuses this node: %.*s", NODE_ID_LENGTH,
                     tunnel->node.text, BYTES_PRINTED(reply->text));
+    }
     tunnel->refusal = refusal;
     go_down(tunnel);
 }
@@ -230,16 +230,15 @@ static struct tunnel *find(const struct forward_worker *worker, const struct nod
 }
 
 struct mux *tunnel_to(struct forward_worker *worker, const struct node_id *node,
-                      const struct mux_events *events, const char **out_refusal) {
+                      const struct mux_events *events) {
     struct tunnel *tunnel = find(worker, node);
     if (tunnel == NULL) {
         tunnel = tunnel_create(worker);
         tunnel->is_entry = true;
         tunnel->node = *node;
     }
-    *out_refusal = tunnel->refusal;
     if (tunnel->mux != NULL || clock_monotonic_ms() < tunnel->redial_ms) return tunnel->mux;
-    *out_refusal = tunnel->refusal = NULL;
+    tunnel->refusal = NULL;
     tunnel->silent_ticks = 0;
     struct cluster_peer peer;
     if (!cluster_find_peer(worker->forward->modules->cluster, node, &peer) ||

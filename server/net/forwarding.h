@@ -22,7 +22,7 @@ struct forwarding_calls {
     void (*closed)(struct session *session);
 };
 
-/* Before network_listen. The port is encrypted if the server has a TLS port. */
+/* Before network_listen. `port` 0: none. It is encrypted if the server has a TLS port. */
 void network_set_forwarding(struct network *network, const struct forwarding_calls *calls,
                             uint16_t port);
 

@@ -228,12 +228,16 @@ static void set_function(struct script_worker *worker, struct local_script *loca
     worker->interpreter.kept_bytes += bytes;
 }
 
-bool script_prepare(struct script_worker *worker, struct reply_writer *reply,
-                    struct local_script *local) {
+void script_note_use(const struct script_worker *worker, struct local_script *local) {
     // The clock moves only when a script is added, so usually nothing is written.
     uint64_t now = atomic_load_explicit(&worker->scripts->cache.clock, memory_order_relaxed);
     if (atomic_load_explicit(&local->kept->last_use, memory_order_relaxed) != now)
         atomic_store_explicit(&local->kept->last_use, now, memory_order_relaxed);
+}
+
+bool script_prepare(struct script_worker *worker, struct reply_writer *reply,
+                    struct local_script *local) {
+    script_note_use(worker, local);
     if (LIKELY(local->function != LUA_NOREF)) return true;
     uint32_t flags = 0;
     uint64_t bytes = 0;

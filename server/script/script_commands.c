@@ -3,6 +3,7 @@
 #include "server/command/arguments.h"
 #include "server/dispatch/dispatch.h"
 #include "server/script/debugger.h"
+#include "server/script/script_cache.h"
 
 /* -- EVAL, EVALSHA -- */
 
@@ -135,6 +136,28 @@ static void evalsha(struct command_context *context) {
         return;
     }
     script_run_cached(context, worker, local, key_count, NULL);
+}
+
+/* -- script_cache.h -- */
+
+void script_cache_add(struct dispatch_worker *owner, struct bytes text) {
+    struct buffer error = {0};
+    struct command_context context = {.worker = owner,
+                                      .reply = &(struct reply_writer){.out = &error, .resp = 2}};
+    struct script_worker *worker = script_worker_of(context_modules(&context)->scripts, owner);
+    struct local_script *local = script_keep(&context, worker, text);
+    if (local != NULL) script_note_use(worker, local);
+    buffer_deinit(&error);
+}
+
+bool script_cache_find(struct scripts *scripts, struct dispatch_worker *owner, struct bytes digest,
+                       struct bytes *out_text) {
+    struct script_worker *worker = script_worker_of(scripts, owner);
+    struct local_script *local = find(worker, digest);
+    if (local == NULL) return false;
+    script_note_use(worker, local);
+    *out_text = bytes_of(local->kept->text, local->kept->text_len);
+    return true;
 }
 
 /* -- before a script is admitted -- */

@@ -333,6 +333,8 @@ bool script_load(struct command_context *context, struct script_worker *worker, 
 /* Marks the script as just used, and compiles it for this worker if it has not yet. */
 bool script_prepare(struct script_worker *worker, struct reply_writer *reply,
                     struct local_script *local);
+/* The script is evicted after those that were used before now. */
+void script_note_use(const struct script_worker *worker, struct local_script *local);
 
 /* Drops all scripts and their interpreters. No other thread uses them. */
 void scripts_flush(struct scripts *scripts);

@@ -1,4 +1,5 @@
 """cluster-forwarding-port in a cluster at rest: what a client without cluster support gets, and what it is refused."""
+import hashlib
 import socket
 import struct
 
@@ -17,10 +18,11 @@ OPTIONS = {'cluster-databases': 4, 'cluster-node-timeout': 60000}
 
 @pytest.fixture(scope='module')
 def nodes():
-    """Two owners, and a node without slots."""
+    """Two owners, of which the second has no forwarding port, and a node without slots."""
     lab = harness.Lab(harness.Ports(), 'forwarding')
     try:
-        made = [forwarding_node(lab, OPTIONS, workers=2) for _ in range(3)]
+        made = [forwarding_node(lab, OPTIONS, workers=2), lab.cluster_node(OPTIONS, workers=2),
+                forwarding_node(lab, OPTIONS, workers=2)]
         join(made, [LOW, HIGH])
         yield made
         assert [node.stop() for node in made] == [0, 0, 0]
@@ -59,14 +61,14 @@ def test_the_port_looks_like_a_standalone_server(client, entry, high):
     with entry.connect() as ordinary:
         assert error_of(ordinary, 'GET', B) == 'MOVED %d %s' % (slot_of(B), high.address)
         assert error_of(ordinary, 'MGET', A, A2).startswith('CROSSSLOT')
-    assert entry.info()['redis_mode'] == 'cluster'
+    assert entry.info()['redis_mode'] == 'cluster' and 'forwarded_commands' not in high.info()
 
 
-def test_a_node_without_the_port_takes_no_links(lab):
-    for node in lab.cluster_node(), lab.node():
-        with node.connect() as connection:
-            assert 'has no cluster-forwarding-port' in error_of(connection, 'FORWARDLINK', 1, 'a' * 40)
-        assert 'forwarded_commands' not in node.info()
+def test_a_link_needs_a_cluster_and_the_password(lab):
+    with lab.node().connect() as connection:
+        assert 'cluster support disabled' in error_of(connection, 'FORWARDLINK', 1, 'a' * 40)
+    with lab.cluster_node({'requirepass': 'secret'}).connect() as connection:
+        assert error_of(connection, 'FORWARDLINK', 1, 'a' * 40).startswith('NOAUTH')
 
 
 def test_a_pipeline_keeps_its_order(client):
@@ -202,11 +204,31 @@ def test_scripts_run_at_the_owner(client, nodes):
     assert [node.call('SCRIPT', 'EXISTS', digest) for node in nodes] == [[1]] * 3
     client.call('RPUSH', B, 'x')
     assert client.call('EVALSHA', digest, 2, B, B2) == b'x' and client.call('EVAL', 'return 7', 0) == 7
+    assert 'same slot' in error_of(client, 'EVAL', '#!lua\nreturn redis.call("MGET", KEYS[1], KEYS[2])', 2, B, B2)
     nodes[1].call('SCRIPT', 'FLUSH')
     assert client.call('SCRIPT', 'EXISTS', digest) == [0]
     client.call('FUNCTION', 'LOAD', 'REPLACE', '#!lua name=l\nredis.register_function("f", function(keys) return keys[1] end)')
     assert client.call('FUNCTION', 'LIST')[0][1] == b'l'
     assert [client.call('FCALL', 'f', 1, key) for key in (A, B)] == [A.encode(), B.encode()]
+
+
+def test_a_script_of_one_eval_is_known_for_all_keys(client, entry, high):
+    """ioredis sends the text once on each connection."""
+    texts = ['return {%d, KEYS[1]}' % number for number in range(3)]
+    first, second, third = (hashlib.sha1(text.encode()).hexdigest() for text in texts)
+    client.call('SCRIPT', 'FLUSH')
+    assert pipeline(client, [('EVAL', texts[0], 1, A), *[('EVALSHA', first, 1, B)] * 2])[1:] == [[0, B.encode()]] * 2
+    client.call('EVAL_RO', texts[1], 1, A)
+    assert pipeline(client, [('MULTI',), ('EVALSHA_RO', second, 1, B), ('EXEC',)])[-1] == [[1, B.encode()]]
+    client.call('EVAL', texts[2], 1, A)
+    with plain(entry) as limited:
+        for node in entry, high:
+            node.call('ACL', 'SETUSER', 'no-eval', 'on', 'nopass', '~*', '+evalsha')
+        limited.call('AUTH', 'no-eval', 'any')
+        assert error_of(limited, 'EVALSHA', third, 1, B).startswith('NOSCRIPT')
+    client.call('SCRIPT', 'FLUSH')
+    for digest in first, third:
+        assert error_of(client, 'EVALSHA', digest, 1, B).startswith('NOSCRIPT')
 
 
 def test_a_script_that_answers_like_a_redirection_runs_once(client, low):
@@ -292,6 +314,20 @@ def test_large_values_pass_and_a_client_that_does_not_read_holds_up_nobody(clien
         connection.close()
 
 
+def test_split_replies_wait_at_the_owner_while_the_client_does_not_read(client, nodes):
+    entry = nodes[2]
+    value = b'x' * (1 << 19)
+    client.call('MSET', B, value, B2, value)
+    before = entry.used_memory()
+    with plain(entry) as slow:
+        slow.send_raw(encode('MGET', B, B2) * 60)
+        assert not slow.is_silent(30)
+        with plain(entry) as other:
+            assert [other.call('GET', B) == value for _ in range(60)] == [True] * 60
+        assert entry.used_memory() - before < 16 << 20
+        assert [slow.read() == [value, value] for _ in range(60)] == [True] * 60
+
+
 def test_a_long_pipeline_does_not_count_as_unread_input(client, entry):
     before = entry.call('CONFIG', 'GET', 'client-query-buffer-limit')
     entry.call('CONFIG', 'SET', 'client-query-buffer-limit', '1mb')
@@ -321,7 +357,7 @@ def test_the_option_needs_a_cluster_and_a_port_of_its_own(lab):
 
 def test_a_replica_forwards_writes_and_the_port_needs_the_password(lab):
     """One shard: all keys may be used together, as Sidekiq and Celery do."""
-    primary, replica = forwarding_node(lab), forwarding_node(lab)
+    primary, replica = (forwarding_node(lab, OPTIONS) for _ in range(2))
     join([primary, replica], [(0, 16383)])
     wait_for(lambda: replica.call('CLUSTER', 'REPLICATE', primary.id), 'it is a replica')
     wait_for(lambda: replica.info()['master_link_status'] == 'up', 'the link is up')
@@ -334,12 +370,16 @@ def test_a_replica_forwards_writes_and_the_port_needs_the_password(lab):
         assert b'role:master' in client.call('INFO', 'replication')
         assert 'masterauth' in error_of(client, 'GET', A)
         controls[1].call('CONFIG', 'SET', 'masterauth', 'secret')
-        wait_for(lambda: client.call('DBSIZE') == 0, 'the link is accepted')
+        assert client.call('DBSIZE') == 0 and 'not allowed' in error_of(client, 'SWAPDB', 0, 0)
         worker.call('AUTH', 'secret')
         worker.send('BRPOP', 'queue:critical', 'queue:default', 0)
         replies = pipeline(client, [('MULTI',), ('SADD', 'queues', 'default'), ('LPUSH', 'queue:default', 'job'), ('DBSIZE',),
                                     ('EXEC',), ('RENAME', 'queues', 'others'), ('WAIT', 1, 0)])
         assert replies[-3:] == [[1, 1, 2], b'OK', 1] and worker.read() == [b'queue:default', b'job']
         assert controls[1].call('KEYS', '*') == [b'others']
+        controls[1].call('CONFIG', 'SET', 'replica-serve-stale-data', 'no')
+        primary.kill()
+        wait_for(lambda: b'master_link_status:down' in controls[1].call('INFO', 'replication'), 'the link is down')
+        assert client.call('PING') == b'PONG'
     for control in controls:
         control.close()

@@ -1,4 +1,5 @@
 """cluster-forwarding-port while slots move and nodes fail: commands wait and keep their order, and no write runs twice."""
+import contextlib
 import random
 import threading
 
@@ -56,6 +57,7 @@ def test_pipelines_follow_a_slot_that_moves_key_by_key(empty_pair):
         assert pipeline(client, [('INCR', key) for key in keys] * 20) == [count for count in range(1, 21) for _ in keys]
         assert pipeline(client, [('WATCH', moves), ('GET', moves), ('MULTI',), ('INCR', moves), ('EXEC',)])[-1] == [21]
         assert pipeline(client, [('MULTI',), ('INCR', new), ('INCR', new), ('EXEC',)])[-1] == [21, 22]
+        assert client.call('EVAL', 'return redis.call("INCR", KEYS[1])', 1, new) == 23
         found, cursor = set(), None
         for _ in range(10):
             cursor, page = client.call('SCAN', cursor or 0)
@@ -98,21 +100,24 @@ def test_a_write_without_its_reply_is_not_sent_again(empty_pair):
         [link] = [line for line in high.call('CLIENT', 'LIST').split(b'\n') if b'cmd=forwardlink' in line]
         high.call('CLIENT', 'KILL', 'ID', link.split()[0][3:])
 
-    with plain(low) as client, plain(low) as watching, plain(low) as reading:
+    with plain(low) as client, plain(low) as watching, plain(low) as reading, plain(low) as popping:
         assert watching.call('WATCH', B2) == b'OK' and client.call('INCR', B) == 1
+        popping.send('BLPOP', '{%s}q' % B, 0)
+        wait_blocked(high, 1)
         high.call('CLIENT', 'PAUSE', 60000, 'WRITE')
         client.send_raw(b''.join(encode(*words) for words in [('INCR', B), ('GET', B), ('INCR', A), ('INCR', B), ('GET', B2)]))
         reading.send('XREAD', 'BLOCK', 0, 'STREAMS', '{%s}s' % B, 0)
-        wait_blocked(high, 2)
+        wait_blocked(high, 3)
         wait_for(lambda: low.call('GET', A) == b'1', 'the other shard has run its part')
         cut_link()
         assert codes(client.read() for _ in range(5)) == ['UNCERTAIN', 'TRYAGAIN', 1, 'UNCERTAIN', None]
+        pytest.raises(Closed, popping.read)
         high.call('CLIENT', 'UNPAUSE')
         assert error_of(client, 'WAIT', 0, 0).startswith('UNCERTAIN')
         assert pipeline(watching, [('MULTI',), ('SET', B2, 1), ('EXEC',)])[-1] is None
         client.call('XADD', '{%s}s' % B, '1-1', 'f', 'v')
         assert reading.read()[0][1] == [[b'1-1', [b'f', b'v']]]
-        assert client.call('GET', B) == b'1' and low.info()['forwarded_uncertain_writes'] == '2'
+        assert client.call('GET', B) == b'1' and low.info()['forwarded_uncertain_writes'] == '3'
 
 
 def test_the_parts_of_a_split_reply_count_against_the_output_limit(empty_pair):
@@ -166,9 +171,8 @@ def test_a_reply_that_breaks_off_closes_its_client(pair):
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize('kind', ['redis', 'cluster_node'])
-def test_an_owner_without_the_port_is_named(lab, kind):
-    nodes = [forwarding_node(lab), getattr(lab, kind)({'cluster-enabled': 'yes'})]
+def test_an_owner_of_another_kind_is_named(lab):
+    nodes = [forwarding_node(lab), lab.redis({'cluster-enabled': 'yes'})]
     join(nodes, [LOW, HIGH])
     with plain(nodes[0]) as client:
         assert 'takes no forwarded commands' in error_of(client, 'GET', B) and client.call('INCR', A) == 1
@@ -243,6 +247,25 @@ def test_a_failover_is_waited_out(lab, fault):
         assert isinstance(blocked.read(), list) and client.call('DBSIZE') == (1 if fault == 'manual' else 2)
 
 
+@pytest.mark.deep
+def test_reads_see_no_error_in_planned_failovers(lab):
+    cluster = forwarding_cluster(lab, 3, 1, {**PATIENT, 'confirm-writes': 'yes'})
+    owner = cluster.owner_of(slot_of(B))
+    replica = cluster.replica_of(owner)
+    with plain(cluster.owner_of(0), timeout=90) as client:
+        client.call('SET', B, 1)
+        for _ in range(4):
+            wait_for(lambda: owner.cluster_info()['cluster_shard_in_sync'] == '2', 'the replica is in sync')
+            replica.call('CLUSTER', 'FAILOVER')
+            for _ in range(100000):
+                assert pipeline(client, [('DBSIZE',), ('GET', B)] * 20) == [1, b'1'] * 20
+                if owner.role() == 'slave':
+                    break
+            cluster.wait_ok()
+            cluster.wait_links()
+            owner, replica = replica, owner
+
+
 class Counter(threading.Thread):
     """Random pipelines on counters of its own. It knows the lowest and the highest value that each can have."""
 
@@ -250,6 +273,7 @@ class Counter(threading.Thread):
         super().__init__(daemon=True)
         self.node, self.random = node, random.Random(index)
         self.bounds = {'{%s}%d' % (tag, index): [0, 0] for tag in (A, A2, B, B2)}
+        self.unanswered = dict.fromkeys(self.bounds, 0)
         self.stopping = threading.Event()
         self.rounds, self.error = 0, None
 
@@ -268,11 +292,13 @@ class Counter(threading.Thread):
         steps = [(self.random.choices(['INCR', 'GET', 'MGET', 'EXEC', 'SETRANGE', 'BLPOP'], [40, 20, 5, 2, 1, 1])[0],
                   self.random.choice(keys)) for _ in range(self.random.choice([1, 10, 200]))]
         for name, key in steps:
+            self.unanswered[key] += name in ('INCR', 'EXEC')
             connection.send_raw({'MGET': encode('MGET', *keys), 'EXEC': encode('MULTI') + encode('INCR', key) + encode('EXEC'),
                                  'SETRANGE': encode('SETRANGE', key + 's', 0, 'x' * 400000) if name == 'SETRANGE' else b'',
                                  'BLPOP': encode('BLPOP', key + 'l', 0.001)}.get(name) or encode(name, key))
         for name, key in steps:
             reply = [connection.read() for _ in range(3 if name == 'EXEC' else 1)][-1]
+            self.unanswered[key] -= name in ('INCR', 'EXEC')
             if name == 'MGET' and isinstance(reply, list):
                 for each, value in zip(keys, reply):
                     self.note(each, value, 0)
@@ -282,11 +308,14 @@ class Counter(threading.Thread):
     def run(self):
         try:
             while not self.stopping.wait(0.01):
-                with plain(self.node) as connection:
+                with plain(self.node) as connection, contextlib.suppress(Closed, ConnectionError):  # In a BLPOP.
                     for _ in range(5):
                         self.one_round(connection)
                     key = self.random.choice(list(self.bounds))  # It leaves with replies on their way.
                     connection.send_raw(encode('GET', key + 's') * 5 + encode('WATCH', key) + encode('BLPOP', key + 'l', 0))
+                for key, count in self.unanswered.items():
+                    self.bounds[key][1] += count
+                    self.unanswered[key] = 0
                 self.rounds += 1
         except Exception as error:
             self.error = error

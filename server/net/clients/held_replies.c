@@ -74,9 +74,11 @@ static bool holds_one_reply(const struct client *client) {
 }
 
 /* Replaces the replies that wait by one error. Unless `stays_open`, the connection ends after it: its
- * client can't know which of its writes will last. */
-static void refuse(struct client *client, const char *text, bool stays_open) {
+ * client can't know which of its writes will last. If this node `is_replaced`, a stream ends without the
+ * error, and its client's node repeats the reads at the successor. */
+static void refuse(struct client *client, const char *text, bool stays_open, bool is_replaced) {
     struct session *session = &client->session;
+    bool is_silent = is_replaced && session->forwarding == FORWARDING_STREAM;
     atomic_fetch_add(&client->worker->network->acks->refused_count, 1);
     log_verbose("Refusing the replies of client id=%llu addr=%s, which waited for replicas: %s",
                 (unsigned long long)session->id, session->peer, text);
@@ -88,13 +90,13 @@ static void refuse(struct client *client, const char *text, bool stays_open) {
     }
     client->out.len = client->open_end;
     loans_truncate(&client->loans, client->out.len);
-    buffer_append_format(&client->out, "-%s\r\n", text);
+    if (!is_silent) buffer_append_format(&client->out, "-%s\r\n", text);
     client->open_end = client->out.len;
     client->gate_end = 0;
     client->is_disowned = false;
     session->needs = (struct ack_need){0};
     client->passed_commands = session->commands_run;
-    if (stays_open) return;
+    if (stays_open && !is_silent) return;
     session->write_position = 0;
     session->close_after_reply = true;
 }
@@ -107,7 +109,7 @@ static bool refuse_if_over(struct client *client) {
         refuse(client,
                "UNBLOCKED This node became a replica before enough replicas had "
                "acknowledged the data of this reply. " TELLS_NOTHING,
-               false);
+               false, true);
         return true;
     }
     if (client->gate_end == 0) return false;
@@ -120,7 +122,7 @@ static bool refuse_if_over(struct client *client) {
         refuse(client,
                "NOREPLICAS This primary no longer hears the majority of the cluster, so another "
                "node may have replaced it. " TELLS_NOTHING,
-               holds_one_reply(client));
+               holds_one_reply(client), true);
         return true;
     }
     if (held_ms < timeout_ms) return false;
@@ -130,7 +132,7 @@ static bool refuse_if_over(struct client *client) {
                  "them may have replaced it. " TELLS_NOTHING
                : "NOREPLICAS Too few replicas have acknowledged the data of this reply in "
                  "time. " TELLS_NOTHING,
-           false);
+           false, false);
     return true;
 }
 

@@ -1,0 +1,60 @@
+/* A client may send EVALSHA for any key once it has sent the script, but each owner has a cache of its
+ * own. So the entry caches the script too, and sends its text the first time that a lane needs it. */
+#include "server/base/ledger.h"
+#include "server/dispatch/execution/access.h"
+#include "server/forward/pipeline_internal.h"
+#include "server/resp/request.h"
+#include "server/script/script_cache.h"
+
+/* Few enough bits that two digests may share them, which costs only a NOSCRIPT. Never 0. */
+static uint32_t short_name(struct bytes digest) {
+    uint32_t name = 0;
+    for (size_t i = 0; i < digest.len; i++)
+        name = name * 31 + digest.data[i];
+    return name | 1;
+}
+
+static bool has_script(const struct lane *lane, uint32_t name) {
+    for (size_t i = 0; i < LANE_SCRIPTS; i++) {
+        if (lane->scripts[i] == name) return true;
+    }
+    return false;
+}
+
+/* False: the command does not exist, or the user may not run it. */
+static bool append_if_allowed(const struct command_modules *modules, struct session *session,
+                              const struct bytes *argv, uint32_t argc, struct buffer *out) {
+    const struct command_entry *container = NULL;
+    const struct command_entry *entry =
+        command_table_resolve(modules->commands, argv, argc, &container);
+    if (entry == NULL || access_check(modules->dispatcher, session, session->db, entry, argv, argc,
+                                      ACCESS_AT_TOP, true) != ACCESS_GRANTED)
+        return false;
+    request_append(out, argv, argc);
+    return true;
+}
+
+bool lane_prepare_script(struct lane *lane, const struct command_request *request,
+                         struct buffer *out) {
+    const struct forward_worker *worker = lane->pipeline->worker;
+    const struct command_modules *modules = worker->forward->modules;
+    const struct forward_policy *policy = &worker->forward->policies[request->entry->id];
+    struct session *session = lane->pipeline->session;
+    struct dispatch_worker *dispatch = network_dispatch_worker(modules->network, worker->index);
+    if (policy->has_script) script_cache_add(dispatch, request->argv[1]);
+    if (policy->with_text == NULL) return false;
+    uint32_t name = short_name(request->argv[1]);
+    struct bytes text;
+    if (has_script(lane, name) ||
+        !script_cache_find(modules->scripts, dispatch, request->argv[1], &text))
+        return false;
+    // A transaction may not run.
+    if (session->transaction == NULL) lane->scripts[lane->scripts_sent++ % LANE_SCRIPTS] = name;
+    struct bytes *argv = ledger_alloc(LEDGER_CLIENTS, request->argc * sizeof(*argv));
+    memcpy(argv, request->argv, request->argc * sizeof(*argv));
+    argv[0] = command_table_name_now(modules->commands, bytes_of_text(policy->with_text));
+    argv[1] = text;
+    bool is_appended = append_if_allowed(modules, session, argv, request->argc, out);
+    ledger_free(LEDGER_CLIENTS, argv);
+    return is_appended;
+}
