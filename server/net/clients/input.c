@@ -46,6 +46,9 @@ static size_t make_input_room(struct client *client) {
             buffer_set_cap(in, fitting);
         if (in->cap >= client->in_need && in->cap <= fitting) return in->cap - in->len;
     }
+    // Each growth copies the input, so the room that is there is used first.
+    size_t room = in->cap - in->len;
+    if (missing > room && room >= READ_BUFFER) return room;
     if (missing > in->len + READ_BUFFER) missing = in->len + READ_BUFFER;
     buffer_reserve(in, missing + READ_AHEAD);
     return missing + READ_AHEAD;
