@@ -787,6 +787,7 @@ static bool collect_bucket(const struct table_bucket *bucket, int64_t now_ms, ui
                            struct record **out, uint32_t cap, uint32_t *inout_found) {
     uint32_t earliest = TABLE_NO_DEADLINE;
     for (; bucket != NULL; bucket = bucket_next(bucket)) {
+        prefetch_records(bucket);
         unsigned used = ~bucket_match(bucket, 0) & bucket_limit(bucket);
         for (; used != 0; used &= used - 1) {
             struct record *record = bucket_pointer(bucket, (unsigned)__builtin_ctz(used));

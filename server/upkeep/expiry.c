@@ -7,6 +7,7 @@
 #include "server/keyspace/passes.h"
 
 enum { DUE_AT_ONCE = 16, BUCKETS_AT_ONCE = 64, DATABASES_AT_ONCE = 1024, CYCLE_US = 100000 };
+enum { VAIN_VISITS_MAX = 512 }; /* In one step of table_coarse_deadline. */
 
 struct expiry {
     struct dispatcher *dispatcher;
@@ -16,6 +17,8 @@ struct expiry {
     uint32_t db; /* Where the next round continues. */
     uint32_t slot;
     uint32_t cursor;         /* In the slot's table. */
+    uint32_t step;           /* The last round began in this step of table_coarse_deadline, */
+    uint32_t vain_visits;    /* in which so many visits of slots have found nothing due. */
     uint64_t cycle_us;       /* Time that the rounds of a cycle have taken so far, */
     uint64_t cycle_began_us; /* which began then. Monotonic. */
 };
@@ -150,7 +153,9 @@ static unsigned expire_database(struct cycle *cycle, unsigned db, unsigned slot)
         while (has_more) {
             if (is_over(cycle)) return slot;
             cycle->looked_at++;
-            cycle->deleted += expire_slot(cycle, &session, (uint16_t)slot, is_own, &has_more);
+            uint32_t deleted = expire_slot(cycle, &session, (uint16_t)slot, is_own, &has_more);
+            cycle->deleted += deleted;
+            cycle->expiry->vain_visits += deleted == 0;
         }
         slot++;
     }
@@ -173,8 +178,17 @@ static bool expire_databases(struct cycle *cycle, unsigned db, unsigned end) {
     return true;
 }
 
-static uint32_t expire_some(struct expiry *expiry, struct dispatch_worker *worker,
-                            uint32_t budget) {
+/* A slot's bound says only in which step its next key is due, so each round of that step visits it
+ * again. Where that costs much, the rest of the step's keys wait for its end. */
+static uint32_t last_step_to_visit(struct expiry *expiry, int64_t now_ms, bool may_defer) {
+    uint32_t step = table_coarse_deadline(now_ms);
+    if (step != expiry->step) expiry->vain_visits = 0;
+    expiry->step = step;
+    return may_defer && expiry->vain_visits >= VAIN_VISITS_MAX && step > 0 ? step - 1 : step;
+}
+
+static uint32_t expire_some(struct expiry *expiry, struct dispatch_worker *worker, uint32_t budget,
+                            bool may_defer) {
     const struct dispatcher *dispatcher = expiry->dispatcher;
     if (atomic_load(&expiry->is_off) || (dispatcher_admission(dispatcher) & ADMISSION_IMPORT) != 0)
         return 0;
@@ -182,7 +196,7 @@ static uint32_t expire_some(struct expiry *expiry, struct dispatch_worker *worke
         .expiry = expiry,
         .worker = worker,
         .budget = budget,
-        .until = table_coarse_deadline(dispatch_expiry_clock(worker)),
+        .until = last_step_to_visit(expiry, dispatch_expiry_clock(worker), may_defer),
         .role = dispatcher_admission(dispatcher) & ADMISSION_REPLICA,
     };
     // From where it stopped to the end, then from the beginning to there.
@@ -194,16 +208,21 @@ static uint32_t expire_some(struct expiry *expiry, struct dispatch_worker *worke
     return cycle.deleted;
 }
 
-uint32_t expiry_continue(struct expiry *expiry, struct dispatch_worker *worker, uint32_t budget) {
+static uint32_t expire_timed(struct expiry *expiry, struct dispatch_worker *worker, uint32_t budget,
+                             bool may_defer) {
     uint64_t began = clock_ticks();
-    uint32_t deleted = expire_some(expiry, worker, budget);
+    uint32_t deleted = expire_some(expiry, worker, budget, may_defer);
     dispatch_worker_stats(worker)->expiry_ticks += clock_ticks() - began;
     return deleted;
 }
 
+uint32_t expiry_continue(struct expiry *expiry, struct dispatch_worker *worker, uint32_t budget) {
+    return expire_timed(expiry, worker, budget, false);
+}
+
 uint64_t expiry_run_round(struct expiry *expiry, struct dispatch_worker *worker, uint32_t budget) {
     uint64_t began_us = clock_monotonic_us();
-    expiry_continue(expiry, worker, budget);
+    expire_timed(expiry, worker, budget, true);
     uint64_t now_us = clock_monotonic_us();
     expiry->cycle_us += now_us - began_us;
     if (now_us - expiry->cycle_began_us < CYCLE_US) return 0;

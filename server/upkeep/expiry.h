@@ -20,7 +20,8 @@ void expiry_destroy(struct expiry *expiry);
 uint32_t expiry_continue(struct expiry *expiry, struct dispatch_worker *worker, uint32_t budget);
 
 /* The same as one round of a timer. Rounds are added up for 100 ms: the last call of such a cycle
- * returns how many microseconds its rounds have taken, the others return 0. */
+ * returns how many microseconds its rounds have taken, the others return 0. While many keys
+ * expire, it may leave a key for up to 256 ms, to save visits of slots where none is due yet. */
 uint64_t expiry_run_round(struct expiry *expiry, struct dispatch_worker *worker, uint32_t budget);
 
 /* DEBUG SET-ACTIVE-EXPIRE. Everything parked. */

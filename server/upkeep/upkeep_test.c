@@ -1,3 +1,5 @@
+#include <unistd.h>
+
 #include <criterion/criterion.h>
 
 #include "server/base/clock.h"
@@ -10,7 +12,7 @@
 #include "server/upkeep/victims.h"
 #include "server/waiting/holds.h"
 
-enum { KEYS = 40, HOUR_MS = 3600000 };
+enum { KEYS = 40, MANY_KEYS = 3000, HOUR_MS = 3600000 };
 
 static void destroy_nothing(struct record *record) {
     (void)record;
@@ -60,7 +62,7 @@ static void node_destroy(struct node *node) {
 }
 
 static struct key put(struct node *node, unsigned number, int64_t deadline_ms) {
-    static unsigned numbers[2 * KEYS];
+    static unsigned numbers[MANY_KEYS];
     struct key key;
     numbers[number] = number;
     key_init(&key, node->databases, bytes_of(&numbers[number], sizeof(number)));
@@ -93,6 +95,21 @@ Test(upkeep, expiry_deletes_what_is_due_and_goes_on_where_it_stopped) {
     cr_assert_eq(deleted, (uint32_t)KEYS);
     cr_assert_eq(databases_key_count(node->databases, 0), (uint64_t)KEYS);
     cr_assert_eq(dispatch_worker_stats(node->worker)->expired_by_cycle, (uint64_t)KEYS);
+    expiry_destroy(expiry);
+    node_destroy(node);
+}
+
+Test(upkeep, rounds_delete_many_keys_that_they_first_visit_in_vain, .timeout = 60) {
+    struct node *node = node_create();
+    struct expiry *expiry = expiry_create(node->dispatcher, &node->types);
+    int64_t deadline_ms = table_step_ms(table_coarse_deadline((int64_t)clock_wall_ms()) + 1) + 200;
+    for (unsigned i = 0; i < MANY_KEYS; i++)
+        put(node, i, deadline_ms);
+    for (uint64_t left = MANY_KEYS; left > 0; usleep(10000)) {
+        expiry_run_round(expiry, node->worker, MANY_KEYS / 4);
+        left = databases_key_count(node->databases, 0);
+        cr_assert(left == MANY_KEYS || (int64_t)clock_wall_ms() >= deadline_ms);
+    }
     expiry_destroy(expiry);
     node_destroy(node);
 }
