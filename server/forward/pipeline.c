@@ -35,6 +35,7 @@ struct pipeline *pipeline_of(struct forward_worker *worker, struct session *sess
     pipeline->worker = worker;
     pipeline->session = session;
     ledger_charge_buffer(LEDGER_CLIENTS, &pipeline->gathered);
+    ledger_charge_buffer(LEDGER_CLIENTS, &pipeline->watch_key);
     return session->forwarding_state = pipeline;
 }
 
@@ -68,6 +69,7 @@ void pipeline_destroy(struct pipeline *pipeline) {
         pipeline->lanes = lane->next;
         ledger_free(LEDGER_CLIENTS, lane);
     }
+    buffer_deinit(&pipeline->watch_key);
     ledger_free(LEDGER_CLIENTS, pipeline->ring);
     ledger_free(LEDGER_CLIENTS, pipeline);
 }
@@ -197,6 +199,8 @@ static void note_reply(struct pipeline *pipeline, const struct forwarded *comman
                        struct bytes piece) {
     struct lane *lane = command->lane;
     if (!command->is_repeatable) lane->has_written = lane->is_unconfirmed = true;
+    if (UNLIKELY(piece.data[0] == '-') && bytes_start_with(piece, "-NOSCRIPT"))
+        memset(lane->scripts, 0, sizeof(lane->scripts));
     if (command->kind == KIND_WATCH && piece.data[0] == '+') note_watch(pipeline, command);
     if (command->kind == KIND_WAIT && confirms(piece)) lane->is_unconfirmed = false;
     if (command->kind == KIND_EXEC && piece.data[0] == '*' && piece.data[1] != '-') {
@@ -457,7 +461,7 @@ static void tidy(struct pipeline *pipeline) {
         pipeline->is_sealed = pipeline->pauses = false;
     }
     size_t bytes = sizeof(*pipeline) + pipeline->cap * sizeof(struct forwarded) +
-                   pipeline->gathered.cap +
+                   pipeline->gathered.cap + pipeline->watch_key.cap +
                    (pipeline->kept_count > 0 ? pipeline->request_bytes : 0);
     for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
         if (lane->count == 0 && (lane->has_ended || lane->read < lane->replies.len)) {

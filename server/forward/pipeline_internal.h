@@ -102,6 +102,7 @@ struct pipeline {
 
     /* With the session's watches_at_owner. */
     struct lane *watch_lane; /* NULL: the watch is lost. */
+    struct buffer watch_key; /* The first one. */
     uint16_t watch_slot;
     bool is_watch_asked;
     bool has_watches; /* Some lane is watching. */

@@ -261,6 +261,17 @@ static enum forward_verdict send_wait(struct routing *routing) {
 
 /* -- transactions -- */
 
+/* An ASK holds only for the key that got it. Another key of that slot may still be at the source,
+ * and the target would take it for missing. */
+static void lose_watch_if_apart(const struct routing *routing) {
+    struct pipeline *pipeline = routing->pipeline;
+    if (!routing->session->watches_at_owner || !pipeline->is_watch_asked) return;
+    for (uint32_t i = 0; i < routing->offer->key_count; i++) {
+        if (!bytes_equal(routing->offer->keys[i].name, buffer_view(&pipeline->watch_key)))
+            pipeline->watch_lane = NULL;
+    }
+}
+
 /* The command goes where the watches are. False: its keys belong to another node. */
 static bool join_watches(struct routing *routing) {
     struct pipeline *pipeline = routing->pipeline;
@@ -273,6 +284,11 @@ static bool join_watches(struct routing *routing) {
 
 static enum forward_verdict send_watch(struct routing *routing) {
     routing->command.kind = KIND_WATCH;
+    if (!routing->session->watches_at_owner) {
+        buffer_deinit(&routing->pipeline->watch_key);
+        buffer_append_bytes(&routing->pipeline->watch_key, routing->request->argv[1]);
+    }
+    lose_watch_if_apart(routing);
     return join_watches(routing) ? send_whole(routing) : refuse(routing, CROSS_SLOT);
 }
 
@@ -334,6 +350,7 @@ static enum forward_verdict send_exec(struct routing *routing) {
     if (!may_travel)
         return refuse(routing, "EXECABORT Transaction discarded because of: it has both keys and a "
                                "command that can't be forwarded");
+    lose_watch_if_apart(routing);
     if (session->watches_at_owner && routing->pipeline->watch_lane == NULL) {
         reply_null_array(&session->reply); // Nobody knows whether the watched keys have changed.
         session->commands_run++;

@@ -56,6 +56,9 @@ def test_pipelines_follow_a_slot_that_moves_key_by_key(empty_pair):
         keys = [stays, moves, B2, new, A]
         assert pipeline(client, [('INCR', key) for key in keys] * 20) == [count for count in range(1, 21) for _ in keys]
         assert pipeline(client, [('WATCH', moves), ('GET', moves), ('MULTI',), ('INCR', moves), ('EXEC',)])[-1] == [21]
+        for watched, written in ([moves], stays), (['{%s}missing' % C], stays), ([moves, stays], moves):
+            watches = [('WATCH', key) for key in watched]
+            assert pipeline(client, [*watches, ('MULTI',), ('INCR', written), ('EXEC',)])[-1] is None
         assert pipeline(client, [('MULTI',), ('INCR', new), ('INCR', new), ('EXEC',)])[-1] == [21, 22]
         assert client.call('EVAL', 'return redis.call("INCR", KEYS[1])', 1, new) == 23
         found, cursor = set(), None
@@ -91,6 +94,16 @@ def test_blocked_and_watching_clients_when_their_slot_moves(empty_pair):
         assert blocked.read() == [D.encode(), b'x']
         assert pipeline(watching, [('MULTI',), ('SET', D, 1), ('EXEC',)])[-1] is None
         assert pipeline(watching_other, [('MULTI',), ('PING',), ('EXEC',)])[-1] is None
+
+
+def test_a_script_is_sent_again_to_an_owner_that_has_lost_it(empty_pair):
+    low, high = empty_pair.nodes
+    with plain(low) as client:
+        digest = client.call('SCRIPT', 'LOAD', 'return 7')
+        assert client.call('EVALSHA', digest, 1, B) == 7
+        high.call('SCRIPT', 'FLUSH')
+        assert error_of(client, 'EVALSHA', digest, 1, B).startswith('NOSCRIPT')
+        assert client.call('EVALSHA', digest, 1, B) == 7
 
 
 def test_a_write_without_its_reply_is_not_sent_again(empty_pair):
