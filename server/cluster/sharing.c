@@ -41,10 +41,10 @@ static uint64_t lease_ms(const struct sharing *sharing) {
     return half_ms > LEASE_MIN_MS ? half_ms : LEASE_MIN_MS;
 }
 
-/* The lock is held. */
+/* Not while a change waits to be applied, as behind a long script. The lock is held. */
 static void renew_lease(const struct sharing *sharing) {
     uint64_t until_ms = atomic_load(lease_of(sharing));
-    if (until_ms == UINT64_MAX) return;
+    if (until_ms == UINT64_MAX || sharing->logged.len > 0) return;
     uint64_t now_ms = clock_monotonic_ms();
     if (now_ms <= until_ms) atomic_store(lease_of(sharing), now_ms + sharing->lease_ms);
 }

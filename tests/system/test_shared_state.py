@@ -6,7 +6,7 @@ import pathlib
 
 import pytest
 
-from forwarding import forwarding_node, plain
+from forwarding import error_of, forwarding_node, pipeline, plain
 from harness import DUNLIN_CLI, Cluster, StartFailed, run, wait_for
 from resp import ReplyError, encode
 from tls_mode import PLAIN
@@ -161,6 +161,24 @@ def test_a_node_that_stood_still_refuses_a_deleted_user_from_its_first_answer_on
         assert other.is_silent(2)
         late.resume()
         assert other.read() == [b'default']
+
+
+@pytest.mark.deep
+def test_a_deleted_user_reaches_no_data_beside_a_long_script(lab):
+    busy, other, _ = nodes = form(lab, 3, {**SHARED, 'worker-threads': 2, 'busy-reply-threshold': 50})
+    other.call('ACL', 'SETUSER', 'gone', '>old', *ALL)
+    on_all(nodes, ['AUTH', 'gone', 'old'], b'OK')
+    with busy.connect() as script, busy.connect() as first, busy.connect() as second:
+        for deleted in first, second:  # One on each worker.
+            deleted.call('AUTH', 'gone', 'old')
+        script.send('EVAL', 'while true do end', 1, 'locked')
+        wait_for(lambda: isinstance(pipeline(first, [('PING',)])[0], ReplyError), 'the script is slow')
+        assert other.call('ACL', 'DELUSER', 'gone') == 1
+        for deleted in first, second:
+            assert error_of(deleted, 'INCR', 'free').startswith('BUSY')
+        busy.call('SCRIPT', 'KILL')
+        assert isinstance(script.read(), ReplyError)
+    assert busy.call('GET', 'free') is None and busy.call('ACL', 'USERS') == [b'default']
 
 
 @pytest.mark.deep

@@ -110,10 +110,12 @@ static enum outcome wait_if(bool must_wait) {
 enum outcome admit_check_users(const struct dispatcher *dispatcher, struct session *session,
                                const struct command *row) {
     uint32_t admission = admission_now(dispatcher);
+    if (LIKELY((admission & ADMISSION_ACCESS) == 0)) return OUTCOME_RUN;
     // No user can change before a long script has ended, and somebody may have to kill it.
-    if (LIKELY((admission & (ADMISSION_ACCESS | ADMISSION_BUSY)) != ADMISSION_ACCESS))
-        return OUTCOME_RUN;
-    const char *text = dispatcher->hooks.refuse_client(dispatcher->modules->cluster);
+    bool is_busy = (admission & ADMISSION_BUSY) != 0;
+    if (is_busy && (row->flags & COMMAND_ALLOW_BUSY) != 0) return OUTCOME_RUN;
+    const char *text = is_busy ? dispatcher->scripts.busy_text
+                               : dispatcher->hooks.refuse_client(dispatcher->modules->cluster);
     if (text == NULL || (admission & ADMISSION_HOLD_ALL) != 0 || session->awaits_owners)
         return OUTCOME_PUT_ASIDE;
     // Scripts wait for this before they start the next node, without which there is no majority.
