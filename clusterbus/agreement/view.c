@@ -56,8 +56,8 @@ void bus_log_view(const struct bus *bus, struct bus_log_view *out) {
 static const char *problem_of(const struct bus *bus, uint16_t number) {
     const struct topology *view = bus->agreement->log.view;
     const struct topology_shard *shard = &view->shards[number];
-    if (!node_is_gone(node_find(bus, &shard->primary))) return "";
-    if (!log_has_leader(bus)) return "most-voters-are-unreachable";
+    bool has_primary = !node_is_gone(node_find(bus, &shard->primary));
+    if (has_primary && (!shard->is_confirming || log_has_leader(bus))) return "";
     bool has_living = false;
     bool has_living_in_sync = false;
     bool has_gone_in_sync = false;
@@ -69,6 +69,9 @@ static const char *problem_of(const struct bus *bus, uint16_t number) {
         has_living_in_sync |= is_in_sync && !is_gone;
         has_gone_in_sync |= is_in_sync && is_gone;
     }
+    /* Without a leader, a primary can't remove the replica that its replies wait for. */
+    if (has_primary && !has_gone_in_sync) return "";
+    if (!log_has_leader(bus)) return "most-voters-are-unreachable";
     if (!has_living) return "all-its-nodes-are-unreachable";
     if (shard->is_confirming && has_gone_in_sync && !has_living_in_sync)
         return "all-in-sync-members-are-unreachable";

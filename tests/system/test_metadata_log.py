@@ -143,7 +143,7 @@ def test_two_of_three_primaries_that_die_together_are_replaced(lab):
     assert replicas[0].call('SET', KEY, 'next') == b'OK'
 
 
-def test_one_shard_of_three_nodes_fails_over(lab):
+def one_shard_of_three(lab):
     cluster = Cluster([lab.cluster_node(CONFIRMED) for _ in range(3)])
     primary, *replicas = cluster.nodes
     primary.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
@@ -153,6 +153,21 @@ def test_one_shard_of_three_nodes_fails_over(lab):
     cluster.wait_ok()
     cluster.wait_links()
     wait_for_voters(cluster, 3)
+    return cluster.nodes
+
+
+def test_a_primary_that_cannot_remove_its_dead_replicas_says_so(lab):
+    primary, *replicas = one_shard_of_three(lab)
+    primary.call('SET', KEY, 'confirmed')
+    wait_for(lambda: primary.cluster_info()['cluster_shard_in_sync'] == '3', 'all are in sync')
+    for node in replicas:
+        node.kill()
+    wait_for(lambda: primary.cluster_info()['cluster_shards_not_served_reason'] == 'most-voters-are-unreachable',
+             'it shows why it confirms nothing', timeout=40)
+
+
+def test_one_shard_of_three_nodes_fails_over(lab):
+    primary, *replicas = one_shard_of_three(lab)
     primary.call('SET', KEY, 'kept')
     primary.kill()
     winner, = wait_for(lambda: [node for node in replicas if node.role() == 'master'], 'a replica takes over', timeout=40)
