@@ -291,9 +291,10 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
                 "Configuration change detected. Reconfiguring myself as a replica of " ID_FORMAT,
                 primary->id.text);
             struct replicate_options options = {.closes_slots = !is_mine, .full_resync = !is_mine};
+            /* First: a replica's header has the winner's epoch, which Redis 7 would take for mine. */
+            if (claim.served == me) message_introduce_successor(bus, node);
             role_become_replica(bus, primary, options);
             bus_save_durably(bus);
-            if (claim.served == me) message_introduce_successor(bus, node);
             /* Nodes that will soon vote about me must know my role. */
             message_broadcast_pong(bus, false);
             return;

@@ -187,6 +187,7 @@ Test(claims, a_replaced_primary_tells_other_servers_who_has_its_slots) {
     cr_assert(fixture_sent(&f, 'c', WIRE_UPDATE, &message));
     cr_assert_eq(message.update.node.text[0], 'd');
     cr_assert_eq(message.update.config_epoch, 7u);
+    cr_assert_lt(message.header.config_epoch, 7u);
     cr_assert(slot_bits_has(message.update.slots, 5460));
     cr_assert(!fixture_sent(&f, 'd', WIRE_UPDATE, NULL));
     fixture_end(&f);
