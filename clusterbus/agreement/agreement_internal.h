@@ -76,6 +76,8 @@ struct data_position {
     struct topology_position goal;
     uint64_t goal_ms;
     uint64_t goal_follow_number;
+    /* At the last step with a link, since the goal was set. The offset is UINT64_MAX without one. */
+    uint64_t linked_stream_number, linked_offset;
 };
 
 /* Another member of this node's shard. The fields are of use on a primary only. */

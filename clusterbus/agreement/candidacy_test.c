@@ -242,3 +242,27 @@ Test(candidacy, a_winner_counts_an_acknowledgement_only_from_a_replica_that_has_
     cr_assert_eq(bus_confirmation_view(f.bus).link_count, 1);
     fixture_end(&f);
 }
+
+/* Otherwise it would lose against an older dump of its primary, which names the term. */
+Test(candidacy, writes_give_a_replica_the_term_although_their_link_has_ended) {
+    struct wire_log_status status = fixture_log_status('d');
+    struct node_id id = fixture_id('a');
+    struct bus_member_view me;
+    struct fixture f;
+    start(&f);
+    fixture_commit(&f, TOPOLOGY_ELECT, 'd', 'd', false);
+    fixture_tick(&f);
+    cr_assert(bus_member_view(f.bus, &id, &me));
+    status.term = me.term;
+    status.offset = f.facts.repl_offset;
+    hear_status(&f, 'd', status);
+    fixture_tick(&f);
+    fixture_hear_primary(&f);
+    f.facts.primary_link = BUS_PRIMARY_LOST;
+    fixture_tick(&f);
+    cr_assert_lt((uint32_t)bus_position_view(f.bus).term_id, me.term);
+    f.facts.repl_offset += 30;
+    fixture_tick(&f);
+    cr_assert_eq((uint32_t)bus_position_view(f.bus).term_id, me.term);
+    fixture_end(&f);
+}

@@ -38,6 +38,17 @@ struct topology_position position_now(const struct bus *bus) {
     return (struct topology_position){position->term, later_of(bus->facts.repl_offset, 1)};
 }
 
+/* Also a link that has carried writes and ended since the last step. */
+static bool was_linked(struct bus *bus) {
+    struct data_position *position = &bus->agreement->position;
+    if (my_primary_link(bus) != BUS_PRIMARY_LINKED)
+        return bus->facts.stream_number == position->linked_stream_number &&
+               bus->facts.repl_offset > position->linked_offset;
+    position->linked_stream_number = bus->facts.stream_number;
+    position->linked_offset = bus->facts.repl_offset;
+    return true;
+}
+
 /* A replica's data is of the term when it has all that the primary began with. The link must have
  * carried something since, or it may lead to an earlier process. */
 static bool has_reached_term(struct bus *bus) {
@@ -51,9 +62,9 @@ static bool has_reached_term(struct bus *bus) {
         position->goal = (struct topology_position){shard->term, primary->log.told.offset};
         position->goal_ms = bus->now_ms;
         position->goal_follow_number = bus->gossip->data.follow_number;
+        position->linked_offset = UINT64_MAX;
     }
-    return my_primary_link(bus) == BUS_PRIMARY_LINKED &&
-           later_of(bus->facts.repl_offset, 1) >= position->goal.offset &&
+    return was_linked(bus) && later_of(bus->facts.repl_offset, 1) >= position->goal.offset &&
            bus->facts.primary_heard_mono_ms + BUS_TIME_BASE >= position->goal_ms;
 }
 
