@@ -583,7 +583,9 @@ Test(data_origin, a_primary_without_data_waits_for_a_replica_that_missed_its_ele
 Test(data_origin, a_primary_without_data_does_not_wait_for_the_replica_of_another_owner) {
     struct fixture f;
     struct buffer conf = {0};
-    struct node_id a = fixture_id('a'), b = fixture_id('b'), d = fixture_id('d');
+    struct node_id a = fixture_id('a');
+    struct node_id b = fixture_id('b');
+    struct node_id d = fixture_id('d');
     buffer_append_format(
         &conf,
         "%.40s 127.0.0.1:7000@17000,,shard-id=%.40s myself,master - 0 0 2 connected 0-99\n"

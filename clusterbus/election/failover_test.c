@@ -202,7 +202,7 @@ Test(failover, a_winner_serves_at_once_although_it_has_just_started) {
     cr_assert(!bus_is_ok(f.bus));
     fixture_vote(&f, 'c', 4);
     fixture_vote(&f, 'd', 4);
-    fixture_live(&f, 2 * BUS_TICK_MS, "b");
+    fixture_live(&f, UINT64_C(2) * BUS_TICK_MS, "b");
     cr_assert(bus_is_ok(f.bus));
     fixture_end(&f);
 }

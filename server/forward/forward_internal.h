@@ -24,15 +24,15 @@ struct forward_stats {
 struct forward_worker {
     struct forward *forward;
     uint32_t index;
-    struct loop *loop;
     bool is_started; /* It has a client or a tunnel, or had one. */
+    bool is_retry_timed;
+    struct loop *loop;
     struct tunnel *tunnels;
     struct tunnel *due_tunnels;         /* They have work at the end of the iteration, */
     struct pipeline *due_pipelines;     /* as these do. */
     struct pipeline *waiting_pipelines; /* They are due when the retry timer fires. */
     struct loop_timer *tunnel_timer;
     struct loop_timer *retry_timer;
-    bool is_retry_timed;
     struct buffer shards;    /* For each primary its first slot, a uint16_t; */
     uint64_t shards_version; /* by this cluster_owners_version, plus 1. */
     uint64_t refusal_log_ms; /* Monotonic: before it, no refused tunnel is logged. */
