@@ -193,7 +193,8 @@ class Sweep:
             turns = list(zip(servers, self.pipelines(row, arguments, count, servers)))
             for server, pipeline in turns[::-1 if done % 2 else 1]:
                 cost_us = self.run(server, row, arguments, pipeline)[0] * 1e6 / count
-                costs[server.product.name] = min(cost_us, costs.get(server.product.name, math.inf))
+                if cost_us > 0:  # The clock of a process that is still running may not have advanced yet.
+                    costs[server.product.name] = min(cost_us, costs.get(server.product.name, math.inf))
             done += 1
 
     def print_rows(self, title: str, rows: list[tuple[Row, int]]) -> None:
