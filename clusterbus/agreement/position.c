@@ -38,7 +38,7 @@ struct topology_position position_now(const struct bus *bus) {
     return (struct topology_position){position->term, later_of(bus->facts.repl_offset, 1)};
 }
 
-/* Also a link that has carried writes and ended since the last step. */
+/* True if the link to the primary is up, or carried more writes before it ended. */
 static bool was_linked(struct bus *bus) {
     struct data_position *position = &bus->agreement->position;
     if (my_primary_link(bus) != BUS_PRIMARY_LINKED)

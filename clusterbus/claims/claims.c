@@ -291,7 +291,7 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
                 "Configuration change detected. Reconfiguring myself as a replica of " ID_FORMAT,
                 primary->id.text);
             struct replicate_options options = {.closes_slots = !is_mine, .full_resync = !is_mine};
-            /* First: a replica's header has the winner's epoch, which Redis 7 would take for mine. */
+            /* Before my role changes, or Redis 7 would take the winner's epoch for mine. */
             if (claim.served == me) message_introduce_successor(bus, node);
             role_become_replica(bus, primary, options);
             bus_save_durably(bus);
