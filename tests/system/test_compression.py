@@ -34,6 +34,11 @@ def markup(chance):
             % (chance.randrange(10 ** 7), chance.randrange(10 ** 4)))
 
 
+def noise(chance):
+    """Random bytes now and then pass for text, and shrink once they are in a dictionary. These repeat too few for that."""
+    return (bytes(chance.sample(range(256), 256)) * 2)[:280]
+
+
 def send_all(node, commands):
     replies = []
     with node.connect(timeout=60.0) as connection:
@@ -71,7 +76,7 @@ def test_saves_what_it_promised_and_gives_all_back(lab):
         lambda: figure(node, 'compression_would_save_bytes') and node.call('MEMORY', 'DOCTOR'), 'there is an estimate')
     promised = figure(node, 'compression_would_save_bytes')
     # Every fifth value stays, so that no page becomes free by itself.
-    send_all(node, [('SET', 's:%d' % i, random.Random(i).randbytes(280)) for i in range(0, 20000, 5)])
+    send_all(node, [('SET', 's:%d' % i, noise(random.Random(i))) for i in range(0, 20000, 5)])
     digest = node.call('DEBUG', 'DIGEST')
     node.call('CONFIG', 'SET', 'compress-values', 'yes')
     wait_compressed(node, 16000)
