@@ -116,6 +116,7 @@ static uint32_t find_holder(const struct sim *sim, uint32_t winner, uint32_t sha
         const struct data_set *data =
             other->bus != NULL ? &other->server.memory : &other->disk.data.data;
         struct bus_node_view view;
+        if (other->bus == NULL && other->has_died_empty) continue;
         /* Without a log, a primary that restarts can only wait for the replicas that it knew. */
         if (!bus_is_bound(bus) && !sim->machines[winner].server.replicates &&
             !sim->machines[winner].had_replica[i])

@@ -350,6 +350,7 @@ void sim_crash(struct sim *sim, uint32_t node) {
     bus_destroy(machine->bus);
     machine->bus = NULL;
     machine->is_log_on = false;
+    machine->has_died_empty = machine->server.is_incomplete;
     machine->server = (struct server){.memory.shard = NO_SHARD};
     bus_effects_clear(&machine->effects);
 }

@@ -254,6 +254,7 @@ struct machine {
     uint64_t ordered_ms;            /* When its operator last ordered it to take over. */
     bool is_forced; /* By such an order with FORCE or TAKEOVER, which may commit late. */
     bool is_forgotten;
+    bool has_died_empty;  /* A synchronisation had deleted its data, and it may have said so. */
     bool is_sync_unnoted; /* Its bus has yet to note a full synchronisation in nodes.conf. */
     bool is_new;          /* It has lost its folder, and has no job yet. */
     /* What it has told other nodes. */
