@@ -165,6 +165,7 @@ void nodes_conf_write(const struct bus *bus, struct buffer *out) {
     /* Other servers skip unknown variables. */
     if (bus->gossip->data.origin != DATA_OF_PRIMARY)
         buffer_append_format(out, " dataOrigin %d", (int)bus->gossip->data.origin);
+    if (bus->gossip->data.out_of_sync_ms != 0) buffer_append_text(out, " outOfSync 1");
     const struct wire_log_status *log = &bus->log.status;
     if (log->generation != 0 || log->ended != 0)
         buffer_append_format(out, " logGeneration %llu logEnded %llu logTerm %llu",
@@ -396,6 +397,8 @@ static bool load_vars(struct bus *bus, struct bytes line) {
             bus->gossip->data.origin = number == DATA_OF_PRIMARY ? DATA_OF_PRIMARY
                                        : number == DATA_OF_SHARD ? DATA_OF_SHARD
                                                                  : DATA_OF_OTHERS;
+        else if (bytes_equal_text(name, "outOfSync"))
+            bus->gossip->data.out_of_sync_ms = number != 0; /* Before any answer. */
         else if (bytes_equal_text(name, "logGeneration"))
             bus->log.status.generation = number;
         else if (bytes_equal_text(name, "logEnded"))

@@ -266,3 +266,32 @@ Test(candidacy, writes_give_a_replica_the_term_although_their_link_has_ended) {
     cr_assert_eq((uint32_t)bus_position_view(f.bus).term_id, me.term);
     fixture_end(&f);
 }
+
+/* The log ends while d confirms writes. d then tells `offset` unless that is 0, and fails. */
+static bool stands_without_log(bool was_in_sync, uint64_t offset) {
+    struct fixture f;
+    start(&f);
+    fixture_commit(&f, TOPOLOGY_SET_CONFIRMING, 'd', 'd', true);
+    if (!was_in_sync) fixture_commit(&f, TOPOLOGY_REMOVE_IN_SYNC, 'd', 'a', false);
+    fixture_commit(&f, TOPOLOGY_END, 'b', 'b', false);
+    cr_assert(!bus_is_bound(f.bus));
+    for (int i = 0; i < 2; i++) { /* The first answer may be to a ping from before. */
+        if (offset != 0) fixture_pong_with_offset(&f, 'd', offset);
+        fixture_tick(&f);
+    }
+    fixture_say_fail(&f, 'b', 'd');
+    bool stands = false;
+    for (int i = 0; i < 25 && !stands; i++) {
+        fixture_tick(&f);
+        stands = fixture_sent(&f, '*', WIRE_VOTE_REQUEST, NULL);
+    }
+    fixture_end(&f);
+    return stands;
+}
+
+Test(candidacy, a_replica_outside_the_set_must_catch_up_even_after_the_log_has_ended) {
+    cr_assert(stands_without_log(true, 0));
+    cr_assert(!stands_without_log(false, 0));
+    cr_assert(!stands_without_log(false, 101));
+    cr_assert(stands_without_log(false, 100));
+}

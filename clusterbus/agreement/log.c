@@ -342,6 +342,13 @@ static void set_free(struct bus *bus, uint64_t ended) {
     bus_save_durably(bus);
 }
 
+/* An operator who ends the log for one shard has not given up the confirmed writes of the others. */
+static void remember_standing(struct bus *bus) {
+    const struct topology_member *me = member_of(bus, &bus->myself->id);
+    if (me != NULL && !i_am_primary(bus) && my_shard(bus)->is_confirming)
+        bus->gossip->data.out_of_sync_ms = me->standing == TOPOLOGY_IN_SYNC ? 0 : bus->now_ms;
+}
+
 void log_end(struct bus *bus, uint64_t generation, const char *why) {
     struct log_driver *log = &bus->agreement->log;
     bool was_leader = log_is_leader(bus);
@@ -353,6 +360,7 @@ void log_end(struct bus *bus, uint64_t generation, const char *why) {
         codec_write(&log->last_state, 8, bus->log.status.generation);
         codec_write(&log->last_state, 8, log->applied_index);
         topology_encode(log->view, &log->last_state);
+        remember_standing(bus);
     }
     set_free(bus, generation);
     for (uint32_t i = 1; i < bus->table->count && was_leader; i++)

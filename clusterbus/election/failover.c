@@ -16,8 +16,22 @@ static bool is_manual(const struct bus *bus) {
     return bus->elections->manual.end_ms != 0 && bus->elections->manual.can_start;
 }
 
+/* A link alone proves nothing: one to a silent primary looks alive until it times out. */
+static void note_catching_up(struct bus *bus) {
+    struct own_data *data = &bus->gossip->data;
+    const struct node *primary = bus->myself->primary;
+    if (data->out_of_sync_ms == 0) return;
+    if (primary->answered_ms <= data->out_of_sync_ms) {
+        message_ping_if_idle(bus, primary);
+    } else if (my_offset(bus) >= primary->repl_offset) {
+        data->out_of_sync_ms = 0;
+        bus_save(bus);
+    }
+}
+
 void failover_note_link(struct bus *bus) {
     enum bus_primary_link link = my_primary_link(bus);
+    if (link == BUS_PRIMARY_LINKED) note_catching_up(bus);
     bool is_new = link != BUS_PRIMARY_NEVER_LINKED &&
                   bus->elections->linked_follow_number != bus->gossip->data.follow_number;
     if (link == BUS_PRIMARY_LINKED) bus->elections->linked_ms = bus->now_ms;
@@ -107,8 +121,12 @@ static bool lacks_new_slots(const struct bus *bus) {
     return false;
 }
 
+static bool may_lack_confirmed_writes(const struct bus *bus) {
+    return bus->gossip->data.out_of_sync_ms != 0 && !bus->config.allow_data_loss;
+}
+
 bool failover_has_recent_data(const struct bus *bus) {
-    return !data_are_too_old(bus) && !lacks_new_slots(bus);
+    return !data_are_too_old(bus) && !lacks_new_slots(bus) && !may_lack_confirmed_writes(bus);
 }
 
 static bool may_stand(const struct bus *bus) {
@@ -129,6 +147,9 @@ void failover_explain_not_standing(struct bus *bus) {
                  "cluster-allow-data-loss yes";
     } else if (bus->config.replica_no_failover) {
         reason = "cluster-replica-no-failover is set";
+    } else if (may_lack_confirmed_writes(bus)) {
+        reason = "it was not in sync when the metadata log ended, and may lack confirmed writes. "
+                 "To do without them: CLUSTER FAILOVER FORCE";
     } else if (lacks_new_slots(bus)) {
         reason = "its primary got slots while the two were not linked. To do without their keys: "
                  "CLUSTER FAILOVER FORCE";

@@ -42,6 +42,7 @@ void role_become_primary(struct bus *bus) {
     bus->gossip->state.told_ms = 0;
     bus->gossip->state.has_served |=
         bus->gossip->state.is_ok; /* In a manual failover the cluster's state does not change. */
+    bus->gossip->data.out_of_sync_ms = 0;
     role_set_data_origin(bus, DATA_OF_PRIMARY);
     effects_add(bus->out, BUS_EFFECT_BECOME_PRIMARY);
     bus->wants_state = true;

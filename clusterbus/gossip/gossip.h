@@ -31,6 +31,8 @@ struct own_data {
     bool lacks_primarys_keys; /* As a replica of a failed primary: all keys are of other slots. */
     bool awaits_successor;    /* As a primary: a replica may have newer data. */
     uint64_t follow_number;   /* Number of the last BECOME_REPLICA. */
+    /* When a log ended with this replica outside a confirming set; 0: it has caught up since. */
+    uint64_t out_of_sync_ms;
 };
 
 /* See state_update. */
