@@ -122,8 +122,8 @@ static uint32_t find_holder(const struct sim *sim, uint32_t winner, uint32_t sha
             !sim->machines[winner].had_replica[i])
             continue;
         if (i != winner && !other->is_sync_unnoted && data->shard == shard &&
-            data->values[HOME_VALUE].write != 0 && !other->server.needs_full_sync &&
-            !other->server.has_led && other->server.stream == 0 &&
+            data->values[HOME_VALUE].write > sim->given_up_writes[shard] &&
+            !other->server.needs_full_sync && !other->server.has_led && other->server.stream == 0 &&
             bus_node_find(bus, sim_id_of(sim, i), &view) &&
             node_id_equal(&view.shard_id, &me.shard_id))
             return i;
@@ -157,10 +157,12 @@ void sim_check_winner(struct sim *sim, uint32_t node) {
     if (server->is_incomplete && machine->is_log_on &&
         !bus_config_view(machine->bus)->allow_data_loss)
         sim_fail(sim, "node %u leads shard %u in the middle of a synchronisation", node, shard);
-    uint32_t holder = is_empty ? find_holder(sim, node, shard) : NOBODY;
+    bool begins_anew = is_empty && shard != NO_SHARD;
+    uint32_t holder = begins_anew ? find_holder(sim, node, shard) : NOBODY;
     if (holder != NOBODY)
         sim_fail(sim, "node %u leads shard %u without data, which node %u has", node, shard,
                  holder);
+    if (begins_anew) sim->given_up_writes[shard] = sim->write_count;
     bool was_ordered = machine->ordered_ms != 0 && sim->now_ms - machine->ordered_ms <= ORDER_MS;
     if (!was_ordered) check_age(sim, node);
 }

@@ -265,7 +265,7 @@ static bool sync_fully(struct sim *sim, uint32_t node) {
     machine->is_sync_unnoted = true;
     sim_trace(sim, node, "has the data of n%u", server->primary);
     /* The snapshot stays on the disk, unless it was loaded from the socket. */
-    bool may_be_diskless = machine->disk.files == SIM_FILES_DUMP &&
+    bool may_be_diskless = machine->disk.files == SIM_FILES_DUMP && machine->disk.data.exists &&
                            machine->disk.data.data.shard == server->memory.shard;
     if (!may_be_diskless || sim_happens(sim, 750)) sim_save(sim, node);
     return true;
