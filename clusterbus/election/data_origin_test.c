@@ -554,22 +554,42 @@ Test(data_origin, a_replica_leaves_its_shard_only_where_others_have_the_data) {
     fixture_end(&f);
 }
 
-/* d led my shard before me, and b still follows it. */
-Test(data_origin, a_primary_without_data_waits_for_a_replica_that_missed_its_election) {
-    struct fixture f;
+/* d led my shard before me, and b still follows it. I have lost my data. */
+static void start_as_empty_winner(struct fixture *f, const char *my_slots, const char *its_slots) {
     struct buffer conf = {0};
-    struct node_id a = fixture_id('a'), b = fixture_id('b'), d = fixture_id('d');
+    struct node_id a = fixture_id('a');
+    struct node_id b = fixture_id('b');
+    struct node_id d = fixture_id('d');
     buffer_append_format(
         &conf,
-        "%.40s 127.0.0.1:7000@17000,,shard-id=%.40s myself,master - 0 0 2 connected 0-16383\n"
-        "%.40s 127.0.0.1:7003@17003,,shard-id=%.40s master - 0 0 1 connected\n"
+        "%.40s 127.0.0.1:7000@17000,,shard-id=%.40s myself,master - 0 0 2 connected%s\n"
+        "%.40s 127.0.0.1:7003@17003,,shard-id=%.40s master - 0 0 1 connected%s\n"
         "%.40s 127.0.0.1:7001@17001,,shard-id=%.40s slave %.40s 0 0 1 connected\n"
         "vars currentEpoch 2 lastVoteEpoch 0\n",
-        a.text, a.text, d.text, a.text, b.text, a.text, d.text);
+        a.text, a.text, my_slots, d.text, a.text, its_slots, b.text, a.text, d.text);
     buffer_append_u8(&conf, 0);
-    fixture_start_fresh(&f, (const char *)conf.data);
+    fixture_start_fresh(f, (const char *)conf.data);
     buffer_deinit(&conf);
-    fixture_load(&f, BUS_LOADED_NOTHING);
+    fixture_load(f, BUS_LOADED_NOTHING);
+}
+
+/* Its first packet has no extension, and so no shard id. */
+Test(data_origin, a_primary_without_data_waits_for_a_former_one_that_has_just_restarted) {
+    struct fixture f;
+    struct wire_header header;
+    start_as_empty_winner(&f, " 0-16383", "");
+    fixture_header(&f, 'd', WIRE_PING, &header);
+    header.message_flags[2] |= WIRE_TELLS_CLUSTER;
+    fixture_say(&f, BUS_LINK_NONE, &header, BYTES_LITERAL(""));
+    say_offset_of(&f, 'b', 0);
+    fixture_live(&f, FIXTURE_NT * 2, "bd");
+    cr_assert(bus_awaits_successor(f.bus));
+    fixture_end(&f);
+}
+
+Test(data_origin, a_primary_without_data_waits_for_a_replica_that_missed_its_election) {
+    struct fixture f;
+    start_as_empty_winner(&f, " 0-16383", "");
     say_offset_of(&f, 'b', 100);
     fixture_live(&f, 2000, "b");
     cr_assert(bus_awaits_successor(f.bus));
@@ -582,21 +602,7 @@ Test(data_origin, a_primary_without_data_waits_for_a_replica_that_missed_its_ele
 /* d led my shard before me and has kept some slots. Its replica b has d's data, not mine. */
 Test(data_origin, a_primary_without_data_does_not_wait_for_the_replica_of_another_owner) {
     struct fixture f;
-    struct buffer conf = {0};
-    struct node_id a = fixture_id('a');
-    struct node_id b = fixture_id('b');
-    struct node_id d = fixture_id('d');
-    buffer_append_format(
-        &conf,
-        "%.40s 127.0.0.1:7000@17000,,shard-id=%.40s myself,master - 0 0 2 connected 0-99\n"
-        "%.40s 127.0.0.1:7003@17003,,shard-id=%.40s master - 0 0 1 connected 100-16383\n"
-        "%.40s 127.0.0.1:7001@17001,,shard-id=%.40s slave %.40s 0 0 1 connected\n"
-        "vars currentEpoch 2 lastVoteEpoch 0\n",
-        a.text, a.text, d.text, a.text, b.text, a.text, d.text);
-    buffer_append_u8(&conf, 0);
-    fixture_start_fresh(&f, (const char *)conf.data);
-    buffer_deinit(&conf);
-    fixture_load(&f, BUS_LOADED_NOTHING);
+    start_as_empty_winner(&f, " 0-99", " 100-16383");
     say_offset_of(&f, 'b', 100);
     fixture_live(&f, 2000, "b");
     cr_assert(!bus_awaits_successor(f.bus));

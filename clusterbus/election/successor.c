@@ -112,8 +112,8 @@ static bool may_have_my_data(const struct bus *bus, const struct node *node) {
     if (node->primary == bus->myself || follows_former)
         return node->answered_ms == 0 || node->repl_offset > 0;
     /* A primary that has restarted may tell no offset. It does when it has become my replica. */
-    return is_mate && node->primary == NULL && node->tells_shard &&
-           node_slot_count(bus, node) == 0 && (node->repl_offset > 0 || !is_away(node));
+    bool has_own_shard_id = node->tells_shard || node->own_flags & WIRE_TELLS_CLUSTER;
+    return is_mate && node->primary == NULL && has_own_shard_id && node_slot_count(bus, node) == 0;
 }
 
 /* After this node has lost its data, only a replica can have any. It is waited for without a limit,
