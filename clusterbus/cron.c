@@ -60,7 +60,9 @@ static void meet_again(struct bus *bus, struct node *node) {
     const unsigned unusual =
         BUS_NODE_HANDSHAKE | BUS_NODE_MEET | BUS_NODE_SUSPECTED | BUS_NODE_FAILED;
     uint64_t timeout_ms = handshake_timeout_ms(bus);
-    if (!node->is_awaited || node->in_link != NULL) return;
+    if (!node->is_awaited) return;
+    /* The end of a link may get lost, and nothing is sent on this one that would show it. */
+    if (node->in_link != NULL && bus->now_ms - node->in_link->heard_ms <= timeout_ms) return;
     if (!node_is_reachable(node) || node_is(node, unusual)) return;
     if (!node_is(node, BUS_NODE_LIGHT_MODULE)) return; /* These handle a second MEET correctly. */
     /* Another node may have its address by now, perhaps one of another cluster. */

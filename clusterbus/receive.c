@@ -427,7 +427,7 @@ static void receive_unpacked(struct bus *bus, struct link *link, struct bytes pa
     }
     if (knows_me(link) && link->node != NULL && link->node->is_awaited) {
         link->node->is_awaited = false;
-        bus_save(bus);
+        bus_save_durably(bus); /* Or a restart would undo a later FORGET. */
     }
     dispatch(bus, link, sender, &message);
     link->has_spoken = true; /* Closed links are freed when the step ends. */

@@ -314,6 +314,17 @@ static const struct node *find_replacement(const struct bus *bus, const struct n
     return NULL;
 }
 
+/* Without one, members have only exchanged their addresses. */
+static bool has_newcomer_since(const struct bus *bus, const struct node *gone) {
+    for (uint32_t i = 1; i < bus->table->count; i++) {
+        const struct node *node = bus->table->nodes[i];
+        if (node != gone && node->created_ms > gone->data_received_ms &&
+            !node_is(node, BUS_NODE_HANDSHAKE))
+            return true;
+    }
+    return false;
+}
+
 /* A machine that has lost its disk comes back as a new node. The old one, which nobody will see
  * again, had the same host name and port. If it was lost before it told its name, somebody else
  * answers at its address, and it had no place in the cluster yet. */
@@ -321,7 +332,8 @@ static bool is_replaced(const struct bus *bus, const struct node *node) {
     if (!node_is(node, BUS_NODE_FAILED) || node == bus->myself->primary) return false;
     if (node_slot_count(bus, node) > 0 || node->replica_count > 0) return false;
     if (node->names[NAME_HOST] != NULL) return find_replacement(bus, node) != NULL;
-    return node_is(node, BUS_NODE_NOADDR) && node->own_flags & WIRE_IS_SPARE;
+    return node_is(node, BUS_NODE_NOADDR) && node->own_flags & WIRE_IS_SPARE &&
+           has_newcomer_since(bus, node);
 }
 
 static void forget_replaced(struct bus *bus) {

@@ -99,11 +99,13 @@ static inline uint64_t slot_bits_word(const uint8_t *bitmap, uint32_t index) {
 /* The first slot at or after `slot` that is in the bitmap, or with `is_in` false is not.
  * BUS_SLOT_COUNT: none. */
 static inline uint32_t slot_bits_next(const uint8_t *bitmap, uint32_t slot, bool is_in) {
-    while (slot < BUS_SLOT_COUNT) {
-        uint64_t word = slot_bits_word(bitmap, slot / 64);
-        uint64_t rest = (is_in ? word : ~word) >> slot % 64;
-        if (rest != 0) return slot + (uint32_t)__builtin_ctzll(rest);
-        slot = (slot / 64 + 1) * 64;
+    if (slot >= BUS_SLOT_COUNT) return BUS_SLOT_COUNT;
+    uint64_t flip = is_in ? 0 : UINT64_MAX;
+    uint64_t rest = (slot_bits_word(bitmap, slot / 64) ^ flip) >> slot % 64;
+    if (rest != 0) return slot + (uint32_t)__builtin_ctzll(rest);
+    for (uint32_t i = slot / 64 + 1; i < BUS_SLOT_COUNT / 64; i++) {
+        uint64_t word = slot_bits_word(bitmap, i);
+        if (word != flip) return i * 64 + (uint32_t)__builtin_ctzll(word ^ flip);
     }
     return BUS_SLOT_COUNT;
 }

@@ -761,6 +761,7 @@ Test(membership, a_meeting_that_a_restart_has_interrupted_is_repeated) {
     fixture_say(&f, inbound, &ping, nothing);
     fixture_say(&f, inbound, &ping, nothing);
     cr_assert_not_null(fixture_effect(&f, BUS_EFFECT_PERSIST));
+    cr_assert(fixture_effect(&f, BUS_EFFECT_PERSIST)->must_fsync);
     cr_assert(!conf_has(&f, "meeting"), "a node that forgets us later is not met after a restart");
     fixture_end(&f);
 }
@@ -778,6 +779,48 @@ Test(membership, a_node_that_gave_up_its_handshake_is_met_again) {
     bus_step(f.bus, &(struct bus_input){.type = BUS_INPUT_LINK_CLOSED, .link = inbound}, f.now,
              &f.rng, &f.effects);
     cr_assert(is_met_again(&f, link, &pong, FIXTURE_NT * 2));
+    fixture_end(&f);
+}
+
+Test(membership, a_half_open_link_does_not_keep_a_node_from_being_met_again) {
+    struct fixture f;
+    struct wire_header pong;
+    fixture_start(&f, fixture_three_primaries);
+    uint64_t link = meet_silent_node(&f, &pong);
+    struct wire_header ping = pong;
+    ping.type = WIRE_PING;
+    fixture_say(&f, fixture_accept(&f), &ping, nothing);
+    cr_assert(is_met_again(&f, link, &pong, FIXTURE_NT * 2));
+    fixture_end(&f);
+}
+
+/* Gives the node's address to `successor`. */
+static void answer_for(struct fixture *f, char gone, char successor) {
+    struct bus_node_view view;
+    struct wire_header header;
+    cr_assert(fixture_view(f, gone, &view));
+    fixture_header(f, successor, WIRE_PONG, &header);
+    fixture_say(f, view.out_link, &header, nothing);
+}
+
+Test(membership, a_spare_whose_address_is_taken_is_forgotten_only_for_a_newcomer) {
+    struct fixture f;
+    struct wire_header header;
+    struct bus_node_view view;
+    fixture_start(&f, fixture_three_primaries);
+    f.config.bootstrap_expect = 5;
+    bus_step(f.bus, &(struct bus_input){.type = BUS_INPUT_CONFIG, .config = &f.config}, f.now,
+             &f.rng, &f.effects);
+    fixture_header(&f, 'e', WIRE_PONG, &header);
+    header.message_flags[2] |= WIRE_IS_SPARE;
+    fixture_say(&f, BUS_LINK_NONE, &header, nothing);
+    answer_for(&f, 'e', 'c');
+    fixture_say_fail(&f, 'b', 'e');
+    fixture_live(&f, 500, "e");
+    cr_assert(fixture_view(&f, 'e', &view));
+    meet_silent_node(&f, &header);
+    fixture_tick(&f);
+    cr_assert(!fixture_view(&f, 'e', &view));
     fixture_end(&f);
 }
 
