@@ -192,6 +192,31 @@ def test_takeover_ends_a_log_that_has_lost_its_majority(lab):
     assert wait_for(lambda: survivor.call('GET', KEY), 'the survivor serves') == b'kept'
 
 
+def test_a_replica_outside_the_set_does_not_take_over_when_the_log_ends(lab):
+    cluster = lab.cluster(3, 1, {**CONFIRMED, 'appendonly': 'yes', 'cluster-fast-failover': 'yes',
+                                 'cluster-replica-validity-factor': 0})
+    wait_for_voters(cluster, 5)
+    primary, other = cluster.owner_of(0), cluster.owner_of(16383)
+    replica = cluster.replica_of(primary)
+    wait_for(lambda: primary.call('SET', KEY, 'old'), 'the key is written')
+    primary.wait_replicated(replica)
+    wait_for(lambda: replica.info('persistence')['aof_rewrite_in_progress'] == '0', 'the replica has its file')
+    replica.stop()
+    wait_for(lambda: primary.call('SET', KEY, 'confirmed'), 'the primary confirms alone')
+    primary.kill()
+    replica.start()
+    wait_for(lambda: replica.cluster_info()['cluster_shard_standing'] == 'outside', 'the replica knows its standing')
+    other.call('CONFIG', 'SET', 'cluster-metadata-log', 'no')
+    wait_for_state([replica], 'off')
+    replica.stop()
+    seen = len(replica.log_text())
+    replica.start()
+    replica.call('CONFIG', 'SET', 'cluster-node-timeout', 2000)  # It has not seen its primary die.
+    wait_for(lambda: 'not in sync when the metadata log ended' in replica.log_text()[seen:], 'the replica says why it waits')
+    primary.start()
+    assert wait_for(lambda: primary.call('GET', KEY), 'the primary serves', timeout=40) == b'confirmed'
+
+
 def test_an_earlier_delslots_does_not_take_a_slot_that_comes_later(lab):
     cluster = lab.cluster(3, 0, CALM)
     node = cluster.owner_of(16383)
