@@ -69,13 +69,18 @@ void cluster_command_nodes(struct command_context *context) {
 }
 
 struct ranked_node {
-    struct node_id id;
+    struct bus_node_view view;
     size_t index;
+    struct buffer serving; /* For SLOTS: it and its replicas, encoded once for all its ranges, */
+    size_t serving_count;  /* and how many these are. */
 };
 
+static int compare_with_ranked(const void *id, const void *node) {
+    return node_id_compare(id, &((const struct ranked_node *)node)->view.id);
+}
+
 static int compare_ranked(const void *a, const void *b) {
-    return node_id_compare(&((const struct ranked_node *)a)->id,
-                           &((const struct ranked_node *)b)->id);
+    return compare_with_ranked(&((const struct ranked_node *)a)->view.id, b);
 }
 
 /* All nodes in the order of their ids, so that every node answers in the same order. The lock is
@@ -84,9 +89,8 @@ static struct ranked_node *rank_nodes(struct bus *bus) {
     size_t count = bus_node_count(bus);
     struct ranked_node *nodes = mem_alloc((count + 1) * sizeof(*nodes));
     for (size_t i = 0; i < count; i++) {
-        struct bus_node_view view;
-        bus_node_view_at(bus, i, &view);
-        nodes[i] = (struct ranked_node){view.id, i};
+        nodes[i] = (struct ranked_node){.index = i};
+        bus_node_view_at(bus, i, &nodes[i].view);
     }
     qsort(nodes, count, sizeof(*nodes), compare_ranked);
     return nodes;
@@ -100,9 +104,8 @@ static void reply_replicas(struct command_context *context, struct bus *bus,
     size_t mark = reply_begin(context->reply);
     size_t count = 0;
     for (size_t i = 0; i < bus_node_count(bus); i++) {
-        struct bus_node_view view;
-        bus_node_view_at(bus, nodes[i].index, &view);
-        if (!view.has_primary || !node_id_equal(&view.primary_id, &primary->id)) continue;
+        const struct bus_node_view *view = &nodes[i].view;
+        if (!view->has_primary || !node_id_equal(&view->primary_id, &primary->id)) continue;
         struct buffer line = {0};
         nodes_line_write(bus, nodes[i].index, &options, &line);
         reply_bulk(context->reply, buffer_view(&line));
@@ -161,9 +164,12 @@ static void reply_zone(struct reply_writer *reply, const struct bus_node_view *v
 }
 
 /* endpoint, port, id, metadata */
-static void reply_node(struct command_context *context, const struct bus_node_view *view) {
+static void add_serving(const struct command_context *context, struct ranked_node *owner,
+                        const struct bus_node_view *view) {
     const struct cluster_options *options = context_modules(context)->cluster->options;
-    struct reply_writer *reply = context->reply;
+    struct reply_writer *reply =
+        &(struct reply_writer){.out = &owner->serving, .resp = context->reply->resp};
+    owner->serving_count++;
     bool has_hostname = view->hostname[0] != '\0';
     int type = options->preferred_endpoint;
     reply_array(reply, 4);
@@ -191,60 +197,53 @@ static void reply_node(struct command_context *context, const struct bus_node_vi
     reply_zone(reply, view);
 }
 
-/* The replicas that clients may read from. Index lists by primary would save a walk; clusters have
- * few nodes, and this is asked for when something has changed. */
-static size_t reply_range_replicas(struct command_context *context, struct bus *bus,
-                                   const struct ranked_node *nodes,
-                                   const struct bus_node_view *primary) {
-    size_t count = 0;
-    for (size_t i = 0; i < bus_node_count(bus); i++) {
-        struct bus_node_view view;
-        bus_node_view_at(bus, nodes[i].index, &view);
-        bool is_its = view.has_primary && node_id_equal(&view.primary_id, &primary->id);
-        if (!is_its || (view.flags & BUS_NODE_FAILED) != 0 || view.repl_offset == 0) continue;
-        reply_node(context, &view);
-        count++;
-    }
-    return count;
+static struct ranked_node *find_ranked(struct ranked_node *nodes, size_t count,
+                                       const struct node_id *id) {
+    return bsearch(id, nodes, count, sizeof(*nodes), compare_with_ranked);
 }
 
-static void reply_range(struct command_context *context, struct bus *bus,
-                        const struct ranked_node *nodes, uint16_t first, uint16_t last,
-                        const struct node_id *owner) {
-    struct bus_node_view view;
-    if (!bus_node_find(bus, id_bytes(owner), &view)) return;
-    size_t mark = reply_begin(context->reply);
-    reply_integer(context->reply, first);
-    reply_integer(context->reply, last);
-    reply_node(context, &view);
-    size_t count = reply_range_replicas(context, bus, nodes, &view);
-    reply_end_array(context->reply, mark, 3 + count);
+/* Each owner of slots, then the replicas that clients may read from. */
+static void encode_serving(const struct command_context *context, struct ranked_node *nodes,
+                           size_t count) {
+    for (size_t i = 0; i < count; i++)
+        if (nodes[i].view.slot_count > 0) add_serving(context, &nodes[i], &nodes[i].view);
+    for (size_t i = 0; i < count; i++) {
+        const struct bus_node_view *view = &nodes[i].view;
+        if (!view->has_primary || (view->flags & BUS_NODE_FAILED) != 0 || view->repl_offset == 0)
+            continue;
+        struct ranked_node *primary = find_ranked(nodes, count, &view->primary_id);
+        if (primary != NULL) add_serving(context, primary, view);
+    }
 }
 
 void cluster_command_slots(struct command_context *context) {
     if (!cluster_is_enabled(context)) return;
     struct cluster *cluster = context_modules(context)->cluster;
-    size_t mark = reply_begin(context->reply);
-    size_t count = 0;
+    struct reply_writer *reply = context->reply;
+    size_t mark = reply_begin(reply);
+    size_t range_count = 0;
     cluster_lock(cluster);
+    size_t count = bus_node_count(cluster->bus);
     struct ranked_node *nodes = rank_nodes(cluster->bus);
-    for (unsigned slot = 0; slot < BUS_SLOT_COUNT;) {
+    encode_serving(context, nodes, count);
+    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
         struct bus_slot_view first;
         bus_slot_view(cluster->bus, (uint16_t)slot, &first);
-        unsigned end = slot + 1;
-        struct bus_node_view owner;
-        if (first.has_owner && bus_node_find(cluster->bus, id_bytes(&first.owner), &owner))
-            end = slot_bits_next(owner.slots, end, false);
-        if (first.has_owner) {
-            reply_range(context, cluster->bus, nodes, (uint16_t)slot, (uint16_t)(end - 1),
-                        &first.owner);
-            count++;
-        }
-        slot = end;
+        const struct ranked_node *owner =
+            first.has_owner ? find_ranked(nodes, count, &first.owner) : NULL;
+        if (owner == NULL) continue;
+        reply_array(reply, 2 + owner->serving_count);
+        reply_integer(reply, slot);
+        slot = slot_bits_next(owner->view.slots, slot + 1, false) - 1;
+        reply_integer(reply, slot);
+        reply_raw(reply, buffer_view(&owner->serving));
+        range_count++;
     }
     cluster_unlock(cluster);
+    for (size_t i = 0; i < count; i++)
+        buffer_deinit(&nodes[i].serving);
     mem_free(nodes);
-    reply_end_array(context->reply, mark, count);
+    reply_end_array(reply, mark, range_count);
 }
 
 /* -- SHARDS -- */
@@ -325,7 +324,6 @@ static void reply_shard(struct command_context *context, struct bus *bus,
                         const struct ranked_node *nodes, const struct bus_node_view *some_node,
                         const struct bus_log_view *log) {
     struct reply_writer *reply = context->reply;
-    struct bus_node_view view;
     size_t node_count = bus_node_count(bus);
     const struct node_id *shard = &some_node->shard_id;
     struct bus_member_view member;
@@ -335,9 +333,9 @@ static void reply_shard(struct command_context *context, struct bus *bus,
     size_t mark = reply_begin(reply);
     size_t count = 0;
     for (size_t i = 0; i < node_count && count == 0; i++) {
-        bus_node_view_at(bus, i, &view);
-        if (is_member(&view, shard) && view.slot_count > 0)
-            count = reply_bitmap_ranges(reply, view.slots);
+        const struct bus_node_view *view = &nodes[i].view;
+        if (view->slot_count > 0 && is_member(view, shard))
+            count = reply_bitmap_ranges(reply, view->slots);
     }
     reply_end_array(reply, mark, count);
     reply_bulk_text(reply, "nodes");
@@ -346,9 +344,9 @@ static void reply_shard(struct command_context *context, struct bus *bus,
     // Its primary first, as clients are used to.
     for (int pass = 0; pass < 2; pass++) {
         for (size_t i = 0; i < node_count; i++) {
-            bus_node_view_at(bus, nodes[i].index, &view);
-            if (!is_member(&view, shard) || view.has_primary != (pass == 1)) continue;
-            reply_shard_node(context, &view, log);
+            const struct bus_node_view *view = &nodes[i].view;
+            if (view->has_primary != (pass == 1) || !is_member(view, shard)) continue;
+            reply_shard_node(context, view, log);
             count++;
         }
     }
@@ -376,16 +374,12 @@ void cluster_command_shards(struct command_context *context) {
     size_t node_count = bus_node_count(bus);
     struct ranked_node *nodes = rank_nodes(bus);
     for (size_t i = 0; i < node_count; i++) {
-        struct bus_node_view view;
-        bus_node_view_at(bus, nodes[i].index, &view);
-        bool is_first = is_member(&view, &view.shard_id);
-        for (size_t k = 0; is_first && k < i; k++) {
-            struct bus_node_view before;
-            bus_node_view_at(bus, nodes[k].index, &before);
-            is_first = !is_member(&before, &view.shard_id);
-        }
+        const struct bus_node_view *view = &nodes[i].view;
+        bool is_first = is_member(view, &view->shard_id);
+        for (size_t k = 0; is_first && k < i; k++)
+            is_first = !is_member(&nodes[k].view, &view->shard_id);
         if (!is_first) continue;
-        reply_shard(context, bus, nodes, &view, &log);
+        reply_shard(context, bus, nodes, view, &log);
         shard_count++;
     }
     cluster_unlock(cluster);
