@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#define XXH_INLINE_ALL
 #include <xxhash.h>
 
 #include "server/base/check.h"
@@ -319,19 +320,21 @@ static bool are_many_unique(struct member *members, size_t count, struct rdb_blo
 }
 
 /* Collects every `stride`-th entry. Blobs are below 4 GB, so a place fits 32 bits. */
-static void gather_members(const struct rdb_blob *blob, size_t stride, struct member *members) {
+static FLATTEN void gather_members(const struct rdb_blob *blob, size_t stride,
+                                   struct member *members) {
     struct rdb_blob_cursor cursor = {.place = first_place(blob)};
-    for (;;) {
+    for (size_t wanted = 0;;) {
         struct member member = {.place = (uint32_t)cursor.place};
         size_t index = cursor.index;
         struct listpack_value value;
         if (!rdb_blob_next(blob, &cursor, &value)) return;
-        if (index % stride != 0) continue;
+        if (index != wanted) continue;
+        wanted += stride;
         normalise(&value);
         member.hash = value.text.data != NULL
                           ? (uint32_t)XXH3_64bits(value.text.data, value.text.len)
                           : (uint32_t)((uint64_t)value.number * 0x9e3779b97f4a7c15u >> 32);
-        members[index / stride] = member;
+        *members++ = member;
     }
 }
 
@@ -359,7 +362,7 @@ static struct bytes value_text(struct listpack_value value, char *scratch) {
 
 /* Scores must be numbers, and pairs (score, member) must ascend: the sorted set takes the blob
  * without sorting it. */
-static bool has_ascending_scores(const struct rdb_blob *blob) {
+static FLATTEN bool has_ascending_scores(const struct rdb_blob *blob) {
     struct rdb_blob_cursor cursor = {0};
     struct listpack_value member;
     struct listpack_value score_entry;
