@@ -80,9 +80,8 @@ static bool exists_in(const struct keyspace *keyspace, const struct watched_key 
     return record != NULL && !is_stale(watched, record);
 }
 
-/* A watched key of `db` (DATABASE_MAX: of any) is about to go with its whole database; `other`
- * takes its place, or nothing. */
-static void touch(struct databases *databases, unsigned db, const struct keyspace *other) {
+/* `a` and `b` are as in watches_touch_databases, or both DATABASE_MAX: all are emptied. */
+static void touch(struct databases *databases, unsigned a, unsigned b) {
     for (unsigned slot = slot_listeners_next(databases, 0); slot < SLOT_COUNT;
          slot = slot_listeners_next(databases, slot + 1)) {
         const struct slot_index *index =
@@ -91,22 +90,23 @@ static void touch(struct databases *databases, unsigned db, const struct keyspac
         struct slot_index_node *node = slot_index_walk(index, NULL);
         for (; node != NULL; node = slot_index_walk(index, node)) {
             const struct watched_key *watched = (struct watched_key *)node;
-            if (db != DATABASE_MAX && watched->db != db) continue;
-            const struct keyspace *present = databases_whole_if_any(databases, watched->db);
-            if (exists_in(present, watched) || exists_in(other, watched)) dirty(watched);
+            unsigned db = watched->db;
+            if (a != DATABASE_MAX && db != a && db != b) continue;
+            if (exists_in(databases_whole_if_any(databases, db), watched) ||
+                (a != b && exists_in(databases_whole_if_any(databases, db == a ? b : a), watched)))
+                dirty(watched);
         }
     }
 }
 
-void watches_touch_database(struct databases *databases, unsigned db,
-                            const struct keyspace *other) {
+void watches_touch_databases(struct databases *databases, unsigned a, unsigned b) {
     ASSERT_PARKED();
-    touch(databases, db, other);
+    touch(databases, a, b);
 }
 
 void watches_touch_all(struct databases *databases) {
     ASSERT_PARKED();
-    touch(databases, DATABASE_MAX, NULL);
+    touch(databases, DATABASE_MAX, DATABASE_MAX);
 }
 
 /* -- a session's list -- */

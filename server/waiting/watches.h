@@ -52,8 +52,8 @@ bool watch_list_has_expired(const struct watch_list *list, struct databases *dat
 void watches_touch(struct databases *databases, const struct keyspace *keyspace,
                    const struct key *key);
 
-/* Dirties the sessions that watch a key of this database which exists now or, after an exchange, in
- * `other` (FLUSHDB: NULL; SWAPDB: the other keyspace). Everything parked, before the change. */
-void watches_touch_database(struct databases *databases, unsigned db, const struct keyspace *other);
+/* Two databases are about to be swapped; or one, named twice, to be emptied. That changes a watched
+ * key if it exists in either. Everything is parked. */
+void watches_touch_databases(struct databases *databases, unsigned a, unsigned b);
 /* The same for all databases, which are about to be emptied. */
 void watches_touch_all(struct databases *databases);

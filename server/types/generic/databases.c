@@ -40,7 +40,7 @@ static void finish_flush(struct command_context *context) {
 void generic_flushdb(struct command_context *context) {
     bool is_lazy;
     if (!parse_flush_mode(context, &is_lazy)) return;
-    watches_touch_database(context->databases, context->session->db, NULL);
+    watches_touch_databases(context->databases, context->session->db, context->session->db);
     context->changes += databases_flush(context->databases, context->session->db, is_lazy);
     finish_flush(context);
 }
@@ -75,11 +75,7 @@ void generic_swapdb(struct command_context *context) {
         return;
     }
     if (a != b) {
-        /* Each watched key may appear or disappear in either database. */
-        struct keyspace *at_a = databases_whole(context->databases, (unsigned)a);
-        struct keyspace *at_b = databases_whole(context->databases, (unsigned)b);
-        watches_touch_database(context->databases, (unsigned)a, at_b);
-        watches_touch_database(context->databases, (unsigned)b, at_a);
+        watches_touch_databases(context->databases, (unsigned)a, (unsigned)b);
         databases_swap(context->databases, (unsigned)a, (unsigned)b);
         blocking_note_all(context->worker);
         context->keyspace = databases_whole(context->databases, context->session->db);
