@@ -92,6 +92,9 @@ enum {
     KEY_VARIABLE_FLAGS = 1 << 10,
 };
 
+/* For a command that reads members or fields without naming them. */
+enum { ELEMENT_ANY = UINT8_MAX };
+
 /* Which arguments name channels, for the rules about them. */
 enum channel_arguments {
     CHANNELS_NONE,
@@ -209,7 +212,7 @@ struct command {
     uint32_t categories;
     uint8_t channels;  /* enum channel_arguments */
     uint8_t databases; /* enum database_arguments */
-    uint8_t element;   /* The argument that names the (first) member or field it is about; or 0. */
+    uint8_t element;   /* The argument that names its (first) member or field; ELEMENT_ANY; or 0. */
     struct key_spec keys[COMMAND_KEY_SPEC_MAX];
     void (*handler)(struct command_context *context);
 

@@ -162,8 +162,8 @@ struct data_type {
                                  struct record **out_record);
 
     /* Prefetches what a command about `element` will read: step 0 what the record points to, the
-     * next steps what that points to. NULL: there is nothing to gain. Writes nothing: the key's
-     * slot may only be shared. */
+     * next steps what that points to. Without an element (its data is NULL): what a walk reads first.
+     * NULL: there is nothing to gain. Writes nothing: the key's slot may only be shared. */
     void (*prefetch)(const struct record *record, struct bytes element, unsigned step);
 
     /* Deletes the parts of the value that are due at the context's time, with their effects and

@@ -102,7 +102,7 @@ static size_t estimate_each_key(const struct keyspace *keyspace) {
          slot = keyspace_next_slot(keyspace, slot + 1)) {
         const struct table *table = slot_tables_view(&keyspace->tables, (uint16_t)slot);
         table_walk(table, 0, 0, &keyspace->databases->hasher, add_record, &estimate);
-        estimate.bytes += table_memory_used(table);
+        estimate.bytes += table_memory_used(table, 0);
     }
     return estimate.bytes;
 }
@@ -118,7 +118,7 @@ static size_t estimate_by_sample(const struct keyspace *keyspace, uint64_t keys)
         const struct table *table = slot_tables_view(&keyspace->tables, (uint16_t)slot);
         const struct record *record = table_random(table, &rng);
         bytes += (double)estimate_record(databases_type(databases, record), record) +
-                 (double)table_memory_used(table) / table->count;
+                 (double)table_memory_used(table, 0) / table->count;
     }
     return (size_t)(bytes * (double)keys / KEY_SAMPLES);
 }

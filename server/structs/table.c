@@ -516,63 +516,74 @@ NOINLINE struct record *table_detach(struct table *table, struct table_entry *en
 
 /* -- walking -- */
 
-struct segment {
-    const struct table_bucket *bucket;
-    uint64_t end;  /* The first place after the bucket; 0: the end of the table. */
-    bool is_whole; /* The range covers the whole bucket. */
-    bool is_last;  /* Of its array of buckets. */
+struct walk {
+    uint64_t first; /* Places; both belong to the range. */
+    uint64_t last;
+    const struct table_hasher *hasher;
+    void (*visit)(void *arg, struct record *record);
+    void *arg;
 };
 
-/* Visits the part of a bucket from `from` to `to`. */
-static struct segment segment_at(const struct table *table, uint64_t from, uint64_t to) {
-    struct segment segment;
-    uint32_t index = 0;
-    bool is_old = false;
-    segment.bucket = locate(table, from, &index, &is_old);
-    uint32_t count = is_old ? table->growth->bucket_count : table->bucket_count;
-    segment.end = bucket_place(index + 1, count);
-    segment.is_whole = bucket_place(index, count) == from;
-    segment.is_last = index + 1 == count;
-    if (!is_old && table->growth != NULL &&
-        (segment.end == 0 || segment.end > table->growth->place))
-        // Everything after this place is still in the old buckets.
-        segment.end = table->growth->place;
-    if (to != 0 && (segment.end == 0 || segment.end > to)) {
-        segment.end = to;
-        segment.is_whole = false;
+/* `is_cut`: the range begins or ends inside this bucket. */
+static void visit_chain(const struct walk *walk, const struct table_bucket *bucket, bool is_cut) {
+    for (; bucket != NULL; bucket = bucket_next(bucket)) {
+        if (bucket->is_chained) prefetch_records(bucket_next(bucket));
+        unsigned used = ~bucket_match(bucket, 0) & bucket_limit(bucket);
+        for (; used != 0; used &= used - 1) {
+            struct record *record = bucket_pointer(bucket, (unsigned)__builtin_ctz(used));
+            if (is_cut) {
+                uint64_t order = walk->hasher->order(walk->hasher->state, record_key(record));
+                if (order < walk->first || order > walk->last) continue;
+            }
+            walk->visit(walk->arg, record);
+        }
     }
-    return segment;
+}
+
+/* One array of buckets, which holds the places from `first` to `last`. */
+static void walk_array(const struct walk *walk, const struct table_bucket *buckets, uint32_t count,
+                       uint64_t first, uint64_t last) {
+    if (first < walk->first) first = walk->first;
+    if (last > walk->last) last = walk->last;
+    if (first > last) return;
+    uint32_t before = walk->first == 0 ? count : bucket_index(walk->first - 1, count);
+    uint32_t after = walk->last == UINT64_MAX ? count : bucket_index(walk->last + 1, count);
+    uint32_t end = bucket_index(last, count) + 1;
+    uint32_t index = bucket_index(first, count);
+    prefetch_records(&buckets[index]);
+    for (; index < end; index++) {
+        // Records are prefetched a bucket ahead, so that they arrive while these are visited.
+        if (index + 1 < end) {
+            PREFETCH(&buckets[index + 2]);
+            prefetch_records(&buckets[index + 1]);
+        }
+        visit_chain(walk, &buckets[index], index == before || index == after);
+    }
 }
 
 void table_walk(const struct table *table, uint64_t from, uint64_t to,
                 const struct table_hasher *hasher, void (*visit)(void *arg, struct record *record),
                 void *arg) {
     if (table->count == 0) return;
-    const struct table_bucket *prefetched = NULL;
-    do {
-        struct segment segment = segment_at(table, from, to);
-        // Records are prefetched a bucket ahead, so that they arrive while these are visited.
-        if (segment.bucket != prefetched) prefetch_records(segment.bucket);
-        if (!segment.is_last && segment.end != to) {
-            prefetched = segment.bucket + 1;
-            PREFETCH(prefetched + 1);
-            prefetch_records(prefetched);
+    const struct walk walk = {from, to - 1, hasher, visit, arg};
+    const struct table_growth *growth = table->growth;
+    if (LIKELY(growth == NULL))
+        return walk_array(&walk, table->buckets, table->bucket_count, 0, UINT64_MAX);
+    if (growth->place > 0)
+        walk_array(&walk, table->buckets, table->bucket_count, 0, growth->place - 1);
+    walk_array(&walk, growth->buckets, growth->bucket_count, growth->place, UINT64_MAX);
+}
+
+void table_prefetch_start(const struct table *table, unsigned step) {
+    enum { BUCKETS = 3 };
+    if (table->growth != NULL) return;
+    for (uint32_t i = 0; i < table->bucket_count && i < BUCKETS; i++) {
+        if (step == 0) {
+            PREFETCH(&table->buckets[i]);
+        } else {
+            prefetch_records(&table->buckets[i]);
         }
-        for (const struct table_bucket *bucket = segment.bucket; bucket != NULL;
-             bucket = bucket_next(bucket)) {
-            if (bucket->is_chained) prefetch_records(bucket_next(bucket));
-            unsigned used = ~bucket_match(bucket, 0) & bucket_limit(bucket);
-            for (; used != 0; used &= used - 1) {
-                struct record *record = bucket_pointer(bucket, (unsigned)__builtin_ctz(used));
-                if (!segment.is_whole) {
-                    uint64_t order = hasher->order(hasher->state, record_key(record));
-                    if (order < from || (segment.end != 0 && order >= segment.end)) continue;
-                }
-                visit(arg, record);
-            }
-        }
-        from = segment.end;
-    } while (from != 0 && from != to);
+    }
 }
 
 struct record_list {
@@ -646,7 +657,9 @@ uint64_t table_compact(struct table *table, uint64_t place, struct mem_mover *mo
         uint32_t index;
         bool is_old;
         compact_chain(locate(table, place, &index, &is_old), mover, compact, arg);
-        place = segment_at(table, place, 0).end;
+        place = bucket_place(index + 1, is_old ? table->growth->bucket_count : table->bucket_count);
+        // What follows the growth's place is still in the old buckets.
+        if (!is_old && lies_in_old(table, place - 1)) place = table->growth->place;
     } while (place != 0 && !mem_mover_is_spent(mover));
     return place;
 }
@@ -894,11 +907,14 @@ void table_forget_deadlines(struct table *table) {
     table->growth->bounds = NULL;
 }
 
-size_t table_memory_used(const struct table *table) {
-    enum { SAMPLED = 1024 };
+size_t table_memory_used(const struct table *table, size_t samples) {
+    enum { SAMPLED_MAX = 1024, BUCKETS_A_SAMPLE = 4 };
+    size_t sampled = samples == 0 || samples > SAMPLED_MAX / BUCKETS_A_SAMPLE
+                         ? SAMPLED_MAX
+                         : samples * BUCKETS_A_SAMPLE;
     size_t bytes = mem_usable_size(table->buckets) + mem_usable_size(table->bounds);
     // Buckets are in the order of the hash, so the first ones have as many chains as any.
-    uint32_t sampled = table->bucket_count < SAMPLED ? table->bucket_count : SAMPLED;
+    if (sampled > table->bucket_count) sampled = table->bucket_count;
     size_t chained = 0;
     for (uint32_t i = 0; i < sampled; i++) {
         for (const struct table_bucket *b = bucket_next(&table->buckets[i]); b != NULL;

@@ -71,6 +71,8 @@ void table_prefetch(const struct table *table, uint64_t order);
 void table_prefetch_record(const struct table *table, uint64_t order);
 /* Step 0: the bucket. Step 1: the record. */
 void table_prefetch_step(const struct table *table, uint64_t order, unsigned step);
+/* The same steps for the beginning of a walk. */
+void table_prefetch_start(const struct table *table, unsigned step);
 
 /* Prefetches all records of the bucket where a walk from `place` begins. The caller holds the
  * table's lock.
@@ -152,7 +154,8 @@ uint64_t table_compact(struct table *table, uint64_t place, struct mem_mover *mo
 /* Moves `buckets` buckets of a growth under way. True while there are more. */
 bool table_grow_step(struct table *table, uint32_t buckets, const struct table_hasher *hasher);
 
-/* Bytes that the allocator holds for buckets and bounds; of a large table an estimate. O(1) */
-size_t table_memory_used(const struct table *table);
+/* Bytes that the allocator holds for buckets and bounds; of a large table an estimate, for which
+ * `samples` is as in MEMORY USAGE. O(1) */
+size_t table_memory_used(const struct table *table, size_t samples);
 /* The part that a resize under way will free. */
 size_t table_growth_memory(const struct table *table);

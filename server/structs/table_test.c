@@ -137,7 +137,7 @@ Test(table, may_be_tiny) {
         struct record *out[KEYS];
         cr_assert_eq(table_sample(&table, &rng, false, out, KEYS), count);
         cr_assert_eq(table_random(&table, &rng) == NULL, count == 0);
-        cr_assert_eq(table_memory_used(&table) == 0, count == 0);
+        cr_assert_eq(table_memory_used(&table, 0) == 0, count == 0);
     }
     finish(&table);
 }

@@ -182,6 +182,7 @@ void hash_hsetnx(struct command_context *context) {
     bool exists = write.record != NULL && hash_get(write.record, context->argv[2],
                                                    context_hidden_until_ms(context), &value);
     if (!exists) {
+        write.policy.is_field_new = true;
         hash_write_field(context, &write, context->argv[2], context->argv[3]);
         hash_finish_write(context, &write, "hset", (struct hash_names){context->argv + 2, 1, 1}, 0);
         // Replicas still have the field that has expired here.

@@ -132,6 +132,7 @@ const struct command hash_commands[] = {
     {
         .name = "hgetall",
         .arity = 2,
+        .element = ELEMENT_ANY,
         .group = GROUP_HASH,
         .class = COMMAND_CLASS_KEYS,
         .flags = COMMAND_READONLY,
@@ -177,6 +178,7 @@ const struct command hash_commands[] = {
     {
         .name = "hkeys",
         .arity = 2,
+        .element = ELEMENT_ANY,
         .group = GROUP_HASH,
         .class = COMMAND_CLASS_KEYS,
         .flags = COMMAND_READONLY,
@@ -314,6 +316,7 @@ const struct command hash_commands[] = {
     {
         .name = "hvals",
         .arity = 2,
+        .element = ELEMENT_ANY,
         .group = GROUP_HASH,
         .class = COMMAND_CLASS_KEYS,
         .flags = COMMAND_READONLY,

@@ -164,22 +164,24 @@ static uint8_t *replace_in_shaped(uint8_t *values, size_t place, struct bytes va
     return values;
 }
 
-bool hash_small_set(struct record *record, struct bytes field, struct bytes value) {
+void hash_small_add(struct record *record, struct bytes field, struct bytes value) {
+    if (is_shaped(record)) return add_to_shaped(record, field, value);
+    uint8_t *block = record_pointer(record);
+    listpack_append_pair(&block, field, value);
+    record_set_pointer(record, block);
+}
+
+bool hash_small_replace(struct record *record, struct bytes field, struct bytes value) {
     uint8_t *block = record_pointer(record);
     size_t place = hash_small_find(record, field);
-    if (is_shaped(record) && place == 0) {
-        add_to_shaped(record, field, value);
-        return true;
-    }
+    if (place == 0) return false;
     if (is_shaped(record)) {
         block = replace_in_shaped(block, place, value);
-    } else if (place != 0) {
-        listpack_replace(&block, place, value);
     } else {
-        listpack_append_pair(&block, field, value);
+        listpack_replace(&block, place, value);
     }
     record_set_pointer(record, block);
-    return place == 0;
+    return true;
 }
 
 bool hash_small_delete(struct record *record, struct bytes field) {

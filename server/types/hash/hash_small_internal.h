@@ -24,8 +24,10 @@ size_t hash_small_find(const struct record *record, struct bytes field);
 /* False when the block could become too large with this pair. */
 bool hash_small_fits(const struct record *record, struct bytes field, struct bytes value);
 
-/* As hash_set and hash_delete. The caller checks the limits. */
-bool hash_small_set(struct record *record, struct bytes field, struct bytes value);
+/* The caller checks the limits, and that the field is new. */
+void hash_small_add(struct record *record, struct bytes field, struct bytes value);
+/* These two return false if there is no such field. */
+bool hash_small_replace(struct record *record, struct bytes field, struct bytes value);
 bool hash_small_delete(struct record *record, struct bytes field);
 
 /* Replies with each name and its value. */

@@ -39,7 +39,7 @@ static size_t sum_fields(const struct record *record, size_t samples,
                          size_t (*measure)(const struct record *field)) {
     const struct hash_table *hash = hash_table_of(record);
     if (hash == NULL) return hash_small_memory_used(record);
-    size_t bytes = mem_usable_size(hash) + table_memory_used(&hash->table);
+    size_t bytes = mem_usable_size(hash) + table_memory_used(&hash->table, samples);
     // Fields are in the order of a seeded hash, so those of the first buckets are a random sample.
     struct memory_sample sample = {.measure = measure};
     struct table_hasher hasher = hash_hasher(hash);

@@ -174,6 +174,8 @@ void hash_prefetch(const struct record *record, struct bytes field, unsigned ste
     const struct hash_table *hash = hash_table_of(record);
     if (step == 0) {
         PREFETCH(record_pointer(record));
+    } else if (hash != NULL && field.data == NULL) {
+        table_prefetch_start(&hash->table, step - 1);
     } else if (hash != NULL) {
         table_prefetch_step(&hash->table, field_order(&hash->seed, field), step - 1);
     }
@@ -225,7 +227,8 @@ static bool suits_listpack(const struct record *record, struct bytes field, stru
 
 static bool set_in_listpack(struct record *record, struct bytes field, struct bytes value,
                             const struct hash_policy *policy) {
-    if (!hash_small_set(record, field, value)) return false;
+    if (!policy->is_field_new && hash_small_replace(record, field, value)) return false;
+    hash_small_add(record, field, value);
     if (hash_count(record) > policy->options->hash_max_listpack_entries)
         hash_convert(record, policy);
     return true;

@@ -183,6 +183,7 @@ const struct command set_commands[] = {
     {
         .name = "smembers",
         .arity = 2,
+        .element = ELEMENT_ANY,
         .group = GROUP_SET,
         .class = COMMAND_CLASS_KEYS,
         .flags = COMMAND_READONLY,

@@ -39,7 +39,7 @@ static size_t memory_used(const struct record *record, size_t samples) {
     const struct set_table *set = set_table_of(record);
     if (set_packed_of(record) != NULL) return packed_set_memory_used(set_packed_of(record));
     if (set == NULL) return mem_usable_size(record_pointer(record));
-    size_t bytes = mem_usable_size(set) + table_memory_used(&set->table);
+    size_t bytes = mem_usable_size(set) + table_memory_used(&set->table, samples);
     struct memory_sample sample = {0};
     struct table_hasher hasher = set_hasher(set);
     uint64_t place = 0;

@@ -113,6 +113,8 @@ void set_prefetch(const struct record *record, struct bytes member, unsigned ste
     const struct set_table *set = set_table_of(record);
     if (step == 0) {
         PREFETCH(record_pointer(record));
+    } else if (member.data == NULL) {
+        if (set != NULL) table_prefetch_start(&set->table, step - 1);
     } else if (set != NULL) {
         table_prefetch_step(&set->table, packed_set_order(&set->seed, member), step - 1);
     } else if (record_encoding(record) == SET_PACKED) {

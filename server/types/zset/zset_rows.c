@@ -365,6 +365,7 @@ const struct command zset_commands[] = {
     {
         .name = "zcount",
         .arity = 4,
+        .element = ELEMENT_ANY,
         .group = GROUP_SORTED_SET,
         .class = COMMAND_CLASS_KEYS,
         .flags = COMMAND_FAST | COMMAND_READONLY,
@@ -597,6 +598,7 @@ const struct command zset_commands[] = {
     {
         .name = "zrange",
         .arity = -4,
+        .element = ELEMENT_ANY,
         .group = GROUP_SORTED_SET,
         .class = COMMAND_CLASS_KEYS,
         .flags = COMMAND_READONLY,
@@ -627,6 +629,7 @@ const struct command zset_commands[] = {
     {
         .name = "zrangebyscore",
         .arity = -4,
+        .element = ELEMENT_ANY,
         .group = GROUP_SORTED_SET,
         .class = COMMAND_CLASS_KEYS,
         .flags = COMMAND_READONLY,
@@ -717,6 +720,7 @@ const struct command zset_commands[] = {
     {
         .name = "zremrangebyscore",
         .arity = 4,
+        .element = ELEMENT_ANY,
         .group = GROUP_SORTED_SET,
         .class = COMMAND_CLASS_KEYS,
         .flags = COMMAND_WRITE,
@@ -731,6 +735,7 @@ const struct command zset_commands[] = {
     {
         .name = "zrevrange",
         .arity = -4,
+        .element = ELEMENT_ANY,
         .group = GROUP_SORTED_SET,
         .class = COMMAND_CLASS_KEYS,
         .flags = COMMAND_READONLY,
@@ -763,6 +768,7 @@ const struct command zset_commands[] = {
     {
         .name = "zrevrangebyscore",
         .arity = -4,
+        .element = ELEMENT_ANY,
         .group = GROUP_SORTED_SET,
         .class = COMMAND_CLASS_KEYS,
         .flags = COMMAND_READONLY,

@@ -49,7 +49,8 @@ static size_t memory_used(const struct record *record, size_t samples) {
     } while (place != 0 && sample.members < samples);
     // Arrays of pointers grow in steps, so they have a little more room than members.
     size_t bytes =
-        mem_usable_size(set) + table_memory_used(&set->table) + leaf_tree_memory_used(set->tree) +
+        mem_usable_size(set) + table_memory_used(&set->table, samples) +
+        leaf_tree_memory_used(set->tree) +
         (set->table.count + leaf_tree_leaf_count(set->tree) * 4) * sizeof(struct packed_pointer);
     if (sample.members == 0) return bytes;
     return bytes + (size_t)((double)sample.bytes / (double)sample.members * set->table.count);

@@ -276,7 +276,7 @@ void zset_prefetch(const struct record *record, struct bytes member, unsigned st
     const struct zset_table *set = zset_table_of(record);
     if (step == 0) {
         PREFETCH(record_pointer(record));
-    } else if (set != NULL) {
+    } else if (set != NULL && member.data != NULL) {
         table_prefetch_step(&set->table, member_order(&set->seed, member), step - 1);
     }
 }
