@@ -91,8 +91,12 @@ unsigned slot_tables_next(const struct slot_tables *tables, unsigned from) {
 /* -- keys -- */
 
 void slot_tables_count(struct slot_tables *tables, uint16_t slot, uint64_t change) {
-    atomic_fetch_add_explicit(&get_or_make_group(tables, slot)->key_count, change,
-                              memory_order_relaxed);
+    struct slot_group *group = get_or_make_group(tables, slot);
+    atomic_fetch_add_explicit(&group->key_count, change, memory_order_relaxed);
+    uint64_t count = slot_tables_view(tables, slot)->count;
+    if (count == 0 || count == change)
+        atomic_fetch_xor_explicit(&group->used[slot % SLOT_GROUP / 64], (uint64_t)1 << slot % 64,
+                                  memory_order_relaxed);
 }
 
 static uint64_t group_count(const struct slot_tables *tables, unsigned slot) {
@@ -115,21 +119,17 @@ uint64_t slot_tables_used_groups(const struct slot_tables *tables) {
     return used;
 }
 
-static uint32_t slot_count(const struct slot_tables *tables, unsigned slot) {
-    return __atomic_load_n(&slot_tables_view(tables, (uint16_t)slot)->count, __ATOMIC_RELAXED);
-}
-
 unsigned slot_tables_next_used(const struct slot_tables *tables, unsigned from) {
     while (from < SLOT_COUNT) {
         if (group_count(tables, from) == 0) {
             from = (from / SLOT_GROUP + 1) * SLOT_GROUP;
-        } else if (slot_tables_find(tables, (uint16_t)from) == NULL) {
-            from = (from / SLOT_LEAF + 1) * SLOT_LEAF;
-        } else if (slot_count(tables, from) > 0) {
-            return from;
-        } else {
-            from++;
+            continue;
         }
+        const _Atomic uint64_t *word =
+            &slot_tables_group(tables, from)->used[from % SLOT_GROUP / 64];
+        uint64_t rest = atomic_load_explicit(word, memory_order_relaxed) >> from % 64;
+        if (rest != 0) return from + (unsigned)__builtin_ctzll(rest);
+        from = (from / 64 + 1) * 64;
     }
     return SLOT_COUNT;
 }

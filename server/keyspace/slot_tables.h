@@ -27,6 +27,7 @@ struct slot_group {
     _Atomic uint64_t deadline_count; /* Keys that have a deadline. */
     _Atomic(_Atomic uint32_t *) due; /* By slot, as TABLE_NO_DEADLINE - value; NULL: no deadline. */
     uint32_t *deadlines;             /* `deadline_count` by slot; NULL: there never was one. */
+    _Atomic uint64_t used[SLOT_GROUP / 64]; /* A bit for each slot that has keys. */
     struct table *leaves[SLOT_LEAVES] CACHE_ALIGNED;
 };
 
@@ -78,7 +79,7 @@ unsigned slot_tables_next(const struct slot_tables *tables, unsigned from);
 /* -- keys; any thread -- */
 
 /* Counts keys that were added to the slot, or (with UINT64_MAX) one that was removed. The table
- * exists. */
+ * has that change already, and the slot is locked. */
 void slot_tables_count(struct slot_tables *tables, uint16_t slot, uint64_t change);
 uint64_t slot_tables_key_count(const struct slot_tables *tables);
 /* Bit i is set when group i has keys. */
