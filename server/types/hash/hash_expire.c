@@ -27,10 +27,10 @@ static void report_end(struct command_context *context, const struct key *key,
 }
 
 /* About when the next field is due; 0: no field has a deadline. */
-static int64_t next_due_ms(const struct record *record) {
-    return record_has_timed_parts(record)
-               ? table_step_ms(table_earliest(&hash_table_of(record)->table))
-               : 0;
+static int64_t find_next_due_ms(struct record *record) {
+    struct hash_table *hash = hash_table_of(record);
+    hash->earliest = table_earliest(&hash->table);
+    return record_has_timed_parts(record) ? table_step_ms(hash->earliest) : 0;
 }
 
 uint32_t hash_expire_parts(struct command_context *context, const struct key *key,
@@ -52,7 +52,7 @@ uint32_t hash_expire_parts(struct command_context *context, const struct key *ke
         context_count_expired_parts(context, found);
     }
     // The search that found this hash has removed it from its list.
-    context_note_parts(context, key, entry, true, next_due_ms(record));
+    context_note_parts(context, key, entry, true, find_next_due_ms(record));
     if (hash_count(record) == 0) {
         context_event(context, key, EVENT_GENERIC, "del");
         context_delete(context, key, entry);

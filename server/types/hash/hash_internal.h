@@ -20,6 +20,7 @@ struct hash_table {
     uint64_t seed;      /* Seed of the fields' order. */
     struct slim_pool pool;
     uint32_t timed_count; /* How many fields have a deadline. */
+    uint32_t earliest;    /* A lower bound of those, as table_coarse_deadline. */
 };
 
 /* The limits of a listpack, and the seed for a hash that becomes a table. */

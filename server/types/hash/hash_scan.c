@@ -17,8 +17,14 @@ static void scan_pair(void *arg, const struct hash_pair *pair) {
     scan->reply_count++;
 }
 
+/* A value may be compressed, so it is read only for the reply. */
+static struct hash_pair pair_for_reply(const struct record *field, bool with_value) {
+    return with_value ? hash_pair_of(field) : (struct hash_pair){.field.text = record_key(field)};
+}
+
 static void scan_field(void *arg, struct record *field) {
-    struct hash_pair pair = hash_pair_of(field);
+    const struct element_scan *scan = arg;
+    struct hash_pair pair = pair_for_reply(field, !scan->is_bare);
     scan_pair(arg, &pair);
 }
 
@@ -95,7 +101,7 @@ static void reply_pick(const struct picks *picks, const struct hash_pair *pair) 
 }
 
 static void reply_picked_record(const struct picks *picks, const struct record *field) {
-    struct hash_pair pair = hash_pair_of(field);
+    struct hash_pair pair = pair_for_reply(field, picks->with_values);
     reply_pick(picks, &pair);
 }
 

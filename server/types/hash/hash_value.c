@@ -71,6 +71,7 @@ void hash_destroy(struct record *record) {
 static struct hash_table *create_table(uint64_t seed) {
     struct hash_table *hash = mem_alloc_zero(sizeof(*hash));
     hash->seed = seed;
+    hash->earliest = TABLE_NO_DEADLINE;
     return hash;
 }
 
@@ -97,6 +98,7 @@ struct record *hash_copy(const struct record *record, struct bytes key) {
     struct table_hasher hasher = hash_hasher(hash);
     table_walk(&hash->table, 0, 0, &hasher, copy_field, copy);
     copy->timed_count = hash->timed_count;
+    copy->earliest = hash->earliest;
     return create_around(key, record_encoding(record), copy);
 }
 
@@ -271,7 +273,9 @@ bool hash_get_deadline(const struct record *record, struct bytes field, int64_t 
 size_t hash_living_count(const struct record *record, int64_t now_ms) {
     size_t count = hash_count(record);
     if (LIKELY(!record_has_timed_parts(record))) return count;
-    return count - table_count_due(&hash_table_of(record)->table, now_ms);
+    const struct hash_table *hash = hash_table_of(record);
+    if (table_coarse_deadline(now_ms) < hash->earliest) return count;
+    return count - table_count_due(&hash->table, now_ms);
 }
 
 void hash_visit_living(void *arg, struct record *field) {
@@ -286,6 +290,11 @@ static void count_timed(struct record *record, int change) {
     hash->timed_count += (uint32_t)change;
     if (hash->timed_count == 0) table_forget_deadlines(&hash->table);
     record_set_encoding(record, hash->timed_count == 0 ? HASH_TABLE : HASH_TIMED);
+}
+
+static void note_deadline(struct hash_table *hash, int64_t deadline_ms) {
+    if (deadline_ms != 0 && table_coarse_deadline(deadline_ms) < hash->earliest)
+        hash->earliest = table_coarse_deadline(deadline_ms);
 }
 
 /* Stores `changed`, which was made from the record at `entry`, in its place. */
@@ -303,6 +312,7 @@ NOINLINE bool hash_set_timed(struct record *record, struct bytes field, struct b
         return hash_set(record, field, value, policy);
     hash_convert(record, policy);
     struct hash_table *hash = hash_table_of(record);
+    note_deadline(hash, deadline_ms);
     uint64_t order = field_order(&hash->seed, field);
     struct table_entry entry = table_find_entry(&hash->table, field, order);
     if (entry.record == NULL) {
@@ -330,6 +340,7 @@ bool hash_set_deadline(struct record *record, struct bytes field, int64_t deadli
     struct table_entry entry =
         table_find_entry(&hash->table, field, field_order(&hash->seed, field));
     if (entry.record == NULL) return false;
+    note_deadline(hash, deadline_ms);
     bool had_deadline = record_has_deadline(entry.record);
     put_changed(record, &entry, had_deadline,
                 hash_field_set_deadline(hash, entry.record, deadline_ms));
