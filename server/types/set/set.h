@@ -34,6 +34,9 @@ bool set_contains(const struct record *record, struct bytes member);
  * the next change. The set must not change meanwhile. */
 void set_walk(const struct record *record,
               void (*visit)(void *arg, const struct listpack_value *member), void *arg);
+/* The same in any order. Unless `is_done` is NULL, it ends soon after `visit` has set that. */
+void set_walk_until(const struct record *record, const bool *is_done,
+                    void (*visit)(void *arg, const struct listpack_value *member), void *arg);
 
 /* An empty set. The caller fills it before it stores it in the keyspace. */
 MUST_USE struct record *set_record_create(struct bytes key);

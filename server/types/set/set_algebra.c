@@ -41,17 +41,25 @@ struct output {
     struct record *set;
     struct set_policy policy;
     size_t count;
-    size_t limit; /* 0: none. */
+    size_t expected_count; /* Of `set`; a guess. */
+    size_t limit;          /* 0: none. */
+    bool is_done;          /* The limit is reached. */
 };
 
-static void put(struct output *output, const struct listpack_value *member) {
+static void add_member(void *arg, const struct listpack_value *member) {
+    struct output *output = arg;
     char scratch[NUMBER_TEXT_MAX];
-    if (output->set != NULL) {
-        set_add(output->set, element_text(member, scratch), &output->policy);
-    } else if (output->reply != NULL) {
-        element_reply(output->reply, member);
-    }
-    output->count++;
+    if (!set_add(output->set, element_text(member, scratch), &output->policy)) return;
+    // A table grows by quarters, and would move each member several times.
+    if (++output->count == PACKED_SET_COUNT_MAX + 1 && output->expected_count > 2 * output->count &&
+        set_table_of(output->set) != NULL)
+        set_make_table(output->set, output->expected_count, output->policy.seed);
+}
+
+static void put(struct output *output, const struct listpack_value *member) {
+    if (output->set != NULL) return add_member(output, member);
+    if (output->reply != NULL) element_reply(output->reply, member);
+    output->is_done = ++output->count == output->limit;
 }
 
 /* -- intersection -- */
@@ -71,7 +79,7 @@ static void keep_if_everywhere(void *arg, const struct listpack_value *member) {
     const struct intersection *intersection = arg;
     struct output *output = intersection->output;
     const struct sources *sources = intersection->sources;
-    if (output->limit > 0 && output->count == output->limit) return;
+    if (output->is_done) return;
     for (uint32_t i = 1; i < sources->count; i++) {
         if (sources->items[i] != sources->items[0] &&
             !set_contains_element(sources->items[i], member))
@@ -87,18 +95,18 @@ static void intersect(struct sources *sources, struct output *output) {
     }
     qsort(sources->items, sources->count, sizeof(*sources->items), compare_sizes);
     struct intersection intersection = {sources, output};
-    set_walk(sources->items[0], keep_if_everywhere, &intersection);
+    output->expected_count = set_count(sources->items[0]);
+    set_walk_until(sources->items[0], output->limit > 0 ? &output->is_done : NULL,
+                   keep_if_everywhere, &intersection);
 }
 
 /* -- union and difference -- */
 
-static void add_member(void *arg, const struct listpack_value *member) {
-    struct output *output = arg;
-    char scratch[NUMBER_TEXT_MAX];
-    output->count += set_add(output->set, element_text(member, scratch), &output->policy);
-}
-
 static void unite(struct sources *sources, struct output *output) {
+    for (uint32_t i = 0; i < sources->count; i++) {
+        if (sources->items[i] != NULL && set_count(sources->items[i]) > output->expected_count)
+            output->expected_count = set_count(sources->items[i]);
+    }
     for (uint32_t i = 0; i < sources->count; i++) {
         if (sources->items[i] != NULL) set_walk(sources->items[i], add_member, output);
     }
@@ -119,6 +127,7 @@ static void subtract(struct sources *sources, struct output *output) {
         if (sources->items[i] == sources->items[0]) return;
     }
     struct intersection difference = {sources, output};
+    output->expected_count = set_count(sources->items[0]);
     set_walk(sources->items[0], keep_if_nowhere_else, &difference);
 }
 
@@ -168,6 +177,13 @@ static void answer(struct command_context *context,
     sources_deinit(&sources);
 }
 
+static void free_unused_room(const struct output *output) {
+    struct set_table *set = set_table_of(output->set);
+    if (set == NULL || output->count >= output->expected_count / 2) return;
+    const struct table_hasher hasher = set_hasher(set);
+    table_trim(&set->table, &hasher);
+}
+
 /* Stores the result under the first key. An empty result deletes that key. */
 static void store(struct command_context *context, const char *event,
                   void (*operation)(struct sources *sources, struct output *output)) {
@@ -180,6 +196,7 @@ static void store(struct command_context *context, const char *event,
     };
     operation(&sources, &output);
     sources_deinit(&sources);
+    free_unused_room(&output);
     struct table_entry entry;
     bool was_there = context_find_to_remove(context, &target, &entry);
     if (output.count > 0) {

@@ -34,6 +34,8 @@ bool set_remove(struct record *record, struct bytes member);
 /* Converts an intset or a listpack, which will have about `count` members, to a packed set or, if
  * they do not fit there, to a table. */
 void set_make_large(struct record *record, uint64_t count, uint64_t seed);
+/* Converts any set to a table with room for `count` members. */
+void set_make_table(struct record *record, size_t count, uint64_t seed);
 
 /* NULL for other encodings. */
 struct packed_set *set_packed_of(const struct record *record);

@@ -165,6 +165,27 @@ void set_walk(const struct record *record,
     }
 }
 
+void set_walk_until(const struct record *record, const bool *is_done,
+                    void (*visit)(void *arg, const struct listpack_value *member), void *arg) {
+    enum { STEP_BUCKETS = 4, STEP_MEMBERS = 16 };
+    const struct set_table *set = set_table_of(record);
+    const struct packed_set *packed = set_packed_of(record);
+    if (is_done == NULL || (set == NULL && packed == NULL)) return set_walk(record, visit, arg);
+    struct member_visitor visitor = {visit, arg};
+    uint64_t place = 0;
+    do {
+        if (packed != NULL) {
+            place = packed_set_scan(packed, place, STEP_MEMBERS,
+                                    (struct packed_set_visitor){visit_text, &visitor});
+        } else {
+            struct table_hasher hasher = set_hasher(set);
+            uint64_t next = table_place_after(&set->table, place, STEP_BUCKETS);
+            table_walk(&set->table, place, next, &hasher, visit_record, &visitor);
+            place = next;
+        }
+    } while (place != 0 && !*is_done);
+}
+
 /* -- conversions -- */
 
 static void add_to_table(void *arg, const struct listpack_value *member) {
@@ -180,9 +201,9 @@ static void replace_value(struct record *record, enum set_encoding encoding, voi
     record_set_pointer(record, value);
 }
 
-static void convert_to_table(struct record *record, uint64_t seed) {
+void set_make_table(struct record *record, size_t count, uint64_t seed) {
     struct set_table *set = create_table(seed);
-    if (set_count(record) > 1) table_reserve(&set->table, (uint32_t)set_count(record));
+    if (count > 1) table_reserve(&set->table, (uint32_t)count);
     set_walk(record, add_to_table, set);
     replace_value(record, SET_TABLE, set);
 }
@@ -207,7 +228,7 @@ void set_make_large(struct record *record, uint64_t count, uint64_t seed) {
     if (packed != NULL) {
         replace_value(record, SET_PACKED, packed);
     } else {
-        convert_to_table(record, seed);
+        set_make_table(record, set_count(record), seed);
     }
 }
 
@@ -279,7 +300,8 @@ static bool add_in_large(struct record *record, struct bytes member) {
     if (packed != NULL) {
         enum packed_set_result result = packed_set_add(packed, member);
         if (LIKELY(result != PACKED_SET_FULL)) return result == PACKED_SET_ADDED;
-        convert_to_table(record, packed_set_seed(packed)); // The same seed keeps cursors valid.
+        // The same seed keeps cursors valid.
+        set_make_table(record, set_count(record), packed_set_seed(packed));
     }
     return add_in_table(record_pointer(record), member);
 }

@@ -171,13 +171,42 @@ static void add_member(void *arg, const struct listpack_value *member) {
     add_element(arg, element_text(member, scratch));
 }
 
-static void collect_list(const struct record *record, bool is_reversed, struct elements *elements) {
+/* The part that LIMIT selects. */
+static void clamp(const struct sort_options *options, size_t count, size_t *out_first,
+                  size_t *out_count) {
+    size_t first = options->offset < 0 ? 0 : (size_t)options->offset;
+    *out_first = first;
+    *out_count = first < count ? count - first : 0;
+    if (options->count >= 0 && (uint64_t)options->count < *out_count)
+        *out_count = (size_t)options->count;
+}
+
+/* The elements to read of a list or a sorted set. */
+struct span {
+    size_t start;
+    size_t count;
+    bool is_reversed;
+};
+
+/* Without sorting only what LIMIT selects is needed, which uses up its offset. */
+static struct span take_span(struct sort_options *options, size_t total) {
+    struct span span = {.count = total};
+    if (!options->keeps_order) return span;
+    clamp(options, total, &span.start, &span.count);
+    options->offset = 0;
+    if (span.count == 0) return (struct span){0};
+    span.is_reversed = options->is_descending;
+    if (span.is_reversed) span.start = total - 1 - span.start;
+    return span;
+}
+
+static void collect_list(const struct record *record, struct span span, struct elements *elements) {
     struct list_cursor cursor;
     char scratch[NUMBER_TEXT_MAX];
-    list_cursor_begin(&cursor, record, is_reversed ? list_count(record) - 1 : 0);
-    while (list_cursor_has(&cursor)) {
+    list_cursor_begin(&cursor, record, span.start);
+    for (size_t i = 0; i < span.count; i++) {
         add_element(elements, list_cursor_text(&cursor, scratch));
-        if (is_reversed) {
+        if (span.is_reversed) {
             list_cursor_previous(&cursor);
         } else {
             list_cursor_next(&cursor);
@@ -193,13 +222,13 @@ static void make_table(struct command_context *context, const struct key *key) {
         zset_make_table(entry.record, element_seed(context));
 }
 
-static void collect_zset(const struct record *record, bool is_reversed, struct elements *elements) {
+static void collect_zset(const struct record *record, struct span span, struct elements *elements) {
     struct zset_cursor cursor;
-    zset_cursor_begin(&cursor, record, is_reversed ? zset_count(record) - 1 : 0);
-    while (zset_cursor_has(&cursor)) {
+    zset_cursor_begin(&cursor, record, span.start);
+    for (size_t i = 0; i < span.count; i++) {
         struct zset_element element = zset_cursor_get(&cursor);
         add_member(elements, &element.member);
-        if (is_reversed) {
+        if (span.is_reversed) {
             zset_cursor_previous(&cursor);
         } else {
             zset_cursor_next(&cursor);
@@ -213,10 +242,9 @@ static bool collect(struct command_context *context, struct sort_options *option
     struct key key = context_key(context, 0);
     const struct record *record = context_find(context, &key);
     if (record == NULL) return true;
-    bool is_reversed = options->keeps_order && options->is_descending;
     switch (record_type(record)) {
     case RECORD_LIST:
-        collect_list(record, is_reversed, elements);
+        collect_list(record, take_span(options, list_count(record)), elements);
         return true;
     case RECORD_SET:
         set_walk(record, add_member, elements);
@@ -229,7 +257,7 @@ static bool collect(struct command_context *context, struct sort_options *option
         }
         return true;
     case RECORD_ZSET:
-        collect_zset(record, is_reversed, elements);
+        collect_zset(record, take_span(options, zset_count(record)), elements);
         make_table(context, &key);
         return true;
     default:
@@ -344,16 +372,6 @@ static int compare(const void *a, const void *b, void *arg) {
     return order->options->is_descending ? -result : result;
 }
 
-/* The part that LIMIT selects. */
-static void clamp(const struct sort_options *options, size_t count, size_t *out_first,
-                  size_t *out_count) {
-    size_t first = options->offset < 0 ? 0 : (size_t)options->offset;
-    *out_first = first;
-    *out_count = first < count ? count - first : 0;
-    if (options->count >= 0 && (uint64_t)options->count < *out_count)
-        *out_count = (size_t)options->count;
-}
-
 /* -- results -- */
 
 /* Calls `put` for each value of the result: an element, or the values of its patterns. */
@@ -420,7 +438,7 @@ static void propagate_result(struct command_context *context, const struct key *
     enum { VALUES_AT_ONCE = 1024 };
     struct bytes words[2 + VALUES_AT_ONCE] = {BYTES_LITERAL("DEL"), target->name};
     struct elements values = {0};
-    collect_list(record, false, &values);
+    collect_list(record, (struct span){.count = list_count(record)}, &values);
     context_propagate(context, words, 2);
     words[0] = BYTES_LITERAL("RPUSH");
     for (size_t done = 0; done < values.count;) {

@@ -57,12 +57,13 @@ static void visit_set_member(void *arg, const struct listpack_value *member) {
     visitor->visit(visitor->arg, element_text(member, scratch), 1);
 }
 
-static void source_walk(const struct source *source,
+/* `is_done` is as in set_walk_until. */
+static void source_walk(const struct source *source, const bool *is_done,
                         void (*visit)(void *arg, struct bytes member, double score), void *arg) {
     if (source->record == NULL) return;
     if (record_type(source->record) == RECORD_SET) {
         struct source_visitor visitor = {visit, arg};
-        set_walk(source->record, visit_set_member, &visitor);
+        set_walk_until(source->record, is_done, visit_set_member, &visitor);
         return;
     }
     struct zset_cursor cursor;
@@ -71,6 +72,7 @@ static void source_walk(const struct source *source,
         char scratch[NUMBER_TEXT_MAX];
         struct zset_element element = zset_cursor_get(&cursor);
         visit(arg, element_text(&element.member, scratch), element.score);
+        if (is_done != NULL && *is_done) return;
     }
 }
 
@@ -88,6 +90,7 @@ struct work {
     const struct source *source; /* The set that is walked. */
     struct zset_builder result;  /* Unused when the result is only counted. */
     uint64_t count;
+    bool is_done; /* The limit is reached. */
 };
 
 static void add_to_union(void *arg, struct bytes member, double score) {
@@ -102,7 +105,7 @@ static void add_to_union(void *arg, struct bytes member, double score) {
 static void add_if_everywhere(void *arg, struct bytes member, double score) {
     struct work *work = arg;
     const struct request *request = work->request;
-    if (request->limit > 0 && work->count == request->limit) return;
+    if (work->is_done) return;
     double value = weighted(request, work->source, score);
     for (uint32_t i = 1; i < request->count; i++) {
         const struct source *other = &request->sources[i];
@@ -114,7 +117,7 @@ static void add_if_everywhere(void *arg, struct bytes member, double score) {
         }
         value = aggregate(request->aggregate, value, weighted(request, other, other_score));
     }
-    work->count++;
+    work->is_done = ++work->count == request->limit;
     if (!request->only_counts) zset_builder_add(&work->result, member, value);
 }
 
@@ -145,18 +148,19 @@ static void sort_by_size(struct source *sources, uint32_t count) {
 static void operate(const struct request *request, struct work *work) {
     work->source = &request->sources[0];
     if (request->operation == DIFFERENCE) {
-        source_walk(work->source, add_if_nowhere_else, work);
+        source_walk(work->source, NULL, add_if_nowhere_else, work);
         return;
     }
     // Sums of floating point numbers depend on the order: the smallest set comes first.
     sort_by_size(request->sources, request->count);
     if (request->operation == INTERSECTION) {
-        if (source_count(work->source) > 0) source_walk(work->source, add_if_everywhere, work);
+        source_walk(work->source, request->limit > 0 ? &work->is_done : NULL, add_if_everywhere,
+                    work);
         return;
     }
     for (uint32_t i = 0; i < request->count; i++) {
         work->source = &request->sources[i];
-        source_walk(work->source, add_to_union, work);
+        source_walk(work->source, NULL, add_to_union, work);
     }
 }
 
