@@ -159,6 +159,8 @@ def read_cache(run: Run) -> None:
         run.write_each_key(shares(100, 'SET __key__ __data__', ttls))
         run.measure(', '.join(['9100%GET __key__', shares(4, 'SET __key__ __data__ NX', ttls),
                                shares(2, f'GET __key__ __then__ SET __key__ __data__ {condition}', ttls)]))
+        if run.plan.profiles is None:  # What the kernel takes at this rate, whatever the command.
+            run.note('CPU µs a PING', run.timed('PING', *run.pace(run.plan.seconds))[1])
 
 
 def write_churn(run: Run) -> None:
