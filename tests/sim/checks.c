@@ -109,6 +109,11 @@ void sim_check_step(struct sim *sim, uint32_t node) {
 /* A node of the winner's shard that has that shard's keys, in memory or on its disk; or NOBODY. */
 static uint32_t find_holder(const struct sim *sim, uint32_t winner, uint32_t shard) {
     const struct bus *bus = sim->machines[winner].bus;
+    const struct empty_start *last = &sim->empty_starts[shard];
+    /* Without a log two nodes may begin anew before either hears of the other. */
+    if (!bus_is_bound(bus) && last->write_count > 0 &&
+        sim->now_ms - last->ms < sim->config.node_timeout_ms / 2)
+        return NOBODY;
     struct bus_node_view me;
     bus_node_view_at(bus, 0, &me);
     for (uint32_t i = 0; i < sim->options.node_count; i++) {
@@ -122,8 +127,8 @@ static uint32_t find_holder(const struct sim *sim, uint32_t winner, uint32_t sha
             !sim->machines[winner].had_replica[i])
             continue;
         if (i != winner && !other->is_sync_unnoted && data->shard == shard &&
-            data->values[HOME_VALUE].write > sim->given_up_writes[shard] &&
-            !other->server.needs_full_sync && !other->server.has_led && other->server.stream == 0 &&
+            data->values[HOME_VALUE].write > last->write_count && !other->server.needs_full_sync &&
+            !other->server.has_led && other->server.stream == 0 &&
             bus_node_find(bus, sim_id_of(sim, i), &view) &&
             node_id_equal(&view.shard_id, &me.shard_id))
             return i;
@@ -162,7 +167,7 @@ void sim_check_winner(struct sim *sim, uint32_t node) {
     if (holder != NOBODY)
         sim_fail(sim, "node %u leads shard %u without data, which node %u has", node, shard,
                  holder);
-    if (begins_anew) sim->given_up_writes[shard] = sim->write_count;
+    if (begins_anew) sim->empty_starts[shard] = (struct empty_start){sim->write_count, sim->now_ms};
     bool was_ordered = machine->ordered_ms != 0 && sim->now_ms - machine->ordered_ms <= ORDER_MS;
     if (!was_ordered) check_age(sim, node);
 }

@@ -89,8 +89,9 @@ static bool has_intact_member(const struct sim *sim, const struct node_id *prima
     return false;
 }
 
+/* A shard that has split off without a log may have nothing but a moving key. */
 static void except_lost_sets(struct sim *sim, uint32_t node) {
-    for (uint32_t key = MOVING_KEYS; key < key_end(sim); key++) {
+    for (uint32_t key = 0; key < key_end(sim); key++) {
         const struct key *state = &sim->keys[key];
         if (is_key_of(sim, key, node) && state->has_owner && !has_intact_member(sim, &state->owner))
             except_shard(sim, node, &state->owner, "all members of its set have lost data");

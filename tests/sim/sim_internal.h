@@ -372,8 +372,10 @@ struct sim {
     uint64_t branch_count;
     uint32_t *parents; /* For each write, from 1 on: the value that it replaced. */
     uint32_t write_count, write_cap;
-    /* For each shard, `write_count` when it last had no data anywhere and began anew. */
-    uint32_t given_up_writes[SIM_NODES_MAX];
+    struct empty_start {
+        uint32_t write_count;
+        uint64_t ms;
+    } empty_starts[SIM_NODES_MAX]; /* When each shard last had no data anywhere, and began anew. */
     struct key keys[MOVING_KEYS + SIM_NODES_MAX];
     uint64_t probe_ms; /* Clients read each key that was not read since then. */
     struct log_record logs[2];
