@@ -64,12 +64,16 @@ static bool element_matches(struct bytes pattern, size_t at, uint8_t c, bool ign
     return matched;
 }
 
+static bool is_literal(uint8_t c) {
+    return c != '*' && c != '?' && c != '[' && c != '\\';
+}
+
 /* The first position from `from` on where the element at `at` may match; the text's length if there
  * is none. */
 static size_t first_candidate(struct bytes pattern, size_t at, struct bytes text, size_t from,
                               bool ignore_case) {
     uint8_t c = pattern.data[at];
-    if (ignore_case || c == '*' || c == '?' || c == '[' || c == '\\') return from;
+    if (ignore_case || !is_literal(c)) return from;
     const uint8_t *found = memchr(text.data + from, c, text.len - from);
     return found == NULL ? text.len : (size_t)(found - text.data);
 }
@@ -79,7 +83,10 @@ static size_t first_candidate(struct bytes pattern, size_t at, struct bytes text
 bool glob_matches(struct bytes pattern, struct bytes text, bool ignore_case) {
     if (text.len == 0) return pattern.len == 0;
     size_t p = 0;
-    size_t t = 0;
+    // Most patterns begin with plain text, and most texts differ there.
+    for (; !ignore_case && p < pattern.len && p < text.len && is_literal(pattern.data[p]); p++)
+        if (pattern.data[p] != text.data[p]) return false;
+    size_t t = p;
     size_t star_pattern = SIZE_MAX;
     size_t star_text = 0;
     while (t < text.len) {

@@ -216,6 +216,8 @@ void databases_prefetch_slot(const struct databases *databases, unsigned db, uin
  * none. The calling thread holds its turn. */
 void databases_prefetch(struct databases *databases, unsigned db, const struct key_ahead *keys,
                         uint32_t count);
+/* For a walk over all keys that has reached `slot`: prefetches the first buckets of later slots. */
+void databases_prefetch_walk(const struct databases *databases, unsigned db, unsigned slot);
 
 /* For a thread that shares the lock of the key's slot: the key's record or NULL, and the keyspace.
  * That is NULL if the database was never used. Until the sharing ends the thread may read the record,

@@ -40,6 +40,7 @@ static struct scan_position walk_step(struct key_walk *walk, struct scan_positio
                                       uint32_t buckets) {
     const struct table_hasher *hasher = databases_hasher(walk->context->databases);
     const struct table *table = context_lock_slot(walk->context, position.slot);
+    databases_prefetch_walk(walk->context->databases, walk->context->session->db, position.slot);
     uint64_t next = scan_place_after(table, position.place, buckets);
     next = (next + walk->coarse_bits) & ~walk->coarse_bits; // An overflow is the end.
     table_walk(table, position.place, next, hasher, visit, walk);
