@@ -319,22 +319,21 @@ static bool are_many_unique(struct member *members, size_t count, struct rdb_blo
     return true;
 }
 
-/* Collects every `stride`-th entry. Blobs are below 4 GB, so a place fits 32 bits. */
-static FLATTEN void gather_members(const struct rdb_blob *blob, size_t stride,
-                                   struct member *members) {
+/* Collects and counts every `stride`-th entry. Blobs are below 4 GB, so a place fits 32 bits. */
+static FLATTEN size_t gather_members(const struct rdb_blob *blob, size_t stride,
+                                     struct member *members) {
     struct rdb_blob_cursor cursor = {.place = first_place(blob)};
-    for (size_t wanted = 0;;) {
+    for (size_t count = 0;;) {
         struct member member = {.place = (uint32_t)cursor.place};
         size_t index = cursor.index;
         struct listpack_value value;
-        if (!rdb_blob_next(blob, &cursor, &value)) return;
-        if (index != wanted) continue;
-        wanted += stride;
+        if (!rdb_blob_next(blob, &cursor, &value)) return count;
+        if (index != count * stride) continue;
         normalise(&value);
         member.hash = value.text.data != NULL
                           ? (uint32_t)XXH3_64bits(value.text.data, value.text.len)
                           : (uint32_t)((uint64_t)value.number * 0x9e3779b97f4a7c15u >> 32);
-        *members++ = member;
+        members[count++] = member;
     }
 }
 
@@ -348,7 +347,7 @@ static enum status check_unique(struct rdb_reader *reader, struct rdb_blob *blob
     if (count > MEMBERS_ON_STACK) members = mem_try_alloc(count * sizeof(*members));
     if (members == NULL)
         return rdb_reader_fail(reader, STATUS_NO_MEMORY, "No memory to check %zu entries", count);
-    gather_members(blob, stride, members);
+    count = gather_members(blob, stride, members);
     bool is_unique = members == few ? are_few_unique(members, count, blob)
                                     : are_many_unique(members, count, blob);
     if (members != few) mem_free(members);
