@@ -79,6 +79,9 @@ Test(candidacy, a_proposal_that_is_repeated_comes_with_a_ping) {
     f.now.mono_ms += 501;
     fixture_commit(&f, TOPOLOGY_BUMP_EPOCH, 'c', 'c', false);
     cr_assert(fixture_sent(&f, 'b', WIRE_PING, NULL));
+    f.now.mono_ms += 501;
+    fixture_commit(&f, TOPOLOGY_BUMP_EPOCH, 'c', 'c', false);
+    cr_assert(fixture_sent(&f, 'b', WIRE_PONG, NULL), "also while that ping is unanswered");
     fixture_end(&f);
 }
 

@@ -239,8 +239,10 @@ enum topology_verdict log_propose(struct bus *bus, enum proposer proposer,
     /* The last one got lost. If this node dialled before the leader knew it, the leader ignores that
      * link until a packet on it names its sender. Gossip may replace such pings for a long time. */
     const struct node *leader = node_find(bus, &log->leader);
-    if (last->sent_ms != 0 && last->kind == entry->kind && leader != NULL)
-        message_ping_if_idle(bus, leader);
+    if (last->sent_ms != 0 && last->kind == entry->kind && leader != NULL &&
+        node_is_reachable(leader))
+        message_send_gossip(bus, leader->out_link,
+                            leader->ping_sent_ms == 0 ? WIRE_PING : WIRE_PONG);
     struct buffer bytes = {0};
     entry->request_id = rng_next(bus->rng);
     topology_entry_encode(entry, &bytes);

@@ -14,13 +14,28 @@ static bool is_for_log(enum bus_command_type type) {
            type != BUS_COMMAND_SAVECONFIG && type != BUS_COMMAND_END_MOVE;
 }
 
+static bool holds_log(const struct bus *bus, const struct node *node) {
+    return node->log.told.generation > bus->log.status.ended && !node_is_gone(node);
+}
+
 bool requests_use_log(const struct bus *bus) {
     if (i_am_bound(bus) || !bus->config.speaks_log) return i_am_bound(bus);
+    for (uint32_t i = 1; i < bus->table->count; i++)
+        if (holds_log(bus, bus->table->nodes[i])) return true;
+    return false;
+}
+
+/* 0: the log has a leader. Without one a free node never gets it, and goes by what its holders say. */
+static uint64_t leaderless_generation(const struct bus *bus) {
+    if (i_am_bound(bus)) return log_has_leader(bus) ? 0 : bus->log.status.generation;
+    uint64_t generation = 0;
     for (uint32_t i = 1; i < bus->table->count; i++) {
         const struct node *node = bus->table->nodes[i];
-        if (node->log.told.generation > bus->log.status.ended && !node_is_gone(node)) return true;
+        if (!holds_log(bus, node)) continue;
+        if (node->log.told.flags & WIRE_LOG_HAS_LEADER) return 0;
+        generation = later_of(generation, node->log.told.generation);
     }
-    return false;
+    return generation < CODEC_COUNTER_MAX ? generation : 0;
 }
 
 /* Slots out of range are left out: the command's checks refuse them. */
@@ -61,6 +76,7 @@ static bool is_silent(const struct node *node) {
 /* The operator says that a silent node is gone for good. A slow election is no reason for that. */
 static bool gives_node_up(const struct bus *bus, const struct request *request) {
     enum bus_command_type type = request->command.type;
+    if (!i_am_bound(bus)) return type == BUS_COMMAND_FAILOVER_TAKEOVER && !i_am_primary(bus);
     if (type == BUS_COMMAND_FAILOVER_TAKEOVER || request->ticket == 0) return request->ticket != 0;
     if (watched_ms(bus, bus->agreement->log.leaderless_ms) < bus->config.node_timeout_ms)
         return false;
@@ -106,11 +122,11 @@ static enum bus_result decide(struct bus *bus, struct request *request) {
         enum bus_result result = request_advance(bus, request);
         if (result != BUS_PENDING) return result;
     }
-    if (!i_am_bound(bus) || log_has_leader(bus) || !gives_node_up(bus, request) ||
+    uint64_t generation = leaderless_generation(bus);
+    if (generation == 0 || !gives_node_up(bus, request) ||
         watched_ms(bus, request->since_ms) < 2 * (uint64_t)log_election_ms(bus))
         return time_out(bus, request);
-    log_end(bus, bus->log.status.generation,
-            "it has no majority, and the operator goes on without");
+    log_end(bus, generation, "it has no majority, and the operator goes on without");
     if (request->command.type == BUS_COMMAND_FAILOVER_TAKEOVER && i_am_primary(bus)) return BUS_OK;
     return command_run(bus, &request->command);
 }

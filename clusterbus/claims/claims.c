@@ -457,7 +457,7 @@ static void take_missed_entry(struct bus *bus, uint64_t epoch, const uint8_t *sl
         const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
         if (!slot_bits_has(slots, slot)) {
             if (owner == me) slot_assign(bus, slot, NULL);
-        } else if (owner == NULL || owner->config_epoch < epoch) {
+        } else if (!slot_map_claim_is_stale(bus->slots, slot, me->member, epoch)) {
             slot_assign(bus, slot, me);
         }
     }
