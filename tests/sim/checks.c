@@ -114,6 +114,9 @@ static uint32_t find_holder(const struct sim *sim, uint32_t winner, uint32_t sha
     if (!bus_is_bound(bus) && last->write_count > 0 &&
         sim->now_ms - last->ms < sim->config.node_timeout_ms / 2)
         return NOBODY;
+    /* Nor does a primary wait for a silent replica if its own snapshot is merely old. */
+    bool has_snapshot = !bus_is_bound(bus) && !sim->machines[winner].server.replicates &&
+                        sim->machines[winner].disk.data.is_of_primary;
     struct bus_node_view me;
     bus_node_view_at(bus, 0, &me);
     for (uint32_t i = 0; i < sim->options.node_count; i++) {
@@ -122,6 +125,7 @@ static uint32_t find_holder(const struct sim *sim, uint32_t winner, uint32_t sha
             other->bus != NULL ? &other->server.memory : &other->disk.data.data;
         struct bus_node_view view;
         if (other->bus == NULL && other->has_died_empty) continue;
+        if (has_snapshot && !(sim_is_awake(sim, i) && sim_reaches(sim, winner, i))) continue;
         /* Without a log, a primary that restarts can only wait for the replicas that it knew. */
         if (!bus_is_bound(bus) && !sim->machines[winner].server.replicates &&
             !sim->machines[winner].had_replica[i])
@@ -168,6 +172,7 @@ void sim_check_winner(struct sim *sim, uint32_t node) {
         sim_fail(sim, "node %u leads shard %u without data, which node %u has", node, shard,
                  holder);
     if (begins_anew) sim->empty_starts[shard] = (struct empty_start){sim->write_count, sim->now_ms};
+    sim->machines[node].disk.data.is_of_primary = machine->disk.data.exists;
     bool was_ordered = machine->ordered_ms != 0 && sim->now_ms - machine->ordered_ms <= ORDER_MS;
     if (!was_ordered) check_age(sim, node);
 }

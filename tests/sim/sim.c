@@ -294,6 +294,7 @@ struct sim *sim_create(const struct sim_options *options) {
     for (uint32_t i = 0; i < options->node_count; i++)
         if (i % size > 0) sim_meet(sim, i - i % size, i);
     assign_replicas(sim);
+    sim->claim_count = 0; /* Epochs collide while the nodes meet. */
     return sim;
 }
 

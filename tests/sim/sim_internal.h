@@ -95,6 +95,7 @@ struct data_set {
 
 struct data_file {
     bool exists;
+    bool is_of_primary; /* Its node has served these data. */
     struct data_set data;
     struct bus_position position;
 };
