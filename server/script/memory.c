@@ -71,7 +71,7 @@ static void note_freed(struct interpreter *interpreter, size_t bytes) {
         interpreter_show_memory(interpreter);
 }
 
-void *interpreter_allocate(void *state, void *block, size_t old_size, size_t size) {
+FLATTEN void *interpreter_allocate(void *state, void *block, size_t old_size, size_t size) {
     struct interpreter *interpreter = state;
     if (size <= old_size) {
         note_freed(interpreter, old_size - size);

@@ -9,7 +9,6 @@
 #include <string.h>
 
 #include "server/base/clock.h"
-#include "server/base/number.h"
 #include "server/script/script_internal.h"
 
 #define REFUSED "Attempt to modify a readonly table"
@@ -229,9 +228,7 @@ static int safe_unpack(lua_State *lua) {
     return (int)count;
 }
 
-/* Wraps a function of Lua's libraries whose time grows with its arguments: reports the amount of
- * work, then calls the function, which is its upvalue. */
-static int call_measured(lua_State *lua) {
+int sandbox_call_measured(lua_State *lua) {
     size_t work = 0;
     for (int i = lua_gettop(lua); i > 0; i--) {
         int type = lua_type(lua, i);
@@ -239,20 +236,6 @@ static int call_measured(lua_State *lua) {
         if (type == LUA_TTABLE) work += lua_objlen(lua, i);
     }
     script_work(lua, work);
-    return lua_tocfunction(lua, lua_upvalueindex(1))(lua);
-}
-
-/* Lua's tonumber, the upvalue, calls strtod twice. Scripts convert most of their arguments and replies. */
-static int quick_tonumber(lua_State *lua) {
-    if (lua_gettop(lua) == 1 && lua_type(lua, 1) == LUA_TSTRING) {
-        size_t len = 0;
-        const char *text = lua_tolstring(lua, 1, &len);
-        double number = 0;
-        if (number_parse_double(bytes_of(text, len), &number)) {
-            lua_pushnumber(lua, number);
-            return 1;
-        }
-    }
     return lua_tocfunction(lua, lua_upvalueindex(1))(lua);
 }
 
@@ -278,7 +261,7 @@ static int safe_sort(lua_State *lua) {
     lua_settop(lua, 2);
     if (lua_objlen(lua, 1) > SMALL_TABLE && (!has_order || lua_iscfunction(lua, 2)))
         lua_pushcclosure(lua, is_less, 1);
-    return call_measured(lua);
+    return sandbox_call_measured(lua);
 }
 
 /* Lua appends one copy at a time, however long that takes. */
@@ -474,10 +457,9 @@ static const struct {
     const char *table;
     const char *name;
 } measured[] = {
-    {LUA_STRLIBNAME, "lower"},    {LUA_STRLIBNAME, "upper"}, {LUA_STRLIBNAME, "reverse"},
-    {LUA_STRLIBNAME, "format"},   {LUA_STRLIBNAME, "sub"},   {LUA_TABLIBNAME, "concat"},
-    {LUA_TABLIBNAME, "remove"},   {LUA_TABLIBNAME, "maxn"},  {LUA_TABLIBNAME, "foreach"},
-    {LUA_TABLIBNAME, "foreachi"},
+    {LUA_STRLIBNAME, "lower"}, {LUA_STRLIBNAME, "upper"},   {LUA_STRLIBNAME, "reverse"},
+    {LUA_STRLIBNAME, "sub"},   {LUA_TABLIBNAME, "concat"},  {LUA_TABLIBNAME, "remove"},
+    {LUA_TABLIBNAME, "maxn"},  {LUA_TABLIBNAME, "foreach"}, {LUA_TABLIBNAME, "foreachi"},
 };
 
 static const char *const tables[] = {LUA_TABLIBNAME, LUA_STRLIBNAME, LUA_MATHLIBNAME,
@@ -520,9 +502,11 @@ static void open_libraries(lua_State *lua) {
         lua_setglobal(lua, replaced[i].name);
     }
     for (size_t i = 0; i < sizeof(measured) / sizeof(measured[0]); i++)
-        wrap_function(lua, measured[i].table, measured[i].name, call_measured);
+        wrap_function(lua, measured[i].table, measured[i].name, sandbox_call_measured);
     wrap_function(lua, LUA_TABLIBNAME, "sort", safe_sort);
-    wrap_function(lua, "_G", "tonumber", quick_tonumber);
+    wrap_function(lua, "_G", "tonumber", conversion_tonumber);
+    wrap_function(lua, "_G", "tostring", conversion_tostring);
+    wrap_function(lua, LUA_STRLIBNAME, "format", conversion_format);
     set_function(lua, LUA_TABLIBNAME, "insert", safe_insert);
     set_function(lua, LUA_STRLIBNAME, "rep", safe_rep);
     for (const luaL_Reg *function = pattern_functions; function->name != NULL; function++)

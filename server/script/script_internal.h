@@ -464,6 +464,15 @@ void sandbox_protect(lua_State *lua);
 /* After a run: if the script has set a seed, all scripts continue its sequence. */
 void sandbox_share_seed(struct interpreter *interpreter);
 
+/* Calls the running function's upvalue, whose time grows with its arguments, and reports that work. */
+int sandbox_call_measured(lua_State *lua);
+
+/* -- conversions.c -- */
+
+int conversion_tonumber(lua_State *lua);
+int conversion_tostring(lua_State *lua);
+int conversion_format(lua_State *lua);
+
 /* -- redis_library.c -- */
 
 /* The global `redis` for scripts and functions. */

@@ -171,6 +171,17 @@ def test_numbers_are_read_and_written_as_by_redis(both):
             assert ours == oracle, (script, text)
 
 
+def test_tostring_and_format_answer_as_those_of_redis(both):
+    values = ['0', "tonumber('-0')", '-7', '1.5', '99999999999999', '1e14', '-1e14', '2^53', '1/0', 'nil', 'true', "''", "'12'", "'a\\0b'",
+              "('x'):rep(255)", "('x'):rep(512)", "('x'):rep(513)", "('\\0'):rep(100)"]
+    formats = ['', 'a\0b', '%', '%%d', '%d', '%s', 'k:%s:%s', '%s%d!', '%s%s%s', '%5d', '%s%', '%.2f']
+    for value in values:
+        calls = [(f'tostring, {value}', ''), *((f'string.format, ARGV[1], {value}, {value}', text) for text in formats)]
+        for call, text in calls:
+            ours, oracle = (ask(connection, f'local ok, text = pcall({call}) return ok and text', text) for connection in both)
+            assert ours == oracle, (call, text)
+
+
 PIECES = ['a', 'b', 'c', '.', '%a', '%W', '%d', '%s', '%.', '%z', '[ab]', '[^a]', '[a-c]', '[%a_]', '[]]', '[^]b]', '(', ')', '()', '%1', '%2',
           '%b()', '%bab', '%f[b]', '%f[%w]', '$', '^', '-', '[', '%', ' ']
 REPLACEMENTS = ["'<%0>'", "'%1%%'", "'%2'", "'x'", '{a = 1, b = false, ab = 2}', 'function(a, b) return b end', "''", '5', 'function() return {} end']
