@@ -496,15 +496,32 @@ static void put_in_table(struct zset_table *set, struct bytes member, double sco
     }
 }
 
-/* The first pair of the block after (score, member); 0: there is none. */
-static size_t place_behind(const uint8_t *block, struct bytes member, double score) {
+static bool is_pair_behind(const uint8_t *block, size_t at, struct bytes member, double score) {
     char scratch[NUMBER_TEXT_MAX];
-    size_t at = listpack_first(block);
-    for (; at != 0; at = listpack_next(block, listpack_next(block, at))) {
-        double other = score_at(block, at);
-        if (other > score) return at;
-        if (other == score && bytes_compare(listpack_text(block, at, scratch), member) > 0)
-            return at;
+    double other = score_at(block, at);
+    if (other != score) return other > score;
+    return bytes_compare(listpack_text(block, at, scratch), member) > 0;
+}
+
+/* The first pair of the block after (score, member); 0: there is none. Stepping over a pair is
+ * cheaper than reading its score, so only the last pair of each run is compared at first. */
+static size_t place_behind(const uint8_t *block, struct bytes member, double score) {
+    enum { RUN = 16 };
+    size_t places[RUN];
+    for (size_t at = listpack_first(block); at != 0;) {
+        size_t count = 0;
+        for (; count < RUN && at != 0; at = listpack_next(block, listpack_next(block, at)))
+            places[count++] = at;
+        size_t high = count - 1;
+        if (!is_pair_behind(block, places[high], member, score)) continue;
+        for (size_t low = 0; low < high;) {
+            size_t middle = (low + high) / 2;
+            if (is_pair_behind(block, places[middle], member, score))
+                high = middle;
+            else
+                low = middle + 1;
+        }
+        return places[high];
     }
     return 0;
 }
