@@ -692,7 +692,7 @@ struct record *table_random(const struct table *table, struct rng *rng) {
                                                 ? &table->buckets[pick]
                                                 : &growth->buckets[pick - table->bucket_count];
         unsigned count = chain_count(bucket);
-        if (count == 0 || rng_below(rng, RANDOM_SPREAD) >= count) continue;
+        if (count < table->count && rng_below(rng, RANDOM_SPREAD) >= count) continue;
         return chain_nth(bucket, (unsigned)rng_below(rng, count));
     }
 }
