@@ -6,6 +6,7 @@ import dataclasses
 import hashlib
 import io
 import json
+import statistics
 import subprocess
 import sys
 import time
@@ -113,6 +114,8 @@ class Run:
         paced, cpu_us = self.timed(mix, *self.pace(self.plan.seconds))
         self.note(CPU, cpu_us, row)
         self.note('p99 ms', paced['latency_us']['p99'] / 1000, row)
+        # One stall of a shared host decides the p99 of a whole run.
+        self.note('p99 ms, median of the intervals', statistics.median(point['p99'] for point in paced['series']) / 1000, row)
         self.note('p99.9 ms', paced['latency_us']['p999'] / 1000, row)
         deep, cpu_us = self.timed(mix, *pipelined)
         self.note(f'{CPU}, depth {DEPTH}', cpu_us, row)
