@@ -1,4 +1,4 @@
-dispatch_deps = [base_dep, command_dep, config_dep, metrics_dep, resp_dep, keyspace_dep, journal_dep, waiting_dep]
+dispatch_deps = [base_dep, blob_dep, command_dep, config_dep, metrics_dep, resp_dep, keyspace_dep, journal_dep, waiting_dep]
 dispatch_lib = static_library(
   'dispatch',
   'context.c', 'dispatch.c', 'dispatch_module.c', 'dispatcher.c', 'progress.c',

@@ -251,7 +251,7 @@ static void deliver_message(struct session *session, const struct push_content *
     reply_bulk_text(&reply, words[content->number]);
     if (is_pattern) reply_bulk(&reply, content->parts[PART_PATTERN]);
     reply_bulk(&reply, content->parts[PART_CHANNEL]);
-    reply_bulk(&reply, content->parts[PART_MESSAGE]);
+    push_reply_part(&reply, content, PART_MESSAGE);
 }
 
 static void close_subscriber(struct session *session, void *owner) {

@@ -6,12 +6,14 @@
 #include "server/base/check.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/resp/reply.h"
 #include "server/waiting/session_host.h"
 
 /* One allocation: the bytes of the content's parts follow the ids. */
 struct push {
+    struct push_content content; /* The first member. */
     struct push *next;
-    struct push_content content;
+    _Atomic size_t refs; /* The queue's, and one for each loan. */
     size_t bytes;
     uint32_t worker;
     uint32_t count;
@@ -76,6 +78,20 @@ struct push_queue *push_queue_of(const struct session_host *host, uint64_t sessi
 
 /* -- receiving -- */
 
+static void release(void *owner) {
+    struct push *push = owner;
+    if (atomic_fetch_sub_explicit(&push->refs, 1, memory_order_acq_rel) == 1)
+        ledger_free(LEDGER_CLIENTS, push);
+}
+
+void push_reply_part(struct reply_writer *reply, const struct push_content *content, size_t index) {
+    struct bytes part = content->parts[index];
+    if (LIKELY(part.len < LOAN_MIN_BYTES)) return reply_bulk(reply, part);
+    struct push *push = (struct push *)content;
+    atomic_fetch_add_explicit(&push->refs, 1, memory_order_relaxed);
+    reply_bulk_take(reply, part, release, push);
+}
+
 static void deliver(struct session_host *host, const struct push *push) {
     for (uint32_t i = 0; i < push->count; i++) {
         struct session *session = session_host_find(host, push->ids[i]);
@@ -103,7 +119,7 @@ void push_queue_drain(struct push_queue *queue) {
     for (struct push *push = backlog.first, *next; push != NULL; push = next) {
         next = push->next;
         deliver(host, push);
-        ledger_free(LEDGER_CLIENTS, push);
+        release(push);
     }
     // Last, because the dropped pushes came after all those of their kind that were kept.
     for (size_t i = 0; i < backlog.drop_count; i++)
@@ -126,7 +142,7 @@ static struct push *push_create(const struct push_content *content, uint32_t wor
     for (size_t i = 0; i < ARRAY_COUNT(content->parts); i++)
         bytes += content->parts[i].len;
     struct push *push = ledger_alloc(LEDGER_CLIENTS, bytes);
-    *push = (struct push){.content = *content, .bytes = bytes, .worker = worker};
+    *push = (struct push){.content = *content, .refs = 1, .bytes = bytes, .worker = worker};
     uint8_t *at = (uint8_t *)(push->ids + id_cap);
     for (size_t i = 0; i < ARRAY_COUNT(content->parts); i++) {
         struct bytes part = content->parts[i];

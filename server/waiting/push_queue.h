@@ -58,6 +58,10 @@ struct push_content {
     size_t queue_limit;    /* Bytes; it counts if it is above PUSH_QUEUE_BYTES_MAX. */
 };
 
+/* For `deliver`: writes a part as a bulk string. All receivers send a long one from the same memory. */
+struct reply_writer;
+void push_reply_part(struct reply_writer *reply, const struct push_content *content, size_t index);
+
 /* Sets up host->pushes, when the host has its worker count. Before the end, the workers' mailboxes
  * must have been run: that empties the queues. */
 void push_queues_init(struct session_host *host);

@@ -39,6 +39,37 @@ def test_slow_readers_share_the_value(lab):
     wait_for(lambda: node.used_memory() < before - 25 * MB, 'the last reader frees the value')
 
 
+def test_slow_subscribers_share_a_message(lab):
+    node = lab.node(workers=1)
+    message = random.Random(1).randbytes(20 * MB)
+    readers = [node.connect() for _ in range(5)]
+    for reader in readers:
+        reader.call('SUBSCRIBE', 'news')
+    before = node.used_memory()
+    assert [node.call('PUBLISH', 'news', text) for text in (message, 'next')] == [5, 5]
+    assert node.used_memory() < before + 30 * MB
+    readers.pop().close()
+    for reader in readers:
+        is_whole = reader.read() == [b'message', b'news', message]
+        assert is_whole and reader.read() == [b'message', b'news', b'next']
+    wait_for(lambda: node.used_memory() < before + 5 * MB, 'the last reader frees the message')
+
+
+def test_a_value_of_a_transaction_becomes_data(lab):
+    node = lab.node({'appendonly': 'yes'})
+    value = random.Random(1).randbytes(9 * MB)
+    before = node.used_memory()
+    with node.connect() as connection:
+        for words in [('MULTI',), ('SET', 'a', value), ('SET', 'b', value), ('APPEND', 'b', 'x'), ('SET', 'c', value), ('DEL', 'c')]:
+            connection.call(*words)
+        assert connection.call('EXEC')[2::2] == [9 * MB + 1, 1]
+    assert node.call('SETRANGE', 'a', 0, 'new') == 9 * MB
+    is_equal = node.call('MGET', *'abc') == [b'new' + value[3:], value + b'x', None]
+    assert is_equal
+    node.call('DEL', 'a', 'b')
+    wait_for(lambda: node.used_memory() < before + 5 * MB, 'all copies are freed')
+
+
 def test_a_value_is_in_memory_once_while_it_arrives(lab):
     node = lab.node()
     before = node.peak_rss_bytes()

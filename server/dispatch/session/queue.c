@@ -5,8 +5,13 @@
 void transaction_discard(struct session *session) {
     struct transaction *transaction = session->transaction;
     if (transaction == NULL) return;
-    for (uint32_t i = 0; i < transaction->count; i++)
-        ledger_free(LEDGER_CLIENTS, transaction->commands[i].argv);
+    for (uint32_t i = 0; i < transaction->count; i++) {
+        const struct queued_command *queued = &transaction->commands[i];
+        if (queued->adopter != NULL)
+            blob_give_back(queued->adopter);
+        else
+            ledger_free(LEDGER_CLIENTS, queued->argv);
+    }
     ledger_free(LEDGER_CLIENTS, transaction->commands);
     ledger_free(LEDGER_CLIENTS, transaction);
     session->transaction = NULL;
@@ -58,7 +63,7 @@ void transaction_queue(struct session *session, const struct command_entry *entr
                                                transaction->cap * sizeof(*transaction->commands));
     }
     transaction->commands[transaction->count++] =
-        (struct queued_command){entry, copy, argc, transaction->db};
+        (struct queued_command){entry, copy, argc, transaction->db, NULL};
     transaction->flags |= entry->row->flags;
     transaction->has_scripts |= entry->row->class == COMMAND_CLASS_SCRIPT;
     // What touches no key runs inside EXEC all the same, but whole-keyspace readers want calm.

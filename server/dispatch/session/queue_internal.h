@@ -3,6 +3,7 @@
 
 #include "server/command/entry.h"
 #include "server/dispatch/session/transaction.h"
+#include "server/structs/blob.h"
 
 /* One command of a transaction, in a single allocation with its words. */
 struct queued_command {
@@ -10,6 +11,7 @@ struct queued_command {
     struct bytes *argv;
     uint32_t argc;
     uint32_t db;
+    struct blob *adopter; /* NULL, or the value that has taken over that allocation. */
 };
 
 struct transaction {

@@ -25,6 +25,7 @@ struct reply_writer session_push(struct session *session) {
     bool is_amid = session->is_answering || session->long_reply != NULL;
     return (struct reply_writer){
         .out = is_amid ? &session->behind : session->out,
+        .loans = session->reply.loans,
         .resp = session->reply.resp,
         // Its connection ends with its command, which may say much before that.
         .is_muted = session->close_now || session->reply.is_cut,

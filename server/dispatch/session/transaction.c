@@ -89,6 +89,17 @@ static void unwatch(struct command_context *context) {
     reply_ok(context->reply);
 }
 
+/* A long value stays in the memory in which it was queued. */
+static uint64_t invoke_queued(struct command_context *inner, struct queued_command *queued) {
+    struct blob_offer offer = {.block = queued->argv};
+    struct blob_offer *of_exec = inner->session->input;
+    inner->session->input = &offer;
+    uint64_t ticks = invoke_inner(inner);
+    inner->session->input = of_exec;
+    queued->adopter = offer.adopter;
+    return ticks;
+}
+
 /* Runs with the slots of all queued commands and of the watched keys locked, or everything
  * parked. */
 static void exec(struct command_context *context) {
@@ -119,7 +130,7 @@ static void exec(struct command_context *context) {
                                      queued->argv, queued->argc))
                 continue;
             size_t reply_from = reply_written_bytes(&session->reply);
-            uint64_t ticks = invoke_inner(&inner);
+            uint64_t ticks = invoke_queued(&inner, queued);
             dispatch_note_inner_need(&inner, session);
             if (UNLIKELY(--context->worker->until_noted == 0))
                 key_usage_note_queued(context->worker, &inner, queued->entry, reply_from, ticks);

@@ -123,7 +123,7 @@ bool client_fills_account(struct client *client) {
     if (LIKELY(bound == 0)) return false;
     if (has_grown(sums) || sums->is_account_full) sums->is_account_full = account_bytes() > bound;
     return sums->is_account_full && is_counted(client) && !client->session.is_no_evict &&
-           client->out.len - client->out_sent + client->session.behind.len > SMALL_BYTES;
+           client_unsent_bytes(client) + client->session.behind.len > SMALL_BYTES;
 }
 
 /* Leaves room for the commands of others. */
