@@ -279,6 +279,9 @@ static bool has_whole_log(struct sim *sim, uint32_t node) {
         return sim_not_yet(sim, "node %u is no member of its log", node);
     if (!machine->standing.is_in_sync || strcmp(me.standing, "in-sync") != 0)
         return sim_not_yet(sim, "node %u is not in sync: %s", node, me.problem);
+    if (sim->options.confirmation == SIM_CONFIRMS_ALL && sim_confirms(sim) &&
+        !machine->standing.is_confirming)
+        return sim_not_yet(sim, "the shard of node %u is not marked as confirming", node);
     return true;
 }
 
