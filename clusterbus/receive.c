@@ -58,6 +58,7 @@ static void note_sender(struct bus *bus, struct node *sender, const struct wire_
         bus_save_durably(bus);
     }
     sender->repl_offset = header->repl_offset;
+    sender->claims_primary = claims_primary;
     if (claims_primary && header->state == 0) sender->gave_up_ms = 0; /* It serves again. */
 
     if (bus->elections->current.is_scheduled && !bus->elections->current.is_sent)

@@ -298,3 +298,21 @@ Test(candidacy, a_replica_outside_the_set_must_catch_up_even_after_the_log_has_e
     cr_assert(!stands_without_log(false, 101));
     cr_assert(stands_without_log(false, 100));
 }
+
+Test(candidacy, an_empty_primary_waits_for_a_replica_that_took_over_as_the_log_ended) {
+    struct fixture f;
+    struct wire_header header;
+    fixture_start_with_log(&f, 'a');
+    fixture_header(&f, 'd', WIRE_PONG, &header);
+    header.message_flags[1] |= WIRE_SPEAKS_LOG;
+    header.replica_of = (struct node_id){0};
+    fixture_say(&f, BUS_LINK_NONE, &header, BYTES_LITERAL(""));
+    fixture_commit(&f, TOPOLOGY_END, 'b', 'b', false);
+    fixture_load(&f, BUS_LOADED_NOTHING);
+    fixture_live(&f, 2000, "d");
+    cr_assert(bus_awaits_successor(f.bus));
+    fixture_pong_with_offset(&f, 'd', 0);
+    fixture_tick(&f);
+    cr_assert(!bus_awaits_successor(f.bus));
+    fixture_end(&f);
+}

@@ -109,9 +109,9 @@ static void serve_all_the_same(struct bus *bus) {
 static bool may_have_my_data(const struct bus *bus, const struct node *node) {
     bool is_mate = node_same_shard(node, bus->myself);
     bool follows_former = node->primary != NULL && is_mate && !node_is_voting(bus, node->primary);
-    if (node->primary == bus->myself || follows_former)
-        return node->answered_ms == 0 || node->repl_offset > 0;
     /* A primary that has restarted may tell no offset. It does when it has become my replica. */
+    if (node->primary == bus->myself || follows_former)
+        return node->answered_ms == 0 || node->repl_offset > 0 || node->claims_primary;
     bool has_own_shard_id = node->tells_shard || node->own_flags & WIRE_TELLS_CLUSTER;
     return is_mate && node->primary == NULL && has_own_shard_id && node_slot_count(bus, node) == 0;
 }

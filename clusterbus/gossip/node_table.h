@@ -85,6 +85,7 @@ struct node {
     /* When it was first heard since the start; 0: known from the file or from others only. */
     uint64_t met_ms;
     uint64_t repl_offset;
+    bool claims_primary; /* In the same header. A metadata log may give it another role. */
     uint64_t gossip_ms;  /* When its last packet with gossip came. It names all whom it suspects. */
     uint64_t vote_epoch; /* The election epoch in which it has voted for this node. */
     char ip[BUS_IP_CAP];
