@@ -298,7 +298,7 @@ void dispatch_exclusive_end(struct dispatch_worker *worker);
 
 /* Everything is parked: lends a parked worker to the owner of the exclusive section, to run
  * commands in that worker's name. That worker may be parked inside dispatch_execute, before or
- * after the handler. */
+ * after the handler. It may also be that owner itself. */
 void dispatch_lend(struct dispatch_worker *worker, bool is_lent);
 
 /* Everything is parked. If the worker waits for a command's locks, the command does not run, and its

@@ -688,7 +688,8 @@ static bool apply_one(struct replication *replication, struct request *request,
 }
 
 /* Worker 0 may be parked inside a command: while it waits for the locks, or after it has released
- * them. That command is ended here, and its arguments stay valid until the worker returns. */
+ * them. That command is ended here, and its arguments stay valid until the worker returns.
+ * The caller may also be that command: CLUSTER FAILOVER from a primary that shuts down. */
 void primary_link_finish_batch(struct replication *replication) {
     ASSERT_PARKED();
     struct primary_link *primary = &replication->primary;

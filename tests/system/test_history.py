@@ -167,6 +167,18 @@ def test_a_stream_is_applied_with_its_own_time(lab, name):
         primary.close()
 
 
+def test_a_replica_survives_its_promotion_within_a_command_of_the_stream(lab, workers):
+    """As when it wins the election before the CLUSTER FAILOVER of a primary that shuts down has returned."""
+    primary = FakePrimary(EMPTY, encode([('SET', 'before', '1'), ('REPLICAOF', 'NO', 'ONE'), ('PING',)]))
+    node = lab.node(workers=workers)
+    try:
+        node.call('REPLICAOF', '127.0.0.1', primary.port)
+        wait_for(lambda: 'MASTER MODE enabled' in node.log_text(), 'it is promoted')
+        assert node.call('INCR', 'before') == 2
+    finally:
+        primary.close()
+
+
 def test_replicas_that_lag_have_what_their_primary_has(lab, workers):
     """Their streams come when the deadlines in them are over; a chained one gets them from the first."""
     options = {'enable-debug-command': 'yes', 'repl-diskless-sync-delay': 0, 'appendonly': 'yes', 'appendfsync': 'no'}

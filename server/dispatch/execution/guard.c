@@ -240,5 +240,7 @@ NOINLINE void dispatch_exclusive_end(struct dispatch_worker *worker) {
 
 void dispatch_lend(struct dispatch_worker *worker, bool is_lent) {
     ASSERT_PARKED();
-    worker->guard.kind = is_lent ? GUARD_WORLD : GUARD_NOTHING;
+    struct guard *guard = &worker->guard;
+    if (is_lent) guard->own_kind = guard->kind;
+    guard->kind = is_lent ? GUARD_WORLD : guard->own_kind;
 }
