@@ -290,7 +290,10 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
                 bus, LOG_LEVEL_NOTICE,
                 "Configuration change detected. Reconfiguring myself as a replica of " ID_FORMAT,
                 primary->id.text);
-            struct replicate_options options = {.closes_slots = !is_mine, .full_resync = !is_mine};
+            /* The keys of the successor's slots were deleted when its claim came. */
+            bool lacks_keys = !is_mine || (successor != NULL && bus->gossip->state.has_served);
+            struct replicate_options options = {.closes_slots = !is_mine,
+                                                .full_resync = lacks_keys};
             /* Before my role changes, or Redis 7 would take the winner's epoch for mine. */
             if (claim.served == me) message_introduce_successor(bus, node);
             role_become_replica(bus, primary, options);

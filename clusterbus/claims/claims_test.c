@@ -179,6 +179,18 @@ Test(claims, a_primary_that_loses_its_last_slot_to_its_replica_follows_it) {
     fixture_end(&f);
 }
 
+Test(claims, a_primary_that_has_deleted_its_successors_keys_follows_it_without_data) {
+    struct fixture f;
+    fixture_start(&f, fixture_three_primaries);
+    f.key_count = 3;
+    update(&f, 'd', 7, 1, 5460);
+    cr_assert_not_null(fixture_effect(&f, BUS_EFFECT_DELETE_KEYS));
+    claim(&f, 'c', 0, 8);
+    const struct bus_effect *role = fixture_effect(&f, BUS_EFFECT_BECOME_REPLICA);
+    cr_assert(role != NULL && role->node.text[0] == 'd' && role->full_resync);
+    fixture_end(&f);
+}
+
 Test(claims, a_replaced_primary_tells_other_servers_who_has_its_slots) {
     struct fixture f;
     fixture_start(&f, fixture_three_primaries);

@@ -39,6 +39,7 @@ struct successor_wait {
     uint64_t run_ms;         /* When that was last checked. */
     uint32_t election_count; /* How often a replica has asked a majority for votes. */
     uint64_t loaded_offset;  /* Where the data ended when this node started. */
+    uint64_t warned_tick;
 };
 
 struct elections {

@@ -17,8 +17,9 @@
 #define ELECTIONS_MAX 6u
 /* A longer time between two ticks does not count: this process was suspended. */
 #define STEP_MS 1000u
-#define WARN_EVERY 600u /* Number of ticks. */
-#define HEAR_MS 1500u   /* How long nodes may take to say whose replicas they are. */
+#define WARN_FIRST 50u /* Number of ticks. */
+#define WARN_EVERY 600u
+#define HEAR_MS 1500u /* How long nodes may take to say whose replicas they are. */
 
 void successor_await(struct bus *bus, enum bus_loaded loaded) {
     if (!i_am_primary(bus)) return;
@@ -126,7 +127,9 @@ static bool must_wait_for_data(const struct bus *bus) {
 }
 
 void successor_warn_of_waiting(struct bus *bus, const char *problem) {
-    if (bus->tick_count % WARN_EVERY != 0) return;
+    struct successor_wait *wait = &bus->elections->successor;
+    if (bus->tick_count % WARN_EVERY != WARN_FIRST || wait->warned_tick == bus->tick_count) return;
+    wait->warned_tick = bus->tick_count;
     bus_log(bus, LOG_LEVEL_WARNING,
             "This primary %s and waits for a replica that may have them. If that one does not take "
             "over by itself: CLUSTER FAILOVER FORCE there. If there is none: CONFIG "
