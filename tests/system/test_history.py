@@ -167,14 +167,17 @@ def test_a_stream_is_applied_with_its_own_time(lab, name):
         primary.close()
 
 
-def test_a_replica_survives_its_promotion_within_a_command_of_the_stream(lab, workers):
+def test_a_replica_survives_its_promotion_within_a_command_of_the_stream(lab):
     """As when it wins the election before the CLUSTER FAILOVER of a primary that shuts down has returned."""
-    primary = FakePrimary(EMPTY, encode([('SET', 'before', '1'), ('REPLICAOF', 'NO', 'ONE'), ('PING',)]))
-    node = lab.node(workers=workers)
+    cluster = lab.cluster(3, 1, {'cluster-metadata-log': 'no'})
+    owner = cluster.owner_of(0)
+    replica, = cluster.replicas_of(owner)
+    key = '3560'  # Its slot is 0.
+    primary = FakePrimary(EMPTY, encode([('SET', key, '1'), ('CLUSTER', 'FAILOVER', 'TAKEOVER'), ('PING',)]))
     try:
-        node.call('REPLICAOF', '127.0.0.1', primary.port)
-        wait_for(lambda: 'MASTER MODE enabled' in node.log_text(), 'it is promoted')
-        assert node.call('INCR', 'before') == 2
+        owner.call('CONFIG', 'SET', 'cluster-announce-port', primary.port, 'cluster-announce-tls-port', primary.port)
+        wait_for(lambda: replica.call('GET', key) == b'1', 'it is promoted')
+        assert replica.call('INCR', key) == 2
     finally:
         primary.close()
 
