@@ -171,7 +171,7 @@ def test_a_replica_survives_its_promotion_within_a_command_of_the_stream(lab):
     """As when it wins the election before the CLUSTER FAILOVER of a primary that shuts down has returned."""
     cluster = lab.cluster(3, 1, {'cluster-metadata-log': 'no'})
     owner = cluster.owner_of(0)
-    replica, = cluster.replicas_of(owner)
+    replica = cluster.replica_of(owner)
     key = '3560'  # Its slot is 0.
     primary = FakePrimary(EMPTY, encode([('SET', key, '1'), ('CLUSTER', 'FAILOVER', 'TAKEOVER'), ('PING',)]))
     try:
