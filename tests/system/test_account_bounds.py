@@ -50,10 +50,18 @@ def send_half_requests(node, clients):
             client.send_raw(b'*2\r\n$4\r\nECHO\r\n$%d\r\n' % (5 * MB) + b'x' * 4 * MB)
 
 
-def hear_one_long_message(node, clients):
+def hear_much_in_one_command(node, clients):
+    """Each subscriber gets a copy of a short message."""
     for client in clients:
         client.call('SUBSCRIBE', 'news')
-    node.call('PUBLISH', 'news', 'x' * 6 * MB)
+    node.call('EVAL', "for i = 1, 400 do redis.call('PUBLISH', 'news', ARGV[1]) end", 0, 'x' * 16000)
+
+
+def hear_different_long_messages(node, clients):
+    for channel, client in enumerate(clients):
+        client.call('SUBSCRIBE', channel)
+        for _ in range(6):
+            node.call('PUBLISH', channel, 'x' * MB)
 
 
 def keep_old_values(node, clients):
@@ -65,8 +73,8 @@ def keep_old_values(node, clients):
         node.call('DEL', 'long')
 
 
-@pytest.mark.parametrize('press', [ask_for_much, ask_for_too_much_at_once, send_half_requests, hear_one_long_message,
-                                   keep_old_values])
+@pytest.mark.parametrize('press', [ask_for_much, ask_for_too_much_at_once, send_half_requests, hear_much_in_one_command,
+                                   hear_different_long_messages, keep_old_values])
 def test_clients_are_closed_at_their_bound(lab, press):
     node = start(lab, workers=2)
     node.call('SET', 'small', 'x' * 8000)
