@@ -205,8 +205,10 @@ static enum bus_result set_slot_node(struct bus *bus, struct request *request) {
                    : propose(bus, request, &entry);
     }
     if (is_for_me && !is_mine && awaits_replicas(bus, request)) return BUS_PENDING;
-    if (is_mine)
-        bus->slot_state->adopted_ms = bus->now_ms; /* Keys that are written meanwhile are kept. */
+    /* Keys are kept if they are written meanwhile, or if a second tool gives the slot to another. */
+    if (is_mine ||
+        (is_for_me && bus->host.slot_key_count(bus->host.context, request->command.slot) > 0))
+        bus->slot_state->adopted_ms = bus->now_ms;
     return propose(bus, request, &entry);
 }
 

@@ -339,3 +339,19 @@ def test_a_transaction_without_a_majority_ends(lab):
         client.call('CLUSTER', 'SETSLOT', 1, 'MIGRATING', peer)
         raise client.call('EXEC')[0]
     assert node.call('PING') == b'PONG'
+
+
+def test_keys_that_have_just_arrived_outlast_a_second_move_of_their_slot(lab):
+    cluster = lab.cluster(3, 0, CALM)
+    wait_for_state(cluster.nodes, 'on')
+    source = cluster.owner_of(0)
+    first, second = (node for node in cluster.nodes if node is not source)
+    source.call('SET', KEY, 'only copy')
+    first.call('CLUSTER', 'SETSLOT', 0, 'IMPORTING', source.id)
+    source.call('CLUSTER', 'SETSLOT', 0, 'MIGRATING', first.id)
+    source.call('MIGRATE', '127.0.0.1', first.port, KEY, 0, 20000)
+    second.call('CLUSTER', 'SETSLOT', 0, 'IMPORTING', source.id)
+    for target in (first, second):
+        target.call('CLUSTER', 'SETSLOT', 0, 'NODE', target.id)
+    wait_for(lambda: 'The keys are kept' in first.log_text(), 'the first target has lost the slot')
+    assert first.call('CLUSTER', 'COUNTKEYSINSLOT', 0) == 1
