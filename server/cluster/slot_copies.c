@@ -174,11 +174,22 @@ static void save(void *arg) {
     mem_free(save);
 }
 
-void slot_copies_save(struct slot_copies *copies, void (*done)(void *arg, bool is_durable),
-                      void *arg) {
+static struct save *save_create(struct slot_copies *copies) {
     struct save *job = mem_alloc(sizeof(*job));
-    *job = (struct save){.copies = copies, .done = done, .arg = arg};
+    *job = (struct save){.copies = copies};
     job->number = atomic_fetch_add(&copies->last_save, 1) + 1;
     slot_copies_read(copies, job->slots);
+    return job;
+}
+
+void slot_copies_save(struct slot_copies *copies, void (*done)(void *arg, bool is_durable),
+                      void *arg) {
+    struct save *job = save_create(copies);
+    job->done = done;
+    job->arg = arg;
     background_defer(copies->background, save, job);
+}
+
+void slot_copies_save_now(struct slot_copies *copies) {
+    save(save_create(copies));
 }

@@ -40,3 +40,4 @@ void slot_copies_change(struct slot_copies *copies, const uint8_t *slots, bool a
  * nobody wants to know. A failure is logged. */
 void slot_copies_save(struct slot_copies *copies, void (*done)(void *arg, bool is_durable),
                       void *arg);
+void slot_copies_save_now(struct slot_copies *copies); /* On this thread. */
