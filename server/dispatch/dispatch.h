@@ -296,10 +296,10 @@ struct dispatch_worker *dispatch_stand_in_create(struct dispatcher *dispatcher);
 void dispatch_exclusive_begin(struct dispatch_worker *worker);
 void dispatch_exclusive_end(struct dispatch_worker *worker);
 
-/* Everything is parked: lends a parked worker to the owner of the exclusive section, to run
- * commands in that worker's name. That worker may be parked inside dispatch_execute, before or
+/* Everything is parked: lends a parked worker to the owner of the exclusive section, whose `work`
+ * runs commands in that worker's name. That worker may be parked inside dispatch_execute, before or
  * after the handler. It may also be that owner itself. */
-void dispatch_lend(struct dispatch_worker *worker, bool is_lent);
+void dispatch_lend(struct dispatch_worker *worker, void (*work)(void *arg), void *arg);
 
 /* Everything is parked. If the worker waits for a command's locks, the command does not run, and its
  * dispatch_execute returns DISPATCH_PAUSED. False: the worker does not wait for that. */

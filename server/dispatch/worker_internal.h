@@ -59,8 +59,6 @@ enum guard_kind {
 /* The locks that a worker holds (execution/guard_internal.h). */
 struct guard {
     enum guard_kind kind;
-    /* While the worker is lent. GUARD_WORLD: to its own command, which ends the section later. */
-    enum guard_kind own_kind;
     uint32_t nesting; /* GUARD_WORLD: requests in progress that found the world stopped. */
     bool leaves_open; /* GUARD_SLOTS: readers may share the slot after this command. */
     bool has_serial;  /* It includes the serial lock. */

@@ -687,6 +687,14 @@ static bool apply_one(struct replication *replication, struct request *request,
     return has_run;
 }
 
+static void apply_rest(void *replication) {
+    struct request request = {0};
+    bool is_broken = false;
+    while (apply_one(replication, &request, &is_broken)) {
+    }
+    request_deinit(&request);
+}
+
 /* Worker 0 may be parked inside a command: while it waits for the locks, or after it has released
  * them. That command is ended here, and its arguments stay valid until the worker returns.
  * The caller may also be that command: CLUSTER FAILOVER from a primary that shuts down. */
@@ -696,14 +704,8 @@ void primary_link_finish_batch(struct replication *replication) {
     if (!primary->is_applying || primary_link_is_stale(primary)) return;
     if (primary->running_bytes > 0)
         end_command(replication, &primary->request, !dispatch_cancel_waiting(replication->worker));
-    struct request request = {0};
-    bool is_broken = false;
     primary->session.waits_for_passes = false;
-    dispatch_lend(replication->worker, true);
-    while (apply_one(replication, &request, &is_broken)) {
-    }
-    dispatch_lend(replication->worker, false);
-    request_deinit(&request);
+    dispatch_lend(replication->worker, apply_rest, replication);
     stream_errors_end_history(replication);
 }
 

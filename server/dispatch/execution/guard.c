@@ -238,9 +238,10 @@ NOINLINE void dispatch_exclusive_end(struct dispatch_worker *worker) {
     exclusive_end(worker->dispatcher->exclusive, worker->turn);
 }
 
-void dispatch_lend(struct dispatch_worker *worker, bool is_lent) {
+void dispatch_lend(struct dispatch_worker *worker, void (*work)(void *arg), void *arg) {
     ASSERT_PARKED();
-    struct guard *guard = &worker->guard;
-    if (is_lent) guard->own_kind = guard->kind;
-    guard->kind = is_lent ? GUARD_WORLD : guard->own_kind;
+    enum guard_kind own_kind = worker->guard.kind;
+    worker->guard.kind = GUARD_WORLD;
+    work(arg);
+    worker->guard.kind = own_kind;
 }
