@@ -221,8 +221,10 @@ static void settle_lost_keys(struct bus *bus, const struct claim *claim) {
         return;
     }
     uint8_t *deleted = effects_slots(bus->out, BUS_EFFECT_DELETE_KEYS);
-    for (uint32_t i = 0; i < BUS_SLOT_BYTES; i++)
+    for (uint32_t i = 0; i < BUS_SLOT_BYTES; i++) {
         deleted[i] |= claim->dirty[i];
+        bus->slot_state->emptied[i] |= claim->dirty[i];
+    }
 }
 
 void claims_hand_over(struct bus *bus, const uint8_t *slots, struct node *owner) {
@@ -290,10 +292,7 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
                 bus, LOG_LEVEL_NOTICE,
                 "Configuration change detected. Reconfiguring myself as a replica of " ID_FORMAT,
                 primary->id.text);
-            /* The keys of the successor's slots were deleted when its claim came. */
-            bool lacks_keys = !is_mine || (successor != NULL && bus->gossip->state.has_served);
-            struct replicate_options options = {.closes_slots = !is_mine,
-                                                .full_resync = lacks_keys};
+            struct replicate_options options = {.closes_slots = !is_mine, .full_resync = !is_mine};
             /* Before my role changes, or Redis 7 would take the winner's epoch for mine. */
             if (claim.served == me) message_introduce_successor(bus, node);
             role_become_replica(bus, primary, options);

@@ -191,6 +191,17 @@ Test(claims, a_primary_that_has_deleted_its_successors_keys_follows_it_without_d
     fixture_end(&f);
 }
 
+Test(claims, so_does_one_that_loses_its_slots_to_its_successor_in_two_steps) {
+    struct fixture f;
+    fixture_start(&f, fixture_three_primaries);
+    f.key_count = 3;
+    update(&f, 'd', 7, 1, 5460);
+    update(&f, 'd', 8, 0, 5460);
+    const struct bus_effect *role = fixture_effect(&f, BUS_EFFECT_BECOME_REPLICA);
+    cr_assert(role != NULL && role->node.text[0] == 'd' && role->full_resync);
+    fixture_end(&f);
+}
+
 Test(claims, a_replaced_primary_tells_other_servers_who_has_its_slots) {
     struct fixture f;
     fixture_start(&f, fixture_three_primaries);

@@ -1,6 +1,16 @@
 /* Changes this node's role, which ends its elections. */
+#include <string.h>
+
 #include "clusterbus/election/election.h"
 #include "server/base/check.h"
+
+/* A primary that loses its slots in several steps deletes the keys of all but the last. */
+static bool has_deleted_keys_of(const struct bus *bus, const struct node *primary) {
+    const uint8_t *served = slot_map_bitmap_view(bus->slots, primary->member);
+    for (uint32_t i = 0; i < SLOT_WORDS; i++)
+        if (slot_bits_word(bus->slot_state->emptied, i) & slot_bits_word(served, i)) return true;
+    return false;
+}
 
 void role_become_replica(struct bus *bus, struct node *primary, struct replicate_options options) {
     struct node *me = bus->myself;
@@ -15,6 +25,8 @@ void role_become_replica(struct bus *bus, struct node *primary, struct replicate
     node_set_primary(me, primary);
     me->shard_id = primary->shard_id;
     node_changed(bus, me);
+    options.full_resync |= has_deleted_keys_of(bus, primary);
+    memset(bus->slot_state->emptied, 0, BUS_SLOT_BYTES);
     if (options.full_resync)
         role_set_data_origin(bus, DATA_OF_OTHERS);
     else if (bus->gossip->data.origin == DATA_OF_PRIMARY)

@@ -22,6 +22,7 @@ void slot_assign(struct bus *bus, uint16_t slot, struct node *owner) {
         slot_set_stray(bus, slot, false);
         /* A DELSLOTS from before the slot came must not take it away. */
         slot_bits_remove(bus->slot_state->released, slot);
+        slot_bits_remove(bus->slot_state->emptied, slot);
     }
     if (before == member) return;
     /* My primary may die before the next tick. */
@@ -42,7 +43,10 @@ bool slot_assign_word(struct bus *bus, uint16_t first, struct node *owner) {
         bus->slot_state->stray_count > 0 || !slot_map_is_uniform(bus->slots, first))
         return false;
     slot_map_assign_word(bus->slots, first, owner->member);
-    if (owner == bus->myself) memset(bus->slot_state->released + first / 8, 0, 8);
+    if (owner == bus->myself) {
+        memset(bus->slot_state->released + first / 8, 0, 8);
+        memset(bus->slot_state->emptied + first / 8, 0, 8);
+    }
     if (owner == bus->myself->primary && my_primary_link(bus) == BUS_PRIMARY_LINKED)
         memset(bus->slot_state->linked + first / 8, 0xff, 8);
     memset(effects_slots(bus->out, BUS_EFFECT_ROUTES) + first / 8, 0xff, 8);

@@ -11,6 +11,7 @@ struct slot_state {
     uint32_t stray_count;
     /* Strays of slots that were my shard's when this node stopped: a successor has these keys, too. */
     uint8_t left_behind[BUS_SLOT_BYTES];
+    uint8_t emptied[BUS_SLOT_BYTES]; /* Lost slots whose keys this primary has deleted. */
     /* Slots that ADDSLOTS may take although they have an owner: see agreement/requests.c. */
     uint8_t released[BUS_SLOT_BYTES];
     uint8_t linked[BUS_SLOT_BYTES]; /* The primary's slots when this node was last linked to it. */
