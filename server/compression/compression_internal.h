@@ -111,8 +111,13 @@ struct round_result round_run(struct compressor *compressor,
 /* True while any value has a stored form. */
 bool round_has_stored_values(void);
 
+/* -- training.c -- */
+
 /* encoder_adapt, and what follows from a new dictionary. The encoder is taken. */
 void compressor_adapt(struct compressor *compressor, bool is_last);
+
+/* The same during a round. Takes the encoder. */
+void training_run_if_due(struct compressor *compressor, bool is_last);
 
 /* -- hints.c -- */
 

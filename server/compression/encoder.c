@@ -232,11 +232,14 @@ static void begin_pause(struct encoder *encoder, uint64_t now_ms) {
     encoder->trained_ms = now_ms;
 }
 
+bool encoder_is_due(const struct encoder *encoder, bool is_last, uint64_t monotonic_ms) {
+    return window_bytes(encoder) >= (is_last ? WINDOW_MIN_BYTES : WINDOW_BYTES) &&
+           monotonic_ms - encoder->trained_ms >= encoder->pause_ms;
+}
+
 bool encoder_adapt(struct encoder *encoder, bool is_last, uint64_t monotonic_ms) {
+    if (!encoder_is_due(encoder, is_last, monotonic_ms) || !get_ready(encoder)) return false;
     size_t bytes = window_bytes(encoder);
-    if (bytes < (is_last ? WINDOW_MIN_BYTES : WINDOW_BYTES) ||
-        monotonic_ms - encoder->trained_ms < encoder->pause_ms || !get_ready(encoder))
-        return false;
     double ratio = measure(encoder, encoder->prepared);
     bool is_new = false;
     if (bytes > 4 * encoder->trained_bytes || ratio > encoder->trained_ratio * DRIFT ||

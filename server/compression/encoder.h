@@ -33,8 +33,10 @@ bool encoder_compress(struct encoder *encoder, struct bytes original, size_t max
  * about this length, most are not tried. */
 bool encoder_try(struct encoder *encoder, struct bytes original, struct buffer *out);
 
-/* Judges the window if it is full, or with `is_last` if it has enough samples. True when there is a
- * new current dictionary. */
+/* The window is full, or with `is_last` has enough samples, and the pause after a training is over. */
+bool encoder_is_due(const struct encoder *encoder, bool is_last, uint64_t monotonic_ms);
+
+/* Judges the window if that is due. True when there is a new current dictionary. */
 bool encoder_adapt(struct encoder *encoder, bool is_last, uint64_t monotonic_ms);
 
 unsigned encoder_dictionary(const struct encoder *encoder);

@@ -1,6 +1,6 @@
 compression_lib = static_library(
   'compression', 'batch.c', 'compression_module.c', 'compressor.c', 'encoder.c', 'estimate.c', 'hints.c',
-  'loading.c', 'round.c',
+  'loading.c', 'round.c', 'training.c',
   dependencies: [dispatch_dep, zstd_dep])
 compression_dep = declare_dependency(link_with: compression_lib, dependencies: [dispatch_dep, upkeep_dep, zstd_dep])
 

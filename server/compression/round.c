@@ -1,5 +1,4 @@
 /* A round: one walk over all keys, and closing the gaps that it leaves in the allocator's pages. */
-#include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/compression/compression_internal.h"
@@ -84,22 +83,6 @@ bool round_has_stored_values(void) {
     return false;
 }
 
-/* Values that were compressed just before the dictionary changed may be of the new kind. */
-void compressor_adapt(struct compressor *compressor, bool is_last) {
-    unsigned before = encoder_dictionary(compressor->encoder);
-    if (!encoder_adapt(compressor->encoder, is_last, clock_monotonic_ms())) return;
-    atomic_fetch_or(&compressor->next_reviewed, 1u << before);
-    atomic_fetch_and(&compressor->next_reviewed, ~(1u << encoder_dictionary(compressor->encoder)));
-    atomic_fetch_add(&compressor->trainings, 1);
-}
-
-static void adapt(struct compressor *compressor, bool is_last) {
-    if (!compressor->seen.is_on) return;
-    (void)compressor_take_encoder(compressor);
-    compressor_adapt(compressor, is_last);
-    compressor_release_encoder(compressor);
-}
-
 static void free_buffers(void *arg) {
     (void)arg;
     compressed_free_buffers();
@@ -129,7 +112,7 @@ static bool recode_slot(struct batch *batch, struct position at,
         is_done = batch_step(batch, at.db, (uint16_t)at.slot);
         batch->looks += LOOKS_OF_STEP;
         compressor->unmoved_bytes += batch->replaced_bytes - replaced_bytes;
-        adapt(compressor, false);
+        training_run_if_due(compressor, false);
         if (!pace(compressor)) return false;
     }
     return true;
@@ -146,7 +129,7 @@ struct round_result round_run(struct compressor *compressor,
          at.slot++)
         close_gaps(compressor, GAPS_MIDWAY_SHARE, 1, pace);
     batch_deinit(&batch);
-    adapt(compressor, true);
+    training_run_if_due(compressor, true);
     tidy(compressor, batch.replaced_bytes == 0 && compressor->next_reviewed == 0);
     close_gaps(compressor, GAPS_SHARE, GAP_WALKS_MAX, pace);
     atomic_fetch_add(&compressor->rounds, 1);

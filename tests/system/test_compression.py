@@ -1,4 +1,5 @@
 """compress-values frees memory, and clients, files and replicas see no difference."""
+import contextlib
 import json
 import os
 import random
@@ -152,6 +153,27 @@ def test_hot_values_come_back_and_go_again(lab, policy):
         wait_for(read, 'what is read is expanded', SLOW_S)
     assert node.call('MEMORY', 'USAGE', 'cold') < 200
     wait_compressed(node, 7)
+
+
+def test_training_gives_way_to_clients(lab):
+    node = lab.node(ON)
+    tasks = '/proc/%d/task' % node.process.pid
+    wanted = min(19, os.getpriority(os.PRIO_PROCESS, node.process.pid) + 10)
+    filled = set()
+
+    def trains_at_low_priority():
+        trainings = figure(node, 'compression_trainings')
+        if trainings not in filled:  # Other data, in case that a training was missed.
+            filled.add(trainings)
+            fill(node, 8000, (session, markup)[trainings % 2])
+        send_all(node, [('PING',)] * 200)
+        for thread in os.listdir(tasks):
+            with contextlib.suppress(OSError), open('%s/%s/comm' % (tasks, thread)) as name:
+                if name.read() == 'trainer\n':
+                    return os.getpriority(os.PRIO_PROCESS, int(thread)) == wanted
+
+    wait_for(trains_at_low_priority, 'a dictionary is trained at a low priority', SLOW_S, every=0.005)
+    wait_for(lambda: figure(node, 'compression_trainings') > 0, 'it is put to use', SLOW_S, every=0.2)
 
 
 def test_dictionaries_follow_the_data(lab):

@@ -1,0 +1,54 @@
+/* On which thread dictionaries are judged and trained.
+ *
+ * A training is one call to zstd of up to a second, so it can't be paced. While clients are served it
+ * gets a thread of low priority. The compressor itself keeps its priority, since it locks slots. */
+#include "server/base/clock.h"
+#include "server/base/fault_stack.h"
+#include "server/base/ledger.h"
+#include "server/base/syscall_filter.h"
+#include "server/base/thread.h"
+#include "server/compression/compression_internal.h"
+
+enum { NICER = 10 }; /* A tenth of a processor that a worker wants, too. */
+
+/* Values that were compressed just before the dictionary changed may be of the new kind. */
+void compressor_adapt(struct compressor *compressor, bool is_last) {
+    unsigned before = encoder_dictionary(compressor->encoder);
+    if (!encoder_adapt(compressor->encoder, is_last, clock_monotonic_ms())) return;
+    atomic_fetch_or(&compressor->next_reviewed, 1u << before);
+    atomic_fetch_and(&compressor->next_reviewed, ~(1u << encoder_dictionary(compressor->encoder)));
+    atomic_fetch_add(&compressor->trainings, 1);
+}
+
+struct training {
+    struct compressor *compressor;
+    bool is_last;
+    uint64_t cpu_us;
+};
+
+static void *train(void *arg) {
+    struct training *training = arg;
+    pthread_setname_np(pthread_self(), "trainer");
+    fault_stack_use();
+    (void)syscall_lower_priority(NICER);
+    enum ledger_account previous = ledger_enter(LEDGER_COMPRESSION);
+    compressor_adapt(training->compressor, training->is_last);
+    ledger_leave(previous);
+    training->cpu_us = clock_thread_us();
+    return NULL;
+}
+
+void training_run_if_due(struct compressor *compressor, bool is_last) {
+    if (!compressor->seen.is_on) return;
+    if (encoder_is_due(compressor_take_encoder(compressor), is_last, clock_monotonic_ms())) {
+        struct training training = {.compressor = compressor, .is_last = is_last};
+        pthread_t thread;
+        if (compressor->is_serving && thread_start(&thread, "trainer", train, &training)) {
+            pthread_join(thread, NULL);
+            compressor->woke_thread_us -= training.cpu_us; // The next rest makes up for it.
+        } else {
+            compressor_adapt(compressor, is_last);
+        }
+    }
+    compressor_release_encoder(compressor);
+}
