@@ -6,6 +6,7 @@ import dataclasses
 import hashlib
 import io
 import json
+import os
 import statistics
 import subprocess
 import sys
@@ -42,6 +43,12 @@ class Plan:
 def prefix_for(key_bytes: int) -> str:
     """A prefix that the ACL user may use, and that makes keys so long."""
     return 'app:' + 'x' * (key_bytes - KEY_DIGITS - 4)
+
+
+def steal_ms() -> float:
+    """How long the host of a virtual machine has kept its processors waiting, in sum."""
+    with open('/proc/stat') as stat:
+        return int(stat.readline().split()[8]) * 1000 / os.sysconf('SC_CLK_TCK')
 
 
 class Run:
@@ -111,7 +118,9 @@ class Run:
                 report = self.load(mix, *pipelined)
             self.plan.profiles.append(cells)
             return [report]
+        stolen_ms = steal_ms()
         paced, cpu_us = self.timed(mix, *self.pace(self.plan.seconds))
+        self.note('steal time at the fixed rate, ms', steal_ms() - stolen_ms, row)
         self.note(CPU, cpu_us, row)
         self.note('p99 ms', paced['latency_us']['p99'] / 1000, row)
         # One stall of a shared host decides the p99 of a whole run.
