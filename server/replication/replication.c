@@ -357,10 +357,10 @@ static void size_backlog(struct replication *replication) {
 /* Whether one tick a second is too little. Any thread. */
 static bool is_busy(struct replication *replication) {
     int state = atomic_load(&replication->primary.state);
-    bool is_killed = state == LINK_CONNECTED &&
-                     __atomic_load_n(&replication->primary.session.close_now, __ATOMIC_RELAXED);
-    return is_killed || (state != LINK_NONE && state != LINK_CONNECTED) ||
-           atomic_load(&replication->primary.is_gone) ||
+    bool must_close = state == LINK_CONNECTED &&
+                      (__atomic_load_n(&replication->primary.session.close_now, __ATOMIC_RELAXED) ||
+                       atomic_load(&replication->primary.is_gone));
+    return must_close || (state != LINK_NONE && state != LINK_CONNECTED) ||
            atomic_load(&replication->failover.state) == FAILOVER_WAITING ||
            atomic_load(&dispatcher_acks(replication->made_of.modules->dispatcher)->is_on) ||
            full_sync_is_due(replication);
