@@ -607,7 +607,8 @@ struct bus_node_view {
     uint32_t replica_count;
 };
 
-size_t bus_node_count(const struct bus *bus); /* Myself and handshakes included. */
+size_t bus_node_count(const struct bus *bus);           /* Myself and handshakes included. */
+uint32_t bus_live_replica_count(const struct bus *bus); /* My replicas that have not failed. */
 
 /* `index` is below bus_node_count; myself is 0. The order changes only when a node is removed. */
 void bus_node_view_at(const struct bus *bus, size_t index, struct bus_node_view *out);

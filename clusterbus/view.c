@@ -7,6 +7,13 @@ size_t bus_node_count(const struct bus *bus) {
     return bus->table->count;
 }
 
+uint32_t bus_live_replica_count(const struct bus *bus) {
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < bus->myself->replica_count; i++)
+        count += !node_is(bus->myself->replicas[i], BUS_NODE_FAILED);
+    return count;
+}
+
 static uint64_t wall_of(const struct bus *bus, uint64_t moment_ms) {
     if (moment_ms == 0) return 0;
     uint64_t ago_ms = bus->now_ms - moment_ms;

@@ -72,16 +72,8 @@ static void follow(struct command_modules *modules) {
 static uint64_t count_replicas(struct command_modules *modules) {
     struct cluster *cluster = modules->cluster;
     if (cluster == NULL || !cluster->is_started) return 0;
-    struct bus_node_view me;
-    struct bus_node_view node;
-    uint32_t count = 0;
     cluster_lock(cluster);
-    bus_node_view_at(cluster->bus, 0, &me);
-    for (size_t i = 1; me.replica_count > 0 && i < bus_node_count(cluster->bus); i++) {
-        bus_node_view_at(cluster->bus, i, &node);
-        count += node.has_primary && node_id_equal(&node.primary_id, &me.id) &&
-                 (node.flags & BUS_NODE_FAILED) == 0;
-    }
+    uint32_t count = bus_live_replica_count(cluster->bus);
     cluster_unlock(cluster);
     replication_expect_replicas(modules->replication, count);
     return 0;
