@@ -348,6 +348,14 @@ static void sender_became_primary(struct bus *bus, struct node *sender) {
     bus_save(bus);
 }
 
+static void mark_as_replica(struct bus *bus, struct node *node) {
+    node_drop_flags(node, BUS_NODE_PRIMARY | BUS_NODE_MIGRATE_TO);
+    node_add_flags(node, BUS_NODE_REPLICA);
+    node_changed(bus, node);
+    bus->wants_state = true;
+    bus_save(bus);
+}
+
 static void sender_became_replica(struct bus *bus, struct node *sender, struct node *claimed,
                                   const struct wire_header *header) {
     uint64_t epoch = header->config_epoch;
@@ -360,11 +368,7 @@ static void sender_became_replica(struct bus *bus, struct node *sender, struct n
     } else {
         slot_assign_all(bus, sender, NULL);
     }
-    node_drop_flags(sender, BUS_NODE_PRIMARY | BUS_NODE_MIGRATE_TO);
-    node_add_flags(sender, BUS_NODE_REPLICA);
-    node_changed(bus, sender);
-    bus->wants_state = true;
-    bus_save(bus);
+    mark_as_replica(bus, sender);
 }
 
 /* My primary is a replica itself: follow its primary instead. */
@@ -446,10 +450,11 @@ static void correct_missed_entry(struct bus *bus, const struct node *sender, uin
 /* A replica goes on like a primary that has restarted, since it may have lost data meanwhile. */
 static void take_missed_entry(struct bus *bus, uint64_t epoch, const uint8_t *slots) {
     struct node *me = bus->myself;
+    struct node *former = me->primary;
     bool was_replica = !i_am_primary(bus);
     bool has_data = failover_has_data(bus);
     if (bus->log.status.ended == 0 || epoch <= me->config_epoch) return;
-    if (was_replica && ((me->primary != NULL && me->primary->config_epoch >= epoch) ||
+    if (was_replica && ((former != NULL && former->config_epoch >= epoch) ||
                         (!has_data && bus->host.key_count(bus->host.context) > 0)))
         return;
     bus_log(bus, LOG_LEVEL_NOTICE, "The metadata log had made me a primary with configEpoch %llu.",
@@ -464,6 +469,11 @@ static void take_missed_entry(struct bus *bus, uint64_t epoch, const uint8_t *sl
         }
     }
     node_set_epoch(bus, me, epoch);
+    /* The entry has also made my primary my replica, whose data an empty node waits for. */
+    if (former != NULL && node_is(former, BUS_NODE_PRIMARY) && node_slot_count(bus, former) == 0) {
+        node_set_primary(former, me);
+        mark_as_replica(bus, former);
+    }
     if (was_replica) {
         bool is_empty = bus->host.key_count(bus->host.context) == 0;
         successor_await(bus, is_empty ? BUS_LOADED_NOTHING : BUS_LOADED_SNAPSHOT);

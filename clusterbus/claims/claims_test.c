@@ -831,3 +831,18 @@ Test(claims, a_replica_of_a_node_that_became_a_replica_follows_the_one_on_top) {
     cr_assert_eq(role->node.text[0], 'c');
     fixture_end(&f);
 }
+
+Test(claims, an_empty_node_that_missed_its_election_waits_for_its_former_primary) {
+    struct fixture f;
+    fixture_start_with_log(&f, 'd');
+    fixture_commit(&f, TOPOLOGY_END, 'b', 'b', false);
+    fixture_load(&f, BUS_LOADED_NOTHING);
+    fixture_pong_with_offset(&f, 'd', 100);
+    update(&f, 'a', 50, 0, 5460);
+    cr_assert_eq(fixture_owner(&f, 0), 'a');
+    struct bus_node_view former;
+    cr_assert(fixture_view(&f, 'd', &former) && former.primary_id.text[0] == 'a');
+    fixture_live(&f, 2000, "d");
+    cr_assert(bus_awaits_successor(f.bus));
+    fixture_end(&f);
+}
