@@ -128,16 +128,21 @@ static void note_claimed(struct bus *bus, const struct claim *claim, uint16_t sl
     slot_map_mark_unclaimed(bus->slots, slot, !is_claimed);
 }
 
-/* `header` is the node's own, or that of one of its replicas. */
-static void raise_epoch(struct bus *bus, struct node *node, const struct wire_header *header) {
+/* Marks the node's slots that a header from its shard does not name. */
+static void note_unclaimed(struct bus *bus, struct node *node, const struct wire_header *header) {
     const struct claim claim = {.node = node, .epoch = header->config_epoch};
     const uint8_t *owned = slot_map_bitmap_view(bus->slots, node->member);
-    node_set_epoch(bus, node, header->config_epoch);
     for (uint32_t i = 0; i < SLOT_WORDS; i++) {
         uint64_t word = slot_bits_word(owned, i) & ~slot_bits_word(header->slots, i);
         for (; word != 0; word &= word - 1)
             note_claimed(bus, &claim, (uint16_t)(i * 64 + (uint32_t)__builtin_ctzll(word)), false);
     }
+}
+
+/* `header` is the node's own, or that of one of its replicas. */
+static void raise_epoch(struct bus *bus, struct node *node, const struct wire_header *header) {
+    node_set_epoch(bus, node, header->config_epoch);
+    note_unclaimed(bus, node, header);
 }
 
 void claims_on_new_epoch(struct bus *bus, struct node *sender, const struct wire_header *header) {
@@ -411,6 +416,8 @@ void claims_on_role(struct bus *bus, struct node *sender, const struct wire_head
         sender_became_replica(bus, sender, claimed, header);
     else if (!node_is(sender, BUS_NODE_REPLICA))
         node_add_flags(sender, BUS_NODE_REPLICA); /* Known only by name until now. */
+    /* Its successor will never claim a slot that the shard has given away. */
+    if (node_slot_count(bus, sender) > 0) note_unclaimed(bus, sender, header);
     if (claimed == NULL || claimed == sender->primary) return;
     node_set_primary(sender, claimed);
     sender->shard_id = claimed->shard_id;

@@ -846,3 +846,21 @@ Test(claims, an_empty_node_that_missed_its_election_waits_for_its_former_primary
     cr_assert(bus_awaits_successor(f.bus));
     fixture_end(&f);
 }
+
+Test(claims, a_replaced_primary_holds_no_slot_that_its_shard_has_given_away) {
+    struct fixture f;
+    struct wire_header header;
+    fixture_start(&f, fixture_three_primaries);
+    fixture_header(&f, 'd', WIRE_PONG, &header);
+    header.replica_of = fixture_id('c');
+    fixture_say(&f, BUS_LINK_NONE, &header, nothing);
+    claim_range(&f, 'd', 10923, 16382, 9);
+    fixture_header(&f, 'd', WIRE_PONG, &header);
+    header.sender = fixture_id('c');
+    header.replica_of = fixture_id('d');
+    fixture_say(&f, BUS_LINK_NONE, &header, nothing);
+    cr_assert_eq(fixture_owner(&f, 16383), 'c');
+    claim(&f, 'b', 16383, 2);
+    cr_assert_eq(fixture_owner(&f, 16383), 'b', "although its epoch is below c's");
+    fixture_end(&f);
+}
