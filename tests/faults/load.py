@@ -159,5 +159,5 @@ class Mover(Worker):
         if self.needs_fix:
             say('fix')
             harness.run(harness.DUNLIN_CLI, '--cluster', 'fix', self.cluster.nodes[0].address, '--cluster-yes', '--cluster-replace',
-                        stdin='yes\n' * 4)
+                        stdin='yes\n' * 4, cwd=self.cluster.nodes[0].folder)  # It saves the values that it replaces.
             self.needs_fix = False

@@ -480,10 +480,10 @@ class Lab:
             shutil.rmtree(self.folder, ignore_errors=True)
 
 
-def run(*words, timeout=180.0, check=True, stdin=None, env=None):
+def run(*words, timeout=180.0, check=True, stdin=None, env=None, cwd=None):
     """Runs a command to its end and returns it (text output, bounded time)."""
     done = subprocess.run([str(word) for word in words], capture_output=True, text=True, timeout=timeout,
-                          input=stdin, env={**os.environ, **(env or {})}, errors='replace')
+                          input=stdin, env={**os.environ, **(env or {})}, cwd=cwd, errors='replace')
     if check:
         assert done.returncode == 0, '%s: status %d\n%s\n%s' % (
             ' '.join(str(w) for w in words), done.returncode, done.stdout[-4000:], done.stderr[-4000:])
