@@ -160,10 +160,14 @@ static inline bool is_sent_away(struct cluster *cluster, struct command_context 
     if (UNLIKELY(is_down) && refuse_when_down(cluster, context, flags, is_shard_channel))
         return true;
     if (UNLIKELY(is_migrating || is_importing)) {
-        if (cluster->is_primary && strcmp(context->command->name, "migrate") == 0) return false;
+        bool is_asking = session->is_asking || (flags & COMMAND_ASKING) != 0;
+        bool is_migrate = cluster->is_primary && strcmp(context->command->name, "migrate") == 0;
+        if ((is_asking || is_migrate) && session->kind != SESSION_IMPORTER &&
+            databases_is_hidden(context->databases, number))
+            return route_refuse(context, MOVES_COPY_REMAINS);
+        if (is_migrate) return false;
         if (is_migrating && is_scan && cluster_scan_goes_on_elsewhere(context->argv[1]))
             return route_send_to(cluster, context, "ASK", number, route->migrating_to);
-        bool is_asking = session->is_asking || (flags & COMMAND_ASKING) != 0;
         if ((is_migrating || is_asking) && leaves_database(context))
             return route_refuse(context, "TRYAGAIN Multiple keys request during rehashing of slot");
         if (is_migrating && missing > 0) {

@@ -165,7 +165,7 @@ static void save(void *arg) {
     struct save *save = arg;
     struct slot_copies *copies = save->copies;
     pthread_mutex_lock(&copies->file_lock);
-    bool is_old = save->number < copies->written_save; // The newer set is there instead.
+    bool is_old = save->number <= copies->written_save; // This set is there, or a newer one.
     bool is_durable = is_old || write_file(copies, save->slots);
     if (!is_durable) log_warning("Can't write %s: %s", copies->path, strerror(errno));
     if (is_durable && !is_old) copies->written_save = save->number;
@@ -174,22 +174,21 @@ static void save(void *arg) {
     mem_free(save);
 }
 
-static struct save *save_create(struct slot_copies *copies) {
+static struct save *save_create(struct slot_copies *copies, uint64_t number) {
     struct save *job = mem_alloc(sizeof(*job));
-    *job = (struct save){.copies = copies};
-    job->number = atomic_fetch_add(&copies->last_save, 1) + 1;
+    *job = (struct save){.copies = copies, .number = number};
     slot_copies_read(copies, job->slots);
     return job;
 }
 
 void slot_copies_save(struct slot_copies *copies, void (*done)(void *arg, bool is_durable),
                       void *arg) {
-    struct save *job = save_create(copies);
+    struct save *job = save_create(copies, atomic_fetch_add(&copies->last_save, 1) + 1);
     job->done = done;
     job->arg = arg;
     background_defer(copies->background, save, job);
 }
 
-void slot_copies_save_now(struct slot_copies *copies) {
-    save(save_create(copies));
+void slot_copies_flush(struct slot_copies *copies) {
+    save(save_create(copies, atomic_load(&copies->last_save)));
 }

@@ -10,6 +10,9 @@
  * over; replicas are told, too. Who owns a slot decides: a slot of the set that this node's shard
  * owns is data.
  *
+ * Only an import writes to a copy. A slot that is marked IMPORTING takes keys once it has left the
+ * set: here, on the disk and in the replicas' stream.
+ *
  * File: the line "copies", then "first-last first-last ..." and a line feed. There is no file if the
  * set is empty. Earlier releases may have added a set "granted", which is ignored.
  */
@@ -40,4 +43,6 @@ void slot_copies_change(struct slot_copies *copies, const uint8_t *slots, bool a
  * nobody wants to know. A failure is logged. */
 void slot_copies_save(struct slot_copies *copies, void (*done)(void *arg, bool is_durable),
                       void *arg);
-void slot_copies_save_now(struct slot_copies *copies); /* On this thread. */
+
+/* Completes the last slot_copies_save on this thread, unless it is done. Everything is parked. */
+void slot_copies_flush(struct slot_copies *copies);

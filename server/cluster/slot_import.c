@@ -61,29 +61,31 @@ static void finish(struct slot_moves *moves, struct slot_import *import, enum mo
     moves_update_admission(moves);
 }
 
-void imports_stop(struct slot_moves *moves, const char *message) {
+/* Also closes the source's connection. */
+static void break_off(struct slot_moves *moves, struct slot_import *import, enum move_state state,
+                      const char *message) {
     struct session_host *host = moves->cluster->made_of.modules->host;
+    struct session *session = session_host_find(host, import->session_id);
+    finish(moves, import, state, message);
+    if (session != NULL) session_host_kill(host, session, NULL);
+}
+
+void imports_stop(struct slot_moves *moves, const char *message) {
     struct slot_import *next = NULL;
     for (struct slot_import *import = moves->imports; import != NULL; import = next) {
         next = import->next;
-        if (import->id != 0) continue;
-        struct session *session = session_host_find(host, import->session_id);
-        finish(moves, import, MOVE_FAILED, message);
-        if (session != NULL) session_host_kill(host, session, NULL);
+        if (import->id == 0) break_off(moves, import, MOVE_FAILED, message);
     }
 }
 
 uint32_t imports_cancel(struct slot_moves *moves, const struct bytes *name, const char *message) {
-    struct session_host *host = moves->cluster->made_of.modules->host;
     uint32_t count = 0;
     struct slot_import *next = NULL;
     for (struct slot_import *import = moves->imports; import != NULL; import = next) {
         next = import->next;
         if (import->ready_ms != 0 || (name != NULL && !bytes_equal_text(*name, import->move->name)))
             continue;
-        struct session *session = session_host_find(host, import->session_id);
-        finish(moves, import, MOVE_CANCELLED, message);
-        if (session != NULL) session_host_kill(host, session, NULL);
+        break_off(moves, import, MOVE_CANCELLED, message);
         count++;
     }
     return count;
@@ -131,6 +133,26 @@ void imports_follow(struct slot_moves *moves) {
         } else {
             settle_without_log(moves, import, view.current_epoch);
         }
+    }
+}
+
+/* The commands check for imports, but take effect only when the metadata log has committed them. */
+static bool is_overtaken(const struct slot_moves *moves, const struct slot_import *import) {
+    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
+        if (slot_set_has(import->move->slots, slot) &&
+            (moves_is_importing(moves, slot) ||
+             (import->ready_ms == 0 && moves_is_served(moves, slot))))
+            return true;
+    }
+    return false;
+}
+
+void imports_give_way(struct slot_moves *moves) {
+    struct slot_import *next = NULL;
+    for (struct slot_import *import = moves->imports; import != NULL; import = next) {
+        next = import->next;
+        if (import->id == 0 && is_overtaken(moves, import))
+            break_off(moves, import, MOVE_FAILED, "A slot is being moved by other means");
     }
 }
 
@@ -376,22 +398,15 @@ static void take(struct command_context *context, struct slot_moves *moves,
 
 /* -- what replicas are told -- */
 
-static void replace_copies(struct command_context *context, struct slot_moves *moves,
-                           const uint8_t *slots) {
+static void replace_copies(struct slot_moves *moves, const uint8_t *slots) {
     uint8_t old[BUS_SLOT_BYTES];
-    if (context->session->kind == SESSION_INTERNAL) {
-        context_propagate_to_replicas(context, context->argv, context->argc);
-    } else {
-        slot_copies_read(moves->copies, old);
-        if (memcmp(old, slots, sizeof(old)) != 0) {
-            slot_copies_change(moves->copies, old, false);
-            moves_change_copies(moves, slots, true, NULL, NULL);
-        }
-    }
-    reply_ok(context->reply);
+    slot_copies_read(moves->copies, old);
+    if (memcmp(old, slots, sizeof(old)) == 0) return;
+    slot_copies_change(moves->copies, old, false);
+    moves_change_copies(moves, slots, true, NULL, NULL);
 }
 
-/* What the primary says in its stream; it runs COPIES itself to put it there. False: it is no such
+/* What the primary says in its stream; it runs RELEASE to put COPIES there. False: it is no such
  * word. */
 static bool obey_primary(struct command_context *context, struct slot_moves *moves) {
     uint8_t slots[BUS_SLOT_BYTES];
@@ -403,10 +418,15 @@ static bool obey_primary(struct command_context *context, struct slot_moves *mov
         reply_ok(context->reply);
         return true;
     }
-    if (!context_argument_is(context, 2, "COPIES") ||
+    if (!context_argument_is(context, 2, is_own ? "RELEASE" : "COPIES") ||
         !slot_set_read_words(context->argv, context->argc, 3, slots))
         return false;
-    replace_copies(context, moves, slots);
+    if (is_own) {
+        moves_release_copies(moves, context, slots);
+    } else {
+        replace_copies(moves, slots);
+    }
+    reply_ok(context->reply);
     return true;
 }
 

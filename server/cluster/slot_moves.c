@@ -72,6 +72,17 @@ bool moves_is_served(const struct slot_moves *moves, unsigned slot) {
     return owner != NULL && (owner->is_me || owner->is_my_primary);
 }
 
+bool moves_is_importing(const struct slot_moves *moves, unsigned slot) {
+    const struct route *route =
+        databases_slot(moves->cluster->made_of.databases, (uint16_t)slot)->route;
+    return route != NULL && route->importing_from != NULL;
+}
+
+static void tend_posted(void *arg) {
+    const struct slot_moves *moves = arg;
+    slot_moves_tend(moves->cluster->made_of.modules);
+}
+
 /* What this shard owns is data, and shown. */
 static void hide_copies(struct slot_moves *moves) {
     struct databases *databases = moves->cluster->made_of.databases;
@@ -80,17 +91,25 @@ static void hide_copies(struct slot_moves *moves) {
     bool has_copies = !slot_set_is_empty(copies);
     if (!has_copies && !moves->has_hidden) return;
     moves->has_hidden = has_copies;
+    bool is_in_way = false;
+    bool takes_keys = false;
     for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
         bool is_hidden = slot_set_has(copies, slot) && !moves_is_served(moves, slot);
+        if (databases_is_hidden(databases, (uint16_t)slot) && moves_is_importing(moves, slot)) {
+            is_in_way |= is_hidden;
+            takes_keys |= !is_hidden;
+        }
         databases_hide_slot(databases, (uint16_t)slot, is_hidden);
     }
+    if (takes_keys) slot_copies_flush(moves->copies);
+    if (is_in_way) loop_post(moves->cluster->made_of.node_loop, tend_posted, moves);
 }
 
 void moves_change_copies(struct slot_moves *moves, const uint8_t *slots, bool are_copies,
                          void (*done)(void *arg, bool is_durable), void *arg) {
     slot_copies_change(moves->copies, slots, are_copies);
-    hide_copies(moves);
     slot_copies_save(moves->copies, done, arg);
+    hide_copies(moves);
     moves->is_untold = true;
     moves->emptied_number = 0;
 }
@@ -151,6 +170,7 @@ void moves_tell_replicas(struct slot_moves *moves, struct command_context *conte
     slot_words_init(&words, copies_words, slots);
     context_propagate_to_replicas(context, words.argv, words.argc);
     slot_words_deinit(&words);
+    moves->is_untold = false;
 }
 
 void moves_run_command(struct slot_moves *moves, const struct bytes *argv, uint32_t argc,
@@ -165,27 +185,39 @@ void moves_run_command(struct slot_moves *moves, const struct bytes *argv, uint3
     session_deinit(&session);
 }
 
-/* The server runs a command of its own, which puts itself into the stream. */
-static void tell_replicas_now(struct slot_moves *moves) {
-    uint8_t copies[BUS_SLOT_BYTES];
+/* Runs moves_release_copies as a command, since only those write to the stream. */
+static void release_and_tell(struct slot_moves *moves, const uint8_t *slots) {
     struct slot_words words;
     struct buffer out = {0};
-    slot_copies_read(moves->copies, copies);
-    slot_words_init(&words, copies_words, copies);
+    slot_words_init(&words, (const char *const[]){"CLUSTER", "SYNCSLOTS", "RELEASE", NULL}, slots);
     moves_run_command(moves, words.argv, words.argc, &out);
     buffer_deinit(&out);
     slot_words_deinit(&words);
-    moves->is_untold = false;
+}
+
+/* A manual failover relies on the offset at which the pause began. */
+static bool may_write(const struct cluster *cluster) {
+    return cluster->is_primary && !dispatcher_writes_paused(cluster->made_of.modules->dispatcher);
 }
 
 static void tell_replicas_if_due(struct slot_moves *moves) {
-    const struct command_modules *modules = moves->cluster->made_of.modules;
-    // A manual failover relies on the offset at which the pause began.
-    if (dispatcher_writes_paused(modules->dispatcher)) return;
-    uint64_t arrivals = replication_arrivals(modules->replication);
-    if (arrivals != moves->arrivals) moves->is_untold = true;
+    static const uint8_t none[BUS_SLOT_BYTES];
+    if (moves->is_untold && may_write(moves->cluster) &&
+        replication_knows_moves(moves->cluster->made_of.modules->replication))
+        release_and_tell(moves, none);
+}
+
+static void arrival_posted(void *arg) {
+    struct slot_moves *moves = arg;
+    moves->is_untold = true;
+    tell_replicas_if_due(moves);
+}
+
+void slot_moves_note_replicas(struct slot_moves *moves) {
+    uint64_t arrivals = replication_arrivals(moves->cluster->made_of.modules->replication);
+    if (arrivals == moves->arrivals) return;
     moves->arrivals = arrivals;
-    if (moves->is_untold && replication_knows_moves(modules->replication)) tell_replicas_now(moves);
+    loop_post(moves->cluster->made_of.node_loop, arrival_posted, moves);
 }
 
 bool slot_moves_has_copy(const struct slot_moves *moves, uint16_t slot) {
@@ -194,6 +226,11 @@ bool slot_moves_has_copy(const struct slot_moves *moves, uint16_t slot) {
 }
 
 /* -- copies that nobody needs any more -- */
+
+static bool has_keys_to_delete(const struct slot_moves *moves, unsigned slot) {
+    return !moves_is_served(moves, slot) &&
+           databases_slot_keys(moves->cluster->made_of.databases, (uint16_t)slot) > 0;
+}
 
 /* Deletes the keys of slots to which nobody writes any more. `out_done`: slots that are no copies
  * now, since they are empty or this node's own. False: there is more to do. */
@@ -205,8 +242,7 @@ static bool delete_copies(const struct slot_moves *moves, const uint8_t *copies,
     for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
         if (!slot_set_has(copies, slot) || exports_have(moves, slot) || imports_have(moves, slot))
             continue;
-        while (!moves_is_served(moves, slot) &&
-               databases_slot_keys(cluster->made_of.databases, (uint16_t)slot) > 0) {
+        while (has_keys_to_delete(moves, slot)) {
             if (clock_monotonic_us() - began_us > SWEEP_US ||
                 databases_have_full_pass(cluster->made_of.databases) ||
                 turn_should_yield(dispatch_worker_turn(worker)))
@@ -232,27 +268,38 @@ static bool is_dump_newer(struct slot_moves *moves) {
     return dump_number >= moves->emptied_number;
 }
 
-/* Returns whether there is more to do. */
-static bool sweep(struct slot_moves *moves) {
-    const struct cluster *cluster = moves->cluster;
-    uint8_t copies[BUS_SLOT_BYTES];
+void moves_release_copies(struct slot_moves *moves, struct command_context *context,
+                          const uint8_t *slots) {
+    ASSERT_PARKED();
     uint8_t done[BUS_SLOT_BYTES] = {0};
-    slot_copies_read(moves->copies, copies);
-    if (slot_set_is_empty(copies) || !cluster->is_primary ||
-        dispatcher_writes_paused(cluster->made_of.modules->dispatcher) ||
-        !moves_handover_view(moves, 0).is_reliable)
-        return false;
-    if (!delete_copies(moves, copies, done)) return true;
-    if (slot_set_is_empty(done) || !is_dump_newer(moves)) return false;
-    dispatch_exclusive_begin(cluster->made_of.node_worker);
-    uint8_t still_done[BUS_SLOT_BYTES] = {0};
+    if (!may_write(moves->cluster)) return;
     for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
         // While this thread waited for the others, a new move may have begun.
-        if (slot_set_has(done, slot) && !exports_have(moves, slot) && !imports_have(moves, slot))
-            slot_set_add(still_done, slot);
+        if (slot_set_has(slots, slot) && !exports_have(moves, slot) && !imports_have(moves, slot) &&
+            !has_keys_to_delete(moves, slot))
+            slot_set_add(done, slot);
     }
-    moves_change_copies(moves, still_done, false, NULL, NULL);
-    dispatch_exclusive_end(cluster->made_of.node_worker);
+    if (!slot_set_is_empty(done)) moves_change_copies(moves, done, false, NULL, NULL);
+    moves_tell_replicas(moves, context);
+}
+
+/* Returns whether there is more to do. */
+static bool sweep(struct slot_moves *moves) {
+    uint8_t copies[BUS_SLOT_BYTES];
+    uint8_t done[BUS_SLOT_BYTES] = {0};
+    uint8_t due[BUS_SLOT_BYTES] = {0};
+    if (slot_copies_is_empty(moves->copies) || !may_write(moves->cluster) ||
+        !moves_handover_view(moves, 0).is_reliable)
+        return false;
+    slot_copies_read(moves->copies, copies);
+    if (!delete_copies(moves, copies, done)) return true;
+    if (slot_set_is_empty(done)) return false;
+    bool are_all_due = is_dump_newer(moves);
+    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
+        if (slot_set_has(done, slot) && (are_all_due || moves_is_importing(moves, slot)))
+            slot_set_add(due, slot);
+    }
+    if (!slot_set_is_empty(due)) release_and_tell(moves, due);
     return false;
 }
 
@@ -262,10 +309,8 @@ uint64_t slot_moves_tend(struct command_modules *modules) {
     exports_tend(moves);
     imports_tend(moves);
     requests_tend(moves);
-    if (slot_copies_is_empty(moves->copies) && !(moves->is_untold && modules->cluster->is_primary))
-        return 0;
     // Before copies are deleted: a replica that took over must not believe that they are its own.
-    if (modules->cluster->is_primary) tell_replicas_if_due(moves);
+    tell_replicas_if_due(moves);
     bool has_more = sweep(moves);
     return has_more ? 1 : 0;
 }
@@ -283,7 +328,7 @@ const char *slot_moves_make_way(struct slot_moves *moves, struct dispatch_worker
     if (!databases_is_hidden(databases, slot)) return NULL;
     if (databases_slot_keys(databases, slot) > KEYS_AT_ONCE ||
         !moves_handover_view(moves, 0).is_reliable)
-        return "TRYAGAIN Old copies of the slot's keys are still being deleted";
+        return MOVES_COPY_REMAINS;
     upkeep_delete_slot(worker, slot);
     return NULL;
 }
@@ -294,7 +339,8 @@ void slot_moves_forget_copy(struct slot_moves *moves, struct command_context *co
     uint8_t slots[BUS_SLOT_BYTES] = {0};
     slot_set_add(slots, slot);
     if (slot_copies_has(moves->copies, slot)) moves_change_copies(moves, slots, false, NULL, NULL);
-    // Before the keys: a replica that took over would delete them as copies.
+    // Before the keys: a restart, or a replica that took over, would delete them as copies.
+    slot_copies_flush(moves->copies);
     if (moves->is_untold && context->session->kind != SESSION_PRIMARY)
         moves_tell_replicas(moves, context);
 }
@@ -444,6 +490,7 @@ void slot_moves_follow(struct slot_moves *moves) {
         imports_stop(moves, reason);
         requests_cancel(moves, NULL, reason);
     }
+    imports_give_way(moves);
     hide_copies(moves);
 }
 

@@ -54,6 +54,9 @@ void slot_moves_start(struct slot_moves *moves);
  */
 void slot_moves_follow(struct slot_moves *moves);
 
+/* Replicas may have connected: they are told which slots are copies. On the bus's thread. */
+void slot_moves_note_replicas(struct slot_moves *moves);
+
 /* Whether the slot's keys are a copy, or will be in a moment: the bus does not count them. Any
  * thread. */
 bool slot_moves_has_copy(const struct slot_moves *moves, uint16_t slot);

@@ -7,6 +7,8 @@
 #include "server/cluster/slot_sets.h"
 #include "server/cluster/slot_stream.h"
 
+#define MOVES_COPY_REMAINS "TRYAGAIN Old copies of the slot's keys are still being deleted"
+
 enum {
     /* The longest time after READY in which the target may claim the slots. */
     GRANT_MS = 3000,
@@ -69,7 +71,7 @@ struct slot_moves {
     bool is_untold;         /* The replicas don't know the copies as they are now. */
     uint64_t
         emptied_number; /* Of snapshot_set_moves, when all copies had been deleted; 0: not yet. */
-    uint64_t arrivals;  /* replication_arrivals when the replicas were told. */
+    uint64_t arrivals;  /* The last replication_arrivals. Of the bus's thread. */
     /* Changed while everything is parked. */
     struct slot_stream *streams[BUS_SLOT_COUNT]; /* Where changes of a slot go; NULL: nowhere. */
     _Atomic uint8_t waits[BUS_SLOT_COUNT];       /* enum slot_wait; the bus reads it, too. */
@@ -91,6 +93,11 @@ void moves_update_admission(struct slot_moves *moves);
 /* Adds or removes copies, hides what is one now, and writes the set (as slot_copies_save). */
 void moves_change_copies(struct slot_moves *moves, const uint8_t *slots, bool are_copies,
                          void (*done)(void *arg, bool is_durable), void *arg);
+/* The route lets clients write after ASKING. */
+bool moves_is_importing(const struct slot_moves *moves, unsigned slot);
+/* Takes those of the slots out of the copies that are done with, and tells the replicas. */
+void moves_release_copies(struct slot_moves *moves, struct command_context *context,
+                          const uint8_t *slots);
 /* Tells the replicas in the stream, before what this command adds to it. */
 void moves_tell_replicas(struct slot_moves *moves, struct command_context *context);
 /* Gives the bus a command about these slots. Unless `fn` is NULL, it gets the result: at once, or
@@ -142,6 +149,8 @@ void imports_stop(struct slot_moves *moves, const char *message);
 void imports_destroy(struct slot_moves *moves);
 /* Ends those whose commit the metadata log has decided. */
 void imports_follow(struct slot_moves *moves);
+/* Ends those whose slots a SETSLOT or ADDSLOTS has changed. The routes are up to date. */
+void imports_give_way(struct slot_moves *moves);
 /* Ends those that have not promised yet to take the slots, which is then a matter of milliseconds:
  * the one with this name, or all if it is NULL. Returns how many. */
 uint32_t imports_cancel(struct slot_moves *moves, const struct bytes *name, const char *message);

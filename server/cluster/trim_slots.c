@@ -107,7 +107,7 @@ static uint64_t trim(struct command_context *context, const uint8_t *slots) {
     buffer_deinit(&text);
     close_slots(context, with_keys);
     moves_change_copies(moves, with_keys, true, NULL, NULL);
-    slot_copies_save_now(moves->copies); // Or a restart after the reply brings the keys back.
+    slot_copies_flush(moves->copies); // Or a restart after the reply brings the keys back.
     moves_tell_replicas(moves, context);
     return key_count;
 }

@@ -1,0 +1,122 @@
+"""A slot is moved as a whole and key by key at once. The tests play the source of the move as a whole."""
+import contextlib
+import pathlib
+import time
+
+import pytest
+
+from harness import wait_for
+from resp import ReplyError
+from test_slot_moves import begin, moves, wait_for_end
+
+KEY = '3560'  # Its slot is 0.
+STALE = '{3560}deleted'
+NAME = 'a' * 40
+OPTIONS = {'cluster-node-timeout': 20000}
+
+
+@contextlib.contextmanager
+def pending(cluster, node, *command):
+    """The command waits for the metadata log until the block ends."""
+    others = [other for other in cluster.nodes if other is not node]
+    with node.connect() as client:
+        for other in others:
+            other.pause()
+        client.send(*command)
+        wait_for(lambda: b'cmd=cluster|setslot' in node.call('CLIENT', 'LIST'), 'the command has begun')
+        yield
+        for other in others:
+            other.resume()
+        assert client.read() == b'OK'
+
+
+def ask(node, *command):
+    with node.connect() as client:
+        client.call('ASKING')
+        return client.call(*command)
+
+
+def begin_import(stream):
+    source_id = min(stream.call('CLUSTER', 'SLOTS'))[2][2]
+    stream.call('CLUSTER', 'SYNCSLOTS', 'BEGIN', NAME, source_id, 0, 0)
+
+
+@pytest.mark.parametrize('then', ['nothing', 'failover', 'restart', 'dump'])
+def test_a_mark_that_commits_during_an_import_ends_it(lab, then):
+    logged = {'appendonly': 'yes'} if then == 'restart' else {}
+    cluster = lab.cluster(3, int(then == 'failover'), {**OPTIONS, **logged})
+    source, target = cluster.owner_of(0), cluster.owner_of(16383)
+    source.call('SET', KEY, 'data')
+    if then == 'dump':  # Emptied slots usually stay copies until there is a newer one.
+        target.call('SAVE')
+    with target.connect() as stream:
+        with pending(cluster, target, 'CLUSTER', 'SETSLOT', 0, 'IMPORTING', source.id):
+            begin_import(stream)
+            stream.call('MSET', KEY, 'copy', STALE, 'copy')
+        source.call('CLUSTER', 'SETSLOT', 0, 'MIGRATING', target.id)
+        wait_for(lambda: source.call('MIGRATE', '127.0.0.1', target.port, KEY, 0, 5000, 'REPLACE'), 'the key moves')
+    message = wait_for_end(target, 'failed')['message']
+    if then == 'failover':
+        target = cluster.replica_of(target)
+        target.call('CLUSTER', 'FAILOVER')
+        wait_for(lambda: target.role() == 'master', 'the replica takes over')
+    if then == 'restart':
+        target.kill()
+        target.start()
+    wait_for(lambda: target.call('CLUSTER', 'SETSLOT', 0, 'NODE', target.id), 'the move ends')
+    assert wait_for(lambda: target.call('MGET', KEY, STALE), 'it serves') == [b'data', None]
+    assert b'other means' in message
+
+
+def test_a_copy_is_neither_read_nor_written_through_a_mark(lab):
+    cluster = lab.cluster(3, 0, OPTIONS)
+    source, target = cluster.owner_of(0), cluster.owner_of(16383)
+    with target.connect() as stream, pending(cluster, target, 'CLUSTER', 'SETSLOT', 0, 'IMPORTING', source.id):
+        begin_import(stream)
+        stream.call('MSET', KEY, 'copy', STALE, 'copy')
+        target.call('CLIENT', 'PAUSE', 60000, 'WRITE')  # The copy is not deleted meanwhile.
+    with pytest.raises(ReplyError, match='TRYAGAIN'):
+        ask(target, 'GET', KEY)
+    target.call('CLIENT', 'UNPAUSE')
+    wait_for(lambda: ask(target, 'SET', KEY, 'data'), 'the slot takes writes')
+    assert target.call('CLUSTER', 'GETKEYSINSLOT', 0, 10) == [KEY.encode()]
+
+
+def test_an_import_does_not_write_to_a_slot_that_the_target_has_been_given(lab):
+    cluster = lab.cluster(3, 0, OPTIONS)
+    target = cluster.owner_of(16383)
+    with target.connect() as stream:
+        with pending(cluster, target, 'CLUSTER', 'SETSLOT', 0, 'NODE', target.id):
+            begin_import(stream)
+        assert moves(target)[0]['state'] == b'failed'
+        wait_for(lambda: b'syncslots' not in target.call('CLIENT', 'LIST'), 'the source is disconnected')
+
+
+def test_a_slot_is_no_copy_on_the_disk_when_its_keys_may_come_back(lab):
+    cluster = lab.cluster(3, 0, {'cluster-metadata-log': 'no'})
+    source, target = cluster.owner_of(0), cluster.owner_of(16383)
+    source.call('SAVE')
+    begin(source, target, 0, 0)
+    wait_for_end(source)
+    file = pathlib.Path(source.folder, 'nodes.conf.copies')
+    assert file.exists()
+    source.call('CLUSTER', 'SETSLOT', 0, 'IMPORTING', target.id)
+    assert not file.exists()
+
+
+def test_a_replica_that_has_missed_the_end_of_an_import_keeps_later_keys(lab):
+    cluster = lab.cluster(3, 2, OPTIONS)
+    source, target = cluster.owner_of(0), cluster.owner_of(16383)
+    replica = next(node for node in cluster.nodes if node.info('replication').get('master_port') == str(target.port))
+    source.call('SET', KEY, 'data')
+    with target.connect() as stream:
+        begin_import(stream)
+        wait_for(pathlib.Path(replica.folder, 'nodes.conf.copies').exists, 'the replica knows of the import')
+        replica.kill()
+    wait_for(lambda: target.call('CLUSTER', 'SETSLOT', 0, 'IMPORTING', source.id), 'the import has ended')
+    source.call('CLUSTER', 'SETSLOT', 0, 'MIGRATING', target.id)
+    source.call('MIGRATE', '127.0.0.1', target.port, KEY, 0, 5000)
+    time.sleep(0.5)  # The other replica is told.
+    pathlib.Path(replica.folder, 'dump.rdb').unlink(missing_ok=True)  # A snapshot does not say which slots are copies.
+    replica.start()
+    wait_for(lambda: replica.call('CLUSTER', 'COUNTKEYSINSLOT', 0) == 1, 'the key is data on the replica', 30)
