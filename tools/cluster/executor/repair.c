@@ -56,9 +56,10 @@ static size_t append_closing(struct buffer *out, const struct open_slots *open,
 }
 
 /* Appends the commands that make the node the owner, given what it knows now: it refuses a slot
- * that has another owner, and can't give up one that has none. Returns the number of commands. */
+ * that has another owner, and can't give up one that has none. Slots in `own` are only closed.
+ * Returns the number of commands. */
 static size_t append_taking(struct buffer *out, const struct node_list *view,
-                            const struct slot_set *slots) {
+                            const struct slot_set *slots, const struct slot_set *own) {
     const struct cluster_node *myself = node_list_find_myself(view);
     struct slot_set others = {0};
     struct slot_set missing = *slots;
@@ -66,7 +67,8 @@ static size_t append_taking(struct buffer *out, const struct node_list *view,
         if (view->items[i] != myself) slot_set_add_all(&others, &view->items[i]->slots);
     }
     for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
-        bool is_mine = myself != NULL && slot_set_has(&myself->slots, slot);
+        bool is_mine =
+            slot_set_has(own, slot) || (myself != NULL && slot_set_has(&myself->slots, slot));
         if (is_mine) slot_set_remove(&missing, slot);
         if (is_mine || !slot_set_has(slots, slot)) slot_set_remove(&others, slot);
     }
@@ -80,12 +82,13 @@ static size_t append_taking(struct buffer *out, const struct node_list *view,
 
 /* One attempt. In a transaction, so that no client sees the node without the slots. Returns the
  * reply of EXEC, or the error before it. */
-static struct reply *try_to_take(const struct member *member, const struct slot_set *slots) {
+static struct reply *try_to_take(const struct member *member, const struct slot_set *slots,
+                                 const struct slot_set *own) {
     struct node_list view = {0};
     struct buffer requests = {0};
     if (!executor_read_view(member->client, &view)) return NULL;
     buffer_append_text(&requests, "MULTI\r\n");
-    size_t count = append_taking(&requests, &view, slots) + 3;
+    size_t count = append_taking(&requests, &view, slots, own) + 3;
     buffer_append_text(&requests, "CLUSTER BUMPEPOCH\r\nEXEC\r\n");
     enum status status = client_send_raw(member->client, buffer_view(&requests));
     struct reply *reply = NULL;
@@ -140,14 +143,52 @@ static void note_epoch(struct cluster_node *node, const struct reply *reply) {
     if (number_parse_u64(bytes_from(text, start), &epoch)) node->config_epoch = epoch;
 }
 
+/* True when the node says that `owner` has all the slots. */
+static bool knows_owner(const struct member *member, const struct cluster_node *owner,
+                        const struct slot_set *slots) {
+    struct node_list view = {0};
+    if (!executor_read_view(member->client, &view)) return false;
+    const struct cluster_node *seen = node_list_find(&view, owner->id);
+    bool is_known = seen != NULL;
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS && is_known; slot++)
+        is_known = !slot_set_has(slots, slot) || slot_set_has(&seen->slots, slot);
+    node_list_deinit(&view);
+    return is_known;
+}
+
+/* Those of the step's slots that only its node claimed when the plan was made. */
+static struct slot_set undisputed_slots(const struct executor *executor, const struct step *step) {
+    struct slot_set disputed = {0};
+    struct slot_set slots = {0};
+    for (size_t i = 0; executor->running != NULL && i < executor->running->count; i++) {
+        const struct step *other = &executor->running->items[i];
+        if (other->kind == STEP_GIVE_UP_SLOTS) slot_set_add_all(&disputed, &other->slots);
+    }
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
+        if (slot_set_has(&step->slots, slot) && slot_set_has(&step->node->slots, slot) &&
+            !slot_set_has(&disputed, slot))
+            slot_set_add(&slots, slot);
+    }
+    return slots;
+}
+
 /* Between the look at the node and the transaction it may hear of another owner. */
 bool executor_take_slots(struct executor *executor, const struct step *step) {
     const struct member *member = executor_member(executor, step->node);
     if (!wait_for_epoch(executor, member)) return false;
-    struct reply *reply = try_to_take(member, &step->slots);
+    // A slot that has moved away meanwhile is not taken back: its keys have gone with it.
+    struct slot_set own = undisputed_slots(executor, step);
+    if (!slot_set_is_empty(&own) && !knows_owner(member, step->node, &own)) {
+        report_reason(&executor->report,
+                      "Node %s:%d no longer reports the slot as its own. Run fix again when no "
+                      "slots are being moved.\n",
+                      step->node->host, step->node->port);
+        return false;
+    }
+    struct reply *reply = try_to_take(member, &step->slots, &own);
     for (int i = 1; i < TAKE_TRIES && find_error(reply) != NULL; i++) {
         reply_destroy(reply);
-        reply = try_to_take(member, &step->slots);
+        reply = try_to_take(member, &step->slots, &own);
     }
     const struct reply *error = find_error(reply);
     if (error != NULL) {
@@ -176,19 +217,6 @@ bool executor_give_up_slots(struct executor *executor, const struct step *step) 
         slot_set_remove(&step->node->slots, slot);
     }
     return true;
-}
-
-/* True when the node says that `owner` has all the slots. */
-static bool knows_owner(const struct member *member, const struct cluster_node *owner,
-                        const struct slot_set *slots) {
-    struct node_list view = {0};
-    if (!executor_read_view(member->client, &view)) return false;
-    const struct cluster_node *seen = node_list_find(&view, owner->id);
-    bool is_known = seen != NULL;
-    for (unsigned slot = 0; slot < CLUSTER_SLOTS && is_known; slot++)
-        is_known = !slot_set_has(slots, slot) || slot_set_has(&seen->slots, slot);
-    node_list_deinit(&view);
-    return is_known;
 }
 
 /* Names the owner of those slots that are in `missing`, and takes them out. */
