@@ -133,6 +133,19 @@ static uint64_t offset_in_facts(const struct cluster_confirmation *confirmation,
     return 0;
 }
 
+bool cluster_confirmation_has_reached(struct cluster_confirmation *confirmation, uint64_t offset) {
+    if (!ack_gate_holds(confirmation->gate, DURABILITY_DEFAULT)) return true;
+    struct cluster *cluster = confirmation->cluster;
+    cluster_lock(cluster);
+    cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_FACTS});
+    bool has_reached = confirmation->limit_offset == UINT64_MAX;
+    for (uint32_t i = 0; has_reached && i < confirmation->link_count; i++)
+        has_reached = offset_in_facts(confirmation, confirmation->links[i].id) >= offset;
+    cluster_unlock(cluster);
+    cluster_after_steps(cluster, false);
+    return has_reached;
+}
+
 static void publish_links(struct cluster_confirmation *confirmation,
                           const struct bus_confirmation *view) {
     if (has_same_links(confirmation, view)) return;

@@ -24,5 +24,8 @@ void cluster_confirmation_fill_facts(struct cluster_confirmation *confirmation,
                                      struct bus_facts *facts);
 /* Puts the step's result in force, before any of its effects is applied. */
 void cluster_confirmation_publish(struct cluster_confirmation *confirmation);
+/* With confirm-writes: whether the whole in-sync set is connected and has acknowledged the offset.
+ * Otherwise true. Takes the cluster's lock. */
+bool cluster_confirmation_has_reached(struct cluster_confirmation *confirmation, uint64_t offset);
 /* Applies BUS_EFFECT_REFUSE_HELD, for which the gate has stayed closed. Everything is parked. */
 void cluster_confirmation_refuse_held(struct cluster_confirmation *confirmation);

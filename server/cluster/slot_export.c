@@ -9,6 +9,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/cluster/confirmation.h"
 #include "server/cluster/node_client.h"
 #include "server/cluster/sharing.h"
 #include "server/cluster/slot_moves_internal.h"
@@ -47,7 +48,8 @@ struct slot_export {
     /* The next position at which answered_bytes is updated: in requests, and in bytes. */
     uint64_t check_requests;
     uint64_t check_bytes;
-    uint64_t since_ms; /* Monotonic: when the target was asked first. */
+    uint64_t since_ms;    /* Monotonic: when the target was asked first. */
+    uint64_t told_offset; /* A replica with this offset knows that the slots are on the move. */
     enum entry_state entry;
     uint64_t id;             /* Of the move in the metadata log; 0: there is none. */
     uint64_t grant_ms;       /* How long the target may take the slots after READY. */
@@ -601,6 +603,8 @@ static void begin_posted(void *arg) {
     struct slot_export *export = find_number(marked.moves, marked.number);
     if (export == NULL) return;
     if (marked.is_durable) {
+        export->told_offset =
+            replication_full_offset(marked.moves->cluster->made_of.modules->replication);
         connect_target(export);
     } else {
         fail(export, "Can't write to the disk which slots are on the move");
@@ -667,6 +671,10 @@ static void begin_entry(struct slot_export *export) {
         .type = BUS_COMMAND_BEGIN_MOVE,
         .node = bytes_of(export->move->target.text, NODE_ID_LENGTH),
     };
+    // A replica that took over without knowing of the move would keep the old keys as strays.
+    if (!cluster_confirmation_has_reached(export->moves->cluster->confirmation,
+                                          export->told_offset))
+        return;
     dispatch_exclusive_begin(worker_of(export));
     if (!export->is_over) {
         export->entry = ENTRY_PENDING;

@@ -1,11 +1,13 @@
-"""A slot is moved as a whole and key by key at once. The tests play the source of the move as a whole."""
+"""A slot moves as a whole while SETSLOT, `fix` or a failover changes it, too. Some tests play the source."""
+import concurrent.futures
 import contextlib
 import pathlib
 import time
 
 import pytest
 
-from harness import wait_for
+from harness import DUNLIN_CLI, run, wait_for
+from in_sync import wait_in_sync
 from resp import ReplyError
 from test_slot_moves import begin, moves, wait_for_end
 
@@ -120,3 +122,47 @@ def test_a_replica_that_has_missed_the_end_of_an_import_keeps_later_keys(lab):
     pathlib.Path(replica.folder, 'dump.rdb').unlink(missing_ok=True)  # A snapshot does not say which slots are copies.
     replica.start()
     wait_for(lambda: replica.call('CLUSTER', 'COUNTKEYSINSLOT', 0) == 1, 'the key is data on the replica', 30)
+
+
+@pytest.mark.parametrize('fate', ['resume', 'kill'])
+def test_a_confirming_source_hands_over_when_its_in_sync_set_knows_of_the_move(lab, fate):
+    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 10000, 'confirm-writes': 'yes'})
+    source, target = cluster.owner_of(0), cluster.owner_of(16383)
+    replica = cluster.replica_of(source)
+    wait_in_sync(cluster)
+    source.call('SET', KEY, 'data')
+    replica.pause()
+    with source.connect() as client:
+        client.send('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', 0, 0, 'NODE', target.id)  # Its reply waits, too.
+        wait_for(lambda: moves(target), 'the move begins')
+        time.sleep(1)
+        assert moves(target)[0]['state'] == b'snapshotting'
+        getattr(replica, fate)()
+        assert client.read() == b'OK'
+    wait_for_end(source)
+    assert target.call('GET', KEY) == b'data'
+
+
+def test_fix_does_not_take_back_a_slot_that_has_moved_since_its_plan(lab):
+    cluster = lab.cluster(4, 0, OPTIONS)
+    source, slow, holder, target = (cluster.owner_of(slot) for slot in (0, 5000, 10000, 16383))
+    slot, tag = 3300, '{b}'
+    source.call('SET', KEY, 'v')
+    source.call('MSET', tag + '1', 'data', tag + '2', 'data')
+    holder.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', source.id)
+    ask(holder, 'SET', tag + 'stray', 'v')
+    # `fix` first finishes the move of slot 0, and waits there for the pause.
+    slow.call('CLUSTER', 'SETSLOT', 0, 'IMPORTING', source.id)
+    source.call('CLUSTER', 'SETSLOT', 0, 'MIGRATING', slow.id)
+    slow.call('CLIENT', 'PAUSE', 30000, 'WRITE')
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        fix = pool.submit(run, DUNLIN_CLI, '--cluster', 'fix', source.address, '--cluster-yes', check=False)
+        wait_for(lambda: slow.info('clients')['blocked_clients'] != '0', 'the plan is running')
+        holder.call('CLUSTER', 'SETSLOT', slot, 'STABLE')
+        wait_for(lambda: len({node.cluster_info()['cluster_log_applied_index'] for node in cluster.nodes}) == 1, 'all know')
+        begin(source, target, slot, slot)
+        wait_for_end(source)
+        slow.call('CLIENT', 'UNPAUSE')
+        done = fix.result()
+    assert target.call('GET', tag + '1') == b'data'
+    assert 'Run fix again' in done.stdout + done.stderr
