@@ -27,7 +27,8 @@ static void fcall(struct command_context *context) {
     if (!script_parse_key_count(context, "ERR Bad number of keys provided", &call.key_count))
         return;
     call.worker = script_worker_of(context_modules(context)->scripts, context->worker);
-    call.interpreter = &function->library->interpreter;
+    call.interpreter = &function->library->shared->interpreter;
+    call.library = function->library;
     call.name = function->name;
     call.flags = function->flags;
     call.function = function->reference;
@@ -92,7 +93,8 @@ static void destroy_job(void *arg) {
 static void replace_libraries(struct command_context *context, struct libraries *taken,
                               bool is_lazy) {
     struct scripts *scripts = context_modules(context)->scripts;
-    if (is_lazy) {
+    // The libraries of a trial are still served, so no other thread may touch their interpreter.
+    if (is_lazy && scripts->before_trial == NULL) {
         struct libraries *old = scripts->libraries;
         scripts->libraries = libraries_create(scripts);
         databases_defer(context->databases, destroy_job, old);

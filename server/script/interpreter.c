@@ -440,6 +440,7 @@ void script_run(struct command_context *context, const struct script_call *call)
     struct script_run run = {.call = call, .context = context, .debugger = call->debugger};
     if (run.debugger != NULL) debugger_begin(run.debugger, &run);
     begin(&run);
+    if (call->is_function) library_enter(call->library);
     push_kept(interpreter->lua, REF_RUN_PROTECTED);
     if (interpreter_call(interpreter, 0, 0, 0) != 0) {
         if (run.is_answering)
@@ -448,6 +449,7 @@ void script_run(struct command_context *context, const struct script_call *call)
         reply_failure(&run);
         lua_pop(interpreter->lua, 1);
     }
+    if (call->is_function) library_leave(call->library);
     end(&run);
     if (!call->is_function) forget_traces(interpreter->lua);
     interpreter_settle(interpreter);

@@ -21,6 +21,10 @@ void libraries_destroy(struct libraries *libraries) {
     if (libraries == NULL) return;
     for (uint32_t i = 0; i < libraries->count; i++)
         library_destroy(libraries->items[i]);
+    if (libraries->shared != NULL) {
+        libraries->shared->has_set = false;
+        library_interpreter_free_unused(libraries->shared);
+    }
     mem_free(libraries->items);
     mem_free(libraries->by_name);
     mem_free(libraries);
@@ -51,6 +55,9 @@ static uint64_t library_bytes(const struct library *library) {
 
 void scripts_note_libraries(struct scripts *scripts) {
     const struct libraries *libraries = scripts->libraries;
+    library_interpreter_collect(libraries->shared, false);
+    for (uint32_t i = 0; i < libraries->count; i++)
+        library_interpreter_collect(libraries->items[i]->shared, false);
     uint64_t bytes = sizeof(*libraries) + libraries->count * sizeof(struct library *) +
                      libraries->function_count * sizeof(struct function *) + libraries->bytes;
     atomic_store(&scripts->function_count, libraries->function_count);
@@ -216,11 +223,13 @@ bool libraries_add(struct libraries *libraries, struct bytes source, enum librar
         mem_free(name);
         return false;
     }
-    struct library *library = library_create(libraries->scripts, name, source, limit_ms, error);
-    if (library == NULL) return false;
+    if (libraries->shared == NULL)
+        libraries->shared = library_interpreter_create(libraries->scripts);
+    struct library *library = library_create(libraries->shared, name, source, limit_ms, error);
     const struct libraries alone = {.items = &library, .count = 1};
-    if (has_clash(libraries, library, &alone, error)) {
+    if (library == NULL || has_clash(libraries, library, &alone, error)) {
         library_destroy(library);
+        library_interpreter_collect(libraries->shared, false);
         return false;
     }
     (void)libraries_remove(libraries, bytes_of_text(library->name));

@@ -2,7 +2,7 @@
  * contain them.
  *
  * A library is a Lua source with its name in the first line; running it registers its functions.
- * Each has an interpreter of its own, so libraries can't see each other. A set of libraries is a
+ * Those of a set share an interpreter, and can't see each other. A set of libraries is a
  * plain object: any thread can load a snapshot into a new set, which is then adopted together with
  * the snapshot's keys.
  */

@@ -257,18 +257,19 @@ void library_watch(lua_State *lua) {
 
 /* Runs the source's body. It sees only what it needs to register its functions. */
 static bool run_source(struct library *library, uint64_t limit_ms, struct buffer *error) {
-    struct interpreter *interpreter = &library->interpreter;
+    struct interpreter *interpreter = &library->shared->interpreter;
     lua_State *lua = interpreter->lua;
     // Starts at the end of the first line, so that line numbers stay correct.
     struct bytes body = bytes_from(library->source, first_line(library->source).len);
     if (interpreter_load(interpreter, body, SOURCE_NAME) != 0) {
         buffer_append_text(error, "Error compiling function: ");
         buffer_append_text(error, lua_tostring(lua, -1));
+        lua_settop(lua, 0);
         return false;
     }
     lua_newtable(lua);
     script_register(lua, &names_key);
-    redis_library_push_loading(lua);
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, library->shared->loading_globals);
     sandbox_show(lua);
     interpreter->loading = library;
     uint64_t now_ms = clock_monotonic_ms();
@@ -286,49 +287,58 @@ static bool run_source(struct library *library, uint64_t limit_ms, struct buffer
         is_fine = false;
     }
     lua_settop(lua, 0);
+    sandbox_show_globals(lua);
     return is_fine;
 }
 
-static bool has_room(const struct scripts *scripts, struct bytes source, struct buffer *error) {
+/* NULL, or the reason why there is no room for the source. */
+static const char *refuse_source(const struct scripts *scripts, struct bytes source) {
     uint64_t limit = scripts->options->load_limit;
     uint64_t used = atomic_load(&scripts->library_memory) + atomic_load(&scripts->library_bytes);
-    if (limit != 0 && used + source.len > limit) {
-        buffer_append_text(error, "The libraries of functions take more than 'script-load-limit'. "
-                                  "FUNCTION DELETE frees some.");
-        return false;
-    }
-    if (scripts_may_keep(scripts, source.len)) return true;
-    buffer_append_text(error, SCRIPTS_FULL_TEXT);
-    return false;
+    if (limit != 0 && used + source.len > limit)
+        return "The libraries of functions take more than 'script-load-limit'. FUNCTION DELETE "
+               "frees some.";
+    return scripts_may_keep(scripts, source.len) ? NULL : SCRIPTS_FULL_TEXT;
 }
 
-struct library *library_create(struct scripts *scripts, char *name, struct bytes source,
+static bool has_room(struct library_interpreter *shared, struct bytes source,
+                     struct buffer *error) {
+    if (refuse_source(shared->interpreter.scripts, source) == NULL) return true;
+    library_interpreter_collect(shared, true);
+    const char *reason = refuse_source(shared->interpreter.scripts, source);
+    if (reason != NULL) buffer_append_text(error, reason);
+    return reason == NULL;
+}
+
+struct library *library_create(struct library_interpreter *shared, char *name, struct bytes source,
                                uint64_t limit_ms, struct buffer *error) {
-    if (limit_ms != ACCEPTED_LIMIT_MS && !has_room(scripts, source, error)) {
+    if (limit_ms != ACCEPTED_LIMIT_MS && !has_room(shared, source, error)) {
         mem_free(name);
         return NULL;
     }
     struct library *library = ledger_alloc_zero(LEDGER_SCRIPTS, sizeof(*library));
     library->name = name;
     library->source = copy_bytes(source);
-    interpreter_open(&library->interpreter, scripts, &scripts->library_memory);
-    redis_library_open(library->interpreter.lua, true);
-    library->interpreter.has_no_limit = limit_ms == ACCEPTED_LIMIT_MS;
-    if (!run_source(library, limit_ms, error)) {
-        library_destroy(library);
-        return NULL;
-    }
-    library->interpreter.has_no_limit = false;
-    sandbox_show_globals(library->interpreter.lua);
-    interpreter_settle(&library->interpreter);
-    interpreter_show_memory(&library->interpreter);
-    return library;
+    library->shared = shared;
+    shared->library_count++;
+    json_reset(&library->json);
+    library_enter(library);
+    shared->interpreter.has_no_limit = limit_ms == ACCEPTED_LIMIT_MS;
+    bool is_fine = run_source(library, limit_ms, error);
+    shared->interpreter.has_no_limit = false;
+    library_leave(library);
+    interpreter_settle(&shared->interpreter);
+    interpreter_show_memory(&shared->interpreter);
+    if (is_fine) return library;
+    library_destroy(library);
+    return NULL;
 }
 
 void library_destroy(struct library *library) {
     if (library == NULL || atomic_fetch_sub(&library->further_sets, 1) > 0) return;
-    interpreter_close(&library->interpreter);
+    struct library_interpreter *shared = library->shared;
     for (uint32_t i = 0; i < library->count; i++) {
+        luaL_unref(shared->interpreter.lua, LUA_REGISTRYINDEX, library->functions[i]->reference);
         ledger_free(LEDGER_SCRIPTS, library->functions[i]->name);
         ledger_free(LEDGER_SCRIPTS, (void *)(uintptr_t)library->functions[i]->description.data);
         ledger_free(LEDGER_SCRIPTS, library->functions[i]);
@@ -337,4 +347,7 @@ void library_destroy(struct library *library) {
     mem_free(library->name);
     ledger_free(LEDGER_SCRIPTS, (void *)(uintptr_t)library->source.data);
     ledger_free(LEDGER_SCRIPTS, library);
+    shared->library_count--;
+    shared->has_garbage = true;
+    library_interpreter_free_unused(shared);
 }

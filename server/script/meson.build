@@ -10,7 +10,7 @@ script_lib = static_library(
   'script', 'bits.c', 'bytecode.c', 'cache.c', 'conversions.c',
   'debugger.c', 'debugger_session.c', 'digest_map.c', 'engine.c', 'function_commands.c',
   'interpreter.c', 'json.c', 'json_decode.c', 'key_analysis.c', 'libraries.c',
-  'library.c', 'library_sharing.c', 'lua_strings.c', 'memory.c', 'messagepack.c', 'packing.c', 'patterns.c', 'redis_library.c', 'sandbox.c', 'script_commands.c', 'script_module.c', 'values.c',
+  'library.c', 'library_interpreter.c', 'library_sharing.c', 'lua_strings.c', 'memory.c', 'messagepack.c', 'packing.c', 'patterns.c', 'redis_library.c', 'sandbox.c', 'script_commands.c', 'script_module.c', 'values.c',
   dependencies: [dispatch_dep, rdb_dep, lua_dep, crypto_dep, m_dep, xxhash_dep.partial_dependency(includes: true, compile_args: true)])
 script_dep = declare_dependency(
   link_with: script_lib, dependencies: [dispatch_dep, lua_dep])
@@ -27,6 +27,6 @@ endif
 # The decoder is compiled again, so that the fuzzer sees its branches.
 if get_option('fuzzers')
   executable(
-    'libraries_fuzz', 'libraries_fuzz.c', 'libraries.c', 'library.c', dependencies: [script_dep, rdb_dep],
+    'libraries_fuzz', 'libraries_fuzz.c', 'libraries.c', 'library.c', 'library_interpreter.c', dependencies: [script_dep, rdb_dep],
     c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
 endif

@@ -61,7 +61,7 @@ struct interpreter {
     _Atomic uint64_t *memory;  /* Shared counter, for INFO. */
     uint64_t used;             /* Bytes allocated by this interpreter. */
     uint64_t shown;            /* Part of `used` that `memory` includes. */
-    uint64_t kept_bytes;       /* Part of `used`: cached scripts, exempt from the limit. */
+    uint64_t kept_bytes;       /* Exempt from the limit: cached scripts, other libraries. */
     uint64_t settled;          /* `used` after the last full collection. */
     uint64_t least_used;       /* Lowest `used` since hurry_collector. */
     uint64_t ceiling;          /* Upper bound of `used` while is_limited. */
@@ -87,8 +87,9 @@ struct interpreter {
 struct script_call {
     struct script_worker *worker;
     struct interpreter *interpreter;
-    int function;     /* The Lua function, in the interpreter's registry. */
-    const char *name; /* For errors: the script's SHA1 or the function's name. */
+    struct library *library; /* NULL: it is a script. */
+    int function;            /* The Lua function, in the interpreter's registry. */
+    const char *name;        /* For errors: the script's SHA1 or the function's name. */
     uint32_t flags;
     uint32_t key_count;        /* Index of the first key is 3. */
     bool is_function;          /* Pass keys and arguments as parameters. */
@@ -375,10 +376,18 @@ struct function {
     int reference; /* Reference to the Lua function, in its library's interpreter. */
 };
 
-/* A library with an interpreter of its own: libraries can't see each other, and unloading one frees
- * everything. */
-struct library {
+/* Used by one thread at a time, so sets that have one in common are, too. */
+struct library_interpreter {
     struct interpreter interpreter;
+    int loading_globals; /* Reference to what a source sees while it registers its functions. */
+    uint32_t library_count;
+    bool has_set;     /* A set loads its new libraries here. */
+    bool has_garbage; /* Of a library that is gone. */
+};
+
+struct library {
+    struct library_interpreter *shared;
+    struct json_settings json;
     char *name;
     struct bytes source; /* Owned. */
     struct function **functions;
@@ -393,9 +402,9 @@ char *library_parse_name(struct bytes source, struct buffer *error);
 
 /* Runs a source, which registers its functions. Takes the name. NULL after an error, whose text was
  * appended to `error`; running for longer than limit_ms is one. */
-struct library *library_create(struct scripts *scripts, char *name, struct bytes source,
+struct library *library_create(struct library_interpreter *shared, char *name, struct bytes source,
                                uint64_t limit_ms, struct buffer *error);
-/* Its last set frees it. NULL is fine. Any thread. */
+/* Its last set frees it. NULL is fine. */
 void library_destroy(struct library *library);
 
 /* Raises an error when the library that is being loaded takes too long. */
@@ -404,11 +413,23 @@ void library_watch(lua_State *lua);
 /* redis.register_function */
 int library_register_function(lua_State *lua);
 
+/* -- library_interpreter.c -- */
+
+struct library_interpreter *library_interpreter_create(struct scripts *scripts); /* For a set. */
+void library_interpreter_free_unused(struct library_interpreter *shared);
+/* Frees what deleted libraries have left, if that may be much or `is_needed`. NULL is fine. */
+void library_interpreter_collect(struct library_interpreter *shared, bool is_needed);
+
+/* Around a run of the library's code: its memory limit and its settings of `cjson` apply. */
+void library_enter(struct library *library);
+void library_leave(struct library *library);
+
 /* -- libraries.c -- */
 
 struct libraries {
     struct scripts *scripts;
-    struct library **items; /* Sorted by name. */
+    struct library_interpreter *shared; /* For new libraries; NULL: none yet. */
+    struct library **items;             /* Sorted by name. */
     uint32_t count;
     struct function **by_name; /* The functions of all libraries, by name, ignoring case. */
     uint32_t function_count;

@@ -227,3 +227,37 @@ def test_functions_move_between_libraries_in_one_restore(lab):
     for gone in ('x', 'x2', 'y2'):
         with pytest.raises(Error, match='not found'):
             node.call('FCALL', gone, 0)
+
+
+def one_function(name, body, state='nil'):
+    return "#!lua name=%s\nlocal state = %s\nredis.register_function('%s', function(keys, args) %s end)" % (name, state, name, body)
+
+
+def test_libraries_keep_their_own_settings_of_cjson(lab):
+    node = lab.node({})
+    for name in 'ab':
+        body = 'if args[1] then cjson.encode_number_precision(3) end return cjson.encode(1.23456)'
+        node.call('FUNCTION', 'LOAD', one_function(name, body))
+    assert [node.call('FCALL', *words) for words in (('a', 0, 'set'), ('b', 0), ('a', 0))] == [b'1.23', b'1.23456', b'1.23']
+
+
+def test_a_failed_load_leaves_other_libraries_working(lab):
+    node = lab.node({})
+    node.call('FUNCTION', 'LOAD', one_function('a', 'state = state + 1 return string.rep("x", state)', '0'))
+    for count, source in enumerate(['(', 'error()', 'while true do end', 'redis.log = 1', 'x = 1'], 1):
+        with pytest.raises(Error):
+            node.call('FUNCTION', 'LOAD', '#!lua name=b\n' + source)
+        assert node.call('FCALL', 'a', 0) == b'x' * count
+
+
+def test_each_library_may_keep_memory_up_to_the_limit_until_it_is_deleted(lab):
+    node = lab.node({'script-memory-limit': '8mb'})
+    body = 'for i = 1, args[1] do state[#state + 1] = string.rep(args[2], 10000) .. #state end return #state'
+    for name in 'abc':
+        node.call('FUNCTION', 'LOAD', one_function(name, body, '{}'))
+        assert node.call('FCALL', name, 0, 600, name) == 600
+    with pytest.raises(Error, match='not enough memory'):
+        node.call('FCALL', 'a', 0, 1000, 'a')
+    node.call('FUNCTION', 'DELETE', 'a')
+    node.call('FUNCTION', 'DELETE', 'b')
+    assert 6e6 < int(node.info('memory')['used_memory_vm_functions']) < 7e6
