@@ -1,6 +1,6 @@
 rdb_sources = files(
   'rdb_array.c', 'rdb_blob.c', 'rdb_check.c', 'rdb_commands.c', 'rdb_commands_stream.c', 'rdb_dialect.c', 'rdb_dump.c',
-  'rdb_file.c', 'rdb_grisu.c', 'rdb_module.c', 'rdb_reader.c', 'rdb_stream_node.c', 'rdb_writer.c')
+  'rdb_file.c', 'rdb_grisu.c', 'rdb_lzf.c', 'rdb_module.c', 'rdb_reader.c', 'rdb_stream_node.c', 'rdb_writer.c')
 rdb_lib = static_library(
   'rdb', rdb_sources,
   dependencies: [base_dep, resp_dep, listpack_dep, intset_dep, lzf_dep, xxhash_dep])
@@ -9,7 +9,8 @@ rdb_dep = declare_dependency(
 
 if criterion_dep.found()
   unit = executable(
-    'rdb_test', 'rdb_check_test.c', 'rdb_commands_test.c', 'rdb_test.c', 'rdb_fuzz.c', dependencies: [rdb_dep, criterion_dep])
+    'rdb_test', 'rdb_check_test.c', 'rdb_commands_test.c', 'rdb_lzf_test.c', 'rdb_test.c', 'rdb_fuzz.c',
+    dependencies: [rdb_dep, criterion_dep])
   test('rdb', unit, suite: ['unit', 'rdb'])
   unit = executable(
     'rdb_samples_test', 'rdb_samples_test.c', 'rdb_fuzz.c',

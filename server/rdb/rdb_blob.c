@@ -295,9 +295,9 @@ static int compare_members(const void *left, const void *right, void *context) {
 
 /* With a hash table. Input that is made to collide costs the square of the count, which is small. */
 static bool are_few_unique(const struct member *members, size_t count, struct rdb_blob *blob) {
-    uint16_t buckets[4 * MEMBERS_ON_STACK]; // Indexes of members, from 1; 0: free.
+    uint16_t buckets[16 * MEMBERS_ON_STACK]; // Indexes of members, from 1; 0: free.
     size_t size = 8;
-    while (size < 4 * count)
+    while (size < 16 * count)
         size *= 2;
     memset(buckets, 0, size * sizeof(*buckets));
     for (size_t i = 0; i < count; i++) {
@@ -319,27 +319,54 @@ static bool are_many_unique(struct member *members, size_t count, struct rdb_blo
     return true;
 }
 
-/* Collects and counts every `stride`-th entry. Blobs are below 4 GB, so a place fits 32 bits. */
-static FLATTEN size_t gather_members(const struct rdb_blob *blob, size_t stride,
-                                     struct member *members) {
-    struct rdb_blob_cursor cursor = {.place = first_place(blob)};
-    for (size_t count = 0;;) {
-        struct member member = {.place = (uint32_t)cursor.place};
-        size_t index = cursor.index;
-        struct listpack_value value;
-        if (!rdb_blob_next(blob, &cursor, &value)) return count;
-        if (index != count * stride) continue;
-        normalise(&value);
-        member.hash = value.text.data != NULL
-                          ? (uint32_t)XXH3_64bits(value.text.data, value.text.len)
-                          : (uint32_t)((uint64_t)value.number * 0x9e3779b97f4a7c15u >> 32);
-        members[count++] = member;
-    }
+static struct bytes value_text(struct listpack_value value, char *scratch) {
+    if (value.text.data != NULL) return value.text;
+    return bytes_of(scratch, number_format_i64(value.number, scratch));
 }
 
-/* Checks every `stride`-th entry. */
-static enum status check_unique(struct rdb_reader *reader, struct rdb_blob *blob, size_t stride,
-                                const char *reason) {
+struct scored {
+    double score;
+    struct bytes member;
+};
+
+/* Scores must be numbers, and pairs (score, member) must ascend: the sorted set takes the blob
+ * without sorting it. `inout_last` has no member before the first pair. */
+static bool ascends(struct scored *inout_last, struct bytes member, struct listpack_value entry) {
+    double score = (double)entry.number;
+    if (entry.text.data != NULL && !number_parse_double(entry.text, &score)) return false;
+    bool is_after = inout_last->member.data == NULL || score > inout_last->score ||
+                    (score == inout_last->score && bytes_compare(inout_last->member, member) < 0);
+    *inout_last = (struct scored){score, member};
+    return is_after;
+}
+
+/* Collects every `stride`-th entry. Blobs are below 4 GB, so a place fits 32 bits. False: the
+ * entries between them do not fit the shape. */
+static FLATTEN bool gather_members(struct rdb_blob blob, enum shape shape, size_t stride,
+                                   struct member *members) {
+    struct rdb_blob_cursor cursor = {.place = first_place(&blob)};
+    struct scored last = {0};
+    char scratch[2][NUMBER_TEXT_MAX];
+    size_t count = blob.count / stride;
+    for (size_t i = 0; i < count; i++) {
+        struct listpack_value value = {0};
+        uint32_t place = (uint32_t)cursor.place;
+        rdb_blob_next(&blob, &cursor, &value);
+        struct bytes text = value_text(value, scratch[i % 2]);
+        members[i] = (struct member){(uint32_t)XXH3_64bits(text.data, text.len), place};
+        for (size_t k = 1; k < stride; k++)
+            rdb_blob_next(&blob, &cursor, &value);
+        if (shape == SHAPE_SCORES && !ascends(&last, text, value)) return false;
+        if (shape == SHAPE_TIMED_PAIRS && (value.text.data != NULL || value.number < 0))
+            return false;
+    }
+    return true;
+}
+
+/* Checks groups of `stride` entries, whose first ones must be unique. */
+static enum status check_groups(struct rdb_reader *reader, struct rdb_blob *blob,
+                                const struct blob_rule *rule, size_t stride,
+                                const char *duplicate) {
     _Static_assert(RDB_STRING_MAX_BYTES <= UINT32_MAX, "a place must fit a member");
     size_t count = blob->count / stride;
     struct member few[MEMBERS_ON_STACK];
@@ -347,52 +374,13 @@ static enum status check_unique(struct rdb_reader *reader, struct rdb_blob *blob
     if (count > MEMBERS_ON_STACK) members = mem_try_alloc(count * sizeof(*members));
     if (members == NULL)
         return rdb_reader_fail(reader, STATUS_NO_MEMORY, "No memory to check %zu entries", count);
-    count = gather_members(blob, stride, members);
-    bool is_unique = members == few ? are_few_unique(members, count, blob)
-                                    : are_many_unique(members, count, blob);
+    bool has_shape =
+        blob->count % stride == 0 && gather_members(*blob, rule->shape, stride, members);
+    bool is_unique = has_shape && (members == few ? are_few_unique(members, count, blob)
+                                                  : are_many_unique(members, count, blob));
     if (members != few) mem_free(members);
-    return is_unique ? STATUS_OK : rdb_reader_fail(reader, STATUS_BAD_FORMAT, "%s", reason);
-}
-
-static struct bytes value_text(struct listpack_value value, char *scratch) {
-    if (value.text.data != NULL) return value.text;
-    return bytes_of(scratch, number_format_i64(value.number, scratch));
-}
-
-/* Scores must be numbers, and pairs (score, member) must ascend: the sorted set takes the blob
- * without sorting it. */
-static FLATTEN bool has_ascending_scores(const struct rdb_blob *blob) {
-    struct rdb_blob_cursor cursor = {0};
-    struct listpack_value member;
-    struct listpack_value score_entry;
-    char scratch[2][NUMBER_TEXT_MAX];
-    struct bytes last_member = {0};
-    double last_score = 0;
-    for (size_t i = 0; rdb_blob_next(blob, &cursor, &member); i++) {
-        if (!rdb_blob_next(blob, &cursor, &score_entry)) return false;
-        double score = (double)score_entry.number;
-        if (score_entry.text.data != NULL && !number_parse_double(score_entry.text, &score))
-            return false;
-        struct bytes text = value_text(member, scratch[i % 2]);
-        if (i > 0) {
-            bool is_ascending =
-                score > last_score || (score == last_score && bytes_compare(last_member, text) < 0);
-            if (!is_ascending) return false;
-        }
-        last_member = text;
-        last_score = score;
-    }
-    return true;
-}
-
-/* Every third entry is a time. */
-static bool has_deadlines(const struct rdb_blob *blob) {
-    struct rdb_blob_cursor cursor = {0};
-    struct listpack_value value;
-    for (size_t i = 0; rdb_blob_next(blob, &cursor, &value); i++) {
-        if (i % 3 == 2 && (value.text.data != NULL || value.number < 0)) return false;
-    }
-    return true;
+    if (is_unique) return STATUS_OK;
+    return rdb_reader_fail(reader, STATUS_BAD_FORMAT, "%s", has_shape ? duplicate : rule->reason);
 }
 
 static enum status check_shape(struct rdb_reader *reader, struct rdb_blob *blob,
@@ -401,18 +389,15 @@ static enum status check_shape(struct rdb_reader *reader, struct rdb_blob *blob,
     case SHAPE_ENTRIES:
         return STATUS_OK;
     case SHAPE_UNIQUE:
-        return check_unique(reader, blob, 1, "Duplicate set members detected");
+        return check_groups(reader, blob, rule, 1, "Duplicate set members detected");
     case SHAPE_PAIRS:
-        if (blob->count % 2 != 0) break;
-        return check_unique(reader, blob, 2, "Duplicate hash fields detected");
+        return check_groups(reader, blob, rule, 2, "Duplicate hash fields detected");
     case SHAPE_TIMED_PAIRS:
-        if (blob->count % 3 != 0 || !has_deadlines(blob)) break;
-        return check_unique(reader, blob, 3, "Duplicate hash fields detected");
+        return check_groups(reader, blob, rule, 3, "Duplicate hash fields detected");
     case SHAPE_SCORES:
-        if (blob->count % 2 != 0 || !has_ascending_scores(blob)) break;
-        return check_unique(reader, blob, 2, "Duplicate zset fields detected");
+        return check_groups(reader, blob, rule, 2, "Duplicate zset fields detected");
     }
-    return rdb_reader_fail(reader, STATUS_BAD_FORMAT, "%s", rule->reason);
+    UNREACHABLE();
 }
 
 static const struct blob_rule *rule_of(unsigned type) {

@@ -1,7 +1,6 @@
 #include "server/rdb/rdb_reader.h"
 
 #include <errno.h>
-#include <liblzf/lzf.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
@@ -10,6 +9,7 @@
 #include "server/base/crc.h"
 #include "server/base/mem.h"
 #include "server/rdb/rdb_format.h"
+#include "server/rdb/rdb_lzf.h"
 
 /* The most that one compressed byte can produce, and the surplus that a very short input allows. */
 enum { LZF_RATIO_MAX = 264, LZF_SLACK = 32 };
@@ -436,7 +436,8 @@ static enum status take(struct rdb_reader *reader, uint64_t len, struct buffer *
     return STATUS_OK;
 }
 
-static enum status read_lzf(struct rdb_reader *reader, struct buffer *spill, struct bytes *out) {
+static NOINLINE enum status read_lzf(struct rdb_reader *reader, struct buffer *spill,
+                                     struct bytes *out) {
     uint64_t packed_len = 0;
     uint64_t len = 0;
     enum status status = rdb_read_length(reader, &packed_len);
@@ -453,9 +454,8 @@ static enum status read_lzf(struct rdb_reader *reader, struct buffer *spill, str
     spill->len = 0;
     status = set_cap(reader, spill, len);
     if (status != STATUS_OK) return status;
-    unsigned unpacked =
-        lzf_decompress(packed.data, (unsigned)packed_len, spill->data, (unsigned)len);
-    if (unpacked != len) return fail_corrupt(reader, "Invalid LZF compressed string");
+    if (!rdb_lzf_decompress(packed, spill->data, len))
+        return fail_corrupt(reader, "Invalid LZF compressed string");
     spill->len = len;
     *out = buffer_view(spill);
     return STATUS_OK;
@@ -472,7 +472,8 @@ static enum status read_integer(struct rdb_reader *reader, unsigned width, struc
 }
 
 /* A string as a view: into the chunk, the number's text or `spill`. */
-static enum status read_string(struct rdb_reader *reader, struct buffer *spill, struct bytes *out) {
+static NOINLINE enum status read_string(struct rdb_reader *reader, struct buffer *spill,
+                                        struct bytes *out) {
     bool is_special = false;
     uint64_t length = 0;
     enum status status = read_length_or_encoding(reader, &length, &is_special);
@@ -494,6 +495,13 @@ static enum status read_string(struct rdb_reader *reader, struct buffer *spill, 
 }
 
 enum status rdb_read_view(struct rdb_reader *reader, struct bytes *out) {
+    enum { SHORT = 64 }; // Shorter strings have a length of one byte.
+    if (LIKELY(reader->error.status == STATUS_OK && at_hand(reader) >= SHORT &&
+               *reader->at < SHORT)) {
+        *out = bytes_of(reader->at + 1, *reader->at);
+        reader->at += 1 + out->len;
+        return check_string_size(reader, out->len);
+    }
     return read_string(reader, &reader->spill, out);
 }
 

@@ -334,6 +334,12 @@ size_t listpack_read(const uint8_t *block, size_t place, struct listpack_value *
         if (LIKELY(len < 0x40)) { // A short string.
             out_values[i] = (struct listpack_value){.text = {block + place + 1, len}};
             place += len + 2;
+        } else if (block[place] >= INT_16 && block[place] <= INT_32) {
+            // The load may include the backlen and the byte after it.
+            unsigned unused = INT_32 - (unsigned)block[place];
+            int32_t high = (int32_t)(read_u32(block + place + 1) << 8 * unused);
+            out_values[i] = (struct listpack_value){.number = high >> 8 * unused};
+            place += 6 - unused;
         } else {
             out_values[i] = listpack_get(block, place);
             place += entry_size(block + place);
@@ -550,6 +556,17 @@ void listpack_reserve(uint8_t **block, size_t more) {
     ensure_room(block, total_of(*block) + more);
 }
 
+void listpack_append_reserved(uint8_t *block, struct bytes text) {
+    struct encoded entry;
+    encode_text(text, &entry);
+    size_t place = total_of(block) - 1;
+    size_t end = place + encoded_size(&entry);
+    DEBUG_ASSERT(end < mem_usable_size(block));
+    set_header(block, end + 1, header_count(block) + 1);
+    write_entry(block + place, &entry);
+    block[end] = END;
+}
+
 void listpack_shrink(uint8_t **block) {
     *block = mem_realloc(*block, total_of(*block));
 }
@@ -563,12 +580,17 @@ static size_t check_entry(const uint8_t *at, const uint8_t *end) {
         size_t short_len = first < 0x80 ? 1 : 1 + (size_t)(first & 0x3f);
         return short_len < left && at[short_len] == short_len ? short_len + 1 : 0;
     }
+    if (first >= INT_16 && first <= INT_32) {
+        size_t number_len = 3 + (size_t)(first - INT_16);
+        return number_len < left && at[number_len] == number_len ? number_len + 1 : 0;
+    }
     if (first > INT_64) return 0;
     size_t size_field = first == STRING_32 ? 5 : first < 0xf0 ? 2 : 1;
     if (size_field > left) return 0;
     size_t len = body_len(at);
     size_t size = len + backlen_size(len);
     if (size > left) return 0;
+    if (size == len + 1) return at[len] == len ? size : 0;
     uint8_t backlen[BACKLEN_MAX];
     write_backlen(backlen, len);
     return memcmp(at + len, backlen, size - len) == 0 ? size : 0;

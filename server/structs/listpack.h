@@ -127,6 +127,9 @@ void listpack_append_all(uint8_t **block, const uint8_t *tail);
 
 /* Makes room at once for `more` bytes of entries (listpack_entry_bytes). */
 void listpack_reserve(uint8_t **block, size_t more);
+/* Appends to a block with that much room for the text and LISTPACK_ENTRY_OVERHEAD. */
+enum { LISTPACK_ENTRY_OVERHEAD = 16 };
+void listpack_append_reserved(uint8_t *block, struct bytes text);
 
 /* Gives unused room back. */
 void listpack_shrink(uint8_t **block);

@@ -140,12 +140,41 @@ static bool filter_add(struct member_filter *filter, uint64_t hash) {
     return may_have;
 }
 
-static enum status add_members(struct record *record, struct rdb_reader *reader,
-                               const struct set_policy *policy) {
+/* Appends to the set's listpack, which lacks the member and grows in large steps. `inout_end`: up to
+ * which size it has room. False: the member does not belong in a listpack. */
+static bool append_loaded(struct record *record, struct bytes member,
+                          const struct set_policy *policy, uint64_t left, size_t *inout_end) {
+    enum { STEP_MEMBERS = 128 };
+    if (record_encoding(record) != SET_LISTPACK ||
+        member.len > policy->options->set_max_listpack_value)
+        return false;
+    uint8_t *block = record_pointer(record);
+    size_t size = member.len + LISTPACK_ENTRY_OVERHEAD;
+    if (listpack_bytes(block) + size > *inout_end) {
+        size_t more =
+            size + (left < STEP_MEMBERS ? left : STEP_MEMBERS) * 2 * LISTPACK_ENTRY_OVERHEAD;
+        if (!listpack_fits(block, more)) return false;
+        listpack_reserve(&block, more);
+        record_set_pointer(record, block);
+        *inout_end = listpack_bytes(block) + more;
+    }
+    listpack_append_reserved(block, member);
+    return true;
+}
+
+static NOINLINE enum status add_checked(struct record *record, struct rdb_reader *reader,
+                                        struct bytes member, const struct set_policy *policy) {
+    if (set_add(record, member, policy)) return STATUS_OK;
+    return rdb_reader_fail(reader, STATUS_BAD_FORMAT, "Duplicate set members detected");
+}
+
+static FLATTEN enum status add_members(struct record *record, struct rdb_reader *reader,
+                                       const struct set_policy *policy) {
     uint64_t count = 0;
     enum status status = rdb_read_count(reader, &count);
     bool is_short = count <= policy->options->set_max_listpack_entries;
     struct member_filter filter = {0};
+    size_t reserved = 0;
     for (uint64_t i = 0; status == STATUS_OK && i < count; i++) {
         struct bytes member;
         status = rdb_read_view(reader, &member);
@@ -153,11 +182,15 @@ static enum status add_members(struct record *record, struct rdb_reader *reader,
         // It will be long, so it starts as a table: a growing listpack would be searched for every
         // member.
         if (i == 0) set_expect(record, member, count, policy);
-        if (is_short && !filter_add(&filter, packed_set_order(&policy->seed, member))) {
-            set_add_new(record, member, policy);
-        } else if (!set_add(record, member, policy)) {
-            status = rdb_reader_fail(reader, STATUS_BAD_FORMAT, "Duplicate set members detected");
-        }
+        if (is_short && !filter_add(&filter, packed_set_order(&policy->seed, member)) &&
+            append_loaded(record, member, policy, count - i, &reserved))
+            continue;
+        status = add_checked(record, reader, member, policy);
+    }
+    if (record_encoding(record) == SET_LISTPACK) {
+        uint8_t *block = record_pointer(record);
+        listpack_shrink(&block);
+        record_set_pointer(record, block);
     }
     return status;
 }

@@ -242,8 +242,8 @@ static void convert_to_listpack(struct record *record) {
     replace_value(record, SET_LISTPACK, block);
 }
 
-void set_expect(struct record *record, struct bytes first, uint64_t count,
-                const struct set_policy *policy) {
+NOINLINE void set_expect(struct record *record, struct bytes first, uint64_t count,
+                         const struct set_policy *policy) {
     int64_t number;
     if (count <= policy->options->set_max_intset_entries && number_parse_i64(first, &number))
         return;
