@@ -39,7 +39,7 @@ void move_deadline(struct keyspace *keyspace, uint16_t slot, int64_t from_ms, in
 void count_timed(struct keyspace *keyspace, uint16_t slot, const struct record *record) {
     if (record_has_deadline(record)) count_deadline(keyspace, slot, record_deadline_ms(record));
     if (!record_has_timed_parts(record)) return;
-    lower_earliest(keyspace, slot, table_earliest(record_pointer(record)));
+    lower_earliest(keyspace, slot, timed_parts_earliest(record));
     atomic_fetch_add_explicit(&counts_of(keyspace, slot)->parts, 1, memory_order_relaxed);
 }
 

@@ -48,7 +48,7 @@
 #define RECORD_EPOCH_MS INT64_C(1577836800000) /* 2020-01-01 */
 
 /* A bit of the encoding: parts of the value (the fields of a hash) have deadlines of their own. The
- * payload then points to the `struct table` that holds the parts. */
+ * payload then points to a `struct timed_parts`. */
 #define RECORD_TIMED_PARTS 8u
 
 #define RECORD_BARE 15u /* The type of a bare record. */

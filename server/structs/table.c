@@ -306,7 +306,7 @@ static uint32_t record_bound(const struct record *record) {
     uint32_t bound = record_has_deadline(record) ? table_coarse_deadline(record_deadline_ms(record))
                                                  : TABLE_NO_DEADLINE;
     if (LIKELY(!record_has_timed_parts(record))) return bound;
-    uint32_t parts = table_earliest(record_pointer(record));
+    uint32_t parts = timed_parts_earliest(record);
     return parts < bound ? parts : bound;
 }
 

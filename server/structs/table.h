@@ -32,6 +32,17 @@ struct table {
     uint32_t count; /* How many records there are. */
 };
 
+/* The beginning of what a record with RECORD_TIMED_PARTS points to. */
+struct timed_parts {
+    struct table table;
+    uint32_t earliest; /* A lower bound of their deadlines, as table_coarse_deadline. */
+};
+
+static inline uint32_t timed_parts_earliest(const struct record *record) {
+    return *(const uint32_t *)((const char *)record_pointer(record) +
+                               offsetof(struct timed_parts, earliest));
+}
+
 /* How the owner hashes a key. Needed when the table grows. */
 struct table_hasher {
     uint64_t (*order)(const void *state, struct bytes key);

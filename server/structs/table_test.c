@@ -325,24 +325,24 @@ static uint64_t order_of_first(const void *state, struct bytes key) {
 Test(table, brings_the_deadlines_of_parts_into_its_own) {
     const struct table_hasher by_first = {order_of_first, NULL};
     const int64_t now = 1700000000000;
-    struct table parts = {0};
+    struct timed_parts parts = {0};
     const char *names[] = {"a", "b", "c"};
     for (int i = 0; i < 3; i++) {
         struct bytes name = bytes_of_text(names[i]);
-        table_insert_take(&parts,
+        table_insert_take(&parts.table,
                           record_create(&(struct record_spec){.key = name,
                                                               .payload = BYTES_LITERAL("v"),
                                                               .has_deadline = i > 0,
                                                               .deadline_ms = now + i * 10000}),
                           order_of_first(NULL, name), &by_first);
     }
-    cr_assert_eq(table_earliest_ms(&parts), now + 10000);
-    cr_assert_eq(table_count_due(&parts, now + 15000), 1);
+    cr_assert_eq(table_earliest_ms(&parts.table), now + 10000);
+    cr_assert_eq(table_count_due(&parts.table, now + 15000), 1);
 
     struct table table = {0};
     struct record *whole = record_create_pointer(
         &(struct record_spec){.encoding = RECORD_TIMED_PARTS, .key = BYTES_LITERAL("whole")},
-        &parts);
+        &parts.table);
     table_insert_take(&table, whole, order_of_first(NULL, record_key(whole)), &by_first);
     struct record *due = NULL;
     uint32_t cursor = 0;
@@ -352,13 +352,13 @@ Test(table, brings_the_deadlines_of_parts_into_its_own) {
     cr_assert_eq(table_collect_due(&table, now + 10000, 100, &cursor, &due, 1, &earliest), 1);
     cr_assert_eq(due, whole);
     // The search finds the record; the caller then searches its parts.
-    cr_assert_eq(table_collect_due(&parts, now + 10000, 100, &cursor, &due, 1, &earliest), 1);
+    cr_assert_eq(table_collect_due(&parts.table, now + 10000, 100, &cursor, &due, 1, &earliest), 1);
     cr_assert(bytes_equal(record_key(due), BYTES_LITERAL("b")));
 
-    table_forget_deadlines(&parts);
-    cr_assert_eq(table_earliest_ms(&parts), INT64_MAX);
-    table_walk(&parts, 0, 0, &by_first, free_visit, NULL);
-    table_deinit(&parts);
+    table_forget_deadlines(&parts.table);
+    cr_assert_eq(table_earliest_ms(&parts.table), INT64_MAX);
+    table_walk(&parts.table, 0, 0, &by_first, free_visit, NULL);
+    table_deinit(&parts.table);
     record_free(whole);
     table_deinit(&table);
 }
@@ -367,9 +367,9 @@ Test(table, does_not_forget_a_deadline_when_a_part_is_due_before) {
     const struct table_hasher by_first = {order_of_first, NULL};
     const int64_t now = 1700000000000;
     const struct bytes name = BYTES_LITERAL("a");
-    struct table parts = {0};
+    struct timed_parts parts = {0};
     table_insert_take(
-        &parts,
+        &parts.table,
         record_create(&(struct record_spec){
             .key = name, .payload = BYTES_LITERAL("v"), .has_deadline = true, .deadline_ms = now}),
         order_of_first(NULL, name), &by_first);
@@ -379,7 +379,7 @@ Test(table, does_not_forget_a_deadline_when_a_part_is_due_before) {
                                                     .key = BYTES_LITERAL("whole"),
                                                     .has_deadline = true,
                                                     .deadline_ms = now + 10000},
-                              &parts);
+                              &parts.table);
     table_insert_take(&table, whole, order_of_first(NULL, record_key(whole)), &by_first);
     struct record *due = NULL;
     uint32_t cursor = 0;
@@ -388,8 +388,8 @@ Test(table, does_not_forget_a_deadline_when_a_part_is_due_before) {
     cr_assert_eq(earliest, table_coarse_deadline(now + 10000));
     cr_assert_eq(table_collect_due(&table, now + 10000, 100, &cursor, &due, 1, &earliest), 1);
 
-    table_walk(&parts, 0, 0, &by_first, free_visit, NULL);
-    table_deinit(&parts);
+    table_walk(&parts.table, 0, 0, &by_first, free_visit, NULL);
+    table_deinit(&parts.table);
     record_free(whole);
     table_deinit(&table);
 }

@@ -16,12 +16,14 @@ enum hash_encoding {
 
 /* What a record of encoding HASH_TABLE or HASH_TIMED points to. */
 struct hash_table {
-    struct table table; /* Must be first: see RECORD_TIMED_PARTS. */
-    uint64_t seed;      /* Seed of the fields' order. */
-    struct slim_pool pool;
+    struct table table; /* These two are as in struct timed_parts. */
+    uint32_t earliest;
     uint32_t timed_count; /* How many fields have a deadline. */
-    uint32_t earliest;    /* A lower bound of those, as table_coarse_deadline. */
+    uint64_t seed;        /* Seed of the fields' order. */
+    struct slim_pool pool;
 };
+_Static_assert(offsetof(struct hash_table, earliest) == offsetof(struct timed_parts, earliest),
+               "the keyspace reads it there");
 
 /* The limits of a listpack, and the seed for a hash that becomes a table. */
 struct hash_policy {
