@@ -55,7 +55,7 @@ static uint64_t keyspace_size(struct population of) {
 }
 
 /* The slot of key number `rank` among the group's `size`; SLOT_COUNT if the group has shrunk meanwhile.
- * The search begins at the nearer end, since it is the largest cost of an eviction. */
+ * The search begins at the nearer end. */
 static unsigned slot_at_rank(struct population of, unsigned group, uint64_t rank, uint64_t size) {
     bool is_backwards = rank > size / 2;
     if (is_backwards) rank = size - 1 - rank;
@@ -73,12 +73,32 @@ static unsigned slot_at_rank(struct population of, unsigned group, uint64_t rank
     return SLOT_COUNT;
 }
 
+/* As slot_at_rank with a random rank, by rejection sampling. SLOT_COUNT: no success, or the sizes of
+ * the slots differ too much for it. */
+static unsigned slot_by_rejection(struct population of, unsigned group, uint64_t size,
+                                  struct rng *rng) {
+    enum { MEAN_TRIES_MAX = 16 };
+    unsigned first = group * SLOT_GROUP;
+    uint64_t largest = atomic_load_explicit(
+        &slot_tables_group(&of.keyspace->tables, first)->largest, memory_order_relaxed);
+    if (largest * SLOT_GROUP > size * MEAN_TRIES_MAX) return SLOT_COUNT;
+    for (int i = 0; i < 2 * MEAN_TRIES_MAX; i++) {
+        uint64_t random = rng_next(rng);
+        unsigned slot = first + (unsigned)(random % SLOT_GROUP);
+        if ((random >> 32) * largest >> 32 < slot_size(of, slot) &&
+            (hidden_word(of, slot / 64) >> slot % 64 & 1) == 0)
+            return slot;
+    }
+    return SLOT_COUNT;
+}
+
 /* One pass over all keys, by groups, that turns ranks into slots. */
 struct draws {
     uint64_t ranks[DRAWS_MAX]; /* Ascending. */
     uint32_t count;
     uint32_t next;
     uint64_t passed; /* Keys before the current group. */
+    struct rng *rng;
     struct drawn_slot *out;
     uint32_t found;
 };
@@ -89,6 +109,7 @@ static void draws_init(struct draws *draws, struct rng *rng, uint64_t size, stru
     draws->count = size == 0 ? 0 : count;
     draws->next = draws->found = 0;
     draws->passed = 0;
+    draws->rng = rng;
     draws->out = out;
     for (uint32_t i = 0; i < draws->count; i++) {
         uint64_t rank = rng_below(rng, size);
@@ -105,8 +126,10 @@ static void pass_keyspace(struct draws *draws, struct population of) {
         unsigned group = (unsigned)__builtin_ctzll(made);
         uint64_t end = draws->passed + group_size(of, group);
         for (; draws->next < draws->count && draws->ranks[draws->next] < end; draws->next++) {
-            unsigned slot = slot_at_rank(of, group, draws->ranks[draws->next] - draws->passed,
-                                         end - draws->passed);
+            unsigned slot = slot_by_rejection(of, group, end - draws->passed, draws->rng);
+            if (slot == SLOT_COUNT)
+                slot = slot_at_rank(of, group, draws->ranks[draws->next] - draws->passed,
+                                    end - draws->passed);
             if (slot < SLOT_COUNT)
                 draws->out[draws->found++] = (struct drawn_slot){of.keyspace->db, (uint16_t)slot};
         }

@@ -94,6 +94,10 @@ void slot_tables_count(struct slot_tables *tables, uint16_t slot, uint64_t chang
     struct slot_group *group = get_or_make_group(tables, slot);
     atomic_fetch_add_explicit(&group->key_count, change, memory_order_relaxed);
     uint64_t count = slot_tables_view(tables, slot)->count;
+    uint32_t largest = atomic_load_explicit(&group->largest, memory_order_relaxed);
+    while (UNLIKELY(count > largest) &&
+           !atomic_compare_exchange_weak(&group->largest, &largest, (uint32_t)count)) {
+    }
     if (count == 0 || count == change)
         atomic_fetch_xor_explicit(&group->used[slot % SLOT_GROUP / 64], (uint64_t)1 << slot % 64,
                                   memory_order_relaxed);

@@ -29,6 +29,7 @@ struct slot_group {
     uint32_t *deadlines;             /* `deadline_count` by slot; NULL: there never was one. */
     _Atomic uint64_t used[SLOT_GROUP / 64]; /* A bit for each slot that has keys. */
     struct table *leaves[SLOT_LEAVES] CACHE_ALIGNED;
+    _Atomic uint32_t largest; /* The most keys that one of its slots has ever had. */
 };
 
 /* All zero: unused, and without the one block. */
