@@ -110,12 +110,13 @@ uint64_t bits_count(struct bytes bytes) {
 /* The result is made block by block, so that each pass over it finds it in the first-level cache. */
 enum { BLOCK_BYTES = 8192 };
 
-enum step { STEP_AND, STEP_OR, STEP_XOR, STEP_AND_NOT };
+enum step { STEP_AND, STEP_OR, STEP_XOR, STEP_AND_NOT, STEP_NOR };
 
 #define APPLY(step, a, b)                                                                          \
     ((step) == STEP_AND   ? (a) & (b)                                                              \
      : (step) == STEP_OR  ? (a) | (b)                                                              \
      : (step) == STEP_XOR ? (a) ^ (b)                                                              \
+     : (step) == STEP_NOR ? ~((a) | (b))                                                           \
                           : (a) & ~(b))
 
 static ALWAYS_INLINE void apply_step(uint8_t *out, const uint8_t *a, const uint8_t *b, size_t len,
@@ -141,6 +142,7 @@ static ALWAYS_INLINE void apply_any(uint8_t *out, const uint8_t *a, const uint8_
     if (step == STEP_OR) apply_step(out, a, b, len, STEP_OR);
     if (step == STEP_XOR) apply_step(out, a, b, len, STEP_XOR);
     if (step == STEP_AND_NOT) apply_step(out, a, b, len, STEP_AND_NOT);
+    if (step == STEP_NOR) apply_step(out, a, b, len, STEP_NOR);
 }
 
 #if defined(__x86_64__)
@@ -230,12 +232,19 @@ static void fold(const struct block *block, const struct bytes *sources, uint32_
         mix_in(block, sources[next], step);
 }
 
+static void invert(const struct block *block, struct bytes source) {
+    struct bytes part = part_of(source, block);
+    apply(block->data, part.data, part.data, part.len, STEP_NOR);
+    memset(block->data + part.len, 0xff, block->len - part.len);
+}
+
 static void keep_single_bits(const struct block *block, const struct bytes *sources,
                              uint32_t count) {
     uint8_t repeated[BLOCK_BYTES];
-    memset(repeated, 0, block->len);
-    fold(block, sources, 1, STEP_OR);
-    for (uint32_t i = 1; i < count; i++)
+    fold(block, sources, count < 2 ? count : 2, STEP_XOR);
+    if (count <= 2) return;
+    fold(&(struct block){repeated, block->len, block->offset}, sources, 2, STEP_AND);
+    for (uint32_t i = 2; i < count; i++)
         count_to_two(block->data, repeated, part_of(sources[i], block));
 }
 
@@ -251,8 +260,7 @@ static void combine_block(const struct block *block, const struct bytes *sources
     case BITS_DIFF:
         return fold(block, sources, count, STEP_AND_NOT);
     case BITS_NOT:
-        memset(block->data, 0xff, block->len);
-        return mix_in(block, sources[0], STEP_XOR);
+        return invert(block, sources[0]);
     case BITS_DIFF1:
     case BITS_ANDOR:
         fold(block, sources + 1, count - 1, STEP_OR);

@@ -69,13 +69,21 @@ static size_t pel_bytes(const struct stream_pel *pel) {
     return leaf_tree_memory_used(pel->tree) + stream_pel_count(pel) * sizeof(void *);
 }
 
-static size_t group_bytes(const struct stream_group *group) {
+static size_t group_bytes(const struct stream_group *group, size_t samples) {
     size_t bytes = mem_usable_size(group) + pel_bytes(&group->pel) + pel_bytes(&group->released) +
                    pel_bytes(&group->delivered) +
                    stream_pel_count(&group->pel) * sizeof(struct stream_pending) +
                    group->consumer_cap * sizeof(void *);
-    for (uint32_t i = 0; i < group->consumer_count; i++)
-        bytes += mem_usable_size(group->consumers[i]) + pel_bytes(&group->consumers[i]->pel);
+    size_t count = group->consumer_count;
+    size_t seen = samples == 0 || samples > count ? count : samples;
+    size_t consumers = 0;
+    for (size_t i = 0; i < seen; i++)
+        consumers += mem_usable_size(group->consumers[i]);
+    if (seen > 0) bytes += consumers * count / seen;
+    // The consumers' lists have the group's entries between them.
+    if (seen < count) return bytes + pel_bytes(&group->pel);
+    for (size_t i = 0; i < count; i++)
+        bytes += pel_bytes(&group->consumers[i]->pel);
     return bytes;
 }
 
@@ -84,7 +92,7 @@ static size_t stream_bytes(const struct record *record, size_t samples,
     const struct stream *stream = stream_of(record);
     size_t bytes = mem_usable_size(stream) + nodes_bytes(stream, samples, measure);
     for (uint32_t i = 0; i < stream->group_count; i++)
-        bytes += group_bytes(stream->groups[i]);
+        bytes += group_bytes(stream->groups[i], samples);
     return bytes + stream_producers_bytes(stream->producers, samples);
 }
 
