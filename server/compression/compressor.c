@@ -10,7 +10,7 @@
 enum {
     WATCH_US = 100 * 1000, /* Between two looks at the options, the clients and their hints. */
     STALE_US = 100 * WATCH_US,
-    SERVING_PER_S = 200, /* From so many commands on, clients are being served. */
+    SERVING_PER_S = 100, /* From so many commands on, clients are being served. */
     QUIET_PERCENT = 80,  /* Of a processor, during a round. */
     SERVING_PERCENT = 10,
     QUIET_STRETCH_US = 2000, /* Of work between two rests. */
@@ -30,10 +30,10 @@ static void watch(struct compressor *compressor, uint64_t now_us) {
     dispatcher_stats(compressor->modules->dispatcher, &stats);
     turn_end(&compressor->turn);
     uint64_t since_us = now_us - compressor->watched_us;
+    uint64_t window_us = since_us > WATCH_US ? since_us : WATCH_US;
     // An average over a long sleep says nothing about now, so clients are assumed.
-    compressor->is_serving =
-        since_us > STALE_US ||
-        stats.commands - compressor->commands > (since_us + WATCH_US) * SERVING_PER_S / 1000000;
+    compressor->is_serving = since_us > STALE_US || stats.commands - compressor->commands >
+                                                        window_us * SERVING_PER_S / 1000000;
     compressor->commands = stats.commands;
     compressor->data_bytes = ledger_bytes(LEDGER_DATA);
     compressor->watched_us = now_us;
