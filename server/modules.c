@@ -24,10 +24,10 @@ static void register_commands(struct command_modules *modules, const struct modu
         command_table_add(modules->commands, *table);
 }
 
-static void follow(void *context) {
+static void follow(void *context, const struct config_change *change) {
     struct command_modules *modules = context;
     for (MODULE_EACH(module, modules)) {
-        if (module->follow != NULL) module->follow(modules);
+        if (module->follow != NULL) module->follow(modules, change);
     }
 }
 

@@ -28,7 +28,8 @@ static void destroy_first(struct command_modules *modules) {
     buffer_append_text(happened(modules), "-first ");
 }
 
-static void follow(struct command_modules *modules) {
+static void follow(struct command_modules *modules, const struct config_change *change) {
+    (void)change;
     buffer_append_text(happened(modules), modules->settings.pubsub->is_loud ? "loud " : "quiet ");
 }
 

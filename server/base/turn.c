@@ -34,6 +34,7 @@ struct exclusive {
     bool is_freeze; /* The running section is one. */
     /* The own_sections of the thread whose section it is. NULL: nobody's. */
     _Atomic(const uint32_t *) holder;
+    const struct turn *own_turn; /* Of that thread, which need not lock it; or NULL. */
     struct turn *turns[TURN_MAX];
     uint32_t turn_count;
     _Atomic uint64_t count;
@@ -155,16 +156,19 @@ static void open_gate(struct exclusive *exclusive) {
 }
 
 /* The caller holds no turn. */
-static void park_all(struct exclusive *exclusive, bool is_freeze, uint64_t began_us) {
+static void park_all(struct exclusive *exclusive, const struct turn *own, bool is_freeze,
+                     uint64_t began_us) {
     wait_in_queue(exclusive);
     for (uint32_t i = 0; i < exclusive->turn_count; i++)
-        pthread_mutex_lock(&exclusive->turns[i]->lock);
+        if (exclusive->turns[i] != own) pthread_mutex_lock(&exclusive->turns[i]->lock);
+    exclusive->own_turn = own;
     own_sections++;
     exclusive->is_freeze = is_freeze;
-    atomic_store(&exclusive->holder, &own_sections);
+    atomic_store_explicit(&exclusive->holder, &own_sections, memory_order_relaxed);
     uint64_t waited_us = clock_monotonic_us() - began_us;
-    atomic_fetch_add(&exclusive->count, 1);
-    atomic_fetch_add(&exclusive->wait_us_sum, waited_us);
+    // Only the section's holder writes these.
+    atomic_store_explicit(&exclusive->count, exclusive->count + 1, memory_order_relaxed);
+    if (waited_us > 0) atomic_fetch_add(&exclusive->wait_us_sum, waited_us);
     if (waited_us > atomic_load(&exclusive->wait_us_max))
         atomic_store(&exclusive->wait_us_max, waited_us);
 }
@@ -229,7 +233,8 @@ static bool ban_scripts(struct exclusive *exclusive, const struct turn *own,
                         bool (*gives_up)(void *arg), void *arg) {
     uint32_t rounds = 0;
     // New scripts may still begin beside the long ones that run now.
-    uint64_t asked_us = clock_monotonic_us();
+    bool has_scripts = oldest_script(exclusive, own, NULL, SCRIPT_ASKS + 1) != UINT64_MAX;
+    uint64_t asked_us = has_scripts ? clock_monotonic_us() : 0;
     while (oldest_script(exclusive, own, NULL, SCRIPT_ASKS + 1) < asked_us) {
         if (gives_up != NULL && gives_up(arg)) return false;
         wait_a_little(exclusive, &rounds);
@@ -257,7 +262,7 @@ static bool enter_frozen(struct exclusive *exclusive) {
 bool exclusive_try_freeze(struct exclusive *exclusive, struct turn *own) {
     if (!enter_frozen(exclusive)) return false;
     let_go(own);
-    park_all(exclusive, true, clock_monotonic_us());
+    park_all(exclusive, own, true, clock_monotonic_us());
     return true;
 }
 
@@ -303,15 +308,15 @@ bool exclusive_try_begin(struct exclusive *exclusive, struct turn *own, bool (*g
     ASSERT(atomic_load(&exclusive->holder) != &own_sections); // It would wait for itself,
     ASSERT_NO_SLOT_LOCKED(); // or for somebody who waits for this slot.
     if (own != NULL) {
-        atomic_store(&own->is_stalled, true);
+        atomic_store_explicit(&own->is_stalled, true, memory_order_release);
         turn_end(own);
     }
     bool is_banned = ban_scripts(exclusive, NULL, gives_up, arg);
     for (uint32_t rounds = 0; is_banned && atomic_load(&exclusive->frozen_count) != 0;)
         wait_a_little(exclusive, &rounds);
-    if (own != NULL) atomic_store(&own->is_stalled, false);
+    if (own != NULL) atomic_store_explicit(&own->is_stalled, false, memory_order_release);
     if (is_banned) {
-        park_all(exclusive, false, began_us);
+        park_all(exclusive, own, false, began_us);
     } else if (own != NULL) {
         turn_begin(own);
     }
@@ -325,10 +330,11 @@ void exclusive_begin(struct exclusive *exclusive, struct turn *own) {
 void exclusive_end(struct exclusive *exclusive, struct turn *own) {
     bool is_freeze = exclusive->is_freeze;
     own_sections--;
-    atomic_store(&exclusive->holder, NULL);
+    atomic_store_explicit(&exclusive->holder, NULL, memory_order_relaxed);
     if (!is_freeze) atomic_fetch_sub(&exclusive->script_bans, 1);
     for (uint32_t i = exclusive->turn_count; i > 0; i--)
-        pthread_mutex_unlock(&exclusive->turns[i - 1]->lock);
+        if (exclusive->turns[i - 1] != exclusive->own_turn)
+            pthread_mutex_unlock(&exclusive->turns[i - 1]->lock);
     open_gate(exclusive);
     if (own != NULL) turn_begin(own);
     if (is_freeze) atomic_fetch_sub(&exclusive->frozen_count, 1);

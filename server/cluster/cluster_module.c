@@ -64,7 +64,8 @@ static void destroy(struct command_modules *modules) {
 }
 
 /* The availability zone is an option of the network, and is sent to the other nodes. */
-static void follow(struct command_modules *modules) {
+static void follow(struct command_modules *modules, const struct config_change *change) {
+    (void)change;
     if (modules->cluster != NULL) cluster_apply_options(modules->cluster);
 }
 

@@ -229,7 +229,9 @@ void config_ignore(struct config *config, const struct option *rows, size_t coun
     }
 }
 
-void config_on_changed(struct config *config, void (*fn)(void *context), void *context) {
+void config_on_changed(struct config *config,
+                       void (*fn)(void *context, const struct config_change *change),
+                       void *context) {
     config->changed = fn;
     config->changed_context = context;
 }

@@ -67,7 +67,9 @@ void config_register(struct config *config, const struct option *rows, size_t co
 void config_ignore(struct config *config, const struct option *rows, size_t count);
 
 /* Calls fn after each successful CONFIG SET. For modules that use other modules' options. */
-void config_on_changed(struct config *config, void (*fn)(void *context), void *context);
+void config_on_changed(struct config *config,
+                       void (*fn)(void *context, const struct config_change *change),
+                       void *context);
 
 /* Calls fn in each CONFIG SET, with the new values and before any `apply`. It may refuse, for a rule
  * about the options of several modules. It is not called for a rollback. */

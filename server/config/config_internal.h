@@ -46,9 +46,9 @@ struct config {
     size_t entry_count;
     struct config_name *names; /* In alphabetical order. */
     size_t name_count;
-    char *path;                     /* Absolute, or NULL. */
-    bool is_behind_include;         /* See struct option_input. */
-    void (*changed)(void *context); /* See config_on_changed. */
+    char *path;             /* Absolute, or NULL. */
+    bool is_behind_include; /* See struct option_input. */
+    void (*changed)(void *context, const struct config_change *change); /* See config_on_changed. */
     void *changed_context;
     config_apply *changing; /* See config_on_changing. */
     void *changing_context;

@@ -171,8 +171,13 @@ static const char *blamed_name(const struct config_change *change) {
 /* Sets the values and calls the modules; restores everything when one refuses. */
 static enum status commit(struct config *config, struct staged *staged, size_t count,
                           struct buffer *error) {
+    size_t first = SIZE_MAX; // Of the sections that these options are in.
+    size_t last = 0;
     for (size_t i = 0; i < count; i++) {
         const struct option *row = staged[i].entry->row;
+        size_t section = staged[i].entry->section_index;
+        if (section < first) first = section;
+        if (section > last) last = section;
         staged[i].is_changed =
             !value_equal(row, config_field(config, staged[i].entry), staged[i].kept);
         swap_value(config, &staged[i]);
@@ -181,7 +186,7 @@ static enum status commit(struct config *config, struct staged *staged, size_t c
     bool is_allowed =
         config->changing == NULL || config->changing(config->changing_context, &change);
     enum status status = is_allowed ? STATUS_OK : STATUS_BUSY;
-    for (size_t s = 0; s < config->section_count && status == STATUS_OK; s++) {
+    for (size_t s = first; s <= last && status == STATUS_OK; s++) {
         change.section_index = s;
         if (!apply_section(config, &change)) status = STATUS_BUSY;
     }
@@ -196,7 +201,8 @@ static enum status commit(struct config *config, struct staged *staged, size_t c
             apply_section(config, &change);
         }
     }
-    if (status == STATUS_OK && config->changed != NULL) config->changed(config->changed_context);
+    if (status == STATUS_OK && config->changed != NULL)
+        config->changed(config->changed_context, &change);
     buffer_deinit(&change.reason);
     return status;
 }

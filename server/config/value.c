@@ -402,6 +402,8 @@ bool value_format_line(const struct option *row, const void *field, size_t index
 }
 
 bool value_equal(const struct option *row, const void *a, const void *b) {
+    if (row->field.kind != OPTION_KIND_STRING && row->field.kind != OPTION_KIND_SPECIAL)
+        return memcmp(a, b, row->field.size) == 0;
     // CONFIG REWRITE must restore the value, so its lines contain all parts of it.
     bool by_lines = row->field.kind == OPTION_KIND_SPECIAL && row->ops->format_line != NULL;
     struct buffer text_a = {0};

@@ -97,8 +97,9 @@ struct module {
     /* On the node's thread, as often as the option hz says. */
     void (*tick)(struct command_modules *modules, uint64_t monotonic_ms);
     const struct module_task *tasks; /* Ends with one that has no function. */
-    /* CONFIG SET has changed options, perhaps another module's. Everything is parked. */
-    void (*follow)(struct command_modules *modules);
+    /* CONFIG SET has changed options, perhaps another module's. Everything is parked. `change` is
+     * NULL if the container's memory limit has changed instead. */
+    void (*follow)(struct command_modules *modules, const struct config_change *change);
     /* This server has become a primary, or a replica (ADMISSION_REPLICA). Everything is parked. */
     void (*role_changed)(const struct command_modules *modules);
     /* CONFIG RESETSTAT. Everything is parked. */

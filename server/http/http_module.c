@@ -100,7 +100,8 @@ static bool apply(void *context, struct config_change *change) {
 }
 
 /* `bind` may have changed. */
-static void follow(struct command_modules *modules) {
+static void follow(struct command_modules *modules, const struct config_change *change) {
+    (void)change;
     (void)follow_options(modules);
 }
 

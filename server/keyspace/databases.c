@@ -51,7 +51,10 @@ struct slot_listeners *slot_listeners_make(struct databases *databases, uint16_t
     if (*listeners != NULL) return *listeners;
     _Atomic uint64_t *word = &databases->listened[slot / 64];
     uint64_t bit = UINT64_C(1) << slot % 64;
-    if ((atomic_load_explicit(word, memory_order_relaxed) & bit) == 0) atomic_fetch_or(word, bit);
+    if ((atomic_load_explicit(word, memory_order_relaxed) & bit) == 0) {
+        atomic_fetch_or(word, bit);
+        atomic_store(&databases->is_listened, true);
+    }
     __atomic_store_n(listeners, ledger_alloc_zero(LEDGER_CLIENTS, sizeof(**listeners)),
                      __ATOMIC_RELAXED);
     return *listeners;
@@ -59,6 +62,7 @@ struct slot_listeners *slot_listeners_make(struct databases *databases, uint16_t
 
 unsigned slot_listeners_next(struct databases *databases, unsigned from) {
     ASSERT_PARKED();
+    if (!atomic_load(&databases->is_listened)) return SLOT_COUNT;
     uint64_t wanted = UINT64_MAX << from % 64;
     for (unsigned i = from / 64; i < SLOT_COUNT / 64; i++, wanted = UINT64_MAX) {
         _Atomic uint64_t *word = &databases->listened[i];
@@ -69,6 +73,7 @@ unsigned slot_listeners_next(struct databases *databases, unsigned from) {
             atomic_fetch_and(word, ~(UINT64_C(1) << slot % 64));
         }
     }
+    if (from == 0) atomic_store(&databases->is_listened, false);
     return SLOT_COUNT;
 }
 

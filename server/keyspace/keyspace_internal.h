@@ -59,6 +59,7 @@ struct databases {
     uint8_t secret[SECRET_SIZE];
     /* Slots that may have listeners. Only slot_listeners_next clears a bit, so workers rarely write here. */
     _Atomic uint64_t listened[SLOT_COUNT / 64] CACHE_ALIGNED;
+    _Atomic bool is_listened; /* Some bit may be set. */
 };
 
 _Static_assert(offsetof(struct databases, slots) == 0, "databases_slot relies on it");

@@ -133,8 +133,10 @@ static bool apply(void *context, struct config_change *change) {
 }
 
 /* The title shows options of the network, so it is set after them. */
-static void follow(struct command_modules *modules) {
-    lifecycle_show_title(modules->lifecycle);
+static void follow(struct command_modules *modules, const struct config_change *change) {
+    static const char *const shown[] = {"proc-title-template", "bind", "port", "tls-port"};
+    for (size_t i = 0; change != NULL && i < ARRAY_COUNT(shown); i++)
+        if (config_change_has(change, shown[i])) lifecycle_show_title(modules->lifecycle);
 }
 
 static void stop(struct command_modules *modules) {

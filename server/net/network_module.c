@@ -115,7 +115,8 @@ static bool apply(void *context, struct config_change *change) {
 }
 
 /* maxmemory-clients may be a percentage of maxmemory. */
-static void follow(struct command_modules *modules) {
+static void follow(struct command_modules *modules, const struct config_change *change) {
+    (void)change;
     network_limit_client_memory(modules->network);
 }
 

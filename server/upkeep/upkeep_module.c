@@ -124,7 +124,7 @@ static uint64_t follow_container(struct command_modules *modules) {
     if (modules->settings.snapshot != NULL) container_log(limits);
     eviction_apply_limits(modules->eviction);
     for (MODULE_EACH(module, modules)) { // Other limits may be a percentage of maxmemory.
-        if (module->follow != NULL) module->follow(modules);
+        if (module->follow != NULL) module->follow(modules, NULL);
     }
     exclusive_end(modules->exclusive, turn);
     return 0;
