@@ -1,7 +1,8 @@
 """`scripts/bench --only sweep`: the CPU time of every command, at a usual size and at ten times that.
 
 bench_sweep.tsv has the requests. All servers get the same pipelines over many keys, in turns of some milliseconds. The
-cheapest round counts, since a disturbance of the machine only adds time.
+cheapest round counts, since a disturbance of the machine only adds time. One lucky round could decide a close result, so such a
+request is measured anew, by the median of more rounds.
 """
 import contextlib
 import dataclasses
@@ -21,6 +22,8 @@ from bench_workloads import LIMITER
 SIZES = (100, 1000)
 GROWTH_MAX = {'1': 3, 'n': 20, 'nn': 200}  # At ten times the size, with room for logarithms and caches.
 ROUND_S = 0.004
+CLOSE_RATIO = 0.9
+CLOSE_ROUNDS = 15
 REQUESTS_MAX = 1000
 REPLY_BYTES_MAX = 1 << 18  # Of a pipeline. More would measure how a server grows its output buffer.
 OTHER_KEYS = 30000  # So that no table of keys is empty.
@@ -183,19 +186,25 @@ class Sweep:
         servers, request_s, reply_bytes = self.try_out(row, arguments)
         most = REQUESTS_MAX if row.uses == 'r' else min(REQUESTS_MAX, int(row.uses) * arguments.key_count)
         most = min(most, 1 + REPLY_BYTES_MAX // reply_bytes)
-        costs = row.costs_us[arguments.elements] = {}
-        rounds = 2 * self.bench.repeats
-        done = 0
-        # A request that seems to be behind gets more rounds, so that the list has few false alarms.
-        while servers and (done < rounds or (done < 3 * rounds and row.ratio(arguments.elements) > 1)):
-            # The trial's time is mostly that of waking the server, unless the request is slow.
-            count = min(most, math.ceil(ROUND_S / (max(costs.values()) / 1e6 if costs else max(request_s - 15e-6, 5e-6))))
-            turns = list(zip(servers, self.pipelines(row, arguments, count, servers)))
-            for server, pipeline in turns[::-1 if done % 2 else 1]:
-                cost_us = self.run(server, row, arguments, pipeline)[0] * 1e6 / count
-                if cost_us > 0:  # The clock of a process that is still running may not have advanced yet.
-                    costs[server.product.name] = min(cost_us, costs.get(server.product.name, math.inf))
-            done += 1
+        # The trial's time is mostly that of waking the server, unless the request is slow.
+        request_s = max(request_s - 15e-6, 5e-6)
+
+        def rounds(round_count: int) -> dict[str, list[float]]:
+            nonlocal request_s
+            costs: dict[str, list[float]] = {}
+            for done in range(round_count if servers else 0):
+                count = min(most, math.ceil(ROUND_S / request_s))
+                turns = list(zip(servers, self.pipelines(row, arguments, count, servers)))
+                for server, pipeline in turns[::-1 if done % 2 else 1]:
+                    cost_us = self.run(server, row, arguments, pipeline)[0] * 1e6 / count
+                    if cost_us > 0:  # The clock of a process that is still running may not have advanced yet.
+                        costs.setdefault(server.product.name, []).append(cost_us)
+                request_s = max((min(each) / 1e6 for each in costs.values()), default=request_s)
+            return costs
+
+        row.costs_us[arguments.elements] = {name: min(each) for name, each in rounds(2 * self.bench.repeats).items()}
+        if row.ratio(arguments.elements) > CLOSE_RATIO:
+            row.costs_us[arguments.elements] = {name: statistics.median(each) for name, each in rounds(CLOSE_ROUNDS).items()}
 
     def print_rows(self, title: str, rows: list[tuple[Row, int]]) -> None:
         names = [product.name for product in self.bench.products]

@@ -94,7 +94,11 @@ class Run:
         """Waits for the end of what the filling has set off, so that no product is charged for it."""
         for primary in self.servers.primaries:
             primary.call('WAIT', int(self.servers.setup.has_replica), 1000 * WAIT_MAX_S)
-            wait_for(lambda: primary.info('persistence', 'aof_rewrite_in_progress') == '0', 'a rewrite')
+        for server in self.servers.primaries + self.servers.replicas:
+            wait_for(lambda: server.info('persistence', 'aof_rewrite_in_progress') == '0', 'a rewrite')
+
+    def rewrites(self) -> int:
+        return sum(int(server.info('persistence', 'aof_rewrites')) for server in self.servers.primaries + self.servers.replicas)
 
     def pace(self, seconds: float) -> list[str]:
         return ['--rps', str(self.plan.rate), '--arrival', 'poisson', '--max-backlog', '60', '--duration', str(seconds)]
@@ -118,9 +122,11 @@ class Run:
                 report = self.load(mix, *pipelined)
             self.plan.profiles.append(cells)
             return [report]
+        rewrites = self.rewrites()
         stolen_ms = steal_ms()
         paced, cpu_us = self.timed(mix, *self.pace(self.plan.seconds))
         self.note('steal time at the fixed rate, ms', steal_ms() - stolen_ms, row)
+        self.note('AOF rewrites at the fixed rate', self.rewrites() - rewrites, row)
         self.note(CPU, cpu_us, row)
         self.note('p99 ms', paced['latency_us']['p99'] / 1000, row)
         # One stall of a shared host decides the p99 of a whole run.
