@@ -34,7 +34,6 @@ struct exclusive {
     bool is_freeze; /* The running section is one. */
     /* The own_sections of the thread whose section it is. NULL: nobody's. */
     _Atomic(const uint32_t *) holder;
-    const struct turn *own_turn; /* Of that thread, which need not lock it; or NULL. */
     struct turn *turns[TURN_MAX];
     uint32_t turn_count;
     _Atomic uint64_t count;
@@ -82,12 +81,14 @@ static void begin_at_gate(struct turn *turn) {
         if (--exclusive->admitted_count == 0) pthread_cond_broadcast(&exclusive->queue);
     }
     pthread_mutex_lock(&turn->lock); // No section runs now.
+    turn->is_used = true;
     pthread_mutex_unlock(&exclusive->gate_lock);
 }
 
 void turn_begin(struct turn *turn) {
     ASSERT(!turn->is_held);
-    if (UNLIKELY(turn_should_yield(turn) || pthread_mutex_trylock(&turn->lock) != 0))
+    if (UNLIKELY(!turn->is_used || turn_should_yield(turn) ||
+                 pthread_mutex_trylock(&turn->lock) != 0))
         begin_at_gate(turn);
     turn->is_held = true;
     if (held_turn == NULL) held_turn = turn;
@@ -156,12 +157,10 @@ static void open_gate(struct exclusive *exclusive) {
 }
 
 /* The caller holds no turn. */
-static void park_all(struct exclusive *exclusive, const struct turn *own, bool is_freeze,
-                     uint64_t began_us) {
+static void park_all(struct exclusive *exclusive, bool is_freeze, uint64_t began_us) {
     wait_in_queue(exclusive);
     for (uint32_t i = 0; i < exclusive->turn_count; i++)
-        if (exclusive->turns[i] != own) pthread_mutex_lock(&exclusive->turns[i]->lock);
-    exclusive->own_turn = own;
+        if (exclusive->turns[i]->is_used) pthread_mutex_lock(&exclusive->turns[i]->lock);
     own_sections++;
     exclusive->is_freeze = is_freeze;
     atomic_store_explicit(&exclusive->holder, &own_sections, memory_order_relaxed);
@@ -262,7 +261,7 @@ static bool enter_frozen(struct exclusive *exclusive) {
 bool exclusive_try_freeze(struct exclusive *exclusive, struct turn *own) {
     if (!enter_frozen(exclusive)) return false;
     let_go(own);
-    park_all(exclusive, own, true, clock_monotonic_us());
+    park_all(exclusive, true, clock_monotonic_us());
     return true;
 }
 
@@ -316,7 +315,7 @@ bool exclusive_try_begin(struct exclusive *exclusive, struct turn *own, bool (*g
         wait_a_little(exclusive, &rounds);
     if (own != NULL) atomic_store_explicit(&own->is_stalled, false, memory_order_release);
     if (is_banned) {
-        park_all(exclusive, own, false, began_us);
+        park_all(exclusive, false, began_us);
     } else if (own != NULL) {
         turn_begin(own);
     }
@@ -333,8 +332,7 @@ void exclusive_end(struct exclusive *exclusive, struct turn *own) {
     atomic_store_explicit(&exclusive->holder, NULL, memory_order_relaxed);
     if (!is_freeze) atomic_fetch_sub(&exclusive->script_bans, 1);
     for (uint32_t i = exclusive->turn_count; i > 0; i--)
-        if (exclusive->turns[i - 1] != exclusive->own_turn)
-            pthread_mutex_unlock(&exclusive->turns[i - 1]->lock);
+        if (exclusive->turns[i - 1]->is_used) pthread_mutex_unlock(&exclusive->turns[i - 1]->lock);
     open_gate(exclusive);
     if (own != NULL) turn_begin(own);
     if (is_freeze) atomic_fetch_sub(&exclusive->frozen_count, 1);

@@ -31,8 +31,9 @@ struct slot_lock;
 struct turn {
     pthread_mutex_t lock;
     struct exclusive *exclusive;
-    _Atomic uint64_t begun_count;     /* How often it was taken: whether a thread still turns. */
-    bool is_held;                     /* By its own thread; only that thread looks. */
+    _Atomic uint64_t begun_count; /* How often it was taken: whether a thread still turns. */
+    bool is_held;                 /* By its own thread; only that thread looks. */
+    bool is_used; /* It has been taken before. Set at the gate, while no section runs. */
     _Atomic uint64_t script_began_us; /* Monotonic; 0: the thread runs no script. */
     _Atomic uint32_t script_holder;   /* The thread's number in the slot locks. */
     _Atomic bool is_stalled;          /* It waits for a script, away from its event loop. */
