@@ -78,6 +78,23 @@ Test(draw, gives_each_key_the_same_chance) {
     databases_destroy(f.databases);
 }
 
+Test(draw, is_as_even_in_a_group_whose_slots_all_have_keys) {
+    struct fixture f = {.databases = databases_create(&(struct databases_options){
+                            .count = 16, .is_cluster = true, .types = text_types})};
+    for (uint16_t slot = 0; slot < 10; slot++)
+        databases_hide_slot(f.databases, slot, true);
+    for (unsigned i = 0; i < 60000; i++) {
+        char tag[16];
+        snprintf(tag, sizeof(tag), "%u", i * 7919);
+        if (key_hash_slot(bytes_of_text(tag)) < 256)
+            put(&f, 0, tag, f.count % 2 == 0 ? INT64_C(3000000000000) : 0);
+    }
+    cr_assert_gt(f.count, 800);
+    expect_even_draws(&f, false);
+    expect_even_draws(&f, true);
+    databases_destroy(f.databases);
+}
+
 Test(draw, gives_nothing_without_keys) {
     struct fixture f = {.databases = databases_create(
                             &(struct databases_options){.count = 1, .types = text_types})};
