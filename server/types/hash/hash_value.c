@@ -102,7 +102,7 @@ struct record *hash_copy(const struct record *record, struct bytes key) {
     return create_around(key, record_encoding(record), copy);
 }
 
-NOINLINE void hash_convert(struct record *record, const struct hash_policy *policy) {
+NOINLINE FLATTEN void hash_convert(struct record *record, const struct hash_policy *policy) {
     if (is_table(record)) return;
     struct hash_table *hash = create_table(policy->seed);
     struct table_hasher hasher = hash_hasher(hash);

@@ -167,7 +167,7 @@ void set_walk(const struct record *record,
 
 void set_walk_until(const struct record *record, const bool *is_done,
                     void (*visit)(void *arg, const struct listpack_value *member), void *arg) {
-    enum { STEP_BUCKETS = 4, STEP_MEMBERS = 16 };
+    enum { STEP_BUCKETS = 4, STEP_MEMBERS = 6 };
     const struct set_table *set = set_table_of(record);
     const struct packed_set *packed = set_packed_of(record);
     if (is_done == NULL || (set == NULL && packed == NULL)) return set_walk(record, visit, arg);
