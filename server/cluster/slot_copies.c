@@ -190,5 +190,6 @@ void slot_copies_save(struct slot_copies *copies, void (*done)(void *arg, bool i
 }
 
 void slot_copies_flush(struct slot_copies *copies) {
+    ASSERT_PARKED();
     save(save_create(copies, atomic_load(&copies->last_save)));
 }
