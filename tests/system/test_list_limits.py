@@ -101,7 +101,7 @@ def test_scripts_that_were_loaded_have_a_limit(lab):
 def test_libraries_have_a_limit(lab):
     node = lab.node({'script-load-limit': '5mb'})
     with node.connect() as connection, pytest.raises(ReplyError, match='script-load-limit'):
-        for i in range(1000):
+        for i in range(20000):
             connection.call('FUNCTION', 'LOAD', "#!lua name=l%d\nredis.register_function('f%d', function() end)" % (i, i))
     assert node.used_memory() < 10 * MB
 

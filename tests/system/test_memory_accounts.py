@@ -106,7 +106,7 @@ def load_scripts(node, connect):
 
 def load_functions(node, connect):
     source = "#!lua name=l%d\nredis.register_function('f%d', function() return '%s' end)"
-    pipeline(connect(), [['FUNCTION', 'LOAD', source % (number, number, 'x' * 50000)] for number in range(30)])
+    pipeline(connect(), [['FUNCTION', 'LOAD', source % (number, number, '%050000d' % number)] for number in range(40)])
 
 
 HOLDERS = {'clients': [send_half_a_request, leave_replies_unread, queue_commands, watch_keys, wait_for_keys, subscribe,
