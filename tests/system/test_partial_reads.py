@@ -1,4 +1,6 @@
 """Commands that stop early or guess the size of their result give the same answers in each encoding."""
+import random
+
 import pytest
 
 SIZES = [50, 1000, 20000]  # A listpack, a packed set, a table.
@@ -35,6 +37,20 @@ def test_sort_without_sorting_returns_what_its_limit_selects(lab, size):
                 assert node.call(*words) == wanted
                 assert node.call(*words, 'STORE', 'page') == len(wanted)
                 assert node.call('LRANGE', 'page', 0, -1) == wanted
+
+
+@pytest.mark.parametrize('prefix', [b'', b'user:profile:'])
+def test_sort_looks_beyond_the_first_bytes(lab, prefix):
+    node = lab.node()
+    chance = random.Random(1)
+    texts = [prefix + b''.join(chance.choices([b'a', b'\0', b'\xff', b'longword'], k=chance.randrange(5))) for _ in range(500)]
+    weights = {text: chance.choice([b'-0', b'0', b'-1.5', b'2', b'10', b'inf']) for text in texts[::2]}
+    node.call('RPUSH', 'list', *texts)
+    node.call('MSET', *[word for text, weight in weights.items() for word in (b'w' + text, weight)])
+    for words, key in [(['ALPHA'], None), (['BY', 'w*'], lambda text: (float(weights.get(text, 0)), text)),
+                       (['BY', 'w*', 'ALPHA'], lambda text: weights.get(text, b''))]:
+        for order in ('ASC', 'DESC'):
+            assert node.call('SORT', 'list', *words, order) == sorted(texts, key=key, reverse=order == 'DESC')
 
 
 def test_a_stored_set_has_its_members_and_no_room_for_those_of_its_sources(lab):

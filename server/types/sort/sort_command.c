@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "server/base/mem.h"
+#include "server/base/merge_sort.h"
 #include "server/base/number.h"
 #include "server/dispatch/execution/access.h"
 #include "server/types/element_seed.h"
@@ -145,6 +146,7 @@ struct elements {
     size_t count;
     size_t cap;
     struct buffer texts;
+    struct sort_item *sorted; /* NULL: the items keep their order. */
 };
 
 static void add_element(struct elements *elements, struct bytes text) {
@@ -161,7 +163,16 @@ static struct bytes text_of(const struct elements *elements, const struct elemen
     return bytes_of(elements->texts.data + element->text_at, element->text_len);
 }
 
+static struct bytes by_text_of(const struct elements *elements, const struct element *element) {
+    return bytes_of(elements->texts.data + element->by_at, element->by_len);
+}
+
+static const struct element *element_at(const struct elements *elements, size_t rank) {
+    return elements->sorted == NULL ? &elements->items[rank] : elements->sorted[rank].element;
+}
+
 static void elements_deinit(struct elements *elements) {
+    mem_free(elements->sorted);
     mem_free(elements->items);
     buffer_deinit(&elements->texts);
 }
@@ -326,20 +337,18 @@ static bool weigh(struct command_context *context, const struct sort_options *op
     bool is_fine = true;
     for (size_t i = 0; i < elements->count; i++) {
         struct element *element = &elements->items[i];
-        buffer_clear(&value);
-        if (options->by.data == NULL) {
-            buffer_append_bytes(&value, text_of(elements, element));
-        } else if (!look_up(context, options->by, text_of(elements, element), &value)) {
-            continue;
-        }
-        if (options->is_alphabetical) {
-            element->has_by = true;
+        struct bytes by = text_of(elements, element);
+        element->by_at = element->text_at;
+        if (options->by.data != NULL) {
+            buffer_clear(&value);
+            if (!look_up(context, options->by, by, &value)) continue;
+            by = buffer_view(&value);
             element->by_at = elements->texts.len;
-            element->by_len = value.len;
-            buffer_append_bytes(&elements->texts, buffer_view(&value));
-        } else if (!parse_score(buffer_view(&value), &element->score)) {
-            is_fine = false;
+            if (options->is_alphabetical) buffer_append_bytes(&elements->texts, by);
         }
+        element->has_by = true;
+        element->by_len = by.len;
+        if (!options->is_alphabetical && !parse_score(by, &element->score)) is_fine = false;
     }
     buffer_deinit(&value);
     return is_fine;
@@ -350,26 +359,47 @@ struct order {
     const struct sort_options *options;
 };
 
-static int compare(const void *a, const void *b, void *arg) {
+static int break_tie(const void *a, const void *b, void *arg) {
     const struct element *left = a;
     const struct element *right = b;
     const struct order *order = arg;
     int result;
-    if (order->options->is_alphabetical) {
-        const uint8_t *texts = order->elements->texts.data;
-        if (!left->has_by || !right->has_by) {
-            result = (int)left->has_by - (int)right->has_by;
-        } else {
-            result = bytes_compare(bytes_of(texts + left->by_at, left->by_len),
-                                   bytes_of(texts + right->by_at, right->by_len));
-        }
-    } else if (left->score != right->score) {
-        result = left->score < right->score ? -1 : 1;
-    } else {
+    if (!order->options->is_alphabetical) {
         // Elements of equal weight are sorted by their texts, so that the order is always the same.
         result = bytes_compare(text_of(order->elements, left), text_of(order->elements, right));
+    } else if (left->has_by && right->has_by) {
+        result =
+            bytes_compare(by_text_of(order->elements, left), by_text_of(order->elements, right));
+    } else {
+        result = (int)left->has_by - (int)right->has_by;
     }
     return order->options->is_descending ? -result : result;
+}
+
+/* A prefix such as "user:profile:" would give all elements the same sort key. */
+static size_t common_prefix_len(const struct elements *elements) {
+    struct bytes prefix = by_text_of(elements, &elements->items[0]);
+    for (size_t i = 1; i < elements->count && prefix.len > 0; i++) {
+        struct bytes text = by_text_of(elements, &elements->items[i]);
+        size_t len = 0;
+        while (len < prefix.len && len < text.len && prefix.data[len] == text.data[len])
+            len++;
+        prefix.len = len;
+    }
+    return prefix.len;
+}
+
+static void sort_elements(const struct sort_options *options, struct elements *elements) {
+    size_t common = options->is_alphabetical ? common_prefix_len(elements) : 0;
+    elements->sorted = mem_alloc(elements->count * sizeof(*elements->sorted));
+    for (size_t i = 0; i < elements->count; i++) {
+        struct element *element = &elements->items[i];
+        uint64_t key = options->is_alphabetical
+                           ? sort_key_of_text(bytes_from(by_text_of(elements, element), common))
+                           : sort_key_of_double(element->score);
+        elements->sorted[i] = (struct sort_item){options->is_descending ? ~key : key, element};
+    }
+    merge_sort(elements->sorted, elements->count, break_tie, &(struct order){elements, options});
 }
 
 /* -- results -- */
@@ -380,7 +410,7 @@ static void put_results(struct command_context *context, const struct sort_optio
                         void (*put)(void *arg, bool is_there, struct bytes value), void *arg) {
     struct buffer value = {0};
     for (size_t i = first; i < first + count; i++) {
-        struct bytes text = text_of(elements, &elements->items[i]);
+        struct bytes text = text_of(elements, element_at(elements, i));
         if (options->get_count == 0) put(arg, true, text);
         for (uint32_t k = 2; options->get_count > 0 && k < context->argc; k++) {
             if (context_argument_is(context, k, "LIMIT")) {
@@ -487,8 +517,7 @@ static void run(struct command_context *context, struct sort_options *options,
             reply_error(context->reply, "ERR One or more scores can't be converted into double");
             return;
         }
-        struct order order = {elements, options};
-        qsort_r(elements->items, elements->count, sizeof(*elements->items), compare, &order);
+        sort_elements(options, elements);
     }
     if (options->is_storing) {
         store(context, options, elements, first, count);

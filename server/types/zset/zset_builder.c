@@ -1,5 +1,6 @@
 /* Builds a sorted set from members in any order: first the table, then the tree in one pass. */
 #include "server/base/mem.h"
+#include "server/base/merge_sort.h"
 #include "server/types/zset/zset_internal.h"
 
 enum { RESERVED_MAX = 1 << 16 }; /* `expected` may come from a file. */
@@ -29,65 +30,34 @@ struct record *zset_builder_add(struct zset_builder *builder, struct bytes membe
 
 /* -- sorting -- */
 
-/* The score is kept beside the pointer, so that most comparisons read no member. */
-struct item {
-    double score;
-    struct record *member;
-};
-
-static struct item item_of(struct record *member) {
-    return (struct item){zset_record_score(member), member};
+static int compare_names(const void *left, const void *right, void *arg) {
+    (void)arg;
+    return bytes_compare(record_key(left), record_key(right));
 }
 
-static ALWAYS_INLINE bool is_before(struct item a, struct item b) {
-    if (LIKELY(a.score != b.score)) return a.score < b.score;
-    return bytes_compare(record_key(a.member), record_key(b.member)) < 0;
+static bool is_before(const struct record *left, const struct record *right) {
+    if (zset_record_score(left) == zset_record_score(right))
+        return compare_names(left, right, NULL) < 0;
+    return zset_record_score(left) < zset_record_score(right);
 }
 
-/* Merges from[start .. middle) and from[middle .. end) into the same range of `to`. */
-static void merge(const struct item *from, size_t start, size_t middle, size_t end,
-                  struct item *to) {
-    size_t left = start;
-    size_t right = middle;
-    while (left < middle && right < end) {
-        bool takes_right = is_before(from[right], from[left]);
-        to[start++] = from[takes_right ? right : left];
-        right += takes_right;
-        left += !takes_right;
-    }
-    while (left < middle)
-        to[start++] = from[left++];
-    while (right < end)
-        to[start++] = from[right++];
-}
-
-static void merge_sort(struct record **members, size_t count) {
-    struct item *room = mem_alloc(2 * count * sizeof(*room));
-    struct item *from = room;
-    struct item *to = room + count;
+static void sort_unordered(struct record **members, size_t count) {
+    struct sort_item *items = mem_alloc(count * sizeof(*items));
     for (size_t i = 0; i < count; i++)
-        from[i] = item_of(members[i]);
-    for (size_t width = 1; width < count; width *= 2) {
-        for (size_t start = 0; start < count; start += 2 * width) {
-            size_t middle = start + width < count ? start + width : count;
-            merge(from, start, middle, middle + width < count ? middle + width : count, to);
-        }
-        struct item *merged = to;
-        to = from;
-        from = merged;
-    }
+        items[i] =
+            (struct sort_item){sort_key_of_double(zset_record_score(members[i])), members[i]};
+    merge_sort(items, count, compare_names, NULL);
     for (size_t i = 0; i < count; i++)
-        members[i] = from[i].member;
-    mem_free(room);
+        members[i] = items[i].element;
+    mem_free(items);
 }
 
 /* Members from a file or from a range are in order already, or in the opposite one. */
 static void sort(struct record **members, size_t count) {
     if (count < 2) return;
-    bool ascends = is_before(item_of(members[0]), item_of(members[1]));
+    bool ascends = is_before(members[0], members[1]);
     for (size_t i = 2; i < count; i++) {
-        if (is_before(item_of(members[i - 1]), item_of(members[i])) != ascends)
-            return merge_sort(members, count);
+        if (is_before(members[i - 1], members[i]) != ascends) return sort_unordered(members, count);
     }
     for (size_t i = 0; !ascends && i < count / 2; i++) {
         struct record *first = members[i];
