@@ -203,11 +203,39 @@ struct run_start {
 
 static const struct run_start first_run = {HLL_HEADER_BYTES, 0};
 
+static unsigned sum_of_bytes(uint64_t word) {
+    const uint64_t even = 0x00ff00ff00ff00ffu;
+    return (unsigned)(((word & even) + (word >> 8 & even)) * 0x0001000100010001u >> 48);
+}
+
+/* Adds up the runs of 8 bytes at a time, since reading them one by one mispredicts many branches.
+ * Returns `start`, or a later start that has at least two whole runs before the register. */
+static struct run_start skip_runs(struct bytes value, struct run_start start, unsigned index) {
+    const uint64_t ones = 0x0101010101010101u; // Each flag below is the low bit of its byte.
+    uint64_t word;
+    for (struct run_start next = start; next.at + sizeof(word) <= value.len;) {
+        memcpy(&word, value.data + next.at, sizeof(word));
+        // The second byte of a long run may look like a first one. Three in a row would be ambiguous.
+        uint64_t like_long = word >> 6 & ~word >> 7 & ones;
+        if ((like_long & like_long << 8 & like_long << 16) != 0) break;
+        uint64_t longs = like_long & ~(like_long << 8);
+        uint64_t values = word >> 7 & ones & ~(longs << 8);
+        uint64_t cut_off = longs >> 56;
+        unsigned len = (unsigned)__builtin_popcountll(ones & ~longs) +
+                       sum_of_bytes(word & ~(values * 0xfc | longs * 0xff)) +
+                       (sum_of_bytes((word & longs * 0x3f) << 8) << 8);
+        if (next.first + len > index) break;
+        start = next;
+        next = (struct run_start){next.at + sizeof(word) - cut_off, next.first + len};
+    }
+    return start;
+}
+
 /* The search for the register begins at *inout_start. That becomes a start for any higher register:
  * two runs back, since a change may join the run before it. */
 static enum hll_result sparse_raise(struct buffer *value, unsigned index, unsigned count,
                                     uint64_t sparse_max, struct run_start *inout_start) {
-    struct run_start here = *inout_start;
+    struct run_start here = skip_runs(buffer_view(value), *inout_start, index);
     struct run_start previous = first_run;
     struct run_start earlier = first_run;
     struct run run;

@@ -39,6 +39,37 @@ Test(hyperloglog, is_the_same_sparse_and_dense) {
     buffer_deinit(&dense);
 }
 
+/* Dunlin never writes two runs of zeros in a row, but a client can SET them. */
+Test(hyperloglog, finds_each_register_among_any_runs) {
+    struct rng rng;
+    rng_seed(&rng, 4);
+    for (unsigned round = 0; round < 300; round++) {
+        struct buffer sparse = {0};
+        struct buffer dense = {0};
+        hll_create(&sparse);
+        sparse.len = HLL_HEADER_BYTES;
+        for (unsigned left = HLL_REGISTERS, i = 0; left > 0; i++) {
+            bool is_value = round % 2 == 0 ? i % 2 == 0 : rng_below(&rng, 2) == 0;
+            unsigned most = is_value ? 4 : 8u << round % 9;
+            unsigned more = (unsigned)rng_below(&rng, most < left ? most : left);
+            if (more >= 64) buffer_append_u8(&sparse, (uint8_t)(0x40 | more >> 8));
+            buffer_append_u8(&sparse,
+                             (uint8_t)(is_value ? 0x80 | rng_next(&rng) << 2 | more : more));
+            left -= more + 1;
+        }
+        buffer_append_bytes(&dense, buffer_view(&sparse));
+        cr_assert_eq(hll_to_dense(&dense), HLL_CHANGED);
+        for (unsigned i = 0; i < 50; i++) {
+            unsigned index = (unsigned)rng_below(&rng, HLL_REGISTERS);
+            cr_assert_eq(hll_raise(&sparse, index, 16, UINT64_MAX),
+                         hll_raise(&dense, index, 16, 0));
+        }
+        expect_same_registers(&sparse, &dense);
+        buffer_deinit(&sparse);
+        buffer_deinit(&dense);
+    }
+}
+
 Test(hyperloglog, estimates_within_its_error) {
     struct buffer value = {0};
     hll_create(&value);
