@@ -51,10 +51,13 @@ struct array_item array_leaf_item(const struct array_leaf *leaf, uint32_t at) {
 
 uint32_t array_leaf_rank(const struct array_leaf *leaf, uint64_t index) {
     if (index <= leaf->first) return 0;
-    if (index > array_leaf_index(leaf, leaf->count - 1u)) return leaf->count;
-    if (leaf->distance_bytes == 0) return (uint32_t)(index - leaf->first);
-    uint32_t low = 0;
-    uint32_t high = leaf->count;
+    uint64_t last = array_leaf_index(leaf, leaf->count - 1u);
+    if (index > last) return leaf->count;
+    // Only the gaps make a rank less than the distance.
+    uint64_t distance = index - leaf->first;
+    uint64_t gaps = last - leaf->first - (leaf->count - 1u);
+    uint32_t low = distance > gaps ? (uint32_t)(distance - gaps) : 0;
+    uint32_t high = distance < leaf->count ? (uint32_t)distance : leaf->count;
     while (low < high) {
         uint32_t middle = (low + high) / 2;
         if (array_leaf_index(leaf, middle) < index) {

@@ -194,15 +194,20 @@ bool array_cursor_next(struct array_cursor *cursor, struct array_item *out) {
 
 /* -- changing -- */
 
-/* Joins the leaf of the index and a neighbour if the result is at most three quarters full, so that
- * the next insertion does not split it again. */
+/* A joined leaf is at most three quarters full, so that the next insertion does not split it again. */
+static bool is_joinable(uint64_t count, uint64_t value_bytes) {
+    return count * 4 <= (uint64_t)ARRAY_LEAF_COUNT_MAX * 3 &&
+           value_bytes * 4 <= (uint64_t)ARRAY_LEAF_BYTES_MAX * 3;
+}
+
+/* Joins the leaf of the index and a neighbour, if they are small enough. */
 static void join_leaves(struct array *array, uint64_t index, bool with_previous) {
     struct leaf_place place;
     struct array_leaf *found = find_leaf(array, index, &place);
     struct array_leaf *neighbour = step_leaf(array, &place, with_previous);
     if (found == NULL || neighbour == NULL ||
-        found->count + neighbour->count > ARRAY_LEAF_COUNT_MAX / 4 * 3 ||
-        found->value_bytes + neighbour->value_bytes > (uint64_t)ARRAY_LEAF_BYTES_MAX / 4 * 3)
+        !is_joinable((uint64_t)found->count + neighbour->count,
+                     found->value_bytes + neighbour->value_bytes))
         return;
     if (!with_previous) (void)step_leaf(array, &place, true);
     store_leaf(array, &place,
@@ -265,6 +270,7 @@ bool array_set(struct array *array, uint64_t index, struct bytes value) {
 
 uint64_t array_delete(struct array *array, uint64_t low, uint64_t high) {
     uint64_t deleted = 0;
+    bool may_join = false;
     for (bool has_more = true; has_more;) {
         struct array_cursor cursor;
         array_cursor_begin(&cursor, array, low, false);
@@ -275,11 +281,14 @@ uint64_t array_delete(struct array *array, uint64_t low, uint64_t high) {
         has_more = cursor.at + count == leaf->count;
         if (count == leaf->count) {
             remove_leaf(array, &cursor.place);
+            may_join = true;
         } else {
-            store_leaf(array, &cursor.place, array_leaf_splice(leaf, cursor.at, count, NULL, 0));
+            leaf = array_leaf_splice(leaf, cursor.at, count, NULL, 0);
+            store_leaf(array, &cursor.place, leaf);
+            may_join |= is_joinable(leaf->count, leaf->value_bytes);
         }
     }
-    if (deleted == 0) return 0;
+    if (!may_join) return deleted;
     join_around(array, low);
     // The leaf after the range may have lost its first values.
     struct array_cursor after;
