@@ -527,10 +527,7 @@ uint8_t *listpack_drop_first_in_place(uint8_t *block, size_t count) {
     return block + size;
 }
 
-uint8_t *listpack_split(uint8_t **block, size_t place) {
-    size_t kept = 0;
-    for (size_t at = LISTPACK_HEADER_BYTES; at < place; at += entry_size(*block + at))
-        kept++;
+uint8_t *listpack_split(uint8_t **block, size_t place, size_t kept) {
     size_t count = listpack_count(*block);
     size_t total = total_of(*block);
     uint8_t *tail = mem_alloc(LISTPACK_HEADER_BYTES + total - place);

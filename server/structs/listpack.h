@@ -119,8 +119,8 @@ size_t listpack_delete_range(uint8_t **block, size_t place, size_t count);
 MUST_USE uint8_t *listpack_prepend_in_place(uint8_t *block, size_t room, struct bytes text);
 MUST_USE uint8_t *listpack_drop_first_in_place(uint8_t *block, size_t count);
 
-/* Cuts the block before `place` and returns the rest as a block of its own. */
-MUST_USE uint8_t *listpack_split(uint8_t **block, size_t place);
+/* Cuts the block before `place`, which follows `kept` entries. Returns the rest as a new block. */
+MUST_USE uint8_t *listpack_split(uint8_t **block, size_t place, size_t kept);
 
 /* Appends all entries of `tail`, another block, which does not change. */
 void listpack_append_all(uint8_t **block, const uint8_t *tail);

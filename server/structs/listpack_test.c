@@ -134,13 +134,13 @@ Test(listpack, splits_and_joins) {
     for (int i = 0; i < 20; i++)
         listpack_append_i64(&block, i * 321);
     uint8_t *whole = listpack_copy(block);
-    uint8_t *tail = listpack_split(&block, listpack_seek(block, 7));
+    uint8_t *tail = listpack_split(&block, listpack_seek(block, 7), 7);
     assert_valid(block, 7);
     assert_valid(tail, 13);
     listpack_append_all(&block, tail);
     cr_assert(bytes_equal(block_bytes(block), block_bytes(whole)));
     listpack_destroy(tail);
-    tail = listpack_split(&block, listpack_first(block));
+    tail = listpack_split(&block, listpack_first(block), 0);
     assert_valid(block, 0);
     cr_assert(bytes_equal(block_bytes(tail), block_bytes(whole)));
     listpack_destroy(block);

@@ -677,11 +677,12 @@ NOINLINE FLATTEN void list_push_all(struct record *record, const struct bytes *e
     }
 }
 
-/* Inserts an element before the one at `at` (0: at the end) of the leaf at the place. A full leaf
- * is split there, and the element goes to the end of its first half, or into a leaf between the
- * halves. */
+/* Inserts an element before the one at `at` (0: at the end), which follows `head_count` others in
+ * the leaf at the place. A full leaf is split there, and the element goes to the end of its first
+ * half, or into a leaf between the halves. */
 static void insert_in_tree(struct leaf_tree *tree, struct leaf_place *place, size_t at,
-                           struct bytes element, const struct data_type_options *options) {
+                           uint32_t head_count, struct bytes element,
+                           const struct data_type_options *options) {
     uint8_t *block = leaf_place_leaf(place);
     uint32_t count = leaf_place_count(place);
     if (leaf_has_room(block, count, element, options)) {
@@ -699,9 +700,7 @@ static void insert_in_tree(struct leaf_tree *tree, struct leaf_place *place, siz
         return;
     }
     if (at != 0) {
-        uint8_t *tail = listpack_split(&block, at);
-        uint32_t head_count = (uint32_t)listpack_count(block);
-        listpack_shrink(&block);
+        uint8_t *tail = listpack_split(&block, at, head_count);
         leaf_tree_set_leaf(place, block);
         leaf_tree_set_count(tree, place, head_count);
         struct leaf_place behind = *place;
@@ -742,7 +741,7 @@ void list_insert(struct record *record, uint64_t index, bool is_behind, struct b
     uint8_t *block = open_leaf(&place);
     size_t at = listpack_seek(block, (int64_t)offset);
     if (is_behind) at = listpack_next(block, at);
-    insert_in_tree(tree, &place, at, element, options);
+    insert_in_tree(tree, &place, at, (uint32_t)offset + is_behind, element, options);
     settle_around(tree, index, options);
 }
 
@@ -753,18 +752,23 @@ static void replace_in_tree(struct record *record, uint64_t index, struct bytes 
     uint64_t offset;
     leaf_tree_at(tree, index, &place, &offset);
     uint8_t *block = open_leaf(&place);
-    // The size is computed as if the old element were gone.
+    size_t at = listpack_seek(block, (int64_t)offset);
+    size_t next = listpack_next(block, at);
+    size_t other_bytes = at + (next == 0 ? 1 : listpack_bytes(block) - next);
     if (leaf_place_count(&place) == 1 ||
-        listpack_bytes(block) + listpack_entry_bytes(element) <= leaf_bytes_max(options)) {
-        listpack_replace(&block, listpack_seek(block, (int64_t)offset), element);
+        other_bytes + listpack_entry_bytes(element) <= leaf_bytes_max(options)) {
+        listpack_replace(&block, at, element);
         leaf_tree_set_leaf(&place, block);
-        join_around(tree, index, options);
-        settle_around(tree, index, options);
-        shrink_to_listpack(record, options);
-        return;
+    } else {
+        at = listpack_delete(&block, at);
+        leaf_tree_set_leaf(&place, block);
+        leaf_tree_set_count(tree, &place, leaf_place_count(&place) - 1);
+        insert_in_tree(tree, &place, at, (uint32_t)offset, element, options);
+        if (index > 0) settle_around(tree, index - 1, options);
     }
-    list_insert(record, index, true, element, options);
-    list_delete_range(record, index, 1, options);
+    join_around(tree, index, options);
+    settle_around(tree, index, options);
+    shrink_to_listpack(record, options);
 }
 
 void list_replace(struct record *record, uint64_t index, struct bytes element,
