@@ -213,11 +213,15 @@ uint64_t packed_set_scan(const struct packed_set *set, uint64_t place, uint64_t 
     }
     uint32_t from = (uint32_t)(place >> (64 - RANK_BITS));
     for (uint64_t seen = 0; seen < count && from <= UINT16_MAX;) {
-        // One home at a time: its members lie between it and the next empty cell.
+        // The members of some homes lie between the first one and the empty cell after the last.
         uint32_t home = home_of(set, from);
-        uint32_t to = (((home + 1) << RANK_BITS) + set->cell_count - 1) / set->cell_count;
-        for (uint32_t index = home; set->cells[index].offset != 0; index = after(set, index)) {
-            if (set->cells[index].rank < from || set->cells[index].rank >= to) continue;
+        uint32_t homes = set->cell_count - home;
+        if (homes > count - seen) homes = (uint32_t)(count - seen);
+        uint32_t to = (((home + homes) << RANK_BITS) + set->cell_count - 1) / set->cell_count;
+        for (uint32_t i = 0, index = home; i < set->cell_count; i++, index = after(set, index)) {
+            struct cell cell = set->cells[index];
+            if (cell.offset == 0 && i + 1 >= homes) break;
+            if (cell.offset == 0 || cell.rank < from || cell.rank >= to) continue;
             visitor.visit(visitor.arg, member_at(set, index));
             seen++;
         }
