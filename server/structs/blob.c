@@ -31,21 +31,42 @@ struct blob *blob_create_copy(struct bytes bytes) {
     return blob;
 }
 
-struct blob *blob_adopt(struct blob_offer *offer, struct bytes bytes) {
+/* A blob that has one borrower and no owner. */
+static struct blob *create_borrowed(struct bytes bytes) {
+    enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
+    struct blob *blob = blob_create_copy(bytes);
+    ledger_leave(previous);
+    atomic_init(&blob->refs, ONE_BORROWER);
+    return blob;
+}
+
+/* The offer's adopter, if it has these bytes or can be made of them; otherwise NULL. */
+static struct blob *adopter_of(struct blob_offer *offer, struct bytes bytes) {
     enum { WASTE_MAX = 1024 };
+    struct blob *blob = offer->adopter;
+    if (blob != NULL) return blob->data == bytes.data && blob->len == bytes.len ? blob : NULL;
     size_t size = mem_usable_size(offer->block);
     size_t offset = (uintptr_t)bytes.data - (uintptr_t)offer->block;
-    if (offer->adopter != NULL || offset >= size ||
-        size > mem_good_size(sizeof(struct blob) + bytes.len) + WASTE_MAX)
+    if (offset >= size || size > mem_good_size(sizeof(struct blob) + bytes.len) + WASTE_MAX)
         return NULL;
-    struct blob *blob = blob_create(0);
+    blob = offer->adopter = create_borrowed(BYTES_LITERAL(""));
     blob->block = offer->block;
     blob->data = (uint8_t *)offer->block + offset;
     blob->len = bytes.len;
     blob->cap = size - offset;
-    ledger_move(LEDGER_CLIENTS, LEDGER_DATA, size);
-    offer->adopter = blob_borrow(blob);
     return blob;
+}
+
+struct blob *blob_adopt(struct blob_offer *offer, struct bytes bytes) {
+    struct blob *blob = adopter_of(offer, bytes);
+    if (blob == NULL || atomic_load(&blob->refs) % ONE_BORROWER != 0) return NULL;
+    ledger_move(LEDGER_CLIENTS, LEDGER_DATA, blob_memory_used(blob));
+    return blob_retain(blob);
+}
+
+struct blob *blob_borrow_bytes(struct blob_offer *offer, struct bytes bytes) {
+    struct blob *blob = offer == NULL ? NULL : adopter_of(offer, bytes);
+    return blob == NULL ? create_borrowed(bytes) : blob_borrow(blob);
 }
 
 size_t blob_memory_used(const struct blob *blob) {

@@ -44,6 +44,10 @@ struct blob_offer {
  * or a copy would need less memory. */
 MUST_USE struct blob *blob_adopt(struct blob_offer *offer, struct bytes bytes);
 
+/* Keeps the bytes for a client until blob_give_back: in the offered block if possible, else in a
+ * copy. `offer` may be NULL. The result can be offered again, as an `adopter`. */
+MUST_USE struct blob *blob_borrow_bytes(struct blob_offer *offer, struct bytes bytes);
+
 /* Bytes that the allocator holds for it. */
 size_t blob_memory_used(const struct blob *blob);
 

@@ -78,6 +78,16 @@ def test_a_value_is_in_memory_once_while_it_arrives(lab):
     assert 100 * MB < node.call('MEMORY', 'USAGE', 'k') < 125 * MB
 
 
+def test_a_value_is_in_memory_once_while_it_is_queued(lab):
+    node = lab.node()
+    before = node.peak_rss_bytes()
+    with node.connect() as connection:
+        connection.send_raw(encode('MULTI') + encode('SET', 'k', b'v' * 100 * MB) + encode('STRLEN', 'k') + encode('EXEC'))
+        assert [connection.read() for _ in range(4)][-1][-1] == 100 * MB
+    assert node.peak_rss_bytes() < before + 170 * MB
+    assert 100 * MB < int(node.info('memory')['mem_account_data']) < 130 * MB
+
+
 @pytest.mark.parametrize('options', [{}, {'appendonly': 'yes', 'appendfsync': 'always'}], ids=['plain', 'gated'])
 def test_pipelines_of_long_and_short_values_answer_as_redis_does(lab, options):
     chance = random.Random(1)

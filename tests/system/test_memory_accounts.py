@@ -44,6 +44,10 @@ def queue_commands(node, connect):
     pipeline(connect(), [['MULTI']] + [['SET', 'key', 'x' * 10000]] * 400)
 
 
+def queue_long_values(node, connect):
+    pipeline(connect(), [['MULTI']] + [['SET', 'key', 'x' * size] for size in (20000, 400000)] * 10)
+
+
 def watch_keys(node, connect):
     connect().call('WATCH', *names(8000))
 
@@ -109,8 +113,8 @@ def load_functions(node, connect):
     pipeline(connect(), [['FUNCTION', 'LOAD', source % (number, number, '%050000d' % number)] for number in range(40)])
 
 
-HOLDERS = {'clients': [send_half_a_request, leave_replies_unread, queue_commands, watch_keys, wait_for_keys, subscribe,
-                       leave_messages_unread, leave_a_monitor_unread, track_keys, track_prefixes, take_a_long_name,
+HOLDERS = {'clients': [send_half_a_request, leave_replies_unread, queue_commands, queue_long_values, watch_keys, wait_for_keys,
+                       subscribe, leave_messages_unread, leave_a_monitor_unread, track_keys, track_prefixes, take_a_long_name,
                        keep_a_deleted_string, keep_a_copy_for_random_picks, fill_the_slow_log],
            'scripts': [load_scripts, load_functions]}
 

@@ -7,10 +7,8 @@ void transaction_discard(struct session *session) {
     if (transaction == NULL) return;
     for (uint32_t i = 0; i < transaction->count; i++) {
         const struct queued_command *queued = &transaction->commands[i];
-        if (queued->adopter != NULL)
-            blob_give_back(queued->adopter);
-        else
-            ledger_free(LEDGER_CLIENTS, queued->argv);
+        if (queued->long_word != NULL) blob_give_back(queued->long_word);
+        ledger_free(LEDGER_CLIENTS, queued->argv);
     }
     ledger_free(LEDGER_CLIENTS, transaction->commands);
     ledger_free(LEDGER_CLIENTS, transaction);
@@ -43,27 +41,42 @@ size_t transaction_bytes(const struct session *session) {
            transaction->argument_bytes;
 }
 
-void transaction_queue(struct session *session, const struct command_entry *entry,
-                       enum command_class class, const struct bytes *argv, uint32_t argc) {
-    struct transaction *transaction = session->transaction;
-    size_t total = argc * sizeof(*argv);
-    for (uint32_t i = 0; i < argc; i++)
+/* Returns how many bytes they take. */
+static size_t keep_words(struct queued_command *queued, const struct bytes *argv,
+                         struct blob_offer *input) {
+    size_t total = queued->argc * sizeof(*argv);
+    uint32_t longest = 0;
+    for (uint32_t i = 0; i < queued->argc; i++) {
         total += argv[i].len;
-    struct bytes *copy = ledger_alloc(LEDGER_CLIENTS, total);
-    transaction->argument_bytes += total;
-    uint8_t *at = (uint8_t *)(copy + argc);
-    for (uint32_t i = 0; i < argc; i++) {
-        copy[i] = bytes_of(at, argv[i].len);
+        if (argv[i].len > argv[longest].len) longest = i;
+    }
+    bool is_long = argv[longest].len >= LOAN_MIN_BYTES;
+    queued->argv = ledger_alloc(LEDGER_CLIENTS, is_long ? total - argv[longest].len : total);
+    uint8_t *at = (uint8_t *)(queued->argv + queued->argc);
+    for (uint32_t i = 0; i < queued->argc; i++) {
+        if (is_long && i == longest) {
+            queued->long_word = blob_borrow_bytes(input, argv[i]);
+            queued->argv[i] = blob_view(queued->long_word);
+            continue;
+        }
+        queued->argv[i] = bytes_of(at, argv[i].len);
         if (argv[i].len > 0) memcpy(at, argv[i].data, argv[i].len);
         at += argv[i].len;
     }
+    return total;
+}
+
+void transaction_queue(struct session *session, const struct command_entry *entry,
+                       enum command_class class, const struct bytes *argv, uint32_t argc) {
+    struct transaction *transaction = session->transaction;
     if (transaction->count == transaction->cap) {
         transaction->cap = transaction->cap == 0 ? 4 : transaction->cap * 2;
         transaction->commands = ledger_realloc(LEDGER_CLIENTS, transaction->commands,
                                                transaction->cap * sizeof(*transaction->commands));
     }
-    transaction->commands[transaction->count++] =
-        (struct queued_command){entry, copy, argc, transaction->db, NULL};
+    struct queued_command *queued = &transaction->commands[transaction->count++];
+    *queued = (struct queued_command){.entry = entry, .argc = argc, .db = transaction->db};
+    transaction->argument_bytes += keep_words(queued, argv, session->input);
     transaction->flags |= entry->row->flags;
     transaction->has_scripts |= entry->row->class == COMMAND_CLASS_SCRIPT;
     // What touches no key runs inside EXEC all the same, but whole-keyspace readers want calm.

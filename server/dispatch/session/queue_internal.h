@@ -5,13 +5,13 @@
 #include "server/dispatch/session/transaction.h"
 #include "server/structs/blob.h"
 
-/* One command of a transaction, in a single allocation with its words. */
+/* One command of a transaction. */
 struct queued_command {
     const struct command_entry *entry;
-    struct bytes *argv;
+    struct bytes *argv; /* In one allocation with the words, but for `long_word`. */
     uint32_t argc;
     uint32_t db;
-    struct blob *adopter; /* NULL, or the value that has taken over that allocation. */
+    struct blob *long_word; /* NULL, or the longest word, which a key can adopt. Borrowed. */
 };
 
 struct transaction {

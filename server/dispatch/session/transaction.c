@@ -90,13 +90,12 @@ static void unwatch(struct command_context *context) {
 }
 
 /* A long value stays in the memory in which it was queued. */
-static uint64_t invoke_queued(struct command_context *inner, struct queued_command *queued) {
-    struct blob_offer offer = {.block = queued->argv};
+static uint64_t invoke_queued(struct command_context *inner, const struct queued_command *queued) {
+    struct blob_offer offer = {.adopter = queued->long_word};
     struct blob_offer *of_exec = inner->session->input;
-    inner->session->input = &offer;
+    inner->session->input = queued->long_word == NULL ? NULL : &offer;
     uint64_t ticks = invoke_inner(inner);
     inner->session->input = of_exec;
-    queued->adopter = offer.adopter;
     return ticks;
 }
 
@@ -121,7 +120,7 @@ static void exec(struct command_context *context) {
     } else {
         reply_array(context->reply, transaction->count);
         for (uint32_t i = 0; i < transaction->count; i++) {
-            struct queued_command *queued = &transaction->commands[i];
+            const struct queued_command *queued = &transaction->commands[i];
             struct command_context inner;
             const struct command_request request = {
                 .entry = queued->entry, .argv = queued->argv, .argc = queued->argc};
