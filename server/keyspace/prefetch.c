@@ -20,13 +20,6 @@ void databases_prefetch_slot(const struct databases *databases, unsigned db, uin
     PREFETCH(&keyspace->tables.block[slot]);
 }
 
-void databases_prefetch_walk(const struct databases *databases, unsigned db, unsigned slot) {
-    enum { NEAR = 4, FAR = 6 };
-    const struct keyspace *keyspace = keyspace_at(databases, db);
-    for (unsigned at = slot + NEAR; keyspace != NULL && at < slot + FAR && at < SLOT_COUNT; at++)
-        table_prefetch(slot_tables_view(&keyspace->tables, (uint16_t)at), 0);
-}
-
 static inline void prefetch_record(struct slot *slots, const struct slot_tables *tables,
                                    const struct key *key) {
     struct slot_lock *lock = &slots[key->slot].lock;

@@ -474,7 +474,7 @@ NOINLINE void table_insert_take(struct table *table, struct record *record, uint
     } else if (UNLIKELY(table->growth != NULL)) {
         table_grow_step(table, MOVES_PER_CHANGE, hasher);
     }
-    table->count++;
+    __atomic_store_n(&table->count, table->count + 1, __ATOMIC_RELAXED);
     if (UNLIKELY(is_over_full(table->count, table->bucket_count)) && table->growth == NULL) {
         resize(table, step_up(table->bucket_count), hasher);
     } else {
@@ -502,7 +502,7 @@ NOINLINE struct record *table_detach(struct table *table, struct table_entry *en
     struct table_bucket *head = entry->is_in_old ? &table->growth->buckets[entry->bound_index]
                                                  : &table->buckets[entry->bound_index];
     if (head->is_chained) prune_chain(head);
-    table->count--;
+    __atomic_store_n(&table->count, table->count - 1, __ATOMIC_RELAXED);
     entry->record = NULL;
     if (UNLIKELY(table->growth != NULL)) {
         table_grow_step(table, MOVES_PER_CHANGE, hasher);
@@ -600,6 +600,24 @@ struct record **table_list(const struct table *table, const struct table_hasher 
     struct record_list list = {.records = mem_alloc(table->count * sizeof(struct record *))};
     table_walk(table, 0, 0, hasher, list_record, &list);
     return list.records;
+}
+
+size_t table_gather(const struct table *table, struct record **out) {
+    enum { USUAL_KEY_END = 32 };
+    ASSERT(table->growth == NULL);
+    size_t count = 0;
+    for (uint32_t i = 0; i < table->bucket_count; i++) {
+        for (const struct table_bucket *at = &table->buckets[i]; at != NULL; at = bucket_next(at)) {
+            for (unsigned used = ~bucket_match(at, 0) & bucket_limit(at); used != 0;
+                 used &= used - 1) {
+                struct record *record = bucket_pointer(at, (unsigned)__builtin_ctz(used));
+                PREFETCH(record);
+                PREFETCH((const char *)record + USUAL_KEY_END - 1);
+                out[count++] = record;
+            }
+        }
+    }
+    return count;
 }
 
 void table_prefetch_records(const struct table *table, uint64_t place) {

@@ -1,8 +1,7 @@
 /* Walks over keys slot by slot: what KEYS, SCAN and CLUSTERSCAN share.
  *
- * A walk locks one slot at a time, for a limited number of buckets, so that writers wait only
- * briefly. Inside an exclusive section nothing is locked. Expired keys are skipped; the expiry
- * deletes them.
+ * A walk holds its locks for a limited number of keys, so that writers wait only briefly. Expired
+ * keys are skipped; the expiry deletes them.
  */
 #pragma once
 

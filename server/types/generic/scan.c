@@ -34,16 +34,23 @@ static void visit(void *arg, struct record *record) {
     walk->found++;
 }
 
-/* Visits about `buckets` buckets from `position` on. Returns where to continue; a slot after the
- * walk's last one at the end. */
+/* Visits some keys from `position` on, hardly more than `wanted`. Returns where to continue; a slot
+ * after the walk's last one at the end. */
 static struct scan_position walk_step(struct key_walk *walk, struct scan_position position,
-                                      uint32_t buckets) {
-    const struct table_hasher *hasher = databases_hasher(walk->context->databases);
+                                      uint64_t wanted) {
+    struct databases *databases = walk->context->databases;
+    if (position.place == 0) {
+        const struct small_slots_walk small = {position.slot, walk->last_slot, wanted, visit, walk};
+        unsigned after = databases_walk_small_slots(databases, walk->context->session->db, &small);
+        if (after > position.slot)
+            return (struct scan_position){next_slot(walk->context, after), 0};
+    }
+    uint64_t buckets = wanted / RECORDS_PER_BUCKET + 1;
+    if (buckets > STEP_BUCKETS_MAX) buckets = STEP_BUCKETS_MAX;
     const struct table *table = context_lock_slot(walk->context, position.slot);
-    databases_prefetch_walk(walk->context->databases, walk->context->session->db, position.slot);
-    uint64_t next = scan_place_after(table, position.place, buckets);
+    uint64_t next = scan_place_after(table, position.place, (uint32_t)buckets);
     next = (next + walk->coarse_bits) & ~walk->coarse_bits; // An overflow is the end.
-    table_walk(table, position.place, next, hasher, visit, walk);
+    table_walk(table, position.place, next, databases_hasher(databases), visit, walk);
     context_unlock_slot(walk->context, position.slot);
     if (next != 0) return (struct scan_position){position.slot, next};
     return (struct scan_position){next_slot(walk->context, position.slot + 1), 0};
@@ -70,7 +77,7 @@ void generic_keys(struct command_context *context) {
     size_t mark = reply_begin(context->reply);
     struct scan_position position = walk_begin(&walk, (struct scan_position){0, 0});
     while (!key_walk_is_over(&walk, position))
-        position = walk_step(&walk, position, STEP_BUCKETS_MAX);
+        position = walk_step(&walk, position, UINT64_MAX);
     reply_end_array(context->reply, mark, walk.found);
 }
 
@@ -116,11 +123,8 @@ enum key_walk_option key_walk_take_option(struct key_walk *walk, uint32_t *at) {
 /* Walks from slot to slot until enough keys were looked at. */
 struct scan_position key_walk_run(struct key_walk *walk, struct scan_position position) {
     uint64_t count = (uint64_t)walk->count;
-    while (!key_walk_is_over(walk, position) && walk->seen < count) {
-        uint64_t buckets = (count - walk->seen) / RECORDS_PER_BUCKET + 1;
-        if (buckets > STEP_BUCKETS_MAX) buckets = STEP_BUCKETS_MAX;
-        position = walk_step(walk, position, (uint32_t)buckets);
-    }
+    while (!key_walk_is_over(walk, position) && walk->seen < count)
+        position = walk_step(walk, position, count - walk->seen);
     return position;
 }
 
@@ -178,7 +182,7 @@ static bool reply_first_key(struct command_context *context) {
     struct key_walk walk = {.context = context, .reply = context->reply, .limit = 1};
     struct scan_position position = walk_begin(&walk, (struct scan_position){0, 0});
     while (!key_walk_is_over(&walk, position) && walk.found == 0)
-        position = walk_step(&walk, position, STEP_BUCKETS_MAX);
+        position = walk_step(&walk, position, UINT64_MAX);
     return walk.found > 0;
 }
 
