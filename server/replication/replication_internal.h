@@ -385,7 +385,8 @@ struct replication {
     void *link_changed_arg;
     struct failover failover;
 
-    /* Protects the lists of replicas and waiters. A leaf, but taken after transfer's. */
+    /* Protects the lists of replicas and waiters, and primary.errors.command. A leaf, but taken after
+     * transfer's. */
     pthread_mutex_t lock;
     struct replica *replicas;
     struct waiter *waiters;

@@ -47,7 +47,7 @@ static void read_transfer(const struct primary_link *primary, uint64_t now_ms,
     sample->stalled_s = (int64_t)((now_ms - primary->progress_ms) / SECOND_MS);
 }
 
-static void read_link(const struct replication *replication, struct primary_sample *sample) {
+static void read_link(struct replication *replication, struct primary_sample *sample) {
     const struct primary_link *primary = &replication->primary;
     int state = atomic_load(&primary->state);
     uint64_t now_ms = clock_monotonic_ms();
@@ -65,7 +65,9 @@ static void read_link(const struct replication *replication, struct primary_samp
     sample->buffer_file_bytes = atomic_load(&primary->catch_up.file_bytes);
     if (sample->is_receiving) read_transfer(primary, now_ms, sample);
     sample->down_s = lost_ms == 0 ? -1 : (int64_t)((now_ms - lost_ms) / SECOND_MS);
+    pthread_mutex_lock(&replication->lock);
     snprintf(sample->failed_command, sizeof(sample->failed_command), "%s", primary->errors.command);
+    pthread_mutex_unlock(&replication->lock);
     sample->has_error = sample->is_down && sample->failed_command[0] != '\0';
 }
 

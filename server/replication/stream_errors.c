@@ -6,7 +6,7 @@
  * to send such commands, or if its snapshot can't be loaded, the replica waits before the next
  * attempt, each time twice as long.
  */
-#include <string.h>
+#include <stdio.h>
 #include <unistd.h>
 
 #include "server/base/clock.h"
@@ -30,6 +30,12 @@ static void copy_printable(struct bytes word, char *out, size_t cap) {
     out[len] = '\0';
 }
 
+static void set_command(struct replication *replication, const char *command) {
+    pthread_mutex_lock(&replication->lock);
+    snprintf(replication->primary.errors.command, STREAM_ERRORS_NAME_MAX, "%s", command);
+    pthread_mutex_unlock(&replication->lock);
+}
+
 void stream_errors_wait(struct replication *replication) {
     struct stream_errors *errors = &replication->primary.errors;
     uint64_t now_ms = clock_monotonic_ms();
@@ -47,7 +53,7 @@ void stream_errors_forget(struct replication *replication) {
     struct stream_errors *errors = &replication->primary.errors;
     errors->has_diverged = false;
     errors->linked_ms = errors->wait_ms = errors->retry_ms = 0;
-    errors->command[0] = '\0';
+    set_command(replication, "");
 }
 
 /* A failure may come from data that local clients have written. Such a replica differs anyway, and
@@ -84,7 +90,7 @@ void stream_errors_note(struct replication *replication, struct bytes name) {
     }
     if (may_fail(replication, row)) return;
     errors->has_diverged = true;
-    memcpy(errors->command, command, sizeof(errors->command));
+    set_command(replication, command);
 }
 
 void stream_errors_check_disk(struct replication *replication) {
