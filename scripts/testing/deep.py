@@ -112,7 +112,8 @@ def tsan(stage: Stage) -> None:
     reports = LOGS / 'tsan'
     shutil.rmtree(reports, ignore_errors=True)
     reports.mkdir()
-    options = f'suppressions={ROOT}/tests/tsan.supp log_path={reports}/report'
+    # A suppression matches only while the history still has the stack of the earlier access.
+    options = f'suppressions={ROOT}/tests/tsan.supp history_size=7 log_path={reports}/report'
     stage.check(f'{TSAN.folder}/{TSAN_PROGRAM}', TSAN_OPTIONS=options)
     stage.pytest(TSAN, [*usual.system_files(TSAN_TESTS), '--workers', '4'], CORES, TSAN_OPTIONS=options)
     stage.result.failures += [f'{report}\n{report.read_text()[:3000]}' for report in sorted(reports.iterdir())]
