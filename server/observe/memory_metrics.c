@@ -117,7 +117,7 @@ static const struct metric memory_rows[] = {
      .value = OF(scripts.libraries),
      .help = "Libraries of functions."},
     BYTES_ROW("used_memory_vm_functions", scripts.library_memory,
-              "Memory of the libraries' interpreters."),
+              "Memory of the libraries' interpreter."),
     HUMAN_ROW("used_memory_vm_total", interpreters, "Memory of all interpreters."),
     BYTES_ROW("used_memory_functions", scripts.library_bytes,
               "Memory for libraries outside the interpreters."),

@@ -176,7 +176,7 @@ struct scripts {
     _Atomic uint64_t text_bytes; /* Memory of all cached scripts. */
     _Atomic uint64_t evicted;    /* Dropped since the start. */
     _Atomic uint64_t memory;
-    _Atomic uint64_t library_memory; /* Memory of all libraries' interpreters. */
+    _Atomic uint64_t library_memory; /* Memory of the libraries' interpreter. */
     struct libraries *libraries;     /* The libraries that FCALL uses. */
     struct libraries *before_trial;  /* See scripts_begin_trial; else NULL. */
     bool are_libraries_shared;

@@ -421,7 +421,8 @@ void table_deinit(struct table *table) {
     }
     if (table->buckets != NULL) buckets_destroy(table->buckets, table->bucket_count);
     mem_free(table->bounds);
-    *table = (struct table){0};
+    memset(table, 0, offsetof(struct table, count));
+    __atomic_store_n(&table->count, 0, __ATOMIC_RELAXED);
 }
 
 /* 6.5 of 9 entries: one bucket in ten has a chain then, and a key costs 10 to 12 bytes of table.

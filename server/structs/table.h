@@ -29,7 +29,7 @@ struct table {
     uint32_t *bounds;            /* Coarse deadlines by bucket; NULL while no record has one. */
     struct table_growth *growth; /* A resize under way, or NULL. */
     uint32_t bucket_count;
-    uint32_t count; /* How many records there are. */
+    uint32_t count; /* How many records there are. Any thread may read it. Must be last. */
 };
 
 /* The beginning of what a record with RECORD_TIMED_PARTS points to. */
