@@ -73,9 +73,9 @@ static void step(struct matcher *matcher, size_t count) {
 
 /* -- matching one byte -- */
 
-static bool fits_letter(uint8_t byte, uint8_t letter) {
+static inline bool fits_letter(uint8_t byte, uint8_t letter) {
     bool fits;
-    switch (tolower(letter)) {
+    switch (letter | ('a' - 'A')) {
     case 'a':
         fits = isalpha(byte) != 0;
         break;
@@ -83,7 +83,7 @@ static bool fits_letter(uint8_t byte, uint8_t letter) {
         fits = iscntrl(byte) != 0;
         break;
     case 'd':
-        fits = isdigit(byte) != 0;
+        fits = byte >= '0' && byte <= '9';
         break;
     case 'l':
         fits = islower(byte) != 0;
@@ -109,7 +109,7 @@ static bool fits_letter(uint8_t byte, uint8_t letter) {
     default:
         return letter == byte;
     }
-    return isupper(letter) ? !fits : fits;
+    return letter < 'a' ? !fits : fits;
 }
 
 /* The set from its '[' to `last`, its ']'. */
