@@ -60,7 +60,6 @@ uring_dep = dependency('liburing', version: '>=2.3')
 xxhash_dep = dependency('libxxhash')
 crypto_dep = dependency('libcrypto')
 ssl_dep = dependency('openssl', version: '>=3.0') # libssl and libcrypto
-lzf_dep = cc.find_library('lzf')
 zstd_dep = dependency('libzstd', version: '>=1.4.5')
 jsonc_dep = dependency('json-c')
 # Loaded when it is needed (server/http/http_library.h).

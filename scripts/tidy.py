@@ -104,8 +104,7 @@ PLACES = {
     'liburing.h': (('server/net',), 'the ring of a worker'),
     'zstd.h': (('server/structs', 'server/compression'), 'others read through server/structs/compressed.h'),
     'zdict.h': (('server/compression',), 'it trains the dictionaries'),
-    'lzf.h': (('server/rdb', 'server/types/list'), 'the value codec, and leaves far from the ends of a list'),
-    'liblzf/lzf.h': (('server/rdb', 'server/types/list'), 'the value codec, and leaves far from the ends of a list'),
+    'liblzf/lzf.h': (('server/rdb',), 'a unit test compares the codec with it'),
 }
 
 # Calls that move bytes of connections, and the only files that may make them: what is said elsewhere about encryption,

@@ -3,14 +3,14 @@ rdb_sources = files(
   'rdb_file.c', 'rdb_grisu.c', 'rdb_lzf.c', 'rdb_module.c', 'rdb_reader.c', 'rdb_stream_node.c', 'rdb_writer.c')
 rdb_lib = static_library(
   'rdb', rdb_sources,
-  dependencies: [base_dep, resp_dep, listpack_dep, intset_dep, lzf_dep, xxhash_dep])
+  dependencies: [base_dep, resp_dep, listpack_dep, intset_dep, xxhash_dep])
 rdb_dep = declare_dependency(
-  link_with: rdb_lib, dependencies: [base_dep, resp_dep, listpack_dep, intset_dep, lzf_dep, xxhash_dep])
+  link_with: rdb_lib, dependencies: [base_dep, resp_dep, listpack_dep, intset_dep, xxhash_dep])
 
 if criterion_dep.found()
   unit = executable(
     'rdb_test', 'rdb_check_test.c', 'rdb_commands_test.c', 'rdb_lzf_test.c', 'rdb_test.c', 'rdb_fuzz.c',
-    dependencies: [rdb_dep, criterion_dep])
+    dependencies: [rdb_dep, criterion_dep, cc.find_library('lzf')])
   test('rdb', unit, suite: ['unit', 'rdb'])
   unit = executable(
     'rdb_samples_test', 'rdb_samples_test.c', 'rdb_fuzz.c',
@@ -24,6 +24,6 @@ endif
 if get_option('fuzzers')
   executable(
     'rdb_fuzz', 'rdb_fuzz.c', rdb_sources, files('../structs/listpack.c', '../structs/intset.c'),
-    dependencies: [base_dep, resp_dep, lzf_dep, xxhash_dep], c_args: '-fsanitize=fuzzer',
+    dependencies: [base_dep, resp_dep, xxhash_dep], c_args: '-fsanitize=fuzzer',
     link_args: '-fsanitize=fuzzer')
 endif

@@ -1,4 +1,4 @@
-/* Decompresses LZF (spec/rdb.md 8.6), 16 bytes at a time where liblzf copies single ones (adr/0119). */
+/* LZF, the compression of strings in RDB files (spec/rdb.md 8.6; adr/0119, adr/0121). */
 #pragma once
 
 #include <stdbool.h>
@@ -7,3 +7,7 @@
 
 /* False unless `packed` is valid and gives exactly `len` bytes. */
 bool rdb_lzf_decompress(struct bytes packed, uint8_t *out, size_t len);
+
+/* Returns the size of the result; 0 if it does not fit, with up to 4 bytes to spare. Up to 64 KB of
+ * text, the bytes are those of liblzf. Takes 128 KB of stack. */
+size_t rdb_lzf_compress(struct bytes text, uint8_t *out, size_t cap);

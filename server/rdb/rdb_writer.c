@@ -1,20 +1,20 @@
 #include "server/rdb/rdb_writer.h"
 
-#include <liblzf/lzf.h>
 #include <limits.h>
 #include <string.h>
 
 #include "server/base/check.h"
 #include "server/base/crc.h"
 #include "server/base/number.h"
+#include "server/rdb/rdb_lzf.h"
 
 enum { FLUSH_BYTES = 64 * 1024 };
 
 /* Which strings to try as an integer, and which to compress. */
 enum { INTEGER_TEXT_MAX = 11, COMPRESS_ABOVE = 20, COMPRESS_GAIN = 4 };
 
-/* A failed compression costs several times as much as writing the string, and evicts half a
- * megabyte of other data from the cache. Strings of about the same length are mostly of one kind.
+/* A failed compression costs several times as much as writing the string, and evicts
+ * other data from the cache. Strings of about the same length are mostly of one kind.
  * So after TRIES_IN_VAIN of them in a row that did not shrink, only one in TRY_ONE_OF is tried,
  * until one shrinks. If fewer than one in fifty can be compressed, the file may be larger by those.
  */
@@ -140,8 +140,7 @@ static bool is_worth_a_try(uint8_t *in_vain) {
 static unsigned compress(struct rdb_writer *writer, struct bytes text, uint8_t *out) {
     uint8_t *in_vain = tries_in_vain(writer, text.len);
     if (!is_worth_a_try(in_vain)) return 0;
-    unsigned len = (unsigned)text.len;
-    unsigned packed_len = lzf_compress(text.data, len, out, len - COMPRESS_GAIN);
+    unsigned packed_len = (unsigned)rdb_lzf_compress(text, out, text.len - COMPRESS_GAIN);
     if (in_vain != NULL && packed_len > 0) *in_vain = 0;
     if (in_vain != NULL && packed_len == 0 && *in_vain < TRIES_IN_VAIN) ++*in_vain;
     return packed_len;

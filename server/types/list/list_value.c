@@ -1,9 +1,8 @@
 /* The structure of a list: one listpack, or a tree of them. */
-#include <liblzf/lzf.h>
-
 #include "server/base/check.h"
 #include "server/base/mem.h"
 #include "server/keyspace/recoder.h"
+#include "server/rdb/rdb_lzf.h"
 #include "server/types/list/list_internal.h"
 
 /* -- leaves --
@@ -65,8 +64,8 @@ static NOINLINE uint8_t *plain_copy(const void *leaf) {
     if (form_of(leaf) == LEAF_RECODED) return compressed_block_expand(leaf);
     const struct compressed_leaf *compressed = memory_of(leaf);
     uint8_t *block = mem_alloc(compressed->len);
-    ASSERT(lzf_decompress(compressed->data, compressed->size, block, compressed->len) ==
-           compressed->len);
+    ASSERT(
+        rdb_lzf_decompress(bytes_of(compressed->data, compressed->size), block, compressed->len));
     return block;
 }
 
@@ -110,8 +109,8 @@ static void compress_leaf(struct leaf_place *place) {
     if (len < COMPRESS_FROM || len > UINT32_MAX) return;
     struct compressed_leaf *compressed = mem_alloc(sizeof(*compressed) + len);
     // Compression that saves nothing is not used.
-    unsigned size =
-        lzf_compress(block, (unsigned)len, compressed->data, (unsigned)(len - len / 16));
+    uint32_t size =
+        (uint32_t)rdb_lzf_compress(bytes_of(block, len), compressed->data, len - len / 16);
     if (size == 0) {
         mem_free(compressed);
         return;
@@ -140,6 +139,14 @@ static void settle_ends(struct leaf_tree *tree, const struct data_type_options *
     settle_end(tree, options->list_compress_depth, false);
 }
 
+static void compress_if_inner(struct leaf_place *place, uint64_t depth) {
+    struct leaf_place before = *place;
+    struct leaf_place after = *place;
+    for (uint64_t i = 0; i < depth; i++)
+        if (!leaf_place_previous(&before) || !leaf_place_next(&after)) return;
+    compress_leaf(place);
+}
+
 /* Compresses leaves again that a change in the middle has decompressed. */
 static void settle_around(struct leaf_tree *tree, uint64_t index,
                           const struct data_type_options *options) {
@@ -147,8 +154,8 @@ static void settle_around(struct leaf_tree *tree, uint64_t index,
     struct leaf_place place;
     uint64_t offset;
     if (leaf_tree_at(tree, index, &place, &offset)) {
-        compress_leaf(&place);
-        if (leaf_place_next(&place)) compress_leaf(&place);
+        compress_if_inner(&place, options->list_compress_depth);
+        if (leaf_place_next(&place)) compress_if_inner(&place, options->list_compress_depth);
     }
     settle_ends(tree, options);
 }
