@@ -135,8 +135,8 @@ void client_kill_command(struct command_context *context) {
     bool is_address = context->argc == 3;
     if (is_address) {
         filter.spared = NULL;
-        filter.wanted[CLIENT_ADDR] =
-            (struct client_condition){.is_given = true, .value = context->argv[2]};
+        filter.wanted[CLIENT_ADDR].value = context->argv[2];
+        filter.wanted_bits = 1u << CLIENT_ADDR;
     } else if (!client_filter_parse(context, 2, &filter)) {
         client_filter_deinit(&filter);
         return;

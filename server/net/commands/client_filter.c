@@ -168,11 +168,19 @@ const struct argument client_filter_arguments[] = {
 
 /* -- reading -- */
 
-static bool check_type(struct command_context *context, struct bytes word) {
-    static const char *const types[] = {"normal",  "master", "primary",
-                                        "replica", "slave",  "pubsub"};
-    for (size_t i = 0; i < ARRAY_COUNT(types); i++)
-        if (bytes_equal_text_nocase(word, types[i])) return true;
+enum { TYPE_SUBSCRIBER = -1 }; /* The other types are kinds of sessions. */
+
+static bool take_type(struct command_context *context, struct bytes word, int64_t *out) {
+    static const struct {
+        const char *name;
+        int type;
+    } types[] = {{"normal", SESSION_NORMAL},   {"master", SESSION_PRIMARY},
+                 {"primary", SESSION_PRIMARY}, {"replica", SESSION_REPLICA},
+                 {"slave", SESSION_REPLICA},   {"pubsub", TYPE_SUBSCRIBER}};
+    for (size_t i = 0; i < ARRAY_COUNT(types); i++) {
+        *out = types[i].type;
+        if (bytes_equal_text_nocase(word, types[i].name)) return true;
+    }
     reply_error_format(context->reply, "ERR Unknown client type '%.*s'", BYTES_PRINTED(word));
     return false;
 }
@@ -245,13 +253,12 @@ static bool take_value(struct command_context *context, uint32_t *inout_argument
                        enum client_quality quality, bool is_negated, struct client_condition *out) {
     const char *letters =
         is_negated ? quality == CLIENT_FLAGS ? "NOT-FLAGS" : "NOT-CAPA" : "provided";
-    out->is_given = true;
     if (quality == CLIENT_ID) return take_ids(context, inout_argument, out);
     uint32_t argument = (*inout_argument)++;
     struct bytes value = out->value = context->argv[argument];
     switch (quality) {
     case CLIENT_TYPE:
-        return check_type(context, value);
+        return take_type(context, value, &out->number);
     case CLIENT_USER:
         return check_user(context, value);
     case CLIENT_FLAGS:
@@ -309,6 +316,7 @@ bool client_filter_parse(struct command_context *context, uint32_t argument,
         }
         if (quality != CLIENT_QUALITIES) {
             struct client_condition *conditions = is_negated ? out->unwanted : out->wanted;
+            *(is_negated ? &out->unwanted_bits : &out->wanted_bits) |= 1u << quality;
             is_fine = take_value(context, &argument, quality, is_negated, &conditions[quality]);
         } else if (context_argument_is(context, word, "SKIPME")) {
             is_fine = take_skipme(context, argument++, out);
@@ -337,13 +345,9 @@ static bool has_id(const struct client_condition *condition, uint64_t id) {
     return bsearch(&id, condition->ids, condition->id_count, sizeof(id), compare_ids) != NULL;
 }
 
-static bool has_type(const struct session *session, struct bytes type) {
-    if (bytes_equal_text_nocase(type, "master") || bytes_equal_text_nocase(type, "primary"))
-        return session->kind == SESSION_PRIMARY;
-    if (bytes_equal_text_nocase(type, "replica") || bytes_equal_text_nocase(type, "slave"))
-        return session->kind == SESSION_REPLICA;
-    bool wants_subscriber = bytes_equal_text_nocase(type, "pubsub");
-    return session->kind == SESSION_NORMAL && session_is_subscriber(session) == wants_subscriber;
+static int type_of(const struct session *session) {
+    return session->kind == SESSION_NORMAL && session_is_subscriber(session) ? TYPE_SUBSCRIBER
+                                                                             : (int)session->kind;
 }
 
 /* The address without its port; one of IPv6 with or without its brackets. */
@@ -377,7 +381,7 @@ static bool has_quality(const struct network *network, const struct session *ses
     case CLIENT_ID:
         return has_id(condition, session->id);
     case CLIENT_TYPE:
-        return has_type(session, value);
+        return type_of(session) == condition->number;
     case CLIENT_USER:
         return bytes_equal(value, acl_session_user_name(session));
     case CLIENT_ADDR:
@@ -404,20 +408,27 @@ static bool has_quality(const struct network *network, const struct session *ses
     return false;
 }
 
+static bool is_within(uint64_t then_ms, int64_t last_s) {
+    return last_s > 0 && (int64_t)((clock_monotonic_ms() - then_ms) / 1000) < last_s;
+}
+
 bool client_filter_matches(const struct client_filter *filter, const struct network *network,
                            const struct session *session) {
     ASSERT_PARKED();
     // A killed connection counts as closed, although its worker has not freed it yet.
     if (session == filter->spared || session->close_now) return false;
     if (session->forwarding == FORWARDING_STREAM) return false; // It is no connection.
-    uint64_t now_ms = clock_monotonic_ms();
-    if ((int64_t)((now_ms - session->created_ms) / 1000) < filter->min_age_s) return false;
-    if ((int64_t)((now_ms - session->active_ms) / 1000) < filter->min_idle_s) return false;
-    for (enum client_quality i = 0; i < CLIENT_QUALITIES; i++) {
+    if (is_within(session->created_ms, filter->min_age_s) ||
+        is_within(session->active_ms, filter->min_idle_s))
+        return false;
+    for (unsigned rest = filter->wanted_bits | filter->unwanted_bits; rest != 0; rest &= rest - 1) {
+        enum client_quality i = (enum client_quality)__builtin_ctz(rest);
         const struct client_condition *wanted = &filter->wanted[i];
         const struct client_condition *unwanted = &filter->unwanted[i];
-        if (wanted->is_given && !has_quality(network, session, i, wanted)) return false;
-        if (unwanted->is_given && has_quality(network, session, i, unwanted)) return false;
+        if ((filter->wanted_bits >> i & 1) != 0 && !has_quality(network, session, i, wanted))
+            return false;
+        if ((filter->unwanted_bits >> i & 1) != 0 && has_quality(network, session, i, unwanted))
+            return false;
     }
     return true;
 }

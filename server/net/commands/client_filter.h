@@ -28,9 +28,8 @@ enum client_quality {
 extern const struct argument client_filter_arguments[];
 
 struct client_condition {
-    bool is_given;
     struct bytes value;
-    int64_t number; /* For DB. */
+    int64_t number; /* For DB and TYPE. */
     /* For ID, in ascending order: there may be many of them, and many connections. */
     uint64_t *ids;
     uint32_t id_count;
@@ -39,6 +38,8 @@ struct client_condition {
 struct client_filter {
     struct client_condition wanted[CLIENT_QUALITIES];
     struct client_condition unwanted[CLIENT_QUALITIES];
+    unsigned wanted_bits; /* Which of the conditions are given. */
+    unsigned unwanted_bits;
     int64_t min_age_s;
     int64_t min_idle_s;
     const struct session *spared; /* SKIPME; NULL: none. */
