@@ -63,3 +63,11 @@ def test_a_stored_set_has_its_members_and_no_room_for_those_of_its_sources(lab):
         assert set(node.call('SMEMBERS', 'result')) == wanted
         result_bytes, source_bytes = (node.call('MEMORY', 'USAGE', key, 'SAMPLES', 0) for key in ('result', 'a'))
         assert result_bytes / len(wanted) < 1.5 * source_bytes / len(a)
+
+
+def test_an_intersection_weighs_zero_by_infinity_as_valkey_does(lab):
+    node = lab.node()
+    node.call('ZADD', 'a', -1, 'm')
+    node.call('ZADD', 'b', 0, 'm', 1, 'other')
+    for how, score in (('MAX', b'-1'), ('MIN', b'-1'), ('SUM', b'0')):
+        assert node.call('ZINTER', 2, 'a', 'b', 'WEIGHTS', 1, 'inf', 'AGGREGATE', how, 'WITHSCORES') == [b'm', score]

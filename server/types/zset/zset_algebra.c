@@ -34,8 +34,12 @@ static size_t source_count(const struct source *source) {
                                                      : zset_count(source->record);
 }
 
+static double product(const struct request *request, const struct source *source, double score) {
+    return source->weight * (request->aggregate == COUNT ? 1 : score);
+}
+
 static double weighted(const struct request *request, const struct source *source, double score) {
-    double value = source->weight * (request->aggregate == COUNT ? 1 : score);
+    double value = product(request, source, score);
     return isnan(value) ? 0 : value; // 0 times infinity is NaN, which becomes 0.
 }
 
@@ -115,7 +119,8 @@ static void add_if_everywhere(void *arg, struct bytes member, double score) {
         } else if (!source_score(other, member, &other_score)) {
             return;
         }
-        value = aggregate(request->aggregate, value, weighted(request, other, other_score));
+        // As in Valkey, a NaN from a later set makes a sum 0, and MIN and MAX ignore it.
+        value = aggregate(request->aggregate, value, product(request, other, other_score));
     }
     work->is_done = ++work->count == request->limit;
     if (!request->only_counts) zset_builder_add(&work->result, member, value);
