@@ -90,12 +90,14 @@ static void widen(uint8_t **block, uint32_t width) {
 }
 
 bool intset_add(uint8_t **block, int64_t member) {
-    size_t index;
-    if (find_index(*block, member, &index)) return false;
+    size_t count = intset_count(*block);
+    size_t index = count; // Ids, and the members of another intset, come in ascending order.
+    if (count > 0 && member <= intset_get(*block, count - 1) && find_index(*block, member, &index))
+        return false;
     if (width_of(member) > read_u32(*block)) widen(block, width_of(member));
     size_t width = read_u32(*block);
-    size_t count = intset_count(*block);
-    *block = mem_realloc(*block, INTSET_HEADER_BYTES + width * (count + 1));
+    size_t bytes = INTSET_HEADER_BYTES + width * (count + 1);
+    if (bytes > mem_usable_size(*block)) *block = mem_realloc(*block, bytes);
     uint8_t *at = *block + INTSET_HEADER_BYTES + index * width;
     memmove(at + width, at, (count - index) * width);
     write_member(*block, index, member);

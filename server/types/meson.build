@@ -5,7 +5,7 @@ subdir('generic')
 subdir('string')
 
 collections_lib = static_library(
-  'collections', 'element.c', 'multi_pop.c', 'element_scan.c', 'table_picks.c', 'table_piece.c',
+  'collections', 'distinct_words.c', 'element.c', 'multi_pop.c', 'element_scan.c', 'table_picks.c', 'table_piece.c',
   dependencies: [dispatch_dep, scan_cursor_dep, table_dep, listpack_dep])
 collections_dep = declare_dependency(
   link_with: collections_lib, dependencies: [dispatch_dep, scan_cursor_dep])

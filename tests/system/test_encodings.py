@@ -1,4 +1,6 @@
 """OBJECT ENCODING returns what clients and operators expect since 7.2, by a value's size and history."""
+import itertools
+
 import pytest
 
 LONG = 'x' * 5000
@@ -79,3 +81,32 @@ def test_the_first_time_of_a_field_makes_a_table(node):
     assert encoding(node) == 'listpack'
     node.call('HEXPIRE', 'k', 100, 'FIELDS', 1, 'a')
     assert encoding(node) == 'hashtable'
+
+
+@pytest.mark.parametrize('count', [30, 128, 129, 512, 513, 3000])
+def test_one_command_with_many_elements_equals_many_commands(node, count):
+    forms = [(lambda key, _: ['HSET', key], lambda name, i: [name, i], ['HGETALL']),
+             (lambda key, n: ['HSETEX', key, 'FIELDS', n], lambda name, i: [name, i], ['HGETALL']),
+             (lambda key, _: ['ZADD', key], lambda name, i: [i, name], ['ZRANGE', 0, -1, 'WITHSCORES']),
+             (lambda key, _: ['SADD', key], lambda name, _: [name], ['SMEMBERS'])]
+    with node.connect() as connection:
+        for (head, words_of, (reader, *more)), repeats, exists in itertools.product(forms, (0, 2), (False, True)):
+            if reader == 'SMEMBERS' and not exists:
+                continue  # A new set goes by the number of arguments.
+            elements = [words_of(f'n{i % count}', i) for i in range(count + repeats)]
+            connection.call('DEL', 'one', 'many')
+            if exists:
+                connection.call(*head('one', 1), *elements[7])
+            connection.call(*head('one', len(elements)), *itertools.chain(*elements))
+            for at in range(0, len(elements), 20):
+                connection.call(*head('many', len(elements[at:at + 20])), *itertools.chain(*elements[at:at + 20]))
+            assert encoding(connection, 'one') == encoding(connection, 'many')
+            assert sorted(connection.call(reader, 'one', *more)) == sorted(connection.call(reader, 'many', *more))
+
+
+@pytest.mark.parametrize('option, changes, score', [('CH', 202, b'1'), ('NX', 200, b'5'), ('GT', 201, b'9'), ('LT', 201, b'1'),
+                                                    ('XX', 0, None)])
+def test_a_long_zadd_applies_its_condition_to_a_repeated_member(node, option, changes, score):
+    pairs = [word for i in range(200) for word in (i, f'm{i}')]
+    assert node.call('ZADD', 'k', 'CH', option, *pairs, 5, 'm5', 9, 'm5', 1, 'm5') == changes
+    assert node.call('ZSCORE', 'k', 'm5') == score

@@ -2,6 +2,7 @@
 #include <math.h>
 
 #include "server/base/mem.h"
+#include "server/types/distinct_words.h"
 #include "server/types/hash/hash_small_internal.h"
 #include "server/types/hash/hash_write_internal.h"
 #include "server/types/table_piece.h"
@@ -139,6 +140,15 @@ void hash_hvals(struct command_context *context) {
 
 /* -- writing -- */
 
+NOINLINE void hash_expect_pairs(struct hash_write *write, const struct bytes *words,
+                                uint32_t pair_count) {
+    if (hash_table_of(write->record) != NULL) return;
+    uint32_t distinct = distinct_words(words, pair_count, 2);
+    write->policy.is_field_new = distinct == pair_count && hash_count(write->record) == 0;
+    if (distinct > write->policy.options->hash_max_listpack_entries)
+        hash_convert(write->record, &write->policy);
+}
+
 /* Sets the pairs from argument 2 on. False after an error reply. */
 static bool set_pairs(struct command_context *context, int64_t *out_new_count) {
     if (context->argc % 2 != 0) {
@@ -153,6 +163,7 @@ static bool set_pairs(struct command_context *context, int64_t *out_new_count) {
     const uint32_t pair_count = (context->argc - 2) / 2;
     write.policy.expected_count = pair_count;
     bool was_small = hash_table_of(write.record) == NULL;
+    if (pair_count >= DISTINCT_WORDS_MIN) hash_expect_pairs(&write, context->argv + 2, pair_count);
     *out_new_count = 0;
     for (uint32_t i = 2; i < context->argc; i += 2)
         *out_new_count += hash_write_field(context, &write, context->argv[i], context->argv[i + 1]);

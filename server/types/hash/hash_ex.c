@@ -1,6 +1,7 @@
 /* Values and deadlines in one command: HSETEX, HGETEX, HGETDEL. */
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/types/distinct_words.h"
 #include "server/types/hash/hash_write_internal.h"
 
 /* -- options -- */
@@ -193,7 +194,6 @@ static void set_value(struct command_context *context, struct hash_write *write,
     if ((options->options & OPTION_KEEPTTL) != 0 && write->times != HASH_TIMES_NONE)
         (void)hash_get_deadline(write->record, field, context_hidden_until_ms(context),
                                 &deadline_ms);
-    if (write->record == NULL) write->record = hash_record_create(write->key.name);
     if (write->times != HASH_TIMES_NONE && hash_is_over(context, write->record, field))
         hash_note_replaced(context, write, field);
     write->has_other_names |=
@@ -204,6 +204,10 @@ static void set_values(struct command_context *context, struct hash_write *write
                        const struct ex_options *options, int64_t deadline_ms) {
     if (write->times != HASH_TIMES_NONE && (options->options & OPTION_KEEPTTL) != 0)
         propagate_ends(context, write, options);
+    if (write->record == NULL) write->record = hash_record_create(write->key.name);
+    uint32_t pair_count = (context->argc - options->first) / 2;
+    if (pair_count >= DISTINCT_WORDS_MIN)
+        hash_expect_pairs(write, context->argv + options->first, pair_count);
     for (uint32_t i = options->first; i < context->argc; i += 2)
         set_value(context, write, options, i, deadline_ms);
     propagate_values(context, write, options, deadline_ms);

@@ -30,7 +30,7 @@ struct hash_policy {
     const struct data_type_options *options;
     uint64_t seed;
     uint32_t expected_count; /* Such a table gets room for so many fields at once; 0: unknown. */
-    bool is_field_new; /* The caller has searched for it, so a listpack is not searched again. */
+    bool is_field_new;       /* The caller knows that, so a listpack is not searched. */
 };
 
 /* A field with its value: views that end with the next change of the hash. `text.data` is NULL for

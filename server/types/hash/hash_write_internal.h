@@ -69,6 +69,10 @@ void hash_announce_fields(struct command_context *context, const struct key *key
 void hash_note_replaced(struct command_context *context, struct hash_write *write,
                         struct bytes field);
 
+/* Call it before many fields are set, and set no others afterwards. `words` has each name before its
+ * value. The record must exist. */
+void hash_expect_pairs(struct hash_write *write, const struct bytes *words, uint32_t pair_count);
+
 /* Sets a field, without a deadline, and creates the hash if there is none. True when the field is
  * new. */
 static inline bool hash_write_field(struct command_context *context, struct hash_write *write,

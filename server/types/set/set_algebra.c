@@ -46,14 +46,22 @@ struct output {
     bool is_done;          /* The limit is reached. */
 };
 
+/* A table grows by quarters, and would move each member several times. It gets room in two steps,
+ * since a result may be far smaller than expected. */
+static void make_room(const struct output *output) {
+    size_t room = output->expected_count;
+    if (output->count <= PACKED_SET_COUNT_MAX && room > PACKED_SET_COUNT_MAX)
+        room = PACKED_SET_COUNT_MAX;
+    if (room > 2 * output->count) set_make_table(output->set, room, output->policy.seed);
+}
+
 static void add_member(void *arg, const struct listpack_value *member) {
     struct output *output = arg;
-    char scratch[NUMBER_TEXT_MAX];
-    if (!set_add(output->set, element_text(member, scratch), &output->policy)) return;
-    // A table grows by quarters, and would move each member several times.
-    if (++output->count == PACKED_SET_COUNT_MAX + 1 && output->expected_count > 2 * output->count &&
-        set_table_of(output->set) != NULL)
-        set_make_table(output->set, output->expected_count, output->policy.seed);
+    bool was_table = set_table_of(output->set) != NULL;
+    if (!set_add_element(output->set, member, &output->policy)) return;
+    output->count++;
+    if (was_table ? output->count == PACKED_SET_COUNT_MAX + 1 : set_table_of(output->set) != NULL)
+        make_room(output);
 }
 
 static void put(struct output *output, const struct listpack_value *member) {

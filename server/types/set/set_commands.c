@@ -1,4 +1,5 @@
 /* Commands that add, remove and look up members. */
+#include "server/types/distinct_words.h"
 #include "server/types/element_scan.h"
 #include "server/types/element_seed.h"
 #include "server/types/set/set_internal.h"
@@ -70,6 +71,13 @@ static struct record *create_for(const struct key *key, struct bytes first, uint
     return record;
 }
 
+static bool outgrows_listpack(const struct command_context *context, const struct record *record) {
+    uint32_t count = context->argc - 2;
+    uint64_t most = context->types->set_max_listpack_entries;
+    return count >= DISTINCT_WORDS_MIN && count > most && record_encoding(record) == SET_LISTPACK &&
+           distinct_words(context->argv + 2, count, 1) > most;
+}
+
 void set_sadd(struct command_context *context) {
     struct key key = context_key(context, 0);
     struct table_entry entry;
@@ -77,6 +85,7 @@ void set_sadd(struct command_context *context) {
     const struct set_policy policy = {context->types, element_seed(context), false};
     struct record *record = entry.record;
     if (record == NULL) record = create_for(&key, context->argv[2], context->argc - 2, &policy);
+    if (outgrows_listpack(context, record)) set_make_large(record, context->argc - 2, policy.seed);
     int64_t added = 0;
     for (uint32_t i = 2; i < context->argc; i++)
         added += set_add(record, context->argv[i], &policy);

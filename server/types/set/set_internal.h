@@ -25,6 +25,10 @@ MUST_USE struct record *set_copy(const struct record *record, struct bytes key);
 /* As set_contains, for a member of another set: a number need not become text. */
 bool set_contains_element(const struct record *record, const struct listpack_value *member);
 
+/* As set_add, for a member of another set. */
+bool set_add_element(struct record *record, const struct listpack_value *member,
+                     const struct set_policy *policy);
+
 /* As set_add, for a member that the set is known to lack: a listpack is not searched. */
 void set_add_new(struct record *record, struct bytes member, const struct set_policy *policy);
 

@@ -332,17 +332,19 @@ static void settle_intset(struct record *record, const struct set_policy *policy
     }
 }
 
+static bool add_number(struct record *record, int64_t number, const struct set_policy *policy) {
+    uint8_t *block = block_of(record);
+    if (!intset_add(&block, number)) return false;
+    record_set_pointer(record, block);
+    settle_intset(record, policy);
+    return true;
+}
+
 static bool add_in_intset(struct record *record, struct bytes member,
                           const struct set_policy *policy) {
-    uint8_t *block = block_of(record);
     int64_t number;
-    if (number_parse_i64(member, &number)) {
-        if (!intset_add(&block, number)) return false;
-        record_set_pointer(record, block);
-        settle_intset(record, policy);
-        return true;
-    }
-    bool suits_listpack = intset_count(block) < policy->options->set_max_listpack_entries &&
+    if (number_parse_i64(member, &number)) return add_number(record, number, policy);
+    bool suits_listpack = set_count(record) < policy->options->set_max_listpack_entries &&
                           member.len <= policy->options->set_max_listpack_value;
     if (suits_listpack) {
         convert_to_listpack(record);
@@ -362,6 +364,14 @@ bool set_add(struct record *record, struct bytes member, const struct set_policy
     default:
         return add_in_large(record, member);
     }
+}
+
+bool set_add_element(struct record *record, const struct listpack_value *member,
+                     const struct set_policy *policy) {
+    char scratch[NUMBER_TEXT_MAX];
+    if (member->text.data == NULL && record_encoding(record) == SET_INTSET)
+        return add_number(record, member->number, policy);
+    return set_add(record, element_text(member, scratch), policy);
 }
 
 void set_add_new(struct record *record, struct bytes member, const struct set_policy *policy) {

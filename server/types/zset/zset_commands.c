@@ -1,6 +1,7 @@
 /* Commands that add, remove and look up members, and what the other command files share. */
 #include <math.h>
 
+#include "server/types/distinct_words.h"
 #include "server/types/element_scan.h"
 #include "server/types/element_seed.h"
 #include "server/types/zset/zset_internal.h"
@@ -134,6 +135,10 @@ struct additions {
     double score;       /* Score of the last one. */
 };
 
+static bool is_wrong_way(const struct add_options *options, double old, double score) {
+    return (options->only_greater && score <= old) || (options->only_less && score >= old);
+}
+
 /* False when an increment gives NaN. */
 static bool add_one(struct record *record, const struct add_options *options, struct bytes member,
                     double score, const struct zset_policy *policy, struct additions *counts) {
@@ -143,8 +148,7 @@ static bool add_one(struct record *record, const struct add_options *options, st
     if (is_there) {
         if (options->is_increment) score += old;
         if (isnan(score)) return false;
-        if ((options->only_greater && score <= old) || (options->only_less && score >= old))
-            return true;
+        if (is_wrong_way(options, old, score)) return true;
     }
     counts->processed++;
     counts->score = score;
@@ -153,6 +157,33 @@ static bool add_one(struct record *record, const struct add_options *options, st
     counts->added += !is_there;
     counts->updated += is_there;
     return true;
+}
+
+static bool outgrows_listpack(const struct command_context *context, uint32_t first_score) {
+    uint32_t count = (context->argc - first_score) / 2;
+    uint64_t most = context->types->zset_max_listpack_entries;
+    return count >= DISTINCT_WORDS_MIN && count > most &&
+           distinct_words(context->argv + first_score + 1, count, 2) > most;
+}
+
+/* A new, large set is sorted once. */
+static struct record *build(struct command_context *context, struct bytes key,
+                            const struct add_options *options, uint32_t first_score,
+                            struct additions *counts) {
+    struct zset_builder builder;
+    zset_builder_init(&builder, key, element_seed(context), (context->argc - first_score) / 2);
+    for (uint32_t i = first_score; i < context->argc; i += 2) {
+        double score = 0;
+        number_parse_double(context->argv[i], &score);
+        struct record *known = zset_builder_add(&builder, context->argv[i + 1], score);
+        if (known == NULL || options->only_new || score == zset_record_score(known) ||
+            is_wrong_way(options, zset_record_score(known), score))
+            continue;
+        zset_record_set_score(known, score);
+        counts->updated++;
+    }
+    counts->added = builder.count;
+    return zset_builder_finish(&builder);
 }
 
 static void add(struct command_context *context, const struct add_options *options,
@@ -166,9 +197,15 @@ static void add(struct command_context *context, const struct add_options *optio
     if (!context_find_typed_for_write(context, &key, RECORD_ZSET, &entry)) return;
     struct additions counts = {0};
     bool is_number = true;
-    if (entry.record != NULL || !options->only_old) {
+    bool needs_table = !options->only_old &&
+                       (entry.record == NULL || zset_table_of(entry.record) == NULL) &&
+                       outgrows_listpack(context, first_score);
+    if (needs_table && entry.record == NULL) {
+        context_insert_take(context, &key, build(context, key.name, options, first_score, &counts));
+    } else if (entry.record != NULL || !options->only_old) {
         struct record *record = entry.record != NULL ? entry.record : zset_record_create(key.name);
         const struct zset_policy policy = {context->types, element_seed(context)};
+        if (needs_table) zset_make_table(record, policy.seed);
         for (uint32_t i = first_score; is_number && i < context->argc; i += 2) {
             if (first_score + 2 < context->argc) // A single score has been read already.
                 number_parse_double(context->argv[i], &score);
