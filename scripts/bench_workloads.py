@@ -112,7 +112,7 @@ class Run:
         report = self.load(mix, *more)
         return report, (self.servers.cpu_seconds() - before - (before - began)) * 1e6 / report['requests']
 
-    def measure(self, mix: str, row: str = '') -> list[Report]:
+    def measure(self, mix: str, row: str = '', least_s: float = 0) -> list[Report]:
         """At the fixed rate without pipelining, then as fast as the server answers pipelines."""
         self.settle()
         pipelined = ['-P', str(DEPTH), '--duration', str(self.plan.seconds / 2)]
@@ -124,7 +124,7 @@ class Run:
             return [report]
         rewrites = self.rewrites()
         stolen_ms = steal_ms()
-        paced, cpu_us = self.timed(mix, *self.pace(self.plan.seconds))
+        paced, cpu_us = self.timed(mix, *self.pace(max(self.plan.seconds, least_s)))
         self.note('steal time at the fixed rate, ms', steal_ms() - stolen_ms, row)
         self.note('AOF rewrites at the fixed rate', self.rewrites() - rewrites, row)
         self.note(CPU, cpu_us, row)
@@ -194,7 +194,7 @@ def write_churn(run: Run) -> None:
         # SCAN leaves out the expired keys that DBSIZE would count.
         live = len(primary.call('SCAN', 0, 'COUNT', 10 * run.keys)[1])
         run.note('resident over live bytes', resident_bytes / max(1, live * (key_bytes + value_bytes)))
-        run.measure(mix)
+        run.measure(mix, least_s=ttl_s)  # In a shorter time only some products would rewrite their append-only file.
 
 
 def reshard_and_kill(run: Run) -> None:
