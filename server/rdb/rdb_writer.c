@@ -13,8 +13,8 @@ enum { FLUSH_BYTES = 64 * 1024 };
 /* Which strings to try as an integer, and which to compress. */
 enum { INTEGER_TEXT_MAX = 11, COMPRESS_ABOVE = 20, COMPRESS_GAIN = 4 };
 
-/* A failed compression costs several times as much as writing the string, and evicts
- * other data from the cache. Strings of about the same length are mostly of one kind.
+/* A failed compression costs several times as much as writing the string, and evicts other data
+ * from the cache. Strings of about the same length are mostly of one kind.
  * So after TRIES_IN_VAIN of them in a row that did not shrink, only one in TRY_ONE_OF is tried,
  * until one shrinks. If fewer than one in fifty can be compressed, the file may be larger by those.
  */

@@ -1,5 +1,7 @@
 #include "server/upkeep/expiry.h"
 
+#include <sched.h>
+
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/dispatch/execution/between_commands.h"
@@ -50,6 +52,7 @@ struct cycle {
     uint32_t databases; /* Looked at, too. */
     uint32_t until;     /* Upper limit of the deadlines that are due, as table_coarse_deadline. */
     uint32_t role;      /* ADMISSION_REPLICA: only the replica's own go. */
+    bool is_processor_saturated;
 };
 
 /* A record is due: the key itself, or parts of its value. Returns how many of either went. */
@@ -142,6 +145,16 @@ static bool is_over(const struct cycle *cycle) {
            (dispatcher_admission(cycle->expiry->dispatcher) & blocking) != cycle->role;
 }
 
+/* A worker that shares the processor would wait for the whole round. One that keeps it for long is
+ * saturated, and to yield to it again would let expired keys pile up. */
+static void yield_processor(struct cycle *cycle) {
+    enum { SLOTS_BETWEEN = 32, SATURATED_US = 500 };
+    if (cycle->is_processor_saturated || cycle->looked_at % SLOTS_BETWEEN != 0) return;
+    uint64_t began_us = clock_monotonic_us();
+    sched_yield();
+    cycle->is_processor_saturated = clock_monotonic_us() - began_us > SATURATED_US;
+}
+
 /* Deletes the due keys of a database, starting at `slot`. Returns SLOT_COUNT, or the slot where it
  * had to stop. */
 static unsigned expire_database(struct cycle *cycle, unsigned db, unsigned slot) {
@@ -156,6 +169,7 @@ static unsigned expire_database(struct cycle *cycle, unsigned db, unsigned slot)
             uint32_t deleted = expire_slot(cycle, &session, (uint16_t)slot, is_own, &has_more);
             cycle->deleted += deleted;
             cycle->expiry->vain_visits += deleted == 0;
+            yield_processor(cycle);
         }
         slot++;
     }
