@@ -215,6 +215,7 @@ uint64_t packed_set_scan(const struct packed_set *set, uint64_t place, uint64_t 
     for (uint64_t seen = 0; seen < count && from <= UINT16_MAX;) {
         // The members of some homes lie between the first one and the empty cell after the last.
         uint32_t home = home_of(set, from);
+        ASSERT(set->cell_count > 0);
         uint32_t homes = set->cell_count - home;
         if (homes > count - seen) homes = (uint32_t)(count - seen);
         uint32_t to = (((home + homes) << RANK_BITS) + set->cell_count - 1) / set->cell_count;
@@ -227,7 +228,7 @@ uint64_t packed_set_scan(const struct packed_set *set, uint64_t place, uint64_t 
         }
         from = to;
     }
-    return (uint64_t)(uint16_t)from << (64 - RANK_BITS);
+    return from * (UINT64_C(1) << (64 - RANK_BITS)); // Wraps around to 0 at the end.
 }
 
 static uint32_t random_cell(const struct packed_set *set, struct rng *rng) {
