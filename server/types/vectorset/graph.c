@@ -209,7 +209,8 @@ static struct near heap_pop(struct near *heap, uint32_t *count) {
     struct near last = heap[--*count];
     uint32_t at = 0;
     for (uint32_t child = 1; child < *count; child = at * 2 + 1) {
-        if (child + 1 < *count && heap[child + 1].distance < heap[child].distance) child++;
+        // No branch, which would be mispredicted half of the time. `last` is still behind the heap.
+        child += heap[child + 1].distance < heap[child].distance;
         if (heap[child].distance >= last.distance) break;
         heap[at] = heap[child];
         at = child;
@@ -318,11 +319,11 @@ static uint32_t gather(struct search *search, const struct graph_links *links, u
                        uint32_t *out) {
     uint32_t count = 0;
     while (*inout_at < links->count && count < BATCH) {
-        uint32_t node = links->nodes[(*inout_at)++];
-        if (!note_seen(search, node)) continue;
-        prefetch_node(search->graph, node);
-        out[count++] = node;
+        uint32_t node = out[count] = links->nodes[(*inout_at)++];
+        count += note_seen(search, node);
     }
+    for (uint32_t i = 0; i < count; i++)
+        prefetch_node(search->graph, out[i]);
     return count;
 }
 
