@@ -155,6 +155,9 @@ static struct array_leaf *add_distances(struct array_leaf *leaf) {
 
 /* Removes items other than the first and the last, so the other entries keep their distances. */
 static struct array_leaf *remove_inner(struct array_leaf *leaf, uint32_t at, uint32_t removed) {
+    // Nearly all of this is moved, and would arrive line by line.
+    for (size_t i = leaf->value_bytes * at / leaf->count; i < leaf_bytes(leaf); i += CACHE_LINE)
+        PREFETCH((const uint8_t *)leaf + i);
     if (leaf->distance_bytes == 0) leaf = add_distances(leaf);
     uint64_t offset = offset_of(leaf, at);
     uint64_t cut_bytes = offset_of(leaf, at + removed) - offset;
