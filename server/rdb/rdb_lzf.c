@@ -126,8 +126,9 @@ static inline uint8_t *put_literals(uint8_t *to, const uint8_t *end, struct byte
 
 static inline uint8_t *put_match(uint8_t *to, size_t distance, size_t len) {
     size_t code = len - MATCH_BIAS;
-    bool is_long = code >= LONG_MATCH;
-    to[0] = (uint8_t)((is_long ? LONG_MATCH : code) << 5 | (distance - 1) >> 8);
+    size_t short_code = code < LONG_MATCH ? code : LONG_MATCH;
+    size_t is_long = (short_code + 1) / (LONG_MATCH + 1); // A comparison would become a branch.
+    to[0] = (uint8_t)(short_code << 5 | (distance - 1) >> 8);
     to[1] = (uint8_t)(code - LONG_MATCH);
     to[1 + is_long] = (uint8_t)(distance - 1);
     return to + 2 + is_long;
