@@ -4,7 +4,7 @@
 
 enum { BATCH_KEYS = 64, WORD_SLOTS = 64 };
 
-/* Bit i stands for slot `from` + i. There are none for the next multiple of 64 and later slots. */
+/* Bit i: slot `from` + i has keys and is not hidden. Ends before the next multiple of 64. */
 static uint64_t visible_slots(const struct keyspace *keyspace, unsigned from) {
     const struct slot_group *group = slot_tables_group(&keyspace->tables, from);
     if (group == NULL) return 0;

@@ -61,7 +61,7 @@ struct match {
     size_t distance; /* 0: there is none, and the search has ended at `at`. */
 };
 
-/* The three bytes at `at`, above the byte before them. So no match has the first byte of a text. */
+/* The three bytes at `at`, in the upper 24 bits. Also reads the byte before, so `at` is not 0. */
 static inline uint32_t word_at(const uint8_t *text, size_t at) {
     uint32_t word;
     memcpy(&word, text + at - 1, sizeof(word));
@@ -138,7 +138,7 @@ NOINLINE size_t rdb_lzf_compress(struct bytes text, uint8_t *out, size_t cap) {
     // Clearing the table would cost more than a short text. What it holds can't change the result:
     // guesses are checked, and three bytes that have occurred before have set their entry.
     uint16_t positions[UINT16_MAX + 1];
-    __asm__("" : "=m"(positions));
+    __asm__("" : "=m"(positions)); // The compiler takes the table as initialised.
     uint8_t *to = out;
     for (size_t done = 0;;) {
         struct match match = find_match(positions, text, done);
