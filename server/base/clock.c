@@ -21,10 +21,18 @@ uint64_t clock_monotonic_ms(void) {
     return clock_monotonic_ns() / 1000000;
 }
 
-uint64_t clock_thread_us(void) {
+static uint64_t spent_us(clockid_t clock) {
     struct timespec spent;
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &spent);
+    clock_gettime(clock, &spent);
     return (uint64_t)spent.tv_sec * 1000000u + (uint64_t)spent.tv_nsec / 1000;
+}
+
+uint64_t clock_thread_us(void) {
+    return spent_us(CLOCK_THREAD_CPUTIME_ID);
+}
+
+uint64_t clock_process_us(void) {
+    return spent_us(CLOCK_PROCESS_CPUTIME_ID);
 }
 
 uint64_t clock_wall_us(void) {
@@ -73,10 +81,4 @@ double clock_ticks_per_us(void) {
     rate = ns < 1000 ? 1000.0 : (double)ticks * 1000.0 / (double)ns;
     if (ns >= SETTLED_AFTER_NS && !was_preempted) settled_ticks_per_us = rate;
     return rate;
-}
-
-uint64_t clock_thread_cpu_us(void) {
-    struct timespec used;
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
-    return (uint64_t)used.tv_sec * 1000000 + (uint64_t)used.tv_nsec / 1000;
 }

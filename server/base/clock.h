@@ -14,6 +14,7 @@ uint64_t clock_monotonic_ns(void);
 uint64_t clock_monotonic_us(void);
 uint64_t clock_monotonic_ms(void);
 uint64_t clock_thread_us(void); /* Processor time used by the calling thread. Half a microsecond. */
+uint64_t clock_process_us(void); /* The same for all threads. */
 
 /* Unix time. Jumps when the administrator sets it. */
 uint64_t clock_wall_us(void);
@@ -34,6 +35,3 @@ static inline uint64_t clock_ticks(void) {
 /* Ticks in a microsecond, measured since the process started. Accurate to 0.1 percent after some
  * milliseconds. */
 double clock_ticks_per_us(void);
-
-/* Processor time of the calling thread. One system call. */
-uint64_t clock_thread_cpu_us(void);

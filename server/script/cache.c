@@ -34,14 +34,16 @@ static struct kept_script *find_kept(const struct scripts *scripts, const char *
 
 static void leave_recent(struct script_cache *cache, uint32_t index) {
     cache->recent_bytes -= cache->recent[index]->bytes;
-    cache->recent[index] = cache->recent[--cache->recent_count];
+    cache->recent_count--;
+    for (uint32_t i = index; i < cache->recent_count; i++)
+        cache->recent[i] = cache->recent[i + 1];
 }
 
 static void evict_oldest(struct scripts *scripts, const struct kept_script *spared) {
     struct script_cache *cache = &scripts->cache;
     uint32_t oldest = 0;
     uint64_t oldest_use = UINT64_MAX;
-    for (uint32_t i = 0; i < cache->recent_count; i++) {
+    for (uint32_t i = 0; i < cache->recent_count && cache->recent[i]->added < oldest_use; i++) {
         uint64_t use = atomic_load_explicit(&cache->recent[i]->last_use, memory_order_relaxed);
         if (cache->recent[i] == spared || use >= oldest_use) continue;
         oldest = i;
@@ -59,7 +61,8 @@ static void evict_oldest(struct scripts *scripts, const struct kept_script *spar
 
 static void add_kept(struct scripts *scripts, struct kept_script *kept) {
     struct script_cache *cache = &scripts->cache;
-    atomic_store(&kept->last_use, atomic_fetch_add(&cache->clock, 2) + 1);
+    kept->added = atomic_fetch_add(&cache->clock, 2) + 1;
+    atomic_store(&kept->last_use, kept->added);
     digest_map_add(&cache->kept, &kept->entry);
     cache->recent[cache->recent_count++] = kept;
     cache->recent_bytes += kept->bytes;
@@ -178,14 +181,20 @@ static struct bytes text_of(const struct kept_script *kept) {
     return bytes_of(kept->text, kept->text_len);
 }
 
-/* Each EVAL asks twice, for its plan and when it runs. The second time costs no SHA1. */
-struct local_script *script_find_text(struct script_worker *worker, struct bytes text) {
+/* Each EVAL asks twice, for its plan and when it runs. The second time costs no SHA1, unless the
+ * script is unknown; only then is `out_sha1` sure to be set. */
+static struct local_script *find_text(struct script_worker *worker, struct bytes text,
+                                      char out_sha1[SHA1_TEXT + 1]) {
     if (exists(worker->last) && bytes_equal(text, text_of(worker->last->kept))) return worker->last;
-    char sha1[SHA1_TEXT + 1];
-    script_sha1(text, sha1);
-    struct local_script *local = script_find(worker, sha1);
+    script_sha1(text, out_sha1);
+    struct local_script *local = script_find(worker, out_sha1);
     worker->last = local;
     return local;
+}
+
+struct local_script *script_find_text(struct script_worker *worker, struct bytes text) {
+    char sha1[SHA1_TEXT + 1];
+    return find_text(worker, text, sha1);
 }
 
 bool script_exists(struct scripts *scripts, const char *sha1) {
@@ -289,10 +298,9 @@ static struct local_script *add_script(struct command_context *context,
 
 struct local_script *script_keep(struct command_context *context, struct script_worker *worker,
                                  struct bytes text) {
-    struct local_script *local = script_find_text(worker, text);
-    if (LIKELY(local != NULL)) return local;
     char sha1[SHA1_TEXT + 1];
-    script_sha1(text, sha1);
+    struct local_script *local = find_text(worker, text, sha1);
+    if (LIKELY(local != NULL)) return local;
     return add_script(context, worker, text, sha1, false);
 }
 

@@ -18,7 +18,7 @@ enum { SERVICE_MS = 10 };      /* A long script attends to the rest of the serve
 
 /* The first references in the registry: values that every run needs, and would otherwise have to
  * allocate or hash. */
-enum reference { REF_GLOBALS = 1, REF_KEYS_NAME, REF_ARGV_NAME, REF_NOTE_PLACE, REF_RUN_PROTECTED };
+enum reference { REF_KEYS_NAME = 1, REF_ARGV_NAME, REF_NOTE_PLACE, REF_RUN_PROTECTED };
 
 static int note_place(lua_State *lua);
 static int run_protected(lua_State *lua);
@@ -45,8 +45,6 @@ static void keep_as(lua_State *lua, enum reference reference) {
 }
 
 static void keep_references(lua_State *lua) {
-    lua_pushvalue(lua, LUA_GLOBALSINDEX); // The real table, before the sandbox hides it.
-    keep_as(lua, REF_GLOBALS);
     lua_pushliteral(lua, "KEYS");
     keep_as(lua, REF_KEYS_NAME);
     lua_pushliteral(lua, "ARGV");
@@ -69,6 +67,7 @@ void interpreter_open(struct interpreter *interpreter, struct scripts *scripts,
     ASSERT(interpreter->lua != NULL);
     lua_atpanic(interpreter->lua, on_panic);
     lua_strings_check(interpreter->lua);
+    lua_tables_check(interpreter->lua);
     keep_references(interpreter->lua);
     sandbox_open(interpreter->lua);
 }
@@ -206,14 +205,12 @@ static int hand_over_words(lua_State *lua, const struct command_context *context
         push_words(lua, keys + call->key_count, argument_count);
         return 2;
     }
-    push_kept(lua, REF_GLOBALS);
     push_kept(lua, REF_KEYS_NAME);
     push_words(lua, keys, call->key_count);
-    lua_rawset(lua, -3);
+    lua_tables_set_protected(lua, LUA_GLOBALSINDEX);
     push_kept(lua, REF_ARGV_NAME);
     push_words(lua, keys + call->key_count, argument_count);
-    lua_rawset(lua, -3);
-    lua_pop(lua, 1);
+    lua_tables_set_protected(lua, LUA_GLOBALSINDEX);
     return 0;
 }
 
@@ -329,6 +326,11 @@ void script_work(lua_State *lua, size_t amount) {
     script_watch(lua);
 }
 
+void script_work_of_heap(lua_State *lua) {
+    enum { ELEMENT_BYTES = 16 };
+    script_work(lua, interpreter_of(lua)->used / ELEMENT_BYTES);
+}
+
 const struct script_run *scripts_busy_run(const struct scripts *scripts) {
     ASSERT_PARKED();
     const struct script_run *found = NULL;
@@ -412,13 +414,11 @@ static void end(struct script_run *run) {
  * it. */
 static void forget_traces(lua_State *lua) {
     json_reset(&interpreter_of(lua)->json);
-    push_kept(lua, REF_GLOBALS);
     for (enum reference name = REF_KEYS_NAME; name <= REF_ARGV_NAME; name++) {
         push_kept(lua, name);
         lua_pushnil(lua);
-        lua_rawset(lua, -3);
+        lua_tables_set_protected(lua, LUA_GLOBALSINDEX);
     }
-    lua_pop(lua, 1);
 }
 
 /* The part of a run that may raise errors. */

@@ -8,6 +8,7 @@ struct library_interpreter *library_interpreter_create(struct scripts *scripts) 
     struct library_interpreter *shared = ledger_alloc_zero(LEDGER_SCRIPTS, sizeof(*shared));
     interpreter_open(&shared->interpreter, scripts, &scripts->library_memory);
     redis_library_open(shared->interpreter.lua, true);
+    sandbox_proxy_globals(shared->interpreter.lua);
     redis_library_push_loading(shared->interpreter.lua);
     shared->loading_globals = luaL_ref(shared->interpreter.lua, LUA_REGISTRYINDEX);
     shared->has_set = true;

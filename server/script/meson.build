@@ -1,16 +1,16 @@
-# Lua's static library, so that the linker can send its calls of one function to lua_strings.c.
+# Lua's static library, so that the linker can send some of its calls to lua_strings.c and lua_tables.c.
 lua_package = dependency('lua5.1', 'lua-5.1', 'lua51') # Distributions differ in the name.
 lua_dep = declare_dependency(
   dependencies: [
     lua_package.partial_dependency(includes: true, compile_args: true),
     cc.find_library(lua_package.name(), static: true, dirs: lua_package.get_variable('libdir')), m_dep],
-  link_args: '-Wl,--wrap=luaS_newlstr')
+  link_args: '-Wl,--wrap=luaS_newlstr,--wrap=luaH_set,--wrap=luaH_setnum')
 
 script_lib = static_library(
   'script', 'bits.c', 'bytecode.c', 'cache.c', 'conversions.c',
   'debugger.c', 'debugger_session.c', 'digest_map.c', 'engine.c', 'function_commands.c',
   'interpreter.c', 'json.c', 'json_decode.c', 'key_analysis.c', 'libraries.c',
-  'library.c', 'library_interpreter.c', 'library_sharing.c', 'lua_strings.c', 'memory.c', 'messagepack.c', 'packing.c', 'patterns.c', 'redis_library.c', 'sandbox.c', 'script_commands.c', 'script_module.c', 'values.c',
+  'library.c', 'library_interpreter.c', 'library_sharing.c', 'lua_strings.c', 'lua_tables.c', 'memory.c', 'messagepack.c', 'packing.c', 'patterns.c', 'redis_library.c', 'sandbox.c', 'script_commands.c', 'script_module.c', 'values.c',
   dependencies: [dispatch_dep, rdb_dep, lua_dep, crypto_dep, m_dep, xxhash_dep.partial_dependency(includes: true, compile_args: true)])
 script_dep = declare_dependency(
   link_with: script_lib, dependencies: [dispatch_dep, lua_dep])

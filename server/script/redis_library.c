@@ -272,7 +272,7 @@ void redis_library_open(lua_State *lua, bool is_for_functions) {
     set_numbers(lua, log_levels);
     set_numbers(lua, propagation);
     set_version(lua);
-    sandbox_protect(lua);
+    lua_tables_protect(lua, -1);
     lua_pushvalue(lua, -1);
     sandbox_set_global(lua, "redis");
     sandbox_set_global(lua, "server");
@@ -285,8 +285,8 @@ void redis_library_push_loading(lua_State *lua) {
     set_numbers(lua, log_levels);
     set_version(lua);
     sandbox_make_strict(lua);
-    sandbox_protect(lua);
     lua_pushvalue(lua, -1);
     lua_setfield(lua, -3, "redis");
     lua_setfield(lua, -2, "server");
+    sandbox_make_strict(lua);
 }

@@ -1,77 +1,20 @@
-/* The part of Lua that scripts see: libraries without access to the outside, all of them read-only.
- *
- * Lua has no read-only tables. So a protected table is an empty one: __index reads from another
- * table, and __newindex refuses. Functions that would bypass that (rawset, setmetatable, pairs,
- * ...) recognise protected tables. All globals are in one such table, which is the environment of
- * every compiled chunk.
- */
+/* The part of Lua that scripts see: libraries without access to the outside, all of them read-only. */
 #include <lualib.h>
 #include <string.h>
 
 #include "server/base/clock.h"
 #include "server/script/script_internal.h"
 
-#define REFUSED "Attempt to modify a readonly table"
-
 enum { SMALL_TABLE = 100 }; /* Sorting this few elements is too fast to check the clock for. */
 
-static const char globals_key;   /* In the registry: the real table of globals, */
-static const char protected_key; /* and for each protected table the one that it reads from. */
+static const char globals_key; /* In the registry. */
 
-/* -- protected tables -- */
-
-/* Pushes the table that the protected one at `index` reads from. False for an ordinary table; then
- * nothing is pushed. */
-static bool push_behind(lua_State *lua, int index) {
-    if (!lua_getmetatable(lua, index))
-        // All protected tables have a metatable, and few others do.
-        return false;
-    lua_pop(lua, 1);
-    script_push_registered(lua, &protected_key);
-    lua_pushvalue(lua, index);
-    lua_rawget(lua, -2);
-    lua_remove(lua, -2);
-    if (lua_istable(lua, -1)) return true;
-    lua_pop(lua, 1);
-    return false;
-}
-
-/* Raises an error when the first argument is a protected table. */
-static void refuse_protected(lua_State *lua) {
-    if (!push_behind(lua, 1)) return;
-    lua_pushliteral(lua, REFUSED);
-    lua_error(lua);
-}
-
-static int refuse_write(lua_State *lua) {
-    return luaL_error(lua, REFUSED);
-}
-
-void sandbox_protect(lua_State *lua) {
-    lua_newtable(lua);
-    lua_createtable(lua, 0, 3);
-    lua_pushvalue(lua, -3);
-    lua_setfield(lua, -2, "__index");
-    lua_pushcfunction(lua, refuse_write);
-    lua_setfield(lua, -2, "__newindex");
-    lua_pushboolean(lua, 0);
-    lua_setfield(lua, -2, "__metatable");
-    lua_setmetatable(lua, -2);
-    script_push_registered(lua, &protected_key);
-    lua_pushvalue(lua, -2);
-    lua_pushvalue(lua, -4);
-    lua_rawset(lua, -3);
-    lua_pop(lua, 1);
-    lua_remove(lua, -2);
-}
+/* -- globals -- */
 
 void sandbox_set_global(lua_State *lua, const char *name) {
-    script_push_registered(lua, &globals_key);
-    lua_insert(lua, -2);
     lua_pushstring(lua, name);
     lua_insert(lua, -2);
-    lua_rawset(lua, -3);
-    lua_pop(lua, 1);
+    lua_tables_set_protected(lua, LUA_GLOBALSINDEX);
 }
 
 static int unknown_global(lua_State *lua) {
@@ -79,32 +22,13 @@ static int unknown_global(lua_State *lua) {
                       lua_tostring(lua, 2));
 }
 
-/* -- functions that would bypass the protection -- */
-
-static int safe_rawset(lua_State *lua) {
-    luaL_checktype(lua, 1, LUA_TTABLE);
-    luaL_checkany(lua, 2);
-    luaL_checkany(lua, 3);
-    refuse_protected(lua);
-    lua_settop(lua, 3);
-    lua_rawset(lua, 1);
-    return 1;
-}
-
-static int safe_rawget(lua_State *lua) {
-    luaL_checktype(lua, 1, LUA_TTABLE);
-    luaL_checkany(lua, 2);
-    lua_settop(lua, 2);
-    if (push_behind(lua, 1)) lua_replace(lua, 1);
-    lua_rawget(lua, 1);
-    return 1;
-}
+/* -- tables -- */
 
 static int safe_setmetatable(lua_State *lua) {
     int type = lua_type(lua, 2);
     luaL_checktype(lua, 1, LUA_TTABLE);
     luaL_argcheck(lua, type == LUA_TNIL || type == LUA_TTABLE, 2, "nil or table expected");
-    refuse_protected(lua);
+    lua_tables_require_writable(lua, 1);
     if (luaL_getmetafield(lua, 1, "__metatable"))
         return luaL_error(lua, "cannot change a protected metatable");
     lua_settop(lua, 2);
@@ -115,16 +39,16 @@ static int safe_setmetatable(lua_State *lua) {
 static int safe_next(lua_State *lua) {
     luaL_checktype(lua, 1, LUA_TTABLE);
     lua_settop(lua, 2);
-    if (lua_isnil(lua, 2)) script_watch(lua); // next() would search an emptied table to its end.
-    if (push_behind(lua, 1)) lua_replace(lua, 1);
+    if (lua_isnil(lua, 2)) script_work_of_heap(lua); // An emptied table is searched to its end.
     if (lua_next(lua, 1)) return 2;
     lua_pushnil(lua);
     return 1;
 }
 
+/* Its upvalue is safe_next. */
 static int safe_pairs(lua_State *lua) {
     luaL_checktype(lua, 1, LUA_TTABLE);
-    lua_pushcfunction(lua, safe_next);
+    lua_pushvalue(lua, lua_upvalueindex(1));
     lua_pushvalue(lua, 1);
     lua_pushnil(lua);
     return 3;
@@ -133,7 +57,6 @@ static int safe_pairs(lua_State *lua) {
 /* table.insert(t, [position,] value) */
 static int safe_insert(lua_State *lua) {
     luaL_checktype(lua, 1, LUA_TTABLE);
-    refuse_protected(lua);
     int last = (int)lua_objlen(lua, 1) + 1;
     int position = last;
     int count = lua_gettop(lua);
@@ -229,13 +152,7 @@ static int safe_unpack(lua_State *lua) {
 }
 
 int sandbox_call_measured(lua_State *lua) {
-    size_t work = 0;
-    for (int i = lua_gettop(lua); i > 0; i--) {
-        int type = lua_type(lua, i);
-        if (type == LUA_TSTRING) work += WORK_OF_BYTES(lua_objlen(lua, i));
-        if (type == LUA_TTABLE) work += lua_objlen(lua, i);
-    }
-    script_work(lua, work);
+    script_work_of_heap(lua);
     return lua_tocfunction(lua, lua_upvalueindex(1))(lua);
 }
 
@@ -411,7 +328,7 @@ static int safe_randomseed(lua_State *lua) {
 
 /* Processor time of the calling thread, so that other workers don't count as the script's time. */
 static int os_clock(lua_State *lua) {
-    lua_pushnumber(lua, (lua_Number)clock_thread_cpu_us() / 1e6);
+    lua_pushnumber(lua, (lua_Number)clock_thread_us() / 1e6);
     return 1;
 }
 
@@ -442,11 +359,8 @@ static const char *const removed[] = {"print",   "loadfile", "dofile", "getfenv"
 static const luaL_Reg replaced[] = {
     {"load", safe_load},
     {"loadstring", safe_loadstring},
-    {"rawset", safe_rawset},
-    {"rawget", safe_rawget},
     {"setmetatable", safe_setmetatable},
     {"next", safe_next},
-    {"pairs", safe_pairs},
     {"unpack", safe_unpack},
     {"pcall", safe_pcall},
     {"xpcall", safe_xpcall},
@@ -503,6 +417,9 @@ static void open_libraries(lua_State *lua) {
     }
     for (size_t i = 0; i < sizeof(measured) / sizeof(measured[0]); i++)
         wrap_function(lua, measured[i].table, measured[i].name, sandbox_call_measured);
+    lua_pushcfunction(lua, safe_next);
+    lua_pushcclosure(lua, safe_pairs, 1);
+    lua_setglobal(lua, "pairs");
     wrap_function(lua, LUA_TABLIBNAME, "sort", safe_sort);
     wrap_function(lua, "_G", "tonumber", conversion_tonumber);
     wrap_function(lua, "_G", "tostring", conversion_tostring);
@@ -515,63 +432,50 @@ static void open_libraries(lua_State *lua) {
     set_function(lua, LUA_MATHLIBNAME, "randomseed", safe_randomseed);
 }
 
-/* Strings have the table `string` itself as their metatable's index: scripts must not get hold of
- * it. */
-static void hide_string_methods(lua_State *lua) {
-    lua_pushliteral(lua, "");
-    lua_getmetatable(lua, -1);
+/* Scripts must not get hold of a metatable that they share. */
+static void hide_metatable(lua_State *lua, int index) {
+    lua_getmetatable(lua, index);
     lua_pushboolean(lua, 0);
     lua_setfield(lua, -2, "__metatable");
-    lua_pop(lua, 2);
-}
-
-static void create_protected_set(lua_State *lua) {
-    lua_newtable(lua);
-    lua_createtable(lua, 0, 1);
-    lua_pushliteral(lua, "k");
-    lua_setfield(lua, -2, "__mode");
-    lua_setmetatable(lua, -2);
-    script_register(lua, &protected_key);
+    lua_pop(lua, 1);
 }
 
 void sandbox_open(lua_State *lua) {
     open_libraries(lua);
-    hide_string_methods(lua);
-    create_protected_set(lua);
-    lua_pushvalue(lua, LUA_GLOBALSINDEX);
-    script_register(lua, &globals_key);
+    lua_pushliteral(lua, "");
+    hide_metatable(lua, -1);
+    lua_pop(lua, 1);
     for (size_t i = 0; i < sizeof(tables) / sizeof(tables[0]); i++) {
         lua_getglobal(lua, tables[i]);
-        sandbox_protect(lua);
-        sandbox_set_global(lua, tables[i]);
+        lua_tables_protect(lua, -1);
+        lua_pop(lua, 1);
     }
-    script_push_registered(lua, &globals_key);
+    lua_pushvalue(lua, LUA_GLOBALSINDEX);
     sandbox_make_strict(lua);
-    sandbox_protect(lua);
-    lua_pushvalue(lua, -1);
-    sandbox_set_global(lua, "_G");
-    // The environment of everything that is compiled from now on.
-    lua_replace(lua, LUA_GLOBALSINDEX);
+    script_register(lua, &globals_key);
 }
 
 void sandbox_make_strict(lua_State *lua) {
-    lua_createtable(lua, 0, 1);
+    lua_createtable(lua, 0, 2);
     lua_pushcfunction(lua, unknown_global);
     lua_setfield(lua, -2, "__index");
     lua_setmetatable(lua, -2);
+    hide_metatable(lua, -1);
+    lua_tables_protect(lua, -1);
+}
+
+void sandbox_proxy_globals(lua_State *lua) {
+    lua_newtable(lua);
+    sandbox_make_strict(lua);
+    lua_replace(lua, LUA_GLOBALSINDEX);
+    sandbox_show_globals(lua);
 }
 
 void sandbox_show(lua_State *lua) {
-    sandbox_make_strict(lua);
     lua_getmetatable(lua, LUA_GLOBALSINDEX);
-    lua_pushvalue(lua, -2);
+    lua_insert(lua, -2);
     lua_setfield(lua, -2, "__index");
     lua_pop(lua, 1);
-    script_push_registered(lua, &protected_key);
-    lua_pushvalue(lua, LUA_GLOBALSINDEX);
-    lua_pushvalue(lua, -3);
-    lua_rawset(lua, -3);
-    lua_pop(lua, 2);
 }
 
 void sandbox_show_globals(lua_State *lua) {

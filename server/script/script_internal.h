@@ -117,9 +117,10 @@ struct kept_script {
     struct digest_entry entry;
     uint32_t flags;
     struct key_analysis analysis;
-    uint64_t bytes;            /* Its text, and the approximate size of its function. */
-    _Atomic uint64_t last_use; /* By the cache's clock. */
-    _Atomic bool is_evicted;   /* Only workers still refer to it. */
+    uint64_t bytes; /* Its text, and the approximate size of its function. */
+    uint64_t added; /* By the cache's clock, as the next. */
+    _Atomic uint64_t last_use;
+    _Atomic bool is_evicted; /* Only workers still refer to it. */
     _Atomic uint32_t references;
     bool is_loaded; /* From SCRIPT LOAD: it is kept until SCRIPT FLUSH. */
     size_t text_len;
@@ -132,7 +133,7 @@ struct script_cache {
     _Atomic uint64_t clock; /* Advances with each new script. */
     pthread_mutex_t lock;   /* A leaf, for the other members and the list of workers. */
     struct digest_map kept;
-    struct kept_script *recent[RECENT_MAX + 1]; /* Those that may be evicted, in no order. */
+    struct kept_script *recent[RECENT_MAX + 1]; /* Those that may be evicted, by `added`. */
     uint32_t recent_count;
     uint64_t recent_bytes;
     uint64_t loaded_bytes;
@@ -256,6 +257,8 @@ void script_watch(lua_State *lua);
  * each C function reports here how much it does: elements or steps, or WORK_OF_BYTES for a text.
  * Calls script_watch when the sum is large enough. */
 void script_work(lua_State *lua, size_t amount);
+/* For one pass over strings or tables. They fit in the heap, whose size is faster to tell. */
+void script_work_of_heap(lua_State *lua);
 #define WORK_OF_BYTES(len) ((len) / 16)
 /* From here until script_end_watch, script_watch is called regularly while Lua runs. */
 void script_begin_watch(lua_State *lua, uint64_t now_ms);
@@ -467,20 +470,31 @@ void scripts_note_libraries(struct scripts *scripts);
 /* Asserts that the linked Lua stores strings as that file expects. `lua` is a new state. */
 void lua_strings_check(lua_State *lua);
 
+/* -- lua_tables.c -- */
+
+/* From now on, a write to the table at `index` raises an error. */
+void lua_tables_protect(lua_State *lua, int index);
+/* Raises that error if the table is protected. lua_setmetatable does not check. */
+void lua_tables_require_writable(lua_State *lua, int index);
+/* lua_rawset for a protected table. After a memory error it stays writable until the next call. */
+void lua_tables_set_protected(lua_State *lua, int index);
+/* Asserts that the protection works with the linked Lua. */
+void lua_tables_check(lua_State *lua);
+
 /* -- sandbox.c -- */
 
 /* Opens the libraries for scripts and makes them read-only. Leaves nothing on the stack. */
 void sandbox_open(lua_State *lua);
-/* Takes the table on top of the stack as the environment of everything that is compiled from now
- * on; missing names are errors. sandbox_show_globals restores the globals. */
-void sandbox_show(lua_State *lua);
-void sandbox_show_globals(lua_State *lua);
-/* Makes unknown names in the table on top of the stack an error, as for globals. */
+/* Makes the table on top of the stack read-only, and unknown names in it an error, as for globals. */
 void sandbox_make_strict(lua_State *lua);
 /* Takes the value from the stack and makes it a read-only global. */
 void sandbox_set_global(lua_State *lua, const char *name);
-/* Replaces the table on the stack by a read-only one with the same content. */
-void sandbox_protect(lua_State *lua);
+
+/* A library sees other globals while it loads, and its functions inherit its environment. So that
+ * becomes an empty table, which reads from the one that sandbox_show takes from the stack. */
+void sandbox_proxy_globals(lua_State *lua);
+void sandbox_show(lua_State *lua);
+void sandbox_show_globals(lua_State *lua);
 
 /* After a run: if the script has set a seed, all scripts continue its sequence. */
 void sandbox_share_seed(struct interpreter *interpreter);

@@ -91,7 +91,10 @@ REACHING = [
     "for k, v in pairs(_G) do if type(v) == 'table' then v.x = 1 end end", "table.insert(string, 'x')",
     "table.insert(_G, 'x')", "local _, t = next({string}) t.x = 1", "coroutine.wrap(function() _G.x = 1 end)()",
     "loadstring('x = 1')()", "load(function() return nil end)() x = 1", "pcall(function() x = 1 end)",
-    "math.random = 1", "cjson.encode = 1", "cjson.null = 1",
+    "math.random = 1", "cjson.encode = 1", "cjson.null = 1", "string.rep = nil", "rawset(string, 'rep', nil)",
+    "math[1] = 1", "rawset(math, 1, 1)", "table.insert(math, 1, 1)", "collectgarbage() collectgarbage() math.x = 1",
+    "setmetatable({}, {__newindex = math}).x = 1", "setmetatable(_G, nil) x = 1", "rawget(_G, 'string').rep = nil",
+    "table.foreach(_G, function(_, v) pcall(rawset, v, 'x', 1) end)",
 ]
 
 
@@ -108,6 +111,12 @@ def test_nothing_is_left_behind(lab, script):
     assert node.call('EVAL', names, 0) == before
     assert node.call('EVAL', "return string.rep('x', 2)", 0) == b'xx'
     assert node.is_running()
+
+
+def test_libraries_read_like_ordinary_tables(lab):
+    node = lab.node({})
+    assert node.call('EVAL', "return type(getmetatable(math))", 0) == b'nil'
+    assert node.call('EVAL', "return table.foreach(os, function(name) return name end)", 0) == b'clock'
 
 
 HOSTILE = [
