@@ -65,8 +65,12 @@ struct compressor {
     uint64_t unmoved_bytes;          /* Replaced since the last look at the allocator's pages. */
     bool had_values;                 /* In a stored form, after the last round. */
     size_t data_bytes;
+    bool has_pressure;
     bool is_serving;
+    uint64_t traffic_us; /* How long is_serving lasts without another command. */
     uint64_t commands;
+    uint64_t process_us;
+    uint64_t process_percent; /* Of a processor, lately. */
     uint64_t watched_us;
     uint64_t woke_us;
     uint64_t woke_thread_us;

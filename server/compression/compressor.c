@@ -11,8 +11,11 @@ enum {
     WATCH_US = 100 * 1000, /* Between two looks at the options, the clients and their hints. */
     STALE_US = 100 * WATCH_US,
     SERVING_PER_S = 100, /* From so many commands on, clients are being served. */
-    QUIET_PERCENT = 80,  /* Of a processor, during a round. */
-    SERVING_PERCENT = 10,
+    TRAFFIC_MAX_US = 1000 * 1000,
+    QUIET_PERCENT = 80, /* Of a processor, during a round. */
+    SERVING_PERCENT = 3,
+    PRESSURE_PERCENT = 10,   /* Instead, near maxmemory. */
+    SERVING_SHARE = 25,      /* Of the process's time, if that is more. */
     QUIET_STRETCH_US = 2000, /* Of work between two rests. */
     SERVING_STRETCH_US = 100,
     REST_PER_LOOK_US = 30, /* Between rounds, so that those in vain take 0.5 % of a processor. */
@@ -23,19 +26,32 @@ enum {
 
 /* -- resting -- */
 
+/* A leaky bucket, so that a short gap between commands is not taken for silence. */
+static void note_traffic(struct compressor *compressor, uint64_t commands, uint64_t window_us) {
+    uint64_t fresh = commands >= compressor->commands ? commands - compressor->commands : commands;
+    uint64_t level_us = compressor->traffic_us + fresh * (1000000 / SERVING_PER_S);
+    level_us = level_us > window_us ? level_us - window_us : 0;
+    compressor->traffic_us = level_us < TRAFFIC_MAX_US ? level_us : TRAFFIC_MAX_US;
+    compressor->commands = commands;
+    // An average over a long sleep says nothing about now, so clients are assumed.
+    compressor->is_serving = level_us > 0 || window_us > STALE_US;
+}
+
 static void watch(struct compressor *compressor, uint64_t now_us) {
     struct dispatch_stats stats;
     turn_begin(&compressor->turn);
     compressor->seen = *compressor->options;
+    uint64_t max_bytes = compressor->modules->settings.types->memory.max_bytes;
     dispatcher_stats(compressor->modules->dispatcher, &stats);
     turn_end(&compressor->turn);
     uint64_t since_us = now_us - compressor->watched_us;
     uint64_t window_us = since_us > WATCH_US ? since_us : WATCH_US;
-    // An average over a long sleep says nothing about now, so clients are assumed.
-    compressor->is_serving = since_us > STALE_US || stats.commands - compressor->commands >
-                                                        window_us * SERVING_PER_S / 1000000;
-    compressor->commands = stats.commands;
+    note_traffic(compressor, stats.commands, window_us);
+    uint64_t process_us = clock_process_us();
+    compressor->process_percent = (process_us - compressor->process_us) * 100 / window_us;
+    compressor->process_us = process_us;
     compressor->data_bytes = ledger_bytes(LEDGER_DATA);
+    compressor->has_pressure = max_bytes != 0 && compressor->data_bytes > max_bytes / 4 * 3;
     compressor->watched_us = now_us;
     compressed_set_time(now_us / 1000);
     hints_follow(compressor);
@@ -62,13 +78,20 @@ static bool rest(struct compressor *compressor, uint64_t duration_us) {
     return goes_on;
 }
 
+static uint64_t allowed_percent(const struct compressor *compressor) {
+    uint64_t percent = compressor->process_percent / SERVING_SHARE;
+    if (!compressor->is_serving || percent > QUIET_PERCENT) return QUIET_PERCENT;
+    uint64_t least = compressor->has_pressure ? PRESSURE_PERCENT : SERVING_PERCENT;
+    return percent > least ? percent : least;
+}
+
 /* Counts processor time, so on a busy machine a round only takes longer. */
 static bool pace(struct compressor *compressor) {
     bool is_serving = compressor->is_serving;
     if (clock_monotonic_us() - compressor->woke_us <
         (is_serving ? SERVING_STRETCH_US : QUIET_STRETCH_US))
         return true;
-    uint64_t percent = is_serving ? SERVING_PERCENT : QUIET_PERCENT;
+    uint64_t percent = allowed_percent(compressor);
     uint64_t rest_us = (clock_thread_us() - compressor->woke_thread_us) * (100 - percent) / percent;
     // In parts, so that a long rest after a training ends when the clients fall silent.
     while (rest_us > WATCH_US && compressor->is_serving == is_serving) {

@@ -13,8 +13,9 @@ enum {
     WINDOW_BYTES = 1 << 20,
     WINDOW_MIN_BYTES = 128 << 10,
     HELD_OUT_SHARE = 8,
+    TRAINING_SHARE = 4, /* Beyond WINDOW_MIN_BYTES. All samples gain 1 %, in twice the time. */
     DICTIONARY_BYTES = 32 << 10, /* Twice as much gains 1 %, and is slower to read with. */
-    DICTIONARY_SHARE = 16,       /* Of the samples, at most. */
+    DICTIONARY_SHARE = 16,       /* Of the window, at most. */
     CROWDED_DICTIONARIES = 12,
     PAUSE_MIN_MS = 500,
     PAUSE_MAX_MS = 60000,
@@ -38,6 +39,7 @@ struct encoder {
     struct samples training;
     struct samples held_out;
     uint64_t sample_count;
+    size_t window_bytes;  /* Of the samples that were offered. */
     bool has_gained;      /* A piece of the window has become smaller. */
     size_t trained_bytes; /* The window of the last training, */
     double trained_ratio; /* and how it compressed afterwards. */
@@ -128,15 +130,15 @@ bool encoder_compress(struct encoder *encoder, struct bytes original, size_t max
 
 /* -- samples -- */
 
-static size_t window_bytes(const struct encoder *encoder) {
-    return encoder->training.bytes.len + encoder->held_out.bytes.len;
-}
-
 static void add_sample(struct encoder *encoder, struct bytes original) {
-    if (window_bytes(encoder) >= WINDOW_BYTES) return;
-    struct samples *samples =
-        ++encoder->sample_count % HELD_OUT_SHARE == 0 ? &encoder->held_out : &encoder->training;
+    if (encoder->window_bytes >= WINDOW_BYTES) return;
     size_t len = original.len < SAMPLE_MAX ? original.len : SAMPLE_MAX;
+    encoder->window_bytes += len;
+    bool is_held_out = ++encoder->sample_count % HELD_OUT_SHARE == 0;
+    if (!is_held_out && encoder->window_bytes > WINDOW_MIN_BYTES &&
+        rng_below(&encoder->rng, TRAINING_SHARE) != 0)
+        return;
+    struct samples *samples = is_held_out ? &encoder->held_out : &encoder->training;
     buffer_append(&samples->bytes, original.data, len);
     buffer_append(&samples->lengths, &len, sizeof(len));
 }
@@ -151,6 +153,7 @@ static unsigned count_of(const struct samples *samples) {
 
 static void drop_window(struct encoder *encoder) {
     encoder->has_gained = false;
+    encoder->window_bytes = 0;
     buffer_deinit(&encoder->training.bytes);
     buffer_deinit(&encoder->training.lengths);
     buffer_deinit(&encoder->held_out.bytes);
@@ -196,7 +199,7 @@ static void forget_dictionary(struct encoder *encoder) {
 /* `ratio` is that of the current dictionary. */
 static bool train(struct encoder *encoder, double ratio) {
     const struct samples *samples = &encoder->training;
-    size_t cap = samples->bytes.len / DICTIONARY_SHARE;
+    size_t cap = encoder->window_bytes / DICTIONARY_SHARE;
     if (cap > DICTIONARY_BYTES) cap = DICTIONARY_BYTES;
     struct buffer content = {0};
     size_t len = ZDICT_trainFromBuffer(buffer_reserve(&content, cap), cap, samples->bytes.data,
@@ -206,7 +209,7 @@ static bool train(struct encoder *encoder, double ratio) {
     double new_ratio = prepared == NULL ? ratio : measure(encoder, prepared);
     unsigned number = new_ratio < ratio * BETTER ? compressed_add_dictionary(buffer_view(&content))
                                                  : COMPRESSED_NO_DICTIONARY;
-    encoder->trained_bytes = window_bytes(encoder);
+    encoder->trained_bytes = encoder->window_bytes;
     encoder->trained_ratio = number == COMPRESSED_NO_DICTIONARY ? ratio : new_ratio;
     if (number == COMPRESSED_NO_DICTIONARY) {
         ZSTD_freeCDict(prepared);
@@ -233,13 +236,13 @@ static void begin_pause(struct encoder *encoder, uint64_t now_ms) {
 }
 
 bool encoder_is_due(const struct encoder *encoder, bool is_last, uint64_t monotonic_ms) {
-    return window_bytes(encoder) >= (is_last ? WINDOW_MIN_BYTES : WINDOW_BYTES) &&
+    return encoder->window_bytes >= (is_last ? WINDOW_MIN_BYTES : WINDOW_BYTES) &&
            monotonic_ms - encoder->trained_ms >= encoder->pause_ms;
 }
 
 bool encoder_adapt(struct encoder *encoder, bool is_last, uint64_t monotonic_ms) {
     if (!encoder_is_due(encoder, is_last, monotonic_ms) || !get_ready(encoder)) return false;
-    size_t bytes = window_bytes(encoder);
+    size_t bytes = encoder->window_bytes;
     double ratio = measure(encoder, encoder->prepared);
     bool is_new = false;
     if (bytes > 4 * encoder->trained_bytes || ratio > encoder->trained_ratio * DRIFT ||

@@ -1,6 +1,6 @@
 /* On which thread dictionaries are judged and trained.
  *
- * A training is one call to zstd of up to a second, so it can't be paced. While clients are served it
+ * A training is one call to zstd of about 0.1 s, so it can't be paced. While clients are served it
  * gets a thread of low priority. The compressor itself keeps its priority, since it locks slots. */
 #include "server/base/clock.h"
 #include "server/base/fault_stack.h"
