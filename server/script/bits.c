@@ -1,6 +1,4 @@
 /* The library `bit`: operations on the low 32 bits of numbers, with signed results. */
-#include <stdio.h>
-
 #include "server/script/script_internal.h"
 
 /* The low 32 bits of a number, rounded to an integer as doubles are. */
@@ -84,11 +82,12 @@ static int bit_bswap(lua_State *lua) {
 static int bit_tohex(lua_State *lua) {
     uint32_t bits = bits_at(lua, 1);
     int32_t digits = lua_isnone(lua, 2) ? 8 : (int32_t)bits_at(lua, 2);
-    char text[9];
+    char text[8];
     bool is_upper = digits < 0;
     if (is_upper) digits = digits == INT32_MIN ? 8 : -digits;
     if (digits > 8) digits = 8;
-    snprintf(text, sizeof(text), is_upper ? "%08X" : "%08x", bits);
+    for (int i = 7; i >= 0; i--, bits >>= 4)
+        text[i] = (is_upper ? "0123456789ABCDEF" : "0123456789abcdef")[bits & 15];
     lua_pushlstring(lua, text + 8 - digits, (size_t)digits);
     return 1;
 }

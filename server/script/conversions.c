@@ -37,6 +37,7 @@ int conversion_tonumber(lua_State *lua) {
 }
 
 int conversion_tostring(lua_State *lua) {
+    if (lua_type(lua, 1) == LUA_TSTRING && lua_gettop(lua) == 1) return 1;
     char digits[NUMBER_TEXT_MAX];
     struct bytes text = integer_at(lua, 1, digits);
     if (text.data == NULL) return call_original(lua);
@@ -54,6 +55,15 @@ static struct bytes formatted_at(lua_State *lua, int index, uint8_t letter,
     return is_plain ? text : bytes_of(NULL, 0);
 }
 
+/* The argument of "%.2f" and the like. `spec` is at the dot. */
+static struct bytes fixed_at(lua_State *lua, int index, const uint8_t *spec,
+                             char digits[NUMBER_TEXT_MAX]) {
+    double number = lua_type(lua, index) == LUA_TNUMBER ? lua_tonumber(lua, index) : NAN;
+    bool is_usual = spec[1] >= '1' && spec[1] <= '9' && spec[2] == 'f' && fabs(number) < 1e9;
+    if (!is_usual) return bytes_of(NULL, 0);
+    return bytes_of(digits, number_format_fixed(number, spec[1] - '0', digits, NUMBER_TEXT_MAX));
+}
+
 int conversion_format(lua_State *lua) {
     char out[FORMATTED_MAX];
     size_t len = 0;
@@ -64,7 +74,12 @@ int conversion_format(lua_State *lua) {
         char digits[NUMBER_TEXT_MAX];
         struct bytes piece = bytes_of(format.data + i, 1);
         // A NUL follows the last byte of a string.
-        if (format.data[i] == '%') piece = formatted_at(lua, ++index, format.data[++i], digits);
+        if (format.data[i] == '%' && format.data[i + 1] == '.') {
+            piece = fixed_at(lua, ++index, format.data + i + 1, digits);
+            i += strlen(".2f");
+        } else if (format.data[i] == '%') {
+            piece = formatted_at(lua, ++index, format.data[++i], digits);
+        }
         if (piece.data == NULL || piece.len > sizeof(out) - len) return sandbox_call_measured(lua);
         memcpy(out + len, piece.data, piece.len);
         len += piece.len;

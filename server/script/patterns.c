@@ -59,7 +59,7 @@ struct matcher {
     struct capture captures[CAPTURES_MAX];
 };
 
-static void step(struct matcher *matcher, size_t count) {
+static inline void step(struct matcher *matcher, size_t count) {
     if (LIKELY(matcher->steps > count)) {
         matcher->steps -= (uint32_t)count;
         return;
@@ -113,7 +113,7 @@ static inline bool fits_letter(uint8_t byte, uint8_t letter) {
 }
 
 /* The set from its '[' to `last`, its ']'. */
-static bool fits_set(uint8_t byte, const uint8_t *set, const uint8_t *last) {
+static inline bool fits_set(uint8_t byte, const uint8_t *set, const uint8_t *last) {
     bool is_negated = set[1] == '^';
     for (const uint8_t *at = set + (is_negated ? 2 : 1); at < last; at++) {
         bool fits;
@@ -146,8 +146,8 @@ static const uint8_t *item_end(struct matcher *matcher, const uint8_t *item) {
     return at + 1;
 }
 
-static bool fits(const struct matcher *matcher, const uint8_t *at, const uint8_t *item,
-                 const uint8_t *behind) {
+static inline bool fits(const struct matcher *matcher, const uint8_t *at, const uint8_t *item,
+                        const uint8_t *behind) {
     if (at >= matcher->end) return false;
     switch (*item) {
     case '.':
@@ -170,19 +170,34 @@ static const uint8_t *skip_fitting(const struct matcher *matcher, const uint8_t 
     return at;
 }
 
+static bool allows_none(uint8_t quantifier) {
+    return quantifier == '*' || quantifier == '?' || quantifier == '-';
+}
+
 /* The byte that starts every match of this pattern; -1: there is none. */
 static int first_byte(const uint8_t *pattern) {
-    static const char special[] = "(.[%$)"; // Or the end of the pattern, a zero.
-    bool is_escaped = pattern[0] == '%' && ispunct(pattern[1]);
-    if (!is_escaped && memchr(special, pattern[0], sizeof(special)) != NULL) return -1;
-    if (is_escaped) pattern++;
-    return pattern[1] == '*' || pattern[1] == '?' || pattern[1] == '-' ? -1 : pattern[0];
+    switch (*pattern) {
+    case '\0':
+    case '(':
+    case ')':
+    case '.':
+    case '[':
+    case '$':
+        return -1;
+    case '%':
+        if (!ispunct(*++pattern)) return -1;
+        break;
+    default:
+        break;
+    }
+    return allows_none(pattern[1]) ? -1 : pattern[0];
 }
 
 /* -- backtracking -- */
 
-static void push_choice(struct matcher *matcher, const struct choice *choice) {
-    scratch_append(matcher->choices, choice, sizeof(*choice));
+static inline void push_choice(struct matcher *matcher, const struct choice *choice) {
+    memcpy(scratch_reserve(matcher->choices, sizeof(*choice)), choice, sizeof(*choice));
+    matcher->choices->len += sizeof(*choice);
 }
 
 /* Finds the next shorter repetition after which the rest may match. False: there is none. */
@@ -296,6 +311,12 @@ static const uint8_t *skip_captured(struct matcher *matcher, const uint8_t *at, 
     return at + capture->len;
 }
 
+/* A shorter repetition before `rest` can't match where a longer one has failed. */
+static bool is_pattern_end(const uint8_t *rest) {
+    rest += *rest == ')';
+    return rest[*rest == '$'] == '\0';
+}
+
 /* Matches an item with its quantifier, and pushes the alternatives. Returns the new position in the
  * text, or NULL. */
 static const uint8_t *match_repeated(struct matcher *matcher, const uint8_t *at,
@@ -303,8 +324,7 @@ static const uint8_t *match_repeated(struct matcher *matcher, const uint8_t *at,
     const uint8_t *behind = item_end(matcher, item);
     uint8_t quantifier = *behind;
     bool has_one = fits(matcher, at, item, behind);
-    bool is_quantified =
-        quantifier == '*' || quantifier == '+' || quantifier == '?' || quantifier == '-';
+    bool is_quantified = quantifier == '+' || allows_none(quantifier);
     *inout_rest = is_quantified ? behind + 1 : behind;
     if (!is_quantified || (quantifier == '+' && !has_one)) return has_one ? at + 1 : NULL;
     struct choice choice = {.kind = CHOICE_SHORTER, .item = item, .rest = behind + 1, .at = at};
@@ -317,7 +337,7 @@ static const uint8_t *match_repeated(struct matcher *matcher, const uint8_t *at,
     if (has_one) choice.at++;
     if (has_one && quantifier != '?') choice.at = skip_fitting(matcher, choice.at, item, behind);
     step(matcher, (size_t)(choice.at - at));
-    if (choice.at > choice.least) push_choice(matcher, &choice);
+    if (choice.at > choice.least && !is_pattern_end(choice.rest)) push_choice(matcher, &choice);
     return choice.at;
 }
 
@@ -413,16 +433,16 @@ static struct bytes text_of(lua_State *lua, int index) {
     return bytes_of(text, len);
 }
 
-static struct matcher begin_match(lua_State *lua, struct bytes text, struct bytes pattern) {
+/* Clearing the captures would cost as much as a short match. */
+static void begin_match(struct matcher *matcher, lua_State *lua, struct bytes text,
+                        struct bytes pattern) {
     uint64_t steps = pattern.len > LONG_PATTERN ? STEPS_OF_LONG_MAX : STEPS_MAX;
-    return (struct matcher){
-        .lua = lua,
-        .text = text.data,
-        .end = text.data + text.len,
-        .choices = scratch_begin(lua),
-        .steps = WATCH_STEPS,
-        .left = steps + text.len * STEPS_A_BYTE,
-    };
+    matcher->lua = lua;
+    matcher->text = text.data;
+    matcher->end = text.data + text.len;
+    matcher->choices = scratch_begin(lua);
+    matcher->steps = WATCH_STEPS;
+    matcher->left = steps + text.len * STEPS_A_BYTE;
 }
 
 /* The start offset from argument 3, which counts from 1, or from the end when negative. */
@@ -433,12 +453,23 @@ static size_t first_offset(lua_State *lua, size_t len) {
     return (size_t)first - 1 > len ? len : (size_t)first - 1;
 }
 
+/* memmem first fills a table, which does not pay for a short text. */
+static const uint8_t *find_bytes(struct bytes text, struct bytes wanted) {
+    enum { SHORT_TEXT = 256 };
+    if (wanted.len == 0) return text.data;
+    if (text.len > SHORT_TEXT) return memmem(text.data, text.len, wanted.data, wanted.len);
+    while (text.len >= wanted.len) {
+        const uint8_t *at = memchr(text.data, wanted.data[0], text.len - wanted.len + 1);
+        if (at == NULL || memcmp(at, wanted.data, wanted.len) == 0) return at;
+        text = bytes_from(text, (size_t)(at - text.data) + 1);
+    }
+    return NULL;
+}
+
 /* Searches for a plain text. */
 static int find_plain(lua_State *lua, struct bytes text, struct bytes wanted, size_t offset) {
     script_work(lua, WORK_OF_BYTES(text.len - offset));
-    const uint8_t *found =
-        wanted.len == 0 ? text.data + offset
-                        : memmem(text.data + offset, text.len - offset, wanted.data, wanted.len);
+    const uint8_t *found = find_bytes(bytes_from(text, offset), wanted);
     if (found == NULL) {
         lua_pushnil(lua);
         return 1;
@@ -448,12 +479,22 @@ static int find_plain(lua_State *lua, struct bytes text, struct bytes wanted, si
     return 2;
 }
 
-/* The next position where a match can begin, if every match starts with a known byte. NULL: there
- * is none. */
-static const uint8_t *next_start(const struct matcher *matcher, const uint8_t *at,
+/* Skips the bytes that no match can begin with, at most to the end of the text. */
+static const uint8_t *next_start(struct matcher *matcher, const uint8_t *at,
                                  const uint8_t *pattern) {
-    int wanted = first_byte(pattern);
-    return wanted < 0 ? at : memchr(at, wanted, (size_t)(matcher->end - at));
+    const uint8_t *item = pattern + (*pattern == '(');
+    int wanted = first_byte(item);
+    if (wanted >= 0) {
+        at = memchr(at, wanted, (size_t)(matcher->end - at));
+        return at != NULL ? at : matcher->end;
+    }
+    bool is_class = *item == '%' && item[1] != 'b' && item[1] != 'f' && !isdigit(item[1]);
+    if (!is_class && *item != '[') return at;
+    const uint8_t *behind = item_end(matcher, item);
+    if (allows_none(*behind)) return at;
+    for (; at < matcher->end && !fits(matcher, at, item, behind); at++)
+        step(matcher, 1);
+    return at;
 }
 
 static int search(lua_State *lua, bool is_find) {
@@ -464,10 +505,10 @@ static int search(lua_State *lua, bool is_find) {
         (lua_toboolean(lua, 4) || strpbrk((const char *)pattern.data, "^$*+?.([%-") == NULL))
         return find_plain(lua, text, pattern, offset);
     bool is_anchored = *pattern.data == '^';
-    struct matcher matcher = begin_match(lua, text, pattern);
+    struct matcher matcher;
+    begin_match(&matcher, lua, text, pattern);
     for (const uint8_t *at = text.data + offset; at <= matcher.end; at++) {
         if (!is_anchored) at = next_start(&matcher, at, pattern.data);
-        if (at == NULL) break;
         const uint8_t *end = match_here(&matcher, at, pattern.data + is_anchored);
         if (end != NULL) {
             if (!is_find) return push_captures(&matcher, at, end, true);
@@ -493,9 +534,11 @@ static int string_match(lua_State *lua) {
 static int next_match(lua_State *lua) {
     struct bytes text = text_of(lua, lua_upvalueindex(1));
     struct bytes pattern = text_of(lua, lua_upvalueindex(2));
-    struct matcher matcher = begin_match(lua, text, pattern);
+    struct matcher matcher;
+    begin_match(&matcher, lua, text, pattern);
     for (const uint8_t *at = text.data + lua_tointeger(lua, lua_upvalueindex(3)); at <= matcher.end;
          at++) {
+        at = next_start(&matcher, at, pattern.data);
         const uint8_t *end = match_here(&matcher, at, pattern.data);
         if (end == NULL) continue;
         lua_pushinteger(lua, end - text.data + (end == at)); // Skip a byte after an empty match.
@@ -562,6 +605,9 @@ static void replace_all(struct matcher *matcher, luaL_Buffer *out, const uint8_t
     bool is_anchored = *pattern == '^';
     bool is_text = lua_type(matcher->lua, 3) == LUA_TSTRING;
     while (*inout_left > 0) {
+        const uint8_t *start = is_anchored ? at : next_start(matcher, at, pattern);
+        while (at < start)
+            luaL_addchar(out, (char)*at++);
         // The callback may have used the same buffer.
         matcher->choices = scratch_begin(matcher->lua);
         const uint8_t *end = match_here(matcher, at, pattern + is_anchored);
@@ -594,7 +640,8 @@ static int string_gsub(lua_State *lua) {
     if (type == LUA_TNUMBER) lua_tostring(lua, 3); // Converts a number to a text on the stack.
     luaL_Buffer out;
     luaL_buffinit(lua, &out);
-    struct matcher matcher = begin_match(lua, text, pattern);
+    struct matcher matcher;
+    begin_match(&matcher, lua, text, pattern);
     replace_all(&matcher, &out, pattern.data, &left);
     luaL_pushresult(&out);
     lua_pushinteger(lua, limit - left);

@@ -163,6 +163,7 @@ def test_numbers_are_read_and_written_as_by_redis(both):
     drawn = ['%.*f' % (rng.randrange(16), rng.uniform(-1, 1) * 10 ** rng.randrange(-4, 17)) for _ in range(150)]
     scripts = ["local n = tonumber(ARGV[1]) return n and {string.format('%.17g', n), redis.call('ECHO', n)}",
                'return tostring(tonumber(ARGV[1], 16))',
+               "local n = tonumber(ARGV[1]) return n and string.format('%.1f %.2f%.9f', n, n, n)",
                "local ok, t = pcall(cjson.decode, '[' .. ARGV[1] .. ']') return ok and {string.format('%.17g', t[1] or 0)} or t",
                'local ok, text = pcall(cjson.encode, tonumber(ARGV[1])) return text']
     for text in NUMBERS + drawn:
@@ -174,7 +175,7 @@ def test_numbers_are_read_and_written_as_by_redis(both):
 def test_tostring_and_format_answer_as_those_of_redis(both):
     values = ['0', "tonumber('-0')", '-7', '1.5', '99999999999999', '1e14', '-1e14', '2^53', '1/0', 'nil', 'true', "''", "'12'", "'a\\0b'",
               "('x'):rep(255)", "('x'):rep(512)", "('x'):rep(513)", "('\\0'):rep(100)"]
-    formats = ['', 'a\0b', '%', '%%d', '%d', '%s', 'k:%s:%s', '%s%d!', '%s%s%s', '%5d', '%s%', '%.2f']
+    formats = ['', 'a\0b', '%', '%%d', '%d', '%s', 'k:%s:%s', '%s%d!', '%s%s%s', '%5d', '%s%', '%.2f', '%.', '%.2', '%.12f', '%.1f%s']
     for value in values:
         calls = [(f'tostring, {value}', ''), *((f'string.format, ARGV[1], {value}, {value}', text) for text in formats)]
         for call, text in calls:
@@ -200,6 +201,14 @@ def test_patterns_match_as_those_of_redis(both):
             'return {string.gsub(ARGV[1], ARGV[2], %s, %s)}' % (rng.choice(REPLACEMENTS), rng.choice(['nil', '1', '2', '0', '-1']))])
         ours, oracle = (ask(connection, script, text, pattern) for connection in both)
         assert ours == oracle, (script, text, pattern)
+
+
+def test_plain_texts_are_found_as_by_redis(both):
+    rng = random.Random(10)
+    for _ in range(500):
+        text, wanted = (''.join(rng.choices('a.\0', k=rng.choice(sizes))) for sizes in ([0, 1, 3, 9, 256, 257], range(7)))
+        script = 'return {string.find(ARGV[1], ARGV[2], %d, true)}' % rng.choice([1, 2, -3, 300])
+        assert ask(both[0], script, text, wanted) == ask(both[1], script, text, wanted), (script, text, wanted)
 
 
 def test_odd_arguments_are_read_as_redis_does(both):
