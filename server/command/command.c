@@ -267,8 +267,9 @@ static const struct command_entry *resolve_subcommand(const struct command_entry
     if (entry == NULL || entry->subcommands == NULL) return entry;
     if (argc == 1) return entry; // Arity decides.
     for (uint32_t i = 0; i < entry->subcommand_count; i++) {
-        if (bytes_equal_text_nocase(argv[1], entry->subcommands[i].row->name))
-            return &entry->subcommands[i];
+        const struct command_entry *at = &entry->subcommands[i];
+        if (at->name.len == argv[1].len && bytes_equal_text_nocase(argv[1], at->row->name))
+            return at;
     }
     *out_container = entry;
     return NULL;
