@@ -207,6 +207,7 @@ struct network {
 
 /* The session is the connection to a primary, not a client of a worker. */
 bool network_is_guest(const struct network *network, const struct session *session);
+struct session *network_find_guest(const struct network *network, uint64_t id); /* NULL: none. */
 
 static inline struct client *client_of(struct session *session) {
     return (struct client *)session;

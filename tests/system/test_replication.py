@@ -118,6 +118,18 @@ def test_a_cut_link_is_continued_with_a_partial_resynchronisation(pair, cut):
     assert primary.info('stats')['sync_full'] == '1'
 
 
+@pytest.mark.parametrize('kind', ['master', 'replica'])
+def test_each_end_of_the_link_is_found_by_its_id(pair, kind):
+    primary, replica = pair
+    replica.follow(primary)
+    wait_linked(replica)
+    node = replica if kind == 'master' else primary
+    shown = node.call('CLIENT', 'LIST', 'TYPE', kind).split()[0]
+    assert node.call('CLIENT', 'LIST', 'ID', shown[3:]).split()[0] == shown
+    assert node.call('CLIENT', 'KILL', 'ID', shown[3:], 'TYPE', 'normal') == 0
+    assert node.call('CLIENT', 'KILL', 'ID', shown[3:]) == 1
+
+
 def test_a_replica_that_missed_too_much_synchronises_fully(pair):
     primary, replica = pair
     primary.call('CONFIG', 'SET', 'repl-backlog-size', 16384)

@@ -8,6 +8,13 @@ bool network_is_guest(const struct network *network, const struct session *sessi
     return false;
 }
 
+struct session *network_find_guest(const struct network *network, uint64_t id) {
+    for (size_t i = 0; i < sizeof(network->guests) / sizeof(network->guests[0]); i++) {
+        if (network->guests[i] != NULL && network->guests[i]->id == id) return network->guests[i];
+    }
+    return NULL;
+}
+
 void network_register_session(struct network *network, struct session *session) {
     for (size_t i = 0; i < sizeof(network->guests) / sizeof(network->guests[0]); i++) {
         if (network->guests[i] != NULL) continue;

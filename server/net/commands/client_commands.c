@@ -87,24 +87,21 @@ void client_info(struct command_context *context) {
 }
 
 struct list_walk {
-    const struct network *network;
-    const struct client_filter *filter;
+    struct network *network;
     struct buffer text;
 };
 
-static bool list_one(void *arg, struct session *session) {
+static void list_one(void *arg, struct session *session) {
     struct list_walk *walk = arg;
-    if (!client_filter_matches(walk->filter, walk->network, session)) return true;
     client_describe(walk->network, session, &walk->text);
     buffer_append_u8(&walk->text, '\n');
-    return true;
 }
 
 void client_list(struct command_context *context) {
     struct client_filter filter = {0};
-    struct list_walk walk = {.network = context_modules(context)->network, .filter = &filter};
+    struct list_walk walk = {.network = context_modules(context)->network};
     if (client_filter_parse(context, 2, &filter)) {
-        session_host_each(context_modules(context)->host, list_one, &walk);
+        client_filter_each(&filter, walk.network, list_one, &walk);
         reply_verbatim(context->reply, buffer_view(&walk.text));
     }
     client_filter_deinit(&filter);
@@ -114,23 +111,20 @@ void client_list(struct command_context *context) {
 /* -- CLIENT KILL -- */
 
 struct kill_walk {
-    const struct client_filter *filter;
     const struct session *me;
     struct network *network;
     uint64_t killed;
 };
 
-static bool kill_one(void *arg, struct session *session) {
+static void kill_one(void *arg, struct session *session) {
     struct kill_walk *walk = arg;
-    if (!client_filter_matches(walk->filter, walk->network, session)) return true;
     walk->killed++;
     session_host_kill(&walk->network->host, session, walk->me);
-    return true;
 }
 
 void client_kill_command(struct command_context *context) {
     struct client_filter filter = {.spared = context->session};
-    struct kill_walk walk = {&filter, context->session, context_modules(context)->network, 0};
+    struct kill_walk walk = {context->session, context_modules(context)->network, 0};
     // The old form of the command returns an error if there is no such client.
     bool is_address = context->argc == 3;
     if (is_address) {
@@ -141,7 +135,7 @@ void client_kill_command(struct command_context *context) {
         client_filter_deinit(&filter);
         return;
     }
-    session_host_each(context_modules(context)->host, kill_one, &walk);
+    client_filter_each(&filter, walk.network, kill_one, &walk);
     client_filter_deinit(&filter);
     if (!is_address) {
         reply_integer(context->reply, (int64_t)walk.killed);

@@ -412,9 +412,8 @@ static bool is_within(uint64_t then_ms, int64_t last_s) {
     return last_s > 0 && (int64_t)((clock_monotonic_ms() - then_ms) / 1000) < last_s;
 }
 
-bool client_filter_matches(const struct client_filter *filter, const struct network *network,
-                           const struct session *session) {
-    ASSERT_PARKED();
+static bool matches(const struct client_filter *filter, const struct network *network,
+                    const struct session *session) {
     // A killed connection counts as closed, although its worker has not freed it yet.
     if (session == filter->spared || session->close_now) return false;
     if (session->forwarding == FORWARDING_STREAM) return false; // It is no connection.
@@ -431,4 +430,31 @@ bool client_filter_matches(const struct client_filter *filter, const struct netw
             return false;
     }
     return true;
+}
+
+struct filtered_walk {
+    const struct client_filter *filter;
+    const struct network *network;
+    void (*visit)(void *arg, struct session *session);
+    void *arg;
+};
+
+static bool visit_match(void *arg, struct session *session) {
+    const struct filtered_walk *walk = arg;
+    if (matches(walk->filter, walk->network, session)) walk->visit(walk->arg, session);
+    return true;
+}
+
+void client_filter_each(const struct client_filter *filter, struct network *network,
+                        void (*visit)(void *arg, struct session *session), void *arg) {
+    ASSERT_PARKED();
+    struct filtered_walk walk = {filter, network, visit, arg};
+    const struct client_condition *wanted = &filter->wanted[CLIENT_ID];
+    if (wanted->id_count != 1) {
+        session_host_each(&network->host, visit_match, &walk);
+        return;
+    }
+    struct session *session = network_find_guest(network, wanted->ids[0]);
+    if (session == NULL) session = session_host_find(&network->host, wanted->ids[0]);
+    if (session != NULL) (void)visit_match(&walk, session);
 }

@@ -51,6 +51,6 @@ bool client_filter_parse(struct command_context *context, uint32_t argument,
                          struct client_filter *out);
 void client_filter_deinit(struct client_filter *filter); /* Must be called in both cases. */
 
-/* Everything is parked. */
-bool client_filter_matches(const struct client_filter *filter, const struct network *network,
-                           const struct session *session);
+/* Calls `visit` for each connection that matches. Everything is parked. */
+void client_filter_each(const struct client_filter *filter, struct network *network,
+                        void (*visit)(void *arg, struct session *session), void *arg);
