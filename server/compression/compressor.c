@@ -28,6 +28,7 @@ enum {
 
 /* A leaky bucket, so that a short gap between commands is not taken for silence. */
 static void note_traffic(struct compressor *compressor, uint64_t commands, uint64_t window_us) {
+    // CONFIG RESETSTAT lowers the count.
     uint64_t fresh = commands >= compressor->commands ? commands - compressor->commands : commands;
     uint64_t level_us = compressor->traffic_us + fresh * (1000000 / SERVING_PER_S);
     level_us = level_us > window_us ? level_us - window_us : 0;
