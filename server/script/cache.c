@@ -43,6 +43,7 @@ static void evict_oldest(struct scripts *scripts, const struct kept_script *spar
     struct script_cache *cache = &scripts->cache;
     uint32_t oldest = 0;
     uint64_t oldest_use = UINT64_MAX;
+    // No script was used before it was added, so the search can end early.
     for (uint32_t i = 0; i < cache->recent_count && cache->recent[i]->added < oldest_use; i++) {
         uint64_t use = atomic_load_explicit(&cache->recent[i]->last_use, memory_order_relaxed);
         if (cache->recent[i] == spared || use >= oldest_use) continue;

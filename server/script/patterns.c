@@ -485,8 +485,10 @@ static const uint8_t *next_start(struct matcher *matcher, const uint8_t *at,
     const uint8_t *item = pattern + (*pattern == '(');
     int wanted = first_byte(item);
     if (wanted >= 0) {
-        at = memchr(at, wanted, (size_t)(matcher->end - at));
-        return at != NULL ? at : matcher->end;
+        const uint8_t *found = memchr(at, wanted, (size_t)(matcher->end - at));
+        if (found == NULL) found = matcher->end;
+        step(matcher, (size_t)(found - at));
+        return found;
     }
     bool is_class = *item == '%' && item[1] != 'b' && item[1] != 'f' && !isdigit(item[1]);
     if (!is_class && *item != '[') return at;

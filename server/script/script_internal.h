@@ -118,7 +118,7 @@ struct kept_script {
     uint32_t flags;
     struct key_analysis analysis;
     uint64_t bytes; /* Its text, and the approximate size of its function. */
-    uint64_t added; /* By the cache's clock, as the next. */
+    uint64_t added; /* This and last_use are by the cache's clock. */
     _Atomic uint64_t last_use;
     _Atomic bool is_evicted; /* Only workers still refer to it. */
     _Atomic uint32_t references;
@@ -133,7 +133,7 @@ struct script_cache {
     _Atomic uint64_t clock; /* Advances with each new script. */
     pthread_mutex_t lock;   /* A leaf, for the other members and the list of workers. */
     struct digest_map kept;
-    struct kept_script *recent[RECENT_MAX + 1]; /* Those that may be evicted, by `added`. */
+    struct kept_script *recent[RECENT_MAX + 1]; /* Those that may be evicted, oldest first. */
     uint32_t recent_count;
     uint64_t recent_bytes;
     uint64_t loaded_bytes;
@@ -257,7 +257,7 @@ void script_watch(lua_State *lua);
  * each C function reports here how much it does: elements or steps, or WORK_OF_BYTES for a text.
  * Calls script_watch when the sum is large enough. */
 void script_work(lua_State *lua, size_t amount);
-/* For one pass over strings or tables. They fit in the heap, whose size is faster to tell. */
+/* Reports one pass over the whole heap: a cheap upper bound for a pass over strings or tables. */
 void script_work_of_heap(lua_State *lua);
 #define WORK_OF_BYTES(len) ((len) / 16)
 /* From here until script_end_watch, script_watch is called regularly while Lua runs. */
@@ -490,8 +490,8 @@ void sandbox_make_strict(lua_State *lua);
 /* Takes the value from the stack and makes it a read-only global. */
 void sandbox_set_global(lua_State *lua, const char *name);
 
-/* A library sees other globals while it loads, and its functions inherit its environment. So that
- * becomes an empty table, which reads from the one that sandbox_show takes from the stack. */
+/* A library has one environment, but sees fewer globals while it loads. So the environment is a
+ * proxy: it reads from the table that sandbox_show pops, until sandbox_show_globals. */
 void sandbox_proxy_globals(lua_State *lua);
 void sandbox_show(lua_State *lua);
 void sandbox_show_globals(lua_State *lua);
