@@ -182,15 +182,15 @@ static struct started *find(pthread_t thread) {
 }
 
 /* What a module does at the end of a thread (a destructor of thread-specific data) belongs to the
- * schedule. Such destructors run in rounds, and this one leaves the schedule in the second. */
+ * schedule. Such destructors run in rounds: the ledger uses the second, sanitizers the fourth. */
+enum { LEAVING_ROUND = 3 };
 static pthread_key_t ending;
 static pthread_once_t has_ending = PTHREAD_ONCE_INIT;
-static _Thread_local bool is_second_round;
+static _Thread_local int destructor_round;
 
 static void end_thread(void *arg) {
     struct started *started = arg;
-    if (!is_second_round) {
-        is_second_round = true;
+    if (++destructor_round < LEAVING_ROUND) {
         pthread_setspecific(ending, started);
         return;
     }

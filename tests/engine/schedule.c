@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/base/check.h"
 #include "server/base/rng.h"
 
 enum {
@@ -34,6 +35,7 @@ static struct {
 } schedule;
 
 static _Thread_local struct schedule_task *self;
+static _Thread_local bool has_left;
 
 /* -- who runs -- */
 
@@ -151,6 +153,7 @@ void schedule_leave(void) {
     task->is_there = false;
     struct schedule_task *next = choose();
     self = NULL;
+    has_left = true;
     hand_over(next);
 }
 
@@ -176,6 +179,8 @@ bool schedule_is_there(void) {
 }
 
 bool schedule_is_on(void) {
+    ASSERT(
+        !has_left); // The thread would run beside the scheduled one, and its unlocks wake nobody.
     return self != NULL && !schedule.is_frozen;
 }
 
