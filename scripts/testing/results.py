@@ -57,7 +57,9 @@ class Result:
                 self.skip(test['name'], output.strip())
             elif test['result'] != 'OK' or counts and int(counts[3]) + int(counts[4]) > 0:
                 lines = [line for line in output.splitlines() if not line.startswith(('[RUN ]', '[PASS]'))]
-                self.failures.append('\n'.join([f'{test["name"]}: {test["result"]}', *lines[-4 * REASON_LINES:]]))
+                if len(lines) > 4 * REASON_LINES:  # A simulation prints the reason before its trace.
+                    lines = [*lines[:REASON_LINES], '...', *lines[-3 * REASON_LINES:]]
+                self.failures.append('\n'.join([f'{test["name"]}: {test["result"]}', *lines]))
             else:
                 self.passed += int(counts[2]) if counts else 1
 
