@@ -161,13 +161,17 @@ uint64_t moves_claim_wait_ms(const struct slot_moves *moves) {
 /* -- what replicas are told: the complete list of copies -- */
 
 static const char *const copies_words[] = {"CLUSTER", "SYNCSLOTS", "COPIES", NULL};
+static const char *const private_copies_words[] = {REPLICATION_PRIVATE_PREFIX, "CLUSTER",
+                                                   "SYNCSLOTS", "COPIES", NULL};
 
 void moves_tell_replicas(struct slot_moves *moves, struct command_context *context) {
-    if (!replication_knows_moves(context_modules(context)->replication)) return;
+    struct replication *replication = context_modules(context)->replication;
+    if (!replication_any_knows_moves(replication)) return;
     uint8_t slots[BUS_SLOT_BYTES];
     struct slot_words words;
     slot_copies_read(moves->copies, slots);
-    slot_words_init(&words, copies_words, slots);
+    slot_words_init(
+        &words, replication_knows_moves(replication) ? copies_words : private_copies_words, slots);
     context_propagate_to_replicas(context, words.argv, words.argc);
     slot_words_deinit(&words);
     moves->is_untold = false;
@@ -203,7 +207,7 @@ static bool may_write(const struct cluster *cluster) {
 static void tell_replicas_if_due(struct slot_moves *moves) {
     static const uint8_t none[BUS_SLOT_BYTES];
     if (moves->is_untold && may_write(moves->cluster) &&
-        replication_knows_moves(moves->cluster->made_of.modules->replication))
+        replication_any_knows_moves(moves->cluster->made_of.modules->replication))
         release_and_tell(moves, none);
 }
 
@@ -341,8 +345,9 @@ void slot_moves_forget_copy(struct slot_moves *moves, struct command_context *co
     if (slot_copies_has(moves->copies, slot)) moves_change_copies(moves, slots, false, NULL, NULL);
     // Before the keys: a restart, or a replica that took over, would delete them as copies.
     slot_copies_flush(moves->copies);
-    if (moves->is_untold && context->session->kind != SESSION_PRIMARY)
-        moves_tell_replicas(moves, context);
+    if (!moves->is_untold || context->session->kind == SESSION_PRIMARY) return;
+    moves_tell_replicas(moves, context);
+    context_commit(context); // Valkey's replicas get SETSLOT outside of a transaction, as usual.
 }
 
 /* -- hooks of dispatch -- */

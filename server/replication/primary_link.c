@@ -587,13 +587,14 @@ void primary_link_begin_stream(struct replication *replication, int database) {
 
 /* Commands that a stream may contain: effects of writes, and those of the replication protocol.
  * Others would act on a connection that belongs to no client. */
-static bool is_expected(const struct replication *replication, const struct request *request) {
+static bool is_expected(const struct replication *replication, const struct bytes *argv,
+                        uint32_t argc) {
     static const char *const words[] = {"select", "ping", "replconf", "cluster"};
     const struct command *row =
-        command_table_find_logged(replication->made_of.modules->commands, request->argv[0]);
+        command_table_find_logged(replication->made_of.modules->commands, argv[0]);
     if (row == NULL) return true; // Dispatch refuses these, as it does unknown subcommands.
-    if (row->subcommands != NULL && request->argc > 1) {
-        const struct command *inner = command_find_subcommand(row, request->argv[1]);
+    if (row->subcommands != NULL && argc > 1) {
+        const struct command *inner = command_find_subcommand(row, argv[1]);
         if (inner == NULL || (inner->flags & COMMAND_WRITE) != 0) return true;
     }
     if ((row->flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE | COMMAND_TRANSACTION)) != 0)
@@ -618,15 +619,27 @@ static bool skip_module_command(struct replication *replication, struct bytes na
     return true;
 }
 
+/* In words; 0 if the request has none. */
+static uint32_t private_prefix_length(const struct request *request) {
+    static const char *const prefix[] = {REPLICATION_PRIVATE_PREFIX};
+    if (request->argc <= ARRAY_COUNT(prefix)) return 0;
+    for (size_t i = 0; i < ARRAY_COUNT(prefix); i++) {
+        if (!bytes_equal_text(request->argv[i], prefix[i])) return 0;
+    }
+    return ARRAY_COUNT(prefix);
+}
+
 /* False: the command has not run, and has to wait. */
 static bool run_command(struct replication *replication, const struct request *request) {
     struct session *session = &replication->primary.session;
-    struct bytes name = request->argv[0];
+    uint32_t skipped = private_prefix_length(request);
+    const struct bytes *argv = request->argv + skipped;
+    uint32_t argc = request->argc - skipped;
+    struct bytes name = argv[0];
     session->active_ms = dispatch_batch_now_ms(replication->worker);
     if (UNLIKELY(skip_module_command(replication, name))) return true;
-    if (is_expected(replication, request))
-        return dispatch_run(replication->worker, session, request->argv, request->argc) !=
-               DISPATCH_PAUSED;
+    if (is_expected(replication, argv, argc))
+        return dispatch_run(replication->worker, session, argv, argc) != DISPATCH_PAUSED;
     log_warning("A command that is no part of a stream came from the primary and was left out: "
                 "'%.*s'",
                 (int)(name.len < 64 ? name.len : 64), (const char *)name.data);

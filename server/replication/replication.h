@@ -207,6 +207,11 @@ bool replication_can_tell_slots(struct replication *replication);
 
 /* The same of CLUSTER SYNCSLOTS in the stream: only ours. */
 bool replication_knows_moves(struct replication *replication);
+bool replication_any_knows_moves(struct replication *replication);
+
+/* In the stream, our replicas run the command behind these words. Other servers only acknowledge,
+ * provided that the command has an odd number of words. */
+#define REPLICATION_PRIVATE_PREFIX "REPLCONF", "GETACK", "*", "DUNLIN"
 
 /* Whether no replica would fail on VRESTORE in the stream. */
 bool replication_all_know_vrestore(struct replication *replication);

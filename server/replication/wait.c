@@ -275,7 +275,7 @@ struct audience {
     /* Those that are online. Not those that the cluster holds for failed: a hanging replica keeps
      * its connection until repl-timeout. They are told all the same, since they may come back. */
     uint32_t awaited;
-    bool all_know_setslot, all_know_moves, all_know_vrestore;
+    bool all_know_setslot, all_know_moves, any_knows_moves, all_know_vrestore;
 };
 
 static struct audience find_audience(struct replication *replication) {
@@ -292,6 +292,7 @@ static struct audience find_audience(struct replication *replication) {
         audience.awaited += replica_has(replica, 0) && !replica->has_failed;
         audience.all_know_setslot = audience.all_know_setslot && replica->knows_setslot;
         audience.all_know_moves = audience.all_know_moves && replica->knows_moves;
+        audience.any_knows_moves = audience.any_knows_moves || replica->knows_moves;
     }
     pthread_mutex_unlock(&replication->lock);
     return audience;
@@ -300,6 +301,10 @@ static struct audience find_audience(struct replication *replication) {
 bool replication_knows_moves(struct replication *replication) {
     struct audience audience = find_audience(replication);
     return audience.count > 0 && audience.all_know_moves;
+}
+
+bool replication_any_knows_moves(struct replication *replication) {
+    return find_audience(replication).any_knows_moves;
 }
 
 bool replication_all_know_vrestore(struct replication *replication) {

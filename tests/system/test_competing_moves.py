@@ -124,6 +124,28 @@ def test_a_replica_that_has_missed_the_end_of_an_import_keeps_later_keys(lab):
     wait_for(lambda: replica.call('CLUSTER', 'COUNTKEYSINSLOT', 0) == 1, 'the key is data on the replica', 30)
 
 
+@pytest.mark.parametrize('log', ['yes', 'no'])
+def test_keys_that_come_back_beside_a_foreign_replica_survive_a_failover(lab, log):
+    cluster = lab.cluster(3, 1, {**OPTIONS, 'cluster-metadata-log': log})
+    home, away = cluster.owner_of(0), cluster.owner_of(16383)
+    replica = cluster.replica_of(home)
+    home.call('SET', KEY, 'data')
+    home.call('SAVE')
+    begin(home, away, 0, 0)
+    wait_for_end(home)
+    wait_for(pathlib.Path(replica.folder, 'nodes.conf.copies').exists, 'the replica knows of the copy')
+    with home.connect() as foreign:
+        foreign.send('PSYNC', '?', -1)
+        wait_for(lambda: home.info('replication')['connected_slaves'] == '2', 'the foreign replica is attached')
+        wait_for(lambda: home.call('CLUSTER', 'SETSLOT', 0, 'IMPORTING', away.id), 'the slot may come back')
+        away.call('CLUSTER', 'SETSLOT', 0, 'MIGRATING', home.id)
+        away.call('MIGRATE', '127.0.0.1', home.port, KEY, 0, 5000)
+        replica.call('CLUSTER', 'FAILOVER')
+        wait_for(lambda: replica.role() == 'master', 'the replica takes over')
+    wait_for(lambda: replica.call('CLUSTER', 'SETSLOT', 0, 'NODE', replica.id), 'the move ends')
+    assert wait_for(lambda: replica.call('MGET', KEY), 'it serves') == [b'data']
+
+
 @pytest.mark.parametrize('fate', ['resume', 'kill'])
 def test_a_confirming_source_hands_over_when_its_in_sync_set_knows_of_the_move(lab, fate):
     cluster = lab.cluster(3, 1, {'cluster-node-timeout': 10000, 'confirm-writes': 'yes'})
