@@ -194,7 +194,9 @@ void replication_release_blocked(struct replication *replication) {
 void replication_set_role(struct replication *replication, bool is_replica) {
     acks_change_role(replication, is_replica);
     atomic_store(&replication->is_replica, is_replica);
-    replication->has_asked = false;                      // Offsets may begin anew.
+    pthread_mutex_lock(&replication->lock); // The bus thread is not parked.
+    replication->has_asked = false;         // Offsets may begin anew.
+    pthread_mutex_unlock(&replication->lock);
     replication->last_replica_ms = clock_monotonic_ms(); // repl-backlog-ttl counts from here.
     log_set_role(is_replica ? LOG_ROLE_REPLICA : LOG_ROLE_PRIMARY);
     replication_update_admission(replication);
