@@ -214,6 +214,28 @@ def test_a_timeout_on_the_slot_of_a_script_holds_up_nobody(lab):
     node.kill()
 
 
+def test_a_timeout_just_after_the_start_of_a_script_holds_up_nobody(lab):
+    node = lab.node({**SEED, 'busy-reply-threshold': 0}, workers=WORKERS)
+    with clients(node, 0, *[1] * 101) as (spinner, other, *blocked):
+        for i, client in enumerate(blocked):
+            client.send('BLPOP', 'first', 1 + i / 1000)
+        assert blocked[0].read() is None
+        start(node, spinner, PARALLEL_SPIN, 'first')
+        assert other.call('BLPOP', 'free', 0.3) is None
+    node.kill()
+
+
+@pytest.mark.parametrize(('source', 'destination'), [('first', 'second'), ('second', 'first')])
+def test_a_timeout_with_its_destination_in_a_script_holds_up_nobody(lab, source, destination):
+    node = lab.node({**SEED, 'busy-reply-threshold': 0}, workers=WORKERS)
+    with clients(node, 0, 1, 1) as (spinner, blocked, other):
+        blocked.send('BRPOPLPUSH', source, destination, 0.2)
+        wait_for(lambda: node.info('clients')['blocked_clients'] == '1' or not blocked.is_silent(0.01), 'it has blocked')
+        start(node, spinner, PARALLEL_SPIN, destination)
+        assert other.call('BLPOP', 'free', 0.3) is None
+    node.kill()
+
+
 def test_a_known_parallel_script_passes_a_serial_one_and_a_waiting_stop(lab):
     node = lab.node({**SEED, 'busy-reply-threshold': 0}, workers=WORKERS)
     sha1 = node.call('SCRIPT', 'LOAD', RATE_LIMITER)

@@ -116,15 +116,19 @@ static bool stops_trying(void *arg) {
     return turn_should_yield(wait->worker->turn) || is_in_long_script(arg);
 }
 
-bool dispatch_lock_slot_unless_scripted(struct dispatch_worker *worker, uint16_t slot) {
+bool dispatch_try_lock_slot(struct dispatch_worker *worker, uint16_t slot) {
+    if (guard_try_slot(worker, slot)) return true;
     struct slot_lock *lock = lock_of(worker, slot);
     struct wait wait = {.worker = worker, .lock = lock};
-    while (!guard_try_slot(worker, slot)) {
+    if (is_in_long_script(&wait) || !slot_lock_wait(lock, stops_trying, &wait)) return false;
+    guard_add_slot(&worker->guard, slot);
+    return true;
+}
+
+bool dispatch_lock_slot_unless_scripted(struct dispatch_worker *worker, uint16_t slot) {
+    struct wait wait = {.worker = worker, .lock = lock_of(worker, slot)};
+    while (!dispatch_try_lock_slot(worker, slot)) {
         if (is_in_long_script(&wait)) return false;
-        if (slot_lock_wait(lock, stops_trying, &wait)) {
-            guard_add_slot(&worker->guard, slot);
-            break;
-        }
         if (turn_should_yield(worker->turn)) turn_yield(worker->turn);
     }
     return true;

@@ -129,27 +129,35 @@ static void collect_keys(struct key_waiter *waiter, const struct command_context
 
 enum { SCRIPT_RECHECK_MS = 10 };
 
-static bool has_slot_in_long_script(const struct dispatcher *dispatcher,
-                                    const struct key_waiter *waiter) {
+/* The entry's slot is locked. */
+static void leave_queue(struct dispatcher *dispatcher, struct key_waiter *waiter, uint32_t i) {
+    if (waiter->entries[i].queue == NULL) return;
+    wait_queue_leave(&dispatcher->waits,
+                     databases_slot(dispatcher->databases, waiter->keys[i].slot),
+                     &waiter->entries[i]);
+}
+
+/* False: a slot was not to be had. A later call leaves the remaining queues. */
+static bool try_leaving_queues(struct key_waiter *waiter) {
     for (uint32_t i = 0; i < waiter->entry_count; i++) {
-        const struct slot_lock *lock =
-            &databases_slot(dispatcher->databases, waiter->keys[i].slot)->lock;
-        if (slot_lock_holder(lock) != 0 && exclusive_long_script(dispatcher->exclusive, lock) != 0)
-            return true;
+        if (!dispatch_try_lock_slot(waiter->owner, waiter->keys[i].slot)) return false;
+        leave_queue(waiter->owner->dispatcher, waiter, i);
+        dispatch_unlock_slots(waiter->owner);
     }
-    return false;
+    return true;
 }
 
 static void time_is_over(struct session *session, void *arg) {
     struct dispatcher *dispatcher = arg;
-    if (session->block != SESSION_BLOCKED_KEYS) return;
-    // Leaving the queues needs their slots, and the worker must not wait for a long script.
-    if (session->waiter != NULL && has_slot_in_long_script(dispatcher, session->waiter)) {
+    if (session->block != SESSION_BLOCKED_KEYS || session->waiter == NULL) return;
+    // The worker must not wait for a long script.
+    if (!try_leaving_queues(session->waiter)) {
         session_host_block(dispatcher->modules->host, session, SCRIPT_RECHECK_MS, time_is_over,
                            arg);
         return;
     }
-    if (!blocking_cancel(dispatcher, session, false)) return;
+    // Other threads find a waiter only in a queue, so no lock is needed any more.
+    if (!blocking_cancel(dispatcher, session, true)) return;
     blocking_reply_timeout(session);
     session_host_unblock(dispatcher->modules->host, session);
 }
@@ -295,12 +303,8 @@ static bool has_its_slots(const struct dispatch_worker *worker, const struct key
 
 /* Out of all queues. All its slots are locked. */
 static void unqueue(struct dispatcher *dispatcher, struct key_waiter *waiter) {
-    for (uint32_t i = 0; i < waiter->entry_count; i++) {
-        if (waiter->entries[i].queue == NULL) continue;
-        wait_queue_leave(&dispatcher->waits,
-                         databases_slot(dispatcher->databases, waiter->keys[i].slot),
-                         &waiter->entries[i]);
-    }
+    for (uint32_t i = 0; i < waiter->entry_count; i++)
+        leave_queue(dispatcher, waiter, i);
     atomic_store(&waiter->is_queued, false);
     atomic_fetch_sub(&dispatcher->waiter_count, 1);
 }
@@ -553,7 +557,7 @@ bool blocking_cancel(struct dispatcher *dispatcher, struct session *session, boo
     for (uint32_t i = 0; i < waiter->entry_count; i++) {
         struct slot *slot = databases_slot(dispatcher->databases, waiter->keys[i].slot);
         if (!is_exclusive) turn_lock_slot(&slot->lock);
-        wait_queue_leave(&dispatcher->waits, slot, &waiter->entries[i]);
+        leave_queue(dispatcher, waiter, i);
         if (!is_exclusive) slot_lock_release(&slot->lock);
     }
     atomic_fetch_sub(&dispatcher->waiter_count, 1);
