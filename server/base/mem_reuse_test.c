@@ -1,4 +1,5 @@
 #include <pthread.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
@@ -20,7 +21,7 @@ static bool does_freed_block_stay(void) {
     memset(block, 1, BLOCK_BYTES);
     mem_free(block);
     unsigned char is_resident = 0;
-    return mincore(block + BLOCK_BYTES / 2, page, &is_resident) == 0 && (is_resident & 1) != 0;
+    return mincore(block + BLOCK_BYTES / 2, 1, &is_resident) == 0 && (is_resident & 1) != 0;
 }
 
 Test(mem_reuse, a_freed_block_stays_resident_only_below_the_limit) {
@@ -48,6 +49,8 @@ Test(mem_reuse, small_blocks_reuse_the_pages_of_a_large_one) {
 }
 
 Test(mem_reuse, a_block_that_grows_in_steps_leaves_little_behind) {
+    if (getenv("QEMU_PAGESIZE") != NULL)
+        cr_skip_test("under qemu-user, /proc counts pages of another size than the process sees");
     mem_reuse_set_limit(MEM_REUSE_MAX_BYTES);
     size_t before = mem_resident_bytes();
     size_t size = BLOCK_BYTES / 2;
