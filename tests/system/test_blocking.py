@@ -204,3 +204,18 @@ def test_nothing_is_given_to_who_has_gone(lab, workers):
                 assert node.call('LPOP', 'list') == b'v'
             assert sleeper.read() == b'OK'
             wait_blocked(node, 0)
+
+
+@pytest.mark.parametrize('reason', ['TIMEOUT', 'ERROR'])
+def test_client_unblock_takes_effect_before_the_next_command(lab, reason):
+    node = lab.node()
+    with node.connect() as waiter, node.connect() as admin:
+        unblock = ('CLIENT', 'UNBLOCK', waiter.call('CLIENT', 'ID'), reason)
+        waiter.send('BLPOP', 'list', 0)
+        wait_blocked(node, 1)
+        for words in [('MULTI',), unblock, unblock, ('RPUSH', 'list', 'a')]:
+            admin.call(*words)
+        assert admin.call('EXEC') == [1, 0, 1]
+        reply = waiter.read()
+        assert reply is None if reason == 'TIMEOUT' else 'UNBLOCKED' in str(reply)
+        assert waiter.call('LLEN', 'list') == 1

@@ -38,6 +38,7 @@ struct key_waiter {
     bool is_timed;             /* Whether it has a timeout. */
     bool is_still_blocked;     /* Told by context_block while it runs again. */
     bool is_denied;            /* Its user lost the right to run it while it waited. */
+    const char *error;         /* Of blocking_interrupt. */
     struct wait_entry *entries;
     struct key *keys; /* All keys of the command; it waits for the first `entry_count`. */
     uint32_t entry_count;
@@ -137,31 +138,7 @@ static void leave_queue(struct dispatcher *dispatcher, struct key_waiter *waiter
                      &waiter->entries[i]);
 }
 
-/* False: a slot was not to be had. A later call leaves the remaining queues. */
-static bool try_leaving_queues(struct key_waiter *waiter) {
-    for (uint32_t i = 0; i < waiter->entry_count; i++) {
-        if (!dispatch_try_lock_slot(waiter->owner, waiter->keys[i].slot)) return false;
-        leave_queue(waiter->owner->dispatcher, waiter, i);
-        dispatch_unlock_slots(waiter->owner);
-    }
-    return true;
-}
-
-static void time_is_over(struct session *session, void *arg) {
-    struct dispatcher *dispatcher = arg;
-    if (session->block != SESSION_BLOCKED_KEYS || session->waiter == NULL) return;
-    // The worker must not wait for a long script.
-    if (!try_leaving_queues(session->waiter)) {
-        session_host_block(dispatcher->modules->host, session, SCRIPT_RECHECK_MS, time_is_over,
-                           arg);
-        return;
-    }
-    // Other threads find a waiter only in a queue, so no lock is needed any more.
-    if (!blocking_cancel(dispatcher, session, true)) return;
-    blocking_reply_timeout(session);
-    session_host_unblock(dispatcher->modules->host, session);
-}
-
+static void time_is_over(struct session *session, void *arg);
 static void retry_in_time(struct session *session, void *arg);
 
 static void set_timer(struct dispatcher *dispatcher, struct session *session, uint64_t left_ms) {
@@ -342,6 +319,7 @@ static void hand_over(struct session *session, const struct push_content *conten
         ack_need_add(&session->needs, &waiter->proxy.needs);
         session->close_after_reply |= waiter->proxy.close_after_reply;
         reply_raw(&session->reply, buffer_view(&waiter->out));
+        if (waiter->error != NULL) reply_error(&session->reply, waiter->error);
         note_cost(waiter, session);
         session_host_unblock(dispatcher->modules->host, session);
     }
@@ -544,7 +522,8 @@ void blocking_retry(struct dispatch_worker *worker, struct session *session) {
 
 /* -- ending a wait -- */
 
-bool blocking_cancel(struct dispatcher *dispatcher, struct session *session, bool is_exclusive) {
+/* Takes the waiter out of its queues. False: it has been served, and the reply is on the way. */
+static bool cancel(struct dispatcher *dispatcher, struct session *session, bool is_exclusive) {
     struct key_waiter *waiter = session->waiter;
     if (waiter == NULL) return false;
     // A worker that serves the command has its first slot locked, too, so what is read here stays
@@ -564,12 +543,44 @@ bool blocking_cancel(struct dispatcher *dispatcher, struct session *session, boo
     return true;
 }
 
-void blocking_reply_timeout(struct session *session) {
+/* False: a slot was not to be had. A later call leaves the remaining queues. */
+static bool try_leaving_queues(struct key_waiter *waiter) {
+    for (uint32_t i = 0; i < waiter->entry_count; i++) {
+        if (!dispatch_try_lock_slot(waiter->owner, waiter->keys[i].slot)) return false;
+        leave_queue(waiter->owner->dispatcher, waiter, i);
+        dispatch_unlock_slots(waiter->owner);
+    }
+    return true;
+}
+
+static void time_is_over(struct session *session, void *arg) {
+    struct dispatcher *dispatcher = arg;
+    if (session->block != SESSION_BLOCKED_KEYS || session->waiter == NULL) return;
+    // The worker must not wait for a long script.
+    if (!try_leaving_queues(session->waiter)) {
+        session_host_block(dispatcher->modules->host, session, SCRIPT_RECHECK_MS, time_is_over,
+                           arg);
+        return;
+    }
+    // Other threads find a waiter only in a queue, so no lock is needed any more.
+    if (!cancel(dispatcher, session, true)) return;
     struct key_waiter *waiter = session->waiter;
     session->waiter = NULL;
     reply_null_array(&session->reply);
     note_cost(waiter, session);
     waiter_free(waiter);
+    session_host_unblock(dispatcher->modules->host, session);
+}
+
+bool blocking_interrupt(struct dispatch_worker *worker, struct session *session,
+                        const char *error) {
+    ASSERT_PARKED();
+    if (!cancel(worker->dispatcher, session, true)) return false;
+    struct key_waiter *waiter = session->waiter;
+    waiter->error = error;
+    if (error == NULL) reply_null_array(&waiter->proxy.reply);
+    deliver(worker, waiter);
+    return true;
 }
 
 size_t blocking_bytes(const struct session *session) {
@@ -579,13 +590,6 @@ size_t blocking_bytes(const struct session *session) {
            mem_usable_size(waiter->entries) + waiter->entry_count * sizeof(struct wait_queue);
 }
 
-void blocking_reply_error(struct session *session, const char *text) {
-    struct key_waiter *waiter = session->waiter;
-    session->waiter = NULL;
-    reply_error(&session->reply, text);
-    waiter_free(waiter);
-}
-
 void blocking_note_gone(const struct session *session) {
     if (session->waiter != NULL) atomic_store(&session->waiter->has_gone, true);
 }
@@ -593,7 +597,7 @@ void blocking_note_gone(const struct session *session) {
 void blocking_forget(struct dispatcher *dispatcher, struct session *session, bool is_exclusive) {
     if (session->waiter == NULL) return;
     // One that was served belongs to the message that is on its way.
-    if (blocking_cancel(dispatcher, session, is_exclusive)) waiter_free(session->waiter);
+    if (cancel(dispatcher, session, is_exclusive)) waiter_free(session->waiter);
     session->waiter = NULL;
 }
 

@@ -55,16 +55,12 @@ void blocking_retry(struct dispatch_worker *worker, struct session *session);
 
 /* -- ending a wait -- */
 
-/* Takes the waiter of a session out of its queues. False when it was served already and its reply
- * is on the way. On the session's worker with nothing locked, or `is_exclusive`. */
-bool blocking_cancel(struct dispatcher *dispatcher, struct session *session, bool is_exclusive);
+/* Everything is parked: ends the session's wait with an error, or for NULL as a timeout does. False:
+ * it has been served, and that reply is on the way. `error` is static. */
+bool blocking_interrupt(struct dispatch_worker *worker, struct session *session, const char *error);
 
-/* On the session's worker, after blocking_cancel: what clients get when time is over: a null
- * array, whatever the command. */
-void blocking_reply_timeout(struct session *session);
 /* Memory for its wait: the command with its keys, and their queues. */
 size_t blocking_bytes(const struct session *session);
-void blocking_reply_error(struct session *session, const char *text);
 
 /* The connection has ended, and blocking_forget will follow: from now on the session is served
  * nothing. On the session's worker, whatever is locked. */

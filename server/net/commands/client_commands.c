@@ -272,35 +272,23 @@ void client_unpause(struct command_context *context) {
 
 /* -- CLIENT UNBLOCK -- */
 
-static bool waits(const struct session *session) {
-    return session != NULL &&
-           (session->block == SESSION_BLOCKED_WAIT || session->block == SESSION_BLOCKED_KEYS);
+static const char unblocked_error[] = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
+
+static bool is_in_wait(const struct session *session) {
+    return session != NULL && session->block == SESSION_BLOCKED_WAIT;
 }
 
-static void unblock_with_timeout(struct session *session, void *arg) {
-    if (!waits(session)) return;
-    struct network *network = arg;
+static void end_wait_with_timeout(struct session *session, void *arg) {
+    (void)arg;
+    if (!is_in_wait(session)) return;
     struct client *client = client_of(session);
-    if (session->block == SESSION_BLOCKED_WAIT) {
-        if (client->on_block_timeout != NULL) client->on_block_timeout(session, client->block_arg);
-    } else if (blocking_cancel(network->dispatcher, session, false)) { // Its timer may only retry.
-        blocking_reply_timeout(session);
-        session_host_unblock(&network->host, session);
-    }
+    if (client->on_block_timeout != NULL) client->on_block_timeout(session, client->block_arg);
 }
 
-static void unblock_with_error(struct session *session, void *arg) {
-    if (!waits(session)) return;
-    struct network *network = arg;
-    const char *error = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
-    if (session->block == SESSION_BLOCKED_WAIT) {
-        reply_error(&session->reply, error);
-    } else if (blocking_cancel(network->dispatcher, session, false)) {
-        blocking_reply_error(session, error);
-    } else {
-        return;
-    }
-    session_host_unblock(&network->host, session);
+static void end_wait_with_error(struct session *session, void *host) {
+    if (!is_in_wait(session)) return;
+    reply_error(&session->reply, unblocked_error);
+    session_host_unblock(host, session);
 }
 
 void client_unblock(struct command_context *context) {
@@ -320,10 +308,14 @@ void client_unblock(struct command_context *context) {
     if (!context_integer(context, 2, &id, NULL)) return;
     struct network *network = context_modules(context)->network;
     struct session *session = id > 0 ? session_host_find(&network->host, (uint64_t)id) : NULL;
-    bool is_waiting = waits(session);
+    bool is_waiting = is_in_wait(session);
     if (is_waiting) {
         session_host_post(&network->host, (uint64_t)id,
-                          wants_error ? unblock_with_error : unblock_with_timeout, network);
+                          wants_error ? end_wait_with_error : end_wait_with_timeout,
+                          &network->host);
+    } else if (session != NULL && session->block == SESSION_BLOCKED_KEYS) {
+        is_waiting =
+            blocking_interrupt(context->worker, session, wants_error ? unblocked_error : NULL);
     }
     reply_integer(context->reply, is_waiting);
 }
