@@ -179,8 +179,8 @@ bool schedule_is_there(void) {
 }
 
 bool schedule_is_on(void) {
-    ASSERT(
-        !has_left); // The thread would run beside the scheduled one, and its unlocks wake nobody.
+    // The thread would run beside the scheduled one, and its unlocks would wake nobody.
+    ASSERT(!has_left);
     return self != NULL && !schedule.is_frozen;
 }
 
