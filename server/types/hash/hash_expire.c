@@ -41,11 +41,13 @@ uint32_t hash_expire_parts(struct command_context *context, const struct key *ke
     uint32_t found = 0;
     uint32_t cursor = 0;
     uint32_t earliest;
-    if (!is_in_use(context, key, record))
+    if (!is_in_use(context, key, record)) {
+        // The search is a change already: it takes the due fields out of the table's bounds.
+        keyspace_before_change(context->keyspace, key, record);
         found = table_collect_due(table, context->now_ms, UINT32_MAX, &cursor, due,
                                   DATA_TYPE_EXPIRE_MAX, &earliest);
+    }
     if (found > 0) {
-        keyspace_before_change(context->keyspace, key, record);
         report_end(context, key, due, found);
         for (uint32_t i = 0; i < found; i++)
             (void)hash_delete(record, record_key(due[i]));
