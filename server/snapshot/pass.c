@@ -183,6 +183,7 @@ static void visit(void *arg, struct record *record) {
     const struct pass_part *part =
         &pass->parts[atomic_load_explicit(&pass->slot_place, memory_order_relaxed) >> 16];
     if (is_put_off(pass, part->keyspace, part->number, record)) return;
+    DEBUG_ASSERT(pass_check_is_unchanged(pass, part->number, record));
     snapshot_write_record(pass->snapshotter, pass_output_main(pass, part->number), record);
     pass->keys_written++;
 }
@@ -297,6 +298,7 @@ static void retire(struct snapshot_pass *pass) {
     for (unsigned i = 0; i < pass->part_count; i++)
         keyspace_unref_lazily(pass->parts[i].keyspace);
     ledger_free(LEDGER_SNAPSHOT, pass->parts);
+    ledger_free(LEDGER_SNAPSHOT, pass->fingerprints);
     pass_output_deinit(pass);
     ledger_free(LEDGER_SNAPSHOT, pass);
     atomic_fetch_sub(&snapshotter->pass_count, 1);
@@ -413,6 +415,7 @@ static struct snapshot_pass *begin(struct snapshotter *snapshotter,
     uint64_t keys = 0;
     DATABASES_EACH (databases, db)
         keys += add_part(pass, databases_whole(databases, db), db);
+    pass_check_begin(pass, keys);
     snapshotter->turn_is_used[turn] = true;
     snapshotter->passes[turn] = pass;
     show_pass(snapshotter, pass, keys);

@@ -87,6 +87,7 @@ static void free_value(struct snapshot_pass *pass, struct pass_value *value) {
 static bool step(struct snapshot_pass *pass, struct pass_value *value, const struct record *record,
                  size_t max_bytes) {
     const struct data_type *type = type_of(pass, record);
+    DEBUG_ASSERT(pass_check_is_unchanged(pass, value->number, record));
     struct rdb_writer *writer = pass_output_main(pass, value->number);
     if (!value->is_begun) snapshot_write_key(pass->snapshotter, writer, record);
     bool is_done = true;
@@ -176,6 +177,7 @@ static enum status append_pieces(void *context, struct bytes bytes) {
 static void write_rest(struct snapshot_pass *pass, struct pass_value *value,
                        const struct record *record) {
     const struct data_type *type = type_of(pass, record);
+    DEBUG_ASSERT(pass_check_is_unchanged(pass, value->number, record));
     struct rdb_writer_options options = pass->side.writer.options;
     struct rdb_writer body;
     options.sink = (struct rdb_sink){append_pieces, pass};
@@ -249,6 +251,7 @@ bool pass_values_has(struct snapshot_pass *pass, const struct keyspace *keyspace
 
 void pass_values_save(struct snapshot_pass *pass, struct keyspace *keyspace, unsigned number,
                       const struct key *key, const struct record *record) {
+    DEBUG_ASSERT(pass_check_is_unchanged(pass, number, record));
     pthread_mutex_lock(&pass->lock);
     struct pass_value *value = find_value(pass, keyspace, key);
     bool is_aborted = atomic_load(&pass->is_aborted);

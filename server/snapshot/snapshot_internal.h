@@ -64,6 +64,8 @@ struct snapshot_pass {
     struct pass_part *parts;
     unsigned part_count;
     unsigned part_cap;
+    struct pass_fingerprint *fingerprints; /* See pass_check.c. Read-only once the pass runs. */
+    unsigned fingerprint_count;
 
     /* The place of the pass: the part and slot that it works in (part << 16 | slot), and the order
      * inside that slot up to which everything is written. Changes with that slot locked. */
@@ -186,6 +188,14 @@ void dump_file_note_no_thread(struct snapshotter *snapshotter, bool is_told);
 
 /* Aborts the running background save (saving_pass); the old file stays. Everything is parked. */
 void snapshot_cancel_save(struct snapshotter *snapshotter);
+
+/* -- pass_check.c: for DEBUG_ASSERT -- */
+
+/* Samples the `keys` of the pass's parts. Everything is parked. */
+void pass_check_begin(struct snapshot_pass *pass, uint64_t keys);
+/* False when the record's value or expiry time is known to have changed since the pass began. */
+bool pass_check_is_unchanged(const struct snapshot_pass *pass, unsigned number,
+                             const struct record *record);
 
 /* -- pass_output.c: lanes and the sink -- */
 
