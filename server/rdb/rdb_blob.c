@@ -496,15 +496,16 @@ void rdb_pairs_deinit(struct rdb_pairs *pairs) {
     buffer_deinit(&pairs->value);
 }
 
-/* Redis: the distance from the earliest deadline, counted from 1. */
+/* Redis: the distance from the earliest deadline, counted from 1. Dunlin 0.2.0 could name a later
+ * time as the earliest. The distance is then negative, and still exact. */
 static enum status read_distance(struct rdb_pairs *pairs) {
     uint64_t distance = 0;
     enum status status = rdb_read_length(pairs->reader, &distance);
     if (status != STATUS_OK || distance == 0) return status;
-    if (distance > INT64_MAX ||
-        __builtin_add_overflow(pairs->base_ms, (int64_t)distance - 1, &pairs->deadline_ms) ||
+    if (__builtin_add_overflow(pairs->base_ms, (int64_t)(distance - 1), &pairs->deadline_ms) ||
         pairs->deadline_ms <= 0)
         return rdb_reader_fail(pairs->reader, STATUS_BAD_FORMAT, "Impossible deadline of a field");
+    pairs->reader->misdated_fields += pairs->deadline_ms < pairs->base_ms;
     return STATUS_OK;
 }
 

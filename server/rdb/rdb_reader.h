@@ -67,6 +67,7 @@ struct rdb_reader {
     struct buffer spill;  /* The last string, when it is not in the chunk. */
     struct buffer packed; /* Its compressed form, when that is not in the chunk. */
     char number_text[NUMBER_TEXT_MAX];
+    uint64_t misdated_fields; /* Hash fields that expire before their hash's "earliest" time. */
     struct rdb_error error;
 };
 

@@ -94,6 +94,10 @@ static void write_good(struct check *check) {
         write_line(check, "RDB file was saved with checksum disabled: no check performed.");
     write_line(check, "\\o/ RDB looks OK! \\o/");
     write_counts(check);
+    if (check->report->misdated_fields > 0)
+        write_info(check, check->report->misdated_fields,
+                   "hash fields have an expiry time that Redis and Dunlin 0.2.0 can't read. This "
+                   "version loads the file, and its next save repairs it");
 }
 
 /* -- counting -- */
@@ -379,6 +383,7 @@ bool check_rdb(const struct check_rdb_input *input, struct check_rdb_report *rep
     end_line(&check);
     bool is_good = take_file(&check);
     report->version = check.file.version;
+    report->misdated_fields = check.reader.misdated_fields;
     report->end_offset = rdb_reader_offset(&check.reader);
     if (is_good) {
         write_good(&check);

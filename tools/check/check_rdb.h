@@ -97,6 +97,7 @@ struct check_rdb_report {
     uint64_t already_expired;
     uint64_t functions;
     uint64_t module_aux;
+    uint64_t misdated_fields;        /* See struct rdb_reader. */
     struct rdb_module_tally modules; /* What dunlin-server can't load. */
     unsigned aux_count;
     unsigned database_count;

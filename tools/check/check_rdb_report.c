@@ -209,6 +209,7 @@ void check_rdb_print_json(const struct check_rdb_report *report, const char *nam
     add_number(root, "already_expired", report->already_expired);
     add_number(root, "functions", report->functions);
     add_number(root, "module_aux", report->module_aux);
+    add_number(root, "misdated_fields", report->misdated_fields);
     json_object_object_add(root, "aux", json_aux(report));
     json_object_object_add(root, "databases", json_databases(report));
     json_object_object_add(root, "types", json_types(report));
