@@ -6,6 +6,18 @@
 
 enum { VERSION_BYTES = 2, CHECKSUM_BYTES = 8 };
 
+static enum status skip_metadata(struct rdb_dump *dump) {
+    if (dump->dialect < RDB_DIALECT_REDIS || dump->content.len == 0 ||
+        dump->content.data[0] != RDB_OPCODE_KEY_METADATA)
+        return STATUS_OK;
+    struct rdb_reader reader;
+    rdb_reader_init_memory(&reader, bytes_from(dump->content, 1));
+    enum status status = rdb_skip_key_metadata(&reader, &dump->metadata);
+    dump->content = rdb_reader_rest_view(&reader);
+    rdb_reader_deinit(&reader);
+    return status == STATUS_OK ? STATUS_OK : STATUS_BAD_FORMAT;
+}
+
 enum status rdb_dump_open(struct bytes payload, struct rdb_dump *out) {
     if (payload.len < RDB_DUMP_FOOTER_BYTES) return STATUS_BAD_FORMAT;
     struct bytes content = bytes_of(payload.data, payload.len - RDB_DUMP_FOOTER_BYTES);
@@ -16,6 +28,7 @@ enum status rdb_dump_open(struct bytes payload, struct rdb_dump *out) {
         stored |= (uint64_t)footer[VERSION_BYTES + i] << (8 * i);
     uint64_t computed = crc64(0, bytes_of(payload.data, payload.len - CHECKSUM_BYTES));
     if (stored != computed) return STATUS_BAD_CHECKSUM;
-    *out = (struct rdb_dump){content, rdb_dialect_of_version(version), version};
-    return STATUS_OK;
+    *out = (struct rdb_dump){
+        .content = content, .dialect = rdb_dialect_of_version(version), .version = version};
+    return skip_metadata(out);
 }

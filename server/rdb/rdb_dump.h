@@ -9,6 +9,7 @@
 #include "server/base/compiler.h"
 #include "server/base/status.h"
 #include "server/rdb/rdb_dialect.h"
+#include "server/rdb/rdb_module.h"
 
 #define RDB_DUMP_FOOTER_BYTES 10u
 
@@ -16,12 +17,13 @@ struct rdb_dump {
     struct bytes content; /* A type byte and a value, or function items. A view; may be empty. */
     enum rdb_dialect dialect;
     unsigned version;
+    struct rdb_key_metadata metadata; /* What came before the content. */
 };
 
 /* Checks and removes the frame. The version may be newer than this build: rdb_version_is_known.
  *
  * Returns  STATUS_OK;
- *          STATUS_BAD_FORMAT when it is too short for a footer;
+ *          STATUS_BAD_FORMAT when it is too short for a footer, or its metadata is damaged;
  *          STATUS_BAD_CHECKSUM.
  */
 MUST_USE enum status rdb_dump_open(struct bytes payload, struct rdb_dump *out);

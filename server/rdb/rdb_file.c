@@ -186,7 +186,23 @@ static enum status read_expiry(struct rdb_file *file, unsigned opcode, struct rd
     return STATUS_OK;
 }
 
+static enum status read_metadata(struct rdb_file *file, struct rdb_key_metadata *out) {
+    enum status status = rdb_skip_key_metadata(file->reader, out);
+    if (status != STATUS_OK || out->required_class[0] == '\0' || file->options.is_skipping_modules)
+        return status;
+    return rdb_reader_fail(file->reader, STATUS_UNSUPPORTED,
+                           "The RDB file contains module data I can't load: metadata of class '%s'",
+                           out->required_class);
+}
+
 /* Opcodes that only prepare the next key, or that we ignore: the loop continues after them. */
+static bool is_attribute(const struct rdb_file *file, unsigned opcode) {
+    return opcode == RDB_OPCODE_EXPIRE_MS || opcode == RDB_OPCODE_EXPIRE_SECONDS ||
+           opcode == RDB_OPCODE_IDLE || opcode == RDB_OPCODE_FREQ ||
+           opcode == RDB_OPCODE_SLOT_INFO ||
+           (opcode == RDB_OPCODE_KEY_METADATA && file->dialect >= RDB_DIALECT_REDIS);
+}
+
 static enum status read_attribute(struct rdb_file *file, unsigned opcode, struct rdb_item *out) {
     struct rdb_reader *reader = file->reader;
     switch (opcode) {
@@ -196,6 +212,8 @@ static enum status read_attribute(struct rdb_file *file, unsigned opcode, struct
     case RDB_OPCODE_FREQ:
         out->has_freq = true;
         return rdb_read_u8(reader, &out->freq);
+    case RDB_OPCODE_KEY_METADATA:
+        return read_metadata(file, &out->metadata);
     case RDB_OPCODE_SLOT_INFO: {
         uint64_t hint = 0;
         enum status status = STATUS_OK;
@@ -261,14 +279,14 @@ enum status rdb_file_next(struct rdb_file *file, struct rdb_item *out) {
         file->stage = RDB_STAGE_TYPE;
         enum status status = rdb_read_u8(file->reader, &opcode);
         if (status != STATUS_OK) return status;
+        if (is_attribute(file, opcode)) {
+            status = read_attribute(file, opcode, &file->attributes);
+            if (status != STATUS_OK) return status;
+            continue;
+        }
         struct rdb_item item = file->attributes;
-        bool is_attribute = opcode == RDB_OPCODE_EXPIRE_MS || opcode == RDB_OPCODE_EXPIRE_SECONDS ||
-                            opcode == RDB_OPCODE_IDLE || opcode == RDB_OPCODE_FREQ ||
-                            opcode == RDB_OPCODE_SLOT_INFO;
-        status = is_attribute ? read_attribute(file, opcode, &file->attributes)
-                              : read_item(file, opcode, &item);
+        status = read_item(file, opcode, &item);
         if (status != STATUS_OK) return status;
-        if (is_attribute) continue;
         if (item.kind == RDB_ITEM_KEY) file->attributes = (struct rdb_item){0};
         *out = item;
         return STATUS_OK;

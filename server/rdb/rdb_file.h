@@ -20,6 +20,7 @@
 #include "server/base/compiler.h"
 #include "server/base/status.h"
 #include "server/rdb/rdb_dialect.h"
+#include "server/rdb/rdb_module.h"
 #include "server/rdb/rdb_reader.h"
 
 struct rdb_file_options {
@@ -86,6 +87,7 @@ struct rdb_item {
     bool has_freq;
     bool is_name_left; /* The name follows (leaves_names). Names of modules have been read. */
     uint8_t freq;
+    struct rdb_key_metadata metadata;
     enum rdb_checksum checksum;
 };
 

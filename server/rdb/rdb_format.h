@@ -28,7 +28,8 @@ enum rdb_feature {
 enum rdb_version_check { RDB_VERSION_CHECK_UNSET, RDB_VERSION_STRICT, RDB_VERSION_RELAXED };
 
 enum rdb_opcode {
-    RDB_OPCODE_SLOT_IMPORT = 0xf3,
+    RDB_OPCODE_SLOT_IMPORT = 0xf3,  /* In Valkey's dialect, */
+    RDB_OPCODE_KEY_METADATA = 0xf3, /* and in those of Redis. */
     RDB_OPCODE_SLOT_INFO = 0xf4,
     RDB_OPCODE_FUNCTION = 0xf5,
     RDB_OPCODE_FUNCTION_PRE_GA = 0xf6,

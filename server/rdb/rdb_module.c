@@ -172,6 +172,42 @@ const char *rdb_module_of_type(struct bytes type) {
     return NULL;
 }
 
+/* A class is four bytes, little-endian: four letters as in a type's name, five bits of a version and
+ * three of flags. Values of the module follow. */
+static enum status skip_class(struct rdb_reader *reader, struct rdb_key_metadata *inout) {
+    enum { MAY_BE_IGNORED = 1 };
+    uint8_t bytes[4];
+    enum status status = rdb_read_raw(reader, bytes, sizeof(bytes));
+    if (status != STATUS_OK) return status;
+    inout->is_present = true;
+    if ((bytes[0] & MAY_BE_IGNORED) == 0) {
+        char name[RDB_MODULE_NAME_SIZE];
+        rdb_module_name(
+            (uint64_t)bytes[3] << 56 | (uint64_t)bytes[2] << 48 | (uint64_t)bytes[1] << 40, name);
+        snprintf(inout->required_class, sizeof(inout->required_class), "%.4s", name);
+    }
+    return rdb_skip_module_data(reader);
+}
+
+enum status rdb_skip_key_metadata(struct rdb_reader *reader, struct rdb_key_metadata *inout) {
+    uint64_t classes = 0;
+    enum status status = rdb_read_count(reader, &classes);
+    while (status == STATUS_OK && classes-- > 0)
+        status = skip_class(reader, inout);
+    return status;
+}
+
+bool rdb_module_tally_is_empty(const struct rdb_module_tally *tally) {
+    return tally->type_count == 0 && tally->metadata_keys == 0;
+}
+
+void rdb_module_tally_add_metadata(struct rdb_module_tally *tally,
+                                   const struct rdb_key_metadata *metadata) {
+    if (metadata->required_class[0] == '\0') return;
+    tally->metadata_keys++;
+    memcpy(tally->metadata_class, metadata->required_class, sizeof(tally->metadata_class));
+}
+
 void rdb_module_tally_add(struct rdb_module_tally *tally, const char *type, bool is_key) {
     unsigned i = 0;
     while (i < tally->type_count && strcmp(tally->types[i].name, type) != 0)
@@ -198,4 +234,9 @@ void rdb_module_tally_describe(const struct rdb_module_tally *tally, struct buff
     }
     if (other_keys > 0)
         buffer_append_format(out, ", %llu keys of other types", (unsigned long long)other_keys);
+    if (tally->metadata_keys > 0)
+        buffer_append_format(out, "%sthe metadata of %llu key%s (class '%s')",
+                             tally->type_count > 0 ? ", " : "",
+                             (unsigned long long)tally->metadata_keys,
+                             tally->metadata_keys == 1 ? "" : "s", tally->metadata_class);
 }

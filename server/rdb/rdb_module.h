@@ -33,6 +33,7 @@ MUST_USE enum status rdb_copy_module_value(struct rdb_reader *reader, struct rdb
 /* -- data that no type here can load -- */
 
 #define RDB_MODULE_NAME_SIZE 10
+#define RDB_METADATA_CLASS_SIZE 5
 #define RDB_MODULE_TYPES_MAX 16u /* A tally counts further types together. */
 
 /* Finds the name of the type of the value at the reader, and leaves the reader where it was.
@@ -46,6 +47,17 @@ bool rdb_module_type_is_foreign(const char *type);
 /* The module that a well-known type belongs to, or NULL. Case does not matter. */
 const char *rdb_module_of_type(struct bytes type);
 
+/* What modules have attached to an ordinary key. Each class of metadata says whether a server that
+ * lacks its module may ignore it. */
+struct rdb_key_metadata {
+    bool is_present;
+    char required_class[RDB_METADATA_CLASS_SIZE]; /* One that may not be ignored; empty: none. */
+};
+
+/* Reads past what follows RDB_OPCODE_KEY_METADATA, and adds to `inout`. */
+MUST_USE enum status rdb_skip_key_metadata(struct rdb_reader *reader,
+                                           struct rdb_key_metadata *inout);
+
 /* What a file holds of modules. All-zero is empty. */
 struct rdb_module_tally {
     struct {
@@ -54,8 +66,16 @@ struct rdb_module_tally {
         bool has_aux; /* Data beside the keys, such as the definitions of search indexes. */
     } types[RDB_MODULE_TYPES_MAX];
     unsigned type_count;
-    uint64_t keys; /* Of all types. */
+    uint64_t keys;                                /* Of all types. */
+    uint64_t metadata_keys;                       /* Keys with metadata that may not be ignored, */
+    char metadata_class[RDB_METADATA_CLASS_SIZE]; /* and its class in the last of them. */
 };
+
+bool rdb_module_tally_is_empty(const struct rdb_module_tally *tally);
+
+/* Counts a key's metadata, unless it may be ignored. */
+void rdb_module_tally_add_metadata(struct rdb_module_tally *tally,
+                                   const struct rdb_key_metadata *metadata);
 
 /* Counts a key of the type, or else its auxiliary data. */
 void rdb_module_tally_add(struct rdb_module_tally *tally, const char *type, bool is_key);

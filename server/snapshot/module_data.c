@@ -45,7 +45,12 @@ enum status module_data_take(struct module_data *data, struct rdb_reader *reader
     if (item->kind == RDB_ITEM_SELECT_DB) data->db = item->db;
     if (item->kind == RDB_ITEM_MODULE_AUX)
         rdb_module_tally_add(&data->tally, bytes_to_text(item->name, type, sizeof(type)), false);
-    if (item->kind != RDB_ITEM_KEY || item->type != RDB_TYPE_MODULE) return STATUS_OK;
+    if (item->kind != RDB_ITEM_KEY) return STATUS_OK;
+    if (UNLIKELY(item->metadata.is_present)) {
+        data->metadata_keys++;
+        rdb_module_tally_add_metadata(&data->tally, &item->metadata);
+    }
+    if (item->type != RDB_TYPE_MODULE) return STATUS_OK;
     enum status status = rdb_peek_module_type(reader, item->is_name_left, type);
     // The name is too long to look past it. The loader of vector sets takes the value or refuses it.
     if (status == STATUS_TOO_BIG && reader->error.status == STATUS_OK) return STATUS_OK;
@@ -56,7 +61,10 @@ enum status module_data_take(struct module_data *data, struct rdb_reader *reader
 
 enum status module_data_conclude(const struct module_data *data, bool may_skip,
                                  struct snapshot_loaded *out) {
-    if (data->tally.type_count == 0) return STATUS_OK;
+    if (data->metadata_keys > data->tally.metadata_keys)
+        log_notice("Keys with metadata that its module allows to be left out: %llu",
+                   (unsigned long long)(data->metadata_keys - data->tally.metadata_keys));
+    if (rdb_module_tally_is_empty(&data->tally)) return STATUS_OK;
     struct buffer list = {0};
     rdb_module_tally_describe(&data->tally, &list);
     out->has_skipped = may_skip;

@@ -19,6 +19,7 @@ struct snapshotter;
 struct module_data {
     bool logs_keys;
     uint64_t db;
+    uint64_t metadata_keys; /* Includes metadata that may be ignored, unlike the tally. */
     struct rdb_module_tally tally;
 };
 

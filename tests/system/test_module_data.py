@@ -9,7 +9,7 @@ import pytest
 
 from fake_primary import FakePrimary
 from harness import StartFailed, built, run, wait_for
-from resp import encode
+from resp import ReplyError, encode
 
 CHECK_RDB = built('tools/check/dunlin-check-rdb')
 LETTERS = string.ascii_uppercase + string.ascii_lowercase + string.digits + '-_'
@@ -137,3 +137,56 @@ def test_the_checker_counts_and_lists_them(tmp_path):
     run(CHECK_RDB, path, '--stats', '--format', 'csv', '--output', tmp_path / 'stats')
     assert 'db.0.already_expired.total,0,0,0,0,0,1,0,0\n' in (tmp_path / 'stats').read_text()
     assert run(CHECK_RDB, path, '--stats', '--format', 'xml', check=False).returncode == 1
+
+
+def metadata(*flags):
+    """What Redis 8.6 writes before a key: for each of the classes KMTB, KMTC, ... its flags and a number."""
+    classes = (((0x28C4C1 + i) << 8 | 1 << 3 | each).to_bytes(4, 'little') + b'\x02\x07\x00' for i, each in enumerate(flags))
+    return b'\xf3' + bytes([len(flags)]) + b''.join(classes)
+
+
+MAY_BE_IGNORED, REQUIRED = 1, 0
+FAR_MS = 4102444800000
+
+
+def dump_with_metadata(*flags):
+    return (b'REDIS0013\xfe\x00\xfc' + FAR_MS.to_bytes(8, 'little') + metadata(*flags) + plain_key(b'first') + plain_key(b'second')
+            + b'\xff' + bytes(8))
+
+
+def assert_keys_without_metadata(node):
+    assert [node.call('PEXPIRETIME', key) for key in ('first', 'second')] == [FAR_MS, -1]
+
+
+def test_metadata_that_may_be_ignored_needs_no_option(lab):
+    node = prepare(lab, {'dump.rdb': dump_with_metadata(MAY_BE_IGNORED, MAY_BE_IGNORED)}, {}).start()
+    assert_keys_without_metadata(node)
+    assert 'Keys with metadata that its module allows to be left out: 1' in node.log_text()
+
+
+def test_other_metadata_is_left_out_on_request(lab):
+    dump, found = dump_with_metadata(MAY_BE_IGNORED, REQUIRED), "the metadata of 1 key (class 'KMTC')"
+    node = prepare(lab, {'dump.rdb': dump}, {})
+    assert_refused(node)
+    assert found in node.log_text() and found in run(CHECK_RDB, os.path.join(node.folder, 'dump.rdb')).stdout
+    node = prepare(lab, {'dump.rdb': dump}, SKIP).start()
+    assert_keys_without_metadata(node)
+    assert kept(node, 'dump.rdb.with-modules-*') == [dump]
+
+
+def test_a_payload_may_have_metadata(lab):
+    def payload(prefix):
+        body, checksum = prefix + b'\x00\x03one\x0d\x00', 0
+        for byte in body:
+            checksum ^= byte
+            for _ in range(8):
+                checksum = checksum >> 1 ^ (0x95ac9329ac4bc9b5 if checksum & 1 else 0)
+        return body + checksum.to_bytes(8, 'little')
+
+    node = lab.node({'appendonly': 'yes'})
+    assert node.call('RESTORE', 'a', 0, payload(metadata(MAY_BE_IGNORED))) == b'OK'
+    with pytest.raises(ReplyError, match="metadata of class 'KMTB'"):
+        node.call('RESTORE', 'b', 0, payload(metadata(REQUIRED)))
+    with pytest.raises(ReplyError):
+        node.call('RESTORE', 'b', 0, payload(b'\xf3\x09'))
+    assert node.restart().call('MGET', 'a', 'b') == [b'one', None]

@@ -285,6 +285,7 @@ static enum status take_key(struct check *check, const struct rdb_item *item) {
     check_append_readable(&check->key, item->name, SHOWN_MAX);
     check->report->keys++;
     if (item->type == RDB_TYPE_MODULE) note_module_key(check);
+    rdb_module_tally_add_metadata(&check->report->modules, &item->metadata);
     struct rdb_value_facts facts = {0};
     enum status status = rdb_check_value(&check->reader, item->type, &facts);
     if (status != STATUS_OK) return status;

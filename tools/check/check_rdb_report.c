@@ -25,7 +25,7 @@ void check_rdb_print_summary(const struct check_rdb_report *report, FILE *out) {
                 summary->elements);
         print_biggest(summary, out);
     }
-    if (report->modules.type_count == 0) return;
+    if (rdb_module_tally_is_empty(&report->modules)) return;
     struct buffer list = {0};
     rdb_module_tally_describe(&report->modules, &list);
     fprintf(out, "[summary] dunlin-server can't load %.*s; 'skip-module-data yes' loads the rest\n",

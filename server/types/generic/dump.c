@@ -137,6 +137,12 @@ static struct record *restore_value(struct command_context *context, struct byte
             type_name != NULL ? type_name : "newer than this release of Dunlin", dump->version);
         return NULL;
     }
+    if (dump->metadata.required_class[0] != '\0') {
+        reply_error_format(context->reply,
+                           "ERR Bad data format: the key has a module's metadata of class '%s'",
+                           dump->metadata.required_class);
+        return NULL;
+    }
     struct record *record = load_value(context, dump, name);
     if (!record) reply_error(context->reply, "ERR Bad data format");
     return record;
