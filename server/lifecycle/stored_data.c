@@ -7,6 +7,7 @@
 #include "server/aof/aof.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/temp_file.h"
 #include "server/base/turn.h"
 #include "server/cluster/cluster.h"
 #include "server/dispatch/module.h"
@@ -141,6 +142,7 @@ static bool start(struct command_modules *modules, struct start_error *error) {
     (void)error;
     // Else clients are served already, and may have sent REPLICAOF: that load is not over.
     if (modules->stored_data->is_awaited) set_loading(modules, false);
+    temp_file_remove_abandoned(); // Only now: after a failed load they might help a repair.
     return true;
 }
 

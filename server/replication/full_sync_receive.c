@@ -19,6 +19,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/temp_file.h"
 #include "server/base/thread.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/pubsub/pubsub.h"
@@ -260,10 +261,8 @@ static enum status prepare_diskless_load(struct loader *loader) {
 
 /* Receives into the dump file and opens it for reading. */
 static enum status receive_to_file(struct loader *loader) {
-    char temporary[128];
-    snprintf(temporary, sizeof(temporary), "temp-%lld.%d.rdb", (long long)time(NULL),
-             (int)getpid());
-    loader->file = disk_open(loader->folder, temporary, O_RDWR | O_CREAT | O_TRUNC);
+    char temporary[TEMP_FILE_NAME_SIZE];
+    loader->file = temp_file_create(loader->folder, temporary);
     enum status status = STATUS_IO_ERROR;
     if (loader->file < 0) {
         log_warning("Opening the temp file needed for MASTER <-> REPLICA synchronization: %s",

@@ -9,6 +9,7 @@
 #include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/temp_file.h"
 #include "server/snapshot/snapshot_internal.h"
 
 enum { SYNC_EVERY_BYTES = 4 << 20 }; /* With rdb-save-incremental-fsync. */
@@ -18,7 +19,7 @@ struct dump_file {
     uint64_t number; /* Number of the save; they are numbered as they begin. */
     int folder;      /* `dir` when it began. */
     int fd;
-    char temporary[512];
+    char temporary[TEMP_FILE_NAME_SIZE];
     char name[512]; /* `dbfilename` when it began. */
     size_t unsynced_bytes;
     bool is_awaited; /* A client waits in SAVE and gets the result. */
@@ -30,13 +31,9 @@ static struct dump_file *dump_file_open(struct snapshotter *snapshotter) {
     struct dump_file *file = mem_alloc_zero(sizeof(*file));
     file->snapshotter = snapshotter;
     file->number = ++snapshotter->last_save_number;
-    snprintf(file->temporary, sizeof(file->temporary), "temp-%d-%llu.rdb", (int)getpid(),
-             (unsigned long long)clock_monotonic_us());
     snprintf(file->name, sizeof(file->name), "%s", snapshotter->options.options->file_name);
     file->folder = open(".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    file->fd = file->folder < 0
-                   ? -1
-                   : disk_open(file->folder, file->temporary, O_WRONLY | O_CREAT | O_TRUNC);
+    file->fd = file->folder < 0 ? -1 : temp_file_create(file->folder, file->temporary);
     if (file->fd >= 0) return file;
     log_warning("Failed opening the temporary RDB file %s for saving: %s", file->temporary,
                 strerror(errno));

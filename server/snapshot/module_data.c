@@ -110,7 +110,7 @@ static bool copy_content(int source, int target) {
 /* The copy gets its name when it is complete. */
 static bool copy_file(int from, const char *name, int to, const char *kept) {
     char temporary[NAME_MAX + 1];
-    snprintf(temporary, sizeof(temporary), "temp-kept-%d", (int)getpid());
+    snprintf(temporary, sizeof(temporary), "temp-%s", kept); // The next try overwrites it.
     int source = disk_open(from, name, O_RDONLY);
     int target = source < 0 ? -1 : disk_open(to, temporary, O_WRONLY | O_CREAT | O_TRUNC);
     bool is_copied =
