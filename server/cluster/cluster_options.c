@@ -33,7 +33,16 @@ static bool check_hostname(const char *value, struct buffer *error) {
 }
 
 static bool check_secret(const char *value, struct buffer *error) {
-    if (value[0] == '\0' || strlen(value) >= LINK_SECRET_MIN) return true;
+    if (value[0] == '\0') return true;
+    const char *missing = link_auth_missing_algorithm();
+    if (missing != NULL) {
+        buffer_append_format(error,
+                             "A secret needs %s, which OpenSSL does not offer here. Check the "
+                             "providers and default_properties in its configuration file",
+                             missing);
+        return false;
+    }
+    if (strlen(value) >= LINK_SECRET_MIN) return true;
     buffer_append_format(error, "A secret has at least %d characters. ACL GENPASS makes a good one",
                          LINK_SECRET_MIN);
     return false;

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include <openssl/crypto.h>
+#include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 
@@ -32,6 +33,17 @@ static void hmac(struct bytes key, struct bytes text, uint8_t out[LINK_KEY_BYTES
     bool is_done =
         HMAC(EVP_sha256(), key.data, (int)key.len, text.data, text.len, out, NULL) != NULL;
     ASSERT(is_done);
+}
+
+const char *link_auth_missing_algorithm(void) {
+    uint8_t key[LINK_KEY_BYTES] = {0};
+    uint8_t digest[LINK_KEY_BYTES];
+    bool has_hmac = HMAC(EVP_sha256(), key, sizeof(key), key, sizeof(key), digest, NULL) != NULL;
+    EVP_CIPHER *cipher = EVP_CIPHER_fetch(NULL, "AES-256-GCM", NULL);
+    bool has_cipher = cipher != NULL;
+    EVP_CIPHER_free(cipher);
+    ERR_clear_error();
+    return !has_hmac ? "HMAC-SHA-256" : !has_cipher ? "AES-256-GCM" : NULL;
 }
 
 struct link_secrets link_secrets_of(const char *secret, const char *previous) {

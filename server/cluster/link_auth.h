@@ -29,6 +29,10 @@ struct link_secrets {
     uint8_t keys[2][LINK_KEY_BYTES];
 };
 
+/* The name of an algorithm that OpenSSL's configuration does not offer, or NULL. There must be no
+ * secret while one is missing. */
+const char *link_auth_missing_algorithm(void);
+
 /* An empty text is no secret. */
 struct link_secrets link_secrets_of(const char *secret, const char *previous);
 

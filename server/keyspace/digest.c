@@ -1,21 +1,28 @@
 #include "server/keyspace/digest.h"
 
+/* SHA1() fails without a result where OpenSSL's configuration has no provider for it. */
+#define OPENSSL_SUPPRESS_DEPRECATED
 #include <openssl/sha.h>
 
 _Static_assert(sizeof(((struct digest *)0)->bytes) == SHA_DIGEST_LENGTH, "a digest is a SHA-1");
 
+static void sha1(struct bytes bytes, uint8_t out[SHA_DIGEST_LENGTH]) {
+    SHA_CTX state;
+    SHA1_Init(&state);
+    SHA1_Update(&state, bytes.data, bytes.len);
+    SHA1_Final(out, &state);
+}
+
 void digest_xor(struct digest *digest, struct bytes bytes) {
     uint8_t hash[SHA_DIGEST_LENGTH];
-    SHA1(bytes.data, bytes.len, hash);
+    sha1(bytes, hash);
     for (size_t i = 0; i < sizeof(hash); i++)
         digest->bytes[i] ^= hash[i];
 }
 
 void digest_mix(struct digest *digest, struct bytes bytes) {
     digest_xor(digest, bytes);
-    uint8_t hash[SHA_DIGEST_LENGTH];
-    SHA1(digest->bytes, sizeof(digest->bytes), hash);
-    memcpy(digest->bytes, hash, sizeof(hash));
+    sha1(bytes_of(digest->bytes, sizeof(digest->bytes)), digest->bytes);
 }
 
 void digest_xor_digest(struct digest *digest, const struct digest *other) {

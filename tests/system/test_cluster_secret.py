@@ -1,7 +1,8 @@
 """cluster-secret: only nodes that have it are heard on the bus."""
 import pytest
 
-from harness import REDIS_SERVER, Cluster, wait_for
+import tls_mode
+from harness import REDIS_SERVER, Cluster, StartFailed, wait_for
 from resp import ReplyError
 
 OLD, NEW = 'the-old-secret-of-the-cluster', 'the-new-secret-of-the-cluster'
@@ -75,3 +76,22 @@ def test_heartbeats_overtake_long_messages_on_a_signed_link(lab):
         second.resume()
         assert [listener.read()[2] for _ in messages] == messages
     assert 'not authentic' not in first.log_text() + second.log_text()
+
+
+def test_without_a_provider_of_openssl_a_secret_is_refused(lab, tmp_path, monkeypatch):
+    usual = lab.node({'enable-debug-command': 'yes'})
+    conf = tmp_path / 'openssl.cnf'
+    conf.write_text('openssl_conf = init\n[init]\nalg_section = algorithms\n[algorithms]\ndefault_properties = provider=absent\n')
+    monkeypatch.setenv('OPENSSL_CONF', str(conf))
+    node = lab.cluster_node({'enable-debug-command': 'yes', **tls_mode.PLAIN})
+    for option in ('cluster-secret', 'cluster-previous-secret'):
+        with pytest.raises(ReplyError, match='needs HMAC-SHA-256, which OpenSSL does not offer'):
+            node.call('CONFIG', 'SET', option, 's' * 32)
+    with pytest.raises(StartFailed, match='needs HMAC-SHA-256'):
+        lab.cluster_node({'cluster-secret': 's' * 32, **tls_mode.PLAIN})
+
+    # Digests need no provider.
+    node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    for each in (usual, node):
+        wait_for(lambda each=each: each.call('SET', 'a', 1), 'the key is set')
+    assert node.call('DEBUG', 'DIGEST') == usual.call('DEBUG', 'DIGEST')
