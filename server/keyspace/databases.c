@@ -347,9 +347,9 @@ uint64_t databases_deadline_count(const struct databases *databases, unsigned db
     return keyspace == NULL ? 0 : keyspace_deadline_count(keyspace);
 }
 
-uint64_t databases_deadline_sum_ms(const struct databases *databases, unsigned db) {
+int64_t databases_mean_deadline_ms(const struct databases *databases, unsigned db) {
     const struct keyspace *keyspace = keyspace_at(databases, db);
-    return keyspace == NULL ? 0 : keyspace_deadline_sum_ms(keyspace);
+    return keyspace == NULL ? 0 : keyspace_mean_deadline_ms(keyspace);
 }
 
 uint64_t databases_timed_parts_count(const struct databases *databases, unsigned db) {

@@ -15,25 +15,33 @@ static void lower_earliest(struct keyspace *keyspace, uint16_t slot, uint32_t co
     if (coarse < keyspace_earliest(keyspace, slot)) keyspace_set_earliest(keyspace, slot, coarse);
 }
 
+/* Ten million Unix times fill 64 bits. The high half changes so rarely that it costs nothing. */
+static void add_to_sum(struct part_counts *counts, __int128_t change_ms) {
+    uint64_t low = (uint64_t)change_ms;
+    uint64_t before = atomic_fetch_add_explicit(&counts->sum_ms, low, memory_order_relaxed);
+    uint64_t high = (uint64_t)((__uint128_t)change_ms >> 64) + (before + low < before);
+    if (UNLIKELY(high != 0))
+        atomic_fetch_add_explicit(&counts->sum_high, high, memory_order_relaxed);
+}
+
 void count_deadline(struct keyspace *keyspace, uint16_t slot, int64_t deadline_ms) {
     struct part_counts *counts = counts_of(keyspace, slot);
     lower_earliest(keyspace, slot, table_coarse_deadline(deadline_ms));
     slot_tables_count_deadline(&keyspace->tables, slot, 1);
     atomic_fetch_add_explicit(&counts->deadlines, 1, memory_order_relaxed);
-    atomic_fetch_add_explicit(&counts->sum_ms, (uint64_t)deadline_ms, memory_order_relaxed);
+    add_to_sum(counts, deadline_ms);
 }
 
 void uncount_deadline(struct keyspace *keyspace, uint16_t slot, int64_t deadline_ms) {
     struct part_counts *counts = counts_of(keyspace, slot);
     slot_tables_count_deadline(&keyspace->tables, slot, -1);
     atomic_fetch_sub_explicit(&counts->deadlines, 1, memory_order_relaxed);
-    atomic_fetch_sub_explicit(&counts->sum_ms, (uint64_t)deadline_ms, memory_order_relaxed);
+    add_to_sum(counts, -(__int128_t)deadline_ms);
 }
 
 void move_deadline(struct keyspace *keyspace, uint16_t slot, int64_t from_ms, int64_t to_ms) {
     lower_earliest(keyspace, slot, table_coarse_deadline(to_ms));
-    atomic_fetch_add_explicit(&counts_of(keyspace, slot)->sum_ms,
-                              (uint64_t)to_ms - (uint64_t)from_ms, memory_order_relaxed);
+    add_to_sum(counts_of(keyspace, slot), (__int128_t)to_ms - from_ms);
 }
 
 void count_timed(struct keyspace *keyspace, uint16_t slot, const struct record *record) {
@@ -61,8 +69,16 @@ uint64_t keyspace_deadline_count(const struct keyspace *keyspace) {
     return SUM_OF(keyspace, deadlines);
 }
 
-uint64_t keyspace_deadline_sum_ms(const struct keyspace *keyspace) {
-    return SUM_OF(keyspace, sum_ms);
+int64_t keyspace_mean_deadline_ms(const struct keyspace *keyspace) {
+    __uint128_t sum_ms = 0;
+    uint64_t count = 0;
+    for (unsigned i = 0; i < keyspace->part_count; i++) {
+        const struct part_counts *counts = &keyspace->parts[i];
+        count += atomic_load_explicit(&counts->deadlines, memory_order_relaxed);
+        sum_ms += atomic_load_explicit(&counts->sum_ms, memory_order_relaxed);
+        sum_ms += (__uint128_t)atomic_load_explicit(&counts->sum_high, memory_order_relaxed) << 64;
+    }
+    return count == 0 ? 0 : (int64_t)((__int128_t)sum_ms / count);
 }
 
 uint64_t keyspace_timed_parts_count(const struct keyspace *keyspace) {

@@ -15,7 +15,8 @@ enum { SECRET_SIZE = 192 }; /* Aligned as XXH3 requires. */
 enum { COUNT_PARTS = 8 };
 struct part_counts {
     _Atomic uint64_t deadlines;    /* Keys that have one, */
-    _Atomic uint64_t sum_ms;       /* and the sum of these. */
+    _Atomic uint64_t sum_ms;       /* and the sum of these: the low 64 bits, */
+    _Atomic uint64_t sum_high;     /* and the high ones. */
     _Atomic uint64_t parts;        /* Keys with RECORD_TIMED_PARTS. */
     _Atomic uint64_t table_bytes;  /* Buckets and bounds, */
     _Atomic uint64_t growth_bytes; /* and those of them that a resize under way will free. */

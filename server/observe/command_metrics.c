@@ -267,11 +267,8 @@ static void read_databases(void *state, struct metric_samples *out) {
         struct database_sample *sample = metric_samples_add(out, label);
         sample->keys = keys;
         sample->expires = databases_deadline_count(databases, db);
-        if (sample->expires > 0) {
-            uint64_t sum_ms = databases_deadline_sum_ms(databases, db);
-            int64_t mean_ms = (int64_t)(sum_ms / sample->expires) - now_ms;
-            sample->mean_ttl_ms = mean_ms < 0 ? 0 : mean_ms;
-        }
+        int64_t mean_ms = databases_mean_deadline_ms(databases, db);
+        sample->mean_ttl_ms = mean_ms > now_ms ? mean_ms - now_ms : 0;
         sample->timed_parts = databases_timed_parts_count(databases, db);
     }
 }

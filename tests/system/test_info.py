@@ -118,3 +118,22 @@ def test_the_stream_to_replicas_has_a_rate(lab):
 
     wait_for(lambda: has_rate(primary, 'instantaneous_output_repl_kbps'), 'a rate of what it sends')
     wait_for(lambda: has_rate(replica, 'instantaneous_input_repl_kbps'), 'a rate of what it gets')
+
+
+def test_the_mean_time_to_live_survives_a_sum_above_64_bits(lab):
+    node = lab.node()
+
+    def mean_expiry_time():
+        before_ms = int(node.call('TIME')[0]) * 1000
+        mean_ttl_ms = int(re.search(r'avg_ttl=(\d+)', node.info('keyspace')['db0']).group(1))
+        return mean_ttl_ms + before_ms
+
+    late_ms = 2 ** 62
+    for i in range(100):
+        node.call('SET', i, 'v', 'PXAT', late_ms)
+    assert mean_expiry_time() == pytest.approx(late_ms, rel=1e-9)
+    for i in range(50):
+        node.call('PEXPIREAT', i, late_ms // 2)
+    assert mean_expiry_time() == pytest.approx(late_ms * 3 // 4, rel=1e-9)
+    node.call('DEL', *range(50, 100))
+    assert mean_expiry_time() == pytest.approx(late_ms // 2, rel=1e-9)
