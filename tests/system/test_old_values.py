@@ -105,6 +105,14 @@ def test_fields_that_expire_during_a_save_keep_their_times(lab, later_fields):
     assert expiry_times_in(os.path.join(node.folder, 'dump.rdb')) == times
 
 
+def test_a_file_in_the_format_of_redis_has_no_time_that_redis_refuses(lab):
+    node = lab.node({'rdb-dialect': 'redis', 'rdbcompression': 'no'})
+    for field, at_ms in (('later', 2 ** 60), ('late', 2 ** 48), ('soon', FAR_MS)):
+        node.call('HSETEX', 'h', 'PXAT', at_ms, 'FIELDS', 1, field, 'v')
+    node.call('SAVE')
+    assert expiry_times_in(os.path.join(node.folder, 'dump.rdb')) == {b'later': 2 ** 48 - 1, b'late': 2 ** 48 - 1, b'soon': FAR_MS}
+
+
 def misdated_dump(base_ms, times):
     """As version 0.2.0 wrote a hash whose earliest fields had just expired: against a base that is too late."""
     fields = b''.join(b'\x81' + struct.pack('>Q', (at_ms - base_ms + 1) % 2 ** 64 if at_ms else 0) + bytes([len(field)]) + field + b'\x01v'

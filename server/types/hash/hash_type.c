@@ -1,4 +1,5 @@
 /* Hashes as a data type: encodings, memory, RDB, digest. */
+#include "server/base/check.h"
 #include "server/base/mem.h"
 #include "server/command/command_writer.h"
 #include "server/keyspace/digest.h"
@@ -75,13 +76,21 @@ struct hash_saver {
     int64_t base_ms;    /* Redis counts deadlines from the earliest one. */
 };
 
+/* Redis refuses a whole file for an expiry time beyond 48 bits, the year 10889. */
+static int64_t limit_for_redis(int64_t deadline_ms) {
+    const int64_t latest_ms = (INT64_C(1) << 48) - 1;
+    return deadline_ms < latest_ms ? deadline_ms : latest_ms;
+}
+
 static void save_pair(void *arg, const struct hash_pair *pair) {
     const struct hash_saver *saver = arg;
     struct rdb_writer *writer = saver->writer;
     int64_t deadline_ms = pair->deadline_ms;
-    if (saver->type == RDB_TYPE_HASH_TIMED_REDIS)
-        rdb_write_length(writer,
-                         deadline_ms == 0 ? 0 : (uint64_t)(deadline_ms - saver->base_ms) + 1);
+    if (saver->type == RDB_TYPE_HASH_TIMED_REDIS) {
+        int64_t distance_ms = limit_for_redis(deadline_ms) - saver->base_ms;
+        DEBUG_ASSERT(deadline_ms == 0 || distance_ms >= 0);
+        rdb_write_length(writer, deadline_ms == 0 ? 0 : (uint64_t)distance_ms + 1);
+    }
     rdb_write_string(writer, pair->field.text);
     if (pair->value.text.data == NULL) {
         rdb_write_integer(writer, pair->value.number);
@@ -114,7 +123,7 @@ static bool save_step(const struct record *record, struct save_walk *walk,
         .type = rdb_dialect_type(writer->options.dialect, (enum rdb_type)rdb_type(record)),
     };
     if (walk->place[0] == 0 && saver.type == RDB_TYPE_HASH_TIMED_REDIS)
-        walk->place[1] = (uint64_t)hash_earliest_ms(record);
+        walk->place[1] = (uint64_t)limit_for_redis(hash_earliest_ms(record));
     saver.base_ms = (int64_t)walk->place[1];
     if (walk->place[0] == 0) save_head(record, &saver);
     do {
