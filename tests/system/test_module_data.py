@@ -150,8 +150,8 @@ FAR_MS = 4102444800000
 
 
 def dump_with_metadata(*flags):
-    return (b'REDIS0013\xfe\x00\xfc' + FAR_MS.to_bytes(8, 'little') + metadata(*flags) + plain_key(b'first') + plain_key(b'second')
-            + b'\xff' + bytes(8))
+    return (b'REDIS0013\xfe\x00\xfc' + FAR_MS.to_bytes(8, 'little') + metadata(*flags) + plain_key(b'first')
+            + plain_key(b'second') + b'\xff' + bytes(8))
 
 
 def assert_keys_without_metadata(node):

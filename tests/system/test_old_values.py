@@ -1,6 +1,6 @@
 """A snapshot gets a value before anything changes it: a command of any type, or the expiry of a field.
 
-Builds with debug assertions also compare each saved value with a fingerprint (server/snapshot/pass_check.c), and stop if it differs.
+Builds with debug assertions also compare each saved value with a fingerprint (server/snapshot/pass_check.c).
 """
 import json
 import os
@@ -91,7 +91,8 @@ def test_fields_that_expire_during_a_save_keep_their_times(lab, later_fields):
     node = lab.node({'enable-debug-command': 'yes', 'rdb-dialect': 'redis', 'rdbcompression': 'no'})
     node.call('DEBUG', 'SET-ACTIVE-EXPIRE', 0)
     past_ms = 1700000000000
-    times = {b'kept': None, **{b'past%d' % i: past_ms + i for i in range(3)}, **{b'late%d' % i: FAR_MS + i for i in range(later_fields)}}
+    times = {b'kept': None, **{b'past%d' % i: past_ms + i for i in range(3)},
+             **{b'late%d' % i: FAR_MS + i for i in range(later_fields)}}
     with node.connect() as connection:
         connection.call('SELECT', 1)
         node.call('CONFIG', 'SET', 'import-mode', 'yes')  # Accepts a time that has passed.
@@ -110,13 +111,14 @@ def test_a_file_in_the_format_of_redis_has_no_time_that_redis_refuses(lab):
     for field, at_ms in (('later', 2 ** 60), ('late', 2 ** 48), ('soon', FAR_MS)):
         node.call('HSETEX', 'h', 'PXAT', at_ms, 'FIELDS', 1, field, 'v')
     node.call('SAVE')
-    assert expiry_times_in(os.path.join(node.folder, 'dump.rdb')) == {b'later': 2 ** 48 - 1, b'late': 2 ** 48 - 1, b'soon': FAR_MS}
+    times = expiry_times_in(os.path.join(node.folder, 'dump.rdb'))
+    assert times == {b'later': 2 ** 48 - 1, b'late': 2 ** 48 - 1, b'soon': FAR_MS}
 
 
 def misdated_dump(base_ms, times):
     """As version 0.2.0 wrote a hash whose earliest fields had just expired: against a base that is too late."""
-    fields = b''.join(b'\x81' + struct.pack('>Q', (at_ms - base_ms + 1) % 2 ** 64 if at_ms else 0) + bytes([len(field)]) + field + b'\x01v'
-                      for field, at_ms in times.items())
+    fields = b''.join(b'\x81' + struct.pack('>Q', (at_ms - base_ms + 1) % 2 ** 64 if at_ms else 0)
+                      + bytes([len(field)]) + field + b'\x01v' for field, at_ms in times.items())
     return b'REDIS0014\xfe\x00\x18\x01h' + struct.pack('<q', base_ms) + bytes([len(times)]) + fields + b'\xff' + bytes(8)
 
 
