@@ -171,7 +171,8 @@ static enum status connect_tcp(struct client *client, const struct client_target
     snprintf(port, sizeof(port), "%u", (unsigned)target->port);
     struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
     struct addrinfo *addresses = NULL;
-    int failure = getaddrinfo(target->host, port, &hints, &addresses);
+    int failure =
+        getaddrinfo(target->ip != NULL ? target->ip : target->host, port, &hints, &addresses);
     if (failure != 0) return fail(client, STATUS_NOT_FOUND, gai_strerror(failure));
     /* An explicit preference puts its family first and still falls back to the other one. */
     int first = target->family == CLIENT_FAMILY_PREFER_IPV6 ? AF_INET6 : AF_INET;

@@ -22,6 +22,7 @@ enum client_family { CLIENT_FAMILY_ANY, CLIENT_FAMILY_PREFER_IPV4, CLIENT_FAMILY
 
 struct client_target {
     const char *host;
+    const char *ip; /* Connects to this address of `host`. NULL: to the first that answers. */
     uint16_t port;
     const char *socket_path; /* A unix socket; host and port do not count then. NULL: TCP. */
     enum client_family family;

@@ -12,12 +12,14 @@
 #include "server/base/thread.h"
 #include "tools/client/rdb_transfer.h"
 #include "tools/cluster/executor/backup_folder.h"
+#include "tools/cluster/executor/connect.h"
 #include "tools/cluster/plan/info_text.h"
 
 #define SILENCE_MAX_MS 120000u /* Servers send an empty line each second while they prepare. */
 
 struct runner {
     struct backup_fetch *fetch;
+    const struct cluster_node *node;
     /* Only for the thread until `state` is done; then any thread may read them. */
     struct backup_job job;
     pthread_t thread;
@@ -27,8 +29,7 @@ struct runner {
 };
 
 struct backup_fetch {
-    backup_connect *connect;
-    void *context;
+    const struct executor *executor;
     const char *folder;
     struct runner **runners; /* Owned, each. */
     size_t count;
@@ -45,13 +46,11 @@ struct backup_fetch {
 static void wake(int number UNUSED) {
 }
 
-struct backup_fetch *backup_fetch_create(backup_connect *connect, void *context,
-                                         const char *folder) {
+struct backup_fetch *backup_fetch_create(const struct executor *executor, const char *folder) {
     struct backup_fetch *fetch = mem_alloc_zero(sizeof(*fetch));
     struct sigaction action = {.sa_handler = wake};
     sigaction(WAKE_SIGNAL, &action, NULL);
-    fetch->connect = connect;
-    fetch->context = context;
+    fetch->executor = executor;
     fetch->folder = folder;
     pthread_mutex_init(&fetch->mutex, NULL);
     pthread_cond_init(&fetch->changed, NULL);
@@ -63,6 +62,7 @@ void backup_fetch_add(struct backup_fetch *fetch, const struct cluster_node *nod
     struct runner *runner = mem_alloc_zero(sizeof(*runner));
     struct backup_file *file = &runner->job.file;
     runner->fetch = fetch;
+    runner->node = node;
     snprintf(file->name, sizeof(file->name), "%s", name);
     snprintf(file->node_id, sizeof(file->node_id), "%s", node->id);
     snprintf(file->host, sizeof(file->host), "%s", node->host);
@@ -178,7 +178,7 @@ static void *run(void *arg) {
     sigemptyset(&signals);
     sigaddset(&signals, WAKE_SIGNAL);
     pthread_sigmask(SIG_BLOCK, &signals, NULL);
-    struct client *client = fetch->connect(fetch->context, job->file.host, job->file.port);
+    struct client *client = executor_connect_node(fetch->executor, runner->node);
     if (client == NULL || !read_version(client, &job->file)) {
         snprintf(job->error, sizeof(job->error), "No connection");
     } else {

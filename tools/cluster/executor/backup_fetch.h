@@ -1,6 +1,6 @@
 /* Fetches the snapshots of several primaries at a time, a thread each.
  *
- *     struct backup_fetch *fetch = backup_fetch_create(connect, context, folder);
+ *     struct backup_fetch *fetch = backup_fetch_create(executor, folder);
  *     backup_fetch_add(fetch, node);                 ... for each primary
  *     backup_fetch_start(fetch);
  *     backup_fetch_wait(fetch, BACKUP_JOB_READY, ms) all are connected, no snapshot has begun
@@ -36,14 +36,11 @@ struct backup_job {
     bool is_done;
 };
 
-/* Opens a new connection. NULL after an error, which was reported. Any thread. */
-typedef struct client *backup_connect(void *context, const char *host, int port);
-
+struct executor;
 struct backup_fetch;
 
-/* `folder` is borrowed. */
-struct backup_fetch *backup_fetch_create(backup_connect *connect, void *context,
-                                         const char *folder);
+/* Both are borrowed. The loaded nodes must stay as they are until the fetch is destroyed. */
+struct backup_fetch *backup_fetch_create(const struct executor *executor, const char *folder);
 
 /* Asks the transfers to end, waits for that and frees everything. NULL is fine. */
 void backup_fetch_destroy(struct backup_fetch *fetch);

@@ -1,10 +1,8 @@
 #include "tools/cluster/executor/connection.h"
 
-#include <netdb.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include "tools/client/interrupt.h"
@@ -13,62 +11,8 @@
 #define LOADING_POLL_US 100000u
 #define LOADING_TRIES 300u
 
-static bool authenticate(const struct executor *executor, struct client *client,
-                         const struct client_target *target, struct buffer *error) {
-    const struct cluster_context *context = executor->context;
-    if (context->password == NULL) return true;
-    struct bytes argv[3] = {BYTES_LITERAL("AUTH")};
-    size_t argc = 1;
-    if (context->user != NULL) argv[argc++] = bytes_of_text(context->user);
-    argv[argc++] = bytes_of_text(context->password);
-    struct reply *reply = NULL;
-    bool is_done = client_call(client, argc, argv, &reply) == STATUS_OK;
-    const char *reason = is_done ? (const char *)reply->text.data : client_error(client);
-    is_done = is_done && reply->kind != REPLY_ERROR;
-    if (!is_done) {
-        buffer_append_format(error, "Node %s:%d replied with error:\n%s\n", target->host,
-                             target->port, reason);
-    }
-    reply_destroy(reply);
-    return is_done;
-}
-
-struct client *executor_try_connect(const struct executor *executor, const char *host, int port,
-                                    struct buffer *error) {
-    const struct cluster_context *context = executor->context;
-    const struct address *outside = address_map_outside(&executor->address_map, host, port);
-    struct client *client = client_create();
-    struct client_target target = {
-        .host = outside == NULL ? host : outside->host,
-        .port = (uint16_t)(outside == NULL ? port : outside->port),
-        .family = context->family,
-        .tls = context->tls,
-        .connect_timeout_ms = context->connect_timeout_ms,
-        .io_timeout_ms = CONTROL_TIMEOUT_MS,
-        .outlasts_signals = true, /* A running operation is finished after a signal. */
-    };
-    if (client_connect(client, &target) != STATUS_OK) {
-        buffer_append_format(error, "Could not connect to %s at %s:%d: %s\n",
-                             context->profile->server, target.host, target.port,
-                             client_error(client));
-    } else if (authenticate(executor, client, &target, error)) {
-        return client;
-    }
-    client_destroy(client);
-    return NULL;
-}
-
-struct client *executor_connect(const struct executor *executor, const char *host, int port) {
-    struct buffer error = {0};
-    struct client *client = executor_try_connect(executor, host, port, &error);
-    if (client == NULL) {
-        fprintf(executor->context->err, "%.*s", BYTES_PRINTED(buffer_view(&error)));
-    }
-    buffer_deinit(&error);
-    return client;
-}
-
 struct reply *executor_ask(struct client *client, const char *format, ...) {
+    if (!client_is_connected(client)) return NULL; /* client_error keeps the reason. */
     char text[COMMAND_TEXT_MAX];
     va_list args;
     va_start(args, format);
@@ -166,14 +110,4 @@ bool executor_read_view(struct client *client, struct node_list *out) {
                    node_list_parse(reply->text, out) == STATUS_OK;
     reply_destroy(reply);
     return is_read;
-}
-
-bool executor_resolve(const char *host, char *out, size_t cap) {
-    struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
-    struct addrinfo *addresses = NULL;
-    if (getaddrinfo(host, NULL, &hints, &addresses) != 0) return false;
-    bool is_resolved = getnameinfo(addresses->ai_addr, addresses->ai_addrlen, out, (socklen_t)cap,
-                                   NULL, 0, NI_NUMERICHOST) == 0;
-    freeaddrinfo(addresses);
-    return is_resolved;
 }

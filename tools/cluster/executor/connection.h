@@ -3,15 +3,6 @@
 
 #include "tools/cluster/executor/executor.h"
 
-/* Connects to host:port with the command line's credentials. NULL after an error, which was
- * reported on standard error. The caller destroys the client. */
-MUST_USE struct client *executor_connect(const struct executor *executor, const char *host,
-                                         int port);
-
-/* The same, but appends to `error` instead of telling; several threads may do so. */
-MUST_USE struct client *executor_try_connect(const struct executor *executor, const char *host,
-                                             int port, struct buffer *error);
-
 /* Sends a command and returns the reply; NULL when the connection fails. Blanks separate the
  * arguments in `format`. */
 MUST_USE struct reply *executor_ask(struct client *client, const char *format, ...)
@@ -47,6 +38,3 @@ MUST_USE bool executor_expect_cluster_node(struct executor *executor, const stru
 
 /* True when the node knows no other node and has no keys. */
 MUST_USE bool executor_is_empty_node(struct client *client);
-
-/* The address that CLUSTER MEET can be given for the host: a number. */
-MUST_USE bool executor_resolve(const char *host, char *out, size_t cap);

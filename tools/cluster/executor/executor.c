@@ -6,7 +6,7 @@
 
 #include "server/base/text.h"
 #include "tools/client/interrupt.h"
-#include "tools/cluster/executor/connection.h"
+#include "tools/cluster/executor/connect.h"
 #include "tools/cluster/executor/load.h"
 
 #define ADDRESS_MAP_BYTES_MAX ((size_t)16 << 20)
@@ -73,6 +73,7 @@ bool executor_prepare(struct executor *executor) {
 void executor_deinit(struct executor *executor) {
     executor_flush(executor);
     executor_unload(executor);
+    node_list_deinit(&executor->bound);
     address_map_deinit(&executor->address_map);
     zone_map_deinit(&executor->zone_map);
     buffer_deinit(&executor->report.text);

@@ -22,7 +22,8 @@ struct member {
     /* The node's own view of all nodes, as last loaded. Empty in large clusters, where only the
      * entry node's view is kept. */
     struct node_list view;
-    bool stays_down; /* It was waited for in vain: cluster_state is not ok. */
+    struct address location; /* Kept by executor_locate; port 0: not asked for yet. */
+    bool stays_down;         /* It was waited for in vain: cluster_state is not ok. */
 };
 
 #define CONTROL_TIMEOUT_MS 30000u /* For each reply; while loading it is the time to connect. */
@@ -34,6 +35,8 @@ struct executor {
     struct node_list nodes; /* The entry node first, in the order of its view. */
     struct member *members; /* One for each of `nodes`, in the same order. */
     size_t unreachable_primary_count;
+    /* The node that first answered at each address of the command line, with that address. */
+    struct node_list bound;
     struct address_map address_map;
     struct zone_map zone_map;
     const char *op;             /* The sub-command's name. */

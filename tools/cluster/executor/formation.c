@@ -5,6 +5,7 @@
 
 #include "server/base/clock.h"
 #include "tools/client/interrupt.h"
+#include "tools/cluster/executor/connect.h"
 #include "tools/cluster/executor/connection.h"
 #include "tools/cluster/executor/joining.h"
 #include "tools/cluster/executor/load.h"
@@ -16,7 +17,7 @@ enum { LOG_WAIT_MS = 10000, LOG_POLL_US = 20000 };
 
 bool executor_add_empty_member(struct executor *executor, const struct address *address,
                                bool *out_is_not_empty) {
-    struct client *client = executor_connect(executor, address->host, address->port);
+    struct client *client = executor_connect(executor, address);
     *out_is_not_empty = false;
     if (client == NULL) return false;
     struct cluster_node *node = NULL;

@@ -9,6 +9,7 @@
 
 #include "server/base/mem.h"
 #include "tools/client/parallel.h"
+#include "tools/cluster/executor/connect.h"
 #include "tools/cluster/executor/connection.h"
 #include "tools/cluster/executor/load.h"
 #include "tools/cluster/plan/ensure_plan.h"
@@ -60,6 +61,7 @@ static const char *explain_refusal(struct bytes error) {
         {"NOPERM", "denies this user a command (NOPERM): use one that has +@admin and +info"},
         {"DENIED", "is in protected mode: give it a password"},
         {"max number of clients", "has reached maxclients"},
+        {"LOADING", "is loading its data"},
         {"SSL", "fails the TLS handshake: check --tls, --cacert, --cert and --key"},
         {"replied with error", "refuses the tool's commands. If it expects TLS, pass --tls"},
     };
@@ -92,12 +94,6 @@ static void read_visited(struct visit *visit) {
     if (!is_ready) return;
     visit->node = executor_read_node(visit->client, visit->address.host, &visit->view);
     if (visit->node == NULL) return;
-    if (visit->known != NULL && strcmp(visit->node->id, visit->known->id) != 0) {
-        cluster_node_destroy(visit->node); /* Somebody else lives there now. */
-        node_list_deinit(&visit->view);
-        visit->node = NULL;
-        return;
-    }
     visit->node->facts.is_link_up = is_link_up;
     executor_read_machine(visit->client, visit->node);
     executor_read_details(visit->client, &visit->view, false);
@@ -112,8 +108,14 @@ static void visit_one(void *context, size_t i) {
     struct visits *visits = context;
     struct visit *visit = &visits->items[i];
     if (visit->address.host[0] == 0 || visit->address.port == 0) return;
-    visit->client = executor_try_connect(visits->executor, visit->address.host, visit->address.port,
-                                         &visit->error);
+    if (visit->known == NULL) {
+        visit->client = executor_try_connect(visits->executor, &visit->address, &visit->error);
+    } else {
+        struct contact contact;
+        visit->client = executor_try_connect_node(visits->executor, visit->known, &contact);
+        visit->error = contact.error;
+        node_list_deinit(&contact.view);
+    }
     if (visit->client == NULL) return;
     client_set_io_timeout(visit->client, visits->executor->context->connect_timeout_ms);
     read_visited(visit);

@@ -8,7 +8,9 @@
 #include "server/base/mem.h"
 #include "tools/client/interrupt.h"
 #include "tools/client/parallel.h"
+#include "tools/cluster/executor/connect.h"
 #include "tools/cluster/executor/connection.h"
+#include "tools/cluster/executor/load.h"
 #include "tools/cluster/executor/readiness.h"
 #include "tools/cluster/plan/join.h"
 
@@ -69,12 +71,12 @@ static bool look_at_all(struct executor *executor, struct node_view *views, size
     return is_complete;
 }
 
-static struct reply *ask_to_meet(struct client *client, const char *host,
-                                 const struct address *known) {
+static struct reply *ask_to_meet(struct client *client, const struct address *known) {
     if (known->bus_port != 0 && known->bus_port != known->port + CLUSTER_BUS_OFFSET) {
-        return executor_ask(client, "CLUSTER MEET %s %d %d", host, known->port, known->bus_port);
+        return executor_ask(client, "CLUSTER MEET %s %d %d", known->host, known->port,
+                            known->bus_port);
     }
-    return executor_ask(client, "CLUSTER MEET %s %d", host, known->port);
+    return executor_ask(client, "CLUSTER MEET %s %d", known->host, known->port);
 }
 
 /* Makes nodes meet the ones they miss. A handshake ends after the cluster-node-timeout, with or
@@ -88,9 +90,10 @@ static void meet_again(struct executor *executor, const struct node_view *views,
         for (size_t k = 0; member->client != NULL && k < view_count && told < MEET_AGAIN_MAX; k++) {
             const struct cluster_node *missed = views[k].node;
             if (missed == member->node || join_knows(&member->view, missed)) continue;
-            struct address address = {.port = missed->port, .bus_port = missed->bus_port};
-            if (!executor_resolve(missed->host, address.host, sizeof(address.host))) continue;
-            reply_destroy(ask_to_meet(member->client, address.host, &address));
+            const struct address *address =
+                executor_locate(executor, executor_member(executor, missed));
+            if (address == NULL) continue;
+            reply_destroy(ask_to_meet(member->client, address));
             told++;
         }
     }
@@ -204,14 +207,14 @@ bool executor_replicate(struct executor *executor, struct member *member, const 
     }
 }
 
-bool executor_meet(struct executor *executor, struct member *member, const struct address *known) {
-    char host[NODE_HOST_MAX];
+bool executor_meet(struct executor *executor, struct member *member, struct member *other) {
     struct report *report = &executor->report;
-    if (!executor_resolve(known->host, host, sizeof(host))) {
-        report_error(report, "Invalid IP address or hostname specified: %s\n", known->host);
+    const struct address *address = executor_locate(executor, other);
+    if (address == NULL) {
+        report_error(report, "Invalid IP address or hostname specified: %s\n", other->node->host);
         return false;
     }
-    struct reply *reply = ask_to_meet(member->client, host, known);
+    struct reply *reply = ask_to_meet(member->client, address);
     if (executor_expect_ok(executor, member->node, member->client, reply)) return true;
     report_error(report, "Failed to send CLUSTER MEET command.\n");
     return false;

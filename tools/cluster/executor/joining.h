@@ -14,10 +14,9 @@ MUST_USE bool executor_is_up(struct executor *executor);
  * cluster is up, so that a next command finds it so. Not an error if it takes longer. */
 void executor_settle(struct executor *executor);
 
-/* Makes the member meet the node at `known`, or replicate a primary. A member that does not know
+/* Makes the member meet the other one, or replicate a primary. A member that does not know
  * the primary yet is asked again for some seconds. */
-MUST_USE bool executor_meet(struct executor *executor, struct member *member,
-                            const struct address *known);
+MUST_USE bool executor_meet(struct executor *executor, struct member *member, struct member *other);
 MUST_USE bool executor_replicate(struct executor *executor, struct member *member,
                                  const char *primary_id);
 

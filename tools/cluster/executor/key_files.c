@@ -202,18 +202,10 @@ static bool take_all(struct reading *reading) {
 
 /* ---- a pass through all files ---- */
 
-static struct client *connect(void *context, const char *host, int port) {
-    struct buffer ignored = {0}; /* The key sender reports its own errors. */
-    struct client *client = executor_try_connect(context, host, port, &ignored);
-    buffer_deinit(&ignored);
-    return client;
-}
-
 static struct key_sender *create_sender(const struct reading *reading) {
     const struct executor *executor = reading->executor;
     struct key_sender *sender = key_sender_create(&(struct key_sender_options){
-        .connect = connect,
-        .context = reading->executor,
+        .executor = executor,
         .on_conflict = reading->on_conflict,
         .only_looks = reading->pass != PASS_WRITE,
         .ignores_values = reading->pass == PASS_COUNT,

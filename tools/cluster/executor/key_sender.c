@@ -11,6 +11,7 @@
 #include "server/base/slot_tag.h"
 #include "server/resp/request.h"
 #include "tools/client/format.h"
+#include "tools/cluster/executor/connect.h"
 #include "tools/cluster/plan/address.h"
 #include "tools/payload/payload.h"
 
@@ -58,9 +59,11 @@ struct queue {
 };
 
 struct target {
+    char id[NODE_ID_LEN + 1]; /* Empty: only a redirection has named it. */
     char host[NODE_HOST_MAX];
     int port;
     struct client *client; /* NULL: not connected. */
+    struct buffer error;   /* Why the last attempt to connect failed. */
     uint64_t db;           /* Selected after all that is under way. */
     struct buffer out;     /* Requests that were not sent yet. */
     struct queue on_way;   /* Answers are due in this order. */
@@ -128,6 +131,7 @@ void key_sender_destroy(struct key_sender *sender) {
         clear(&target->on_way);
         client_destroy(target->client);
         buffer_deinit(&target->out);
+        buffer_deinit(&target->error);
         mem_free(target);
     }
     clear(&sender->again);
@@ -145,12 +149,7 @@ const char *key_sender_error(const struct key_sender *sender) {
     return sender->error;
 }
 
-/* The index of the target at this address, which may be new. */
-static uint16_t find_target(struct key_sender *sender, const char *host, int port) {
-    for (size_t i = 0; i < sender->target_count; i++) {
-        if (sender->targets[i]->port == port && strcmp(sender->targets[i]->host, host) == 0)
-            return (uint16_t)i;
-    }
+static uint16_t add_target(struct key_sender *sender, const char *host, int port) {
     if (sender->target_count == TARGETS_MAX) return 0; /* It redirects. */
     struct target *target = mem_alloc_zero(sizeof(*target));
     snprintf(target->host, sizeof(target->host), "%s", host);
@@ -160,8 +159,18 @@ static uint16_t find_target(struct key_sender *sender, const char *host, int por
     return (uint16_t)sender->target_count++;
 }
 
+/* The index of the target at this address, which may be new. */
+static uint16_t find_target(struct key_sender *sender, const char *host, int port) {
+    for (size_t i = 0; i < sender->target_count; i++) {
+        if (sender->targets[i]->port == port && strcmp(sender->targets[i]->host, host) == 0)
+            return (uint16_t)i;
+    }
+    return add_target(sender, host, port);
+}
+
 void key_sender_add_node(struct key_sender *sender, const struct cluster_node *node) {
-    uint16_t target = find_target(sender, node->host, node->port);
+    uint16_t target = add_target(sender, node->host, node->port);
+    memcpy(sender->targets[target]->id, node->id, sizeof(node->id));
     for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
         if (slot_set_has(&node->slots, slot)) sender->owners[slot] = target;
     }
@@ -292,8 +301,12 @@ static void lose_connection(struct key_sender *sender, uint16_t index) {
     struct target *target = sender->targets[index];
     struct entry *entry;
     char reason[NODE_HOST_MAX + 320];
-    snprintf(reason, sizeof(reason), "%s:%d: %s", target->host, target->port,
-             target->client == NULL ? "No connection" : client_error(target->client));
+    if (target->client == NULL) {
+        bytes_to_text(bytes_trim(buffer_view(&target->error)), reason, sizeof(reason));
+    } else {
+        snprintf(reason, sizeof(reason), "%s:%d: %s", target->host, target->port,
+                 client_error(target->client));
+    }
     client_destroy(target->client);
     target->client = NULL;
     target->db = 0;
@@ -315,9 +328,12 @@ static void lose_connection(struct key_sender *sender, uint16_t index) {
 }
 
 static bool is_connected(struct key_sender *sender, struct target *target) {
-    if (target->client == NULL)
-        target->client =
-            sender->options.connect(sender->options.context, target->host, target->port);
+    if (target->client != NULL) return true;
+    struct address address = {.port = target->port};
+    memcpy(address.host, target->host, sizeof(address.host));
+    buffer_clear(&target->error);
+    target->client = executor_try_connect_cluster(sender->options.executor, target->id, &address,
+                                                  &target->error);
     return target->client != NULL;
 }
 

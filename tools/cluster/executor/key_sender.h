@@ -37,17 +37,18 @@ enum sender_conflict {
     SENDER_REPLACE, /* It gets the new value. Keys with the same value are written, too. */
 };
 
+struct executor;
+
 struct key_sender_options {
-    /* Gives a fresh connection, or NULL. The sender owns it. */
-    struct client *(*connect)(void *context, const char *host, int port);
-    void *context;
+    const struct executor *executor; /* Of the cluster that gets the keys; makes the connections. */
     enum sender_conflict on_conflict;
     bool only_looks;      /* Writes nothing: finds what would be in conflict. */
     bool compares_expiry; /* With only_looks: another deadline is a conflict, too. */
     bool ignores_values;  /* With only_looks: a key that is there counts as skipped. */
     uint32_t patience_ms; /* How long a node may be busy or gone. */
-    /* Told of each key that has arrived, with the same context; may be NULL. */
+    /* Told of each key that has arrived, with `context`; may be NULL. */
     void (*tell)(void *context, struct bytes name, const char *host, int port);
+    void *context;
 };
 
 struct sent_key {

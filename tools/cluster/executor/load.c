@@ -5,7 +5,9 @@
 #include <string.h>
 
 #include "server/base/mem.h"
+#include "tools/client/interrupt.h"
 #include "tools/client/parallel.h"
+#include "tools/cluster/executor/connect.h"
 #include "tools/cluster/executor/connection.h"
 #include "tools/cluster/executor/joining.h"
 #include "tools/cluster/plan/check.h"
@@ -23,22 +25,6 @@ void executor_unload(struct executor *executor) {
 
 /* ---- one node ---- */
 
-/* A deep copy of one node, so that it survives its view. */
-static struct cluster_node *copy_node(const struct cluster_node *from) {
-    struct cluster_node *copy = mem_alloc(sizeof(*copy));
-    *copy = *from;
-    copy->signature = NULL;
-    copy->slot_keys = NULL;
-    struct open_slots *open[] = {&copy->migrating, &copy->importing};
-    for (size_t i = 0; i < ARRAY_COUNT(open); i++) {
-        size_t size = open[i]->count * sizeof(*open[i]->items);
-        const struct open_slot *items = open[i]->items;
-        open[i]->items = size > 0 ? mem_alloc(size) : NULL;
-        if (size > 0) memcpy(open[i]->items, items, size);
-    }
-    return copy;
-}
-
 static void set_signature(struct cluster_node *node, const struct node_list *view) {
     struct buffer text = {0};
     node_list_append_signature(view, &text);
@@ -47,21 +33,29 @@ static void set_signature(struct cluster_node *node, const struct node_list *vie
     buffer_deinit(&text);
 }
 
+static struct cluster_node *describe_self(const struct node_list *view, const char *host) {
+    struct cluster_node *node = cluster_node_copy(node_list_find_myself(view));
+    if (node->host[0] == 0) snprintf(node->host, sizeof(node->host), "%s", host);
+    node->is_reachable = true;
+    set_signature(node, view);
+    return node;
+}
+
 struct cluster_node *executor_read_node(struct client *client, const char *host,
                                         struct node_list *out_view) {
     struct node_list view = {0};
     if (!executor_read_view(client, &view)) return NULL;
-    const struct cluster_node *myself = node_list_find_myself(&view);
-    if (myself == NULL) {
+    if (node_list_find_myself(&view) == NULL) {
         node_list_deinit(&view);
         return NULL;
     }
-    struct cluster_node *node = copy_node(myself);
-    if (node->host[0] == 0) snprintf(node->host, sizeof(node->host), "%s", host);
-    node->is_reachable = true;
-    set_signature(node, &view);
     *out_view = view;
-    return node;
+    return describe_self(&view, host);
+}
+
+static void copy_listed_address(struct cluster_node *node, const struct cluster_node *from) {
+    memcpy(node->listed_host, from->listed_host, sizeof(node->listed_host));
+    node->listed_port = from->listed_port;
 }
 
 void executor_add_member(struct executor *executor, struct cluster_node *node,
@@ -132,8 +126,7 @@ void executor_read_machine(struct client *client, struct cluster_node *node) {
 struct errand {
     struct cluster_node *node; /* NULL: it could not be loaded. */
     struct client *client;
-    struct node_list view;
-    struct buffer error; /* Why there is no connection. */
+    struct contact contact;
 };
 
 struct errands {
@@ -148,38 +141,41 @@ static void fetch_node(void *context, size_t i) {
     struct errand *errand = &errands->items[i];
     bool is_usable = known->host[0] != 0 && known->port != 0 && !known->is_in_handshake;
     if (known->is_myself || !is_usable) return;
-    errand->client =
-        executor_try_connect(errands->executor, known->host, known->port, &errand->error);
-    if (errand->client == NULL || known->has_no_address || known->is_failed) return;
-    client_set_io_timeout(errand->client, errands->executor->context->connect_timeout_ms);
-    errand->node = executor_read_node(errand->client, known->host, &errand->view);
-    client_set_io_timeout(errand->client, CONTROL_TIMEOUT_MS);
-    if (errands->known->count > VIEWS_KEPT_MAX) node_list_deinit(&errand->view);
+    if (known->has_no_address || known->is_failed) {
+        /* It is not asked anything. The attempt only tells the user why it is gone. */
+        struct address address = {.port = known->port};
+        snprintf(address.host, sizeof(address.host), "%s", known->host);
+        client_destroy(executor_try_connect(errands->executor, &address, &errand->contact.error));
+        return;
+    }
+    errand->client = executor_try_connect_node(errands->executor, known, &errand->contact);
+    if (errand->client != NULL) errand->node = describe_self(&errand->contact.view, known->host);
+    if (errands->known->count > VIEWS_KEPT_MAX) node_list_deinit(&errand->contact.view);
 }
 
 /* Adds the fetched data to the model. Nodes that did not answer stay in it as unreachable. */
 static void add_fetched(struct executor *executor, const struct cluster_node *known,
                         struct errand *errand) {
     struct cluster_node *node = errand->node;
-    if (errand->error.len > 0) {
-        fprintf(executor->context->err, "%.*s", BYTES_PRINTED(buffer_view(&errand->error)));
-    } else if (node == NULL && errand->client != NULL && !known->has_no_address &&
-               !known->is_failed) {
+    struct contact *contact = &errand->contact;
+    if (contact->is_unreadable) {
         report_error(&executor->report, "[ERR] Unable to load info for node %s:%d\n", known->host,
                      known->port);
+    } else if (contact->error.len > 0) {
+        fprintf(executor->context->err, "%.*s", BYTES_PRINTED(buffer_view(&contact->error)));
     }
-    buffer_deinit(&errand->error);
+    buffer_deinit(&contact->error);
     if (node == NULL) {
-        client_destroy(errand->client);
-        errand->client = NULL;
-        node = copy_node(known);
+        node = cluster_node_copy(known);
+        node->is_reachable = false;
         if (!known->is_replica) executor->unreachable_primary_count++;
     }
     /* The cluster reaches the node where the entry node says, whatever the node calls itself. */
     snprintf(node->host, sizeof(node->host), "%s", known->host);
     node->port = known->port;
+    copy_listed_address(node, known);
     snprintf(node->zone, sizeof(node->zone), "%s", known->zone);
-    executor_add_member(executor, node, errand->client, errand->view);
+    executor_add_member(executor, node, errand->client, contact->view);
 }
 
 static void load_others(struct executor *executor) {
@@ -196,7 +192,7 @@ static void load_others(struct executor *executor) {
 
 struct cluster_node *executor_load_more(struct executor *executor,
                                         const struct cluster_node *known) {
-    struct cluster_node *one[] = {copy_node(known)};
+    struct cluster_node *one[] = {cluster_node_copy(known)};
     struct node_list list = {.items = one, .count = 1};
     struct errand errand = {0};
     struct errands errands = {.executor = executor, .known = &list, .items = &errand};
@@ -233,8 +229,20 @@ static void choose_addresses(const struct executor *executor, struct client *cli
     }
 }
 
-bool executor_load(struct executor *executor, const struct address *address) {
-    struct client *client = executor_connect(executor, address->host, address->port);
+/* A node may not know its own address, or remember an earlier one. The others connect to it. */
+static void learn_entry_address(struct executor *executor) {
+    struct cluster_node *entry = executor->nodes.items[0];
+    for (size_t i = 1; i < executor->nodes.count; i++) {
+        const struct cluster_node *seen = node_list_find(&executor->members[i].view, entry->id);
+        if (seen == NULL || !seen->is_connected || seen->listed_host[0] == 0) continue;
+        copy_listed_address(entry, seen);
+        return;
+    }
+}
+
+/* Takes the client, which is NULL if there is no connection. */
+static bool load_from(struct executor *executor, const struct address *address,
+                      struct client *client) {
     if (client == NULL) return false;
     struct node_list view = {0};
     struct cluster_node *entry = NULL;
@@ -255,12 +263,39 @@ bool executor_load(struct executor *executor, const struct address *address) {
     snprintf(entry->zone, sizeof(entry->zone), "%s", node_list_find_myself(&view)->zone);
     executor_add_member(executor, entry, client, view);
     load_others(executor);
+    learn_entry_address(executor);
     node_list_count_replicas(&executor->nodes);
     warn_about_orphans(executor);
     return true;
 }
 
+bool executor_load(struct executor *executor, const struct address *address) {
+    return load_from(executor, address, executor_connect_entry(executor, address));
+}
+
 /* ---- once more ---- */
+
+void executor_copy_nodes(const struct executor *executor, struct node_list *out) {
+    node_list_deinit(out);
+    for (size_t i = 0; i < executor->nodes.count; i++)
+        node_list_take(out, cluster_node_copy(executor->nodes.items[i]));
+}
+
+bool executor_load_again(struct executor *executor, const struct node_list *known) {
+    for (size_t i = 0; i < known->count; i++) {
+        const struct cluster_node *node = known->items[i];
+        struct address address = {.port = node->port};
+        snprintf(address.host, sizeof(address.host), "%s", node->host);
+        executor_unload(executor);
+        /* A node that has left the cluster knows nothing about it. */
+        if (load_from(executor, &address, executor_connect_node(executor, node)) &&
+            (known->count == 1 || node_list_is_cluster(&executor->members[0].view)))
+            return true;
+        if (interrupt_is_requested()) break;
+    }
+    executor_unload(executor);
+    return false;
+}
 
 static void refresh_member(void *context, size_t i) {
     const struct executor *executor = context;
@@ -275,6 +310,7 @@ static void refresh_member(void *context, size_t i) {
     }
     snprintf(fresh->host, sizeof(fresh->host), "%s", node->host);
     fresh->port = node->port;
+    copy_listed_address(fresh, node);
     snprintf(fresh->zone, sizeof(fresh->zone), "%s", node->zone);
     fresh->facts = node->facts;
     struct cluster_node old = *node;

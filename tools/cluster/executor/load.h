@@ -13,6 +13,12 @@ void executor_refresh(struct executor *executor);
  * agree. */
 MUST_USE bool executor_load_settled(struct executor *executor, const struct address *address);
 
+/* Replaces `out` by copies of the loaded nodes, for executor_load_again. */
+void executor_copy_nodes(const struct executor *executor, struct node_list *out);
+
+/* Loads the same cluster anew, from the first of the `known` nodes that answers. */
+MUST_USE bool executor_load_again(struct executor *executor, const struct node_list *known);
+
 /* Loads one more node. `known` is what other nodes say about it. */
 struct cluster_node *executor_load_more(struct executor *executor,
                                         const struct cluster_node *known);

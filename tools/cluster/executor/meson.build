@@ -2,6 +2,7 @@ cluster_executor_lib = static_library(
   'cluster_executor',
   'backup_fetch.c',
   'backup_folder.c',
+  'connect.c',
   'connection.c',
   'copies.c',
   'entry.c',

@@ -17,6 +17,7 @@
 #include "server/base/number.h"
 #include "server/base/thread.h"
 #include "tools/client/interrupt.h"
+#include "tools/cluster/executor/connect.h"
 #include "tools/cluster/executor/connection.h"
 #include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/load.h"
@@ -324,9 +325,9 @@ static bool move_all(struct job *job) {
 static bool connect_mover(struct job *job) {
     const struct executor *executor = job->pool->executor;
     struct slot_mover *mover = &job->mover;
-    mover->source_client = executor_connect(executor, mover->source->host, mover->source->port);
+    mover->source_client = executor_connect_node(executor, mover->source);
     if (mover->source_client == NULL) return false;
-    mover->target_client = executor_connect(executor, mover->target->host, mover->target->port);
+    mover->target_client = executor_connect_node(executor, mover->target);
     return mover->target_client != NULL;
 }
 
@@ -345,13 +346,19 @@ static void *run_job(void *arg) {
 
 /* ---- in the main thread ---- */
 
-/* The node with the address by which the other one reaches it: it is the one that connects. */
-static const struct cluster_node *as_seen_by(struct executor *executor,
-                                             const struct cluster_node *from,
-                                             const struct cluster_node *node) {
+/* The address by which the other node reaches this one: it is the one that connects. */
+static struct address as_seen_by(struct executor *executor, const struct cluster_node *from,
+                                 const struct cluster_node *node) {
     const struct cluster_node *seen =
         node_list_find(&executor_member(executor, from)->view, node->id);
-    return seen != NULL && seen->host[0] != 0 ? seen : node;
+    if (seen == NULL || seen->host[0] == 0) {
+        const struct address *located = executor_locate(executor, executor_member(executor, node));
+        if (located != NULL) return *located;
+        seen = node;
+    }
+    struct address address = {.port = seen->port};
+    snprintf(address.host, sizeof(address.host), "%s", seen->host);
+    return address;
 }
 
 void executor_prepare_mover(struct executor *executor, const struct cluster_node *source,

@@ -121,15 +121,9 @@ static bool set_epoch(struct executor *executor, const struct step *step) {
     return true;
 }
 
-static struct address address_of(const struct cluster_node *node) {
-    struct address address = {.port = node->port, .bus_port = node->bus_port};
-    snprintf(address.host, sizeof(address.host), "%s", node->host);
-    return address;
-}
-
 static bool meet(struct executor *executor, const struct step *step) {
-    struct address known = address_of(step->other);
-    return executor_meet(executor, executor_member(executor, step->node), &known);
+    return executor_meet(executor, executor_member(executor, step->node),
+                         executor_member(executor, step->other));
 }
 
 static bool copy_functions(struct executor *executor, const struct step *step) {

@@ -261,7 +261,7 @@ struct batch {
 };
 
 static enum status send_migrate(struct slot_mover *mover, const struct batch *batch) {
-    const struct cluster_node *target = mover->target_seen;
+    const struct address *target = &mover->target_seen;
     char port[NUMBER_TEXT_MAX];
     char database[NUMBER_TEXT_MAX];
     char timeout[NUMBER_TEXT_MAX];

@@ -28,6 +28,7 @@
 
 #include "server/base/compiler.h"
 #include "tools/client/client.h"
+#include "tools/cluster/plan/address.h"
 #include "tools/cluster/plan/node_model.h"
 #include "tools/cluster/plan/report.h"
 
@@ -39,7 +40,7 @@ struct slot_mover {
     struct client *target_client;
     const struct cluster_node *source;
     const struct cluster_node *target;
-    const struct cluster_node *target_seen; /* The target with the address that the source uses. */
+    struct address target_seen; /* The address at which the source reaches the target. */
     /* Credentials of the source at the target. NULL: none. */
     const char *user;
     const char *password;

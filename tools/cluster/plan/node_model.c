@@ -17,6 +17,21 @@ void cluster_node_destroy(struct cluster_node *node) {
     mem_free(node);
 }
 
+struct cluster_node *cluster_node_copy(const struct cluster_node *from) {
+    struct cluster_node *copy = mem_alloc(sizeof(*copy));
+    *copy = *from;
+    copy->signature = NULL;
+    copy->slot_keys = NULL;
+    struct open_slots *open[] = {&copy->migrating, &copy->importing};
+    for (size_t i = 0; i < ARRAY_COUNT(open); i++) {
+        size_t size = open[i]->count * sizeof(*open[i]->items);
+        const struct open_slot *items = open[i]->items;
+        open[i]->items = size > 0 ? mem_alloc(size) : NULL;
+        if (size > 0) memcpy(open[i]->items, items, size);
+    }
+    return copy;
+}
+
 uint64_t cluster_node_key_count(const struct cluster_node *node, unsigned slot) {
     return node->slot_keys == NULL ? 0 : node->slot_keys[slot];
 }
@@ -62,6 +77,8 @@ static bool parse_address(struct bytes text, struct cluster_node *node) {
     if (colon == 0 || colon > NODE_HOST_MAX) return false;
     bytes_to_text(bytes_of(client.data, colon - 1), node->host, sizeof(node->host));
     if (!parse_port(bytes_from(client, colon), &node->port)) return false;
+    memcpy(node->listed_host, node->host, sizeof(node->host));
+    node->listed_port = node->port;
     node->bus_port = node->port + CLUSTER_BUS_OFFSET;
     struct bytes hostname = next_field(&text, ',');
     if (memchr(hostname.data, '=', hostname.len) == NULL) { /* Else it is an auxiliary field. */
@@ -185,6 +202,15 @@ void node_list_append_signature(const struct node_list *list, struct buffer *out
         slot_set_append_runs(&sorted[i]->slots, false, out);
     }
     mem_free(sorted);
+}
+
+bool node_list_is_cluster(const struct node_list *view) {
+    for (size_t i = 0; i < view->count; i++) {
+        const struct cluster_node *node = view->items[i];
+        if (node->is_myself ? !slot_set_is_empty(&node->slots) : !node->is_in_handshake)
+            return true;
+    }
+    return false;
 }
 
 struct cluster_node *node_list_find(const struct node_list *list, const char *id) {

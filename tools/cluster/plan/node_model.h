@@ -63,6 +63,9 @@ struct cluster_node {
     char host[NODE_HOST_MAX]; /* Empty when the view does not know it. */
     int port;
     int bus_port;
+    /* The address in CLUSTER NODES. It stays when loading puts another one into `host` and `port`. */
+    char listed_host[NODE_HOST_MAX];
+    int listed_port;
     char hostname[NODE_HOST_MAX]; /* Its announced name; empty: none. */
     char zone[NODE_ZONE_MAX];     /* Where it runs, as far as loading has found out. */
     char machine[NODE_HOST_MAX];  /* cluster-announce-machine; empty: not set or not asked for. */
@@ -97,6 +100,9 @@ struct node_list {
 
 void cluster_node_destroy(struct cluster_node *node);
 
+/* A copy that outlives the node's view, without `signature` and `slot_keys`. */
+struct cluster_node *cluster_node_copy(const struct cluster_node *from);
+
 /* Keys that the node holds of the slot; 0 when that was not asked for. */
 uint64_t cluster_node_key_count(const struct cluster_node *node, unsigned slot);
 
@@ -112,6 +118,9 @@ MUST_USE enum status node_list_parse(struct bytes text, struct node_list *out);
 
 /* Appends `id:range,range|id:...` of the nodes with slots, sorted by id. */
 void node_list_append_signature(const struct node_list *list, struct buffer *out);
+
+/* False for the view of a node that is alone and has no slots. */
+bool node_list_is_cluster(const struct node_list *view);
 
 /* NULL when there is none. */
 struct cluster_node *node_list_find(const struct node_list *list, const char *id);

@@ -110,8 +110,11 @@ static void drop_outdated(struct backup *backup) {
 }
 
 static bool reload(struct backup *backup) {
-    executor_unload(backup->executor);
-    return executor_load(backup->executor, &backup->entry);
+    struct node_list known = {0};
+    executor_copy_nodes(backup->executor, &known);
+    bool is_loaded = executor_load_again(backup->executor, &known);
+    node_list_deinit(&known);
+    return is_loaded;
 }
 
 /* ---- one moment for all ---- */
@@ -170,10 +173,6 @@ static bool begin_in_pause(struct backup *backup, struct backup_fetch *fetch) {
 }
 
 /* ---- transfers ---- */
-
-static struct client *connect(void *context, const char *host, int port) {
-    return executor_connect(context, host, port);
-}
 
 static void show_progress(struct backup *backup, struct backup_fetch *fetch) {
     uint64_t total = 0;
@@ -259,7 +258,7 @@ static void add_job(struct backup *backup, struct backup_fetch *fetch,
 /* Fetches the missing files. */
 static bool fetch_files(struct backup *backup) {
     struct executor *executor = backup->executor;
-    struct backup_fetch *fetch = backup_fetch_create(connect, executor, backup->folder);
+    struct backup_fetch *fetch = backup_fetch_create(executor, backup->folder);
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct cluster_node *node = executor->nodes.items[i];
         if (is_saved(node) && backup_manifest_find(&backup->manifest, node->id) == NULL)

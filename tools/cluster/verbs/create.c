@@ -5,7 +5,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
-#include "tools/cluster/executor/connection.h"
+#include "tools/cluster/executor/connect.h"
 #include "tools/cluster/executor/entry.h"
 #include "tools/cluster/executor/executor.h"
 #include "tools/cluster/executor/formation.h"
@@ -39,16 +39,10 @@ static bool is_created_already(struct executor *executor, const struct address *
     bool is_created =
         executor_load_settled(executor, &addresses[0]) && executor->nodes.count == count;
     for (size_t i = 0; i < count && is_created; i++) {
-        char host[NODE_HOST_MAX];
-        bool is_found = false;
-        if (!executor_resolve(addresses[i].host, host, sizeof(host))) host[0] = 0;
-        for (size_t k = 0; k < executor->nodes.count; k++) {
-            const struct cluster_node *node = executor->nodes.items[k];
-            bool is_same_host =
-                strcmp(node->host, host) == 0 || strcmp(node->host, addresses[i].host) == 0;
-            is_found |= is_same_host && node->port == addresses[i].port && node->is_reachable;
-        }
-        is_created = is_found;
+        const struct cluster_node *found = executor_identify(executor, &addresses[i]);
+        const struct cluster_node *node =
+            found != NULL ? node_list_find(&executor->nodes, found->id) : NULL;
+        is_created = node != NULL && node->is_reachable;
     }
     buffer_deinit(&executor->report.text);
     executor->report.text = before;

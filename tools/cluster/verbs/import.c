@@ -15,6 +15,7 @@
 #include "server/base/number.h"
 #include "server/base/slot_tag.h"
 #include "tools/client/interrupt.h"
+#include "tools/cluster/executor/connect.h"
 #include "tools/cluster/executor/connection.h"
 #include "tools/cluster/executor/entry.h"
 #include "tools/cluster/executor/event.h"
@@ -51,7 +52,8 @@ struct import {
     uint32_t target_db;        /* For the keys of the database that is being read. */
     struct key_sender *sender; /* With --cluster-copy. */
     const struct cluster_node *owners[CLUSTER_SLOTS];
-    size_t together; /* Keys in the next MIGRATE. */
+    struct address *locations; /* Owned. Of each member, for MIGRATE. */
+    size_t together;           /* Keys in the next MIGRATE. */
     uint64_t done;
     uint64_t moved;     /* Keys that have left the source, of all databases. */
     uint64_t evictions; /* Of the cluster, before the first key. */
@@ -99,14 +101,6 @@ static bool has_evicted(const struct import *import) {
 
 /* ---- copying ---- */
 
-static struct client *connect(void *context, const char *host, int port) {
-    const struct import *import = context;
-    struct buffer ignored = {0}; /* The key sender reports its own errors. */
-    struct client *client = executor_try_connect(import->executor, host, port, &ignored);
-    buffer_deinit(&ignored);
-    return client;
-}
-
 enum sending {
     SENDING_KEYS,
     SENDING_NOTHING,
@@ -119,7 +113,7 @@ static void create_sender(struct import *import, enum sender_conflict on_conflic
     const struct executor *executor = import->executor;
     key_sender_destroy(import->sender);
     import->sender = key_sender_create(&(struct key_sender_options){
-        .connect = connect,
+        .executor = executor,
         .context = import,
         .on_conflict = on_conflict,
         .only_looks = sending != SENDING_KEYS,
@@ -201,18 +195,38 @@ static bool copy_keys(struct import *import, const struct member *from, const st
 
 /* ---- moving ---- */
 
+/* Where the source finds a node. An announced name that the user has asked for stays, unless it may
+ * lead to another node. */
+static struct address locate(const struct import *import, const struct cluster_node *node) {
+    struct executor *executor = import->executor;
+    struct member *member = executor_member(executor, node);
+    const struct address *located = executor_locate(executor, member);
+    const char *kind = executor->context->options.address_kind;
+    struct address address = {.port = node->port};
+    bool keeps_name =
+        located == NULL || (kind != NULL && member != &executor->members[0] &&
+                            located->port == node->port && executor_has_one_address(node->host) &&
+                            executor_resolve(node->host, address.host, sizeof(address.host)) &&
+                            strcmp(address.host, located->host) == 0);
+    if (!keeps_name) return *located;
+    snprintf(address.host, sizeof(address.host), "%s", node->host);
+    return address;
+}
+
 static struct reply *migrate(struct import *import, const struct member *from,
                              const struct cluster_node *to, size_t count, const struct bytes *keys,
                              bool replaces) {
     const struct cluster_context *context = import->executor->context;
+    const struct address *address =
+        &import->locations[executor_member(import->executor, to) - import->executor->members];
     char port[NUMBER_TEXT_MAX];
     char db[NUMBER_TEXT_MAX];
     char timeout[NUMBER_TEXT_MAX];
     struct bytes *argv = mem_alloc((count + 12) * sizeof(*argv));
     size_t argc = 0;
     argv[argc++] = BYTES_LITERAL("MIGRATE");
-    argv[argc++] = bytes_of_text(to->host);
-    argv[argc++] = bytes_of(port, number_format_i64(to->port, port));
+    argv[argc++] = bytes_of_text(address->host);
+    argv[argc++] = bytes_of(port, number_format_i64(address->port, port));
     argv[argc++] = BYTES_LITERAL("");
     argv[argc++] = bytes_of(db, number_format_i64(import->target_db, db));
     argv[argc++] = bytes_of(timeout, number_format_i64(context->options.timeout_ms, timeout));
@@ -286,6 +300,13 @@ static void adapt(struct import *import, uint64_t took_ms) {
 static bool move_batch(struct import *import, const struct member *from,
                        const struct cluster_node *to, size_t count, const struct bytes *keys) {
     bool replaces = import->executor->context->options.replaces_keys;
+    /* The source deletes the keys once any server at that address has taken them. */
+    if (!executor_keep_connected(import->executor, executor_member(import->executor, to))) {
+        report_error(&import->executor->report,
+                     "[ERR] Node %s:%d is gone. The remaining keys stay in the source.\n", to->host,
+                     to->port);
+        return false;
+    }
     uint64_t start = clock_monotonic_ms();
     struct reply *reply = count > 1 ? migrate(import, from, to, count, keys, replaces) : NULL;
     bool is_moved = reply != NULL && reply->kind != REPLY_ERROR;
@@ -517,7 +538,7 @@ static int look(struct import *import) {
 /* A cluster is loaded from all its nodes, a server alone is its only member. */
 static bool load_source(struct import *import) {
     struct executor *source = &import->source;
-    struct client *client = executor_connect(source, import->address.host, import->address.port);
+    struct client *client = executor_connect_entry(source, &import->address);
     if (client == NULL) return false;
     struct reply *info = executor_ask(client, "INFO");
     bool is_loaded = info != NULL && info->kind != REPLY_ERROR;
@@ -608,6 +629,11 @@ static int run(struct import *import, const struct address *cluster) {
     import->evictions = executor_count_evictions(executor);
     if (!import_functions(import)) return CLUSTER_FAILED;
     if (executor->context->options.copies) return copy_all(import) ? CLUSTER_DONE : CLUSTER_FAILED;
+    import->locations = mem_alloc_zero(executor->nodes.count * sizeof(*import->locations));
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct cluster_node *node = executor->nodes.items[i];
+        if (!slot_set_is_empty(&node->slots)) import->locations[i] = locate(import, node);
+    }
     bool is_done = import_databases(import, false);
     if (profile_is_own(executor->report.profile))
         report_plain(&executor->report, "%llu keys moved\n", (unsigned long long)import->moved);
@@ -641,6 +667,7 @@ static int import_live(struct executor *executor, const struct address *cluster,
     int status = executor_prepare(&import->source) ? run(import, cluster) : CLUSTER_FAILED;
     key_sender_destroy(import->sender);
     executor_deinit(&import->source);
+    mem_free(import->locations);
     mem_free(import);
     return status;
 }

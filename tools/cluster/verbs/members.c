@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "server/base/mem.h"
+#include "tools/cluster/executor/connect.h"
 #include "tools/cluster/executor/connection.h"
 #include "tools/cluster/executor/entry.h"
 #include "tools/cluster/executor/event.h"
@@ -100,7 +101,7 @@ static bool is_about_member(const struct executor *executor, const struct cluste
 /* True when the node has only begun to join this cluster: it knows no other node and has no
  * keys. */
 static bool is_joining(struct executor *executor, const struct address *address) {
-    struct client *client = executor_connect(executor, address->host, address->port);
+    struct client *client = executor_connect(executor, address);
     struct node_list view = {0};
     struct reply *keyspace = client == NULL ? NULL : executor_ask(client, "INFO keyspace");
     bool is_joining = keyspace != NULL && keyspace->kind != REPLY_ERROR &&
@@ -119,7 +120,7 @@ static bool is_joining(struct executor *executor, const struct address *address)
 /* Names the cluster that the node is a member of, to people. */
 static void tell_whose_it_is(struct executor *executor, const struct address *address) {
     if (!executor->context->shows_bar) return;
-    struct client *client = executor_connect(executor, address->host, address->port);
+    struct client *client = executor_connect(executor, address);
     struct node_list view = {0};
     bool is_read = client != NULL && executor_read_view(client, &view);
     for (size_t i = 0; i < view.count && is_read; i++) {
@@ -138,10 +139,10 @@ static struct cluster_node *connect_new(struct executor *executor, const struct 
     bool is_not_empty;
     size_t told = executor->report.text.len;
     if (!executor_add_empty_member(executor, address, &is_not_empty)) {
-        if (is_not_empty && is_joining(executor, address)) {
-            struct cluster_node known = {.port = address->port, .bus_port = address->bus_port};
-            snprintf(known.host, sizeof(known.host), "%s", address->host);
-            struct cluster_node *node = executor_load_more(executor, &known);
+        const struct cluster_node *known =
+            is_not_empty ? executor_identify(executor, address) : NULL;
+        if (known != NULL && is_joining(executor, address)) {
+            struct cluster_node *node = executor_load_more(executor, known);
             if (node->is_reachable) return node;
         }
         if (is_not_empty) {
@@ -175,20 +176,19 @@ static struct cluster_node *plan_join(struct executor *executor, struct addition
 static bool plan_addition(struct executor *executor, struct addition *addition,
                           const struct address *address, struct node_list *replicas) {
     const struct cluster_options *options = &executor->context->options;
-    char host[NODE_HOST_MAX];
-    const char *known_as = address->host;
+    const struct cluster_node *found = executor_identify(executor, address);
+    struct cluster_node *member =
+        found != NULL ? node_list_find(&executor->nodes, found->id) : NULL;
     struct cluster_node *node = NULL;
-    if (find_address(&executor->nodes, known_as, address->port) == NULL &&
-        executor_resolve(known_as, host, sizeof(host))) {
-        known_as = host;
-    }
-    switch (membership_decide_join(&executor->nodes, known_as, address->port, options->adds_replica,
-                                   addition->primary, options->forces_role, &executor->report)) {
+    switch (member == NULL ? JOIN_NEW
+                           : membership_decide_join(&executor->nodes, member->host, member->port,
+                                                    options->adds_replica, addition->primary,
+                                                    options->forces_role, &executor->report)) {
     case JOIN_NEW:
         node = plan_join(executor, addition, address);
         break;
     case JOIN_CHANGE_ROLE:
-        node = find_address(&executor->nodes, known_as, address->port);
+        node = member;
         break;
     case JOIN_DONE:
         fprintf(executor->context->err, "node is a member already\n");

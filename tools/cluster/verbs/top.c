@@ -32,8 +32,7 @@
 struct top {
     struct executor *executor; /* With a context that keeps quiet. */
     const struct cluster_context *context;
-    struct address *addresses; /* Of all nodes that were ever loaded: any of them may answer. */
-    size_t address_count;
+    struct node_list known; /* The nodes that were loaded last: any of them may answer. */
     uint64_t loaded_ms;
     uint32_t interval_ms;
     enum top_order order;
@@ -46,30 +45,11 @@ struct top {
 
 /* ---- loading ---- */
 
-static void remember_addresses(struct top *top) {
-    const struct node_list *nodes = &top->executor->nodes;
-    top->addresses = mem_realloc(top->addresses, (nodes->count + 1) * sizeof(*top->addresses));
-    top->address_count = nodes->count;
-    for (size_t i = 0; i < nodes->count; i++) {
-        struct address *address = &top->addresses[i];
-        *address = (struct address){.port = nodes->items[i]->port};
-        snprintf(address->host, sizeof(address->host), "%s", nodes->items[i]->host);
-    }
-}
-
-/* From whichever node answers. */
 static bool load(struct top *top) {
-    executor_unload(top->executor);
     top->loaded_ms = clock_monotonic_ms();
-    for (size_t i = 0; i < top->address_count; i++) {
-        if (executor_load(top->executor, &top->addresses[i])) {
-            remember_addresses(top);
-            return true;
-        }
-        executor_unload(top->executor);
-        if (interrupt_is_requested()) return false;
-    }
-    return false;
+    if (!executor_load_again(top->executor, &top->known)) return false;
+    executor_copy_nodes(top->executor, &top->known);
+    return true;
 }
 
 /* ---- a sample ---- */
@@ -312,7 +292,6 @@ int executor_top(struct executor *executor, size_t count, const struct bytes *wo
     if (executor_entry_address(executor, count, words, &address) == 0) return CLUSTER_FAILED;
     /* The first load reports errors; later ones are shown in the table. */
     if (!executor_load(executor, &address)) return CLUSTER_FAILED;
-    executor_unload(executor);
     struct cluster_context quiet = *executor->context;
     struct executor loader;
     FILE *nowhere = fopen("/dev/null", "w");
@@ -323,17 +302,16 @@ int executor_top(struct executor *executor, size_t count, const struct bytes *wo
     struct top top = {
         .executor = &loader,
         .context = executor->context,
-        .addresses = mem_alloc(sizeof(*top.addresses)),
-        .address_count = 1,
         .interval_ms =
             seconds > 0 && seconds < 86400 ? (uint32_t)(seconds * 1000) : INTERVAL_DEFAULT_MS,
     };
-    top.addresses[0] = address;
+    executor_copy_nodes(executor, &top.known);
+    executor_unload(executor);
     bool is_done = executor_prepare(&loader) && run(&top, executor);
     top_sample_deinit(&top.sample);
     mem_free(top.stats);
     mem_free(top.stats_before);
-    mem_free(top.addresses);
+    node_list_deinit(&top.known);
     executor_deinit(&loader);
     if (nowhere != NULL) fclose(nowhere);
     return is_done && !interrupt_is_requested() ? CLUSTER_DONE : CLUSTER_FAILED;
