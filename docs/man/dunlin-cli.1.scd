@@ -271,12 +271,18 @@ which keys are evicted next. Ctrl-C ends them with what is known so far.
 *--cluster set-timeout* _host:port_ _milliseconds_
 	Set the cluster-node-timeout of every node, and save it in its configuration file.
 
-*--cluster backup* _host:port_ _folder_ [--cluster-pause _ms_]
+*--cluster backup* _host:port_ _folder_ [--cluster-pause _ms_] [--cluster-shared _require_|_skip_]
 	Write an RDB file of each primary into the folder, as one set. An interrupted backup goes on when it is given again.
-	With a pause all files show one moment: writes wait that long at most.
+	With a pause all files show one moment: writes wait that long at most. Every file is read back. The shared users and
+	options are saved, too; if the user may not read them, that is a warning, or with _require_ a failure.
 
-*--cluster restore* _host:port_ _folder_ [--cluster-restore-on-conflict _fail_|_skip_|_replace_]
+*--cluster restore* _host:port_ _folder_ [--cluster-restore-on-conflict _fail_|_skip_|_replace_] [--cluster-restore-partial] [--cluster-shared _require_|_skip_]
 	Put such a set into a cluster of any size. Given again after an interrupt, it restores what is missing.
+	If the backup lacks slots, name them and write nothing; *--cluster-restore-partial* restores the rest. Shared users
+	and options are added after the keys; those that differ are only overwritten with _replace_.
+
+*--cluster verify-backup* _folder_
+	Check a backup without a cluster, and name the slots whose keys it lacks.
 
 *--cluster import* _host:port_ --cluster-from _host:port_|_file_ [--cluster-copy]
 	Take keys from a server, another cluster or an RDB file. Without *--cluster-copy* they leave the server. With *--cluster-from-plain* only the cluster is reached by TLS.
@@ -287,6 +293,8 @@ which keys are evicted next. Ctrl-C ends them with what is known so far.
 *--cluster top* _host:port_ [-i _seconds_] [--cluster-top-count _count_]
 	Show what all nodes do, live. *o*, *m*, *k* and *l* sort by operations, memory, keys and latency, *s* shows the
 	busiest slots, *q* quits.
+
+_host_ may be a name with several addresses, or a load balancer: every connection checks the id of its node.
 
 With *--plan* a subcommand shows what it would do, and with *--json* it writes objects for programs.
 

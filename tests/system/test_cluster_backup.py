@@ -129,7 +129,7 @@ def test_all_types_go_through(lab, family, data):
 
     smaller = lab.cluster(3, 1, **family) if family else lab.cluster(5, 0)
     done = tool(smaller, 'restore', path)
-    assert '%d keys restored\n' % len(before) in done.stdout and 'keys built' not in done.stdout
+    assert '\n%d keys restored\n' % len(before) in done.stdout and 'built by commands' not in done.stdout
     assert picture(smaller) == before
     for node in smaller.nodes:
         if node.role() == 'master':

@@ -398,6 +398,8 @@ static const struct row rows[] = {
     LENT("--cluster-match", CLUSTER(match)),
     LENT("--cluster-restore-mode", CLUSTER(restore_mode)),
     LENT("--cluster-restore-on-conflict", CLUSTER(on_conflict)),
+    FLAG("--cluster-restore-partial", CLUSTER(restores_partly)),
+    LENT("--cluster-shared", CLUSTER(shared)),
     TIME("--cluster-pause", CLUSTER(pause_ms)),
     NUMBER("--cluster-parallel", CLUSTER(parallel)),
     LENT("--cluster-rate", CLUSTER(rate)),

@@ -7,14 +7,19 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "server/base/crc.h"
 #include "server/base/mem.h"
 #include "server/rdb/rdb_file.h"
+
+#define REPLICATION_ID_LEN 40u
+#define CHECKSUM_BYTES 8u
 
 struct rdb_keys {
     struct bytes bytes; /* The whole file, mapped. */
     struct rdb_reader reader;
     struct rdb_file file;
     uint64_t db;
+    char replication_id[REPLICATION_ID_LEN + 1];
 };
 
 /* An empty file can't be mapped; it is no RDB either. */
@@ -88,6 +93,8 @@ enum status rdb_keys_next(struct rdb_keys *keys, struct rdb_keys_item *out, stru
             return status;
         }
         if (item.kind == RDB_ITEM_KEY) return STATUS_OK;
+        if (item.kind == RDB_ITEM_AUX && bytes_equal_text(item.name, "repl-id"))
+            bytes_to_text(item.value, keys->replication_id, sizeof(keys->replication_id));
         if (item.kind == RDB_ITEM_SELECT_DB) keys->db = item.db;
         if (item.kind != RDB_ITEM_FUNCTION && item.kind != RDB_ITEM_END) continue;
         *out = (struct rdb_keys_item){
@@ -96,6 +103,19 @@ enum status rdb_keys_next(struct rdb_keys *keys, struct rdb_keys_item *out, stru
         };
         return STATUS_OK;
     }
+}
+
+const char *rdb_keys_replication_id(const struct rdb_keys *keys) {
+    return keys->replication_id;
+}
+
+bool rdb_keys_is_intact(const struct rdb_keys *keys) {
+    if (keys->bytes.len <= CHECKSUM_BYTES) return false;
+    size_t len = keys->bytes.len - CHECKSUM_BYTES;
+    uint64_t stored = 0;
+    for (unsigned i = 0; i < CHECKSUM_BYTES; i++)
+        stored |= (uint64_t)keys->bytes.data[len + i] << (8 * i);
+    return stored == 0 || stored == crc64(0, bytes_of(keys->bytes.data, len));
 }
 
 uint64_t rdb_keys_size(const struct rdb_keys *keys) {

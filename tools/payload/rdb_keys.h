@@ -47,6 +47,12 @@ void rdb_keys_close(struct rdb_keys *keys); /* NULL is fine. */
 MUST_USE enum status rdb_keys_next(struct rdb_keys *keys, struct rdb_keys_item *out,
                                    struct buffer *error);
 
+/* The replication id in the file's head, once the first item was read. Empty: none. */
+const char *rdb_keys_replication_id(const struct rdb_keys *keys);
+
+/* True when the file ends with its checksum, or with none. For a file that can't be parsed. O(n). */
+bool rdb_keys_is_intact(const struct rdb_keys *keys);
+
 /* For progress, in bytes. */
 uint64_t rdb_keys_size(const struct rdb_keys *keys);
 uint64_t rdb_keys_offset(const struct rdb_keys *keys);

@@ -160,13 +160,24 @@ static void receive(struct runner *runner, struct rdb_transfer *transfer) {
     }
 }
 
-static void measure(struct runner *runner) {
+static void read_back(struct runner *runner) {
     struct buffer error = {0};
-    struct backup_file *file = &runner->job.file;
+    struct backup_job *job = &runner->job;
+    struct backup_file *file = &job->file;
+    const char *folder = runner->fetch->folder;
     char name[BACKUP_NAME_MAX + 8];
     snprintf(name, sizeof(name), "%s" BACKUP_NEW, file->name);
-    if (!backup_folder_measure(runner->fetch->folder, name, &file->bytes, file->sha256, &error))
-        bytes_to_text(buffer_view(&error), runner->job.error, sizeof(runner->job.error));
+    enum status status = backup_folder_measure(folder, name, &file->bytes, file->sha256, &error)
+                             ? backup_folder_scan(folder, name, file, &error)
+                             : STATUS_IO_ERROR;
+    file->is_proven = status == STATUS_OK;
+    file->key_count = file->content.key_count;
+    if (status == STATUS_UNSUPPORTED) {
+        bytes_to_text(buffer_view(&error), job->warning, sizeof(job->warning));
+    } else if (status != STATUS_OK) {
+        bytes_to_text(buffer_view(&error), job->error, sizeof(job->error));
+        backup_folder_drop(folder, file->name);
+    }
     buffer_deinit(&error);
 }
 
@@ -185,7 +196,7 @@ static void *run(void *arg) {
         struct rdb_transfer *transfer = rdb_transfer_create(client);
         client_set_io_timeout(client, SILENCE_MAX_MS);
         receive(runner, transfer);
-        if (job->error[0] == 0) measure(runner);
+        if (job->error[0] == 0) read_back(runner);
         rdb_transfer_destroy(transfer);
     }
     client_destroy(client);

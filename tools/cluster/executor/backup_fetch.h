@@ -6,7 +6,7 @@
  *     backup_fetch_wait(fetch, BACKUP_JOB_READY, ms) all are connected, no snapshot has begun
  *     backup_fetch_begin(fetch);                     now they do, all at once
  *     backup_fetch_wait(fetch, BACKUP_JOB_BEGUN, ms) each server has fixed what its file shows
- *     backup_fetch_wait(fetch, BACKUP_JOB_DONE, ms)  the files are there, synced and measured
+ *     backup_fetch_wait(fetch, BACKUP_JOB_DONE, ms)  the files are there, synced and read back
  *     backup_fetch_destroy(fetch);                   joins the threads
  *
  * Between READY and BEGUN the caller may hold back all writes, so that all files show one moment. A
@@ -33,6 +33,7 @@ enum backup_job_state {
 struct backup_job {
     struct backup_file file; /* Complete when the job is done and `error` is empty. */
     char error[1024];        /* Why it failed; empty: it did not. */
+    char warning[512];       /* Why the intact file could not be parsed; empty: it could. */
     bool is_done;
 };
 

@@ -9,7 +9,9 @@
 
 #include "server/base/disk.h"
 #include "server/base/mem.h"
+#include "server/base/slot_tag.h"
 #include "server/base/text.h"
+#include "tools/payload/rdb_keys.h"
 
 #define CHUNK_BYTES ((size_t)256 * 1024)
 
@@ -58,8 +60,8 @@ bool backup_folder_read(const char *folder, const char *name, struct buffer *out
     return reason == NULL;
 }
 
-static bool write_synced(const char *path, struct bytes text) {
-    int file = disk_open(AT_FDCWD, path, O_WRONLY | O_CREAT | O_TRUNC);
+/* Closes the file, which may be -1 after a failure. */
+static bool write_synced(int file, struct bytes text) {
     if (file < 0) return false;
     bool is_written = disk_write(file, text, NULL) && disk_sync(file);
     int why = errno;
@@ -76,8 +78,8 @@ bool backup_folder_write(const char *folder, const char *name, struct bytes text
     snprintf(part_name, sizeof(part_name), "%s.part", name);
     const char *to = backup_path(folder, name, &path);
     const char *from = backup_path(folder, part_name, &part);
-    bool is_written = write_synced(from, text) && disk_rename(AT_FDCWD, from, AT_FDCWD, to) &&
-                      disk_sync_folder_of(to);
+    bool is_written = write_synced(disk_open(AT_FDCWD, from, O_WRONLY | O_CREAT | O_TRUNC), text) &&
+                      disk_rename(AT_FDCWD, from, AT_FDCWD, to) && disk_sync_folder_of(to);
     if (!is_written) {
         fail(error, "Can't write", to);
         disk_clean_up(AT_FDCWD, from);
@@ -85,6 +87,11 @@ bool backup_folder_write(const char *folder, const char *name, struct bytes text
     buffer_deinit(&path);
     buffer_deinit(&part);
     return is_written;
+}
+
+static void format_digest(const unsigned char *digest, char out[static SHA256_TEXT_LEN + 1]) {
+    for (unsigned i = 0; i < SHA256_TEXT_LEN / 2; i++)
+        snprintf(out + (size_t)i * 2, 3, "%02x", digest[i]);
 }
 
 static void take_digest(void *context, struct bytes piece) {
@@ -101,13 +108,88 @@ bool backup_folder_measure(const char *folder, const char *name, uint64_t *out_b
     if (!is_read) fail(error, "Can't read", (const char *)path.data);
     EVP_DigestFinal_ex(context, digest, NULL);
     EVP_MD_CTX_free(context);
-    for (unsigned i = 0; i < SHA256_TEXT_LEN / 2; i++)
-        snprintf(out_sha256 + (size_t)i * 2, 3, "%02x", digest[i]);
+    format_digest(digest, out_sha256);
     struct stat found;
     *out_bytes =
         is_read && stat((const char *)path.data, &found) == 0 ? (uint64_t)found.st_size : 0;
     buffer_deinit(&path);
     return is_read;
+}
+
+bool backup_folder_verify(const char *folder, const char *name, const char *sha256,
+                          struct buffer *error) {
+    char found[SHA256_TEXT_LEN + 1];
+    uint64_t bytes;
+    if (sha256[0] == 0) return true;
+    if (!backup_folder_measure(folder, name, &bytes, found, error)) return false;
+    if (strcmp(found, sha256) == 0) return true;
+    buffer_append_format(error, "%s/%s is not what was saved: its checksum is wrong", folder, name);
+    return false;
+}
+
+void backup_folder_drop(const char *folder, const char *name) {
+    struct buffer path = {0};
+    char new_name[BACKUP_NAME_MAX + 8];
+    snprintf(new_name, sizeof(new_name), "%s" BACKUP_NEW, name);
+    if (access(backup_path(folder, new_name, &path), F_OK) == 0)
+        disk_clean_up(AT_FDCWD, (const char *)path.data);
+    buffer_deinit(&path);
+}
+
+bool backup_folder_write_part(const char *folder, enum backup_part_kind kind, struct bytes text,
+                              struct backup_part *out, struct buffer *error) {
+    struct buffer path = {0};
+    unsigned char digest[EVP_MAX_MD_SIZE];
+    char name[BACKUP_NAME_MAX];
+    snprintf(name, sizeof(name), "%s" BACKUP_NEW, backup_part_name(kind));
+    const char *to = backup_path(folder, name, &path);
+    EVP_Digest(text.data, text.len, digest, NULL, EVP_sha256(), NULL);
+    format_digest(digest, out->sha256);
+    /* It has this mode from its creation on, so no other user can have it open. */
+    int file = open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR);
+    bool is_written = (write_synced(file, text) || fail(error, "Can't write", to)) &&
+                      backup_folder_verify(folder, name, out->sha256, error);
+    if (is_written) out->state = BACKUP_PART_SAVED;
+    buffer_deinit(&path);
+    return is_written;
+}
+
+/* ---- RDB files ---- */
+
+static enum status count_keys(struct rdb_keys *keys, const struct slot_set *slots,
+                              struct backup_content *content, struct buffer *error) {
+    for (;;) {
+        struct rdb_keys_item item;
+        enum status status = rdb_keys_next(keys, &item, error);
+        if (status != STATUS_OK || item.kind == RDB_KEYS_END) return status;
+        if (item.kind != RDB_KEYS_KEY) continue;
+        unsigned slot = slot_of_key(item.name);
+        slot_set_add(&content->used_slots, slot);
+        if (slot_set_has(slots, slot)) {
+            content->key_count++;
+        } else {
+            content->unowned_count++;
+        }
+    }
+}
+
+enum status backup_folder_scan(const char *folder, const char *name, struct backup_file *file,
+                               struct buffer *error) {
+    struct buffer path = {0};
+    struct backup_content content = {.is_read = true};
+    struct rdb_keys *keys = NULL;
+    enum status status = rdb_keys_open(backup_path(folder, name, &path), &keys, error);
+    if (status == STATUS_OK) {
+        status = count_keys(keys, &file->slots, &content, error);
+        if (status != STATUS_OK) buffer_append_format(error, " in %s", (const char *)path.data);
+        if (status == STATUS_UNSUPPORTED && !rdb_keys_is_intact(keys)) status = STATUS_BAD_CHECKSUM;
+        snprintf(content.replication_id, sizeof(content.replication_id), "%s",
+                 rdb_keys_replication_id(keys));
+    }
+    file->content = status == STATUS_OK ? content : (struct backup_content){0};
+    rdb_keys_close(keys);
+    buffer_deinit(&path);
+    return status;
 }
 
 /* ---- manifests ---- */
@@ -157,6 +239,13 @@ static void remove_old(const char *folder, const struct backup_manifest *old,
             is_used |= strcmp(new->files[k].name, name) == 0;
         if (!is_used) disk_clean_up(AT_FDCWD, backup_path(folder, name, &path));
     }
+    for (int kind = 0; kind < BACKUP_PART_COUNT; kind++) {
+        if (old->parts[kind].state == BACKUP_PART_SAVED &&
+            new->parts[kind].state != BACKUP_PART_SAVED)
+            disk_clean_up(
+                AT_FDCWD,
+                backup_path(folder, backup_part_name((enum backup_part_kind)kind), &path));
+    }
     disk_clean_up(AT_FDCWD, backup_path(folder, BACKUP_MANIFEST, &path));
     buffer_deinit(&path);
 }
@@ -175,6 +264,10 @@ bool backup_folder_publish(const char *folder, struct buffer *error) {
         remove_old(folder, &old, &new);
         for (size_t i = 0; is_done && i < new.count; i++)
             is_done = give_name(folder, new.files[i].name, error);
+        for (int kind = 0; is_done && kind < BACKUP_PART_COUNT; kind++) {
+            if (new.parts[kind].state == BACKUP_PART_SAVED)
+                is_done = give_name(folder, backup_part_name((enum backup_part_kind)kind), error);
+        }
         is_done = is_done && give_name(folder, BACKUP_NODES, error) &&
                   give_name(folder, BACKUP_MANIFEST, error);
         backup_manifest_deinit(&old);

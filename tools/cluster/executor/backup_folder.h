@@ -41,6 +41,23 @@ MUST_USE bool backup_folder_measure(const char *folder, const char *name, uint64
                                     char out_sha256[static SHA256_TEXT_LEN + 1],
                                     struct buffer *error);
 
+/* Compares a file with its checksum; an empty `sha256` is not known, and passes. */
+MUST_USE bool backup_folder_verify(const char *folder, const char *name, const char *sha256,
+                                   struct buffer *error);
+
+/* Parses an RDB file and fills in `file->content`. Returns STATUS_UNSUPPORTED if its own checksum is
+ * right and it has data that this version can't read. `error` gets the reason of any failure. */
+enum status backup_folder_scan(const char *folder, const char *name, struct backup_file *file,
+                               struct buffer *error);
+
+/* Writes a part as `<name>.new`, for its owner's eyes only, reads it back and fills in `out`. */
+MUST_USE bool backup_folder_write_part(const char *folder, enum backup_part_kind kind,
+                                       struct bytes text, struct backup_part *out,
+                                       struct buffer *error);
+
+/* Removes `<name>.new`. */
+void backup_folder_drop(const char *folder, const char *name);
+
 /* Finishes what a complete new manifest has begun: renames the new files over the old ones, and
  * removes old ones that have no successor. Does nothing when there is no such manifest. */
 MUST_USE bool backup_folder_publish(const char *folder, struct buffer *error);

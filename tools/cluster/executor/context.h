@@ -47,6 +47,8 @@ struct cluster_options {
     const char *match;        /* import: only keys of this pattern. */
     const char *restore_mode; /* restore: load or seed. */
     const char *on_conflict;  /* restore, import: fail, skip or replace. */
+    bool restores_partly;     /* restore: the good files of a backup that has bad ones. */
+    const char *shared;       /* backup, restore: require or skip the shared users and options. */
     int64_t pause_ms;         /* backup: writes stand still so long at most; 0: they don't. */
 
     /* Moving keys. */

@@ -335,7 +335,8 @@ static void tell_counts(struct reading *reading, const struct key_sender_counts 
     if (json != NULL) executor_event_end(reading->executor);
 }
 
-bool executor_restore_files(struct executor *executor, size_t count, const struct key_file *files) {
+bool executor_restore_files(struct executor *executor, size_t count, const struct key_file *files,
+                            bool (*prepare)(void *context), void *context) {
     struct reading reading = {.executor = executor, .files = files, .count = count};
     struct key_sender_counts counts = {0};
     bool only_plans = executor->context->options.only_plans;
@@ -345,6 +346,7 @@ bool executor_restore_files(struct executor *executor, size_t count, const struc
         only_plans || (reading.on_conflict == SENDER_FAIL && !is_cluster_empty(executor));
     bool is_done = !must_look || run_pass(&reading, PASS_COMPARE, &counts);
     bool must_write = !must_look || counts.missing > 0 || reading.has_libraries;
+    if (is_done && !only_plans && prepare != NULL) is_done = prepare(context);
     if (is_done && !only_plans && must_write) is_done = write_and_count(&reading, &counts);
     if (is_done && only_plans) {
         report_plain(&executor->report, "No conflicts. Nothing was changed.\n");

@@ -4,6 +4,18 @@
 #include "tools/client/format.h"
 #include "tools/client/json.h"
 
+const char *backup_part_name(enum backup_part_kind kind) {
+    return kind == BACKUP_PART_USERS ? "shared-users.acl" : "shared-options.conf";
+}
+
+const char *backup_part_member(enum backup_part_kind kind) {
+    return kind == BACKUP_PART_USERS ? "shared_users" : "shared_options";
+}
+
+const char *backup_part_title(enum backup_part_kind kind) {
+    return kind == BACKUP_PART_USERS ? "shared users" : "shared options";
+}
+
 void backup_manifest_deinit(struct backup_manifest *manifest) {
     mem_free(manifest->files);
     *manifest = (struct backup_manifest){0};
@@ -27,6 +39,20 @@ const struct backup_file *backup_manifest_find(const struct backup_manifest *man
     return NULL;
 }
 
+void backup_manifest_add_slots(const struct backup_manifest *manifest, struct slot_set *slots) {
+    for (size_t i = 0; i < manifest->count; i++)
+        slot_set_add_all(slots, &manifest->files[i].slots);
+}
+
+void backup_manifest_find_unassigned(const struct backup_manifest *manifest, struct slot_set *out) {
+    struct slot_set listed = {0};
+    backup_manifest_add_slots(manifest, &listed);
+    *out = (struct slot_set){0};
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
+        if (!slot_set_has(&listed, slot)) slot_set_add(out, slot);
+    }
+}
+
 bool backup_file_is_of(const struct backup_file *file, const struct cluster_node *node) {
     return strcmp(file->node_id, node->id) == 0 && file->epoch == node->config_epoch &&
            memcmp(&file->slots, &node->slots, sizeof(file->slots)) == 0;
@@ -48,6 +74,15 @@ static void write_file(const struct backup_file *file, struct json *json) {
     json_text(json, "replication_id", bytes_of_text(file->replication_id));
     json_number(json, "replication_offset", file->offset);
     json_number(json, "taken_ms", file->taken_ms);
+    if (file->is_proven) json_number(json, "keys", (int64_t)file->key_count);
+    json_end(json);
+}
+
+static void write_part(const struct backup_part *part, const char *name, struct json *json) {
+    if (part->state == BACKUP_PART_ABSENT) return;
+    json_object(json, name);
+    json_bool(json, "saved", part->state == BACKUP_PART_SAVED);
+    if (part->state == BACKUP_PART_SAVED) json_text(json, "sha256", bytes_of_text(part->sha256));
     json_end(json);
 }
 
@@ -61,6 +96,8 @@ void backup_manifest_write(const struct backup_manifest *manifest, struct buffer
     json_bool(&json, "one_moment", manifest->is_one_moment);
     json_number(&json, "started_ms", manifest->started_ms);
     json_number(&json, "finished_ms", manifest->finished_ms);
+    for (int kind = 0; kind < BACKUP_PART_COUNT; kind++)
+        write_part(&manifest->parts[kind], backup_part_member((enum backup_part_kind)kind), &json);
     json_array(&json, "files");
     for (size_t i = 0; i < manifest->count; i++) {
         buffer_append_text(out, i == 0 ? "\n" : "");

@@ -15,6 +15,7 @@
 #include "server/base/bytes.h"
 #include "server/base/compiler.h"
 #include "server/base/status.h"
+#include "tools/cluster/plan/address.h"
 #include "tools/cluster/plan/node_model.h"
 
 #define BACKUP_FORMAT "dunlin-backup"
@@ -22,6 +23,15 @@
 #define BACKUP_FILES_MAX 16384u /* As many as there are slots. */
 #define BACKUP_NAME_MAX 512u
 #define SHA256_TEXT_LEN 64u
+
+/* What reading an RDB file has found. */
+struct backup_content {
+    bool is_read;           /* To its end; otherwise the rest is zero. */
+    uint64_t key_count;     /* In the file's slots, in all databases. */
+    uint64_t unowned_count; /* In other slots. */
+    struct slot_set used_slots;
+    char replication_id[NODE_ID_LEN + 1]; /* Empty: the file names none. */
+};
 
 struct backup_file {
     char name[BACKUP_NAME_MAX]; /* Without a folder. */
@@ -34,9 +44,30 @@ struct backup_file {
     char sha256[SHA256_TEXT_LEN + 1]; /* Lower-case hex; empty: not known. */
     char version[32];                 /* Of the server, as in "valkey 9.1.2". */
     char replication_id[NODE_ID_LEN + 1];
-    int64_t offset;   /* The offset in that history at which the file was made. */
-    int64_t taken_ms; /* Unix time of that moment. */
+    int64_t offset;                /* The offset in that history at which the file was made. */
+    int64_t taken_ms;              /* Unix time of that moment. */
+    bool is_proven;                /* Its node has proved its id, and the file was read back. */
+    uint64_t key_count;            /* That the read-back found in its slots. */
+    struct backup_content content; /* Not in the manifest. */
 };
+
+/* The parts of a backup beside the RDB files. */
+enum backup_part_kind { BACKUP_PART_USERS, BACKUP_PART_OPTIONS, BACKUP_PART_COUNT };
+
+enum backup_part_state {
+    BACKUP_PART_ABSENT, /* The cluster has none, or it was not asked for. */
+    BACKUP_PART_SAVED,
+    BACKUP_PART_DENIED, /* The backup's user may not read it. */
+};
+
+struct backup_part {
+    enum backup_part_state state;
+    char sha256[SHA256_TEXT_LEN + 1];
+};
+
+const char *backup_part_name(enum backup_part_kind kind);   /* Of its file. */
+const char *backup_part_member(enum backup_part_kind kind); /* Its name in the manifest. */
+const char *backup_part_title(enum backup_part_kind kind);  /* For messages. */
 
 struct backup_manifest {
     bool is_complete;   /* All files are there. */
@@ -47,6 +78,8 @@ struct backup_manifest {
     struct backup_file *files; /* Owned. */
     size_t count;
     size_t cap;
+    struct backup_part parts[BACKUP_PART_COUNT];
+    struct address entry; /* Of the command line, from nodes.json; port 0: not known. */
 };
 
 void backup_manifest_deinit(struct backup_manifest *manifest);
@@ -57,6 +90,12 @@ struct backup_file *backup_manifest_add(struct backup_manifest *manifest);
 /* NULL when there is none of this node. */
 const struct backup_file *backup_manifest_find(const struct backup_manifest *manifest,
                                                const char *node_id);
+
+/* Adds the slots of all files to `slots`. */
+void backup_manifest_add_slots(const struct backup_manifest *manifest, struct slot_set *slots);
+
+/* The slots that no file has. */
+void backup_manifest_find_unassigned(const struct backup_manifest *manifest, struct slot_set *out);
 
 /* True when both files are of the same node with the same claims: a file that is there needs not
  * be fetched again. */

@@ -96,7 +96,18 @@ static bool read_file(json_object *object, struct backup_file *file) {
     file->epoch = (uint64_t)read_number(object, "epoch");
     file->offset = read_number(object, "replication_offset");
     file->taken_ms = read_number(object, "taken_ms");
+    file->is_proven = json_object_object_get_ex(object, "keys", NULL);
+    file->key_count = (uint64_t)read_number(object, "keys");
     return true;
+}
+
+static bool read_part(json_object *root, const char *name, struct backup_part *part) {
+    json_object *object;
+    if (!json_object_object_get_ex(root, name, &object)) return true;
+    if (!json_object_is_type(object, json_type_object)) return false;
+    part->state = read_bool(object, "saved") ? BACKUP_PART_SAVED : BACKUP_PART_DENIED;
+    return part->state == BACKUP_PART_DENIED ||
+           read_text(object, "sha256", part->sha256, sizeof(part->sha256));
 }
 
 static enum status read_manifest(json_object *root, struct backup_manifest *out,
@@ -118,6 +129,11 @@ static enum status read_manifest(json_object *root, struct backup_manifest *out,
     out->is_one_moment = read_bool(root, "one_moment");
     out->started_ms = read_number(root, "started_ms");
     out->finished_ms = read_number(root, "finished_ms");
+    for (int kind = 0; kind < BACKUP_PART_COUNT; kind++) {
+        const char *name = backup_part_member((enum backup_part_kind)kind);
+        if (!read_part(root, name, &out->parts[kind]))
+            return refuse(out, error, STATUS_BAD_FORMAT, "its member %s is not valid", name);
+    }
     for (size_t i = 0; i < json_object_array_length(files) && i < BACKUP_FILES_MAX; i++) {
         if (!read_file(json_object_array_get_idx(files, i), backup_manifest_add(out))) {
             return refuse(out, error, STATUS_BAD_FORMAT,
@@ -139,6 +155,8 @@ enum status backup_manifest_read(struct bytes text, struct backup_manifest *out,
 static bool read_node(json_object *node, struct backup_manifest *out) {
     json_object *primary;
     if (!json_object_is_type(node, json_type_object)) return false;
+    if (out->entry.port == 0 && read_text(node, "host", out->entry.host, sizeof(out->entry.host)))
+        out->entry.port = (int)read_number(node, "port");
     bool is_replica = json_object_object_get_ex(node, "replicate", &primary) && primary != NULL;
     if (is_replica) return true;
     struct backup_file *file = backup_manifest_add(out);

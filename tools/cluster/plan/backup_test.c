@@ -4,6 +4,7 @@
 #include <criterion/criterion.h>
 
 #include "server/base/mem.h"
+#include "tools/cluster/plan/backup_audit.h"
 #include "tools/cluster/plan/backup_manifest.h"
 
 #define A "cb8071e5e643d78deff963479704fce2a2710a05"
@@ -116,4 +117,52 @@ Test(backup_nodes, name_the_primaries) {
     node_list_deinit(&nodes);
     buffer_deinit(&text);
     buffer_deinit(&error);
+}
+
+/* Shard `index` has 100 slots. Its file has a key in each of `used` slots of shard `source`. */
+static void add_shard(struct backup_manifest *manifest, const char *host, unsigned source,
+                      unsigned used, const char *id) {
+    unsigned index = (unsigned)manifest->count;
+    struct backup_file *file = backup_manifest_add(manifest);
+    snprintf(file->host, sizeof(file->host), "%s", host);
+    snprintf(file->content.replication_id, sizeof(file->content.replication_id), "%s", id);
+    file->port = 7000;
+    file->content.is_read = true;
+    *(source == index ? &file->content.key_count : &file->content.unowned_count) = used;
+    for (unsigned i = 0; i < 100; i++) {
+        slot_set_add(&file->slots, 100 * index + i);
+        if (i < used) slot_set_add(&file->content.used_slots, 100 * source + i);
+    }
+}
+
+Test(backup_audit, tells_another_shard_from_an_empty_one) {
+    static const struct {
+        const char *name;
+        const char *host; /* Of the first file, which came through the entry address. */
+        const char *id;
+        unsigned source, used, used_by_second;
+        bool is_foreign;
+    } cases[] = {
+        {"its own keys", "nodes.test", A, 0, 50, 50, false},
+        {"an empty shard", "nodes.test", A, 0, 0, 50, false},
+        {"a few unowned keys", "10.0.0.1", A, 1, 2, 50, false},
+        {"the second shard", "10.0.0.1", B, 1, 50, 50, true},
+        {"the second shard, with one key", "10.0.0.1", B, 1, 1, 1, true},
+        {"the second shard, empty", "10.0.0.1", B, 1, 0, 0, true},
+        {"the second shard, without an id", "10.0.0.1", "", 1, 1, 1, true},
+        {"a shard of another cluster", "10.0.0.1", A, 1, 50, 50, true},
+        {"only other keys, through a name", "nodes.test", A, 1, 2, 50, true},
+    };
+    for (size_t i = 0; i < ARRAY_COUNT(cases); i++) {
+        struct backup_manifest manifest = {.is_exact = true, .entry.port = 7000};
+        const struct backup_file *source;
+        snprintf(manifest.entry.host, sizeof(manifest.entry.host), "%s", cases[i].host);
+        add_shard(&manifest, cases[i].host, cases[i].source, cases[i].used, cases[i].id);
+        add_shard(&manifest, "10.0.0.2", 1, cases[i].used_by_second, B);
+        cr_expect_eq(backup_file_is_foreign(&manifest, &manifest.files[0], &source),
+                     cases[i].is_foreign, "%s", cases[i].name);
+        cr_expect_not(backup_file_is_foreign(&manifest, &manifest.files[1], &source), "%s",
+                      cases[i].name);
+        backup_manifest_deinit(&manifest);
+    }
 }

@@ -3,6 +3,7 @@ cluster_plan_lib = static_library(
   'address.c',
   'address_map.c',
   'allocation.c',
+  'backup_audit.c',
   'backup_manifest.c',
   'backup_manifest_read.c',
   'check.c',

@@ -50,10 +50,12 @@ static const struct entry verbs[] = {
      "unless --cluster-copy is given. Given again, it goes on where it was interrupted.\n"},
     {"backup",
      "Writes an RDB file of each master and a description of the cluster into a folder, as one\n"
-     "set. Given again, it goes on where it was interrupted.\n"},
+     "set, with the shared users and options. Given again, it goes on where it was interrupted.\n"},
     {"restore", "Puts such a folder into a cluster of any size, or makes fresh nodes the cluster "
                 "that it was.\n"
                 "Given again, it goes on where it was interrupted.\n"},
+    {"verify-backup",
+     "Reads such a folder and names the slots whose keys it lacks. Needs no cluster.\n"},
     {"top", "Shows what the nodes do, again and again.\n"},
     {"map", "Draws who has which slots, and how much is in them.\n"},
     {"nodes", "Lists the nodes: id, address, role, slots, epoch, state, zone.\n"},
@@ -119,8 +121,10 @@ static const struct entry options[] = {
     {"--cluster-replicas", "replicas of each master"},
     {"--cluster-restore-mode", "load: into any cluster; seed: into fresh nodes, as it was"},
     {"--cluster-restore-on-conflict", "what happens to keys that exist already"},
+    {"--cluster-restore-partial", "restores what is left of a backup that lacks slots"},
     {"--cluster-resume", "goes on with the newest interrupted run"},
     {"--cluster-search-multiple-owners", "also looks for slots that several nodes have keys of"},
+    {"--cluster-shared", "shared users and options: fails without them, or leaves them out"},
     {"--cluster-simulate", "shows the moves, moves nothing"},
     {"--cluster-slave", "as a replica"},
     {"--cluster-slots", "how many slots"},

@@ -3,7 +3,7 @@
  * The set is consistent when each slot is in one file only. Nodes raise their epoch when they take
  * a slot, so a file is valid if its node has the same slots and the same epoch before and after the
  * transfer. Files of nodes that changed are fetched again; the others stay, including those of an
- * interrupted run.
+ * interrupted run. Each file is read back, and its keys are compared with its slots.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -13,19 +13,22 @@
 
 #include "server/base/clock.h"
 #include "server/base/crc.h"
-#include "server/base/disk.h"
 #include "server/base/disk_fault.h"
 #include "server/base/mem.h"
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/backup_fetch.h"
 #include "tools/cluster/executor/backup_folder.h"
+#include "tools/cluster/executor/backup_set.h"
 #include "tools/cluster/executor/connection.h"
 #include "tools/cluster/executor/entry.h"
 #include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/executor.h"
 #include "tools/cluster/executor/load.h"
+#include "tools/cluster/executor/shared_backup.h"
 #include "tools/cluster/executor/show.h"
+#include "tools/cluster/plan/backup_audit.h"
 #include "tools/cluster/plan/backup_manifest.h"
+#include "tools/cluster/plan/info_text.h"
 #include "tools/cluster/verbs/verbs.h"
 
 #define ROUNDS_MAX 4u            /* How often files are fetched while slots move. */
@@ -79,17 +82,9 @@ static bool is_saved(const struct cluster_node *node) {
     return !node->is_replica && (node->is_reachable || slot_set_count(&node->slots) > 0);
 }
 
-static void drop_file(const struct backup *backup, const struct backup_file *file) {
-    struct buffer path = {0};
-    char name[BACKUP_NAME_MAX + 8];
-    snprintf(name, sizeof(name), "%s" BACKUP_NEW, file->name);
-    disk_clean_up(AT_FDCWD, backup_path(backup->folder, name, &path));
-    buffer_deinit(&path);
-}
-
 static void drop_files(struct backup *backup) {
     for (size_t i = 0; i < backup->manifest.count; i++)
-        drop_file(backup, &backup->manifest.files[i]);
+        backup_folder_drop(backup->folder, backup->manifest.files[i].name);
     backup->manifest.count = 0;
 }
 
@@ -103,7 +98,7 @@ static void drop_outdated(struct backup *backup) {
         if (node != NULL && is_saved(node) && backup_file_is_of(file, node)) {
             manifest->files[kept++] = *file;
         } else {
-            drop_file(backup, file);
+            backup_folder_drop(backup->folder, file->name);
         }
     }
     manifest->count = kept;
@@ -218,6 +213,12 @@ static bool take_job(struct backup *backup, const struct backup_job *job) {
     fprintf(context->err, "SYNC sent to %s, writing %llu bytes to '%s/%s'\n",
             context->profile->primary, (unsigned long long)file->bytes, backup->folder, file->name);
     fprintf(context->err, "Transfer finished with success.\n");
+    if (job->warning[0] != 0) {
+        report_warning(&backup->executor->report,
+                       "*** The file of node %s:%d is intact, but this version can neither check "
+                       "nor restore its keys: %s\n",
+                       file->host, file->port, job->warning);
+    }
     write_file_event(backup, file);
     *backup_manifest_add(&backup->manifest) = *file;
     return save_manifest(backup);
@@ -280,6 +281,55 @@ static bool fetch_files(struct backup *backup) {
     return is_fetched;
 }
 
+/* ---- keys and slots ---- */
+
+/* A file with only unowned keys may be that of an empty shard, if it has the node's history. */
+static bool is_confirmed_by_node(struct backup *backup, const struct backup_file *file) {
+    const struct backup_content *content = &file->content;
+    if (content->key_count > 0 || content->unowned_count == 0 || slot_set_is_empty(&file->slots))
+        return true;
+    struct executor *executor = backup->executor;
+    const struct member *member =
+        executor_member(executor, node_list_find(&executor->nodes, file->node_id));
+    struct reply *info =
+        member->client != NULL ? executor_ask(member->client, "INFO replication") : NULL;
+    const char *history =
+        content->replication_id[0] != 0 ? content->replication_id : file->replication_id;
+    struct bytes id;
+    bool is_confirmed = info != NULL && info_find(info->text, "master_replid", &id) &&
+                        bytes_equal_text(id, history);
+    reply_destroy(info);
+    return is_confirmed;
+}
+
+/* After a failure no file is kept for the next run. */
+static bool check_shards(struct backup *backup) {
+    bool is_good = true;
+    for (size_t i = 0; i < backup->manifest.count; i++) {
+        const struct backup_file *file = &backup->manifest.files[i];
+        const struct backup_file *source;
+        if (!backup_file_is_foreign(&backup->manifest, file, &source) &&
+            is_confirmed_by_node(backup, file))
+            continue;
+        backup_file_describe_foreign(file, source, &backup->error);
+        buffer_append_text(&backup->error, ". These slots would be missing: ");
+        slot_set_append_runs(&file->slots, false, &backup->error);
+        is_good = tell_error(backup);
+    }
+    if (!is_good) drop_files(backup);
+    return is_good;
+}
+
+static bool has_slots(struct executor *executor) {
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        if (!slot_set_is_empty(&executor->nodes.items[i]->slots)) return true;
+    }
+    report_error(&executor->report,
+                 "[ERR] Node %s:%d knows no node with slots: it is not in a cluster yet\n",
+                 executor->nodes.items[0]->host, executor->nodes.items[0]->port);
+    return false;
+}
+
 /* ---- the whole ---- */
 
 /* With --plan. */
@@ -324,6 +374,26 @@ static bool collect(struct backup *backup) {
     return false;
 }
 
+/* Drops the files of an interrupted run that are damaged, or whose node was never proved. */
+static void drop_doubtful(struct backup *backup) {
+    struct backup_manifest *manifest = &backup->manifest;
+    struct buffer ignored = {0};
+    size_t kept = 0;
+    for (size_t i = 0; i < manifest->count; i++) {
+        struct backup_file *file = &manifest->files[i];
+        char name[BACKUP_NAME_MAX + 8];
+        snprintf(name, sizeof(name), "%s" BACKUP_NEW, file->name);
+        if (file->is_proven && backup_folder_verify(backup->folder, name, file->sha256, &ignored) &&
+            backup_folder_scan(backup->folder, name, file, &ignored) == STATUS_OK) {
+            manifest->files[kept++] = *file;
+        } else {
+            backup_folder_drop(backup->folder, file->name);
+        }
+    }
+    manifest->count = kept;
+    buffer_deinit(&ignored);
+}
+
 /* Files that an interrupted run has left, unless they are too old to belong to this one. */
 static void take_over(struct backup *backup) {
     struct backup_manifest *manifest = &backup->manifest;
@@ -338,6 +408,7 @@ static void take_over(struct backup *backup) {
         manifest->started_ms = now;
     }
     drop_outdated(backup);
+    drop_doubtful(backup);
     if (manifest->count > 0) {
         fprintf(backup->executor->context->err,
                 "Going on with a backup that was interrupted: %zu file(s) are there\n",
@@ -412,17 +483,21 @@ static bool order_fault(const struct executor *executor) {
 
 static bool run(struct backup *backup) {
     struct executor *executor = backup->executor;
-    if (!order_fault(executor)) return false;
+    if (!order_fault(executor) || !executor_check_shared_option(executor)) return false;
     if (!is_folder_usable(backup) || !executor_load(executor, &backup->entry)) return false;
     backup->is_clean = executor_check(executor);
-    if (!can_reach_all(executor)) return false;
+    if (!can_reach_all(executor) || !has_slots(executor)) return false;
     if (executor->context->options.only_plans) {
+        if (!executor_save_shared(executor, backup->folder, &backup->manifest)) return false;
         describe(backup);
         return true;
     }
     if (!backup_folder_publish(backup->folder, &backup->error)) return tell_error(backup);
     take_over(backup);
-    if (!collect(backup) || !finish(backup)) return false;
+    if (!executor_save_shared(executor, backup->folder, &backup->manifest) || !collect(backup) ||
+        !has_slots(executor) || !check_shards(backup) || !finish(backup))
+        return false;
+    executor_warn_of_unassigned(executor, &backup->manifest);
     if (!backup->is_clean) {
         report_warning(&executor->report,
                        "*** Cluster seems to have some problems, please be aware of it if you're "

@@ -647,7 +647,8 @@ static bool import_file(struct executor *executor, const struct address *cluster
     executor_flush(executor);
     if (!executor_load(executor, cluster) || !executor_check(executor)) return false;
     char *copy = bytes_copy_text(bytes_of_text(path));
-    bool is_done = executor_restore_files(executor, 1, &(struct key_file){.path = copy});
+    bool is_done =
+        executor_restore_files(executor, 1, &(struct key_file){.path = copy}, NULL, NULL);
     mem_free(copy);
     return is_done;
 }

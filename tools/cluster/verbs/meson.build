@@ -16,6 +16,7 @@ cluster_verbs_lib = static_library(
   'steer.c',
   'tables.c',
   'top.c',
+  'verify_backup.c',
   dependencies: [cluster_executor_dep])
 cluster_verbs_dep = declare_dependency(
   link_with: cluster_verbs_lib, dependencies: [cluster_executor_dep])

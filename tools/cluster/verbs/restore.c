@@ -1,19 +1,18 @@
 /* restore: a backup goes back into a cluster of any size, or into fresh nodes, which become the
  * cluster that it was. */
-#include <dirent.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "server/base/mem.h"
-#include "tools/client/parallel.h"
-#include "tools/cluster/executor/backup_folder.h"
+#include "tools/cluster/executor/backup_set.h"
 #include "tools/cluster/executor/entry.h"
 #include "tools/cluster/executor/executor.h"
 #include "tools/cluster/executor/formation.h"
 #include "tools/cluster/executor/key_files.h"
 #include "tools/cluster/executor/load.h"
+#include "tools/cluster/executor/shared_backup.h"
+#include "tools/cluster/executor/shared_restore.h"
 #include "tools/cluster/executor/show.h"
 #include "tools/cluster/plan/backup_manifest.h"
 #include "tools/cluster/plan/describe.h"
@@ -22,116 +21,10 @@
 struct restore {
     struct executor *executor;
     const char *folder;
-    struct backup_manifest manifest;
-    struct buffer error;
-    struct buffer *file_errors; /* Of each file, from the threads that read them. */
-    bool seeds;                 /* The nodes are fresh. */
+    struct backup_set set;
+    struct shared_restore shared;
+    bool seeds; /* The nodes are fresh. */
 };
-
-static bool tell_error(struct restore *restore) {
-    report_error(&restore->executor->report, "[ERR] %.*s\n",
-                 BYTES_PRINTED(buffer_view(&restore->error)));
-    buffer_clear(&restore->error);
-    return false;
-}
-
-/* ---- the content of the folder ---- */
-
-/* Tools name files by the node's id: `redis-node-<ip>-<port>-<id>.rdb`. */
-static bool find_file(const char *folder, struct backup_file *file) {
-    char ending[NODE_ID_LEN + 8];
-    struct dirent *entry;
-    DIR *names = opendir(folder);
-    int ending_len = snprintf(ending, sizeof(ending), "-%s.rdb", file->node_id);
-    while (names != NULL && file->name[0] == 0 && (entry = readdir(names)) != NULL) {
-        size_t len = strlen(entry->d_name);
-        if (len > (size_t)ending_len && len < sizeof(file->name) &&
-            strcmp(entry->d_name + len - ending_len, ending) == 0)
-            memcpy(file->name, entry->d_name, len + 1);
-    }
-    if (names != NULL) closedir(names);
-    return file->name[0] != 0;
-}
-
-/* A backup of another tool: nodes.json and files. */
-static bool read_foreign(struct restore *restore) {
-    struct buffer text = {0};
-    struct buffer reason = {0};
-    bool is_read = backup_folder_read(restore->folder, BACKUP_NODES, &text, &restore->error);
-    if (is_read &&
-        backup_nodes_read(buffer_view(&text), &restore->manifest, &reason) != STATUS_OK) {
-        buffer_append_format(&restore->error, "%s/" BACKUP_NODES ": %.*s", restore->folder,
-                             BYTES_PRINTED(buffer_view(&reason)));
-        is_read = false;
-    }
-    for (size_t i = 0; is_read && i < restore->manifest.count; i++) {
-        struct backup_file *file = &restore->manifest.files[i];
-        if (find_file(restore->folder, file)) continue;
-        buffer_append_format(&restore->error, "The file of node %s is missing in %s", file->node_id,
-                             restore->folder);
-        is_read = false;
-    }
-    buffer_deinit(&text);
-    buffer_deinit(&reason);
-    return is_read;
-}
-
-static bool has_file(const struct restore *restore, const char *name) {
-    struct buffer path = {0};
-    bool has = access(backup_path(restore->folder, name, &path), F_OK) == 0;
-    buffer_deinit(&path);
-    return has;
-}
-
-static bool read_backup(struct restore *restore) {
-    if (!backup_folder_publish(restore->folder, &restore->error)) return false;
-    if (backup_folder_manifest(restore->folder, BACKUP_MANIFEST, &restore->manifest,
-                               &restore->error)) {
-        if (restore->manifest.is_complete) return true;
-        buffer_append_text(&restore->error, "The backup is not complete");
-        return false;
-    }
-    if (restore->error.len > 0) return false;
-    if (has_file(restore, BACKUP_MANIFEST BACKUP_NEW)) {
-        buffer_append_format(&restore->error,
-                             "The backup in %s was interrupted: make it again, it will go on",
-                             restore->folder);
-        return false;
-    }
-    return read_foreign(restore);
-}
-
-/* ---- checksums ---- */
-
-static void verify_file(void *context, size_t index) {
-    struct restore *restore = context;
-    const struct backup_file *file = &restore->manifest.files[index];
-    struct buffer *error = &restore->file_errors[index];
-    char sha256[SHA256_TEXT_LEN + 1];
-    uint64_t bytes;
-    if (file->sha256[0] == 0) return; /* Not known; the file's own checksum is looked at anyway. */
-    if (!backup_folder_measure(restore->folder, file->name, &bytes, sha256, error)) return;
-    if (bytes != file->bytes || strcmp(sha256, file->sha256) != 0)
-        buffer_append_format(error, "%s/%s is not what was saved: its checksum is wrong",
-                             restore->folder, file->name);
-}
-
-static bool verify(struct restore *restore) {
-    size_t count = restore->manifest.count;
-    bool is_good = true;
-    restore->file_errors = mem_alloc_zero((count + 1) * sizeof(*restore->file_errors));
-    parallel_for(count, verify_file, restore);
-    for (size_t i = 0; i < count; i++) {
-        struct buffer *error = &restore->file_errors[i];
-        if (error->len > 0) {
-            buffer_append_bytes(&restore->error, buffer_view(error));
-            is_good = tell_error(restore);
-        }
-        buffer_deinit(error);
-    }
-    mem_free(restore->file_errors);
-    return is_good;
-}
 
 /* ---- fresh nodes ---- */
 
@@ -139,8 +32,8 @@ static bool verify(struct restore *restore) {
 static bool assign_roles(struct restore *restore) {
     struct executor *executor = restore->executor;
     size_t primaries = 0;
-    for (size_t i = 0; i < restore->manifest.count; i++) {
-        const struct slot_set *slots = &restore->manifest.files[i].slots;
+    for (size_t i = 0; i < restore->set.manifest.count; i++) {
+        const struct slot_set *slots = &restore->set.manifest.files[i].slots;
         if (slot_set_count(slots) == 0) continue;
         if (primaries < executor->nodes.count) executor->nodes.items[primaries]->slots = *slots;
         primaries++;
@@ -187,7 +80,7 @@ static bool seed(struct restore *restore, const struct address *addresses, size_
 
 static void describe(struct restore *restore) {
     struct report *report = &restore->executor->report;
-    const struct backup_manifest *manifest = &restore->manifest;
+    const struct backup_manifest *manifest = &restore->set.manifest;
     time_t seconds = (time_t)(manifest->started_ms / 1000);
     struct tm utc;
     char when[40] = "";
@@ -198,27 +91,68 @@ static void describe(struct restore *restore) {
     executor_flush(restore->executor);
 }
 
-static bool send_files(struct restore *restore) {
-    size_t count = restore->manifest.count;
-    struct key_file *files = mem_alloc_zero((count + 1) * sizeof(*files));
-    for (size_t i = 0; i < count; i++) {
-        struct buffer path = {0};
-        backup_path(restore->folder, restore->manifest.files[i].name, &path);
-        files[i].path = (char *)path.data;
-        /* Where slots moved during the backup a key may be in the file of another node. */
-        if (restore->manifest.is_exact) files[i].slots = &restore->manifest.files[i].slots;
+/* A file answers for its slots. A slot that no node had goes to the first file with keys in it. */
+static struct slot_set choose_slots(const struct backup_file *file, struct slot_set *unassigned) {
+    struct slot_set slots = file->slots;
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
+        if (!slot_set_has(unassigned, slot) || !slot_set_has(&file->content.used_slots, slot))
+            continue;
+        slot_set_remove(unassigned, slot);
+        slot_set_add(&slots, slot);
     }
-    bool is_done = executor_restore_files(restore->executor, count, files);
-    for (size_t i = 0; i < count; i++)
-        mem_free(files[i].path);
+    return slots;
+}
+
+static bool prepare(void *context) {
+    return shared_restore_before_keys(context);
+}
+
+static bool send_files(struct restore *restore) {
+    const struct backup_set *set = &restore->set;
+    struct key_file *files = mem_alloc_zero(set->manifest.count * sizeof(*files));
+    struct slot_set *slots = mem_alloc_zero(set->manifest.count * sizeof(*slots));
+    struct slot_set unassigned = set->unassigned;
+    size_t count = 0;
+    for (size_t i = 0; i < set->manifest.count; i++) {
+        if (set->files[i].problem.len > 0) continue;
+        slots[i] = choose_slots(&set->manifest.files[i], &unassigned);
+        /* Where slots moved during the backup a key may be in the file of another node. */
+        files[count++] = (struct key_file){.path = set->files[i].path,
+                                           .slots = set->manifest.is_exact ? &slots[i] : NULL};
+    }
+    bool is_done =
+        executor_restore_files(restore->executor, count, files, prepare, &restore->shared);
+    mem_free(slots);
     mem_free(files);
     return is_done;
 }
 
+static bool read_backup(struct restore *restore) {
+    struct executor *executor = restore->executor;
+    if (!backup_set_read(executor, restore->folder, &restore->set)) return false;
+    if (restore->set.problem_count == 0 || executor->context->options.restores_partly) return true;
+    report_reason(&executor->report,
+                  "Nothing was changed. --cluster-restore-partial restores the rest.\n");
+    return false;
+}
+
+static void tell_result(struct restore *restore) {
+    struct report *report = &restore->executor->report;
+    struct buffer slots = {0};
+    if (restore->set.problem_count == 0) {
+        report_ok(report, "[OK] Restored from: %s\n", restore->folder);
+        return;
+    }
+    slot_set_append_runs(&restore->set.missing, false, &slots);
+    report_warning(report, "*** Restored only a part of %s%s%.*s\n", restore->folder,
+                   slots.len > 0 ? ". These slots are missing: " : "",
+                   BYTES_PRINTED(buffer_view(&slots)));
+    buffer_deinit(&slots);
+}
+
 static bool run(struct restore *restore, const struct address *addresses, size_t count) {
     struct executor *executor = restore->executor;
-    if (!read_backup(restore) || !verify(restore))
-        return restore->error.len > 0 ? tell_error(restore) : false;
+    if (!executor_check_shared_option(executor) || !read_backup(restore)) return false;
     if (restore->seeds && !seed(restore, addresses, count)) return false;
     if (restore->seeds && executor->context->options.only_plans) return true;
     if (!executor_load(executor, &addresses[0])) return false;
@@ -232,7 +166,8 @@ static bool run(struct restore *restore, const struct address *addresses, size_t
                 "*** Please fix your cluster problems before restoring into it\n");
         return false;
     }
-    return send_files(restore);
+    return shared_restore_plan(&restore->shared, executor, &restore->set) && send_files(restore) &&
+           (executor->context->options.only_plans || shared_restore_after_keys(&restore->shared));
 }
 
 /* One address, or in the mode seed one for each node. Returns how many; 0 after an error, which was
@@ -263,10 +198,9 @@ int executor_restore(struct executor *executor, size_t count, const struct bytes
     restore.folder = folder;
     size_t address_count = read_addresses(&restore, count - 1, words, addresses);
     bool is_done = address_count > 0 && run(&restore, addresses, address_count);
-    if (is_done && !executor->context->options.only_plans)
-        report_ok(&executor->report, "[OK] Restored from: %s\n", folder);
-    backup_manifest_deinit(&restore.manifest);
-    buffer_deinit(&restore.error);
+    if (is_done && !executor->context->options.only_plans) tell_result(&restore);
+    shared_restore_deinit(&restore.shared);
+    backup_set_deinit(&restore.set);
     mem_free(folder);
     mem_free(addresses);
     return is_done ? CLUSTER_DONE : CLUSTER_FAILED;

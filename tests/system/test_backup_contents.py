@@ -1,0 +1,150 @@
+"""What a backup holds: all shards, and the shared users and options. restore names what it lacks."""
+import json
+import pathlib
+import shutil
+import stat
+
+from redis.crc import key_slot
+
+from harness import REDIS_CLI, REDIS_SERVER, Cluster, Lab, run, wait_for
+from json_lines import read_lines
+from test_cluster_backup import folder, manifest, picture, write_many
+from test_node_identity import verb
+from test_shared_state import SHARED, form
+
+
+def make_old(path: pathlib.Path) -> dict:
+    """Takes from the manifest what 0.2.0 did not write, and returns it."""
+    said = manifest(str(path))
+    for each in said['files']:
+        each.pop('keys', None)
+    (path / 'manifest.json').write_text(json.dumps(said))
+    return said
+
+
+def flush(cluster: Cluster) -> None:
+    """Empties all primaries."""
+    for node in cluster.nodes:
+        node.call('FLUSHALL')
+
+
+def test_incomplete_backups(lab: Lab) -> None:
+    """Whatever has happened to the first file, its slots are named and only the rest is restored."""
+    cluster = lab.cluster(3, 0)
+    entry = cluster.nodes[0].address
+    write_many(cluster, 300)
+    rest = {key: value for key, value in picture(cluster).items() if key_slot(key) > 5460}
+    good = pathlib.Path(folder(lab))
+    verb('backup', entry, good)
+    make_old(good)
+    verb('verify-backup', good)
+    for harm in 'twice', 'removed', 'unlisted', 'truncated', 'truncated without manifest':
+        path = pathlib.Path(shutil.copytree(good, pathlib.Path(lab.folder, harm)))
+        said = manifest(str(path))
+        first, second, _ = sorted(said['files'], key=lambda each: each['slots'])
+        victim = path / first['name']
+        if harm == 'twice':
+            shutil.copy(path / second['name'], victim)
+            first.update({name: second[name] for name in ('bytes', 'sha256', 'replication_id')})
+        elif harm == 'removed':
+            victim.unlink()
+        elif harm == 'unlisted':
+            said['files'].remove(first)
+        else:
+            victim.write_bytes(victim.read_bytes()[:-100])
+        (path / 'manifest.json').write_text(json.dumps(said))
+        if harm.endswith('without manifest'):
+            (path / 'manifest.json').unlink()
+        flush(cluster)
+        for words in ('verify-backup', path), ('restore', entry, path, '--plan'), ('restore', entry, path):
+            output = verb(*words, status=1)
+            assert 'lacks the keys of 5461 slots: 0-5460\n' in output, harm
+            assert '[OK]' not in output
+        assert picture(cluster) == {}
+        found = read_lines(verb('verify-backup', path, '--json', status=1))
+        assert [each['missing_slots'] for each in found if each['type'] == 'backup'] == [[[0, 5460]]]
+        output = verb('restore', entry, path, '--cluster-restore-partial')
+        assert output.endswith('These slots are missing: 0-5460\n')
+        assert picture(cluster) == rest
+
+
+def test_an_empty_shard_is_there_twice(lab: Lab) -> None:
+    """In a backup of redis-cli, where neither a checksum nor a key shows the mistake."""
+    cluster = lab.cluster(3, 0, binary=REDIS_SERVER)
+    write_many(cluster, 300)
+    cluster.nodes[1].call('FLUSHALL')
+    path = folder(lab)
+    run(REDIS_CLI, '--cluster', 'backup', cluster.nodes[0].address, path)
+    verb('verify-backup', path)
+    first, second = (next(pathlib.Path(path).glob(f'*{node.id}.rdb')) for node in cluster.nodes[:2])
+    shutil.copy(second, first)
+    assert 'lacks the keys of 5461 slots: 0-5460\n' in verb('verify-backup', path, status=1)
+
+
+def test_unusual_backups_are_good(lab: Lab) -> None:
+    """One shard is empty, one has only an unowned key, and a slot with a key has no owner."""
+    cluster = lab.cluster(3, 0, {'cluster-require-full-coverage': 'no'}, binary=REDIS_SERVER)
+    first, second, third = cluster.nodes
+    third.call('SET', 'foo', 'in slot 12182')
+    third.call('SET', 'a', 'in slot 15495')
+    first.call('CLUSTER', 'SETSLOT', 12182, 'IMPORTING', third.id)
+    with first.connect() as connection:
+        connection.call('ASKING')
+        connection.call('SET', '{foo}unowned', 1)
+    first.call('CLUSTER', 'SETSLOT', 12182, 'STABLE')
+    third.call('CLUSTER', 'DELSLOTS', 15495)
+    path = pathlib.Path(folder(lab))
+    assert 'No node had these slots during the backup: 15495\n' in verb('backup', second.address, path)
+    verb('verify-backup', path)
+    make_old(path)
+    target = lab.cluster(3, 0)
+    verb('restore', target.nodes[0].address, path)
+    assert set(picture(target)) == {b'foo', b'a'}
+
+
+def test_shared_users_and_options(lab: Lab) -> None:
+    """They come back, although they take the restoring user's rights and stop all writes."""
+    source = form(lab, 3, SHARED, primaries=3)
+    write_many(Cluster(source), 30)
+    source[0].call('ACL', 'SETUSER', 'app', 'on', '>word', b'~app:"\xff*', '+get', '(~other:* +set)')
+    source[0].call('ACL', 'SETUSER', 'admin', 'off')
+    source[0].call('ACL', 'SETUSER', 'saver', 'on', '>word', '+info', '+cluster|nodes', '+cluster|info', '+psync')
+    source[0].call('CLUSTER', 'CONFIG', 'SET', 'min-replicas-to-write', 1, 'maxmemory', '1gb', 'save', '900 1')
+    source[0].call('ACL', 'SETUSER', 'default', '>secret')
+    with source[0].connect() as connection:
+        connection.call('AUTH', 'secret')
+        users, options = connection.call('ACL', 'LIST'), connection.call('CLUSTER', 'CONFIG', 'GET', '*')
+    path = pathlib.Path(folder(lab))
+    verb('backup', source[1].address, path, '-a', 'secret')
+    for name in 'shared-users.acl', 'shared-options.conf':
+        assert stat.S_IMODE((path / name).stat().st_mode) == 0o600
+
+    plain = lab.cluster(3, 0)
+    entry = plain.nodes[0].address
+    verb('restore', entry, path, '--cluster-shared', 'require', status=1)
+    assert picture(plain) == {}
+    assert 'the cluster has no shared state' in verb('restore', entry, path)
+    assert len(picture(plain)) == 30
+    assert plain.nodes[0].call('ACL', 'USERS') == [b'default']
+
+    target = form(lab, 3, SHARED, primaries=3)
+    target[0].call('ACL', 'SETUSER', 'admin', 'on', '>other', '~*', '+@all')
+    restore = ('restore', target[0].address, path, '--user', 'admin', '--pass', 'other')
+    assert "The user 'admin' differs" in verb(*restore, '--plan')
+    verb(*restore, '--cluster-shared', 'require', status=1)
+    assert target[0].call('ACL', 'USERS') == [b'admin', b'default']
+    assert '30 keys restored\n4 shared users restored\n3 shared options restored\n' in ''.join(
+        line for line in verb(*restore, '--cluster-replace').splitlines(keepends=True) if not line.startswith('***'))
+    with target[2].connect() as connection:
+        wait_for(lambda: run(REDIS_CLI, '-p', target[2].port, 'PING').stdout.startswith('NOAUTH'), 'it has the users')
+        connection.call('AUTH', 'default', 'secret')
+        wait_for(lambda: connection.call('ACL', 'LIST') == users, 'it has all users')
+        assert connection.call('CLUSTER', 'CONFIG', 'GET', '*') == options
+
+    backup = ('backup', source[1].address, path, '--user', 'saver', '--pass', 'word')
+    verb(*backup, '--cluster-shared', 'require', status=1)
+    assert 'lacks' not in verb('verify-backup', path)
+    assert '*** The backup lacks the shared users' in verb(*backup)
+    assert '*** The backup lacks the shared users' in verb('verify-backup', path)
+    assert not list(path.glob('shared-*'))
+    assert "not 'maybe'" in verb(*backup, '--cluster-shared', 'maybe', status=1)
