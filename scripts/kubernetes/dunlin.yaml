@@ -575,12 +575,17 @@ spec:
                   cd /backups
                   if [ "$BACKUP" = latest ]; then BACKUP=$(printf '%s\n' [0-9]*T*Z | sort | tail -n 1); fi
                   [ -d "$BACKUP" ] || { echo "There is no such backup. The volume has: $(ls)" >&2; exit 1; }
+                  set -- --cluster-restore-on-conflict "$ON_CONFLICT" --cluster-yes
+                  if [ "$PLAN" = true ]; then set -- "$@" --plan; fi
+                  if [ "$PARTIAL" = true ]; then set -- "$@" --cluster-restore-partial; fi
                   echo "Restoring $BACKUP"
-                  exec /etc/dunlin/cli --cluster restore "$SERVICE:6379" "$BACKUP" --cluster-restore-on-conflict "$ON_CONFLICT" --cluster-yes
+                  exec /etc/dunlin/cli --cluster restore "$SERVICE:6379" "$BACKUP" "$@"
               env:
                 - {name: SERVICE, value: dunlin}
                 - {name: BACKUP, value: "latest"}
                 - {name: ON_CONFLICT, value: "fail"}
+                - {name: PARTIAL, value: "false"}
+                - {name: PLAN, value: "false"}
               resources:
                 limits:
                   memory: 1Gi
@@ -602,4 +607,4 @@ spec:
                 optional: false
             - name: backups
               persistentVolumeClaim: {claimName: "dunlin-backups"}
-# sha256 957e6ba9704983c30dcd9214140ad43c03b37c706f2f33e21f62437cf0345323
+# sha256 2b47c0fe8cc5915e3a02be1f1e0a634797ae348687569729579a842b1487526c

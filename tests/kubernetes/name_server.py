@@ -1,9 +1,11 @@
 """usage: name_server.py TOKEN CA-FILE
 
 In place of CoreDNS: the A records of headless services and their pods, from the EndpointSlices. It forwards nothing.
+Like CoreDNS, it shuffles the addresses of each answer.
 """
 import contextlib
 import json
+import random
 import socket
 import ssl
 import struct
@@ -13,6 +15,7 @@ import urllib.request
 
 SLICES = 'https://10.96.0.1/apis/discovery.k8s.io/v1/endpointslices'
 LIFETIME_S = 3600
+SHUFFLER = random.Random(1)
 
 
 def read_records(opener, token):
@@ -35,6 +38,7 @@ def answer(question, records):
         at += 1 + question[at]
     found = records.get('.'.join(labels).lower())
     addresses = found if found and question[at + 1:at + 3] == b'\0\1' else []
+    addresses = SHUFFLER.sample(addresses, len(addresses))
     head = question[:2] + struct.pack('>5H', 0x8580 if found else 0x8583, 1, len(addresses), 0, 0) + question[12:at + 5]
     return head + b''.join(b'\xc0\x0c' + struct.pack('>HHIH', 1, 1, 5, 4) + socket.inet_aton(one) for one in addresses)
 

@@ -75,6 +75,10 @@ restore:
   backup: latest
   # What happens to a key that exists with another value: fail (nothing is written), skip or replace.
   onConflict: fail
+  # Only checks the backup and looks for conflicts.
+  plan: false
+  # Restores the rest of a backup that lacks slots.
+  partial: false
 
 reshape:
   # Slots are balanced after an upgrade if a shard is further than this from its share.

@@ -38,6 +38,8 @@ spec:
           labels: {{- include "dunlin.jobLabels" . | nindent 12 }}
         spec:
           {{- $env := dict "BACKUP" .Values.restore.backup "ON_CONFLICT" .Values.restore.onConflict }}
+          {{- $_ := set $env "PLAN" (.Values.restore.plan | default false) }}
+          {{- $_ := set $env "PARTIAL" (.Values.restore.partial | default false) }}
           {{- include "dunlin.jobSpec" (dict "root" . "name" "restore" "script" (.Files.Get "files/restore.sh") "env" $env "backups" true)
             | nindent 10 }}
 {{- if not .Values.backup.existingClaim }}
