@@ -33,3 +33,4 @@ static inline uint16_t cluster_scan_slot(uint64_t cursor) {
     return (uint16_t)((cursor >> CLUSTER_SCAN_PLACE_BITS) % BUS_SLOT_COUNT);
 }
 void cluster_scan_forwarded(struct command_context *context);
+struct slot_span cluster_scan_forwarded_slots(struct command_context *context);

@@ -442,6 +442,13 @@ static bool may_tell_keys(struct command_context *context) {
     return false;
 }
 
+struct slot_span cluster_slot_of_argument(struct command_context *context) {
+    int64_t slot = 0;
+    if (!context_integer_in(context, 2, 0, BUS_SLOT_COUNT - 1, &slot, NULL))
+        return (struct slot_span){0};
+    return (struct slot_span){(uint32_t)slot, (uint32_t)slot + 1};
+}
+
 void cluster_command_countkeysinslot(struct command_context *context) {
     int64_t slot = 0;
     if (!may_tell_keys(context)) return;
@@ -483,7 +490,7 @@ void cluster_command_getkeysinslot(struct command_context *context) {
     struct some_keys keys = {.reply = context->reply, .wanted = (uint64_t)wanted};
     size_t mark = reply_begin(context->reply);
     const struct table_hasher *hasher = databases_hasher(context->databases);
-    const struct table *table = context_lock_slot(context, slot);
+    const struct table *table = context_slot_table(context, slot);
     uint64_t place = 0;
     do {
         enum { BUCKETS_A_STEP = 16 };
@@ -491,7 +498,6 @@ void cluster_command_getkeysinslot(struct command_context *context) {
         if (table->count > 0) table_walk(table, place, next, hasher, reply_key, &keys);
         place = next;
     } while (place != 0 && keys.count < keys.wanted);
-    context_unlock_slot(context, slot);
     reply_end_array(context->reply, mark, keys.count);
 }
 

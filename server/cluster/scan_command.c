@@ -173,8 +173,26 @@ static void run_scan(struct command_context *context, struct scan *scan,
     buffer_deinit(&names);
 }
 
+/* The slots that run_scan needs for a cursor in `slot`. */
+static struct slot_span slots_from(struct command_context *context, bool is_forwarded,
+                                   unsigned slot) {
+    struct scan scan = {.walk = {.context = context, .count = KEY_WALK_COUNT},
+                        .is_forwarded = is_forwarded};
+    unsigned first;
+    if (!take_options(context, &scan) || !find_bounds(&scan, &first, &scan.walk.last_slot) ||
+        slot < first)
+        return (struct slot_span){0};
+    return key_walk_slots(&scan.walk, slot);
+}
+
+struct slot_span cluster_clusterscan_slots(struct command_context *context) {
+    struct cluster_cursor cursor;
+    if (!cluster_cursor_parse(context->argv[1], &cursor)) return (struct slot_span){0};
+    return slots_from(context, false, cursor.slot);
+}
+
 void cluster_command_clusterscan(struct command_context *context) {
-    struct scan scan = {.walk = {.context = context, .count = 10}};
+    struct scan scan = {.walk = {.context = context, .count = KEY_WALK_COUNT}};
     struct cluster_cursor cursor;
     const struct buffer no_names = {0};
     unsigned first;
@@ -215,10 +233,16 @@ static bool is_sent_away(struct command_context *context, const struct cluster_c
            route_send_to(cluster, context, "ASK", cursor->slot, route->migrating_to);
 }
 
+struct slot_span cluster_scan_forwarded_slots(struct command_context *context) {
+    uint64_t number;
+    if (!scan_cursor_parse(context->argv[1], &number)) return (struct slot_span){0};
+    return slots_from(context, true, cluster_scan_slot(number));
+}
+
 void cluster_scan_forwarded(struct command_context *context) {
     struct scan scan = {
         .walk = {.context = context,
-                 .count = 10,
+                 .count = KEY_WALK_COUNT,
                  .coarse_bits = UINT64_MAX >> CLUSTER_SCAN_PLACE_BITS},
         .is_forwarded = true,
     };

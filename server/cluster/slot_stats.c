@@ -94,13 +94,11 @@ static uint64_t slot_bytes(const struct slot_stats *stats, uint16_t slot) {
     struct databases *databases = stats->context->databases;
     uint64_t bytes = 0;
     if (databases_slot_keys(databases, slot) == 0) return 0;
-    (void)context_lock_slot(stats->context, slot);
     DATABASES_EACH (databases, db) {
         const struct keyspace *keyspace = databases_keyspace_if_any(databases, db, slot);
         if (keyspace_slot_count(keyspace, slot) > 0)
             bytes += table_bytes(stats, keyspace_table(keyspace, slot));
     }
-    context_unlock_slot(stats->context, slot);
     return bytes;
 }
 
@@ -129,21 +127,14 @@ static struct slot_figures read_slot(const struct slot_stats *stats, uint16_t sl
     };
 }
 
-/* Gathers the slots of my shard in this range. False after an error was answered. */
-static bool read_slots(struct slot_stats *stats, unsigned first, unsigned last) {
+/* Gathers the slots of my shard in this range. */
+static void read_slots(struct slot_stats *stats, unsigned first, unsigned last) {
     const struct command_context *context = stats->context;
     stats->keys_to_measure = MEASURED_KEYS_MAX / (last - first + 1);
-    // A transaction has locked slots of its own.
-    if ((stats->shown & METRIC_BIT(MEMORY_BYTES)) != 0 && context->in_transaction &&
-        !context->is_exclusive) {
-        reply_error(context->reply, "ERR Memory can't be measured within a transaction");
-        return false;
-    }
     stats->slots = mem_alloc((last - first + 1) * sizeof(*stats->slots));
     for (unsigned slot = first; slot <= last; slot++)
         if (cluster_has_slot(context->databases, (uint16_t)slot))
             stats->slots[stats->count++] = read_slot(stats, (uint16_t)slot);
-    return true;
 }
 
 static void reply_slots(const struct slot_stats *stats, size_t limit) {
@@ -178,7 +169,8 @@ static void reply_range(struct slot_stats *stats) {
         return;
     }
     if (context->argc == 6) stats->shown = stats->known;
-    if (read_slots(stats, first, last)) reply_slots(stats, BUS_SLOT_COUNT);
+    read_slots(stats, first, last);
+    reply_slots(stats, BUS_SLOT_COUNT);
 }
 
 /* -- ORDERBY -- */
@@ -252,7 +244,8 @@ static bool parse_order(struct slot_stats *stats, struct order *out) {
 
 static void reply_ordered(struct slot_stats *stats) {
     struct order order;
-    if (!parse_order(stats, &order) || !read_slots(stats, 0, BUS_SLOT_COUNT - 1)) return;
+    if (!parse_order(stats, &order)) return;
+    read_slots(stats, 0, BUS_SLOT_COUNT - 1);
     for (size_t i = 0; i < stats->count; i++)
         stats->slots[i].rank = stats->slots[i].by_metric[order.metric];
     qsort(stats->slots, stats->count, sizeof(*stats->slots),

@@ -20,8 +20,8 @@ struct command_context;
 enum command_class {
     COMMAND_CLASS_EXCLUSIVE = 0, /* Every other thread parked between two commands. The default. */
     COMMAND_CLASS_KEYS,          /* With the slots of its keys locked, and nothing else. */
-    COMMAND_CLASS_CLIENT, /* Nothing locked: own session, counters, what only exclusive sections
-                             change. Its keys, if any, are there for its routing alone. */
+    COMMAND_CLASS_CLIENT, /* Nothing locked: own session, statistics, what only exclusive sections
+                             change; never the data. Its keys, if any, serve routing alone. */
     COMMAND_CLASS_SCRIPT, /* With the slots of its keys, and with the serial lock unless it is a script
                              that keeps to them (dispatch/execution/scripted.h). */
 };
@@ -203,6 +203,13 @@ struct command_history {
     const char *change;
 };
 
+/* The slots from `first` up to, but not including, `end`. */
+struct slot_span {
+    uint32_t first;
+    uint32_t end;
+};
+enum { SLOT_SPAN_MAX = 512 }; /* A command that reads more slots stops the world. */
+
 struct command {
     const char *name; /* Lower case. For a subcommand its second word alone. */
     int16_t arity;    /* Words including the name; negative: at least that many. */
@@ -222,6 +229,9 @@ struct command {
 
     /* The class where it depends on the arguments; called before anything is locked. */
     enum command_class (*classify)(const struct bytes *argv, uint32_t argc);
+    /* For class EXCLUSIVE: the slots that the command reads. If they are few, it runs with only these
+     * locked. Called with nothing locked, and with a context whose replies go nowhere. */
+    struct slot_span (*find_slots)(struct command_context *context);
     /* Key positions where no specification can say them: writes argument indexes to `out` (room for
      * `cap`), returns how many there are or -1 for a malformed command. */
     int (*find_keys)(const struct bytes *argv, uint32_t argc, uint32_t *out, uint32_t cap);

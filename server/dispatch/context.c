@@ -25,16 +25,14 @@ struct key context_key_anywhere(const struct command_context *context, struct by
     return key;
 }
 
-const struct table *context_lock_slot(struct command_context *context, unsigned slot) {
-    struct databases *databases = context->databases;
-    uint16_t index = (uint16_t)slot;
-    if (!context->is_exclusive) turn_lock_slot(&databases_slot(databases, index)->lock);
-    return keyspace_table(databases_keyspace(databases, context->session->db, index), index);
+unsigned context_slots_end(const struct command_context *context) {
+    const struct guard *guard = &context->worker->guard;
+    if (context->is_exclusive) return SLOT_COUNT;
+    return guard->slot_count == 0 ? 0 : guard->slots[guard->slot_count - 1] + 1u;
 }
 
-void context_unlock_slot(struct command_context *context, unsigned slot) {
-    if (!context->is_exclusive)
-        slot_lock_release(&databases_slot(context->databases, (uint16_t)slot)->lock);
+const struct table *context_slot_table(const struct command_context *context, unsigned slot) {
+    return keyspace_table(context->keyspace, (uint16_t)slot);
 }
 
 struct keyspace *context_keyspace(struct command_context *context, uint32_t db,

@@ -84,11 +84,11 @@ static inline struct key context_key(const struct command_context *context, uint
 /* A key that is not an argument (the patterns of SORT, DEBUG). Everything parked. */
 struct key context_key_anywhere(const struct command_context *context, struct bytes name);
 
-/* For commands of class CLIENT that walk over slots (COMMAND_TOUCHES_ARBITRARY_KEYS): locks a slot
- * and gives its table in the session's database, for reading until context_unlock_slot. Where
- * everything is parked there is nothing to lock. */
-const struct table *context_lock_slot(struct command_context *context, unsigned slot);
-void context_unlock_slot(struct command_context *context, unsigned slot);
+/* For commands that read whole slots. They have stopped the world, or locked the slots that their
+ * row's find_slots has named. Returns the first slot after these. */
+unsigned context_slots_end(const struct command_context *context);
+/* The table of one of these slots in the session's database, for reading. */
+const struct table *context_slot_table(const struct command_context *context, unsigned slot);
 
 /* The value for reading, or NULL when the key is absent or expired. Counts a hit or a miss and
  * moves the access clock. An expired key is deleted on the way where this node decides about that.

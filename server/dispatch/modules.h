@@ -124,6 +124,7 @@ struct command_modules {
     struct forward *forward; /* The same. */
     /* The handler of a forwarded SCAN, whose cursor covers the cluster. */
     void (*scan_cluster)(struct command_context *context);
+    struct slot_span (*scan_cluster_slots)(struct command_context *context); /* Its find_slots. */
     struct observer *observer;
     struct http *http; /* The port of probes and metrics. */
     struct stored_data *stored_data;

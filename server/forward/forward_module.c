@@ -211,6 +211,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     }
     dispatcher_hooks(modules->dispatcher)->forward = on_request;
     modules->scan_cluster = cluster_scan_forwarded;
+    modules->scan_cluster_slots = cluster_scan_forwarded_slots;
     network_set_forwarding(modules->network, &calls, (uint16_t)forward->options->port);
     return true;
 }

@@ -217,19 +217,6 @@ void databases_prefetch_slot(const struct databases *databases, unsigned db, uin
 void databases_prefetch(struct databases *databases, unsigned db, const struct key_ahead *keys,
                         uint32_t count);
 
-struct small_slots_walk {
-    unsigned first;
-    unsigned last;
-    uint64_t keys_max;
-    void (*visit)(void *arg, struct record *record);
-    void *arg;
-};
-
-/* Locks some slots from the first one on, and visits all their keys. Stops before a slot that has
- * many keys or is locked, so it never waits. Returns the slot to go on with, which may be the first. */
-unsigned databases_walk_small_slots(struct databases *databases, unsigned db,
-                                    const struct small_slots_walk *walk);
-
 /* For a thread that shares the lock of the key's slot: the key's record or NULL, and the keyspace.
  * That is NULL if the database was never used. Until the sharing ends the thread may read the record,
  * move its clock, and call keyspace_find. */

@@ -322,6 +322,15 @@ static void info(struct command_context *context) {
     buffer_deinit(&text);
 }
 
+/* Keys are counted between commands. All other figures are read without a lock. */
+static enum command_class classify_info(const struct bytes *argv, uint32_t argc) {
+    const struct command_context line = {.argv = argv, .argc = argc};
+    bool counts_keys = is_named(&line, "keyspace", true) ||
+                       context_argument_is(&line, 1, "openmetrics") ||
+                       context_argument_is(&line, 1, "prometheus");
+    return counts_keys ? COMMAND_CLASS_EXCLUSIVE : COMMAND_CLASS_CLIENT;
+}
+
 static const struct argument info_arguments[] = {
     {.name = "section", .kind = ARGUMENT_STRING, .is_optional = true, .is_multiple = true},
     {.name = NULL},
@@ -339,6 +348,7 @@ const struct command observe_commands[] = {
         .flags = COMMAND_LOADING | COMMAND_STALE,
         .categories = CATEGORY_DANGEROUS,
         .handler = info,
+        .classify = classify_info,
         .since = "1.0.0",
         .summary = "Server state and statistics, in sections",
         .complexity = "O(1)",

@@ -603,24 +603,6 @@ struct record **table_list(const struct table *table, const struct table_hasher 
     return list.records;
 }
 
-size_t table_gather(const struct table *table, struct record **out) {
-    enum { USUAL_KEY_END = 32 };
-    ASSERT(table->growth == NULL);
-    size_t count = 0;
-    for (uint32_t i = 0; i < table->bucket_count; i++) {
-        for (const struct table_bucket *at = &table->buckets[i]; at != NULL; at = bucket_next(at)) {
-            for (unsigned used = ~bucket_match(at, 0) & bucket_limit(at); used != 0;
-                 used &= used - 1) {
-                struct record *record = bucket_pointer(at, (unsigned)__builtin_ctz(used));
-                PREFETCH(record);
-                PREFETCH((const char *)record + USUAL_KEY_END - 1);
-                out[count++] = record;
-            }
-        }
-    }
-    return count;
-}
-
 void table_prefetch_records(const struct table *table, uint64_t place) {
     if (table->count == 0) return;
     uint32_t index;

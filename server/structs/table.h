@@ -135,10 +135,6 @@ void table_walk(const struct table *table, uint64_t from, uint64_t to,
  * may change the table while it uses the array, but not use records that it deleted or replaced. */
 struct record **table_list(const struct table *table, const struct table_hasher *hasher);
 
-/* Writes the records of a small table that is not being resized to `out`, and prefetches their
- * keys. Returns how many there are. */
-size_t table_gather(const struct table *table, struct record **out);
-
 /* The place about `buckets` buckets after `place`; 0 when that is the end. */
 uint64_t table_place_after(const struct table *table, uint64_t place, uint32_t buckets);
 

@@ -2,6 +2,7 @@
 #include "server/base/ledger.h"
 #include "server/dispatch/execution/acquire_internal.h"
 #include "server/dispatch/execution/guard_internal.h"
+#include "server/dispatch/execution/invoke_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
 #include "server/dispatch/execution/resolve_internal.h"
 #include "server/dispatch/session/queue_internal.h"
@@ -51,9 +52,24 @@ NOINLINE bool acquire_memory(struct dispatch_worker *worker, struct session *ses
 
 /* -- slots, or the world -- */
 
-/* A command of class CLIENT may read the data by its own means, as DBSIZE and SCAN do. */
-static bool reads_by_itself(const struct plan *plan) {
-    return (plan->flags & (COMMAND_READONLY | COMMAND_TOUCHES_ARBITRARY_KEYS)) != 0;
+static struct slot_span find_slots(struct dispatch_worker *worker, struct session *session,
+                                   const struct command_request *request, const struct plan *plan) {
+    struct buffer nothing = {0};
+    struct reply_writer muted = {.out = &nothing, .is_muted = true};
+    struct command_context context;
+    context_init(&context, worker, session, worker->clock.wall_ms);
+    context_set_request(&context, request, plan->keys, plan->key_count);
+    context.reply = &muted;
+    return request->entry->row->find_slots(&context);
+}
+
+static enum lock_result lock_span(struct dispatch_worker *worker, struct session *session,
+                                  struct slot_span span) {
+    uint16_t slots[SLOT_SPAN_MAX];
+    uint32_t count = 0;
+    for (uint32_t slot = span.first; slot < span.end; slot++)
+        slots[count++] = (uint16_t)slot;
+    return count == 0 ? LOCKS_TAKEN : guard_lock_slots(worker, session, slots, count);
 }
 
 /* A script is planned again after each wait, since its function may have been replaced. */
@@ -86,13 +102,7 @@ static NOINLINE enum lock_result lock_by_class(struct dispatch_worker *worker,
                                                struct plan *plan) {
     // A command that is only queued locks its slots for the cluster's check of its keys.
     bool is_queued = transaction_would_queue(session, request->entry->row);
-    // Keys of this class serve routing only. The handler locks what it reads, and would wait there.
-    if (plan->class == COMMAND_CLASS_CLIENT) {
-        if (is_queued || !reads_by_itself(plan)) return LOCKS_TAKEN;
-        enum lock_result result = script_waits_check(worker, session, NULL);
-        script_waits_leave(worker);
-        return result == LOCKS_AGAIN ? LOCKS_TAKEN : result;
-    }
+    if (plan->class == COMMAND_CLASS_CLIENT) return LOCKS_TAKEN; // Its keys serve routing only.
     if (plan->class == COMMAND_CLASS_KEYS || is_queued) {
         if (UNLIKELY(is_queued)) plan_scripts(worker, session, request, plan);
         uint16_t slots[LOCK_MAX];
@@ -103,6 +113,10 @@ static NOINLINE enum lock_result lock_by_class(struct dispatch_worker *worker,
         if (slot_count <= LOCK_MAX) return guard_lock_slots(worker, session, slots, slot_count);
     }
     if (is_queued || will_be_denied(worker, session, request)) return LOCKS_TAKEN;
+    if (request->entry->row->find_slots != NULL) {
+        struct slot_span span = find_slots(worker, session, request, plan);
+        if (span.end - span.first <= SLOT_SPAN_MAX) return lock_span(worker, session, span);
+    }
     enum lock_result result = LOCKS_AGAIN;
     if (plan->class == COMMAND_CLASS_SCRIPT && !runs_scripts_alone(session))
         result = lock_for_script(worker, session, request, plan);
@@ -140,11 +154,10 @@ static COLD bool meet_busy(struct dispatch_worker *worker, struct session *sessi
     return true;
 }
 
-/* Whether it is a client's command on data. Stopping the world waits for all scripts anyway. */
+/* Whether it is a client's command on data. */
 static bool may_follow_push(const struct session *session, const struct plan *plan) {
     if (session->kind != SESSION_NORMAL || session->id == 0) return false;
-    if (plan->class == COMMAND_CLASS_CLIENT) return reads_by_itself(plan);
-    return plan->class != COMMAND_CLASS_EXCLUSIVE;
+    return plan->class != COMMAND_CLASS_CLIENT;
 }
 
 static enum lock_result lock_request(struct dispatch_worker *worker, struct session *session,

@@ -73,7 +73,9 @@ static struct journal_mark last_write_seen(const struct dispatch_worker *worker,
         return seen;
     }
     if (uses_data(row)) return last_write(dispatcher);
-    if (worker->guard.kind != GUARD_WORLD && !worker->guard.runs_script)
+    // INFO may stop the world, but must answer while the disk hangs.
+    if (row->class == COMMAND_CLASS_CLIENT ||
+        (worker->guard.kind != GUARD_WORLD && !worker->guard.runs_script))
         return (struct journal_mark){0};
     struct journal_mark seen = last_write(dispatcher);
     if ((row->flags & COMMAND_TRANSACTION) != 0) return seen;

@@ -12,14 +12,12 @@
 
 enum script_need scripted_need(const struct command_entry *entry, enum command_class class) {
     uint32_t flags = entry->row->flags;
-    if (class == COMMAND_CLASS_EXCLUSIVE || (flags & COMMAND_TOUCHES_ARBITRARY_KEYS) != 0)
-        return SCRIPT_NEEDS_WORLD;
+    if (class == COMMAND_CLASS_EXCLUSIVE) return SCRIPT_NEEDS_WORLD;
     // The messages of two scripts must not be mixed.
     if (class == COMMAND_CLASS_SCRIPT || (flags & COMMAND_PUBSUB) != 0) return SCRIPT_NEEDS_SERIAL;
     if (class == COMMAND_CLASS_KEYS) return SCRIPT_NEEDS_KEYS;
-    // A command of class CLIENT may read the data by its own means, as DBSIZE does.
-    bool uses_no_data = (flags & (COMMAND_FAST | COMMAND_BLOCKING)) != 0 && !entry->has_keys &&
-                        (flags & (COMMAND_READONLY | COMMAND_WRITE)) == 0;
+    // Others may lock slots by themselves, or read the state of the whole server.
+    bool uses_no_data = (flags & (COMMAND_FAST | COMMAND_BLOCKING)) != 0 && !entry->has_keys;
     return uses_no_data ? SCRIPT_NEEDS_KEYS : SCRIPT_NEEDS_WORLD;
 }
 

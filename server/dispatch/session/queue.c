@@ -79,9 +79,7 @@ void transaction_queue(struct session *session, const struct command_entry *entr
     transaction->argument_bytes += keep_words(queued, argv, session->input);
     transaction->flags |= entry->row->flags;
     transaction->has_scripts |= entry->row->class == COMMAND_CLASS_SCRIPT;
-    // What touches no key runs inside EXEC all the same, but whole-keyspace readers want calm.
-    if (class == COMMAND_CLASS_EXCLUSIVE || (class == COMMAND_CLASS_CLIENT && entry->has_keys) ||
-        (entry->row->flags & COMMAND_TOUCHES_ARBITRARY_KEYS) != 0)
+    if (class == COMMAND_CLASS_EXCLUSIVE || (class == COMMAND_CLASS_CLIENT && entry->has_keys))
         transaction->is_exclusive = true;
     // A message can't stand inside EXEC's reply, so nobody may publish while it changes subscriptions.
     const uint32_t subscribes = COMMAND_PUBSUB | COMMAND_NO_SCRIPT;

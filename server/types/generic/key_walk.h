@@ -1,12 +1,14 @@
 /* Walks over keys slot by slot: what KEYS, SCAN and CLUSTERSCAN share.
  *
- * A walk holds its locks for a limited number of keys, so that writers wait only briefly. Expired
- * keys are skipped; the expiry deletes them.
+ * A walk takes no locks. It stays within the slots that its command holds, so it sees other commands
+ * as a whole. Expired keys are skipped; the expiry deletes them.
  */
 #pragma once
 
 #include "server/dispatch/context.h"
 #include "server/types/generic/scan_cursor.h"
+
+enum { KEY_WALK_COUNT = 10 }; /* The default of COUNT. */
 
 /* The filter of a walk, and where it writes the names. */
 struct key_walk {
@@ -31,9 +33,12 @@ enum key_walk_option { KEY_WALK_TAKEN, KEY_WALK_REFUSED, KEY_WALK_UNKNOWN };
  * these, or has no value; nothing was replied. */
 enum key_walk_option key_walk_take_option(struct key_walk *walk, uint32_t *at);
 
-/* Continues from `position` until about `count` keys were looked at, or the last slot is done. The
- * calling thread has no slot locked, or everything parked. Returns where to continue: a slot after
- * the last one means that the walk is over. */
+/* For find_slots: the slots from `first` on in which the walk will find `count` keys. */
+struct slot_span key_walk_slots(const struct key_walk *walk, unsigned first);
+
+/* Continues from `position` until about `count` keys were looked at, the last slot is done, or the
+ * next one is not locked. Returns where to continue: a slot after the last one means that the walk is
+ * over. */
 struct scan_position key_walk_run(struct key_walk *walk, struct scan_position position);
 
 static inline bool key_walk_is_over(const struct key_walk *walk, struct scan_position position) {

@@ -8,13 +8,17 @@
 #include "server/types/generic/key_walk.h"
 #include "server/types/generic/scan_words.h"
 
-#define STEP_BUCKETS_MAX 64u /* Buckets visited under one lock: some 25 us. */
+#define STEP_BUCKETS_MAX 64u
 #define RECORDS_PER_BUCKET 6u
 #define RANDOM_TRIES 100u
 
-/* The next slot at or after `from` that has a key. */
+/* The next slot at or after `from` that has a key, or is not locked. A slot that looks empty without
+ * its lock may be in the middle of a transaction. */
 static unsigned next_slot(const struct command_context *context, unsigned from) {
-    return databases_next_slot(context->databases, context->session->db, from);
+    unsigned end = context_slots_end(context);
+    if (from >= end) return from;
+    unsigned slot = databases_next_slot(context->databases, context->session->db, from);
+    return slot < end ? slot : end;
 }
 
 static bool type_matches(const struct key_walk *walk, const struct record *record) {
@@ -34,30 +38,35 @@ static void visit(void *arg, struct record *record) {
     walk->found++;
 }
 
+/* Most slots have only a few keys, so the walk would wait for the memory of each one. */
+static void prefetch_after(const struct command_context *context, unsigned slot) {
+    enum { RECORDS_AHEAD = 4, BUCKETS_AHEAD = 8 };
+    if (slot + BUCKETS_AHEAD >= context_slots_end(context)) return;
+    table_prefetch_start(context_slot_table(context, slot + BUCKETS_AHEAD), 0);
+    table_prefetch_start(context_slot_table(context, slot + RECORDS_AHEAD), 1);
+}
+
 /* Visits some keys from `position` on, hardly more than `wanted`. Returns where to continue; a slot
  * after the walk's last one at the end. */
 static struct scan_position walk_step(struct key_walk *walk, struct scan_position position,
                                       uint64_t wanted) {
-    struct databases *databases = walk->context->databases;
-    if (position.place == 0) {
-        const struct small_slots_walk small = {position.slot, walk->last_slot, wanted, visit, walk};
-        unsigned after = databases_walk_small_slots(databases, walk->context->session->db, &small);
-        if (after > position.slot)
-            return (struct scan_position){next_slot(walk->context, after), 0};
+    const struct command_context *context = walk->context;
+    uint64_t next = 0;
+    if (!databases_is_hidden(context->databases, (uint16_t)position.slot)) {
+        uint64_t buckets = wanted / RECORDS_PER_BUCKET + 1;
+        if (buckets > STEP_BUCKETS_MAX) buckets = STEP_BUCKETS_MAX;
+        if (position.place == 0) prefetch_after(context, position.slot);
+        const struct table *table = context_slot_table(context, position.slot);
+        next = scan_place_after(table, position.place, (uint32_t)buckets);
+        next = (next + walk->coarse_bits) & ~walk->coarse_bits; // An overflow is the end.
+        table_walk(table, position.place, next, databases_hasher(context->databases), visit, walk);
     }
-    uint64_t buckets = wanted / RECORDS_PER_BUCKET + 1;
-    if (buckets > STEP_BUCKETS_MAX) buckets = STEP_BUCKETS_MAX;
-    const struct table *table = context_lock_slot(walk->context, position.slot);
-    uint64_t next = scan_place_after(table, position.place, (uint32_t)buckets);
-    next = (next + walk->coarse_bits) & ~walk->coarse_bits; // An overflow is the end.
-    table_walk(table, position.place, next, databases_hasher(databases), visit, walk);
-    context_unlock_slot(walk->context, position.slot);
     if (next != 0) return (struct scan_position){position.slot, next};
-    return (struct scan_position){next_slot(walk->context, position.slot + 1), 0};
+    return (struct scan_position){next_slot(context, position.slot + 1), 0};
 }
 
-/* Where a walk from `position` finds its first keys. In a cluster, a pattern with a hash tag limits
- * the walk to one slot. */
+/* Where a walk from `position` begins. In a cluster, a pattern with a hash tag limits the walk to one
+ * slot. */
 static struct scan_position walk_begin(struct key_walk *walk, struct scan_position position) {
     unsigned first = 0;
     walk->last_slot = SLOT_COUNT - 1;
@@ -65,19 +74,49 @@ static struct scan_position walk_begin(struct key_walk *walk, struct scan_positi
     if (databases_is_cluster(walk->context->databases) && walk->pattern.data &&
         scan_pattern_tag(walk->pattern, &tag))
         first = walk->last_slot = key_hash_slot(tag);
-    if (position.slot < first) position = (struct scan_position){first, 0};
-    if (position.slot >= SLOT_COUNT) return position;
-    unsigned slot = next_slot(walk->context, position.slot);
-    return slot == position.slot ? position : (struct scan_position){slot, 0};
+    return position.slot < first ? (struct scan_position){first, 0} : position;
+}
+
+struct scan_position key_walk_run(struct key_walk *walk, struct scan_position position) {
+    uint64_t count = (uint64_t)walk->count;
+    unsigned end = context_slots_end(walk->context);
+    while (!key_walk_is_over(walk, position) && position.slot < end && walk->seen < count)
+        position = walk_step(walk, position, count - walk->seen);
+    return position;
+}
+
+/* The counts are read without locks. If they turn out too high, the walk returns fewer keys. */
+struct slot_span key_walk_slots(const struct key_walk *walk, unsigned first) {
+    const struct databases *databases = walk->context->databases;
+    unsigned db = walk->context->session->db;
+    if (first > walk->last_slot) return (struct slot_span){0};
+    // The walk may begin near the end of its first slot.
+    uint64_t later_keys = 0;
+    unsigned end = first + 1;
+    while (end <= walk->last_slot && end - first < SLOT_SPAN_MAX &&
+           later_keys < (uint64_t)walk->count)
+        later_keys += databases_slot_count(databases, db, (uint16_t)end++);
+    uint64_t keys = later_keys + databases_slot_count(databases, db, (uint16_t)first);
+    return (struct slot_span){first, keys >= (uint64_t)walk->count ? end : walk->last_slot + 1};
+}
+
+static struct scan_position begin_keys(struct command_context *context, struct key_walk *out) {
+    *out = (struct key_walk){.context = context, .count = INT64_MAX, .reply = context->reply};
+    if (!bytes_equal_text(context->argv[1], "*")) out->pattern = context->argv[1];
+    return walk_begin(out, (struct scan_position){0, 0});
+}
+
+struct slot_span generic_keys_slots(struct command_context *context) {
+    struct key_walk walk;
+    unsigned first = begin_keys(context, &walk).slot;
+    return (struct slot_span){first, walk.last_slot + 1};
 }
 
 void generic_keys(struct command_context *context) {
-    struct key_walk walk = {.context = context, .reply = context->reply};
-    if (!bytes_equal_text(context->argv[1], "*")) walk.pattern = context->argv[1];
+    struct key_walk walk;
     size_t mark = reply_begin(context->reply);
-    struct scan_position position = walk_begin(&walk, (struct scan_position){0, 0});
-    while (!key_walk_is_over(&walk, position))
-        position = walk_step(&walk, position, UINT64_MAX);
+    struct scan_position position = begin_keys(context, &walk);
+    key_walk_run(&walk, position);
     reply_end_array(context->reply, mark, walk.found);
 }
 
@@ -120,14 +159,6 @@ enum key_walk_option key_walk_take_option(struct key_walk *walk, uint32_t *at) {
     return KEY_WALK_TAKEN;
 }
 
-/* Walks from slot to slot until enough keys were looked at. */
-struct scan_position key_walk_run(struct key_walk *walk, struct scan_position position) {
-    uint64_t count = (uint64_t)walk->count;
-    while (!key_walk_is_over(walk, position) && walk->seen < count)
-        position = walk_step(walk, position, count - walk->seen);
-    return position;
-}
-
 static bool parse_scan_options(struct key_walk *walk) {
     for (uint32_t at = 2; at < walk->context->argc;) {
         enum key_walk_option option = key_walk_take_option(walk, &at);
@@ -138,23 +169,42 @@ static bool parse_scan_options(struct key_walk *walk) {
     return true;
 }
 
-void generic_scan(struct command_context *context) {
-    if (context->session->forwarding == FORWARDING_STREAM && !context->in_transaction) {
-        context_modules(context)->scan_cluster(context);
-        return;
-    }
+/* False after an error reply. */
+static bool begin_scan(struct key_walk *walk, struct scan_position *out_position) {
     uint64_t cursor;
-    if (!scan_cursor_parse(context->argv[1], &cursor)) {
-        reply_error(context->reply, "ERR invalid cursor");
+    if (!scan_cursor_parse(walk->context->argv[1], &cursor)) {
+        reply_error(walk->context->reply, "ERR invalid cursor");
+        return false;
+    }
+    if (!parse_scan_options(walk)) return false;
+    *out_position = walk_begin(walk, scan_position_of(cursor));
+    return true;
+}
+
+static bool is_forwarded(const struct command_context *context) {
+    return context->session->forwarding == FORWARDING_STREAM && !context->in_transaction;
+}
+
+struct slot_span generic_scan_slots(struct command_context *context) {
+    if (is_forwarded(context)) return context_modules(context)->scan_cluster_slots(context);
+    struct key_walk walk = {.context = context, .count = KEY_WALK_COUNT};
+    struct scan_position position;
+    if (!begin_scan(&walk, &position)) return (struct slot_span){0};
+    return key_walk_slots(&walk, position.slot);
+}
+
+void generic_scan(struct command_context *context) {
+    if (is_forwarded(context)) {
+        context_modules(context)->scan_cluster(context);
         return;
     }
     /* The reply begins with the cursor, which is known only after the names. */
     struct buffer names = {0};
     struct reply_writer names_reply = {.out = &names, .resp = context->reply->resp};
-    struct key_walk walk = {.context = context, .count = 10, .reply = &names_reply};
-    if (!parse_scan_options(&walk)) return;
+    struct key_walk walk = {.context = context, .count = KEY_WALK_COUNT, .reply = &names_reply};
+    struct scan_position position;
+    if (!begin_scan(&walk, &position)) return;
 
-    struct scan_position position = walk_begin(&walk, scan_position_of(cursor));
     position = key_walk_run(&walk, position);
     char digits[NUMBER_TEXT_MAX];
     uint64_t next = key_walk_is_over(&walk, position) ? 0 : scan_cursor_of(position);
@@ -165,14 +215,11 @@ void generic_scan(struct command_context *context) {
     buffer_deinit(&names);
 }
 
-/* Replies with a random key of one slot. False when the slot is empty by now, or the key is
- * hidden. */
+/* Replies with a random key of one slot. False when that key is hidden. */
 static bool try_random_key(struct command_context *context, unsigned slot) {
-    const struct table *table = context_lock_slot(context, slot);
-    const struct record *record = table_random(table, context->rng);
+    const struct record *record = table_random(context_slot_table(context, slot), context->rng);
     bool is_good = record && !generic_is_hidden(context, record);
     if (is_good) reply_bulk(context->reply, record_key(record));
-    context_unlock_slot(context, slot);
     return is_good;
 }
 
