@@ -151,9 +151,10 @@ static void set_row(struct command_entry *entry, const struct command *row) {
     entry->locked_key = has_one_slot ? entry->single_key : UINT32_MAX;
     ASSERT((row->flags & COMMAND_SHARES) == 0 ||
            (has_one_slot && (row->flags & COMMAND_READONLY) != 0));
-    // Without a lock it would see parts of other commands.
-    const uint32_t uses_data = COMMAND_READONLY | COMMAND_WRITE | COMMAND_TOUCHES_ARBITRARY_KEYS;
-    ASSERT(row->class != COMMAND_CLASS_CLIENT || (row->flags & uses_data) == 0);
+    // A command that reads keys without a lock would see parts of other commands.
+    bool reads_keys = (row->flags & COMMAND_TOUCHES_ARBITRARY_KEYS) != 0 ||
+                      ((row->flags & COMMAND_READONLY) != 0 && row->categories != 0);
+    ASSERT(row->class != COMMAND_CLASS_CLIENT || !reads_keys);
 }
 
 static void fill_entry(struct command_table *table, struct command_entry *entry,

@@ -55,6 +55,11 @@ enum {
     /* Has one key, a short reply, and writes nothing into the value, not even a cache. Several workers
      * may run it on the same key at once (adr/0057). */
     COMMAND_SHARES = 1 << 25,
+    /* Its result depends on the time, also if none of its keys expires (adr/0126). Commands on streams
+     * need no flag. */
+    COMMAND_USES_CLOCK = 1 << 26,
+    COMMAND_OPTIONS_USE_CLOCK =
+        1 << 27, /* The same, unless it has the fewest possible arguments. */
 };
 
 /* ACL categories beyond those that follow from the flags (@read, @write, @fast, @slow, @admin,

@@ -72,6 +72,9 @@ struct command_context {
     uint32_t key_count;
 };
 
+/* The Unix time of the execution unit in microseconds. Not for commands of class KEYS. */
+int64_t context_time_us(const struct command_context *context);
+
 /* -- keys -- */
 
 /* The index-th key of the command. A handler gets keys only through this function, so it can only

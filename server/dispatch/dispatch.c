@@ -4,12 +4,11 @@
 #include "server/dispatch/execution/admit_internal.h"
 #include "server/dispatch/execution/clock_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
+#include "server/dispatch/execution/serial_order_internal.h"
 #include "server/dispatch/session/long_reply.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/stats/key_usage.h"
 #include "server/dispatch/stats/slot_costs.h"
-
-enum { CLOCK_STALE_US = 250 };
 
 struct dispatcher *dispatcher_create(const struct dispatch_options *options) {
     struct dispatcher *dispatcher = mem_alloc_aligned_zero(sizeof(*dispatcher), CACHE_LINE);
@@ -19,6 +18,7 @@ struct dispatcher *dispatcher_create(const struct dispatch_options *options) {
     dispatcher->modules = options->modules;
     dispatcher->tracks_latency = true;
     dispatcher->users_until_ms = UINT64_MAX;
+    dispatcher->scripts.horizon = HORIZON_NONE;
     dispatcher_watch_costs(dispatcher, &(struct remarkable){UINT64_MAX, UINT64_MAX, UINT64_MAX});
     pthread_mutex_init(&dispatcher->workers_lock, NULL);
     pthread_mutex_init(&dispatcher->long_replies_lock, NULL);
@@ -63,7 +63,7 @@ struct dispatch_worker *dispatch_worker_create(struct dispatcher *dispatcher, st
     worker->turn = turn;
     worker->dispatcher = dispatcher;
     rng_seed_from_os(&worker->rng);
-    worker->clock.stale_ticks = (uint64_t)(clock_ticks_per_us() * CLOCK_STALE_US);
+    worker->clock.ticks_per_us = clock_ticks_per_us();
     worker->clock.ticks = clock_ticks();
     worker_read_system_clocks(&worker->clock);
     worker->command_checks = create_command_checks(dispatcher->modules->commands);

@@ -76,6 +76,8 @@ struct worker_clock {
     uint64_t stale_ticks;  /* and after how many more ticks they are read again. */
     uint64_t monotonic_ms;
     int64_t wall_ms;
+    int64_t wall_us; /* Of the same reading. */
+    double ticks_per_us;
 };
 
 /* One for each thread that runs commands; its thread alone writes it. */
@@ -83,6 +85,7 @@ struct dispatch_worker {
     struct turn *turn;
     struct dispatcher *dispatcher;
     struct worker_clock clock;
+    int64_t unit_us; /* See context_time_us. */
     struct rng rng;
     struct journal_unit unit;
     uint32_t *command_checks; /* By id: admit_checks_of. */
@@ -132,7 +135,10 @@ struct pause {
 /* What running scripts and the other workers know of each other (adr/0098). */
 struct script_state {
     _Atomic bool has_waiters; /* A command has met a long script. */
-    _Atomic bool has_pushed;  /* The serial script has sent a message or an invalidation. */
+    /* The state of the serial script (execution/serial_order_internal.h). */
+    _Atomic bool has_pushed;
+    _Atomic int64_t horizon;
+    _Atomic int64_t serial_now_us; /* Its time, unless the horizon is HORIZON_NONE. */
     /* Scripts that are over their time. They become so while everything is parked. */
     _Atomic uint32_t busy_count;
     _Atomic uint32_t busy_for_all_count;
@@ -140,7 +146,6 @@ struct script_state {
     const char *busy_text;
     /* Its holder may wait for slots in any order. */
     struct slot_lock serial_lock CACHE_ALIGNED;
-    _Atomic int64_t serial_now_ms; /* The clock of the serial script; 0: none runs. */
 } CACHE_ALIGNED;
 
 struct dispatcher {

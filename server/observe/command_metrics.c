@@ -5,6 +5,7 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/command/entry.h"
+#include "server/dispatch/execution/running.h"
 #include "server/dispatch/stats/latency.h"
 #include "server/observe/observe_internal.h"
 
@@ -258,7 +259,7 @@ struct database_sample {
 
 static void read_databases(void *state, struct metric_samples *out) {
     const struct databases *databases = observer_options(state)->databases;
-    int64_t now_ms = (int64_t)clock_wall_ms();
+    int64_t now_ms = (int64_t)(running_time_us() / 1000);
     DATABASES_EACH (databases, db) {
         uint64_t keys = databases_key_count(databases, db);
         if (keys == 0) continue;

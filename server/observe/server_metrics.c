@@ -10,6 +10,7 @@
 #include "server/base/turn.h"
 #include "server/base/version.h"
 #include "server/base/words.h"
+#include "server/dispatch/execution/running.h"
 #include "server/observe/observe_internal.h"
 
 /* -- what it is -- */
@@ -63,7 +64,7 @@ static void read_server(void *state, struct metric_samples *out) {
         .supervisor = options->supervisor,
         .run_id = options->run_id,
         .port = network_first_port(options->network),
-        .time_us = clock_wall_us(),
+        .time_us = running_time_us(),
         .uptime_s = uptime_s,
         .uptime_days = uptime_s / 86400,
         .hz = *options->hz,

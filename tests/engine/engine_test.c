@@ -145,6 +145,10 @@ static void check_reply(void *state, struct client *client) {
     }
     if (was_refused(run, client)) return;
     struct bytes reply = buffer_view(&client->out);
+    // Eviction may take one of two keys with the same expiry time.
+    if (run->engine->types.memory.max_bytes == 0 &&
+        memmem(reply.data, reply.len, TALK_TIME_MOVED, strlen(TALK_TIME_MOVED)) != NULL)
+        fail("a script has seen two times");
     struct bytes expected = reference_take_reply(
         run->reference, client->session.id, client->command.items, (uint32_t)client->command.count);
     if (bytes_equal(reply, expected)) return;

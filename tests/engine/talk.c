@@ -117,8 +117,31 @@ static const char *const lines[] = {
     "EVAL \"return {redis.pcall('INCR', KEYS[1]), redis.call('EXISTS', KEYS[2])}\" 2 <string> "
     "<any>",
     "EVAL \"return redis.pcall('LMOVE', ARGV[1], ARGV[2], 'LEFT', 'RIGHT')\" 0 <list> <list>",
-    "EVAL \"redis.call('SET', KEYS[1], ARGV[1]) return redis.call('DBSIZE') > 0\" 1 <string> "
+    "EVAL \"redis.call('SET', KEYS[1], ARGV[1]) return redis.call('DBSIZE')\" 1 <string> "
     "<value>",
+    /* Readers of all slots. */
+    "DBSIZE",
+    "KEYS *",
+    "SCAN 0 COUNT 1000",
+    "RANDOMKEY",
+};
+
+/* Commands on keys of their own. The scripts that declare none lock slots as they go, and answer
+ * TALK_TIME_MOVED if another client has acted on a later time before them. */
+static const char *const clock_lines[] = {
+    "MSETEX 2 twin:a 1 twin:b 1 PX 2",
+    "GET twin:b",
+    "PTTL twin:b",
+    "XADD log:b MAXLEN 3 * f v",
+    ("EVAL \"local a = redis.call('PTTL', 'twin:a') for i = 1, 30 do redis.call('EXISTS', 'none') "
+     "end "
+     "local b = redis.call('PTTL', 'twin:b') return (a ~= b or b > 2) and '" TALK_TIME_MOVED
+     "' or b\" 0"),
+    ("EVAL \"for i = 1, 30 do redis.call('EXISTS', 'none') end "
+     "return redis.call('PTTL', 'twin:b') > 2 and '" TALK_TIME_MOVED "'\" 0"),
+    ("EVAL \"local function add(key) return redis.call('XADD', key, 'MAXLEN', 3, '*', 'f', 'v')"
+     ":match('%d+') end local a = add('log:a') for i = 1, 30 do redis.call('EXISTS', 'none') end "
+     "return a ~= add('log:b') and '" TALK_TIME_MOVED "'\" 0"),
 };
 
 /* Reads that share their slot once enough of them have come. */
@@ -184,6 +207,7 @@ enum {
     HUGE_EVERY = 250,
     WAIT_EVERY = 15,
     SHARING_EVERY = 4,
+    CLOCK_EVERY = 8,
     TRANSACTION_EVERY = 20,
     QUEUE_MAX = 6,
     LONG_WAIT_MS = 5000,
@@ -279,6 +303,10 @@ bool talk_next(struct talk *talk, struct words *out) {
     if (talk->left == 0 && talk->queue_left == 0) return false;
     if (talk->queue_left == 0 && below(talk, SHARING_EVERY) == 0) {
         SAY_ONE_OF(talk, sharing_lines, out); // In addition to its other commands.
+        return true;
+    }
+    if (talk->queue_left == 0 && below(talk, CLOCK_EVERY) == 0) {
+        SAY_ONE_OF(talk, clock_lines, out);
         return true;
     }
     if (talk->left > 0) talk->left--;

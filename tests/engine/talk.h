@@ -6,6 +6,8 @@
 #include "server/base/rng.h"
 #include "server/base/words.h"
 
+#define TALK_TIME_MOVED "time has moved" /* A reply that no serial order explains. */
+
 struct talk {
     struct rng rng;
     /* Number of commands that it will still send; a transaction is finished first. */

@@ -399,7 +399,8 @@ def test_a_key_does_not_expire_before_a_running_script_reaches_it(lab):
     node = lab.node(workers=WORKERS)
     script = """local function now() local time = redis.call('TIME') return time[1] * 1000 + time[2] / 1000 end
         if now() >= tonumber(ARGV[2]) then return 'began too late' end
-        while now() < ARGV[2] + 500 do end
+        local began = os.clock()
+        while os.clock() < began + 0.6 do end
         return redis.call('GET', ARGV[1])"""
     seconds, micros = map(int, node.call('TIME'))
     deadline = seconds * 1000 + micros // 1000 + 100

@@ -272,8 +272,7 @@ def test_a_function_runs_while_its_replica_is_filled(lab):
     primary = lab.node({'repl-diskless-sync-delay': 0})
     primary.call('FUNCTION', 'LOAD', "#!lua name=new\nredis.register_function('g', function() return 2 end)")
     replica = lab.node({'replica-read-only': 'no', 'busy-reply-threshold': 20})
-    slow = "local began, n = redis.call('TIME'), 0 repeat n = n + 1 local t = {n .. 'x'} local now = redis.call('TIME') " \
-           "until now[1] * 1e6 + now[2] > began[1] * 1e6 + began[2] + 1e6 return 1"
+    slow = "local began, n = os.clock(), 0 repeat n = n + 1 local t = {n .. 'x'} redis.call('TIME') until os.clock() > began + 1 return 1"
     replica.call('FUNCTION', 'LOAD', "#!lua name=old\nredis.register_function('f', function() %s end)" % slow)
     with replica.connect(timeout=60) as connection:
         replica.call('REPLICAOF', '127.0.0.1', primary.port)

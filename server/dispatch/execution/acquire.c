@@ -132,6 +132,7 @@ static NOINLINE enum lock_result lock_by_class(struct dispatch_worker *worker,
 static bool freeze_world(struct dispatch_worker *worker) {
     if (!exclusive_try_freeze(worker->dispatcher->exclusive, worker->turn)) return false;
     worker->guard.kind = GUARD_WORLD;
+    worker_read_clock(worker);
     if (dispatcher_busy_text(worker->dispatcher) != NULL) return true;
     dispatch_exclusive_end(worker);
     return false;
@@ -154,20 +155,51 @@ static COLD bool meet_busy(struct dispatch_worker *worker, struct session *sessi
     return true;
 }
 
-/* Whether it is a client's command on data. */
-static bool may_follow_push(const struct session *session, const struct plan *plan) {
-    if (session->kind != SESSION_NORMAL || session->id == 0) return false;
-    return plan->class != COMMAND_CLASS_CLIENT;
+/* -- the time -- */
+
+/* A script and TIME show microseconds, which only a new reading has. */
+static void read_time(struct dispatch_worker *worker, const struct plan *plan) {
+    bool is_plain = plan->class == COMMAND_CLASS_KEYS || plan->class == COMMAND_CLASS_CLIENT;
+    if (!is_plain || (plan->flags & COMMAND_USES_CLOCK) != 0) worker->clock.stale_ticks = 0;
+    worker_read_clock(worker);
+    worker->unit_us = worker->clock.wall_us;
 }
+
+/* False: the command must come after the serial script. */
+static bool take_time(struct dispatch_worker *worker, const struct session *session,
+                      const struct command_request *request, const struct plan *plan) {
+    const struct command *row = request->entry->row;
+    read_time(worker, plan);
+    if (worker->guard.has_serial) {
+        // The other commands of a transaction don't tell when they act on the time.
+        serial_order_begin(worker, !command_is_exec(row));
+        return true;
+    }
+    if (LIKELY(!serial_order_is_in_doubt(worker)) || worker->guard.kind == GUARD_WORLD) return true;
+    bool sees_nothing = worker->guard.slot_count == 0 && !worker->guard.runs_script &&
+                        (plan->flags & COMMAND_USES_CLOCK) == 0;
+    if (sees_nothing || session->id == 0 || transaction_would_queue(session, row)) return true;
+    return serial_order_admits(worker, session, request, plan);
+}
+
+/* -- all together -- */
 
 static enum lock_result lock_request(struct dispatch_worker *worker, struct session *session,
                                      const struct command_request *request, struct plan *plan) {
-    if (UNLIKELY(script_has_pushed(worker->dispatcher)) && may_follow_push(session, plan)) {
-        enum lock_result result = guard_await_serial(worker, session);
-        if (result != LOCKS_TAKEN) return result;
+    for (;;) {
+        enum lock_result result = LOCKS_TAKEN;
+        if (!request->has_key) {
+            result = lock_by_class(worker, session, request, plan);
+        } else if (worker->guard.slot_count == 0) {
+            result = guard_lock_slots(worker, session, &request->key.slot, 1);
+        }
+        if (result != LOCKS_TAKEN || plan->is_cancelled) return result;
+        if (LIKELY(take_time(worker, session, request, plan))) return LOCKS_TAKEN;
+        guard_unlock_slots(worker, false);
+        if (worker->guard.runs_script) guard_end_script(worker);
+        result = guard_await_serial(worker, session);
+        if (result != LOCKS_TAKEN || plan->is_cancelled) return result;
     }
-    return request->has_key ? guard_lock_slots(worker, session, &request->key.slot, 1)
-                            : lock_by_class(worker, session, request, plan);
 }
 
 static enum outcome lock_or_give_up(struct dispatch_worker *worker, struct session *session,
@@ -200,6 +232,7 @@ NOINLINE enum outcome acquire_by_waiting(struct dispatch_worker *worker, struct 
                                          const struct command_request *request, struct plan *plan) {
     if (UNLIKELY(worker->guard.kind == GUARD_WORLD)) {
         worker->guard.nesting++;
+        read_time(worker, plan);
         return OUTCOME_RUN;
     }
     enum outcome outcome = lock_or_give_up(worker, session, request, plan);

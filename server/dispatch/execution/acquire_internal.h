@@ -5,12 +5,14 @@
 #include "server/dispatch/execution/clock_internal.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/dispatch/execution/plan_internal.h"
+#include "server/dispatch/execution/serial_order_internal.h"
 
 /* Under maxmemory: evicts keys if the command needs room. False: it was cancelled meanwhile. */
 bool acquire_memory(struct dispatch_worker *worker, struct session *session,
                     const struct command_request *request, struct plan *plan);
 
-/* Takes any guard but that of a single slot which is free. */
+/* Takes any guard and reads the clock: all but the case of one free slot and no serial script. The
+ * worker may hold the slot of the request's only key. */
 enum outcome acquire_by_waiting(struct dispatch_worker *worker, struct session *session,
                                 const struct command_request *request, struct plan *plan);
 
@@ -35,8 +37,9 @@ static inline bool share_key(struct dispatch_worker *worker, uint32_t db, const 
                                      : record_is_timed(record) &&
                                            (record_has_timed_parts(record) ||
                                             record_deadline_ms(record) <= worker->clock.wall_ms);
-    if (UNLIKELY(needs_lock)) guard_unshare_slot(worker);
-    return !needs_lock;
+    if (LIKELY(!needs_lock && !serial_order_is_in_doubt(worker))) return true;
+    guard_unshare_slot(worker);
+    return false;
 }
 
 /* Whether a read that had to lock its slot leaves it open. To close it again, a writer reads a cache
@@ -65,19 +68,17 @@ static inline enum outcome acquire_guard(struct dispatch_worker *worker, struct 
     if (plan->is_metered && !acquire_memory(worker, session, request, plan))
         return OUTCOME_PUT_ASIDE;
 
-    bool is_taken = false;
-    if (LIKELY(worker->guard.kind != GUARD_WORLD && request->has_key &&
-               !script_has_pushed(worker->dispatcher))) {
+    if (LIKELY(worker->guard.kind != GUARD_WORLD && request->has_key)) {
         if (may_share(session, plan)) {
             if (share_key(worker, session->db, &request->key)) return OUTCOME_RUN;
             worker->guard.leaves_open = is_time_to_open(worker);
         }
-        is_taken = guard_try_slot(worker, request->key.slot);
+        if (LIKELY(guard_try_slot(worker, request->key.slot))) {
+            worker_read_clock(worker);
+            if (LIKELY(!serial_order_is_in_doubt(worker))) return OUTCOME_RUN;
+        }
     }
-    enum outcome outcome =
-        LIKELY(is_taken) ? OUTCOME_RUN : acquire_by_waiting(worker, session, request, plan);
-    worker_read_clock(worker);
-    return outcome;
+    return acquire_by_waiting(worker, session, request, plan);
 }
 
 /* Gives back what acquire_guard took. */

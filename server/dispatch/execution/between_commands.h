@@ -20,7 +20,7 @@ bool dispatch_lock_slot_unless_scripted(struct dispatch_worker *worker, uint16_t
 /* The same, but fails where that would yield the turn. */
 bool dispatch_try_lock_slot(struct dispatch_worker *worker, uint16_t slot);
 /* The Unix time up to which keys may be deleted as expired. A script that may still reach any key
- * keeps it at its own beginning. */
+ * keeps it at its own time. */
 int64_t dispatch_expiry_clock(const struct dispatch_worker *worker);
 void dispatch_unlock_slots(struct dispatch_worker *worker);
 /* The same after keys have changed: clients that waited for them are served. */

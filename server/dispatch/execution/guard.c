@@ -1,8 +1,8 @@
 #include <stdlib.h>
 
 #include "server/base/check.h"
-#include "server/base/clock.h"
 #include "server/dispatch/execution/guard_internal.h"
+#include "server/dispatch/execution/serial_order_internal.h"
 
 /* -- slots -- */
 
@@ -64,16 +64,14 @@ static bool lock_serial(struct wait *wait) {
 void guard_unlock_serial(struct dispatch_worker *worker) {
     if (!worker->guard.has_serial) return;
     worker->guard.has_serial = false;
-    atomic_store_explicit(&worker->dispatcher->scripts.serial_now_ms, 0, memory_order_relaxed);
-    if (UNLIKELY(script_has_pushed(worker->dispatcher)))
-        atomic_store(&worker->dispatcher->scripts.has_pushed, false);
+    serial_order_end(worker->dispatcher);
     slot_lock_release(&worker->dispatcher->scripts.serial_lock);
 }
 
 enum lock_result guard_await_serial(struct dispatch_worker *worker, struct session *session) {
     struct wait wait = {.worker = worker, .session = session, .result = LOCKS_AGAIN};
     while (wait.result == LOCKS_AGAIN) {
-        if (!script_has_pushed(worker->dispatcher) || lock_serial(&wait)) wait.result = LOCKS_TAKEN;
+        if (!serial_order_is_in_doubt(worker) || lock_serial(&wait)) wait.result = LOCKS_TAKEN;
     }
     guard_unlock_serial(worker);
     script_waits_leave(worker);
@@ -132,12 +130,6 @@ bool dispatch_lock_slot_unless_scripted(struct dispatch_worker *worker, uint16_t
         if (turn_should_yield(worker->turn)) turn_yield(worker->turn);
     }
     return true;
-}
-
-int64_t dispatch_expiry_clock(const struct dispatch_worker *worker) {
-    int64_t now_ms = (int64_t)clock_wall_ms();
-    int64_t script_ms = atomic_load(&worker->dispatcher->scripts.serial_now_ms);
-    return script_ms != 0 && script_ms < now_ms ? script_ms : now_ms;
 }
 
 void dispatch_unlock_slots(struct dispatch_worker *worker) {

@@ -65,11 +65,6 @@ void guard_end_script(struct dispatch_worker *worker);
 
 void guard_unlock_serial(struct dispatch_worker *worker); /* Fine if it is not held. */
 
-/* See scripted_note_push. One load. */
-static inline bool script_has_pushed(const struct dispatcher *dispatcher) {
-    return atomic_load_explicit(&dispatcher->scripts.has_pushed, memory_order_acquire);
-}
-
 /* Waits until the serial script that runs now has ended. Holds nothing, even after LOCKS_TAKEN. */
 enum lock_result guard_await_serial(struct dispatch_worker *worker, struct session *session);
 

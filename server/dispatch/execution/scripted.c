@@ -6,6 +6,7 @@
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
+#include "server/dispatch/execution/serial_order_internal.h"
 #include "server/dispatch/session/monitor.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/stats/errors_internal.h"
@@ -43,9 +44,6 @@ void scripted_begin(struct scripted *scripted, struct command_context *outer,
                                   .gives_up = gives_up,
                                   .gives_up_arg = arg,
                                   .targets = JOURNAL_FOR_ALL};
-    if (outer->worker->guard.has_serial)
-        atomic_store_explicit(&outer->worker->dispatcher->scripts.serial_now_ms, outer->now_ms,
-                              memory_order_relaxed);
     session_init(&scripted->session, 0, &scripted->out);
     scripted->session.reply.max_len = REPLY_MAX;
     scripted->session.db = outer->session->db;
@@ -77,12 +75,6 @@ void scripted_end(struct scripted *scripted) {
     buffer_deinit(&scripted->out);
 }
 
-void scripted_note_push(void *dispatcher) {
-    struct script_state *scripts = &((struct dispatcher *)dispatcher)->scripts;
-    if (slot_lock_is_mine(&scripts->serial_lock) && !script_has_pushed(dispatcher))
-        atomic_store(&scripts->has_pushed, true);
-}
-
 /* -- the guard grows -- */
 
 #define KILLED "ERR Script killed by user with SCRIPT KILL..."
@@ -105,14 +97,18 @@ static bool wait_for(const struct scripted *scripted, struct slot_lock *lock) {
 static bool lock_serial(const struct scripted *scripted) {
     struct dispatch_worker *worker = scripted->outer->worker;
     if (LIKELY(worker->guard.has_serial)) return true;
-    return worker->guard.has_serial = wait_for(scripted, &worker->dispatcher->scripts.serial_lock);
+    if (!wait_for(scripted, &worker->dispatcher->scripts.serial_lock)) return false;
+    worker->guard.has_serial = true;
+    serial_order_join(worker);
+    return true;
 }
 
-static bool stop_world(const struct scripted *scripted) {
+static bool stop_world(const struct scripted *scripted, struct command_context *context) {
     struct dispatch_worker *worker = scripted->outer->worker;
     if (!exclusive_escalate(worker->dispatcher->exclusive, worker->turn, scripted->gives_up,
                             scripted->gives_up_arg))
         return false;
+    serial_order_settle(context, scripted->outer);
     // From here on it is a command like others that have stopped the world.
     guard_unlock_slots(worker, false);
     guard_unlock_serial(worker);
@@ -144,10 +140,12 @@ static const char *grow_guard(const struct scripted *scripted, struct command_co
         context->request->entry,
         row->classify != NULL ? row->classify(context->argv, context->argc) : row->class);
     if (need != SCRIPT_NEEDS_KEYS && !lock_serial(scripted)) return KILLED;
-    if (need == SCRIPT_NEEDS_WORLD && !stop_world(scripted)) return KILLED;
+    if (need == SCRIPT_NEEDS_WORLD && !stop_world(scripted, context)) return KILLED;
     const char *refused = lock_keys(scripted, context);
     context->keyspace = guarded_keyspace(worker, scripted->session.db);
     context->is_exclusive = worker->guard.kind == GUARD_WORLD;
+    if (refused == NULL && worker->guard.has_serial)
+        serial_order_prepare_call(context, scripted->outer);
     // It may have been killed just before it got a lock, and must not write then.
     return scripted->is_killed ? KILLED : refused;
 }

@@ -11,6 +11,7 @@
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
+#include "server/dispatch/execution/serial_order_internal.h"
 #include "server/dispatch/session/noted_keys_internal.h"
 #include "server/dispatch/stats/account_internal.h"
 #include "server/dispatch/stats/errors_internal.h"
@@ -338,6 +339,7 @@ static void run_again(struct dispatch_worker *worker, struct key_waiter *waiter)
     const struct command_request request = request_of(waiter);
     struct command_context context;
     worker_read_clock(worker);
+    if (!worker->guard.has_serial) serial_order_limit_clock(worker);
     context_init(&context, worker, &waiter->proxy, worker->clock.wall_ms);
     context_set_request(&context, &request, waiter->keys + waiter->entry_count,
                         waiter->key_count - waiter->entry_count);
