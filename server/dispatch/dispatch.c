@@ -63,7 +63,6 @@ struct dispatch_worker *dispatch_worker_create(struct dispatcher *dispatcher, st
     worker->turn = turn;
     worker->dispatcher = dispatcher;
     rng_seed_from_os(&worker->rng);
-    worker->clock.ticks_per_us = clock_ticks_per_us();
     worker->clock.ticks = clock_ticks();
     worker_read_system_clocks(&worker->clock);
     worker->command_checks = create_command_checks(dispatcher->modules->commands);

@@ -77,7 +77,6 @@ struct worker_clock {
     uint64_t monotonic_ms;
     int64_t wall_ms;
     int64_t wall_us; /* Of the same reading. */
-    double ticks_per_us;
 };
 
 /* One for each thread that runs commands; its thread alone writes it. */

@@ -112,7 +112,7 @@ def test_readers_of_all_keys_see_whole_commands(lab, on_replica):
         node.follow(primary)
         wait_for(lambda: node.call('EXISTS', 'job:new'), 'the replica has the key')
     with apart(primary, 2) as (writer, _), apart(node, WORKERS) as readers, repeating(writer, changes()):
-        wrong = {name for i in range(ROUNDS) for name, read in READERS.items() if read(readers[i % WORKERS]) != 1}
+        wrong = {name for name, read in READERS.items() for i in range(ROUNDS) if read(readers[i % WORKERS]) != 1}
     assert not wrong
 
 
@@ -131,7 +131,7 @@ def test_readers_of_a_slot_see_whole_commands(lab):
         'scan': lambda c: len(c.call('SCAN', 0, 'MATCH', '{t}*', 'COUNT', 100)[1]),
     }
     with apart(node, 2) as (writer, reader), repeating(writer, changes('{t}')):
-        wrong = {name for _ in range(ROUNDS) for name, read in readers.items() if read(reader) != 1}
+        wrong = {name for name, read in readers.items() for _ in range(3 * ROUNDS) if read(reader) != 1}
     assert not wrong
 
 

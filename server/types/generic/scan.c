@@ -40,28 +40,34 @@ static void visit(void *arg, struct record *record) {
 
 /* Most slots have only a few keys, so the walk would wait for the memory of each one. */
 static void prefetch_after(const struct command_context *context, unsigned slot) {
-    enum { RECORDS_AHEAD = 4, BUCKETS_AHEAD = 8 };
+    enum { RECORDS_AHEAD = 2, BUCKETS_AHEAD = 4 };
     if (slot + BUCKETS_AHEAD >= context_slots_end(context)) return;
     table_prefetch_start(context_slot_table(context, slot + BUCKETS_AHEAD), 0);
     table_prefetch_start(context_slot_table(context, slot + RECORDS_AHEAD), 1);
 }
 
-/* Visits some keys from `position` on, hardly more than `wanted`. Returns where to continue; a slot
- * after the walk's last one at the end. */
+/* The place up to which a step visits hardly more than `wanted` keys; 0: the end of the table. */
+static uint64_t end_of_step(const struct key_walk *walk, const struct table *table, uint64_t place,
+                            uint64_t wanted) {
+    if (table->count <= wanted && table->bucket_count <= STEP_BUCKETS_MAX) return 0;
+    uint64_t buckets = wanted / RECORDS_PER_BUCKET + 1;
+    if (buckets > STEP_BUCKETS_MAX) buckets = STEP_BUCKETS_MAX;
+    uint64_t end = scan_place_after(table, place, (uint32_t)buckets);
+    return (end + walk->coarse_bits) & ~walk->coarse_bits; // An overflow is the end.
+}
+
+/* Visits some keys from `position` on. Returns where to continue; a slot after the walk's last one at
+ * the end. */
 static struct scan_position walk_step(struct key_walk *walk, struct scan_position position,
                                       uint64_t wanted) {
     const struct command_context *context = walk->context;
-    uint64_t next = 0;
     if (!databases_is_hidden(context->databases, (uint16_t)position.slot)) {
-        uint64_t buckets = wanted / RECORDS_PER_BUCKET + 1;
-        if (buckets > STEP_BUCKETS_MAX) buckets = STEP_BUCKETS_MAX;
-        if (position.place == 0) prefetch_after(context, position.slot);
         const struct table *table = context_slot_table(context, position.slot);
-        next = scan_place_after(table, position.place, (uint32_t)buckets);
-        next = (next + walk->coarse_bits) & ~walk->coarse_bits; // An overflow is the end.
-        table_walk(table, position.place, next, databases_hasher(context->databases), visit, walk);
+        if (position.place == 0 && table->count > 1) prefetch_after(context, position.slot);
+        uint64_t end = end_of_step(walk, table, position.place, wanted);
+        table_walk(table, position.place, end, databases_hasher(context->databases), visit, walk);
+        if (end != 0) return (struct scan_position){position.slot, end};
     }
-    if (next != 0) return (struct scan_position){position.slot, next};
     return (struct scan_position){next_slot(context, position.slot + 1), 0};
 }
 
