@@ -28,10 +28,6 @@ static inline void context_init(struct command_context *context, struct dispatch
     const struct dispatcher *dispatcher = worker->dispatcher;
     const struct journal *journal = dispatcher->modules->journal;
     uint32_t admission = admission_now(dispatcher);
-    bool is_history = session->kind >= SESSION_PRIMARY;
-    bool is_from_elsewhere = session->kind >= SESSION_IMPORTER;
-    bool is_journaled = !is_history && journal != NULL && journal_is_wanted(journal) &&
-                        ((admission & ADMISSION_REPLICA) == 0 || journal_is_logged(journal));
     struct keyspace *keyspace = guarded_keyspace(worker, session->db);
     worker->actor_id = session->id;
     *context = (struct command_context){
@@ -47,11 +43,10 @@ static inline void context_init(struct command_context *context, struct dispatch
         .worker = worker,
         .rng = &worker->rng,
         .now_ms = now_ms,
-        .is_primary = !is_from_elsewhere && (admission & keeps_expired) == 0,
-        .is_from_primary = is_history,
-        .sees_expired =
-            is_from_elsewhere || (session->is_import_source && (admission & ADMISSION_IMPORT) != 0),
-        .is_journaled = is_journaled,
+        .is_primary = true,
+        .is_from_primary = false,
+        .sees_expired = false,
+        .is_journaled = journal != NULL && journal_is_wanted(journal),
         .in_transaction = false,
         .in_script = false,
         .is_exclusive = worker->guard.kind == GUARD_WORLD,
@@ -63,6 +58,13 @@ static inline void context_init(struct command_context *context, struct dispatch
         .keys = NULL,
         .key_count = 0,
     };
+    if (LIKELY((admission & keeps_expired) == 0 && session->kind < SESSION_IMPORTER)) return;
+    context->is_primary = false;
+    context->is_from_primary = session->kind >= SESSION_PRIMARY;
+    context->sees_expired = session->kind >= SESSION_IMPORTER ||
+                            (session->is_import_source && (admission & ADMISSION_IMPORT) != 0);
+    context->is_journaled = context->is_journaled && !context->is_from_primary &&
+                            ((admission & ADMISSION_REPLICA) == 0 || journal_is_logged(journal));
 }
 
 /* Puts a command into a context. The request and the keys must outlive it. */
