@@ -342,9 +342,9 @@ def test_hot_slots_are_always_known(lab, workers):
         connection.call('MULTI')
         connection.call(*order, 'key-count', 'LIMIT', 1)
         connection.call(*order, 'memory-bytes', 'LIMIT', 1)
-        stats, refusal = connection.call('EXEC')
+        stats, memory = connection.call('EXEC')
         assert stats == [[written, [b'key-count', 3, b'cpu-usec', 0, b'network-bytes-in', 0, b'network-bytes-out', 0]]]
-        assert 'within a transaction' in str(refusal)
+        assert memory == node.call(*order, 'memory-bytes', 'LIMIT', 1)
 
 
 def test_reads_of_a_busy_slot_are_estimated(lab, workers):

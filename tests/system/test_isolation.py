@@ -135,6 +135,17 @@ def test_readers_of_a_slot_see_whole_commands(lab):
     assert not wrong
 
 
+def test_sort_and_digest_see_whole_commands(lab):
+    node = lab.node(OPTIONS, workers=WORKERS)
+    node.call('RPUSH', 'names', 'new', 'old')
+    node.call('SET', 'job:new', 1)
+    digest = node.call('DEBUG', 'DIGEST')
+    with apart(node, 2) as (writer, reader), repeating(writer, changes()[2:]):
+        for _ in range(ROUNDS):
+            assert reader.call('SORT', 'names', 'BY', 'nosort', 'GET', 'job:*') == [b'1', None]
+            assert reader.call('DEBUG', 'DIGEST') == digest
+
+
 def scan(connection, count):
     names, cursor = [], 0
     for _ in range(10000):
@@ -153,6 +164,14 @@ def test_a_scan_in_steps_sees_whole_commands(lab):
     with apart(node, 2) as (writer, reader), repeating(writer, changes()[2:]):
         for _ in range(40):
             assert [name for name in scan(reader, 20) if not name.startswith(b'key:')] == [b'job:new']
+
+
+def test_randomkey_in_a_transaction_of_another_slot(lab):
+    """https://github.com/valkey-io/valkey/pull/1155"""
+    node = one_node_cluster(lab)
+    node.call('SET', 'a', 1, 'EX', 1000)
+    with node.connect() as connection:
+        assert in_multi(connection, ('GET', 'b'), ('RANDOMKEY',)) == [None, b'a']
 
 
 def test_polling_seldom_stops_the_world(lab):
