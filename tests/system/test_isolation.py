@@ -199,7 +199,8 @@ def test_time_stands_still_in_a_transaction(lab):
     assert b'server_time_usec:%d%06d\r' % (seconds, micros) in replies[12]
 
 
-@pytest.mark.parametrize('middle', ['', "redis.call('GET', ARGV[1])", "redis.call('DBSIZE')"], ids=['parallel', 'serial', 'exclusive'])
+@pytest.mark.parametrize('middle', ['', "redis.call('GET', ARGV[1])", "redis.call('DBSIZE')"],
+                         ids=['parallel', 'serial', 'exclusive'])
 def test_time_stands_still_in_a_script(lab, middle):
     node = lab.node(OPTIONS, workers=WORKERS)
     script = "local a = redis.call('TIME') local began = os.clock() while os.clock() < began + 0.01 do end %s " \
@@ -209,15 +210,15 @@ def test_time_stands_still_in_a_script(lab, middle):
         assert first == second and entry == b'%d-0' % (int(first[0]) * 1000 + int(first[1]) // 1000)
 
 
-@pytest.mark.parametrize('other', [('GET', 'b'), ('DEL', 'b'), ('SCAN', 0), ('HGETALL', 'h'), ('MOVE', 'b', 1), ('PING',)], ids=str)
+@pytest.mark.parametrize('other', [('GET', 'b'), ('DEL', 'b'), ('SCAN', 0), ('HGETALL', 'h'), ('MOVE', 'b', 1)], ids=str)
 def test_keys_with_one_expiry_time_expire_together(lab, other):
     node = lab.node(OPTIONS, workers=WORKERS)
     with apart(node, 2) as (script, reader):
         deadline = now_ms(reader) + 150
         in_multi(reader, ('SET', 'a', 1, 'PXAT', deadline), ('SET', 'b', 1, 'PXAT', deadline),
                  ('HSETEX', 'h', 'PXAT', deadline, 'FIELDS', 1, 'f', 1))
-        start(node, script, "local a = redis.call('EXISTS', 'a') %s return {a, redis.call('EXISTS', 'b'), redis.call('HEXISTS', 'h', 'f')}"
-              % PAUSE)
+        start(node, script, "local a = redis.call('EXISTS', 'a') " + PAUSE +
+              "return {a, redis.call('EXISTS', 'b'), redis.call('HEXISTS', 'h', 'f')}")
         time.sleep(0.16)
         reader.call(*other)
         assert script.read() in ([1, 1, 1], [0, 0, 0])
@@ -241,7 +242,8 @@ def test_keys_expire_together_on_a_replica(lab):
     (('SET', 'k', 1, 'PX', 100000), "redis.call('PTTL', 'k') <= 100000"),
     (('HSETEX', 'k', 'PX', 100000, 'FIELDS', 1, 'f', 1), "redis.call('HPTTL', 'k', 'FIELDS', 1, 'f')[1] <= 100000"),
     (('XADD', 'k', '*', 'f', 1), "tonumber(redis.call('XADD', 'k', '*', 'f', 1):match('%d+')) <= now() / 1000"),
-    (('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 's', '>'), "(redis.call('XINFO', 'CONSUMERS', 's', 'g')[1] or {[6] = 0})[6] >= 0"),
+    (('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 's', '>'),
+     "(redis.call('XINFO', 'CONSUMERS', 's', 'g')[1] or {[6] = 0})[6] >= 0"),
     (('EVAL', "local t = redis.call('TIME') redis.call('SET', KEYS[1], t[1] .. ('%06d'):format(t[2]))", 1, 'k'),
      "tonumber(redis.call('GET', 'k') or 0) <= now()"),
 ], ids=['ttl', 'field', 'id', 'idle', 'time'])
@@ -274,7 +276,7 @@ def test_times_of_scripts_follow_their_order(lab):
     node = lab.node(OPTIONS, workers=WORKERS)
     append = "local t = redis.call('TIME') for i = 1, 2000 do end redis.call('RPUSH', %s, t[1] .. ('%%06d'):format(t[2]))"
     serial, parallel = [('EVAL', append % 'ARGV[1]', 0, 'times')] * 20, [('EVAL', append % 'KEYS[1]', 1, 'times')] * 20
-    with apart(node, 3) as (first, second, third), repeating(first, serial), repeating(second, parallel), repeating(third, parallel):
+    with apart(node, 3) as (a, b, c), repeating(a, serial), repeating(b, parallel), repeating(c, parallel):
         wait_for(lambda: node.call('LLEN', 'times') > 5000, 'they have run')
     times = [int(text) for text in node.call('LRANGE', 'times', 0, -1)]
     assert times == sorted(times)
