@@ -58,8 +58,8 @@ static void talk_for_a_while(struct speaker *speaker, uint64_t seed) {
 
 /* The names are those of talk.c. */
 static void say_of_each_key(struct speaker *speaker, const char *format) {
-    static const char *const types[] = {"string", "sketch", "hash",  "list",
-                                        "set",    "zset",   "stream"};
+    static const char *const types[] = {"string", "sketch", "hash", "list", "set",
+                                        "zset",   "stream", "twin", "log"};
     for (size_t i = 0; i < 4 * sizeof(types) / sizeof(types[0]); i++) {
         char name[24];
         char line[64];

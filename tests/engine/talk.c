@@ -129,19 +129,19 @@ static const char *const lines[] = {
 /* Commands on keys of their own. The scripts that declare none lock slots as they go, and answer
  * TALK_TIME_MOVED if another client has acted on a later time before them. */
 static const char *const clock_lines[] = {
-    "MSETEX 2 twin:a 1 twin:b 1 PX 2",
-    "GET twin:b",
-    "PTTL twin:b",
-    "XADD log:b MAXLEN 3 * f v",
-    ("EVAL \"local a = redis.call('PTTL', 'twin:a') for i = 1, 30 do redis.call('EXISTS', 'none') "
+    "MSETEX 2 twin:0 1 twin:1 1 PX 2",
+    "GET twin:1",
+    "PTTL twin:1",
+    "XADD log:1 MAXLEN 3 * f v",
+    ("EVAL \"local a = redis.call('PTTL', 'twin:0') for i = 1, 30 do redis.call('EXISTS', 'none') "
      "end "
-     "local b = redis.call('PTTL', 'twin:b') return (a ~= b or b > 2) and '" TALK_TIME_MOVED
+     "local b = redis.call('PTTL', 'twin:1') return (a ~= b or b > 2) and '" TALK_TIME_MOVED
      "' or b\" 0"),
     ("EVAL \"for i = 1, 30 do redis.call('EXISTS', 'none') end "
-     "return redis.call('PTTL', 'twin:b') > 2 and '" TALK_TIME_MOVED "'\" 0"),
+     "return redis.call('PTTL', 'twin:1') > 2 and '" TALK_TIME_MOVED "'\" 0"),
     ("EVAL \"local function add(key) return redis.call('XADD', key, 'MAXLEN', 3, '*', 'f', 'v')"
-     ":match('%d+') end local a = add('log:a') for i = 1, 30 do redis.call('EXISTS', 'none') end "
-     "return a ~= add('log:b') and '" TALK_TIME_MOVED "'\" 0"),
+     ":match('%d+') end local a = add('log:0') for i = 1, 30 do redis.call('EXISTS', 'none') end "
+     "return a ~= add('log:1') and '" TALK_TIME_MOVED "'\" 0"),
 };
 
 /* Reads that share their slot once enough of them have come. */
