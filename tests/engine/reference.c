@@ -12,6 +12,7 @@
 #include "server/dispatch/execution/running.h"
 #include "server/dispatch/session/transaction.h"
 #include "tests/engine/schedule.h"
+#include "tests/engine/talk.h"
 
 enum { TRACE_LENGTH = 8192, TRACE_SHOWN = 100, TRACE_LINE = 160 };
 
@@ -206,6 +207,11 @@ static bool is_followed(const struct command_context *context) {
            host_client_number(reference->host, context->session->id) < reference->session_count;
 }
 
+static bool is_slow_call(const struct command_context *context) {
+    return reference != NULL && context->databases == reference->followed->databases &&
+           context->in_script && context_argument_is(context, 1, TALK_SLOW_KEY);
+}
+
 const struct command_context *__real_running_exchange(const struct command_context *context);
 const struct command_context *__wrap_running_exchange(const struct command_context *context);
 
@@ -223,6 +229,8 @@ const struct command_context *__wrap_running_exchange(const struct command_conte
         run(before->session->id, before->now_ms, before->argv, before->argc);
     } else if (before != NULL && context == NULL && is_of_client(before) && before->key_count > 0) {
         repeat_read(before);
+    } else if (context != NULL && is_slow_call(context)) {
+        schedule_sleep_ns(schedule_random(1500000));
     }
     return before;
 }

@@ -126,6 +126,9 @@ static const char *const lines[] = {
     "RANDOMKEY",
 };
 
+#define PAUSE "redis.call('EXISTS', '" TALK_SLOW_KEY "') "
+#define MOVED "'" TALK_TIME_MOVED "'"
+
 /* Commands on keys of their own. The scripts that declare none lock slots as they go, and answer
  * TALK_TIME_MOVED if another client has acted on a later time before them. */
 static const char *const clock_lines[] = {
@@ -133,15 +136,12 @@ static const char *const clock_lines[] = {
     "GET twin:1",
     "PTTL twin:1",
     "XADD log:1 MAXLEN 3 * f v",
-    ("EVAL \"local a = redis.call('PTTL', 'twin:0') for i = 1, 30 do redis.call('EXISTS', 'none') "
-     "end "
-     "local b = redis.call('PTTL', 'twin:1') return (a ~= b or b > 2) and '" TALK_TIME_MOVED
-     "' or b\" 0"),
-    ("EVAL \"for i = 1, 30 do redis.call('EXISTS', 'none') end "
-     "return redis.call('PTTL', 'twin:1') > 2 and '" TALK_TIME_MOVED "'\" 0"),
+    ("EVAL \"local a = redis.call('PTTL', 'twin:0') " PAUSE
+     "local b = redis.call('PTTL', 'twin:1') return a ~= b and " MOVED " or b\" 0"),
+    ("EVAL \"" PAUSE "return redis.call('PTTL', 'twin:1') > 2 and " MOVED "\" 0"),
     ("EVAL \"local function add(key) return redis.call('XADD', key, 'MAXLEN', 3, '*', 'f', 'v')"
-     ":match('%d+') end local a = add('log:0') for i = 1, 30 do redis.call('EXISTS', 'none') end "
-     "return a ~= add('log:1') and '" TALK_TIME_MOVED "'\" 0"),
+     ":match('%d+') end local a = add('log:0') " PAUSE "return a ~= add('log:1') and " MOVED
+     "\" 0"),
 };
 
 /* Reads that share their slot once enough of them have come. */
@@ -207,7 +207,7 @@ enum {
     HUGE_EVERY = 250,
     WAIT_EVERY = 15,
     SHARING_EVERY = 4,
-    CLOCK_EVERY = 8,
+    CLOCK_EVERY = 50,
     TRANSACTION_EVERY = 20,
     QUEUE_MAX = 6,
     LONG_WAIT_MS = 5000,

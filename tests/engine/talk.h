@@ -6,6 +6,7 @@
 #include "server/base/rng.h"
 #include "server/base/words.h"
 
+#define TALK_SLOW_KEY "slow"             /* Time passes when a script uses this key. */
 #define TALK_TIME_MOVED "time has moved" /* A reply that no serial order explains. */
 
 struct talk {
