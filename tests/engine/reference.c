@@ -11,6 +11,7 @@
 #include "server/dispatch/execution/between_commands.h"
 #include "server/dispatch/execution/running.h"
 #include "server/dispatch/session/transaction.h"
+#include "server/keyspace/key.h"
 #include "tests/engine/schedule.h"
 #include "tests/engine/talk.h"
 
@@ -251,10 +252,35 @@ struct bytes reference_take_reply(struct reference *own, uint64_t session_id,
     return buffer_view(&session->out);
 }
 
+/* Whether one of the arguments names a key that has expired, and is still there. */
+static bool has_expired_key(uint32_t db, int64_t now_ms, const struct bytes *argv, uint32_t argc) {
+    struct databases *databases = reference->engine->databases;
+    bool is_found = false;
+    enter_reference(now_ms);
+    struct dispatch_worker *worker = engine_begin_turn(reference->engine, 0);
+    for (uint32_t i = 1; i < argc; i++) {
+        struct key key;
+        key_init(&key, databases, argv[i]);
+        dispatch_lock_slots(worker, &key.slot, 1);
+        const struct record *record =
+            keyspace_find(databases_keyspace(databases, db, key.slot), &key);
+        is_found |=
+            record != NULL && record_has_deadline(record) && record_deadline_ms(record) <= now_ms;
+        dispatch_unlock_slots(worker);
+    }
+    engine_end_turn(reference->engine, 0);
+    leave_reference();
+    return is_found;
+}
+
 struct bytes reference_try(struct reference *own, uint64_t session_id, const struct bytes *argv,
                            uint32_t argc) {
-    run(session_id, (int64_t)clock_wall_ms(), argv, argc);
-    return buffer_view(&session_of(own, session_id)->out);
+    // The engine does not run this, so it must not delete an expired key: DBSIZE would differ.
+    struct reference_session *session = session_of(own, session_id);
+    int64_t now_ms = (int64_t)clock_wall_ms();
+    if (has_expired_key(session->session.db, now_ms, argv, argc)) return BYTES_LITERAL("*-1\r\n");
+    run(session_id, now_ms, argv, argc);
+    return buffer_view(&session->out);
 }
 
 /* -- what the server deletes by itself -- */
