@@ -3,7 +3,7 @@
 #include <math.h>
 #include <string.h>
 
-#include "server/rdb/rdb_grisu.h"
+#include "server/base/grisu.h"
 
 enum { SHORT_STRING_MAX = 7 };
 
@@ -33,8 +33,8 @@ static unsigned format_double(double value, char out[RDB_ARRAY_NUMBER_TEXT_MAX])
     double size = fabs(value);
     if (size <= 0x1p62 && size == (double)(uint64_t)size) {
         count = number_format_u64((uint64_t)size, digits);
-    } else if (size >= RDB_GRISU_MIN && size <= RDB_GRISU_MAX) {
-        count = rdb_grisu_digits(size, digits, &exponent);
+    } else if (size >= GRISU_MIN && size <= GRISU_MAX) {
+        count = grisu_digits(size, digits, &exponent);
     } else {
         return 0;
     }

@@ -1,4 +1,4 @@
-#include "server/rdb/rdb_grisu.h"
+#include "server/base/grisu.h"
 
 #include <string.h>
 
@@ -68,9 +68,9 @@ static unsigned generate(uint64_t high, unsigned shift, struct interval interval
     return count;
 }
 
-unsigned rdb_grisu_digits(double value, char digits[NUMBER_TEXT_MAX], int *out_exponent) {
+unsigned grisu_digits(double value, char digits[NUMBER_TEXT_MAX], int *out_exponent) {
     enum { MANTISSA_BITS = 52, SPARE_BITS = 11, EXPONENT_BIAS = 1075 };
-    ASSERT(value >= RDB_GRISU_MIN && value <= RDB_GRISU_MAX);
+    ASSERT(value >= GRISU_MIN && value <= GRISU_MAX);
     uint64_t bits;
     memcpy(&bits, &value, sizeof(bits));
     uint64_t top = (uint64_t)1 << 63;

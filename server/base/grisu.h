@@ -8,9 +8,9 @@
 
 #include "server/base/number.h"
 
-#define RDB_GRISU_MIN 1e-7
-#define RDB_GRISU_MAX 1e25
+#define GRISU_MIN 1e-7
+#define GRISU_MAX 1e25
 
-/* `value`, from RDB_GRISU_MIN to RDB_GRISU_MAX, is the digits times ten to *out_exponent. Returns how
+/* `value`, from GRISU_MIN to GRISU_MAX, is the digits times ten to *out_exponent. Returns how
  * many digits there are. */
-unsigned rdb_grisu_digits(double value, char digits[NUMBER_TEXT_MAX], int *out_exponent);
+unsigned grisu_digits(double value, char digits[NUMBER_TEXT_MAX], int *out_exponent);
