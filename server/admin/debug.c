@@ -31,7 +31,7 @@ struct digest_walk {
 
 static void add_record(void *arg, struct record *record) {
     struct digest_walk *walk = arg;
-    struct digest digest = {0};
+    struct digest digest = {.double_format = walk->context->types->double_format};
     digest_mix(&digest, record_key(record));
     digest_record(&digest, databases_type(walk->context->databases, record), record);
     digest_xor_digest(walk->total, &digest);
@@ -62,7 +62,7 @@ static void debug_digest(struct command_context *context) {
 static void debug_digest_value(struct command_context *context) {
     reply_array(context->reply, context->argc - 2);
     for (uint32_t i = 2; i < context->argc; i++) {
-        struct digest digest = {0};
+        struct digest digest = {.double_format = context->types->double_format};
         struct key key = context_key_anywhere(context, context->argv[i]);
         const struct record *record = context_peek(context, &key);
         if (record) digest_record(&digest, databases_type(context->databases, record), record);

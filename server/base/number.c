@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "server/base/compiler.h"
+#include "server/base/grisu.h"
 
 bool number_parse_u64(struct bytes text, uint64_t *out) {
     if (text.len == 0 || text.len > 20) return false;
@@ -299,6 +300,52 @@ unsigned number_format_17_digits(double value, char *out, unsigned cap) {
             return number_format_i64(integer, out);
     }
     return format_significant(value, 17, out, cap);
+}
+
+/* Lays out digits * 10^exponent in place; the digits begin at text[1]. The thresholds are those at
+ * which the peers change to an exponent. */
+static unsigned place_point(char *text, unsigned count, int exponent) {
+    int point = (int)count + exponent; // So many digits precede it.
+    if (exponent > 7 || (exponent <= -7 && (point > 4 || point < -2))) {
+        text[0] = text[1];
+        text[1] = '.';
+        unsigned len = count > 1 ? count + 1 : 1;
+        text[len++] = 'e';
+        text[len++] = point > 0 ? '+' : '-';
+        return len + number_format_u64((uint64_t)abs(point - 1), text + len);
+    }
+    if (exponent >= 0) {
+        memmove(text, text + 1, count);
+        memset(text + count, '0', (size_t)exponent);
+        return (unsigned)point;
+    }
+    if (point > 0) {
+        memmove(text, text + 1, (size_t)point);
+        text[point] = '.';
+        return count + 1;
+    }
+    unsigned head = (unsigned)(2 - point);
+    memmove(text + head, text + 1, count);
+    memset(text, '0', head);
+    text[1] = '.';
+    return head + count;
+}
+
+unsigned number_format_grisu(double value, char out[static NUMBER_SHORTEST_TEXT_MAX]) {
+    if (UNLIKELY(!isfinite(value) || value == 0))
+        return number_format_17_digits(value, out, NUMBER_SHORTEST_TEXT_MAX);
+    unsigned sign = value < 0;
+    out[0] = '-';
+    int exponent = 0;
+    unsigned count = grisu_digits(fabs(value), out + sign + 1, &exponent);
+    return sign + place_point(out + sign, count, exponent);
+}
+
+unsigned number_format_shortest(double value, char out[static NUMBER_SHORTEST_TEXT_MAX]) {
+    bool is_integer = fabs(value) <= 0x1p62 && value == (double)(int64_t)value;
+    if (is_integer && (value != 0 || !signbit(value)))
+        return number_format_i64((int64_t)value, out);
+    return number_format_grisu(value, out);
 }
 
 unsigned number_format_human(long double value, char *out, unsigned cap) {

@@ -9,6 +9,9 @@
 /* Room for any 64-bit integer in decimal, sign included. */
 #define NUMBER_TEXT_MAX 21
 
+/* Room for any double as number_format_shortest or number_format_17_digits writes it. */
+#define NUMBER_SHORTEST_TEXT_MAX 40
+
 /* Room for any double as number_format_double writes it, and for any long double as
  * number_format_human does. */
 #define NUMBER_DOUBLE_TEXT_MAX 5120
@@ -33,9 +36,27 @@ unsigned number_format_u64(uint64_t value, char *out);
  * these names. Returns the length; `cap` is at least 40. Not terminated beyond snprintf's NUL. */
 unsigned number_format_double(double value, char *out, unsigned cap);
 
-/* The form of scores: "%.17g", and "inf", "-inf", "nan".
- * Returns the length; `cap` is at least 40. */
+/* "%.17g", and "inf", "-inf", "nan": a score of Redis 7.0. Returns the length; `cap` is at least 40. */
 unsigned number_format_17_digits(double value, char *out, unsigned cap);
+
+/* A score of Redis 7.2 and Valkey: integers up to 2^62 with all their digits, other numbers with those
+ * of grisu.h, as in "19.99", "1e-7" and "1e+22"; "-0", "inf", "-inf", "nan". Returns the length; `out`
+ * gets no NUL. */
+unsigned number_format_shortest(double value, char out[static NUMBER_SHORTEST_TEXT_MAX]);
+
+/* The same without the rule for integers, so 100000000 is "1e+8": a score in the peers' digests. */
+unsigned number_format_grisu(double value, char out[static NUMBER_SHORTEST_TEXT_MAX]);
+
+/* The option double-format. It shapes what clients and scripts get. The server's own files, and the
+ * commands that it composes for replicas, always have the shortest form. */
+enum double_format { DOUBLE_SHORTEST, DOUBLE_17_DIGITS };
+
+static inline unsigned number_format_as(enum double_format format, double value,
+                                        char out[static NUMBER_SHORTEST_TEXT_MAX]) {
+    return format == DOUBLE_SHORTEST
+               ? number_format_shortest(value, out)
+               : number_format_17_digits(value, out, NUMBER_SHORTEST_TEXT_MAX);
+}
 
 /* As "%.*f", with at most 17 decimals. Returns the length; `cap` is NUMBER_DOUBLE_TEXT_MAX. */
 unsigned number_format_fixed(double value, unsigned decimals, char *out, unsigned cap);

@@ -55,6 +55,52 @@ Test(number, doubles_are_printed_as_by_printf) {
     }
 }
 
+/* The texts are Valkey's. */
+Test(number, the_shortest_form_is_that_of_the_peers) {
+    static const char *const texts[] = {
+        "0",
+        "-0",
+        "19.99",
+        "-0.1",
+        "0.00001",
+        "1e-7",
+        "1.5e-7",
+        "1.234567e-5",
+        "1234.56789012",
+        "1.23456789012345e+4",
+        "100000000000000000",
+        "4611686018427387904",
+        "4611686018427389000",
+        "-9223372036854776000",
+        "1e+19",
+        "1.23456789e+23",
+        "1e+300",
+        "5e-324",
+        "inf",
+        "-inf",
+        "1.7976931348623157e+308",
+        "2.2250738585072014e-308",
+        "99999999999999990000000", // Not the shortest: that is 1e+23.
+    };
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
+        char got[NUMBER_SHORTEST_TEXT_MAX];
+        assert_text(got, number_format_shortest(strtod(texts[i], NULL), got), texts[i]);
+    }
+}
+
+Test(number, the_shortest_form_reads_back) {
+    struct rng rng;
+    rng_seed(&rng, 3);
+    for (int round = 0; round < ROUNDS; round++) {
+        uint64_t bits = rng_next(&rng) >> (round % 4 == 0 ? rng_below(&rng, 64) : 0);
+        double value = draw(&rng);
+        if (round % 2 == 0) memcpy(&value, &bits, sizeof(value));
+        char text[NUMBER_SHORTEST_TEXT_MAX];
+        text[number_format_shortest(value, text)] = '\0';
+        if (!isnan(value) && strtod(text, NULL) != value) cr_assert_fail("%s for %a", text, value);
+    }
+}
+
 Test(number, decimals_are_read_as_by_strtod) {
     struct rng rng;
     rng_seed(&rng, 2);

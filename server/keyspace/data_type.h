@@ -71,6 +71,7 @@ struct data_type_options {
     /* enum rdb_dialect: how to write values that not all servers can read. */
     int rdb_dialect;
     int rdb_version_check; /* enum rdb_version_check */
+    uint8_t double_format; /* enum double_format */
     bool lazy_expire;      /* Free values in the background when they expired, */
     bool lazy_server_del;  /* when another value replaces them, */
     bool lazy_user_del;    /* when DEL deletes them, */
@@ -94,6 +95,7 @@ struct data_type_load_context {
  * mixed in. */
 struct digest {
     uint8_t bytes[20];
+    uint8_t double_format; /* Of the scores that are mixed in: enum double_format. */
 };
 
 enum { DATA_TYPE_PREFETCH_STEPS = 3, DATA_TYPE_EXPIRE_MAX = 64, DATA_TYPE_FEATURE_BITS = 4 };

@@ -29,6 +29,12 @@ static void format_slice_size(const void *field, struct buffer *out) {
 static const struct option_ops slice_size_ops = {.parse = parse_slice_size,
                                                  .format = format_slice_size};
 
+static const struct option_choice double_formats[] = {
+    {"shortest", DOUBLE_SHORTEST},
+    {"17-digits", DOUBLE_17_DIGITS},
+    {NULL, 0},
+};
+
 const struct option data_type_option_rows[] = {
     {
         .name = "hash-seed",
@@ -162,6 +168,17 @@ const struct option data_type_option_rows[] = {
         .live = true,
         .doc = "Size up to which a HyperLogLog has its sparse encoding, which is small but slower "
                "to change; above it takes 12 KB.",
+    },
+    {
+        .name = "double-format",
+        .field = OPTION_ENUM(struct data_type_options, double_format),
+        .choices = double_formats,
+        .range = {.initial = DOUBLE_SHORTEST},
+        .live = true,
+        .doc = "How scores in replies, and the numbers that scripts pass to commands, become text. "
+               "shortest: 19.99, as in Valkey and from Redis 7.2 on. 17-digits: "
+               "19.989999999999998, as in Redis 7.0 and Dunlin 0.2; for data in which scripts have "
+               "used such numbers as names.",
     },
     {
         .name = "proto-max-bulk-len",

@@ -3,7 +3,7 @@
 #include <math.h>
 #include <string.h>
 
-#include "server/base/grisu.h"
+#include "server/base/number.h"
 
 enum { SHORT_STRING_MAX = 7 };
 
@@ -13,36 +13,14 @@ enum { SHORT_STRING_MAX = 7 };
 
 /* -- doubles as text -- */
 
-/* Writes the digits with a decimal point after `point` of them; that may lie outside on both sides. */
-static unsigned place_point(struct bytes digits, int point, char *out) {
-    unsigned len = 0;
-    int end = point >= (int)digits.len ? point + 1 : (int)digits.len;
-    for (int i = point > 0 ? 0 : point - 1; i < end; i++) {
-        if (i == point) out[len++] = '.';
-        out[len++] = (char)(i >= 0 && i < (int)digits.len ? digits.data[i] : '0');
-    }
-    return len;
-}
-
-/* The text that Redis gives for a double in an array: digits with a decimal point. Returns its
- * length, or 0 where Redis would use an exponent, which it never stores as a double. */
+/* The text that Redis gives for a double in an array: an integer gets a decimal point, too. */
 static unsigned format_double(double value, char out[RDB_ARRAY_NUMBER_TEXT_MAX]) {
-    char digits[NUMBER_TEXT_MAX];
-    unsigned count;
-    int exponent = 0;
-    double size = fabs(value);
-    if (size <= 0x1p62 && size == (double)(uint64_t)size) {
-        count = number_format_u64((uint64_t)size, digits);
-    } else if (size >= GRISU_MIN && size <= GRISU_MAX) {
-        count = grisu_digits(size, digits, &exponent);
-    } else {
-        return 0;
-    }
-    int point = (int)count + exponent;
-    if (exponent > 7 || (exponent <= -7 && (point > 4 || point < -2))) return 0;
-    unsigned sign = signbit(value) ? 1 : 0;
-    out[0] = '-';
-    return sign + place_point(bytes_of(digits, count), point, out + sign);
+    unsigned len = number_format_shortest(value, out);
+    if (!isfinite(value) || memchr(out, '.', len) != NULL || memchr(out, 'e', len) != NULL)
+        return len;
+    out[len++] = '.';
+    out[len++] = '0';
+    return len;
 }
 
 bool rdb_array_parse_double(struct bytes text, double *out) {
@@ -50,7 +28,8 @@ bool rdb_array_parse_double(struct bytes text, double *out) {
     uint64_t bits;
     if (text.len < 3 || text.len > sizeof(again) ||
         (text.data[0] != '-' && (unsigned)(text.data[0] - '0') > 9) ||
-        memchr(text.data, '.', text.len) == NULL || !number_parse_double(text, out))
+        memchr(text.data, '.', text.len) == NULL || memchr(text.data, 'e', text.len) != NULL ||
+        !number_parse_double(text, out))
         return false;
     memcpy(&bits, out, sizeof(bits));
     return (bits & DOUBLE_TAG_BITS) == 0 &&
@@ -78,7 +57,6 @@ static enum status read_number(struct rdb_array *array, uint64_t tag, struct byt
                                                   : rdb_read_double(array->reader, &real);
     unsigned len = tag == RDB_ARRAY_INTEGER ? number_format_i64(integer, array->text)
                                             : format_double(real, array->text);
-    if (len == 0) len = number_format_double(real, array->text, sizeof(array->text));
     *out = bytes_of(array->text, len);
     return status;
 }

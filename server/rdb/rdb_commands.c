@@ -77,8 +77,8 @@ static void add_word(struct rdb_commands *commands, struct bytes word) {
 }
 
 static void add_score(struct rdb_commands *commands, double score) {
-    char text[NUMBER_DOUBLE_TEXT_MAX];
-    add_word(commands, bytes_of(text, number_format_double(score, text, sizeof(text))));
+    char text[NUMBER_SHORTEST_TEXT_MAX];
+    add_word(commands, bytes_of(text, number_format_shortest(score, text)));
 }
 
 static struct bytes text_of(const struct listpack_value *value, char scratch[NUMBER_TEXT_MAX]) {

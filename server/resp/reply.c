@@ -219,8 +219,8 @@ void reply_bool(struct reply_writer *reply, bool value) {
 
 void reply_double(struct reply_writer *reply, double value) {
     if (reply->is_muted) return;
-    char text[64];
-    struct bytes digits = bytes_of(text, number_format_17_digits(value, text, sizeof(text)));
+    char text[NUMBER_SHORTEST_TEXT_MAX];
+    struct bytes digits = bytes_of(text, number_format_as(reply->double_format, value, text));
     if (reply_is_resp3(reply)) {
         append_line_text(reply, ',', digits);
     } else {

@@ -26,15 +26,16 @@ static inline size_t reply_bound(uint64_t limit_bytes) {
 
 struct reply_writer {
     struct buffer *out;
-    struct loans *loans;  /* Used while `out` is their buffer. NULL: values are always copied. */
-    size_t lent_bytes;    /* In all loans so far. */
-    size_t max_len;       /* Of `out` with its loans; 0: no bound. */
-    uint8_t resp;         /* 2 or 3 */
-    bool is_muted;        /* CLIENT REPLY OFF/SKIP, commands of a primary: values go nowhere. */
-    bool has_new_error;   /* One was written that INFO errorstats does not know yet. */
-    bool is_cut;          /* The bound was reached. */
-    uint32_t error_count; /* Errors written so far: whether a command failed. */
-    char last_error[24];  /* First word of the last error, for INFO errorstats. */
+    struct loans *loans;   /* Used while `out` is their buffer. NULL: values are always copied. */
+    size_t lent_bytes;     /* In all loans so far. */
+    size_t max_len;        /* Of `out` with its loans; 0: no bound. */
+    uint8_t resp;          /* 2 or 3 */
+    uint8_t double_format; /* enum double_format */
+    bool is_muted;         /* CLIENT REPLY OFF/SKIP, commands of a primary: values go nowhere. */
+    bool has_new_error;    /* One was written that INFO errorstats does not know yet. */
+    bool is_cut;           /* The bound was reached. */
+    uint32_t error_count;  /* Errors written so far: whether a command failed. */
+    char last_error[24];   /* First word of the last error, for INFO errorstats. */
     struct buffer *muted_error; /* While muted: gets the text of the last error, unless NULL. */
     bool keeps_all_errors;      /* It gets them all, a line each. */
 };

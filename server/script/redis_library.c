@@ -9,17 +9,19 @@
 #include "server/config/redis_version.h"
 #include "server/script/debugger.h"
 
-enum { NUMBER_TEXT = 40, LOG_LINE = 1024 };
+enum { LOG_LINE = 1024 };
 
 /* -- call and pcall -- */
 
 /* Replaces the number at `index` by its text, so that all arguments are texts on the stack. */
 static void make_text(lua_State *lua, int index) {
-    char text[NUMBER_TEXT];
+    char text[NUMBER_SHORTEST_TEXT_MAX];
+    enum double_format format = interpreter_of(lua)->run->context->types->double_format;
     double number = lua_tonumber(lua, index);
+    if (number == 0 && format == DOUBLE_SHORTEST) number = 0; // An integer has no negative zero.
     size_t len = isnan(number)
                      ? (size_t)snprintf(text, sizeof(text), "%g", number) // With its sign.
-                     : number_format_17_digits(number, text, sizeof(text));
+                     : number_format_as(format, number, text);
     lua_pushlstring(lua, text, len);
     lua_replace(lua, index);
 }

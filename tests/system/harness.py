@@ -41,6 +41,8 @@ _LIBC = ctypes.CDLL(None, use_errno=True)
 _PR_SET_PDEATHSIG = 1
 
 FORCED_COMPRESSION = {'compress-values': 'yes', 'compress-values-forced': 'yes'}
+# For a node whose scores or digests are compared with those of redis-server 7.0, or with its recordings.
+AS_REDIS_7 = {'double-format': '17-digits'}
 
 
 def built(path):

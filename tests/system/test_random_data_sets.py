@@ -8,7 +8,7 @@ import shutil
 
 import pytest
 
-from harness import REDIS_SERVER, is_stand_in, wait_for
+from harness import AS_REDIS_7, REDIS_SERVER, is_stand_in, wait_for
 
 COUNT = int(os.environ.get('DUNLIN_DATA_SETS', 24))
 SEED = int(os.environ.get('DUNLIN_SEED', 1))
@@ -96,7 +96,7 @@ def digest(node):
 
 def pair(lab, options):
     common = {'enable-debug-command': 'yes', **options}
-    return lab.redis(common), lab.node(common, workers=2)
+    return lab.redis(common), lab.node({**common, **AS_REDIS_7}, workers=2)
 
 
 def hand_over(source, target):

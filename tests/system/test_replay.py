@@ -11,7 +11,7 @@ import pytest
 
 import tls_mode
 from compat_corpus import write_corpus
-from harness import wait_for
+from harness import AS_REDIS_7, wait_for
 
 REPLAY = os.path.join(os.path.dirname(os.path.abspath(__file__)), 'replay.py')
 
@@ -46,7 +46,7 @@ def is_early_expiry(difference):
 
 @pytest.mark.parametrize('family', FAMILIES + NEWEST)
 def test_recorded_replies_are_given(lab, workers, family, tmp_path):
-    node = lab.node(workers=workers, by_arguments=True)
+    node = lab.node(AS_REDIS_7 if family in FAMILIES else {}, workers=workers, by_arguments=True)
     corpus = str(tmp_path / 'corpus')
     kept, left_out = write_corpus(node, [family], corpus)
     print('%s: %d cases, %d left out' % (family, kept, len(left_out)))
@@ -95,7 +95,7 @@ def test_random_sequences_get_the_replies_of_redis(lab, workers, seed):
     """
     groups = 'xadd,xreadgroup,xclaim,xautoclaim,xgroup|create,xgroup|setid,xtrim,xdel,xinfo|consumers,xinfo|stream,'
     others = groups + 'xsetid,xread,bitcount,zrange,zrangestore,zlexcount,zrangebylex,zrevrangebylex,zremrangebylex'
-    node, oracle = lab.node(workers=workers), lab.redis({'enable-debug-command': 'no'})
+    node, oracle = lab.node(AS_REDIS_7, workers=workers), lab.redis({'enable-debug-command': 'no'})
     done = subprocess.run(
         [sys.executable, REPLAY, '--port', str(node.port), '--oracle-port', str(oracle.port),
          '--fuzz', '8', '--seed', str(seed), '--no-encoding', '--skip-commands', others],

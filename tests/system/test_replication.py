@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from harness import REDIS_SERVER, require, wait_for
+from harness import AS_REDIS_7, REDIS_SERVER, require, wait_for
 from resp import Connection, ReplyError, encode
 from values import change, fill, picture
 
@@ -22,8 +22,10 @@ def pair(request, lab, workers):
     """(primary, a node that is to be its replica and is not yet)."""
     primary, replica = request.param.split('-to-')
 
+    options = {**DEBUG, **AS_REDIS_7} if 'redis' in request.param else DEBUG
+
     def make(kind):
-        return lab.redis(DEBUG) if kind == 'redis' else lab.node(DEBUG, workers=workers)
+        return lab.redis(DEBUG) if kind == 'redis' else lab.node(options, workers=workers)
     return make(primary), make(replica)
 
 
@@ -255,7 +257,7 @@ def test_a_promoted_replica_is_followed_without_a_full_synchronisation(pair):
 def test_a_chain_carries_writes_to_its_end(lab, workers):
     """redis, then Dunlin, then redis: the one in the middle passes the stream on as it came."""
     first = lab.redis(DEBUG)
-    middle = lab.node(DEBUG, workers=workers)
+    middle = lab.node({**DEBUG, **AS_REDIS_7}, workers=workers)
     last = lab.node(DEBUG, binary=REDIS_SERVER)
     fill(first)
     middle.follow(first)

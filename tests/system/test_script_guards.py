@@ -126,7 +126,7 @@ def test_words_that_are_numbers(lab):
             key = 'k' * size
             connection.call('SCRIPT', 'FLUSH')
             connection.call('EVAL', "return redis.call('HSET', KEYS[1], 111, 222, 0.5, -0, 2^53, 1e17)", 1, key)
-            assert connection.call('HGETALL', key) == [b'111', b'222', b'0.5', b'-0', b'9007199254740992', b'1e+17']
+            assert connection.call('HGETALL', key) == [b'111', b'222', b'0.5', b'0', b'9007199254740992', b'100000000000000000']
 
 
 def test_functions_pass_as_many_words_as_scripts(lab):

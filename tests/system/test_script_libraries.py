@@ -3,6 +3,8 @@ import random
 
 import pytest
 
+from harness import AS_REDIS_7
+
 
 def lua_value(rng, depth=0):
     kind = rng.randrange(10 if depth < 4 else 6)
@@ -34,7 +36,7 @@ def ask(connection, script, *arguments):
 
 @pytest.fixture
 def both(lab):
-    with lab.node({}).connect() as ours, lab.redis().connect() as oracle:
+    with lab.node(AS_REDIS_7).connect() as ours, lab.redis().connect() as oracle:
         yield ours, oracle
 
 

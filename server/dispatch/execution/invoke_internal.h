@@ -30,6 +30,7 @@ static inline void context_init(struct command_context *context, struct dispatch
     uint32_t admission = admission_now(dispatcher);
     struct keyspace *keyspace = guarded_keyspace(worker, session->db);
     worker->actor_id = session->id;
+    session->reply.double_format = dispatcher->types->double_format;
     *context = (struct command_context){
         .request = NULL,
         .command = NULL,

@@ -30,6 +30,7 @@ struct long_reply {
     _Atomic size_t gathered_len; /* For the owner's look at limits. */
     size_t max_len;
     uint8_t resp;
+    uint8_t double_format;
     uint8_t name[];
 };
 
@@ -83,7 +84,12 @@ static bool reads(const struct long_reply *reply, const struct keyspace *keyspac
 
 static void walk_on(struct long_reply *reply, const struct record *record, struct buffer *out,
                     size_t max_bytes) {
-    struct reply_writer writer = {.out = out, .max_len = reply->max_len, .resp = reply->resp};
+    struct reply_writer writer = {
+        .out = out,
+        .max_len = reply->max_len,
+        .resp = reply->resp,
+        .double_format = reply->double_format,
+    };
     bool is_over = reply->walk.step(&reply->walk, record, &writer, max_bytes);
     reply->is_cut = writer.is_cut;
     if (is_over || writer.is_cut) end_walk(reply);
@@ -288,6 +294,7 @@ void reply_walk_value(struct command_context *context, const struct key *key,
         reply->session_id = session->id;
         reply->keyspace = context->keyspace;
         reply->resp = session->reply.resp;
+        reply->double_format = session->reply.double_format;
         reply->max_len = session->reply.max_len;
         if (key->name.len > 0) memcpy(reply->name, key->name.data, key->name.len);
         reply->key = (struct key){bytes_of(reply->name, key->name.len), key->order, key->slot};

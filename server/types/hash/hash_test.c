@@ -168,8 +168,8 @@ static void assert_round_trip(size_t fields) {
     cr_assert_eq(hash_type.load(hash_type.rdb_type(record), &reader, key, &context, &loaded),
                  STATUS_OK);
     assert_same(loaded, model, fields);
-    struct digest a = {{0}};
-    struct digest b = {{0}};
+    struct digest a = {0};
+    struct digest b = {0};
     hash_type.digest(record, &a);
     hash_type.digest(loaded, &b);
     cr_assert_arr_eq(a.bytes, b.bytes, sizeof(a.bytes));

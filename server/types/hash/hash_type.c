@@ -219,7 +219,7 @@ static enum status load(uint8_t type, struct rdb_reader *reader, struct bytes ke
 
 static void digest_pair(void *arg, const struct hash_pair *pair) {
     char scratch[NUMBER_TEXT_MAX];
-    struct digest element = {{0}};
+    struct digest element = {0};
     digest_mix(&element, element_text(&pair->field, scratch));
     digest_mix(&element, element_text(&pair->value, scratch));
     digest_xor_digest(arg, &element);

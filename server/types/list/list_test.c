@@ -114,8 +114,8 @@ static void assert_survives(const struct record *record, const struct model *mod
     cr_assert_eq(
         list_type.load(list_type.rdb_type(record), &reader, BYTES_LITERAL("k"), &context, &loaded),
         STATUS_OK);
-    struct digest before = {{0}};
-    struct digest after = {{0}};
+    struct digest before = {0};
+    struct digest after = {0};
     assert_same(loaded, model);
     list_type.digest(record, &before);
     list_type.digest(loaded, &after);

@@ -116,8 +116,8 @@ static void expect_survives(struct record *record, const struct model *model,
     struct rdb_writer writer;
     struct rdb_reader reader;
     struct record *loaded = NULL;
-    struct digest before = {{0}};
-    struct digest after = {{0}};
+    struct digest before = {0};
+    struct digest after = {0};
     const struct data_type_load_context context = {&options, 7, true};
     rdb_writer_init(&writer, &(struct rdb_writer_options){.dialect = dialect});
     struct save_walk walk = {0};

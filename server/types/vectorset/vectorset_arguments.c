@@ -42,6 +42,8 @@ bool vector_words_read(const struct command_context *context, uint32_t at,
 }
 
 void vectorset_reply_number(struct reply_writer *reply, double number) {
+    if (reply->double_format == DOUBLE_SHORTEST) return reply_double(reply, number);
+    // The older form of these numbers has 15 to 17 digits.
     char line[72] = ",";
     unsigned len = number_format_double(number, line + 1, sizeof(line) - 3);
     if (!reply_is_resp3(reply)) {

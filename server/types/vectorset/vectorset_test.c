@@ -26,8 +26,8 @@ static void destroy(struct record *record) {
 }
 
 static void assert_same(const struct record *a, const struct record *b) {
-    struct digest left = {{0}};
-    struct digest right = {{0}};
+    struct digest left = {0};
+    struct digest right = {0};
     vectorset_type.digest(a, &left);
     vectorset_type.digest(b, &right);
     cr_assert_eq(memcmp(&left, &right, sizeof(left)), 0);

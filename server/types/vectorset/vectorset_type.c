@@ -523,7 +523,7 @@ static void digest(const struct record *record, struct digest *digest) {
     for (uint32_t node = 0; node < set->graph.count; node++) {
         const struct graph_node *found = set->graph.nodes[node];
         const float scale[2] = {found->norm, found->range};
-        struct digest element = {{0}};
+        struct digest element = {0};
         digest_mix(&element, vectorset_name(set, node));
         digest_mix(&element, bytes_of(found->data, set->graph.shape.bytes));
         digest_mix(&element, bytes_of(scale, sizeof(scale)));

@@ -24,11 +24,11 @@ void zset_delete_if_empty(struct command_context *context, const struct key *key
 
 void zset_propagate_result(struct command_context *context, const struct key *key,
                            const struct record *result) {
-    enum { BATCH = 64, SCORE_TEXT_MAX = 40 };
+    enum { BATCH = 64 };
     if (!context->is_journaled || (zset_count(result) == 0 && context_peek(context, key) == NULL))
         return;
     struct bytes words[2 + 2 * BATCH] = {BYTES_LITERAL("DEL"), key->name};
-    char scores[BATCH][SCORE_TEXT_MAX];
+    char scores[BATCH][NUMBER_SHORTEST_TEXT_MAX];
     char members[BATCH][NUMBER_TEXT_MAX];
     context_propagate(context, words, 2);
     if (zset_count(result) == 0) return;
@@ -38,8 +38,8 @@ void zset_propagate_result(struct command_context *context, const struct key *ke
         uint32_t i = 0;
         for (; i < BATCH && zset_cursor_has(&cursor); i++, zset_cursor_next(&cursor)) {
             struct zset_element element = zset_cursor_get(&cursor);
-            words[2 + 2 * i] = bytes_of(
-                scores[i], number_format_17_digits(element.score, scores[i], SCORE_TEXT_MAX));
+            words[2 + 2 * i] =
+                bytes_of(scores[i], number_format_shortest(element.score, scores[i]));
             words[3 + 2 * i] = element_text(&element.member, members[i]);
         }
         context_propagate(context, words, 2 + 2 * i);
@@ -323,7 +323,7 @@ void zset_zrevrank(struct command_context *context) {
 
 static void scan_element(struct element_scan *scan, const struct zset_element *element) {
     char scratch[NUMBER_TEXT_MAX];
-    char score[64];
+    char score[NUMBER_SHORTEST_TEXT_MAX];
     if (!element_scan_matches(scan, element_text(&element->member, scratch))) return;
     element_reply(scan->reply, &element->member);
     scan->reply_count++;
@@ -331,8 +331,10 @@ static void scan_element(struct element_scan *scan, const struct zset_element *e
     // An integer of a listpack is written with all its digits, as it is stored.
     bool is_whole = scan->is_small && fabs(element->score) <= 4611686018427387904.0 &&
                     element->score == floor(element->score);
+    // Valkey and Redis 8 still scan a large set with 17 digits.
+    enum double_format format = scan->is_small ? scan->reply->double_format : DOUBLE_17_DIGITS;
     unsigned len = is_whole ? number_format_i64((int64_t)element->score, score)
-                            : number_format_17_digits(element->score, score, sizeof(score));
+                            : number_format_as(format, element->score, score);
     reply_bulk(scan->reply, bytes_of(score, len));
     scan->reply_count++;
 }

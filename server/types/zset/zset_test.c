@@ -100,8 +100,8 @@ static void assert_survives(const struct record *record, const struct model *mod
     if (model->count == 0) return; // An empty set is deleted.
     struct rdb_writer writer;
     struct rdb_reader reader;
-    struct digest before = {{0}};
-    struct digest after = {{0}};
+    struct digest before = {0};
+    struct digest after = {0};
     struct record *loaded = NULL;
     const struct data_type_load_context context = {&options, 7, true};
     rdb_writer_init(&writer, &(struct rdb_writer_options){0});

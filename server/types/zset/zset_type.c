@@ -163,11 +163,13 @@ static void digest(const struct record *record, struct digest *digest) {
          zset_cursor_next(&cursor)) {
         struct zset_element element = zset_cursor_get(&cursor);
         char scratch[NUMBER_TEXT_MAX];
-        char score[64];
-        struct digest pair = {{0}};
+        char score[NUMBER_SHORTEST_TEXT_MAX];
+        struct digest pair = {0};
         digest_mix(&pair, element_text(&element.member, scratch));
-        digest_mix(&pair,
-                   bytes_of(score, number_format_17_digits(element.score, score, sizeof(score))));
+        unsigned len = digest->double_format == DOUBLE_SHORTEST
+                           ? number_format_grisu(element.score, score)
+                           : number_format_17_digits(element.score, score, sizeof(score));
+        digest_mix(&pair, bytes_of(score, len));
         digest_xor_digest(digest, &pair);
     }
 }
@@ -183,8 +185,8 @@ static bool rebuild_step(const struct record *record, struct save_walk *walk,
     do {
         struct zset_element element = zset_cursor_get(&cursor);
         char scratch[NUMBER_TEXT_MAX];
-        char score[NUMBER_DOUBLE_TEXT_MAX];
-        size_t len = number_format_double(element.score, score, sizeof(score));
+        char score[NUMBER_SHORTEST_TEXT_MAX];
+        size_t len = number_format_shortest(element.score, score);
         command_writer_add(writer, bytes_of(score, len));
         command_writer_add(writer, element_text(&element.member, scratch));
         walk->place[0]++;

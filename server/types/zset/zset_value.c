@@ -530,14 +530,13 @@ struct score_entry {
     bool is_integer;
     int64_t number;
     struct bytes text;
-    char digits[64];
+    char digits[NUMBER_SHORTEST_TEXT_MAX];
 };
 
 static void make_score_entry(double score, struct score_entry *out) {
     out->is_integer = is_integer_score(score, &out->number);
     if (out->is_integer) return;
-    out->text =
-        bytes_of(out->digits, number_format_17_digits(score, out->digits, sizeof(out->digits)));
+    out->text = bytes_of(out->digits, number_format_shortest(score, out->digits));
 }
 
 static void append_to_block(uint8_t **block, struct bytes member, double score) {
