@@ -90,3 +90,9 @@ const char *ledger_account_name(enum ledger_account account); /* As in INFO: "sl
  * the account's own options limit it. The account's owner enforces the bound. One atomic load. */
 size_t ledger_bound(enum ledger_account account);
 void ledger_set_bound(enum ledger_account account, size_t bytes);
+
+/* The headroom: the bytes that the process as a whole may still take, whatever the accounts' bounds.
+ * SIZE_MAX: it has no bound. Gives free pages back to the kernel if there is less than `wanted_bytes`.
+ * Asks the kernel, so it takes some microseconds. */
+size_t ledger_headroom(size_t wanted_bytes);
+void ledger_set_process_bound(size_t bytes); /* 0: none. */

@@ -114,7 +114,9 @@ struct client {
     void *block_arg;
     uint64_t input_bytes;
     uint64_t output_bytes;
-    uint64_t counted_bytes; /* The amount that is included in its worker's sums. */
+    uint64_t counted_bytes;   /* The amount that is included in its worker's sums. */
+    uint64_t result_bytes;    /* Its part of the sums' result_bytes. */
+    uint32_t unread_requests; /* That have run while the account had no room for its results. */
     bool is_counted_evictable;
     bool is_counted_blocked;      /* It is included in its worker's blocked_count. */
     size_t unauthenticated_bytes; /* The amount that is included in the network's sum. */
@@ -124,6 +126,7 @@ struct client {
 struct client_sums {
     _Atomic uint64_t bytes;
     _Atomic uint64_t evictable_bytes; /* Without clients that use CLIENT NO-EVICT. */
+    _Atomic uint64_t result_bytes;    /* Output buffers that hold results of writes. */
     int64_t least_charged; /* The worker's lowest share of the account since it last looked. */
     bool must_look;        /* At the account, as soon as it may close clients. */
     bool is_account_full;  /* At the last look. */

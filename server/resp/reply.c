@@ -23,11 +23,21 @@ static bool admit(struct reply_writer *reply, size_t len) {
     return false;
 }
 
+/* Loans take no memory of their own, so only the buffer is held against the account's bound. */
+static bool fits_memory(const struct reply_writer *reply, size_t len) {
+    enum { UNMEASURED_BYTES = 1 << 20 };
+    size_t bound = ledger_bound(LEDGER_CLIENTS);
+    if (bound == 0 || reply->max_len == 0) return true;
+    size_t bytes = reply->out->len + len;
+    bool is_of_client = reply->out->account == LEDGER_CLIENTS;
+    if (bytes <= (is_of_client ? bound / 4 * 3 : UNMEASURED_BYTES)) return true;
+    if (!reply->uses_headroom && !reply->is_of_write) return !is_of_client;
+    // A buffer that grows is there twice for a moment. Asking also frees the pages it has outgrown.
+    return ledger_headroom(bytes) >= bytes || reply->is_of_write;
+}
+
 static COLD uint8_t *grow(struct reply_writer *reply, size_t len) {
-    // Loans take no memory of their own, so only the buffer is held against the account's bound.
-    bool is_bounded = reply->max_len != 0 && reply->out->account == LEDGER_CLIENTS;
-    size_t bound = is_bounded ? ledger_bound(LEDGER_CLIENTS) : 0;
-    if (bound != 0 && reply->out->len + len > bound / 4 * 3) {
+    if (!fits_memory(reply, len)) {
         reply->is_cut = reply->is_muted = true;
         return NULL;
     }

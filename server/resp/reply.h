@@ -34,8 +34,10 @@ struct reply_writer {
     bool is_muted;         /* CLIENT REPLY OFF/SKIP, commands of a primary: values go nowhere. */
     bool has_new_error;    /* One was written that INFO errorstats does not know yet. */
     bool is_cut;           /* The bound was reached. */
-    uint32_t error_count;  /* Errors written so far: whether a command failed. */
-    char last_error[24];   /* First word of the last error, for INFO errorstats. */
+    bool is_of_write;      /* It tells what a write has done, so only `max_len` bounds it. */
+    bool uses_headroom; /* `out` may grow beyond its account's bound while the process has room. */
+    uint32_t error_count;       /* Errors written so far: whether a command failed. */
+    char last_error[24];        /* First word of the last error, for INFO errorstats. */
     struct buffer *muted_error; /* While muted: gets the text of the last error, unless NULL. */
     bool keeps_all_errors;      /* It gets them all, a line each. */
 };

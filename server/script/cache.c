@@ -91,9 +91,8 @@ static void trim(struct scripts *scripts, const struct kept_script *spared) {
 /* Clients that put values into the text of each script would fill the memory with scripts. */
 static const char *refuse_load(const struct command_context *context, struct bytes text) {
     const struct scripts *scripts = context_modules(context)->scripts;
-    uint64_t limit = scripts->options->load_limit;
-    if (!context->is_from_primary && !scripts_may_keep(scripts, text.len))
-        return "ERR " SCRIPTS_FULL_TEXT;
+    uint64_t limit = scripted_limit(&scripts->options->load_limit, script_must_finish());
+    if (!scripts_may_keep(scripts, text.len)) return "ERR " SCRIPTS_FULL_TEXT;
     if (limit == 0 || scripts->cache.loaded_bytes + text.len <= limit) return NULL;
     return "ERR The scripts that SCRIPT LOAD has brought take more than 'script-load-limit'. "
            "SCRIPT "

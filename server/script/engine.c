@@ -6,10 +6,60 @@
 #include <openssl/sha.h>
 
 #include "server/base/mem.h"
+#include "server/base/number.h"
 #include "server/base/version.h"
 #include "server/script/debugger.h"
 
-/* -- life -- */
+/* -- options -- */
+
+static bool parse_limit(struct script_limit *out, struct bytes text, uint64_t auto_bytes,
+                        struct buffer *error) {
+    uint64_t bytes = 0; // Also for "".
+    bool is_auto = bytes_equal_text_nocase(text, "auto");
+    if (!is_auto && text.len > 0 && (!number_parse_memory(text, &bytes) || bytes > INT64_MAX)) {
+        buffer_append_text(error, "argument must be a memory value, or auto");
+        return false;
+    }
+    *out = (struct script_limit){is_auto ? auto_bytes : bytes, is_auto};
+    return true;
+}
+
+static bool parse_memory_limit(void *out, const struct option_input *input, struct buffer *error) {
+    return parse_limit(out, input->words[0], 512 << 20, error);
+}
+
+static bool parse_load_limit(void *out, const struct option_input *input, struct buffer *error) {
+    return parse_limit(out, input->words[0], 1 << 30, error);
+}
+
+/* Always bytes: clients parse the reply of CONFIG GET as a number. */
+static void format_limit(const void *field, struct buffer *out) {
+    const struct script_limit *limit = field;
+    buffer_append_i64(out, (int64_t)limit->bytes);
+}
+
+static bool format_limit_line(const void *field, size_t index, struct buffer *out) {
+    const struct script_limit *limit = field;
+    if (index > 0) return false;
+    if (limit->is_auto) {
+        buffer_append_text(out, "auto");
+    } else {
+        buffer_append_size(out, limit->bytes);
+    }
+    return true;
+}
+
+static const struct option_ops memory_limit_ops = {
+    .parse = parse_memory_limit,
+    .format = format_limit,
+    .format_line = format_limit_line,
+};
+
+static const struct option_ops load_limit_ops = {
+    .parse = parse_load_limit,
+    .format = format_limit,
+    .format_line = format_limit_line,
+};
 
 const struct option script_option_rows[] = {
     {
@@ -23,22 +73,29 @@ const struct option script_option_rows[] = {
     },
     {
         .name = "script-memory-limit",
-        .field = OPTION_MEMORY(struct script_options, memory_limit),
-        .range = {.initial = 512 * 1024 * 1024, .max = INT64_MAX},
+        .field = OPTION_SPECIAL(struct script_options, memory_limit),
+        .ops = &memory_limit_ops,
+        .initial_text = "auto",
         .live = true,
-        .doc = "Memory limit of a running script or function; above it the script fails. 0: no "
-               "limit.",
+        .doc = "Memory limit of a running script or function; above it the script fails. auto: "
+               "512mb until the script or its transaction has written, and no limit from then on. "
+               "A size such as 10mb also ends a script between two of its writes. 0: no limit. "
+               "CONFIG GET shows bytes.",
     },
     {
         .name = "script-load-limit",
-        .field = OPTION_MEMORY(struct script_options, load_limit),
-        .range = {.initial = 1024 * 1024 * 1024, .max = INT64_MAX},
+        .field = OPTION_SPECIAL(struct script_options, load_limit),
+        .ops = &load_limit_ops,
+        .initial_text = "auto",
         .live = true,
         .doc = "Memory limit for all scripts of SCRIPT LOAD, and the same for all libraries of "
-               "FUNCTION LOAD; above it these commands fail. 0: no limit.",
+               "FUNCTION LOAD; above it these commands fail. A size such as 10mb; 0: no limit; "
+               "auto: 1gb, except in a transaction that has written. CONFIG GET shows bytes.",
     },
 };
 const uint32_t script_option_count = sizeof(script_option_rows) / sizeof(script_option_rows[0]);
+
+/* -- life -- */
 
 struct scripts *scripts_create(const struct script_options *options) {
     struct scripts *scripts = mem_alloc_zero(sizeof(struct scripts));

@@ -21,7 +21,7 @@ enum {
     TOO_LONG_MS = 10000
 };
 
-static const struct script_options options = {.memory_limit = LIMIT};
+static const struct script_options options = {.memory_limit = {.bytes = LIMIT}};
 
 /* Arguments by type. `t` is a table that contains itself, `d` is deeply nested. */
 static const char *const numbers[] = {

@@ -386,10 +386,7 @@ static void begin(struct script_run *run) {
             (call->flags & SCRIPT_HAS_LINE) != 0 && (call->flags & SCRIPT_ALLOW_CROSS_SLOT) == 0,
     };
     scripted_begin(&run->scripted, context, &rights, gives_up, run);
-    uint64_t limit = call->interpreter->scripts->options->memory_limit;
-    uint64_t bound = ledger_bound(LEDGER_SCRIPTS);
-    if (bound != 0 && (limit == 0 || bound < limit)) limit = bound;
-    if (limit != 0 && limit < REPLY_MAX) run->scripted.session.reply.max_len = limit;
+    run->scripted.reply_limit = call->interpreter->scripts->options->memory_limit;
     run->began_ms = clock_monotonic_ms();
     call->interpreter->run = run;
     call->worker->run = run;

@@ -293,7 +293,7 @@ static bool run_source(struct library *library, uint64_t limit_ms, struct buffer
 
 /* NULL, or the reason why there is no room for the source. */
 static const char *refuse_source(const struct scripts *scripts, struct bytes source) {
-    uint64_t limit = scripts->options->load_limit;
+    uint64_t limit = scripted_limit(&scripts->options->load_limit, script_must_finish());
     uint64_t used = atomic_load(&scripts->library_memory) + atomic_load(&scripts->library_bytes);
     if (limit != 0 && used + source.len > limit)
         return "The libraries of functions take more than 'script-load-limit'. FUNCTION DELETE "

@@ -33,7 +33,7 @@ void library_enter(struct library *library) {
     struct interpreter *interpreter = &library->shared->interpreter;
     // Lua does not tell whose memory it is, so each other library may have up to its own limit.
     uint64_t others = library->shared->library_count - 1;
-    uint64_t limit = interpreter->scripts->options->memory_limit;
+    uint64_t limit = interpreter->scripts->options->memory_limit.bytes;
     bool is_within = others > 0 && interpreter->used / others < limit;
     interpreter->kept_bytes = is_within ? interpreter->used : others * limit;
     interpreter->json = library->json;

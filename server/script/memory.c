@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "server/base/ledger.h"
+#include "server/dispatch/execution/running.h"
 #include "server/script/script_internal.h"
 
 enum {
@@ -29,28 +30,66 @@ static void hurry_collector(struct interpreter *interpreter) {
     interpreter->has_tuned_collector = true;
 }
 
-/* Cached scripts are not counted, or every SCRIPT LOAD would leave less memory for running scripts. */
-static void set_ceiling(struct interpreter *interpreter) {
-    uint64_t limit = interpreter->scripts->options->memory_limit;
-    interpreter->ceiling = UINT64_MAX;
-    if (interpreter->has_no_limit) return;
-    if (limit != 0) interpreter->ceiling = limit + interpreter->kept_bytes;
+bool script_must_finish(void) {
+    const struct command_context *context = running_command();
+    return context != NULL && scripted_must_finish(context);
+}
+
+/* What the bound of the scripts' account still allows. UINT64_MAX: there is no bound. */
+static uint64_t scripts_room(const struct scripts *scripts) {
+    // The counters have the sizes that were asked for; the allocator may hold a quarter more.
+    uint64_t allowed = ledger_bound(LEDGER_SCRIPTS) / 4 * 3;
+    if (LIKELY(allowed == 0)) return UINT64_MAX;
+    uint64_t used = scripts->memory + scripts->count * sizeof(struct kept_script) +
+                    scripts->text_bytes + scripts->library_memory + scripts->library_bytes;
+    return allowed > used ? allowed - used : 0;
+}
+
+/* What the interpreter can hold within the memory limit of the process. A script gives its memory back
+ * when it ends, so a large one may use all the headroom. */
+static uint64_t fitting_bytes(const struct interpreter *interpreter, size_t extra) {
     uint64_t room = scripts_room(interpreter->scripts);
-    if (room == UINT64_MAX) return;
-    uint64_t most = interpreter->used + room;
-    if (most < interpreter->ceiling_min) most = interpreter->ceiling_min;
-    if (most < interpreter->ceiling) interpreter->ceiling = most;
+    if (room == UINT64_MAX) return UINT64_MAX;
+    uint64_t used = interpreter->used;
+    if (interpreter->run != NULL && used + extra > interpreter->ceiling_min + room / 2) {
+        uint64_t headroom = ledger_headroom(extra + used / 4);
+        if (headroom == SIZE_MAX) return UINT64_MAX;
+        if (headroom > room) room = headroom;
+    }
+    return used + room > interpreter->ceiling_min ? used + room : interpreter->ceiling_min;
+}
+
+/* Cached scripts are not counted, or every SCRIPT LOAD would leave less memory for running scripts. */
+static void set_ceiling(struct interpreter *interpreter, size_t extra) {
+    interpreter->ceiling = interpreter->target = UINT64_MAX;
+    if (interpreter->has_no_limit) return;
+    bool must_finish = script_must_finish();
+    uint64_t limit = scripted_limit(&interpreter->scripts->options->memory_limit, must_finish);
+    if (limit != 0) interpreter->ceiling = limit + interpreter->kept_bytes;
+    interpreter->target = fitting_bytes(interpreter, extra);
+    if (!must_finish && interpreter->target < interpreter->ceiling)
+        interpreter->ceiling = interpreter->target;
+}
+
+/* Half way to the target. Beyond the target, the heap still grows by an eighth between two
+ * collections, so that their cost stays in proportion. */
+static uint64_t collection_mark(const struct interpreter *interpreter) {
+    uint64_t least = interpreter->least_used;
+    uint64_t most = least + least / 4;
+    if (most < interpreter->target) most = interpreter->target;
+    if (most > interpreter->ceiling) most = interpreter->ceiling;
+    return least + (most - least) / 2;
 }
 
 /* Whether a running script may allocate `extra` more bytes in a block of `size`. Lua 5.1 raises an
- * error without trying to free garbage first, so we request a collection half way to the limit. */
+ * error without trying to free garbage first, so we request a collection in time. */
 static bool may_take(struct interpreter *interpreter, size_t size, size_t extra) {
     uint64_t wanted = interpreter->used + extra;
-    // Scripts on other workers use the same account.
-    if (UNLIKELY(wanted > interpreter->shown + SHOW_BYTES)) set_ceiling(interpreter);
+    // Other workers take memory meanwhile, and the script may have written since.
+    if (UNLIKELY(wanted > interpreter->shown + SHOW_BYTES || wanted > interpreter->ceiling))
+        set_ceiling(interpreter, extra);
     if (size > BLOCK_MAX || wanted > interpreter->ceiling) return false;
-    uint64_t least = interpreter->least_used;
-    if (wanted > least + (interpreter->ceiling - least) / 2) {
+    if (wanted > collection_mark(interpreter)) {
         hurry_collector(interpreter);
         interpreter->least_used = wanted;
     }
@@ -102,22 +141,14 @@ FLATTEN void *interpreter_allocate(void *state, void *block, size_t old_size, si
 
 /* -- the limit -- */
 
-uint64_t scripts_room(const struct scripts *scripts) {
-    // The counters have the sizes that were asked for; the allocator may hold a quarter more.
-    uint64_t allowed = ledger_bound(LEDGER_SCRIPTS) / 4 * 3;
-    if (LIKELY(allowed == 0)) return UINT64_MAX;
-    uint64_t used = scripts->memory + scripts->count * sizeof(struct kept_script) +
-                    scripts->text_bytes + scripts->library_memory + scripts->library_bytes;
-    return allowed > used ? allowed - used : 0;
-}
-
 bool scripts_may_keep(const struct scripts *scripts, size_t bytes) {
-    return scripts_room(scripts) >= bytes + ledger_bound(LEDGER_SCRIPTS) / 8 * 3;
+    return script_must_finish() ||
+           scripts_room(scripts) >= bytes + ledger_bound(LEDGER_SCRIPTS) / 8 * 3;
 }
 
 static void begin_limit(struct interpreter *interpreter) {
     interpreter->ceiling_min = interpreter->used + ROOM_MIN;
-    set_ceiling(interpreter);
+    set_ceiling(interpreter, 0);
     interpreter->least_used = interpreter->used;
     interpreter->is_limited = true;
 }
@@ -145,7 +176,11 @@ int interpreter_load(struct interpreter *interpreter, struct bytes text, const c
 void script_make_room(lua_State *lua, size_t len) {
     struct interpreter *interpreter = interpreter_of(lua);
     if (len < LARGE_TEXT || !interpreter->is_limited) return;
-    if (interpreter->used + len > interpreter->ceiling) lua_gc(lua, LUA_GCCOLLECT, 0);
+    set_ceiling(interpreter, len);
+    uint64_t wanted = interpreter->used + len;
+    if (wanted > interpreter->ceiling ||
+        (wanted > interpreter->target && wanted > collection_mark(interpreter)))
+        lua_gc(lua, LUA_GCCOLLECT, 0);
 }
 
 /* -- after a run -- */

@@ -65,8 +65,11 @@ static inline void step(struct matcher *matcher, size_t count) {
         return;
     }
     uint64_t taken = WATCH_STEPS + count;
-    if (taken > matcher->left) luaL_error(matcher->lua, "pattern too complex");
-    matcher->left -= taken;
+    if (taken <= matcher->left) {
+        matcher->left -= taken;
+    } else if (!script_must_finish()) {
+        luaL_error(matcher->lua, "pattern too complex");
+    }
     matcher->steps = WATCH_STEPS;
     script_watch(matcher->lua);
 }

@@ -9,7 +9,7 @@
 #include "server/config/redis_version.h"
 #include "server/script/debugger.h"
 
-enum { LOG_LINE = 1024 };
+enum { LOG_LINE = 1024, REPLY_KEPT_BYTES = 1 << 20 };
 
 /* -- call and pcall -- */
 
@@ -76,6 +76,7 @@ static bool call(lua_State *lua) {
     }
     bool is_error = encoded.data[0] == '-';
     value_push(lua, &encoded);
+    if (UNLIKELY(scripted->out.cap > REPLY_KEPT_BYTES)) buffer_deinit(&scripted->out);
     if (is_error) script_mark_counted(lua);
     return is_error;
 }

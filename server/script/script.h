@@ -10,7 +10,7 @@
  * BUSY error, and clients may call SCRIPT KILL, FUNCTION KILL or SHUTDOWN NOSAVE.
  *
  * A script may use `script-memory-limit` bytes. Beyond that it gets an error, which it may catch
- * (adr/0017).
+ * (adr/0017). After its first write only a limit that the operator has set applies (adr/0124).
  *
  * Interpreters are Lua 5.1. Each worker has one for scripts, created on first use. Each library has
  * one of its own; any worker may run it, since functions run one at a time.
@@ -20,6 +20,7 @@
 #include "server/base/bytes.h"
 #include "server/command/command.h"
 #include "server/config/option.h"
+#include "server/dispatch/execution/scripted.h"
 #include "server/dispatch/modules.h"
 
 struct dispatcher;
@@ -27,9 +28,9 @@ struct module;
 struct scripts;
 
 struct script_options {
-    uint64_t busy_after_ms; /* busy-reply-threshold; 0: never. */
-    uint64_t memory_limit;  /* script-memory-limit, in bytes; 0: none. */
-    uint64_t load_limit;    /* script-load-limit, in bytes; 0: none. */
+    uint64_t busy_after_ms;           /* busy-reply-threshold; 0: never. */
+    struct script_limit memory_limit; /* script-memory-limit */
+    struct script_limit load_limit;   /* script-load-limit */
 };
 extern const struct option script_option_rows[];
 extern const uint32_t script_option_count;

@@ -29,7 +29,7 @@ static const char *refusal_of_node(const struct command_context *context, uint32
     const struct dispatcher *dispatcher = context_modules(context)->dispatcher;
     uint32_t admission = dispatcher_admission(dispatcher);
     bool may_write = (flags & SCRIPT_HAS_LINE) != 0 && (flags & SCRIPT_NO_WRITES) == 0;
-    if (may_write && (flags & SCRIPT_ALLOW_OOM) == 0 && dispatch_is_out_of_memory(context->worker))
+    if (may_write && (flags & SCRIPT_ALLOW_OOM) == 0 && scripted_lacks_memory(context))
         return "OOM command not allowed when used memory > 'maxmemory'.";
     if (may_write && (admission & (ADMISSION_DISK_ERROR | ADMISSION_LOG_ERROR)) != 0)
         return dispatch_disk_error(dispatcher);

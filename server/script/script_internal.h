@@ -65,6 +65,7 @@ struct interpreter {
     uint64_t settled;          /* `used` after the last full collection. */
     uint64_t least_used;       /* Lowest `used` since hurry_collector. */
     uint64_t ceiling;          /* Upper bound of `used` while is_limited. */
+    uint64_t target;           /* The collector tries to keep `used` below this. */
     uint64_t unwatched;        /* Bytes allocated since script_watch_soon. */
     uint64_t watched_ms;       /* When script_watch last checked the clock; monotonic. */
     uint64_t work;             /* Work since the last script_watch; see script_work. */
@@ -190,6 +191,10 @@ struct scripts {
 
 /* -- memory.c -- */
 
+/* scripted_must_finish for the command that this thread runs. Every bound of this module that the
+ * operator has not set asks this before it refuses. */
+bool script_must_finish(void);
+
 /* Lua's allocator; `state` is the interpreter. */
 void *interpreter_allocate(void *state, void *block, size_t old_size, size_t size);
 
@@ -207,8 +212,6 @@ void interpreter_show_memory(struct interpreter *interpreter);
 /* Call after each run: restores the GC settings, and collects if there is much garbage. */
 void interpreter_settle(struct interpreter *interpreter);
 void interpreter_collect(struct interpreter *interpreter); /* Frees all garbage. */
-/* What the bound of the scripts' account still allows. UINT64_MAX: there is no bound. */
-uint64_t scripts_room(const struct scripts *scripts);
 /* Whether `bytes` more may be kept for good: half of the bound stays free for running scripts. */
 bool scripts_may_keep(const struct scripts *scripts, size_t bytes);
 #define SCRIPTS_FULL_TEXT                                                                          \

@@ -1,6 +1,7 @@
 /* Converts replies to Lua values and Lua values to replies, as Redis 7.0 does. */
 #include <string.h>
 
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/script/script_internal.h"
@@ -177,11 +178,14 @@ struct answer {
     struct reply_writer *reply;
     int script_resp;
     uint64_t left; /* Bytes that may still be written. */
+    uint32_t too_deep_count;
 };
 
 enum {
-    VALUE_BYTES = 16,      /* Rough size of a value besides its text. */
-    TOO_DEEP_BYTES = 1024, /* Deeply nested values are errors, and only a few are reported. */
+    VALUE_BYTES = 16,         /* Rough size of a value besides its text. */
+    TOO_DEEP_BYTES = 1024,    /* Deeply nested values are errors, and only a few are reported. */
+    REPLY_ROOM_MIN = 1 << 20, /* Short replies are written even without headroom. */
+    TOO_DEEP_MAX = 1 << 19,   /* So many come only from a cycle that branches, which has no end. */
 };
 
 static void reply_value(lua_State *lua, struct answer *answer);
@@ -313,6 +317,7 @@ static void reply_boolean(struct reply_writer *reply, bool value, int script_res
 
 static void pay(lua_State *lua, struct answer *answer, uint64_t bytes) {
     if (bytes > answer->left) luaL_error(lua, "the reply is larger than script-memory-limit");
+    if (answer->reply->is_cut) luaL_error(lua, "the reply is too large");
     answer->left -= bytes;
     script_work(lua, 1 + WORK_OF_BYTES(bytes));
 }
@@ -323,6 +328,7 @@ static void reply_value(lua_State *lua, struct answer *answer) {
     pay(lua, answer, VALUE_BYTES + (lua_type(lua, -1) == LUA_TSTRING ? lua_objlen(lua, -1) : 0));
     if (!lua_checkstack(lua, STACK_A_LEVEL)) {
         pay(lua, answer, TOO_DEEP_BYTES);
+        if (++answer->too_deep_count > TOO_DEEP_MAX) luaL_error(lua, "the reply contains itself");
         reply_error(reply, "ERR reached lua stack limit");
         lua_pop(lua, 1);
         return;
@@ -346,12 +352,42 @@ static void reply_value(lua_State *lua, struct answer *answer) {
     lua_pop(lua, 1);
 }
 
+/* 0: none. */
+static uint64_t reply_limit(const struct script_options *options,
+                            const struct reply_writer *reply) {
+    bool must_finish = script_must_finish();
+    uint64_t limit = scripted_limit(&options->memory_limit, must_finish);
+    if (must_finish || !reply->is_of_write) return limit;
+    // Its transaction may write later, so the bound of clients would not stop an endless reply.
+    uint64_t room = ledger_headroom(0) / 2 + REPLY_ROOM_MIN;
+    return limit != 0 && limit < room ? limit : room;
+}
+
+/* A buffer that grows in steps is there twice at each step. The process may have no room for that beside
+ * a large script, so a list of strings gets its memory at once. */
+static void reserve_list(lua_State *lua, const struct answer *answer) {
+    struct reply_writer *reply = answer->reply;
+    if (interpreter_of(lua)->used < REPLY_ROOM_MIN || !reply->is_of_write || reply->is_muted ||
+        !lua_istable(lua, -1))
+        return;
+    uint64_t bytes = 0;
+    int index = 1;
+    for (lua_rawgeti(lua, -1, index); lua_type(lua, -1) == LUA_TSTRING;
+         lua_rawgeti(lua, -1, ++index)) {
+        bytes += VALUE_BYTES + lua_objlen(lua, -1);
+        lua_pop(lua, 1);
+    }
+    lua_pop(lua, 1);
+    if (bytes <= answer->left && bytes <= reply->max_len) (void)buffer_reserve(reply->out, bytes);
+}
+
 void value_reply(lua_State *lua, struct reply_writer *reply, int script_resp) {
-    uint64_t limit = interpreter_of(lua)->scripts->options->memory_limit;
+    uint64_t limit = reply_limit(interpreter_of(lua)->scripts->options, reply);
     struct answer answer = {
         .reply = reply,
         .script_resp = script_resp,
         .left = limit == 0 ? UINT64_MAX : limit,
     };
+    reserve_list(lua, &answer);
     reply_value(lua, &answer);
 }

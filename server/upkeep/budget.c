@@ -86,8 +86,12 @@ struct budget_plan budget_plan(const struct budget_facts *facts) {
         if (account == LEDGER_CLIENTS) left = higher(left, pool_min / 4 * 3);
         plan.bounds[account] = higher(left / 3 * 2, BOUND_MIN_BYTES);
     }
+    // Clients stay above their bound only with results of writes, which must not be dropped.
+    uint64_t clients = less(totals->bytes[LEDGER_CLIENTS], totals->command_bytes);
+    uint64_t reserved =
+        clients > plan.bounds[LEDGER_CLIENTS] ? higher(clients, pool_min) : pool_min;
     uint64_t data_room =
-        higher(less(whole, margin + pool_min + lasting_waste), whole / DATA_MIN_SHARE);
+        higher(less(whole, margin + reserved + lasting_waste), whole / DATA_MIN_SHARE);
     plan.bounds[LEDGER_DATA] = lower(facts->max_bytes, data_room);
     plan.bounds[LEDGER_FREEING] =
         lower(plan.bounds[LEDGER_FREEING], freeing_bound(facts->max_bytes));
@@ -155,6 +159,8 @@ static void review(struct budget *budget, uint64_t now_us) {
     budget->reviewed_us = now_us;
     for (int account = 0; account < LEDGER_ACCOUNT_COUNT; account++)
         ledger_set_bound((enum ledger_account)account, plan.bounds[account]);
+    ledger_set_process_bound(
+        higher(less(facts.whole_bytes, margin_of(facts.whole_bytes)), BOUND_MIN_BYTES));
     atomic_store(&budget->is_wasteful, plan.is_wasteful);
     atomic_store(&budget->wants_defrag, facts.fragmented_bytes > 0);
     atomic_store(&budget->needs_defrag, facts.fragmented_bytes > 0 && plan.is_full);
@@ -193,6 +199,7 @@ void budget_apply_limits(struct budget *budget) {
     if (memory_is_confined(budget->limits)) return review(budget, clock_monotonic_us());
     for (int account = 0; account < LEDGER_ACCOUNT_COUNT; account++)
         ledger_set_bound((enum ledger_account)account, 0);
+    ledger_set_process_bound(0);
     ledger_set_bound(LEDGER_DATA, max_bytes);
     ledger_set_bound(LEDGER_FREEING, freeing_bound(max_bytes));
     atomic_store(&budget->needs_defrag, false);

@@ -12,7 +12,10 @@
  *
  * Growing waste meets these remedies, in order: free pages go back to the kernel; values are
  * defragmented in the background; the pool shrinks, down to a quarter of the rest; writers help to
- * defragment; and the limit of data falls below maxmemory. The other accounts never lower it.
+ * defragment; and the limit of data falls below maxmemory.
+ *
+ * A script, and the reply of a command that has written, may go beyond their accounts' bounds
+ * (adr/0124). Such replies are the only memory of other accounts that lowers the limit of data.
  */
 #pragma once
 

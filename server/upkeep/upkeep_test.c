@@ -191,6 +191,15 @@ Test(budget, data_yields_only_to_waste_that_defragmentation_can_not_recover) {
     cr_expect(budget_plan(&facts).is_full);
 }
 
+Test(budget, data_yields_to_results_that_clients_have_not_read) {
+    struct budget_facts facts = full_cache(0);
+    facts.totals.bytes[LEDGER_CLIENTS] += MB(300);
+    facts.totals.used_bytes += MB(300);
+    cr_expect_leq(budget_plan(&facts).bounds[LEDGER_DATA], MB(1024 - 32 - 300));
+    facts.totals.command_bytes = MB(300); // It may become data, or be freed.
+    cr_expect_eq(budget_plan(&facts).bounds[LEDGER_DATA], facts.max_bytes);
+}
+
 Test(budget, free_memory_is_kept_in_proportion_to_the_limits) {
     cr_expect_eq(budget_reuse_limit(MB(32), MB(20)), MB(1));
     cr_expect_eq(budget_reuse_limit(MB(1024), MB(800)), MB(8));

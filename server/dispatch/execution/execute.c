@@ -23,6 +23,8 @@ static inline enum outcome run_guarded(struct dispatch_worker *worker, struct se
     context_set_request(&context, request, plan->keys, plan->key_count);
     session_begin_reply(session);
     session->reply_from = reply_written_bytes(&session->reply);
+    session->has_written = false;
+    session->reply.is_of_write = (context.command->flags & COMMAND_WRITE) != 0;
 
     outcome = admit_command(&context, plan);
     if (LIKELY(outcome == OUTCOME_RUN)) *out_ticks = invoke_handler(&context);

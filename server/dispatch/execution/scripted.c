@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "server/base/ledger.h"
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
@@ -45,7 +46,7 @@ void scripted_begin(struct scripted *scripted, struct command_context *outer,
                                   .gives_up_arg = arg,
                                   .targets = JOURNAL_FOR_ALL};
     session_init(&scripted->session, 0, &scripted->out);
-    scripted->session.reply.max_len = REPLY_MAX;
+    scripted->session.reply.uses_headroom = true;
     scripted->session.db = outer->session->db;
     scripted->session.is_authenticated = true;
     scripted->session.user = outer->session->user;
@@ -211,6 +212,13 @@ bool scripted_may_call(const struct scripted *scripted, const struct bytes *argv
     return true;
 }
 
+bool scripted_lacks_memory(const struct command_context *outer) {
+    if (LIKELY(!dispatch_is_out_of_memory(outer->worker))) return false;
+    // The bound of data may be lower than maxmemory.
+    return !scripted_must_finish(outer) ||
+           ledger_bytes(LEDGER_DATA) > outer->types->memory.max_bytes;
+}
+
 /* NULL: the command may run. */
 static const char *refusal(struct scripted *scripted, struct command_context *context,
                            const struct command_entry *entry) {
@@ -240,8 +248,8 @@ static const char *refusal(struct scripted *scripted, struct command_context *co
         if (dispatch_lacks_replicas(dispatcher, scripted->outer->session))
             return "NOREPLICAS Not enough good replicas to write.";
     }
-    if ((row->flags & COMMAND_DENY_OOM) != 0 && (admission & ADMISSION_MEMORY) != 0 &&
-        worker->is_out_of_memory && !scripted->rights.ignores_memory && !scripted->has_written)
+    if ((row->flags & COMMAND_DENY_OOM) != 0 && !scripted->rights.ignores_memory &&
+        !scripted->has_written && scripted_lacks_memory(scripted->outer))
         return "OOM command not allowed when used memory > 'maxmemory'.";
     const char *refused = grow_guard(scripted, context);
     if (UNLIKELY(refused != NULL)) return refused;
@@ -282,7 +290,14 @@ const char *scripted_call(struct scripted *scripted, const struct bytes *argv, u
     context.in_script = true;
     const char *refused = refusal(scripted, &context, entry);
     if (refused != NULL) return refuse(worker, entry, refused);
-    if ((entry->row->flags & COMMAND_WRITE) != 0) scripted->has_written = true;
+    if ((entry->row->flags & COMMAND_WRITE) != 0) {
+        scripted->has_written = true;
+        session_note_write(outer->session);
+    }
+    bool must_finish = scripted_must_finish(outer);
+    if (must_finish) session_note_write(&scripted->session);
+    uint64_t limit = scripted_limit(&scripted->reply_limit, must_finish);
+    scripted->session.reply.max_len = limit != 0 && limit < REPLY_MAX ? limit : REPLY_MAX;
     uint32_t effects_before = context.unit->count;
     worker->script_client_id = outer->session->id;
     invoke_inner(&context);

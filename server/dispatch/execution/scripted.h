@@ -30,6 +30,26 @@ enum script_need scripted_need(const struct command_entry *entry, enum command_c
 /* Where the script module keeps its state for this worker; at first NULL. */
 struct script_worker **scripted_worker(struct dispatch_worker *worker);
 
+/* Whether the transaction or script of `outer` has written, or replays history. Ending it then would
+ * leave half of its work done, so no bound applies that the operator has not set (adr/0124). */
+static inline bool scripted_must_finish(const struct command_context *outer) {
+    return outer->session->has_written || outer->is_from_primary;
+}
+
+/* An option that limits the memory of scripts. */
+struct script_limit {
+    uint64_t bytes; /* 0: none. */
+    bool is_auto;   /* The operator has not set it. */
+};
+
+/* The bytes that apply; 0: no limit. */
+static inline uint64_t scripted_limit(const struct script_limit *limit, bool must_finish) {
+    return limit->is_auto && must_finish ? 0 : limit->bytes;
+}
+
+/* Whether a script of `outer` that has not written gets OOM for a command that adds data. */
+bool scripted_lacks_memory(const struct command_context *outer);
+
 /* What the script has promised not to do. */
 struct script_rights {
     bool is_read_only;      /* Flag no-writes, or EVAL_RO. */
@@ -42,6 +62,7 @@ struct scripted {
     struct session session;        /* The script's: its database, its protocol; replies to `out`. */
     struct buffer out;
     struct script_rights rights;
+    struct script_limit reply_limit; /* For each reply in `out`; at first none. */
     bool (*gives_up)(void *arg);
     void *gives_up_arg;
     /* Readers of the journal that get its writes (JOURNAL_FOR_*): at first all. */

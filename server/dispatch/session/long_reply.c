@@ -264,12 +264,20 @@ static bool may_be_long(const struct command_context *context) {
            session->long_reply == NULL && context_modules(context)->host != NULL;
 }
 
-static void write_whole(struct reply_writer *reply, const struct record *record,
+/* Before the write of a transaction, only a count that is out of all proportion has the bound. */
+static bool has_pick_bound(const struct command_context *context, const struct reply_walk *walk) {
+    return walk->repeats && !context->session->has_written &&
+           (!context->reply->is_of_write || walk->left > REPEATED_AT_ONCE_MAX);
+}
+
+static void write_whole(const struct command_context *context, const struct record *record,
                         struct reply_walk *walk) {
+    struct reply_writer *reply = context->reply;
     size_t max_len = reply->max_len;
     size_t repeated_max = reply->out->len + REPEATED_AT_ONCE_MAX;
     if (reply->loans != NULL) repeated_max += reply->loans->unsent_bytes;
-    if (walk->repeats && (max_len == 0 || max_len > repeated_max)) reply->max_len = repeated_max;
+    if (has_pick_bound(context, walk) && (max_len == 0 || max_len > repeated_max))
+        reply->max_len = repeated_max;
     while (!reply->is_muted && !walk->step(walk, record, reply, PIECE)) {
     }
     reply->max_len = max_len;
@@ -280,7 +288,7 @@ void reply_walk_value(struct command_context *context, const struct key *key,
     struct reply_walk now = *walk;
     if (context->reply->is_muted) return;
     if (!may_be_long(context)) {
-        write_whole(context->reply, record, &now);
+        write_whole(context, record, &now);
         return;
     }
     if (!now.step(&now, record, context->reply, PIECE)) {

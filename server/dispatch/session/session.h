@@ -115,6 +115,7 @@ struct session {
     bool is_unix_socket;
     bool is_encrypted; /* Came over TLS. */
     bool is_answering; /* Its command runs: a reply may be half written. */
+    bool has_written;  /* Its current transaction or script has called a write command. */
     bool close_after_reply;
     bool close_now;
     _Atomic bool is_dirty; /* A watched key has changed; set by the thread that changes it. */
@@ -190,6 +191,12 @@ static inline void session_begin_reply(struct session *session) {
     if (session->pushes != NULL && UNLIKELY(push_queue_has_pushes(session->pushes)))
         push_queue_drain(session->pushes);
     session->is_answering = true;
+}
+
+/* Its transaction or script has called a write, which can't be undone. From here on only the limits
+ * that the operator has set apply to it and to its reply (adr/0124). */
+static inline void session_note_write(struct session *session) {
+    session->has_written = session->reply.is_of_write = true;
 }
 
 /* For a command that has taken the session off a list of receivers, before it writes any of its

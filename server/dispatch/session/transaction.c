@@ -118,6 +118,9 @@ static void exec(struct command_context *context) {
     } else if (is_dirty) {
         reply_null_array(context->reply);
     } else {
+        // A later command may delete what an earlier one has read.
+        uint32_t writes = COMMAND_WRITE | (transaction->has_scripts ? COMMAND_MAY_REPLICATE : 0);
+        context->reply->is_of_write = (transaction->flags & writes) != 0;
         reply_array(context->reply, transaction->count);
         for (uint32_t i = 0; i < transaction->count; i++) {
             const struct queued_command *queued = &transaction->commands[i];
@@ -130,6 +133,7 @@ static void exec(struct command_context *context) {
                 continue;
             size_t reply_from = reply_written_bytes(&session->reply);
             uint64_t ticks = invoke_queued(&inner, queued);
+            if ((inner.command->flags & COMMAND_WRITE) != 0) session_note_write(session);
             dispatch_note_inner_need(&inner, session);
             if (UNLIKELY(--context->worker->until_noted == 0))
                 key_usage_note_queued(context->worker, &inner, queued->entry, reply_from, ticks);

@@ -25,6 +25,19 @@ void client_take_output_buffer(struct client *client) {
     take_spare(client->worker, &client->out);
 }
 
+void client_count_results(struct client *client, uint64_t bytes) {
+    if (bytes == client->result_bytes) return;
+    atomic_fetch_add_explicit(&client->worker->sums.result_bytes, bytes - client->result_bytes,
+                              memory_order_relaxed);
+    client->result_bytes = bytes;
+}
+
+void client_forget_results(struct client *client) {
+    client->session.reply.uses_headroom = false;
+    client->unread_requests = 0;
+    client_count_results(client, 0);
+}
+
 /* The only function that gives up a client's output buffer. It resets all marks into it: an old
  * mark would point into the next buffer, which may contain other clients' replies.
  */
@@ -32,6 +45,7 @@ void client_return_output_buffer(struct client *client) {
     client->out_sent = 0;
     client->gate_end = client->open_end = 0;
     client->has_piece = false;
+    if (client->session.reply.uses_headroom) client_forget_results(client);
     loans_truncate(&client->loans, 0);
     worker_return_buffer(client->worker, &client->out);
 }

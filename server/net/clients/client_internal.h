@@ -60,11 +60,17 @@ void worker_free_spares(struct worker *worker);
 void client_take_output_buffer(struct client *client);
 void client_return_output_buffer(struct client *client);
 void client_keep_input(struct client *client, struct bytes input);
+/* Sets the client's part of its worker's result_bytes; see client_keep_results. */
+void client_count_results(struct client *client, uint64_t bytes);
+void client_forget_results(struct client *client);
 
 /* -- client_memory.c -- */
 
 /* To be called after the client was read from or written to. */
 void client_note_memory(struct client *client);
+/* Its output holds the result of a write, such as popped elements, that would be lost with it. So the
+ * bound of the clients' account spares it until client_forget_results. Again after each request. */
+void client_keep_results(struct client *client);
 /* The client is about to be freed. */
 void client_forget_memory(struct client *client);
 /* Whether its output buffer can double, and no clients are evicted for that. */

@@ -9,6 +9,9 @@
  *
  * What closing a client can't free has a fixed part of the bound: connections a half, the tracking
  * table and messages for the cluster bus an eighth each.
+ *
+ * An output buffer with results of writes is outside the bound (adr/0124). Its client is closed only
+ * when the process has no headroom left and the client does not read.
  */
 #include <stdlib.h>
 
@@ -27,6 +30,7 @@ enum {
     TLS_BYTES = 16384,   /* OpenSSL's memory for an idle connection. */
     IDLE_STEP_MS = 100,  /* Each adds a client's memory to its weight once more, */
     IDLE_STEPS_MAX = 15, /* up to this many times. */
+    STALLED_MS = 10000,
 };
 
 size_t client_memory(const struct client *client) {
@@ -70,6 +74,7 @@ void client_note_memory(struct client *client) {
 
 void client_forget_memory(struct client *client) {
     set_counted(client, 0, false);
+    client_forget_results(client);
 }
 
 static uint64_t sum_all(struct network *network, uint64_t *out_evictable) {
@@ -101,10 +106,48 @@ static uint64_t account_bytes(void) {
     return bytes > totals.command_bytes ? bytes - totals.command_bytes : 0;
 }
 
+/* Leaves room for the commands of others. */
+static bool account_has_room(uint64_t growth) {
+    uint64_t bound = ledger_bound(LEDGER_CLIENTS);
+    return bound == 0 || account_bytes() + growth < bound / 2;
+}
+
+void client_keep_results(struct client *client) {
+    if (LIKELY(ledger_bound(LEDGER_CLIENTS) == 0) || !is_counted(client)) return;
+    client->session.reply.uses_headroom = true;
+    if (client_unsent_bytes(client) <= STEP_BYTES) return;
+    uint64_t bytes = client_output_memory(client);
+    client_count_results(client, bytes);
+    if (!account_has_room(bytes)) client->unread_requests++;
+}
+
+static bool has_results(const struct client *client) {
+    const struct reply_writer *reply = &client->session.reply;
+    return reply->uses_headroom || (client->is_in_command && reply->is_of_write);
+}
+
+static uint64_t result_bytes(const struct network *network) {
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < network->host.worker_count; i++)
+        bytes += atomic_load_explicit(&network->workers[i].sums.result_bytes, memory_order_relaxed);
+    return bytes;
+}
+
+/* The part of the account that the bound applies to. */
+static uint64_t bounded_bytes(const struct network *network) {
+    uint64_t bytes = account_bytes();
+    uint64_t results = result_bytes(network);
+    return bytes > results ? bytes - results : 0;
+}
+
+static bool results_fill_process(const struct network *network) {
+    return result_bytes(network) > ledger_bound(LEDGER_CLIENTS) && ledger_headroom(1) == 0;
+}
+
 /* Closing begins an eighth below the bound, since other workers go on until they are parked. */
-static uint64_t account_excess(void) {
+static uint64_t account_excess(const struct network *network) {
     uint64_t allowed = ledger_bound(LEDGER_CLIENTS) / 8 * 7;
-    uint64_t bytes = allowed == 0 ? 0 : account_bytes();
+    uint64_t bytes = allowed == 0 ? 0 : bounded_bytes(network);
     return bytes > allowed ? bytes - allowed : 0;
 }
 
@@ -121,15 +164,11 @@ bool client_fills_account(struct client *client) {
     struct client_sums *sums = &client->worker->sums;
     size_t bound = ledger_bound(LEDGER_CLIENTS);
     if (LIKELY(bound == 0)) return false;
-    if (has_grown(sums) || sums->is_account_full) sums->is_account_full = account_bytes() > bound;
-    return sums->is_account_full && is_counted(client) && !client->session.is_no_evict &&
+    if (has_grown(sums) || sums->is_account_full)
+        sums->is_account_full = bounded_bytes(client->worker->network) > bound;
+    return sums->is_account_full && is_counted(client) && !has_results(client) &&
+           !client->session.is_no_evict &&
            client_unsent_bytes(client) + client->session.behind.len > SMALL_BYTES;
-}
-
-/* Leaves room for the commands of others. */
-static bool account_has_room(uint64_t growth) {
-    uint64_t bound = ledger_bound(LEDGER_CLIENTS);
-    return bound == 0 || account_bytes() + growth < bound / 2;
 }
 
 /* A client may send a whole pipeline before it reads. Waiting then only piles up its input. */
@@ -250,17 +289,36 @@ static void evict_for_limit(struct worker *worker) {
 
 /* A client in the middle of a large request should outlive smaller ones that have stalled. */
 static void evict_for_bound(struct worker *worker) {
-    uint64_t excess = account_excess();
+    uint64_t excess = account_excess(worker->network);
     uint64_t freed = leaving_bytes(worker->network);
     uint32_t count = 0;
     if (freed >= excess) return;
     struct candidate *list = list_heaviest(worker->network, IDLE_STEPS_MAX, &count);
     for (uint32_t i = 0; i < count && freed < excess; i++) {
         uint64_t bytes = list[i].client->counted_bytes;
-        if (bytes <= sizeof(struct client) + SMALL_BYTES) continue;
+        if (bytes <= sizeof(struct client) + SMALL_BYTES || has_results(list[i].client)) continue;
         freed += bytes;
         evict(worker, list[i].client);
     }
+    mem_free(list);
+}
+
+/* The first request that finds no room is the one whose result has filled the account. */
+static bool ignores_results(const struct client *client, uint64_t now_ms) {
+    return client->result_bytes > 0 && !client->is_in_command &&
+           (client->unread_requests > 1 || now_ms > client->session.active_ms + STALLED_MS);
+}
+
+/* Otherwise the kernel would end the process, with the results of all clients. */
+static void evict_for_process(struct worker *worker) {
+    uint32_t count = 0;
+    if (!results_fill_process(worker->network)) return;
+    struct candidate *list = list_heaviest(worker->network, IDLE_STEPS_MAX, &count);
+    uint64_t now_ms = clock_monotonic_ms();
+    uint32_t index = 0;
+    while (index < count && !ignores_results(list[index].client, now_ms))
+        index++;
+    if (index < count) evict(worker, list[index].client);
     mem_free(list);
 }
 
@@ -271,6 +329,7 @@ static void evict_parked(struct worker *worker) {
     count_all(network);
     evict_for_limit(worker);
     evict_for_bound(worker);
+    evict_for_process(worker);
 }
 
 void client_evict_heaviest(struct worker *worker) {
@@ -279,7 +338,9 @@ void client_evict_heaviest(struct worker *worker) {
         return;
     bool looks = has_grown(sums) || sums->must_look;
     sums->must_look = false;
-    if (!is_over_limit(worker->network) && !(looks && account_excess() > 0)) return;
+    struct network *network = worker->network;
+    bool is_over_bound = looks && (account_excess(network) > 0 || results_fill_process(network));
+    if (!is_over_limit(network) && !is_over_bound) return;
     dispatch_exclusive_begin(worker->dispatch);
     evict_parked(worker);
     dispatch_exclusive_end(worker->dispatch);

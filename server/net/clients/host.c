@@ -94,6 +94,10 @@ static void unblock(struct session_host *host, struct session *session) {
     dispatch_note_late_answer(client->worker->dispatch, session);
     client_count_blocked(client);
     ev_timer_stop(loop_ev(client->worker->loop), &client->block_timer);
+    if (client->out.len > 0 && session->reply.is_of_write) {
+        client_keep_results(client);
+        client->awaits_reading = client_must_read_first(client, client->in.len);
+    }
     if (client->out.len > 0) client_want_write(client);
     network_resume(network_of(host), session);
 }

@@ -38,6 +38,13 @@ static void close_talking_replica(struct client *client) {
     client_kill(client);
 }
 
+/* Whether the reply that begins at `from` carries data of a write, and not only its outcome. */
+static bool is_result(const struct client *client, size_t from) {
+    if (!client->session.reply.is_of_write || from >= client->out.len) return false;
+    uint8_t type = client->out.data[from];
+    return type != '+' && type != ':' && type != '-';
+}
+
 /* False: the request was put aside, to be run again. */
 static bool run_request(struct client *client, const struct command_request *request) {
     struct session *session = &client->session;
@@ -48,6 +55,7 @@ static bool run_request(struct client *client, const struct command_request *req
     }
     before_command(session);
     client->is_in_command = true;
+    size_t reply_from = client->out.len;
     enum dispatch_result result = dispatch_execute(client->worker->dispatch, session, request);
     client->is_retrying = UNLIKELY(result == DISPATCH_PAUSED) && !session->close_now;
     if (UNLIKELY(client->is_retrying)) {
@@ -56,6 +64,7 @@ static bool run_request(struct client *client, const struct command_request *req
         return false;
     }
     after_command(session);
+    if (session->reply.uses_headroom || is_result(client, reply_from)) client_keep_results(client);
     if (UNLIKELY(session->kind == SESSION_REPLICA) && client->out.len > 0)
         close_talking_replica(client);
     if (UNLIKELY(result == DISPATCH_BLOCKED)) client_count_blocked(client);
@@ -91,9 +100,11 @@ static size_t run_batch(struct client *client, const uint8_t *input_end) {
         end += request->wire.len;
         // The replies to a pipeline count before its last command has run.
         bool has_much = UNLIKELY(client_unsent_bytes(client) > UNAUTHENTICATED_OUTPUT_MAX);
+        // A request that comes later must not add to a large result either.
+        bool has_more = end < input_end || client->session.reply.uses_headroom;
         if (has_much && !client->is_dying && client_is_over_output_limit(client)) {
             client_close_over_output_limit(client);
-        } else if (has_much && end < input_end && client_may_run(client) &&
+        } else if (has_much && has_more && client_may_run(client) &&
                    client_must_read_first(client, (size_t)(input_end - end))) {
             client->awaits_reading = true;
         } else if (end < input_end && UNLIKELY(turn_should_yield(&worker->turn))) {
