@@ -282,7 +282,7 @@ spec:
             matchLabels: {app: dunlin}
       initContainers:
         - name: configure
-          image: localhost/dunlin:0.2.0
+          image: localhost/dunlin:0.3.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -312,7 +312,7 @@ spec:
             - {name: zone, mountPath: /var/run/secrets/zone, readOnly: true}
       containers:
         - name: dunlin
-          image: localhost/dunlin:0.2.0
+          image: localhost/dunlin:0.3.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -398,7 +398,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: check
-          image: localhost/dunlin:0.2.0
+          image: localhost/dunlin:0.3.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -472,7 +472,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: backup
-              image: localhost/dunlin:0.2.0
+              image: localhost/dunlin:0.3.0
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -557,7 +557,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: restore
-              image: localhost/dunlin:0.2.0
+              image: localhost/dunlin:0.3.0
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -607,4 +607,4 @@ spec:
                 optional: false
             - name: backups
               persistentVolumeClaim: {claimName: "dunlin-backups"}
-# sha256 2b47c0fe8cc5915e3a02be1f1e0a634797ae348687569729579a842b1487526c
+# sha256 33825ffe6f6ff228f59f578d2f7777c9589c5c42ce0c0d54996e3e57a973d8a4
