@@ -1,4 +1,5 @@
 """What a backup holds: all shards, and the shared users and options. restore names what it lacks."""
+import hashlib
 import json
 import pathlib
 import shutil
@@ -6,10 +7,10 @@ import stat
 
 from redis.crc import key_slot
 
-from harness import REDIS_CLI, REDIS_SERVER, Cluster, Lab, run, wait_for
+from harness import DUNLIN_CLI, REDIS_CLI, REDIS_SERVER, Cluster, Lab, run, wait_for
 from json_lines import read_lines
 from test_cluster_backup import folder, manifest, picture, write_many
-from test_node_identity import verb
+from test_node_identity import PLAIN, verb
 from test_shared_state import SHARED, form
 
 
@@ -68,6 +69,34 @@ def test_incomplete_backups(lab: Lab) -> None:
         assert picture(cluster) == rest
 
 
+def test_checksums_without_a_provider_of_openssl(lab: Lab) -> None:
+    """They are right. The wrong ones of 0.2.0 lose no file that is intact by its own checksum."""
+    cluster = lab.cluster(3, 0, PLAIN)
+    write_many(cluster, 30)
+    before = picture(cluster)
+    conf = pathlib.Path(lab.folder, 'openssl.cnf')
+    conf.write_text('openssl_conf = init\n[init]\nalg_section = a\n[a]\ndefault_properties = provider=absent\n')
+    path = pathlib.Path(folder(lab))
+    run(DUNLIN_CLI, '--cluster', 'backup', cluster.nodes[0].address, path, env={'OPENSSL_CONF': str(conf)})
+    said = manifest(str(path))
+    for each in said['files']:
+        assert each['sha256'] == hashlib.sha256((path / each['name']).read_bytes()).hexdigest()
+        each['sha256'] = '0' * 64
+    (path / 'manifest.json').write_text(json.dumps(said))
+    flush(cluster)
+    restore = ('restore', cluster.nodes[0].address, path)
+    assert 'has no good file' in verb(*restore, '--cluster-restore-partial', status=1)
+    make_old(path)
+    assert '--cluster-restore-partial takes it' in verb(*restore, status=1)
+    assert verb(*restore, '--cluster-restore-partial').count('differs from its SHA-256') == 3
+    assert picture(cluster) == before
+    first, second, third = path.glob('*.rdb')
+    first.write_bytes(first.read_bytes().replace(b'many:', b'mony:'))
+    second.write_bytes(second.read_bytes()[:-8] + bytes(8))
+    third.write_bytes(third.read_bytes() + b'more')
+    assert 'has no good file' in verb(*restore, '--cluster-restore-partial', status=1)
+
+
 def test_an_empty_shard_is_there_twice(lab: Lab) -> None:
     """In a backup of redis-cli, where neither a checksum nor a key shows the mistake."""
     cluster = lab.cluster(3, 0, binary=REDIS_SERVER)
@@ -95,10 +124,12 @@ def test_unusual_backups_are_good(lab: Lab) -> None:
     third.call('CLUSTER', 'DELSLOTS', 15495)
     path = pathlib.Path(folder(lab))
     assert 'No node had these slots during the backup: 15495\n' in verb('backup', second.address, path)
-    verb('verify-backup', path)
+    assert 'nothing proves' not in verb('verify-backup', path)
     make_old(path)
     target = lab.cluster(3, 0)
-    verb('restore', target.nodes[0].address, path)
+    output = verb('restore', target.nodes[0].address, path)
+    for slots in '0-5460', '5461-10922':
+        assert f'these slots are not in the backup: {slots}\n' in output
     assert set(picture(target)) == {b'foo', b'a'}
 
 

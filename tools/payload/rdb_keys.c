@@ -19,6 +19,7 @@ struct rdb_keys {
     struct rdb_reader reader;
     struct rdb_file file;
     uint64_t db;
+    bool has_checksum;
     char replication_id[REPLICATION_ID_LEN + 1];
 };
 
@@ -96,6 +97,7 @@ enum status rdb_keys_next(struct rdb_keys *keys, struct rdb_keys_item *out, stru
         if (item.kind == RDB_ITEM_AUX && bytes_equal_text(item.name, "repl-id"))
             bytes_to_text(item.value, keys->replication_id, sizeof(keys->replication_id));
         if (item.kind == RDB_ITEM_SELECT_DB) keys->db = item.db;
+        if (item.kind == RDB_ITEM_END) keys->has_checksum = item.checksum == RDB_CHECKSUM_VERIFIED;
         if (item.kind != RDB_ITEM_FUNCTION && item.kind != RDB_ITEM_END) continue;
         *out = (struct rdb_keys_item){
             .kind = item.kind == RDB_ITEM_END ? RDB_KEYS_END : RDB_KEYS_LIBRARY,
@@ -107,6 +109,10 @@ enum status rdb_keys_next(struct rdb_keys *keys, struct rdb_keys_item *out, stru
 
 const char *rdb_keys_replication_id(const struct rdb_keys *keys) {
     return keys->replication_id;
+}
+
+bool rdb_keys_has_checksum(const struct rdb_keys *keys) {
+    return keys->has_checksum;
 }
 
 bool rdb_keys_is_intact(const struct rdb_keys *keys) {

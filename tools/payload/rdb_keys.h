@@ -50,6 +50,9 @@ MUST_USE enum status rdb_keys_next(struct rdb_keys *keys, struct rdb_keys_item *
 /* The replication id in the file's head, once the first item was read. Empty: none. */
 const char *rdb_keys_replication_id(const struct rdb_keys *keys);
 
+/* After RDB_KEYS_END: false if the file was saved without a checksum. */
+bool rdb_keys_has_checksum(const struct rdb_keys *keys);
+
 /* True when the file ends with its checksum, or with none. For a file that can't be parsed. O(n). */
 bool rdb_keys_is_intact(const struct rdb_keys *keys);
 

@@ -1,3 +1,5 @@
+/* EVP_sha256 gives no result where OpenSSL's configuration has no provider for it. */
+#define OPENSSL_SUPPRESS_DEPRECATED
 #include "tools/cluster/executor/backup_folder.h"
 
 #include <errno.h>
@@ -5,7 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <openssl/evp.h>
+#include <openssl/sha.h>
 
 #include "server/base/disk.h"
 #include "server/base/mem.h"
@@ -89,26 +91,25 @@ bool backup_folder_write(const char *folder, const char *name, struct bytes text
     return is_written;
 }
 
-static void format_digest(const unsigned char *digest, char out[static SHA256_TEXT_LEN + 1]) {
+static void finish_digest(SHA256_CTX *state, char out[static SHA256_TEXT_LEN + 1]) {
+    unsigned char digest[SHA256_DIGEST_LENGTH];
+    SHA256_Final(digest, state);
     for (unsigned i = 0; i < SHA256_TEXT_LEN / 2; i++)
         snprintf(out + (size_t)i * 2, 3, "%02x", digest[i]);
 }
 
 static void take_digest(void *context, struct bytes piece) {
-    EVP_DigestUpdate(context, piece.data, piece.len);
+    SHA256_Update(context, piece.data, piece.len);
 }
 
 bool backup_folder_measure(const char *folder, const char *name, uint64_t *out_bytes,
                            char out_sha256[static SHA256_TEXT_LEN + 1], struct buffer *error) {
     struct buffer path = {0};
-    unsigned char digest[EVP_MAX_MD_SIZE];
-    EVP_MD_CTX *context = EVP_MD_CTX_new();
-    EVP_DigestInit_ex(context, EVP_sha256(), NULL);
-    bool is_read = read_pieces(backup_path(folder, name, &path), take_digest, context);
+    SHA256_CTX state;
+    SHA256_Init(&state);
+    bool is_read = read_pieces(backup_path(folder, name, &path), take_digest, &state);
     if (!is_read) fail(error, "Can't read", (const char *)path.data);
-    EVP_DigestFinal_ex(context, digest, NULL);
-    EVP_MD_CTX_free(context);
-    format_digest(digest, out_sha256);
+    finish_digest(&state, out_sha256);
     struct stat found;
     *out_bytes =
         is_read && stat((const char *)path.data, &found) == 0 ? (uint64_t)found.st_size : 0;
@@ -139,12 +140,13 @@ void backup_folder_drop(const char *folder, const char *name) {
 bool backup_folder_write_part(const char *folder, enum backup_part_kind kind, struct bytes text,
                               struct backup_part *out, struct buffer *error) {
     struct buffer path = {0};
-    unsigned char digest[EVP_MAX_MD_SIZE];
+    SHA256_CTX state;
     char name[BACKUP_NAME_MAX];
     snprintf(name, sizeof(name), "%s" BACKUP_NEW, backup_part_name(kind));
     const char *to = backup_path(folder, name, &path);
-    EVP_Digest(text.data, text.len, digest, NULL, EVP_sha256(), NULL);
-    format_digest(digest, out->sha256);
+    SHA256_Init(&state);
+    take_digest(&state, text);
+    finish_digest(&state, out->sha256);
     /* It has this mode from its creation on, so no other user can have it open. */
     int file = open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR);
     bool is_written = (write_synced(file, text) || fail(error, "Can't write", to)) &&
@@ -183,6 +185,8 @@ enum status backup_folder_scan(const char *folder, const char *name, struct back
         status = count_keys(keys, &file->slots, &content, error);
         if (status != STATUS_OK) buffer_append_format(error, " in %s", (const char *)path.data);
         if (status == STATUS_UNSUPPORTED && !rdb_keys_is_intact(keys)) status = STATUS_BAD_CHECKSUM;
+        content.bytes = rdb_keys_size(keys);
+        content.has_checksum = rdb_keys_has_checksum(keys);
         snprintf(content.replication_id, sizeof(content.replication_id), "%s",
                  rdb_keys_replication_id(keys));
     }

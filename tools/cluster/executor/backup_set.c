@@ -124,6 +124,21 @@ static bool read_list(struct reader *reader) {
 
 /* ---- the files ---- */
 
+/* Without a provider of OpenSSL, 0.2.0 wrote arbitrary bytes as the SHA-256 of a good file. */
+static bool is_good_but_for_sha256(const struct reader *reader, const char *name,
+                                   struct backup_file *file) {
+    const struct backup_content *content = &file->content;
+    struct buffer ignored = {0};
+    bool is_good = !file->is_proven &&
+                   backup_folder_scan(reader->folder, name, file, &ignored) == STATUS_OK &&
+                   content->has_checksum && content->bytes == file->bytes &&
+                   (content->replication_id[0] == 0 ||
+                    strcmp(content->replication_id, file->replication_id) == 0);
+    if (!is_good) file->content = (struct backup_content){0};
+    buffer_deinit(&ignored);
+    return is_good;
+}
+
 static void read_file(void *context, size_t index) {
     const struct reader *reader = context;
     struct backup_file *file = &reader->set->manifest.files[index];
@@ -139,6 +154,14 @@ static void read_file(void *context, size_t index) {
     } else if (backup_folder_verify(reader->folder, name, file->sha256, &found->problem)) {
         /* A failure shows in `problem`. */
         (void)backup_folder_scan(reader->folder, name, file, &found->problem);
+    } else if (is_good_but_for_sha256(reader, name, file)) {
+        found->has_other_sha256 = true;
+        if (reader->executor->context->options.restores_partly) {
+            buffer_clear(&found->problem);
+        } else {
+            buffer_append_text(&found->problem, ". Its size and its own RDB checksum are right, so "
+                                                "--cluster-restore-partial takes it");
+        }
     }
 }
 
@@ -151,25 +174,46 @@ static void tell_problem(struct reader *reader, struct bytes text) {
     }
 }
 
+/* Of a file that is restored. */
+static void tell_doubts(struct reader *reader, size_t index) {
+    const struct backup_file *file = &reader->set->manifest.files[index];
+    struct report *report = &reader->executor->report;
+    if (reader->set->files[index].has_other_sha256) {
+        report_warning(report,
+                       "*** %s differs from its SHA-256 in the manifest. It is taken, since its "
+                       "size and its own RDB checksum are right.\n",
+                       file->name);
+    }
+    if (!file->is_proven && file->content.key_count == 0 && !slot_set_is_empty(&file->slots)) {
+        struct buffer slots = {0};
+        slot_set_append_runs(&file->slots, false, &slots);
+        report_warning(report,
+                       "*** %s has no keys of its slots, and nothing proves its node. If the shard "
+                       "had keys, another node has answered at %s:%d, and these slots are not in "
+                       "the backup: %.*s\n",
+                       file->name, file->host, file->port, BYTES_PRINTED(buffer_view(&slots)));
+        buffer_deinit(&slots);
+    }
+}
+
 static void judge_files(struct reader *reader) {
     struct backup_set *set = reader->set;
     for (size_t i = 0; i < set->manifest.count; i++) {
         const struct backup_file *file = &set->manifest.files[i];
         const struct backup_file *source;
         struct buffer *problem = &set->files[i].problem;
-        if (backup_file_is_foreign(&set->manifest, file, &source))
+        if (backup_file_is_foreign(&set->manifest, file, &source)) {
+            buffer_clear(problem);
             backup_file_describe_foreign(file, source, problem);
+        }
         if (problem->len > 0) {
             set->problem_count++;
             slot_set_add_all(&set->missing, &file->slots);
             tell_problem(reader, buffer_view(problem));
-        } else if (slot_set_is_empty(&file->content.used_slots) &&
-                   !slot_set_is_empty(&file->slots) &&
-                   backup_file_came_by_name(&set->manifest, file)) {
-            report_warning(&reader->executor->report,
-                           "*** %s has no keys. If its shard had some, the name %s led to a node "
-                           "outside the cluster.\n",
-                           file->name, file->host);
+        } else {
+            set->good_count +=
+                !slot_set_is_empty(&file->slots) || !slot_set_is_empty(&file->content.used_slots);
+            tell_doubts(reader, i);
         }
     }
 }

@@ -8,6 +8,7 @@
 struct backup_set_file {
     char *path;            /* Owned. */
     struct buffer problem; /* Empty: the file is good. */
+    bool has_other_sha256; /* Than the manifest, which is all that is wrong with it. */
 };
 
 /* All zero: not read. */
@@ -18,6 +19,7 @@ struct backup_set {
     struct slot_set missing;                /* Slots whose file has a problem. */
     struct slot_set unassigned;             /* Slots that no node had. */
     size_t problem_count;                   /* Of files and parts. */
+    size_t good_count;                      /* Files with slots or keys, and no problem. */
 };
 
 /* Reads every file and reports each problem and the missing slots: as errors, or with

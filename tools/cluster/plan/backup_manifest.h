@@ -27,6 +27,8 @@
 /* What reading an RDB file has found. */
 struct backup_content {
     bool is_read;           /* To its end; otherwise the rest is zero. */
+    bool has_checksum;      /* The file ends with one, and it is right. */
+    uint64_t bytes;         /* Of the whole file. */
     uint64_t key_count;     /* In the file's slots, in all databases. */
     uint64_t unowned_count; /* In other slots. */
     struct slot_set used_slots;

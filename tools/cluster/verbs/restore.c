@@ -130,9 +130,14 @@ static bool send_files(struct restore *restore) {
 static bool read_backup(struct restore *restore) {
     struct executor *executor = restore->executor;
     if (!backup_set_read(executor, restore->folder, &restore->set)) return false;
-    if (restore->set.problem_count == 0 || executor->context->options.restores_partly) return true;
-    report_reason(&executor->report,
-                  "Nothing was changed. --cluster-restore-partial restores the rest.\n");
+    if (restore->set.problem_count == 0) return true;
+    if (!executor->context->options.restores_partly) {
+        report_reason(&executor->report,
+                      "Nothing was changed. --cluster-restore-partial restores the rest.\n");
+        return false;
+    }
+    if (restore->set.good_count > 0) return true;
+    report_error(&executor->report, "[ERR] The backup has no good file. Nothing was changed.\n");
     return false;
 }
 
