@@ -8,8 +8,8 @@ static bool came_by_entry(const struct backup_manifest *manifest, const struct b
     return file->port == manifest->entry.port && strcmp(file->host, manifest->entry.host) == 0;
 }
 
-bool backup_file_came_by_name(const struct backup_manifest *manifest,
-                              const struct backup_file *file) {
+/* Through a name on the command line, and nothing has proved its node. */
+static bool came_by_name(const struct backup_manifest *manifest, const struct backup_file *file) {
     bool is_number =
         strchr(file->host, ':') != NULL || file->host[strspn(file->host, "0123456789.")] == 0;
     return !file->is_proven && !is_number &&
@@ -55,6 +55,27 @@ static bool has_only_unowned_keys(const struct backup_file *file) {
     return file->content.key_count == 0 && file->content.unowned_count > 0;
 }
 
+static bool shares_most_slots(const struct backup_file *file, const struct backup_file *other) {
+    struct slot_set either = file->content.used_slots;
+    slot_set_add_all(&either, &other->content.used_slots);
+    size_t alone_count = slot_set_count(&either) - slot_set_count(&other->content.used_slots);
+    return 2 * alone_count < slot_set_count(&file->content.used_slots);
+}
+
+/* Primaries that were started from one dump all keep its keys. Only the entry address can lead to
+ * another node, so a second file must show that the cluster has such copies. */
+static bool is_from_common_dump(const struct backup_manifest *manifest,
+                                const struct backup_file *file) {
+    bool is_direct = manifest->entry.port != 0 && !came_by_entry(manifest, file);
+    for (size_t i = 0; i < manifest->count; i++) {
+        const struct backup_file *other = &manifest->files[i];
+        if (other != file && (is_direct || has_only_unowned_keys(other)) &&
+            shares_most_slots(file, other))
+            return true;
+    }
+    return false;
+}
+
 /* For a file with only unowned keys: whether it can be that of an empty shard. */
 static bool may_be_empty_shard(const struct backup_manifest *manifest,
                                const struct backup_file *file, const struct backup_file *owner) {
@@ -66,7 +87,8 @@ static bool may_be_empty_shard(const struct backup_manifest *manifest,
     size_t used_count = slot_set_count(&file->content.used_slots);
     bool is_like_shard = owner != NULL && used_count >= COPY_SLOTS_MIN &&
                          2 * used_count >= slot_set_count(&owner->content.used_slots);
-    return has_own_id && !is_swapped && !is_like_shard && !backup_file_came_by_name(manifest, file);
+    if (!has_own_id || is_swapped) return false;
+    return (!is_like_shard && !came_by_name(manifest, file)) || is_from_common_dump(manifest, file);
 }
 
 bool backup_file_is_foreign(const struct backup_manifest *manifest, const struct backup_file *file,

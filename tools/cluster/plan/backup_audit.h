@@ -15,10 +15,6 @@
 bool backup_file_is_foreign(const struct backup_manifest *manifest, const struct backup_file *file,
                             const struct backup_file **out_source);
 
-/* True when the file came through a name on the command line, and nothing has proved its node. */
-bool backup_file_came_by_name(const struct backup_manifest *manifest,
-                              const struct backup_file *file);
-
 /* Appends a sentence about a foreign file. */
 void backup_file_describe_foreign(const struct backup_file *file, const struct backup_file *source,
                                   struct buffer *out);

@@ -166,3 +166,20 @@ Test(backup_audit, tells_another_shard_from_an_empty_one) {
         backup_manifest_deinit(&manifest);
     }
 }
+
+Test(backup_audit, accepts_primaries_that_were_started_from_one_dump) {
+    static const char *const hosts[] = {"10.0.0.1", "10.0.0.2", "10.0.0.3"};
+    static const char *const ids[] = {A, B, "c"};
+    for (size_t entry = 0; entry < ARRAY_COUNT(hosts); entry++) {
+        struct backup_manifest manifest = {.is_exact = true, .entry.port = 7000};
+        const struct backup_file *source;
+        snprintf(manifest.entry.host, sizeof(manifest.entry.host), "%s", hosts[entry]);
+        for (size_t i = 0; i < ARRAY_COUNT(hosts); i++)
+            add_shard(&manifest, hosts[i], 0, 50, ids[i]);
+        for (size_t i = 0; i < ARRAY_COUNT(hosts); i++)
+            cr_expect_not(backup_file_is_foreign(&manifest, &manifest.files[i], &source));
+        strcpy(manifest.files[1].content.replication_id, A);
+        cr_expect(backup_file_is_foreign(&manifest, &manifest.files[1], &source));
+        backup_manifest_deinit(&manifest);
+    }
+}
