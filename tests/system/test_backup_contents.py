@@ -11,6 +11,7 @@ from harness import DUNLIN_CLI, REDIS_CLI, REDIS_SERVER, Cluster, Lab, run, wait
 from json_lines import read_lines
 from test_cluster_backup import folder, manifest, picture, write_many
 from test_node_identity import PLAIN, verb
+from test_old_values import misdated_dump
 from test_shared_state import SHARED, form
 
 
@@ -131,6 +132,21 @@ def test_unusual_backups_are_good(lab: Lab) -> None:
     for slots in '0-5460', '5461-10922':
         assert f'these slots are not in the backup: {slots}\n' in output
     assert set(picture(target)) == {b'foo', b'a'}
+
+
+def test_an_expired_field_is_no_conflict(lab: Lab) -> None:
+    """The file has a field that expired long ago, and the restored hash does not."""
+    cluster = lab.cluster(3, 0)
+    path = pathlib.Path(lab.folder, 'fields.rdb')
+    path.write_bytes(misdated_dump(1700000000000, {b'kept': None, b'over': 1700000000000}))
+    load = ('import', cluster.nodes[0].address, '--cluster-from', path)
+    verb(*load)
+    owner = next(node for node in cluster.nodes if node.call('DBSIZE'))
+    owner.call('DEL', 'h')
+    owner.call('HSET', 'h', 'kept', 'v')
+    assert '1 were there already' in verb(*load)
+    owner.call('HSET', 'h', 'over', 'v')
+    assert 'another value' in verb(*load, status=1)
 
 
 def test_shared_users_and_options(lab: Lab) -> None:

@@ -4,7 +4,9 @@
 
 #include <xxhash.h>
 
+#include "server/base/clock.h"
 #include "server/base/crc.h"
+#include "server/base/number.h"
 #include "server/rdb/rdb_commands.h"
 #include "server/rdb/rdb_dump.h"
 #include "server/rdb/rdb_format.h"
@@ -109,6 +111,7 @@ static enum status as_commands(const struct payload_key *key, struct bytes paylo
 
 struct digest {
     struct reply_reader *reader;
+    int64_t now_ms;
     uint64_t sum;
 };
 
@@ -138,7 +141,9 @@ static void add_command(struct digest *digest, const struct reply *command) {
         for (size_t i = 0; i + 1 < count; i += 2)
             digest->sum += hash_words(seed, words + i, 2);
     } else if (bytes_equal_text(verb, "HSETEX")) {
-        digest->sum += hash_words(seed, words, count);
+        int64_t deadline_ms = 0; /* It follows PXAT. */
+        if (!number_parse_i64(words[1].text, &deadline_ms) || deadline_ms > digest->now_ms)
+            digest->sum += hash_words(seed, words, count);
     } else if (bytes_equal_text(verb, "RPUSH")) {
         for (size_t i = 0; i < count; i++)
             digest->sum = hash_words(digest->sum ^ seed, words + i, 1);
@@ -159,8 +164,8 @@ static enum status digest_commands(void *context, struct bytes text) {
     return status == STATUS_AGAIN ? STATUS_OK : status;
 }
 
-enum status payload_digest(struct bytes payload, uint64_t *out) {
-    struct digest digest = {.reader = reply_reader_create()};
+enum status payload_digest(struct bytes payload, int64_t now_ms, uint64_t *out) {
+    struct digest digest = {.reader = reply_reader_create(), .now_ms = now_ms};
     const struct payload_key key = {.name = BYTES_LITERAL("key")};
     enum status status = as_commands(&key, payload, (struct rdb_sink){digest_commands, &digest});
     reply_reader_destroy(digest.reader);
@@ -176,8 +181,9 @@ static struct bytes without_footer(struct bytes payload) {
 bool payload_is_same(struct bytes a, struct bytes b) {
     uint64_t digests[2];
     if (bytes_equal(without_footer(a), without_footer(b))) return true;
-    return payload_digest(a, &digests[0]) == STATUS_OK &&
-           payload_digest(b, &digests[1]) == STATUS_OK && digests[0] == digests[1];
+    int64_t now_ms = (int64_t)clock_wall_ms();
+    return payload_digest(a, now_ms, &digests[0]) == STATUS_OK &&
+           payload_digest(b, now_ms, &digests[1]) == STATUS_OK && digests[0] == digests[1];
 }
 
 /* ---- commands ---- */

@@ -26,14 +26,15 @@ struct payload_key {
 void payload_append(unsigned type, struct bytes value, struct buffer *out);
 
 /* A number that two payloads have in common if they hold the same value, whatever server wrote them
- * in whatever encoding. Deadlines of the key are not part of a payload. O(n).
+ * in whatever encoding. Deadlines of the key are not part of a payload. Hash fields that have
+ * expired at the Unix time `now_ms` do not count. O(n).
  *
  * Returns STATUS_OK, or why the payload can't be read: STATUS_UNSUPPORTED of a module's value.
  */
-MUST_USE enum status payload_digest(struct bytes payload, uint64_t *out);
+MUST_USE enum status payload_digest(struct bytes payload, int64_t now_ms, uint64_t *out);
 
-/* True when both hold the same value. Payloads that can't be read are the same if their bytes are.
- * Cheap when they come from servers of one kind. */
+/* True when both hold the same value now. Payloads that can't be read are the same if their bytes
+ * are. Cheap when they come from servers of one kind. */
 bool payload_is_same(struct bytes a, struct bytes b);
 
 /* Appends commands that build the key, as requests: for a server that does not know the payload's

@@ -20,7 +20,7 @@ static struct buffer payload_of(unsigned type, struct bytes value) {
 static uint64_t digest_of(unsigned type, struct bytes value) {
     struct buffer payload = payload_of(type, value);
     uint64_t digest = 0;
-    cr_assert_eq(payload_digest(buffer_view(&payload), &digest), STATUS_OK);
+    cr_assert_eq(payload_digest(buffer_view(&payload), 0, &digest), STATUS_OK);
     buffer_deinit(&payload);
     return digest;
 }
@@ -96,11 +96,11 @@ Test(payload, refuses_damage_and_modules) {
     struct buffer payload = payload_of(RDB_TYPE_STRING, VALUE("\1a"));
     uint64_t digest;
     payload.data[2] ^= 1;
-    cr_assert_eq(payload_digest(buffer_view(&payload), &digest), STATUS_BAD_CHECKSUM);
-    cr_assert_eq(payload_digest(bytes_of(payload.data, 5), &digest), STATUS_BAD_FORMAT);
+    cr_assert_eq(payload_digest(buffer_view(&payload), 0, &digest), STATUS_BAD_CHECKSUM);
+    cr_assert_eq(payload_digest(bytes_of(payload.data, 5), 0, &digest), STATUS_BAD_FORMAT);
     buffer_deinit(&payload);
     payload = payload_of(RDB_TYPE_MODULE, VALUE("\1\0"));
-    cr_assert_eq(payload_digest(buffer_view(&payload), &digest), STATUS_UNSUPPORTED);
+    cr_assert_eq(payload_digest(buffer_view(&payload), 0, &digest), STATUS_UNSUPPORTED);
     struct buffer out = {0};
     size_t count = 0;
     const struct payload_key key = {.name = BYTES_LITERAL("key")};
@@ -110,7 +110,7 @@ Test(payload, refuses_damage_and_modules) {
     buffer_deinit(&out);
     buffer_deinit(&payload);
     payload = payload_of(RDB_TYPE_LIST, VALUE("\7\1a")); /* Claims more than there is. */
-    cr_assert_neq(payload_digest(buffer_view(&payload), &digest), STATUS_OK);
+    cr_assert_neq(payload_digest(buffer_view(&payload), 0, &digest), STATUS_OK);
     buffer_deinit(&payload);
 }
 

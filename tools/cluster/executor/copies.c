@@ -90,9 +90,11 @@ static bool is_refused(const struct copy *copy) {
 
 static bool is_same_value(const struct copy *a, const struct copy *b) {
     uint64_t digests[2];
+    int64_t now_ms = (int64_t)clock_wall_ms();
     if (bytes_equal(a->payload->text, b->payload->text)) return true;
-    return payload_digest(a->payload->text, &digests[0]) == STATUS_OK &&
-           payload_digest(b->payload->text, &digests[1]) == STATUS_OK && digests[0] == digests[1];
+    return payload_digest(a->payload->text, now_ms, &digests[0]) == STATUS_OK &&
+           payload_digest(b->payload->text, now_ms, &digests[1]) == STATUS_OK &&
+           digests[0] == digests[1];
 }
 
 /* ---- writing ---- */

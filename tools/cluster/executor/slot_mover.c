@@ -319,8 +319,9 @@ static enum comparison compare_values(const struct reply *source, const struct r
     if (source == NULL || target == NULL) return VALUES_UNKNOWN;
     if (source->kind != REPLY_BULK || target->kind != REPLY_BULK) return VALUES_SAME;
     if (bytes_equal(source->text, target->text)) return VALUES_SAME;
-    if (payload_digest(source->text, &digests[0]) != STATUS_OK ||
-        payload_digest(target->text, &digests[1]) != STATUS_OK) {
+    int64_t now_ms = (int64_t)clock_wall_ms();
+    if (payload_digest(source->text, now_ms, &digests[0]) != STATUS_OK ||
+        payload_digest(target->text, now_ms, &digests[1]) != STATUS_OK) {
         return VALUES_UNKNOWN;
     }
     return digests[0] == digests[1] ? VALUES_SAME : VALUES_DIFFER;
