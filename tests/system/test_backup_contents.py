@@ -2,6 +2,7 @@
 import hashlib
 import json
 import pathlib
+import random
 import shutil
 import stat
 
@@ -147,6 +148,36 @@ def test_an_expired_field_is_no_conflict(lab: Lab) -> None:
     assert '1 were there already' in verb(*load)
     owner.call('HSET', 'h', 'over', 'v')
     assert 'another value' in verb(*load, status=1)
+
+
+def test_values_above_the_size_limits(lab: Lab) -> None:
+    """A list is built by commands, a string is named, and all other keys arrive."""
+    cluster = lab.cluster(3, 0)
+    write_many(cluster, 300)
+    noise, owner = random.Random(1).randbytes, cluster.nodes[2]
+    owner.call('RPUSH', '{a}list', *(noise(100000) for _ in range(15)))
+    rest = picture(cluster)
+    owner.call('SET', '{a}string', noise(3 << 20))
+    path = folder(lab)
+    verb('backup', owner.address, path)
+    flush(cluster)
+    for node in cluster.nodes:
+        node.call('CONFIG', 'SET', 'proto-max-bulk-len', '1mb')
+        node.call('ACL', 'SETUSER', 'plain', 'on', '>word', '~*', '+@all', '-config')
+    restore = ('restore', owner.address, path)
+    for output in verb(*restore, '--plan', status=1), verb(*restore, status=1):
+        assert '1 key(s) could not be restored: Key "{a}string"' in output
+        assert 'proto-max-bulk-len 1048576' in output
+    assert '301 keys restored' in output
+    assert picture(cluster) == rest
+    owner.call('LPOP', '{a}list')
+    verb(*restore, '--cluster-restore-on-conflict', 'skip', status=1)
+    assert owner.call('LLEN', '{a}list') == 14
+    flush(cluster)
+    output = verb(*restore, '--user', 'plain', '--pass', 'word', status=1)
+    assert '2 key(s) could not be restored: Key "{a}' in output
+    assert 'proto-max-bulk-len' in output
+    assert len(picture(cluster)) == 300
 
 
 def test_shared_users_and_options(lab: Lab) -> None:

@@ -39,6 +39,7 @@ struct reading {
     struct key_sender *sender;
     enum sender_conflict on_conflict;
     enum pass pass;
+    bool checks_sizes;     /* While it only looks. */
     bool has_libraries;    /* The files do. */
     struct buffer payload; /* Of the key that is being sent. */
     struct buffer error;
@@ -209,6 +210,7 @@ static struct key_sender *create_sender(const struct reading *reading) {
         .on_conflict = reading->on_conflict,
         .only_looks = reading->pass != PASS_WRITE,
         .ignores_values = reading->pass == PASS_COUNT,
+        .checks_sizes = reading->checks_sizes,
         .patience_ms = PATIENCE_MS,
     });
     for (size_t i = 0; i < executor->nodes.count; i++) {
@@ -314,7 +316,8 @@ static void tell_counts(struct reading *reading, const struct key_sender_counts 
         uint64_t count;
     } rows[] = {
         {"restored", "keys restored", counts->arrived},
-        {"rebuilt", "of them built by commands, for an older server", counts->rebuilt},
+        {"rebuilt", "of them built by commands, for an older server or for their size",
+         counts->rebuilt},
         {"same", "were there already", counts->same},
         {"skipped", "were there and stayed as they are", counts->skipped},
         {"expired", "have expired", counts->expired},
@@ -336,10 +339,11 @@ static void tell_counts(struct reading *reading, const struct key_sender_counts 
 }
 
 bool executor_restore_files(struct executor *executor, size_t count, const struct key_file *files,
-                            bool (*prepare)(void *context), void *context) {
+                            bool changes_limits, bool (*prepare)(void *context), void *context) {
     struct reading reading = {.executor = executor, .files = files, .count = count};
     struct key_sender_counts counts = {0};
     bool only_plans = executor->context->options.only_plans;
+    reading.checks_sizes = only_plans && !changes_limits;
     if (!executor_conflict_policy(executor, &reading.on_conflict)) return false;
     /* A conflict shall be found before the first key is written. */
     bool must_look =

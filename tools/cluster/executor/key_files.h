@@ -13,10 +13,11 @@ struct key_file {
 /* Adds the keys and libraries of all files to the cluster, following --cluster-from-db,
  * --cluster-match and --cluster-restore-on-conflict, and reports how many there were. An
  * interrupted run can be repeated: keys that have arrived are recognised. With --plan it changes
- * nothing. `prepare` (may be NULL) runs after the search for conflicts and before the first write. */
+ * nothing. `prepare` (may be NULL) runs after the search for conflicts and before the first write.
+ * If it `changes_limits` of requests, --plan does not compare the keys with the present ones. */
 MUST_USE bool executor_restore_files(struct executor *executor, size_t count,
-                                     const struct key_file *files, bool (*prepare)(void *context),
-                                     void *context);
+                                     const struct key_file *files, bool changes_limits,
+                                     bool (*prepare)(void *context), void *context);
 
 /* What --cluster-restore-on-conflict and --cluster-replace say. */
 MUST_USE bool executor_conflict_policy(const struct executor *executor, enum sender_conflict *out);

@@ -12,6 +12,7 @@
 #include "server/resp/request.h"
 #include "tools/client/format.h"
 #include "tools/cluster/executor/connect.h"
+#include "tools/cluster/executor/size_limits.h"
 #include "tools/cluster/plan/address.h"
 #include "tools/payload/payload.h"
 
@@ -21,6 +22,7 @@
 #define RETRY_EVERY_MS 50
 #define EXPIRY_TOLERANCE_MS 5000 /* Clocks and the way of an answer. */
 #define TRIES_AT_ONCE 3u         /* Redirections that are followed without a pause. */
+#define DROPS_MAX 3u             /* Lost connections after which a large key is given up. */
 
 /* What a sent entry is waiting for. */
 enum stage {
@@ -47,6 +49,8 @@ struct entry {
     uint16_t target;     /* Where it went last, or is to go for this once. */
     bool is_refused;     /* A command in the transaction was. */
     bool must_repeat;    /* The transaction met something that passes. */
+    bool is_too_large;   /* For a RESTORE at its target; commands can build it. */
+    unsigned drops;      /* Lost connections on which it was the largest key. */
     unsigned tries;      /* How often something was in its way. */
     uint64_t give_up_ms; /* 0: nothing was yet. */
 };
@@ -67,6 +71,8 @@ struct target {
     uint64_t db;           /* Selected after all that is under way. */
     struct buffer out;     /* Requests that were not sent yet. */
     struct queue on_way;   /* Answers are due in this order. */
+    struct size_limits limits;
+    bool is_asked; /* For its limits. */
 };
 
 struct key_sender {
@@ -233,7 +239,8 @@ static void append_restore(struct buffer *out, const struct entry *entry) {
     words[count++] = BYTES_LITERAL("RESTORE");
     words[count++] = entry->name;
     words[count++] = bytes_of(expiry, number_format_i64(entry->expires_at_ms, expiry));
-    words[count++] = entry->payload;
+    /* Without a payload it finds the node and an existing key, and then leads to STAGE_BUILD. */
+    words[count++] = entry->is_too_large ? BYTES_LITERAL("") : entry->payload;
     words[count++] = BYTES_LITERAL("ABSTTL");
     if (entry->replaces) words[count++] = BYTES_LITERAL("REPLACE");
     if (entry->idle_seconds >= 0 || entry->freq >= 0) {
@@ -285,6 +292,61 @@ static void select_database(struct target *target, uint64_t db) {
     target->db = db;
 }
 
+/* ---- large keys ---- */
+
+static bool is_large(const struct entry *entry) {
+    return entry->name.len + entry->payload.len > SIZE_LIMIT_MIN;
+}
+
+static struct client *connect_to(const struct key_sender *sender, struct target *target) {
+    struct address address = {.port = target->port};
+    memcpy(address.host, target->host, sizeof(address.host));
+    buffer_clear(&target->error);
+    return executor_try_connect_cluster(sender->options.executor, target->id, &address,
+                                        &target->error);
+}
+
+static void give_up(struct key_sender *sender, struct entry *entry, const char *reason) {
+    refuse(sender, entry, reason);
+    sender->counts.refused++;
+    mem_free(entry);
+}
+
+/* False when the key was given up. The limits are read on a connection of their own, since answers
+ * are due on the other, and again before they count against a key, since they may have changed. */
+static bool check_size(struct key_sender *sender, struct entry *entry) {
+    if (!is_large(entry)) return true;
+    struct target *target = sender->targets[entry->target];
+    if (!target->is_asked ||
+        !size_limits_allow_restore(target->limits, entry->name, entry->payload)) {
+        struct client *client = connect_to(sender, target);
+        target->is_asked = client != NULL;
+        if (client != NULL) target->limits = size_limits_ask(client);
+        client_destroy(client);
+    }
+    struct buffer reason = {0};
+    entry->is_too_large = !size_limits_allow_restore(target->limits, entry->name, entry->payload);
+    /* It may be there already, and then its size does not matter. */
+    bool can_wait = entry->stage == STAGE_RESTORE && entry->name.len <= SIZE_LIMIT_MIN;
+    bool fits = !entry->is_too_large || can_wait ||
+                size_limits_allow_commands(target->limits, entry->name, entry->payload, &reason);
+    if (!fits) give_up(sender, entry, (const char *)reason.data);
+    buffer_deinit(&reason);
+    return fits;
+}
+
+/* The key for which a node with unknown limits may have dropped the connection; NULL: none. */
+static const struct entry *find_suspect(const struct target *target) {
+    const struct entry *largest = NULL;
+    if (target->client == NULL || target->limits.word_bytes != 0) return NULL;
+    for (const struct entry *entry = target->on_way.head; entry != NULL; entry = entry->next) {
+        if (entry->stage == STAGE_RESTORE && is_large(entry) &&
+            (largest == NULL || entry_bytes(entry) > entry_bytes(largest)))
+            largest = entry;
+    }
+    return largest;
+}
+
 /* ---- connections ---- */
 
 static void try_again(struct key_sender *sender, struct entry *entry, const char *reason) {
@@ -300,6 +362,7 @@ static void try_again(struct key_sender *sender, struct entry *entry, const char
 static void lose_connection(struct key_sender *sender, uint16_t index) {
     struct target *target = sender->targets[index];
     struct entry *entry;
+    const struct entry *suspect = find_suspect(target);
     char reason[NODE_HOST_MAX + 320];
     if (target->client == NULL) {
         bytes_to_text(bytes_trim(buffer_view(&target->error)), reason, sizeof(reason));
@@ -313,7 +376,11 @@ static void lose_connection(struct key_sender *sender, uint16_t index) {
     buffer_clear(&target->out);
     while ((entry = pop(&target->on_way)) != NULL) {
         bool is_key = entry->stage != STAGE_SELECT && entry->stage != STAGE_ASKING;
-        if (is_key) {
+        if (entry == suspect && ++entry->drops == DROPS_MAX) {
+            give_up(sender, entry,
+                    "it drops the connection. Raise proto-max-bulk-len and "
+                    "client-query-buffer-limit, and run this again");
+        } else if (is_key) {
             entry->is_asking = false;
             entry->stage = sender->options.only_looks ? STAGE_EXPIRY : STAGE_RESTORE;
             try_again(sender, entry, reason);
@@ -328,12 +395,7 @@ static void lose_connection(struct key_sender *sender, uint16_t index) {
 }
 
 static bool is_connected(struct key_sender *sender, struct target *target) {
-    if (target->client != NULL) return true;
-    struct address address = {.port = target->port};
-    memcpy(address.host, target->host, sizeof(address.host));
-    buffer_clear(&target->error);
-    target->client = executor_try_connect_cluster(sender->options.executor, target->id, &address,
-                                                  &target->error);
+    if (target->client == NULL) target->client = connect_to(sender, target);
     return target->client != NULL;
 }
 
@@ -356,6 +418,8 @@ static void dispatch(struct key_sender *sender, struct entry *entry) {
         lose_connection(sender, index);
         return;
     }
+    bool is_write = entry->stage == STAGE_RESTORE || entry->stage == STAGE_BUILD;
+    if (is_write && !check_size(sender, entry)) return;
     select_database(target, entry->db);
     if (entry->is_asking) {
         buffer_append_text(&target->out, "*1\r\n$6\r\nASKING\r\n");
@@ -363,9 +427,7 @@ static void dispatch(struct key_sender *sender, struct entry *entry) {
         entry->is_asking = false;
     }
     if (!append_request(&target->out, entry)) {
-        refuse(sender, entry, "Bad data format");
-        sender->counts.refused++;
-        mem_free(entry);
+        give_up(sender, entry, "Bad data format");
         return;
     }
     push(&target->on_way, entry);
@@ -430,6 +492,9 @@ static void take_error(struct key_sender *sender, struct entry *entry, const str
     } else if (entry->stage == STAGE_RESTORE &&
                (has_part(reply, "Bad data format") || has_part(reply, "payload version"))) {
         ask_next(sender, entry, STAGE_BUILD);
+    } else if (is_large(entry) && has_part(reply, "invalid bulk length")) {
+        give_up(sender, entry,
+                "it is too large for proto-max-bulk-len. Raise that, and run this again");
     } else {
         fail(sender, entry, (const char *)reply->text.data);
         mem_free(entry);
@@ -478,6 +543,7 @@ static void take_expiry(struct key_sender *sender, struct entry *entry, const st
     if (left == -2) {
         bool is_over =
             entry->expires_at_ms != 0 && entry->expires_at_ms <= (int64_t)clock_wall_ms();
+        if (sender->options.checks_sizes && !check_size(sender, entry)) return;
         sender->counts.expired += is_over;
         sender->counts.missing += !is_over;
         mem_free(entry);

@@ -12,7 +12,7 @@
  * broken connection unconfirmed keys are sent again: a key that exists with the same value counts
  * as arrived. So an interrupted run can be repeated from its beginning.
  *
- * When a server is too old to decode a value, commands build it.
+ * When a server is too old to decode a value, or its size limits refuse it, commands build it.
  *
  * Memory: SENDER_WINDOW_KEYS keys or SENDER_WINDOW_BYTES for each node, or a single larger key.
  */
@@ -45,6 +45,7 @@ struct key_sender_options {
     bool only_looks;      /* Writes nothing: finds what would be in conflict. */
     bool compares_expiry; /* With only_looks: another deadline is a conflict, too. */
     bool ignores_values;  /* With only_looks: a key that is there counts as skipped. */
+    bool checks_sizes;    /* With only_looks: a missing key that is too large is refused. */
     uint32_t patience_ms; /* How long a node may be busy or gone. */
     /* Told of each key that has arrived, with `context`; may be NULL. */
     void (*tell)(void *context, struct bytes name, const char *host, int port);
@@ -68,7 +69,7 @@ struct key_sender_counts {
     uint64_t missing;   /* Are not there. */
     uint64_t expired;
     uint64_t rebuilt; /* Of `arrived`: by commands. */
-    uint64_t refused; /* No server of the cluster can hold the value: an unknown module or type. */
+    uint64_t refused; /* The cluster can't hold the value: too large, or of an unknown type. */
 };
 
 struct key_sender;

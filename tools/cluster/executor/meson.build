@@ -27,6 +27,7 @@ cluster_executor_lib = static_library(
   'shared_backup.c',
   'shared_restore.c',
   'shared_state.c', 'show.c',
+  'size_limits.c',
   'slot_export.c',
   'slot_mover.c',
   'slot_stats.c',

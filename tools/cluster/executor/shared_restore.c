@@ -296,6 +296,13 @@ static bool set_users(struct shared_restore *restore) {
     return status != STATUS_IO_ERROR;
 }
 
+bool shared_restore_changes_size_limits(const struct shared_restore *restore) {
+    struct bytes lines = buffer_view(&restore->lines[BACKUP_PART_OPTIONS]);
+    return find_line(BACKUP_PART_OPTIONS, lines, BYTES_LITERAL("proto-max-bulk-len")).len > 0 ||
+           find_line(BACKUP_PART_OPTIONS, lines, BYTES_LITERAL("client-query-buffer-limit")).len >
+               0;
+}
+
 bool shared_restore_before_keys(struct shared_restore *restore) {
     return set_options(restore, true);
 }

@@ -23,6 +23,9 @@ struct shared_restore {
 MUST_USE bool shared_restore_plan(struct shared_restore *restore, struct executor *executor,
                                   const struct backup_set *set);
 
+/* True when shared_restore_before_keys sets a limit of the size of requests. */
+bool shared_restore_changes_size_limits(const struct shared_restore *restore);
+
 MUST_USE bool shared_restore_before_keys(struct shared_restore *restore);
 MUST_USE bool shared_restore_after_keys(struct shared_restore *restore);
 void shared_restore_deinit(struct shared_restore *restore);

@@ -648,7 +648,7 @@ static bool import_file(struct executor *executor, const struct address *cluster
     if (!executor_load(executor, cluster) || !executor_check(executor)) return false;
     char *copy = bytes_copy_text(bytes_of_text(path));
     bool is_done =
-        executor_restore_files(executor, 1, &(struct key_file){.path = copy}, NULL, NULL);
+        executor_restore_files(executor, 1, &(struct key_file){.path = copy}, false, NULL, NULL);
     mem_free(copy);
     return is_done;
 }

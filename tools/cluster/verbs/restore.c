@@ -120,8 +120,9 @@ static bool send_files(struct restore *restore) {
         files[count++] = (struct key_file){.path = set->files[i].path,
                                            .slots = set->manifest.is_exact ? &slots[i] : NULL};
     }
-    bool is_done =
-        executor_restore_files(restore->executor, count, files, prepare, &restore->shared);
+    bool is_done = executor_restore_files(restore->executor, count, files,
+                                          shared_restore_changes_size_limits(&restore->shared),
+                                          prepare, &restore->shared);
     mem_free(slots);
     mem_free(files);
     return is_done;
