@@ -150,6 +150,16 @@ def test_an_expired_field_is_no_conflict(lab: Lab) -> None:
     assert 'another value' in verb(*load, status=1)
 
 
+def test_misdated_fields_are_counted(lab: Lab) -> None:
+    """In a folder without a manifest."""
+    path = pathlib.Path(folder(lab))
+    node = {'name': 'a' * 40, 'host': '127.0.0.1', 'port': 1, 'replicate': None, 'slots': [[0, 16383]]}
+    (path / 'nodes.json').write_text(json.dumps([node]))
+    dump = misdated_dump(2 ** 63 - 1, {b'kept': None, b'a': 2 ** 45, b'b': 2 ** 46})
+    (path / f'redis-node-127.0.0.1-1-{node["name"]}.rdb').write_bytes(dump)
+    assert '2 hash fields have an expiry time that' in verb('verify-backup', path)
+
+
 def test_values_above_the_size_limits(lab: Lab) -> None:
     """A list is built by commands, a string is named, and all other keys arrive."""
     cluster = lab.cluster(3, 0)

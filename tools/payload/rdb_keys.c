@@ -9,7 +9,9 @@
 
 #include "server/base/crc.h"
 #include "server/base/mem.h"
+#include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_file.h"
+#include "server/rdb/rdb_format.h"
 
 #define REPLICATION_ID_LEN 40u
 #define CHECKSUM_BYTES 8u
@@ -105,6 +107,22 @@ enum status rdb_keys_next(struct rdb_keys *keys, struct rdb_keys_item *out, stru
         };
         return STATUS_OK;
     }
+}
+
+uint64_t rdb_keys_count_misdated(const struct rdb_keys_item *item) {
+    struct rdb_reader reader;
+    struct rdb_pairs pairs;
+    struct bytes field;
+    struct bytes value;
+    if (item->type != RDB_TYPE_HASH_TIMED_REDIS) return 0;
+    rdb_reader_init_memory(&reader, item->value);
+    enum status status = rdb_pairs_init(&pairs, &reader, item->type);
+    while (status == STATUS_OK)
+        status = rdb_pairs_next(&pairs, &field, &value);
+    uint64_t count = reader.misdated_fields;
+    rdb_pairs_deinit(&pairs);
+    rdb_reader_deinit(&reader);
+    return count;
 }
 
 const char *rdb_keys_replication_id(const struct rdb_keys *keys) {

@@ -47,6 +47,9 @@ void rdb_keys_close(struct rdb_keys *keys); /* NULL is fine. */
 MUST_USE enum status rdb_keys_next(struct rdb_keys *keys, struct rdb_keys_item *out,
                                    struct buffer *error);
 
+/* The `misdated_fields` of struct rdb_reader, for one key. */
+uint64_t rdb_keys_count_misdated(const struct rdb_keys_item *item);
+
 /* The replication id in the file's head, once the first item was read. Empty: none. */
 const char *rdb_keys_replication_id(const struct rdb_keys *keys);
 

@@ -165,6 +165,7 @@ static enum status count_keys(struct rdb_keys *keys, const struct slot_set *slot
         enum status status = rdb_keys_next(keys, &item, error);
         if (status != STATUS_OK || item.kind == RDB_KEYS_END) return status;
         if (item.kind != RDB_KEYS_KEY) continue;
+        content->misdated_fields += rdb_keys_count_misdated(&item);
         unsigned slot = slot_of_key(item.name);
         slot_set_add(&content->used_slots, slot);
         if (slot_set_has(slots, slot)) {

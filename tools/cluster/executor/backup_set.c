@@ -184,6 +184,12 @@ static void tell_doubts(struct reader *reader, size_t index) {
                        "size and its own RDB checksum are right.\n",
                        file->name);
     }
+    if (file->content.misdated_fields > 0) {
+        report_warning(report,
+                       "*** %s: %llu hash fields have an expiry time that Redis and Dunlin 0.2.0 "
+                       "can't read. This version reads them.\n",
+                       file->name, (unsigned long long)file->content.misdated_fields);
+    }
     if (!file->is_proven && file->content.key_count == 0 && !slot_set_is_empty(&file->slots)) {
         struct buffer slots = {0};
         slot_set_append_runs(&file->slots, false, &slots);

@@ -31,6 +31,7 @@ struct backup_content {
     uint64_t bytes;         /* Of the whole file. */
     uint64_t key_count;     /* In the file's slots, in all databases. */
     uint64_t unowned_count; /* In other slots. */
+    uint64_t misdated_fields;
     struct slot_set used_slots;
     char replication_id[NODE_ID_LEN + 1]; /* Empty: the file names none. */
 };
