@@ -156,6 +156,7 @@ bool aof_start(struct aof *aof) {
     aof_manifest_deinit(&fresh);
     if (status != STATUS_OK) return false;
     aof_drop_history(aof);
+    aof_drop_temporary_base(aof);
     journal_stamp_log(aof->journal, aof->options->has_timestamps);
     journal_open_log(aof->journal);
     atomic_store(&aof->state, AOF_ON);

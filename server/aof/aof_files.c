@@ -297,6 +297,18 @@ bool aof_is_copy_of_dump(const struct aof *aof) {
     return aof_flag_is_set(aof, AOF_FLAG_FROM_DUMP) && !aof->has_loaded_changes;
 }
 
+/* -- the base that a rewrite is writing -- */
+
+void aof_temporary_base_name(const struct aof *aof, char *out, size_t cap) {
+    snprintf(out, cap, "temp-rewriteaof-%s", aof->options->file_prefix);
+}
+
+void aof_drop_temporary_base(struct aof *aof) {
+    char name[NAME_MAX_BYTES];
+    aof_temporary_base_name(aof, name, sizeof(name));
+    if (is_in_folder(aof, name)) disk_clean_up(aof->folder, name);
+}
+
 /* -- a log that was switched on and has no base yet -- */
 
 void aof_first_increment_name(const struct aof *aof, char *out, size_t cap) {

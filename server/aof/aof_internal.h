@@ -111,6 +111,9 @@ struct aof {
 /* Opens the folder, and with `makes` creates it if it is missing. Errors are logged and leave
  * errno. */
 enum status aof_folder_open(struct aof *aof, bool makes);
+void aof_temporary_base_name(const struct aof *aof, char *out, size_t cap);
+/* Removes what a killed rewrite has left. No rewrite may be running. */
+void aof_drop_temporary_base(struct aof *aof);
 /* Closes the folder and forgets the manifest, so that the next use looks for them in the current
  * `dir`. Everything is parked, no rewrite runs, and the log is off. */
 void aof_folder_forget(struct aof *aof);

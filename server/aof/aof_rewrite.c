@@ -115,8 +115,7 @@ static enum status make_increment(struct aof_rewrite *rewrite) {
 static enum status make_base(struct aof_rewrite *rewrite) {
     struct aof *aof = rewrite->aof;
     // Always the same name: what a crash left is overwritten and does not fill the disk.
-    snprintf(rewrite->temporary, sizeof(rewrite->temporary), "temp-rewriteaof-%s",
-             aof->options->file_prefix);
+    aof_temporary_base_name(aof, rewrite->temporary, sizeof(rewrite->temporary));
     rewrite->base = disk_open(aof->folder, rewrite->temporary, O_WRONLY | O_CREAT | O_TRUNC);
     if (rewrite->base >= 0) return STATUS_OK;
     log_warning("Opening the temp file for AOF rewrite in %s: %s", rewrite->temporary,

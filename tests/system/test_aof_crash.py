@@ -378,3 +378,15 @@ def test_saturated_workers_answer_only_what_the_file_has(lab):
             client.close()
         node.start()
         assert [int(value) for value in node.call('MGET', *range(len(clients)))] == answered
+
+
+def test_a_start_removes_the_base_of_a_killed_rewrite(lab):
+    node = lab.node({'appendonly': 'yes'})
+    node.call('SET', 'key', 'kept')
+    node.kill()
+    left = os.path.join(node.folder, 'appendonlydir', 'temp-rewriteaof-appendonly.aof')
+    with open(left, 'wb') as file:
+        file.write(b'REDIS')
+    node.start()
+    assert node.call('GET', 'key') == b'kept'
+    assert not os.path.exists(left)
