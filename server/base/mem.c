@@ -24,19 +24,35 @@
  * large as a request, and would take fresh pages from the kernel while that run stays resident. */
 const char *malloc_conf = OVERSIZE_OPTION(MEM_REUSE_MAX_BYTES) ",lg_extent_max_active_fit:16";
 
-enum { OUTGROWN_MIN_BYTES = 8 << 20 };
+enum { MOVE_STEP_BYTES = 512 << 10, OUTGROWN_MIN_BYTES = 8 << 20 };
 
 /* A block that grows in steps leaves several times its size behind, in pieces that are too small for
- * its next step. So the pages of an outgrown block go back to the kernel at once. */
-static NOINLINE void *grow_large(void *block, size_t size) {
+ * its next step. Above the reuse limit, its pages would not be kept anyway. */
+static bool gives_pages_back(size_t size) {
+    return size >= OUTGROWN_MIN_BYTES || size >= mem_reuse_limit();
+}
+
+/* Each piece goes back to the kernel when it is copied, so the block is never resident twice. */
+static void move_pages(uint8_t *to, uint8_t *from, size_t size) {
+    size_t page = (size_t)sysconf(_SC_PAGESIZE);
+    size_t at = -(uintptr_t)from % page;
+    memcpy(to, from, at);
+    while (at < size) {
+        size_t len = size - at < MOVE_STEP_BYTES ? size - at : MOVE_STEP_BYTES;
+        memcpy(to + at, from + at, len);
+        (void)madvise(from + at, len / page * page, MADV_DONTNEED); // Or the pages stay.
+        at += len;
+    }
+}
+
+static NOINLINE void *resize_large(void *block, size_t size) {
+    size_t old_size = mem_usable_size(block);
+    if (size <= old_size || old_size < MOVE_STEP_BYTES || !gives_pages_back(old_size))
+        return realloc(block, size);
     if (xallocx(block, size, 0, 0) >= size) return block;
     void *grown = malloc(size);
     if (grown == NULL) return NULL;
-    size_t old_size = mem_usable_size(block);
-    memcpy(grown, block, old_size);
-    size_t page = (size_t)sysconf(_SC_PAGESIZE);
-    size_t head = -(uintptr_t)block % page;
-    (void)madvise((uint8_t *)block + head, (old_size - head) / page * page, MADV_DONTNEED);
+    move_pages(grown, block, old_size);
     free(block);
     return grown;
 }
@@ -86,9 +102,7 @@ void *mem_try_alloc(size_t size) {
 void *mem_try_realloc(void *block, size_t size) {
     if (block == NULL) return mem_try_alloc(size); // jemalloc's realloc has no fast path for this.
 #ifdef DUNLIN_JEMALLOC
-    if (UNLIKELY(size > OUTGROWN_MIN_BYTES) && size > mem_usable_size(block) &&
-        mem_usable_size(block) >= OUTGROWN_MIN_BYTES)
-        return grow_large(block, size);
+    if (UNLIKELY(size > MOVE_STEP_BYTES)) return resize_large(block, size);
 #endif
     COUNT(freed, block);
     void *grown = realloc(block, size);

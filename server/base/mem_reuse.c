@@ -30,6 +30,10 @@ void mem_reuse_set_limit(size_t bytes) {
         (void)exchange_limit(arena, bytes);
 }
 
+size_t mem_reuse_limit(void) {
+    return exchange_limit(0, 0);
+}
+
 void mem_reuse_adopt_limit(void) {
     unsigned arena = read_number("thread.arena");
     if (arena == 0) return;
@@ -42,6 +46,10 @@ void mem_reuse_adopt_limit(void) {
 
 void mem_reuse_set_limit(size_t bytes) {
     (void)bytes;
+}
+
+size_t mem_reuse_limit(void) {
+    return MEM_REUSE_MAX_BYTES;
 }
 
 void mem_reuse_adopt_limit(void) {

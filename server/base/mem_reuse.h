@@ -14,6 +14,7 @@
 
 /* Sets the limit for all threads, also for later ones. Any thread, one at a time. */
 void mem_reuse_set_limit(size_t bytes);
+size_t mem_reuse_limit(void); /* About a microsecond. */
 
 /* Gives the calling thread's arena the current limit. mem_count_thread calls it. */
 void mem_reuse_adopt_limit(void);

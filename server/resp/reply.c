@@ -32,7 +32,7 @@ static bool fits_memory(const struct reply_writer *reply, size_t len) {
     bool is_of_client = reply->out->account == LEDGER_CLIENTS;
     if (bytes <= (is_of_client ? bound / 4 * 3 : UNMEASURED_BYTES)) return true;
     if (!reply->uses_headroom && !reply->is_of_write) return !is_of_client;
-    // A buffer that grows is there twice for a moment. Asking also frees the pages it has outgrown.
+    // A script copies the reply. Asking also gives back the pages of what a write has removed.
     return ledger_headroom(bytes) >= bytes || reply->is_of_write;
 }
 

@@ -363,24 +363,6 @@ static uint64_t reply_limit(const struct script_options *options,
     return limit != 0 && limit < room ? limit : room;
 }
 
-/* A buffer that grows in steps is there twice at each step. The process may have no room for that beside
- * a large script, so a list of strings gets its memory at once. */
-static void reserve_list(lua_State *lua, const struct answer *answer) {
-    struct reply_writer *reply = answer->reply;
-    if (interpreter_of(lua)->used < REPLY_ROOM_MIN || !reply->is_of_write || reply->is_muted ||
-        !lua_istable(lua, -1))
-        return;
-    uint64_t bytes = 0;
-    int index = 1;
-    for (lua_rawgeti(lua, -1, index); lua_type(lua, -1) == LUA_TSTRING;
-         lua_rawgeti(lua, -1, ++index)) {
-        bytes += VALUE_BYTES + lua_objlen(lua, -1);
-        lua_pop(lua, 1);
-    }
-    lua_pop(lua, 1);
-    if (bytes <= answer->left && bytes <= reply->max_len) (void)buffer_reserve(reply->out, bytes);
-}
-
 void value_reply(lua_State *lua, struct reply_writer *reply, int script_resp) {
     uint64_t limit = reply_limit(interpreter_of(lua)->scripts->options, reply);
     struct answer answer = {
@@ -388,6 +370,5 @@ void value_reply(lua_State *lua, struct reply_writer *reply, int script_resp) {
         .script_resp = script_resp,
         .left = limit == 0 ? UINT64_MAX : limit,
     };
-    reserve_list(lua, &answer);
     reply_value(lua, &answer);
 }
