@@ -109,6 +109,7 @@ struct dispatch_worker {
     uint64_t script_client_id;     /* The session whose script calls that command; 0: none. */
     bool is_out_of_memory;         /* For the command in work: no key can make room. */
     int64_t room_until;            /* Up to there, as mem_thread_bytes, it need not ask for room. */
+    struct room_wait *room_wait;   /* Of the command that asks for room; else NULL. */
     struct candidates *candidates; /* For eviction; NULL: never looked for any. */
     struct buffer invalidations;   /* Changes for broadcasting sessions (tracking.c). */
     struct plan *waiting_plan;     /* Of the command that may be parked before its handler. */

@@ -194,8 +194,12 @@ static bool evict_until_enough(struct eviction *eviction, struct dispatch_worker
             clock_monotonic_us() - began_us >= budget_us &&
             expected <= tolerated_bytes(eviction, demand, expected))
             break;
-        if (!victims_evict_one(worker, limits_of(eviction)))
-            return expected_bytes(demand) <= ledger_bound(LEDGER_DATA);
+        enum victims_result result = victims_evict_one(worker, limits_of(eviction), false);
+        if (result == VICTIMS_IN_SCRIPT && expected > tolerated_bytes(eviction, demand, expected))
+            result = victims_evict_one(worker, limits_of(eviction), true);
+        // The keys can go later, so the level must stay. A write above it does not run.
+        if (result == VICTIMS_IN_SCRIPT) break;
+        if (result == VICTIMS_NONE) return expected_bytes(demand) <= ledger_bound(LEDGER_DATA);
         atomic_fetch_add_explicit(&eviction->evicted_keys, 1, memory_order_relaxed);
         if (turn_should_yield(turn)) {
             dispatch_end_changes(worker);

@@ -150,9 +150,9 @@ Test(upkeep, the_one_key_that_is_not_held_is_found) {
     struct key_hold *hold = hold_create(holds, 0, held, ARRAY_COUNT(held));
     for (int round = 0; round < 10; round++) {
         put(node, ARRAY_COUNT(held), 0);
-        cr_assert(victims_evict_one(node->worker, &limits));
+        cr_assert_eq(victims_evict_one(node->worker, &limits, false), VICTIMS_EVICTED);
     }
-    cr_assert_not(victims_evict_one(node->worker, &limits));
+    cr_assert_eq(victims_evict_one(node->worker, &limits, false), VICTIMS_NONE);
     hold_release(holds, hold);
     node_destroy(node);
 }

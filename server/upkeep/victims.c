@@ -16,6 +16,8 @@ struct search {
     struct databases *databases;
     const struct memory_options *limits;
     bool has_deadline; /* The policy takes only keys with a deadline. */
+    bool awaits_scripts;
+    bool has_met_script;
     int64_t now_ms;
 };
 
@@ -35,7 +37,11 @@ static uint64_t score_of(const struct search *search, const struct record *recor
 
 /* NULL if the database is gone or the slot is hidden, or a script has it. The caller unlocks either way. */
 static struct keyspace *lock_slot(struct search *search, unsigned db, uint16_t slot) {
-    if (!dispatch_lock_slot_unless_scripted(search->worker, slot)) return NULL;
+    bool is_locked = search->awaits_scripts
+                         ? dispatch_lock_slot_for_room(search->worker, slot)
+                         : dispatch_lock_slot_unless_scripted(search->worker, slot);
+    search->has_met_script |= !is_locked;
+    if (!is_locked) return NULL;
     if (databases_is_hidden(search->databases, slot)) return NULL;
     // Read after the lock: to an older time, a key that was just used would look 194 days idle.
     search->now_ms = (int64_t)clock_wall_ms();
@@ -166,8 +172,9 @@ bool victims_exist(struct dispatch_worker *worker, const struct memory_options *
     return may_take_keys(limits) && draw_population(databases, is_volatile(limits)) > 0;
 }
 
-bool victims_evict_one(struct dispatch_worker *worker, const struct memory_options *limits) {
-    if (!may_take_keys(limits)) return false;
+enum victims_result victims_evict_one(struct dispatch_worker *worker,
+                                      const struct memory_options *limits, bool awaits_scripts) {
+    if (!may_take_keys(limits)) return VICTIMS_NONE;
     struct dispatcher *dispatcher = dispatch_worker_dispatcher(worker);
     struct search search = {
         .worker = worker,
@@ -175,11 +182,14 @@ bool victims_evict_one(struct dispatch_worker *worker, const struct memory_optio
         .databases = dispatcher_databases(dispatcher),
         .limits = limits,
         .has_deadline = is_volatile(limits),
+        .awaits_scripts = awaits_scripts,
     };
     for (int i = 0; i < ROUNDS; i++) {
         if ((limits->policy & EVICT_RANDOM) != 0 ? evict_random(&search) : evict_best(&search))
-            return true;
-        if (!victims_exist(worker, limits)) return false;
+            return VICTIMS_EVICTED;
+        if (!victims_exist(worker, limits)) return VICTIMS_NONE;
+        if (awaits_scripts && search.has_met_script) return VICTIMS_IN_SCRIPT;
     }
-    return evict_first(&search);
+    if (evict_first(&search)) return VICTIMS_EVICTED;
+    return search.has_met_script ? VICTIMS_IN_SCRIPT : VICTIMS_NONE;
 }

@@ -11,5 +11,13 @@
 /* True if the policy may take any key at all. The worker's turn is held. */
 bool victims_exist(struct dispatch_worker *worker, const struct memory_options *limits);
 
-/* Evicts one key. False: none may go. The worker's turn is held, no slot is locked. */
-bool victims_evict_one(struct dispatch_worker *worker, const struct memory_options *limits);
+enum victims_result {
+    VICTIMS_EVICTED,
+    VICTIMS_NONE,      /* No key may go. */
+    VICTIMS_IN_SCRIPT, /* None may go before a long script has ended. */
+};
+
+/* Evicts one key. `awaits_scripts`: the command that asks for room waits for their slots
+ * (dispatch_lock_slot_for_room). The worker's turn is held, no slot is locked. */
+enum victims_result victims_evict_one(struct dispatch_worker *worker,
+                                      const struct memory_options *limits, bool awaits_scripts);

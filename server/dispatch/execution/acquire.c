@@ -1,6 +1,7 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/dispatch/execution/acquire_internal.h"
+#include "server/dispatch/execution/between_commands.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
@@ -12,6 +13,42 @@ static bool will_be_denied(const struct dispatch_worker *worker, struct session 
                            const struct command_request *request) {
     return UNLIKELY(session->access == SESSION_ACCESS_LIMITED) &&
            access_check_request(worker->dispatcher, session, request, true) != ACCESS_GRANTED;
+}
+
+/* -- a script is over its time -- */
+
+/* False, with nothing held: no script is over its time any more. */
+static bool freeze_world(struct dispatch_worker *worker) {
+    if (!exclusive_try_freeze(worker->dispatcher->exclusive, worker->turn)) return false;
+    worker->guard.kind = GUARD_WORLD;
+    worker_read_clock(worker);
+    if (dispatcher_busy_text(worker->dispatcher) != NULL) return true;
+    dispatch_exclusive_end(worker);
+    return false;
+}
+
+/* False: no script is over its time any more. */
+static COLD bool refuse_as_busy(struct dispatch_worker *worker, struct session *session,
+                                const struct command *row) {
+    const char *text = dispatcher_busy_text(worker->dispatcher);
+    if (text == NULL) return false;
+    if (command_is_exec(row) && session->watches != NULL && freeze_world(worker)) {
+        transaction_unwatch(worker->dispatcher->databases, session, true);
+        dispatch_exclusive_end(worker);
+    }
+    reply_refusal(&session->reply, row, text);
+    return true;
+}
+
+/* The few commands that are allowed meanwhile run in a freeze. Any other is refused.
+ * False: try again. */
+static COLD bool meet_busy(struct dispatch_worker *worker, struct session *session,
+                           const struct command *row, enum outcome *out_outcome) {
+    if ((row->flags & COMMAND_ALLOW_BUSY) != 0 && !command_is_exec(row))
+        return freeze_world(worker);
+    if (!refuse_as_busy(worker, session, row)) return false;
+    *out_outcome = OUTCOME_REFUSED;
+    return true;
 }
 
 /* -- memory -- */
@@ -27,27 +64,48 @@ static inline uint64_t write_bytes_of(const struct command_request *request) {
     return bytes;
 }
 
-/* Under maxmemory: evicts keys when the worker has used up its allowance. False: memory stays short.
- * Eviction locks slots of its own, so this comes before the command's locks. */
-static inline bool make_room(struct dispatch_worker *worker, struct session *session,
-                             const struct command_request *request, struct plan *plan) {
-    uint64_t write_bytes = write_bytes_of(request);
-    if (LIKELY(ledger_thread_bytes(LEDGER_DATA) + (int64_t)write_bytes < worker->room_until))
-        return true;
-    const struct dispatch_hooks *hooks = &worker->dispatcher->hooks;
-    if (will_be_denied(worker, session, request)) return true;
-    worker->waiting_plan = plan;
-    bool has_room = hooks->make_room(hooks->make_room_state, worker, write_bytes);
-    worker->waiting_plan = NULL;
-    return has_room;
+struct room_wait {
+    struct session *session;
+    enum lock_result result;
+};
+
+bool dispatch_lock_slot_for_room(struct dispatch_worker *worker, uint16_t slot) {
+    struct room_wait *wait = worker->room_wait;
+    if (wait == NULL || wait->result != LOCKS_TAKEN) return false;
+    wait->result = guard_lock_slots(worker, wait->session, &slot, 1);
+    return wait->result == LOCKS_TAKEN;
 }
 
-NOINLINE bool acquire_memory(struct dispatch_worker *worker, struct session *session,
-                             const struct command_request *request, struct plan *plan) {
-    worker->is_out_of_memory = !make_room(worker, session, request, plan);
-    if (UNLIKELY(plan->is_cancelled)) return false;
+/* Eviction locks slots of its own, so this comes before the command's locks. */
+static NOINLINE enum outcome make_room(struct dispatch_worker *worker, struct session *session,
+                                       const struct command_request *request, struct plan *plan) {
+    const struct dispatch_hooks *hooks = &worker->dispatcher->hooks;
+    if (will_be_denied(worker, session, request)) return OUTCOME_RUN;
+    for (;;) {
+        struct room_wait wait = {session, LOCKS_TAKEN};
+        worker->waiting_plan = plan;
+        worker->room_wait = &wait;
+        worker->is_out_of_memory =
+            !hooks->make_room(hooks->make_room_state, worker, write_bytes_of(request));
+        worker->room_wait = NULL;
+        worker->waiting_plan = NULL;
+        if (UNLIKELY(wait.result == LOCKS_PUT_ASIDE || plan->is_cancelled))
+            return OUTCOME_PUT_ASIDE;
+        if (LIKELY(wait.result == LOCKS_TAKEN)) return OUTCOME_RUN;
+        if (refuse_as_busy(worker, session, request->entry->row)) return OUTCOME_REFUSED;
+    }
+}
+
+NOINLINE enum outcome acquire_memory(struct dispatch_worker *worker, struct session *session,
+                                     const struct command_request *request, struct plan *plan) {
+    worker->is_out_of_memory = false;
+    if (UNLIKELY(ledger_thread_bytes(LEDGER_DATA) + (int64_t)write_bytes_of(request) >=
+                 worker->room_until)) {
+        enum outcome outcome = make_room(worker, session, request, plan);
+        if (UNLIKELY(outcome != OUTCOME_RUN)) return outcome;
+    }
     ledger_begin_command();
-    return true;
+    return OUTCOME_RUN;
 }
 
 /* -- slots, or the world -- */
@@ -124,35 +182,6 @@ static NOINLINE enum lock_result lock_by_class(struct dispatch_worker *worker,
     result = guard_stop_world(worker, session);
     if (result == LOCKS_TAKEN && !plan->is_cancelled) plan_scripts(worker, session, request, plan);
     return result;
-}
-
-/* -- a script is over its time -- */
-
-/* False, with nothing held: no script is over its time any more. */
-static bool freeze_world(struct dispatch_worker *worker) {
-    if (!exclusive_try_freeze(worker->dispatcher->exclusive, worker->turn)) return false;
-    worker->guard.kind = GUARD_WORLD;
-    worker_read_clock(worker);
-    if (dispatcher_busy_text(worker->dispatcher) != NULL) return true;
-    dispatch_exclusive_end(worker);
-    return false;
-}
-
-/* The few commands that are allowed meanwhile run in a freeze. Any other is refused.
- * False: try again. */
-static COLD bool meet_busy(struct dispatch_worker *worker, struct session *session,
-                           const struct command *row, enum outcome *out_outcome) {
-    bool is_exec = command_is_exec(row);
-    if ((row->flags & COMMAND_ALLOW_BUSY) != 0 && !is_exec) return freeze_world(worker);
-    const char *text = dispatcher_busy_text(worker->dispatcher);
-    if (text == NULL) return false;
-    if (is_exec && session->watches != NULL && freeze_world(worker)) {
-        transaction_unwatch(worker->dispatcher->databases, session, true);
-        dispatch_exclusive_end(worker);
-    }
-    reply_refusal(&session->reply, row, text);
-    *out_outcome = OUTCOME_REFUSED;
-    return true;
 }
 
 /* -- the time -- */

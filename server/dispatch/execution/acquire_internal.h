@@ -7,9 +7,9 @@
 #include "server/dispatch/execution/plan_internal.h"
 #include "server/dispatch/execution/serial_order_internal.h"
 
-/* Under maxmemory: evicts keys if the command needs room. False: it was cancelled meanwhile. */
-bool acquire_memory(struct dispatch_worker *worker, struct session *session,
-                    const struct command_request *request, struct plan *plan);
+/* Under maxmemory: evicts keys if the command needs room. The outcome is as for acquire_guard. */
+enum outcome acquire_memory(struct dispatch_worker *worker, struct session *session,
+                            const struct command_request *request, struct plan *plan);
 
 /* Takes any guard and reads the clock: all but the case of one free slot and no serial script. The
  * worker may hold the slot of the request's only key. */
@@ -65,8 +65,10 @@ static inline enum outcome acquire_guard(struct dispatch_worker *worker, struct 
     // A stand-in has no turn. It evicts nothing, since it works in the middle of a script.
     plan->is_metered =
         (admission_now(worker->dispatcher) & ADMISSION_MEMORY) != 0 && worker->turn != NULL;
-    if (plan->is_metered && !acquire_memory(worker, session, request, plan))
-        return OUTCOME_PUT_ASIDE;
+    if (plan->is_metered) {
+        enum outcome outcome = acquire_memory(worker, session, request, plan);
+        if (UNLIKELY(outcome != OUTCOME_RUN)) return outcome;
+    }
 
     if (LIKELY(worker->guard.kind != GUARD_WORLD && request->has_key)) {
         if (may_share(session, plan)) {

@@ -54,6 +54,9 @@ uint32_t dispatcher_worker_count(const struct dispatcher *dispatcher);
 void dispatch_grant_room(struct dispatch_worker *worker, uint64_t bytes);
 /* It is asked before the next command, whatever was freed meanwhile. */
 void dispatch_end_room(struct dispatch_worker *worker);
+/* In hooks.make_room: locks a slot as the command would lock its own. False: because of a long script
+ * the command will be put aside or get BUSY, whatever the hook returns. */
+bool dispatch_lock_slot_for_room(struct dispatch_worker *worker, uint16_t slot);
 void dispatcher_end_rooms(struct dispatcher *dispatcher); /* All workers'. Everything parked. */
 /* The worker's eviction candidates; created with the first call. */
 struct candidates *dispatch_candidates(struct dispatch_worker *worker);
