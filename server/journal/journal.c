@@ -66,8 +66,10 @@ struct journal {
     uint64_t first_byte_offset; /* Offset of the backlog's first byte. */
     uint64_t backlog_size;
     uint64_t memory_bytes;
-    int database;      /* The database that the stream has selected last. */
-    struct buffer log; /* Bytes of the log that nobody has taken yet. */
+    uint64_t large_unit_bytes; /* See journal_reader_large_unit. */
+    uint64_t large_unit_end;   /* The offset after the last large unit. */
+    int database;              /* The database that the stream has selected last. */
+    struct buffer log;         /* Bytes of the log that nobody has taken yet. */
     int log_database;
     uint64_t term_id; /* These two are from journal_set_position. */
     uint64_t told_offset;
@@ -232,6 +234,18 @@ static void append_bytes(struct journal *journal, struct bytes bytes) {
     atomic_store(&journal->offset, offset);
 }
 
+/* After a unit that began at the offset `begin`. */
+static void note_size(struct journal *journal, uint64_t begin) {
+    enum { LARGE_SHARE = 4 }; /* Of the account's bound. */
+    uint64_t end = atomic_load(&journal->offset);
+    uint64_t bound = ledger_bound(LEDGER_REPLICATION);
+    if (LIKELY(bound == 0 || end - begin <= bound / LARGE_SHARE)) return;
+    bool keeps_earlier = journal->first->first_offset < journal->large_unit_end;
+    if (!keeps_earlier || end - begin > journal->large_unit_bytes)
+        journal->large_unit_bytes = end - begin;
+    journal->large_unit_end = end;
+}
+
 /* -- the lock and the window -- */
 
 /* Waits for the copies into the window, and adds their bytes to the last block and to the log. */
@@ -310,6 +324,7 @@ static void drop_all_blocks(struct journal *journal) {
     }
     journal->last = NULL;
     journal->memory_bytes = 0;
+    journal->large_unit_end = 0;
 }
 
 void journal_destroy(struct journal *journal) {
@@ -606,13 +621,18 @@ static bool append_to_window(struct journal *journal, const struct journal_unit 
 
 void journal_append(struct journal *journal, const struct journal_unit *unit, unsigned targets,
                     struct journal_mark *out_mark) {
+    enum { UNMEASURED_BYTES = 1 << 20 };
     bool suits_window = is_uniform(unit, targets);
     if (LIKELY(suits_window && append_to_window(journal, unit, out_mark))) return;
+    // Free pages, such as those of a script's garbage, may have to go before the copies fit.
+    if (UNLIKELY(unit->bytes.len > UNMEASURED_BYTES)) (void)ledger_headroom(2 * unit->bytes.len);
     lock(journal);
     journal->wants_window = suits_window && common_database(journal) == (int)unit->effects[0].db;
     bool has_readers = journal->last != NULL && (targets & JOURNAL_FOR_REPLICAS) != 0;
     if (has_readers && unit->count > 0) {
+        uint64_t begin = journal_offset(journal);
         append_unit(journal, unit);
+        note_size(journal, begin);
         drop_old_blocks(journal);
     }
     if ((targets & JOURNAL_FOR_LOG) != 0 && journal_is_logged(journal))
@@ -626,6 +646,7 @@ static void append_stream(struct journal *journal, struct bytes stream) {
     journal->wants_window = false;
     if (journal->last != NULL) {
         append_bytes(journal, stream);
+        note_size(journal, journal_offset(journal) - stream.len);
         drop_old_blocks(journal);
     } else {
         // Without a backlog no bytes are kept, but a replica must still report its primary's
@@ -824,6 +845,14 @@ uint64_t journal_reader_lag(const struct journal_reader *reader) {
     // An append publishes its bytes before its offset, so a reader can be ahead for a moment.
     uint64_t end = atomic_load(&reader->journal->offset);
     return end > reader->offset ? end - reader->offset : 0;
+}
+
+uint64_t journal_reader_large_unit(const struct journal_reader *reader) {
+    struct journal *journal = reader->journal;
+    lock(journal);
+    uint64_t bytes = reader->offset < journal->large_unit_end ? journal->large_unit_bytes : 0;
+    unlock(journal);
+    return bytes;
 }
 
 uint64_t journal_reader_offset(const struct journal_reader *reader) {

@@ -183,5 +183,8 @@ void journal_reader_close(struct journal_reader *reader); /* NULL is fine. */
 struct bytes journal_reader_peek(struct journal_reader *reader);
 void journal_reader_advance(struct journal_reader *reader, size_t count);
 uint64_t journal_reader_lag(const struct journal_reader *reader); /* Bytes not yet read. */
+/* If the reader has a unit ahead that takes much of the account's bound: the size of the largest such
+ * unit of late. Else 0. Takes the lock. */
+uint64_t journal_reader_large_unit(const struct journal_reader *reader);
 /* Replication offset of the last byte read. */
 uint64_t journal_reader_offset(const struct journal_reader *reader);

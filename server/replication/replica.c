@@ -293,11 +293,15 @@ void replica_dismiss(struct replica *replica, const char *text) {
 
 /* -- limits -- */
 
-uint64_t replicas_lag_max(const struct replication *replication) {
+static uint64_t configured_lag_max(const struct replication *replication) {
     uint64_t max = replication_output_limit(replication)->hard_bytes;
     if (max == 0) max = UINT64_MAX;
     // Blocks that the backlog keeps anyway do not count.
-    if (max < replication->options->backlog_size) max = replication->options->backlog_size;
+    return max < replication->options->backlog_size ? replication->options->backlog_size : max;
+}
+
+uint64_t replicas_lag_max(const struct replication *replication) {
+    uint64_t max = configured_lag_max(replication);
     // All replicas share the journal, so the slowest one decides its size.
     uint64_t bound = ledger_bound(LEDGER_REPLICATION);
     if (bound == 0) return max;
@@ -306,12 +310,22 @@ uint64_t replicas_lag_max(const struct replication *replication) {
     return bound < max ? bound : max;
 }
 
+/* A unit enters the stream at once, so even the fastest replica lacks all of it for a moment. */
+static bool lags_by_one_unit(const struct replica *replica, uint64_t lag) {
+    enum { SILENT_MS = 2 * SECOND_MS }; /* It acknowledges every second. */
+    const struct replication *replication = replica->replication;
+    if (lag > configured_lag_max(replication) ||
+        lag > replicas_lag_max(replication) + journal_reader_large_unit(replica->reader))
+        return false;
+    return clock_monotonic_ms() - replica->ack_ms < SILENT_MS || ledger_headroom(1) > 0;
+}
+
 /* The ledger's bound may fall below the backlog for a moment. A drop would then free nothing. */
-static bool is_over_hard_limit(const struct replication *replication, uint64_t lag) {
-    if (LIKELY(lag <= replicas_lag_max(replication))) return false;
+static bool is_over_hard_limit(const struct replica *replica, uint64_t lag) {
+    if (LIKELY(lag <= replicas_lag_max(replica->replication))) return false;
     struct journal_backlog backlog;
-    journal_backlog_read(replication->journal, &backlog);
-    return lag > backlog.size;
+    journal_backlog_read(replica->replication->journal, &backlog);
+    return lag > backlog.size && !lags_by_one_unit(replica, lag);
 }
 
 static bool is_over_soft_limit(struct replica *replica, uint64_t lag) {
@@ -327,10 +341,9 @@ static bool is_over_soft_limit(struct replica *replica, uint64_t lag) {
 
 /* Drops a replica that is too far behind, and feeds any other. Own worker. */
 static void feed_or_drop(struct replica *replica) {
-    struct replication *replication = replica->replication;
     char name[256];
     uint64_t lag = feed_unsent(replica);
-    if (!is_over_hard_limit(replication, lag) && !is_over_soft_limit(replica, lag)) {
+    if (!is_over_hard_limit(replica, lag) && !is_over_soft_limit(replica, lag)) {
         replica_feed_more(replica);
         return;
     }
