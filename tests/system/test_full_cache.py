@@ -118,3 +118,23 @@ def test_a_limit_of_the_operator_also_applies_to_one_unit(lab: Lab) -> None:
     primary, _, count = with_replica(lab, {'client-output-buffer-limit': 'replica 4mb 0 0'})
     primary.call('EVAL', MOVE, 0, count)
     wait_for(lambda: counter(primary, 'client_output_buffer_limit_disconnections') >= 1, 'the replica is dropped')
+
+
+def test_a_large_spop_keeps_no_copy_of_its_members(lab: Lab) -> None:
+    node, replica = lab.node({'repl-diskless-sync-delay': 0}), lab.node()
+    if 'jemalloc' not in node.info('memory')['mem_allocator']:
+        pytest.skip('another allocator moves the blocks')
+    members = {b'%01000d' % i for i in range(20000)}
+    for key in ('alone', 'replicated'):
+        node.call('EVAL', "for i = 0, 19999 do redis.call('SADD', KEYS[1], string.rep('0', 1000 - #tostring(i)) .. i) end", 1, key)
+    node.call('MEMORY', 'PURGE')
+    pathlib.Path(f'/proc/{node.process.pid}/clear_refs').write_text('5', encoding='ascii')
+    before = node.rss_bytes()
+    popped = node.call('SPOP', 'alone', 19999)
+    assert node.peak_rss_bytes() - before < 20000 * 1000 * 1.3
+    assert len(popped) == 19999 and {*popped, *node.call('SMEMBERS', 'alone')} == members
+
+    replica.follow(node)
+    popped = node.call('SPOP', 'replicated', 2049)
+    node.wait_replicated(replica)
+    assert set(replica.call('SMEMBERS', 'replicated')) == members - set(popped) and len(set(popped)) == 2049

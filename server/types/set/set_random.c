@@ -32,22 +32,17 @@ static void member_list_deinit(struct member_list *list) {
 /* The effect is an SREM of the chosen members. */
 static void propagate_removal(struct command_context *context, const struct key *key,
                               const struct member_list *list) {
-    enum { MEMBERS_MAX = 1024 };
     if (!context->is_journaled) {
         context_propagate_nothing(context);
         return;
     }
-    for (size_t at = 0; at < list->count;) {
-        size_t count = list->count - at < MEMBERS_MAX ? list->count - at : MEMBERS_MAX;
-        struct bytes *words = mem_alloc((count + 2) * sizeof(*words));
-        words[0] = BYTES_LITERAL("SREM");
-        words[1] = key->name;
-        for (size_t i = 0; i < count; i++)
-            words[i + 2] = member_at(list, at + i);
-        context_propagate(context, words, (uint32_t)count + 2);
-        mem_free(words);
-        at += count;
-    }
+    struct bytes *words = mem_alloc((list->count + 2) * sizeof(*words));
+    words[0] = BYTES_LITERAL("SREM");
+    words[1] = key->name;
+    for (size_t i = 0; i < list->count; i++)
+        words[i + 2] = member_at(list, i);
+    context_propagate(context, words, (uint32_t)list->count + 2);
+    mem_free(words);
 }
 
 static void pop_all(struct command_context *context, const struct key *key,
@@ -67,9 +62,8 @@ static void reply_member(void *arg, const struct listpack_value *member) {
     element_reply(arg, member);
 }
 
-/* Removes `count` random members, fewer than the set has. */
-static void pop_some(struct command_context *context, const struct key *key,
-                     struct table_entry *entry, size_t count) {
+static void pop_batch(struct command_context *context, const struct key *key,
+                      struct table_entry *entry, size_t count) {
     struct member_list list = {.ends = mem_alloc((count + 1) * sizeof(size_t))};
     set_pick_different(entry->record, context->rng, count, note_member, &list);
     for (size_t i = 0; i < list.count; i++) {
@@ -77,10 +71,19 @@ static void pop_some(struct command_context *context, const struct key *key,
         set_remove(entry->record, member);
         reply_bulk(context->reply, member);
     }
-    context_changed(context, key, EVENT_SET, "spop");
-    context->changes += list.count - 1;
     propagate_removal(context, key, &list);
     member_list_deinit(&list);
+}
+
+/* Removes `count` random members, fewer than the set has. A full server has no room for a copy of
+ * them all beside the reply. */
+static void pop_some(struct command_context *context, const struct key *key,
+                     struct table_entry *entry, size_t count) {
+    enum { BATCH_MAX = 1024 };
+    for (size_t done = 0; done < count; done += BATCH_MAX)
+        pop_batch(context, key, entry, count - done < BATCH_MAX ? count - done : BATCH_MAX);
+    context_changed(context, key, EVENT_SET, "spop");
+    context->changes += count - 1;
 }
 
 static void pop_one(struct command_context *context, const struct key *key,
