@@ -20,7 +20,8 @@ CLANG = Build('build-clang', ('-Doptimization=1', *STRICT))
 # For another system or compiler: tests of most modules and libraries, which hold with any version of redis-server.
 SAMPLE_TESTS = ('aof', 'blocking', 'crash_report', 'install', 'io_uring', 'pubsub', 'script_libraries', 'vector_sets')
 TSAN_PROGRAM = 'tests/engine/engine_threads_test'
-TSAN_TESTS = ('acked_writes', 'blocking', 'compression', 'parallel_scripts', 'pubsub', 'push_order', 'shared_slots', 'tracking')
+TSAN_TESTS = ('acked_writes', 'blocking', 'compression', 'isolation', 'parallel_scripts', 'pubsub', 'push_order', 'shared_slots',
+              'tracking')
 COMPRESSED_TESTS = ('replay', 'random_data_sets', 'moving_big_values', 'moving_lists', 'shared_slots', 'streams',
                     'hash_deadlines')
 FAULT_ROUNDS = 'tests/system/test_faults.py'
