@@ -125,8 +125,9 @@ def test_a_large_spop_keeps_no_copy_of_its_members(lab: Lab) -> None:
     if 'jemalloc' not in node.info('memory')['mem_allocator']:
         pytest.skip('another allocator moves the blocks')
     members = {b'%01000d' % i for i in range(20000)}
+    fill = "for i = 0, 19999 do redis.call('SADD', KEYS[1], string.rep('0', 1000 - #tostring(i)) .. i) end"
     for key in ('alone', 'replicated'):
-        node.call('EVAL', "for i = 0, 19999 do redis.call('SADD', KEYS[1], string.rep('0', 1000 - #tostring(i)) .. i) end", 1, key)
+        node.call('EVAL', fill, 1, key)
     node.call('MEMORY', 'PURGE')
     pathlib.Path(f'/proc/{node.process.pid}/clear_refs').write_text('5', encoding='ascii')
     before = node.rss_bytes()
