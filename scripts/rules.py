@@ -11,7 +11,7 @@ import sys
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), '..')
 TABLE = 'docs/internals/spec/cluster-bus-tests.md'
 FORMS = {'clusterbus': ('clusterbus/**/%s_test.c', r'^Test\(\w+, %s\)'),
-         'system': ('tests/system/test_%s.py', r'^def test_%s\('),
+         'system': ('tests/system/*/test_%s.py', r'^def test_%s\('),
          'sim': ('tests/sim/%s.scenario', None)}
 
 

@@ -1,14 +1,26 @@
-"""The areas of tests/areas.toml: which unit tests and which system tests concern one part of the product."""
-import dataclasses
-import pathlib
-import tomllib
+"""An area is a folder of tests/system, with the unit tests that concern the same part of the product."""
+from collections.abc import Iterable
+
+from results import ROOT
+
+FILES = {path.stem.removeprefix('test_'): path.relative_to(ROOT) for path in ROOT.glob('tests/system/*/test_*.py')}
+NAMES = sorted({path.parent.name for path in FILES.values()})
+MESON_SUITES = {
+    'cli': 'tools',
+    'clients': 'net dispatch waiting pubsub',
+    'cluster': 'cluster clusterbus forward',
+    'memory': 'upkeep compression',
+    'operations': 'base config lifecycle metrics observe admin',
+    'persistence': 'aof rdb journal',
+    'replication': 'replication',
+    'replies': 'resp',
+    'scripts': 'script',
+    'security': 'acl tls',
+    'sentinel': 'sentinel',
+    'types': 'types generic structs keyspace command',
+}
 
 
-@dataclasses.dataclass(frozen=True)
-class Area:
-    suites: list[str]  # Of meson.
-    files: list[str]  # NAME stands for tests/system/test_NAME.py.
-
-
-def read_areas(path: pathlib.Path) -> dict[str, Area]:
-    return {name: Area(area['suites'].split(), area['files'].split()) for name, area in tomllib.loads(path.read_text()).items()}
+def system_files(names: Iterable[str]) -> list[str]:
+    """The paths of the files test_NAME.py."""
+    return [str(FILES[name]) for name in names]

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable
 
 import usual
+from areas import system_files
 from results import ROOT
 from stage import CORES, LOGS, Build, Stage
 from usual import PLAIN, PROGRAMS
@@ -24,8 +25,8 @@ TSAN_TESTS = ('acked_writes', 'blocking', 'compression', 'isolation', 'parallel_
               'tracking')
 COMPRESSED_TESTS = ('replay', 'random_data_sets', 'moving_big_values', 'moving_lists', 'shared_slots', 'streams',
                     'hash_deadlines')
-FAULT_ROUNDS = 'tests/system/test_faults.py'
-MONITORING = 'tests/system/test_prometheus.py'
+FAULT_ROUNDS = 'tests/system/failover/test_faults.py'
+MONITORING = 'tests/system/operations/test_prometheus.py'
 FORWARDING_TESTS = ('cluster_secret', 'forwarding', 'forwarding_clients', 'forwarding_faults', 'shared_state')
 FORWARDING_COST = 'test_a_forwarded_get_costs'
 UNPACKED = ROOT / 'build-monitoring'
@@ -82,13 +83,13 @@ def memory(stage: Stage) -> None:
 
 def system(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        others = [f'--ignore={path}' for path in usual.system_files(FORWARDING_TESTS)]
+        others = [f'--ignore={path}' for path in system_files(FORWARDING_TESTS)]
         stage.pytest(PLAIN, ['tests/system', *OWN_STAGES, *others, '-m', 'deep'], usual.SYSTEM_JOBS)
 
 
 def forwarding(stage: Stage) -> None:
     if stage.build(PLAIN, 'server/dunlin-server', 'tools/cli/dunlin-cli'):
-        tests = [*usual.system_files(FORWARDING_TESTS), '-m', 'deep']
+        tests = [*system_files(FORWARDING_TESTS), '-m', 'deep']
         stage.pytest(PLAIN, [*tests, '-k', f'not {FORWARDING_COST}'], CORES)
         stage.pytest(PLAIN, [*tests, '-k', FORWARDING_COST, '-s'])  # Alone, since it measures.
 
@@ -100,7 +101,7 @@ def tls(stage: Stage) -> None:
 
 def compression(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        stage.pytest(PLAIN, usual.system_files(COMPRESSED_TESTS), 2 * CORES, DUNLIN_COMPRESS='1')
+        stage.pytest(PLAIN, system_files(COMPRESSED_TESTS), 2 * CORES, DUNLIN_COMPRESS='1')
     if stage.build(ASAN, *PROGRAMS):
         stage.check(sys.executable, 'tests/random/stress.py', '--seconds', str(STRESS_SECONDS), DUNLIN_BUILD=ASAN.folder,
                     DUNLIN_COMPRESS='1')
@@ -116,7 +117,7 @@ def tsan(stage: Stage) -> None:
     # A suppression matches only while the history still has the stack of the earlier access.
     options = f'suppressions={ROOT}/tests/tsan.supp history_size=7 log_path={reports}/report'
     stage.check(f'{TSAN.folder}/{TSAN_PROGRAM}', TSAN_OPTIONS=options)
-    stage.pytest(TSAN, [*usual.system_files(TSAN_TESTS), '--workers', '4'], CORES, TSAN_OPTIONS=options)
+    stage.pytest(TSAN, [*system_files(TSAN_TESTS), '--workers', '4'], CORES, TSAN_OPTIONS=options)
     stage.result.failures += [f'{report}\n{report.read_text()[:3000]}' for report in sorted(reports.iterdir())]
 
 
@@ -157,7 +158,7 @@ def peers(stage: Stage) -> None:
             stage.check(sys.executable, f'tests/peers/{script}.py', os.environ['REDIS88_SERVER'], DUNLIN_BUILD=PLAIN.folder)
         stage.check(sys.executable, 'tests/peers/replies.py', '--seed', '1', '--commands', NEWEST_COMMANDS,
                     os.environ['REDIS88_SERVER'], DUNLIN_BUILD=PLAIN.folder)
-        stage.pytest(PLAIN, ['tests/system/test_rebalance.py::test_servers_that_hand_slots_over_by_themselves_do_so'])
+        stage.pytest(PLAIN, ['tests/system/cluster-data/test_rebalance.py::test_servers_that_hand_slots_over_by_themselves_do_so'])
 
 
 def arm(stage: Stage) -> None:
@@ -172,7 +173,7 @@ def arm(stage: Stage) -> None:
 def test_sample(stage: Stage, build: Build) -> None:
     if stage.build(build):
         stage.meson_test(build, ['--suite', 'unit'])
-        stage.pytest(build, [*usual.system_files(SAMPLE_TESTS), *usual.NOT_DEEP], usual.SYSTEM_JOBS)
+        stage.pytest(build, [*system_files(SAMPLE_TESTS), *usual.NOT_DEEP], usual.SYSTEM_JOBS)
 
 
 def debian13(stage: Stage) -> None:

@@ -2,10 +2,10 @@
 import functools
 import json
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 
-from areas import Area, read_areas
-from results import ROOT
+import areas
+from areas import system_files
 from stage import CORES, LOGS, Build, Stage
 
 LINES_ONLY = '-Dc_args=-g1'  # All that a stack trace needs, and faster to compile.
@@ -27,10 +27,6 @@ TLS_TESTS = ('acked_writes', 'blocking', 'client_limits', 'cluster_import', 'hos
              'pubsub', 'tracking')
 # Repeated with every client in io_uring, which a server otherwise uses only under load.
 RING_TESTS = ('big_values', 'blocking', 'busy', 'clients', 'script_debugger')
-
-
-def system_files(names: Iterable[str]) -> list[str]:
-    return [f'tests/system/test_{name}.py' for name in names]
 
 
 def build(stage: Stage) -> None:
@@ -111,11 +107,11 @@ def keys(stage: Stage) -> None:
                     DUNLIN_BUILD=PLAIN.folder)
 
 
-def test_area(area: Area, stage: Stage) -> None:
+def test_area(area: str, stage: Stage) -> None:
     if stage.build(PLAIN):
-        if area.suites:
-            stage.meson_test(PLAIN, [word for suite in area.suites for word in ('--suite', suite)])
-        stage.pytest(PLAIN, [*system_files(area.files), *NOT_DEEP], SYSTEM_JOBS)
+        if suites := areas.MESON_SUITES.get(area, '').split():
+            stage.meson_test(PLAIN, [word for suite in suites for word in ('--suite', suite)])
+        stage.pytest(PLAIN, [f'tests/system/{area}', *NOT_DEEP], SYSTEM_JOBS)
 
 
 STAGES: dict[str, Callable[[Stage], None]] = {
@@ -123,5 +119,4 @@ STAGES: dict[str, Callable[[Stage], None]] = {
     'sim': sim, 'model': model, 'build-asan': build_asan, 'build-fuzz': build_fuzz, 'sanitize': sanitize, 'fuzz': fuzz}
 # These only compute, and no verdict of theirs depends on time. They use what the stages before them leave idle.
 BACKGROUND = ('lint', 'tidy', 'sim', 'model', 'build-asan', 'build-fuzz')
-AREAS: dict[str, Callable[[Stage], None]] = {
-    name: functools.partial(test_area, area) for name, area in read_areas(ROOT / 'tests' / 'areas.toml').items()}
+AREAS: dict[str, Callable[[Stage], None]] = {name: functools.partial(test_area, name) for name in areas.NAMES}

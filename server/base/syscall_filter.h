@@ -4,7 +4,7 @@
  * call (adr/0071).
  *
  * Every other system call of the server must be in systemd's @system-service, and in neither
- * @privileged nor @resources. tests/system/test_restricted_process.py checks that.
+ * @privileged nor @resources. tests/system/operations/test_restricted_process.py checks that.
  */
 #pragma once
 

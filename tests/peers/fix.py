@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """usage: tests/peers/fix.py SERVER CLI [SERVER CLI]...
 
-Other servers of the Redis family and their command line clients, each given by the path of its binary. A cluster is broken in every way of tests/system/test_cluster_fix.py and repaired, with `--cluster fix`
+Other servers of the Redis family and their command line clients, each given by the path of its binary. A cluster is broken in every way of tests/system/cluster-tool/test_cluster_fix.py and repaired, with `--cluster fix`
 
   - of the other tool on Dunlin's nodes,
   - of dunlin-cli on the other nodes,

@@ -15,6 +15,7 @@ nor the test run.
 """
 import ctypes
 import functools
+import glob
 import os
 import random
 import re
@@ -22,6 +23,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 
@@ -32,6 +34,9 @@ import tls_mode
 from resp import Closed, Connection, ReplyError, encode
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+SYSTEM = os.path.join(ROOT, 'tests', 'system')
+# Test files have unique names and import each other by them, whatever their area.
+sys.path += sorted({os.path.dirname(path) for path in glob.glob(os.path.join(SYSTEM, '*', 'test_*.py'))})
 REDIS_SERVER = os.environ.get('REDIS_SERVER', '/usr/bin/redis-server')
 REDIS_CLI = tls_mode.program(os.environ.get('REDIS_CLI', '/usr/bin/redis-cli'))
 REDIS_BENCHMARK = tls_mode.program(os.environ.get('REDIS_BENCHMARK', '/usr/bin/redis-benchmark'))

@@ -15,7 +15,7 @@ import pytest
 import harness
 from terminal import Terminal
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
 CLI = harness.DUNLIN_CLI
 REDIS_SERVER = shutil.which('redis-server')
 REDIS_CLI = shutil.which('redis-cli')

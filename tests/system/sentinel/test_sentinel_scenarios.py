@@ -50,7 +50,7 @@ def test_each_acceptance_test_is_there():
     with open(os.path.join(ROOT, 'docs', 'internals', 'spec', 'sentinel.md')) as file:
         wanted = set(re.findall(r'^\| (18\.\d\w?) \|', file.read(), re.MULTILINE))
     found = set()
-    for pattern in 'tests/system/test_sentinel*.py', 'tests/sentinel_sim/*.c', 'server/sentinel/core/*_test.c':
+    for pattern in 'tests/system/sentinel/test_*.py', 'tests/sentinel_sim/*.c', 'server/sentinel/core/*_test.c':
         for path in glob.glob(os.path.join(ROOT, pattern)):
             with open(path) as file:
                 found.update(re.findall(r'\b18\.\d\w?\b', file.read()))

@@ -12,7 +12,7 @@ import pytest
 import tls_mode
 import values
 from compat_corpus import write_corpus
-from harness import FORCED_COMPRESSION, wait_for
+from harness import FORCED_COMPRESSION, SYSTEM, wait_for
 from resp import encode
 
 ON = {'enable-debug-command': 'yes', 'compress-values': 'yes', 'compress-values-idle-seconds': 1}
@@ -302,7 +302,7 @@ def test_a_sample_of_the_recorded_replies_is_given(lab, tmp_path):
     node = lab.node(FORCED_COMPRESSION, by_arguments=True)
     corpus = str(tmp_path / 'corpus')
     write_corpus(node, ['encoding', 'hll'], corpus)
-    replay = os.path.join(os.path.dirname(os.path.abspath(__file__)), 'replay.py')
+    replay = os.path.join(SYSTEM, 'replay.py')
     done = subprocess.run([sys.executable, replay, '--port', str(node.port), '--corpus', corpus], capture_output=True, text=True,
                           timeout=280, env=tls_mode.environment())
     assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-2000:]

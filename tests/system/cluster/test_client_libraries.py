@@ -7,7 +7,7 @@ import pytest
 from harness import ROOT
 from tls_mode import PLAIN
 
-CLIENTS = os.path.join(ROOT, 'tests', 'system', 'clients')
+CLIENTS = os.path.join(ROOT, 'tests', 'system', 'programs')
 PROGRAMS = ['node_redis.js', 'iovalkey.js', 'valkey_glide.js', 'connect_redis.js', 'socket_io.js', 'php_redis.php',
             'ruby_redis.rb']
 INTERPRETERS = {'.js': 'node', '.php': 'php', '.rb': 'ruby'}

@@ -11,9 +11,9 @@ import pytest
 
 import tls_mode
 from compat_corpus import write_corpus
-from harness import AS_REDIS_7, wait_for
+from harness import AS_REDIS_7, SYSTEM, wait_for
 
-REPLAY = os.path.join(os.path.dirname(os.path.abspath(__file__)), 'replay.py')
+REPLAY = os.path.join(SYSTEM, 'replay.py')
 
 FAMILIES = ['string', 'list', 'set', 'zset', 'hash', 'stream', 'bitmap', 'hll', 'geo', 'sort', 'generic', 'expire', 'scan',
             'blocking', 'pubsub', 'transactions', 'crosskey', 'encoding', 'memory', 'connection', 'protocol', 'arity', 'server',

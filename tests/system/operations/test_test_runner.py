@@ -10,7 +10,7 @@ import pytest
 from harness import ROOT, run
 
 sys.path.append(os.path.join(ROOT, 'scripts', 'testing'))
-from areas import read_areas  # noqa: E402
+import areas  # noqa: E402
 from results import Result  # noqa: E402
 
 SUPERVISE = os.path.join(ROOT, 'scripts', 'testing', 'supervise.py')
@@ -18,9 +18,10 @@ LINT = os.path.join(ROOT, 'scripts', 'lint_scripts.py')
 
 
 def test_every_file_is_in_one_area():
-    tests = pathlib.Path(ROOT, 'tests')
-    named = [name for area in read_areas(tests / 'areas.toml').values() for name in area.files]
-    assert sorted(named) == sorted(path.stem.removeprefix('test_') for path in tests.glob('system/test_*.py'))
+    system = pathlib.Path(ROOT, 'tests', 'system')
+    assert not list(system.glob('test_*.py'))
+    assert len(list(system.glob('*/test_*.py'))) == len(areas.FILES), 'two files have one name'
+    assert set(areas.MESON_SUITES) <= set(areas.NAMES)
 
 
 def test_a_process_that_is_left_behind_fails_the_run_and_is_ended():

@@ -77,7 +77,7 @@ def test_redis_py_reads_from_replicas(cluster):
 def test_ioredis_works_through_the_cluster(cluster):
     if not os.path.isdir(os.path.join(SYSTEM, 'node_modules', 'ioredis')):
         pytest.fail('ioredis is missing: run scripts/setup', pytrace=False)
-    done = run(shutil.which('node') or 'node', os.path.join(SYSTEM, 'ioredis_client.js'), *cluster.ports)
+    done = run(shutil.which('node') or 'node', os.path.join(SYSTEM, 'programs', 'ioredis_client.js'), *cluster.ports)
     assert done.stdout.strip() == 'ok 500'
 
 

@@ -10,7 +10,7 @@ import pytest
 import harness
 from box import Box, is_possible, places
 
-HERE = os.path.join(os.path.dirname(os.path.abspath(__file__)), 'configs')
+HERE = os.path.join(harness.SYSTEM, 'configs')
 FOREIGN = sorted(glob.glob(os.path.join(HERE, 'found', '*.conf'))) + ['/etc/redis/redis.conf']
 
 pytestmark = [pytest.mark.skipif(not is_possible(), reason='needs root, for a machine of its own'),

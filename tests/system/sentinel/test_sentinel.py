@@ -208,7 +208,7 @@ def test_a_refused_connection_is_enough_where_that_is_wanted(lab):
 def test_other_libraries_follow_a_failover(lab):
     """18.7b"""
     primary, replicas, sentinels = start_fleet(lab, [DUNLIN_SERVER] * 3)
-    program = os.path.join(ROOT, 'tests', 'system', 'clients', 'sentinel_counter.js')
+    program = os.path.join(ROOT, 'tests', 'system', 'programs', 'sentinel_counter.js')
     ports = [str(each.port) for each in sentinels]
     with contextlib.ExitStack() as ends:
         counters = {library: ends.enter_context(subprocess.Popen(

@@ -14,11 +14,11 @@ import redis
 import tls_mode
 from compat_corpus import write_corpus
 from forwarding import forwarding_cluster, forwarding_node, join, keys_in, plain
-from harness import DUNLIN_CLI, REDIS_BENCHMARK, REDIS_CLI, die_with_parent, run, wait_for
+from harness import DUNLIN_CLI, REDIS_BENCHMARK, REDIS_CLI, SYSTEM, die_with_parent, run, wait_for
 from list_history import ACKNOWLEDGED, REFUSED, UNKNOWN, Append, Read, anomalies
 from test_replay import brief, replay
 
-APPENDER = os.path.join(os.path.dirname(os.path.abspath(__file__)), 'ioredis_appender.js')
+APPENDER = os.path.join(SYSTEM, 'programs', 'ioredis_appender.js')
 
 
 def outcome_of(error):
