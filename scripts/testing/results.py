@@ -26,6 +26,7 @@ class Result:
     failures: list[str] = dataclasses.field(default_factory=list)
     skips: list[str] = dataclasses.field(default_factory=list)
     seconds: float = 0
+    cpu_seconds: float = 0
 
     def skip(self, test: str, reason: str) -> None:
         if is_listed(self.stage, test, reason):
@@ -65,4 +66,5 @@ class Result:
 
     def line(self) -> str:
         skipped = f' {len(self.skips):3} skipped' if self.skips else ''
-        return f'{self.stage:15} {self.seconds:5.0f} s {self.passed:5} passed {len(self.failures):3} failed{skipped}'
+        return (f'{self.stage:15} {self.seconds:5.0f} s {self.cpu_seconds:5.0f} s of CPU '
+                f'{self.passed:5} passed {len(self.failures):3} failed{skipped}')

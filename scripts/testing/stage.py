@@ -47,8 +47,11 @@ class Stage:
             log.write(f'$ {shlex.join(command)}\n'.encode())
             log.flush()
             start = log.tell()
-            done = subprocess.run([*supervisor, *self.prefix, *command], cwd=ROOT, env={**os.environ, **environment},
-                                  stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, start_new_session=True)
+            done = subprocess.Popen([*supervisor, *self.prefix, *command], cwd=ROOT, env={**os.environ, **environment},
+                                    stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, start_new_session=True)
+            _, status, usage = os.wait4(done.pid, 0)
+            done.returncode = os.waitstatus_to_exitcode(status)
+            self.result.cpu_seconds += usage.ru_utime + usage.ru_stime
             log.seek(start)
             tail = [line[:300] for line in log.read().decode(errors='replace').splitlines()[-TAIL_LINES:]]
         return Outcome(done.returncode, '\n'.join([f'{shlex.join(command)[:200]}: status {done.returncode}', *tail]))
