@@ -39,6 +39,7 @@ class Worker(threading.Thread):
         assert self.is_alive(), 'a thread has ended early'
         self.stopping.set()
         self.join(60)
+        assert not self.is_alive(), 'a thread hangs'
 
 
 class Route:

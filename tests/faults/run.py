@@ -188,6 +188,7 @@ def main():
     own_options = {'worker-threads': 2, 'confirm-writes': options.confirm, 'min-replicas-to-ack': options.acks}
     lines = {**OPTIONS, **own_options} if is_dunlin else OPTIONS
     folder = tempfile.mkdtemp(prefix='dunlin-faults-')
+    random.seed(options.seed)
     say('seed %d, logs in %s' % (options.seed, folder))
     cluster = Machines(folder, options.server, lines, options.replicas)
     try:

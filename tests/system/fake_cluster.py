@@ -55,7 +55,10 @@ class FakeCluster:
                     self.serve(key.fileobj)
 
     def serve(self, connection):
-        request = connection.recv(65536)
+        try:
+            request = connection.recv(65536)
+        except ConnectionResetError:
+            request = b''
         if not request:
             self.selector.unregister(connection)
             connection.close()

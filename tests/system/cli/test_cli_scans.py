@@ -264,6 +264,7 @@ class Liar:
             pass
 
     def close(self):
+        self.listener.shutdown(socket.SHUT_RDWR)  # Wakes accept().
         self.listener.close()
         self.thread.join(10)
 

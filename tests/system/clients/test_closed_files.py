@@ -1,5 +1,6 @@
 """Programs that are started without standard input, output or error, or whose output goes to a full disk."""
 import os
+import random
 import subprocess
 
 import pytest
@@ -52,7 +53,7 @@ def test_a_part_of_the_output_is_not_taken_for_the_whole(lab):
     lost = 'Error: a part of the output could not be written\n'
     for words in ('--scan', 'GET key', '--raw GET key'):
         assert run('"$cli" -p "$port" %s >/dev/full' % words, port=str(node.port)) == (1, '', lost), words
-    node.call('SET', 'key', os.urandom(9000))
+    node.call('SET', 'key', random.randbytes(9000))
     status, _, err = run('ulimit -f 1; exec "$cli" -p "$port" --rdb "$file"', port=str(node.port),
                          file=os.path.join(lab.folder, 'x.rdb'))
     assert status == 1 and 'File too large' in err

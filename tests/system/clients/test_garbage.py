@@ -1,7 +1,7 @@
 """A hundred thousand damaged packets for a running node: it keeps running, its memory is limited, its cluster stays
 ok.
 
-The packets are recorded ones and valid commands, mutated from a fixed seed. They never name a host but 127.0.0.1:
+The packets are recorded ones and valid commands, mutated from the seed of the run. They never name a host but 127.0.0.1:
 whatever a bus packet asks a node to meet lies on this machine, at a port where nobody listens.
 """
 import glob
@@ -18,7 +18,6 @@ from recorded import data_path
 from resp import ClusterClient, Connection, encode, slot_of
 from tls_mode import PLAIN
 
-SEED = 20240607
 BUS_PACKETS = 50000
 CLIENT_PACKETS = 50000
 PER_CONNECTION = 40
@@ -185,7 +184,7 @@ def test_damaged_packets_do_no_harm(lab, workers, target):
     assert client.call('SET', watched, 'untouched') == b'OK'
     before = [slots_picture(n) for n in cluster.nodes]
     pid, ids = node.process.pid, sorted(n.id for n in cluster.nodes)
-    chance = random.Random(SEED)
+    chance = random.Random(random.random())
     rss = node.rss_bytes()
     with Connection(node.port) as sentry:
         if target == 'bus':
@@ -212,7 +211,7 @@ def test_damaged_packets_do_no_harm(lab, workers, target):
 def test_damaged_commands_do_no_harm_to_a_node_alone(lab, workers):
     node = lab.node(workers=workers)
     node.call('SET', 'watched', 'untouched')
-    chance = random.Random(SEED)
+    chance = random.Random(random.random())
     valid = commands('t')
     rss = node.rss_bytes()
     with Connection(node.port) as sentry:

@@ -118,8 +118,8 @@ def run_from_all_workers(node, commands, rounds):
         for _ in range(rounds):
             connection.send_raw(b''.join(commands))
             for _ in commands:
-                connection.read()
-    threads = [threading.Thread(target=run, args=(connection,), daemon=True) for connection in connections]
+                assert not isinstance(connection.read(), Exception)
+    threads = [threading.Thread(target=run, args=(connection,)) for connection in connections]
     for thread in threads:
         thread.start()
     for thread in threads:

@@ -1,5 +1,6 @@
 """restore and import fail, and say why, when the cluster evicts the keys that it has confirmed."""
 import os
+import random
 import re
 
 from harness import DUNLIN_CLI, run
@@ -11,7 +12,7 @@ def test_evicted_keys_are_no_success(lab):
     cluster = lab.cluster(3, 0, {'maxmemory-policy': 'allkeys-random', 'repl-backlog-size': '16kb'})
     entry = cluster.nodes[0].address
     source = lab.node()
-    source.fill(COUNT, os.urandom(2000))
+    source.fill(COUNT, random.randbytes(2000))
     folder = os.path.join(lab.folder, 'backup')
     os.mkdir(folder)
     live = ('import', entry, '--cluster-from', source.address)

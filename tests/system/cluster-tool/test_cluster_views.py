@@ -2,6 +2,7 @@
 import fcntl
 import os
 import pty
+import random
 import re
 import select
 import signal
@@ -93,7 +94,7 @@ def test_top_tells_names_zones_memory_and_only_the_latency_of_clients(lab):
     assert not [each for table in sample() for each in table.values() if 'latency_us' in each or 'memory_percent' in each]
     node.call('CONFIG', 'SET', 'maxmemory', node.used_memory() + 3000000, 'maxmemory-policy', 'allkeys-random')
     for number in range(120):
-        node.call('SET', '{3560}%d' % number, os.urandom(100000))
+        node.call('SET', '{3560}%d' % number, random.randbytes(100000))
     first, second = (table[node.id] for table in sample())
     assert first['evicted_keys'] > 0 and first['evictions'] > 0 and first['latency_us'] > 0 and 'latency_us' not in second
     assert (second['name'], second['zone']) == ('first', 'north')

@@ -2,6 +2,7 @@
 import json
 import os
 import pathlib
+import random
 import shutil
 import socket
 
@@ -89,7 +90,7 @@ def test_a_lost_or_damaged_file_is_fetched_again(lab):
     node = cluster.owner_of(0)
     path = pathlib.Path(node.folder, 'nodes.conf.raft')
     node.call('SET', KEY, 'kept')
-    for damage in (path.unlink, lambda: path.write_bytes(path.read_bytes()[:20] + os.urandom(500))):
+    for damage in (path.unlink, lambda: path.write_bytes(path.read_bytes()[:20] + random.randbytes(500))):
         wait_for_voters(cluster, 3)
         node.kill()
         damage()

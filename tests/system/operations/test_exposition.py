@@ -3,6 +3,7 @@ import http.client
 import json
 import os
 import pathlib
+import random
 import re
 import shutil
 import sys
@@ -85,9 +86,9 @@ def test_times_neither_fall_nor_exceed_the_uptime(lab):
 
 def test_a_replica_counts_the_snapshot_and_the_stream(lab):
     primary, replica = lab.node({'repl-diskless-sync-delay': 0}), lab.node()
-    primary.call('SET', 'in-snapshot', os.urandom(300000))
+    primary.call('SET', 'in-snapshot', random.randbytes(300000))
     replica.follow(primary)
-    primary.call('SET', 'in-stream', os.urandom(200000))
+    primary.call('SET', 'in-stream', random.randbytes(200000))
 
     def has_counted():
         stats = replica.info('stats')

@@ -3,6 +3,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import sys
 
 import pytest
@@ -75,3 +76,58 @@ def test_new_scripts_are_checked_and_old_ones_are_not(tmp_path, path, text, comp
     (tmp_path / path).write_text(text)
     done = run(sys.executable, LINT, tmp_path, check=False, timeout=240)
     assert done.returncode == (1 if complaint else 0) and (complaint or 'lint:') in done.stdout, done.stdout + done.stderr
+
+
+def run_pytest(folder, text, **environment):
+    shutil.copy(os.path.join(ROOT, 'tests', 'conftest.py'), folder)
+    (folder / 'test_sample.py').write_text(text)
+    return run(sys.executable, '-m', 'pytest', '-q', '-s', '-rA', cwd=folder, check=False,
+               env={'PYTEST_DISABLE_PLUGIN_AUTOLOAD': '1', **environment}).stdout
+
+
+def test_an_exception_in_the_background_fails_its_test(tmp_path):
+    output = run_pytest(tmp_path, """
+import concurrent.futures, multiprocessing, threading, pytest
+def fail():
+    assert False
+def test_daemon():
+    thread = threading.Thread(target=fail, daemon=True)
+    thread.start()
+    thread.join(60)
+def test_never_joined():
+    threading.Timer(0.05, fail).start()
+def test_process():
+    multiprocessing.Process(target=fail).start()
+def test_unread_future():
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        pool.submit(fail)
+def test_expected():
+    with concurrent.futures.ThreadPoolExecutor() as pool, pytest.raises(AssertionError):
+        pool.submit(fail).result()
+def test_teardown(request):
+    request.addfinalizer(test_daemon)
+""", DUNLIN_SEED='7')
+    assert re.findall(r'FAILED \S+::test_(\w+)', output) == ['daemon', 'never_joined', 'process', 'unread_future'], output
+    assert re.findall(r'ERROR \S+::test_(\w+)', output) == ['teardown']
+    assert output.count('DUNLIN_SEED=7') == 6, 'with each failure, and at the end'
+
+
+def test_the_seed_decides_what_is_drawn(tmp_path):
+    text = """
+import random, pytest
+AT_IMPORT = random.random()
+@pytest.fixture(scope='module')
+def shared():
+    return random.random()
+def test_draw(shared):
+    print('drawn', AT_IMPORT, shared, random.random())
+"""
+    first, again, other = (re.search('drawn (.*)', run_pytest(tmp_path, text, DUNLIN_SEED=seed))[1].split() for seed in '112')
+    assert first == again and not set(first) & set(other)
+
+
+def test_no_test_draws_without_the_seed():
+    unseeded = re.compile(r'os\.urandom|random\.(Random\(\)|seed\(\)|SystemRandom)|uuid\.uuid|secrets\.token|Math\.random')
+    system = pathlib.Path(ROOT, 'tests', 'system')
+    paths = [path for pattern in ('*.py', '*/*.py', 'programs/*.js') for path in system.glob(pattern)]
+    assert [path.name for path in paths if unseeded.search(path.read_text())] == []

@@ -1,5 +1,6 @@
 """The messages of dunlin-cli --cluster name their cause and the remedy."""
 import os
+import random
 import re
 import socket
 import subprocess
@@ -68,7 +69,7 @@ def test_import(lab):
 def test_rebalance(lab):
     cluster = lab.cluster(3, 1)
     first, entry = cluster.nodes[0], cluster.nodes[1].address
-    first.call('SET', '{3560}x', os.urandom(50000))
+    first.call('SET', '{3560}x', random.randbytes(50000))
     said = verb('rebalance', entry, '--cluster-weight', cluster.replica_of(first).id + '=2', status=1)
     assert f'is a replica. Give the weight to its master, {first.id}' in said
     emptying = 'rebalance', entry, '--cluster-weight', first.id + '=0'

@@ -300,7 +300,7 @@ def test_nothing_that_was_answered_is_lost(lab, policy, workers):
     missed = []
     for end in plan(max(1, ROUNDS // 4), policy, workers):
         writers = [Writer(node, number, known[number]) for number in range(CLIENTS)]
-        lives = Lives(node, draw, lives_known)
+        lives = Lives(node, random.Random(draw.random()), lives_known)
         for thread in [*writers, lives]:
             thread.start()
         if end is None:

@@ -32,7 +32,7 @@ class MadPrimary(FakePrimary):
     def mutate(self, right):
         kind = self.chance.randrange(6)
         if kind == 0:
-            return os.urandom(self.chance.randrange(1, 4000))
+            return self.chance.randbytes(self.chance.randrange(1, 4000))
         if kind == 1:
             return right[:self.chance.randrange(len(right) + 1)]
         if kind == 2:

@@ -210,6 +210,7 @@ class Appender(threading.Thread):
     def stop(self):
         self.is_over = True
         self.join(20)
+        assert not self.is_alive()
 
 
 def check(appenders, cluster):

@@ -1,5 +1,4 @@
 """Replication between Dunlin and a real redis-server in both directions, and between Dunlin servers."""
-import random
 import threading
 import time
 
@@ -90,7 +89,7 @@ def test_writes_during_a_full_synchronisation_are_not_lost(pair, diskless):
                 connection.call('HSET', 'hash:big', 'field-%d' % (i % 3000), 'during %d' % i)
                 connection.call('DEL', 'k:%d' % (i % 2000))
                 written[0] += 1
-    writer = threading.Thread(target=write, daemon=True)
+    writer = threading.Thread(target=write)
     writer.start()
     try:
         wait_for(lambda: written[0] > 50, 'writes are under way')

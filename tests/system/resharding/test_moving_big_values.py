@@ -1,5 +1,4 @@
 """Big values move in small pieces, once, and writes during the move travel as writes."""
-import os
 import random
 import struct
 
@@ -25,9 +24,9 @@ def pipe(node, commands):
 
 def make_big_values(node):
     """Each is about 300 KB of random bytes."""
-    commands = [('SET', '{b}string', os.urandom(300001), 'PXAT', LATER_MS)]
+    commands = [('SET', '{b}string', random.randbytes(300001), 'PXAT', LATER_MS)]
     for i in range(1500):
-        text = os.urandom(200)
+        text = random.randbytes(200)
         commands += [('HSET', '{b}hash', i, text), ('SADD', '{b}set', text), ('RPUSH', '{b}list', text, i),
                      ('ZADD', '{b}zset', ('-inf', '-0', i / 7)[i % 3], text), ('XADD', '{b}stream', '%d-1' % (i + 1), 'f', text),
                      ('HSET', '{b}timed', i, text), ('ARSET', '{b}array', i ** 6, text)]
@@ -102,7 +101,7 @@ def filled(lab, options=None):
     cluster = lab.cluster(3, 0, {**OPTIONS, **(options or {})}, workers=2)
     source = cluster.owner_of(SLOT)
     target = next(node for node in cluster.primaries() if node is not source)
-    noise = os.urandom(50000)
+    noise = random.randbytes(50000)
     pipe(source, [('SET', '{b}%d' % i, noise) for i in range(300)])
     return source, target
 

@@ -38,7 +38,7 @@ class Appender(threading.Thread):
                 self.acknowledged.append((key, value))
                 if count % 5 == 0:
                     self.seen.append((key, client.call('LRANGE', key, 0, -1)))
-            except (ReplyError, Closed, OSError, LookupError, AssertionError):
+            except (ReplyError, Closed, OSError, LookupError):
                 self.failures += 1  # It may have been appended or not.
                 client = None
                 time.sleep(0.02)

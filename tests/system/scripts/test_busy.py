@@ -23,12 +23,12 @@ def running(node, *words):
     outcome = []
 
     def run():
-        with contextlib.suppress(OSError, EOFError), node.connect(timeout=120) as connection:
+        with node.connect(timeout=120) as connection:
             try:
                 outcome.append(connection.call(*words))
             except Error as error:
                 outcome.append(str(error))
-            except Exception as error:  # The server has gone.
+            except (Closed, OSError) as error:  # The server has gone.
                 outcome.append(error)
     thread = threading.Thread(target=run)
     thread.start()

@@ -1,6 +1,7 @@
 """The server over TLS: clients, replication and the cluster bus, with redis-server 7.0 as peer; and everything that goes wrong."""
 import contextlib
 import os
+import random
 import signal
 import socket
 import ssl
@@ -32,7 +33,6 @@ class Encrypted(Connection):
         super().__init__(port, **kwargs)
 
 
-
 def secure_node(lab, certificate='server', **options):
     """A node with a plain port and, as `tls_port`, an encrypted one that wants a certificate."""
     port = lab.ports.take()
@@ -53,7 +53,7 @@ def test_clients_are_served_and_know_no_difference(lab, workers):
     client = redis.Redis('localhost', node.tls_port, ssl=True, ssl_ca_certs=tls_files.path('ca.crt'),
                          ssl_certfile=tls_files.path('client.crt'), ssl_keyfile=tls_files.path('client.key'), socket_timeout=20)
     assert client.set('key', 'value') and node.call('GET', 'key') == b'value'
-    large = os.urandom(5 << 20)
+    large = random.randbytes(5 << 20)
     client.set('large', large)
     assert client.get('large') == large
     pipe = client.pipeline(transaction=False)
@@ -151,10 +151,10 @@ def test_broken_handshakes_and_garbage_leave_the_server_up(lab):
             cut.sendall(hello[:end])
     for _ in range(50):
         with socket.create_connection(('127.0.0.1', node.tls_port), 10) as wild:
-            wild.sendall(b'\x16\x03\x01' + os.urandom(500))
+            wild.sendall(b'\x16\x03\x01' + random.randbytes(500))
     with Encrypted(node.tls_port) as connection:
         raw = socket.socket(fileno=os.dup(connection.socket.fileno()))
-        raw.sendall(b'\x17\x03\x03\x00\x20' + os.urandom(32))  # A record that nobody has encrypted.
+        raw.sendall(b'\x17\x03\x03\x00\x20' + random.randbytes(32))  # A record that nobody has encrypted.
         with pytest.raises((Closed, ssl.SSLError, OSError)):
             connection.read()
         raw.close()

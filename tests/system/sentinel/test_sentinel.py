@@ -133,8 +133,8 @@ def as_list(description):
 def test_a_primary_that_dies_is_replaced(lab, binaries):
     """18.2a, 18.3a, 18.7a"""
     primary, replicas, sentinels = start_fleet(lab, binaries)
-    client = redis.sentinel.Sentinel([('127.0.0.1', each.port) for each in sentinels], socket_timeout=2)
-    writer = client.master_for(NAME, socket_timeout=2)
+    client = redis.sentinel.Sentinel([('127.0.0.1', each.port) for each in sentinels], socket_timeout=30)
+    writer = client.master_for(NAME, socket_timeout=30)
     writer.set('before', 1)
     primary.wait_replicated(*replicas)
     with sentinels[0].connect() as events:
@@ -156,8 +156,8 @@ class Writer(threading.Thread):
 
     def __init__(self, sentinels):
         super().__init__(daemon=True)
-        client = redis.sentinel.Sentinel([('127.0.0.1', each.port) for each in sentinels], socket_timeout=5)
-        self.client = client.master_for(NAME, socket_timeout=5)
+        client = redis.sentinel.Sentinel([('127.0.0.1', each.port) for each in sentinels], socket_timeout=30)
+        self.client = client.master_for(NAME, socket_timeout=30)
         self.count, self.errors, self.is_over = 0, [], False
 
     def run(self):
@@ -170,7 +170,8 @@ class Writer(threading.Thread):
 
     def end(self):
         self.is_over = True
-        self.join(10)
+        self.join(60)
+        assert not self.is_alive()
 
 
 @pytest.mark.parametrize('words', [[], ['COORDINATED']], ids=['plain', 'coordinated'])

@@ -1,5 +1,6 @@
 """What streams have since Redis 8.2, and the versions of RDB that hold it. Single replies are in tests/data/replies."""
 import os
+import random
 
 import pytest
 
@@ -145,7 +146,7 @@ def test_a_huge_stream_moves_with_its_producers_and_released_entries(lab):
     source.call('RESTORE', 's', 0, USED)
     source.call('XCFGSET', 's', 'IDMP-MAXSIZE', 500)
     with source.connect() as connection:
-        ids = [connection.call('XADD', 's', 'IDMP', i % 3, i, '*', 'f', os.urandom(1000)) for i in range(1600)]
+        ids = [connection.call('XADD', 's', 'IDMP', i % 3, i, '*', 'f', random.randbytes(1000)) for i in range(1600)]
     source.call('XADD', 's', 'IDMP', 0, 1599, '*', 'f', 'v')
     source.call('XNACK', 's', 'g', 'FAIL', 'IDS', len(ids), *reversed(ids), 'FORCE')
     source.call('XDEL', 's', ids[700])
