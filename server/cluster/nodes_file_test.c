@@ -382,9 +382,11 @@ Test(nodes_file, a_longer_text_gets_room) {
         buffer_append_u8(&longer, 'x');
     uint64_t end_ms = clock_monotonic_ms() + WAIT_MS;
     nodes_file_wait(file, nodes_file_put(file, buffer_view(&longer), false));
-    while (nodes_file_put(file, buffer_view(&longer), false) != 0 && clock_monotonic_ms() < end_ms)
+    uint64_t ticket;
+    while ((ticket = nodes_file_put(file, buffer_view(&longer), false)) != 0 &&
+           clock_monotonic_ms() < end_ms)
         nap();
-    cr_assert_lt(clock_monotonic_ms(), end_ms);
+    cr_assert_eq(ticket, 0);
     nodes_file_close(file);
     file = open_file(&text);
     cr_assert(bytes_equal(buffer_view(&text), buffer_view(&longer)));

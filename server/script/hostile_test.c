@@ -6,6 +6,7 @@
  */
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <criterion/criterion.h>
 
@@ -18,7 +19,7 @@ enum {
     SCRIPT_MAX = 4096,
     INSTRUCTIONS = 1000,
     LONG_MS = 50,
-    TOO_LONG_MS = 10000
+    HANG_MS = 60000
 };
 
 static const struct script_options options = {.memory_limit = {.bytes = LIMIT}};
@@ -157,10 +158,11 @@ static bool run_for(struct interpreter *interpreter, const char *text, uint64_t 
     interpreter->loading = &library;
     interpreter->load_deadline_ms = began_ms + limit_ms;
     lua_sethook(interpreter->lua, look, LUA_MASKCOUNT, INSTRUCTIONS);
+    alarm(HANG_MS / 1000); // Ends a call that ignores the limit.
     bool is_fine = interpreter_call(interpreter, 0, 1, 0) == 0;
     lua_sethook(interpreter->lua, NULL, 0, 0);
     interpreter->loading = NULL;
-    cr_assert_lt(clock_monotonic_ms() - began_ms, TOO_LONG_MS, "%s", text);
+    alarm(0);
     return is_fine;
 }
 
@@ -174,7 +176,7 @@ static void expect_usable(struct interpreter *interpreter, const char *after) {
     bool is_fine = run_for(interpreter,
                            "local s = ('ab'):rep(3):gsub('b', 'c') "
                            "return s .. #cjson.encode({1, 'x'}) .. #table.concat({1, 2})",
-                           TOO_LONG_MS);
+                           HANG_MS);
     cr_assert(is_fine, "after: %s\n%s", after, lua_tostring(interpreter->lua, -1));
     cr_assert_str_eq(lua_tostring(interpreter->lua, -1), "acacac72", "after: %s", after);
     lua_settop(interpreter->lua, 0);
@@ -186,7 +188,7 @@ static void open_fixture(struct fixture *fixture) {
     fixture->scripts = scripts_create(&options);
     fixture->interpreter = &interpreter;
     interpreter_open(&interpreter, fixture->scripts, &fixture->scripts->memory);
-    cr_assert(run_for(&interpreter, LIST, TOO_LONG_MS), "%s", lua_tostring(interpreter.lua, -1));
+    cr_assert(run_for(&interpreter, LIST, HANG_MS), "%s", lua_tostring(interpreter.lua, -1));
     char *names = strdup(lua_tostring(interpreter.lua, -1));
     for (char *name = strtok(names, " "); name != NULL; name = strtok(NULL, " "))
         fixture->names[fixture->name_count++] = name;

@@ -326,7 +326,7 @@ Test(tls, large_writes_go_through_the_kernel_where_it_can) {
     struct pair pair = pair_on(server_fd, client_fd, &server, &client);
     enum tls_progress server_end;
     enum tls_progress client_end;
-    for (int i = 0; i < 100; i++) {
+    for (int i = 0; i < 30000; i++) {
         shake_hands(&pair, &server_end, &client_end);
         if (server_end == TLS_DONE && client_end == TLS_DONE) break;
         usleep(1000);

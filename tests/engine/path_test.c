@@ -13,14 +13,25 @@
 #include "tests/engine/engine.h"
 #include "tests/engine/pipeline.h"
 
-enum { HOLD_MS = 50, TTL_MS = 100000, ATTEMPTS = 20 };
+enum { HOLD_MS = 50, TTL_MS = 100000, HANG_MS = 60000 };
 
 struct test {
     struct engine *engine;
     bool stops_world;
     _Atomic bool is_held;
+    _Atomic bool is_executing;
     int64_t released_ms;
 };
+
+static bool main_thread_sleeps(void) {
+    char path[64];
+    char state = 0;
+    snprintf(path, sizeof(path), "/proc/self/task/%d/stat", (int)getpid());
+    FILE *file = fopen(path, "r");
+    ASSERT(file != NULL && fscanf(file, "%*s %*s %c", &state) == 1);
+    fclose(file);
+    return state == 'S';
+}
 
 static void *hold(void *arg) {
     struct test *test = arg;
@@ -33,6 +44,11 @@ static void *hold(void *arg) {
         dispatch_lock_slots(worker, &key.slot, 1);
     }
     test->is_held = true;
+    // The first worker must be waiting for the whole of HOLD_MS.
+    for (int i = 0; !test->stops_world && !(test->is_executing && main_thread_sleeps()); i++) {
+        ASSERT(i < HANG_MS);
+        usleep(1000);
+    }
     usleep(HOLD_MS * 1000);
     test->released_ms = (int64_t)clock_wall_ms();
     if (test->stops_world) {
@@ -56,6 +72,7 @@ static uint64_t run_behind(struct test *test, const char *name, const char *line
     struct turn *turn = dispatch_worker_turn(worker);
     pthread_t holder;
     test->is_held = false;
+    test->is_executing = false;
     ASSERT(pthread_create(&holder, NULL, hold, test) == 0);
     // The request is parsed and the clock is read before the wait, as in the middle of a pipeline.
     pipeline_format(&input, "%s", line);
@@ -65,6 +82,7 @@ static uint64_t run_behind(struct test *test, const char *name, const char *line
                               &need) == REQUEST_COMPLETE);
     while (!test->is_held)
         turn_nap(turn);
+    test->is_executing = true;
     ASSERT(dispatch_execute(worker, &client.session, client.batch.commands) == DISPATCH_DONE);
     ASSERT(client.session.reply.error_count == 0);
     engine_end_turn(test->engine, 0);
@@ -92,11 +110,11 @@ static void check_expiry(struct test *test) {
     ASSERT(expiry_ms >= test->released_ms + TTL_MS - 1); // The clock may be 0.25 ms old.
 }
 
-/* The thread may be preempted inside the handler, so one short run is enough. */
+/* However slow the handler is, the time that was not counted contains the wait. */
 static void check_duration(struct test *test, const char *name, const char *line) {
-    for (int i = 0; i < ATTEMPTS; i++) {
-        if (run_behind(test, name, line) < HOLD_MS * 1000 / 2) return;
-    }
+    uint64_t began_us = clock_monotonic_us();
+    uint64_t counted_us = run_behind(test, name, line);
+    if (clock_monotonic_us() - began_us >= counted_us + HOLD_MS * 1000 / 2) return;
     fprintf(stderr, "%s: the wait for the lock was counted\n", line);
     exit(1);
 }

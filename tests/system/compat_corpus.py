@@ -11,6 +11,23 @@ from recorded import data_path, open_text
 
 EXCEPTIONS = os.path.join(os.path.dirname(os.path.abspath(__file__)), 'compat_exceptions.tsv')
 RECORDINGS = ['redis-7.0.15', 'valkey-9.1.2', 'redis-8.8.0']  # Folders of tests/data/replies; a family is in one of them.
+# The sleeps of these cases wait for work in the background. For each sleep: commands, and the replies that show its end.
+AWAITED = {
+    ('hash-ttl', 'events-expired'): [[('HLEN x_2661', '1')], [('EXISTS x_2661', '0')]],
+    ('hash-ttl', 'expires-all'): [[('DBSIZE', '1'), ('HLEN i', '1')]],
+    ('cluster', 'down'): [[('CLUSTER INFO', 'cluster_state:ok')]] * 2,
+}
+# These set keys with a time in the past, and were recorded before active expiry found them. Their server must allow DEBUG.
+BEFORE_ACTIVE_EXPIRY = ('expire', 'msetex', 'pubsub')
+
+
+def without_races(family, case):
+    sleeps = [step for step in case['steps'] if 'sleep' in step]
+    for step, conditions in zip(sleeps, AWAITED.get((family, case['name']), [])):
+        step['until'] = conditions
+    if family in BEFORE_ACTIVE_EXPIRY:
+        case['setup'] = [['DEBUG', 'SET-ACTIVE-EXPIRE', '1' if sleeps else '0'], *case.get('setup', [])]
+    return case
 
 
 def server_commands(node):
@@ -118,7 +135,7 @@ def write_corpus(node, families, folder):
                 else:
                     case, free = with_free_steps(family, case, exceptions)
                     left_out += free
-                    chosen.write(json.dumps(case) + '\n')
+                    chosen.write(json.dumps(without_races(family, case)) + '\n')
                     kept += 1
     with open(os.path.join(folder, 'alternatives.json'), 'w', encoding='utf-8') as text:
         json.dump(also, text)

@@ -1,9 +1,11 @@
 import os
+import os
 import signal
 
 import pytest
 
 import harness
+import preload
 
 _PORTS = harness.Ports()
 # The files that take the most CPU time. scripts/test runs them with several workers, scripts/check-deep also with one.
@@ -70,3 +72,27 @@ def lab(request):
     request.node.lab = lab
     yield lab
     lab.close(getattr(request.node, 'has_failed', False))
+
+
+@pytest.fixture(scope='session')
+def preload_library(tmp_path_factory):
+    return preload.build(str(tmp_path_factory.mktemp('preload') / 'preload.so'))
+
+
+@pytest.fixture
+def preload_control(preload_library, tmp_path, monkeypatch):
+    monkeypatch.setenv('LD_PRELOAD', preload_library)
+    monkeypatch.setenv('ASAN_OPTIONS', 'verify_asan_link_order=0', prepend=':')
+    monkeypatch.setenv('PRELOAD_CONTROL', str(tmp_path / 'control'))
+    return os.environ['PRELOAD_CONTROL']
+
+
+@pytest.fixture
+def clock(preload_control):
+    """Name it before a fixture that starts nodes."""
+    return preload.Clock(preload_control)
+
+
+@pytest.fixture
+def stuck_disk(preload_control):
+    return preload.StuckDisk(preload_control)

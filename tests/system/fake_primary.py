@@ -14,7 +14,7 @@ class FakePrimary:
     """Gives `snapshot` and then `stream` to whoever asks; later tries get the later items of `streams`.
     It closes a connection on which the replica has been silent for `timeout` seconds."""
 
-    def __init__(self, snapshot, *streams, timeout=2):
+    def __init__(self, snapshot, *streams, timeout=60):
         self.snapshot, self.streams, self.timeout = snapshot, streams, timeout
         self.tries = 0
         self.asked = []

@@ -637,10 +637,10 @@ def quote(c):
 
 def run_fuzz(opt):
     fz = Fuzz(opt)
-    end = time.time() + opt.fuzz
+    end = time.monotonic() + opt.fuzz
     seqs = 0
     fails = []
-    while time.time() < end and len(fails) < opt.max_fail:
+    while time.monotonic() < end and seqs != opt.sequences and len(fails) < opt.max_fail:
         conf, units = fz.sequence()
         resp = 3 if seqs % 2 else 2
         if opt.resp != 'auto':

@@ -39,7 +39,7 @@ def encode(args):
 
 
 class Conn:
-    def __init__(self, host, port, timeout=5.0):
+    def __init__(self, host, port, timeout=30.0):
         self.host, self.port, self.timeout = host, port, timeout
         self.sock = socket.create_connection((host, port), timeout)
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

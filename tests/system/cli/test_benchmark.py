@@ -163,7 +163,7 @@ def test_idle_connections_stay(lab):
         wait_for(lambda: int(node.info('clients')['connected_clients']) > 20, 'all are connected')
     finally:
         process.kill()
-        process.wait(10)
+        process.wait(60)
 
 
 def test_a_planned_rate_does_not_spare_a_server_that_stands_still(lab):
@@ -180,13 +180,13 @@ def test_a_planned_rate_does_not_spare_a_server_that_stands_still(lab):
         assert process.wait(20) == 0
     finally:
         process.kill()
-        process.wait(10)
+        process.wait(60)
     with open(path) as text:
         test = json.load(text)['tests'][0]
     assert test['requests'] == 3000 and test['dropped'] == 0
     response, service = test['latency_us'], test['service_us']
     assert response['max'] > 480000 and response['p99'] > 400000 and response['p95'] > 250000
-    assert service['p99'] < 250000, 'only the ten requests that were under way had to wait'
+    assert response['p95'] > 2 * service['p95'], 'only the ten requests that were under way had to wait'
 
 
 def test_a_long_backlog_is_dropped(lab):
@@ -206,8 +206,10 @@ def test_a_long_backlog_is_dropped(lab):
 
 
 def test_a_warm_up_is_not_counted(lab):
-    test = json_of(lab, lab.node(), '-t', 'get', '--rps', 500, '--warmup', 0.5, '--duration', 1)['tests'][0]
-    assert 450 <= test['requests'] <= 550 and 0.9 < test['seconds'] < 1.5
+    node, began = lab.node(), time.monotonic()
+    test = json_of(lab, node, '-t', 'get', '--rps', 500, '--warmup', 0.5, '--duration', 1, '--max-backlog', 60)['tests'][0]
+    assert 450 <= test['requests'] <= 550 and test['seconds'] > 0.9
+    assert time.monotonic() - began > test['seconds'] + 0.45
 
 
 @pytest.mark.parametrize('words', [[], ['--rps', '3', '-c', '3']], ids=['closed', 'planned'])
@@ -223,11 +225,11 @@ def test_an_interrupted_run_shows_what_it_has(lab, words):
 
 
 def test_it_ends_when_its_output_is_closed(lab):
-    started = time.monotonic()
-    done = run('bash', '-c', '"$0" -p "$1" -q --duration 0.3 | head -1; exit ${PIPESTATUS[0]}', BENCHMARK, lab.node().port,
+    node = lab.node()
+    done = run('bash', '-c', '"$0" -p "$1" -q --duration 0.3 | head -1; exit ${PIPESTATUS[0]}', BENCHMARK, node.port,
                check=False)
     assert done.returncode == 128 + signal.SIGPIPE and done.stdout.startswith('PING_INLINE: ')
-    assert time.monotonic() - started < 5, 'twenty more tests would take six seconds'
+    assert 'cmdstat_mset' not in node.info('commandstats'), 'it went on to its last tests'
 
 
 def test_a_mix_is_counted_by_command(lab):

@@ -266,7 +266,7 @@ class Liar:
     def close(self):
         self.listener.shutdown(socket.SHUT_RDWR)  # Wakes accept().
         self.listener.close()
-        self.thread.join(10)
+        self.thread.join(60)
 
 
 ONE_KEY = b'*2\r\n$1\r\n0\r\n*1\r\n$1\r\na\r\n'

@@ -1,6 +1,7 @@
 """The limit of open files: clients leave the server what it needs, and a shortage is logged without a busy loop."""
 import contextlib
 import os
+import pathlib
 import resource
 import socket
 import time
@@ -34,7 +35,7 @@ def test_a_full_server_with_many_workers_still_saves(lab):
         admin = stack.enter_context(node.connect())
         wait_for(lambda: b'connected_clients:1\r' in admin.call('INFO', 'clients'), 'no other client is left')
         for _ in range(int(admin.call('CONFIG', 'GET', 'maxclients')[1]) - 1):
-            assert stack.enter_context(node.connect(timeout=5)).call('PING') == b'PONG'
+            assert stack.enter_context(node.connect()).call('PING') == b'PONG'
         assert admin.call('SAVE') == b'OK'
 
 
@@ -56,10 +57,10 @@ def test_bus_connections_and_clients_together_leave_room_for_files(lab):
         assert admin.call('SAVE') == b'OK'
 
 
-def cpu_seconds(node):
-    with open('/proc/%d/stat' % node.process.pid) as stat:
-        fields = stat.read().rsplit(')', 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf('SC_CLK_TCK')
+def all_threads_sleep(node):
+    """A thread that spins is always runnable."""
+    stats = pathlib.Path('/proc/%d/task' % node.process.pid).glob('*/stat')
+    return all(stat.read_text().rsplit(')', 1)[1].split()[0] == 'S' for stat in stats)
 
 
 def test_no_listener_spins_or_stays_silent_without_descriptors(lab):
@@ -75,9 +76,9 @@ def test_no_listener_spins_or_stays_silent_without_descriptors(lab):
     with contextlib.ExitStack() as stack:
         client, _, _, probe = (stack.enter_context(dial(port)) for port in ports)
         wait_for(lambda: all(warnings()), 'each listener has logged')
-        before = cpu_seconds(node)
-        time.sleep(0.5)
-        assert cpu_seconds(node) - before < 0.15
+        for _ in range(10):
+            time.sleep(0.05)
+            wait_for(lambda: all_threads_sleep(node), 'no listener spins')
         assert warnings() == [1] * len(ports)
         resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, limits)
         client.sendall(b'PING\r\n')

@@ -66,11 +66,12 @@ def test_every_kind_of_change_tells(lab, change):
     assert heard(reader) == [INVALIDATE, None if change[0].startswith('FLUSH') else [b'k']]
 
 
-def test_expiry_tells(lab, workers):
+def test_expiry_tells(clock, lab, workers):
     node = lab.node(workers=workers)
     reader = tracker(node)
-    node.call('SET', 'k', 'v', 'PX', 300)
-    assert reader.call('GET', 'k') == b'v'
+    with clock.stopped():
+        node.call('SET', 'k', 'v', 'PX', 300)
+        assert reader.call('GET', 'k') == b'v'
     assert heard(reader) == [INVALIDATE, [b'k']]
 
 
@@ -140,7 +141,7 @@ def test_the_table_is_bounded(lab, workers):
         else:
             told.add(message[1][0])
     assert stats(node)['total_keys'] <= 50
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + 60
     while len(told) < 150 and time.monotonic() < deadline:
         told.add(heard(reader)[1][0])
     assert len(told) == 150

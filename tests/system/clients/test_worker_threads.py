@@ -1,10 +1,12 @@
 """The default number of worker threads, and that idle threads use no processor time."""
 import os
+import pathlib
+import re
 import time
 
 import pytest
 
-from harness import is_stand_in
+from harness import is_stand_in, wait_for
 from tls_mode import PLAIN
 
 pytestmark = pytest.mark.skipif(is_stand_in(), reason='an option of ours')
@@ -20,14 +22,11 @@ def shown(node):
     return count
 
 
-def cpu_seconds(node):
-    """Of all its threads, to the nanosecond."""
-    tasks = '/proc/%d/task' % node.process.pid
-    total = 0
-    for task in os.listdir(tasks):
-        with open('%s/%s/schedstat' % (tasks, task)) as stat:
-            total += int(stat.read().split()[0])
-    return total / 1e9
+def wakeups(node):
+    """How often each worker but the first has been scheduled."""
+    tasks = sorted(pathlib.Path('/proc/%d/task' % node.process.pid).iterdir())
+    return [int((task / 'schedstat').read_text().split()[2]) for task in tasks
+            if re.match('worker-[1-9]', (task / 'comm').read_text())]
 
 
 def test_one_for_each_processor(lab):
@@ -52,11 +51,12 @@ def test_a_rewritten_file_moves_to_another_machine(lab):
 
 
 def test_eight_that_rest(lab):
-    """No more processor time than one, but for what the clocks of this machine can't tell apart; 12 MB at the most."""
-    nodes = [lab.node(PLAIN, workers=count) for count in (1, 8)]
-    time.sleep(0.5)  # The start is over.
-    before = [cpu_seconds(node) for node in nodes]
-    time.sleep(3)
-    used = [cpu_seconds(node) - start for node, start in zip(nodes, before)]
-    assert used[1] < used[0] * 1.5 + 0.003
-    assert nodes[1].rss_bytes() <= 12 << 20
+    """Idle workers sleep. scripts/bench_worst_cases.py measures the processor time."""
+    node = lab.node(PLAIN, workers=8)
+
+    def rest():
+        before = wakeups(node)
+        time.sleep(0.5)
+        return len(before) == 7 and wakeups(node) == before
+    wait_for(rest, 'the start is over, and no worker wakes up')
+    assert node.rss_bytes() <= 12 << 20

@@ -558,10 +558,7 @@ def test_operators_scale_out_and_in(lab, binary):
         ['del-node', first.address, new.id],
     ]
     for call in calls:
-        for _ in range(3):  # `while ! redis-cli --cluster ...; do sleep 5; done`
-            status, out, err = cluster_command(tool, *call, stdin='yes\n' * 128)
-            if status == 0:
-                break
+        status, out, err = cluster_command(tool, *call, stdin='yes\n' * 128)
         assert status == 0 and '[ERR]' not in out and err == '', '%s: %s%s' % (call, out[-2000:], err)
         if call[0] != 'del-node':
             cluster.wait_ok()

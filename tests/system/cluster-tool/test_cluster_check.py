@@ -1,7 +1,7 @@
 """`dunlin-cli --cluster check`, `info`, `call` and `set-timeout`: what they find, and their output for programs."""
 import pytest
 
-from harness import DUNLIN_CLI, run, wait_for
+from harness import DUNLIN_CLI, run, wait_for, REDIS_SERVER
 from json_lines import read_lines
 
 
@@ -59,19 +59,17 @@ def test_findings_say_what_and_where(cluster):
 
 
 def test_who_disagrees_with_whom(lab):
-    cluster = lab.cluster(3, 0, {'cluster-node-timeout': 60000, 'cluster-metadata-log': 'no'})
+    cluster = lab.cluster(3, 0, {'cluster-node-timeout': 60000}, binary=REDIS_SERVER)
     first, second, third = cluster.nodes
     slot = first.call('CLUSTER', 'SLOTS')[0][0]
     owner = cluster.owner_of(slot)
     forgetful = third if owner is not third else second
     wanted = 'Nodes %s and %s name different owners for slots %d.' % (owner.address, forgetful.address, slot)
-
-    def is_found():
-        """Other nodes remind it within a second or so, thus it may take another attempt."""
-        forgetful.call('CLUSTER', 'DELSLOTS', slot)
-        done = run(DUNLIN_CLI, '--cluster', 'check', owner.address, '--cluster-check-extra', check=False)
-        return done.returncode == 1 and "[ERR] Nodes don't agree about configuration!" in done.stdout and wanted in done.stdout
-    wait_for(is_found, 'check says who disagrees')
+    with forgetful.connect() as connection:  # Gossip does not remind redis-server of a slot that it imports.
+        for words in ['MULTI'], ['CLUSTER', 'DELSLOTS', slot], ['CLUSTER', 'SETSLOT', slot, 'IMPORTING', owner.id], ['EXEC']:
+            connection.call(*words)
+    done = run(DUNLIN_CLI, '--cluster', 'check', owner.address, '--cluster-check-extra', check=False)
+    assert done.returncode == 1 and "[ERR] Nodes don't agree about configuration!" in done.stdout and wanted in done.stdout
 
 
 def test_call_asks_everybody(cluster):

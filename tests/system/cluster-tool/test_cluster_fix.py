@@ -40,7 +40,7 @@ class Breaker:
         self.set_slot(self.a, slot, 'MIGRATING', target.id)
 
     def move(self, keys, target):
-        assert self.a.call('MIGRATE', '127.0.0.1', target.port, '', 0, 5000, 'KEYS', *keys) == b'OK'
+        assert self.a.call('MIGRATE', '127.0.0.1', target.port, '', 0, 30000, 'KEYS', *keys) == b'OK'
 
     def forget_owner(self, slot):
         for node in self.cluster.nodes:
@@ -315,7 +315,7 @@ def test_moves_in_a_ring_lose_nothing(lab, binary):
                 source.call('SET', key, 'value of ' + key)
             target.call('CLUSTER', 'SETSLOT', slot_of(names[0]), 'IMPORTING', source.id)
             source.call('CLUSTER', 'SETSLOT', slot_of(names[0]), 'MIGRATING', target.id)
-            assert source.call('MIGRATE', '127.0.0.1', target.port, '', 0, 5000, 'KEYS', *names[:5]) == b'OK'
+            assert source.call('MIGRATE', '127.0.0.1', target.port, '', 0, 30000, 'KEYS', *names[:5]) == b'OK'
             keys += names
         done = fix(primaries[0], '--cluster-yes')
         assert done.returncode == 0, done.stdout + done.stderr

@@ -1,6 +1,5 @@
 """Adding and removing nodes: create, ensure, add-node and del-node, with nodes of Dunlin, of Redis and of both."""
 import os
-import resource
 import shutil
 import subprocess
 
@@ -334,11 +333,8 @@ def test_programs_get_objects(lab):
 
 # ---- loading ----
 
-def test_a_large_cluster_is_loaded_in_no_time(lab):
-    """The work for a thousand nodes is two seconds of processor time; how long that takes is the machine's matter."""
-    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+def test_a_large_cluster_is_loaded(lab):
+    """scripts/bench_worst_cases.py measures its processor time."""
     with FakeCluster(lab.ports.take(), 1000) as cluster:
         status, out, err = run('info', cluster.entry, timeout=90)
-    after = resource.getrusage(resource.RUSAGE_CHILDREN)
     assert (status, err) == (0, '') and '[OK] 0 keys in 1000 masters.' in out
-    assert after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime < 8

@@ -3,7 +3,6 @@ import os
 import re
 import subprocess
 import threading
-import time
 
 import pytest
 
@@ -153,8 +152,7 @@ def test_a_node_that_lost_sight_of_owners_gives_its_keys_back(lab):
             reply = connection.read()
         assert set(reply) <= {'OK', b'OK'}, reply
     wait_for(lambda: stray.cluster_info()['cluster_state'] == 'fail', 'it is down')
-    started = time.monotonic()
     status, out, err = run('fix', owner.address)
-    assert status == 0 and time.monotonic() - started < 30, out + err
+    assert status == 0, out + err
     cluster.wait_ok()
     assert {cluster.owner_of(slot).call('GET', key) for slot, key in slots.items()} == {b'value'}

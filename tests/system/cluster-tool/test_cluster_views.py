@@ -158,7 +158,7 @@ class Screen:
 
     def end(self):
         self.expect('\x1b[?1049l')
-        status = self.process.wait(10)
+        status = self.process.wait(60)
         assert termios.tcgetattr(self.slave)[3] == self.before[3]  # The shell gets the terminal it had.
         os.close(self.master)
         os.close(self.slave)

@@ -28,9 +28,9 @@ def dial(node):
     return socket.create_connection(('127.0.0.1', node.port + BUS_OFFSET), 10)
 
 
-def send_until_closed(connection, data, most):
+def send_until_closed(connection, data, most, patience_s=2):
     """Never reads. How many bytes left before the other side had enough, or until it took no more."""
-    connection.settimeout(2)
+    connection.settimeout(patience_s)
     sent = 0
     try:
         while sent < most:
@@ -85,7 +85,7 @@ def test_orders_that_need_rest_do_not_pile_up(lab):
     with Connection(node.port) as sleeper, dial(node) as stranger:
         sleeper.send('DEBUG', 'SLEEP', 2)
         time.sleep(0.1)
-        assert send_until_closed(stranger, packet(MFSTART) * 100, 50 * MB) >= 50 * MB
+        assert send_until_closed(stranger, packet(MFSTART) * 100, 50 * MB, 60) >= 50 * MB
         assert sleeper.read() == b'OK'
     assert node.peak_rss_bytes() < 50 * MB
 

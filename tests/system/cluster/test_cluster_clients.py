@@ -65,7 +65,7 @@ def test_redis_py_reads_from_replicas(cluster):
             with primary.connect() as connection:
                 key = next('r:%d' % i for i in range(100) if cluster.owner_of(slot_of('r:%d' % i)) is primary)
                 connection.call('SET', key, 'last')
-                assert connection.call('WAIT', 1, 5000) == 1
+                assert connection.call('WAIT', 1, 0) == 1
             with replica.connect() as connection:
                 assert connection.call('READONLY') == b'OK'
                 assert connection.call('GET', key) == b'last'

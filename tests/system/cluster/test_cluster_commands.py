@@ -111,7 +111,7 @@ def test_a_node_takes_no_slot_while_a_replica_is_silent(lab, log):
         began = time.monotonic()
         with pytest.raises(ReplyError, match='NOREPLICAS Not enough good replicas to write'):
             target.call('CLUSTER', 'SETSLOT', slot, 'NODE', target.id, 'TIMEOUT', 300)
-        assert 0.25 < time.monotonic() - began < 5
+        assert time.monotonic() - began > 0.25
         assert open_slots(target) == ['[%d-<-%s]' % (slot, source.id)] and not owns(target, slot, target)
         with pytest.raises(ReplyError, match='Unknown node'):  # What is wrong is told at once.
             target.call('CLUSTER', 'SETSLOT', slot, 'NODE', 'x', 'TIMEOUT', 0)
@@ -244,24 +244,24 @@ def test_who_has_ended_what_it_sends_is_answered_when_the_disk_has_it(lab, worke
             connection.read()
 
 
-def test_nobody_waits_for_the_disk_of_a_slot_that_is_lost(lab):
+def test_nobody_waits_for_the_disk_of_a_slot_that_is_lost(stuck_disk, lab):
     """Its keys go when the loss is durable. Scripts, which want all other threads to stand still, go on meanwhile."""
-    loser, winner, _ = lab.cluster(3, 0, {'enable-debug-command': 'yes'}).nodes
+    loser, winner, _ = lab.cluster(3, 0, {'cluster-node-timeout': 60000}).nodes
     key = tag_of(loser)
     loser.call('SET', key, 'v')
-    loser.call('DEBUG', 'DISK-FAULT', 'slow', 'sync', 1, 'nodes.conf*')
     winner.call('CLUSTER', 'SETSLOT', slot_of(key), 'IMPORTING', loser.id)
-    winner.call('CLUSTER', 'SETSLOT', slot_of(key), 'NODE', winner.id)
-    longest = 0
-    with loser.connect() as connection:
-        end = time.monotonic() + 10
-        while connection.call('DBSIZE') == 1:
-            began = time.monotonic()
-            assert began < end
-            connection.call('EVAL', 'return 1', 0)
-            longest = max(longest, time.monotonic() - began)
-            time.sleep(0.01)
-    assert 0 < longest < 0.5
+    stuck_disk.hold('sync', loser.folder + '/*')
+
+    def step():
+        held = stuck_disk.count
+        assert loser.call('EVAL', 'return 1', 0) == 1
+        stuck_disk.release(held)
+        return held > 0 and loser.call('DBSIZE') == 0
+    with winner.connect() as operator:
+        operator.send('CLUSTER', 'SETSLOT', slot_of(key), 'NODE', winner.id)
+        wait_for(step, 'a script runs during each sync, until the key has gone')
+        stuck_disk.release()
+        assert operator.read() == b'OK'
 
 
 # -- SLOT-STATS --

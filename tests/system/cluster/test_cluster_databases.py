@@ -66,7 +66,7 @@ def test_a_slot_on_its_way(lab):
     node.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', other.id)
     for words in (('MOVE', 'a', 4), ('MOVE', '{a}none', 4), ('COPY', 'a', 'a', 'DB', 3)):
         assert refusal(node, *words) == TRY_AGAIN
-    assert put(node, 3, 'MIGRATE', '127.0.0.1', other.port, 'a', 3, 1000) == b'OK'
+    assert put(node, 3, 'MIGRATE', '127.0.0.1', other.port, 'a', 3, 30000) == b'OK'
     with pytest.raises(ReplyError) as error:
         put(node, 3, 'GET', 'a')
     assert str(error.value) == 'ASK %d 127.0.0.1:%d' % (slot, other.port)
@@ -74,7 +74,7 @@ def test_a_slot_on_its_way(lab):
     with pytest.raises(ReplyError) as error:
         node.call('CLUSTER', 'SETSLOT', slot, 'NODE', other.id)
     assert "while I still hold keys" in str(error.value)
-    assert node.call('MIGRATE', '127.0.0.1', other.port, 'a', 0, 1000) == b'OK'
+    assert node.call('MIGRATE', '127.0.0.1', other.port, 'a', 0, 30000) == b'OK'
     for each in (other, node):
         each.call('CLUSTER', 'SETSLOT', slot, 'NODE', other.id)
     assert shown(node) == {} and shown(other) == {0: 1, 3: 1}

@@ -153,7 +153,7 @@ def cpu_seconds(*nodes):
 
 @pytest.mark.deep
 def test_a_forwarded_get_costs_at_most_two_and_a_half_local_ones(lab):
-    """Processor time of both nodes against that of the owner alone: 50 clients with pipelines of 16, the best of three runs."""
+    """Processor time of both nodes against that of the owner alone: 50 clients with pipelines of 16, in three turns each."""
     owner, entry = (forwarding_node(lab, {'cluster-node-timeout': 60000, **tls_mode.PLAIN}) for _ in range(2))
     join([owner, entry], [(0, 16383)])
     count = 200000
@@ -165,6 +165,6 @@ def test_a_forwarded_get_costs_at_most_two_and_a_half_local_ones(lab):
 
     cost(owner.port, [owner], 'set')
     runs = [(cost(owner.port, [owner]), cost(entry.forwarding_port, [owner, entry])) for _ in range(3)]
-    local, forwarded = (min(costs) for costs in zip(*runs))
+    local, forwarded = (sum(costs) / len(costs) for costs in zip(*runs))
     print('a local GET: %.2f us, a forwarded one: %.2f us, %.2f times as much' % (local, forwarded, forwarded / local))
     assert forwarded <= 2.5 * local

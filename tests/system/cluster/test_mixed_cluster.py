@@ -52,7 +52,7 @@ def test_a_guest_is_a_full_member(lab, workers, host, guest):
     with first.connect() as connection:
         for key in mine:
             connection.call('APPEND', key, '-more')
-        assert connection.call('WAIT', 1, 5000) == 1
+        assert connection.call('WAIT', 1, 0) == 1
     assert newcomer.call('DBSIZE') == len(mine)
     client.close()
 
@@ -76,7 +76,7 @@ def test_a_guest_is_a_full_member(lab, workers, host, guest):
     # Votes: of three primaries one is dead, so the candidate needs the guest's vote.
     with other.connect() as connection:
         connection.call('SET', theirs[0], 'last')
-        assert connection.call('WAIT', 1, 5000) == 1
+        assert connection.call('WAIT', 1, 0) == 1
     epoch = int(second.cluster_info()['cluster_current_epoch'])
     other.kill()
     wait_for(lambda: second.role() == 'master', 'the guest gave its vote', ELECTION_LIMIT_S)
@@ -108,7 +108,7 @@ def test_a_redis_replica_takes_over_from_a_primary_that_lost_its_data(lab):
     key = next('k%d' % i for i in range(1000) if slot_of('k%d' % i) < 5461)
     with primary.connect() as connection:
         assert connection.call('SET', key, 'v') == b'OK'
-        assert connection.call('WAIT', 1, 5000) == 1
+        assert connection.call('WAIT', 1, 0) == 1
     primary.kill()
     primary.start()  # Nothing was ever saved.
     wait_for(lambda: replica.role() == 'master', 'the replica takes over', ELECTION_LIMIT_S)
@@ -130,7 +130,7 @@ def test_slots_move_between_the_two_kinds(lab, workers):
         assert source.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', target.id) == b'OK'
         names = source.call('CLUSTER', 'GETKEYSINSLOT', slot, 1000)
         assert len(names) == source.call('CLUSTER', 'COUNTKEYSINSLOT', slot) == 51
-        assert source.call('MIGRATE', '127.0.0.1', target.port, '', 0, 5000, 'KEYS', *names) == b'OK'
+        assert source.call('MIGRATE', '127.0.0.1', target.port, '', 0, 30000, 'KEYS', *names) == b'OK'
         for node in (target, source, nodes[2]):
             assert node.call('CLUSTER', 'SETSLOT', slot, 'NODE', target.id) == b'OK'
         cluster.wait_ok()

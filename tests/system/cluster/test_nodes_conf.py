@@ -1,17 +1,17 @@
 """A cluster node remembers its promises after a restart, and only what depends on them waits for the disk."""
 import contextlib
 import os
-import threading
 import time
 
 import pytest
 
 from harness import wait_for
-from resp import Closed, ReplyError
-from test_slots_in_motion import edit_nodes_conf, migrate, open_slots, slot_of, tag_of
+from resp import Closed
+from test_slots_in_motion import edit_nodes_conf, open_slots, slot_of, tag_of
 
 LATEST = 'nodes.conf.latest'
 DEBUG = {'enable-debug-command': 'yes'}
+PATIENT = {'cluster-node-timeout': 60000}
 GOSSIP = {**DEBUG, 'cluster-metadata-log': 'no'}  # With the log, marks and owners are durable in its file.
 
 
@@ -52,74 +52,58 @@ def test_what_a_client_was_told_outlives_the_process(lab):
         assert owned == [target.port]
 
 
-def test_clients_share_what_the_disk_does(lab):
-    """Each sync takes a second; those who claim slots wait for it together, and nobody else does."""
-    node = lab.cluster_node(DEBUG)
-    count, errors = 20, []
+def test_clients_share_what_the_disk_does(stuck_disk, lab):
+    """Clients that claim slots wait for the disk together, and nobody else does."""
+    node = lab.cluster_node(PATIENT)
+    count, node_id = 20, node.id
     wait_settled(node)
-    order_fault(node, 'slow', 'sync', 1, LATEST)
-
-    def claim(slot):
-        try:
-            assert node.call('CLUSTER', 'SETSLOT', slot, 'NODE', node.id, timeout=30) == b'OK'
-        except (AssertionError, ReplyError, OSError) as error:
-            errors.append(error)
-
-    clients = [threading.Thread(target=claim, args=(slot,)) for slot in range(count)]
-    slowest = 0.0
-    with node.connect() as other:  # Now, or it would wait behind the handshakes of all clients.
-        other.call('PING')
-        began = time.monotonic()
-        for client in clients:
-            client.start()
-        while any(client.is_alive() for client in clients):
-            asked = time.monotonic()
-            other.call('PING')
-            slowest = max(slowest, time.monotonic() - asked)
-            time.sleep(0.01)
-    took = time.monotonic() - began
-    assert not errors
-    assert took < count / 2, 'each waited for a sync of its own'
-    assert slowest < 0.9, 'others waited, too'
-    order_fault(node, 'off')
+    stuck_disk.hold('sync', node.folder + '/*')
+    clients = [node.connect() for _ in range(count)]
+    for slot, client in enumerate(clients):
+        client.send('CLUSTER', 'SETSLOT', slot, 'NODE', node_id)
+    wait_for(lambda: stuck_disk.count > 0 and node.info('clients')['blocked_clients'] == str(count), 'all wait')
+    assert node.call('PING') == b'PONG'
+    stuck_disk.release(count // 2)  # Too few for a sync of each client's own.
+    assert [client.read() for client in clients] == [b'OK'] * count
+    stuck_disk.release()
     node.kill()
     node.start()
     assert node.cluster_info()['cluster_slots_assigned'] == str(count)
 
 
-def test_moving_a_slot_waits_for_no_disk(lab):
-    source, target, _ = lab.cluster(3, 0, GOSSIP).nodes
+def test_moving_a_slot_waits_for_no_disk(stuck_disk, lab):
+    source, target, _ = lab.cluster(3, 0, {**GOSSIP, **PATIENT}).nodes
     slot = slot_of(tag_of(source))
     for node in (source, target):
         wait_settled(node)
     assert target.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', source.id) == b'OK'
     mark = '[%d-<-%s]' % (slot, source.id)
     wait_for(lambda: mark in text_of(target), 'the mark is in nodes.conf')
-    for node in (source, target):
-        order_fault(node, 'slow', 'sync', 1, 'nodes.conf*')
-    began = time.monotonic()
+    stuck_disk.hold('sync', lab.folder + '/*/*')
     assert source.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', target.id) == b'OK'
     assert target.call('CLUSTER', 'SETSLOT', slot, 'NODE', target.id) == b'OK'
     assert source.call('CLUSTER', 'SETSLOT', slot, 'NODE', target.id) == b'OK'
-    assert time.monotonic() - began < 0.9
 
 
 @pytest.mark.parametrize('policy', ['everysec', 'always'])
-def test_keys_that_leave_for_good_wait_for_their_mark(lab, policy):
+def test_keys_that_leave_for_good_wait_for_their_mark(stuck_disk, lab, policy):
     """With appendfsync always a deletion is durable when it is answered: so must be the way to the key."""
-    source, target, _ = lab.cluster(3, 0, {**GOSSIP, 'appendonly': 'yes', 'appendfsync': policy}).nodes
+    source, target, _ = lab.cluster(3, 0, {**GOSSIP, **PATIENT, 'appendonly': 'yes', 'appendfsync': policy}).nodes
     tag = tag_of(source)
     slot, key = slot_of(tag), '{%s}' % tag
     source.call('SET', key, 'v')
     for node in (source, target):
         wait_settled(node)
     assert target.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', source.id) == b'OK'
-    order_fault(source, 'slow', 'sync', 1, LATEST)
-    began = time.monotonic()
+    stuck_disk.hold('sync', source.folder + '/*')
     assert source.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', target.id) == b'OK'
-    migrate(source, target, [key])
-    waited = time.monotonic() - began >= 0.9
-    assert waited == (policy == 'always')
+    with source.connect() as mover:
+        mover.send('MIGRATE', '127.0.0.1', target.port, '', 0, 60000, 'KEYS', key)
+        wait_for(lambda: stuck_disk.count > 0, 'the mark is on its way to the disk')
+        if policy == 'always':
+            assert mover.is_silent()
+            stuck_disk.release()
+        assert mover.read() == b'OK'
 
 
 def test_a_target_takes_the_slot_whose_claim_it_forgot(lab):

@@ -45,7 +45,7 @@ def store_on_both(primary, keys):
     with primary.connect() as connection:
         for key in keys:
             assert connection.call('SET', key, 'v') == b'OK'
-        assert connection.call('WAIT', 1, 5000) == 1
+        assert connection.call('WAIT', 1, 0) == 1
 
 
 def serves(node):
@@ -104,7 +104,7 @@ def test_a_primary_that_comes_back_with_an_old_dump_lets_its_replica_take_over(l
         assert connection.call('SAVE') == b'OK'
         for key in keys:
             assert connection.call('SET', key, 'v') == b'OK'
-        assert connection.call('WAIT', 1, 5000) == 1
+        assert connection.call('WAIT', 1, 0) == 1
     new.call('CONFIG', 'SET', 'cluster-replica-no-failover', 'yes')  # A busy machine's restart takes longer than an election.
     old.stop()
     old.start()
@@ -115,7 +115,7 @@ def test_a_primary_that_comes_back_with_an_old_dump_lets_its_replica_take_over(l
     with old.connect() as connection:
         for key in keys[:10]:
             assert connection.call('DEL', key) == 1
-        assert connection.call('WAIT', 1, 5000) == 1
+        assert connection.call('WAIT', 1, 0) == 1
     old.kill()
     old.start()
     wait_for(lambda: leads(new), 'the replica takes over', 30)
@@ -125,14 +125,12 @@ def test_a_primary_that_comes_back_with_an_old_dump_lets_its_replica_take_over(l
 
 def test_a_cluster_that_never_kept_anything_is_soon_back(lab):
     """All nodes come back without data: there is nobody to wait for."""
-    cluster = lab.cluster(primaries=3, replicas=1, options={'cluster-node-timeout': 15000})
+    cluster = lab.cluster(primaries=3, replicas=1, options={'cluster-node-timeout': 3600000})
     for node in cluster.nodes:
         lose_data(node)
-    began = time.monotonic()
     for node in cluster.nodes:
         node.start()
     cluster.wait_ok()
-    assert time.monotonic() - began < 12  # Before a node timeout.
     cluster.wait_links()
 
 
@@ -159,19 +157,17 @@ def test_a_replica_that_was_just_moved_cannot_take_over(lab):
 
 
 def test_shards_go_back_and_forth_together_and_at_once(lab, workers):
-    """A rolling restart hands all shards over, back, and over again, with the usual node timeout."""
-    cluster = lab.cluster(primaries=3, replicas=1, options={'cluster-node-timeout': 15000}, workers=workers)
+    """A rolling restart hands all shards over, back, and over again, and never waits for the node timeout."""
+    cluster = lab.cluster(primaries=3, replicas=1, options={'cluster-node-timeout': 3600000}, workers=workers)
     pairs = [(node, cluster.replica_of(node)) for node in cluster.primaries()]
-    began = time.monotonic()
     for _ in range(4):
         for _, replica in pairs:
             # Its old primary has heard of its own fall a moment after the winner knows of its victory.
-            wait_for(lambda: replica.role() == 'slave', 'it is a replica', 2)
+            wait_for(lambda: replica.role() == 'slave', 'it is a replica')
             assert replica.call('CLUSTER', 'FAILOVER') == b'OK'
         for _, replica in pairs:
-            wait_for(lambda: leads(replica), 'the order is carried out', 5)
+            wait_for(lambda: leads(replica), 'the order is carried out')
         pairs = [(replica, primary) for primary, replica in pairs]
-    assert time.monotonic() - began < 12
     cluster.wait_ok()
     cluster.wait_links()
 
@@ -221,7 +217,7 @@ def test_a_replica_applies_all_that_its_dead_primary_has_sent_before_it_takes_ov
     members = ['member:%d' % number for number in range(50000)]
     with old.connect() as connection:
         assert connection.call('SADD', tag, *members) == len(members)
-        assert connection.call('WAIT', 1, 5000) == 1
+        assert connection.call('WAIT', 1, 0) == 1
         new.pause()
         for number in range(40):
             assert connection.call('COPY', tag, '%s:copy:%d' % (tag, number)) == 1  # Short to send, and long to apply.

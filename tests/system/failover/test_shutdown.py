@@ -11,7 +11,9 @@ import pytest
 from harness import is_stand_in, wait_for
 from resp import Closed, ReplyError
 
-FAST = {'repl-diskless-sync-delay': 0, 'enable-debug-command': 'yes'}
+# A node that waits when it should not never ends.
+FAST = {'repl-diskless-sync-delay': 0, 'enable-debug-command': 'yes', 'shutdown-timeout': 3600, 'repl-timeout': 3600}
+CALM = {'cluster-node-timeout': 60000, 'cluster-ping-interval': 200}
 
 
 def follow(replica, primary):
@@ -24,7 +26,7 @@ def follow(replica, primary):
 @pytest.fixture
 def pair(lab, workers):
     """A primary, and a replica that stands still and lacks something."""
-    primary = lab.node({**FAST, 'shutdown-timeout': 8}, workers=workers)
+    primary = lab.node(FAST, workers=workers)
     replica = lab.node(FAST, workers=workers)
     follow(replica, primary)
     replica.pause()
@@ -39,7 +41,7 @@ def left_ms(node):
 
 def ask(node, *words):
     """Sends SHUTDOWN on a connection that stays open."""
-    connection = node.connect(timeout=10.0)
+    connection = node.connect()
     connection.send('SHUTDOWN', *words)
     return connection
 
@@ -51,12 +53,12 @@ def test_a_replica_that_is_behind_is_waited_for(pair, way):
         ask(primary)
     else:
         primary.process.send_signal(getattr(signal, way))
-    wait_for(lambda: 0 < left_ms(primary) <= 8000, 'the end waits')
+    wait_for(lambda: 0 < left_ms(primary) <= 3600000, 'the end waits')
     writer = primary.connect()
     writer.send('SET', 'late', '1')
     assert primary.call('GET', 'linked') == b'1'
     replica.resume()
-    assert primary.process.wait(8) == 0
+    assert primary.process.wait(60) == 0
     with pytest.raises((Closed, OSError)):
         writer.read()  # Nobody was told that it is there.
     wait_for(lambda: replica.call('DBSIZE') == 41, 'the replica has everything')
@@ -69,7 +71,7 @@ def test_the_wait_has_an_end(pair):
     primary.call('CONFIG', 'SET', 'shutdown-timeout', 1)
     began = time.monotonic()
     primary.process.terminate()
-    assert primary.process.wait(6) == 0
+    assert primary.process.wait(60) == 0
     assert time.monotonic() - began >= 1
     assert 'Lagging replica 127.0.0.1:%d reported offset ' % replica.port in primary.log_text()
     assert '0 of 1 replicas are in sync when shutting down.' in primary.log_text()
@@ -78,12 +80,12 @@ def test_the_wait_has_an_end(pair):
 def test_now_and_a_timeout_of_zero_wait_for_nobody(pair):
     primary, _ = pair
     ask(primary, 'NOW')
-    assert primary.process.wait(4) == 0
+    assert primary.process.wait(60) == 0
     primary.options['shutdown-timeout'] = 0
     primary.write_conf()
     primary.start()
     primary.process.terminate()
-    assert primary.process.wait(4) == 0
+    assert primary.process.wait(60) == 0
 
 
 def test_it_can_be_called_off(pair):
@@ -107,7 +109,7 @@ def test_it_can_be_called_off(pair):
     primary.process.terminate()  # As if nobody had ever asked.
     wait_for(lambda: left_ms(primary) > 0, 'another end waits')
     replica.resume()
-    assert primary.process.wait(8) == 0
+    assert primary.process.wait(60) == 0
     wait_for(lambda: replica.call('GET', 'late') == b'1', 'the replica has everything')
 
 
@@ -119,7 +121,7 @@ def test_who_insists_ends_it_at_once(pair):
     time.sleep(0.3)
     assert primary.is_running()
     primary.process.send_signal(signal.SIGINT)
-    assert primary.process.wait(2) == 1
+    assert primary.process.wait(60) == 1
 
 
 def test_signals_stand_for_words(lab):
@@ -129,13 +131,13 @@ def test_signals_stand_for_words(lab):
         node.call('CONFIG', 'SET', 'shutdown-on-sigint', 'save nosave')
     node.call('SET', 'k', '1')
     node.process.terminate()
-    assert node.process.wait(5) == 0
+    assert node.process.wait(60) == 0
     node.start()
     assert node.call('GET', 'k') == b'1'
     node.call('CONFIG', 'SET', 'save', '900 1')
     node.call('SET', 'k', '2')
     node.process.send_signal(signal.SIGINT)
-    assert node.process.wait(5) == 0
+    assert node.process.wait(60) == 0
     node.start()
     assert node.call('GET', 'k') == b'1'
 
@@ -145,7 +147,7 @@ def test_a_replica_that_goes_is_waited_for_no_longer(pair):
     primary.process.terminate()
     wait_for(lambda: left_ms(primary) > 0, 'the end waits')
     replica.kill()
-    assert primary.process.wait(3) == 0
+    assert primary.process.wait(60) == 0
 
 
 def test_replicas_of_a_replica_are_waited_for(lab, workers):
@@ -161,7 +163,7 @@ def test_replicas_of_a_replica_are_waited_for(lab, workers):
     replica.process.terminate()
     wait_for(lambda: left_ms(replica) > 0, 'the end waits')
     last.resume()
-    assert replica.process.wait(8) == 0
+    assert replica.process.wait(60) == 0
     wait_for(lambda: last.call('DBSIZE') == 41, 'the last one has everything')
 
 
@@ -174,7 +176,7 @@ def test_a_replica_that_is_being_synchronised_is_waited_for(lab, workers):
     replica.call('REPLICAOF', '127.0.0.1', primary.port)
     wait_for(lambda: primary.info('replication')['connected_slaves'] == '1', 'it has asked')
     primary.process.terminate()
-    assert primary.process.wait(9) == 0
+    assert primary.process.wait(60) == 0
     wait_for(lambda: replica.call('DBSIZE') == 100, 'the replica has everything')
 
 
@@ -194,7 +196,7 @@ def test_an_end_that_fails_lets_writes_go_on(lab, workers):
     answer = writer.read()
     assert answer == b'OK' or answer.code == 'MISCONF'  # Served, one way or the other.
     ask(primary, 'FORCE')
-    assert primary.process.wait(5) == 0
+    assert primary.process.wait(60) == 0
 
 
 @pytest.mark.parametrize('words', [('SAVE',), ('SAVE', 'NOW')], ids=['save', 'now'])
@@ -216,9 +218,9 @@ def test_what_was_answered_is_in_the_last_snapshot(lab, workers, words):
             writer.start()
         time.sleep(0.05)
         ask(node, *words)
-        assert node.process.wait(5) == 0
+        assert node.process.wait(60) == 0
         for writer in writers:
-            writer.join(5)
+            writer.join(60)
         node.start()
         for number, count in enumerate(seen):
             assert int(node.call('GET', 'c%d' % number) or 0) >= count  # A slow writer may not have begun.
@@ -257,7 +259,7 @@ def test_a_replica_that_never_said_anything_has_nothing(lab, workers):
     wait_for(lambda: node.call('SET', 'k', '1') == b'OK', 'it counts now')
     assert client.call('WAIT', 1, 50) == 1
     node.process.terminate()
-    assert node.process.wait(9) == 0
+    assert node.process.wait(60) == 0
     assert '0 of 1 replicas are in sync when shutting down.' in node.log_text()
 
 
@@ -266,9 +268,9 @@ def shard(lab, workers):
     """Three primaries, the first of which has two replicas."""
     if is_stand_in():
         pytest.skip('redis-server 7.0 has no such words')
-    cluster = lab.cluster(primaries=3, replicas=0, workers=workers)
+    cluster = lab.cluster(primaries=3, replicas=0, options=CALM, workers=workers)
     primary = cluster.nodes[0]
-    replicas = [lab.cluster_node(workers=workers) for _ in range(2)]
+    replicas = [lab.cluster_node(CALM, workers=workers) for _ in range(2)]
     for replica in replicas:
         replica.call('CLUSTER', 'MEET', '127.0.0.1', primary.port)
     wait_for(lambda: all(b' connected 0' in node.call('CLUSTER', 'NODES') for node in replicas), 'they know the owners')
@@ -316,7 +318,7 @@ def test_a_replica_takes_over_before_the_end(shard, way):
         if is_stand_in():
             primary.call('CONFIG', 'SET', 'shutdown-on-sigterm', 'failover')
         primary.process.send_signal(signal.SIGTERM)
-    assert primary.process.wait(10) == 0
+    assert primary.process.wait(60) == 0
     # The winner's ROLE changes only when that is on its disk. Its clients wait until then.
     assert sum(serves(replica, 'counter{06S}') for replica in replicas) == 1, 'one has taken over when the process has ended'
     roles = [replica.role() for replica in replicas]
@@ -332,11 +334,11 @@ def test_a_node_that_the_cluster_needs_may_refuse(shard):
         with pytest.raises(ReplyError, match='Errors trying to SHUTDOWN'):
             primary.call('SHUTDOWN', *words)
     ask(replicas[0], 'SAFE')
-    assert replicas[0].process.wait(10) == 0
+    assert replicas[0].process.wait(60) == 0
     ask(primary, 'SAFE', 'FORCE')
-    assert primary.process.wait(10) == 0
+    assert primary.process.wait(60) == 0
     ask(cluster.nodes[1], 'FAILOVER')
-    assert cluster.nodes[1].process.wait(10) == 0, 'there is nobody to take over'
+    assert cluster.nodes[1].process.wait(60) == 0, 'there is nobody to take over'
 
 
 @pytest.mark.skipif(is_stand_in(), reason='redis-server 7.0 has no such words')

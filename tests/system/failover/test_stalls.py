@@ -3,7 +3,6 @@ import contextlib
 import ctypes
 import os
 import pathlib
-import subprocess
 import time
 
 import pytest
@@ -15,25 +14,6 @@ TIMEOUT_S = 1
 OPTIONS = {'cluster-node-timeout': TIMEOUT_S * 1000, 'enable-debug-command': 'yes'}
 KEY = '3560'  # Its slot is 0.
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_ALL = 17, 0x4206, 0x4207, 0x40000000
-
-# While the file $STUCK_WHILE exists, the call that $STUCK_CALL names hangs on an increment of the append-only file.
-STUCK_DISK = r'''
-#define _GNU_SOURCE
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/syscall.h>
-#include <unistd.h>
-static void hang(const char *call, int fd) {
-    char link[64], path[512] = "";
-    if (strcmp(getenv("STUCK_CALL"), call) != 0) return;
-    snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
-    if (readlink(link, path, sizeof(path) - 1) < 0 || strstr(path, ".incr.aof") == NULL) return;
-    for (int i = 0; i < 6000 && access(getenv("STUCK_WHILE"), F_OK) == 0; i++) usleep(10000);
-}
-ssize_t write(int fd, const void *data, size_t len) { hang("write", fd); return syscall(SYS_write, fd, data, len); }
-int fdatasync(int fd) { hang("sync", fd); return syscall(SYS_fdatasync, fd); }
-'''
 
 
 def start_shard(lab, options=None):
@@ -82,21 +62,6 @@ def stopped_thread(node, name):
         ptrace(PTRACE_DETACH, thread, None, None)
 
 
-def restart_with_stuck_disk(lab, primary, replica, call):
-    """Returns the file whose existence makes the disk hang."""
-    library, flag = os.path.join(lab.folder, 'stuck.so'), pathlib.Path(lab.folder, 'stuck')
-    subprocess.run(['cc', '-shared', '-fPIC', '-x', 'c', '-o', library, '-'], input=STUCK_DISK.encode(), check=True, timeout=60)
-    replica.call('CONFIG', 'SET', 'cluster-replica-no-failover', 'yes')
-    primary.kill()
-    primary.spawn(primary.conf_path, env={**os.environ, 'LD_PRELOAD': library, 'STUCK_CALL': call, 'STUCK_WHILE': str(flag),
-                                          'ASAN_OPTIONS': 'verify_asan_link_order=0'})
-    wait_for(lambda: primary.info('replication')['connected_slaves'] == '1', 'the replica is back')
-    wait_until_linked(primary, replica)
-    wait_for(lambda: replica.cluster_info()['cluster_state'] == 'ok', 'the primary counts as well')
-    replica.call('CONFIG', 'SET', 'cluster-replica-no-failover', 'no')
-    return flag
-
-
 def test_a_sleeping_primary_is_replaced_and_accepts_no_write_when_it_wakes(lab):
     primary, replica = start_shard(lab)
     with primary.connect() as sleeper, primary.connect() as other:
@@ -123,9 +88,9 @@ def test_one_stuck_worker_stops_the_writes_of_the_others(lab):
 
 
 @pytest.mark.parametrize('policy, call', [('always', 'sync'), ('everysec', 'write')])
-def test_a_primary_whose_replies_wait_for_a_stuck_disk_is_replaced(lab, policy, call):
+def test_a_primary_whose_replies_wait_for_a_stuck_disk_is_replaced(stuck_disk, lab, policy, call):
     primary, replica = start_shard(lab, {'appendonly': 'yes', 'appendfsync': policy})
-    restart_with_stuck_disk(lab, primary, replica, call).touch()
+    stuck_disk.hold(call, primary.folder + '/*/*.incr.aof')
     with primary.connect() as client:
         client.send('SET', KEY, 'stuck')
         wait_for_takeover(replica)
@@ -139,9 +104,9 @@ def assert_stays(replica, meanwhile=lambda: None):
         time.sleep(0.05)
 
 
-def test_a_stuck_fsync_that_no_reply_waits_for_is_no_stall(lab):
+def test_a_stuck_fsync_that_no_reply_waits_for_is_no_stall(stuck_disk, lab):
     primary, replica = start_shard(lab, {'appendonly': 'yes'})
-    restart_with_stuck_disk(lab, primary, replica, 'sync').touch()
+    stuck_disk.hold('sync', primary.folder + '/*/*.incr.aof')
     assert_stays(replica, lambda: primary.call('INCR', KEY))
 
 

@@ -289,7 +289,7 @@ def test_idle_clients_are_closed_after_timeout(lab, workers):
     node = lab.node({'timeout': 1}, workers=workers)
     with node.connect() as idle, node.connect() as busy:
         idle.call('PING')
-        deadline = time.monotonic() + 6
+        deadline = time.monotonic() + 60
         with pytest.raises(Closed):
             idle.socket.settimeout(0.3)
             while time.monotonic() < deadline:

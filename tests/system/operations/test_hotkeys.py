@@ -141,6 +141,7 @@ def test_slots_are_for_clusters(lab):
 
 
 def test_the_life_of_a_session(lab, workers):
+    began = time.time()
     with lab.node(workers=workers).connect() as connection:
         assert ask(connection, 'HOTKEYS', 'GET') is None
         assert ask(connection, 'HOTKEYS', 'STOP') is None
@@ -158,7 +159,7 @@ def test_the_life_of_a_session(lab, workers):
         assert report['tracking-active'] == 1 and report['selected-slots'] == [[0, 16383]]
         assert report['by-net-bytes'] == [b'a', 86, b'b', 32]
         assert report['total-net-bytes'] == report['net-bytes-all-commands-all-slots'] == 118
-        assert abs(report['collection-start-time-unix-ms'] / 1000 - time.time()) < 60
+        assert began - 1 < report['collection-start-time-unix-ms'] / 1000 <= time.time()
         assert ask(connection, 'HOTKEYS', 'STOP') == 'OK'
         connection.call('GET', 'a')
         stopped = session(connection)
@@ -178,7 +179,9 @@ def test_a_session_ends_by_itself(lab):
         wait_for(lambda: session(connection)['tracking-active'] == 0, 'the session is over')
         connection.call('SET', 'late', 1)
         report = session(connection)
-        assert report['by-cpu-time-us'] == [] and 1000 <= report['collection-duration-ms'] < 2000
+        assert report['by-cpu-time-us'] == [] and report['collection-duration-ms'] >= 1000
+        time.sleep(0.01)
+        assert session(connection)['collection-duration-ms'] == report['collection-duration-ms']
         assert ask(connection, 'HOTKEYS', 'STOP') is None
         assert ask(connection, 'HOTKEYS', 'START', 'METRICS', 1, 'CPU') == 'OK'
 

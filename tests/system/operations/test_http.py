@@ -97,7 +97,7 @@ def test_they_answer_while_everything_is_parked(lab, port):
 
 
 def test_a_start_that_loads_is_alive_and_not_ready(lab, port):
-    node = lab.node({'metrics-port': port, 'loading-wait': 0, 'key-load-delay': 200, 'enable-debug-command': 'yes'})
+    node = lab.node({'metrics-port': port, 'loading-wait': 0, 'key-load-delay': 3000, 'enable-debug-command': 'yes'})
     node.call('DEBUG', 'POPULATE', 10000)
     node.call('SAVE')
     node.stop()
@@ -110,6 +110,7 @@ def test_a_start_that_loads_is_alive_and_not_ready(lab, port):
         except ConnectionError:
             return False
         seen.add((status, text))
+        node.call('CONFIG', 'SET', 'key-load-delay', 20)
         return status == 200 or not (ask(port, '/livez')[0] == 200 and answers(port))
     wait_for(is_ready, 'it is ready', every=0.01)
     assert seen == {(503, 'dispatch: the data is being loaded\n'), (200, 'ok\n')}

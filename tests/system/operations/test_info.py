@@ -77,16 +77,17 @@ def test_redis_exporter_finds_what_it_draws(nodes):
     assert not missing
 
 
-def test_what_is_over_and_still_there_is_estimated(lab):
+def test_what_is_over_and_still_there_is_estimated(clock, lab):
     """A replica deletes only what its primary says: cut off from it, it keeps what is over."""
     primary = lab.node({'repl-diskless-sync-delay': 0})
     replica = lab.node({'replicaof': '127.0.0.1 %d' % primary.port})
     assert primary.info('stats')['expired_stale_perc'] == '0.00'
-    with primary.connect() as connection:
-        for i in range(300):
-            connection.call('SET', 'k%d' % i, 'v', 'PX', 1500)
-    wait_for(lambda: replica.call('DBSIZE') == 300, 'the replica has them')
-    primary.kill()
+    with clock.stopped():
+        with primary.connect() as connection:
+            for i in range(300):
+                connection.call('SET', 'k%d' % i, 'v', 'PX', 100)
+        wait_for(lambda: replica.call('DBSIZE') == 300, 'the replica has them')
+        primary.kill()
     wait_for(lambda: float(replica.info('stats')['expired_stale_perc']) > 50, 'most of its keys are over')
     assert replica.call('GET', 'k1') is None
 
@@ -95,7 +96,7 @@ def test_connections_that_migrate_keeps_are_counted(lab):
     source, target = lab.node(), lab.node()
     source.call('SET', 'key', 'value')
     assert source.info('stats')['migrate_cached_sockets'] == '0'
-    assert source.call('MIGRATE', '127.0.0.1', target.port, 'key', 0, 5000) == b'OK'
+    assert source.call('MIGRATE', '127.0.0.1', target.port, 'key', 0, 30000) == b'OK'
     assert source.info('stats')['migrate_cached_sockets'] == '1'
 
 

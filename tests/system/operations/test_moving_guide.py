@@ -100,7 +100,7 @@ class Operator:
     def end(self):
         for port in self.started:
             try:
-                with Connection(port, timeout=5) as connection:
+                with Connection(port, timeout=30) as connection:
                     connection.send('SHUTDOWN', 'NOSAVE', 'NOW', 'FORCE')
                     connection.read()
             except Exception:  # It is gone, or goes.

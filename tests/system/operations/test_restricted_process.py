@@ -206,7 +206,7 @@ def test_a_start_without_enough_threads_names_the_cause(lab):
         with contextlib.suppress(StartFailed):
             start(node, env)
             break
-        assert node.process.wait(10) == 1
+        assert node.process.wait(60) == 1
         assert "Can't start the thread '" in node.log_text()
     assert count > 5 and node.call('PING') == b'PONG'
 

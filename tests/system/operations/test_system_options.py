@@ -127,7 +127,7 @@ def test_a_replica_whose_disk_takes_nothing(lab, ignores, ends):
     spoil_disk(replica)
     primary.call('SET', 'key', 'value')
     if ends:
-        assert replica.process.wait(10) == 1
+        assert replica.process.wait(60) == 1
         assert 'replica-ignore-disk-write-errors' in replica.log_text()
     else:
         wait_for(lambda: replica.call('GET', 'key') == b'value', 'the write has arrived')

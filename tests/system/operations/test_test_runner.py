@@ -1,4 +1,5 @@
 """The tools of scripts/test: a check that did not run is no pass, and no process outlives a run."""
+import ast
 import json
 import os
 import pathlib
@@ -16,6 +17,7 @@ from results import Result  # noqa: E402
 
 SUPERVISE = os.path.join(ROOT, 'scripts', 'testing', 'supervise.py')
 LINT = os.path.join(ROOT, 'scripts', 'lint_scripts.py')
+ELAPSED = r'\b(monotonic|time|perf_counter|process_time|cpu_\w+)(_ns)?\(\w*\) - '
 
 
 def test_every_file_is_in_one_area():
@@ -131,3 +133,29 @@ def test_no_test_draws_without_the_seed():
     system = pathlib.Path(ROOT, 'tests', 'system')
     paths = [path for pattern in ('*.py', '*/*.py', 'programs/*.js') for path in system.glob(pattern)]
     assert [path.name for path in paths if unseeded.search(path.read_text())] == []
+
+
+def upper_bounds_on_time(text):
+    """The lines that assert an upper bound on `clock() - start`, or on a name that holds it. A deadline is no such bound."""
+    for scope in ast.parse(text).body:
+        if 'pytest.mark.deep' in map(ast.unparse, getattr(scope, 'decorator_list', [])):
+            continue
+        nodes = list(ast.walk(scope))
+        elapsed = ELAPSED
+        for node in nodes:
+            if isinstance(node, ast.Assign) and re.search(elapsed, ast.unparse(node.value)):
+                elapsed += '|^%s$' % re.escape(ast.unparse(node.targets[0]))
+        for part in (part for node in nodes if isinstance(node, ast.Assert) for part in ast.walk(node.test)):
+            if isinstance(part, ast.Compare):
+                for left, operator, right in zip([part.left, *part.comparators], part.ops, part.comparators):
+                    smaller = {ast.Lt: left, ast.LtE: left, ast.Gt: right, ast.GtE: right}.get(type(operator))
+                    if smaller and re.search(elapsed, ast.unparse(smaller)):
+                        yield part.lineno
+
+
+def test_no_test_asserts_an_upper_bound_on_time():
+    sample = 'def f():\n took = time.time() - a\n assert took > 1\n assert 1 < took < 2\n assert 2 > time.time() - a'
+    assert list(upper_bounds_on_time(sample)) == [4, 5]
+    texts = {path.name: path.read_text() for path in pathlib.Path(ROOT, 'tests', 'system').glob('*/test_*.py')}
+    found = [(name, line) for name, text in texts.items() if re.search(ELAPSED, text) for line in upper_bounds_on_time(text)]
+    assert not found, 'prove it by order or by a counter, or measure it in scripts/bench_worst_cases.py'

@@ -134,8 +134,9 @@ def test_the_log_has_effects_selects_and_whole_units(lab):
 
 def test_timestamps(lab):
     node = lab.node({**AOF, 'aof-timestamp-enabled': 'yes'})
+    began = int(time.time())
     node.call('SET', 'k', 'v')
-    assert re.match(rb'#TS:%d\d\r\n\*2\r\n\$6\r\nSELECT' % (int(time.time()) // 10), increment(node))
+    assert began - 1 <= int(re.match(rb'#TS:(\d+)\r\n\*2\r\n\$6\r\nSELECT', increment(node))[1]) <= time.time()
     before = digest(node)
     assert digest(crash(node)) == before
 
@@ -200,7 +201,7 @@ def prepared(lab, options=None, **kwargs):
 def refusal(node):
     with pytest.raises(StartFailed):
         node.start()
-    assert node.process.wait(10) == 1
+    assert node.process.wait(60) == 1
     return node.log_text()
 
 
@@ -422,7 +423,7 @@ def test_a_crash_amid_the_first_files_is_no_lost_manifest(lab, monkeypatch, mome
 
 def end_before_the_first_base(node):
     """Switches the log on, and kills the node when the base is begun; then the log is on from the start."""
-    node.call('CONFIG', 'SET', 'rdb-key-save-delay', '10000')
+    node.call('CONFIG', 'SET', 'rdb-key-save-delay', '200000')
     node.call('CONFIG', 'SET', 'appendonly', 'yes')
     assert node.info('persistence')['aof_rewrite_in_progress'] == '1'
     node.options['appendonly'] = 'yes'
@@ -505,28 +506,29 @@ def test_an_end_by_force_before_the_first_base_leaves_what_it_saved(lab):
     node.call('CONFIG', 'SET', 'appendonly', 'yes')
     with pytest.raises(Closed):
         node.call('SHUTDOWN', 'SAVE', 'FORCE')
-    node.process.wait(10)
+    node.process.wait(60)
     node.start()
     assert node.call('DBSIZE') == 201
 
 
-def test_a_replica_that_ends_before_its_log_has_begun_anew_keeps_the_data_of_its_primary(lab, workers):
+def test_a_replica_that_ends_before_its_log_has_begun_anew_keeps_the_data_of_its_primary(stuck_disk, lab, workers):
     primary = lab.node({'repl-diskless-sync-delay': 0}, workers=workers)
     primary.fill(300, 'new')
     replica = lab.node(AOF, workers=workers)
     replica.fill(400, 'dead')
-    replica.call('CONFIG', 'SET', 'rdb-key-save-delay', '10000')
+    stuck_disk.hold('sync', replica.folder + '/*/temp-rewriteaof*')
     replica.follow(primary)
+    wait_for(lambda: stuck_disk.count > 0, 'the new base is being written')
     assert replica.info('persistence')['aof_rewrite_in_progress'] == '1'
     primary.kill()
     replica.kill()
+    stuck_disk.release()
     # The clock was set back, or all was written within one of its ticks.
     dumped_ns = os.stat(os.path.join(replica.folder, 'dump.rdb')).st_mtime_ns
     for name in files(replica):
         os.utime(os.path.join(folder(replica), name), ns=(dumped_ns, dumped_ns))
     replica.start()
     assert replica.call('DBSIZE') == 300 and replica.call('GET', 'key:1') == b'new'
-    replica.call('CONFIG', 'SET', 'rdb-key-save-delay', '0')
     wait_for(lambda: replica.info('persistence')['aof_rewrite_in_progress'] == '0', 'the log has a base')
     replica.call('SET', 'later', 'x')
     assert crash(replica).call('DBSIZE') == 301
@@ -821,11 +823,11 @@ def test_waitaof(lab):
     primary = lab.node({**AOF, 'repl-diskless-sync-delay': 0}, workers=4)
     with primary.connect() as client:
         client.call('SET', 'k', 'v')
-        assert client.call('WAITAOF', '1', '0', '5000') == [1, 0]
+        assert client.call('WAITAOF', '1', '0', '0') == [1, 0]
         client.call('SET', 'k', 'w')
         began = time.monotonic()
         assert client.call('WAITAOF', '1', '1', '200')[1] == 0
-        assert 0.15 < time.monotonic() - began < 5
+        assert time.monotonic() - began > 0.15
         with pytest.raises(ReplyError, match='value is out of range, value must between 0 and 1'):
             client.call('WAITAOF', '2', '0', '0')
     replica = lab.node({**AOF, 'replicaof': '127.0.0.1 %d' % primary.port})
@@ -835,7 +837,7 @@ def test_waitaof(lab):
         replica.connect().call('WAITAOF', '0', '0', '0')
     with primary.connect() as client:
         client.call('SET', 'k', 'x')
-        assert client.call('WAITAOF', '1', '1', '8000') == [1, 1]
+        assert client.call('WAITAOF', '1', '1', '0') == [1, 1]
     replica.kill()
     replica.options.pop('replicaof')
     replica.write_conf()
@@ -852,7 +854,7 @@ def test_waitaof_waits_for_the_first_base(lab, workers):
         client.call('CONFIG', 'SET', 'appendonly', 'yes')
         assert client.call('WAITAOF', 1, 0, 50) == [0, 0]
         client.call('CONFIG', 'SET', 'rdb-key-save-delay', 0)
-        assert client.call('WAITAOF', 1, 0, 9000) == [1, 0]
+        assert client.call('WAITAOF', 1, 0, 0) == [1, 0]
         assert node.info('persistence')['aof_rewrite_in_progress'] == '0'
     node.options['appendonly'] = 'yes'
     node.write_conf()
@@ -928,7 +930,7 @@ def test_a_full_disk_ends_a_server_that_always_fsyncs(lab):
     limit_file_size(node, 4096)
     with pytest.raises((OSError, AssertionError, EOFError, Exception)):
         node.call('SET', 'big', 'x' * 10000)
-    assert node.process.wait(10) == 1
+    assert node.process.wait(60) == 1
     assert "Can't recover from AOF write error when the AOF fsync policy is 'always'" in node.log_text()
     node.start()
     assert node.call('GET', 'k') == b'v'

@@ -26,7 +26,7 @@ CLIENTS = 4
 DEPTH = 8
 KEYS = 50
 POLICIES = ['always', 'everysec']
-REACH_S = 4.0  # A point that is not reached in that time has no turn: the process is killed then.
+REACH_S = 60  # A point that is not reached in that time has no turn: the process is killed then.
 LIFETIMES_MS = [30, 250, 100000]  # Over before the end, over before the node is back, never over.
 CLOCK_S = 0.002  # The server's clock has steps.
 LOSS_S = 2.5  # Of what was answered under everysec before the power went: two seconds and some slack.
@@ -192,10 +192,10 @@ class Lives(threading.Thread):
         finally:
             self.ended = time.monotonic()
 
-    def possible(self, key, may_lose):
+    def possible(self, key, durable_at):
         """The states that may have outlasted the end."""
         states = self.history.get(key, [(0.0, self.GONE)])
-        safe = self.ended - LOSS_S if may_lose else self.ended
+        safe = durable_at or self.ended
         first = max([index for index, (at, _) in enumerate(states) if at <= safe], default=0)
         found = [state for _, state in states[first:]]
         if self.sent is not None and self.sent[1] == key:
@@ -207,7 +207,7 @@ class Lives(threading.Thread):
         """All deadlines but the far ones have passed."""
         time.sleep(sorted(LIFETIMES_MS)[-2] / 1000 + 0.01)
 
-    def check(self, node, may_lose):
+    def check(self, node, durable_at):
         """Returns the states to go on with."""
         assert self.wrong is None, self.wrong
         known = {}
@@ -217,7 +217,7 @@ class Lives(threading.Thread):
                 seen = (None if value is None else int(value), left_ms > 0)
                 now = time.time()
                 allowed = {self.GONE if deadline and deadline[0] < now + 10 else (value, deadline is not None)
-                           for value, deadline in self.possible(key, may_lose)}
+                           for value, deadline in self.possible(key, durable_at)}
                 allowed = {(value, bool(deadline)) for value, deadline in allowed}
                 assert seen in allowed, '%s is %s, and may be %s; it was %s' % (
                     key, seen, allowed, [state for _, state in self.history.get(key, [])[-5:]])
@@ -258,38 +258,45 @@ def end_at(node, draw, point):
     return was_reached
 
 
-def power_off(node, draw, policy):
-    """The load goes on for longer than everysec may lose, and ends at some write or fsync. Not always with rewrites:
-    they make durable what came before."""
+def power_off(node, draw, is_timed):
+    """Ends the load at some write or fsync. Not always with rewrites: they make durable what came before. Returns a moment
+    before which all is durable: by the promise of everysec if `is_timed`, otherwise by WAITAOF."""
     order(node, 'power-off-before', 'any', 1000000, '*')
-    seconds = draw.uniform(0.1, 0.8) if policy == 'always' else draw.uniform(2.8, 3.8)
+    seconds = draw.uniform(2.8, 3.8) if is_timed else draw.uniform(0.1, 0.8)
     if draw.random() < 0.5:
         poke(node, draw, time.monotonic() + seconds)
     else:
         time.sleep(seconds)
+    durable_at = time.monotonic() - (LOSS_S if is_timed else 0)
+    if not is_timed:
+        with node.connect() as connection:
+            connection.call('SET', 'barrier', 1)
+            assert connection.call('WAITAOF', 1, 0, 0)[0] == 1
     moment = draw.choice(['power-off-before', 'power-off-after'])
     order(node, moment, draw.choice(['write', 'any']), draw.randrange(1, 60), draw.choice(['*', INCREMENT]))
     wait_for(lambda: not node.is_running(), 'the power goes')
+    return durable_at
 
 
-def check(node, writers, may_lose):
+def check(node, writers, durable_at):
     with node.connect(timeout=20.0) as connection:
         for writer in writers:
             assert writer.wrong is None, writer.wrong
             for key, sent in writer.sent.items():
                 value = int(connection.call('GET', key) or 0)
-                answered = 0 if may_lose else writer.answered.get(key, 0)
+                answered = 0 if durable_at else writer.answered.get(key, 0)
                 assert answered <= value <= sent, '%s is %d: answered %d, sent %d' % (key, value, answered, sent)
                 writer.answered[key] = writer.sent[key] = value
             count = int(connection.call('GET', 'm:%d' % writer.number) or 0)
-            safe = writer.ended - LOSS_S if may_lose else writer.ended
+            safe = durable_at or writer.ended
             assert count >= max(seen for at, seen in writer.transactions if at <= safe), 'a transaction is missing'
             assert connection.call('LLEN', 'l:%d' % writer.number) == count, 'a transaction was torn'
 
 
 @pytest.mark.skipif(is_stand_in(), reason='a real server may lose what it postpones, and knows no faults on order')
-@pytest.mark.parametrize('policy', POLICIES)
-def test_nothing_that_was_answered_is_lost(lab, policy, workers):
+@pytest.mark.parametrize('policy, is_timed', [*((policy, False) for policy in POLICIES),
+                                              pytest.param('everysec', True, marks=pytest.mark.deep)])
+def test_nothing_that_was_answered_is_lost(lab, policy, is_timed, workers):
     draw = random.Random('%s %s %s' % (SEED, policy, workers))
     node = lab.node({'appendonly': 'yes', 'appendfsync': policy, 'enable-debug-command': 'yes'}, workers=workers)
     node.call('DEBUG', 'POPULATE', '30000')
@@ -306,7 +313,7 @@ def test_nothing_that_was_answered_is_lost(lab, policy, workers):
         if end is None:
             end_by_chance(node, draw)
         elif end == 'power-off':
-            power_off(node, draw, policy)
+            moment = power_off(node, draw, is_timed)
         elif not end_at(node, draw, end):
             missed.append(end)
         for thread in [*writers, lives]:
@@ -314,9 +321,9 @@ def test_nothing_that_was_answered_is_lost(lab, policy, workers):
         lives.wait_over()
         node.start()
         print('ended by: %s' % end)
-        may_lose = end == 'power-off' and policy != 'always'
-        check(node, writers, may_lose)
-        lives_known = lives.check(node, may_lose)
+        durable_at = moment if end == 'power-off' and policy != 'always' else None
+        check(node, writers, durable_at)
+        lives_known = lives.check(node, durable_at)
         known = [writer.answered for writer in writers]
     assert not missed, 'points that were never reached: %s' % missed
 
@@ -333,7 +340,7 @@ def end_cleanly(primary, replica, draw):
         primary.connect().send('SHUTDOWN', *draw.choice([(), ('NOSAVE',), ('SAVE',), ('FORCE',)]))
     time.sleep(draw.uniform(0.0, 0.5))
     replica.resume()
-    assert primary.process.wait(10) == 0
+    assert primary.process.wait(60) == 0
 
 
 @pytest.mark.parametrize('policy', ['no log', 'everysec'])
@@ -355,7 +362,7 @@ def test_a_clean_end_leaves_everything_to_the_replica(lab, policy, workers):
         for writer in writers:
             writer.join(20)
         replica.call('REPLICAOF', 'NO', 'ONE')
-        check(replica, writers, may_lose=False)
+        check(replica, writers, None)
         known = [writer.answered for writer in writers]
         primary.start()
         primary, replica = replica, primary

@@ -36,7 +36,7 @@ def test_always_ends_the_process_rather_than_answer(lab, workers, operation, err
     order(node, error, operation, 1, '*.incr.aof')
     with pytest.raises((Closed, OSError)):
         node.call('INCR', 'n')
-    assert node.process.wait(10) == 1
+    assert node.process.wait(60) == 1
     assert ("Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting..." in node.log_text()
             or "Can't persist AOF for fsync error when the AOF fsync policy is 'always': " in node.log_text())
     node.start()

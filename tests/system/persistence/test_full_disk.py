@@ -70,7 +70,7 @@ def test_a_full_disk_ends_a_node_that_promised_always(lab, disk):
     node = lab.node({'appendonly': 'yes', 'appendfsync': 'always', 'dir': disk})
     answered = []
     assert write_until_refused(node, answered) is None
-    assert node.process.wait(10) == 1
+    assert node.process.wait(60) == 1
     assert 'No space left on device' in node.log_text()
     with open(os.path.join(disk, 'appendonlydir', 'appendonly.aof.1.incr.aof'), 'rb') as log:
         assert log.read(3) == b'*2\r'
@@ -160,7 +160,7 @@ def test_a_forced_end_needs_no_room(lab, disk):
     fill(disk)
     node.call('SET', 'answered', VALUE)
     node.connect().send('SHUTDOWN', 'FORCE')
-    assert node.process.wait(5) == 0
+    assert node.process.wait(60) == 0
 
 
 # -- a start --
@@ -227,7 +227,7 @@ def test_a_log_that_has_no_base_yet_refuses_writes_until_there_is_room(lab, disk
     for i in range(100):
         node.call('SET', 'key:%d' % i, VALUE)
     node.call('SAVE')
-    node.call('CONFIG', 'SET', 'rdb-key-save-delay', 20000)
+    node.call('CONFIG', 'SET', 'rdb-key-save-delay', 1000000)
     node.call('CONFIG', 'SET', 'appendonly', 'yes')
     node.kill()
     fill(disk)

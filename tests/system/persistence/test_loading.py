@@ -10,7 +10,7 @@ from resp import Closed, Connection, ReplyError
 def asks(node, *words):
     """A reply, or an error, or None while nobody listens."""
     try:
-        with Connection(node.port, timeout=5) as connection:
+        with Connection(node.port, timeout=30) as connection:
             connection.send(*words)
             return connection.read()
     except (OSError, Closed):
@@ -19,7 +19,7 @@ def asks(node, *words):
 
 @pytest.mark.parametrize('kind', ['dump', 'log', 'log without base'])
 def test_clients_hear_that_it_loads(lab, workers, kind):
-    options = {'loading-wait': 0, 'key-load-delay': 60, 'enable-debug-command': 'yes', 'save': '""',
+    options = {'loading-wait': 0, 'key-load-delay': 2000, 'enable-debug-command': 'yes', 'save': '""',
                'appendonly': 'no' if kind == 'dump' else 'yes'}
     node = lab.node(options, workers=workers)
     with node.connect() as connection:
@@ -52,6 +52,8 @@ def test_clients_hear_that_it_loads(lab, workers, kind):
             info = asks(node, 'INFO').decode()
             if 'loading:1' in info:
                 seen.append(info)
+            if len(seen) == 5:
+                node.call('CONFIG', 'SET', 'key-load-delay', 0)
         time.sleep(0.01)
     assert node.call('DEBUG', 'DIGEST') == digest and node.call('DBSIZE') == count
     assert seen, 'it was loaded before anybody could ask'
@@ -156,11 +158,12 @@ def test_a_start_with_little_or_nothing_is_a_short_wait(lab, workers, options):
 
 
 def test_clients_wait_only_so_long(lab):
-    node = lab.node({'save': '""', 'loading-wait': 1, 'key-load-delay': 60, 'enable-debug-command': 'yes'})
+    node = lab.node({'save': '""', 'loading-wait': 1, 'key-load-delay': 2000, 'enable-debug-command': 'yes'})
     node.call('DEBUG', 'POPULATE', 20000, 'key', 50)
     node.call('SAVE')
     node.stop()
     node.spawn(node.conf_path)
-    first = wait_for(lambda: asks(node, 'PING'), 'it listens', every=0)
+    first = wait_for(lambda: asks(node, 'PING'), 'it listens', every=0.005)
     assert isinstance(first, ReplyError) and first.code == 'LOADING'
+    node.call('CONFIG', 'SET', 'key-load-delay', 0)
     wait_for(lambda: asks(node, 'DBSIZE') == 20000, 'all is there')

@@ -116,7 +116,7 @@ def test_damage_behind_a_module_is_not_skipped(lab):
 
 @pytest.mark.parametrize('load', ['disabled', 'swapdb'])
 def test_a_replica_follows_a_primary_with_modules(lab, load):
-    primary = FakePrimary(DUMP, COMMANDS, timeout=60)
+    primary = FakePrimary(DUMP, COMMANDS)
     node = lab.node({**SKIP, 'repl-diskless-load': load})
     node.call('REPLICAOF', '127.0.0.1', primary.port)
     wait_for(lambda: node.info('keyspace').get('db0', '').startswith('keys=4,'), 'the stream is applied')

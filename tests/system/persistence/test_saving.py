@@ -48,7 +48,7 @@ def test_who_asks_for_a_save_that_fails_hears_of_it_and_nobody_else(lab, workers
 def test_only_who_asked_for_a_save_waits_for_it(lab, workers):
     node = lab.node(DEBUG, workers=workers)
     node.call('DEBUG', 'POPULATE', 2000)
-    node.call('CONFIG', 'SET', 'rdb-key-save-delay', 1000)
+    node.call('CONFIG', 'SET', 'rdb-key-save-delay', 30000)
     with node.connect() as asking:
         asking.send('SAVE')
         asking.send('GET', 'key:0')
@@ -60,13 +60,16 @@ def test_only_who_asked_for_a_save_waits_for_it(lab, workers):
         assert node.call('SET', 'new', 'key') == b'OK'
         assert node.info('clients')['blocked_clients'] == '1'
         assert persistence(node, 'rdb_bgsave_in_progress') == '1'
+        node.call('CONFIG', 'SET', 'rdb-key-save-delay', 0)
         assert asking.read() == b'OK'
         assert asking.read() == b'changed'
     # One that nobody waits for any more is finished all the same.
+    node.call('CONFIG', 'SET', 'rdb-key-save-delay', 30000)
     with node.connect() as leaving:
         leaving.send('SAVE')
         wait_for(lambda: persistence(node, 'rdb_bgsave_in_progress') == '1', 'the save has begun')
     node.call('DEL', 'new')
+    node.call('CONFIG', 'SET', 'rdb-key-save-delay', 0)
     wait_for(lambda: persistence(node, 'rdb_bgsave_in_progress') == '0', 'the save has ended')
     node.kill()
     node.start()
@@ -291,7 +294,7 @@ def test_nodes_that_keep_nothing_keep_no_files_of_replication(lab, is_late):
 @ours_only
 def test_a_replica_is_sent_the_file_that_was_made_for_it(lab):
     """Wherever `dir` is by then."""
-    primary = lab.node({**DEBUG, 'save': '""', 'repl-diskless-sync': 'no', 'rdb-key-save-delay': '200'}, workers=2)
+    primary = lab.node({**DEBUG, 'save': '""', 'repl-diskless-sync': 'no', 'rdb-key-save-delay': '10000'}, workers=2)
     other = os.path.join(primary.folder, 'other')
     os.mkdir(other)
     primary.call('CONFIG', 'SET', 'dir', other)

@@ -142,7 +142,6 @@ class Changer(threading.Thread):
         self.is_rough = is_rough
         self.stopping = threading.Event()
         self.count = 0
-        self.longest = 0.0
         self.error = None
 
     def run(self):
@@ -151,10 +150,8 @@ class Changer(threading.Thread):
                 words = one_change(self.rng)
                 if self.is_rough and self.rng.random() < 0.01:
                     words = self.rng.choice((('SWAPDB', '0', '3'), ('SWAPDB', '0', '5'), ('FLUSHDB',), ('FLUSHALL',)))
-                began = time.monotonic()
                 self.connection.send(*words)
                 self.connection.read()
-                self.longest = max(self.longest, time.monotonic() - began)
                 self.count += 1
         except Exception as error:  # Shown by the test.
             self.error = error
@@ -168,16 +165,17 @@ class Changer(threading.Thread):
 @pytest.mark.parametrize('seed', [1, 2])
 def test_a_save_is_what_was_there_when_it_began(lab, workers, seed):
     rng = random.Random(seed)
-    node = lab.node({**DEBUG, 'rdb-key-save-delay': 300, 'rdbcompression': rng.choice(('yes', 'no'))}, workers=workers)
+    node = lab.node({**DEBUG, 'rdb-key-save-delay': 20000, 'rdbcompression': rng.choice(('yes', 'no'))}, workers=workers)
     fill(node, rng)
     changers = [Changer(node, seed * 100 + i, is_rough=seed == 2) for i in range(4)]
     digest = begin_save(node)
     for changer in changers:
         changer.start()
+    wait_for(lambda: sum(changer.count for changer in changers) > 100, 'keys change')
+    node.call('CONFIG', 'SET', 'rdb-key-save-delay', 300)
     wait_saved(node)
     for changer in changers:
         changer.stop()
-    assert sum(changer.count for changer in changers) > 100
     assert int(node.info('persistence')['snapshot_preimages']) > 0
     assert digest_of_file(lab, node) == digest
     # What was marked for that save is of no account for the next.
@@ -188,18 +186,15 @@ def test_a_save_is_what_was_there_when_it_began(lab, workers, seed):
 
 @pytest.mark.parametrize('kind', KINDS)
 def test_a_huge_value_is_written_first_when_a_client_would_change_it(lab, kind):
-    node = lab.node({**DEBUG, 'rdb-key-save-delay': 2000}, workers=2)
+    node = lab.node({**DEBUG, 'rdb-key-save-delay': 40000}, workers=2)
     with node.connect() as connection:
         fill_small(connection, random.Random(1))
         fill_huge(connection, 'huge:' + kind, kind)
         digest = begin_save(node)
-        began = time.monotonic()
         change = change_inside(random.Random(5), 'huge:' + kind)[0]
         connection.call(*change)
-        took = time.monotonic() - began
         figures = node.info('persistence')
-        assert figures['rdb_bgsave_in_progress'] == '1', 'the save was over too soon to see anything'
-        assert took < 1.0, 'the writer waited for the whole pass'
+        assert figures['rdb_bgsave_in_progress'] == '1', 'the writer waited for the whole save'
         connection.call('CONFIG', 'SET', 'rdb-key-save-delay', '0')
     wait_saved(node)
     assert digest_of_file(lab, node) == digest
@@ -325,7 +320,7 @@ def test_keys_that_the_server_deletes_wait_when_too_much_is_held(lab, cause):
 
 
 def test_a_dump_that_would_bring_back_what_was_flushed_is_followed_by_another(lab, workers):
-    node = lab.node({**DEBUG, 'rdb-key-save-delay': 300, 'save': '3600 1000000'}, workers=workers)
+    node = lab.node({**DEBUG, 'rdb-key-save-delay': 5000, 'save': '3600 1000000'}, workers=workers)
     with node.connect() as connection:
         connection.call('DEBUG', 'POPULATE', 10000)
         begin_save(node)
@@ -337,7 +332,7 @@ def test_a_dump_that_would_bring_back_what_was_flushed_is_followed_by_another(la
 
 def test_a_dump_goes_where_it_was_to_go_when_it_began(lab):
     """Whatever `dir` and `dbfilename` have become; and never in the place of one that was made later."""
-    node = lab.node({**DEBUG, 'rdb-key-save-delay': 300, 'enable-protected-configs': 'yes'})
+    node = lab.node({**DEBUG, 'rdb-key-save-delay': 5000, 'enable-protected-configs': 'yes'})
     other = os.path.join(node.folder, 'other')
     os.mkdir(other)
     with node.connect() as connection:

@@ -7,9 +7,9 @@ const ports = words.map(Number);
 // Runs the program's body and ends the process, whatever timers and sockets are left.
 function run(body) {
   const watchdog = setTimeout(() => {
-    console.error('not done after 20 seconds');
+    console.error('not done after 90 seconds');
     process.exit(1);
-  }, 20000);
+  }, 90000);
   body({ isCluster: mode === 'cluster', ports }).then(() => {
     clearTimeout(watchdog);
     console.log('ok');
@@ -22,9 +22,9 @@ function run(body) {
 
 // Resolves when `claim()` is true.
 async function waitFor(claim, what) {
-  const deadline = Date.now() + 5000;
+  const deadline = Date.now() + 60000;
   while (!claim()) {
-    if (Date.now() > deadline) throw new Error(`not so after 5 seconds: ${what}`);
+    if (Date.now() > deadline) throw new Error(`not so after 60 seconds: ${what}`);
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
 }

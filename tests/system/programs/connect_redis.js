@@ -17,14 +17,14 @@ run(async ({ isCluster, ports }) => {
     : createClient({ url: `redis://127.0.0.1:${ports[0]}` });
   await client.connect();
   const store = new RedisStore({ client, prefix: 'app:', ttl: 100 });
-  const cookie = new session.Cookie({ maxAge: 50000 });
+  const cookie = new session.Cookie({ maxAge: 5000000 });
   for (let i = 0; i < 50; i++) await call(store, 'set', `s${i}`, { cookie, user: i });
   assert.strictEqual((await call(store, 'get', 's7')).user, 7);
   assert(!(await call(store, 'get', 'none')));
   const left = await client.ttl('app:s7');
-  assert(left > 40 && left <= 50, `${left} seconds left`);
-  await call(store, 'touch', 's7', { cookie: new session.Cookie({ maxAge: 90000 }) });
-  assert((await client.ttl('app:s7')) > 80);
+  assert(left > 4000 && left <= 5000, `${left} seconds left`);
+  await call(store, 'touch', 's7', { cookie: new session.Cookie({ maxAge: 9000000 }) });
+  assert((await client.ttl('app:s7')) > 8000);
   await call(store, 'destroy', 's7');
   assert(!(await call(store, 'get', 's7')));
   await call(store, 'set', 'short', { cookie: new session.Cookie({ maxAge: 1000 }), user: 1 });

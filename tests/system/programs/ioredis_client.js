@@ -18,7 +18,7 @@ function tlsOptions() {
 
 async function main() {
   const nodes = process.argv.slice(2).map((port) => ({ host: '127.0.0.1', port: Number(port) }));
-  const cluster = new Redis.Cluster(nodes, { redisOptions: { connectTimeout: 5000, tls: tlsOptions() }, scaleReads: 'master' });
+  const cluster = new Redis.Cluster(nodes, { redisOptions: { connectTimeout: 30000, tls: tlsOptions() }, scaleReads: 'master' });
   cluster.on('error', (error) => {
     console.error(error);
     process.exit(1);

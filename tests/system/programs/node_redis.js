@@ -7,10 +7,10 @@ const { createClient, createCluster } = require('redis');
 const { run, waitFor } = require('./common');
 
 async function types(client) {
-  assert.strictEqual(await client.set('nr:text', 'value', { EX: 100 }), 'OK');
+  assert.strictEqual(await client.set('nr:text', 'value', { EX: 10000 }), 'OK');
   assert.strictEqual(await client.get('nr:text'), 'value');
   const left = await client.ttl('nr:text');
-  assert(left > 90 && left <= 100);
+  assert(left > 9000 && left <= 10000);
   await client.hSet('nr:hash', { a: '1', b: '2' });
   assert.deepStrictEqual({ ...(await client.hGetAll('nr:hash')) }, { a: '1', b: '2' });
   await client.sAdd('nr:set', ['x', 'y', 'z']);

@@ -18,9 +18,9 @@ if ($argv[1] === 'cluster') {
     $client->connect('127.0.0.1', (int) $ports[0], 5);
 }
 $client->del('php:text', 'php:hash', 'php:zset', 'php:list', 'php:set', 'php:stream');
-same($client->set('php:text', 'value', ['EX' => 100]), true, 'set');
+same($client->set('php:text', 'value', ['EX' => 10000]), true, 'set');
 same($client->get('php:text'), 'value', 'get');
-same($client->ttl('php:text') > 90, true, 'ttl');
+same($client->ttl('php:text') > 9000, true, 'ttl');
 same($client->hMSet('php:hash', ['a' => '1', 'b' => '2']), true, 'hmset');
 same($client->hGetAll('php:hash'), ['a' => '1', 'b' => '2'], 'hgetall');
 same($client->zAdd('php:zset', 1, 'one', 2.5, 'two'), 2, 'zadd');

@@ -10,17 +10,17 @@ end
 mode, *ports = ARGV
 open = lambda do
   if mode == 'cluster'
-    Redis.new(cluster: ports.map { |port| "redis://127.0.0.1:#{port}" }, timeout: 5)
+    Redis.new(cluster: ports.map { |port| "redis://127.0.0.1:#{port}" }, timeout: 30)
   else
-    Redis.new(port: ports[0].to_i, timeout: 5)
+    Redis.new(port: ports[0].to_i, timeout: 30)
   end
 end
 
-Timeout.timeout(20) do
+Timeout.timeout(90) do
   client = open.call
-  same client.set('rb:text', 'value', ex: 100), 'OK', 'set'
+  same client.set('rb:text', 'value', ex: 10000), 'OK', 'set'
   same client.get('rb:text'), 'value', 'get'
-  same client.ttl('rb:text') > 90, true, 'ttl'
+  same client.ttl('rb:text') > 9000, true, 'ttl'
   client.mapped_hmset('rb:hash', 'a' => '1', 'b' => '2')
   same client.hgetall('rb:hash'), { 'a' => '1', 'b' => '2' }, 'hgetall'
   same client.zadd('rb:zset', [[1, 'one'], [2.5, 'two']]), 2, 'zadd'
@@ -40,7 +40,7 @@ Timeout.timeout(20) do
     same client.scan_each(match: 'rb:many:*').to_a.uniq.size, 300, 'scan'
     heard = Queue.new
     listener = Thread.new do
-      open.call.subscribe_with_timeout(10, 'rb:news') do |on|
+      open.call.subscribe_with_timeout(60, 'rb:news') do |on|
         on.subscribe { |*| heard << :ready }
         on.message { |_, message| heard << message }
       end

@@ -27,7 +27,7 @@ def snapshot(lab):
 
 
 def follow(lab, primary, options=None, **kwargs):
-    node = lab.node({'repl-timeout': 5, **(options or {})}, **kwargs)
+    node = lab.node({'repl-timeout': 60, **(options or {})}, **kwargs)
     assert node.call('REPLICAOF', '127.0.0.1', primary.port) == b'OK'
     return node
 
@@ -75,7 +75,10 @@ def test_tries_become_rare(lab, snapshot):
     assert node.call('GET', 'old') == b'1', 'what there was is served'
     second = FakePrimary(snapshot, SELECT)
     node.call('REPLICAOF', '127.0.0.1', second.port)
-    wait_for(lambda: link(node) == 'up', 'another primary is tried at once', 3)
+    wait_for(lambda: link(node) == 'up', 'another primary is tried')
+    before = node.log_text().count(' in 1 s')
+    second.send('NOSUCH', 1)
+    wait_for(lambda: node.log_text().count(' in 1 s') > before, 'the delays begin anew')
     primary.close()
     second.close()
 

@@ -1,7 +1,6 @@
 """Deadlines and history: a log or a primary's stream is replayed as it happened, however late. A deadline that is met
 meanwhile stays with its key, since the next command may be for that key, and takes effect when the replay is over."""
 import os
-import time
 
 import pytest
 
@@ -182,7 +181,7 @@ def test_a_replica_survives_its_promotion_within_a_command_of_the_stream(lab):
         primary.close()
 
 
-def test_replicas_that_lag_have_what_their_primary_has(lab, workers):
+def test_replicas_that_lag_have_what_their_primary_has(clock, lab, workers):
     """Their streams come when the deadlines in them are over; a chained one gets them from the first."""
     options = {'enable-debug-command': 'yes', 'repl-diskless-sync-delay': 0, 'appendonly': 'yes', 'appendfsync': 'no'}
     primary, replica, chained = [lab.node(options, workers=workers) for _ in range(3)]
@@ -190,13 +189,14 @@ def test_replicas_that_lag_have_what_their_primary_has(lab, workers):
         node.follow(upper)
     replica.pause()
     with primary.connect() as connection:
-        for number in range(40):
-            connection.call('SET', 'k%d' % number, 'a', 'PX', 800)
-            connection.call('APPEND', 'k%d' % number, 'b')
-            if number % 4 == 0:
-                connection.call('PERSIST', 'k%d' % number)
-            if number % 4 == 1:
-                connection.call('RENAME', 'k%d' % number, 'n%d' % number)
+        with clock.stopped():
+            for number in range(40):
+                connection.call('SET', 'k%d' % number, 'a', 'PX', 800)
+                connection.call('APPEND', 'k%d' % number, 'b')
+                if number % 4 == 0:
+                    connection.call('PERSIST', 'k%d' % number)
+                if number % 4 == 1:
+                    connection.call('RENAME', 'k%d' % number, 'n%d' % number)
         settled = [b'k%d' % number for number in range(0, 40, 4)]
         wait_for(lambda: sorted(connection.call('KEYS', '*')) == sorted(settled), 'the time of the others is over')
         for number in range(2, 40, 4):

@@ -33,7 +33,7 @@ def test_newer_writes_reach_an_old_replica_and_lose_nothing_on_a_new_one(lab, wh
 
 
 def test_an_old_replica_gets_a_snapshot_instead_of_a_command_that_is_passed_on(lab):
-    primary = FakePrimary(b'REDIS0010\xff' + bytes(8), encode('SELECT', 0), timeout=60)
+    primary = FakePrimary(b'REDIS0010\xff' + bytes(8), encode('SELECT', 0))
     node, old = lab.node(OPTIONS), lab.redis()
     node.follow(primary)
     old.follow(node)

@@ -31,47 +31,49 @@ def tracked(node):
     return int(node.info('stats')['slave_expires_tracked_keys'])
 
 
-def test_they_go_when_they_are_over(pair):
+def test_they_go_when_they_are_over(clock, pair):
     _, replica = pair
-    with replica.connect() as connection:
-        for db in (0, 3):
-            connection.call('SELECT', db)
-            connection.call('SET', 'set', '1', 'PX', 1000)
-            connection.call('RPUSH', 'given', 'a', 'b')
-            connection.call('PEXPIRE', 'given', 1000)
-            connection.call('SET', 'asked', '1')
-            connection.call('GETEX', 'asked', 'PX', 1000)
-            connection.call('SET', 'first', '1', 'PX', 1000)
-            connection.call('RENAME', 'first', 'renamed')
-            connection.call('COPY', 'renamed', 'copied')
-            connection.call('RESTORE', 'restored', 1000, connection.call('DUMP', 'asked'))
-            connection.call('EVAL', "redis.call('SET', KEYS[1], 'x', 'PX', 1000)", 1, 'scripted')
-            connection.call('SET', 'kept', '1', 'PX', 1000)
-            connection.call('PERSIST', 'kept')
-    assert tracked(replica) > 0
+    with clock.stopped():
+        with replica.connect() as connection:
+            for db in (0, 3):
+                connection.call('SELECT', db)
+                connection.call('SET', 'set', '1', 'PX', 100)
+                connection.call('RPUSH', 'given', 'a', 'b')
+                connection.call('PEXPIRE', 'given', 100)
+                connection.call('SET', 'asked', '1')
+                connection.call('GETEX', 'asked', 'PX', 100)
+                connection.call('SET', 'first', '1', 'PX', 100)
+                connection.call('RENAME', 'first', 'renamed')
+                connection.call('COPY', 'renamed', 'copied')
+                connection.call('RESTORE', 'restored', 100, connection.call('DUMP', 'asked'))
+                connection.call('EVAL', "redis.call('SET', KEYS[1], 'x', 'PX', 100)", 1, 'scripted')
+                connection.call('SET', 'kept', '1', 'PX', 100)
+                connection.call('PERSIST', 'kept')
+        assert tracked(replica) > 0
     wait_for(lambda: sizes(replica) == [2, 1], 'what is over has gone')
     wait_for(lambda: tracked(replica) == 0, 'nothing is remembered')
 
 
 @pytest.mark.skipif(is_stand_in(), reason='a real server keeps them')
-def test_fields_go_when_they_are_over(pair):
+def test_fields_go_when_they_are_over(clock, pair):
     primary, replica = pair
     primary.call('DEBUG', 'SET-ACTIVE-EXPIRE', '0')
     primary.call('HSETEX', 'of the primary', 'PX', 100, 'FIELDS', 1, 'a', 1)
     primary.call('HSETEX', 'both', 'PX', 100000, 'FIELDS', 1, 'a', 1)
     primary.wait_replicated(replica)
     with replica.connect() as connection:
-        connection.call('HSETEX', 'made', 'PX', 300, 'FIELDS', 2, 'a', 1, 'b', 2)
-        connection.call('HSET', 'made', 'c', 3)
-        connection.call('HPEXPIRE', 'made', 600, 'FIELDS', 1, 'b')
-        connection.call('COPY', 'made', 'copied')
-        connection.call('RENAME', 'copied', 'renamed')
-        connection.call('RESTORE', 'restored', 0, connection.call('DUMP', 'made'))
-        connection.call('HSETEX', 'gone', 'PX', 300, 'FIELDS', 1, 'a', 1)
-        connection.call('PEXPIRE', 'gone', 100000)
-        connection.call('HSETEX', 'both', 'PX', 300, 'FIELDS', 1, 'b', 2)
-        connection.call('HSETEX', 'kept', 'PX', 300, 'FIELDS', 1, 'a', 1)
-        connection.call('HPERSIST', 'kept', 'FIELDS', 1, 'a')
+        with clock.stopped():
+            connection.call('HSETEX', 'made', 'PX', 300, 'FIELDS', 2, 'a', 1, 'b', 2)
+            connection.call('HSET', 'made', 'c', 3)
+            connection.call('HPEXPIRE', 'made', 600, 'FIELDS', 1, 'b')
+            connection.call('COPY', 'made', 'copied')
+            connection.call('RENAME', 'copied', 'renamed')
+            connection.call('RESTORE', 'restored', 0, connection.call('DUMP', 'made'))
+            connection.call('HSETEX', 'gone', 'PX', 300, 'FIELDS', 1, 'a', 1)
+            connection.call('PEXPIRE', 'gone', 100000)
+            connection.call('HSETEX', 'both', 'PX', 300, 'FIELDS', 1, 'b', 2)
+            connection.call('HSETEX', 'kept', 'PX', 300, 'FIELDS', 1, 'a', 1)
+            connection.call('HPERSIST', 'kept', 'FIELDS', 1, 'a')
         for key in ('made', 'renamed', 'restored'):
             wait_for(lambda name=key: connection.call('HLEN', name) == 1, 'only the field without a time is left')
         wait_for(lambda: connection.call('EXISTS', 'gone') == 0, 'nothing is left of it')
@@ -81,20 +83,22 @@ def test_fields_go_when_they_are_over(pair):
 
 
 @pytest.mark.skipif(is_stand_in(), reason='a real server takes what the primary wrote over its own keys for its own')
-def test_the_primary_decides_about_its_own(pair):
+def test_the_primary_decides_about_its_own(clock, pair):
     primary, replica = pair
     primary.call('DEBUG', 'SET-ACTIVE-EXPIRE', '0')
-    replica.call('SET', 'taken', 'local', 'PX', 100)
-    replica.call('SET', 'longer', 'local', 'PX', 100)
-    primary.call('SET', 'taken', 'v', 'PX', 100)
-    primary.call('SET', 'longer', 'v')
-    primary.call('SET', 'other', 'v', 'PX', 100)
-    replica.call('SET', 'own', 'v', 'PX', 100)
+    with clock.stopped():
+        replica.call('SET', 'taken', 'local', 'PX', 100)
+        replica.call('SET', 'longer', 'local', 'PX', 100)
+        primary.call('SET', 'taken', 'v', 'PX', 100)
+        primary.call('SET', 'longer', 'v')
+        primary.call('SET', 'other', 'v', 'PX', 100)
+        primary.wait_replicated(replica)
+        replica.call('SET', 'own', 'v', 'PX', 100)
     wait_for(lambda: replica.call('DBSIZE') == 4 and replica.call('EXISTS', 'taken', 'other', 'own') == 0, 'own is gone')
     time.sleep(0.1)
     assert replica.call('DBSIZE') == 4  # Hidden, but there until the primary says so.
     assert replica.call('GET', 'longer') == b'v'
-    assert replica.call('INFO', 'stats').count(b'slave_expires_tracked_keys:0') == 1
+    wait_for(lambda: tracked(replica) == 0, 'nothing is remembered')
     primary.call('DEBUG', 'SET-ACTIVE-EXPIRE', '1')
     wait_for(lambda: replica.call('DBSIZE') == 2, 'the primary says so')
 
@@ -152,9 +156,10 @@ def test_a_restart_from_a_dump_leaves_none_behind(lab, workers):
 
 
 @pytest.mark.skipif(is_stand_in(), reason='a real server forgets them')
-def test_a_reload_does_not_forget_whose_a_deadline_is(pair):
+def test_a_reload_does_not_forget_whose_a_deadline_is(clock, pair):
     _, replica = pair
-    replica.call('SET', 'own', 'v', 'PX', 1500)
-    replica.call('DEBUG', 'RELOAD')
-    assert tracked(replica) == 1
+    with clock.stopped():
+        replica.call('SET', 'own', 'v', 'PX', 100)
+        replica.call('DEBUG', 'RELOAD')
+        assert tracked(replica) == 1
     wait_for(lambda: replica.call('DBSIZE') == 1, 'it goes when it is over')

@@ -3,14 +3,14 @@
 They are those of redis-server 7.0.15, and for what came later those of Valkey 9.1.2."""
 import json
 import os
-import re
+import random
 import subprocess
 import sys
 
 import pytest
 
 import tls_mode
-from compat_corpus import write_corpus
+from compat_corpus import BEFORE_ACTIVE_EXPIRY, write_corpus
 from harness import AS_REDIS_7, SYSTEM, wait_for
 
 REPLAY = os.path.join(SYSTEM, 'replay.py')
@@ -36,32 +36,20 @@ def brief(difference):
         **difference, 'expected': str(difference['expected'])[:300], 'got': str(difference['got'])[:300]}
 
 
-def is_early_expiry(difference):
-    """A key that is set with a time in the past goes at the next tenth of a second. The recordings listen or count during a
-    part of that, and a busy machine makes the part longer: where nothing else differs they are asked for again."""
-    if difference['cmd'] == 'DBSIZE':
-        return difference['got'][0] == ':' and difference['got'][1] < difference['expected'][1]
-    return 'messages up to' in difference['cmd'] and 'expired' in str(difference['got'])
-
-
 @pytest.mark.parametrize('family', FAMILIES + NEWEST)
-def test_recorded_replies_are_given(lab, workers, family, tmp_path):
-    node = lab.node(AS_REDIS_7 if family in FAMILIES else {}, workers=workers, by_arguments=True)
+def test_recorded_replies_are_given(clock, lab, workers, family, tmp_path):
+    debug = {'enable-debug-command': 'yes'} if family in BEFORE_ACTIVE_EXPIRY else {}
+    node = lab.node({**(AS_REDIS_7 if family in FAMILIES else {}), **debug}, workers=workers, by_arguments=True)
     corpus = str(tmp_path / 'corpus')
     kept, left_out = write_corpus(node, [family], corpus)
     print('%s: %d cases, %d left out' % (family, kept, len(left_out)))
     for _, case, reason in left_out:
         print('  left out %s: %s' % (case, reason))
     assert kept > 0, 'no case of this family can be asked'
-    report = replay(node.port, corpus, '--family', family)
+    with clock.stopped():
+        report = replay(node.port, corpus, '--family', family, '--clock', clock.path)
     assert report['total']['steps_passed'] > 0
     assert node.is_running()
-    for _ in range(5):
-        if not report['differences'] or not all(is_early_expiry(difference) for difference in report['differences']):
-            break
-        names = sorted({re.escape(difference['case']) for difference in report['differences']})
-        print('asked again: %s' % ' '.join(names))
-        report = replay(node.port, corpus, '--family', family, '--filter', '^(%s)$' % '|'.join(names))
     shown = report['differences'][:20]
     assert not report['differences'] and not report['total']['cases_failed'], \
         '%d differences\n%s' % (len(report['differences']), '\n'.join(brief(d) for d in shown))
@@ -84,8 +72,8 @@ def test_recorded_replies_of_a_cluster_are_given(lab, workers, family, tmp_path)
         '\n'.join(brief(d) for d in report['differences'][:20])
 
 
-@pytest.mark.parametrize('seed', [1, 2])
-def test_random_sequences_get_the_replies_of_redis(lab, workers, seed):
+@pytest.mark.parametrize('sequences', [60, pytest.param(1000, marks=pytest.mark.deep)])
+def test_random_sequences_get_the_replies_of_redis(lab, workers, sequences):
     """Every type, also inside transactions: the same sequences to both, reply by reply.
 
     Ranges by member over members with different scores are left out: what redis-server answers there depends on the
@@ -98,8 +86,9 @@ def test_random_sequences_get_the_replies_of_redis(lab, workers, seed):
     node, oracle = lab.node(AS_REDIS_7, workers=workers), lab.redis({'enable-debug-command': 'no'})
     done = subprocess.run(
         [sys.executable, REPLAY, '--port', str(node.port), '--oracle-port', str(oracle.port),
-         '--fuzz', '8', '--seed', str(seed), '--no-encoding', '--skip-commands', others],
-        capture_output=True, text=True, timeout=120, env=tls_mode.environment())
+         '--fuzz', '600', '--sequences', str(sequences), '--seed', str(random.randrange(1 << 31)),
+         '--no-encoding', '--skip-commands', others],
+        capture_output=True, text=True, timeout=600, env=tls_mode.environment())
     assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-2000:]
 
 

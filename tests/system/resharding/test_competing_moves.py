@@ -56,7 +56,7 @@ def test_a_mark_that_commits_during_an_import_ends_it(lab, then):
             begin_import(stream)
             stream.call('MSET', KEY, 'copy', STALE, 'copy')
         source.call('CLUSTER', 'SETSLOT', 0, 'MIGRATING', target.id)
-        wait_for(lambda: source.call('MIGRATE', '127.0.0.1', target.port, KEY, 0, 5000, 'REPLACE'), 'the key moves')
+        wait_for(lambda: source.call('MIGRATE', '127.0.0.1', target.port, KEY, 0, 30000, 'REPLACE'), 'the key moves')
     message = wait_for_end(target, 'failed')['message']
     if then == 'failover':
         target = cluster.replica_of(target)
@@ -117,7 +117,7 @@ def test_a_replica_that_has_missed_the_end_of_an_import_keeps_later_keys(lab):
         replica.kill()
     wait_for(lambda: target.call('CLUSTER', 'SETSLOT', 0, 'IMPORTING', source.id), 'the import has ended')
     source.call('CLUSTER', 'SETSLOT', 0, 'MIGRATING', target.id)
-    source.call('MIGRATE', '127.0.0.1', target.port, KEY, 0, 5000)
+    source.call('MIGRATE', '127.0.0.1', target.port, KEY, 0, 30000)
     time.sleep(0.5)  # The other replica is told.
     pathlib.Path(replica.folder, 'dump.rdb').unlink(missing_ok=True)  # A snapshot does not say which slots are copies.
     replica.start()
@@ -139,7 +139,7 @@ def test_keys_that_come_back_beside_a_foreign_replica_survive_a_failover(lab, lo
         wait_for(lambda: home.info('replication')['connected_slaves'] == '2', 'the foreign replica is attached')
         wait_for(lambda: home.call('CLUSTER', 'SETSLOT', 0, 'IMPORTING', away.id), 'the slot may come back')
         away.call('CLUSTER', 'SETSLOT', 0, 'MIGRATING', home.id)
-        away.call('MIGRATE', '127.0.0.1', home.port, KEY, 0, 5000)
+        away.call('MIGRATE', '127.0.0.1', home.port, KEY, 0, 30000)
         replica.call('CLUSTER', 'FAILOVER')
         wait_for(lambda: replica.role() == 'master', 'the replica takes over')
     wait_for(lambda: replica.call('CLUSTER', 'SETSLOT', 0, 'NODE', replica.id), 'the move ends')

@@ -51,7 +51,7 @@ def test_indirect_writes_to_a_key_on_its_way_are_kept(lab, commands):
         wait_for(lambda: source.info('clients')['blocked_clients'] == '1', 'MIGRATE waits')
         for words in commands:
             writer.send(*words)
-        wait_for(lambda: source.info('clients')['blocked_clients'] == '2', 'the write waits', 5)
+        wait_for(lambda: source.info('clients')['blocked_clients'] == '2', 'the write waits')
         target.resume()
         assert mover.read() == b'OK'
         for _ in commands:

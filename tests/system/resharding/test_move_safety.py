@@ -28,7 +28,7 @@ def test_a_primary_that_waits_for_its_replica_hands_nothing_on(lab):
         with pytest.raises(ReplyError, match='CLUSTERDOWN'):
             source.call('CLUSTER', *words)
     with pytest.raises(ReplyError, match='CLUSTERDOWN'):
-        source.call('MIGRATE', '127.0.0.1', target.port, KEY, 0, 1000)
+        source.call('MIGRATE', '127.0.0.1', target.port, KEY, 0, 30000)
     with pytest.raises(ReplyError, match='NOMASTERLINK'):
         source.call('PSYNC', '?', -1)
     reshard = ('reshard', target.address, '--cluster-from', source.id, '--cluster-to', target.id, '--cluster-slots', 10)

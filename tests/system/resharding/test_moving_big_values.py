@@ -6,7 +6,7 @@ import pytest
 
 from harness import wait_for
 from resp import ReplyError, encode, slot_of
-from test_slot_moves import begin, moves, wait_for_end
+from test_slot_moves import begin, begin_and_stall, moves, wait_for_end
 
 SLOT = slot_of('b')
 OPTIONS = {'enable-debug-command': 'yes', 'cluster-node-timeout': 60000, 'cluster-databases': 2, 'save': '""',
@@ -106,26 +106,12 @@ def filled(lab, options=None):
     return source, target
 
 
-def begin_and_stall(source, target):
-    """The target agrees to the move while the source can't send."""
-    target.call('CLIENT', 'PAUSE', 600000, 'WRITE')
-    begin(source, target, SLOT, SLOT)
-    wait_for(lambda: int(target.info('clients')['blocked_clients']) == 1, 'the source has asked')
-    source.pause()
-    target.call('CLIENT', 'UNPAUSE')
-    wait_for(lambda: moves(target), 'the target has agreed')
-    target.call('CLIENT', 'PAUSE', 600000, 'WRITE')
-    source.resume()
-    wait_for(lambda: moves(source)[0]['remaining_repl_size'] >= 1 << 20, 'the source waits for the target')
-    assert moves(source)[0]['state'] == b'snapshotting'
-
-
 def test_writes_are_served_and_sent_as_writes_while_the_target_stalls(lab):
     source, target = filled(lab)
     make_big_values(source)
     pipe(source, [('COPY', '{b}' + name, '{b}%s%d' % (name, i)) for name in ('hash', 'string', 'list') for i in range(8)])
     size, before = source.used_memory(), received(target)
-    begin_and_stall(source, target)
+    begin_and_stall(source, target, SLOT, SLOT)
     for i in range(8):
         pipe(source, [('HINCRBY', '{b}hash', 'count', 1), ('LMOVE', '{b}list', '{b}list%d' % i, 'LEFT', 'RIGHT'),
                       ('SETRANGE', '{b}string', 5, i), ('EVAL', "redis.call('ZINCRBY', '{b}zset', 1, 'm')", 0)] * 20)
@@ -145,7 +131,7 @@ def test_writes_are_served_and_sent_as_writes_while_the_target_stalls(lab):
 def test_a_cancelled_move_leaves_nothing_behind(lab):
     """Its marks on keys would make the next snapshot or move skip them."""
     source, target = filled(lab)
-    begin_and_stall(source, target)
+    begin_and_stall(source, target, SLOT, SLOT)
     pipe(source, [('APPEND', '{b}%d' % i, 'x') for i in range(200)] + [('SET', '{b}new%d' % i, i) for i in range(200)])
     expected = contents(source)
     source.call('CLUSTER', 'CANCELSLOTMIGRATIONS')
@@ -158,7 +144,7 @@ def test_a_cancelled_move_leaves_nothing_behind(lab):
 def test_a_stalled_move_evicts_nothing_and_fails_at_its_limit(lab):
     source, target = filled(lab, {'maxmemory-policy': 'allkeys-random', 'client-output-buffer-limit': 'replica 24mb 0 0'})
     source.call('CONFIG', 'SET', 'maxmemory', source.used_memory() + (4 << 20))
-    begin_and_stall(source, target)
+    begin_and_stall(source, target, SLOT, SLOT)
     pipe(source, [('SETRANGE', '{b}0', 0, 'y' * 50000)] * 350)
     assert moves(source)[0]['state'] == b'snapshotting'
     pipe(source, [('SETRANGE', '{b}0', 0, 'y' * 50000)] * 250)

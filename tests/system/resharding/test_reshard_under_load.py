@@ -203,7 +203,7 @@ def test_an_interrupted_move_is_repaired_by_fix(lab, cli):
     source, target = cluster.nodes[0], cluster.nodes[1]
     assert target.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', source.id) == b'OK'
     assert source.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', target.id) == b'OK'
-    assert source.call('MIGRATE', '127.0.0.1', target.port, '', 0, 5000, 'KEYS', *keys[:50]) == b'OK'
+    assert source.call('MIGRATE', '127.0.0.1', target.port, '', 0, 30000, 'KEYS', *keys[:50]) == b'OK'
     check = run(cli, '--cluster', 'check', source.address, check=False).stdout
     assert 'open' in check and str(slot) in check, check
     for key in keys:  # Everything stays reachable in the middle of a move.

@@ -51,7 +51,7 @@ def test_the_target_asks_for_slots(lab):
     assert keys_in(target) == len(keys) - keys_in(source, 100, 100)
     sent = wait_for(lambda: [row for row in tasks(source) if row['state'] == 'completed'], 'the source knows')[0]
     assert (sent['id'], sent['operation'], sent['slots']) == (task, 'migrate', done['slots'])
-    assert 0 <= sent['write_pause_ms'] < 3000
+    assert 0 <= sent['write_pause_ms'] <= sent['end_time'] - sent['create_time'] + 5
     assert moves(target)[0]['name'].decode() == task and moves(target)[0]['state'] == b'success'
     wait_for(lambda: keys_in(source, 0, 99) == 0, 'one copy is left')
 

@@ -1,4 +1,6 @@
 """CLUSTER MIGRATESLOTS: slots move with all their keys, and have one owner at every moment."""
+import random
+
 import pytest
 
 from harness import REDIS_SERVER, Cluster, wait_for
@@ -96,6 +98,20 @@ def test_clients_notice_only_redirections(lab, workers):
     assert all(load.operations > 100 for load in loads)
 
 
+def begin_and_stall(source, target, first, last):
+    """The target agrees to the move while the source can't send."""
+    target.call('CLIENT', 'PAUSE', 600000, 'WRITE')
+    begin(source, target, first, last)
+    wait_for(lambda: int(target.info('clients')['blocked_clients']) == 1, 'the source has asked')
+    source.pause()
+    target.call('CLIENT', 'UNPAUSE')
+    wait_for(lambda: moves(target), 'the target has agreed')
+    target.call('CLIENT', 'PAUSE', 600000, 'WRITE')
+    source.resume()
+    wait_for(lambda: moves(source)[0]['remaining_repl_size'] >= 1 << 20, 'the source waits for the target')
+    assert moves(source)[0]['state'] == b'snapshotting'
+
+
 def stalled_move(cluster, count=20000, size=1000):
     """A move that is in the middle."""
     source, target = cluster.primaries()[:2]
@@ -107,12 +123,13 @@ def stalled_move(cluster, count=20000, size=1000):
 
 
 def test_a_copy_is_hidden_and_goes_with_its_source(lab):
-    for _ in range(5):  # A busy machine may let the move end before the source is paused.
-        cluster = lab.cluster(3, 0, {'cluster-node-timeout': 30000})
-        source, target, keys = stalled_move(cluster)
-        source.pause()
-        if moves(target)[0]['state'] != b'success':
-            break
+    cluster = lab.cluster(3, 0, {'cluster-node-timeout': 30000})
+    source, target = cluster.primaries()[:2]
+    fill(cluster, names(*MOVED, 2000), random.randbytes(10000))
+    begin_and_stall(source, target, *MOVED)
+    source.pause()
+    target.call('CLIENT', 'UNPAUSE')  # It imports what the sockets hold.
+    wait_for(lambda: target.info('clients')['blocked_clients'] == '0', 'the first keys have arrived')
     assert target.call('DBSIZE') == 0 and target.call('SCAN', 0, 'COUNT', 1000)[1] == []
     assert target.call('KEYS', '*') == [] and target.call('RANDOMKEY') is None
     assert keys_in(target) == 0

@@ -37,7 +37,7 @@ def begin_move(source, target, count=2 * MOVED_KEYS):
 
 
 def migrate(source, target, keys):
-    assert source.call('MIGRATE', '127.0.0.1', target.port, '', 0, 5000, 'KEYS', *keys) == b'OK'
+    assert source.call('MIGRATE', '127.0.0.1', target.port, '', 0, 30000, 'KEYS', *keys) == b'OK'
 
 
 def open_slots(node):

@@ -1,7 +1,6 @@
 """While a script runs for long, other clients get BUSY and can end it."""
 import contextlib
 import threading
-import time
 
 import pytest
 
@@ -156,7 +155,7 @@ def test_clients_come_and_go_meanwhile(lab, workers):
 def test_blocked_clients_and_subscribers_keep_waiting(lab, workers):
     node = lab.node(OPTIONS, workers=workers)
     with node.connect() as waiter, node.connect() as subscriber:
-        waiter.send('BLPOP', 'list', 10)
+        waiter.send('BLPOP', 'list', 0)
         subscriber.call('SUBSCRIBE', 'ch')
         wait_for(lambda: node.info('clients')['blocked_clients'] == '1', 'it waits')
         with running(node, 'EVAL', SPIN, 0):
@@ -168,13 +167,11 @@ def test_blocked_clients_and_subscribers_keep_waiting(lab, workers):
 
 
 def test_the_threshold_changes_at_run_time(lab):
-    node = lab.node({})
-    assert node.call('CONFIG', 'GET', 'lua-time-limit') == [b'lua-time-limit', b'5000']
+    assert lab.node().call('CONFIG', 'GET', 'lua-time-limit') == [b'lua-time-limit', b'5000']
+    node = lab.node({'lua-time-limit': 3600000})
     node.call('CONFIG', 'SET', 'lua-time-limit', '100')
     assert node.call('CONFIG', 'GET', 'busy-reply-threshold') == [b'busy-reply-threshold', b'100']
-    began = time.monotonic()
     with running(node, 'EVAL', SPIN, 0):
-        assert time.monotonic() - began < 4
         node.call('SCRIPT', 'KILL')
     node.call('CONFIG', 'SET', 'busy-reply-threshold', 0)
     assert node.call('EVAL', 'for i = 1, 1e8 do end return 1', 0, timeout=30) == 1

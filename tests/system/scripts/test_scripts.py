@@ -28,7 +28,7 @@ def test_a_script_is_one_unit(lab, workers):
             connection.call('EVAL', "redis.call('SET',KEYS[1],ARGV[1]) redis.call('SET','b',ARGV[1])", 1, 'a', i)
     stop.set()
     for looker in lookers:
-        looker.join(10)
+        looker.join(60)
     assert not seen
 
 
@@ -53,7 +53,7 @@ def test_effects_reach_replicas_as_one_transaction(lab, workers):
         with pytest.raises(Error):
             connection.call('EVAL', "redis.call('SET','half','done') error('and then this')", 0)
         assert connection.call('EVAL', "return redis.call('GET', 'half')", 0) == b'done'
-        assert connection.call('WAIT', 2, 5000) == 2
+        assert connection.call('WAIT', 2, 0) == 2
     for node in (replica, redis):
         assert node.call('DEBUG', 'DIGEST') == primary.call('DEBUG', 'DIGEST')
         assert node.call('GET', 'f') == b'1.5' and node.call('SCARD', 's') == 90

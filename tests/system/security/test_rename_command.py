@@ -134,5 +134,5 @@ def test_lines_that_can_not_be_followed_are_refused(lab, line, reason):
     with open(node.conf_path, 'a') as conf:
         conf.write(line + '\n')
     process = node.spawn(node.conf_path)
-    assert process.wait(10) == 1
+    assert process.wait(60) == 1
     assert reason in node.log_text()

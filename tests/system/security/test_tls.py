@@ -409,17 +409,17 @@ def test_handshakes_step_back_behind_a_server_that_is_nice_itself(lab):
 
 
 def test_a_crowd_at_the_door_holds_up_nobody_inside(lab):
+    """`scripts/bench --only crowd` measures the latency."""
     node = secure_node(lab)
-    slowest = 0.0
     crowd = [threading.Thread(target=lambda: [Encrypted(node.tls_port, timeout=60).close() for _ in range(20)]) for _ in range(5)]
-    with Encrypted(node.tls_port) as inside:
+    with Encrypted(node.tls_port) as inside, socket.socket() as stalled:
+        stalled.connect(('127.0.0.1', node.tls_port))
+        stalled.sendall(b'\x16\x03\x01')  # A handshake that never goes on.
         for thread in crowd:
             thread.start()
         while any(thread.is_alive() for thread in crowd):
-            began = time.monotonic()
             assert inside.call('PING') == b'PONG'
-            slowest = max(slowest, time.monotonic() - began)
-    assert slowest < 1.0
+            time.sleep(0.005)
 
 
 # -- links to other servers need a CA --

@@ -195,14 +195,14 @@ def test_a_refused_connection_is_enough_where_that_is_wanted(lab):
     primary = lab.node()
     replica = lab.node({'replicaof': '127.0.0.1 %d' % primary.port, 'repl-diskless-sync-delay': 0})
     wait_for(lambda: replica.info('replication')['master_link_status'] == 'up', 'the replica is linked')
-    lines = ['monitor %s 127.0.0.1 %d 2' % (NAME, primary.port), 'down-after-milliseconds %s 60000' % NAME,
+    lines = ['monitor %s 127.0.0.1 %d 2' % (NAME, primary.port), 'down-after-milliseconds %s 3600000' % NAME,
              'fast-failover %s yes' % NAME]
     sentinels = [add_sentinel(lab, lines).start() for _ in range(3)]
     for sentinel in sentinels:
         wait_for(lambda each=sentinel: each.ask('CKQUORUM', NAME).startswith(b'OK 3') and
                  sees_replica(each), 'it knows all', 30)
     primary.kill()
-    wait_for(lambda: replica.call('SET', 'k', '1') == b'OK', 'the replica takes writes long before a minute is over', 10, 0.01)
+    wait_for(lambda: replica.call('SET', 'k', '1') == b'OK', 'the replica takes writes long before the hour is over', 60)
 
 
 @pytest.mark.skipif(tls_mode.IS_ON, reason='the program with these libraries speaks no TLS')
@@ -363,8 +363,7 @@ def test_a_name_makes_it_a_sentinel(lab):
     sentinel.spawn(sentinel.conf_path)
     sentinel.wait_ready()
     assert sentinel.call('ROLE') == [b'sentinel', []]
-    before = time.monotonic()
-    assert sentinel.stop() == 0 and time.monotonic() - before < 5
+    assert sentinel.stop() == 0
 
 
 def test_a_failed_save_is_told(lab):

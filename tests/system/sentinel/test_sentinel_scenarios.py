@@ -65,7 +65,7 @@ def test_a_primary_that_stands_still_is_replaced_and_follows(lab):
     primary.pause()
     port = wait_switched(sentinels, primary)
     primary.resume()
-    wait_for(lambda: primary.call('ROLE')[:3] == [b'slave', b'127.0.0.1', port], 'it is told at once', 5)
+    wait_for(lambda: primary.call('ROLE')[:3] == [b'slave', b'127.0.0.1', port], 'it is told')
 
 
 def test_a_renamed_ping_is_used(lab):
@@ -322,7 +322,7 @@ def test_a_replica_that_does_not_answer_gets_nothing_handed_over(lab):
     replica.pause()
     assert sentinel.ask('FAILOVER', NAME, 'COORDINATED', 'TIMEOUT', '2500') == b'OK'
     wait_for(lambda: '-failover-abort-slave-timeout' in heard(sentinel), 'it gives up')
-    assert primary.role() == 'master' and primary.call('SET', 'k', 'v', timeout=5) == b'OK'
+    assert primary.role() == 'master' and primary.call('SET', 'k', 'v') == b'OK'
     replica.resume()
     wait_for(lambda: replica.call('GET', 'k') == b'v', 'the replica follows still')
 

@@ -36,11 +36,12 @@ def test_a_watched_key_that_had_expired_may_go(lab, command, by_oneself):
         assert watcher.call('EXEC') == (None if CHANGES[command] else [b'PONG'])
 
 
-def test_a_watched_key_that_expires_is_a_change(lab):
+def test_a_watched_key_that_expires_is_a_change(clock, lab):
     node = lab.node()
     with node.connect() as watcher:
-        watcher.call('SET', 'k', 1, 'PX', 30)
-        watcher.call('WATCH', 'k')
+        with clock.stopped():
+            watcher.call('SET', 'k', 1, 'PX', 30)
+            watcher.call('WATCH', 'k')
         time.sleep(0.05)
         watcher.call('MULTI')
         watcher.call('PING')

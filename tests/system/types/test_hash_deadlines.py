@@ -56,14 +56,15 @@ def test_random_picks_pass_over_what_is_over(node):
     assert all(node.call('HRANDFIELD', 'h') in living for _ in range(50))
 
 
-def test_random_picks_of_a_large_hash_stay_cheap_while_a_field_waits(node):
+def test_random_picks_of_a_large_hash_skip_a_field_that_waits(node):
+    """scripts/bench_worst_cases.py measures their time."""
     node.call('DEBUG', 'SET-ACTIVE-EXPIRE', 0)
     node.call('HSET', 'h', *[word for i in range(100000) for word in (i, 'v')])
     node.call('HPEXPIRE', 'h', 1, 'FIELDS', 1, 7)
     time.sleep(0.005)
     for count in [(), (1,), (10,), (-5,)] * 5:
-        node.call('HRANDFIELD', 'h', *count)
-    assert float(node.info('commandstats')['cmdstat_hrandfield'].split('usec_per_call=')[1].split(',')[0]) < 2000
+        picked = node.call('HRANDFIELD', 'h', *count)
+        assert picked and b'7' not in (picked if count else [picked])
 
 
 def test_the_last_field_takes_the_key_along(node):
@@ -113,12 +114,13 @@ def test_a_copy_and_a_new_name_keep_the_times(node):
         assert connection.call('HPEXPIRETIME', 'renamed', 'FIELDS', 2, 'a', 'b') == [LAST, -1]
 
 
-def test_a_watched_hash_changes_when_a_field_goes(node):
+def test_a_watched_hash_changes_when_a_field_goes(clock, node):
     node.call('HSET', 'h', 'a', 1, 'b', 2)
     with node.connect() as watcher:
-        watcher.send('HPEXPIRE', 'h', 30, 'FIELDS', 1, 'a')
-        watcher.send('WATCH', 'h')  # Without waiting: the field has to be there still.
-        assert [watcher.read(), watcher.read()] == [[1], b'OK']
+        with clock.stopped():
+            watcher.send('HPEXPIRE', 'h', 30, 'FIELDS', 1, 'a')
+            watcher.send('WATCH', 'h')
+            assert [watcher.read(), watcher.read()] == [[1], b'OK']
         wait_for(lambda: node.call('HLEN', 'h') == 1, 'gone')
         watcher.call('MULTI')
         watcher.call('PING')
@@ -163,7 +165,7 @@ def test_the_log_brings_times_back(lab, workers):
     wait_for(lambda: node.call('HLEN', 'h') == 3, 'what was over while it was down goes after the start')
 
 
-def test_a_stored_sort_keeps_what_it_found(lab, workers):
+def test_a_stored_sort_keeps_what_it_found(clock, lab, workers):
     """Where it is repeated, in a log or a replica, the time of the fields that it found may be over."""
     primary = lab.node({**OPTIONS, 'appendonly': 'yes'}, workers=workers)
     replica = lab.node(OPTIONS, workers=workers)
@@ -172,11 +174,12 @@ def test_a_stored_sort_keeps_what_it_found(lab, workers):
     primary.call('RPUSH', 'l', 'a', 'b', 'c')
     for name in 'abc':
         primary.call('HSET', 'of:' + name, 'f', 'value of ' + name, 'g', 1)
-    primary.call('HPEXPIRE', 'of:a', 1, 'FIELDS', 1, 'f')
-    primary.call('HPEXPIRE', 'of:b', 300, 'FIELDS', 1, 'f')
-    time.sleep(0.01)
-    primary.call('RPUSH', 'found', 'old')
-    assert primary.call('SORT', 'l', 'BY', 'nosort', 'GET', 'of:*->f', 'STORE', 'found') == 3
+    with clock.stopped():
+        primary.call('HPEXPIRE', 'of:a', 1, 'FIELDS', 1, 'f')
+        primary.call('HPEXPIRE', 'of:b', 300, 'FIELDS', 1, 'f')
+        clock.advance(0.01)
+        primary.call('RPUSH', 'found', 'old')
+        assert primary.call('SORT', 'l', 'BY', 'nosort', 'GET', 'of:*->f', 'STORE', 'found') == 3
     expected = [b'', b'value of b', b'value of c']
     assert primary.call('LRANGE', 'found', 0, -1) == expected
     primary.wait_replicated(replica)

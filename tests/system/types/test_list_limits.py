@@ -40,12 +40,12 @@ def test_error_codes_are_counted_up_to_a_number(lab):
     assert 'errorstat_WRONGTYPE' in codes()
 
 
-def test_changes_that_were_not_logged_are_few(lab, workers):
-    """With a disk that takes a second for each sync, writers wait in the end."""
+def test_changes_that_were_not_logged_are_few(stuck_disk, lab, workers):
+    """With a disk that does not finish a sync, writers wait in the end."""
     node = lab.node({'appendonly': 'yes', 'appendfsync': 'always', 'enable-debug-command': 'yes'}, workers=workers)
     writers = [node.connect(timeout=60) for _ in range(6)]
     with node.connect(timeout=60) as watcher:
-        watcher.call('DEBUG', 'DISK-FAULT', 'slow', 'sync', 1, '*.aof')
+        stuck_disk.hold('sync', node.folder + '/*/*.aof')
 
         def write(connection):
             for i in range(40):
@@ -54,15 +54,16 @@ def test_changes_that_were_not_logged_are_few(lab, workers):
         threads = [threading.Thread(target=write, args=(writer,)) for writer in writers]
         for thread in threads:
             thread.start()
-        most = 0
-        while any(thread.is_alive() for thread in threads):
-            text = watcher.call('INFO', 'persistence').decode()
-            most = max(most, int(text.split('aof_buffer_length:')[1].splitlines()[0]))
-            time.sleep(0.01)
-        watcher.call('DEBUG', 'DISK-FAULT', 'OFF')
-    for writer in writers:
+
+        def buffered():
+            return int(watcher.call('INFO', 'persistence').split(b'aof_buffer_length:')[1].split()[0])
+        wait_for(lambda: buffered() > 5 * MB, 'writes pile up')
+        time.sleep(1)  # Time to take more than it may.
+        assert buffered() < 80 * MB
+        stuck_disk.release()
+    for thread, writer in zip(threads, writers):
+        thread.join(60)
         writer.close()
-    assert 5 * MB < most < 80 * MB  # A busy machine writes less within a second.
 
 
 def test_buffers_that_are_kept_for_reuse_are_few(lab, workers):

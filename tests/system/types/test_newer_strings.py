@@ -23,17 +23,18 @@ def refused(node, *words):
 @pytest.mark.parametrize('option, deadline_ms', [
     ([], -1), (['EX', 100], None), (['PX', 100000], None), (['EXAT', FAR_S], FAR_S * 1000), (['PXAT', FAR_S * 1000 + 7], FAR_S * 1000 + 7),
     (['KEEPTTL'], FAR_S * 1000 + 1)])
-def test_several_keys_get_one_deadline(node, option, deadline_ms):
+def test_several_keys_get_one_deadline(clock, node, option, deadline_ms):
     for key in 'ab':
         node.call('SET', key, 'old', 'PXAT', FAR_S * 1000 + 1)
-    assert node.call('MSETEX', 2, 'a', 1, 'b', 2, *option) == 1
-    assert node.call('MGET', 'a', 'b') == [b'1', b'2']
-    found = {node.call('PEXPIRETIME', key) for key in 'ab'}
-    assert len(found) == 1  # One moment for all, also where it is reckoned from now.
-    if deadline_ms is None:
-        assert 90000 < node.call('PTTL', 'a') <= 100000
-    else:
-        assert found == {deadline_ms}
+    with clock.stopped():
+        assert node.call('MSETEX', 2, 'a', 1, 'b', 2, *option) == 1
+        assert node.call('MGET', 'a', 'b') == [b'1', b'2']
+        found = {node.call('PEXPIRETIME', key) for key in 'ab'}
+        assert len(found) == 1  # One moment for all, also where it is reckoned from now.
+        if deadline_ms is None:
+            assert node.call('PTTL', 'a') == 100000
+        else:
+            assert found == {deadline_ms}
 
 
 def test_all_keys_are_written_or_none(node):
@@ -79,11 +80,12 @@ def test_others_hear_of_each_key(node):
 
 # -- IFEQ and DELIFEQ --
 
-def test_a_value_is_replaced_if_it_is_the_expected_one(node):
+def test_a_value_is_replaced_if_it_is_the_expected_one(clock, node):
     assert node.call('SET', 'k', 'new', 'IFEQ', 'old') is None and node.call('EXISTS', 'k') == 0
     node.call('SET', 'k', 'old')
     assert node.call('SET', 'k', 'new', 'IFEQ', 'ol') is None and node.call('GET', 'k') == b'old'
-    assert node.call('SET', 'k', 'new', 'IFEQ', 'old', 'EX', 100) == b'OK' and node.call('TTL', 'k') == 100
+    with clock.stopped():
+        assert node.call('SET', 'k', 'new', 'IFEQ', 'old', 'EX', 100) == b'OK' and node.call('TTL', 'k') == 100
     assert node.call('SET', 'k', 'newer', 'GET', 'IFEQ', 'other') == b'new' and node.call('GET', 'k') == b'new'
     assert node.call('SET', 'k', 'newer', 'IFEQ', 'new', 'GET') == b'new' and node.call('GET', 'k') == b'newer'
 

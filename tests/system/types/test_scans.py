@@ -167,7 +167,7 @@ def test_the_last_entry_of_each_stream(node):
 
 def test_who_asks_an_empty_stream_for_its_last_entry_gets_the_next(node):
     with node.connect() as waiter:
-        waiter.send('XREAD', 'BLOCK', 10000, 'STREAMS', 'a', '+')
+        waiter.send('XREAD', 'BLOCK', 0, 'STREAMS', 'a', '+')
         wait_for(lambda: node.info('clients')['blocked_clients'] == '1', 'it waits')
         node.call('XADD', 'a', '1-1', 'f', 'v')
         assert waiter.read() == [[b'a', [[b'1-1', [b'f', b'v']]]]]

@@ -14,11 +14,12 @@ def open_slot(connection, key):
     pipeline(connection, *[f'GET {key}'] * 100)
 
 
-def test_a_read_in_an_open_slot_deletes_an_expired_key(lab):
+def test_a_read_in_an_open_slot_deletes_an_expired_key(clock, lab):
     node = lab.node({'enable-debug-command': 'yes'}, workers=2)
     with node.connect() as client:
-        pipeline(client, 'DEBUG SET-ACTIVE-EXPIRE 0', 'SET k v PX 200')
-        open_slot(client, 'k')
+        with clock.stopped():
+            pipeline(client, 'DEBUG SET-ACTIVE-EXPIRE 0', 'SET k v PX 200')
+            open_slot(client, 'k')
         wait_for(lambda: client.call('GET', 'k') is None, 'the key expires')
         assert client.call('DBSIZE') == 0
 
