@@ -1,4 +1,8 @@
+import functools
+import functools
+import gc
 import os
+import gc
 import os
 import signal
 
@@ -8,9 +12,7 @@ import harness
 import preload
 
 _PORTS = harness.Ports()
-# The files that take the most CPU time. scripts/test runs them with several workers, scripts/check-deep also with one.
-COSTLY = {'test_' + name for name in '''aof_crash client_libraries client_limits cluster_clients cluster_manners defrag eviction garbage
-    list_limits loading long_reply replay replica_limits replication reshard_under_load slot_moves snapshot'''.split()}
+CALM = {'cluster-node-timeout': 15000}  # Roles do not change on a busy machine.
 
 
 def pytest_addoption(parser):
@@ -19,6 +21,7 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     config.addinivalue_line('markers', 'deep: a long run, left to scripts/check-deep')
+    config.addinivalue_line('markers', 'deep_variants(*ids): the variants with one of these parameter ids are deep')
     # `nohup` and `&` leave signals ignored, and the programs under test would inherit that. A handler is not inherited.
     for number in signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM:
         if signal.getsignal(number) == signal.SIG_IGN:
@@ -27,12 +30,17 @@ def pytest_configure(config):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
-    """With `--dist loadgroup` tests are spread one by one, except in a file whose tests share a fixture."""
-    sharing = {item.path for item in items for definitions in item._fixtureinfo.name2fixturedefs.values()
-               if definitions[-1].scope == 'module'}
+    """With `--dist loadgroup` tests are spread one by one, except those of a file that share a fixture."""
     for item in items:
-        if item.path in sharing:
+        if any(definitions[-1].scope == 'module' for definitions in item._fixtureinfo.name2fixturedefs.values()):
             item.add_marker(pytest.mark.xdist_group(item.path.stem))
+        for marker in item.iter_markers('deep_variants'):
+            if any('-%s-' % name in '-%s-' % item.callspec.id for name in marker.args):
+                item.add_marker(pytest.mark.deep)
+
+
+def pytest_collection_finish():
+    gc.freeze()  # Otherwise each full collection walks all collected tests.
 
 
 def pytest_generate_tests(metafunc):
@@ -40,9 +48,9 @@ def pytest_generate_tests(metafunc):
         counts = [int(count) for count in metafunc.config.getoption('--workers').split(',')]
         if harness.is_stand_in():
             counts = counts[:1]
-        is_costly = metafunc.module.__name__ in COSTLY and len(counts) > 1
+        # Tests without this parameter have one worker, so CI runs these with several.
         metafunc.parametrize('workers', [
-            pytest.param(count, id='%d-workers' % count, marks=[pytest.mark.deep] if is_costly and count == 1 else [])
+            pytest.param(count, id='%d-workers' % count, marks=[pytest.mark.deep] if count < max(counts) else [])
             for count in counts])
 
 
@@ -57,7 +65,7 @@ def binaries():
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item, call):
     report = (yield).get_result()
-    lab = getattr(item, 'lab', None)
+    lab = getattr(item, 'lab', None) or (item.funcargs or {}).get('module_lab')
     if report.failed:
         item.has_failed = True
         if lab:
@@ -72,6 +80,27 @@ def lab(request):
     request.node.lab = lab
     yield lab
     lab.close(getattr(request.node, 'has_failed', False))
+
+
+@pytest.fixture(scope='module')
+def module_lab(request):
+    """For nodes that the tests of a file share."""
+    lab, failed_before = harness.Lab(_PORTS, request.module.__name__), request.session.testsfailed
+    yield lab
+    lab.close(request.session.testsfailed > failed_before)
+
+
+@pytest.fixture(scope='module')
+def shared_cluster(module_lab):
+    """`lab.cluster` for tests that change nothing but keys: equal arguments give the same cluster, emptied."""
+    create = functools.cache(functools.partial(module_lab.cluster, options=CALM))
+
+    def emptied(*args, **kwargs):
+        cluster = create(*args, **kwargs)
+        for primary in cluster.primaries():
+            primary.call('FLUSHALL')
+        return cluster
+    return emptied
 
 
 @pytest.fixture(scope='session')

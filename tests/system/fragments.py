@@ -1,25 +1,12 @@
 """Makes a fragmented heap: writes values of every type and many sizes, and deletes a random 70 % of them."""
 import random
 
-from resp import ReplyError
-
 GOES = 0.7
 
 
 def run_all(connection, commands, batch=200):
     """Sends commands in batches."""
-    def read(count):
-        for reply in [connection.read() for _ in range(count)]:
-            if isinstance(reply, ReplyError):
-                raise reply
-    waiting = 0
-    for words in commands:
-        connection.send(*words)
-        waiting += 1
-        if waiting == batch:
-            read(waiting)
-            waiting = 0
-    read(waiting)
+    connection.call_all(commands, batch)
 
 
 def text(chance, longest=900):

@@ -4,6 +4,7 @@ The tests use these beside the real client libraries because these hide nothing:
 and every redirection is counted and visible.
 """
 import binascii
+import itertools
 import socket
 
 
@@ -100,6 +101,26 @@ class Connection:
         del self.buffer[:count]
         return taken
 
+    def _elements(self, count):
+        elements = []
+        while len(elements) < count:
+            left = count - len(elements)
+            if left > 50 and self.buffer.startswith(b'$'):
+                elements += self._buffered_strings(left)
+            elements += [self.read() for _ in range(min(50, count - len(elements)))]
+        return elements
+
+    def _buffered_strings(self, most):
+        """Takes the leading bulk strings that are whole and have no line break: several times faster than `read`."""
+        lines = bytes(self.buffer).split(b'\r\n', 2 * most)[:-1]
+        strings = []
+        for header, string in zip(lines[::2], lines[1::2]):
+            if header != b'$%d' % len(string):
+                break
+            strings.append(string)
+        del self.buffer[:sum(map(len, lines[:2 * len(strings)])) + 4 * len(strings)]
+        return strings
+
     def read(self):
         line = self._line()
         kind, rest = line[:1], line[1:]
@@ -114,9 +135,9 @@ class Connection:
             return None if size < 0 else self._take(size + 2)[:-2]
         if kind == b'*':
             count = int(rest)
-            return None if count < 0 else [self.read() for _ in range(count)]
+            return None if count < 0 else self._elements(count)
         if kind in (b'~', b'>'):
-            return [self.read() for _ in range(int(rest))]
+            return self._elements(int(rest))
         if kind == b'%':
             return {self.read(): self.read() for _ in range(int(rest))}
         if kind == b'_':
@@ -137,6 +158,17 @@ class Connection:
         if isinstance(reply, ReplyError):
             raise reply
         return reply
+
+    def call_all(self, commands, batch=500):
+        """Like `call` for each command, in pipelines."""
+        commands, replies = iter(commands), []
+        while some := list(itertools.islice(commands, batch)):
+            self.send_raw(b''.join(encode(*words) for words in some))
+            replies += [self.read() for _ in some]
+        for reply in replies:
+            if isinstance(reply, ReplyError):
+                raise reply
+        return replies
 
 
 def slot_of(key):
@@ -172,9 +204,16 @@ class ClusterClient:
     def refresh(self, ports=None):
         for port in ports or list(self.connections):
             for first, last, primary, *_ in self.connection(port).call('CLUSTER', 'SLOTS'):
-                for slot in range(first, last + 1):
-                    self.owners[slot] = primary[1]
+                self.owners.update(dict.fromkeys(range(first, last + 1), primary[1]))
             return
+
+    def call_all(self, commands):
+        """Pipelines to each owner, for a cluster at rest: a redirection is raised."""
+        commands = list(commands)
+        ports = [self.owners[slot_of(words[1])] for words in commands]
+        replies = {port: iter(self.connection(port).call_all(words for words, to in zip(commands, ports) if to == port))
+                   for port in set(ports)}
+        return [next(replies[port]) for port in ports]
 
     def call(self, *words, key=None):
         slot = slot_of(words[1] if key is None else key)

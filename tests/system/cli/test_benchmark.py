@@ -313,7 +313,8 @@ def test_a_cluster_gets_keys_on_every_node(lab):
 @pytest.mark.skipif(is_stand_in(), reason='a cluster of Dunlin')
 def test_load_follows_a_slot_that_moves(lab):
     source, target, other = lab.cluster(3, 0).nodes
-    process = subprocess.Popen([BENCHMARK, '-p', str(source.port), '--cluster', '-q', '-t', 'ping_mbulk,get', '--duration', '2'],
+    process = subprocess.Popen([BENCHMARK, '-p', str(source.port), '--cluster', '-q', '-t', 'ping_mbulk,get', '--duration', '2',
+                                '--rps', '5000', '--max-backlog', '60'],
                                stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     for slot in range(100):
         for node in (target, source, other):

@@ -13,6 +13,7 @@ import time
 import pytest
 
 import harness
+from resp import encode
 from terminal import Terminal
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
@@ -23,7 +24,8 @@ PORTS = range(20100, 20200)
 WAIT_S = 20
 ENVIRONMENT = {'PATH': os.environ['PATH'], 'TERM': 'dumb', 'HOME': '/dev/null', 'LC_ALL': 'C'}
 
-pytestmark = pytest.mark.skipif(not (REDIS_SERVER and REDIS_CLI), reason='no redis-server and redis-cli to compare with')
+pytestmark = [pytest.mark.skipif(not (REDIS_SERVER and REDIS_CLI), reason='no redis-server and redis-cli to compare with'),
+              pytest.mark.xdist_group('test_cli')]  # They share PORTS.
 
 
 def cli_is_free(port):
@@ -158,8 +160,11 @@ def test_replies_look_as_in_redis_cli(cli_server, cli_as_redis, style):
             continue  # redis-cli prints texts as they are even then; see test_json_is_always_json
         outputs = []
         for binary in (REDIS_CLI, cli_as_redis):
-            cli_ask(cli_server, 'flushall')
-            cli_ask(cli_server, 'set', 'bin', 'x"y\n')
+            with socket.socket() as connection:  # Plain text, also with DUNLIN_TLS.
+                connection.settimeout(WAIT_S)
+                connection.connect(('127.0.0.1', cli_server))
+                connection.sendall(encode('FLUSHALL') + encode('SET', 'bin', 'x"y\n'))
+                assert connection.makefile('rb').read(10) == b'+OK\r\n' * 2
             outputs.append(cli_run(binary, ['-p', str(cli_server), *style, *arguments], stdin))
         assert outputs[0] == outputs[1], arguments
 

@@ -7,7 +7,7 @@ import time
 import pytest
 
 import tls_files
-from harness import DUNLIN_CLI, REDIS_CLI, ROOT, Lab, Ports, run, wait_for
+from harness import DUNLIN_CLI, REDIS_CLI, ROOT, run, wait_for
 from terminal import Terminal
 
 LIMIT_S = 30
@@ -99,10 +99,8 @@ def lines_of(terminal):
 
 
 @pytest.fixture(scope='module')
-def desk(request):
-    lab = Lab(Ports(), 'cli-options')
-    yield Desk(lab)
-    lab.close(request.session.testsfailed > 0)
+def desk(module_lab):
+    return Desk(module_lab)
 
 
 @pytest.mark.parametrize('compared, example', [row[1:] for row in EXAMPLES], ids=[row[0] for row in EXAMPLES])

@@ -128,7 +128,7 @@ def test_groups_wait_for_their_stream(lab, workers):
 
 @pytest.mark.parametrize('kind', ['redis', 'dunlin'])
 def test_a_replica_gets_what_was_done(lab, workers, kind):
-    primary = lab.node(workers=workers)
+    primary = lab.node({'repl-diskless-sync-delay': 0}, workers=workers)
     replica = lab.redis() if kind == 'redis' else lab.node(workers=workers)
     replica.follow(primary)
     primary.call('XGROUP', 'CREATE', 's', 'g', '$', 'MKSTREAM')

@@ -124,6 +124,7 @@ def test_a_billion_picks_come_piece_by_piece(lab, size, picks, protocol):
     wait_for(lambda: used_memory(node) - before < 2 * MB, 'the copy is given back')
 
 
+@pytest.mark.deep_variants('normal 0 0 0')
 @pytest.mark.parametrize('limit', ['normal 20mb 0 0', 'normal 0 0 0'])
 def test_a_billion_picks_in_a_transaction_end_the_connection(lab, workers, limit):
     node = lab.node({'client-output-buffer-limit': limit}, workers=workers)

@@ -56,12 +56,9 @@ FILTERS = [
 
 
 @pytest.fixture(scope='module')
-def kept_node(request):
+def kept_node(module_lab):
     """One node for all questions; what is killed connects anew."""
-    import harness
-    lab = harness.Lab(harness.Ports(), 'clients')
-    yield lab.node()
-    lab.close(False)
+    return module_lab.node()
 
 
 @pytest.mark.parametrize('words, found', FILTERS, ids=lambda value: value if isinstance(value, str) else '')

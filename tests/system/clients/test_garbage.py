@@ -1,4 +1,4 @@
-"""A hundred thousand damaged packets for a running node: it keeps running, its memory is limited, its cluster stays
+"""Thousands of damaged packets for a running node: it keeps running, its memory is limited, its cluster stays
 ok.
 
 The packets are recorded ones and valid commands, mutated from the seed of the run. They never name a host but 127.0.0.1:
@@ -17,8 +17,7 @@ from recorded import data_path
 from resp import ClusterClient, Connection, encode, slot_of
 from tls_mode import PLAIN
 
-BUS_PACKETS = 50000
-CLIENT_PACKETS = 50000
+COUNTS = [5000, pytest.param(50000, marks=pytest.mark.deep)]
 PER_CONNECTION = 40
 GROWTH_LIMIT = 96 << 20
 DEAD_PORT = 1
@@ -170,7 +169,8 @@ def throw_all(node, port, packets, sentry, watched):
 
 
 @pytest.mark.parametrize('target', ['bus', 'client'])
-def test_damaged_packets_do_no_harm(lab, workers, target):
+@pytest.mark.parametrize('count', COUNTS)
+def test_damaged_packets_do_no_harm(lab, workers, target, count):
     options = PLAIN if target == 'bus' else None  # These packets are not encrypted.
     cluster = lab.cluster(primaries=3, replicas=1, options=options, workers=workers)
     node = cluster.primaries()[0]
@@ -185,11 +185,11 @@ def test_damaged_packets_do_no_harm(lab, workers, target):
     with Connection(node.port) as sentry:
         if target == 'bus':
             samples = load_samples()
-            packets = (mutated_bus_packet(chance, samples) for _ in range(BUS_PACKETS))
+            packets = (mutated_bus_packet(chance, samples) for _ in range(count))
             peak = throw_all(node, node.port + 10000, packets, sentry, watched)
         else:
             valid = commands(tag)
-            packets = (mutated_command(chance, valid) for _ in range(CLIENT_PACKETS))
+            packets = (mutated_command(chance, valid) for _ in range(count))
             peak = throw_all(node, node.port, packets, sentry, watched)
     print('resident memory %d -> %d KB' % (rss >> 10, peak >> 10))
     assert node.process.pid == pid and node.is_running()
@@ -203,14 +203,15 @@ def test_damaged_packets_do_no_harm(lab, workers, target):
     client.close()
 
 
-def test_damaged_commands_do_no_harm_to_a_node_alone(lab, workers):
+@pytest.mark.parametrize('count', COUNTS)
+def test_damaged_commands_do_no_harm_to_a_node_alone(lab, workers, count):
     node = lab.node(workers=workers)
     node.call('SET', 'watched', 'untouched')
     chance = random.Random(random.random())
     valid = commands('t')
     rss = node.rss_bytes()
     with Connection(node.port) as sentry:
-        packets = (mutated_command(chance, valid) for _ in range(CLIENT_PACKETS))
+        packets = (mutated_command(chance, valid) for _ in range(count))
         peak = throw_all(node, node.port, packets, sentry, 'watched')
     print('resident memory %d -> %d KB' % (rss >> 10, peak >> 10))
     assert node.is_running()

@@ -12,6 +12,7 @@ from redis.crc import key_slot
 
 import values
 from harness import Cluster, DUNLIN_CLI, REDIS_CLI, REDIS_SERVER, run, run_until_complete, wait_for
+from resp import ClusterClient
 from json_lines import read_lines
 from test_databases import put, shown
 from tls_mode import PLAIN
@@ -262,6 +263,7 @@ def test_an_interrupted_backup_goes_on(lab):
     tool(cluster, 'restore', path)
 
 
+@pytest.mark.deep_variants('redis')
 def test_slots_that_move_meanwhile(lab, family):
     """The nodes whose slots changed are asked again; the set stays exact."""
     cluster = lab.cluster(3, 0, **family)
@@ -334,20 +336,18 @@ def number_in(path, key):
 
 
 def write_many(cluster, count):
-    router = Router(cluster)
-    for number in range(count):
-        router.owners[key_slot(b'many:%d' % number)].send('SET', 'many:%d' % number, 'v' * 50)
-    for connection in set(router.owners):
-        connection.send('ECHO', 'end')
-        while connection.read() != b'end':
-            pass
+    client = ClusterClient(cluster.ports)
+    client.call_all(('SET', 'many:%d' % number, 'v' * 50) for number in range(count))
+    client.close()
 
 
-def test_restore_killed_at_random_moments(lab, family, data):
+@pytest.mark.deep_variants('redis')
+@pytest.mark.parametrize('count', [3000, pytest.param(20000, marks=pytest.mark.deep)])
+def test_restore_killed_at_random_moments(lab, family, data, count):
     """Run again with the same words until it ends by itself: nothing is lost, nothing is there twice."""
     source = lab.cluster(3, 0, **family)
     pour(data, source)
-    write_many(source, 20000)
+    write_many(source, count)
     before = picture(source)
     path = folder(lab)
     tool(source, 'backup', path)
@@ -357,10 +357,11 @@ def test_restore_killed_at_random_moments(lab, family, data):
     assert picture(target) == before
 
 
-def test_restore_follows_slots_and_failovers(lab):
+@pytest.mark.parametrize('count', [3000, pytest.param(20000, marks=pytest.mark.deep)])
+def test_restore_follows_slots_and_failovers(lab, count):
     """While keys arrive, again and again, a replica takes over and slots move."""
     source = lab.cluster(3, 0)
-    write_many(source, 20000)
+    write_many(source, count)
     path = folder(lab)
     tool(source, 'backup', path)
     target = lab.cluster(3, 1)
@@ -383,7 +384,7 @@ def test_restore_follows_slots_and_failovers(lab):
         disturbance.result()
     assert [done.returncode for done in runs] == [0] * len(runs), runs[-1]
     target.wait_ok()
-    assert len(picture(target)) == 20000
+    assert len(picture(target)) == count
 
 
 def test_objects_for_programs(lab):

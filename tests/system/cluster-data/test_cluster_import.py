@@ -1,5 +1,4 @@
 """`--cluster import`: copies keys of a running server, a cluster or a file into a cluster."""
-
 import pytest
 
 import tls_mode
@@ -25,6 +24,7 @@ def without_expiry(seen):
     return {key: (kind, expiry > 0, value) for key, (kind, expiry, value) in seen.items()}
 
 
+@pytest.mark.deep_variants('redis-copy')
 @pytest.mark.parametrize('copies', [True, False], ids=['copy', 'move'])
 def test_all_types_go_through(lab, family, copies):
     source = lab.redis() if family else lab.node()
@@ -89,6 +89,7 @@ def test_databases(lab):
     assert shown(source) == {} and put(owner, 3, 'GET', 'key') == b'3'
 
 
+@pytest.mark.deep_variants('redis')
 def test_from_a_cluster(lab, family):
     source = lab.cluster(3, 1, **family)
     write_many(source, 500)
@@ -151,21 +152,18 @@ def test_credentials_and_awkward_names(lab):
     assert {key: value[2] for key, value in picture(cluster).items()} == {key: key for key in awkward}
 
 
+@pytest.mark.parametrize('count', [5000, pytest.param(20000, marks=pytest.mark.deep)])
 @pytest.mark.parametrize('copies', [True, False], ids=['copy', 'move'])
-def test_killed_at_random_moments(lab, copies):
+def test_killed_at_random_moments(lab, copies, count):
     """Run again with the same words until it ends by itself: nothing is lost, nothing is there twice."""
     source = lab.node()
     with source.connect() as connection:
-        for number in range(20000):
-            connection.send('SET', 'many:%d' % number, number)
-            connection.read() if number % 500 == 499 else None
-        while connection.call('DBSIZE') != 20000:
-            pass
+        connection.call_all(('SET', 'many:%d' % number, number) for number in range(count))
     cluster = lab.cluster(3, 0)
     words = [DUNLIN_CLI, '--cluster', 'import', cluster.nodes[0].address, '--cluster-from', source.address]
-    run_until_complete(words + (['--cluster-copy'] if copies else []), lambda attempt: 0.05 + attempt / 10, 15)
+    run_until_complete(words + (['--cluster-copy'] if copies else []), lambda attempt: 0.005 + attempt ** 2 / 50, 15)
     assert {key: value[2] for key, value in picture(cluster).items()} == \
-        {b'many:%d' % number: b'%d' % number for number in range(20000)}
+        {b'many:%d' % number: b'%d' % number for number in range(count)}
 
 
 def test_values_of_newer_servers(lab):

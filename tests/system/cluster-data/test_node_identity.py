@@ -20,6 +20,7 @@ def verb(*words: object, status: int = 0) -> str:
     return done.stdout + done.stderr
 
 
+@pytest.mark.deep_variants('redis')
 @pytest.mark.parametrize('family', [{}, {'binary': REDIS_SERVER}], ids=['dunlin', 'redis'])
 def test_verbs_through_a_load_balancer(lab: Lab, family: dict) -> None:
     """Each verb gets the first node as its entry, and other nodes on later connections."""

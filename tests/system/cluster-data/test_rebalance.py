@@ -70,6 +70,7 @@ def test_rebalance_says_what_redis_cli_says(lab):
     assert ours == theirs and ours[0] == 1
 
 
+@pytest.mark.deep_variants('redis')
 @pytest.mark.parametrize('binary', [None, REDIS_SERVER], ids=['dunlin', 'redis'])
 def test_both_tools_bring_the_same_cluster_to_the_same_end(lab, binary):
     """The whole run, moved slots and all, on two clusters that are equal but for their ids."""
@@ -123,7 +124,7 @@ class Writer(threading.Thread):
                     got = self.client.call('INCR', key)
                     assert got == self.counts[key] + 1, '%s is %r, not %d' % (key, got, self.counts[key] + 1)
                     self.counts[key] = got
-                    if self.stopping.is_set():
+                    if self.stopping.wait(0.001):
                         return
         except BaseException as error:
             self.error = error
@@ -148,8 +149,7 @@ def check_whole(cluster, counts):
             found[key] = node
             assert client.owners[slot_of(key)] == node.port, '%r is not at the owner of its slot' % key
     assert set(found) == {key.encode() for key in counts}
-    for key, count in counts.items():
-        assert client.call('GET', key) == b'%d' % count, key
+    assert client.call_all(('GET', key) for key in counts) == [b'%d' % count for count in counts.values()]
     client.close()
 
 
@@ -173,6 +173,7 @@ def end_in_the_middle(tool, number, rng):
     return tool.returncode, text + rest, error
 
 
+@pytest.mark.deep_variants('redis')
 @pytest.mark.parametrize('binary', [None, REDIS_SERVER], ids=['dunlin', 'redis'])
 def test_a_killed_run_is_ended_by_the_next_one(lab, binary):
     """kill -9 at random moments of a reshard and of a rebalance, while somebody writes; nothing is lost or doubled."""
@@ -210,7 +211,8 @@ def test_a_killed_run_is_ended_by_the_next_one(lab, binary):
     assert os.listdir(os.path.join(lab.folder, 'state')) == []
 
 
-def test_a_move_goes_on_after_any_step(lab):
+@pytest.mark.parametrize('stride', [3, pytest.param(1, marks=pytest.mark.deep)])
+def test_a_move_goes_on_after_any_step(lab, stride):
     """The tool is killed right after each kind of command that it sends; what was planned is what happens in the end."""
     cluster = lab.cluster(primaries=3, replicas=0)
     client = ClusterClient(cluster.ports)
@@ -224,7 +226,7 @@ def test_a_move_goes_on_after_any_step(lab):
     any_step = re.compile(rb'(?i)SETSLOT|MIGRATE\b|GETKEYSINSLOT')
     state = ['--cluster-state-dir', os.path.join(lab.folder, 'state')]
     with Gate(cluster.nodes, any_step) as gate:
-        for step in range(1, 15):
+        for step in range(1, 15, stride):
             source, target = givers
             status, out, err = gate.run([DUNLIN_CLI, '--cluster', 'reshard', source.address, '--cluster-yes', *state,
                                          '--cluster-legacy-slot-migration',
@@ -287,8 +289,7 @@ def test_keys_too_large_for_the_time_limit_get_more_time(lab):
     source, target = cluster.nodes[:2]
     tag = next('t%d' % i for i in range(10 ** 6) if slot_of('t%d' % i) == 0)
     counts = {'{%s}%d' % (tag, i): i for i in range(40)}
-    for key, count in counts.items():
-        client.call('SET', key, count)
+    client.call_all(('SET', key, count) for key, count in counts.items())
     client.close()
     with Gate(cluster.nodes, re.compile(rb'MIGRATE\r\n\$9')) as gate:
         def stand_still():
@@ -313,8 +314,7 @@ def test_a_second_interrupt_stops_in_the_middle_of_a_slot(lab):
     source, target = cluster.nodes[:2]
     tag = next('t%d' % i for i in range(10 ** 6) if slot_of('t%d' % i) == 0)
     counts = {'{%s}%d' % (tag, i): i for i in range(40)}
-    for key, count in counts.items():
-        client.call('SET', key, count)
+    client.call_all(('SET', key, count) for key, count in counts.items())
 
     state = ['--cluster-state-dir', os.path.join(lab.folder, 'state')]
     with Gate(cluster.nodes, re.compile(rb'MIGRATE\r\n\$9')) as gate:
@@ -347,8 +347,7 @@ def test_pairs_of_nodes_work_side_by_side(lab):
     cluster = lab.cluster(primaries=4, replicas=0, binary=REDIS_SERVER)
     client = ClusterClient(cluster.ports)
     counts = {'key:%d' % i: i for i in range(3000)}
-    for key, count in counts.items():
-        client.call('SET', key, count)
+    client.call_all(('SET', key, count) for key, count in counts.items())
     client.close()
     words = ['rebalance', cluster.nodes[0].address, '--cluster-weight',
              *('%s=%d' % (node.id, weight) for node, weight in zip(cluster.nodes, (4300, 3900, 4292, 3892)))]
@@ -370,8 +369,7 @@ def test_a_replica_that_lags_is_waited_for(lab):
     cluster = lab.cluster(primaries=3, replicas=1, options={'cluster-node-timeout': 15000}, binary=REDIS_SERVER)
     client = ClusterClient(cluster.ports)
     counts = {'key:%d' % i: i for i in range(5000)}
-    for key, count in counts.items():
-        client.call('SET', key, count)
+    client.call_all(('SET', key, count) for key, count in counts.items())
     client.close()
     source, target = cluster.nodes[:2]
     replica = cluster.replica_of(target)
@@ -533,6 +531,7 @@ def checked_by_operators(tool, address):
         'slots are open' not in out and 'ing state' not in out
 
 
+@pytest.mark.deep_variants('redis')
 @pytest.mark.parametrize('binary', [None, REDIS_SERVER], ids=['dunlin', 'redis'])
 def test_operators_scale_out_and_in(lab, binary):
     """The calls of the well-known operators and charts, in the order of their work, under the name that they use."""
@@ -542,8 +541,7 @@ def test_operators_scale_out_and_in(lab, binary):
     first = cluster.nodes[0]
     client = ClusterClient(cluster.ports)
     counts = {'key:%d' % i: i for i in range(1000)}
-    for key, count in counts.items():
-        client.call('SET', key, count)
+    client.call_all(('SET', key, count) for key, count in counts.items())
     client.close()
 
     new = lab.cluster_node(binary=binary)

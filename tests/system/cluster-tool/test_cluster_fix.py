@@ -170,6 +170,7 @@ def expect_nothing_to_do(node, *words):
     assert planned.returncode == 2 and 'Plan: fix, 0 step(s)' in planned.stdout, planned.stdout
 
 
+@pytest.mark.deep_variants('redis')
 @pytest.mark.parametrize('binary', [DUNLIN_SERVER, REDIS_SERVER], ids=['dunlin', 'redis'])
 def test_everything_that_breaks_is_repaired(lab, binary):
     cluster = new_cluster(lab, binary)
@@ -235,6 +236,7 @@ def test_slots_without_an_owner_are_asked_about(lab):
     expect_in_order(cluster, keys, done.stdout)
 
 
+@pytest.mark.deep_variants('redis')
 @pytest.mark.parametrize('binary', [DUNLIN_SERVER, REDIS_SERVER], ids=['dunlin', 'redis'])
 def test_slots_of_an_unreachable_primary_are_left_alone(lab, binary):
     cluster = new_cluster(lab, binary)
@@ -300,6 +302,7 @@ def pipe(node, path):
     return done.stdout.decode()
 
 
+@pytest.mark.deep_variants('redis')
 @pytest.mark.parametrize('binary', [DUNLIN_SERVER, REDIS_SERVER], ids=['dunlin', 'redis'])
 def test_moves_in_a_ring_lose_nothing(lab, binary):
     """Each node has a slot on its way to the next: what one still claims must not outrank what the other has taken."""

@@ -218,7 +218,9 @@ def test_replicas_are_in_other_zones_than_their_primary(lab):
 
 # ---- ended in the middle ----
 
-@pytest.mark.parametrize('verb, steps', [('ensure', range(1, 12, 2)), ('create', (1, 3, 6, 10, 13, 15, 16))])
+@pytest.mark.parametrize('verb, steps', [
+    ('ensure', (3, 9)), ('create', (3, 13)), pytest.param('ensure', (1, 5, 7, 11), marks=pytest.mark.deep),
+    pytest.param('create', (1, 6, 10, 15, 16), marks=pytest.mark.deep)])
 def test_a_creation_goes_on_after_any_step(lab, verb, steps):
     nodes = start(lab, 6)
     words = [verb, *addresses(nodes), '--cluster-replicas', '1', '--cluster-yes']
@@ -333,8 +335,9 @@ def test_programs_get_objects(lab):
 
 # ---- loading ----
 
-def test_a_large_cluster_is_loaded(lab):
+@pytest.mark.parametrize('count', [200, pytest.param(1000, marks=pytest.mark.deep)])
+def test_a_large_cluster_is_loaded(lab, count):
     """scripts/bench_worst_cases.py measures its processor time."""
-    with FakeCluster(lab.ports.take(), 1000) as cluster:
+    with FakeCluster(lab.ports.take(), count) as cluster:
         status, out, err = run('info', cluster.entry, timeout=90)
-    assert (status, err) == (0, '') and '[OK] 0 keys in 1000 masters.' in out
+    assert (status, err) == (0, '') and '[OK] 0 keys in %d masters.' % count in out

@@ -36,15 +36,17 @@ def count_keys(cluster):
     return sum(node.call('DBSIZE') for node in cluster.nodes)
 
 
+@pytest.mark.deep_variants('redis')
+@pytest.mark.parametrize('slots', [60, pytest.param(600, marks=pytest.mark.deep)])
 @pytest.mark.parametrize('binary', [None, REDIS_SERVER], ids=['dunlin', 'redis'])
-def test_two_tools_take_slots_from_one_node(lab, tmp_path, binary):
+def test_two_tools_take_slots_from_one_node(lab, tmp_path, binary, slots):
     """The servers would let both have them; whoever came last would throw away what the other had received."""
     cluster = lab.cluster(4, 0, binary=binary)
     fill(cluster)
     ids = [node.id for node in cluster.nodes]
     for source, targets in ((0, (1, 2)), (3, (2, 0)), (1, (3, 0))):
         tools = [start(tmp_path / str(i), 'reshard', cluster.nodes[i].address, '--cluster-from', ids[source],
-                       '--cluster-to', ids[i], '--cluster-slots', '600', '--cluster-legacy-slot-migration',
+                       '--cluster-to', ids[i], '--cluster-slots', str(slots), '--cluster-legacy-slot-migration',
                        '--cluster-yes') for i in targets]
         told = [tool.communicate(timeout=400)[0] for tool in tools]  # Each slot waits for several fsyncs.
         if run('check', cluster.nodes[0].address)[0] != 0:
@@ -81,6 +83,7 @@ def test_a_tool_yields_to_one_that_has_overtaken_it(lab, binary):
     assert run('check', source.address)[0] == 0
 
 
+@pytest.mark.deep_variants('redis')
 @pytest.mark.parametrize('binary', [None, REDIS_SERVER], ids=['dunlin', 'redis'])
 def test_a_node_joins_although_the_other_stands_still_for_longer_than_a_handshake(lab, binary):
     cluster = lab.cluster(3, 0, binary=binary)

@@ -34,8 +34,8 @@ def serve_all(node):
     wait_for(lambda: node.cluster_info()['cluster_state'] == 'ok', 'it serves')
 
 
-def test_map(lab, family):
-    cluster = lab.cluster(3, 1, **family)
+def test_map(shared_cluster, family):
+    cluster = shared_cluster(3, 1, **family)
     node = cluster.nodes[0]
     lines = tool(node, 'map', '--cluster-map-rows', '8').stdout.split('\n')
     assert lines[:3] == ['     0 ' + 'A' * 64, '  2048 ' + 'A' * 64, '  4096 ' + 'A' * 42 + 'a' + 'B' * 21]
@@ -69,8 +69,8 @@ def test_map_as_a_file(lab):
     assert missing.returncode == 1 and 'No such file or directory' in missing.stdout
 
 
-def test_the_heat_map_explains_itself(lab):
-    cluster = lab.cluster(3, 0)
+def test_the_heat_map_explains_itself(shared_cluster, lab):
+    cluster = shared_cluster(3, 1)
     for number in range(18):
         cluster.owner_of(0).call('SET', '{3560}%d' % number, 1)  # Keys of slot 0.
     path = lab.folder + '/map.svg'
@@ -115,8 +115,8 @@ def test_map_refuses(lab):
     assert '9' in tool(node, 'map', '--cluster-map-by', 'ops').stdout
 
 
-def test_top_as_tables(lab, family):
-    cluster = lab.cluster(3, 1, **family)
+def test_top_as_tables(shared_cluster, family):
+    cluster = shared_cluster(3, 1, **family)
     for number in range(50):
         cluster.owner_of(cluster.nodes[0].call('CLUSTER', 'KEYSLOT', number)).call('SET', number, number)
     tables = tool(cluster.nodes[1], 'top', '--cluster-top-count', 2, '-i', '0.2').stdout.split('\n\n')

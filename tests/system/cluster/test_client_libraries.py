@@ -15,7 +15,7 @@ INTERPRETERS = {'.js': 'node', '.php': 'php', '.rb': 'ruby'}
 
 def run_program(program, mode, ports):
     words = [INTERPRETERS[os.path.splitext(program)[1]], os.path.join(CLIENTS, program), mode, *map(str, ports)]
-    done = subprocess.run(words, capture_output=True, text=True, timeout=60)
+    done = subprocess.run(words, capture_output=True, text=True, timeout=120)
     assert done.returncode == 0 and done.stdout.endswith('ok\n'), done.stdout[-2000:] + done.stderr[-4000:]
 
 

@@ -14,8 +14,8 @@ SYSTEM = os.path.join(ROOT, 'tests', 'system')
 
 
 @pytest.fixture
-def cluster(lab, workers):
-    return lab.cluster(primaries=3, replicas=1, workers=workers)
+def cluster(shared_cluster, workers):
+    return shared_cluster(primaries=3, replicas=1, workers=workers)
 
 
 def test_create_gives_three_primaries_with_a_replica_each(cluster):
@@ -95,9 +95,10 @@ def test_command_line_clients_follow_redirections(cluster, cli):
     assert [r for r in replies if r.isdigit()] == [str(i) for i in range(200)]
 
 
+@pytest.mark.parametrize('count', [2000, pytest.param(20000, marks=pytest.mark.deep)])
 @pytest.mark.parametrize('pipeline', [1, 16])
-def test_redis_benchmark_runs_through_the_cluster(cluster, pipeline):
-    done = run(REDIS_BENCHMARK, '--cluster', '-p', cluster.ports[0], '-t', 'set,get,incr,hset,mset', '-n', 20000,
+def test_redis_benchmark_runs_through_the_cluster(cluster, pipeline, count):
+    done = run(REDIS_BENCHMARK, '--cluster', '-p', cluster.ports[0], '-t', 'set,get,incr,hset,mset', '-n', count,
                '-P', pipeline, '-r', 10000, '-q', timeout=120)
     text = done.stdout + done.stderr
     assert not re.search(r'error|warning', text, re.I), text[-2000:]

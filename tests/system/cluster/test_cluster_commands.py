@@ -6,7 +6,7 @@ import time
 import pytest
 
 from harness import Cluster, wait_for
-from resp import Closed, ReplyError
+from resp import Closed, ReplyError, encode
 from test_slots_in_motion import open_slots, slot_of, tag_of
 
 
@@ -354,9 +354,9 @@ def test_reads_of_a_busy_slot_are_estimated(lab, workers):
     wait_for(lambda: node.cluster_info()['cluster_state'] == 'ok', 'the cluster is up')
     turns = 200
     with node.connect() as connection:
+        batch = b''.join(encode('GET' if i % 4 else 'INCR', 'busy' if i % 2 else 'other') for i in range(1000))
         for turn in range(turns):
-            for i in range(1000):
-                connection.send('GET' if i % 4 else 'INCR', 'busy' if i % 2 else 'other')
+            connection.send_raw(batch)
             for i in range(1000):
                 connection.read()
     reads = full_figures(node, 'busy')['reads']

@@ -57,8 +57,8 @@ def fill(cluster, count):
     return keys
 
 
-def test_a_scan_meets_each_key_of_a_cluster_once(lab, workers):
-    cluster = lab.cluster(3, 0, workers=workers)
+def test_a_scan_meets_each_key_of_a_cluster_once(shared_cluster, workers):
+    cluster = shared_cluster(3, 0, workers=workers)
     keys = fill(cluster, 500)
     for options in ((), ('COUNT', 1), ('COUNT', 1000)):
         assert sorted(Scan(cluster, *options).run()) == sorted(keys), options
@@ -69,8 +69,8 @@ def test_a_scan_meets_each_key_of_a_cluster_once(lab, workers):
     assert Scan(cluster, 'SLOT', slot).run() == [key for key in keys if slot_of(key) == slot]
 
 
-def test_full_slots_side_by_side_are_scanned_once(lab):
-    cluster = lab.cluster(3, 0)
+def test_full_slots_side_by_side_are_scanned_once(shared_cluster, workers):
+    cluster = shared_cluster(3, 0, workers=workers)
     node = cluster.nodes[0]
     first = slot_of(tag_of(node))
     tags = [next(tag for tag in map(str, range(1000000)) if slot_of(tag) == first + i) for i in range(3)]

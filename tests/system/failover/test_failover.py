@@ -26,7 +26,7 @@ class Writer(threading.Thread):
         connection = Connection(self.port, timeout=3)
         i = 0
         try:
-            while not self.stopping.is_set():
+            while not self.stopping.wait(0.001):
                 key, value = self.keys[i % len(self.keys)], b'%d:%d' % (self.index, i)
                 self.unknown.setdefault(key, []).append(value)
                 connection.send('SET', key, value)
@@ -168,13 +168,16 @@ def wait_until_offsets_are_known(cluster, timeout=30):
         shards = [shard for node in cluster.nodes for shard in node.call('CLUSTER', 'SHARDS')]
         members = [dict(zip(member[::2], member[1::2])) for shard in shards for member in shard[3]]
         return all(member[b'replication-offset'] > 0 for member in members)
+    for primary in cluster.primaries():  # Otherwise its offset is 0 until it pings its replica.
+        primary.call('SET', keys_on(cluster, primary, 1)[0], 'v')
     wait_for(are_known, 'the nodes have heard each other', timeout, 0.1)
 
 
+@pytest.mark.deep_variants('1')
 @pytest.mark.parametrize('dead', [1, 2])
 def test_a_process_that_has_ended_is_replaced_at_once(lab, dead):
     """Long before the node timeout, which is for those that are silent."""
-    cluster = lab.cluster(5, 1, {'cluster-node-timeout': 3600000, 'cluster-fast-failover': 'yes'})
+    cluster = lab.cluster(5, 1, {'cluster-node-timeout': 3600000, 'cluster-ping-interval': 1000, 'cluster-fast-failover': 'yes'})
     primaries = cluster.primaries()[:dead]
     heirs = [cluster.replica_of(primary) for primary in primaries]
     for primary, heir in zip(primaries, heirs):

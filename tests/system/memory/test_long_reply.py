@@ -1,12 +1,13 @@
 """Huge values are read and freed without delaying other clients, and without the whole reply in memory."""
+import functools
 import socket
 
 import pytest
 
 from harness import wait_for
-from resp import Closed
+from resp import Closed, encode
 
-MEMBERS = 100000  # Of 70 bytes each: more than the buffers of two sockets hold.
+MEMBERS = 25000  # Of 290 bytes each: more than the buffers of two sockets hold.
 READS = {
     'set': [('SMEMBERS', 'big:set')],
     'hash': [('HGETALL', 'big:hash'), ('HKEYS', 'big:hash'), ('HVALS', 'big:hash')],
@@ -17,16 +18,21 @@ READS = {
 
 
 def name(i):
-    return 'member:%057d' % i
+    return 'member:%0277d' % i
 
 
-def fill(connection, kind, count=MEMBERS):
+@functools.cache
+def requests(kind):
     words = {'set': lambda i: [name(i)], 'hash': lambda i: [name(i), 'v%d' % i], 'list': lambda i: [name(i)],
              'zset': lambda i: [str(i), name(i)]}[kind]
     command = {'set': 'SADD', 'hash': 'HSET', 'list': 'RPUSH', 'zset': 'ZADD'}[kind]
-    for begin in range(0, count, 1000):
-        arguments = [word for i in range(begin, min(begin + 1000, count)) for word in words(i)]
-        connection.call(command, 'big:' + kind, *arguments)
+    return [encode(command, 'big:' + kind, *[word for i in range(begin, begin + 1000) for word in words(i)])
+            for begin in range(0, MEMBERS, 1000)]
+
+
+def fill(connection, kind):
+    connection.send_raw(b''.join(requests(kind)))
+    assert all(connection.read() >= 1000 for _ in requests(kind))
 
 
 def expected(words):

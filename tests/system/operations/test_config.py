@@ -337,12 +337,10 @@ def test_maxmemory_refuses_writes_and_evicts(lab, workers):
     assert node.call('CONFIG', 'SET', 'maxmemory', '20mb', 'maxmemory-policy', 'noeviction') == b'OK'
     with node.connect() as connection:
         with pytest.raises(ReplyError, match="^OOM command not allowed when used memory > 'maxmemory'."):
-            for i in range(40000):
-                connection.call('SET', 'k%d' % i, 'v' * 1000)
+            connection.call_all(('SET', 'k%d' % i, 'v' * 1000) for i in range(40000))
         assert connection.call('GET', 'k0') == b'v' * 1000
         connection.call('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru')
-        for i in range(40000, 60000):
-            assert connection.call('SET', 'k%d' % i, 'v' * 1000) == b'OK'
+        assert set(connection.call_all((('SET', 'k%d' % i, 'v' * 1000) for i in range(40000, 60000)), 50)) == {b'OK'}
     assert int(node.info('stats')['evicted_keys']) > 0
     assert node.used_memory() < 21 << 20
 
@@ -374,17 +372,12 @@ def test_a_saved_file_is_loaded_by_redis_and_the_other_way_round(lab, workers):
 def test_bgsave_writes_the_state_of_its_beginning_while_writes_go_on(lab, workers):
     node = lab.node(workers=workers)
     with node.connect() as connection:
-        for i in range(50000):
-            connection.send('SET', 'k%d' % i, 'before')
-        for _ in range(50000):
-            connection.read()
+        connection.call_all(('SET', 'k%d' % i, 'before') for i in range(50000))
         saved = connection.call('LASTSAVE')
         time.sleep(1.1)
         assert connection.call('BGSAVE') == b'Background saving started'
-        for i in range(0, 50000, 3):
-            connection.call('SET', 'k%d' % i, 'after')
-            if i % 9 == 0:
-                connection.call('DEL', 'k%d' % (i + 1))
+        connection.call_all(('DEL', 'k%d' % i) if i % 3 else ('SET', 'k%d' % i, 'after')
+                            for i in range(50000) if i % 3 == 0 or i % 9 == 1)
         wait_for(lambda: node.info('persistence')['rdb_bgsave_in_progress'] == '0' and
                  node.call('LASTSAVE') > saved, 'the save has ended')
     assert node.info('persistence')['rdb_last_bgsave_status'] == 'ok'
@@ -394,9 +387,7 @@ def test_bgsave_writes_the_state_of_its_beginning_while_writes_go_on(lab, worker
     reader.start()
     assert reader.call('DBSIZE') == 50000
     with reader.connect() as connection:
-        for i in range(49998):
-            connection.send('GET', 'k%d' % i)
-        assert {connection.read() for _ in range(49998)} == {b'before'}
+        assert set(connection.call('MGET', *['k%d' % i for i in range(49998)])) == {b'before'}
 
 
 def test_the_data_folder_changes_at_run_time(lab, tmp_path):

@@ -260,11 +260,7 @@ def test_top_finds_a_hot_key_among_many(lab, workers):
     """One command in ten is on one key; the others are on 20000 keys."""
     node = lab.node(workers=workers)
     with node.connect() as connection:
-        for batch in range(200):
-            for i in range(500):
-                connection.send('GET', 'hot' if i % 10 == 0 else 'cold:%d' % ((batch * 500 + i) * 7919 % 20000))
-            for _ in range(500):
-                connection.read()
+        connection.call_all(('GET', 'hot' if i % 10 == 0 else 'cold:%d' % (i * 7919 % 20000)) for i in range(100000))
         first = top(connection)[0]
     assert first[b'key'] == b'hot' and 5 < first[b'percent'] < 20
 

@@ -40,8 +40,7 @@ def names(first, last, count):
 
 def fill(cluster, keys, value='v'):
     client = ClusterClient(cluster.ports)
-    for key in keys:
-        client.call('SET', key, value)
+    client.call_all(('SET', key, value) for key in keys)
     client.close()
 
 
