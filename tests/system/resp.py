@@ -86,19 +86,22 @@ class Connection:
             self.socket.settimeout(timeout)
 
     def _line(self):
+        searched = 0
         while True:
-            end = self.buffer.find(b'\r\n')
+            end = self.buffer.find(b'\r\n', searched)
             if end >= 0:
                 line = bytes(self.buffer[:end])
                 del self.buffer[:end + 2]
                 return line
+            searched = max(0, len(self.buffer) - 1)
             self._fill()
 
     def _take(self, count):
-        while len(self.buffer) < count:
+        """The bytes before a line break, copied once."""
+        while len(self.buffer) < count + 2:
             self._fill()
-        taken = bytes(self.buffer[:count])
-        del self.buffer[:count]
+        taken = bytes(memoryview(self.buffer)[:count])
+        del self.buffer[:count + 2]
         return taken
 
     def _elements(self, count):
@@ -132,7 +135,7 @@ class Connection:
             return int(rest)
         if kind == b'$':
             size = int(rest)
-            return None if size < 0 else self._take(size + 2)[:-2]
+            return None if size < 0 else self._take(size)
         if kind == b'*':
             count = int(rest)
             return None if count < 0 else self._elements(count)
@@ -147,7 +150,7 @@ class Connection:
         if kind == b',':
             return float(rest)
         if kind == b'=':
-            return self._take(int(rest) + 2)[4:-2]
+            return self._take(int(rest))[4:]
         if line[:1] == b'(':
             return int(line[1:])
         raise ValueError('not RESP: %r' % line)

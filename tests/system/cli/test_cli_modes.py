@@ -1,5 +1,6 @@
 """dunlin-cli's modes for monitoring, bulk data and scripts, compared with redis-cli where that has them."""
 import contextlib
+import itertools
 import os
 import re
 import signal
@@ -189,7 +190,11 @@ def test_the_replication_stream_is_shown(lab, kind, words):
     with Running(node, *words) as ours:
         wait_for(lambda: node.info('replication').get('slave0', '').find('state=online') > 0, 'a replica')
         client.set('a key', 'b\n')
-        lines = [line for line in ours.lines(4 - words[0].startswith('--')) if '"ping"' not in line.lower()]
+        lines = []
+        for line in itertools.islice(ours.process.stdout, 20):
+            lines += [] if '"ping"' in line.lower() else [line]
+            if 'a key' in line:
+                break
     assert lines[-2:] == ['"SELECT","0"\n', lines[-1]], lines
     assert lines[-1].lower() == '"set","a key","b\\n"\n'
 

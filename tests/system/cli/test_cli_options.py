@@ -42,7 +42,7 @@ class Desk:
             os.symlink(tls_files.path(name), os.path.join(self.folder, name))
         self.tls_port = lab.ports.take()  # The examples call it 6380.
         self.node = lab.redis({'unixsocket': os.path.join(self.folder, 'server.sock'), 'maxmemory-policy': 'allkeys-lfu',
-                               'tls-port': self.tls_port, **tls_files.server_options()})
+                               'repl-ping-replica-period': 1, 'tls-port': self.tls_port, **tls_files.server_options()})
         with open(os.path.join(self.folder, 'script.lua'), 'w') as script:
             script.write('local value = redis.call("get", KEYS[1])\nreturn {value, ARGV}\n')
         self.environments = {}

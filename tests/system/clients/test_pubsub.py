@@ -91,7 +91,7 @@ def test_listeners_that_a_message_closes_take_no_memory(lab, workers):
 @pytest.mark.parametrize('primary,replica', [('redis', 'dunlin'), ('dunlin', 'redis'), ('dunlin', 'dunlin')])
 def test_replicas_pass_messages_on(lab, workers, primary, replica):
     def make(kind):
-        return lab.redis() if kind == 'redis' else lab.node(workers=workers)
+        return lab.redis() if kind == 'redis' else lab.node({'repl-diskless-sync-delay': 0}, workers=workers)
     primary, replica = make(primary), make(replica)
     replica.follow(primary)
     with listen(replica, 'SUBSCRIBE', 'news') as connection:

@@ -173,9 +173,10 @@ def end_in_the_middle(tool, number, rng):
     return tool.returncode, text + rest, error
 
 
+@pytest.mark.parametrize('kills', [1, pytest.param(3, marks=pytest.mark.deep)])
 @pytest.mark.deep_variants('redis')
 @pytest.mark.parametrize('binary', [None, REDIS_SERVER], ids=['dunlin', 'redis'])
-def test_a_killed_run_is_ended_by_the_next_one(lab, binary):
+def test_a_killed_run_is_ended_by_the_next_one(lab, binary, kills):
     """kill -9 at random moments of a reshard and of a rebalance, while somebody writes; nothing is lost or doubled."""
     rng = random.Random(8)
     cluster = lab.cluster(primaries=3, replicas=1, binary=binary)
@@ -188,7 +189,7 @@ def test_a_killed_run_is_ended_by_the_next_one(lab, binary):
     reshard = ['reshard', address, '--cluster-from', source.id, '--cluster-to', target.id, '--cluster-slots', '400',
                '--cluster-yes', *slowly]
     resume = ['reshard', address, '--cluster-resume', *slowly]
-    for words in (reshard, resume, resume):
+    for words in (reshard, resume, resume)[:kills + 1]:
         status, out, err = end_in_the_middle(start_tool(lab.folder, *words), signal.SIGKILL, rng)
         assert status == -signal.SIGKILL, out + err
     last = start_tool(lab.folder, 'reshard', address, '--cluster-resume')
@@ -198,7 +199,7 @@ def test_a_killed_run_is_ended_by_the_next_one(lab, binary):
     assert slot_counts(cluster)[:2] == [counts[0] - 400, counts[1] + 400]
 
     rebalance = ['rebalance', address, '--cluster-threshold', '0.01']
-    for _ in range(3):
+    for _ in range(kills):
         status, out, err = end_in_the_middle(start_tool(lab.folder, *rebalance, *slowly), signal.SIGKILL, rng)
         assert status == -signal.SIGKILL, out + err
     last = start_tool(lab.folder, *rebalance)

@@ -99,7 +99,7 @@ def test_saves_and_replicas_see_nothing_of_it(lab, workers):
 def test_readers_of_long_replies_see_one_value(lab):
     """A reply that goes out piece by piece goes on where it was, though all of its value has moved."""
     node = lab.node({'enable-debug-command': 'yes'})
-    members = ['member %d' % i for i in range(200000)]
+    members = ['member %093d' % i for i in range(50000)]
     with node.connect(timeout=30.0) as connection:
         for at in range(0, len(members), 5000):
             connection.call('SADD', 'set', *members[at:at + 5000])

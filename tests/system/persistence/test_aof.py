@@ -394,6 +394,7 @@ def expect_good_start(node):
     assert crash(node).call('GET', 'a') == b'1'
 
 
+@pytest.mark.deep_variants('kill-before')
 @pytest.mark.parametrize('moment', ['kill-before', 'kill-after'])
 @pytest.mark.parametrize('operation, name', FIRST_STEPS)
 def test_a_crash_amid_the_first_files_is_no_lost_manifest(lab, monkeypatch, moment, operation, name):
@@ -645,10 +646,10 @@ def test_writes_during_rewrites_are_neither_lost_nor_done_twice(lab, preamble):
     clients = [node.connect() for _ in range(4)]
     for round_ in range(5):
         node.call('BGREWRITEAOF')
-        for index in range(300):
+        for first in range(0, 300, 10):
             for number, client in enumerate(clients):
-                client.call('INCR', 'counter:%d' % number)
-                client.call('RPUSH', 'list:%d' % (index % 7), index)
+                client.call_all(words for index in range(first, first + 10)
+                                for words in (('INCR', 'counter:%d' % number), ('RPUSH', 'list:%d' % (index % 7), index)))
         wait_for(lambda: node.info('persistence')['aof_rewrite_in_progress'] == '0', 'the rewrite ends')
     before = digest(node)
     assert digest(crash(node)) == before

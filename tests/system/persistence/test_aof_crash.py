@@ -106,6 +106,7 @@ class Writer(threading.Thread):
                     for _ in range(3):
                         connection.read()
                     self.transactions.append((time.monotonic(), connection.read()[0]))
+                    time.sleep(0.002)
         except (OSError, Closed, ReplyError):
             pass
         finally:
@@ -186,7 +187,7 @@ class Lives(threading.Thread):
         try:
             with self.node.connect(timeout=20.0) as connection:
                 while self.step(connection):
-                    pass
+                    time.sleep(0.001)
         except (OSError, Closed, ReplyError):
             pass
         finally:

@@ -136,10 +136,11 @@ def restart_with_log_of(source, target):
     target.start()
 
 
+@pytest.mark.parametrize('divisor', [8, pytest.param(2, marks=pytest.mark.deep)])
 @pytest.mark.parametrize('preamble', ['yes', 'no'])
-def test_logs_go_both_ways(lab, preamble):
+def test_logs_go_both_ways(lab, preamble, divisor):
     real, ours = pair(lab, {'appendonly': 'yes', 'appendfsync': 'no', 'aof-use-rdb-preamble': preamble})
-    for seed in range(SEED, SEED + max(1, COUNT // 2)):
+    for seed in range(SEED, SEED + max(1, COUNT // divisor)):
         commands = commands_of(seed)
         for source, target in ((real, ours), (ours, real)):
             fill(source, commands[:-1])

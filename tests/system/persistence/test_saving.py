@@ -216,6 +216,7 @@ def test_what_is_half_loaded_never_takes_the_place_of_the_file(lab, words):
         assert node.process.wait(20) == 0
     else:
         assert str(reply) == 'LOADING Redis is loading the dataset in memory'
+        node.call('CONFIG', 'SET', 'key-load-delay', 0)
         wait_for(lambda: node.call('DBSIZE') == MANY_KEYS, 'it has loaded', 60)
         node.kill()
     assert content_of(dump) == before

@@ -39,25 +39,23 @@ def fill_huge(connection, key, kind, count=HUGE_ELEMENTS):
         elif kind == 'zset':
             connection.call('ZADD', key, *[word for i in part for word in (str(i), element(i))])
         else:
-            for i in part:
-                connection.send('XADD', key, '%d-1' % (i + 1), 'field', element(i))
-            for _ in part:
-                connection.read()
+            connection.call_all(('XADD', key, '%d-1' % (i + 1), 'field', element(i)) for i in part)
     if kind == 'stream':
         connection.call('XGROUP', 'CREATE', key, 'group', '0')
         connection.call('XREADGROUP', 'GROUP', 'group', 'reader', 'COUNT', str(count), 'STREAMS', key, '>')
 
 
 def fill_small(connection, rng):
+    commands = []
     for i in range(SMALL_KEYS):
         kind = KINDS[i % len(KINDS)]
         key = 'small:%d' % i
         words = {'hash': ('HSET', key, 'f', i, 'g', 'x'), 'list': ('RPUSH', key, 'a', i), 'set': ('SADD', key, i, 'b'),
                  'zset': ('ZADD', key, i, 'm'), 'stream': ('XADD', key, '1-1', 'f', 'v'), 'string': ('SET', key, 'v' * rng.randrange(3000))}
-        connection.send(*[str(word) for word in words[kind]])
-        connection.send('PEXPIRE', key, str(rng.choice((1500, 100000000)))) if i % 7 == 0 else connection.send('PING')
-    for _ in range(2 * SMALL_KEYS):
-        connection.read()
+        commands.append(words[kind])
+        if i % 7 == 0:
+            commands.append(('PEXPIRE', key, rng.choice((1500, 100000000))))
+    connection.call_all(commands)
 
 
 def fill(node, rng):
@@ -146,7 +144,7 @@ class Changer(threading.Thread):
 
     def run(self):
         try:
-            while not self.stopping.is_set():
+            while not self.stopping.wait(0.001):
                 words = one_change(self.rng)
                 if self.is_rough and self.rng.random() < 0.01:
                     words = self.rng.choice((('SWAPDB', '0', '3'), ('SWAPDB', '0', '5'), ('FLUSHDB',), ('FLUSHALL',)))

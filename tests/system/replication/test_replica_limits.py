@@ -26,6 +26,7 @@ def fill(node):
             connection.call('SET', 'big:%d' % i, value)
 
 
+@pytest.mark.deep_variants('redis')
 @pytest.mark.parametrize('kind, threads', [('redis', 1), ('dunlin', 4)])
 def test_a_replica_that_loads_keeps_little_of_the_stream_in_memory(lab, kind, threads):
     """For longer than a silence may last: neither side takes the other one for dead."""
@@ -156,6 +157,7 @@ def test_a_snapshot_that_is_loaded_slowly_stays_with_its_primary(lab, workers):
     held = 0
     while (persistence := replica.info('persistence'))['loading'] == '1':
         held = max(held, replica.used_memory() - int(persistence['loading_loaded_bytes']))
+        time.sleep(0.02)
     assert held < 40 * MB
     wait_for(lambda: replica.info('replication')['master_link_status'] == 'up', 'it has loaded')
     assert replica.call('DBSIZE') == 100

@@ -68,15 +68,16 @@ def test_full_synchronisation_and_stream_give_the_same_data(pair):
     assert replica.call('DBSIZE') == 0
 
 
+@pytest.mark.parametrize('count', [15000, pytest.param(60000, marks=pytest.mark.deep)])
 @pytest.mark.parametrize('diskless', ['yes', 'no'])
-def test_writes_during_a_full_synchronisation_are_not_lost(pair, diskless):
+def test_writes_during_a_full_synchronisation_are_not_lost(pair, diskless, count):
     primary, replica = pair
     primary.call('CONFIG', 'SET', 'repl-diskless-sync', diskless)
     primary.call('CONFIG', 'SET', 'repl-diskless-sync-delay', 0)
     fill(primary)
     with primary.connect() as connection:
-        connection.send_raw(b''.join(encode('SET', 'bulk:%d' % i, 'x' * 100) for i in range(60000)))
-        for _ in range(60000):
+        connection.send_raw(b''.join(encode('SET', 'bulk:%d' % i, 'x' * 100) for i in range(count)))
+        for _ in range(count):
             assert connection.read() == b'OK'
     stopping = threading.Event()
     written = [0]
@@ -85,7 +86,7 @@ def test_writes_during_a_full_synchronisation_are_not_lost(pair, diskless):
         with Connection(primary.port) as connection:
             while not stopping.is_set():
                 i = written[0]
-                connection.call('SET', 'bulk:%d' % (i * 17 % 60000), 'during %d' % i)
+                connection.call('SET', 'bulk:%d' % (i * 17 % count), 'during %d' % i)
                 connection.call('HSET', 'hash:big', 'field-%d' % (i % 3000), 'during %d' % i)
                 connection.call('DEL', 'k:%d' % (i % 2000))
                 written[0] += 1
@@ -101,13 +102,14 @@ def test_writes_during_a_full_synchronisation_are_not_lost(pair, diskless):
     wait_same(primary, replica)
 
 
+@pytest.mark.parametrize('rounds', [1, pytest.param(3, marks=pytest.mark.deep)])
 @pytest.mark.parametrize('cut', ['at-primary', 'at-replica'])
-def test_a_cut_link_is_continued_with_a_partial_resynchronisation(pair, cut):
+def test_a_cut_link_is_continued_with_a_partial_resynchronisation(pair, cut, rounds):
     primary, replica = pair
     fill(primary)
     replica.follow(primary)
     wait_same(primary, replica)
-    for round_number in range(3):
+    for round_number in range(rounds):
         if cut == 'at-primary':
             assert primary.call('CLIENT', 'KILL', 'TYPE', 'replica') == 1
         else:
@@ -237,7 +239,7 @@ def test_a_promoted_replica_is_followed_without_a_full_synchronisation(pair):
     replica.follow(primary)
     change(primary, 3)
     wait_same(primary, replica)
-    primary.call('CLIENT', 'PAUSE', 10000, 'WRITE')
+    primary.call('CLIENT', 'PAUSE', 600000, 'WRITE')
     wait_same(primary, replica)
     assert replica.call('REPLICAOF', 'NO', 'ONE') == b'OK'
     primary.call('CLIENT', 'UNPAUSE')

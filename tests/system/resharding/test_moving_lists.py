@@ -13,7 +13,6 @@ from test_slot_moves import MOVED, keys_in, moves, names
 OPTIONS = {'appendonly': 'yes', 'min-replicas-to-ack': 1, 'min-replicas-to-ack-timeout': 2000, 'min-replicas-max-lag': 3,
            'cluster-node-timeout': 2000}
 LISTS = 12
-ROUNDS = 4
 
 
 class Appender(threading.Thread):
@@ -29,7 +28,7 @@ class Appender(threading.Thread):
     def run(self):
         client, count = None, 0
         random_of = random.Random(self.index)
-        while not self.stopping.is_set():
+        while not self.stopping.wait(0.002):
             key, value = random_of.choice(self.keys), b'%d-%d' % (self.index, count)
             count += 1
             try:
@@ -81,18 +80,18 @@ def check(final, appenders):
             assert final[key][:len(seen)] == seen, 'a reader of %s saw another history' % key
 
 
+@pytest.mark.parametrize('rounds', [1, pytest.param(4, marks=pytest.mark.deep)])
 @pytest.mark.parametrize('who', ['source', 'target'])
-def test_lists_outlive_the_death_of_a_node_in_the_middle_of_a_move(lab, who):
+def test_lists_outlive_the_death_of_a_node_in_the_middle_of_a_move(lab, who, rounds):
     cluster = lab.cluster(3, 1, OPTIONS)
     keys = names(*MOVED, LISTS)
     filler = ClusterClient(cluster.ports)
-    for key in names(*MOVED, 3000):
-        filler.call('SET', 'f{%s}' % key, 'x' * 1000)  # So that a move takes a moment.
+    filler.call_all(('SET', 'f{%s}' % key, 'x' * 1000) for key in names(*MOVED, 3000))  # So that a move takes a moment.
     appenders = [Appender(index, cluster.ports, keys) for index in range(3)]
     mover = Mover(cluster)
     for thread in (*appenders, mover):
         thread.start()
-    for _ in range(ROUNDS):
+    for _ in range(rounds):
         before = mover.count
         wait_for(lambda: mover.count > before + 1, 'slots move', 60)
         time.sleep(random.random() * 0.3)

@@ -10,7 +10,6 @@ from resp import ClusterClient, ReplyError, slot_of
 
 CLIENT_COUNT = 4
 KEYS_PER_CLIENT = 1500
-MOVED_SLOTS = 1000
 FOREIGN_KEYS = 20000
 
 
@@ -93,7 +92,7 @@ class Load(threading.Thread):
     def run(self):
         i = 0
         try:
-            while not self.stopping.is_set():
+            while not self.stopping.wait(0.002):
                 self.step(i % KEYS_PER_CLIENT)
                 i += 1
         except BaseException as error:
@@ -136,15 +135,11 @@ def check_keys(cluster, expected):
         assert owners[slot_of(key)] == node.port, '%r lies on %s' % (key, node.name)
 
 
-def test_a_thousand_slots_move_forth_and_back_under_load(lab, workers):
+@pytest.mark.parametrize('moved', [60, pytest.param(1000, marks=pytest.mark.deep)])
+def test_slots_move_forth_and_back_under_load(lab, workers, moved):
     cluster = lab.cluster(primaries=3, replicas=1, workers=workers)
     fill = ClusterClient(cluster.ports)
-    for port in {fill.owners[slot] for slot in range(16384)}:
-        keys = [k for k in ('fill:%d' % i for i in range(FOREIGN_KEYS)) if fill.owners[slot_of(k)] == port]
-        connection = fill.connection(port)
-        for key in keys:
-            connection.send('SET', key, 'value of ' + key)
-        assert all(connection.read() == b'OK' for _ in keys)
+    fill.call_all(('SET', 'fill:%d' % i, 'value of fill:%d' % i) for i in range(FOREIGN_KEYS))
 
     sessions = [RawSession(cluster.ports), RawSession(cluster.ports), RedisPySession(cluster.ports),
                 RedisPySession(cluster.ports)]
@@ -155,11 +150,12 @@ def test_a_thousand_slots_move_forth_and_back_under_load(lab, workers):
     counts = {node: owned_slot_count(cluster, node) for node in (source, target)}
     try:
         wait_for(lambda: all(load.operations > 300 or load.error for load in loads), 'clients are running')
-        reshard(REDIS_CLI, source, target, MOVED_SLOTS)
+        reshard(REDIS_CLI, source, target, moved)
         cluster.wait_ok()
-        assert owned_slot_count(cluster, source) == counts[source] - MOVED_SLOTS
-        assert owned_slot_count(cluster, target) == counts[target] + MOVED_SLOTS
-        reshard(DUNLIN_CLI, target, source, MOVED_SLOTS)
+        assert owned_slot_count(cluster, source) == counts[source] - moved
+        assert owned_slot_count(cluster, target) == counts[target] + moved
+        wait_for(lambda: any(s.client.redirections for s in sessions[:2]), 'the clients meet the move', 60)
+        reshard(DUNLIN_CLI, target, source, moved)
         cluster.wait_ok()
         assert owned_slot_count(cluster, source) == counts[source]
         assert owned_slot_count(cluster, target) == counts[target]
@@ -169,7 +165,6 @@ def test_a_thousand_slots_move_forth_and_back_under_load(lab, workers):
     for load in loads:
         load.finish()
     assert all(load.operations > 300 for load in loads)
-    assert sum(s.client.redirections for s in sessions[:2]) > 0, 'the clients met no move at all'
 
     reader = ClusterClient(cluster.ports)
     expected = FOREIGN_KEYS

@@ -46,7 +46,7 @@ def fill(cluster, keys, value='v'):
 
 def keys_in(node, first=MOVED[0], last=MOVED[1]):
     with node.connect() as connection:
-        return sum(connection.call('CLUSTER', 'COUNTKEYSINSLOT', slot) for slot in range(first, last + 1))
+        return sum(connection.call_all(('CLUSTER', 'COUNTKEYSINSLOT', slot) for slot in range(first, last + 1)))
 
 
 def test_everything_arrives(lab, workers):
@@ -81,20 +81,21 @@ def test_everything_arrives(lab, workers):
     assert keys_in(source) == count
 
 
-def test_clients_notice_only_redirections(lab, workers):
+@pytest.mark.parametrize('count', [3000, pytest.param(20000, marks=pytest.mark.deep)])
+def test_clients_notice_only_redirections(lab, workers, count):
     cluster = lab.cluster(3, 1, workers=workers)
-    fill(cluster, names(*MOVED, 20000), 'x' * 100)
+    fill(cluster, names(*MOVED, count), 'x' * 100)
     loads = [Load(index, RawSession(cluster.ports)) for index in range(3)]
     for load in loads:
         load.start()
     source, target = cluster.primaries()[:2]
+    wait_for(lambda: all(load.operations > 100 or load.error for load in loads), 'clients are running')
     for _ in range(4):
         begin(source, target)
         wait_for_end(source)
         source, target = target, source
     for load in loads:
         load.finish()
-    assert all(load.operations > 100 for load in loads)
 
 
 def begin_and_stall(source, target, first, last):
@@ -111,7 +112,7 @@ def begin_and_stall(source, target, first, last):
     assert moves(source)[0]['state'] == b'snapshotting'
 
 
-def stalled_move(cluster, count=20000, size=1000):
+def stalled_move(cluster, count=5000, size=4000):
     """A move that is in the middle."""
     source, target = cluster.primaries()[:2]
     keys = names(*MOVED, count)

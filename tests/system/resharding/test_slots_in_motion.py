@@ -160,6 +160,7 @@ def end_and_replace(cluster, node):
     return heir
 
 
+@pytest.mark.deep_variants('source', 'target')
 @pytest.mark.parametrize('who', ['source', 'target', 'both'])
 def test_a_slot_half_moved_outlives_its_nodes(lab, who):
     cluster = lab.cluster(3, 1)

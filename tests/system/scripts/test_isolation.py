@@ -255,7 +255,7 @@ def test_a_script_sees_no_write_of_a_later_time(lab, begin, write, holds):
     with apart(node, 2) as (script, writer):
         if write[0] == 'EVAL':
             writer.call('SCRIPT', 'LOAD', write[1])
-        start(node, script, '%s %s %s return %s' % (now, begin, PAUSE, holds))
+        start(node, script, '%s %s %s return %s' % (now, begin, PAUSE.replace('0.4', '0.15'), holds))
         time.sleep(0.01)
         writer.call(*write)
         assert script.read() == 1

@@ -34,24 +34,29 @@ def ask(connection, script, *arguments):
     return repr(connection.read())
 
 
+@pytest.fixture(params=[10, pytest.param(1, marks=pytest.mark.deep)], ids=['short', 'long'])
+def divisor(request):
+    return request.param
+
+
 @pytest.fixture
 def both(lab):
     with lab.node(AS_REDIS_7).connect() as ours, lab.redis().connect() as oracle:
         yield ours, oracle
 
 
-def test_cmsgpack_packs_as_redis_does(both):
+def test_cmsgpack_packs_as_redis_does(both, divisor):
     rng = random.Random(1)
-    for _ in range(1500):
+    for _ in range(1500 // divisor):
         values = ', '.join(lua_value(rng) for _ in range(rng.choice([1, 1, 2, 5])))
         for form in (PACKED, ROUND):
             ours, oracle = (ask(connection, form % values) for connection in both)
             assert ours == oracle, form % values
 
 
-def test_cmsgpack_unpacks_as_redis_does(both):
+def test_cmsgpack_unpacks_as_redis_does(both, divisor):
     rng = random.Random(2)
-    for _ in range(3000):
+    for _ in range(3000 // divisor):
         size = rng.choice([0, 1, 2, 3, 5, 9, 17])
         text = bytes(rng.choice([rng.randrange(256), rng.randrange(0x80, 0xe0)]) for _ in range(size))
         for script in ('return {cmsgpack.unpack(ARGV[1])}', 'return {cmsgpack.unpack_one(ARGV[1], %d)}' % rng.randrange(-1, 6),
@@ -93,9 +98,9 @@ def layout(rng, count):
     return text, values
 
 
-def test_struct_packs_and_unpacks_as_redis_does(both):
+def test_struct_packs_and_unpacks_as_redis_does(both, divisor):
     rng = random.Random(4)
-    for _ in range(3000):
+    for _ in range(3000 // divisor):
         text, values = layout(rng, rng.choice([1, 1, 2, 3, 6]))
         packed = "struct.pack('%s'%s)" % (text, ''.join(', ' + value for value in values))
         for script in ('return ' + packed, "return struct.size('%s')" % text,
@@ -104,9 +109,9 @@ def test_struct_packs_and_unpacks_as_redis_does(both):
             assert ours == oracle, script
 
 
-def test_struct_reads_any_bytes_as_redis_does(both):
+def test_struct_reads_any_bytes_as_redis_does(both, divisor):
     rng = random.Random(5)
-    for _ in range(3000):
+    for _ in range(3000 // divisor):
         text = ''.join(rng.choice(['<', '>', '!', '!8', 'b', 'B', 'h', 'H', 'i', 'I3', 'i9', 'l', 'L', 'd', 'f', 's', 'c3', 'c0', 'x', 'z',
                                    '!3', 'i33', ' ']) for _ in range(rng.randrange(1, 6)))
         data = bytes(rng.choice([0, 1, 2, 65, 255, rng.randrange(256)]) for _ in range(rng.randrange(20)))
@@ -130,9 +135,9 @@ def json_text(rng, depth=0):
     return '{%s}' % ('"k"%s%s' % (rng.choice([':', ' : ', ':']), items[0]) if items else '')
 
 
-def test_cjson_reads_as_redis_does(both):
+def test_cjson_reads_as_redis_does(both, divisor):
     rng = random.Random(6)
-    for _ in range(3000):
+    for _ in range(3000 // divisor):
         text = json_text(rng)
         if rng.randrange(3) == 0:
             at = rng.randrange(len(text) + 1)
@@ -142,9 +147,9 @@ def test_cjson_reads_as_redis_does(both):
             assert ours == oracle, (script, text)
 
 
-def test_cjson_writes_as_redis_does(both):
+def test_cjson_writes_as_redis_does(both, divisor):
     rng = random.Random(7)
-    for _ in range(2000):
+    for _ in range(2000 // divisor):
         script = 'return cjson.encode(%s)' % lua_value(rng)
         ours, oracle = (ask(connection, script) for connection in both)
         assert ours == oracle, script
@@ -190,9 +195,9 @@ PIECES = ['a', 'b', 'c', '.', '%a', '%W', '%d', '%s', '%.', '%z', '[ab]', '[^a]'
 REPLACEMENTS = ["'<%0>'", "'%1%%'", "'%2'", "'x'", '{a = 1, b = false, ab = 2}', 'function(a, b) return b end', "''", '5', 'function() return {} end']
 
 
-def test_patterns_match_as_those_of_redis(both):
+def test_patterns_match_as_those_of_redis(both, divisor):
     rng = random.Random(8)
-    for _ in range(6000):
+    for _ in range(6000 // divisor):
         pattern = ''.join(rng.choice(PIECES) + rng.choice(['', '', '', '*', '+', '-', '?']) for _ in range(rng.choice([1, 1, 2, 3, 5])))
         if rng.randrange(4) == 0:
             pattern = '(%s)' % pattern

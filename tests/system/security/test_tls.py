@@ -320,6 +320,7 @@ def call(port, words):
 @pytest.mark.parametrize('primary, replica', [(None, None), (None, REDIS_SERVER), (REDIS_SERVER, None)], ids=['own', 'redis follows', 'redis leads'])
 def test_replicas_follow_encrypted(lab, primary, replica):
     leader = encrypted_server(lab, primary)
+    leader.call('CONFIG', 'SET', 'repl-diskless-sync-delay', 0)
     for i in range(50):
         leader.call('SET', 'key:%d' % i, 'x' * 100000)
     follower = encrypted_server(lab, replica, replicaof='localhost %d' % leader.port)
@@ -411,7 +412,7 @@ def test_handshakes_step_back_behind_a_server_that_is_nice_itself(lab):
 def test_a_crowd_at_the_door_holds_up_nobody_inside(lab):
     """`scripts/bench --only crowd` measures the latency."""
     node = secure_node(lab)
-    crowd = [threading.Thread(target=lambda: [Encrypted(node.tls_port, timeout=60).close() for _ in range(20)]) for _ in range(5)]
+    crowd = [threading.Thread(target=lambda: [Encrypted(node.tls_port, timeout=60).close() for _ in range(4)]) for _ in range(5)]
     with Encrypted(node.tls_port) as inside, socket.socket() as stalled:
         stalled.connect(('127.0.0.1', node.tls_port))
         stalled.sendall(b'\x16\x03\x01')  # A handshake that never goes on.

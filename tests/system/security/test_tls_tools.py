@@ -130,17 +130,18 @@ def test_a_cluster_is_made_and_changed_over_tls(lab):
     assert 'SET: ' in counted.stdout
 
 
-def test_the_benchmark_speaks_tls(lab):
+@pytest.mark.parametrize('count', [1000, pytest.param(20000, marks=pytest.mark.deep)])
+def test_the_benchmark_speaks_tls(lab, count):
     node = secure_node(lab)
     secure = trust() + identity()
 
     def measure(*words, **kwargs):
         return run(BENCHMARK, '-p', node.tls_port, *words, **kwargs)
 
-    shown = measure(*secure, '-n', 20000, '-P', 16, '-c', 20, '--threads', 2, '-t', 'set,lrange_600', '-q').stdout
+    shown = measure(*secure, '-n', count, '-P', 16, '-c', 20, '--threads', 2, '-t', 'set,lrange_600', '-q').stdout
     assert 'SET: ' in shown and 'LRANGE_600' in shown
     assert int(node.info('stats')['total_error_replies']) == 0
-    measure(*secure, '-n', 300, '-k', 0, '-t', 'ping_inline', '-q')  # A handshake for each request.
-    measure(*secure, '--rps', 2000, '--duration', 1, '-d', 60000, '-t', 'set', '-q')
+    measure(*secure, '-n', count // 50, '-k', 0, '-t', 'ping_inline', '-q')  # A handshake for each request.
+    measure(*secure, '--rps', count // 10, '--duration', 1, '-d', 60000, '-t', 'set', '-q')
     refused = measure(*trust(), '-t', 'set', check=False)
     assert refused.returncode == 1 and 'a certificate is required' in refused.stdout + refused.stderr

@@ -127,6 +127,7 @@ def as_list(description):
     return description if isinstance(description, list) else [description]
 
 
+@pytest.mark.deep_variants('two-of-ours')
 @pytest.mark.parametrize('binaries', [
     [DUNLIN_SERVER] * 3, [DUNLIN_SERVER, REDIS_SERVER, REDIS_SERVER], [DUNLIN_SERVER, DUNLIN_SERVER, REDIS_SERVER],
 ], ids=['ours', 'one-of-ours', 'two-of-ours'])
