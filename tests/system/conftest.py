@@ -1,7 +1,4 @@
 import functools
-import functools
-import gc
-import os
 import gc
 import os
 import signal
@@ -10,6 +7,7 @@ import pytest
 
 import harness
 import preload
+import tls_mode
 
 _PORTS = harness.Ports()
 CALM = {'cluster-node-timeout': 15000}  # Roles do not change on a busy machine.
@@ -22,6 +20,7 @@ def pytest_addoption(parser):
 def pytest_configure(config):
     config.addinivalue_line('markers', 'deep: a long run, left to scripts/check-deep')
     config.addinivalue_line('markers', 'deep_variants(*ids): the variants with one of these parameter ids are deep')
+    config.addinivalue_line('markers', 'deep_with_tls: deep when it is encrypted, for its many handshakes or bytes')
     # `nohup` and `&` leave signals ignored, and the programs under test would inherit that. A handler is not inherited.
     for number in signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM:
         if signal.getsignal(number) == signal.SIG_IGN:
@@ -34,6 +33,8 @@ def pytest_collection_modifyitems(items):
     for item in items:
         if any(definitions[-1].scope == 'module' for definitions in item._fixtureinfo.name2fixturedefs.values()):
             item.add_marker(pytest.mark.xdist_group(item.path.stem))
+        if tls_mode.IS_ON and item.get_closest_marker('deep_with_tls'):
+            item.add_marker(pytest.mark.deep)
         for marker in item.iter_markers('deep_variants'):
             if any('-%s-' % name in '-%s-' % item.callspec.id for name in marker.args):
                 item.add_marker(pytest.mark.deep)

@@ -3,7 +3,7 @@ replies."""
 import random
 import time
 
-from resp import ReplyError
+from resp import ReplyError, encode
 
 DATABASES = (0, 9)
 
@@ -12,8 +12,10 @@ def fill(node):
     """Data of every type in every shape, in two databases."""
     chance = random.Random(5)
     with node.connect() as connection:
+        commands = []
+
         def call(*words):
-            return connection.call(*words)
+            commands.append(words)
         for i in range(2000):
             call('SET', 'k:%d' % i, 'v' * chance.randrange(60))
         for value in (0, -1, 12, 9223372036854775807, -9223372036854775808, 70000, 3000000000):
@@ -44,12 +46,14 @@ def fill(node):
         call('XREADGROUP', 'GROUP', 'readers', 'one', 'COUNT', 50, 'STREAMS', 'stream', '>')
         call('SELECT', 9)
         call('MSET', *[word for i in range(100) for word in ('nine:%d' % i, str(i))])
+        connection.call_all(commands)
 
 
 def change(node, seed, count=1500):
     """Writes of every kind whose effect depends on state, chance or time."""
     chance = random.Random(seed)
     with node.connect() as connection:
+        batch = []
         for i in range(count):
             key = 'k:%d' % chance.randrange(300)
             words = chance.choice([
@@ -80,11 +84,13 @@ def change(node, seed, count=1500):
                 ('XAUTOCLAIM', 'stream', 'readers', 'two', 0, '-', 'COUNT', 4), ('XACK', 'stream', 'readers', '%d-1' % (i % 300)),
                 ('XDEL', 'stream', '%d-1' % (i % 300)), ('SORT', 'set:small', 'ALPHA', 'STORE', 'sorted'),
             ])
-            try:
-                connection.call(*words)
-            except ReplyError as error:
-                if error.code == 'ERR' and 'unknown command' in str(error):
-                    raise
+            batch.append(encode(*words))
+            if len(batch) == 10 or i == count - 1:
+                connection.send_raw(b''.join(batch))
+                for reply in [connection.read() for _ in batch]:
+                    if isinstance(reply, ReplyError) and reply.code == 'ERR' and 'unknown command' in str(reply):
+                        raise reply
+                batch = []
         connection.call('MULTI')
         for i in range(10):
             connection.call('SET', 'tx:%d' % i, seed)
@@ -211,10 +217,10 @@ def picture(node, knows_deadlines=False):
     with node.connect(timeout=30.0) as connection:
         for db in DATABASES:
             connection.call('SELECT', db)
-            for key in connection.call('KEYS', '*'):
-                kind = connection.call('TYPE', key)
-                if kind == b'none':
-                    continue
-                seen[db, key] = kind, connection.call('PEXPIRETIME', key), value_of(connection, key, kind, knows_deadlines)
+            keys = connection.call('KEYS', '*')
+            kinds, expiries = (connection.call_all((name, key) for key in keys) for name in ('TYPE', 'PEXPIRETIME'))
+            for key, kind, expiry in zip(keys, kinds, expiries):
+                if kind != b'none':
+                    seen[db, key] = kind, expiry, value_of(connection, key, kind, knows_deadlines)
         seen[-1, b'libraries'] = sorted(pairs(library)[b'library_name'] for library in connection.call('FUNCTION', 'LIST'))
     return seen

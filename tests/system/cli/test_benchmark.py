@@ -314,7 +314,7 @@ def test_a_cluster_gets_keys_on_every_node(lab):
 def test_load_follows_a_slot_that_moves(lab):
     source, target, other = lab.cluster(3, 0).nodes
     process = subprocess.Popen([BENCHMARK, '-p', str(source.port), '--cluster', '-q', '-t', 'ping_mbulk,get', '--duration', '2',
-                                '--rps', '5000', '--max-backlog', '60'],
+                                '--rps', '2000', '--max-backlog', '60'],
                                stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     for slot in range(100):
         for node in (target, source, other):

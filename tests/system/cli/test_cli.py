@@ -152,6 +152,7 @@ COMMANDS = [
 ]
 
 
+@pytest.mark.deep_variants('raw', 'delimiters')
 @pytest.mark.parametrize('style', [[], ['--raw'], ['--no-raw'], ['--csv'], ['--json'], ['-d', ',', '-D', ';']],
                          ids=['default', 'raw', 'standard', 'csv', 'json', 'delimiters'])
 def test_replies_look_as_in_redis_cli(cli_server, cli_as_redis, style):

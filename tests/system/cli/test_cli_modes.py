@@ -206,6 +206,7 @@ def test_the_stream_goes_on_where_a_replica_left(lab, kind):
         wait_for(lambda: node.info('replication').get('slave0', '').find('state=online') > 0, 'a replica')
         info = node.info('replication')
         node.call('SET', 'a', 'b')
+        node.call('SET', 'c', 'd')  # Otherwise the third line is a ping, ten seconds later.
     offset = str(int(info['master_repl_offset']) + 1)
     with Running(node, 'PSYNC', info['master_replid'], offset) as ours:
         assert ours.lines(1) == ['Entering replica output mode...  (press Ctrl-C to quit)\n']

@@ -100,6 +100,7 @@ def fill_collections(node, size):
     node.call('ZADD', 'zset', *pairs)
 
 
+@pytest.mark.deep_variants('1000')
 @pytest.mark.parametrize('size', [3, 1000])
 @pytest.mark.parametrize('picks', PICKS, ids=' '.join)
 @pytest.mark.parametrize('protocol', [2, 3])
@@ -107,7 +108,7 @@ def test_a_billion_picks_come_piece_by_piece(lab, size, picks, protocol):
     node = lab.node()
     fill_collections(node, size)
     before = used_memory(node)
-    with node.connect() as greedy:
+    with node.connect() as greedy, node.connect() as other:
         greedy.call('HELLO', protocol)
         greedy.send(*picks_of(*picks))
         header = greedy._line()
@@ -115,7 +116,7 @@ def test_a_billion_picks_come_piece_by_piece(lab, size, picks, protocol):
         assert header == b'*%d' % (BILLION * (2 if doubled else 1))
         for i in range(50):
             greedy._take(20000)
-            assert node.call('GET', 'other') is None
+            assert other.call('GET', 'other') is None
         # Writers neither wait for the rest nor have it kept for them.
         assert node.call('DEL', picks[1]) == 1
         for i in range(50):
@@ -140,10 +141,11 @@ def test_a_billion_picks_in_a_transaction_end_the_connection(lab, workers, limit
     assert used_memory(node, 'stats', 'client_output_buffer_limit_disconnections') == len(PICKS)
 
 
-def test_a_billion_picks_in_a_script_are_an_error(lab):
+@pytest.mark.parametrize('kinds', [1, pytest.param(len(PICKS), marks=pytest.mark.deep)])
+def test_a_billion_picks_in_a_script_are_an_error(lab, kinds):
     node = lab.node()
     fill_collections(node, 1000)
-    for picks in PICKS:
+    for picks in PICKS[:kinds]:
         with pytest.raises(ReplyError, match='too large'):
             node.call('EVAL', 'return #redis.call(unpack(ARGV))', 1, picks[1], *picks_of(*picks))
     assert node.call('EVAL', "return #redis.call('SRANDMEMBER', KEYS[1], -100000)", 1, 'set') == 100000

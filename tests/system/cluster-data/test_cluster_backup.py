@@ -264,7 +264,7 @@ def test_an_interrupted_backup_goes_on(lab):
 
 
 @pytest.mark.deep_variants('redis')
-def test_slots_that_move_meanwhile(lab, family):
+def test_slots_that_move_meanwhile(stuck_disk, lab, family):
     """The nodes whose slots changed are asked again; the set stays exact."""
     cluster = lab.cluster(3, 0, **family)
     router = Router(cluster)
@@ -273,11 +273,12 @@ def test_slots_that_move_meanwhile(lab, family):
     before = picture(cluster)
     first, second, _ = cluster.nodes
     path = folder(lab)
-    running = subprocess.Popen([DUNLIN_CLI, '--cluster', 'backup', first.address, path], stdout=subprocess.PIPE, text=True,
-                               env={**os.environ, 'DUNLIN_DISK_FAULT': 'slow sync 1 *.part'})
-    wait_for(lambda: any(name.endswith('.part') for name in os.listdir(path)), 'files arrive', every=0.01)
+    stuck_disk.hold('sync', path + '/*.part')
+    running = subprocess.Popen([DUNLIN_CLI, '--cluster', 'backup', first.address, path], stdout=subprocess.PIPE, text=True)
+    wait_for(lambda: stuck_disk.count > 0, 'files arrive')
     run(DUNLIN_CLI, '--cluster', 'reshard', first.address, '--cluster-from', first.id, '--cluster-to', second.id,
         '--cluster-slots', 20, '--cluster-yes')
+    stuck_disk.release()
     assert 'Slots have moved meanwhile' in running.communicate(timeout=60)[0] and running.returncode == 0
     said = manifest(path)
     slots = [slot for each in said['files'] for run_ in each['slots'] for slot in range(run_[0], run_[1] + 1)]

@@ -483,6 +483,7 @@ def test_the_load_gets_even_not_the_slots(lab):
 
 # ---- replicas ----
 
+@pytest.mark.deep_variants('redis')
 @pytest.mark.parametrize('binary', [None, REDIS_SERVER], ids=['dunlin', 'redis'])
 def test_replicas_leave_the_zone_of_their_primary_when_asked_to(lab, binary):
     """All are in the zone of their primary. An interrupted run is ended by the next one; after that nothing moves."""

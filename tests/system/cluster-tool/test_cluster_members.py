@@ -66,6 +66,7 @@ def owned(node):
 
 # ---- ensure ----
 
+@pytest.mark.deep_variants('redis')
 @pytest.mark.parametrize('kinds', ['dunlin', 'redis', 'mixed'])
 def test_ensure_makes_the_cluster_and_has_nothing_to_do_again(lab, kinds):
     binaries = {'dunlin': [None] * 6, 'redis': [REDIS_SERVER] * 6, 'mixed': [None, REDIS_SERVER] * 3}[kinds]
@@ -276,6 +277,7 @@ def test_a_drained_node_loses_no_key_when_the_tool_is_killed(lab):
 
 # ---- add-node and del-node ----
 
+@pytest.mark.deep_variants('redis')
 @pytest.mark.parametrize('binary', [None, REDIS_SERVER], ids=['dunlin', 'redis'])
 def test_a_removed_node_comes_back_within_the_minute_of_its_ban(lab, binary):
     nodes = start(lab, 4, binary)

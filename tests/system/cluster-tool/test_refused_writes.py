@@ -25,6 +25,7 @@ def open_probe(lab, node):
     return port
 
 
+@pytest.mark.deep_variants('min-replicas-to-write')
 @pytest.mark.parametrize('option', MINIMUMS)
 def test_a_cluster_that_needs_replicas_can_be_managed(lab, option):
     options = {option: 1, 'repl-diskless-sync-delay': 1, 'cluster-allow-replica-migration': 'no'}

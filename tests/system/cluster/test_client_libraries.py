@@ -19,6 +19,7 @@ def run_program(program, mode, ports):
     assert done.returncode == 0 and done.stdout.endswith('ok\n'), done.stdout[-2000:] + done.stderr[-4000:]
 
 
+@pytest.mark.deep_variants('iovalkey.js', 'valkey_glide.js', 'connect_redis.js', 'socket_io.js')
 @pytest.mark.parametrize('program', PROGRAMS)
 def test_library_works_with_a_node(lab, workers, program):
     run_program(program, 'node', [lab.node(PLAIN, workers=workers).port])

@@ -95,6 +95,7 @@ def test_command_line_clients_follow_redirections(cluster, cli):
     assert [r for r in replies if r.isdigit()] == [str(i) for i in range(200)]
 
 
+@pytest.mark.deep_variants('1-2000')
 @pytest.mark.parametrize('count', [2000, pytest.param(20000, marks=pytest.mark.deep)])
 @pytest.mark.parametrize('pipeline', [1, 16])
 def test_redis_benchmark_runs_through_the_cluster(cluster, pipeline, count):

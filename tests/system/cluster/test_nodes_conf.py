@@ -29,12 +29,13 @@ def wait_settled(node):
     wait_for(lambda: os.path.exists(os.path.join(node.folder, LATEST)), 'there is room for the next states')
 
 
-def test_what_a_client_was_told_outlives_the_process(lab):
+@pytest.mark.parametrize('count', [1, pytest.param(4, marks=pytest.mark.deep)])
+def test_what_a_client_was_told_outlives_the_process(lab, count):
     cluster = lab.cluster(3, 0)
     source, target, _ = cluster.nodes
     source_id, target_id = source.id, target.id
     slots = [first for first, _, primary, *_ in source.call('CLUSTER', 'SLOTS') if primary[1] == source.port][0]
-    for slot in range(slots, slots + 4):
+    for slot in range(slots, slots + count):
         assert target.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', source_id) == b'OK'
         target.kill()
         assert source.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', target_id) == b'OK'

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from harness import Cluster, wait_for
+from harness import NODE_TIMEOUT_MS, Cluster, wait_for
 from resp import Closed, ClusterClient, Connection, ReplyError, slot_of
 from tls_mode import PLAIN
 
@@ -248,6 +248,7 @@ def test_a_restarted_cluster_finds_itself_again(lab, workers):
     client.close()
 
 
+@pytest.mark.deep_variants('redis')
 @pytest.mark.parametrize('kind', ['own', 'redis'])
 def test_the_target_of_a_reshard_dies_for_good(lab, kind):
     """Its replica serves every slot that has arrived, also the last one."""

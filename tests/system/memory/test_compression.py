@@ -136,6 +136,7 @@ def test_nobody_notices(lab):
         assert listener.call('PING') == [b'pong', b'']
 
 
+@pytest.mark.deep_variants('allkeys-lrm')
 @pytest.mark.parametrize('policy', ['noeviction', 'allkeys-lrm'])
 def test_hot_values_come_back_and_go_again(lab, policy):
     node = lab.node({**ON, 'maxmemory-policy': policy})

@@ -23,6 +23,7 @@ def counted(node):
     return int(memory['used_memory']) - int(memory['mem_not_counted_for_evict'])
 
 
+@pytest.mark.deep_variants('allkeys-lfu', 'volatile-lru', 'volatile-random')
 @pytest.mark.parametrize('policy', ['allkeys-lru', 'allkeys-lfu', 'allkeys-random', 'volatile-lru', 'volatile-lfu',
                                     'volatile-ttl', 'volatile-random'])
 def test_writes_go_on_within_the_limit(lab, workers, policy):
@@ -55,11 +56,7 @@ def test_keys_in_use_stay(lab):
             node.fill(30000, VALUE)
             time.sleep(1.1)
             for begin in range(30000, 60000, 3000):
-                for _ in range(3):
-                    for i in range(1000):
-                        connection.send('GET', 'key:%d' % i)
-                    for i in range(1000):
-                        connection.read()
+                connection.call_all([('GET', 'key:%d' % i) for i in range(1000)] * 3)
                 node.fill(3000, VALUE, first=begin)
             kept = connection.call('EXISTS', *['key:%d' % i for i in range(1000)])
             assert info(node, 'stats', 'evicted_keys') > 5000

@@ -160,6 +160,7 @@ class Changer(threading.Thread):
         assert not self.is_alive() and self.error is None, self.error
 
 
+@pytest.mark.deep_variants('1')
 @pytest.mark.parametrize('seed', [1, 2])
 def test_a_save_is_what_was_there_when_it_began(lab, workers, seed):
     rng = random.Random(seed)

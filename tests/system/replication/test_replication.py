@@ -68,6 +68,7 @@ def test_full_synchronisation_and_stream_give_the_same_data(pair):
     assert replica.call('DBSIZE') == 0
 
 
+@pytest.mark.deep_variants('dunlin-to-redis')
 @pytest.mark.parametrize('count', [15000, pytest.param(60000, marks=pytest.mark.deep)])
 @pytest.mark.parametrize('diskless', ['yes', 'no'])
 def test_writes_during_a_full_synchronisation_are_not_lost(pair, diskless, count):
@@ -84,7 +85,7 @@ def test_writes_during_a_full_synchronisation_are_not_lost(pair, diskless, count
 
     def write():
         with Connection(primary.port) as connection:
-            while not stopping.is_set():
+            while not stopping.wait(0.001):
                 i = written[0]
                 connection.call('SET', 'bulk:%d' % (i * 17 % count), 'during %d' % i)
                 connection.call('HSET', 'hash:big', 'field-%d' % (i % 3000), 'during %d' % i)

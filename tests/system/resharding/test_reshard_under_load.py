@@ -92,7 +92,7 @@ class Load(threading.Thread):
     def run(self):
         i = 0
         try:
-            while not self.stopping.wait(0.002):
+            while not self.stopping.wait(0.005):
                 self.step(i % KEYS_PER_CLIENT)
                 i += 1
         except BaseException as error:

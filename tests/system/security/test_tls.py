@@ -1,5 +1,6 @@
 """The server over TLS: clients, replication and the cluster bus, with redis-server 7.0 as peer; and everything that goes wrong."""
 import contextlib
+import functools
 import os
 import random
 import signal
@@ -27,9 +28,12 @@ def identity(name='client', ca='ca'):
     return context
 
 
+usual_identity = functools.cache(identity)  # Making one costs more than a handshake.
+
+
 class Encrypted(Connection):
     def __init__(self, port, tls=None, **kwargs):
-        self.tls = tls or identity()
+        self.tls = tls or usual_identity()
         super().__init__(port, **kwargs)
 
 
@@ -320,9 +324,8 @@ def call(port, words):
 @pytest.mark.parametrize('primary, replica', [(None, None), (None, REDIS_SERVER), (REDIS_SERVER, None)], ids=['own', 'redis follows', 'redis leads'])
 def test_replicas_follow_encrypted(lab, primary, replica):
     leader = encrypted_server(lab, primary)
-    leader.call('CONFIG', 'SET', 'repl-diskless-sync-delay', 0)
-    for i in range(50):
-        leader.call('SET', 'key:%d' % i, 'x' * 100000)
+    with leader.connect() as connection:
+        connection.call_all(('SET', 'key:%d' % i, 'x' * 100000) for i in range(50))
     follower = encrypted_server(lab, replica, replicaof='localhost %d' % leader.port)
     wait_for(lambda: follower.call('DBSIZE') == 50, 'the data are there')
     leader.call('SET', 'large', b'y' * (5 << 20))

@@ -142,6 +142,7 @@ def test_replicas_are_turned_one_after_the_other(lab):
         assert under_way <= 1
 
 
+@pytest.mark.deep_variants('redis-plain')
 @pytest.mark.parametrize('how', [[], ['COORDINATED']], ids=['plain', 'coordinated'])
 @pytest.mark.parametrize('binary', [DUNLIN_SERVER, REDIS_SERVER], ids=['dunlin', 'redis'])
 def test_a_failover_by_hand_loses_no_write(lab, binary, how):

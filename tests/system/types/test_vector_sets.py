@@ -179,6 +179,7 @@ def test_a_save_beside_writes_has_the_moment_it_began(lab, workers):
     assert node.call('DEBUG', 'DIGEST') == digest
 
 
+@pytest.mark.deep_variants('floats', 'bits', 'few-links')
 @pytest.mark.parametrize('form', FORMS)
 def test_recall_after_removals_updates_and_a_restart(lab, form):
     rng = random.Random(1)
