@@ -65,6 +65,7 @@ def test_what_follows_a_password_is_no_strangers(lab):
             assert client.read() == 1
 
 
+@pytest.mark.deep_with_tls
 def test_many_words_are_a_command_like_any_other(lab, workers):
     node = lab.node(workers=workers)
     count = 1_100_000
@@ -125,6 +126,7 @@ def test_a_billion_picks_come_piece_by_piece(lab, size, picks, protocol):
     wait_for(lambda: used_memory(node) - before < 2 * MB, 'the copy is given back')
 
 
+@pytest.mark.deep_with_tls
 @pytest.mark.deep_variants('normal 0 0 0')
 @pytest.mark.parametrize('limit', ['normal 20mb 0 0', 'normal 0 0 0'])
 def test_a_billion_picks_in_a_transaction_end_the_connection(lab, workers, limit):
@@ -222,6 +224,7 @@ def test_what_is_too_long_is_a_protocol_error(lab, data, error):
         assert is_closed(client)
 
 
+@pytest.mark.deep_with_tls
 def test_all_strangers_together_get_little(lab, workers):
     """As many as may connect, each with most of a command that strangers may send."""
     node = lab.node({'requirepass': 'secret'}, workers=workers)
@@ -301,6 +304,7 @@ LARGE = {
 }
 
 
+@pytest.mark.deep_with_tls
 @pytest.mark.parametrize('kind', LARGE)
 def test_a_large_command_leaves_nothing_behind(lab, kind):
     node = lab.node({'slowlog-log-slower-than': 0})
@@ -313,6 +317,7 @@ def test_a_large_command_leaves_nothing_behind(lab, kind):
     wait_for(lambda: used_memory(node) - before < MB, 'the memory is given back')
 
 
+@pytest.mark.deep_with_tls
 @pytest.mark.parametrize('listens', [['SUBSCRIBE', 'ch'], ['MONITOR']], ids=lambda words: words[0])
 def test_a_script_can_not_flood_who_listens(lab, workers, listens):
     """Each is closed at the limit of its class while the script runs. The class of MONITOR has none by default."""
@@ -329,6 +334,7 @@ def test_a_script_can_not_flood_who_listens(lab, workers, listens):
     assert used_memory(node, 'memory', 'used_memory_peak') < 700 * MB
 
 
+@pytest.mark.deep_with_tls
 def test_lines_for_a_stopped_thread_have_a_bound(lab):
     """Even without a limit for the class of MONITOR. FLUSHALL makes the transaction stop the other threads."""
     node = lab.node(workers=2)
@@ -351,6 +357,7 @@ TO_ITSELF = {
 }
 
 
+@pytest.mark.deep_with_tls
 @pytest.mark.parametrize('kind', TO_ITSELF)
 def test_what_a_command_tells_its_own_client_has_the_limit_of_a_reply(lab, workers, kind):
     node = lab.node({'client-output-buffer-limit': 'normal 2mb 0 0 pubsub 2mb 0 0'}, workers=workers)
@@ -445,6 +452,7 @@ def test_who_is_closed_by_an_eviction_leaves_nothing_behind(lab):
         wait_for(lambda: node.call('PUBSUB', 'CHANNELS') == [], 'nobody listens')
 
 
+@pytest.mark.deep_with_tls
 def test_many_ids_do_not_meet_many_connections(lab):
     """scripts/bench_worst_cases.py measures how the time grows."""
     node = lab.node()

@@ -64,6 +64,7 @@ def test_who_does_not_read_is_closed(lab, workers):
     deaf.close()
 
 
+@pytest.mark.deep_with_tls
 def test_a_message_of_any_size_reaches_every_thread(lab):
     """Where listeners have no limit, and what follows it comes, too."""
     node = lab.node({'client-output-buffer-limit': 'pubsub 0 0 0'}, workers=2)

@@ -256,6 +256,7 @@ def hear_until_everything(connection):
         count += len(keys)
 
 
+@pytest.mark.deep_with_tls
 @pytest.mark.deep_variants('redirected')
 @pytest.mark.parametrize('is_redirected', [False, True], ids=['itself', 'redirected'])
 def test_what_a_busy_thread_is_told_has_a_bound(lab, is_redirected):

@@ -24,6 +24,7 @@ def without_expiry(seen):
     return {key: (kind, expiry > 0, value) for key, (kind, expiry, value) in seen.items()}
 
 
+@pytest.mark.deep_with_tls
 @pytest.mark.deep_variants('redis-copy')
 @pytest.mark.parametrize('copies', [True, False], ids=['copy', 'move'])
 def test_all_types_go_through(lab, family, copies):
@@ -71,6 +72,7 @@ def test_reference_output(lab):
         assert both('keep', '--cluster-from', source.address, *words)[0] == 1
 
 
+@pytest.mark.deep_with_tls
 def test_databases(lab):
     source = lab.redis()
     for db in (0, 3):
@@ -89,6 +91,7 @@ def test_databases(lab):
     assert shown(source) == {} and put(owner, 3, 'GET', 'key') == b'3'
 
 
+@pytest.mark.deep_with_tls
 @pytest.mark.deep_variants('redis')
 def test_from_a_cluster(lab, family):
     source = lab.cluster(3, 1, **family)
@@ -103,6 +106,7 @@ def test_from_a_cluster(lab, family):
     assert itself.returncode == 1 and 'should not be a node of this cluster' in itself.stdout
 
 
+@pytest.mark.deep_with_tls
 def test_a_plan_changes_nothing(lab):
     source = lab.redis()
     source.call('MSET', 'a', 1, 'b', 2, 'c', 3)
@@ -123,6 +127,7 @@ def test_a_plan_changes_nothing(lab):
     assert plan() == (2, '0 keys to import, 3 are there already, 0 are there with another value.')
 
 
+@pytest.mark.deep_with_tls
 def test_from_a_file(lab):
     source = lab.redis()
     values.fill(source)
@@ -152,6 +157,7 @@ def test_credentials_and_awkward_names(lab):
     assert {key: value[2] for key, value in picture(cluster).items()} == {key: key for key in awkward}
 
 
+@pytest.mark.deep_with_tls
 @pytest.mark.parametrize('count', [5000, pytest.param(20000, marks=pytest.mark.deep)])
 @pytest.mark.parametrize('copies', [True, False], ids=['copy', 'move'])
 def test_killed_at_random_moments(lab, copies, count):

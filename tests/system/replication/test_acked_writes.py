@@ -153,6 +153,7 @@ def test_a_demoted_primary_confirms_nothing(lab):
     replica.resume()
 
 
+@pytest.mark.deep_with_tls
 def test_a_primary_that_hears_no_majority_confirms_nothing(lab):
     """Its replica still acknowledges, but the others could elect another one."""
     cluster = lab.cluster(primaries=3, replicas=1, options={**OPTIONS, 'cluster-node-timeout': 1000})
