@@ -130,7 +130,10 @@ static void on_dataset_loaded(struct bus *bus, const struct bus_input *input) {
     check_origin(bus, input->loaded);
     successor_await(bus, input->loaded);
     agreement_start(bus, input->loaded, input->position);
-    if (!i_am_primary(bus)) return;
+    if (!i_am_primary(bus)) {
+        if (!bus->facts.replicates) role_follow_again(bus, false);
+        return;
+    }
     if (!i_am_bound(bus)) strays_adopt_unowned(bus);
     strays_find(bus);
 }

@@ -313,7 +313,7 @@ struct bus_command {
     uint64_t epoch;
     const struct slot_range *ranges;
     size_t range_count;
-    bool is_in_transaction;
+    bool may_add_later; /* DELSLOTS: an ADDSLOTS may follow in its transaction. */
     /* How long a command that takes slots waits for the replicas; 0: as long as any command. */
     uint64_t timeout_ms;
 };

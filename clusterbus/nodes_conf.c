@@ -45,13 +45,8 @@ static void copy_lasting_slots(const struct bus *bus, const struct node *node, u
         out[i] = (uint8_t)(out[i] | (owned[i] & bus->slot_state->strays[i]));
 }
 
-static void write_slots(const struct bus *bus, const struct node *node, bool is_for_file,
-                        struct buffer *out) {
-    if (node_slot_count(bus, node) == 0) return;
-    uint8_t lasting[BUS_SLOT_BYTES];
-    if (is_for_file) copy_lasting_slots(bus, node, lasting);
-    const uint8_t *bitmap = is_for_file ? lasting : slot_map_bitmap_view(bus->slots, node->member);
-    for (uint32_t end = 0, left = node_slot_count(bus, node); left > 0;) {
+static void write_slots(const uint8_t *bitmap, uint32_t count_max, struct buffer *out) {
+    for (uint32_t end = 0, left = count_max; left > 0;) {
         uint32_t first = slot_bits_next(bitmap, end, true);
         if (first == BUS_SLOT_COUNT) break;
         end = slot_bits_next(bitmap, first, false);
@@ -85,40 +80,32 @@ static void write_open_slots(const struct bus *bus, bool has_strays, struct buff
     }
 }
 
-static uint64_t wall_of(const struct bus *bus, uint64_t moment_ms) {
-    if (moment_ms == 0) return 0;
-    uint64_t ago_ms = bus->now_ms - moment_ms;
-    return ago_ms < bus->now.wall_ms ? bus->now.wall_ms - ago_ms : 0;
-}
-
 static void append_u64(struct buffer *out, uint64_t value) {
     char text[NUMBER_TEXT_MAX];
     buffer_append(out, text, number_format_u64(value, text));
 }
 
-/* Writes from the flags to the end of the line. */
-static void write_rest(const struct bus *bus, const struct node *node, bool is_for_file,
-                       struct buffer *out) {
+/* Writes from the flags to the owned slots. */
+static void write_rest(const struct bus_node_view *node, struct buffer *out) {
     buffer_append_u8(out, ' ');
     write_flags(node->flags, out);
     buffer_append_u8(out, ' ');
-    if (node->primary != NULL)
-        buffer_append(out, node->primary->id.text, NODE_ID_LENGTH);
+    if (node->has_primary)
+        buffer_append(out, node->primary_id.text, NODE_ID_LENGTH);
     else
         buffer_append_u8(out, '-');
     buffer_append_u8(out, ' ');
-    append_u64(out, wall_of(bus, node->ping_sent_ms));
+    append_u64(out, node->ping_sent_wall_ms);
     buffer_append_u8(out, ' ');
-    append_u64(out, wall_of(bus, node->pong_received_ms));
+    append_u64(out, node->pong_received_wall_ms);
     buffer_append_u8(out, ' ');
-    append_u64(out, node->primary != NULL ? node->primary->config_epoch : node->config_epoch);
-    buffer_append_text(out, node == bus->myself || node->out_link != NULL ? " connected"
-                                                                          : " disconnected");
-    write_slots(bus, node, is_for_file, out);
-    if (node == bus->myself) write_open_slots(bus, !is_for_file, out);
+    append_u64(out, node->config_epoch);
+    bool is_connected = (node->flags & BUS_NODE_MYSELF) != 0 || node->out_link != BUS_LINK_NONE;
+    buffer_append_text(out, is_connected ? " connected" : " disconnected");
+    write_slots(node->slots, node->slot_count, out);
 }
 
-static void write_address(const struct node *node, const char *ip, uint16_t port,
+static void write_address(const struct bus_node_view *node, const char *ip, uint16_t port,
                           struct buffer *out) {
     buffer_append(out, node->id.text, NODE_ID_LENGTH);
     buffer_append_u8(out, ' ');
@@ -137,8 +124,16 @@ static void write_aux(const char *name, const char *value, struct buffer *out) {
     buffer_append_text(out, value);
 }
 
-static void write_file_line(const struct bus *bus, const struct node *node, struct buffer *out) {
-    write_address(node, node->ip, node_tcp_port(bus, node), out);
+static void write_file_line(const struct bus *bus, size_t index, struct buffer *out) {
+    const struct node *node = bus->table->nodes[index];
+    struct bus_node_view view;
+    uint8_t lasting[BUS_SLOT_BYTES];
+    bus_node_view_at(bus, index, &view);
+    if (view.slot_count > 0) {
+        copy_lasting_slots(bus, node, lasting);
+        view.slots = lasting;
+    }
+    write_address(&view, view.ip, view.tcp_port, out);
     buffer_append_u8(out, ',');
     if (node->names[NAME_HOST] != NULL) buffer_append_text(out, node->names[NAME_HOST]);
     write_aux("availability-zone", node->names[NAME_ZONE], out);
@@ -151,14 +146,14 @@ static void write_file_line(const struct bus *bus, const struct node *node, stru
     write_aux("nodename", node->names[NAME_HUMAN], out);
     buffer_append_text(out, ",shard-id=");
     buffer_append(out, node->shard_id.text, NODE_ID_LENGTH);
-    write_rest(bus, node, true, out);
+    write_rest(&view, out);
+    if (node == bus->myself) write_open_slots(bus, false, out);
     buffer_append_u8(out, '\n');
 }
 
 void nodes_conf_write(const struct bus *bus, struct buffer *out) {
     for (uint32_t i = 0; i < bus->table->count; i++)
-        if (!node_is(bus->table->nodes[i], BUS_NODE_HANDSHAKE))
-            write_file_line(bus, bus->table->nodes[i], out);
+        if (!node_is(bus->table->nodes[i], BUS_NODE_HANDSHAKE)) write_file_line(bus, i, out);
     buffer_append_format(out, "vars currentEpoch %llu lastVoteEpoch %llu",
                          (unsigned long long)bus->gossip->current_epoch,
                          (unsigned long long)bus->elections->last_vote_epoch);
@@ -186,26 +181,22 @@ void nodes_conf_write(const struct bus *bus, struct buffer *out) {
     buffer_append_u8(out, '\n');
 }
 
-void nodes_line_write(const struct bus *bus, size_t index, const struct nodes_line_options *options,
+void nodes_line_write(const struct bus_node_view *node, const struct nodes_line_options *options,
                       struct buffer *out) {
-    const struct node *node = bus->table->nodes[index];
-    const char *ip = node->ip;
-    if (options->client_ipv6 && node->names[NAME_CLIENT_IPV6] != NULL)
-        ip = node->names[NAME_CLIENT_IPV6];
-    else if (options->client_ipv4 && node->names[NAME_CLIENT_IPV4] != NULL)
-        ip = node->names[NAME_CLIENT_IPV4];
-    uint16_t port = options->tls_port ? node_tls_port(bus, node) : node_tcp_port(bus, node);
-    uint16_t announced =
-        node_client_port(node, options->tls_port ? NAME_CLIENT_TLS_PORT : NAME_CLIENT_PORT);
-    if (options->client_port && announced != 0) port = announced;
-    if (options->client_port && port == 0) // It serves the other kind of client only.
-        port = options->tls_port ? node_tcp_port(bus, node) : node_tls_port(bus, node);
-    write_address(node, ip, port, out);
-    if (node->names[NAME_HOST] != NULL) {
+    const char *announced = options->is_ipv6 ? node->client_ipv6 : node->client_ipv4;
+    uint16_t port = options->tls_port ? node->client_tls_port : node->client_port;
+    if (port == 0) // It serves the other kind of client only.
+        port = options->tls_port ? node->tcp_port : node->tls_port;
+    write_address(node, announced[0] != '\0' ? announced : node->ip, port, out);
+    if (node->hostname[0] != '\0') {
         buffer_append_u8(out, ',');
-        buffer_append_text(out, node->names[NAME_HOST]);
+        buffer_append_text(out, node->hostname);
     }
-    write_rest(bus, node, false, out);
+    write_rest(node, out);
+}
+
+void nodes_line_write_open_slots(const struct bus *bus, struct buffer *out) {
+    write_open_slots(bus, true, out);
 }
 
 /* ---- Loading ---- */

@@ -13,12 +13,12 @@ void nodes_conf_write(const struct bus *bus, struct buffer *out);
 
 /* The addresses that a client wants. */
 struct nodes_line_options {
-    bool tls_port;    /* The client is connected with TLS: show TLS ports. */
-    bool client_ipv4; /* Show the announced client address of this family, if there is one. */
-    bool client_ipv6;
-    bool client_port; /* The same for the port. */
+    bool tls_port; /* The client is connected with TLS: show TLS ports. */
+    bool is_ipv6;  /* The family whose announced client address is shown, if there is one. */
 };
 
-/* Appends one CLUSTER NODES line for the node at `index`, without a newline. */
-void nodes_line_write(const struct bus *bus, size_t index, const struct nodes_line_options *options,
+/* Appends one CLUSTER NODES line, without open slots and newline. */
+void nodes_line_write(const struct bus_node_view *node, const struct nodes_line_options *options,
                       struct buffer *out);
+/* Appends the open slots, with which this node's own line ends. */
+void nodes_line_write_open_slots(const struct bus *bus, struct buffer *out);

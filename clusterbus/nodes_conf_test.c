@@ -134,7 +134,10 @@ Test(nodes_conf, a_line_of_cluster_nodes_shows_no_auxiliary_fields) {
     fixture_start(&f, fixture_three_primaries);
     struct buffer line = {0};
     struct nodes_line_options options = {.tls_port = false};
-    nodes_line_write(f.bus, 0, &options, &line);
+    struct bus_node_view me;
+    bus_node_view_at(f.bus, 0, &me);
+    nodes_line_write(&me, &options, &line);
+    nodes_line_write_open_slots(f.bus, &line);
     buffer_append_u8(&line, 0);
     cr_assert_str_eq((const char *)line.data,
                      A40 " 127.0.0.1:7000@17000 myself,master - 0 0 1 connected 0-5460");

@@ -43,6 +43,7 @@ struct log_driver {
     bool is_changed;        /* Since gossip's tables last showed it. */
     struct node_id leader;
     uint64_t leaderless_ms; /* Since when no leader is known; 0: one is. */
+    uint64_t barrier_id;    /* See log_send_barrier; 0: none is under way. */
     struct proposal proposals[PROPOSER_COUNT];
     uint64_t applied_bytes; /* Of the entries since this node last made a snapshot. */
     uint32_t running_writes;
@@ -219,6 +220,9 @@ void log_on_written(struct bus *bus, bool has_failed);
 /* Proposes the entry if it is valid in the view and not under way. Returns that verdict. */
 enum topology_verdict log_propose(struct bus *bus, enum proposer proposer,
                                   struct topology_entry *entry);
+/* Proposes an entry that changes nothing. When `barrier_id` is 0 again, this node has applied all
+ * that was committed before. It may get lost, and is not sent without a leader. */
+void log_send_barrier(struct bus *bus);
 uint32_t log_election_ms(const struct bus *bus);
 bool log_is_leader(const struct bus *bus);
 bool log_has_leader(const struct bus *bus); /* Also one that only other nodes can reach. */
@@ -302,6 +306,7 @@ struct request {
     uint64_t needed_offset; /* What the replicas must have before it takes slots. */
     bool has_asked;         /* For that. */
     bool awaits_replicas;
+    bool has_sent_barrier;
     bool is_proposed;
     enum topology_verdict verdict; /* Of its last entry. */
 };

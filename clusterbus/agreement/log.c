@@ -83,6 +83,7 @@ static void apply(struct bus *bus, uint64_t index, struct bytes bytes) {
             (unsigned long long)index, topology_entry_kind_text(entry.kind), entry.node.text,
             topology_verdict_text(verdict));
     log->is_changed |= verdict == TOPOLOGY_VALID;
+    if (entry.request_id == log->barrier_id) log->barrier_id = 0;
     for (int i = 0; i < PROPOSER_COUNT; i++)
         if (log->proposals[i].request_id == entry.request_id) log->proposals[i].sent_ms = 0;
 }
@@ -250,6 +251,18 @@ enum topology_verdict log_propose(struct bus *bus, enum proposer proposer,
         *last = (struct proposal){entry->request_id, bus->now_ms, entry->kind};
     buffer_deinit(&bytes);
     return verdict;
+}
+
+void log_send_barrier(struct bus *bus) {
+    struct log_driver *log = &bus->agreement->log;
+    struct buffer bytes = {0};
+    /* Every release passes over the FORGET of a node that does not exist. */
+    struct topology_entry entry = {.kind = TOPOLOGY_FORGET, .seen_index = log->applied_index};
+    rng_hex(bus->rng, entry.node.text, NODE_ID_LENGTH);
+    log->barrier_id = entry.request_id = rng_next(bus->rng) | 1;
+    topology_entry_encode(&entry, &bytes);
+    if (!send_proposal(bus, buffer_view(&bytes))) log->barrier_id = 0;
+    buffer_deinit(&bytes);
 }
 
 static void compact(struct bus *bus) {

@@ -5,6 +5,8 @@
 #define MOVE_INDEX_BITS 40u
 #define MOVE_INDEX_MASK ((UINT64_C(1) << MOVE_INDEX_BITS) - 1)
 
+#define BARRIER_MAX_MS 2000u
+
 static uint64_t move_id_of(const struct bus *bus, uint64_t index) {
     return bus->log.status.generation << MOVE_INDEX_BITS | index;
 }
@@ -165,7 +167,7 @@ static enum bus_result delete_slots(struct bus *bus, struct request *request) {
     if (result != BUS_OK) return result;
     struct slot_set kept = request->slots;
     struct slot_set mine = own_slots(bus);
-    if (!request->command.is_in_transaction) slot_set_remove_all(&kept, &mine);
+    if (!request->command.may_add_later) slot_set_remove_all(&kept, &mine);
     struct topology_entry entry = entry_for(bus, request, TOPOLOGY_DELETE_SLOTS);
     slot_set_remove_all(&entry.slots, &kept);
     if (!request->is_proposed && !slot_set_has_none(&kept)) mark_released(bus, &kept, true);
@@ -188,6 +190,14 @@ static bool awaits_replicas(struct bus *bus, struct request *request) {
     return request->awaits_replicas;
 }
 
+/* Whether this node may still lack an entry that was committed before the request came. */
+static bool may_lag(struct bus *bus, struct request *request) {
+    if (!request->has_sent_barrier) log_send_barrier(bus);
+    request->has_sent_barrier = true;
+    return bus->agreement->log.barrier_id != 0 &&
+           watched_ms(bus, request->since_ms) < BARRIER_MAX_MS;
+}
+
 /* Tools tell all primaries. The word of a third one may come after the slot's next move. */
 static enum bus_result set_slot_node(struct bus *bus, struct request *request) {
     struct topology_entry entry = entry_for(bus, request, TOPOLOGY_ASSIGN_SLOTS);
@@ -199,6 +209,8 @@ static enum bus_result set_slot_node(struct bus *bus, struct request *request) {
     if (result != BUS_OK) return result;
     if (!is_mine && !is_for_me && owner != MEMBER_NONE &&
         !node_is(node_of_member(bus, owner), BUS_NODE_FAILED)) {
+        bool is_news = !node_id_equal(&node_of_member(bus, owner)->id, &request->node);
+        if (is_news && may_lag(bus, request)) return BUS_PENDING;
         entry.kind = TOPOLOGY_SET_STABLE;
         return slot_map_migrating(bus->slots, request->command.slot) == MEMBER_NONE
                    ? BUS_OK

@@ -14,6 +14,7 @@
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/stats/key_usage.h"
 #include "server/dispatch/stats/slot_costs.h"
+#include "server/pubsub/pubsub.h"
 #include "server/replication/replication.h"
 #include "server/upkeep/deletion.h"
 #include "server/waiting/session_host.h"
@@ -129,17 +130,18 @@ static void drop_unknown_nodes(struct cluster *cluster) {
     }
 }
 
-void routes_update(struct cluster *cluster, const uint8_t *slots) {
-    ASSERT_PARKED();
-    cluster_lock(cluster);
+/* The lock is held. */
+static void update_routes(struct cluster *cluster) {
+    if (!cluster->has_changed_slots && !cluster->has_changed_nodes) return;
     refresh_nodes(cluster);
     for (unsigned byte = 0; byte < BUS_SLOT_BYTES; byte++) {
-        for (unsigned bits = slots[byte]; bits != 0; bits &= bits - 1) {
+        for (unsigned bits = cluster->changed_slots[byte]; bits != 0; bits &= bits - 1) {
             uint16_t slot = (uint16_t)(byte * 8 + (unsigned)__builtin_ctz(bits));
             set_route(cluster, slot, make_route(cluster, slot));
         }
     }
-    cluster_unlock(cluster);
+    memset(cluster->changed_slots, 0, sizeof(cluster->changed_slots));
+    cluster->has_changed_slots = cluster->has_changed_nodes = false;
     drop_unknown_nodes(cluster);
 }
 
@@ -169,12 +171,12 @@ static void delete_keys(struct dispatch_worker *worker, const uint8_t *slots) {
  * over. So its blocked clients wait this long for MOVED before they get CLUSTERDOWN. */
 enum { DOWN_GRACE_MS = 2000 };
 
-static void set_state(struct cluster *cluster, bool is_ok) {
-    struct bus_status status;
-    cluster_lock(cluster);
-    bus_status_view(cluster->bus, &status);
-    cluster_unlock(cluster);
-    bool is_covered = status.slots_assigned == BUS_SLOT_COUNT && status.slots_failed == 0;
+/* The lock is held. */
+static void update_state(struct cluster *cluster) {
+    const struct bus_status *status = &cluster->applied.status;
+    bool is_ok = status->is_ok;
+    if (is_ok == cluster->is_ok) return;
+    bool is_covered = status->slots_assigned == BUS_SLOT_COUNT && status->slots_failed == 0;
     cluster->is_ok = is_ok;
     cluster->grace_end_ms = !is_ok && is_covered ? clock_monotonic_ms() + DOWN_GRACE_MS : 0;
 }
@@ -244,8 +246,11 @@ static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
         dispatcher_unpause(modules->dispatcher, PAUSE_BY_FAILOVER);
         session_host_retry_paused(modules->host);
         break;
-    case BUS_EFFECT_STATE:
-        set_state(cluster, effect->is_ok);
+    case BUS_EFFECT_DROP_CHANNELS:
+        pubsub_drop_slots(modules->pubsub, effect->slots);
+        break;
+    case BUS_EFFECT_MET:
+        meetings_end(cluster, effect);
         break;
     default:
         break;
@@ -274,16 +279,17 @@ static void tell_home(struct cluster *cluster) {
 
 void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
     ASSERT_PARKED();
-    uint8_t slots[BUS_SLOT_BYTES];
+    // The lock is taken once, so that the view, the routes and the role belong to the same step.
     lock_when_durable(cluster);
+    if (!cluster_is_applied(cluster)) {
+        applied_view_update(cluster);
+        update_routes(cluster);
+        update_state(cluster);
+    }
     struct pending_effect *effect = cluster->pending_first;
     cluster->pending_first = cluster->pending_last = NULL;
     cluster->pending_promise = 0;
     struct awaited_answer *answers = answers_take(cluster);
-    bool has_routes = cluster->has_changed_slots || cluster->has_changed_nodes;
-    memcpy(slots, cluster->changed_slots, sizeof(slots));
-    memset(cluster->changed_slots, 0, sizeof(cluster->changed_slots));
-    cluster->has_changed_slots = cluster->has_changed_nodes = false;
     cluster->is_apply_posted = false;
     cluster->is_primary = bus_epochs_view(cluster->bus).is_primary;
     cluster_renew_certainty(cluster); // All changes take effect before any other thread continues.
@@ -295,12 +301,21 @@ void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
         mem_free(effect);
         effect = next;
     }
-    if (has_routes) routes_update(cluster, slots);
     tell_home(cluster);
     slot_moves_follow(cluster->moves);
     blocking_refuse(worker, cluster_redirect_blocked, cluster);
     blocking_serve_locked(worker);
     answers_give(cluster, answers);
+}
+
+static void apply_lent(void *arg) {
+    struct cluster *cluster = arg;
+    cluster_apply(cluster, cluster->made_of.node_worker);
+}
+
+void cluster_apply_as_node(struct cluster *cluster) {
+    ASSERT_PARKED();
+    dispatch_lend(cluster->made_of.node_worker, apply_lent, cluster);
 }
 
 bool cluster_is_applied(const struct cluster *cluster) {

@@ -88,8 +88,14 @@ static void queue_pending(struct cluster *cluster, const struct bus_effect *effe
     case BUS_EFFECT_PAUSE_WRITES:
         pending->until_mono_ms = effect->until_mono_ms;
         break;
-    case BUS_EFFECT_STATE:
-        pending->is_ok = effect->is_ok;
+    case BUS_EFFECT_DROP_CHANNELS:
+        pending->slots = mem_alloc(BUS_SLOT_BYTES);
+        memcpy(pending->slots, cluster->effects.dropped_channels, BUS_SLOT_BYTES);
+        break;
+    case BUS_EFFECT_MET:
+        snprintf(pending->ip, sizeof(pending->ip), "%s", effect->ip);
+        pending->port = effect->port;
+        pending->result = effect->result;
         break;
     default:
         break;
@@ -130,9 +136,6 @@ static void take_effect(struct cluster *cluster, const struct bus_effect *effect
     case BUS_EFFECT_NOTE:
         sharing_take_note(cluster->sharing, effect);
         break;
-    case BUS_EFFECT_MET:
-        meetings_end(cluster, effect);
-        break;
     case BUS_EFFECT_ROUTES:
         note_changed_slots(cluster);
         break;
@@ -141,9 +144,6 @@ static void take_effect(struct cluster *cluster, const struct bus_effect *effect
         break;
     case BUS_EFFECT_LOG:
         log_write(effect->level, "%s", effect->text);
-        break;
-    case BUS_EFFECT_DROP_CHANNELS:
-        pubsub_drop_slots(cluster->made_of.modules->pubsub, cluster->effects.dropped_channels);
         break;
     case BUS_EFFECT_DELIVER:
         pubsub_publish(cluster->made_of.modules->pubsub, effect->channel, effect->message,
@@ -205,6 +205,11 @@ static bool is_unjoined(const struct bus *bus) {
     return me.slot_count == 0;
 }
 
+static void set_awaits_successor(struct cluster *cluster, bool awaits) {
+    atomic_store(&cluster->awaits_successor, awaits);
+    replication_refuse_replicas(cluster->made_of.modules->replication, awaits);
+}
+
 enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *input) {
     replication_begin_decision(cluster->made_of.modules->replication);
     const struct bus_facts facts = tell_facts(cluster);
@@ -216,16 +221,15 @@ enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *in
                              bus_epochs_view(cluster->bus).is_primary);
     cluster_confirmation_publish(cluster->confirmation);
     if (bus_is_taking_over(cluster->bus)) atomic_store(&cluster->is_taking_over, true);
-    if (input->type == BUS_INPUT_TICK || input->type == BUS_INPUT_DATASET_LOADED)
-        atomic_store(&cluster->awaits_sync, awaits_sync(cluster->bus, &facts));
+    if (input->type != BUS_INPUT_PUBLISH)
+        cluster->will_await_sync = awaits_sync(cluster->bus, &facts);
     take_effects(cluster);
     sharing_note_step(cluster->sharing);
     replication_prove_primary(cluster->made_of.modules->replication,
                               bus_primary_proven_mono_ms(cluster->bus),
                               bus_primary_is_gone(cluster->bus));
-    bool awaits_successor = bus_awaits_successor(cluster->bus);
-    atomic_store(&cluster->awaits_successor, awaits_successor);
-    replication_refuse_replicas(cluster->made_of.modules->replication, awaits_successor);
+    // A refusal begins at once. It ends when the new role is applied.
+    if (bus_awaits_successor(cluster->bus)) set_awaits_successor(cluster, true);
     replication_waive_acks(cluster->made_of.modules->replication, is_unjoined(cluster->bus));
     return result;
 }
@@ -235,8 +239,9 @@ static void flush_posted(void *arg) {
 }
 
 void cluster_renew_certainty(struct cluster *cluster) {
-    atomic_store_explicit(&cluster->certain_until_ms, bus_certain_until_mono_ms(cluster->bus),
-                          memory_order_relaxed);
+    atomic_store(&cluster->awaits_sync, cluster->will_await_sync);
+    set_awaits_successor(cluster, bus_awaits_successor(cluster->bus));
+    atomic_store(&cluster->certain_until_ms, bus_certain_until_mono_ms(cluster->bus));
     if (!atomic_load(&cluster->is_taking_over) || bus_is_taking_over(cluster->bus)) return;
     atomic_store(&cluster->is_taking_over, false);
     session_host_retry_paused(cluster->made_of.modules->host);
@@ -252,8 +257,7 @@ static void plan_early_tick(struct cluster *cluster, uint64_t due_ms) {
 void cluster_after_steps(struct cluster *cluster, bool is_bus_thread) {
     cluster_lock(cluster);
     uint64_t due_ms = bus_due_mono_ms(cluster->bus);
-    bool has_more = cluster->pending_first != NULL || cluster->has_changed_slots ||
-                    cluster->has_changed_nodes || sharing_is_due(cluster->sharing);
+    bool has_more = !cluster_is_applied(cluster) || sharing_is_due(cluster->sharing);
     if (!has_more && !cluster->is_apply_posted) cluster_renew_certainty(cluster);
     bool must_apply = has_more && !cluster->is_apply_posted;
     bool must_flush = !is_bus_thread && links_can_flush(cluster) && !cluster->is_flush_posted;
@@ -424,7 +428,6 @@ bool cluster_run_command(struct command_context *context, const struct bus_comma
     ASSERT_PARKED();
     struct cluster *cluster = context_modules(context)->cluster;
     struct bus_input input = {.type = BUS_INPUT_COMMAND, .command = *command};
-    input.command.is_in_transaction = context->in_transaction;
     cluster_apply(cluster, context->worker); // Earlier decisions are applied first.
     cluster_lock(cluster);
     if (context->in_transaction) begin_transaction(cluster);
@@ -622,6 +625,9 @@ struct cluster *cluster_create(const struct cluster_create_options *options, cha
     if (is_new_node) moved_keys_forget(cluster->moved_keys); // They are another node's.
     struct bus_node_view me;
     bus_node_view_at(cluster->bus, 0, &me);
+    cluster_lock(cluster);
+    applied_view_update(cluster);
+    cluster_unlock(cluster);
     promises_wait(cluster); // A new node's name, for one.
     log_notice("Node configuration loaded, I'm %.40s", me.id.text);
     slot_costs_enable(options->modules->dispatcher, options->options->slot_figures != 0);
@@ -662,18 +668,16 @@ bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_DATASET_LOADED,
                                               .loaded = from[cluster->loaded],
                                               .position = cluster->logged});
-    cluster->is_primary = bus_epochs_view(cluster->bus).is_primary;
-    cluster_renew_certainty(cluster);
+    memset(cluster->changed_slots, 0xff, sizeof(cluster->changed_slots));
+    cluster->has_changed_slots = true;
     cluster_unlock(cluster);
-    uint8_t all[BUS_SLOT_BYTES];
-    memset(all, 0xff, sizeof(all));
-    routes_update(cluster, all);
-    cluster_after_steps(cluster, false);
     dispatcher_set_admission(cluster->made_of.modules->dispatcher, ADMISSION_CLUSTER, true);
     replication_on_link_changed(cluster->made_of.modules->replication, on_link_changed, cluster);
     cluster->timer = loop_timer_create(cluster->loop, on_tick, cluster);
     cluster->early_timer = loop_timer_create(cluster->loop, on_tick, cluster);
     loop_timer_start(cluster->timer, BUS_TICK_MS, BUS_TICK_MS);
+    cluster_apply_as_node(cluster);
+    cluster_after_steps(cluster, false);
     loop_start(cluster->loop);
     cluster->is_started = true;
     return true;
@@ -698,8 +702,8 @@ void cluster_stop(struct cluster *cluster) {
 }
 
 bool cluster_is_serving(const struct cluster *cluster) {
-    return atomic_load(&cluster->is_ok) && !atomic_load(&cluster->awaits_successor) &&
-           clock_monotonic_ms() <= atomic_load(&cluster->certain_until_ms);
+    return cluster_is_ok_at(cluster, clock_monotonic_ms()) &&
+           !atomic_load(&cluster->awaits_successor);
 }
 
 bool cluster_has_slot(struct databases *databases, uint16_t slot) {
@@ -748,6 +752,7 @@ void cluster_destroy(struct cluster *cluster) {
         loop_destroy(cluster->loop);
     }
     routes_deinit(cluster);
+    applied_view_deinit(&cluster->applied);
     free_queues(cluster);
     bus_effects_deinit(&cluster->effects);
     bus_destroy(cluster->bus);

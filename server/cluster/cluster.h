@@ -11,6 +11,8 @@
  * Workers never read the bus's state: each slot has a pointer to its *route*, which says who serves
  * it and how clients reach that node. Routes change only while everything is parked.
  *
+ * CLUSTER NODES and its like show only what has been applied (applied_view.h).
+ *
  * Source: docs/internals/spec/cluster-bus.md.
  */
 #pragma once

@@ -6,6 +6,7 @@
 
 #include "clusterbus/bus.h"
 #include "clusterbus/nodes_conf.h"
+#include "server/cluster/applied_view.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/link_auth.h"
 #include "server/cluster/log_file.h"
@@ -61,9 +62,9 @@ struct pending_effect {
     uint16_t port;
     bool full_resync;
     uint64_t follow_number;
-    bool is_ok;
+    enum bus_result result;
     uint64_t until_mono_ms;
-    uint8_t *slots; /* Bitmap of BUS_SLOT_BYTES: DELETE_KEYS. */
+    uint8_t *slots; /* Bitmap of BUS_SLOT_BYTES: DELETE_KEYS, DROP_CHANNELS. */
 };
 
 /* An effect for the connections, in the order of the steps. */
@@ -116,6 +117,8 @@ struct cluster {
     uint8_t changed_slots[BUS_SLOT_BYTES]; /* Slots whose routes must be looked up again. */
     bool has_changed_slots;
     bool has_changed_nodes;
+    struct applied_view applied;
+    bool will_await_sync;   /* awaits_sync, once the last step is applied. */
     bool is_in_transaction; /* An EXEC is changing it: the bus's thread takes no step. */
     pthread_cond_t transaction_over;
     bool is_apply_posted;
@@ -163,7 +166,7 @@ struct cluster {
     _Atomic uint64_t link_bytes;
     _Atomic uint64_t mark_promise; /* The last slot that SETSLOT opened. */
     _Atomic bool is_taking_over;   /* bus_is_taking_over, until the promotion has been applied. */
-    _Atomic bool awaits_sync; /* A replica that could not take over yet. As of the last tick. */
+    _Atomic bool awaits_sync;      /* A replica that could not take over yet. */
     _Atomic bool awaits_successor; /* Until a replica has taken over, or none can. */
 
     /* Changed while everything is parked. */
@@ -175,16 +178,22 @@ struct cluster {
     bool is_started;
 };
 
+/* The cluster's state, by which commands are served and which CLUSTER INFO shows. Any thread. */
+static inline bool cluster_is_ok_at(const struct cluster *cluster, uint64_t monotonic_ms) {
+    return monotonic_ms <= atomic_load(&cluster->certain_until_ms) && atomic_load(&cluster->is_ok);
+}
+
 /* -- cluster.c -- */
 
-/* For views: the lock keeps the bus still. */
+/* The lock keeps the bus still. Replies show the applied view instead (applied_view.h). */
 void cluster_lock(struct cluster *cluster);
 void cluster_unlock(struct cluster *cluster);
 
 /* One step; the lock is held. Persists, queues the rest. */
 enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *input);
-/* Publishes until when workers may rely on the last step (bus_certain_until_mono_ms), and releases
- * the commands that waited for a promotion. The lock is held, and no effect waits to be applied. */
+/* Publishes until when workers may rely on the last step (bus_certain_until_mono_ms) and what this
+ * node waits for, and releases the commands that waited for a promotion. The lock is held, and no
+ * effect waits to be applied. */
 void cluster_renew_certainty(struct cluster *cluster);
 /* To be called after steps, without the lock: starts the work that they left. On the bus's thread
  * the connections are served at once. */
@@ -205,6 +214,8 @@ struct bus_now cluster_now(void);
 /* Applies everything that is queued. Everything parked, the lock not held. `worker` is the
  * caller's. */
 void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker);
+/* The same for a caller without a worker. Everything is parked. */
+void cluster_apply_as_node(struct cluster *cluster);
 void cluster_apply_posted(void *cluster); /* On the node's loop. */
 /* Whether the routes and the role are those of the bus's last step. In a turn; the lock is held. */
 bool cluster_is_applied(const struct cluster *cluster);
@@ -213,9 +224,6 @@ uint64_t cluster_end_grace(struct command_modules *modules);
 /* For blocking_refuse: redirects or refuses a blocked client whose keys are not served here. */
 bool cluster_redirect_blocked(void *arg, struct command_context *context, uint32_t flags,
                               const struct key *keys, uint32_t key_count);
-/* Brings the routes up to date with the bus: the nodes' addresses, and the slots of this bitmap.
- * Everything parked or before the workers start. */
-void routes_update(struct cluster *cluster, const uint8_t *slots);
 void routes_deinit(struct cluster *cluster);
 
 /* -- links.c: sockets of the bus, on its thread -- */
@@ -310,8 +318,8 @@ void names_deinit(struct cluster *cluster); /* When the bus's thread has ended. 
 /* The bus has begun to meet a node for this command: blocks the client until it knows more. False:
  * this client can't wait, and is to be answered. The lock is held. */
 bool meetings_await(struct command_context *context, const struct bus_command *command);
-/* Answers those who wait for this BUS_EFFECT_MET. The lock is held. */
-void meetings_end(struct cluster *cluster, const struct bus_effect *effect);
+/* Answers those who wait for this BUS_EFFECT_MET. */
+void meetings_end(struct cluster *cluster, const struct pending_effect *effect);
 void meetings_deinit(struct cluster *cluster);
 
 /* -- departed.c -- */

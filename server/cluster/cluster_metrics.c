@@ -1,6 +1,7 @@
 /* The figures of CLUSTER INFO, and INFO's section "Cluster Info". */
 #include "clusterbus/core/slot_map.h"
 #include "clusterbus/wire/wire.h"
+#include "server/base/clock.h"
 #include "server/cluster/cluster_internal.h"
 #include "server/cluster/log_metrics.h"
 #include "server/cluster/sharing.h"
@@ -41,14 +42,12 @@ static uint64_t count_needed_replicas(const struct replication_options *options)
 }
 
 /* The slots of this node's shard. The lock is held. */
-static void copy_shard_slots(const struct bus *bus, const struct bus_node_view *me,
-                             uint8_t out[BUS_SLOT_BYTES]) {
-    struct bus_node_view owner = *me;
-    if (me->has_primary &&
-        !bus_node_find(bus, bytes_of(me->primary_id.text, NODE_ID_LENGTH), &owner))
-        owner.slots = NULL;
-    if (owner.slots != NULL) {
-        memcpy(out, owner.slots, BUS_SLOT_BYTES);
+static void copy_shard_slots(const struct applied_view *applied, uint8_t out[BUS_SLOT_BYTES]) {
+    const struct bus_node_view *owner = &applied->nodes[0].view;
+    if (owner->has_primary)
+        owner = applied_view_find(applied, bytes_of(owner->primary_id.text, NODE_ID_LENGTH));
+    if (owner != NULL && owner->slots != NULL) {
+        memcpy(out, owner->slots, BUS_SLOT_BYTES);
     } else {
         memset(out, 0, BUS_SLOT_BYTES);
     }
@@ -107,21 +106,20 @@ static void add_log_traffic(struct cluster *cluster, struct cluster_sample *samp
 static void read_cluster(void *state, struct metric_samples *out) {
     struct cluster *cluster = state;
     struct cluster_sample *sample = metric_samples_add(out, NULL);
-    struct bus_status *status = &sample->status;
-    cluster_lock(cluster);
-    struct bus_node_view me;
-    bus_status_view(cluster->bus, status);
-    bus_node_view_at(cluster->bus, 0, &me);
+    struct bus_status current; // For the traffic, which does not wait to be applied.
     uint8_t shard_slots[BUS_SLOT_BYTES];
-    copy_shard_slots(cluster->bus, &me, shard_slots);
+    const struct applied_view *applied = applied_view_lock(cluster);
+    sample->status = applied->status;
+    memcpy(sample->shard, applied->nodes[0].view.shard_id.text, NODE_ID_LENGTH);
+    copy_shard_slots(applied, shard_slots);
+    bus_status_view(cluster->bus, &current);
     cluster_unlock(cluster);
-    memcpy(sample->shard, me.shard_id.text, NODE_ID_LENGTH);
-    const uint64_t *sent = status->sent_bytes;
-    const uint64_t *received = status->received_bytes;
-    sample->is_ok = status->is_ok && cluster->is_ok;
-    read_messages(status->sent, &sample->sent);
-    read_messages(status->received, &sample->received);
-    sample->messages = (struct traffic){sum_up(status->sent), sum_up(status->received)};
+    const uint64_t *sent = current.sent_bytes;
+    const uint64_t *received = current.received_bytes;
+    sample->is_ok = cluster_is_ok_at(cluster, clock_monotonic_ms());
+    read_messages(current.sent, &sample->sent);
+    read_messages(current.received, &sample->received);
+    sample->messages = (struct traffic){sum_up(current.sent), sum_up(current.received)};
     sample->all_bytes = (struct traffic){sum_up(sent), sum_up(received)};
     add_log_traffic(cluster, sample);
     sample->published_bytes =

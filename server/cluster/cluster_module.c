@@ -63,10 +63,21 @@ static void destroy(struct command_modules *modules) {
     cluster_destroy(modules->cluster);
 }
 
-/* The availability zone is an option of the network, and is sent to the other nodes. */
+static bool concerns_bus(const struct config_change *change) {
+    for (uint32_t i = 0; i < cluster_option_count; i++)
+        if (config_change_has(change, cluster_option_rows[i].name)) return true;
+    return config_change_has(change, "port") || config_change_has(change, "tls-port") ||
+           config_change_has(change, "tls-cluster") ||
+           config_change_has(change, "availability-zone");
+}
+
+/* Applying may wait for the disk, so a CONFIG SET of other options leaves it to the node's loop. */
 static void follow(struct command_modules *modules, const struct config_change *change) {
-    (void)change;
-    if (modules->cluster != NULL) cluster_apply_options(modules->cluster);
+    struct cluster *cluster = modules->cluster;
+    if (cluster == NULL) return;
+    cluster_apply_options(cluster);
+    if (cluster->is_started && change != NULL && concerns_bus(change))
+        cluster_apply_as_node(cluster);
 }
 
 /* Tells replication how many replicas may ask for a snapshot. One that has failed will not. */

@@ -24,16 +24,12 @@ struct log_sample {
 };
 
 /* The lock is held. */
-static void read_members(const struct bus *bus, struct log_sample *out) {
-    struct bus_node_view me;
-    bus_node_view_at(bus, 0, &me);
-    for (size_t i = 0; i < bus_node_count(bus); i++) {
-        struct bus_node_view node;
-        struct bus_member_view member;
-        bus_node_view_at(bus, i, &node);
-        bool is_in_my_shard = node_id_equal(&node.shard_id, &me.shard_id);
-        if ((!is_in_my_shard && node.slot_count == 0) || !bus_member_view(bus, &node.id, &member))
-            continue;
+static void read_members(const struct applied_view *applied, struct log_sample *out) {
+    for (size_t i = 0; i < applied->node_count; i++) {
+        if (!applied->nodes[i].is_in_log) continue;
+        const struct bus_node_view *node = &applied->nodes[i].view;
+        const struct bus_member_view member = applied->nodes[i].member;
+        bool is_in_my_shard = node_id_equal(&node->shard_id, &applied->nodes[0].view.shard_id);
         if (i == 0) {
             out->is_voter = member.is_voter;
             out->standing = member.standing;
@@ -41,7 +37,7 @@ static void read_members(const struct bus *bus, struct log_sample *out) {
             out->is_confirming = member.is_confirming;
         }
         out->in_sync_count += is_in_my_shard && strcmp(member.standing, "in-sync") == 0;
-        if (node.slot_count == 0 || member.problem[0] == '\0') continue;
+        if (node->slot_count == 0 || member.problem[0] == '\0') continue;
         if (out->unserved_count++ == 0 || is_in_my_shard) out->unserved_reason = member.problem;
     }
 }
@@ -51,9 +47,9 @@ static void read_log(void *state, struct metric_samples *samples) {
     const struct replication_options *options = cluster->made_of.modules->settings.replication;
     struct log_sample *out = metric_samples_add(samples, NULL);
     *out = (struct log_sample){.leader = "none", .standing = "none", .unserved_reason = "none"};
-    cluster_lock(cluster);
-    bus_log_view(cluster->bus, &out->view);
-    read_members(cluster->bus, out);
+    const struct applied_view *applied = applied_view_lock(cluster);
+    out->view = applied->log;
+    read_members(applied, out);
     cluster_unlock(cluster);
     bool decides =
         strcmp(out->view.state, "on") == 0 || strcmp(out->view.state, "catching-up") == 0;

@@ -66,7 +66,8 @@ static void answer(struct session *session, void *arg) {
     mem_free(meeting);
 }
 
-void meetings_end(struct cluster *cluster, const struct bus_effect *effect) {
+void meetings_end(struct cluster *cluster, const struct pending_effect *effect) {
+    cluster_lock(cluster);
     for (struct meeting **link = &cluster->meetings; *link != NULL;) {
         struct meeting *meeting = *link;
         if (meeting->port != effect->port || strcmp(meeting->ip, effect->ip) != 0) {
@@ -77,6 +78,7 @@ void meetings_end(struct cluster *cluster, const struct bus_effect *effect) {
         meeting->result = effect->result;
         session_host_post(meeting->host, meeting->session_id, answer, meeting);
     }
+    cluster_unlock(cluster);
 }
 
 /* As the bus writes it. */

@@ -1,5 +1,5 @@
 cluster_lib = static_library(
-  'cluster', 'answers.c', 'apply.c', 'cluster.c', 'cluster_cursor.c', 'cluster_metrics.c', 'cluster_module.c', 'cluster_options.c', 'cluster_rows.c', 'conf_edits.c', 'confirmation.c', 'departed.c', 'dump_steps.c', 'flush_slot.c',
+  'cluster', 'answers.c', 'applied_view.c', 'apply.c', 'cluster.c', 'cluster_cursor.c', 'cluster_metrics.c', 'cluster_module.c', 'cluster_options.c', 'cluster_rows.c', 'conf_edits.c', 'confirmation.c', 'departed.c', 'dump_steps.c', 'flush_slot.c',
   'latest_states.c', 'links.c', 'log_file.c', 'log_metrics.c', 'meetings.c', 'migrate.c', 'migration_command.c', 'moved_keys.c', 'names.c', 'node_client.c', 'nodes_file.c', 'promises.c', 'read_commands.c', 'redirect.c',
   'scan_command.c', 'set_slot.c', 'slot_copies.c', 'slot_export.c', 'slot_import.c', 'slot_move_commands.c', 'slot_moves.c', 'slot_requests.c',
   'owners.c',

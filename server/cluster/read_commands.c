@@ -1,4 +1,4 @@
-/* The CLUSTER subcommands that only look: at the bus's views under its lock, or at the keyspace. */
+/* The CLUSTER subcommands that only look: at the applied view, the bus's links or the keyspace. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -19,48 +19,44 @@ static bool is_over_ipv6(const struct session *session) {
 }
 
 static struct nodes_line_options line_options(const struct session *session) {
-    bool is_ipv6 = is_over_ipv6(session);
-    return (struct nodes_line_options){
-        .tls_port = session->is_encrypted,
-        .client_ipv4 = !is_ipv6,
-        .client_ipv6 = is_ipv6,
-        .client_port = true,
-    };
+    return (struct nodes_line_options){.tls_port = session->is_encrypted,
+                                       .is_ipv6 = is_over_ipv6(session)};
 }
 
 /* -- myself -- */
 
-static struct bus_node_view read_myself(struct cluster *cluster) {
-    struct bus_node_view me;
-    cluster_lock(cluster);
-    bus_node_view_at(cluster->bus, 0, &me);
-    cluster_unlock(cluster);
-    return me;
-}
-
 void cluster_command_myid(struct command_context *context) {
     if (!cluster_is_enabled(context)) return;
-    struct bus_node_view me = read_myself(context_modules(context)->cluster);
-    reply_bulk(context->reply, id_bytes(&me.id));
+    struct cluster *cluster = context_modules(context)->cluster;
+    cluster_lock(cluster); // The id changes only in cluster_apply, so no new copy is needed.
+    reply_bulk(context->reply, id_bytes(&cluster->applied.nodes[0].view.id));
+    cluster_unlock(cluster);
 }
 
 void cluster_command_myshardid(struct command_context *context) {
     if (!cluster_is_enabled(context)) return;
-    struct bus_node_view me = read_myself(context_modules(context)->cluster);
-    reply_bulk(context->reply, id_bytes(&me.shard_id));
+    struct cluster *cluster = context_modules(context)->cluster;
+    const struct applied_view *applied = applied_view_lock(cluster);
+    reply_bulk(context->reply, id_bytes(&applied->nodes[0].view.shard_id));
+    cluster_unlock(cluster);
 }
 
 /* -- NODES, REPLICAS -- */
+
+static void write_line(const struct applied_view *applied, size_t index,
+                       const struct nodes_line_options *options, struct buffer *out) {
+    nodes_line_write(&applied->nodes[index].view, options, out);
+    if (index == 0) buffer_append_bytes(out, buffer_view(&applied->open_slots));
+}
 
 void cluster_command_nodes(struct command_context *context) {
     if (!cluster_is_enabled(context)) return;
     struct cluster *cluster = context_modules(context)->cluster;
     const struct nodes_line_options options = line_options(context->session);
     struct buffer text = {0};
-    cluster_lock(cluster);
-    size_t count = bus_node_count(cluster->bus);
-    for (size_t i = 0; i < count; i++) {
-        nodes_line_write(cluster->bus, i, &options, &text);
+    const struct applied_view *applied = applied_view_lock(cluster);
+    for (size_t i = 0; i < applied->node_count; i++) {
+        write_line(applied, i, &options, &text);
         buffer_append_u8(&text, '\n');
     }
     cluster_unlock(cluster);
@@ -85,29 +81,27 @@ static int compare_ranked(const void *a, const void *b) {
 
 /* All nodes in the order of their ids, so that every node answers in the same order. The lock is
  * held; the caller frees the array. */
-static struct ranked_node *rank_nodes(struct bus *bus) {
-    size_t count = bus_node_count(bus);
+static struct ranked_node *rank_nodes(const struct applied_view *applied) {
+    size_t count = applied->node_count;
     struct ranked_node *nodes = mem_alloc((count + 1) * sizeof(*nodes));
-    for (size_t i = 0; i < count; i++) {
-        nodes[i] = (struct ranked_node){.index = i};
-        bus_node_view_at(bus, i, &nodes[i].view);
-    }
+    for (size_t i = 0; i < count; i++)
+        nodes[i] = (struct ranked_node){.view = applied->nodes[i].view, .index = i};
     qsort(nodes, count, sizeof(*nodes), compare_ranked);
     return nodes;
 }
 
 /* The lock is held. */
-static void reply_replicas(struct command_context *context, struct bus *bus,
+static void reply_replicas(struct command_context *context, const struct applied_view *applied,
                            const struct bus_node_view *primary) {
     const struct nodes_line_options options = line_options(context->session);
-    struct ranked_node *nodes = rank_nodes(bus);
+    struct ranked_node *nodes = rank_nodes(applied);
     size_t mark = reply_begin(context->reply);
     size_t count = 0;
-    for (size_t i = 0; i < bus_node_count(bus); i++) {
+    for (size_t i = 0; i < applied->node_count; i++) {
         const struct bus_node_view *view = &nodes[i].view;
         if (!view->has_primary || !node_id_equal(&view->primary_id, &primary->id)) continue;
         struct buffer line = {0};
-        nodes_line_write(bus, nodes[i].index, &options, &line);
+        write_line(applied, nodes[i].index, &options, &line);
         reply_bulk(context->reply, buffer_view(&line));
         buffer_deinit(&line);
         count++;
@@ -125,14 +119,14 @@ static void unknown_node(struct command_context *context) {
 void cluster_command_replicas(struct command_context *context) {
     if (!cluster_is_enabled(context)) return;
     struct cluster *cluster = context_modules(context)->cluster;
-    struct bus_node_view view;
-    cluster_lock(cluster);
-    if (!bus_node_find(cluster->bus, context->argv[2], &view)) {
+    const struct applied_view *applied = applied_view_lock(cluster);
+    const struct bus_node_view *view = applied_view_find(applied, context->argv[2]);
+    if (view == NULL) {
         unknown_node(context);
-    } else if ((view.flags & BUS_NODE_PRIMARY) == 0) {
+    } else if ((view->flags & BUS_NODE_PRIMARY) == 0) {
         reply_error(context->reply, "ERR The specified node is not a master");
     } else {
-        reply_replicas(context, cluster->bus, &view);
+        reply_replicas(context, applied, view);
     }
     cluster_unlock(cluster);
 }
@@ -216,22 +210,37 @@ static void encode_serving(const struct command_context *context, struct ranked_
     }
 }
 
+/* Sets the owner at the first slot of each range, and marks that slot in `out_firsts`. */
+static void find_ranges(const struct ranked_node *nodes, size_t count, uint8_t *out_firsts,
+                        uint16_t *out_owners) {
+    for (size_t i = 0; i < count; i++) {
+        const uint8_t *slots = nodes[i].view.slots;
+        for (uint32_t end = 0, left = nodes[i].view.slot_count; left > 0;) {
+            uint32_t first = slot_bits_next(slots, end, true);
+            end = slot_bits_next(slots, first, false);
+            left -= end - first;
+            slot_bits_add(out_firsts, (uint16_t)first);
+            out_owners[first] = (uint16_t)i;
+        }
+    }
+}
+
 void cluster_command_slots(struct command_context *context) {
     if (!cluster_is_enabled(context)) return;
     struct cluster *cluster = context_modules(context)->cluster;
     struct reply_writer *reply = context->reply;
     size_t mark = reply_begin(reply);
     size_t range_count = 0;
-    cluster_lock(cluster);
-    size_t count = bus_node_count(cluster->bus);
-    struct ranked_node *nodes = rank_nodes(cluster->bus);
+    uint8_t firsts[BUS_SLOT_BYTES] = {0};
+    uint16_t owners[BUS_SLOT_COUNT];
+    const struct applied_view *applied = applied_view_lock(cluster);
+    size_t count = applied->node_count;
+    struct ranked_node *nodes = rank_nodes(applied);
     encode_serving(context, nodes, count);
-    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
-        struct bus_slot_view first;
-        bus_slot_view(cluster->bus, (uint16_t)slot, &first);
-        const struct ranked_node *owner =
-            first.has_owner ? find_ranked(nodes, count, &first.owner) : NULL;
-        if (owner == NULL) continue;
+    find_ranges(nodes, count, firsts, owners);
+    for (unsigned slot = slot_bits_next(firsts, 0, true); slot < BUS_SLOT_COUNT;
+         slot = slot_bits_next(firsts, slot + 1, true)) {
+        const struct ranked_node *owner = &nodes[owners[slot]];
         reply_array(reply, 2 + owner->serving_count);
         reply_integer(reply, slot);
         slot = slot_bits_next(owner->view.slots, slot + 1, false) - 1;
@@ -248,8 +257,9 @@ void cluster_command_slots(struct command_context *context) {
 
 /* -- SHARDS -- */
 
-static void reply_shard_node(struct command_context *context, const struct bus_node_view *view,
+static void reply_shard_node(struct command_context *context, const struct applied_node *node,
                              const struct bus_log_view *log) {
+    const struct bus_node_view *view = &node->view;
     struct cluster *cluster = context_modules(context)->cluster;
     struct reply_writer *reply = context->reply;
     bool is_replica = view->has_primary;
@@ -265,10 +275,8 @@ static void reply_shard_node(struct command_context *context, const struct bus_n
     } else if (is_replica && view->repl_offset == 0) {
         health = "loading";
     }
-    struct bus_member_view member;
-    bool is_in_log = bus_member_view(cluster->bus, &view->id, &member);
-    size_t pairs = (is_in_log ? 8 : 6) + (view->client_port != 0) + (view->client_tls_port != 0) +
-                   has_hostname + (view->zone[0] != '\0');
+    size_t pairs = (node->is_in_log ? 8 : 6) + (view->client_port != 0) +
+                   (view->client_tls_port != 0) + has_hostname + (view->zone[0] != '\0');
     reply_map(reply, pairs);
     reply_bulk_text(reply, "id");
     reply_bulk(reply, id_bytes(&view->id));
@@ -295,12 +303,12 @@ static void reply_shard_node(struct command_context *context, const struct bus_n
     reply_bulk_text(reply, "health");
     reply_bulk_text(reply, health);
     reply_zone(reply, view);
-    if (!is_in_log) return;
+    if (!node->is_in_log) return;
     bool is_leader = log->has_leader && node_id_equal(&log->leader, &view->id);
     reply_bulk_text(reply, "log-role");
-    reply_bulk_text(reply, is_leader ? "leader" : member.is_voter ? "voter" : "learner");
+    reply_bulk_text(reply, is_leader ? "leader" : node->member.is_voter ? "voter" : "learner");
     reply_bulk_text(reply, "standing");
-    reply_bulk_text(reply, member.standing);
+    reply_bulk_text(reply, node->member.standing);
 }
 
 static size_t reply_bitmap_ranges(struct reply_writer *reply, const uint8_t *slots) {
@@ -320,15 +328,12 @@ static bool is_member(const struct bus_node_view *view, const struct node_id *sh
 }
 
 /* The lock is held. */
-static void reply_shard(struct command_context *context, struct bus *bus,
-                        const struct ranked_node *nodes, const struct bus_node_view *some_node,
-                        const struct bus_log_view *log) {
+static void reply_shard(struct command_context *context, const struct applied_view *applied,
+                        const struct ranked_node *nodes, const struct applied_node *node) {
     struct reply_writer *reply = context->reply;
-    size_t node_count = bus_node_count(bus);
-    const struct node_id *shard = &some_node->shard_id;
-    struct bus_member_view member;
-    bool is_in_log = bus_member_view(bus, &some_node->id, &member);
-    reply_map(reply, is_in_log ? 6 : 3);
+    size_t node_count = applied->node_count;
+    const struct node_id *shard = &node->view.shard_id;
+    reply_map(reply, node->is_in_log ? 6 : 3);
     reply_bulk_text(reply, "slots");
     size_t mark = reply_begin(reply);
     size_t count = 0;
@@ -346,40 +351,37 @@ static void reply_shard(struct command_context *context, struct bus *bus,
         for (size_t i = 0; i < node_count; i++) {
             const struct bus_node_view *view = &nodes[i].view;
             if (view->has_primary != (pass == 1) || !is_member(view, shard)) continue;
-            reply_shard_node(context, view, log);
+            reply_shard_node(context, &applied->nodes[nodes[i].index], &applied->log);
             count++;
         }
     }
     reply_end_array(reply, mark, count);
     reply_bulk_text(reply, "id");
     reply_bulk(reply, id_bytes(shard));
-    if (!is_in_log) return;
+    if (!node->is_in_log) return;
     reply_bulk_text(reply, "term");
-    reply_integer(reply, (int64_t)member.term);
+    reply_integer(reply, (int64_t)node->member.term);
     reply_bulk_text(reply, "confirming");
-    reply_bulk_text(reply, member.is_confirming ? "yes" : "no");
+    reply_bulk_text(reply, node->member.is_confirming ? "yes" : "no");
     reply_bulk_text(reply, "problem");
-    reply_bulk_text(reply, member.problem[0] != '\0' ? member.problem : "none");
+    reply_bulk_text(reply, node->member.problem[0] != '\0' ? node->member.problem : "none");
 }
 
 void cluster_command_shards(struct command_context *context) {
     if (!cluster_is_enabled(context)) return;
     struct cluster *cluster = context_modules(context)->cluster;
-    struct bus *bus = cluster->bus;
     size_t mark = reply_begin(context->reply);
     size_t shard_count = 0;
-    struct bus_log_view log;
-    cluster_lock(cluster);
-    bus_log_view(bus, &log);
-    size_t node_count = bus_node_count(bus);
-    struct ranked_node *nodes = rank_nodes(bus);
+    const struct applied_view *applied = applied_view_lock(cluster);
+    size_t node_count = applied->node_count;
+    struct ranked_node *nodes = rank_nodes(applied);
     for (size_t i = 0; i < node_count; i++) {
         const struct bus_node_view *view = &nodes[i].view;
         bool is_first = is_member(view, &view->shard_id);
         for (size_t k = 0; is_first && k < i; k++)
             is_first = !is_member(&nodes[k].view, &view->shard_id);
         if (!is_first) continue;
-        reply_shard(context, bus, nodes, view, &log);
+        reply_shard(context, applied, nodes, &applied->nodes[nodes[i].index]);
         shard_count++;
     }
     cluster_unlock(cluster);

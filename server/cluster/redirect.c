@@ -72,12 +72,6 @@ static uint32_t count_missing(struct command_context *context, const struct key 
     return missing;
 }
 
-static bool is_ok(const struct cluster *cluster, const struct command_context *context) {
-    return cluster->is_ok &&
-           dispatch_batch_now_ms(context->worker) <=
-               atomic_load_explicit(&cluster->certain_until_ms, memory_order_relaxed);
-}
-
 /* Whether the command is refused because the cluster's state is fail. */
 static bool refuse_when_down(const struct cluster *cluster, struct command_context *context,
                              uint32_t flags, bool is_shard_channel) {
@@ -204,8 +198,8 @@ bool cluster_is_arriving(const struct cluster *cluster, const struct command_con
 
 bool cluster_redirect(struct cluster *cluster, struct command_context *context, uint32_t flags,
                       const struct key *keys, uint32_t key_count) {
-    if (is_sent_away(cluster, context, flags, keys, key_count, !is_ok(cluster, context)))
-        return true;
+    bool is_down = !cluster_is_ok_at(cluster, dispatch_batch_now_ms(context->worker));
+    if (is_sent_away(cluster, context, flags, keys, key_count, is_down)) return true;
     // RESTORE-ASKING: a key that had left may be coming back.
     if (UNLIKELY((flags & COMMAND_ASKING) != 0) &&
         moved_keys_has_slot(cluster->moved_keys, keys[0].slot)) {

@@ -107,6 +107,10 @@ bool sharing_is_due(const struct sharing *sharing) {
     return sharing->is_due;
 }
 
+bool sharing_is_applied(const struct sharing *sharing) {
+    return !sharing->is_due || sharing->logged.len == 0;
+}
+
 static struct received_note *free_first(struct received_note *note) {
     struct received_note *next = note->next;
     mem_free(note);

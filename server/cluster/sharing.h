@@ -26,6 +26,7 @@ void sharing_note_step(struct sharing *sharing);
 void sharing_note_options(struct sharing *sharing);
 void sharing_take_note(struct sharing *sharing, const struct bus_effect *effect);
 bool sharing_is_due(const struct sharing *sharing);
+bool sharing_is_applied(const struct sharing *sharing); /* No committed state waits for a run. */
 
 /* Does what is due. Never within a command: it replaces libraries and users. */
 void sharing_run(struct sharing *sharing);

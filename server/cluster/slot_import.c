@@ -123,7 +123,7 @@ void imports_follow(struct slot_moves *moves) {
         next = import->next;
         if (import->id == 0) continue;
         struct handover_view view = moves_handover_view(moves, import->id);
-        // The routes may show the commit before the rest is applied, and clients are served by them.
+        // Clients are served by the routes, also while a later change waits to be applied.
         if (has_arrived(moves, import)) {
             finish(moves, import, MOVE_DONE, NULL);
         } else if (!view.is_reliable || view.state == BUS_MOVE_OPEN) {

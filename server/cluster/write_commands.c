@@ -4,6 +4,7 @@
 #include "server/base/number.h"
 #include "server/cluster/answers.h"
 #include "server/cluster/cluster_internal.h"
+#include "server/dispatch/session/transaction.h"
 
 void cluster_answer(struct command_context *context, enum bus_result result,
                     const struct bus_result_args *args) {
@@ -162,7 +163,10 @@ void cluster_command_reset(struct command_context *context) {
 
 static void run_with_ranges(struct command_context *context, enum bus_command_type type,
                             const struct slot_range *ranges, size_t count) {
-    const struct bus_command command = {.type = type, .ranges = ranges, .range_count = count};
+    struct bus_command command = {.type = type, .ranges = ranges, .range_count = count};
+    command.may_add_later = type == BUS_COMMAND_DELSLOTS &&
+                            (transaction_may_run_later(context, cluster_command_addslots) ||
+                             transaction_may_run_later(context, cluster_command_addslotsrange));
     cluster_run_command(context, &command);
     answers_hold_arriving(context, &command);
 }

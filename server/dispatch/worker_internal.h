@@ -113,6 +113,8 @@ struct dispatch_worker {
     struct candidates *candidates; /* For eviction; NULL: never looked for any. */
     struct buffer invalidations;   /* Changes for broadcasting sessions (tracking.c). */
     struct plan *waiting_plan;     /* Of the command that may be parked before its handler. */
+    const struct transaction *executed; /* Inside EXEC: its queue, */
+    uint32_t executed_index;            /* and the command that runs. */
     struct dispatch_worker *next;
     struct guard guard; /* Last, since most of it is hardly ever used. */
 } CACHE_ALIGNED;

@@ -356,27 +356,31 @@ class Cluster:
     def running(self):
         return [node for node in self.nodes if node.is_running() and not node.paused]
 
-    def wait_ok(self, timeout=40.0, known=None):
-        """Every running node says that the cluster is ok, and all agree on who owns which slot."""
+    def wait_applied(self, timeout=40.0, **expected):
+        """The barrier after a change: all running nodes show the same roles and owners, and the same position in the metadata log.
+        A node shows only what it has applied. `expected`: fields of CLUSTER INFO that all must have at the same time."""
+        def state_of(node):
+            info = node.cluster_info()
+            for name, value in expected.items():
+                assert info[name] == str(value), '%s has %s:%s' % (node.name, name, info[name])
+            # Without a leader no node can catch up.
+            has_log = info.get('cluster_log_state', 'off') != 'off' and info['cluster_log_has_leader'] == '1'
+            position = has_log and tuple(info['cluster_log_' + name] for name in ('state', 'generation', 'applied_index'))
+            return position, slots_picture(node)
+
         def agreed():
-            pictures = set()
-            for node in self.running():
-                info = node.cluster_info()
-                if info['cluster_state'] != 'ok' or info['cluster_slots_ok'] != '16384':
-                    return False
-                if int(info['cluster_known_nodes']) != (known or len(self.nodes)):
-                    return False
-                picture = slots_picture(node)
-                # A node shows its new role to the cluster before it has taken it up.
-                if (node.id, 'replica' if node.role() == 'slave' else 'primary') not in [each[:2] for each in picture]:
-                    return False
-                pictures.add(picture)
-            return len(pictures) == 1
+            positions, pictures = zip(*map(state_of, self.running()))
+            assert len(set(positions)) == 1, positions
+            return len(set(pictures)) == 1
         try:
-            wait_for(agreed, 'all nodes say ok and agree', timeout, 0.1)
+            wait_for(agreed, 'all nodes have applied the same', timeout)
         except AssertionError as error:
             views = [(node.port, node.call('CLUSTER', 'NODES')) for node in self.running()]
             raise AssertionError('%s; their views: %r' % (error, views)) from None
+
+    def wait_ok(self, timeout=40.0, known=None):
+        """wait_applied, and every running node says that the cluster is whole and ok."""
+        self.wait_applied(timeout, cluster_state='ok', cluster_slots_ok=16384, cluster_known_nodes=known or len(self.nodes))
 
     def wait_links(self, timeout=30.0):
         """Every running replica has its link up."""

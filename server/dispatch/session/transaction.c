@@ -43,6 +43,18 @@ void transaction_key_databases(const struct command_context *context, uint32_t *
 
 /* -- commands -- */
 
+bool transaction_may_run_later(const struct command_context *context,
+                               void (*handler)(struct command_context *context)) {
+    if (context->in_script) return true;
+    const struct transaction *transaction = context->worker->executed;
+    if (transaction == NULL) return false;
+    for (uint32_t i = context->worker->executed_index + 1; i < transaction->count; i++) {
+        const struct command *row = transaction->commands[i].entry->row;
+        if (row->handler == handler || row->class == COMMAND_CLASS_SCRIPT) return true;
+    }
+    return false;
+}
+
 static void multi(struct command_context *context) {
     if (context->session->transaction != NULL) {
         reply_error(context->reply, "ERR MULTI calls can not be nested");
@@ -122,6 +134,7 @@ static void exec(struct command_context *context) {
         uint32_t writes = COMMAND_WRITE | (transaction->has_scripts ? COMMAND_MAY_REPLICATE : 0);
         context->reply->is_of_write = (transaction->flags & writes) != 0;
         reply_array(context->reply, transaction->count);
+        context->worker->executed = transaction;
         for (uint32_t i = 0; i < transaction->count; i++) {
             const struct queued_command *queued = &transaction->commands[i];
             struct command_context inner;
@@ -132,6 +145,7 @@ static void exec(struct command_context *context) {
                                      queued->argv, queued->argc))
                 continue;
             size_t reply_from = reply_written_bytes(&session->reply);
+            context->worker->executed_index = i;
             uint64_t ticks = invoke_queued(&inner, queued);
             if ((inner.command->flags & COMMAND_WRITE) != 0) session_note_write(session);
             dispatch_note_inner_need(&inner, session);
@@ -139,6 +153,7 @@ static void exec(struct command_context *context) {
                 key_usage_note_queued(context->worker, &inner, queued->entry, reply_from, ticks);
         }
     }
+    context->worker->executed = NULL;
     session->command = context->command;
     context_propagate_nothing(context); // The commands have noted their own effects.
     session->transaction = transaction;

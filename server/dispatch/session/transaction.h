@@ -24,6 +24,11 @@ uint32_t transaction_watched(const struct session *session); /* Keys; 0 after EX
 /* Bytes that its queue holds. */
 size_t transaction_bytes(const struct session *session);
 
+/* Whether a command with this handler may follow in the running transaction. A script may run any.
+ * O(queued commands). */
+bool transaction_may_run_later(const struct command_context *context,
+                               void (*handler)(struct command_context *context));
+
 /* For a transaction that runs on another node. */
 struct transaction_view {
     uint32_t count;
