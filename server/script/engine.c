@@ -12,24 +12,30 @@
 
 /* -- options -- */
 
-static bool parse_limit(struct script_limit *out, struct bytes text, uint64_t auto_bytes,
-                        struct buffer *error) {
+static bool parse_limit(struct script_limit *out, const struct option_input *input,
+                        uint64_t auto_bytes, struct buffer *error) {
+    const struct script_limit *current = input->current;
+    struct bytes text = input->words[0];
     uint64_t bytes = 0; // Also for "".
     bool is_auto = bytes_equal_text_nocase(text, "auto");
     if (!is_auto && text.len > 0 && (!number_parse_memory(text, &bytes) || bytes > INT64_MAX)) {
         buffer_append_text(error, "argument must be a memory value, or auto");
         return false;
     }
+    // CONFIG GET shows auto as this number, and writing that back must not set a limit.
+    int64_t number = 0;
+    if (number_parse_i64(text, &number) && bytes == auto_bytes)
+        is_auto = current->is_auto || current->bytes != bytes;
     *out = (struct script_limit){is_auto ? auto_bytes : bytes, is_auto};
     return true;
 }
 
 static bool parse_memory_limit(void *out, const struct option_input *input, struct buffer *error) {
-    return parse_limit(out, input->words[0], 512 << 20, error);
+    return parse_limit(out, input, 512 << 20, error);
 }
 
 static bool parse_load_limit(void *out, const struct option_input *input, struct buffer *error) {
-    return parse_limit(out, input->words[0], 1 << 30, error);
+    return parse_limit(out, input, 1 << 30, error);
 }
 
 /* Always bytes: clients parse the reply of CONFIG GET as a number. */
@@ -80,7 +86,7 @@ const struct option script_option_rows[] = {
         .doc = "Memory limit of a running script or function; above it the script fails. auto: "
                "512mb until the script or its transaction has written, and no limit from then on. "
                "A size such as 10mb also ends a script between two of its writes. 0: no limit. "
-               "CONFIG GET shows bytes.",
+               "CONFIG GET shows bytes, so 536870912 without a unit stands for auto.",
     },
     {
         .name = "script-load-limit",
@@ -90,7 +96,8 @@ const struct option script_option_rows[] = {
         .live = true,
         .doc = "Memory limit for all scripts of SCRIPT LOAD, and the same for all libraries of "
                "FUNCTION LOAD; above it these commands fail. A size such as 10mb; 0: no limit; "
-               "auto: 1gb, except in a transaction that has written. CONFIG GET shows bytes.",
+               "auto: 1gb, except in a transaction that has written. CONFIG GET shows bytes, so "
+               "1073741824 without a unit stands for auto.",
     },
 };
 const uint32_t script_option_count = sizeof(script_option_rows) / sizeof(script_option_rows[0]);
