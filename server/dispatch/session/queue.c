@@ -84,4 +84,8 @@ void transaction_queue(struct session *session, const struct command_entry *entr
     // A message can't stand inside EXEC's reply, so nobody may publish while it changes subscriptions.
     const uint32_t subscribes = COMMAND_PUBSUB | COMMAND_NO_SCRIPT;
     if ((entry->row->flags & subscribes) == subscribes) transaction->is_exclusive = true;
+    // Nor between two of its own messages, one of which may be a script's.
+    const uint32_t publishes = COMMAND_PUBSUB | COMMAND_MAY_REPLICATE;
+    transaction->publish_count += (entry->row->flags & publishes) == publishes;
+    if (transaction->publish_count + transaction->has_scripts > 1) transaction->is_exclusive = true;
 }

@@ -21,6 +21,7 @@ struct transaction {
     uint32_t flags;  /* The union of the commands' flags, */
     uint32_t checks; /* and of the admission checks that concern them. */
     uint32_t db;     /* The database of the next queued command: a queued SELECT changes it. */
+    uint32_t publish_count;
     size_t argument_bytes;
     bool is_failed;
     bool is_exclusive; /* One of its commands needs everything parked. */
