@@ -251,7 +251,7 @@ def test_coming_and_going_go_on_after_any_step(lab):
             if status != 0:  # The others have told each other meanwhile to forget it: only its own memory is left.
                 assert lines.endswith('[ERR] No such node ID %s\n' % guest.id)
                 assert guest.call('CLUSTER', 'RESET') == b'OK'
-            wait_for(lambda: all(len(node.call('CLUSTER', 'NODES').splitlines()) == 4 for node in members), 'all forgot')
+            Cluster(members).wait_applied(cluster_known_nodes=4)
             assert len(guest.call('CLUSTER', 'NODES').splitlines()) == 1
             expect(*remove, '--cluster-ignore-missing')
 

@@ -4,7 +4,7 @@ import binascii
 import pytest
 
 import harness
-from harness import is_stand_in, wait_for
+from harness import Cluster, is_stand_in, wait_for
 from resp import ReplyError
 from test_databases import put, refusal, shown
 
@@ -57,8 +57,7 @@ def test_a_slot_on_its_way(lab):
     node = alone(lab)
     other = lab.cluster_node(OPTIONS)
     node.call('CLUSTER', 'MEET', '127.0.0.1', other.port)
-    wait_for(lambda: all(each.cluster_info()['cluster_known_nodes'] == '2' and
-                         each.cluster_info()['cluster_state'] == 'ok' for each in (node, other)), 'they know each other')
+    Cluster([node, other]).wait_ok()
     slot = slot_of(node, 'a')
     for db in (0, 3):
         put(node, db, 'SET', 'a', db)

@@ -224,9 +224,7 @@ def test_an_earlier_delslots_does_not_take_a_slot_that_comes_later(lab):
     node.call('CLUSTER', 'DELSLOTS', 0)
     node.call('CLUSTER', 'SETSLOT', 0, 'NODE', node.id)
     # Slots are given up in their order, so slot 0 would go before this one.
-    with node.connect() as client:
-        for words in (('MULTI',), ('CLUSTER', 'DELSLOTS', 16383), ('EXEC',)):
-            client.call(*words)
+    node.call('EVAL', "return redis.call('CLUSTER', 'DELSLOTS', 16383)", 0)
     wait_for(lambda: max(last for _, last, *_ in node.call('CLUSTER', 'SLOTS')) < 16383, 'the last slot has no owner')
     assert node.cluster_info()['cluster_slots_assigned'] == '16383'
 

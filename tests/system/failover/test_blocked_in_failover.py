@@ -1,7 +1,7 @@
 """What blocked clients get when their node loses a slot or the role of primary, and what a paused replica does."""
 import pytest
 
-from harness import wait_for
+from harness import Cluster, wait_for
 from resp import slot_of
 
 POPS = ['BLPOP {a}list 0', 'BRPOP {a}list 0', 'BLMPOP 0 1 {a}list LEFT', 'BLMOVE {a}list {a}other LEFT LEFT 0',
@@ -47,8 +47,7 @@ def shard(lab, **kwargs):
     primary, replica = (lab.cluster_node({'cluster-node-timeout': 15000}, **kwargs) for _ in range(2))
     primary.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
     primary.call('CLUSTER', 'MEET', '127.0.0.1', replica.port)
-    wait_for(lambda: all(node.cluster_info()['cluster_state'] == 'ok' for node in (primary, replica)), 'the cluster is ok')
-    wait_for(lambda: replica.id.encode() in primary.call('CLUSTER', 'NODES'), 'the handshake has ended')
+    Cluster([primary, replica]).wait_ok()
     return primary, replica
 
 

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from harness import is_stand_in, wait_for
+from harness import Cluster, is_stand_in, wait_for
 from resp import Closed, ReplyError
 
 # A node that waits when it should not never ends.
@@ -273,7 +273,7 @@ def shard(lab, workers):
     replicas = [lab.cluster_node(CALM, workers=workers) for _ in range(2)]
     for replica in replicas:
         replica.call('CLUSTER', 'MEET', '127.0.0.1', primary.port)
-    wait_for(lambda: all(b' connected 0' in node.call('CLUSTER', 'NODES') for node in replicas), 'they know the owners')
+    Cluster(cluster.nodes + replicas).wait_ok()
     for replica in replicas:
         replica.call('CLUSTER', 'REPLICATE', primary.id)
     wait_for(lambda: all(node.info('replication').get('master_link_status') == 'up' for node in replicas),

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness import wait_for
+from harness import Cluster, wait_for
 from resp import Closed, ReplyError
 
 TIMEOUT_S = 1
@@ -28,7 +28,7 @@ def start_shard(lab, options=None):
         for other in nodes[:number]:
             node.call('CLUSTER', 'MEET', '127.0.0.1', other.port)
     wait_for(lambda: replica.call('CLUSTER', 'REPLICATE', primary.id), 'it knows its primary')
-    wait_for(lambda: all(b'slave' in node.call('CLUSTER', 'NODES') for node in nodes), 'all know the replica')
+    Cluster(nodes).wait_applied()
     wait_until_linked(primary, replica)
     return primary, replica
 

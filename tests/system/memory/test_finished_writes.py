@@ -60,7 +60,7 @@ def test_a_limit_of_the_operator_also_ends_a_script_that_has_written(lab: Lab) -
     node = lab.node()
     huge = WRITE + "return #string.rep('x', 280 * 2^20)"  # It is there twice for a moment.
     assert node.call('EVAL', huge, 0) == 280 * MB
-    node.call('CONFIG', 'SET', 'script-memory-limit', node.call('CONFIG', 'GET', 'script-memory-limit')[1])
+    node.call('CONFIG', 'SET', 'script-memory-limit', '512mb')
     with pytest.raises(ReplyError, match='not enough memory'):
         node.call('EVAL', huge, 0)
     for value in ('512mb', 'auto'):

@@ -5,7 +5,7 @@ import re
 import pytest
 
 import tls_mode
-from harness import wait_for
+from harness import Cluster, wait_for
 from relay import VALUE_BYTES, Relay, fill
 from resp import ReplyError
 from test_memory_limit import Container
@@ -151,7 +151,7 @@ def test_a_shard_does_not_wait_for_replicas_that_it_does_not_have(lab):
     primary, replica = (lab.cluster_node({'repl-diskless-sync-delay': 600}) for _ in range(2))
     primary.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
     primary.call('CLUSTER', 'MEET', '127.0.0.1', replica.port)
-    wait_for(lambda: primary.id.encode() in replica.call('CLUSTER', 'NODES'), 'they have met')
+    Cluster([primary, replica]).wait_applied()
     replica.call('CLUSTER', 'REPLICATE', primary.id)
     wait_for(lambda: replica.info('replication').get('master_link_status') == 'up', 'the link is up')
 

@@ -3,7 +3,7 @@ import re
 
 import pytest
 
-from harness import DUNLIN_CLI, StartFailed, run, wait_for
+from harness import DUNLIN_CLI, Cluster, StartFailed, run, wait_for
 from resp import Closed, ReplyError, slot_of
 
 HUGE = 2 ** 63 - 1
@@ -158,9 +158,7 @@ def join(first, *others):
     first.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
     for other in others:
         first.call('CLUSTER', 'MEET', '127.0.0.1', other.port)
-    for node in (first, *others):
-        wait_for(lambda node=node: node.cluster_info()['cluster_state'] == 'ok', 'the cluster is ok')
-    wait_for(lambda: all(other.id.encode() in first.call('CLUSTER', 'NODES') for other in others), 'the handshakes have ended')
+    Cluster([first, *others]).wait_ok()
 
 
 def test_all_nodes_list_replicas_in_one_order(lab):

@@ -181,7 +181,7 @@ def test_fix_does_not_take_back_a_slot_that_has_moved_since_its_plan(lab):
         fix = pool.submit(run, DUNLIN_CLI, '--cluster', 'fix', source.address, '--cluster-yes', check=False)
         wait_for(lambda: slow.info('clients')['blocked_clients'] != '0', 'the plan is running')
         holder.call('CLUSTER', 'SETSLOT', slot, 'STABLE')
-        wait_for(lambda: len({node.cluster_info()['cluster_log_applied_index'] for node in cluster.nodes}) == 1, 'all know')
+        cluster.wait_applied()
         begin(source, target, slot, slot)
         wait_for_end(source)
         slow.call('CLIENT', 'UNPAUSE')

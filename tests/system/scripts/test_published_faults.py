@@ -9,7 +9,7 @@ import re
 
 import pytest
 
-from harness import wait_for
+from harness import Cluster, wait_for
 from resp import ReplyError as Error
 
 
@@ -258,7 +258,7 @@ def test_a_function_that_changes_its_nodes_role(lab, command):
     nodes = [lab.node({'cluster-enabled': 'yes'}) for _ in range(2)]
     nodes[0].call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
     nodes[1].call('CLUSTER', 'MEET', '127.0.0.1', nodes[0].port)
-    wait_for(lambda: len(nodes[1].call('CLUSTER', 'NODES').splitlines()) == 2 and b'handshake' not in nodes[1].call('CLUSTER', 'NODES'), 'they met')
+    Cluster(nodes).wait_applied()
     body = "redis.pcall('CLUSTER', unpack(words)) collectgarbage() local t = {} for i = 1, 1e5 do t[i % 100] = 'x' .. i end return #t"
     nodes[1].call('FUNCTION', 'LOAD', "#!lua name=l\nredis.register_function{function_name='f', flags={'no-writes', 'allow-stale'}, "
                   "callback=function(_, words) %s end}" % body)

@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from harness import wait_for
+from harness import Cluster, wait_for
 from resp import ReplyError as Error
 
 
@@ -319,7 +319,7 @@ def test_a_replica_redirects_a_script_that_declares_writes(lab):
     primary, replica = (lab.cluster_node({'repl-diskless-sync-delay': 0}) for _ in range(2))
     primary.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
     replica.call('CLUSTER', 'MEET', '127.0.0.1', primary.port)
-    wait_for(lambda: all(node.cluster_info()['cluster_state'] == 'ok' for node in (primary, replica)), 'they serve')
+    Cluster([primary, replica]).wait_ok()
     replica.call('CLUSTER', 'REPLICATE', primary.id)
     primary.call('FUNCTION', 'LOAD', "#!lua name=lib\nredis.register_function('write', function() return 1 end)")
     wait_for(lambda: replica.call('FUNCTION', 'LIST'), 'the library has arrived')
