@@ -194,6 +194,9 @@ void replication_release_blocked(struct replication *replication) {
 void replication_set_role(struct replication *replication, bool is_replica) {
     acks_change_role(replication, is_replica);
     atomic_store(&replication->is_replica, is_replica);
+    // For CONFIG REWRITE. In a cluster the role is in nodes.conf, and `replicaof` stops the start.
+    if (replication->made_of.modules->cluster == NULL)
+        replication->options->target = replication->target;
     pthread_mutex_lock(&replication->lock); // The bus thread is not parked.
     replication->has_asked = false;         // Offsets may begin anew.
     pthread_mutex_unlock(&replication->lock);

@@ -22,7 +22,6 @@ void replication_command_replicaof(struct command_context *context) {
     }
     if (context_argument_is(context, 1, "NO") && context_argument_is(context, 2, "ONE")) {
         replication_promote(replication);
-        replication->options->target = replication->target;
         reply_ok(context->reply);
         return;
     }
@@ -48,7 +47,6 @@ void replication_command_replicaof(struct command_context *context) {
         return;
     }
     replication_follow(replication, host, (uint16_t)port, false);
-    replication->options->target = replication->target;
     reply_ok(context->reply);
 }
 
@@ -73,7 +71,6 @@ static bool take_over(struct command_context *context) {
         return false;
     }
     replication_promote(replication);
-    replication->options->target = replication->target;
     return true;
 }
 
