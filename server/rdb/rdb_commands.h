@@ -10,8 +10,8 @@
  *     PEXPIREAT                          after the value of a key that expires
  *     FUNCTION LOAD
  *
- * What commands can't express is left out: idle times, LFU counters, when a consumer was last seen,
- * and pending entries whose stream entry was deleted (XCLAIM needs it).
+ * What commands can't express is left out: idle times, LFU counters, and when a consumer was last
+ * seen. The XCLAIM of a deleted entry has an effect only when Dunlin loads it from such a base.
  *
  * Memory: a string or a node of a value, the items of one command, 32 bytes for each pending entry
  * of a group, and the whole of a module's value. Source: docs/internals/spec/aof.md 3.

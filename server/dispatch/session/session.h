@@ -106,6 +106,7 @@ struct session {
     bool is_authenticated; /* Has shown a password, or its user needed none when it came. */
     bool is_readonly;      /* READONLY */
     bool is_asking;        /* ASKING: for the next command */
+    bool is_aof_base;      /* Its commands describe the state at a rewrite, not changes. */
     bool is_no_evict;
     bool is_no_touch;
     bool takes_redirects;  /* CLIENT CAPA redirect: a replica may send it to the primary. */

@@ -88,6 +88,11 @@ bool stream_find_group_for_write(struct command_context *context, struct key *ou
     return false;
 }
 
+bool stream_may_force_pending(const struct command_context *context, const struct stream *stream,
+                              struct stream_id id) {
+    return context->session->is_aof_base || stream_has_entry(stream, id);
+}
+
 /* -- XGROUP -- */
 
 /* Like Redis, does not tell the watchers of a stream about its groups. */
@@ -494,13 +499,12 @@ static bool parse_claim_options(struct command_context *context, uint32_t at, st
 /* Claims one entry by its id. True when it was replied. */
 static bool claim_id(struct command_context *context, struct claim *claim, struct stream_id id) {
     struct stream_pending *pending = stream_pel_find(&claim->group->pel, id);
-    if (!stream_has_entry(claim->stream, id)) {
-        if (pending != NULL) drop_deleted(context, claim, pending);
+    if (pending != NULL && !stream_has_entry(claim->stream, id)) {
+        drop_deleted(context, claim, pending);
         return false;
     }
-    if (pending == NULL && claim->is_forced) {
+    if (pending == NULL && claim->is_forced && stream_may_force_pending(context, claim->stream, id))
         pending = stream_add_pending(claim->group, id);
-    }
     if (pending == NULL || !claim_pending(context, claim, pending)) return false;
     reply_claimed(context, claim, id);
     return true;

@@ -350,6 +350,11 @@ void stream_note_features(struct command_context *context, struct stream *stream
 /* Finds the group of arguments 1 and 2 for a change. False after an error reply. */
 bool stream_find_group_for_write(struct command_context *context, struct key *out_key,
                                  struct stream **out_stream, struct stream_group **out_group);
+
+/* Whether FORCE may make this id pending. Its entry must exist, except in the base of an append-only
+ * file, which also lists the pending entries that were trimmed or deleted. */
+bool stream_may_force_pending(const struct command_context *context, const struct stream *stream,
+                              struct stream_id id);
 void stream_reply_fields(struct reply_writer *reply, struct stream_entry *entry);
 void stream_reply_entry(struct reply_writer *reply, struct stream_entry *entry);
 /* Replies with up to `count` (0: all) entries as an array. Returns how many. */

@@ -254,8 +254,9 @@ static void reply_new(struct command_context *context, const struct read_request
 
 /* Replies with the consumer's pending entries after an id. */
 static void reply_history(struct command_context *context, const struct read_request *request,
-                          const struct stream *stream, struct stream_group *group,
-                          struct stream_consumer *consumer, struct stream_id behind) {
+                          const struct key *key, const struct stream *stream,
+                          struct stream_group *group, struct stream_consumer *consumer,
+                          struct stream_id behind) {
     struct stream_pel_cursor cursor;
     uint64_t replied = 0;
     size_t mark = reply_begin(context->reply);
@@ -271,6 +272,7 @@ static void reply_history(struct command_context *context, const struct read_req
             stream_reply_entry(context->reply, &entry);
             stream_hand_pending(group, pending, consumer, context->now_ms);
             stream_count_delivery(pending);
+            stream_propagate_claim(context, key, group, pending);
         } else {
             reply_array(context->reply, 2); // The entry was deleted since.
             stream_reply_id(context->reply, pending->id);
@@ -299,7 +301,7 @@ static bool read_for_group(struct command_context *context, const struct read_re
         return false;
     reply_stream_header(context, index);
     if (is_history) {
-        reply_history(context, request, stream, group, consumer, wanted->id);
+        reply_history(context, request, &key, stream, group, consumer, wanted->id);
     } else {
         reply_new(context, request, &key, stream, group, consumer);
     }

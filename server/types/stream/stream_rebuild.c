@@ -1,7 +1,7 @@
 /* A stream as commands that build it again, in steps.
  *
- * XCLAIM creates a pending entry only for an entry that exists. So a pending entry that was trimmed
- * or deleted gets a placeholder entry first, which is removed when the groups are complete. No
+ * XCLAIM creates a pending entry only for an entry that exists. Pending entries can outlive theirs,
+ * so the groups are built first, on placeholder entries, which the real ones then replace. No
  * command sets when a consumer was last seen: that becomes the time of the rebuild.
  */
 #include "server/command/command_writer.h"
@@ -9,8 +9,6 @@
 #include "server/types/stream/stream_internal.h"
 
 enum { SEEKS_A_STEP = 1024 };
-
-enum stage { ADD_ENTRIES, ADD_GROUPS, ADD_RELEASED, ADD_PRODUCERS, REMOVE_PLACEHOLDERS };
 
 struct rebuild {
     const struct stream *stream;
@@ -48,7 +46,7 @@ static void add_id(struct command_writer *writer, struct stream_id id) {
 static bool next_pending(struct rebuild *rebuild, struct stream_id *out) {
     const struct stream *stream = rebuild->stream;
     bool is_found = false;
-    *out = stream->last;
+    *out = STREAM_ID_MAX;
     for (uint32_t i = 0; i < stream->group_count; i++) {
         struct stream_pel_cursor cursor;
         stream_pel_seek(&stream->groups[i]->pel, cursor_of(rebuild), &cursor);
@@ -75,35 +73,43 @@ static void add_entry(struct command_writer *writer, struct stream_entry *entry)
     }
 }
 
-static void add_placeholder(struct command_writer *writer, struct stream_id id) {
-    command_writer_begin(writer, "XADD");
-    add_id(writer, id);
-    command_writer_add_text(writer, "");
-    command_writer_add_text(writer, "");
-}
-
-/* Merges the entries with the pending ids. True at the end, as for the other stages. */
+/* True at the end, as for the other stages. */
 static bool add_entries(struct rebuild *rebuild) {
     struct stream_cursor cursor;
     struct stream_entry entry;
-    struct stream_id pending;
     stream_cursor_begin(&cursor, rebuild->stream, cursor_of(rebuild), STREAM_ID_MAX, false);
-    bool has_entry = stream_cursor_next(&cursor, &entry);
-    bool has_pending = next_pending(rebuild, &pending);
-    while (has_entry || has_pending) {
-        bool is_entry = has_entry && (!has_pending || stream_id_compare(entry.id, pending) <= 0);
-        struct stream_id id = is_entry ? entry.id : pending;
-        if (is_entry) {
-            add_entry(rebuild->writer, &entry);
-            has_entry = stream_cursor_next(&cursor, &entry);
-        } else {
-            add_placeholder(rebuild->writer, id);
-        }
+    while (stream_cursor_next(&cursor, &entry)) {
+        add_entry(rebuild->writer, &entry);
+        if (!move_past(rebuild, entry.id)) break;
+        if (is_spent(rebuild)) return false;
+    }
+    return true;
+}
+
+static bool add_placeholders(struct rebuild *rebuild) {
+    struct command_writer *writer = rebuild->writer;
+    struct stream_id id;
+    while (next_pending(rebuild, &id)) {
+        command_writer_begin(writer, "XADD");
+        add_id(writer, id);
+        command_writer_add_text(writer, "");
+        command_writer_add_text(writer, "");
         if (!move_past(rebuild, id)) break;
         if (is_spent(rebuild)) return false;
-        if (has_pending && stream_id_compare(id, pending) == 0)
-            has_pending = next_pending(rebuild, &pending);
     }
+    return true;
+}
+
+/* Leaves an empty stream that accepts any id. XADD also creates it, if no group has. */
+static bool remove_placeholders(struct rebuild *rebuild) {
+    static const char *const empty[] = {"MAXLEN", "0", "0-1", "", ""};
+    struct command_writer *writer = rebuild->writer;
+    bool exists = rebuild->stream->group_count > 0;
+    command_writer_begin(writer, exists ? "XTRIM" : "XADD");
+    for (size_t i = 0; i < (exists ? 2 : ARRAY_COUNT(empty)); i++)
+        command_writer_add_text(writer, empty[i]);
+    command_writer_begin(writer, "XSETID");
+    add_id(writer, STREAM_ID_MIN);
     return true;
 }
 
@@ -235,31 +241,6 @@ static bool add_producers(struct rebuild *rebuild) {
 
 /* -- the end -- */
 
-/* Placeholders before the first entry are trimmed, since XDEL would count them as deleted. */
-static bool remove_placeholders(struct rebuild *rebuild) {
-    struct command_writer *writer = rebuild->writer;
-    struct stream_id first;
-    struct stream_id id;
-    bool has_entries = stream_edge_id(rebuild->stream, false, &first);
-    if (has_entries && stream_id_is_zero(cursor_of(rebuild))) set_cursor(rebuild, first);
-    while (has_entries && next_pending(rebuild, &id)) {
-        if (!stream_has_entry(rebuild->stream, id)) {
-            command_writer_begin(writer, "XDEL");
-            add_id(writer, id);
-        }
-        if (!move_past(rebuild, id)) break;
-        if (is_spent(rebuild)) return false;
-    }
-    command_writer_begin(writer, "XTRIM");
-    command_writer_add_text(writer, has_entries ? "MINID" : "MAXLEN");
-    if (has_entries) {
-        add_id(writer, first);
-    } else {
-        command_writer_add_number(writer, 0);
-    }
-    return true;
-}
-
 static void set_counters(const struct stream *stream, struct command_writer *writer) {
     command_writer_begin(writer, "XSETID");
     add_id(writer, stream->last);
@@ -271,24 +252,14 @@ static void set_counters(const struct stream *stream, struct command_writer *wri
 
 bool stream_rebuild_step(const struct record *record, struct save_walk *walk,
                          struct command_writer *writer) {
+    static bool (*const stages[])(struct rebuild *) = {
+        add_placeholders, add_groups, add_released, remove_placeholders, add_entries, add_producers,
+    };
     struct rebuild rebuild = {.stream = stream_of(record), .walk = walk, .writer = writer};
-    if (walk->stage == ADD_ENTRIES) {
-        if (!add_entries(&rebuild)) return false;
-        *walk = (struct save_walk){.stage = ADD_GROUPS};
+    while (walk->stage < ARRAY_COUNT(stages)) {
+        if (!stages[walk->stage](&rebuild)) return false;
+        *walk = (struct save_walk){.stage = walk->stage + 1};
     }
-    if (walk->stage == ADD_GROUPS) {
-        if (!add_groups(&rebuild)) return false;
-        *walk = (struct save_walk){.stage = ADD_RELEASED};
-    }
-    if (walk->stage == ADD_RELEASED) {
-        if (!add_released(&rebuild)) return false;
-        *walk = (struct save_walk){.stage = ADD_PRODUCERS};
-    }
-    if (walk->stage == ADD_PRODUCERS) {
-        if (!add_producers(&rebuild)) return false;
-        *walk = (struct save_walk){.stage = REMOVE_PLACEHOLDERS};
-    }
-    if (!remove_placeholders(&rebuild)) return false;
     set_counters(rebuild.stream, writer);
     return true;
 }

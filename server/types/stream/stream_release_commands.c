@@ -99,7 +99,8 @@ static bool release_id(struct command_context *context, const struct release *re
                        struct stream_id id) {
     struct stream_pending *pending = stream_pel_find(&release->group->pel, id);
     if (pending == NULL) {
-        if (!release->is_forced || !stream_has_entry(release->stream, id)) return false;
+        if (!release->is_forced || !stream_may_force_pending(context, release->stream, id))
+            return false;
         pending = stream_add_pending(release->group, id);
         pending->count = 0;
     }
