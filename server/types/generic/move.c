@@ -96,13 +96,14 @@ static struct record *copy_record(struct command_context *context, const struct 
     return deadline_ms ? record_with_deadline(copy, true, deadline_ms) : copy;
 }
 
-/* Redis can't copy a vector set, which is a module's value there. Its replicas get the value. */
+/* Redis can't copy a vector set, which is a module's value there. Where it may read the effect,
+ * as a replica or from an append-only file, that is the value. */
 static void propagate_copy(struct command_context *context, const struct key *target,
                            const struct record *copy) {
     const struct data_type *type = databases_type(context->databases, copy);
-    if (!context->is_journaled || !journal_has_foreign_readers(context_modules(context)->journal) ||
-        type->rdb_type(copy) != RDB_TYPE_MODULE)
-        return;
+    if (!context->is_journaled || type->rdb_type(copy) != RDB_TYPE_MODULE) return;
+    const struct journal *journal = context_modules(context)->journal;
+    if (!journal_has_foreign_readers(journal) && !journal_is_logged(journal)) return;
     struct buffer payload = {0};
     char digits[NUMBER_TEXT_MAX];
     generic_write_payload(type, copy, context->types, &payload);

@@ -468,8 +468,9 @@ static void propagate_result(struct command_context *context, const struct key *
     enum { VALUES_AT_ONCE = 1024 };
     struct bytes words[2 + VALUES_AT_ONCE] = {BYTES_LITERAL("DEL"), target->name};
     struct elements values = {0};
-    collect_list(record, (struct span){.count = list_count(record)}, &values);
     context_propagate(context, words, 2);
+    if (list_count(record) == 0) return;
+    collect_list(record, (struct span){.count = list_count(record)}, &values);
     words[0] = BYTES_LITERAL("RPUSH");
     for (size_t done = 0; done < values.count;) {
         uint32_t count = 0;
@@ -488,13 +489,14 @@ static void store(struct command_context *context, const struct sort_options *op
     struct table_entry entry;
     bool was_there = context_find_to_remove(context, &target, &entry);
     uint64_t stored = list_count(output.record);
+    if ((stored > 0 || was_there) && propagates_result(context, options))
+        propagate_result(context, &target, output.record);
     if (stored > 0) {
         if (was_there)
             context_overwritten(context, &target, record_type(entry.record), RECORD_LIST);
         context_put_take(context, &target, &entry, output.record);
         context_changed(context, &target, EVENT_LIST, "sortstore");
         context->changes += stored - 1;
-        if (propagates_result(context, options)) propagate_result(context, &target, output.record);
     } else {
         list_type.destroy(output.record);
         record_free(output.record);
