@@ -109,7 +109,7 @@ class Maker:
     def line(self, command):
         self.kind = KINDS.get(command.group, '')
         self.values = {**VALUES, **LEXICAL} if 'lex' in command.name else VALUES
-        self.count = self.rng.choice([1, 1, 2, 2, 3])
+        self.count = self.repetitions(command)
         arguments = list(command.arguments)
         if self.happens():
             arguments += self.rng.choices(arguments, k=1) if arguments else []  # An option twice.
@@ -123,6 +123,9 @@ class Maker:
         if self.happens() and len(words) > 2:
             del words[self.rng.randrange(1, len(words))]
         return words
+
+    def repetitions(self, command):
+        return self.rng.choice([1, 1, 2, 2, 3])
 
     def happens(self):
         return self.rng.random() < self.disorder
@@ -150,7 +153,7 @@ class Maker:
 
     def plain_value(self, argument):
         rng = self.rng
-        if argument.name == 'numkeys':
+        if argument.name in ('numkeys', 'numfields', 'numids'):
             return b'%d' % (rng.choice(NUMBERS) if self.happens() else self.count)
         if argument.type == 'unix-time':
             now = time.time() + rng.choice([-1, 1, 1, 2])
