@@ -11,7 +11,8 @@ from results import ROOT
 from stage import CORES, LOGS, Build, Stage
 from usual import PLAIN, PROGRAMS
 
-ASAN = Build('build-asan', ('-Dunit-tests=disabled', '-Doptimization=1', *usual.SANITIZERS))
+ASAN = Build('build-asan', ('-Dunit-tests=enabled', '-Doptimization=1', '-Db_sanitize=address,undefined', '-Db_lundef=false',
+                            usual.LINES_ONLY))
 TSAN = Build('build-tsan', ('-Dunit-tests=disabled', '-Db_sanitize=thread', '-Db_lundef=false', '-Doptimization=1',
                             usual.LINES_ONLY))
 STRICT = ('-Dunit-tests=enabled', '-Dwerror=true', '-Ddebug=false')
@@ -42,6 +43,20 @@ STRESS_SECONDS = 300
 KEYS_SECONDS = 60
 FUZZ_SECONDS = 60
 MEMORY_SECONDS = 600
+TOGETHER_SECONDS = 1800
+
+
+def sanitize(stage: Stage) -> None:
+    if stage.build(ASAN):
+        stage.meson_test(ASAN, ['--suite', 'unit'], ASAN_OPTIONS='detect_leaks=1',
+                         UBSAN_OPTIONS='halt_on_error=1:print_stacktrace=1')
+        stage.pytest(ASAN, system_files(['published_faults']))
+
+
+def together(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS):
+        seconds = os.environ.get('DUNLIN_TOGETHER_SECONDS', str(TOGETHER_SECONDS))
+        stage.check(sys.executable, 'tests/together/run.py', '--seconds', seconds, DUNLIN_BUILD=PLAIN.folder)
 
 
 def stress(stage: Stage) -> None:
@@ -97,6 +112,16 @@ def forwarding(stage: Stage) -> None:
 def tls(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
         stage.pytest(PLAIN, ['tests/system', *OWN_STAGES], 2 * CORES, DUNLIN_TLS='1')
+
+
+def ring(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS):
+        stage.pytest(PLAIN, [*system_files(usual.RING_TESTS), '-m', 'deep'], usual.SYSTEM_JOBS, DUNLIN_IO_URING='yes')
+
+
+def timing(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS):
+        stage.check(sys.executable, 'scripts/bench_worst_cases.py', DUNLIN_BUILD=PLAIN.folder)
 
 
 def compression(stage: Stage) -> None:
@@ -158,7 +183,7 @@ def peers(stage: Stage) -> None:
             stage.check(sys.executable, f'tests/peers/{script}.py', os.environ['REDIS88_SERVER'], DUNLIN_BUILD=PLAIN.folder)
         stage.check(sys.executable, 'tests/peers/replies.py', '--seed', '1', '--commands', NEWEST_COMMANDS,
                     os.environ['REDIS88_SERVER'], DUNLIN_BUILD=PLAIN.folder)
-        stage.pytest(PLAIN, ['tests/system/cluster-data/test_rebalance.py::test_servers_that_hand_slots_over_by_themselves_do_so'])
+        stage.pytest(PLAIN, [*system_files(['rebalance']), '-k', 'test_servers_that_hand_slots_over_by_themselves_do_so'])
 
 
 def arm(stage: Stage) -> None:
@@ -188,6 +213,7 @@ def clang(stage: Stage) -> None:
 
 
 STAGES: dict[str, Callable[[Stage], None]] = {
+    'sanitize': sanitize, 'together': together, 'timing': timing, 'ring': ring,
     'stress': stress, 'keys': keys, 'fuzz': fuzz, 'sim': sim, 'model': model, 'faults': faults, 'memory': memory,
     'system': system, 'forwarding': forwarding, 'tls': tls, 'compression': compression, 'tsan': tsan,
     'packages': packages, 'monitoring': monitoring, 'kubernetes': kubernetes, 'peers': peers, 'arm': arm,

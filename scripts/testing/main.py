@@ -14,8 +14,17 @@ import usual
 from results import ROOT, Result
 from stage import COMMAND_LIMIT_S, Stage
 
-BUDGET_S = 20 * 60  # Of scripts/test, from a clean clone on two cores.
+BUDGET_S = 15 * 60  # Of scripts/test, from a clean clone on two cores.
 FAILURES_SHOWN = 30
+TMPFS = '/dev/shm'
+TMPFS_MIN_BYTES = 4 << 30
+
+
+def has_tmpfs() -> bool:
+    if not os.access(TMPFS, os.W_OK):
+        return False
+    space = os.statvfs(TMPFS)
+    return not space.f_flag & os.ST_NOEXEC and space.f_bavail * space.f_frsize >= TMPFS_MIN_BYTES
 
 
 def run_stage(name: str, work: Callable[[Stage], None], limit_s: int = COMMAND_LIMIT_S, is_background: bool = False) -> Result:
@@ -71,6 +80,8 @@ def main(program: str, names: list[str]) -> int:
     if is_deep:
         results = [run_stage(f'deep-{name}', known[name], deep.LIMIT_S) for name in names or known]
     else:
+        if has_tmpfs():  # Then no test waits for the fsyncs of another. The long runs use the disk.
+            os.environ.setdefault('TMPDIR', TMPFS)
         results = [run_stage(name, known[name]) for name in names] if names else run_everything()
     return report(results, time.monotonic() - started, float('inf') if is_deep else BUDGET_S)
 

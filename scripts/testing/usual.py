@@ -10,18 +10,14 @@ from stage import CORES, LOGS, Build, Stage
 
 LINES_ONLY = '-Dc_args=-g1'  # All that a stack trace needs, and faster to compile.
 PLAIN = Build('build-test', ('-Dunit-tests=enabled', '-Dwerror=true', LINES_ONLY))
-SANITIZERS = ('-Db_sanitize=address,undefined', '-Db_lundef=false', LINES_ONLY)
-# Optimising would take longer than it saves in the short runs.
-ASAN = Build('build-asan-quick', ('-Dunit-tests=enabled', '-Doptimization=0', *SANITIZERS))
 PROGRAMS = ('server/dunlin-server', 'tools/cli/dunlin-cli', 'tools/benchmark/dunlin-benchmark', 'tools/check/dunlin-check-aof',
             'tools/check/dunlin-check-rdb')
 SYSTEM_JOBS = 4 * CORES  # Most system tests wait for a timeout or a peer most of the time.
-# In a whole run the background stages use that time, and more jobs would only make each server wait longer for a processor.
-WHOLE_RUN_JOBS = 5 * CORES // 2
 NOT_DEEP = ('-m', 'not deep')
 FUZZ_SEED = 1  # Fixed, so that a change is not blamed for an older bug. scripts/check-deep uses fresh seeds.
-FUZZ_SECONDS = 3
+FUZZ_SECONDS = 1
 KEYS_SECONDS = 5
+TOGETHER_SEEDS = (1, 2, 3, 4, 5, 6)
 # Repeated with all connections encrypted: the tests of what is sent, and of how connections begin and end.
 TLS_TESTS = ('acked_writes', 'blocking', 'client_limits', 'cluster_import', 'hostile_primary', 'io_uring', 'listening', 'migrate',
              'pubsub', 'tracking')
@@ -31,10 +27,6 @@ RING_TESTS = ('big_values', 'blocking', 'busy', 'clients', 'script_debugger')
 
 def build(stage: Stage) -> None:
     stage.build(PLAIN)
-
-
-def build_asan(stage: Stage) -> None:
-    stage.build(ASAN)
 
 
 def build_fuzz(stage: Stage) -> None:
@@ -65,26 +57,19 @@ def lint(stage: Stage) -> None:
     stage.check(sys.executable, 'scripts/lint_scripts.py')
 
 
-def sanitize(stage: Stage) -> None:
-    if stage.build(ASAN):
-        stage.meson_test(ASAN, ['--suite', 'unit'], ASAN_OPTIONS='detect_leaks=1',
-                         UBSAN_OPTIONS='halt_on_error=1:print_stacktrace=1')
-        stage.pytest(ASAN, system_files(['published_faults']))
-
-
 def system(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        stage.pytest(PLAIN, ['tests/system', *NOT_DEEP], WHOLE_RUN_JOBS)
+        stage.pytest(PLAIN, ['tests/system', *NOT_DEEP], SYSTEM_JOBS)
 
 
 def tls(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        stage.pytest(PLAIN, [*system_files(TLS_TESTS), '--workers', '4'], WHOLE_RUN_JOBS, DUNLIN_TLS='1')
+        stage.pytest(PLAIN, [*system_files(TLS_TESTS), *NOT_DEEP], SYSTEM_JOBS, DUNLIN_TLS='1')
 
 
 def ring(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        stage.pytest(PLAIN, system_files(RING_TESTS), SYSTEM_JOBS, DUNLIN_IO_URING='yes')
+        stage.pytest(PLAIN, [*system_files(RING_TESTS), *NOT_DEEP], SYSTEM_JOBS, DUNLIN_IO_URING='yes')
 
 
 def run_fuzzers(stage: Stage, *options: str) -> None:
@@ -107,6 +92,13 @@ def keys(stage: Stage) -> None:
                     DUNLIN_BUILD=PLAIN.folder)
 
 
+def together(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS):
+        # Without further peers, which would give the seeds other layouts.
+        stage.check(sys.executable, 'tests/together/run.py', *map(str, TOGETHER_SEEDS), DUNLIN_BUILD=PLAIN.folder,
+                    VALKEY_SERVER='', REDIS88_SERVER='')
+
+
 def test_area(area: str, stage: Stage) -> None:
     if stage.build(PLAIN):
         if suites := areas.MESON_SUITES.get(area, '').split():
@@ -115,8 +107,8 @@ def test_area(area: str, stage: Stage) -> None:
 
 
 STAGES: dict[str, Callable[[Stage], None]] = {
-    'build': build, 'unit': unit, 'system': system, 'tls': tls, 'ring': ring, 'keys': keys, 'lint': lint, 'tidy': tidy,
-    'sim': sim, 'model': model, 'build-asan': build_asan, 'build-fuzz': build_fuzz, 'sanitize': sanitize, 'fuzz': fuzz}
+    'build': build, 'unit': unit, 'together': together, 'keys': keys, 'tls': tls, 'ring': ring, 'system': system,
+    'lint': lint, 'tidy': tidy, 'sim': sim, 'model': model, 'build-fuzz': build_fuzz, 'fuzz': fuzz}
 # These only compute, and no verdict of theirs depends on time. They use what the stages before them leave idle.
-BACKGROUND = ('lint', 'tidy', 'sim', 'model', 'build-asan', 'build-fuzz')
+BACKGROUND = ('lint', 'tidy', 'sim', 'model', 'build-fuzz')
 AREAS: dict[str, Callable[[Stage], None]] = {name: functools.partial(test_area, name) for name in areas.NAMES}

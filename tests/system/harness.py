@@ -44,6 +44,7 @@ BUS_OFFSET = 10000
 NODE_TIMEOUT_MS = 2000
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _PR_SET_PDEATHSIG = 1
+DYING_WITH_PARENT = ('/usr/bin/setpriv', '--pdeathsig', 'KILL')  # A preexec_fn would make Python fork, which is slow.
 
 FORCED_COMPRESSION = {'compress-values': 'yes', 'compress-values-forced': 'yes'}
 # For a node whose scores or digests are compared with those of redis-server 7.0, or with its recordings.
@@ -171,8 +172,8 @@ class Node:
     def spawn(self, *arguments, **popen):
         with open(self.log_path, 'ab') as log:
             self.process = subprocess.Popen(
-                [self.binary, *arguments], cwd=self.folder, stdin=popen.pop('stdin', subprocess.DEVNULL),
-                stdout=log, stderr=subprocess.STDOUT, preexec_fn=die_with_parent, **popen)
+                [*DYING_WITH_PARENT, self.binary, *arguments], cwd=self.folder, stdin=popen.pop('stdin', subprocess.DEVNULL),
+                stdout=log, stderr=subprocess.STDOUT, **popen)
         self.paused = False
         return self.process
 

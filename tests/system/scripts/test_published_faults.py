@@ -2,7 +2,7 @@
 
 Each row has a sentence on the fault, written from its public description, a script that asks for it, and what this
 server answers: a value, or words of an error. Scripts run by EVAL and as a function. Run it with the address sanitizer
-as well (DUNLIN_BUILD=build-asan-quick); the stage `sanitize` of scripts/test does.
+as well (DUNLIN_BUILD=build-asan); the stage `sanitize` of scripts/check-deep does.
 """
 import contextlib
 import re
