@@ -724,8 +724,9 @@ struct bus_position bus_position_view(const struct bus *bus);
 
 bool bus_is_bound(const struct bus *bus);
 
-/* I am a replica that other nodes may show as the primary already: a manual failover has proposed my
- * election, or I was elected and wait for my last grant to run out. This ends in a bounded time. */
+/* I may be shown as the primary, and don't serve yet: a manual failover has proposed my election, or
+ * I was elected and wait for my last grant to run out or for the other primaries to hear of me. This
+ * ends in a bounded time. */
 bool bus_is_taking_over(const struct bus *bus);
 
 enum bus_move_state {

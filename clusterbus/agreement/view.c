@@ -14,7 +14,8 @@ bool bus_is_bound(const struct bus *bus) {
 }
 
 bool bus_is_taking_over(const struct bus *bus) {
-    if (!bus->agreement->is_current || i_am_primary(bus)) return false;
+    if (i_am_primary(bus)) return state_awaits_pongs(bus);
+    if (!bus->agreement->is_current) return false;
     if (bus->elections->manual.end_ms != 0 && bus->elections->manual.can_start) return true;
     return member_of(bus, &bus->myself->id) != NULL &&
            node_id_equal(&my_shard(bus)->primary, &bus->myself->id);

@@ -251,6 +251,11 @@ static bool must_be_heard(struct bus *bus) {
     return false;
 }
 
+bool state_awaits_pongs(const struct bus *bus) {
+    return bus->gossip->state.is_new_primary && bus->gossip->state.told_ms != 0 &&
+           bus->now_ms - bus->gossip->state.told_ms < TELL_MAX_MS + BUS_TICK_MS;
+}
+
 void state_update(struct bus *bus) {
     bus->wants_state = false;
     if (bus->gossip->state.first_evaluation_ms == 0)

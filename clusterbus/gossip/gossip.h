@@ -291,6 +291,8 @@ static inline bool node_refuses(const struct node *node) {
     return node->is_refused && node->in_link == NULL;
 }
 void state_update(struct bus *bus);
+/* This new primary is about to serve, when the other primaries have heard of it. */
+bool state_awaits_pongs(const struct bus *bus);
 /* This process was suspended for longer than the node timeout: my replica may serve my slots by
  * now, so the state is fail until the other nodes have been heard. */
 void state_doubt(struct bus *bus);

@@ -187,13 +187,14 @@ static inline bool is_sent_away(struct cluster *cluster, struct command_context 
     return route_send_to(cluster, context, "MOVED", number, owner);
 }
 
-/* The old primary may learn of its successor first, and the two would send a client back and forth. */
+/* A client that has seen this node as the primary must get neither MOVED nor CLUSTERDOWN. */
 bool cluster_is_arriving(const struct cluster *cluster, const struct command_context *context,
                          uint32_t flags, uint16_t slot) {
     if (LIKELY(!atomic_load(&cluster->is_taking_over))) return false;
     const struct route *route = databases_slot(context->databases, slot)->route;
     bool is_replica_read = context->session->is_readonly && (flags & COMMAND_WRITE) == 0;
-    return route != NULL && route->owner != NULL && route->owner->is_my_primary && !is_replica_read;
+    if (route == NULL || route->owner == NULL) return false;
+    return route->owner->is_me || (route->owner->is_my_primary && !is_replica_read);
 }
 
 bool cluster_redirect(struct cluster *cluster, struct command_context *context, uint32_t flags,

@@ -113,8 +113,7 @@ struct dispatch_hooks {
      * EXEC the union). True: a redirection or a refusal was answered. */
     bool (*redirect)(struct cluster *cluster, struct command_context *context, uint32_t flags,
                      const struct key *keys, uint32_t key_count);
-    /* Before `redirect` on a replica: whether the command waits, since this node is about to become
-     * the slot's primary. */
+    /* Before `redirect`: whether the command waits, since this node is about to serve the slot. */
     bool (*is_arriving)(const struct cluster *cluster, const struct command_context *context,
                         uint32_t flags, uint16_t slot);
     /* With ADMISSION_SLOTS_LEAVE, slots locked: whether a command on these keys waits, since their

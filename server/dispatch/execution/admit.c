@@ -193,8 +193,7 @@ static inline bool is_at_home(const struct dispatch_worker *worker, const struct
 static enum outcome check_cluster(struct command_context *context, const struct plan *plan) {
     if (plan->key_count == 0 || LIKELY(is_at_home(context->worker, plan))) return OUTCOME_RUN;
     const struct dispatcher *dispatcher = context->worker->dispatcher;
-    if ((admission_now(dispatcher) & ADMISSION_REPLICA) != 0 &&
-        dispatcher->hooks.is_arriving(dispatcher->modules->cluster, context, plan->flags,
+    if (dispatcher->hooks.is_arriving(dispatcher->modules->cluster, context, plan->flags,
                                       plan->keys[0].slot))
         return OUTCOME_PUT_ASIDE;
     bool is_answered = dispatcher->hooks.redirect(dispatcher->modules->cluster, context,

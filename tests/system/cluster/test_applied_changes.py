@@ -128,3 +128,13 @@ def test_a_change_holds_when_it_is_acknowledged(lab: Lab, log: str, in_transacti
             commands: list[Words] = [('MULTI',), change, ('EXEC',)] if in_transaction else [change]
             replies = pipeline(client, *commands, question)
             assert replies[-2] in (b'OK', [b'OK']) and expected in str(replies[-1]), (change, replies)
+
+
+def test_a_replica_that_shows_its_promotion_takes_writes(lab: Lab, log: str) -> None:
+    cluster = lab.cluster(3, 1, {'cluster-metadata-log': log, 'cluster-replica-no-failover': 'yes'})
+    primary = cluster.owner_of(0)
+    replica = cluster.replica_of(primary)
+    primary.kill()
+    wait_for(lambda: replica.cluster_info()['cluster_state'] == 'fail', 'the primary has failed')
+    with replica.connect() as client:
+        assert pipeline(client, ('CLUSTER', 'FAILOVER', 'TAKEOVER'), ('SET', KEY, 1)) == [b'OK', b'OK']
