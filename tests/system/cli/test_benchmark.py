@@ -166,6 +166,7 @@ def test_idle_connections_stay(lab):
         process.wait(60)
 
 
+@pytest.mark.deep  # It compares measured latencies.
 def test_a_planned_rate_does_not_spare_a_server_that_stands_still(lab):
     """1000 requests a second for 3 seconds; for half a second nobody answers."""
     node = lab.node()

@@ -2,6 +2,8 @@
 import socket
 import time
 
+import pytest
+
 from harness import wait_for
 from resp import encode
 
@@ -25,6 +27,7 @@ def test_the_end_of_a_wait_counts_as_activity(lab):
         assert time.monotonic() - began > 1.9
 
 
+@pytest.mark.deep  # A pause of the test looks like an idle client.
 def test_slow_transfers_go_on_and_a_stuck_reader_is_closed(lab):
     node = lab.node({'timeout': 2}, workers=4)
     size = 16 << 20

@@ -102,6 +102,7 @@ def test_a_system_may_forbid_it(lab):
 
 
 @needs_ring
+@pytest.mark.deep_with_tls
 def test_more_input_and_output_than_the_ring_has_room_for(lab):
     node = lab.node(ALWAYS)
     connections = connect_many(node, 300)

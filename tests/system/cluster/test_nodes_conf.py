@@ -118,7 +118,8 @@ def test_a_target_takes_the_slot_whose_claim_it_forgot(lab):
     assert source.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', target.id) == b'OK'
     mark = '[%d-<-%s]' % (slot, source.id)
     wait_for(lambda: mark in text_of(target), 'the mark is in nodes.conf')
-    time.sleep(0.3)  # The file is at rest: the next sync is the claim's.
+    target.call('CLUSTER', 'SAVECONFIG')  # Then the next sync is the claim's.
+    wait_settled(target)
     order_fault(target, 'kill-before', 'sync', 1, LATEST)
     with contextlib.suppress(Closed, OSError):  # The answer and the end are about the same moment.
         assert target.call('CLUSTER', 'SETSLOT', slot, 'NODE', target_id) == b'OK'

@@ -121,7 +121,8 @@ def test_a_node_that_was_down_refuses_a_deleted_user_from_its_first_answer_on(la
     late.write_conf()
     for node in (first, second):
         node.pause()
-    with first_connection(late) as deleted, late.connect() as anonymous, plain(late) as forwarded:
+    with first_connection(late) as deleted, late.connect() as anonymous, \
+            wait_for(lambda: plain(late), 'the forwarding port listens', every=0) as forwarded:
         deleted.send('AUTH', 'gone', 'old')
         anonymous.send('ACL', 'WHOAMI')
         forwarded.send('SET', 'key', 1)

@@ -66,6 +66,7 @@ def keep_asking(node, seconds, *words):
             time.sleep(0.05)
 
 
+@pytest.mark.deep  # No node may pause for a node timeout.
 def test_a_node_whose_name_is_not_found_brings_nobody_down(lab, names):
     """One of four pods is gone with its name; then another one restarts."""
     nodes = []

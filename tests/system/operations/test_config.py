@@ -285,6 +285,7 @@ def test_clients_beyond_maxclients_are_told_so(lab, workers):
             client.close()
 
 
+@pytest.mark.deep  # A pause of the test looks like an idle client.
 def test_idle_clients_are_closed_after_timeout(lab, workers):
     node = lab.node({'timeout': 1}, workers=workers)
     with node.connect() as idle, node.connect() as busy:
