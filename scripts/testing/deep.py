@@ -1,4 +1,5 @@
 """The stages of scripts/check-deep: long runs, fresh seeds, and what needs more than Debian's packages."""
+import json
 import os
 import random
 import shutil
@@ -70,11 +71,18 @@ def keys(stage: Stage) -> None:
 
 
 def fuzz(stage: Stage) -> None:
-    usual.run_fuzzers(stage, '--seconds', str(FUZZ_SECONDS))
+    report = LOGS / f'{stage.result.stage}.json'
+    with stage.reported(report, sys.executable, 'scripts/fuzz', '--seconds', str(FUZZ_SECONDS), f'--report={report}') as exists:
+        for target, has_passed in json.loads(report.read_text()).items() if exists else ():
+            if has_passed:
+                stage.result.passed += 1
+            else:
+                stage.result.failures.append(f'{target}: see {stage.log}')
 
 
 def sim(stage: Stage) -> None:
     if stage.build(PLAIN, 'tests/sim/sim_test', RAFT_RANDOM):
+        stage.meson_test(PLAIN, ['--suite', 'deep'])
         stage.check(f'{PLAIN.folder}/{RAFT_RANDOM}', os.environ.get('DUNLIN_SIM_COUNT', str(RAFT_SEEDS)))
         stage.check(f'{PLAIN.folder}/tests/sim/sim_test', DUNLIN_SIM_COUNT=os.environ.get('DUNLIN_SIM_COUNT', str(SIM_SEEDS)),
                     DUNLIN_SIM_FIRST=os.environ.get('DUNLIN_SIM_FIRST', str(random.randrange(10 ** 6, 10 ** 12))),

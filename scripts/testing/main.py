@@ -41,13 +41,12 @@ def run_everything() -> list[Result]:
     results = [run_stage('build', usual.build)]
     if results[0].failures:
         return results
-    names = list(usual.STAGES)[1:]
-    first, last = names.index(usual.BACKGROUND[0]), names.index(usual.BACKGROUND[-1])
-    with concurrent.futures.ThreadPoolExecutor(1) as pool:
-        beside = [pool.submit(run_stage, name, usual.STAGES[name], is_background=True) for name in usual.BACKGROUND]
-        results += [run_stage(name, usual.STAGES[name]) for name in names[:first]]
-        results += [future.result() for future in beside]
-    return results + [run_stage(name, usual.STAGES[name]) for name in names[last + 1:]]
+    with concurrent.futures.ThreadPoolExecutor(1) as background, concurrent.futures.ThreadPoolExecutor(1) as beside:
+        others = [background.submit(run_stage, name, usual.STAGES[name], is_background=True) for name in usual.BACKGROUND]
+        results.append(run_stage('unit', usual.unit))
+        others += [beside.submit(run_stage, name, usual.STAGES[name]) for name in usual.BESIDE_SYSTEM]
+        results.append(run_stage('system', usual.system))
+    return results + [future.result() for future in others]
 
 
 def report(results: list[Result], seconds: float, budget_s: float) -> int:

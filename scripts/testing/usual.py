@@ -1,21 +1,21 @@
 """The stages of scripts/test. Their work is fixed, so a slower suite shows as a longer time."""
 import functools
-import json
 import sys
 from collections.abc import Callable
 
 import areas
 from areas import system_files
-from stage import CORES, LOGS, Build, Stage
+from stage import CORES, Build, Stage
 
 LINES_ONLY = '-Dc_args=-g1'  # All that a stack trace needs, and faster to compile.
 PLAIN = Build('build-test', ('-Dunit-tests=enabled', '-Dwerror=true', LINES_ONLY))
 PROGRAMS = ('server/dunlin-server', 'tools/cli/dunlin-cli', 'tools/benchmark/dunlin-benchmark', 'tools/check/dunlin-check-aof',
             'tools/check/dunlin-check-rdb')
 SYSTEM_JOBS = 4 * CORES  # Most system tests wait for a timeout or a peer most of the time.
+REPEAT_JOBS = CORES + 1
+OTHER_PORTS = '16000-16999'
 NOT_DEEP = ('-m', 'not deep')
-FUZZ_SEED = 1  # Fixed, so that a change is not blamed for an older bug. scripts/check-deep uses fresh seeds.
-FUZZ_SECONDS = 1
+KEYS_SEED = 1  # Fixed, so that a change is not blamed for an older bug. scripts/check-deep uses fresh seeds.
 KEYS_SECONDS = 5
 TOGETHER_SEEDS = (1, 2, 3, 4, 5, 6)
 # Repeated with all connections encrypted: the tests of what is sent, and of how connections begin and end.
@@ -29,10 +29,6 @@ def build(stage: Stage) -> None:
     stage.build(PLAIN)
 
 
-def build_fuzz(stage: Stage) -> None:
-    stage.prepare(sys.executable, 'scripts/fuzz', '--quick', '--build-only')
-
-
 def unit(stage: Stage) -> None:
     if stage.build(PLAIN):
         stage.meson_test(PLAIN, ['--suite', 'unit'])
@@ -40,7 +36,7 @@ def unit(stage: Stage) -> None:
 
 def sim(stage: Stage) -> None:
     if stage.build(PLAIN):
-        stage.meson_test(PLAIN, ['--suite', 'sim'])
+        stage.meson_test(PLAIN, ['--suite', 'sim', '--no-suite', 'deep'])
 
 
 def model(stage: Stage) -> None:
@@ -64,51 +60,39 @@ def system(stage: Stage) -> None:
 
 def tls(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        stage.pytest(PLAIN, [*system_files(TLS_TESTS), *NOT_DEEP], SYSTEM_JOBS, DUNLIN_TLS='1')
+        stage.pytest(PLAIN, [*system_files(TLS_TESTS), *NOT_DEEP], REPEAT_JOBS, DUNLIN_TLS='1', DUNLIN_PORTS=OTHER_PORTS)
 
 
 def ring(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        stage.pytest(PLAIN, [*system_files(RING_TESTS), *NOT_DEEP], SYSTEM_JOBS, DUNLIN_IO_URING='yes')
-
-
-def run_fuzzers(stage: Stage, *options: str) -> None:
-    report = LOGS / f'{stage.result.stage}.json'
-    with stage.reported(report, sys.executable, 'scripts/fuzz', *options, '--report', str(report)) as exists:
-        for target, has_passed in json.loads(report.read_text()).items() if exists else ():
-            if has_passed:
-                stage.result.passed += 1
-            else:
-                stage.result.failures.append(f'{target}: see {stage.log}')
-
-
-def fuzz(stage: Stage) -> None:
-    run_fuzzers(stage, '--quick', '--seconds', str(FUZZ_SECONDS), '--seed', str(FUZZ_SEED))
+        stage.pytest(PLAIN, [*system_files(RING_TESTS), *NOT_DEEP], REPEAT_JOBS, DUNLIN_IO_URING='yes', DUNLIN_PORTS=OTHER_PORTS)
 
 
 def keys(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        stage.check(sys.executable, 'tests/random/keys.py', '--seconds', str(KEYS_SECONDS), '--seed', str(FUZZ_SEED),
-                    DUNLIN_BUILD=PLAIN.folder)
+        stage.check(sys.executable, 'tests/random/keys.py', '--seconds', str(KEYS_SECONDS), '--seed', str(KEYS_SEED),
+                    DUNLIN_BUILD=PLAIN.folder, DUNLIN_PORTS=OTHER_PORTS)
 
 
 def together(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
         # Without further peers, which would give the seeds other layouts.
         stage.check(sys.executable, 'tests/together/run.py', *map(str, TOGETHER_SEEDS), DUNLIN_BUILD=PLAIN.folder,
-                    VALKEY_SERVER='', REDIS88_SERVER='')
+                    VALKEY_SERVER='', REDIS88_SERVER='', DUNLIN_PORTS=OTHER_PORTS)
 
 
 def test_area(area: str, stage: Stage) -> None:
     if stage.build(PLAIN):
         if suites := areas.MESON_SUITES.get(area, '').split():
-            stage.meson_test(PLAIN, [word for suite in suites for word in ('--suite', suite)])
+            stage.meson_test(PLAIN, [word for suite in suites for word in ('--suite', suite)] + ['--no-suite', 'deep'])
         stage.pytest(PLAIN, [f'tests/system/{area}', *NOT_DEEP], SYSTEM_JOBS)
 
 
 STAGES: dict[str, Callable[[Stage], None]] = {
     'build': build, 'unit': unit, 'together': together, 'keys': keys, 'tls': tls, 'ring': ring, 'system': system,
-    'lint': lint, 'tidy': tidy, 'sim': sim, 'model': model, 'build-fuzz': build_fuzz, 'fuzz': fuzz}
+    'lint': lint, 'tidy': tidy, 'sim': sim, 'model': model}
 # These only compute, and no verdict of theirs depends on time. They use what the stages before them leave idle.
-BACKGROUND = ('lint', 'tidy', 'sim', 'model', 'build-fuzz')
+BACKGROUND = ('lint', 'tidy', 'sim', 'model')
+# These run one after the other beside the system tests, on ports of their own.
+BESIDE_SYSTEM = ('tls', 'ring', 'together', 'keys')
 AREAS: dict[str, Callable[[Stage], None]] = {name: functools.partial(test_area, name) for name in areas.NAMES}

@@ -7,7 +7,7 @@ sim_flags = cc.get_id() == 'gcc' and get_option('b_sanitize') == 'none' ? ['-O3'
 sim_exe = executable('sim_test', 'sim_test.c', sim_sources, clusterbus_sources, dependencies: base_dep,
                      c_args: sim_flags, link_args: sim_flags)
 # One process for each test, and the longest first, so that no core waits for another.
-test('sim-large', sim_exe, suite: 'sim', timeout: 600, priority: 2,
+test('sim-large', sim_exe, suite: ['sim', 'deep'], timeout: 600, priority: 2,
      env: ['DUNLIN_SIM_WORKERS=1', 'DUNLIN_SIM_ONLY=large', 'DUNLIN_SIM_COUNT=1'])
 test('sim', sim_exe, suite: 'sim', timeout: 600, priority: 1, env: ['DUNLIN_SIM_WORKERS=1', 'DUNLIN_SIM_LARGE=0'])
 
