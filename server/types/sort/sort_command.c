@@ -453,16 +453,8 @@ static void put_in_list(void *arg, bool is_there, struct bytes value) {
     list_push(output->record, is_there ? value : BYTES_LITERAL(""), false, output->options);
 }
 
-/* Whether the effect must be the result itself. On a replica the fields of a pattern may be expired,
- * or may exist although they are expired here; and older replicas in a cluster refuse patterns. */
-static bool propagates_result(const struct command_context *context,
-                              const struct sort_options *options) {
-    return (options->get_count > 0 || has_star(options->by)) &&
-           (databases_have_timed_parts(context->databases) ||
-            databases_is_cluster(context->databases));
-}
-
-/* The effect: what was stored. */
+/* The effect is what was stored. A replica may order ties or read numbers in another way, see other
+ * fields as expired, or refuse patterns. */
 static void propagate_result(struct command_context *context, const struct key *target,
                              const struct record *record) {
     enum { VALUES_AT_ONCE = 1024 };
@@ -489,7 +481,7 @@ static void store(struct command_context *context, const struct sort_options *op
     struct table_entry entry;
     bool was_there = context_find_to_remove(context, &target, &entry);
     uint64_t stored = list_count(output.record);
-    if ((stored > 0 || was_there) && propagates_result(context, options))
+    if ((stored > 0 || was_there) && context->is_journaled)
         propagate_result(context, &target, output.record);
     if (stored > 0) {
         if (was_there)

@@ -398,6 +398,16 @@ void zset_zrevrangebylex(struct command_context *context) {
     read_range(context, (struct range_command){.range = {.kind = RANGE_LEX, .is_reversed = true}});
 }
 
+/* With several scores a range by member is undefined, and a replica may find other members in it. */
+static bool is_ambiguous(const struct record *record, enum range_kind kind) {
+    if (record == NULL || kind != RANGE_LEX) return false;
+    struct zset_cursor first;
+    struct zset_cursor last;
+    zset_cursor_begin(&first, record, 0);
+    zset_cursor_begin(&last, record, zset_count(record) - 1);
+    return zset_cursor_get(&first).score != zset_cursor_get(&last).score;
+}
+
 void zset_zrangestore(struct command_context *context) {
     struct range_command command = {
         .kind_is_open = true, .direction_is_open = true, .is_store = true};
@@ -426,6 +436,7 @@ void zset_zrangestore(struct command_context *context) {
     }
     struct record *result = zset_builder_finish(&builder);
     zset_settle(result, context->types);
+    if (is_ambiguous(record, command.range.kind)) zset_propagate_result(context, &target, result);
     zset_store_take(context, &target, "zrangestore", result);
 }
 
@@ -451,6 +462,15 @@ void zset_zlexcount(struct command_context *context) {
 
 /* -- removing -- */
 
+static void propagate_ranks(struct command_context *context, const struct key *key, uint64_t first,
+                            uint64_t last) {
+    char digits[2][NUMBER_TEXT_MAX];
+    const struct bytes words[] = {BYTES_LITERAL("ZREMRANGEBYRANK"), key->name,
+                                  bytes_of(digits[0], number_format_u64(first, digits[0])),
+                                  bytes_of(digits[1], number_format_u64(last, digits[1]))};
+    context_propagate(context, words, ARRAY_COUNT(words));
+}
+
 static void remove_range(struct command_context *context, enum range_kind kind, const char *event) {
     struct zset_range range = {.kind = kind, .count = -1, .is_removal = true};
     struct key key = context_key(context, 0);
@@ -462,6 +482,8 @@ static void remove_range(struct command_context *context, enum range_kind kind, 
         return;
     if (entry.record != NULL) zset_locate(entry.record, &range, &rank, &count);
     if (count > 0) {
+        if (is_ambiguous(entry.record, kind))
+            propagate_ranks(context, &key, rank, rank + count - 1);
         zset_remove_range(entry.record, rank, count);
         context_changed(context, &key, EVENT_ZSET, event);
         context->changes += count - 1;

@@ -68,6 +68,17 @@ def test_a_cluster_propagates_the_result_of_a_sort_with_patterns(lab, source, st
     wait_for(lambda: node.call('LRANGE', '{a}result', 0, -1) == stored, 'the result is back')
 
 
+@pytest.mark.parametrize('command', [
+    'SORT scores BY missing:* ALPHA STORE result', 'ZREMRANGEBYLEX scores [b [c', 'ZRANGESTORE result scores [b [c BYLEX'])
+def test_what_depends_on_the_encoding_is_logged_as_its_result(lab, command):
+    node = lab.node({**AOF, 'enable-debug-command': 'yes'})
+    node.call('ZADD', 'scores', 1, 'a', 2, 'c', 3, 'b', 4, 'd')
+    assert node.call(*command.split()) > 0
+    digest = node.call('DEBUG', 'DIGEST')
+    assert command.split()[0].encode() not in logged(node)
+    assert node.restart().call('DEBUG', 'DIGEST') == digest
+
+
 def test_the_copy_of_a_vector_set_is_logged_as_a_value(lab):
     node = lab.node(AOF)
     node.call('VADD', 'points', 'VALUES', 2, 1, 0, 'east')
