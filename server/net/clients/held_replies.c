@@ -150,7 +150,9 @@ NOINLINE size_t held_open_output(struct client *client) {
     if (may_pass(client, session->write_position, &session->needs)) {
         client->gate_end = 0;
         // The timeout of a blocked pop says that its keys have stayed empty.
-        session->needs = (struct ack_need){.has_read = session->waiter != NULL};
+        // On a replica it has needed nothing, and no lease would come.
+        bool keeps_reading = session->waiter != NULL && !ack_need_is_none(&session->needs);
+        session->needs = (struct ack_need){.has_read = keeps_reading};
         client->passed_commands = session->commands_run - (session->block != SESSION_NOT_BLOCKED);
         return client->out.len;
     }
