@@ -39,7 +39,7 @@ class Checks:
         self.kept.mkdir()
         self.unchecked, self.readers = [], {}
         for tag in TAGS:
-            with deployment.shard_of[tag][0].connect() as connection:
+            with self.without_eviction(), deployment.shard_of[tag][0].connect() as connection:
                 contents.checked(contents.pipeline(connection, bank.opening(tag) + untouched_keys(tag)))
         self.untouched = self.read_all(deployment.primaries, UNTOUCHED)
 

@@ -13,6 +13,7 @@ from plan import PATIENCE_S
 from resp import Closed, ReplyError, encode
 
 END = b'the end of the batch'
+KEPT_OUT = b'-LOADING This node has yet to get the shared users'  # After a restart; it also replaces the echo of END.
 SESSIONS = [[], [], [['HELLO', 3]], [['HELLO', 3], ['CLIENT', 'TRACKING', 'ON']], [['CLIENT', 'NO-TOUCH', 'ON']],
             [['HELLO', 3], ['CLIENT', 'TRACKING', 'ON', 'BCAST']], [['HELLO', 3], ['PSUBSCRIBE', '*']]]
 REFUSALS = re.compile('MOVED|ASK|TRYAGAIN|CLUSTERDOWN|LOADING|MASTERDOWN|READONLY|OOM|NOREPLICAS|UNBLOCKED|'
@@ -30,11 +31,16 @@ def exchange(connection, lines):
             unsent = unsent[connection.socket.send(unsent):]
         if readable:
             piece = connection.socket.recv(1 << 20)
-            if not piece:
+            if not piece or KEPT_OUT in piece:
                 raise Closed()
             replies += piece
             if END in replies[-len(piece) - len(END):]:
                 return replies
+
+
+def declares_keys(words):
+    """On the target of a move, a script could create a key that the source still has."""
+    return not re.search(b'EVAL|FCALL', encode(words[0]).upper())
 
 
 class Client:
@@ -91,7 +97,7 @@ class Load:
         if asked := re.search(rb'-ASK \d+ 127.0.0.1:(\d+)', replies or b''):
             # Only a command that was itself redirected may go to the target, so they are repeated one by one.
             target = next(node for node in self.deployment.nodes if node.port == int(asked[1]))
-            for words in lines if lines[0] != ['MULTI'] else ():
+            for words in filter(declares_keys, lines if lines[0] != ['MULTI'] else ()):
                 if asked[0] in (client.send(self.deployment.shard_of[tag][0], exchange, [database, words]) or b''):
                     client.send(target, exchange, [database, ['ASKING'], words])
         self.counts['batches'] += 1
