@@ -143,12 +143,14 @@ bool snapshot_reload(struct snapshotter *snapshotter, const struct snapshot_relo
         snprintf(error, cap, "ERR Error trying to save the DB, check server logs.");
         return false;
     }
-    bool is_replica =
-        (dispatcher_admission(snapshotter->options.modules->dispatcher) & ADMISSION_REPLICA) != 0;
+    const struct command_modules *modules = snapshotter->options.modules;
+    bool is_replica = (dispatcher_admission(modules->dispatcher) & ADMISSION_REPLICA) != 0;
     struct snapshot_data loaded;
     struct snapshot_loaded result;
     snapshot_data_init(snapshotter, &loaded);
-    bool is_fine = snapshot_load_file(snapshotter, &loaded, !is_replica, &result) == STATUS_OK;
+    // An append-only file still has the expired keys, so they must go with a DEL.
+    bool drops_expired = !is_replica && !journal_is_logged(modules->journal);
+    bool is_fine = snapshot_load_file(snapshotter, &loaded, drops_expired, &result) == STATUS_OK;
     if (!is_fine) {
         log_warning("Error trying to load the RDB dump: %s", result.error);
     } else if (!how->keeps_data) {

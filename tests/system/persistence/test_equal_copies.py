@@ -87,6 +87,17 @@ def test_the_copy_of_a_vector_set_is_logged_as_a_value(lab):
     assert node.restart().call('VRANGE', 'second', '-', '+') == [b'east']
 
 
+def test_a_key_that_expired_before_a_reload_stays_gone(clock, lab):
+    node = lab.node({**AOF, 'enable-debug-command': 'yes'})
+    node.call('DEBUG', 'SET-ACTIVE-EXPIRE', 0)
+    with clock.stopped():
+        node.call('SET', 'count', 100, 'PX', 10)
+        clock.advance(0.02)
+    node.call('DEBUG', 'RELOAD')
+    assert node.call('INCR', 'count') == 1
+    assert node.restart().call('GET', 'count') == b'1'
+
+
 def test_config_rewrite_keeps_the_roles_after_failover(lab):
     old, new = (lab.node({'repl-diskless-sync-delay': 0}) for _ in range(2))
     new.follow(old)
