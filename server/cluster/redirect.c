@@ -187,7 +187,8 @@ static inline bool is_sent_away(struct cluster *cluster, struct command_context 
     return route_send_to(cluster, context, "MOVED", number, owner);
 }
 
-/* A client that has seen this node as the primary must get neither MOVED nor CLUSTERDOWN. */
+/* This node or another may show it as the primary already. A client that acts on that must get
+ * neither MOVED nor CLUSTERDOWN. */
 bool cluster_is_arriving(const struct cluster *cluster, const struct command_context *context,
                          uint32_t flags, uint16_t slot) {
     if (LIKELY(!atomic_load(&cluster->is_taking_over))) return false;

@@ -66,8 +66,6 @@ class Lines(grammar.Maker):
             return b'1'
         if argument.name.lower() in FAR:
             return self.rng.choice(FAR[argument.name.lower()])
-        if argument.name == 'numfields':
-            return b'%d' % (self.rng.choice(grammar.NUMBERS) if self.happens() else self.count)
         return super().plain_value(argument)
 
     def line(self, command):

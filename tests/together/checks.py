@@ -40,7 +40,7 @@ class Checks:
         self.unchecked, self.readers = [], {}
         for tag in TAGS:
             with self.without_eviction(), deployment.shard_of[tag][0].connect() as connection:
-                contents.checked(contents.pipeline(connection, bank.opening(tag) + untouched_keys(tag)))
+                connection.call_all(bank.opening(tag) + untouched_keys(tag))
         self.untouched = self.read_all(deployment.primaries, UNTOUCHED)
 
     @staticmethod
@@ -137,7 +137,7 @@ class Checks:
         contents.assert_equal(self.untouched, self.read_all(self.deployment.primaries, UNTOUCHED), 'what no client wrote')
         for tag in TAGS:
             with self.deployment.shard_of[tag][0].connect() as connection:
-                count = bank.count_transfers(contents.checked(contents.pipeline(connection, bank.audit(tag)))[-1], tag)
+                count = bank.count_transfers(connection.call_all(bank.audit(tag))[-1], tag)
             assert count is not None and count >= acknowledged[tag], f'{tag} has {count} of {acknowledged[tag]} transfers'
 
     @contextlib.contextmanager

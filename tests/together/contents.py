@@ -26,13 +26,6 @@ def pipeline(connection, lines):
     return [connection.read() for _ in lines]
 
 
-def checked(replies):
-    for reply in replies:
-        if isinstance(reply, ReplyError):
-            raise reply
-    return replies
-
-
 def lasts(expiry_ms):
     return expiry_ms == -1 or expiry_ms > time.time() * 1000 + SOON_MS
 
@@ -58,7 +51,7 @@ def stream_value(reply):
 
 
 def vector_value(connection, key, name):
-    (form, blob, *scales), attributes = checked(pipeline(connection, [['VEMB', key, name, 'RAW'], ['VGETATTR', key, name]]))
+    (form, blob, *scales), attributes = connection.call_all([['VEMB', key, name, 'RAW'], ['VGETATTR', key, name]])
     return {b'vector': (form, blob, [repr(float(scale)) for scale in scales]), b'attributes': attributes or None}
 
 
@@ -79,10 +72,10 @@ def value_of(connection, key, kind, replies):
 
 def read_database(connection, pattern):
     keys = connection.call('KEYS', pattern)
-    facts = checked(pipeline(connection, [[command, key] for key in keys for command in ('TYPE', 'PEXPIRETIME')]))
+    facts = connection.call_all([[command, key] for key in keys for command in ('TYPE', 'PEXPIRETIME')])
     found = [(key, kind, expiry) for key, kind, expiry in zip(keys, facts[::2], facts[1::2]) if lasts(expiry)]
-    replies = iter(checked(pipeline(connection, [[key if word == 'KEY' else word for word in words]
-                                                 for key, kind, _ in found for words in READS.get(kind, ANY_TYPE)])))
+    replies = iter(connection.call_all([[key if word == 'KEY' else word for word in words]
+                                        for key, kind, _ in found for words in READS.get(kind, ANY_TYPE)]))
     for key, kind, expiry in found:
         value = value_of(connection, key, kind, [next(replies) for _ in READS.get(kind, ANY_TYPE)])
         if value or kind != b'hash':

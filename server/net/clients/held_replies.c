@@ -150,7 +150,7 @@ NOINLINE size_t held_open_output(struct client *client) {
     if (may_pass(client, session->write_position, &session->needs)) {
         client->gate_end = 0;
         // The timeout of a blocked pop says that its keys have stayed empty.
-        // On a replica it has needed nothing, and no lease would come.
+        // That is a read, and needs the lease. A replica notes no needs, and gets no lease.
         bool keeps_reading = session->waiter != NULL && !ack_need_is_none(&session->needs);
         session->needs = (struct ack_need){.has_read = keeps_reading};
         client->passed_commands = session->commands_run - (session->block != SESSION_NOT_BLOCKED);

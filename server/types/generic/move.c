@@ -96,8 +96,8 @@ static struct record *copy_record(struct command_context *context, const struct 
     return deadline_ms ? record_with_deadline(copy, true, deadline_ms) : copy;
 }
 
-/* Redis can't copy a vector set, which is a module's value there. Where it may read the effect,
- * as a replica or from an append-only file, that is the value. */
+/* Redis can't copy a vector set, which is a module's value there. So its replicas and the
+ * append-only file get a RESTORE. */
 static void propagate_copy(struct command_context *context, const struct key *target,
                            const struct record *copy) {
     const struct data_type *type = databases_type(context->databases, copy);

@@ -1,34 +1,16 @@
 """Once a node has shown or acknowledged a change, all later commands behave accordingly (adr/0127)."""
-import pathlib
 from typing import Any
 
 import pytest
 
-from harness import Lab, Node, run, wait_for
+from harness import Lab, Node, wait_for
 from in_sync import pairs
+from preload import StuckDisk
 from resp import Connection, ReplyError, encode
 
 pytestmark = pytest.mark.parametrize('log', ['yes', 'no'], ids=['log', 'gossip'])
 KEY = '3560'  # Its slot is 0.
 Words = tuple[str | int, ...]
-
-# A sync of nodes.conf hangs while the node's folder has the file `stuck`. A new role is applied only after that sync.
-STUCK_DISK = r'''
-#define _GNU_SOURCE
-#include <stdio.h>
-#include <string.h>
-#include <sys/syscall.h>
-#include <unistd.h>
-static int sync_late(long call, int fd) {
-    char link[64], path[512] = "";
-    snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
-    if (readlink(link, path, sizeof(path) - 1) > 0 && strstr(path, ".raft") == NULL)
-        for (int i = 0; i < 12000 && access("stuck", F_OK) == 0; i++) usleep(10000);
-    return syscall(call, fd);
-}
-int fsync(int fd) { return sync_late(SYS_fsync, fd); }
-int fdatasync(int fd) { return sync_late(SYS_fdatasync, fd); }
-'''
 
 
 def options(log: str) -> dict[str, Any]:
@@ -53,23 +35,16 @@ def says_primary(node: Node) -> dict[str, bool]:
             'REPLICAS': not isinstance(replicas, ReplyError)}
 
 
-def test_a_demotion_that_waits_for_the_disk_is_not_shown(
-        lab: Lab, log: str, workers: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    library = f'{lab.folder}/stuck.so'
-    run('cc', '-shared', '-fPIC', '-x', 'c', '-o', library, '-', stdin=STUCK_DISK)
-    with monkeypatch.context() as patch:
-        patch.setenv('LD_PRELOAD', library)
-        patch.setenv('ASAN_OPTIONS', 'verify_asan_link_order=0', prepend=':')
-        cluster = lab.cluster(3, 1, options(log), workers=workers)
+def test_a_demotion_that_waits_for_the_disk_is_not_shown(stuck_disk: StuckDisk, lab: Lab, log: str, workers: int) -> None:
+    cluster = lab.cluster(3, 1, options(log), workers=workers)
     primary = cluster.owner_of(0)
-    stuck = pathlib.Path(primary.folder, 'stuck')
-    stuck.touch()
+    stuck_disk.hold('sync', f'{primary.folder}/nodes.conf.[lt]*')  # .latest and .tmp, but not the metadata log's .raft.
     with cluster.replica_of(primary).connect() as successor:
         successor.send('CLUSTER', 'FAILOVER', 'TAKEOVER')
         wait_for(lambda: 'myself as a replica' in primary.log_text(), 'the bus has decided')
         said = says_primary(primary)
         assert all(said.values()), said
-        stuck.unlink()
+        stuck_disk.release()
         assert successor.read() == b'OK'
     wait_for(lambda: not all(says_primary(primary).values()), 'a command shows the demotion', every=0)
     said = says_primary(primary)
