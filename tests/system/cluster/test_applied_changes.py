@@ -1,9 +1,10 @@
 """Once a node has shown or acknowledged a change, all later commands behave accordingly (adr/0127)."""
+import pathlib
 from typing import Any
 
 import pytest
 
-from harness import Lab, Node, wait_for
+from harness import Cluster, Lab, Node, wait_for
 from in_sync import pairs
 from preload import StuckDisk
 from resp import Connection, ReplyError, encode
@@ -36,8 +37,13 @@ def says_primary(node: Node) -> dict[str, bool]:
 
 
 def test_a_demotion_that_waits_for_the_disk_is_not_shown(stuck_disk: StuckDisk, lab: Lab, log: str, workers: int) -> None:
-    cluster = lab.cluster(3, 1, options(log), workers=workers)
+    nodes = [lab.cluster_node(options(log), workers=workers, start=False) for _ in range(6)]
+    # The smallest id founds and leads the log. A follower might hear of the new epoch first, and fall silent over saving that.
+    pathlib.Path(nodes[0].folder, 'nodes.conf').write_text(
+        f'{1:040} :0@0 myself,master - 0 0 0 connected\nvars currentEpoch 0 lastVoteEpoch 0\n')
+    cluster = Cluster([node.start() for node in nodes]).create(1)
     primary = cluster.owner_of(0)
+    cluster.wait_applied(cluster_log_leader=primary.id if log == 'yes' else 'none')
     stuck_disk.hold('sync', f'{primary.folder}/nodes.conf.[lt]*')  # .latest and .tmp, but not the metadata log's .raft.
     with cluster.replica_of(primary).connect() as successor:
         successor.send('CLUSTER', 'FAILOVER', 'TAKEOVER')
