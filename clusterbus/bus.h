@@ -746,6 +746,7 @@ struct bus_log_view {
     struct node_id leader;
     uint32_t voter_count;
     uint32_t reachable_voter_count;
+    uint32_t own_weight, reachable_weight, total_weight; /* A majority has more than half. */
     bool is_write_failing;
     uint64_t sent, received; /* Messages, */
     uint64_t sent_bytes, received_bytes;

@@ -112,7 +112,7 @@ void fixture_commit(struct fixture *fixture, enum topology_entry_kind kind, char
                     bool flag);
 struct fixture_entry {
     enum topology_entry_kind kind;
-    char node, other;
+    char node, other; /* With '?' as the other, the entry can't be decoded. */
     bool flag;
 };
 /* The same for several entries in one message. */

@@ -83,6 +83,7 @@ static struct raft_message raft_message_of(char sender, enum raft_message_type t
     for (int i = 0; i < 3; i++)
         message.snapshot.voters.ids[i] =
             (struct raft_id){fixture_id((char)('b' + i)), (uint64_t)('b' + i)};
+    memset(message.snapshot.voters.weights, RAFT_WEIGHT_PLAIN, 3);
     return message;
 }
 
@@ -121,6 +122,7 @@ void fixture_commit_all(struct fixture *fixture, const struct fixture_entry *lis
         entry.incarnation += entry.kind == TOPOLOGY_RESTART && list[i].node != 'a';
         buffer_clear(&command);
         topology_entry_encode(&entry, &command);
+        if (list[i].other == '?') buffer_append_u8(&command, 0);
         raft_entry_encode(&(struct raft_entry){1, RAFT_ENTRY_COMMAND, buffer_view(&command)},
                           &entries);
     }

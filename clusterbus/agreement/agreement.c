@@ -82,6 +82,7 @@ void agreement_note_status(struct bus *bus, struct node *sender,
     if (told.flags & WIRE_LOG_RELEASES && agreement->is_current && bus->answered_ping_ms != 0)
         its->released_ms = bus->answered_ping_ms;
     ending_note_status(bus, sender);
+    members_note_status(bus, sender);
     if (!(told.flags & WIRE_LOG_HAS_LEADER)) log_serve(bus, sender);
     bus->log.is_due |= told.consent != 0 || node_same_shard(sender, bus->myself) ||
                        (agreement->is_current && !its->is_member);
@@ -126,7 +127,7 @@ void agreement_note_closed(struct bus *bus, struct node *node, bool was_answered
     if (!i_am_bound(bus)) return;
     if (is_mate && was_answered && node->out_link == NULL && node->ip[0] != '\0')
         link_dial(bus, node);
-    bus->log.is_due |= is_mate || node->log.is_voter;
+    bus->log.is_due |= is_mate || node->log.vote_weight > 0;
 }
 
 void agreement_note_written(struct bus *bus, bool has_failed) {
@@ -154,18 +155,22 @@ static void tell_raft_members(struct bus *bus) {
     mem_free(ids);
 }
 
+/* It chooses voters among the nodes that say that they hold the log and can write it. */
+static void tell_leader(struct bus *bus) {
+    const struct node *leader = node_find(bus, &bus->agreement->log.leader);
+    if (leader != NULL && node_is_reachable(leader))
+        message_send_gossip(bus, leader->out_link, WIRE_PONG);
+}
+
 static void become_current(struct bus *bus) {
     struct agreement *agreement = bus->agreement;
-    const struct node *leader = node_find(bus, &agreement->log.leader);
     if (agreement->is_joining)
         bus_log(bus, LOG_LEVEL_NOTICE, "The metadata log is in force, generation %llu.",
                 (unsigned long long)bus->log.status.generation);
     agreement->is_current = true;
     agreement->is_joining = agreement->serves_alone = false;
-    agreement->admitted_ms = 0;
-    /* It chooses voters among the nodes that say that they hold the log. */
-    if (leader != NULL && node_is_reachable(leader))
-        message_send_gossip(bus, leader->out_link, WIRE_PONG);
+    agreement->admitted_ms = bus->log.forgotten_index = 0;
+    tell_leader(bus);
 }
 
 /* As if the process had restarted: its RESTART entry leaves the shard without a primary, and the
@@ -241,14 +246,18 @@ static void update_flags(struct bus *bus, bool is_shown) {
     if (ending_is_stuck(bus)) flags |= WIRE_LOG_IS_STUCK;
     if (agreement->is_joining) flags |= WIRE_LOG_IS_JOINING;
     if (bus->facts.awaits_proof_mono_ms != 0) flags |= WIRE_LOG_NEEDS_SNAPSHOT;
+    if (!log_can_write(bus)) flags |= WIRE_LOG_CANNOT_WRITE;
     if (i_lead(bus))
         flags |= WIRE_LOG_LEADS;
     else if (is_shown && candidacy_may_stand(bus))
         flags |= WIRE_LOG_MAY_STAND;
     bool begins_to_lead = (flags & ~bus->log.status.flags & WIRE_LOG_LEADS) != 0;
+    bool has_disk_news = ((flags ^ bus->log.status.flags) & WIRE_LOG_CANNOT_WRITE) != 0;
     /* Only together: a candidate reads the flags as this node's answer to that entry. */
     bus->log.status.flags = flags;
     bus->log.status.applied_index = agreement->log.applied_index;
+    bus->log.knows_all_members = is_shown && !agreement->lacks_nodes;
+    if (has_disk_news) tell_leader(bus);
     if (begins_to_lead) message_broadcast_pong(bus, true); /* See has_reached_term. */
 }
 
@@ -268,6 +277,7 @@ void agreement_end_step(struct bus *bus) {
     /* Without mates and slots a node has left its cluster: see cluster_id_run. */
     if (bus->gossip->cluster.id == 0 && bus->table->count == 1 && bus->log.status.ended != 0)
         log_reset(bus);
+    ending_defend_slots(bus);
     if (!i_am_bound(bus)) founding_run(bus);
     bool is_shown = i_am_bound(bus) && run_log(bus);
     if (i_am_bound(bus)) log_show_voters(bus);
@@ -286,6 +296,6 @@ void agreement_end_step(struct bus *bus) {
     requests_run(bus);
     in_sync_publish(bus);
     bus->log.is_due = false;
-    if (log_is_leader(bus) && bus->agreement->is_current) members_choose_voters(bus);
+    if (log_is_leader(bus) && bus->agreement->is_current) voting_run(bus);
     if (bus->log.is_due) bus_tick_at(bus, bus->now_ms + 1);
 }

@@ -44,8 +44,11 @@ struct log_driver {
     struct node_id leader;
     uint64_t leaderless_ms; /* Since when no leader is known; 0: one is. */
     uint64_t barrier_id;    /* See log_send_barrier; 0: none is under way. */
+    uint64_t barrier_ms;
     struct proposal proposals[PROPOSER_COUNT];
     uint64_t applied_bytes; /* Of the entries since this node last made a snapshot. */
+    bool is_unreadable;     /* A committed entry or a snapshot could not be decoded. */
+    uint64_t writing_ms;    /* When the last write began. */
     uint32_t running_writes;
     uint32_t void_writes;     /* Of those, the ones of a Raft server that was reset. */
     struct buffer last_state; /* LOG_MESSAGE_LAST_STATE of the log that has ended last. */
@@ -126,7 +129,7 @@ struct requests {
     struct request *first, *last;
     uint32_t count;
     uint64_t last_ticket;
-    uint64_t released_ms; /* When bus->slot_state->released last grew; 0: it is empty. */
+    uint64_t released_ms; /* When bus->log.released last grew; 0: it is empty. */
     bool wants_acks;
 };
 
@@ -142,7 +145,8 @@ struct agreement {
     /* It has been free, or forgotten, since it last was current. Its own tables count for now. */
     bool is_joining;
     uint64_t admitted_ms;   /* When a joining node first saw itself in the view. */
-    bool serves_alone;      /* It has restarted as a primary, and most voters are dead. */
+    bool serves_alone;      /* It has restarted as a primary, and most voters are gone. */
+    bool owes_epoch;        /* See ending_defend_slots. */
     bool wants_new_shard;   /* REPLICATE NO ONE was proposed. */
     bool had_moves;         /* In the view that was shown last. */
     bool lacks_nodes;       /* Gossip did not know all members when it last showed the view. */
@@ -194,6 +198,10 @@ static inline struct topology_entry entry_of(const struct bus *bus, enum topolog
                                    .position = {is_guessed ? 0 : status->term, status->offset}};
 }
 
+static inline uint64_t file_of(const struct bus *bus, const struct node *node) {
+    return node == bus->myself ? bus->log.status.file_id : node->log.told.file_id;
+}
+
 /* NULL counts as gone. */
 static inline bool node_is_gone(const struct node *node) {
     return node == NULL || node_refuses(node) ||
@@ -221,12 +229,15 @@ void log_on_written(struct bus *bus, bool has_failed);
 enum topology_verdict log_propose(struct bus *bus, enum proposer proposer,
                                   struct topology_entry *entry);
 /* Proposes an entry that changes nothing. When `barrier_id` is 0 again, this node has applied all
- * that was committed before. It may get lost, and is not sent without a leader. */
-void log_send_barrier(struct bus *bus);
+ * that was committed before. It may get lost. False: there is no leader to send it to. */
+bool log_send_barrier(struct bus *bus);
+void log_repeat_barrier(struct bus *bus);
+bool log_can_write(const struct bus *bus);
 uint32_t log_election_ms(const struct bus *bus);
 bool log_is_leader(const struct bus *bus);
 bool log_has_leader(const struct bus *bus); /* Also one that only other nodes can reach. */
 void log_watch_leader(struct bus *bus);
+void log_note_forgotten(struct bus *bus, uint64_t index);
 void log_show_voters(struct bus *bus);
 /* Helps a node that has no leader. */
 void log_serve(struct bus *bus, const struct node *node);
@@ -245,12 +256,22 @@ struct topology_position position_now(const struct bus *bus);
 
 void projection_run(struct bus *bus); /* Makes gossip's tables show the view. */
 
+/* ---- voting.c ---- */
+
+struct raft_voters voting_first_voters(const struct bus *bus);
+void voting_run(struct bus *bus); /* On the leader. The view may change. */
+
 /* ---- founding.c ---- */
 
 void founding_run(struct bus *bus);     /* On a free node. */
 void founding_prepare(struct bus *bus); /* While the view is in that phase. */
-/* The server with which a node is a voter or may become one. */
-struct raft_candidate founding_candidate(const struct bus *bus, const struct node *node);
+
+/* ---- last_copy.c ---- */
+
+/* The primary has failed since the request came, so this replica must not leave its shard. */
+bool last_copy_forbids(const struct bus *bus, const struct request *request);
+/* A member of the shard to which this replica must return; NULL: the view may be shown. */
+const struct topology_member *last_copy_way_back(const struct bus *bus);
 
 /* ---- ending.c ---- */
 
@@ -258,6 +279,9 @@ void ending_note_status(struct bus *bus, const struct node *sender);
 void ending_on_last_state(struct bus *bus, struct bytes message);
 bool ending_is_stuck(const struct bus *bus);
 void ending_run(struct bus *bus);
+/* An operator goes on without the log's majority. */
+void ending_force(struct bus *bus, uint64_t generation);
+void ending_defend_slots(struct bus *bus);
 
 /* ---- members.c ---- */
 
@@ -265,7 +289,7 @@ void ending_run(struct bus *bus);
 bool members_take_place(struct bus *bus);
 bool members_may_serve_alone(const struct bus *bus);
 void members_admit(struct bus *bus);
-void members_choose_voters(struct bus *bus); /* On the leader. The view may change. */
+void members_note_status(struct bus *bus, const struct node *sender);
 
 /* ---- in_sync.c ---- */
 
@@ -307,6 +331,7 @@ struct request {
     bool has_asked;         /* For that. */
     bool awaits_replicas;
     bool has_sent_barrier;
+    bool had_primary; /* This replica's primary was alive when the command came. */
     bool is_proposed;
     enum topology_verdict verdict; /* Of its last entry. */
 };

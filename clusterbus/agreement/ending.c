@@ -33,10 +33,32 @@ void ending_note_status(struct bus *bus, const struct node *sender) {
 }
 
 static void finish(struct bus *bus, uint64_t generation, const char *why) {
-    if (bus->agreement->is_current && bus->agreement->log.is_changed &&
-        !candidacy_must_decline(bus))
+    struct agreement *agreement = bus->agreement;
+    const struct topology *view = agreement->log.view;
+    if (agreement->is_current && agreement->log.is_changed && !candidacy_must_decline(bus) &&
+        last_copy_way_back(bus) == NULL)
         projection_run(bus);
+    bool is_forced = view != NULL && bus->gossip->current_epoch >= view->epoch + EPOCH_LEAP / 2;
+    agreement->owes_epoch = is_forced && node_is_voting(bus, bus->myself) && !log_has_leader(bus);
     log_end(bus, generation, why);
+}
+
+void ending_force(struct bus *bus, uint64_t generation) {
+    epoch_leap(bus);
+    bus->agreement->owes_epoch = node_is_voting(bus, bus->myself);
+    log_end(bus, generation, "it has no majority, and the operator goes on without");
+}
+
+/* The side that an operator has given up may still elect a replica of this primary. So a primary that
+ * serves on the operator's side takes an epoch from after the leap, as a promoted replica does. */
+void ending_defend_slots(struct bus *bus) {
+    struct agreement *agreement = bus->agreement;
+    if (!agreement->owes_epoch) return;
+    agreement->owes_epoch = !i_am_bound(bus) && node_is_voting(bus, bus->myself) &&
+                            (!bus->gossip->state.is_ok || state_misses_replica(bus));
+    if (!agreement->owes_epoch || !bus->gossip->state.is_ok) return;
+    agreement->owes_epoch = false;
+    if (epoch_bump(bus)) message_broadcast_pong(bus, false);
 }
 
 void ending_on_last_state(struct bus *bus, struct bytes message) {
@@ -75,18 +97,40 @@ bool ending_is_stuck(const struct bus *bus) {
     const struct raft_voters *voters = &raft_stored_view(bus->agreement->log.raft)->entries.voters;
     uint32_t left = 0;
     for (uint32_t i = 0; i < voters->count; i++)
-        left += !is_lost(bus, &voters->ids[i]);
-    return left <= voters->count / 2;
+        left |= (uint32_t)!is_lost(bus, &voters->ids[i]) << i;
+    return !raft_voters_is_majority(voters, left);
 }
 
-/* Each member has said so while this node had no leader. */
+static bool is_silent(const struct node *node) {
+    return node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED) && node->log.told_ms == 0;
+}
+
+/* As after a restore from a backup: most primaries answer, and no node that answers holds a log. The
+ * silent nodes could hold one, so where writes are confirmed they must be at most half of all. */
+static bool is_restored(const struct bus *bus) {
+    uint32_t nodes = 0;
+    uint32_t primaries = 0;
+    for (uint32_t i = 0; i < bus->table->count; i++) {
+        const struct node *node = bus->table->nodes[i];
+        if (is_silent(node) || node_is(node, BUS_NODE_HANDSHAKE)) continue;
+        if ((i == 0 ? bus->log.status.nonce : node->log.told.nonce) != 0) return false;
+        nodes++;
+        primaries += node_is_voting(bus, node);
+    }
+    return primaries >= bus_quorum(bus) &&
+           (nodes * 2 >= bus->table->count || (nodes > 1 && !bus->facts.confirms_some));
+}
+
+/* Each member has said so while this node had no leader. A restored cluster may lack some. */
 static bool are_all_stuck(struct bus *bus) {
     const struct log_driver *log = &bus->agreement->log;
     uint64_t since_ms = later_of(log->leaderless_ms, bus->agreement->started_ms);
     if (!node_id_is_zero(&log->leader) || !ending_is_stuck(bus)) return false;
+    bool may_lack_nodes = is_restored(bus);
     for (uint32_t i = 1; i < bus->table->count; i++) {
         const struct node *node = bus->table->nodes[i];
         if (node->kind == NODE_OTHER_KIND || node_is(node, BUS_NODE_HANDSHAKE)) continue;
+        if (may_lack_nodes && is_silent(node)) continue;
         if (node->log.told_ms >= since_ms && node->log.told.flags & WIRE_LOG_IS_STUCK) continue;
         if (bus->now_ms - node->log.told_ms >= BUS_TICK_MS) message_ping_if_idle(bus, node);
         return false;
@@ -128,6 +172,8 @@ void ending_run(struct bus *bus) {
     if (view != NULL && view->phase == TOPOLOGY_ENDED) {
         finish(bus, generation,
                has_other_kind(bus) ? "a member does not speak it" : "its members have agreed so");
+    } else if (agreement->log.is_unreadable) {
+        finish(bus, generation, "this node can't read it");
     } else if (!bus->config.speaks_log) {
         finish(bus, generation, "cluster-metadata-log is off");
     } else if (founding->heard_ended >= generation &&

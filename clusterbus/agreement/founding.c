@@ -13,24 +13,6 @@ static uint64_t mix(uint64_t digest, uint64_t value) {
     return digest ^ digest >> 32;
 }
 
-static uint64_t name_digest(const char *name) {
-    uint64_t digest = 0;
-    for (; name != NULL && *name != '\0'; name++)
-        digest = mix(digest, (uint8_t)*name) | 1;
-    return digest;
-}
-
-static uint64_t file_of(const struct bus *bus, const struct node *node) {
-    return node == bus->myself ? bus->log.status.file_id : node->log.told.file_id;
-}
-
-struct raft_candidate founding_candidate(const struct bus *bus, const struct node *node) {
-    return (struct raft_candidate){.id = {node->id, file_of(bus, node)},
-                                   .zone = name_digest(node->names[NAME_ZONE]),
-                                   .machine = name_digest(node->names[NAME_MACHINE]),
-                                   .is_primary = node_is_voting(bus, node)};
-}
-
 static bool has_moving_slots(const struct bus *bus) {
     return slot_map_next_open(bus->slots, 0) < BUS_SLOT_COUNT ||
            !slot_set_has_none(&bus->agreement->moving);
@@ -131,26 +113,11 @@ static struct topology *first_state(const struct bus *bus) {
     return status == STATUS_OK ? state : NULL;
 }
 
-/* The founder has to vote. It takes the place of the last choice, and the leader corrects that. */
-static struct raft_voters first_voters(const struct bus *bus) {
-    struct raft_candidate *members = mem_alloc(bus->table->count * sizeof(*members));
-    for (uint32_t i = 0; i < bus->table->count; i++)
-        members[i] = founding_candidate(bus, bus->table->nodes[i]);
-    struct raft_voters voters = {0};
-    struct raft_id next;
-    for (uint32_t i = 0; i < RAFT_VOTERS_MAX * 4; i++)
-        if (raft_voters_plan(&voters, members, bus->table->count, &next))
-            raft_voters_toggle(&voters, &next);
-    if (!raft_voters_has(&voters, &members[0].id)) voters.ids[voters.count - 1] = members[0].id;
-    mem_free(members);
-    return voters;
-}
-
 static void found(struct bus *bus) {
     struct topology *state = first_state(bus);
     if (state == NULL) return;
     struct buffer bytes = {0};
-    struct raft_voters voters = first_voters(bus);
+    struct raft_voters voters = voting_first_voters(bus);
     topology_encode(state, &bytes);
     log_step(bus, (struct raft_input){.type = RAFT_INPUT_FOUND,
                                       .generation = bus->log.status.ended + 1,

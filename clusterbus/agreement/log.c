@@ -65,10 +65,14 @@ void log_send(struct bus *bus, const struct node *to, enum log_message kind, str
 
 static void restore(struct bus *bus, struct bytes state) {
     struct log_driver *log = &bus->agreement->log;
-    topology_destroy(log->view);
-    log->view = NULL;
-    if (topology_decode(state, &log->view) != STATUS_OK)
+    struct topology *view = NULL;
+    log->is_unreadable = topology_decode(state, &view) != STATUS_OK;
+    if (log->is_unreadable) {
         bus_log(bus, LOG_LEVEL_WARNING, "The metadata log has a state that this node can't read.");
+        return;
+    }
+    topology_destroy(log->view);
+    log->view = view;
     memset(log->proposals, 0, sizeof(log->proposals));
     log->is_changed = true;
 }
@@ -77,7 +81,14 @@ static void apply(struct bus *bus, uint64_t index, struct bytes bytes) {
     struct log_driver *log = &bus->agreement->log;
     struct topology_entry entry;
     log->applied_bytes += bytes.len;
-    if (log->view == NULL || topology_entry_decode(bytes, &entry) != STATUS_OK) return;
+    if (log->view == NULL || log->is_unreadable) return;
+    if (topology_entry_decode(bytes, &entry) != STATUS_OK) {
+        bus_log(bus, LOG_LEVEL_WARNING, "This node can't read entry %llu of the metadata log.",
+                (unsigned long long)index);
+        log->is_unreadable = true;
+        log->applied_index = index - 1;
+        return;
+    }
     enum topology_verdict verdict = topology_apply(log->view, index, &entry);
     bus_log(bus, LOG_LEVEL_VERBOSE, "Metadata log entry %llu, %s of " ID_FORMAT ": %s",
             (unsigned long long)index, topology_entry_kind_text(entry.kind), entry.node.text,
@@ -101,6 +112,7 @@ static void carry_out(struct bus *bus, const struct raft_effect *effect) {
         write->log_bytes = copy;
         write->replaces_log = effect->type == RAFT_EFFECT_REPLACE_FILE;
         bus->agreement->log.running_writes++;
+        bus->agreement->log.writing_ms = bus->now_ms;
         break;
     }
     case RAFT_EFFECT_RESTORE:
@@ -136,7 +148,16 @@ static void bind_to(struct bus *bus, uint64_t generation) {
     bus_save_durably(bus);
 }
 
-static void note_view(struct bus *bus) {
+void log_note_forgotten(struct bus *bus, uint64_t index) {
+    bus_log(bus, LOG_LEVEL_WARNING,
+            "The cluster has forgotten this node. CLUSTER MEET brings it back.");
+    bus->log.forgotten_index = index;
+    bus->agreement->is_joining = true;
+    bus->agreement->is_current = false;
+    bus->log.is_due = bus->wants_state = true;
+}
+
+static void note_view(struct bus *bus, uint64_t index) {
     struct agreement *agreement = bus->agreement;
     const struct topology *view = agreement->log.view;
     const struct topology_member *me = member_of(bus, &bus->myself->id);
@@ -144,7 +165,7 @@ static void note_view(struct bus *bus) {
         bus->gossip->current_epoch = view->epoch;
         bus_save_durably(bus);
     }
-    if (agreement->is_current && me == NULL) agreement->is_joining = true;
+    if (agreement->is_current && me == NULL) log_note_forgotten(bus, index);
     if (me == NULL || me->incarnation != bus->log.status.incarnation) agreement->is_current = false;
     bus->log.is_due = true;
 }
@@ -164,8 +185,8 @@ enum status log_step(struct bus *bus, struct raft_input input) {
     struct raft_status now = raft_status(log->raft);
     if (stored->log.generation != bus->log.status.generation) bind_to(bus, stored->log.generation);
     bus->log.status.nonce = stored->log.nonce;
-    if (now.commit_index != log->applied_index) note_view(bus);
-    log->applied_index = now.commit_index;
+    if (now.commit_index != log->applied_index) note_view(bus, now.commit_index);
+    if (!log->is_unreadable) log->applied_index = now.commit_index;
     note_leader(bus, &now.leader);
     if (now.role != RAFT_LEADER) bus_tick_at(bus, now.election_at_ms);
     return status;
@@ -192,6 +213,13 @@ void log_on_written(struct bus *bus, bool has_failed) {
     }
     log_step(bus, (struct raft_input){.type = has_failed ? RAFT_INPUT_WRITE_FAILED
                                                          : RAFT_INPUT_WRITTEN});
+}
+
+bool log_can_write(const struct bus *bus) {
+    const struct log_driver *log = &bus->agreement->log;
+    bool hangs =
+        log->running_writes > 0 && watched_ms(bus, log->writing_ms) > bus->config.node_timeout_ms;
+    return !hangs && !raft_status(log->raft).is_write_failing;
 }
 
 /* ---- The leader, and nodes that can't reach it ---- */
@@ -253,20 +281,35 @@ enum topology_verdict log_propose(struct bus *bus, enum proposer proposer,
     return verdict;
 }
 
-void log_send_barrier(struct bus *bus) {
+static bool propose_barrier(struct bus *bus) {
     struct log_driver *log = &bus->agreement->log;
     struct buffer bytes = {0};
     /* Every release passes over the FORGET of a node that does not exist. */
     struct topology_entry entry = {.kind = TOPOLOGY_FORGET, .seen_index = log->applied_index};
     rng_hex(bus->rng, entry.node.text, NODE_ID_LENGTH);
-    log->barrier_id = entry.request_id = rng_next(bus->rng) | 1;
+    entry.request_id = log->barrier_id;
     topology_entry_encode(&entry, &bytes);
-    if (!send_proposal(bus, buffer_view(&bytes))) log->barrier_id = 0;
+    bool is_sent = send_proposal(bus, buffer_view(&bytes));
     buffer_deinit(&bytes);
+    log->barrier_ms = bus->now_ms;
+    return is_sent;
+}
+
+bool log_send_barrier(struct bus *bus) {
+    bus->agreement->log.barrier_id = rng_next(bus->rng) | 1;
+    if (propose_barrier(bus)) return true;
+    bus->agreement->log.barrier_id = 0;
+    return false;
+}
+
+void log_repeat_barrier(struct bus *bus) {
+    const struct log_driver *log = &bus->agreement->log;
+    if (log->barrier_id != 0 && bus->now_ms - log->barrier_ms >= REPEAT_MS) propose_barrier(bus);
 }
 
 static void compact(struct bus *bus) {
     struct buffer state = {0};
+    if (bus->agreement->log.is_unreadable) return;
     bus->agreement->log.applied_bytes = 0;
     topology_encode(bus->agreement->log.view, &state);
     log_step(bus, (struct raft_input){.type = RAFT_INPUT_COMPACT, .bytes = buffer_view(&state)});
@@ -302,6 +345,8 @@ void log_serve(struct bus *bus, const struct node *node) {
     const struct log_driver *log = &bus->agreement->log;
     const struct wire_log_status *told = &node->log.told;
     if (log_is_leader(bus)) {
+        /* After a downgrade it can't read past sets of voters. A snapshot has only the last. */
+        if (!(told->flags & WIRE_LOG_KNOWS_WEIGHTS)) compact(bus);
         log_step(bus, (struct raft_input){.type = RAFT_INPUT_LINK_UP, .node = node->id});
     } else if (bus->agreement->is_current && !node_id_is_zero(&log->leader) &&
                told->flags & WIRE_LOG_NEEDS_RELAY && node->log.is_member &&
@@ -313,14 +358,19 @@ void log_serve(struct bus *bus, const struct node *node) {
 
 void log_show_voters(struct bus *bus) {
     const struct raft_voters *voters = &raft_stored_view(bus->agreement->log.raft)->entries.voters;
-    bus->wants_state |= bus->log.voter_count != voters->count;
-    bus->log.voter_count = voters->count;
+    uint32_t total_weight = 0;
     for (uint32_t i = 0; i < bus->table->count; i++)
-        bus->table->nodes[i]->log.is_voter = false;
+        bus->table->nodes[i]->log.vote_weight = 0;
     for (uint32_t i = 0; i < voters->count; i++) {
         struct node *node = node_find(bus, &voters->ids[i].node);
-        if (node != NULL) node->log.is_voter = true;
+        if (node != NULL) node->log.vote_weight = voters->weights[i];
+        total_weight += voters->weights[i];
     }
+    /* Without a leader, mere time can make a primary stop: see hears_majority. */
+    bus->wants_state |=
+        bus->log.total_weight != total_weight || bus->agreement->log.leaderless_ms != 0;
+    bus->log.voter_count = voters->count;
+    bus->log.total_weight = total_weight;
 }
 
 /* ---- The end of a log ---- */
@@ -350,7 +400,9 @@ static void set_free(struct bus *bus, uint64_t ended) {
             .told = its->told, .told_ms = its->told_ms, .told_shard = its->told_shard};
     }
     log_step(bus, (struct raft_input){.type = RAFT_INPUT_END, .generation = ended});
-    bus->log.voter_count = 0;
+    bus->log.voter_count = bus->log.total_weight = 0;
+    bus->log.forgotten_index = 0;
+    log->is_unreadable = bus->log.knows_all_members = false;
     bus->log.is_due = bus->wants_state = true;
     bus->version++;
     effects_add(bus->out, BUS_EFFECT_MOVE_ENDED);

@@ -1,10 +1,8 @@
-/* Who is in the log: this process after its start or admission, new nodes, and the voters. */
+/* Who is in the log: this process after its start or admission, and new nodes. */
 #include "clusterbus/agreement/agreement_internal.h"
-#include "server/base/mem.h"
 
 #define JOIN_MIN_MS 5000u
 #define ALONE_MS 2000u
-#define RETURN_MS 2000u /* A voter that refuses connections may be restarting. */
 
 /* ---- This process ---- */
 
@@ -17,27 +15,76 @@ static bool is_alone_in_shard(const struct bus *bus) {
     return count == 1;
 }
 
+static uint64_t join_limit_ms(const struct bus *bus) {
+    return later_of(bus->config.node_timeout_ms, JOIN_MIN_MS);
+}
+
+/* Whether a joining node may take slots from this shard. A new node with such slots gets in only
+ * after an operator has freed them. A forgotten one must not displace its successor. */
+static bool is_abandoned(const struct bus *bus, uint16_t shard) {
+    const struct topology *view = bus->agreement->log.view;
+    if (bus->log.forgotten_index != 0 && !node_id_is_zero(&view->shards[shard].primary))
+        return false;
+    for (uint32_t i = 0; i < view->member_count; i++) {
+        if (view->members[i].shard != shard) continue;
+        const struct node *node = node_find(bus, &view->members[i].id);
+        if (node == bus->myself || (!node_is_gone(node) && node->data_received_ms != 0))
+            return false;
+    }
+    return true;
+}
+
+static bool brings_slots(struct bus *bus) {
+    const struct topology *view = bus->agreement->log.view;
+    struct topology_entry entry = entry_of(bus, TOPOLOGY_ADD_SLOTS);
+    entry.other = bus->myself->id;
+    uint16_t owner = TOPOLOGY_NO_SHARD;
+    bool is_free = true;
+    for (uint16_t slot = 0; slot < BUS_SLOT_COUNT; slot++) {
+        if (slot_map_owner(bus->slots, slot) != bus->myself->member) continue;
+        if (view->owners[slot] != owner) {
+            owner = view->owners[slot];
+            is_free = owner == TOPOLOGY_NO_SHARD || is_abandoned(bus, owner);
+        }
+        if (!is_free) continue;
+        slot_set_add(&entry.slots, slot);
+        if (owner != TOPOLOGY_NO_SHARD) entry.kind = TOPOLOGY_ASSIGN_SLOTS;
+    }
+    if (slot_set_has_none(&entry.slots)) return false;
+    /* Gossip needs time to show the owners that are alive. */
+    if (entry.kind == TOPOLOGY_ASSIGN_SLOTS &&
+        watched_ms(bus, bus->agreement->admitted_ms) < join_limit_ms(bus) / 2)
+        return true;
+    return log_propose(bus, PROPOSER_SELF, &entry) == TOPOLOGY_VALID;
+}
+
+static bool proposes_to_follow(struct bus *bus, const struct node_id *other) {
+    struct topology_entry entry = entry_of(bus, TOPOLOGY_REPLICATE);
+    entry.other = *other;
+    enum topology_verdict verdict = log_propose(bus, PROPOSER_SELF, &entry);
+    return verdict == TOPOLOGY_VALID || verdict == TOPOLOGY_UNKNOWN_NODE;
+}
+
 /* Every node is admitted as an empty primary. True while it proposes the role or the slots that it
  * had before. */
 static bool brings_own_state(struct bus *bus) {
-    const struct topology *view = bus->agreement->log.view;
     const struct node *primary = bus->myself->primary;
-    struct topology_entry entry =
-        entry_of(bus, primary != NULL ? TOPOLOGY_REPLICATE : TOPOLOGY_ADD_SLOTS);
-    if (primary != NULL) entry.other = primary->id;
-    for (uint16_t slot = 0; slot < BUS_SLOT_COUNT && primary == NULL; slot++)
-        if (view->owners[slot] == TOPOLOGY_NO_SHARD &&
-            slot_map_owner(bus->slots, slot) == bus->myself->member)
-            slot_set_add(&entry.slots, slot);
-    if (primary == NULL && slot_set_has_none(&entry.slots)) return false;
-    enum topology_verdict verdict = log_propose(bus, PROPOSER_SELF, &entry);
-    return verdict == TOPOLOGY_VALID || verdict == TOPOLOGY_UNKNOWN_NODE;
+    return primary != NULL ? proposes_to_follow(bus, &primary->id) : brings_slots(bus);
+}
+
+/* The leader sends nothing to a node that it has forgotten, but everybody still answers its pings. */
+void members_note_status(struct bus *bus, const struct node *sender) {
+    struct agreement *agreement = bus->agreement;
+    const struct wire_log_status *told = &sender->log.told;
+    if (told->flags & WIRE_LOG_NOT_A_MEMBER && !agreement->is_joining &&
+        told->nonce == bus->log.status.nonce && told->applied_index > agreement->log.applied_index)
+        log_note_forgotten(bus, told->applied_index);
 }
 
 bool members_take_place(struct bus *bus) {
     struct agreement *agreement = bus->agreement;
     const struct topology_member *me = member_of(bus, &bus->myself->id);
-    if (me == NULL) return false;
+    if (me == NULL || agreement->log.applied_index < bus->log.forgotten_index) return false;
     bool is_other_shard = !node_id_equal(&my_shard(bus)->id, &bus->myself->shard_id);
     if (me->incarnation != bus->log.status.incarnation) {
         bool was_reset = agreement->is_joining && i_am_primary(bus) && is_other_shard;
@@ -49,6 +96,14 @@ bool members_take_place(struct bus *bus) {
         log_propose(bus, PROPOSER_SELF, &entry);
         return false;
     }
+    const struct topology_member *way_back = last_copy_way_back(bus);
+    if (way_back != NULL && proposes_to_follow(bus, &way_back->id)) {
+        if (agreement->is_current)
+            bus_log(bus, LOG_LEVEL_WARNING,
+                    "Staying in this shard: the order to leave it was committed too late.");
+        agreement->is_current = false;
+        return false;
+    }
     /* It may have been forgotten and admitted again, and have seen neither. */
     if (is_other_shard && !i_am_primary(bus) && !agreement->wants_new_shard &&
         is_alone_in_shard(bus)) {
@@ -57,12 +112,11 @@ bool members_take_place(struct bus *bus) {
     }
     if (!agreement->is_joining) return true;
     if (agreement->admitted_ms == 0) agreement->admitted_ms = bus->now_ms;
-    uint64_t limit_ms = later_of(bus->config.node_timeout_ms, JOIN_MIN_MS);
-    return watched_ms(bus, agreement->admitted_ms) > limit_ms || !brings_own_state(bus);
+    return watched_ms(bus, agreement->admitted_ms) > join_limit_ms(bus) || !brings_own_state(bus);
 }
 
-/* Redis would serve here, and nobody can be elected in this primary's place: most voters refuse
- * connections, and no node tells of any change since it went down. It confirms nothing. */
+/* Redis would serve here, and nobody was elected in this primary's place: most voters are gone, all
+ * its replicas answer, and no node tells of any change since it went down. It confirms nothing. */
 bool members_may_serve_alone(const struct bus *bus) {
     const struct agreement *agreement = bus->agreement;
     if (!i_am_primary(bus) || agreement->is_joining || bus->facts.confirms_some ||
@@ -70,15 +124,16 @@ bool members_may_serve_alone(const struct bus *bus) {
         bus->gossip->current_epoch != agreement->started_epoch)
         return false;
     if (agreement->serves_alone) return true;
-    uint32_t dead = 0;
+    uint32_t gone_weight = 0;
     for (uint32_t i = 1; i < bus->table->count; i++) {
         const struct node *node = bus->table->nodes[i];
         if (bus->gossip->data.awaits_successor && node->primary == bus->myself &&
             node->repl_offset > bus->elections->successor.loaded_offset)
             return false;
-        dead += node->log.is_voter && node_refuses(node);
+        if (node_is_gone(node)) gone_weight += node->log.vote_weight;
     }
-    return dead > bus->log.voter_count / 2 && bus->now_ms - agreement->started_ms >= ALONE_MS;
+    return gone_weight > bus->log.total_weight / 2 && !state_misses_replica(bus) &&
+           bus->now_ms - agreement->started_ms >= ALONE_MS;
 }
 
 /* ---- Other nodes ---- */
@@ -120,34 +175,4 @@ void members_admit(struct bus *bus) {
         node->log.is_introduced = true;
         if (log_propose(bus, PROPOSER_MEMBERS, &entry) == TOPOLOGY_VALID) return;
     }
-}
-
-/* False: nothing is known of the member's file. */
-static bool find_candidate(const struct bus *bus, const struct node_id *id,
-                           struct raft_candidate *out) {
-    const struct raft_voters *voters = &raft_stored_view(bus->agreement->log.raft)->entries.voters;
-    const struct node *node = node_find(bus, id);
-    int seat = raft_voters_find(voters, id);
-    *out = node != NULL ? founding_candidate(bus, node) : (struct raft_candidate){0};
-    if (out->id.file_id == 0 && seat >= 0) out->id = voters->ids[seat];
-    if (node == NULL || node == bus->myself) return out->id.file_id != 0;
-    bool is_restarting = !node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED | BUS_NODE_NOADDR) &&
-                         watched_ms(bus, node->data_received_ms) < RETURN_MS;
-    out->is_gone = raft_voters_has(voters, &out->id)
-                       ? node_is_gone(node) && !is_restarting
-                       : node_is_gone(node) || node->log.told.nonce != bus->log.status.nonce;
-    return out->id.file_id != 0;
-}
-
-void members_choose_voters(struct bus *bus) {
-    const struct topology *view = bus->agreement->log.view;
-    struct raft_candidate *members = mem_alloc(view->member_count * sizeof(*members));
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < view->member_count; i++)
-        count += find_candidate(bus, &view->members[i].id, &members[count]);
-    struct raft_input change = {.type = RAFT_INPUT_TOGGLE_VOTER};
-    const struct raft_voters *voters = &raft_stored_view(bus->agreement->log.raft)->entries.voters;
-    bool is_needed = raft_voters_plan(voters, members, count, &change.server);
-    mem_free(members);
-    if (is_needed) log_step(bus, change);
 }

@@ -97,15 +97,43 @@ static enum bus_result forget(struct bus *bus, struct request *request) {
     if (member_of(bus, &request->node) == NULL)
         return request->is_proposed ? BUS_OK : command_run(bus, &request->command);
     struct topology_entry entry = {.kind = TOPOLOGY_FORGET, .node = request->node};
-    enum bus_result result = node_find(bus, &request->node) != NULL ? check(bus, request) : BUS_OK;
-    return result != BUS_OK ? result : propose(bus, request, &entry);
+    const struct node *node = node_find(bus, &request->node);
+    enum bus_result result = node != NULL ? check(bus, request) : BUS_OK;
+    if (result != BUS_OK) return result;
+    /* One node's FORGET counts for all, and would depose a primary that still takes writes. */
+    if (!request->is_proposed && !node_is_gone(node) && node_is_voting(bus, node)) {
+        if (node->answered_ms >= request->since_ms) return refuse(bus, TOPOLOGY_STILL_NEEDED);
+        message_ping_if_idle(bus, node);
+        if (watched_ms(bus, request->since_ms) < BARRIER_MAX_MS) return BUS_PENDING;
+    }
+    return propose(bus, request, &entry);
+}
+
+/* A proposal can't be taken back. So a replica proposes to leave its shard only once the voters have
+ * committed something since the command came. */
+static enum bus_result leave_shard(struct bus *bus, struct request *request,
+                                   struct topology_entry *entry) {
+    if (!i_am_primary(bus) && !is_so(bus, entry)) {
+        if (last_copy_forbids(bus, request)) return refuse(bus, TOPOLOGY_STILL_NEEDED);
+        if (!request->has_sent_barrier) request->has_sent_barrier = log_send_barrier(bus);
+        log_repeat_barrier(bus);
+        if (!request->has_sent_barrier || bus->agreement->log.barrier_id != 0) return BUS_PENDING;
+    }
+    return propose(bus, request, entry);
+}
+
+static enum bus_result replicate(struct bus *bus, struct request *request) {
+    struct topology_entry entry = entry_for(bus, request, TOPOLOGY_REPLICATE);
+    if (request->is_proposed && is_so(bus, &entry)) return BUS_OK;
+    enum bus_result result = check(bus, request);
+    return result != BUS_OK ? result : leave_shard(bus, request, &entry);
 }
 
 static enum bus_result replicate_no_one(struct bus *bus, struct request *request) {
     if (i_am_primary(bus)) return BUS_OK;
     struct topology_entry entry = entry_for(bus, request, TOPOLOGY_NEW_SHARD);
     bus->agreement->wants_new_shard = true;
-    return propose(bus, request, &entry);
+    return leave_shard(bus, request, &entry);
 }
 
 static enum bus_result take_over(struct bus *bus, struct request *request) {
@@ -141,9 +169,9 @@ static struct slot_set own_slots(const struct bus *bus) {
 static void mark_released(struct bus *bus, const struct slot_set *slots, bool is_released) {
     SLOT_SET_FOR_EACH (slot, slots) {
         if (is_released)
-            slot_bits_add(bus->slot_state->released, (uint16_t)slot);
+            slot_bits_add(bus->log.released, (uint16_t)slot);
         else
-            slot_bits_remove(bus->slot_state->released, (uint16_t)slot);
+            slot_bits_remove(bus->log.released, (uint16_t)slot);
     }
     if (is_released) bus->agreement->requests.released_ms = bus->now_ms;
 }
@@ -274,7 +302,7 @@ enum bus_result request_advance(struct bus *bus, struct request *request) {
     case BUS_COMMAND_FORGET:
         return forget(bus, request);
     case BUS_COMMAND_REPLICATE:
-        return plain(bus, request, TOPOLOGY_REPLICATE);
+        return replicate(bus, request);
     case BUS_COMMAND_REPLICATE_NO_ONE:
         return replicate_no_one(bus, request);
     case BUS_COMMAND_FAILOVER_TAKEOVER:

@@ -59,6 +59,7 @@ static struct request *request_create(struct bus *bus, const struct bus_command 
     *request = (struct request){.command = *command,
                                 .slots = slots_of(command),
                                 .since_ms = bus->now_ms,
+                                .had_primary = !node_is_gone(bus->myself->primary),
                                 .step = bus->agreement->step_count};
     if (range_bytes > 0) memcpy(ranges, command->ranges, range_bytes);
     if (command->node.len > 0) memcpy(text, command->node.data, command->node.len);
@@ -126,7 +127,7 @@ static enum bus_result decide(struct bus *bus, struct request *request) {
     if (generation == 0 || !gives_node_up(bus, request) ||
         watched_ms(bus, request->since_ms) < 2 * (uint64_t)log_election_ms(bus))
         return time_out(bus, request);
-    log_end(bus, generation, "it has no majority, and the operator goes on without");
+    ending_force(bus, generation);
     if (request->command.type == BUS_COMMAND_FAILOVER_TAKEOVER && i_am_primary(bus)) return BUS_OK;
     return command_run(bus, &request->command);
 }
@@ -175,6 +176,12 @@ static void answer(struct bus *bus, const struct request *request, enum bus_resu
     effect->answer_args = args;
 }
 
+static bool has_released_dead_slots(const struct bus *bus) {
+    uint32_t slot = slot_bits_next(bus->log.released, 0, true);
+    return slot < BUS_SLOT_COUNT &&
+           is_silent(node_of_member(bus, slot_map_owner(bus->slots, (uint16_t)slot)));
+}
+
 /* See delete_slots in request_entries.c. */
 static void end_release(struct bus *bus) {
     struct requests *requests = &bus->agreement->requests;
@@ -182,18 +189,19 @@ static void end_release(struct bus *bus) {
     uint8_t own[BUS_SLOT_BYTES];
     const uint8_t *owned = slot_map_bitmap_view(bus->slots, bus->myself->member);
     for (uint32_t i = 0; i < BUS_SLOT_BYTES; i++)
-        own[i] = bus->slot_state->released[i] & owned[i];
+        own[i] = bus->log.released[i] & owned[i];
     uint32_t first = slot_bits_next(own, 0, true);
     if (first < BUS_SLOT_COUNT) {
         struct slot_range range = {(uint16_t)first,
                                    (uint16_t)(slot_bits_next(own, first, false) - 1)};
         for (uint32_t slot = range.first; slot <= range.last; slot++)
-            slot_bits_remove(bus->slot_state->released, (uint16_t)slot);
+            slot_bits_remove(bus->log.released, (uint16_t)slot);
         struct bus_command command = {
             .type = BUS_COMMAND_DELSLOTS, .ranges = &range, .range_count = 1};
         requests_submit(bus, &command, true);
-    } else if (bus->now_ms - requests->released_ms > bus->config.blacklist_ttl_ms) {
-        memset(bus->slot_state->released, 0, sizeof(bus->slot_state->released));
+    } else if (bus->now_ms - requests->released_ms > bus->config.blacklist_ttl_ms &&
+               !has_released_dead_slots(bus)) {
+        memset(bus->log.released, 0, sizeof(bus->log.released));
         requests->released_ms = 0;
     }
 }

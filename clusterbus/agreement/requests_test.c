@@ -74,3 +74,24 @@ Test(requests, a_missed_slot_is_taken_although_its_source_has_a_later_epoch) {
     cr_assert_eq(fixture_owner(&f, SLOT + 1), 'd');
     fixture_end(&f);
 }
+
+Test(requests, an_unreadable_entry_ends_the_log_before_a_later_one_is_applied) {
+    struct fixture f;
+    fixture_start_with_log(&f, 'a');
+    const struct fixture_entry entries[] = {{TOPOLOGY_BUMP_EPOCH, 'b', '?', false},
+                                            {TOPOLOGY_ELECT, 'd', 'a', true}};
+    fixture_commit_all(&f, entries, ARRAY_COUNT(entries));
+    cr_assert_not(bus_is_bound(f.bus));
+    cr_assert_eq(fixture_owner(&f, 0), 'a');
+    fixture_end(&f);
+}
+
+Test(requests, a_replica_keeps_its_primary_when_an_order_to_leave_commits_late) {
+    struct fixture f;
+    struct bus_node_view me;
+    fixture_start_with_log(&f, 'd');
+    fixture_commit(&f, TOPOLOGY_REPLICATE, 'a', 'b', false);
+    cr_assert(fixture_view(&f, 'a', &me));
+    cr_assert_eq(me.primary_id.text[0], 'd');
+    fixture_end(&f);
+}

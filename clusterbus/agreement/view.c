@@ -43,15 +43,20 @@ void bus_log_view(const struct bus *bus, struct bus_log_view *out) {
         .has_leader = !node_id_is_zero(&log->leader),
         .leader = log->leader,
         .voter_count = bus->log.voter_count,
+        .own_weight = bus->myself->log.vote_weight,
+        .total_weight = bus->log.total_weight,
         .is_write_failing = raft_status(log->raft).is_write_failing,
         .sent = log->sent,
         .received = log->received,
         .sent_bytes = log->sent_bytes,
         .received_bytes = log->received_bytes,
     };
-    for (uint32_t i = 0; i < bus->table->count; i++)
-        out->reachable_voter_count +=
-            bus->table->nodes[i]->log.is_voter && !node_is_gone(bus->table->nodes[i]);
+    for (uint32_t i = 0; i < bus->table->count; i++) {
+        const struct node *node = bus->table->nodes[i];
+        if (node_is_gone(node)) continue;
+        out->reachable_voter_count += node->log.vote_weight > 0;
+        out->reachable_weight += node->log.vote_weight;
+    }
 }
 
 static const char *problem_of(const struct bus *bus, uint16_t number) {
@@ -87,7 +92,7 @@ bool bus_member_view(const struct bus *bus, const struct node_id *id, struct bus
     if (member == NULL) return false;
     const struct topology_shard *shard = &bus->agreement->log.view->shards[member->shard];
     const struct node *node = node_find(bus, id);
-    *out = (struct bus_member_view){.is_voter = node != NULL && node->log.is_voter,
+    *out = (struct bus_member_view){.is_voter = node != NULL && node->log.vote_weight > 0,
                                     .standing = standings[member->standing],
                                     .term = shard->term,
                                     .is_confirming = shard->is_confirming,

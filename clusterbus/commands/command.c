@@ -99,6 +99,16 @@ static enum bus_result replicate_no_one(struct bus *bus) {
 
 /* ---- Slots ---- */
 
+/* By gossip a node does not learn the slots of a shard that was dead when it joined, and may take
+ * them. The log tells it the owner, which must not stand in the way of that recipe. */
+static bool is_released(const struct bus *bus, uint16_t slot) {
+    const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
+    if (slot_bits_has(bus->log.released, slot)) return true;
+    return i_am_bound(bus) && owner != NULL && owner->created_ms > bus->myself->created_ms &&
+           owner->data_received_ms == 0 && !failure_has_candidate(owner) &&
+           (node_is(owner, BUS_NODE_SUSPECTED | BUS_NODE_FAILED) || node_refuses(owner));
+}
+
 /* Checks whether every slot of the ranges can be assigned, or unassigned. Records the first that
  * can't.
  */
@@ -114,8 +124,7 @@ static enum bus_result check_ranges(struct bus *bus, const struct bus_command *c
             uint16_t number = (uint16_t)slot;
             bus->out->result_args.slots = (struct slot_range){number, number};
             bool is_assigned = slot_map_owner(bus->slots, number) != MEMBER_NONE;
-            if (!wants_assigned && slot_bits_has(bus->slot_state->released, number))
-                is_assigned = false;
+            if (!wants_assigned && is_released(bus, number)) is_assigned = false;
             /* Tools send DELSLOTS to each node, and the log has told the later ones already. */
             if (wants_assigned && i_am_bound(bus)) is_assigned = true;
             if (is_assigned != wants_assigned)

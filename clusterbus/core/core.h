@@ -18,10 +18,15 @@
 struct log_binding {
     /* As it is told to others. `generation`, `ended` and `term` are in nodes.conf. */
     struct wire_log_status status;
-    uint32_t voter_count; /* 0: the voters are unknown. */
-    bool may_lead;        /* As a primary this node may serve, and synchronise replicas. */
-    bool is_busy;         /* Commands wait for the log. */
-    bool is_due;          /* Something has happened that should not wait for the tick. */
+    uint32_t voter_count;   /* 0: the voters are unknown. */
+    uint32_t total_weight;  /* Of the voters. */
+    bool knows_all_members; /* Gossip's table marks each member of the view that `status` tells. */
+    /* The log had forgotten this node by that entry; 0: not, or it is a member again. */
+    uint64_t forgotten_index;
+    uint8_t released[BUS_SLOT_BYTES]; /* Slots after DELSLOTS that still have their owner. */
+    bool may_lead; /* As a primary this node may serve, and synchronise replicas. */
+    bool is_busy;  /* Commands wait for the log. */
+    bool is_due;   /* Something has happened that should not wait for the tick. */
 };
 
 /* A command that this node gives itself, at the end of the step. */

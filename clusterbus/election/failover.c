@@ -78,8 +78,9 @@ static bool data_are_too_old(const struct bus *bus) {
     uint32_t factor = bus->config.replica_validity_factor;
     if (factor == 0) return false;
     const struct bus_facts *facts = &bus->facts;
-    /* With a log the shard's other nodes are compared first, so an earlier primary's data will do. */
-    bool is_current = bus->gossip->data.origin == DATA_OF_PRIMARY || i_am_bound(bus);
+    /* An earlier primary's data will do, unless its successor may have confirmed writes without a log. */
+    bool is_current =
+        bus->gossip->data.origin == DATA_OF_PRIMARY || i_am_bound(bus) || !facts->confirms_some;
     if (!is_current || !facts->has_heard_primary) return true;
     uint64_t since_ms = facts->primary_heard_mono_ms;
     uint64_t age_ms = bus->now.mono_ms > since_ms ? bus->now.mono_ms - since_ms : 0;

@@ -140,6 +140,7 @@ static bool claims_our_slots(const struct bus *bus, const struct wire_header *he
     for (uint32_t slot = slot_bits_next(header->slots, 0, true); slot < BUS_SLOT_COUNT;
          slot = slot_bits_next(header->slots, slot + 1, true)) {
         uint16_t owner = slot_map_owner(bus->slots, (uint16_t)slot);
+        if (slot_bits_has(bus->log.released, (uint16_t)slot)) continue;
         if (owner != MEMBER_NONE && (primary == NULL || owner != primary->member)) return true;
     }
     return false;

@@ -54,13 +54,13 @@ static bool is_gone(const struct bus *bus, const struct node *node) {
 static bool has_quorum(const struct bus *bus, struct node *node) {
     uint32_t count = node_count_reports(node, bus->now_ms - bus->config.node_timeout_ms * 2);
     uint32_t primaries = 0;
-    uint32_t voters = 0;
+    uint32_t weight = 0;
     for (uint32_t i = 0; i <= count; i++) {
         const struct node *reporter = i < count ? node->reports[i].reporter : bus->myself;
         primaries += node_is_voting(bus, reporter);
-        voters += reporter->log.is_voter;
+        weight += reporter->log.vote_weight;
     }
-    return primaries >= bus_quorum(bus) || voters > bus->log.voter_count / 2;
+    return primaries >= bus_quorum(bus) || weight > bus->log.total_weight / 2;
 }
 
 void failure_promote_if_quorum(struct bus *bus, struct node *node) {
@@ -177,7 +177,8 @@ bool state_is_doubtful(const struct bus *bus) {
 
 bool state_can_be_replaced(const struct bus *bus) {
     return i_am_primary(bus) && bus->myself->replica_count > 0 &&
-           (bus->gossip->state.size > 1 || bus->log.voter_count > 1);
+           (bus->gossip->state.size > 1 ||
+            bus->myself->log.vote_weight * 2u < bus->log.total_weight);
 }
 
 static bool is_heard(const struct bus *bus, const struct node *node) {
@@ -186,31 +187,40 @@ static bool is_heard(const struct bus *bus, const struct node *node) {
            !(is_gone(bus, node) && state_can_be_replaced(bus));
 }
 
-/* So many voters of the log are silent that they may be a majority elsewhere. */
-static bool has_silent_majority(const struct bus *bus) {
-    uint32_t silent = 0;
-    for (uint32_t i = 1; i < bus->table->count; i++) {
-        const struct node *node = bus->table->nodes[i];
-        silent += node->log.is_voter && !is_heard(bus, node) && !node_refuses(node);
-    }
-    return silent > bus->log.voter_count / 2;
+/* Suspicion counts from the first ping without an answer, up to half a node timeout later. */
+static bool is_in_contact(const struct bus *bus, const struct node *node) {
+    uint64_t timeout_ms = bus->config.node_timeout_ms;
+    bool is_silent = node->ping_sent_ms != 0 && bus->now_ms - node->ping_sent_ms > timeout_ms / 4 &&
+                     bus->now_ms - node->pong_received_ms > timeout_ms &&
+                     bus->now_ms - node->data_received_ms > timeout_ms;
+    return is_heard(bus, node) && (!is_silent || bus->log.status.flags & WIRE_LOG_HAS_LEADER);
 }
 
-/* Most voters of the log will do. Without them the rule is that of Redis, unless they may be
- * electing a replica of this node. */
+bool state_misses_replica(const struct bus *bus) {
+    for (uint32_t i = 0; i < bus->myself->replica_count; i++) {
+        const struct node *replica = bus->myself->replicas[i];
+        if (replica->answered_ms == 0 || !is_in_contact(bus, replica)) return true;
+    }
+    return false;
+}
+
+/* A majority of the log's voters will do. Without it the rule is that of Redis, unless the others
+ * may be electing a replica of this node. They may do so even if they refuse connections. */
 static bool hears_majority(const struct bus *bus) {
     uint32_t primaries = 0;
     uint32_t heard_primaries = 0;
-    uint32_t heard_voters = 0;
+    uint32_t heard_weight = 0;
+    uint32_t missing_weight = 0;
+    if (bus->log.forgotten_index != 0 && node_is_voting(bus, bus->myself)) return false;
     for (uint32_t i = 0; i < bus->table->count; i++) {
         const struct node *node = bus->table->nodes[i];
         primaries += node_is_voting(bus, node);
         heard_primaries += node_is_voting(bus, node) && is_heard(bus, node);
-        heard_voters += node->log.is_voter && is_heard(bus, node);
+        *(is_in_contact(bus, node) ? &heard_weight : &missing_weight) += node->log.vote_weight;
     }
-    if (heard_voters > bus->log.voter_count / 2 && primaries > 0) return true;
+    if (heard_weight > bus->log.total_weight / 2 && primaries > 0) return true;
     return heard_primaries > primaries / 2 &&
-           !(state_can_be_replaced(bus) && has_silent_majority(bus));
+           !(missing_weight > bus->log.total_weight / 2 && state_misses_replica(bus));
 }
 
 static void set_state(struct bus *bus, bool is_ok) {

@@ -284,7 +284,7 @@ void failure_note_end(struct bus *bus, struct node *node);
 void failure_tell_rest(struct bus *bus); /* At each tick. */
 /* Whether it counts for a failure that this node suspects another. */
 static inline bool failure_may_report(const struct bus *bus, const struct node *node) {
-    return node->log.is_voter || node_is_voting(bus, node);
+    return node->log.vote_weight > 0 || node_is_voting(bus, node);
 }
 /* Its links are gone, and its address refuses connections. */
 static inline bool node_refuses(const struct node *node) {
@@ -298,6 +298,8 @@ bool state_awaits_pongs(const struct bus *bus);
 void state_doubt(struct bus *bus);
 /* True when my replica may have taken over without my knowledge. */
 bool state_can_be_replaced(const struct bus *bus);
+/* A replica of this node may have been elected without this node hearing of it. */
+bool state_misses_replica(const struct bus *bus);
 /* A moment ago a majority was out of reach, or this process stood still. What has happened since
  * may not have arrived yet. */
 bool state_is_doubtful(const struct bus *bus);

@@ -189,8 +189,12 @@ static uint8_t *put_extensions(struct bus *bus, uint8_t *at, uint16_t *out_count
 static uint8_t *put_log_status(const struct bus *bus, const struct node *to, uint8_t *at,
                                struct wire_header *header) {
     struct wire_log_status status = bus->log.status;
+    status.flags |= WIRE_LOG_KNOWS_WEIGHTS;
     if (to != NULL && to->primary == bus->myself && to->log.is_released)
         status.flags |= WIRE_LOG_RELEASES;
+    if (bus->log.knows_all_members &&
+        (to == NULL || !(to->log.is_member || node_is(to, BUS_NODE_HANDSHAKE))))
+        status.flags |= WIRE_LOG_NOT_A_MEMBER;
     header->extension_count++;
     return wire_put_log_status(at, &status);
 }

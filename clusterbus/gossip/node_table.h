@@ -50,7 +50,7 @@ struct node_log {
     uint64_t term;        /* Of its shard, */
     uint64_t elected_ms;  /* and when a new one was seen to begin with this node as the primary. */
     bool is_member;
-    bool is_voter;
+    uint8_t vote_weight; /* 0: it is no voter. */
     bool is_introduced;
     bool is_released; /* I lead its shard, and do not await it. */
 };

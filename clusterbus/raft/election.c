@@ -20,7 +20,7 @@ static bool count_grant(struct raft *raft, const struct raft_id *from) {
     const struct raft_voters *voters = &raft->stored.entries.voters;
     if (raft_voters_has(voters, from))
         raft->election.grants |= 1u << raft_voters_find(voters, &from->node);
-    return (uint32_t)__builtin_popcount(raft->election.grants) > voters->count / 2;
+    return raft_voters_is_majority(voters, raft->election.grants);
 }
 
 /* Returns whether the server's own vote is a majority. */

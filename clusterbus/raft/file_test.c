@@ -16,8 +16,9 @@ static void build(void) {
     memset(stored.myself.node.text, 'a', NODE_ID_LENGTH);
     stored.myself.file_id = 7;
     stored.log = (struct raft_log_id){3, 99};
-    raft_entries_install(&stored.entries, &(struct raft_snapshot){
-                                              10, 1, {1, {stored.myself}}, BYTES_LITERAL("state")});
+    raft_entries_install(
+        &stored.entries,
+        &(struct raft_snapshot){10, 1, {1, {stored.myself}, {3}}, BYTES_LITERAL("state")});
     stored.term = 2;
     put(11, 2, BYTES_LITERAL("one"));
     raft_file_encode(&file, &stored, &bytes);

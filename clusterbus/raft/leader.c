@@ -90,10 +90,10 @@ static bool keeps_up(const struct raft *raft, const struct raft_id *id) {
 
 static bool has_majority(const struct raft *raft, const struct raft_voters *voters,
                          bool (*counts)(const struct raft *, const struct raft_id *)) {
-    uint32_t count = 0;
+    uint32_t subset = 0;
     for (uint32_t i = 0; i < voters->count; i++)
-        count += counts(raft, &voters->ids[i]);
-    return count > voters->count / 2;
+        subset |= (uint32_t)counts(raft, &voters->ids[i]) << i;
+    return raft_voters_is_majority(voters, subset);
 }
 
 enum status raft_leader_propose(struct raft *raft, struct bytes command) {
@@ -102,14 +102,16 @@ enum status raft_leader_propose(struct raft *raft, struct bytes command) {
     return STATUS_OK;
 }
 
-enum status raft_leader_toggle_voter(struct raft *raft, const struct raft_id *server) {
+enum status raft_leader_change_voter(struct raft *raft, const struct raft_id *server,
+                                     uint8_t weight) {
     struct raft_voters voters = raft->stored.entries.voters;
-    if (!raft_voters_toggle(&voters, server)) return STATUS_OUT_OF_RANGE;
-    // Majorities overlap only between sets that differ by one. An earlier leader's change may
+    if (!raft_voters_change(&voters, server, weight)) return STATUS_OUT_OF_RANGE;
+    // Majorities overlap only between consecutive sets. An earlier leader's change may
     // still be in another log, until this leader has committed an entry.
     if (!has_committed_in_term(raft) || raft->stored.entries.voters_index > raft->commit_index)
         return STATUS_BUSY;
-    if (raft_voters_has(&voters, server) && !keeps_up(raft, server)) return STATUS_BUSY;
+    if (!raft_voters_has(&raft->stored.entries.voters, server) && !keeps_up(raft, server))
+        return STATUS_BUSY;
     if (!has_majority(raft, &voters, keeps_up)) return STATUS_BUSY;
 
     struct buffer data = {0};
@@ -193,11 +195,11 @@ static void commit(struct raft *raft) {
     for (uint32_t i = 0; i < voters->count; i++)
         indexes[i] = durable_index_of(raft, &voters->ids[i]);
     for (uint32_t i = 0; i < voters->count; i++) {
-        uint32_t count = 0;
+        uint32_t subset = 0;
         for (uint32_t k = 0; k < voters->count; k++)
-            count += indexes[k] >= indexes[i];
+            subset |= (uint32_t)(indexes[k] >= indexes[i]) << k;
         // Entries of earlier terms commit only together with one of this term.
-        if (count > voters->count / 2 && indexes[i] >= raft->leader.first_index)
+        if (raft_voters_is_majority(voters, subset) && indexes[i] >= raft->leader.first_index)
             raft->commit_index = raft_max(raft->commit_index, indexes[i]);
     }
 }
@@ -209,6 +211,9 @@ void raft_leader_advance(struct raft *raft) {
         if (may_send_to(raft, &raft->leader.peers[i])) send_if_due(raft, &raft->leader.peers[i]);
     bool is_removed = !raft_voters_has(&entries->voters, &raft->stored.myself) &&
                       entries->voters_index <= raft->commit_index;
+    // The voters campaign as soon as they know that the removal is committed.
+    for (uint32_t i = 0; is_removed && i < raft->leader.peer_count; i++)
+        if (raft->leader.peers[i].is_voter) send_append(raft, &raft->leader.peers[i], true);
     if (is_removed || !has_majority(raft, &entries->voters, answers))
         raft_become_follower(raft, raft->stored.term);
 }

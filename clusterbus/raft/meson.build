@@ -1,5 +1,6 @@
 raft_sources = files(
-  'effects.c', 'election.c', 'entries.c', 'file.c', 'follower.c', 'leader.c', 'message.c', 'raft.c', 'storage.c', 'voters.c')
+  'effects.c', 'election.c', 'entries.c', 'file.c', 'follower.c', 'leader.c', 'message.c', 'raft.c', 'storage.c',
+  'voter_choice.c', 'voters.c')
 raft_lib = static_library('raft', raft_sources, dependencies: base_dep)
 raft_dep = declare_dependency(link_with: raft_lib, dependencies: base_dep)
 

@@ -10,7 +10,8 @@
  *   NO_LOG
  *   PROPOSE       length (4), command
  *   entry         term (8), kind (1), length (4), data
- *   voters        count (1), and for each its node id (40) and file id (8)
+ *   voters        count (1), and for each its node id (40) and file id (8); with 128 added to the
+ *                 count, also its weight (1)
  */
 #pragma once
 

@@ -24,8 +24,10 @@ struct raft *raft_create(const struct raft_config *config, struct raft_stored *s
     }
     raft->commit_index = raft->stored.entries.snapshot.index;
     raft_reset_election_timer(raft);
-    // The only voter has nobody to wait for.
-    if (raft->stored.entries.voters.count == 1) raft->election.starts_at_ms = now_ms;
+    // A voter that is a majority by itself has nobody to wait for.
+    int seat = raft_voters_find(&raft->stored.entries.voters, &config->node);
+    if (seat >= 0 && raft_voters_is_majority(&raft->stored.entries.voters, 1u << seat))
+        raft->election.starts_at_ms = now_ms;
     return raft;
 }
 
@@ -66,6 +68,26 @@ static enum status receive_without_log(struct raft *raft, const struct raft_id *
     return STATUS_OK;
 }
 
+static void on_link_down(struct raft *raft, const struct node_id *node) {
+    if (raft->follower.leader.file_id == 0 || !node_id_equal(&raft->follower.leader.node, node))
+        return;
+    // If the leader is alive, the other voters refuse the pre-vote.
+    raft->follower.leader = (struct raft_id){0};
+    raft_election_start_soon(raft);
+}
+
+static enum status on_append(struct raft *raft, const struct raft_id *from,
+                             const struct raft_message *append) {
+    const struct raft_entries *entries = &raft->stored.entries;
+    enum status status = raft_follower_on_append(raft, from, append);
+    bool has_stepped_down = !raft_voters_has(&entries->voters, from) &&
+                            entries->voters_index <= raft->commit_index &&
+                            raft->commit_index == append->commit_index &&
+                            raft_entries_term(entries, raft->commit_index) == append->term;
+    if (status == STATUS_OK && has_stepped_down) on_link_down(raft, &from->node);
+    return status;
+}
+
 static enum status receive_in_term(struct raft *raft, const struct raft_id *from,
                                    const struct raft_message *message) {
     switch (message->type) {
@@ -76,7 +98,7 @@ static enum status receive_in_term(struct raft *raft, const struct raft_id *from
         raft_election_on_reply(raft, from, message);
         break;
     case RAFT_MESSAGE_APPEND:
-        return raft_follower_on_append(raft, from, message);
+        return on_append(raft, from, message);
     case RAFT_MESSAGE_SNAPSHOT:
         raft_follower_on_snapshot(raft, &message->snapshot);
         break;
@@ -146,14 +168,6 @@ static void set_members(struct raft *raft, const struct node_id *members, uint32
     if (raft->role == RAFT_LEADER) raft_leader_update_peers(raft);
 }
 
-static void on_link_down(struct raft *raft, const struct node_id *node) {
-    if (raft->follower.leader.file_id == 0 || !node_id_equal(&raft->follower.leader.node, node))
-        return;
-    // If the leader is alive, the other voters refuse the pre-vote.
-    raft->follower.leader = (struct raft_id){0};
-    raft_election_start_soon(raft);
-}
-
 static enum status compact(struct raft *raft, struct bytes state) {
     const struct raft_entries *entries = &raft->stored.entries;
     if (state.len > RAFT_SNAPSHOT_MAX_BYTES) return STATUS_TOO_BIG;
@@ -204,9 +218,9 @@ static enum status handle(struct raft *raft, const struct raft_input *input) {
         break;
     case RAFT_INPUT_PROPOSE:
         return propose(raft, input->bytes);
-    case RAFT_INPUT_TOGGLE_VOTER:
+    case RAFT_INPUT_CHANGE_VOTER:
         if (raft->role != RAFT_LEADER) return STATUS_AGAIN;
-        return raft_leader_toggle_voter(raft, &input->server);
+        return raft_leader_change_voter(raft, &input->server, input->weight);
     case RAFT_INPUT_MEMBERS:
         set_members(raft, input->members, input->member_count);
         break;

@@ -63,10 +63,10 @@ enum raft_input_type {
      * expect it to be applied more than once. STATUS_AGAIN: no leader is known. STATUS_BUSY: too
      * many entries are uncommitted. STATUS_TOO_BIG: above RAFT_COMMAND_MAX_BYTES. */
     RAFT_INPUT_PROPOSE,
-    /* Adds or removes the voter `server`. STATUS_AGAIN: this server does not lead. STATUS_BUSY: the
+    /* Gives `server` the vote `weight`. STATUS_AGAIN: this server does not lead. STATUS_BUSY: the
      * last change or the leader's first entry is uncommitted, the new voter lags, or too few of
-     * the new voters answer. STATUS_OUT_OF_RANGE: see raft_voters_toggle. */
-    RAFT_INPUT_TOGGLE_VOTER,
+     * the new voters answer. STATUS_OUT_OF_RANGE: see raft_voters_change. */
+    RAFT_INPUT_CHANGE_VOTER,
     /* `members` are the nodes that get the log, besides the voters. None at first. */
     RAFT_INPUT_MEMBERS,
     /* The link to `node` is new, or has broken. Hints that save the wait for a timer. */
@@ -94,6 +94,7 @@ struct raft_input {
     uint64_t known_file_id;
     struct bytes bytes;
     struct raft_id server;
+    uint8_t weight;
     const struct node_id *members;
     uint32_t member_count;
     const struct raft_voters *voters;

@@ -120,8 +120,8 @@ static void try_message(struct server *server, struct bytes bytes) {
 static void try_messages(struct codec_reader *reader, uint32_t voter_count) {
     struct server server = {0};
     struct raft_stored stored = {.myself = id_of(1), .log.generation = voter_count > 0};
-    struct raft_snapshot first = {.index = 1,
-                                  .voters = {voter_count, {id_of(1), id_of(2), id_of(3)}}};
+    struct raft_snapshot first = {
+        .index = 1, .voters = {voter_count, {id_of(1), id_of(2), id_of(3)}, {3, 2, 2}}};
     if (voter_count > 0) raft_entries_install(&stored.entries, &first);
     start(&server, &stored);
     for (struct bytes bytes = next_part(reader); !reader->is_bad; bytes = next_part(reader))

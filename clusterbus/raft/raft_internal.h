@@ -124,7 +124,8 @@ void raft_follower_acknowledge(struct raft *raft);
 void raft_become_leader(struct raft *raft);
 void raft_leader_update_peers(struct raft *raft);
 enum status raft_leader_propose(struct raft *raft, struct bytes command);
-enum status raft_leader_toggle_voter(struct raft *raft, const struct raft_id *server);
+enum status raft_leader_change_voter(struct raft *raft, const struct raft_id *server,
+                                     uint8_t weight);
 /* APPEND_REPLY or NO_LOG */
 void raft_leader_on_reply(struct raft *raft, const struct raft_id *from,
                           const struct raft_message *reply);

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "clusterbus/raft/test_cluster.h"
+#include "clusterbus/raft/voter_choice.h"
 
 #define SEED_COUNT 60u
 #define FAULTS_MS 15000u
@@ -28,10 +29,11 @@ static int draw_node(struct test_cluster *cluster) {
 
 static bool has_majority_without(const struct test_cluster *cluster,
                                  const struct raft_voters *voters, int lost) {
-    uint32_t count = 0;
+    uint32_t subset = 0;
     for (int i = 0; i < cluster->node_count; i++)
-        count += i != lost && raft_voters_has(voters, &cluster->nodes[i].on_disk.myself);
-    return count > voters->count / 2;
+        if (i != lost && raft_voters_has(voters, &cluster->nodes[i].on_disk.myself))
+            subset |= 1u << raft_voters_find(voters, &cluster->nodes[i].id);
+    return raft_voters_is_majority(voters, subset);
 }
 
 static bool survives_in(const struct test_cluster *cluster, const struct raft_entries *entries,
@@ -58,9 +60,10 @@ static void change_voters(struct test_cluster *cluster, int node, bool must_surv
     struct raft_id server = test_id(cluster, draw_node(cluster));
     int at = raft_voters_find(&voters, &server.node);
     if (at >= 0) server = voters.ids[at];
-    if (server.file_id == 0 || !raft_voters_toggle(&voters, &server)) return;
+    uint8_t weight = (uint8_t)draw(cluster, RAFT_WEIGHT_MAX + 1);
+    if (server.file_id == 0 || !raft_voters_change(&voters, &server, weight)) return;
     if (!must_survive || has_majority_without(cluster, &voters, -1))
-        test_toggle(cluster, node, server);
+        test_weigh(cluster, node, server, weight);
 }
 
 static void partition(struct test_cluster *cluster) {
@@ -154,10 +157,13 @@ static bool plan_voters(struct test_cluster *cluster, int leader) {
     for (int i = 0; i < cluster->node_count; i++)
         members[i] = (struct raft_candidate){.id = test_id(cluster, i)};
     struct raft_id server;
-    if (!raft_voters_plan(&raft_stored_view(cluster->nodes[leader].raft)->entries.voters, members,
-                          (uint32_t)cluster->node_count, &server))
+    uint8_t weight;
+    struct raft_candidates candidates = {.members = members,
+                                         .count = (uint32_t)cluster->node_count};
+    if (!raft_voters_plan(&raft_stored_view(cluster->nodes[leader].raft)->entries.voters,
+                          &candidates, &server, &weight))
         return true;
-    test_toggle(cluster, leader, server);
+    test_weigh(cluster, leader, server, weight);
     return false;
 }
 

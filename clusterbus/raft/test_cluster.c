@@ -71,14 +71,16 @@ static void check_leader(struct test_cluster *cluster, const struct raft_stored 
 static void check_quorum(const struct test_cluster *cluster, const struct raft_stored *leader,
                          uint64_t index) {
     const struct raft_voters *voters = &leader->entries.voters;
-    uint32_t count = 0;
+    uint32_t weight = 0;
+    uint32_t total = 0;
     for (uint32_t i = 0; i < voters->count; i++) {
         const struct raft_stored *disk = &cluster->nodes[voters->ids[i].node.text[0] - 'a'].on_disk;
         bool is_lost =
             cluster->lost_file_count > 0 && !raft_id_equal(&disk->myself, &voters->ids[i]);
-        count += is_lost || holds(&disk->entries, index, leader->term);
+        if (is_lost || holds(&disk->entries, index, leader->term)) weight += voters->weights[i];
+        total += voters->weights[i];
     }
-    test_require(cluster, count > voters->count / 2,
+    test_require(cluster, weight > total / 2,
                  "a majority has an entry of the leader's term on disk before a commit");
 }
 
@@ -283,9 +285,17 @@ enum status test_propose(struct test_cluster *cluster, int node) {
                                          .bytes = bytes_of(&command, sizeof(command))});
 }
 
+enum status test_weigh(struct test_cluster *cluster, int node, struct raft_id server,
+                       uint8_t weight) {
+    return test_step(
+        cluster, node,
+        (struct raft_input){.type = RAFT_INPUT_CHANGE_VOTER, .server = server, .weight = weight});
+}
+
 enum status test_toggle(struct test_cluster *cluster, int node, struct raft_id server) {
-    return test_step(cluster, node,
-                     (struct raft_input){.type = RAFT_INPUT_TOGGLE_VOTER, .server = server});
+    bool votes =
+        raft_voters_has(&raft_stored_view(cluster->nodes[node].raft)->entries.voters, &server);
+    return test_weigh(cluster, node, server, votes ? 0 : RAFT_WEIGHT_PLAIN);
 }
 
 void test_compact(struct test_cluster *cluster, int node) {
@@ -343,6 +353,7 @@ struct test_cluster *test_cluster_create(uint64_t seed, int node_count, int vote
     test_run(cluster, TEST_TICK_MS); // The ids are on disk.
     for (int i = 0; i < voter_count; i++)
         cluster->voters.ids[cluster->voters.count++] = test_id(cluster, i);
+    memset(cluster->voters.weights, RAFT_WEIGHT_PLAIN, sizeof(cluster->voters.weights));
 
     uint64_t state[] = {FIRST_STATE, 0};
     buffer_append(&cluster->commits, &(struct test_commit){.state = FIRST_STATE},

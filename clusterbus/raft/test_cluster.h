@@ -77,6 +77,8 @@ struct raft_id test_id(const struct test_cluster *cluster, int node); /* Also wh
 
 /* Proposes the next number; cluster->command_count is that number afterwards. */
 enum status test_propose(struct test_cluster *cluster, int node);
+enum status test_weigh(struct test_cluster *cluster, int node, struct raft_id server,
+                       uint8_t weight);
 enum status test_toggle(struct test_cluster *cluster, int node, struct raft_id server);
 void test_compact(struct test_cluster *cluster, int node);
 

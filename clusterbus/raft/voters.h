@@ -1,4 +1,4 @@
-/* Raft's servers, sets of voters, and the choice of voters among a cluster's members. */
+/* Raft's servers, and sets of voters. A majority has more than half of a set's weight. */
 #pragma once
 
 #include <stdbool.h>
@@ -9,6 +9,8 @@
 
 #define RAFT_VOTERS_WANTED 7u
 #define RAFT_VOTERS_MAX (RAFT_VOTERS_WANTED + 1) /* One more while a voter is exchanged. */
+#define RAFT_WEIGHT_PLAIN 2u /* Of every voter in the encoding of release 0.2.0. */
+#define RAFT_WEIGHT_MAX 3u
 
 /* A server is a node with one log file. A node that loses the file becomes another server. */
 struct raft_id {
@@ -20,6 +22,7 @@ struct raft_id {
 struct raft_voters {
     uint32_t count;
     struct raft_id ids[RAFT_VOTERS_MAX];
+    uint8_t weights[RAFT_VOTERS_MAX]; /* 1 .. RAFT_WEIGHT_MAX */
 };
 
 static inline bool raft_id_equal(const struct raft_id *a, const struct raft_id *b) {
@@ -30,27 +33,18 @@ static inline bool raft_id_equal(const struct raft_id *a, const struct raft_id *
 int raft_voters_find(const struct raft_voters *voters, const struct node_id *node);
 bool raft_voters_has(const struct raft_voters *voters, const struct raft_id *id);
 
-/* Removes `id` if it is a voter, and adds it otherwise. False, without a change, if no voter or
- * too many would be left, or if the node votes with another file. */
-bool raft_voters_toggle(struct raft_voters *voters, const struct raft_id *id);
+uint8_t raft_voters_weight_of(const struct raft_voters *voters,
+                              const struct raft_id *id); /* Or 0. */
+
+/* `subset` has a bit for each place in `ids`. */
+bool raft_voters_is_majority(const struct raft_voters *voters, uint32_t subset);
+
+/* Gives `id` this weight; 0 removes it. False, without a change, if no voter or too many would be
+ * left, if the node votes with another file, or if an old and a new majority could be disjoint.
+ * They never are after a change by 1, nor between sets whose weights are all plain. */
+bool raft_voters_change(struct raft_voters *voters, const struct raft_id *id, uint8_t weight);
 
 void raft_id_encode(const struct raft_id *id, struct buffer *out);
 struct raft_id raft_id_decode(struct codec_reader *reader);
 void raft_voters_encode(const struct raft_voters *voters, struct buffer *out);
 void raft_voters_decode(struct codec_reader *reader, struct raft_voters *out_voters);
-
-/* A member of the cluster, as gossip shows it. */
-struct raft_candidate {
-    struct raft_id id;
-    uint64_t zone, machine; /* Hashes of the names; 0: unknown. */
-    bool is_primary;
-    bool is_gone; /* Failed for so long that another member should vote in its place. */
-};
-
-/* The next server to add to the voters or to remove from them. False when they are as wanted: an
- * odd number, as many as possible up to RAFT_VOTERS_WANTED, spread over machines and then zones,
- * primaries before replicas. A voter that is gone stays until another member can replace it.
- *
- * Repeated from no voters, it gives the first voters of a log. Cost: O(members). */
-bool raft_voters_plan(const struct raft_voters *voters, const struct raft_candidate *members,
-                      uint32_t member_count, struct raft_id *out_id);

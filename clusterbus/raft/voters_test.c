@@ -1,95 +1,152 @@
 #include <criterion/criterion.h>
 
-#include "clusterbus/raft/voters.h"
+#include "clusterbus/raft/voter_choice.h"
 #include "server/base/rng.h"
 
 #define MEMBERS_MAX 12u
 
 static struct raft_candidate members[MEMBERS_MAX];
-static uint32_t member_count;
+static struct raft_candidates candidates = {.members = members};
 static struct raft_voters voters;
 
-static void create(uint32_t count) {
-    member_count = count;
+/* The primaries come first, then their replicas in turn. */
+static void create(uint32_t primaries, uint32_t replicas) {
+    candidates.count = primaries + replicas;
     voters.count = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        members[i] = (struct raft_candidate){.id.file_id = 1};
-        memset(members[i].id.node.text, (int)('a' + i), NODE_ID_LENGTH);
+    for (uint32_t i = 0; i < candidates.count; i++) {
+        members[i] = (struct raft_candidate){
+            .id.file_id = 1, .shard = i % primaries, .is_primary = i < primaries};
+        memset(members[i].id.node.text, "0123456789ab"[i], NODE_ID_LENGTH);
     }
 }
 
-/* Returns the number of changes. */
-static int settle(void) {
-    int count = 0;
-    for (struct raft_id id; raft_voters_plan(&voters, members, member_count, &id); count++)
-        cr_assert(count < 40 && raft_voters_toggle(&voters, &id));
-    return count;
+/* One character names each member's domain. */
+static void place(int kind, const char *names) {
+    for (uint32_t i = 0; i < candidates.count; i++)
+        members[i].domains[kind] = (uint8_t)names[i];
 }
 
-static bool votes(uint32_t member) {
-    return raft_voters_has(&voters, &members[member].id);
+static void settle(void) {
+    struct raft_id id;
+    uint8_t weight;
+    for (int count = 0; raft_voters_plan(&voters, &candidates, &id, &weight); count++)
+        cr_assert(count < 60 && raft_voters_change(&voters, &id, weight));
 }
 
-Test(raft_voters, are_the_largest_odd_number_up_to_the_limit) {
+static const char *settled_weights(void) {
+    static char text[MEMBERS_MAX + 1];
+    settle();
+    memset(text, 0, sizeof(text));
+    for (uint32_t i = 0; i < candidates.count; i++)
+        text[i] = (char)('0' + raft_voters_weight_of(&voters, &members[i].id));
+    return text;
+}
+
+static bool holds_majority(int kind, char name) {
+    uint32_t subset = 0;
+    for (uint32_t i = 0; i < candidates.count; i++)
+        if (members[i].domains[kind] == (uint8_t)name && raft_voters_has(&voters, &members[i].id))
+            subset |= 1u << raft_voters_find(&voters, &members[i].id.node);
+    return raft_voters_is_majority(&voters, subset);
+}
+
+Test(raft_voters, primaries_weigh_more) {
+    static const struct {
+        uint32_t primaries, replicas;
+        const char *weights;
+    } cases[] = {{1, 1, "32"},     {1, 2, "322"},       {2, 2, "3222"},
+                 {3, 3, "333222"}, {3, 6, "333222200"}, {8, 1, "333333300"}};
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        create(cases[i].primaries, cases[i].replicas);
+        cr_assert_str_eq(settled_weights(), cases[i].weights);
+    }
+}
+
+Test(raft_voters, plain_ones_are_the_largest_odd_number_up_to_the_limit) {
     static const uint32_t wanted[] = {0, 1, 1, 3, 3, 5, 5, 7, 7, 7, 7};
+    candidates.needs_plain_weights = true;
     for (uint32_t count = 1; count <= 10; count++) {
-        create(count);
+        create(1, count - 1);
         settle();
         cr_assert_eq(voters.count, wanted[count]);
+        struct buffer bytes = {0};
+        raft_voters_encode(&voters, &bytes);
+        cr_assert_eq(bytes.len, 1 + voters.count * (NODE_ID_LENGTH + 8));
+        buffer_deinit(&bytes);
     }
 }
 
-Test(raft_voters, survive_the_loss_of_any_of_three_zones) {
-    for (uint32_t count = 3; count <= MEMBERS_MAX; count += 3) {
-        create(count);
-        settle(); // Before the zones are known.
-        for (uint32_t i = 0; i < count; i++)
-            members[i].zone = 1 + i / (count / 3);
+Test(raft_voters, survive_the_loss_of_any_of_three_domains) {
+    static const char *const layouts[] = {"abc",       "abcbca",       "aaabbc",      "aaaabc",
+                                          "aaabbbccc", "aaaaaaaaaabc", "abcbcacababc"};
+    for (size_t i = 0; i < sizeof(layouts) / sizeof(*layouts); i++)
+        for (int kind = 0; kind < RAFT_DOMAIN_COUNT; kind++) {
+            create(3, (uint32_t)strlen(layouts[i]) - 3);
+            settle(); // Before the names are known.
+            place(kind, layouts[i]);
+            settle();
+            for (char name = 'a'; name <= 'c'; name++)
+                cr_assert_not(holds_majority(kind, name), "%s", layouts[i]);
+        }
+}
+
+Test(raft_voters, of_two_sides_the_one_with_most_primaries_decides) {
+    static const char *const layouts[] = {"baaabb", "aaabbb", "aaabbbbbb", "baabbbbbbbbb"};
+    for (size_t i = 0; i < sizeof(layouts) / sizeof(*layouts); i++) {
+        create(3, (uint32_t)strlen(layouts[i]) - 3);
+        place(RAFT_DOMAIN_ZONE, layouts[i]);
         settle();
-        uint32_t in_zone[4] = {0};
-        for (uint32_t i = 0; i < count; i++)
-            in_zone[members[i].zone] += votes(i);
-        for (int zone = 1; zone <= 3; zone++)
-            cr_assert_leq(in_zone[zone], voters.count / 2);
+        cr_assert(holds_majority(RAFT_DOMAIN_ZONE, 'a'), "%s", layouts[i]);
     }
 }
 
-Test(raft_voters, prefer_primaries) {
-    create(2);
+Test(raft_voters, shrink_as_nodes_go_and_take_others_only_to_be_three) {
+    create(3, 3);
     settle();
-    members[1].is_primary = true;
-    settle();
-    cr_assert(votes(1) && !votes(0));
-}
-
-Test(raft_voters, one_that_is_gone_stays_until_another_can_replace_it) {
-    create(6);
-    settle();
-    members[0].is_gone = members[1].is_gone = true;
-    cr_assert_eq(settle(), 2);
-    cr_assert(voters.count == 5 && votes(5) && votes(0) != votes(1));
+    members[3].fitness = RAFT_UNFIT;
+    members[4].fitness = members[5].fitness = RAFT_WITHOUT_SLOTS;
+    cr_assert_str_eq(settled_weights(), "333000");
+    members[2].fitness = RAFT_MISSED;
+    cr_assert_str_eq(settled_weights(), "320002");
+    members[4].fitness = members[5].fitness = RAFT_UNFIT;
+    cr_assert_str_eq(settled_weights(), "333000");
 }
 
 Test(raft_voters, a_new_file_replaces_the_lost_one) {
-    create(3);
+    create(1, 2);
     settle();
     members[1].id.file_id = 2;
-    cr_assert_eq(settle(), 2);
-    cr_assert(votes(1));
+    cr_assert_str_eq(settled_weights(), "322");
 }
 
-Test(raft_voters, always_settle_on_an_odd_number) {
+Test(raft_voters, a_change_that_allows_disjoint_majorities_is_refused) {
+    create(1, 1);
+    settle();
+    cr_assert_not(raft_voters_change(&voters, &members[0].id, 1));
+    cr_assert(raft_voters_change(&voters, &members[0].id, 2));
+}
+
+Test(raft_voters, depend_neither_on_history_nor_on_the_order_of_members) {
     struct rng rng;
     rng_seed(&rng, 1);
     for (int round = 0; round < 1000; round++) {
-        if (round % 10 == 0) create(1 + (uint32_t)rng_below(&rng, MEMBERS_MAX));
-        for (uint32_t i = 0; i < member_count; i++) {
-            members[i].zone = rng_below(&rng, 4);
-            members[i].machine = rng_below(&rng, 6);
+        if (round % 10 == 0) create(1, (uint32_t)rng_below(&rng, MEMBERS_MAX));
+        for (uint32_t i = 0; i < candidates.count; i++) {
+            members[i].domains[RAFT_DOMAIN_ZONE] = rng_below(&rng, 4);
+            members[i].domains[RAFT_DOMAIN_MACHINE] = rng_below(&rng, 6);
             members[i].is_primary = rng_below(&rng, 2);
-            members[i].is_gone = i > 0 && rng_below(&rng, 4) == 0;
+            members[i].fitness = i > 0 && rng_below(&rng, 4) == 0 ? RAFT_UNFIT : RAFT_FIT;
         }
         settle();
-        cr_assert_eq(voters.count % 2, 1);
+        struct raft_candidate first = members[0];
+        members[0] = members[candidates.count - 1];
+        members[candidates.count - 1] = first;
+        struct raft_voters wanted = raft_voters_choose(&candidates);
+        cr_assert_eq(voters.count, wanted.count);
+        for (uint32_t i = 0; i < wanted.count; i++)
+            cr_assert_eq(raft_voters_weight_of(&voters, &wanted.ids[i]), wanted.weights[i]);
+        for (uint32_t subset = 0; subset < 1u << voters.count; subset++)
+            cr_assert_neq(raft_voters_is_majority(&voters, subset),
+                          raft_voters_is_majority(&voters, ~subset));
     }
 }

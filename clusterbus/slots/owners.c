@@ -21,7 +21,7 @@ void slot_assign(struct bus *bus, uint16_t slot, struct node *owner) {
     if (owner == bus->myself) {
         slot_set_stray(bus, slot, false);
         /* A DELSLOTS from before the slot came must not take it away. */
-        slot_bits_remove(bus->slot_state->released, slot);
+        slot_bits_remove(bus->log.released, slot);
         slot_bits_remove(bus->slot_state->emptied, slot);
     }
     if (before == member) return;
@@ -44,7 +44,7 @@ bool slot_assign_word(struct bus *bus, uint16_t first, struct node *owner) {
         return false;
     slot_map_assign_word(bus->slots, first, owner->member);
     if (owner == bus->myself) {
-        memset(bus->slot_state->released + first / 8, 0, 8);
+        memset(bus->log.released + first / 8, 0, 8);
         memset(bus->slot_state->emptied + first / 8, 0, 8);
     }
     if (owner == bus->myself->primary && my_primary_link(bus) == BUS_PRIMARY_LINKED)
@@ -110,4 +110,10 @@ bool epoch_bump(struct bus *bus) {
     bus_log(bus, LOG_LEVEL_NOTICE, "New configEpoch set to %llu",
             (unsigned long long)bus->gossip->current_epoch);
     return true;
+}
+
+void epoch_leap(struct bus *bus) {
+    if (bus->gossip->current_epoch > UINT64_MAX - EPOCH_LEAP - 1) return;
+    bus->gossip->current_epoch += EPOCH_LEAP;
+    bus_save_durably(bus);
 }

@@ -12,12 +12,10 @@ struct slot_state {
     /* Strays of slots that were my shard's when this node stopped: a successor has these keys, too. */
     uint8_t left_behind[BUS_SLOT_BYTES];
     uint8_t emptied[BUS_SLOT_BYTES]; /* Lost slots whose keys this primary has deleted. */
-    /* Slots that ADDSLOTS may take although they have an owner: see agreement/requests.c. */
-    uint8_t released[BUS_SLOT_BYTES];
-    uint8_t linked[BUS_SLOT_BYTES]; /* The primary's slots when this node was last linked to it. */
-    uint64_t imported_ms;           /* When this node was last told to import a slot, */
-    uint64_t adopted_ms;            /* or to own one because it has keys. */
-    uint64_t given_up_ms;           /* When a source was last seen to stop claiming such a slot. */
+    uint8_t linked[BUS_SLOT_BYTES];  /* The primary's slots when this node was last linked to it. */
+    uint64_t imported_ms;            /* When this node was last told to import a slot, */
+    uint64_t adopted_ms;             /* or to own one because it has keys. */
+    uint64_t given_up_ms;            /* When a source was last seen to stop claiming such a slot. */
 };
 
 /* The node that a slot is imported from, either by command or because its keys were found here. */
@@ -33,6 +31,9 @@ static inline struct node *slot_source(const struct bus *bus, uint16_t slot) {
 /* Raises my config epoch above all known ones without a vote. False when it is the highest already
  * and unique. */
 bool epoch_bump(struct bus *bus);
+/* Raises the current epoch beyond any that nodes out of reach will come to by themselves. */
+#define EPOCH_LEAP 100000u
+void epoch_leap(struct bus *bus);
 /* Makes `owner` the owner of the slot; NULL: nobody. */
 void slot_assign(struct bus *bus, uint16_t slot, struct node *owner);
 /* The same for the 64 slots from a multiple of 64 on. False: nothing was done, since they differ or

@@ -94,6 +94,9 @@ enum wire_log_flag {
     WIRE_LOG_RELEASES = 0x20,       /* and does not await the receiver. */
     WIRE_LOG_NEEDS_SNAPSHOT = 0x40, /* Its full synchronisation waits to be released. */
     WIRE_LOG_NEEDS_RELAY = 0x80,    /* It has had no leader for a while. */
+    WIRE_LOG_KNOWS_WEIGHTS = 0x100, /* It can decode voters with weights. */
+    WIRE_LOG_CANNOT_WRITE = 0x200,  /* Writes of its log's file fail or hang. */
+    WIRE_LOG_NOT_A_MEMBER = 0x400,  /* The receiver is not in its view. */
 };
 
 /* What a node tells of its metadata log. On the wire: these numbers, 8 bytes each. */

@@ -175,7 +175,7 @@ static bool is_cut_off(const struct bus *bus) {
     if (bus_is_ok(bus) || !bus_is_bound(bus)) return false;
     struct bus_log_view log;
     bus_log_view(bus, &log);
-    return 2 * log.reachable_voter_count <= log.voter_count;
+    return 2 * log.reachable_weight <= log.total_weight;
 }
 
 /* While the bus does not know of confirming clients the gate is closed. So the first reply that wants

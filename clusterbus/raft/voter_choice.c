@@ -1,0 +1,165 @@
+#include "clusterbus/raft/voter_choice.h"
+
+#define FEW_VOTERS 3u
+
+/* The best members, best first. The voters are the first few of them. */
+struct ranking {
+    uint32_t count;
+    const struct raft_candidate *members[RAFT_VOTERS_WANTED];
+    /* Their domains, but for one that all of them share: no choice would help there. */
+    uint32_t domain_count;
+    struct domain {
+        uint32_t subset;
+        uint32_t primaries_outside;
+    } domains[RAFT_VOTERS_WANTED * RAFT_DOMAIN_COUNT];
+};
+
+static bool share(const struct raft_candidate *a, const struct raft_candidate *b, int kind) {
+    return a == b || (a->domains[kind] != 0 && a->domains[kind] == b->domains[kind]);
+}
+
+/* Lower is better. UINT32_MAX: the member can't come next. */
+static uint32_t cost_of_member(const struct ranking *ranking, const struct raft_candidate *member) {
+    if (member->fitness > (ranking->count < FEW_VOTERS ? RAFT_MISSED : RAFT_FIT)) return UINT32_MAX;
+    uint32_t same_domain = 0;
+    uint32_t same_shard = 0;
+    for (uint32_t i = 0; i < ranking->count; i++) {
+        if (ranking->members[i] == member) return UINT32_MAX;
+        for (int kind = 0; kind < RAFT_DOMAIN_COUNT; kind++)
+            same_domain += share(ranking->members[i], member, kind);
+        same_shard += ranking->members[i]->shard == member->shard;
+    }
+    return (uint32_t)member->fitness << 24 | same_domain << 16 |
+           (uint32_t)!member->is_primary << 8 | same_shard;
+}
+
+static bool rank_next(struct ranking *ranking, const struct raft_candidates *candidates) {
+    const struct raft_candidate *best = NULL;
+    uint32_t best_cost = UINT32_MAX;
+    for (uint32_t i = 0; i < candidates->count; i++) {
+        const struct raft_candidate *member = &candidates->members[i];
+        uint32_t cost = cost_of_member(ranking, member);
+        if (cost < best_cost || (cost == best_cost && best != NULL &&
+                                 node_id_compare(&member->id.node, &best->id.node) < 0)) {
+            best = member;
+            best_cost = cost;
+        }
+    }
+    if (best != NULL) ranking->members[ranking->count++] = best;
+    return best != NULL;
+}
+
+static void list_domains(struct ranking *ranking, const struct raft_candidates *candidates,
+                         int kind) {
+    uint32_t listed = 0;
+    for (uint32_t first = 0; first < ranking->count; first++) {
+        const struct raft_candidate *member = ranking->members[first];
+        if (listed >> first & 1 || member->domains[kind] == 0) continue;
+        struct domain domain = {0};
+        for (uint32_t i = first; i < ranking->count; i++)
+            domain.subset |= (uint32_t)share(member, ranking->members[i], kind) << i;
+        if (domain.subset == (1u << ranking->count) - 1) return;
+        for (uint32_t i = 0; i < candidates->count; i++)
+            domain.primaries_outside +=
+                candidates->members[i].is_primary && !share(member, &candidates->members[i], kind);
+        listed |= domain.subset;
+        ranking->domains[ranking->domain_count++] = domain;
+    }
+}
+
+static void set_weights(struct raft_voters *voters, uint32_t count, uint32_t heavy_subset) {
+    voters->count = count;
+    for (uint32_t i = 0; i < count; i++)
+        voters->weights[i] = heavy_subset >> i & 1 ? RAFT_WEIGHT_MAX : RAFT_WEIGHT_PLAIN;
+}
+
+/* Counts the domains that hold a majority, and below that the primaries outside them. */
+static uint64_t cost_of_domains(const struct ranking *ranking, const struct raft_voters *voters) {
+    uint64_t cost = 0;
+    for (uint32_t i = 0; i < ranking->domain_count; i++)
+        if (raft_voters_is_majority(voters, ranking->domains[i].subset))
+            cost += UINT64_C(1) << 32 | ranking->domains[i].primaries_outside;
+    return cost;
+}
+
+/* Tries each number of voters with each subset of heavy ones: fewer than 256 sets. */
+static struct raft_voters weigh(const struct ranking *ranking, bool needs_plain_weights) {
+    struct raft_voters voters = {0};
+    struct raft_voters best = {0};
+    uint64_t best_cost = UINT64_MAX;
+    uint32_t primaries = 0;
+    for (uint32_t i = 0; i < ranking->count; i++) {
+        voters.ids[i] = ranking->members[i]->id;
+        primaries |= (uint32_t)ranking->members[i]->is_primary << i;
+    }
+    for (uint32_t count = ranking->count; count > 0; count--) {
+        uint64_t cost_of_count = (uint64_t)(ranking->count - count) << 8;
+        uint32_t end = needs_plain_weights ? 1 : 1u << count;
+        for (uint32_t heavy = 0; heavy < end && cost_of_count < best_cost; heavy++) {
+            bool can_tie = heavy == 0 ? count % 2 == 0 : !__builtin_parity(heavy);
+            if (can_tie) continue;
+            uint64_t cost = cost_of_count + (uint64_t)__builtin_popcount(primaries & ~heavy) +
+                            2 * (uint64_t)__builtin_popcount(heavy & ~primaries);
+            if (cost >= best_cost) continue;
+            set_weights(&voters, count, heavy);
+            cost += cost_of_domains(ranking, &voters) << 16;
+            if (cost >= best_cost) continue;
+            best = voters;
+            best_cost = cost;
+        }
+    }
+    return best;
+}
+
+struct raft_voters raft_voters_choose(const struct raft_candidates *candidates) {
+    struct ranking ranking = {0};
+    for (uint32_t i = 0; i < RAFT_VOTERS_WANTED; i++)
+        if (!rank_next(&ranking, candidates)) break;
+    for (int kind = 0; kind < RAFT_DOMAIN_COUNT; kind++)
+        list_domains(&ranking, candidates, kind);
+    return weigh(&ranking, candidates->needs_plain_weights);
+}
+
+static bool can_vote(const struct raft_candidates *candidates, const struct raft_id *id) {
+    for (uint32_t i = 0; i < candidates->count; i++)
+        if (raft_id_equal(&candidates->members[i].id, id))
+            return candidates->members[i].fitness < RAFT_MISSED;
+    return false;
+}
+
+/* The weight nearest to `wanted` that one change can give the server. */
+static uint8_t next_weight(const struct raft_voters *voters, const struct raft_id *id,
+                           uint8_t wanted) {
+    uint8_t present = raft_voters_weight_of(voters, id);
+    for (uint8_t weight = wanted; weight != present;
+         weight = (uint8_t)(weight < present ? weight + 1 : weight - 1)) {
+        struct raft_voters next = *voters;
+        if (raft_voters_change(&next, id, weight)) return weight;
+    }
+    return present;
+}
+
+bool raft_voters_plan(const struct raft_voters *voters, const struct raft_candidates *candidates,
+                      struct raft_id *out_id, uint8_t *out_weight) {
+    struct raft_voters wanted = raft_voters_choose(candidates);
+    if (wanted.count == 0) return false;
+    // Voters that are down go first, which never raises the quorum. Working ones go last.
+    const struct raft_id *order[RAFT_VOTERS_MAX * 3];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < voters->count; i++)
+        if (!can_vote(candidates, &voters->ids[i])) order[count++] = &voters->ids[i];
+    for (uint32_t i = 0; i < wanted.count; i++)
+        if (wanted.weights[i] > raft_voters_weight_of(voters, &wanted.ids[i]))
+            order[count++] = &wanted.ids[i];
+    for (uint32_t i = 0; i < voters->count; i++)
+        order[count++] = &voters->ids[i];
+
+    for (uint32_t i = 0; i < count; i++) {
+        uint8_t weight = next_weight(voters, order[i], raft_voters_weight_of(&wanted, order[i]));
+        if (weight == raft_voters_weight_of(voters, order[i])) continue;
+        *out_id = *order[i];
+        *out_weight = weight;
+        return true;
+    }
+    return false;
+}
