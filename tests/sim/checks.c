@@ -130,10 +130,9 @@ static uint32_t find_holder(const struct sim *sim, uint32_t winner, uint32_t sha
         if (!bus_is_bound(bus) && !sim->machines[winner].server.replicates &&
             !sim->machines[winner].had_replica[i])
             continue;
-        if (i != winner && !other->is_sync_unnoted && data->shard == shard &&
+        if (i != winner && data->shard == shard &&
             data->values[HOME_VALUE].write > last->write_count && !other->server.needs_full_sync &&
-            !other->server.has_led && other->server.stream == 0 &&
-            bus_node_find(bus, sim_id_of(sim, i), &view) &&
+            !other->server.has_led && bus_node_find(bus, sim_id_of(sim, i), &view) &&
             node_id_equal(&view.shard_id, &me.shard_id))
             return i;
     }
@@ -270,7 +269,8 @@ static bool has_whole_log(struct sim *sim, uint32_t node) {
     if (!sim_log_is_in_force(sim, node))
         return sim_not_yet(sim, "node %u holds a log that another node has left", node);
     if (!log.has_leader || log.reachable_voter_count != log.voter_count ||
-        log.voter_count % 2 == 0 || log.is_write_failing)
+        (log.total_weight % 2 == 0 && log.total_weight != log.voter_count * 2) ||
+        log.is_write_failing)
         return sim_not_yet(sim, "node %u reaches %u of %u voters, has %s leader, and its writes %s",
                            node, log.reachable_voter_count, log.voter_count,
                            log.has_leader ? "a" : "no", log.is_write_failing ? "fail" : "work");

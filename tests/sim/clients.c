@@ -145,6 +145,7 @@ void sim_run_clients(struct sim *sim, uint32_t node) {
     if (sim->has_no_keys || (sim->options.has_no_clients && sim->probe_ms == 0)) return;
     for (uint32_t i = 0; i < server->reply_count; i++)
         if (server->replies[i].kind != REPLY_WRITE) renew_lease(sim, node);
+    sim_check_without_log(sim, node);
     if (!sim_is_serving(sim, node)) return;
     /* Reads come in bursts, so that leases are sometimes held and sometimes not. */
     if (sim_happens(sim, 50)) server->has_readers = sim->has_faults && sim_happens(sim, 500);

@@ -8,7 +8,7 @@
  * must lie on one path of that tree. A primary is *later* if it has applied as much of the log as
  * the node that confirmed the write: a node may apply its own election long after it was replaced.
  *
- * The invariants hold while one log is in force, and invariant 1 has exceptions. An exception begins
+ * docs/internals/simulation-exceptions.md lists the exceptions of invariant 1. An exception begins
  * a new era of the key, which forgets what was confirmed. It is recognised by its cause and never by
  * the loss of a write.
  */
@@ -179,9 +179,31 @@ static void check_same_state(struct sim *sim, uint32_t node) {
     }
 }
 
-static void begin_eras(struct sim *sim, uint32_t node) {
-    for (uint32_t key = 0; key < key_end(sim); key++)
+/* Without a log, a slot that moves has only Redis's guarantees. */
+static void except_moving_keys(struct sim *sim, uint32_t node) {
+    for (uint32_t key = 0; key < MOVING_KEYS; key++)
         if (is_key_of(sim, key, node)) sim_begin_era(sim, key);
+}
+
+/* What a log has confirmed outlives it, unless gossip lets a node lead that can't know better. */
+void sim_check_without_log(struct sim *sim, uint32_t node) {
+    const struct machine *machine = &sim->machines[node];
+    if (sim_log_is_in_force(sim, node) || !machine->server.has_led ||
+        machine->server.memory.shard == NO_SHARD)
+        return;
+    uint32_t key = sim_home_key(sim, node, machine->server.memory.shard);
+    const struct key *state = &sim->keys[key];
+    if (state->confirmed == 0 || !sim_owns(sim, node, state->slot)) return;
+    bool has_missed_entries =
+        !machine->standing.is_in_sync && machine->known_index < state->confirmed_index;
+    if (machine->has_lost_data || machine->is_forced || has_missed_entries ||
+        !has_intact_member(sim, &state->owner)) {
+        sim->counts.exceptions++;
+        sim_begin_era(sim, key);
+    } else if (!includes(sim, sim_value(sim, node, key)->write, state->confirmed)) {
+        sim_fail(sim, "node %u leads after the log's end without the confirmed write %u", node,
+                 state->confirmed);
+    }
 }
 
 static void note_end(struct sim *sim, uint32_t node, uint64_t generation) {
@@ -190,10 +212,9 @@ static void note_end(struct sim *sim, uint32_t node, uint64_t generation) {
     if (sim_log_is_in_force(sim, node) && generation >= log->generation) {
         sim_trace(sim, node, "log %" PRIu64 " is no longer in force", generation);
         if (!sim->may_end_log) sim_fail(sim, "node %u has left the log without a cause", node);
-        begin_eras(sim, node);
+        except_moving_keys(sim, node);
     }
     log->ended = generation;
-    sim->has_taken_epoch = true;
 }
 
 static void note_start(struct sim *sim, uint32_t node) {
@@ -202,11 +223,17 @@ static void note_start(struct sim *sim, uint32_t node) {
     log->top_index = 0;
     sim->counts.logs++;
     sim_trace(sim, node, "log %" PRIu64 " is in force", log->generation);
-    begin_eras(sim, node);
+    except_moving_keys(sim, node);
+    for (uint32_t key = 0; key < key_end(sim); key++) {
+        if (!is_key_of(sim, key, node)) continue;
+        sim->keys[key].era++; /* Replies that waited without a log promise nothing. */
+        sim->keys[key].confirmed_index = sim->keys[key].era_index = 0;
+    }
     for (uint32_t i = 0; i < sim->options.node_count; i++) {
         struct machine *machine = &sim->machines[i];
         if (!sim_are_mates(sim, node, i)) continue;
         machine->standing = (struct standing){0};
+        machine->known_index = 0;
         if (machine->server.has_led) machine->has_lost_data = false;
     }
 }
@@ -218,6 +245,7 @@ void sim_watch_log(struct sim *sim, uint32_t node) {
     if (!is_bound && machine->generation == 0) return;
     struct bus_log_view view;
     bus_log_view(machine->bus, &view);
+    if (is_bound && view.applied_index < machine->known_index) machine->known_index = 0;
     if (!is_bound || machine->has_foreign_process || view.generation > machine->generation)
         note_end(sim, node, machine->generation);
     bool was_on = machine->is_log_on;
@@ -228,6 +256,7 @@ void sim_watch_log(struct sim *sim, uint32_t node) {
     if (!machine->is_log_on || (was_on && view.applied_index == old_index)) return;
     if (view.generation > log->generation) note_start(sim, node);
     if (view.generation != log->generation) return;
+    machine->known_index = view.applied_index;
     if (sim->options.node_count <= SMALL_CLUSTER_MAX) check_same_state(sim, node);
     bool is_news = view.applied_index > log->top_index ||
                    (view.applied_index == log->top_index && log->has_old_owners);

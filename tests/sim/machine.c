@@ -252,7 +252,6 @@ enum bus_result sim_step(struct sim *sim, uint32_t node, const struct bus_input 
     bus_set_facts(machine->bus, &facts);
     enum bus_result result = bus_step(machine->bus, input, now, &machine->rng, &machine->effects);
     if (!persist_if_asked(sim, node)) return result;
-    if (server->stream != 0 && input->type == BUS_INPUT_TICK) machine->is_sync_unnoted = false;
     if (!is_routine(input, &machine->effects)) sim_watch_log(sim, node);
     run_effects(sim, node);
     plan_early_tick(sim, node, now.mono_ms);

@@ -107,20 +107,13 @@ void sim_move_house(struct sim *sim) {
     }
 }
 
-/* An order whose result is open or in doubt may yet take the replica to another shard. */
-static bool may_leave(const struct sim *sim, uint32_t node) {
-    struct request order = sim->machines[node].replicate_order;
-    return !sim_has_result(sim, &order) || order.result == BUS_NO_MAJORITY;
-}
-
 /* A primary with a replica that has all data and runs. */
 static bool is_covered(const struct sim *sim, uint32_t node) {
     struct bus_node_view view;
     if (!has_slots(sim, node, &view)) return false;
     for (uint32_t i = 0; i < sim->options.node_count; i++) {
         const struct server *server = &sim->machines[i].server;
-        if (server->stream != 0 && server->primary == node && server->memory.shard != NO_SHARD &&
-            !may_leave(sim, i))
+        if (server->stream != 0 && server->primary == node && server->memory.shard != NO_SHARD)
             return true;
     }
     return false;
@@ -200,12 +193,16 @@ void sim_lose_minority(struct sim *sim) {
     if (log.voter_count < 3) return;
     uint32_t wanted = 1 + sim_draw(sim, log.voter_count / 2);
     uint32_t victims = 0;
+    uint32_t lost_weight = 0;
     bool is_silent = sim_happens(sim, 500);
     sim->partitions_reject = false;
     for (uint32_t tries = 0; victims < wanted && tries < 100; tries++) {
         uint32_t node = sim_any_node(sim);
         struct machine *machine = &sim->machines[node];
         if (machine->bus == NULL || machine->island != 0 || !has_running_mate(sim, node)) continue;
+        bus_log_view(machine->bus, &log);
+        if ((lost_weight + log.own_weight) * 2 >= log.total_weight) continue;
+        lost_weight += log.own_weight;
         victims++;
         if (!is_silent) {
             sim_crash(sim, node);
@@ -234,7 +231,7 @@ void sim_lose_minority(struct sim *sim) {
 void sim_order_replicate(struct sim *sim, uint32_t replica, uint32_t primary) {
     if (!sim->machines[replica].server.replicates) return;
     sim_trace(sim, replica, "operator: REPLICATE n%u", primary);
-    sim->machines[replica].replicate_order = sim_command(
+    sim_command(
         sim, replica,
         (struct bus_command){.type = BUS_COMMAND_REPLICATE, .node = sim_id_of(sim, primary)});
 }

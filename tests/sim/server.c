@@ -262,7 +262,6 @@ static bool sync_fully(struct sim *sim, uint32_t node) {
     server->memory = sim->machines[server->primary].server.memory;
     server->is_incomplete = server->needs_full_sync = false;
     server->sync_ends_ms = 0;
-    machine->is_sync_unnoted = true;
     sim_trace(sim, node, "has the data of n%u", server->primary);
     /* The snapshot stays on the disk, unless it was loaded from the socket. */
     bool may_be_diskless = machine->disk.files == SIM_FILES_DUMP && machine->disk.data.exists &&
@@ -383,6 +382,7 @@ void sim_lead(struct sim *sim, uint32_t node) {
     begin_branch(sim, node);
     server->has_led = true;
     server->is_incomplete = server->needs_full_sync = false;
+    sim_check_without_log(sim, node);
     if (machine->is_log_on) machine->has_lost_data = false;
     machine->is_in_set_by_election = false;
     sim_aim_fault(sim, node, 200);

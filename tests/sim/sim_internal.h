@@ -250,14 +250,12 @@ struct machine {
     struct disk disk;
     struct answer answers[ANSWERS_MAX]; /* A ring of pending and answered commands. */
     uint32_t answer_count;
-    struct buffer refusal;          /* The text of its last error. */
-    struct request replicate_order; /* Its operator's last REPLICATE. */
-    uint64_t ordered_ms;            /* When its operator last ordered it to take over. */
-    bool is_forced; /* By such an order with FORCE or TAKEOVER, which may commit late. */
+    struct buffer refusal; /* The text of its last error. */
+    uint64_t ordered_ms;   /* When its operator last ordered it to take over. */
+    bool is_forced;        /* By such an order with FORCE or TAKEOVER, which may commit late. */
     bool is_forgotten;
-    bool has_died_empty;  /* A synchronisation had deleted its data, and it may have said so. */
-    bool is_sync_unnoted; /* Its bus has yet to note a full synchronisation in nodes.conf. */
-    bool is_new;          /* It has lost its folder, and has no job yet. */
+    bool has_died_empty; /* A synchronisation had deleted its data, and it may have said so. */
+    bool is_new;         /* It has lost its folder, and has no job yet. */
     /* What it has told other nodes. */
     struct bus_epochs shown;
     bool had_replica[SIM_NODES_MAX]; /* By its own view, when it last led. */
@@ -268,6 +266,7 @@ struct machine {
     uint64_t generation; /* 0: it is not bound. */
     uint64_t applied_index;
     bool is_log_on;
+    uint64_t known_index; /* What this process applied of the last log that was in force. */
     /* The node in the latest view that any node has. */
     struct standing standing;
     struct node_id shard_primary;
@@ -380,7 +379,7 @@ struct sim {
     struct key keys[MOVING_KEYS + SIM_NODES_MAX];
     uint64_t probe_ms; /* Clients read each key that was not read since then. */
     struct log_record logs[2];
-    bool has_taken_epoch; /* By TAKEOVER, or from a log that has ended: it may be used twice. */
+    bool has_taken_epoch; /* By TAKEOVER, without a vote: two nodes may have the same. */
     struct claim *claims;
     uint32_t claim_count, claim_cap;
     /* Moves. */
@@ -550,6 +549,7 @@ bool sim_all_are_served(struct sim *sim);
 uint32_t sim_new_write(struct sim *sim, uint32_t parent);
 bool sim_log_is_in_force(const struct sim *sim, uint32_t node); /* In that node's cluster. */
 void sim_watch_log(struct sim *sim, uint32_t node);             /* After a step. */
+void sim_check_without_log(struct sim *sim, uint32_t node);
 void sim_note_data_loss(struct sim *sim, uint32_t node);
 void sim_begin_era(struct sim *sim, uint32_t key);
 void sim_check_served_value(struct sim *sim, uint32_t node, uint32_t key);
