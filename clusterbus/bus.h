@@ -390,6 +390,7 @@ struct bus_input {
     X(BUS_FAILOVER_NO_DATA,                                                                        \
       "ERR I have not synchronised with my master yet: its data would be lost")                    \
     X(BUS_RESET_NOT_EMPTY, "ERR CLUSTER RESET can't be called with master nodes containing keys")  \
+    X(BUS_FAILOVER_RUNS, "TRYAGAIN A manual failover is in progress")                              \
     X(BUS_NOT_PRIMARY, "ERR Only a primary can take slots")                                        \
     X(BUS_AWAITS_SUCCESSOR,                                                                        \
       "CLUSTERDOWN A replica may have newer data than this node, and take its slots over: try "    \

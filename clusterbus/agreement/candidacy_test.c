@@ -163,7 +163,10 @@ Test(candidacy, an_empty_node_stands_only_when_the_others_say_anew_that_they_are
     struct fixture f;
     struct bus_log_view log;
     fixture_start_with_log(&f, 'd');
-    fixture_commit(&f, TOPOLOGY_REPLICATE, 'a', 'b', false);
+    const struct fixture_entry move[] = {{TOPOLOGY_FORGET, 'd', 'd', false},
+                                         {TOPOLOGY_NEW_SHARD, 'a', 'f', true},
+                                         {TOPOLOGY_REPLICATE, 'a', 'b', false}};
+    fixture_commit_all(&f, move, ARRAY_COUNT(move));
     hear_empty(&f, 'e', 20);
     fixture_commit(&f, TOPOLOGY_FORGET, 'b', 'b', false);
     cr_assert(!tells_that_it_stands(&f), "e may have been synchronised since");

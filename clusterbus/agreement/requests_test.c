@@ -55,14 +55,14 @@ Test(requests, a_missed_slot_is_taken_although_its_source_has_a_later_epoch) {
     enum { SLOT = 16000 };
     struct fixture f;
     struct wire_header header;
-    uint8_t update[8 + NODE_ID_LENGTH + BUS_SLOT_BYTES] = {[7] = 20};
+    uint8_t update[8 + NODE_ID_LENGTH + BUS_SLOT_BYTES] = {[5] = 20};
     uint8_t slots[BUS_SLOT_BYTES];
     cr_assert(takes_over_beside_log(&f, 0));
     fixture_header(&f, 'd', WIRE_PING, &header);
     memcpy(slots, header.slots, sizeof(slots));
     slot_bits_remove(slots, SLOT);
     header.slots = slots;
-    header.config_epoch = header.current_epoch = 21;
+    header.config_epoch = header.current_epoch = 21 << 16;
     fixture_say(&f, BUS_LINK_NONE, &header, BYTES_LITERAL(""));
 
     memset(update + 8, 'a', NODE_ID_LENGTH);

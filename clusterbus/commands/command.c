@@ -385,10 +385,12 @@ enum bus_result command_run(struct bus *bus, const struct bus_command *command) 
         bus_save_durably(bus);
         return BUS_OK;
     case BUS_COMMAND_TAKE_SLOTS:
-        return take_slots(bus, command);
+        /* The replica is about to claim the slots that it knew of when this node paused. */
+        return bus->elections->manual.replica != NULL ? BUS_FAILOVER_RUNS
+                                                      : take_slots(bus, command);
     case BUS_COMMAND_BEGIN_MOVE:
         bus->out->result_args.epoch = 0;
-        return BUS_OK;
+        return bus->elections->manual.replica != NULL ? BUS_FAILOVER_RUNS : BUS_OK;
     case BUS_COMMAND_END_MOVE:
         return BUS_OK;
     case BUS_COMMAND_COMMIT_MOVE:

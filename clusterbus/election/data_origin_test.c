@@ -207,8 +207,11 @@ Test(data_origin, a_sibling_that_won_has_newer_data_than_i) {
     cr_assert_not_null(role);
     cr_assert_eq(role->node.text[0], 'e');
     f.facts.primary_link = BUS_PRIMARY_NEVER_LINKED;
+    f.facts.confirms_some = true;
     fixture_say_fail(&f, 'c', 'e');
     cr_assert_eq(fixture_wait_for_request(&f, 5000), UINT64_MAX);
+    f.facts.confirms_some = false;
+    cr_assert_neq(fixture_wait_for_request(&f, 5000), UINT64_MAX, "it has confirmed nothing");
     cr_assert_eq(order(&f, BUS_COMMAND_FAILOVER_FORCE), BUS_OK, "the operator may want it so");
     fixture_end(&f);
 }

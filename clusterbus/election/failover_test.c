@@ -358,6 +358,29 @@ Test(failover, a_primary_pauses_writes_for_its_replica_and_resumes_when_it_takes
     fixture_end(&f);
 }
 
+static bool tells_its_pause(struct fixture *f) {
+    struct wire_header header;
+    struct wire_message message;
+    fixture_header(f, 'd', WIRE_MFSTART, &header);
+    fixture_say(f, BUS_LINK_NONE, &header, nothing);
+    cr_assert(fixture_sent(f, 'd', WIRE_PING, &message));
+    return message.header.message_flags[0] & WIRE_PAUSED;
+}
+
+Test(failover, a_manual_one_and_a_hand_over_of_slots_never_overlap) {
+    struct fixture f;
+    fixture_start(&f, fixture_three_primaries);
+    cr_assert_eq(fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_BEGIN_MOVE}), BUS_OK);
+    cr_assert_not(tells_its_pause(&f));
+    cr_assert_eq(fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_END_MOVE}), BUS_OK);
+    cr_assert(tells_its_pause(&f));
+    cr_assert_eq(fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_BEGIN_MOVE}),
+                 BUS_FAILOVER_RUNS);
+    cr_assert_eq(fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_TAKE_SLOTS}),
+                 BUS_FAILOVER_RUNS);
+    fixture_end(&f);
+}
+
 Test(failover, takeover_needs_nobody_and_has_the_greatest_epoch) {
     struct fixture f;
     fixture_start(&f, fixture_replica);

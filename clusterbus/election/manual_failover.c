@@ -62,7 +62,9 @@ enum bus_result manual_failover_start(struct bus *bus, enum bus_command_type typ
     start_timeout(bus);
     if (type == BUS_COMMAND_FAILOVER_TAKEOVER && !i_am_bound(bus)) {
         bus_log(bus, LOG_LEVEL_NOTICE, "Taking over the primary (user request).");
-        if (!bus->gossip->state.is_ok && state_is_doubtful(bus)) epoch_leap(bus);
+        /* The majority that is out of reach could elect a sibling. */
+        if (primary->replica_count > 1 && !bus->gossip->state.is_ok && state_is_doubtful(bus))
+            epoch_leap(bus);
         epoch_bump(bus);
         failover_replace_primary(bus);
     } else if (type != BUS_COMMAND_FAILOVER) {

@@ -111,6 +111,7 @@ struct gossip {
     uint64_t current_epoch;
     bool has_old_ip;               /* Its own address is from nodes.conf. */
     bool runs_manual_failover;     /* election/ writes it. */
+    bool hands_slots_over;         /* Between BUS_COMMAND_BEGIN_MOVE and END_MOVE. */
     bool primary_has_failed;       /* In this step. election/ clears it. */
     uint32_t mark;                 /* Number of the last packet with gossip. */
     const struct node *introduced; /* Each packet names it. */

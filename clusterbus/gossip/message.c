@@ -50,7 +50,9 @@ static void fill_header(const struct bus *bus, enum wire_type type, struct wire_
     fill_plan(bus, out);
     if (bus->config.speaks_log) out->message_flags[1] |= WIRE_SPEAKS_LOG;
     out->state = bus->gossip->state.is_ok ? 0 : 1;
-    if (i_am_primary(bus) && bus->gossip->runs_manual_failover)
+    /* By gossip, a replica that won during a hand-over would serve slots that the target has too. */
+    bool may_lose_slots = bus->gossip->hands_slots_over && !i_am_bound(bus);
+    if (i_am_primary(bus) && bus->gossip->runs_manual_failover && !may_lose_slots)
         out->message_flags[0] |= WIRE_PAUSED;
 }
 
