@@ -130,28 +130,16 @@ static bool read_text(const struct latest_states *states, int place,
     return crc64(0, buffer_view(out)) == header->text_crc;
 }
 
-struct finding {
-    uint64_t number; /* 0: nothing. */
-    bool is_newer;   /* It follows that nodes.conf; else it is the same. */
-};
-
-/* The newest state that equals the nodes.conf with this checksum, or follows it. Only the bits of
- * `mask` count. Nodes.conf may have a state, another one and the first again: what followed the
- * first time is not newer than the second. */
-static struct finding find_newest(struct latest_states *states, uint64_t base, uint64_t mask,
-                                  struct buffer *out_text) {
+/* Reads the newest intact state. Its number is 0 if there is none. */
+static struct place_header read_newest(struct latest_states *states, struct buffer *out_text) {
     struct buffer text = {0};
-    struct finding newest = {0};
+    struct place_header newest = {0};
     for (int place = 0; place < PLACE_COUNT; place++) {
         struct place_header header;
         if (!read_header(states, place, &header) || header.number <= newest.number ||
             !read_text(states, place, &header, &text))
             continue;
-        bool is_same = ((conf_checksum(buffer_view(&text)) ^ base) & mask) == 0;
-        bool follows =
-            ((header.bases[0] ^ base) & mask) == 0 || ((header.bases[1] ^ base) & mask) == 0;
-        if (!is_same && !follows) continue;
-        newest = (struct finding){header.number, !is_same};
+        newest = header;
         states->last_place = place;
         buffer_clear(out_text);
         buffer_append_bytes(out_text, buffer_view(&text));
@@ -169,25 +157,33 @@ static uint64_t highest_number(const struct latest_states *states) {
     return highest;
 }
 
-enum latest_relation latest_states_find(struct latest_states *states, uint64_t base,
-                                        uint64_t *out_number, struct buffer *out_text) {
+static enum latest_relation relation_of(const struct place_header *header, struct bytes text,
+                                        uint64_t base) {
     static const struct {
         uint64_t mask;
         enum latest_relation relation;
     } steps[] = {
         {CONF_CHECKSUM_ALL, LATEST_NEWER},
         {CONF_CHECKSUM_BUT_ADDRESSES, LATEST_READDRESSED},
-        {0, LATEST_OTHER},
     };
-    struct buffer text = {0};
-    enum latest_relation relation = LATEST_NONE;
-    *out_number = highest_number(states);
+    if (header->number == 0) return LATEST_NONE;
+    uint64_t own = conf_checksum(text);
     for (size_t i = 0; i < ARRAY_COUNT(steps); i++) {
-        struct finding newest = find_newest(states, base, steps[i].mask, &text);
-        if (newest.number == 0) continue;
-        if (newest.is_newer || steps[i].mask == 0) relation = steps[i].relation;
-        break;
+        uint64_t mask = steps[i].mask;
+        if (((own ^ base) & mask) == 0) return LATEST_NONE;
+        if (((header->bases[0] ^ base) & mask) == 0 || ((header->bases[1] ^ base) & mask) == 0)
+            return steps[i].relation;
     }
+    return LATEST_OTHER;
+}
+
+/* Only the newest state counts: a nodes.conf that matches an older one was put back by hand. */
+enum latest_relation latest_states_find(struct latest_states *states, uint64_t base,
+                                        uint64_t *out_number, struct buffer *out_text) {
+    struct buffer text = {0};
+    struct place_header newest = read_newest(states, &text);
+    enum latest_relation relation = relation_of(&newest, buffer_view(&text), base);
+    *out_number = highest_number(states);
     if (relation != LATEST_NONE) buffer_append_bytes(out_text, buffer_view(&text));
     buffer_deinit(&text);
     return relation;

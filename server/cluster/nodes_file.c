@@ -205,6 +205,15 @@ static int replace_conf(struct nodes_file *file, struct bytes text) {
     return error;
 }
 
+/* The saved state still names the previous nodes.conf as its base, so an edit back to that text
+ * would look like a lost rename. It is written again with the present base. The lock is held. */
+static void keep_saved_again(struct nodes_file *file) {
+    if (!is_kept(file) || file->number != file->saved_number) return;
+    file->saved_number = file->renamed_number = ++file->number;
+    atomic_store(&file->durable_number, file->number); // Nobody waits for this number.
+    keep(file);
+}
+
 /* Makes the last rename durable. From then on the previous nodes.conf can't come back, so new
  * states do not name it as a base. */
 static int settle_name(struct nodes_file *file) {
@@ -213,6 +222,7 @@ static int settle_name(struct nodes_file *file) {
     file->bases[0] = file->bases[1];
     file->saved_number = file->renamed_number;
     note_durable(file, file->saved_number);
+    keep_saved_again(file);
     pthread_mutex_unlock(&file->lock);
     return 0;
 }

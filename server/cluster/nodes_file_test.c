@@ -210,6 +210,32 @@ Test(nodes_file, no_edit_takes_an_epoch_back) {
     expect("another");
 }
 
+static void save_each(const char *first, const char *second) {
+    struct buffer text = {0};
+    struct nodes_file *file = open_file(&text);
+    const char *const states[] = {first, first, second};
+    for (size_t i = 0; i < ARRAY_COUNT(states); i++) {
+        nodes_file_put(file, bytes_of_text(states[i]), false);
+        cr_assert_eq(nodes_file_save(file), 0);
+    }
+    nodes_file_close(file);
+    buffer_deinit(&text);
+}
+
+Test(nodes_file, an_edit_back_to_an_earlier_text_counts) {
+    save_each("one", "two");
+    write_conf("one");
+    expect("one");
+    expect("one");
+}
+
+Test(nodes_file, an_earlier_text_takes_no_vote_back) {
+    save_each(CONF("10.0.0.1:7@17", "5 lastVoteEpoch 4"),
+              CONF("10.0.0.1:7@17", "5 lastVoteEpoch 5"));
+    write_conf(CONF("10.0.0.1:7@17", "5 lastVoteEpoch 4"));
+    expect(CONF("10.0.0.1:7@17", "5 lastVoteEpoch 4") "\nvars lastVoteEpoch 5\n");
+}
+
 Test(nodes_file, the_folder_of_an_earlier_version_is_taken_over) {
     write_conf("conf");
     cr_assert_eq(link("nodes.conf", "nodes.conf.reserve"), 0);
