@@ -368,6 +368,13 @@ void context_propagate_texts(struct command_context *context, uint32_t argc, ...
     context_propagate(context, argv, argc);
 }
 
+bool context_log_own_effects(struct command_context *context) {
+    if (!context->is_journaled && context->session->kind != SESSION_PRIMARY) return false;
+    if (!journal_is_logged(context_modules(context)->journal)) return false;
+    context->is_journaled = true;
+    return true;
+}
+
 void context_propagate_nothing(struct command_context *context) {
     context->has_effects = true;
 }

@@ -245,6 +245,9 @@ void context_propagate_to_replicas(struct command_context *context, const struct
 /* Appends the effects to the journal now, for a command whose order is kept by a lock of its own.
  * Does nothing within a transaction or a script, whose effects stay together. */
 void context_commit(struct command_context *context);
+/* For a command that has another form in the append-only file. True when there is such a file. A
+ * replica then logs the effects that the handler propagates, instead of what its primary sent. */
+bool context_log_own_effects(struct command_context *context);
 /* Nothing is to be propagated for this command. */
 void context_propagate_nothing(struct command_context *context);
 

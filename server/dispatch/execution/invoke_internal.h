@@ -82,9 +82,9 @@ static inline void context_set_request(struct command_context *context,
 
 /* A command is propagated as it was sent, unless its handler has named other effects. */
 static inline bool is_its_own_effect(const struct command_context *context) {
-    if (LIKELY(context->session->kind != SESSION_PRIMARY))
+    if (LIKELY(context->session->kind != SESSION_PRIMARY) || context->is_journaled)
         return context->is_journaled && context->changes > 0 && !context->has_effects;
-    // The append-only file of a replica gets the writes of the stream unchanged.
+    // The stream consists of effects, so a replica logs it unchanged, but see context_log_own_effects.
     return ((context->command->flags & COMMAND_WRITE) != 0 || context->changes > 0) &&
            journal_is_logged(context->worker->dispatcher->modules->journal);
 }

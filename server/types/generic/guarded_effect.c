@@ -35,8 +35,8 @@ static void begin(struct guarded_effect *effect, struct command_context *context
                   const struct bytes *argv, uint32_t argc, bool is_own) {
     *effect = (struct guarded_effect){.context = context, .key = key, .form = GUARD_DONE};
     const struct journal *journal = context_modules(context)->journal;
-    bool is_guarded = context->is_journaled && (journal_has_foreign_readers(journal) ||
-                                                (is_own && journal_is_logged(journal)));
+    bool is_guarded = (context->is_journaled && journal_has_foreign_readers(journal)) ||
+                      (is_own && context_log_own_effects(context));
     if (!is_guarded) {
         context_propagate(context, argv, argc);
         return;

@@ -101,9 +101,10 @@ static struct record *copy_record(struct command_context *context, const struct 
 static void propagate_copy(struct command_context *context, const struct key *target,
                            const struct record *copy) {
     const struct data_type *type = databases_type(context->databases, copy);
-    if (!context->is_journaled || type->rdb_type(copy) != RDB_TYPE_MODULE) return;
-    const struct journal *journal = context_modules(context)->journal;
-    if (!journal_has_foreign_readers(journal) && !journal_is_logged(journal)) return;
+    if (type->rdb_type(copy) != RDB_TYPE_MODULE) return;
+    bool has_foreign_readers =
+        context->is_journaled && journal_has_foreign_readers(context_modules(context)->journal);
+    if (!has_foreign_readers && !context_log_own_effects(context)) return;
     struct buffer payload = {0};
     char digits[NUMBER_TEXT_MAX];
     generic_write_payload(type, copy, context->types, &payload);
