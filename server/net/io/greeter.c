@@ -30,6 +30,7 @@ struct guest {
     struct guest *next; /* In the order of arrival. */
     struct guest **link;
     uint64_t since_ms;
+    uint64_t begun_ms; /* Much later than that if this thread gets little of the processor. */
     int awaited_bytes; /* The socket has its next event when so many are there; 0: with any. */
     bool has_begun;    /* Its first message has arrived. */
     bool waits;        /* Waits until one of the current handshakes has ended. */
@@ -138,6 +139,7 @@ static void begin(struct guest *guest, bool has_waited) {
     transport_secure_take(&guest->transport, tls_stream_accept(context, guest->transport.fd));
     tls_context_unref(context);
     guest->has_begun = true;
+    guest->begun_ms = clock_monotonic_ms();
     greeter->begun_count++;
     shake_hands(guest);
 }
@@ -161,9 +163,10 @@ static void on_tick(void *arg) {
     for (struct guest *guest = greeter->first; guest != NULL; guest = next) {
         next = guest->next;
         bool is_crowded = greeter->waiting_count > 0 && guest->has_begun;
-        uint64_t max_ms = is_crowded ? CROWDED_MAX_MS : greeter->handshake_max_ms;
+        bool is_late = is_crowded ? now_ms - guest->begun_ms > CROWDED_MAX_MS
+                                  : now_ms - guest->since_ms > greeter->handshake_max_ms;
         // While its bytes are here, or others go first, it is not the client that takes long.
-        bool is_slow = !guest->waits && now_ms - guest->since_ms > max_ms &&
+        bool is_slow = !guest->waits && is_late &&
                        (guest->awaited_bytes != 0 || socket_peek(guest->transport.fd) < 0);
         if (is_slow) {
             log_refusal(guest, "the client takes too long");
