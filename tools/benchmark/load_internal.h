@@ -105,10 +105,11 @@ struct load {
     _Atomic uint64_t issued_count; /* Closed loop: requests that were sent or soon will be. */
     atomic_bool is_warming_up;
     atomic_bool is_stopping;
-    atomic_bool is_cut_short;  /* end_ns was moved to an earlier time. */
-    atomic_bool is_redirected; /* The slots have other owners than we think. */
-    atomic_uint running_count; /* Workers that have not ended. */
-    int ended_fd;              /* An eventfd: the last worker has ended. */
+    atomic_bool is_cut_short;    /* end_ns was moved to an earlier time. */
+    atomic_bool is_redirected;   /* The slots have other owners than we think. */
+    _Atomic uint32_t open_count; /* Connections of all workers that became ready. */
+    atomic_uint running_count;   /* Workers that have not ended. */
+    int ended_fd;                /* An eventfd: the last worker has ended. */
 
     pthread_mutex_t error_lock;
     char error[512];       /* Why the run stops; "" if it does not. */

@@ -350,6 +350,7 @@ static void end_setup(struct worker *worker, struct connection *connection, uint
     connection->lost_ns = 0;
     connection->out.len = connection->sent_len = 0;
     worker->open_count++;
+    atomic_fetch_add(&worker->load->open_count, 1);
     if (worker->is_started) begin_connection(worker, connection, now_ns);
 }
 
@@ -476,14 +477,21 @@ static bool is_stopping(const struct worker *worker) {
     return atomic_load_explicit(&worker->load->is_stopping, memory_order_relaxed);
 }
 
+/* Many connections may take long, above all with TLS, so only a time without progress is limited.
+ * Those of other workers count, since the server may serve them first. */
 static void open_all(struct worker *worker) {
-    uint64_t deadline_ns = clock_monotonic_ns() + OPENING_MAX_NS;
     for (uint32_t i = 0; i < worker->connection_count && !is_stopping(worker); i++)
         connection_open(worker, &worker->connections[i]);
+    uint64_t progress_ns = clock_monotonic_ns();
+    uint32_t seen_count = 0;
     while (worker->open_count < worker->connection_count && !is_stopping(worker)) {
         turn(worker);
-        if (clock_monotonic_ns() > deadline_ns) {
-            load_fail(worker->load, "Could not open all connections within %u seconds",
+        uint32_t open_count = atomic_load(&worker->load->open_count);
+        if (open_count != seen_count) {
+            seen_count = open_count;
+            progress_ns = clock_monotonic_ns();
+        } else if (clock_monotonic_ns() - progress_ns > OPENING_MAX_NS) {
+            load_fail(worker->load, "Could not open all connections: no progress for %u seconds",
                       (unsigned)(OPENING_MAX_NS / 1000000000u));
         }
     }

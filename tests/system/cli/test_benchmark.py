@@ -156,6 +156,24 @@ def test_a_server_may_answer_anything(answer, status, words):
         impostor.listener.close()
 
 
+class SlowToSelect(Impostor):
+    """Answers one SELECT a second."""
+    turn = threading.Lock()
+
+    def serve(self, connection):
+        if b'SELECT' in connection.recv(65536, socket.MSG_PEEK):
+            with self.turn:
+                time.sleep(1)
+        super().serve(connection)
+
+
+@pytest.mark.deep  # It must outlast the ten seconds that the tool waits without progress.
+def test_connections_may_open_slowly():
+    impostor = SlowToSelect(b'+OK\r\n')
+    with impostor.listener:
+        run(BENCHMARK, '-p', impostor.port, '-q', '-c', 12, '-n', 12, '--dbnum', 1, '-t', 'set')
+
+
 def test_idle_connections_stay(lab):
     node = lab.node()
     process = subprocess.Popen([BENCHMARK, '-p', str(node.port), '-I', '-c', '20'], stdout=subprocess.DEVNULL)
