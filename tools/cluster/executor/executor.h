@@ -47,6 +47,8 @@ struct executor {
     const struct plan *running; /* Borrowed; NULL: none is. */
     bool marks_slots;           /* Moving slots prints a # for each, not a line. */
     bool checks_writes;         /* A primary that refuses writes fails the check. */
+    bool checks_outage;         /* So does a cluster that is down, or whose log has no leader. */
+    bool checks_places;         /* The check warns of single points of failure. */
     size_t planned_slots;       /* What executor_transfer had to move, */
     size_t moved_slots;         /* and how many have moved. */
 };

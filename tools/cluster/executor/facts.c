@@ -6,6 +6,7 @@
 #include "server/base/mem.h"
 #include "tools/client/parallel.h"
 #include "tools/cluster/executor/connection.h"
+#include "tools/cluster/executor/load.h"
 #include "tools/cluster/plan/info_text.h"
 
 #define COUNT_BATCH 1024u /* COUNTKEYSINSLOT requests in flight. */
@@ -84,6 +85,19 @@ struct write_facts executor_read_write_facts(struct bytes cluster_info) {
     };
 }
 
+static struct log_facts read_log_facts(struct bytes info) {
+    struct bytes weight;
+    if (!is_value(info, "cluster_guarantees", "agreed")) return (struct log_facts){0};
+    bool has_weights = info_find(info, "cluster_log_vote_weight", &weight);
+    return (struct log_facts){
+        .is_in_force = true,
+        .has_leader = info_number(info, "cluster_log_has_leader") != 0,
+        .voter_count = info_number(info, "cluster_log_voters"),
+        .vote_weight = has_weights ? info_number(info, "cluster_log_vote_weight")
+                                   : info_number(info, "cluster_log_is_voter") * USUAL_VOTE_WEIGHT,
+    };
+}
+
 /* Such a primary refuses to count the keys of a slot. One whose cluster is merely down counts. */
 static bool awaits_replica(const struct member *member) {
     struct reply *reply = executor_ask(member->client, "CLUSTER COUNTKEYSINSLOT 0");
@@ -114,6 +128,7 @@ static void learn_facts(void *context, size_t i) {
             .is_link_up = is_value(info->text, "master_link_status", "up"),
             .is_cluster_up = is_value(cluster->text, "cluster_state", "ok"),
             .writes = executor_read_write_facts(cluster->text),
+            .log = read_log_facts(cluster->text),
         };
         struct bytes shared;
         facts->shares_state = info_find(cluster->text, "cluster_shared_state", &shared);
@@ -126,6 +141,15 @@ static void learn_facts(void *context, size_t i) {
 
 bool executor_load_facts(struct executor *executor) {
     return ask_everybody(executor, NULL, learn_facts);
+}
+
+static void learn_machine(void *members, size_t i) {
+    const struct member *member = (const struct member *)members + i;
+    if (member->node->is_reachable) executor_read_machine(member->client, member->node);
+}
+
+void executor_load_machines(struct executor *executor) {
+    parallel_for(executor->nodes.count, learn_machine, executor->members);
 }
 
 void executor_load_log(const struct executor *executor, struct log_summary *out) {

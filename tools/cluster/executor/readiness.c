@@ -7,8 +7,11 @@
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/connection.h"
 #include "tools/cluster/executor/facts.h"
+#include "tools/cluster/executor/load.h"
+#include "tools/cluster/plan/findings.h"
 
 #define SYNC_WAIT_MS 30000u
+#define OUTAGE_WAIT_SECONDS 10
 #define SYNC_POLL_US 100000u
 
 bool executor_is_slotless(const struct member *member) {
@@ -87,6 +90,29 @@ bool executor_expect_writable(struct executor *executor, const struct member *so
                  to.lacks_disk ? "its disk has failed (MISCONF)"
                                : "it has too few replicas (NOREPLICAS). Add them with add-node");
     return false;
+}
+
+/* ---- outages ---- */
+
+static bool has_only_outage(const struct node_list *nodes) {
+    struct findings findings;
+    findings_collect(nodes, &(struct finding_options){.searches_outage = true}, &findings);
+    bool is_outage = findings.count > 0;
+    for (size_t i = 0; i < findings.count; i++)
+        is_outage &= finding_is_outage(&findings.items[i]);
+    findings_deinit(&findings);
+    return is_outage;
+}
+
+bool executor_wait_out_outage(struct executor *executor) {
+    int64_t seconds = executor->context->options.wait_seconds;
+    if (seconds <= 0 || seconds > OUTAGE_WAIT_SECONDS) seconds = OUTAGE_WAIT_SECONDS;
+    uint64_t end_ms = clock_monotonic_ms() + (uint64_t)seconds * 1000;
+    while (has_only_outage(&executor->nodes) && sleep_if_before(end_ms)) {
+        executor_refresh(executor);
+        if (!executor_load_facts(executor)) return false;
+    }
+    return true;
 }
 
 /* ---- data ---- */

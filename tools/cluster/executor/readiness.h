@@ -1,4 +1,4 @@
-/* Whether primaries can take writes, and whether they can hand their slots on. */
+/* Whether primaries serve and take writes, and whether they can hand their slots on. */
 #pragma once
 
 #include "tools/cluster/executor/executor.h"
@@ -11,6 +11,11 @@ MUST_USE bool executor_has_syncing_shard(const struct executor *executor);
 
 /* Waits until that is over, for half a minute at most. Not an error if it takes longer. */
 void executor_wait_for_writes(const struct executor *executor);
+
+/* Waits while an outage is all that is wrong, as after a start or during an election: ten seconds at
+ * most, or --cluster-wait if that is less. Needs the `facts`, and loads them and the nodes again
+ * meanwhile. False only when a node replied with an error. */
+MUST_USE bool executor_wait_out_outage(struct executor *executor);
 
 /* False when the primary has restarted and waits for a replica with newer data. It answers as if
  * it had fewer keys than its shard, or none. */

@@ -104,29 +104,35 @@ void executor_find(struct executor *executor, struct findings *out) {
     struct finding_options wanted = {
         .searches_owners = options->searches_owners,
         .searches_writes = executor->checks_writes,
+        .searches_outage = executor->checks_outage,
+        .searches_places = executor->checks_places,
         .searches_extra = options->shows_extra_checks || executor->context->is_json,
         .wanted_replicas = options->replicas > 0 ? (size_t)options->replicas : 0,
     };
     findings_collect(&executor->nodes, &wanted, out);
 }
 
+void executor_write_finding(struct executor *executor, const struct finding *finding) {
+    struct json *json = executor_event(executor, "problem");
+    if (json == NULL) return;
+    finding_write_json(finding, json);
+    executor_event_end(executor);
+}
+
 void executor_write_findings(struct executor *executor, const struct findings *findings) {
-    for (size_t i = 0; i < findings->count; i++) {
-        struct json *json = executor_event(executor, "problem");
-        if (json == NULL) return;
-        finding_write_json(&findings->items[i], json);
-        executor_event_end(executor);
-    }
+    for (size_t i = 0; i < findings->count; i++)
+        executor_write_finding(executor, &findings->items[i]);
 }
 
 static void tell_findings(struct executor *executor, const struct findings *findings) {
     const struct cluster_options *options = &executor->context->options;
     struct report *report = &executor->report;
+    check_tell_places(findings, report); // First, since scripts read the last lines.
     check_tell_nodes(&executor->nodes, findings, false, report);
     check_tell_open_slots(&executor->nodes, findings, report);
     check_tell_coverage(findings, report);
     if (options->searches_owners) check_tell_owners(findings, report);
-    check_tell_writes(findings, report);
+    check_tell_refusals(findings, report);
     if (options->shows_extra_checks) check_tell_extra(findings, report);
 }
 

@@ -25,6 +25,7 @@ void executor_find(struct executor *executor, struct findings *out);
 
 /* For programs: a "problem" for each finding, and the "result" with the summary. `log` may be
  * NULL. */
+void executor_write_finding(struct executor *executor, const struct finding *finding);
 void executor_write_findings(struct executor *executor, const struct findings *findings);
 void executor_write_summary(struct executor *executor, const struct findings *findings,
                             const struct log_summary *log, int status);

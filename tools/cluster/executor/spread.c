@@ -20,9 +20,9 @@
 
 bool executor_plan_spread(struct executor *executor, struct plan *plan) {
     if (!executor_load_facts(executor)) return false;
+    executor_load_machines(executor);
     for (size_t i = 0; i < executor->nodes.count; i++) {
         struct cluster_node *node = executor->nodes.items[i];
-        if (node->is_reachable) executor_read_machine(executor->members[i].client, node);
         if (!node->is_replica || !node->is_reachable || node->facts.is_link_up) continue;
         report_warning(&executor->report, "*** %s:%d is not in sync and stays where it is\n",
                        node->host, node->port);

@@ -118,16 +118,26 @@ void check_tell_owners(const struct findings *findings, struct report *report) {
 }
 
 /* Prints nothing while all is well, so the text is then that of redis-cli. */
-void check_tell_writes(const struct findings *findings, struct report *report) {
+void check_tell_refusals(const struct findings *findings, struct report *report) {
     for (size_t i = 0; i < findings->count; i++) {
         const struct finding *finding = &findings->items[i];
         if (finding->code != FINDING_WRITES_LACK_DISK &&
             finding->code != FINDING_WRITES_LACK_REPLICAS &&
-            finding->code != FINDING_AWAITS_REPLICA)
+            finding->code != FINDING_AWAITS_REPLICA && !finding_is_outage(finding))
             continue;
         struct buffer text = {0};
         finding_describe(finding, &text);
         report_error(report, "[ERR] %.*s.\n", BYTES_PRINTED(buffer_view(&text)));
+        buffer_deinit(&text);
+    }
+}
+
+void check_tell_places(const struct findings *findings, struct report *report) {
+    for (size_t i = 0; i < findings->count; i++) {
+        if (findings->items[i].code != FINDING_SINGLE_POINT) continue;
+        struct buffer text = {0};
+        finding_describe(&findings->items[i], &text);
+        report_warning(report, "*** WARNING: %.*s.\n", BYTES_PRINTED(buffer_view(&text)));
         buffer_deinit(&text);
     }
 }
@@ -138,6 +148,7 @@ void check_tell_writes(const struct findings *findings, struct report *report) {
 void check_tell_extra(const struct findings *findings, struct report *report) {
     report_info(report, ">>> Further findings...\n");
     for (size_t i = 0; i < findings->count; i++) {
+        if (findings->items[i].code == FINDING_SINGLE_POINT) continue;
         if (finding_is_error(&findings->items[i]) && findings->items[i].code != FINDING_DISAGREE)
             continue;
         struct buffer text = {0};

@@ -28,7 +28,8 @@ void check_tell_open_slots(const struct node_list *nodes, const struct findings 
                            struct report *report);
 void check_tell_coverage(const struct findings *findings, struct report *report);
 void check_tell_owners(const struct findings *findings, struct report *report);
-void check_tell_writes(const struct findings *findings, struct report *report);
+void check_tell_places(const struct findings *findings, struct report *report);
+void check_tell_refusals(const struct findings *findings, struct report *report);
 void check_tell_extra(const struct findings *findings, struct report *report);
 
 /* True when all loaded nodes have the same signature. */

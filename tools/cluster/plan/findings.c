@@ -21,6 +21,11 @@ static const struct {
                                       "bring its replicas back, or add some with add-node"},
     [FINDING_AWAITS_REPLICA] = {"awaits-replica",
                                 "start its replica, or run CLUSTER FAILOVER FORCE there"},
+    [FINDING_NOT_SERVING] =
+        {"not-serving",
+         "bring the missing nodes back, and check that the cluster bus port is reachable"},
+    [FINDING_NO_LEADER] =
+        {"no-leader", "bring its voters back; if they are lost, run CLUSTER FAILOVER TAKEOVER"},
     [FINDING_UNREACHABLE] = {"unreachable", "start the node, or remove it with del-node"},
     [FINDING_HANDSHAKE] = {"handshake", "check that the cluster bus port is reachable"},
     [FINDING_CLUSTER_DOWN] = {"cluster-down", "see the other findings"},
@@ -33,6 +38,9 @@ static const struct {
     [FINDING_AFFINITY] = {"affinity", "let it replicate a primary in another place"},
     [FINDING_EPOCH_COLLISION] = {"epoch-collision", "nodes mend that themselves within seconds"},
     [FINDING_VERSION_MIX] = {"version-mix", "finish the upgrade"},
+    [FINDING_SINGLE_POINT] =
+        {"single-point-of-failure",
+         "spread the primaries, and the nodes of each shard, over three or more places"},
 };
 
 /* ---- the list ---- */
@@ -240,6 +248,39 @@ static bool awaits_replica(const struct cluster_node *node) {
     return node->facts.awaits_replica;
 }
 
+static bool is_down(const struct cluster_node *node) {
+    return node->facts.is_known && !node->facts.is_cluster_up;
+}
+
+/* Left out where another finding has the cause. */
+static void find_not_serving(const struct node_list *nodes, struct findings *out) {
+    struct finding *finding = NULL;
+    if (findings_count(out, FINDING_UNCOVERED) > 0) return;
+    for (size_t i = 0; i < nodes->count; i++) {
+        const struct cluster_node *node = nodes->items[i];
+        if (!is_down(node) || awaits_replica(node) || slot_set_is_empty(&node->slots)) continue;
+        if (finding == NULL) finding = add(out, FINDING_NOT_SERVING);
+        add_node(finding, node);
+        slot_set_add_all(&finding->slots, &node->slots);
+    }
+}
+
+/* The voters notice a lost leader long before the others, so their word counts if one answers. */
+static void find_no_leader(const struct node_list *nodes, struct findings *out) {
+    bool has_log = false;
+    bool has_voter = false;
+    bool is_leader_known = false;
+    for (size_t i = 0; i < nodes->count; i++) {
+        const struct log_facts *log = &nodes->items[i]->facts.log;
+        if (!nodes->items[i]->is_reachable) continue;
+        if (log->vote_weight > 0 && log->has_leader) return;
+        has_log |= log->is_in_force;
+        has_voter |= log->vote_weight > 0;
+        is_leader_known |= log->has_leader;
+    }
+    if (has_log && (has_voter || !is_leader_known)) add(out, FINDING_NO_LEADER);
+}
+
 /* ---- warnings ---- */
 
 static bool is_unreachable(const struct cluster_node *node) {
@@ -248,10 +289,6 @@ static bool is_unreachable(const struct cluster_node *node) {
 
 static bool is_in_handshake(const struct cluster_node *node) {
     return node->is_in_handshake;
-}
-
-static bool is_down(const struct cluster_node *node) {
-    return node->facts.is_known && !node->facts.is_cluster_up;
 }
 
 static bool has_strays(const struct cluster_node *node) {
@@ -345,6 +382,40 @@ static void find_versions(const struct node_list *nodes, struct findings *out) {
     }
 }
 
+static bool is_first_in(struct place place, const struct node_list *nodes, size_t index) {
+    for (size_t i = 0; i <= index; i++)
+        if (place_has(place, nodes->items[i])) return i == index;
+    return false;
+}
+
+static void find_single_points(const struct node_list *nodes, enum place_kind kind,
+                               struct findings *out) {
+    for (size_t i = 0; i < nodes->count; i++) {
+        struct place place = place_of_node(nodes->items[i], kind);
+        if (!is_first_in(place, nodes, i)) continue;
+        enum place_loss loss = place_judge_loss(place, nodes);
+        if (loss == PLACE_LOSS_NONE) continue;
+        struct finding *finding = add(out, FINDING_SINGLE_POINT);
+        finding->place = place;
+        finding->loss = loss;
+        for (size_t k = i; k < nodes->count; k++)
+            if (place_has(place, nodes->items[k])) add_node(finding, nodes->items[k]);
+    }
+}
+
+static void find_extra(const struct node_list *nodes, const struct finding_options *options,
+                       struct findings *out) {
+    find_nodes(nodes, FINDING_UNREACHABLE, is_unreachable, out);
+    find_nodes(nodes, FINDING_HANDSHAKE, is_in_handshake, out);
+    find_nodes(nodes, FINDING_CLUSTER_DOWN, is_down, out);
+    find_nodes(nodes, FINDING_STRAY_KEYS, has_strays, out);
+    find_lonely_primaries(nodes, options->wanted_replicas, out);
+    find_misplaced_replicas(nodes, out);
+    find_nodes(nodes, FINDING_LINK_DOWN, has_broken_link, out);
+    find_epoch_collisions(nodes, out);
+    find_versions(nodes, out);
+}
+
 void findings_collect(const struct node_list *nodes, const struct finding_options *options,
                       struct findings *out) {
     *out = (struct findings){0};
@@ -358,24 +429,30 @@ void findings_collect(const struct node_list *nodes, const struct finding_option
     if (options->searches_writes) {
         find_nodes(nodes, FINDING_WRITES_LACK_DISK, lacks_disk, out);
         find_nodes(nodes, FINDING_WRITES_LACK_REPLICAS, lacks_replicas, out);
-        find_nodes(nodes, FINDING_AWAITS_REPLICA, awaits_replica, out);
     }
-    if (!options->searches_extra) return;
-    find_nodes(nodes, FINDING_UNREACHABLE, is_unreachable, out);
-    find_nodes(nodes, FINDING_HANDSHAKE, is_in_handshake, out);
-    find_nodes(nodes, FINDING_CLUSTER_DOWN, is_down, out);
-    find_nodes(nodes, FINDING_STRAY_KEYS, has_strays, out);
-    find_lonely_primaries(nodes, options->wanted_replicas, out);
-    find_misplaced_replicas(nodes, out);
-    find_nodes(nodes, FINDING_LINK_DOWN, has_broken_link, out);
-    find_epoch_collisions(nodes, out);
-    find_versions(nodes, out);
+    if (options->searches_outage) {
+        find_nodes(nodes, FINDING_AWAITS_REPLICA, awaits_replica, out);
+        find_not_serving(nodes, out);
+        find_no_leader(nodes, out);
+    }
+    if (options->searches_extra) find_extra(nodes, options, out);
+    // A cluster that has lost a shard or its leader would name every place.
+    bool has_stopped =
+        findings_count(out, FINDING_UNCOVERED) + findings_count(out, FINDING_NO_LEADER) > 0;
+    if (options->searches_places && !has_stopped) {
+        find_single_points(nodes, PLACE_MACHINE, out);
+        find_single_points(nodes, PLACE_ZONE, out);
+    }
 }
 
 /* ---- questions about findings ---- */
 
 bool finding_is_error(const struct finding *finding) {
     return finding->code < FINDING_UNREACHABLE;
+}
+
+bool finding_is_outage(const struct finding *finding) {
+    return finding->code == FINDING_NOT_SERVING || finding->code == FINDING_NO_LEADER;
 }
 
 bool findings_are_clean(const struct findings *findings) {
@@ -437,6 +514,19 @@ static void describe_open(const struct finding *finding, struct buffer *out) {
     }
 }
 
+static const char *const place_kinds[] = {[PLACE_MACHINE] = "machine", [PLACE_ZONE] = "zone"};
+
+static void describe_single_point(const struct finding *finding, struct buffer *out) {
+    static const char *const losses[] = {
+        [PLACE_LOSS_SHARD] = "a shard would have no node left",
+        [PLACE_LOSS_PRIMARIES] = "no majority of the primaries would be left",
+        [PLACE_LOSS_VOTES] = "no majority of the metadata log's votes would be left",
+    };
+    buffer_append_format(out, "The loss of %s %s would stop the cluster: %s",
+                         place_kinds[finding->place.kind], finding->place.name,
+                         losses[finding->loss]);
+}
+
 void finding_describe(const struct finding *finding, struct buffer *out) {
     static const char *const sentences[] = {
         [FINDING_DISAGREE] = "Nodes %1 and %2 name different owners for slots %s",
@@ -444,6 +534,7 @@ void finding_describe(const struct finding *finding, struct buffer *out) {
         [FINDING_WRITES_LACK_DISK] = "Node %1 refuses writes: its disk has failed (MISCONF)",
         [FINDING_WRITES_LACK_REPLICAS] = "Node %1 refuses writes: too few replicas (NOREPLICAS)",
         [FINDING_AWAITS_REPLICA] = "Node %1 serves nothing: a replica may have newer data",
+        [FINDING_NO_LEADER] = "The metadata log has no leader, so no replica can take over",
         [FINDING_UNREACHABLE] = "Node %1 is not reachable",
         [FINDING_HANDSHAKE] = "Node %1 is in handshake",
         [FINDING_CLUSTER_DOWN] = "Node %1 says that the cluster is down",
@@ -463,6 +554,13 @@ void finding_describe(const struct finding *finding, struct buffer *out) {
     case FINDING_KEYS_OUTSIDE_OWNER:
         append_sentence(finding, "Slots %s are claimed, or have keys, in ", out);
         append_nodes(finding, 0, finding->node_count, out);
+        break;
+    case FINDING_NOT_SERVING:
+        buffer_append_text(out, "The cluster is down (CLUSTERDOWN) on ");
+        append_nodes(finding, 0, finding->node_count, out);
+        break;
+    case FINDING_SINGLE_POINT:
+        describe_single_point(finding, out);
         break;
     default:
         append_sentence(finding, sentences[finding->code], out);
@@ -497,6 +595,8 @@ void finding_write_json(const struct finding *finding, struct json *json) {
     } else if (finding->node_count > 0) {
         write_nodes(finding, "nodes", 0, finding->node_count, json);
     }
+    if (finding->code == FINDING_SINGLE_POINT)
+        json_text(json, place_kinds[finding->place.kind], bytes_of_text(finding->place.name));
     json_text(json, "text", buffer_view(&text));
     json_text(json, "hint", bytes_of_text(codes[finding->code].hint));
     buffer_deinit(&text);

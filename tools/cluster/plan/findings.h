@@ -14,6 +14,7 @@
 #include "server/base/compiler.h"
 #include "tools/client/json.h"
 #include "tools/cluster/plan/node_model.h"
+#include "tools/cluster/plan/places.h"
 
 enum finding_code {
     /* These fail the check. */
@@ -25,6 +26,8 @@ enum finding_code {
     FINDING_WRITES_LACK_DISK,   /* The primary has slots, and answers writes with MISCONF, */
     FINDING_WRITES_LACK_REPLICAS, /* or with NOREPLICAS. */
     FINDING_AWAITS_REPLICA, /* The primary has restarted, and serves nothing until one takes over. */
+    FINDING_NOT_SERVING,    /* All slots have an owner, but these primaries answer CLUSTERDOWN. */
+    FINDING_NO_LEADER,      /* A metadata log is in force, and has no leader. */
 
     /* These don't. */
     FINDING_UNREACHABLE,
@@ -38,6 +41,7 @@ enum finding_code {
                                 second node. */
     FINDING_EPOCH_COLLISION, /* Two primaries have the same config epoch. */
     FINDING_VERSION_MIX,     /* The second node runs another version than the first. */
+    FINDING_SINGLE_POINT,    /* The loss of these nodes' machine or zone would stop the cluster. */
 };
 
 struct finding {
@@ -47,6 +51,9 @@ struct finding {
     size_t node_count;
     /* For an open slot: this many of the first nodes migrate it, the others import it. */
     size_t migrating_count;
+    /* For a single point of failure. */
+    struct place place;
+    enum place_loss loss;
 };
 
 /* All zero: nothing found. */
@@ -57,8 +64,11 @@ struct findings {
 };
 
 struct finding_options {
-    bool searches_owners;   /* The nodes' `slot_keys` are filled in then. */
-    bool searches_writes;   /* Primaries that refuse writes; needs the nodes' `facts`. */
+    bool searches_owners; /* The nodes' `slot_keys` are filled in then. */
+    bool searches_writes; /* Primaries that refuse writes; needs the nodes' `facts`. */
+    bool
+        searches_outage; /* Whether the cluster serves and its log has a leader; needs them, too. */
+    bool searches_places;   /* Single points of failure; needs `facts` and `machine`. */
     bool searches_extra;    /* Also what does not fail the check; needs the nodes' `facts`. */
     size_t wanted_replicas; /* Of each primary with slots; 0 means 1. */
 };
@@ -71,6 +81,9 @@ void findings_deinit(struct findings *findings);
 
 /* True when the check fails for it. */
 bool finding_is_error(const struct finding *finding);
+
+/* True when it says that the cluster is down, and names no cause. That may end by itself. */
+bool finding_is_outage(const struct finding *finding);
 
 /* True when nothing fails the check. */
 bool findings_are_clean(const struct findings *findings);

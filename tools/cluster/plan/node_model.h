@@ -22,6 +22,7 @@
 #define NODE_ZONE_MAX 64u
 #define NODE_LIST_MAX 20000u /* Nodes in one view. */
 #define CLUSTER_BUS_OFFSET 10000
+#define USUAL_VOTE_WEIGHT 2u /* In the metadata log. A voter that breaks ties has one more. */
 
 struct open_slot {
     uint16_t slot;
@@ -44,6 +45,14 @@ static inline bool write_facts_refuse(const struct write_facts *facts) {
     return facts->lacks_disk || facts->lacks_replicas;
 }
 
+/* A node's part in the metadata log. All zero where no log is in force. */
+struct log_facts {
+    bool is_in_force;
+    bool has_leader;
+    uint64_t voter_count;
+    uint64_t vote_weight; /* Its own; 0: it does not vote. */
+};
+
 /* A node's replies to INFO and CLUSTER INFO. */
 struct node_facts {
     bool is_known;      /* The node has answered. */
@@ -56,6 +65,7 @@ struct node_facts {
     bool awaits_replica;      /* A restarted primary: a replica may have newer data. */
     bool shares_state;        /* It has cluster-shared-state. */
     struct write_facts writes;
+    struct log_facts log;
 };
 
 struct cluster_node {

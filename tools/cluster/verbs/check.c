@@ -3,6 +3,7 @@
 #include "tools/cluster/executor/executor.h"
 #include "tools/cluster/executor/facts.h"
 #include "tools/cluster/executor/load.h"
+#include "tools/cluster/executor/readiness.h"
 #include "tools/cluster/executor/shared_state.h"
 #include "tools/cluster/executor/show.h"
 #include "tools/cluster/plan/findings.h"
@@ -15,7 +16,7 @@ int executor_run_check(struct executor *executor, size_t count, const struct byt
     struct log_summary log;
     if (executor_entry_address(executor, count, words, &address) == 0) return CLUSTER_FAILED;
     if (!executor_load(executor, &address)) return CLUSTER_FAILED;
-    bool is_clean = executor_show_nodes(executor);
+    bool is_clean = executor_show_nodes(executor) && executor_wait_out_outage(executor);
     executor_load_log(executor, &log);
     // Scripts read the last lines, and expect another family's text under that family's name.
     if (!executor->context->is_json && profile_is_own(executor->report.profile))
@@ -25,7 +26,12 @@ int executor_run_check(struct executor *executor, size_t count, const struct byt
     if (executor->context->options.searches_owners) {
         is_clean &= executor_load_slot_keys(executor, &all);
     }
-    executor->checks_writes = true; /* Only here: add-node must be able to bring a replica. */
+    // Not in the check that other verbs begin with: they may be the remedy.
+    executor->checks_writes = executor->checks_outage = true;
+    executor->checks_places = profile_is_own(executor->report.profile) ||
+                              executor->context->is_json ||
+                              executor->context->options.shows_extra_checks;
+    if (executor->checks_places) executor_load_machines(executor);
     is_clean &= executor_check_into(executor, &findings);
     int status = is_clean ? CLUSTER_DONE : CLUSTER_FAILED;
     executor_write_summary(executor, &findings, &log, status);

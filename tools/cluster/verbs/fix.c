@@ -12,6 +12,7 @@
 #include "tools/cluster/executor/joining.h"
 #include "tools/cluster/executor/load.h"
 #include "tools/cluster/executor/question.h"
+#include "tools/cluster/executor/readiness.h"
 #include "tools/cluster/executor/run_plan.h"
 #include "tools/cluster/executor/show.h"
 #include "tools/cluster/plan/check.h"
@@ -260,6 +261,20 @@ static int show_plan(struct repair *repair) {
     return is_shown ? executor_plan_status(&fix->plan) : CLUSTER_FAILED;
 }
 
+/* A cluster whose slots are in order may still be down, which no repair of ours mends. */
+static bool look_for_outage(struct repair *repair) {
+    struct executor *executor = repair->executor;
+    if (!executor_load_facts(executor) || !executor_wait_out_outage(executor)) return false;
+    executor->checks_outage = true;
+    forget_findings(repair);
+    executor_find(executor, &repair->findings);
+    for (size_t i = 0; i < repair->findings.count; i++) {
+        const struct finding *finding = &repair->findings.items[i];
+        if (finding_is_error(finding)) executor_write_finding(executor, finding);
+    }
+    return true;
+}
+
 /* The result depends on the cluster's current state, not on the success of each repair. Findings
  * right after a repair may only mean that some nodes had not heard of it yet. */
 static int check_again(struct repair *repair) {
@@ -267,6 +282,7 @@ static int check_again(struct repair *repair) {
     repair->has_changed |= repair->has_repaired && !findings_are_clean(&repair->findings);
     if (repair->has_changed) executor_settle(executor);
     if (!look_again(repair)) return CLUSTER_FAILED;
+    if (findings_are_clean(&repair->findings) && !look_for_outage(repair)) return CLUSTER_FAILED;
     if (findings_are_clean(&repair->findings)) return CLUSTER_DONE;
     for (size_t i = 0; i < repair->findings.count && !executor->context->is_json; i++) {
         struct buffer text = {0};
