@@ -194,6 +194,61 @@ def test_clusterdown_with_slots_that_have_no_owner(lab, terminal):
     terminal.watch(verify)
 
 
+def lose_site(lab, terminal, log):
+    """Follows the runbook. The lost site has two primaries, and the majority in either mode."""
+    look, remedy, verify = RUNBOOKS['A lost site']
+    options = {**OPTIONS, 'cluster-node-timeout': CALM_MS, 'cluster-ping-interval': 300, 'cluster-metadata-log': log,
+               'cluster-manual-failover-timeout': CALM_MS, 'appendonly': 'yes'}
+    cluster = lab.cluster(3, 1, options)
+    shards = [(primary, cluster.replica_of(primary)) for primary in cluster.primaries()]
+    call_all(shards[0][0], 'SET', 'v')
+    for primary, replica in shards:
+        primary.wait_replicated(replica)
+
+    def find_site():
+        infos = {node: node.cluster_info() for node in cluster.nodes}
+        votes = {node: int(info.get('cluster_log_vote_weight', info['cluster_log_is_voter'])) for node, info in infos.items()}
+        count = sum(map(bool, votes.values()))
+        assert log == 'no' or all(int(info['cluster_log_voters']) == count >= 5 for info in infos.values())
+        return sorted(shards, key=lambda shard: votes[shard[1]] - votes[shard[0]])
+    primaries, replicas = zip(*wait_for(find_site, 'the voters are chosen', 60))
+    nodes = dict(enumerate(primaries + replicas, 1))
+    name_hosts(terminal, nodes)
+    for number in 1, 2, 6:
+        nodes[number].pause()  # Or the last ones to die would still vote.
+    kill(cluster, nodes[1], nodes[2], nodes[6])
+    terminal.watch(look)
+    terminal.run(remedy)
+    terminal.watch(verify)
+    set_node_timeout(cluster, CALM_MS)
+    assert_keys_kept(nodes[3])
+    return cluster, nodes
+
+
+@pytest.mark.deep  # The next test begins with the same steps.
+@pytest.mark.parametrize('log', ['no', 'yes'])
+def test_a_lost_site_is_removed(lab, terminal, log):
+    cluster, nodes = lose_site(lab, terminal, log)
+    terminal.run([('dunlin-cli --cluster del-node 10.0.0.3:6379 10.0.0.%d:6379' % number, []) for number in (1, 2, 6)])
+    Cluster(cluster.running()).wait_ok()
+    assert_keys_kept(nodes[3])
+
+
+@pytest.mark.parametrize('log', ['no', 'yes'])
+def test_a_site_returns(lab, terminal, log):
+    verify, move_back = RUNBOOKS['A site returns']
+    cluster, nodes = lose_site(lab, terminal, log)
+    call_all(nodes[3], 'SET', 'since the takeover')
+    for number in 1, 2, 6:
+        nodes[number].start()
+        wait_for(lambda: nodes[number].role() == 'slave', 'it is a replica', 60)
+    terminal.watch(verify)
+    cluster.wait_ok()
+    terminal.run(move_back)
+    wait_for(lambda: nodes[1].role() == 'master', 'it has its shard again', 60)
+    wait_for(lambda: call_all(nodes[3], 'GET') == [b'since the takeover'] * len(KEYS), 'all writes are kept')
+
+
 def test_no_election(lab, terminal):
     look, remedy, verify = RUNBOOKS['No election']
     cluster, nodes = start_cluster(lab, terminal)
