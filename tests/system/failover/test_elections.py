@@ -158,7 +158,8 @@ def test_a_replica_that_was_just_moved_cannot_take_over(lab):
 
 def test_shards_go_back_and_forth_together_and_at_once(lab, workers):
     """A rolling restart hands all shards over, back, and over again, and never waits for the node timeout."""
-    cluster = lab.cluster(primaries=3, replicas=1, options={'cluster-node-timeout': 3600000}, workers=workers)
+    cluster = lab.cluster(primaries=3, replicas=1, workers=workers,
+                          options={'cluster-node-timeout': 3600000, 'cluster-manual-failover-timeout': 3600000})
     pairs = [(node, cluster.replica_of(node)) for node in cluster.primaries()]
     for _ in range(4):
         for _, replica in pairs:
@@ -208,6 +209,12 @@ def test_a_primary_that_stood_still_serves_again_when_it_was_not_replaced(lab):
     wait_for(lambda: node.call('SET', key, 'v') == b'OK', 'it has heard from the others', 20)
 
 
+def unsent_bytes(primary):
+    """Of the replication stream, apart from a constant."""
+    info = primary.info('everything')
+    return int(info['master_repl_offset']) - int(info['total_net_repl_output_bytes'])
+
+
 def test_a_replica_applies_all_that_its_dead_primary_has_sent_before_it_takes_over(lab):
     """It knows of the death within milliseconds, while writes that clients were answered for still wait in its socket."""
     cluster = lab.cluster(primaries=3, replicas=1, options={'cluster-node-timeout': 40000, 'cluster-fast-failover': 'yes'})
@@ -219,11 +226,12 @@ def test_a_replica_applies_all_that_its_dead_primary_has_sent_before_it_takes_ov
         assert connection.call('SADD', tag, *members) == len(members)
         assert connection.call('WAIT', 1, 0) == 1
         new.pause()
+        before = unsent_bytes(old)
         for number in range(40):
             assert connection.call('COPY', tag, '%s:copy:%d' % (tag, number)) == 1  # Short to send, and long to apply.
         for number in range(60):
             assert connection.call('SET', '%s:%d' % (tag, number), 'v' * 1000) == b'OK'
-        assert connection.call('WAIT', 1, 300) == 0  # By then all of it is sent.
+        wait_for(lambda: unsent_bytes(old) <= before, 'all of it is sent')
     old.kill()
     new.resume()
     wait_for(lambda: leads(new), 'the replica takes over', 30)

@@ -3,7 +3,6 @@ import contextlib
 import ctypes
 import os
 import pathlib
-import time
 
 import pytest
 
@@ -12,14 +11,15 @@ from resp import Closed, ReplyError
 
 TIMEOUT_S = 1
 OPTIONS = {'cluster-node-timeout': TIMEOUT_S * 1000, 'enable-debug-command': 'yes'}
+CALM = {**OPTIONS, 'cluster-node-timeout': 3600000, 'cluster-ping-interval': 100}
 KEY = '3560'  # Its slot is 0.
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_ALL = 17, 0x4206, 0x4207, 0x40000000
 
 
-def start_shard(lab, options=None):
+def start_shard(lab, options=None, common=OPTIONS):
     """The primary of KEY, which has two workers, and its replica."""
-    voters = [lab.cluster_node(OPTIONS) for _ in range(2)]
-    primary, replica = [lab.cluster_node({**OPTIONS, **(options or {})}, workers=2) for _ in range(2)]
+    voters = [lab.cluster_node(common) for _ in range(2)]
+    primary, replica = [lab.cluster_node({**common, **(options or {})}, workers=2) for _ in range(2)]
     nodes = [primary, *voters, replica]
     for epoch, (node, slots) in enumerate(zip(nodes, [(0, 16381), (16382, 16382), (16383, 16383)]), 1):
         node.call('CLUSTER', 'SET-CONFIG-EPOCH', epoch)
@@ -67,8 +67,10 @@ def test_a_sleeping_primary_is_replaced_and_accepts_no_write_when_it_wakes(lab):
     with primary.connect() as sleeper, primary.connect() as other:
         other.call('PING')
         sleeper.send_raw(b'DEBUG SLEEP %d\r\nSET %s late\r\n' % (TIMEOUT_S * 5, KEY.encode()))
-        wait_for_takeover(replica)
-        other.send('SET', KEY, 'late')
+        wait_for(lambda: 'A worker has made no progress' in primary.log_text(), 'the stall is noticed')
+        with stopped_thread(primary, 'worker-1'):  # On a busy machine the election outlasts the sleep.
+            wait_for_takeover(replica)
+            other.send('SET', KEY, 'late')
         assert sleeper.read() == b'OK'
         assert is_refused(sleeper) and is_refused(other)
     wait_for(lambda: primary.role() == 'slave', 'the old primary follows')
@@ -96,28 +98,34 @@ def test_a_primary_whose_replies_wait_for_a_stuck_disk_is_replaced(stuck_disk, l
         wait_for_takeover(replica)
 
 
-def assert_stays(replica, meanwhile=lambda: None):
-    end = time.monotonic() + TIMEOUT_S * 4
-    while time.monotonic() < end:
+def assert_heartbeats_go_on(primary, replica, meanwhile=lambda: None):
+    """Twenty take two seconds or more. A stall would end them sooner, and the work of each test outlasts the wait."""
+    pongs = set()
+
+    def count_pongs():
+        line, = [line for line in replica.call('CLUSTER', 'NODES').decode().splitlines() if ':%d@' % primary.port in line]
+        pongs.add(line.split()[5])
+        return len(pongs)
+    for count in range(20):
         meanwhile()
-        assert replica.role() == 'slave'
-        time.sleep(0.05)
+        wait_for(lambda: count_pongs() > count, 'the primary answers once more', every=0.1)
+    assert replica.role() == 'slave'
 
 
 def test_a_stuck_fsync_that_no_reply_waits_for_is_no_stall(stuck_disk, lab):
-    primary, replica = start_shard(lab, {'appendonly': 'yes'})
+    primary, replica = start_shard(lab, {'appendonly': 'yes'}, CALM)
     stuck_disk.hold('sync', primary.folder + '/*/*.incr.aof')
-    assert_stays(replica, lambda: primary.call('INCR', KEY))
+    assert_heartbeats_go_on(primary, replica, lambda: primary.call('INCR', KEY))
 
 
 @pytest.mark.parametrize('work', [
     b'EVAL "while true do end" 0\r\n',
-    b'CLIENT PAUSE 60000 ALL\r\n',
-    b'CONFIG SET key-load-delay 10000000\r\nDEBUG RELOAD\r\n',
-    b'DEBUG SLEEP 0.1\r\n' * 60,
+    b'CLIENT PAUSE 600000 ALL\r\n',
+    b'CONFIG SET key-load-delay 600000000\r\nDEBUG RELOAD\r\n',
+    b'DEBUG SLEEP 0.1\r\n' * 900,
 ], ids=['script', 'pause', 'reload', 'saturated'])
 def test_a_busy_primary_is_not_replaced(lab, work):
-    primary, replica = start_shard(lab, {'busy-reply-threshold': 100})
+    primary, replica = start_shard(lab, {'busy-reply-threshold': 100}, CALM)
     with primary.connect() as client:
         client.send_raw(work)
-        assert_stays(replica)
+        assert_heartbeats_go_on(primary, replica)

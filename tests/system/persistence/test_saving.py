@@ -6,11 +6,12 @@ import time
 import pytest
 
 from harness import is_stand_in, wait_for
-from resp import Closed, Connection, ReplyError
+from resp import Closed, Connection, ReplyError, encode
 
 DEBUG = {'enable-debug-command': 'yes', 'enable-protected-configs': 'yes'}
 MANY_KEYS = 30000
-SLOW_LOAD = {'key-load-delay': 60}  # Long enough to be caught at it, however fast the machine is.
+SLOW_LOAD = {'key-load-delay': 5000}  # Minutes for MANY_KEYS: the tests end the load themselves.
+HURRY = ('CONFIG', 'SET', 'key-load-delay', 60)  # A shutdown waits for the keys that are in work.
 
 ours_only = pytest.mark.skipif(is_stand_in(), reason='a real server knows no faults on order')
 
@@ -185,7 +186,8 @@ def while_loading(node, *words):
             with Connection(node.port, timeout=10) as connection:
                 if b'loading:1' not in connection.call('INFO', 'persistence'):
                     continue
-                connection.send(*words)
+                connection.send_raw(encode(*HURRY) + encode(*words))
+                assert connection.read() == b'OK'
                 return connection.read()
         except Closed:
             return Closed
@@ -238,29 +240,31 @@ def test_a_replica_that_loads_says_how_far_it_is_and_saves_nothing(lab, way):
     assert (int(seen['loading_total_bytes']) > 0) == (way == 'disabled')
     names = list(seen)
     assert names.index('loading_start_time') > names.index('aof_enabled')
+    replica.call(*HURRY)
     replica.process.send_signal(signal.SIGTERM)
     assert replica.process.wait(20) == 0
     dump = os.path.join(replica.folder, 'dump.rdb')
     if way == 'disabled':  # What was received stays what it was.
         replica.options.pop('replicaof', None)
+        replica.options['key-load-delay'] = 0
+        replica.write_conf()
         replica.start(timeout=60)
         wait_for(lambda: replica.call('DBSIZE') == MANY_KEYS, 'the file has everything', 60)
     else:
         assert not os.path.exists(dump)
 
 
-def test_replicas_hear_of_what_expired_while_their_primary_was_away(lab, workers):
+def test_replicas_hear_of_what_expired_while_their_primary_was_away(clock, lab, workers):
     primary = lab.node({**DEBUG, 'save': '3600 1', 'repl-diskless-sync-delay': '0'}, workers=workers)
     replica = lab.node({**DEBUG, 'save': '""', 'replicaof': '127.0.0.1 %d' % primary.port}, workers=workers)
     wait_for(lambda: replica.info('replication')['master_link_status'] == 'up', 'the link is up')
     primary.call('SET', 'here', 'x')
-    primary.call('DEBUG', 'SET-ACTIVE-EXPIRE', 0)  # However slow this machine is.
-    for i in range(50):
-        primary.call('SET', 'short:%d' % i, 'x', 'PX', 400)
-    deadline_ms = int(time.time() * 1000) + 400
-    primary.wait_replicated(replica)
-    assert primary.stop() == 0
-    time.sleep(max(0.0, deadline_ms / 1000 + 0.01 - time.time()))
+    with clock.stopped():
+        for i in range(50):
+            primary.call('SET', 'short:%d' % i, 'x', 'PX', 400)
+        primary.wait_replicated(replica)
+        assert primary.stop() == 0
+        clock.advance(0.41)
     primary.start()
     wait_for(lambda: replica.info('replication')['master_link_status'] == 'up', 'the link is up again')
     assert primary.info('stats')['sync_partial_ok'] == '1'

@@ -26,19 +26,24 @@ def fill(node):
             connection.call('SET', 'big:%d' % i, value)
 
 
-@pytest.mark.deep_variants('redis')
-@pytest.mark.parametrize('kind, threads', [('redis', 1), ('dunlin', 4)])
-def test_a_replica_that_loads_keeps_little_of_the_stream_in_memory(lab, kind, threads):
-    """For longer than a silence may last: neither side takes the other one for dead."""
-    options = {**DEBUG, 'repl-diskless-sync': 'no', 'repl-timeout': 3}
+@pytest.mark.parametrize('kind, threads, silence_s', [
+    ('dunlin', 4, 3600),
+    # A machine that stands still for three seconds would lose the link.
+    pytest.param('dunlin', 4, 3, marks=pytest.mark.deep), pytest.param('redis', 1, 3, marks=pytest.mark.deep)])
+def test_a_replica_that_loads_keeps_little_of_the_stream_in_memory(lab, kind, threads, silence_s):
+    """Also for longer than a silence may last: neither side takes the other one for dead."""
+    options = {**DEBUG, 'repl-diskless-sync': 'no', 'repl-timeout': silence_s}
     primary = lab.redis(options) if kind == 'redis' else lab.node(options, workers=threads)
     primary.call('DEBUG', 'POPULATE', 50000)
-    replica = lab.node({**options, 'key-load-delay': 100, 'replica-full-sync-buffer-limit': '8mb'}, workers=threads)
+    replica = lab.node({**options, 'key-load-delay': 10000, 'replica-full-sync-buffer-limit': '8mb'}, workers=threads)
     replica.call('REPLICAOF', '127.0.0.1', primary.port)
     wait_for(lambda: replica.info('persistence')['loading'] == '1', 'the replica loads', every=0.01)
     write(primary, 100)
+    if silence_s == 3:
+        time.sleep(silence_s + 2)
     assert replica.info('persistence')['loading'] == '1'
     assert replica.used_memory() < 50 * MB
+    replica.call('CONFIG', 'SET', 'key-load-delay', 0)
     wait_for(lambda: replica.info('replication')['master_link_status'] == 'up', 'the replica has loaded', timeout=60)
     primary.wait_replicated(replica, timeout=30)
     stats = primary.info('stats')
@@ -151,9 +156,10 @@ def test_migrate_sends_values_one_by_one(lab, workers):
 def test_a_snapshot_that_is_loaded_slowly_stays_with_its_primary(lab, workers):
     primary = lab.node({**DEBUG, 'repl-diskless-sync': 'yes'}, workers=workers)
     fill(primary)
-    replica = lab.node({**DEBUG, 'key-load-delay': 20000 * workers, 'repl-diskless-load': 'on-empty-db'}, workers=workers)
+    replica = lab.node({**DEBUG, 'key-load-delay': 60000000, 'repl-diskless-load': 'on-empty-db'}, workers=workers)
     replica.call('REPLICAOF', '127.0.0.1', primary.port)
     wait_for(lambda: replica.info('persistence')['loading'] == '1', 'the replica loads', every=0.01)
+    replica.call('CONFIG', 'SET', 'key-load-delay', 20000 * workers)
     held = 0
     while (persistence := replica.info('persistence'))['loading'] == '1':
         held = max(held, replica.used_memory() - int(persistence['loading_loaded_bytes']))

@@ -14,7 +14,7 @@ from test_slot_moves import begin, moves, wait_for_end
 KEY = '3560'  # Its slot is 0.
 STALE = '{3560}deleted'
 NAME = 'a' * 40
-OPTIONS = {'cluster-node-timeout': 20000}
+OPTIONS = {'cluster-node-timeout': 20000, 'cluster-manual-failover-timeout': 60000}
 
 
 @contextlib.contextmanager
@@ -109,7 +109,7 @@ def test_a_slot_is_no_copy_on_the_disk_when_its_keys_may_come_back(lab):
 def test_a_replica_that_has_missed_the_end_of_an_import_keeps_later_keys(lab):
     cluster = lab.cluster(3, 2, OPTIONS)
     source, target = cluster.owner_of(0), cluster.owner_of(16383)
-    replica = next(node for node in cluster.nodes if node.info('replication').get('master_port') == str(target.port))
+    replica, other = [node for node in cluster.nodes if node.info('replication').get('master_port') == str(target.port)]
     source.call('SET', KEY, 'data')
     with target.connect() as stream:
         begin_import(stream)
@@ -118,7 +118,7 @@ def test_a_replica_that_has_missed_the_end_of_an_import_keeps_later_keys(lab):
     wait_for(lambda: target.call('CLUSTER', 'SETSLOT', 0, 'IMPORTING', source.id), 'the import has ended')
     source.call('CLUSTER', 'SETSLOT', 0, 'MIGRATING', target.id)
     source.call('MIGRATE', '127.0.0.1', target.port, KEY, 0, 30000)
-    time.sleep(0.5)  # The other replica is told.
+    wait_for(lambda: other.call('CLUSTER', 'COUNTKEYSINSLOT', 0) == 1, 'the other replica is told')
     pathlib.Path(replica.folder, 'dump.rdb').unlink(missing_ok=True)  # A snapshot does not say which slots are copies.
     replica.start()
     wait_for(lambda: replica.call('CLUSTER', 'COUNTKEYSINSLOT', 0) == 1, 'the key is data on the replica', 30)
@@ -148,7 +148,7 @@ def test_keys_that_come_back_beside_a_foreign_replica_survive_a_failover(lab, lo
 
 @pytest.mark.parametrize('fate', ['resume', 'kill'])
 def test_a_confirming_source_hands_over_when_its_in_sync_set_knows_of_the_move(lab, fate):
-    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 10000, 'confirm-writes': 'yes'})
+    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 600000, 'confirm-writes': 'yes'})
     source, target = cluster.owner_of(0), cluster.owner_of(16383)
     replica = cluster.replica_of(source)
     wait_in_sync(cluster)
@@ -160,6 +160,9 @@ def test_a_confirming_source_hands_over_when_its_in_sync_set_knows_of_the_move(l
         time.sleep(1)
         assert moves(target)[0]['state'] == b'snapshotting'
         getattr(replica, fate)()
+        if fate == 'kill':  # Only now may the replica leave the set.
+            for node in cluster.running():
+                node.call('CONFIG', 'SET', 'cluster-node-timeout', 10000)
         assert client.read() == b'OK'
     wait_for_end(source)
     assert target.call('GET', KEY) == b'data'
@@ -176,7 +179,7 @@ def test_fix_does_not_take_back_a_slot_that_has_moved_since_its_plan(lab):
     # `fix` first finishes the move of slot 0, and waits there for the pause.
     slow.call('CLUSTER', 'SETSLOT', 0, 'IMPORTING', source.id)
     source.call('CLUSTER', 'SETSLOT', 0, 'MIGRATING', slow.id)
-    slow.call('CLIENT', 'PAUSE', 30000, 'WRITE')
+    slow.call('CLIENT', 'PAUSE', 600000, 'WRITE')
     with concurrent.futures.ThreadPoolExecutor() as pool:
         fix = pool.submit(run, DUNLIN_CLI, '--cluster', 'fix', source.address, '--cluster-yes', check=False)
         wait_for(lambda: slow.info('clients')['blocked_clients'] != '0', 'the plan is running')

@@ -84,10 +84,13 @@ def test_what_runs_is_told(lab):
 
 def test_one_that_wrote_is_not_killed(lab, workers):
     node = lab.node(OPTIONS, workers=workers)
-    script = "redis.call('SET', 'a', 1) for i = 1, 3e8 do end redis.call('SET', 'b', 2) return 'end'"
+    script = """redis.call('SET', 'a', 1)
+                repeat for i = 1, 1e5 do end until redis.call('INFO', 'errorstats'):find('NOPROTO')
+                redis.call('SET', 'b', 2) return 'end'"""
     with running(node, 'EVAL', script, 0) as outcome:
         assert ask(node, 'SCRIPT', 'KILL').startswith('UNKILLABLE Sorry the script already executed write commands')
         assert ask(node, 'GET', 'a') == TEXT % 'SCRIPT'
+        assert ask(node, 'HELLO', 9).startswith('NOPROTO')  # The script waits for this error.
     assert outcome == [b'end']
     assert node.call('MGET', 'a', 'b') == [b'1', b'2']
 
