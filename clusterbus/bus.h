@@ -98,7 +98,8 @@ struct bus_config {
     bool replica_no_failover;     /* false */
     bool fast_failover;           /* false; true: a node that refuses connections has died. */
     bool fast_if_confirmed;       /* true; the same in a shard that confirms all its writes. */
-    bool speaks_log;              /* true; cluster-metadata-log. */
+    bool speaks_log;              /* true; cluster-metadata-log is yes or auto. */
+    bool log_is_auto;             /* false; true: a log is founded only where it is needed. */
     bool allow_data_loss;         /* false: a node without its shard's data must not lead it. */
     char seeds[BUS_SEEDS_CAP];    /* host, host:port or host:port@bus-port, separated by blanks. */
     char announce_ip[BUS_IP_CAP];
@@ -162,6 +163,7 @@ struct bus_facts {
     uint32_t acks_wanted; /* min-replicas-to-ack */
     bool confirms_all;    /* That is above 0, or confirm-writes is on. */
     bool confirms_some;   /* The same, or a client has asked for it with CLIENT DURABILITY. */
+    bool shares_state;    /* cluster-shared-state is on, or is to come on. */
 };
 
 /* Questions about the keyspace, without side effects. Called within bus_step only. */
@@ -286,6 +288,9 @@ enum bus_command_type {
     BUS_COMMAND_RESET_SOFT,
     BUS_COMMAND_RESET_HARD,
     BUS_COMMAND_SAVECONFIG,
+    /* Pending, for a bounded time, while `auto` founds the log that the facts call for. It never
+     * fails. All that wait have the same ticket. */
+    BUS_COMMAND_AWAIT_LOG,
     /* The source of a move as a whole is ready to hand `ranges` over to `node`. The result's `epoch`
      * is the move's id, or 0 without a log. Whatever the result, END_MOVE must follow. */
     BUS_COMMAND_BEGIN_MOVE,

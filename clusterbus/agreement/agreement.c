@@ -14,6 +14,7 @@ void agreement_create(struct bus *bus, struct bytes log_file) {
     agreement->founding.obstacle = "members-are-settling";
     agreement->is_joining = bus->log.may_lead = !i_am_bound(bus);
     agreement->started_epoch = bus->gossip->current_epoch;
+    bus->log.is_needed = !bus->config.log_is_auto;
     log_open(bus, log_file);
 }
 
@@ -49,6 +50,7 @@ void agreement_tick(struct bus *bus) {
 }
 
 enum bus_result agreement_command(struct bus *bus, const struct bus_command *command) {
+    if (command->type == BUS_COMMAND_AWAIT_LOG) return demand_await_log(bus);
     enum bus_result result = requests_submit(bus, command, false);
     bool is_reset =
         command->type == BUS_COMMAND_RESET_SOFT || command->type == BUS_COMMAND_RESET_HARD;
@@ -277,6 +279,7 @@ void agreement_end_step(struct bus *bus) {
     /* Without mates and slots a node has left its cluster: see cluster_id_run. */
     if (bus->gossip->cluster.id == 0 && bus->table->count == 1 && bus->log.status.ended != 0)
         log_reset(bus);
+    demand_update(bus);
     ending_defend_slots(bus);
     if (!i_am_bound(bus)) founding_run(bus);
     bool is_shown = i_am_bound(bus) && run_log(bus);
@@ -294,6 +297,7 @@ void agreement_end_step(struct bus *bus) {
         members_admit(bus);
     }
     requests_run(bus);
+    demand_answer(bus);
     in_sync_publish(bus);
     bus->log.is_due = false;
     if (log_is_leader(bus) && bus->agreement->is_current) voting_run(bus);

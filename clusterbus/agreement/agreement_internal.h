@@ -69,6 +69,18 @@ struct founding {
     uint64_t heard_ms;      /* since then. */
 };
 
+/* demand.c */
+enum demand_level { DEMAND_NONE, DEMAND_SOON /* If the cluster keeps its shape. */, DEMAND_NOW };
+
+struct demand {
+    enum demand_level level;
+    uint32_t member_count, owner_count; /* Of a cluster with too few primaries, */
+    uint64_t shaped_ms;                 /* since then. */
+    uint64_t needed_ms;                 /* When this node's own need began. */
+    uint64_t ticket;                    /* Of all BUS_COMMAND_AWAIT_LOG that wait; 0: none. */
+    uint64_t asked_step;
+};
+
 /* position.c */
 struct data_position {
     struct bus_position told;        /* By the file that was loaded, */
@@ -136,6 +148,7 @@ struct requests {
 struct agreement {
     struct log_driver log;
     struct founding founding;
+    struct demand demand;
     struct data_position position;
     struct in_sync in_sync;
     struct lease lease;
@@ -265,6 +278,13 @@ void voting_run(struct bus *bus); /* On the leader. The view may change. */
 
 void founding_run(struct bus *bus);     /* On a free node. */
 void founding_prepare(struct bus *bus); /* While the view is in that phase. */
+const char *founding_lasting_obstacle(const struct bus *bus); /* That pings do not end, or NULL. */
+
+/* ---- demand.c ---- */
+
+void demand_update(struct bus *bus);
+enum bus_result demand_await_log(struct bus *bus); /* BUS_COMMAND_AWAIT_LOG, */
+void demand_answer(struct bus *bus);               /* and its answer when that is due. */
 
 /* ---- last_copy.c ---- */
 

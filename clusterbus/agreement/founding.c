@@ -18,12 +18,10 @@ static bool has_moving_slots(const struct bus *bus) {
            !slot_set_has_none(&bus->agreement->moving);
 }
 
-/* What waiting or pings do not end. NULL: nothing. */
-static const char *find_obstacle(struct bus *bus) {
-    struct founding *founding = &bus->agreement->founding;
+const char *founding_lasting_obstacle(const struct bus *bus) {
     bool has_silent = false;
-    if (has_moving_slots(bus)) founding->moved_ms = bus->now_ms;
-    if (!bus->config.speaks_log) return "switched-off";
+    if (!bus->config.speaks_log || bus->agreement->demand.level == DEMAND_NONE)
+        return "switched-off";
     for (uint32_t i = 1; i < bus->table->count; i++) {
         const struct node *node = bus->table->nodes[i];
         if (node->kind == NODE_OTHER_KIND) return "a-member-does-not-speak-it";
@@ -31,7 +29,14 @@ static const char *find_obstacle(struct bus *bus) {
     }
     if (bus->table->count == 1) return "single-node";
     if (has_silent) return "a-member-is-silent";
-    if (slot_map_assigned_count(bus->slots) < BUS_SLOT_COUNT) return "slots-without-owner";
+    return slot_map_assigned_count(bus->slots) < BUS_SLOT_COUNT ? "slots-without-owner" : NULL;
+}
+
+static const char *find_obstacle(struct bus *bus) {
+    struct founding *founding = &bus->agreement->founding;
+    const char *obstacle = founding_lasting_obstacle(bus);
+    if (has_moving_slots(bus)) founding->moved_ms = bus->now_ms;
+    if (obstacle != NULL) return obstacle;
     return bus->now_ms - founding->moved_ms < PAUSE_MS ? "slots-are-moving" : NULL;
 }
 
@@ -149,7 +154,7 @@ void founding_run(struct bus *bus) {
     founding->obstacle = obstacle != NULL ? obstacle : "members-are-settling";
     if (obstacle == NULL) hurry(bus);
     if (obstacle != NULL || !knows_all_members(bus) || bus->gossip->data.awaits_successor ||
-        bus->elections->manual.end_ms != 0) {
+        bus->elections->manual.end_ms != 0 || bus->agreement->demand.level != DEMAND_NOW) {
         bus->log.status.consent = 0;
         founding->version = bus->version;
         founding->has_digest = false;

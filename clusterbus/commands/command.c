@@ -381,6 +381,8 @@ enum bus_result command_run(struct bus *bus, const struct bus_command *command) 
         return reset(bus, false);
     case BUS_COMMAND_RESET_HARD:
         return reset(bus, true);
+    case BUS_COMMAND_AWAIT_LOG: /* agreement/ takes it. */
+        return BUS_OK;
     case BUS_COMMAND_SAVECONFIG:
         bus_save_durably(bus);
         return BUS_OK;

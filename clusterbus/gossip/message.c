@@ -191,6 +191,7 @@ static uint8_t *put_extensions(struct bus *bus, uint8_t *at, uint16_t *out_count
 static uint8_t *put_log_status(const struct bus *bus, const struct node *to, uint8_t *at,
                                struct wire_header *header) {
     struct wire_log_status status = bus->log.status;
+    if (!bus->log.is_needed) status.flags |= WIRE_LOG_IS_OPTIONAL;
     status.flags |= WIRE_LOG_KNOWS_WEIGHTS;
     if (to != NULL && to->primary == bus->myself && to->log.is_released)
         status.flags |= WIRE_LOG_RELEASES;

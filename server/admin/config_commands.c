@@ -3,6 +3,7 @@
 #include "server/config/config.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/module.h"
+#include "server/waiting/ack_gate.h"
 
 struct get_reply {
     struct reply_writer *reply;
@@ -45,13 +46,16 @@ void admin_config_set(struct command_context *context) {
     }
     bool guarded_allowed =
         admin_allows_guarded_options(context_modules(context)->settings.admin, context->session);
+    const struct ack_gate *gate = dispatcher_acks(context_modules(context)->dispatcher);
+    bool was_confirming = ack_gate_holds(gate, DURABILITY_DEFAULT);
     struct buffer error = {0};
     enum status status = config_set(context_modules(context)->config, context->argv + 2, words / 2,
                                     guarded_allowed, &error);
-    if (status == STATUS_OK)
-        reply_ok(context->reply);
-    else
+    bool begins_to_confirm = !was_confirming && ack_gate_holds(gate, DURABILITY_DEFAULT);
+    if (status != STATUS_OK)
         reply_config_error(context, &error);
+    else if (!begins_to_confirm || !dispatch_await_log(context))
+        reply_ok(context->reply);
     buffer_deinit(&error);
 }
 

@@ -67,12 +67,12 @@ void answers_wait(struct cluster *cluster, struct bus_answer *out) {
 
 void answers_note(struct cluster *cluster, const struct bus_effect *effect) {
     struct awaited_answer *awaited = cluster->awaited_answers;
-    while (awaited != NULL && awaited->ticket != effect->ticket)
-        awaited = awaited->next;
-    if (awaited == NULL) return;
-    answer_init(&awaited->answer, effect->answer, &effect->answer_args);
-    awaited->has_come = true;
-    if (awaited->fn == NULL) pthread_cond_signal(&cluster->answer_came);
+    for (; awaited != NULL; awaited = awaited->next) {
+        if (awaited->ticket != effect->ticket) continue;
+        answer_init(&awaited->answer, effect->answer, &effect->answer_args);
+        awaited->has_come = true;
+        if (awaited->fn == NULL) pthread_cond_signal(&cluster->answer_came);
+    }
 }
 
 struct awaited_answer *answers_take(struct cluster *cluster) {
@@ -147,6 +147,18 @@ static void post_reply(struct cluster *cluster, uint64_t session_id,
 void answers_block_client(struct cluster *cluster, struct session *session) {
     session->block = SESSION_BLOCKED_SAVE;
     answers_await(cluster, post_reply, session->id);
+}
+
+bool answers_await_log(struct cluster *cluster, struct command_context *context) {
+    const struct bus_input input = {.type = BUS_INPUT_COMMAND,
+                                    .command = {.type = BUS_COMMAND_AWAIT_LOG}};
+    if (context->in_transaction || context->session->kind != SESSION_NORMAL) return false;
+    cluster_lock(cluster);
+    bool is_pending = cluster_step(cluster, &input) == BUS_PENDING;
+    if (is_pending) answers_block_client(cluster, context->session);
+    cluster_unlock(cluster);
+    cluster_after_steps(cluster, false);
+    return is_pending;
 }
 
 /* The slots of other nodes that the command would make this node's. The lock is held. */

@@ -1,8 +1,14 @@
-/* Clients of slots that a pending command takes (answers.c). */
+/* Clients that wait for the metadata log (answers.c). */
 #pragma once
 
+#include <stdbool.h>
+
 struct bus_command;
+struct cluster;
 struct command_context;
+
+/* The hook of dispatch_await_log. */
+bool answers_await_log(struct cluster *cluster, struct command_context *context);
 
 /* After cluster_run_command: if the command waits for the metadata log, the clients of the slots
  * that it takes wait for its answer, too. The old owner may apply the entry first, and the two nodes

@@ -177,6 +177,7 @@ static struct bus_facts tell_facts(struct cluster *cluster) {
         .primary_heard_mono_ms = from.primary_heard_mono_ms,
         .data_are_incomplete = from.data_are_incomplete,
         .awaits_proof_mono_ms = from.awaits_proof_mono_ms,
+        .shares_state = sharing_needs_log(cluster->sharing),
     };
     cluster_confirmation_fill_facts(cluster->confirmation, &facts);
     bus_set_facts(cluster->bus, &facts);
@@ -503,7 +504,8 @@ static void fill_config(const struct cluster *cluster, struct bus_config *out) {
     out->replica_no_failover = options->replica_no_failover;
     out->fast_failover = options->fast_failover == CLUSTER_FAST_FAILOVER_YES;
     out->fast_if_confirmed = options->fast_failover != CLUSTER_FAST_FAILOVER_NO;
-    out->speaks_log = options->speaks_log;
+    out->speaks_log = options->metadata_log != CLUSTER_METADATA_LOG_NO;
+    out->log_is_auto = options->metadata_log == CLUSTER_METADATA_LOG_AUTO;
     out->allow_data_loss = options->allows_data_loss;
     out->announce_client_port = (uint16_t)options->announce_client_port;
     out->announce_client_tls_port = (uint16_t)options->announce_client_tls_port;

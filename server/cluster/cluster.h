@@ -39,6 +39,12 @@ enum cluster_fast_failover {
     CLUSTER_FAST_FAILOVER_NO,
 };
 
+enum cluster_metadata_log {
+    CLUSTER_METADATA_LOG_AUTO,
+    CLUSTER_METADATA_LOG_YES,
+    CLUSTER_METADATA_LOG_NO,
+};
+
 struct cluster_options {
     bool is_enabled;
     char *config_file;
@@ -58,7 +64,7 @@ struct cluster_options {
     bool allows_replica_migration;
     bool replica_no_failover;
     int fast_failover; /* enum cluster_fast_failover */
-    bool speaks_log;
+    int metadata_log;  /* enum cluster_metadata_log */
     bool shares_state;
     bool allows_data_loss;
     int slot_figures;            /* cluster-slot-stats-enabled; 0: none are measured. */

@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "server/cluster/answers.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/cluster_internal.h"
 #include "server/cluster/log_metrics.h"
@@ -42,6 +43,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     if (modules->cluster == NULL) return false;
     struct dispatch_hooks *hooks = dispatcher_hooks(modules->dispatcher);
     hooks->redirect = cluster_redirect;
+    hooks->await_log = answers_await_log;
     hooks->is_arriving = cluster_is_arriving;
     hooks->is_leaving = slot_moves_is_leaving;
     hooks->unit_done = slot_moves_unit_done;

@@ -107,6 +107,13 @@ static bool check_announced_ip(const char *value, struct buffer *error) {
     return false;
 }
 
+static const struct option_choice metadata_log_choices[] = {
+    {"auto", CLUSTER_METADATA_LOG_AUTO},
+    {"yes", CLUSTER_METADATA_LOG_YES},
+    {"no", CLUSTER_METADATA_LOG_NO},
+    {NULL, 0},
+};
+
 static const struct option_choice fast_failover_choices[] = {
     {"auto", CLUSTER_FAST_FAILOVER_AUTO},
     {"yes", CLUSTER_FAST_FAILOVER_YES},
@@ -260,11 +267,14 @@ const struct option cluster_option_rows[] = {
     },
     {
         .name = "cluster-metadata-log",
-        .field = OPTION_BOOL(struct cluster_options, speaks_log),
-        .range = {.initial = 1},
+        .field = OPTION_ENUM(struct cluster_options, metadata_log),
+        .choices = metadata_log_choices,
         .live = true,
-        .doc = "Agree on primaries, in-sync sets and the owners of slots in a Raft log, while "
-               "all nodes of the cluster do. With `no` on any node the cluster has Redis's "
+        .doc = "Agree on primaries, in-sync sets and the owners of slots in a Raft log. `auto` "
+               "starts the log when any node confirms writes, shares state or says `yes`, and in "
+               "a cluster of three or more nodes whose one or two primaries could not elect a "
+               "replica. A cluster that has had a log keeps it. `no` on any node switches it off. "
+               "Without the log the cluster has Redis's "
                "guarantees: a failover may lose confirmed writes, and only primaries vote.",
     },
     {

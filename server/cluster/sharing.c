@@ -103,6 +103,10 @@ void sharing_take_note(struct sharing *sharing, const struct bus_effect *effect)
     sharing->is_due = true;
 }
 
+bool sharing_needs_log(const struct sharing *sharing) {
+    return sharing->is_watching;
+}
+
 bool sharing_is_due(const struct sharing *sharing) {
     return sharing->is_due;
 }

@@ -25,6 +25,7 @@ void sharing_destroy(struct sharing *sharing); /* NULL is fine. */
 void sharing_note_step(struct sharing *sharing);
 void sharing_note_options(struct sharing *sharing);
 void sharing_take_note(struct sharing *sharing, const struct bus_effect *effect);
+bool sharing_needs_log(const struct sharing *sharing);
 bool sharing_is_due(const struct sharing *sharing);
 bool sharing_is_applied(const struct sharing *sharing); /* No committed state waits for a run. */
 

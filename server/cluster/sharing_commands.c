@@ -11,7 +11,8 @@
 const char *sharing_find_lack(const struct sharing *sharing) {
     if (!sharing_bus_is_authenticated(sharing))
         return OPTION_NAME " needs an authenticated bus: cluster-secret or tls-cluster";
-    return sharing->options->speaks_log ? NULL : OPTION_NAME " needs cluster-metadata-log";
+    bool speaks_log = sharing->options->metadata_log != CLUSTER_METADATA_LOG_NO;
+    return speaks_log ? NULL : OPTION_NAME " needs cluster-metadata-log";
 }
 
 /* It has other members, or all slots. Otherwise it has yet to join the cluster whose state counts. */

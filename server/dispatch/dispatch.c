@@ -127,6 +127,13 @@ uint64_t dispatch_batch_now_ms(const struct dispatch_worker *worker) {
     return worker->clock.monotonic_ms;
 }
 
+bool dispatch_await_log(struct command_context *context) {
+    ASSERT_PARKED();
+    const struct dispatcher *dispatcher = context->worker->dispatcher;
+    return dispatcher->hooks.await_log != NULL &&
+           dispatcher->hooks.await_log(dispatcher->modules->cluster, context);
+}
+
 bool dispatch_share(struct command_context *context) {
     ASSERT_PARKED();
     const struct dispatcher *dispatcher = context->worker->dispatcher;

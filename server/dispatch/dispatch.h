@@ -135,6 +135,8 @@ struct dispatch_hooks {
      * own state. It is then allowed on a replica, and not in a transaction. */
     bool (*is_shared)(const struct cluster *cluster, const struct command *row);
     bool (*share)(struct cluster *cluster, struct command_context *context); /* dispatch_share */
+    /* See dispatch_await_log. */
+    bool (*await_log)(struct cluster *cluster, struct command_context *context);
     /* With ADMISSION_REPLICA: "host:port" of the primary, for clients that support redirections. */
     void (*primary_address)(const struct replication *replication, char *out, size_t size);
     /* With ADMISSION_DISK_ERROR or ADMISSION_LOG_ERROR: the MISCONF text. */
@@ -187,6 +189,10 @@ void dispatch_note_late_answer(struct dispatch_worker *worker, struct session *s
 /* For handlers that change users, libraries or options, before anything else. True: the cluster has
  * taken the command over, and answers it. Everything is parked. */
 bool dispatch_share(struct command_context *context);
+
+/* For handlers that have asked for confirmed writes, before their OK. True: the cluster is founding
+ * its metadata log, and sends the OK afterwards. Everything is parked. */
+bool dispatch_await_log(struct command_context *context);
 
 /* Everything parked, or before the workers start. */
 void dispatcher_watch_costs(struct dispatcher *dispatcher, const struct remarkable *from);

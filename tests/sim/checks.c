@@ -258,11 +258,18 @@ static bool all_speak_log(const struct sim *sim, uint32_t node) {
     return true;
 }
 
+static bool needs_log(const struct sim_options *options) {
+    bool has_few_primaries =
+        options->bootstrap_expect == 0 && options->primary_count < 3 && options->node_count >= 3;
+    return !options->log_is_auto || options->confirmation != SIM_CONFIRMS_NOTHING ||
+           options->acks_wanted > 0 || has_few_primaries;
+}
+
 static bool has_whole_log(struct sim *sim, uint32_t node) {
     const struct machine *machine = &sim->machines[node];
     struct bus_log_view log;
     bus_log_view(machine->bus, &log);
-    bool is_wanted = all_speak_log(sim, node);
+    bool is_wanted = all_speak_log(sim, node) && needs_log(&sim->options);
     if (strcmp(log.state, is_wanted ? "on" : "off") != 0)
         return sim_not_yet(sim, "the log of node %u is %s %s", node, log.state, log.reason);
     if (!is_wanted) return true;

@@ -21,6 +21,7 @@ endforeach
 # Each scenario is a test: see scenario.h.
 scenario_exe = executable('scenario_test', 'scenario.c', 'scenario_test.c', sim_sources, dependencies: clusterbus_dep)
 foreach scenario : [
+    'auto-gossip', 'auto-few-primaries', 'auto-confirmed',
     'election', 'refused-connections', 'two-replicas', 'partition', 'no-majority', 'manual-failover', 'takeover',
     'many-at-once', 'silent-machine', 'two-of-three', 'old-data', 'moved-slot', 'slot-as-a-whole', 'slot-collision', 'epoch-collision',
     'replica-migration', 'refused-commands',

@@ -511,6 +511,8 @@ static bool set_option(struct sim_options *options, struct bytes statement) {
         options->fast_failover = SIM_FAST_YES;
     else if (bytes_equal_text(statement, "cluster-metadata-log no"))
         options->foreign_count = SIM_NODES_MAX;
+    else if (bytes_equal_text(statement, "cluster-metadata-log auto"))
+        options->log_is_auto = true;
     else if (bytes_equal_text(statement, "confirm-writes yes"))
         options->confirmation = SIM_CONFIRMS_ALL;
     else if (bytes_equal_text(statement, "min-replicas-to-ack 1"))

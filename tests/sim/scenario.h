@@ -9,6 +9,7 @@
  *
  * Options, which precede that statement:
  *   cluster-metadata-log no        On all nodes: Redis's elections decide.
+ *   cluster-metadata-log auto      Without either line all nodes say `yes`.
  *   cluster-fast-failover yes
  *   confirm-writes yes
  *   min-replicas-to-ack 1

@@ -201,6 +201,7 @@ static void configure(struct sim *sim) {
     config->fast_failover = options->fast_failover == SIM_FAST_YES;
     config->fast_if_confirmed = options->fast_failover != SIM_FAST_NO;
     config->allow_replica_migration = !options->replicas_stay;
+    config->log_is_auto = options->log_is_auto;
     config->bootstrap_expect = options->bootstrap_expect;
     memcpy(config->announce_ip, "127.0.0.1", sizeof("127.0.0.1"));
     if (options->has_seeds) memcpy(config->seeds, "all", sizeof("all"));

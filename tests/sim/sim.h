@@ -44,6 +44,7 @@ struct sim_options {
     enum sim_fast_failover fast_failover;
     enum sim_files files;
     uint32_t foreign_count;  /* So many nodes, the last ones, do not speak the log. */
+    bool log_is_auto;        /* The others say `auto` instead of `yes`. */
     bool kinds_change;       /* Among the faults, nodes restart as the other kind. */
     bool files_fail;         /* Among the faults, disks fail and files are lost or lack notes. */
     bool clocks_drift;       /* By as much as the read lease allows. */

@@ -9,6 +9,7 @@ The binaries come from the build folder; the environment names others:
   DUNLIN_TLS      1: everything is encrypted (tls_mode.py)
   DUNLIN_IO_URING yes or no, for all nodes; by default a node uses io_uring only under load
   DUNLIN_COMPRESS 1: every value is compressed as soon as it is written
+  DUNLIN_METADATA_LOG  cluster-metadata-log of all cluster nodes whose test does not set it
   DUNLIN_PORTS    first-last, default 17000-17999; bus ports lie 10000 higher
 Everything listens on 127.0.0.1 only. Every wait ends at a deadline, and a process outlives neither its test
 nor the test run.
@@ -47,6 +48,7 @@ _PR_SET_PDEATHSIG = 1
 DYING_WITH_PARENT = ('/usr/bin/setpriv', '--pdeathsig', 'KILL')  # A preexec_fn would make Python fork, which is slow.
 
 FORCED_COMPRESSION = {'compress-values': 'yes', 'compress-values-forced': 'yes'}
+WITH_LOG = {'cluster-metadata-log': 'yes'}
 # For a node whose scores or digests are compared with those of redis-server 7.0, or with its recordings.
 AS_REDIS_7 = {'double-format': '17-digits'}
 
@@ -463,6 +465,8 @@ class Lab:
         if os.environ.get('DUNLIN_COMPRESS') == '1' and binary == DUNLIN_SERVER and not is_stand_in(binary):
             lines.update(FORCED_COMPRESSION)
         lines.update(options or {})
+        if 'DUNLIN_METADATA_LOG' in os.environ and 'cluster-enabled' in lines and binary == DUNLIN_SERVER and not is_stand_in():
+            lines.setdefault('cluster-metadata-log', os.environ['DUNLIN_METADATA_LOG'])
         node = Node(folder, port, binary, lines, name)
         node.by_arguments = by_arguments
         self.nodes.append(node)

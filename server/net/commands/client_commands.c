@@ -207,6 +207,7 @@ void client_durability(struct command_context *context) {
     if (session->durability != DURABILITY_DEFAULT && ack_gate_holds(gate, session->durability)) {
         atomic_store(&gate->has_own_wishes, true);
         dispatcher_enable_acks(dispatcher, true);
+        if (dispatch_await_log(context)) return;
     }
     reply_ok(context->reply);
 }

@@ -8,13 +8,14 @@ import socket
 
 import pytest
 
-from harness import DUNLIN_CLI, REDIS_SERVER, Cluster, StartFailed, run, wait_for
+from harness import DUNLIN_CLI, REDIS_SERVER, WITH_LOG, Cluster, StartFailed, run, wait_for
 from resp import ReplyError, encode
 
 KEY = '3560'  # Its slot is 0.
-CALM = {'cluster-node-timeout': 60000, 'cluster-ping-interval': 200}  # No node is suspected on a busy machine.
+PATIENT = {'cluster-node-timeout': 60000, 'cluster-ping-interval': 200}  # No node is suspected on a busy machine.
+CALM = {**PATIENT, **WITH_LOG}
 # A dead primary is replaced at once, and a slow one never.
-CONFIRMED = {**CALM, 'confirm-writes': 'yes'}
+CONFIRMED = {**PATIENT, 'confirm-writes': 'yes'}
 
 
 def fields(reply):
@@ -177,7 +178,7 @@ def test_one_shard_of_three_nodes_fails_over(lab):
 
 
 def test_takeover_ends_a_log_that_has_lost_its_majority(lab):
-    cluster = lab.cluster(3, 0, {'cluster-require-full-coverage': 'no'})
+    cluster = lab.cluster(3, 0, {**WITH_LOG, 'cluster-require-full-coverage': 'no'})
     survivor = cluster.owner_of(0)
     survivor.call('SET', KEY, 'kept')
     lost = [node for node in cluster.nodes if node is not survivor]
@@ -327,7 +328,7 @@ def test_clients_of_an_arriving_slot_are_not_sent_back(lab):
 
 
 def test_a_transaction_without_a_majority_ends(lab):
-    cluster = lab.cluster(3, 0)
+    cluster = lab.cluster(3, 0, WITH_LOG)
     node = cluster.owner_of(0)
     others = [other for other in cluster.nodes if other is not node]
     peer = others[0].id

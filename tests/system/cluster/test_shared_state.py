@@ -7,7 +7,7 @@ import pathlib
 import pytest
 
 from forwarding import error_of, forwarding_node, pipeline, plain
-from harness import DUNLIN_CLI, Cluster, StartFailed, run, wait_for
+from harness import DUNLIN_CLI, WITH_LOG, Cluster, StartFailed, run, wait_for
 from resp import ReplyError, encode
 from tls_mode import PLAIN
 
@@ -28,6 +28,8 @@ def wait_state(nodes, state):
 
 def form(lab, count, options, replicas=0, primaries=1):
     """The first nodes have the slots, and the last ones are replicas of the first."""
+    if options.get('cluster-shared-state') != 'yes':
+        options = {**WITH_LOG, **options}
     nodes = [forwarding_node(lab, options) for _ in range(count)]
     for index in range(primaries):
         nodes[index].call('CLUSTER', 'ADDSLOTSRANGE', index * 16384 // primaries, (index + 1) * 16384 // primaries - 1)

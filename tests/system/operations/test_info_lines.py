@@ -8,7 +8,7 @@ import re
 import pytest
 
 import harness
-from harness import wait_for
+from harness import WITH_LOG, wait_for
 from recorded import data_path
 from resp import ReplyError
 from tls_mode import PLAIN
@@ -81,7 +81,7 @@ def test_of_a_replica_without_its_primary(lab):
 
 
 def test_of_a_node_of_a_cluster(lab):
-    cluster = lab.cluster(primaries=3, replicas=0, options=PLAIN)
+    cluster = lab.cluster(primaries=3, replicas=0, options={**PLAIN, **WITH_LOG})
     cluster.wait_ok()
     node = cluster.owner_of(12539)  # That of 'key'.
     wait_for(lambda: node.cluster_info().get('cluster_stats_messages_ping_received'), 'the nodes talk')

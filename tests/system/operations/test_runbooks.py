@@ -153,6 +153,7 @@ def wait_for_learner(cluster):
 def test_clusterdown_without_a_majority(lab, terminal):
     symptom, look, verify, remedy, _, _ = RUNBOOKS['CLUSTERDOWN']
     cluster, nodes = start_cluster(lab, terminal)
+    nodes[1].call('CONFIG', 'SET', 'cluster-metadata-log', 'yes')
     learner = wait_for_learner(cluster)
     shards = [(nodes[number], nodes[number + 3]) for number in (1, 2, 3)]
     shards.sort(key=lambda shard: 1 if shard[0] is learner else -1 if shard[1] is learner else 0)  # It survives.

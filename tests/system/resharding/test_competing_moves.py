@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from harness import DUNLIN_CLI, run, wait_for
+from harness import DUNLIN_CLI, WITH_LOG, run, wait_for
 from in_sync import wait_in_sync
 from resp import ReplyError
 from test_slot_moves import begin, moves, wait_for_end
@@ -46,7 +46,7 @@ def begin_import(stream):
 @pytest.mark.parametrize('then', ['nothing', 'failover', 'restart', 'dump'])
 def test_a_mark_that_commits_during_an_import_ends_it(lab, then):
     logged = {'appendonly': 'yes'} if then == 'restart' else {}
-    cluster = lab.cluster(3, int(then == 'failover'), {**OPTIONS, **logged})
+    cluster = lab.cluster(3, int(then == 'failover'), {**OPTIONS, **WITH_LOG, **logged})
     source, target = cluster.owner_of(0), cluster.owner_of(16383)
     source.call('SET', KEY, 'data')
     if then == 'dump':  # Emptied slots usually stay copies until there is a newer one.
@@ -71,7 +71,7 @@ def test_a_mark_that_commits_during_an_import_ends_it(lab, then):
 
 
 def test_a_copy_is_neither_read_nor_written_through_a_mark(lab):
-    cluster = lab.cluster(3, 0, OPTIONS)
+    cluster = lab.cluster(3, 0, {**OPTIONS, **WITH_LOG})
     source, target = cluster.owner_of(0), cluster.owner_of(16383)
     with target.connect() as stream, pending(cluster, target, 'CLUSTER', 'SETSLOT', 0, 'IMPORTING', source.id):
         begin_import(stream)
@@ -85,7 +85,7 @@ def test_a_copy_is_neither_read_nor_written_through_a_mark(lab):
 
 
 def test_an_import_does_not_write_to_a_slot_that_the_target_has_been_given(lab):
-    cluster = lab.cluster(3, 0, OPTIONS)
+    cluster = lab.cluster(3, 0, {**OPTIONS, **WITH_LOG})
     target = cluster.owner_of(16383)
     with target.connect() as stream:
         with pending(cluster, target, 'CLUSTER', 'SETSLOT', 0, 'NODE', target.id):

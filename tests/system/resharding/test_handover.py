@@ -5,7 +5,7 @@ import socket
 import pytest
 
 import tls_mode
-from harness import wait_for
+from harness import WITH_LOG, wait_for
 from resp import Connection, ReplyError
 from test_slot_moves import begin, moves, wait_for_end
 
@@ -36,7 +36,7 @@ def silent_target(lab, source, target):
             yield words[2:]
 
 
-@pytest.mark.parametrize('options,word', [({}, b'COMMIT'), (NO_LOG, b'TAKE')], ids=['log', 'gossip'])
+@pytest.mark.parametrize('options,word', [(WITH_LOG, b'COMMIT'), (NO_LOG, b'TAKE')], ids=['log', 'gossip'])
 def test_a_source_that_hears_nothing_serves_the_slot_again(lab, options, word):
     cluster = lab.cluster(3, 0, {**tls_mode.PLAIN, **options})
     source, target = cluster.owner_of(0), cluster.owner_of(16383)
@@ -49,7 +49,7 @@ def test_a_source_that_hears_nothing_serves_the_slot_again(lab, options, word):
 
 
 def test_a_restart_of_the_source_ends_the_move(lab):
-    cluster = lab.cluster(3, 0, {**tls_mode.PLAIN, 'appendonly': 'yes', 'cluster-node-timeout': 60000})
+    cluster = lab.cluster(3, 0, {**tls_mode.PLAIN, **WITH_LOG, 'appendonly': 'yes', 'cluster-node-timeout': 60000})
     source, target = cluster.owner_of(0), cluster.owner_of(16383)
     source.call('SET', KEY, 'old')
     with silent_target(lab, source, target) as (_, _, move_id):
