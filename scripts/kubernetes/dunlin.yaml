@@ -77,6 +77,7 @@ data:
     cluster-enabled yes
     cluster-seeds dunlin
     cluster-node-timeout 5000
+    cluster-metadata-log yes
     confirm-writes yes
     masteruser default
     repl-diskless-sync-delay 0
@@ -252,7 +253,7 @@ spec:
         app: dunlin
       annotations:
         kubectl.kubernetes.io/default-container: dunlin
-        checksum/config: f9b4a9943e2d75c6435f94d926b7d07b2113d7eb17e9543d0ab7db4f52dfc295
+        checksum/config: fc4cac26aa1730447775755f124f6700679f41962405f47ebad339a4f7e32b88
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -607,4 +608,4 @@ spec:
                 optional: false
             - name: backups
               persistentVolumeClaim: {claimName: "dunlin-backups"}
-# sha256 33825ffe6f6ff228f59f578d2f7777c9589c5c42ce0c0d54996e3e57a973d8a4
+# sha256 087e6ceb1f344865cacc78ab518a158b0ba701b8376654b4ecf1e63b6a20eca6

@@ -55,6 +55,7 @@ metrics-port 9121
 cluster-enabled yes
 cluster-seeds {{ include "dunlin.name" . }}
 cluster-node-timeout 5000
+cluster-metadata-log yes
 confirm-writes {{ ternary "yes" "no" .Values.confirmWrites }}
 masteruser default
 repl-diskless-sync-delay 0
