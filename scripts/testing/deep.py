@@ -27,6 +27,7 @@ TSAN_TESTS = ('acked_writes', 'blocking', 'compression', 'isolation', 'parallel_
               'tracking')
 COMPRESSED_TESTS = ('replay', 'random_data_sets', 'moving_big_values', 'moving_lists', 'shared_slots', 'streams',
                     'hash_deadlines')
+CLUSTER_AREAS = ('cluster', 'cluster-data', 'cluster-tool', 'durability', 'failover', 'resharding')
 FAULT_ROUNDS = 'tests/system/failover/test_faults.py'
 MONITORING = 'tests/system/operations/test_prometheus.py'
 FORWARDING_TESTS = ('cluster_secret', 'forwarding', 'forwarding_clients', 'forwarding_faults', 'shared_state')
@@ -140,6 +141,12 @@ def compression(stage: Stage) -> None:
                     DUNLIN_COMPRESS='1')
 
 
+def metadata_log(stage: Stage) -> None:
+    if stage.build(PLAIN, *PROGRAMS):
+        folders = [f'tests/system/{area}' for area in CLUSTER_AREAS]
+        stage.pytest(PLAIN, [*folders, *system_files(['runbooks']), '-m', 'not deep'], 3 * CORES, DUNLIN_METADATA_LOG='yes')
+
+
 def tsan(stage: Stage) -> None:
     """Tests kill their servers, so the sanitizer's files tell of a race, not an exit status."""
     if not stage.build(TSAN, *PROGRAMS, TSAN_PROGRAM):
@@ -226,4 +233,4 @@ STAGES: dict[str, Callable[[Stage], None]] = {
     'stress': stress, 'keys': keys, 'fuzz': fuzz, 'sim': sim, 'model': model, 'faults': faults, 'memory': memory,
     'system': system, 'forwarding': forwarding, 'tls': tls, 'compression': compression, 'tsan': tsan,
     'packages': packages, 'monitoring': monitoring, 'kubernetes': kubernetes, 'peers': peers, 'arm': arm,
-    'debian13': debian13, 'clang': clang}
+    'debian13': debian13, 'clang': clang, 'metadata-log': metadata_log}

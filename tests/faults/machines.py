@@ -91,10 +91,11 @@ class Machine(harness.Node):
 
 
 class Machines(harness.Cluster):
-    def __init__(self, folder, binary, options, replicas):
+    def __init__(self, folder, binary, options, replicas, has_log):
         self.switch, self.replicas = Switch(SHARDS * (1 + replicas)), replicas
         super().__init__([Machine(host, folder, 'n%d' % index, binary, options) for index, host in enumerate(self.switch.hosts)])
         self.by_id = {}
+        self.has_log = has_log
         self.generations = set()  # Of the metadata log.
 
     def form(self):
@@ -115,10 +116,12 @@ class Machines(harness.Cluster):
         for node in self.nodes:
             info = node.cluster_info()
             assert info['cluster_state'] == 'ok', '%s is down' % node.name
-            if 'cluster_log_state' in info:
+            if self.has_log:
                 assert info['cluster_log_state'] == 'on', '%s has no log' % node.name
                 assert int(info['cluster_shard_in_sync']) == 1 + self.replicas, 'the set of %s is not whole' % node.name
                 self.generations.add(info['cluster_log_generation'])
+            else:
+                assert info.get('cluster_log_state', 'off') == 'off', '%s has a log' % node.name
         # Slots keep moving, so their owners are left out.
         assert len({tuple(row[:3] for row in harness.slots_picture(node)) for node in self.nodes}) == 1, 'the nodes disagree'
         shards = self.shards()

@@ -4,8 +4,10 @@
 Each node has a network namespace and a disk of its own. In a round one fault lasts for up to three node timeouts; then it is
 repaired, and the cluster must recover by itself. A fault that the cluster should survive may last until every list takes writes.
 Meanwhile clients append to lists and read them, and slots move.
-The status is 0 if the history has no anomaly, no server has ended by itself, one metadata log has lasted, and the cluster has
-always recovered. Otherwise the logs stay. A seed repeats the order of the faults, not the timing of the processes.
+With an odd seed the cluster confirms writes, and one metadata log must last. With an even seed it runs by gossip, and no
+log may start. A failover may then lose the latest writes, but no key that all replicas had before the fault ("vanished").
+The status is 0 if the history has no other anomaly, no server has ended by itself, and the cluster has always recovered.
+Otherwise the logs stay. A seed repeats the order of the faults, not the timing of the processes.
 SIGUSR1 ends the run after the current round, with the usual check.
 """
 import argparse
@@ -34,6 +36,8 @@ USUAL_RECOVERY_S = 4  # After this the output says what is missing.
 SURVIVAL_S = 20
 WAYS_TO_MOVE = {'both': ('whole', 'keys'), 'whole': ('whole',), 'keys': ('keys',), 'none': ()}
 CLIENT_TIMEOUTS_S = (0.5, 5)  # One client of each list looks for the new primary while the other waits for the old one.
+ASYNCHRONOUS = ('lost', 'stale read', 'dirty read')  # What a failover may cause by Redis's rules.
+RESTING_TAGS = 'jke'  # A slot of each shard that never moves.
 OPTIONS = {'cluster-enabled': 'yes', 'cluster-node-timeout': NODE_TIMEOUT_S * 1000, 'cluster-require-full-coverage': 'no',
            'cluster-migration-barrier': 9, 'appendonly': 'yes', 'auto-aof-rewrite-min-size': '1mb', 'save': '""',
            'repl-diskless-sync-delay': 0, 'protected-mode': 'no', 'loglevel': 'verbose'}
@@ -48,6 +52,8 @@ class Trial:
         self.cluster, self.options = cluster, options
         self.random = random.Random(options.seed)
         self.must_survive = is_dunlin and options.confirm == 'yes' and options.acks < options.replicas
+        self.allowed = ASYNCHRONOUS if is_dunlin and not cluster.has_log else ()
+        self.replicated = []  # (round, key)
         waits_for = 0 if is_dunlin else options.acks
         self.clients = [Client(cluster, tag, timeout_s, waits_for) for tag in TAGS for timeout_s in CLIENT_TIMEOUTS_S]
         self.movers = [Mover(cluster, way) for way in WAYS_TO_MOVE[options.moves]]
@@ -99,10 +105,20 @@ class Trial:
         say('well after %.1f s' % (time.monotonic() - began))
         return shards
 
+    def write_to_all_replicas(self, number):
+        route = Route(self.cluster, 5)
+        for key in ('{%s}%d' % (tag, number) for tag in RESTING_TAGS):
+            harness.wait_for(lambda each=key: route.call('SET', each, 'kept') and
+                             route.call('WAIT', self.options.replicas, 1000) == self.options.replicas,
+                             'all replicas have a key', RECOVERY_S)
+            self.replicated.append((number, key))
+        route.close()
+
     def run_round(self, number, shards):
         kind, timeouts = self.kinds[number], self.random.choice(FAULT_TIMEOUTS)
         for client in self.clients:
             client.round = number
+        self.write_to_all_replicas(number)
         self.random.shuffle(shards)
         victims = FAULTS[kind](self.cluster.switch, shards, self.random)
         say('round %d: %s of %s for %.1f s; shards: %s' % (number, kind, names(victims), timeouts * NODE_TIMEOUT_S,
@@ -141,17 +157,22 @@ class Trial:
             final, = harness.wait_for(lambda each=key: [route.call('LRANGE', each, 0, -1)], 'a list is read', RECOVERY_S)
             pairs = list(anomalies(history, final))
             found = collections.Counter(kind for kind, _ in pairs)
-            if found:
+            pairs = [pair for pair in pairs if pair[0] not in self.allowed]
+            if pairs:
                 print('round %d, key %s with %d values: %s' % (number, key, len(final), dict(found)))
             for kind, what in pairs[:3]:
                 say('%s: %s' % (kind, what), getattr(what, 'began', None))
             counts = self.counts[self.kinds[number]]
             counts.update(found)
             counts.update('reads' if isinstance(each, Read) else each.outcome for each in history)
+        for number, key in self.replicated:
+            if harness.wait_for(lambda each=key: [route.call('GET', each)], 'a key is read', RECOVERY_S) != [b'kept']:
+                print('round %d: key %s has vanished' % (number, key))
+                self.counts[self.kinds[number]]['vanished'] += 1
 
     def report(self):
         """Prints a table, and returns whether all was well."""
-        bad = (*ANOMALIES, 'exits', 'outages')
+        bad = (*ANOMALIES, 'vanished', 'exits', 'outages')
         columns = ('rounds', 'failovers', ACKNOWLEDGED, 'reads', 'survived', *bad)
         total = sum(self.counts.values(), collections.Counter())
         print('%-15s %s' % ('fault', '  '.join(columns)))
@@ -161,7 +182,7 @@ class Trial:
             print('%d moves of slots were begun (%s)' % (mover.count, mover.way))
         if len(self.cluster.generations) > 1:
             print('the metadata log was founded %d times' % len(self.cluster.generations))
-        return not any(total[column] for column in bad) and len(self.cluster.generations) <= 1
+        return not any(total[column] for column in bad if column not in self.allowed) and len(self.cluster.generations) <= 1
 
 
 def parse_arguments():
@@ -171,13 +192,15 @@ def parse_arguments():
     parser.add_argument('--rounds', type=int, default=30)
     parser.add_argument('--seed', type=int, default=random.randrange(1 << 20))
     parser.add_argument('--replicas', type=int, default=2, help='of each of the three primaries (2)')
-    parser.add_argument('--confirm', choices=('yes', 'no'), default='yes', help='confirm-writes (yes)')
+    parser.add_argument('--confirm', choices=('yes', 'no'), help='confirm-writes (yes with an odd seed)')
     parser.add_argument('--acks', type=int, default=0, help='min-replicas-to-ack (0); other servers get a WAIT after each write')
     parser.add_argument('--moves', choices=WAYS_TO_MOVE, default='both', help='whole by MIGRATESLOTS, keys by MIGRATE (both)')
     parser.add_argument('--faults', nargs='+', choices=FAULTS, default=list(FAULTS))
     parser.add_argument('--keep-logs', action='store_true', help='also if all is well')
     parser.add_argument('--inside', action='store_true', help=argparse.SUPPRESS)
-    return parser.parse_args()
+    options = parser.parse_args()
+    options.confirm = options.confirm or ('yes' if options.seed % 2 else 'no')
+    return options
 
 
 def main():
@@ -189,8 +212,9 @@ def main():
     lines = {**OPTIONS, **own_options} if is_dunlin else OPTIONS
     folder = tempfile.mkdtemp(prefix='dunlin-faults-')
     random.seed(options.seed)
-    say('seed %d, logs in %s' % (options.seed, folder))
-    cluster = Machines(folder, options.server, lines, options.replicas)
+    has_log = is_dunlin and (options.confirm == 'yes' or options.acks > 0)
+    say('seed %d, %s, logs in %s' % (options.seed, 'with the metadata log' if has_log else 'by gossip', folder))
+    cluster = Machines(folder, options.server, lines, options.replicas, has_log)
     try:
         cluster.form()
         say('ids: ' + ', '.join('%s %.6s' % (node.name, node_id) for node_id, node in cluster.by_id.items()))

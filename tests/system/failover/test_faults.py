@@ -31,8 +31,10 @@ def test_the_checker_names_what_is_wrong(history, final, expected):
 
 @pytest.mark.deep
 @pytest.mark.skipif(not box.is_possible() or not os.path.exists('/dev/net/tun') or is_stand_in(), reason='needs root, TUN and Dunlin')
-def test_no_acknowledged_write_is_lost_in_thirty_rounds_of_faults():
-    done = run(sys.executable, os.path.join(ROOT, 'tests', 'faults', 'run.py'), '--rounds', 30, '--seed', 1, timeout=600, check=False)
+@pytest.mark.parametrize('seed', [1, 2], ids=['log', 'gossip'])
+def test_a_cluster_keeps_its_promises_in_thirty_rounds_of_faults(seed):
+    done = run(sys.executable, os.path.join(ROOT, 'tests', 'faults', 'run.py'), '--rounds', 30, '--seed', seed, timeout=600,
+               check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     failovers, acknowledged = map(int, re.search(r'^all +30 +(\d+) +(\d+)', done.stdout, re.M).groups())
     assert failovers > 3 and acknowledged > 500 and '\n0 moves' not in done.stdout
