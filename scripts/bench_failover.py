@@ -1,12 +1,13 @@
 #!/usr/bin/python3
 """usage: scripts/bench_failover.py [--rounds N] [--timeout MS] [--fast] [--confirmed] [--replica] [--server PATH]...
-                                 [--replicas N] [--frozen | --half PRIMARIES | --idle NODES]
+                                 [--log] [--replicas N] [--frozen | --half PRIMARIES | --idle NODES]
 
 How long a shard of a cluster takes no writes when its primary fails: from kill -9 until its replica has taken a write.
 Each round has a new cluster of three primaries with a replica each, and the node timeout MS.
 
   --fast             Dunlin has cluster-fast-failover yes.
   --confirmed        Dunlin has confirm-writes yes. On other servers a write counts after WAIT 1, while the shard has a replica.
+  --log              Dunlin has cluster-metadata-log yes.
   --replica          The replica fails instead: the time until its primary has taken a write.
   --replicas N       Each primary has so many replicas.
   --frozen           The node is stopped (SIGSTOP) instead of killed. What is printed is the time beyond the node timeout.
@@ -54,6 +55,8 @@ def settings(options, server):
         lines['cluster-fast-failover'] = 'yes'
     if options.confirmed and not is_stand_in(server):
         lines['confirm-writes'] = 'yes'
+    if options.log and not is_stand_in(server):
+        lines['cluster-metadata-log'] = 'yes'
     return lines
 
 
@@ -143,6 +146,7 @@ def main():
     arguments.add_argument('--server', action='append', default=[], metavar='PATH')
     arguments.add_argument('--fast', action='store_true')
     arguments.add_argument('--confirmed', action='store_true')
+    arguments.add_argument('--log', action='store_true')
     arguments.add_argument('--replicas', type=int, default=1)
     arguments.add_argument('--replica', action='store_true')
     what = arguments.add_mutually_exclusive_group()

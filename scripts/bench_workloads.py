@@ -298,9 +298,10 @@ def confirm_writes(run: Run, is_on: bool) -> None:
     """By Dunlin's options. Other servers get WAIT after each write."""
     primary = run.servers.primaries[0]
     if run.product.is_dunlin and run.servers.setup.is_cluster:
-        wait_for(lambda: b'cluster_shard_in_sync:2' in primary.call('CLUSTER', 'INFO'), 'the replica to be in sync')
         for server in (primary, *run.servers.replicas):
             server.call('CONFIG', 'SET', 'confirm-writes', 'yes' if is_on else 'no')
+        if is_on:
+            wait_for(lambda: b'cluster_shard_in_sync:2' in primary.call('CLUSTER', 'INFO'), 'the replica to be in sync')
     elif run.product.is_dunlin:
         primary.call('CONFIG', 'SET', 'min-replicas-to-ack', int(is_on))
 
