@@ -245,6 +245,24 @@ static bool find_owners(struct planner *planner) {
     return is_clear;
 }
 
+/* By gossip a former owner hears of its successor a little later. Until then their shard would count
+ * twice. */
+static bool has_rival_owners(struct planner *planner) {
+    const struct seat *end = planner->seats + planner->count;
+    for (const struct seat *one = planner->seats; one < end; one++) {
+        for (const struct seat *two = one + 1; two < end && one->is_primary; two++) {
+            if (!overlap(&one->slots, &two->slots) || !knows(one, two->node) ||
+                !knows(two, one->node))
+                continue;
+            planner->is_waiting = true;
+            say(planner, "%s:%d and %s:%d claim the same slots", one->node->host, one->node->port,
+                two->node->host, two->node->port);
+            return true;
+        }
+    }
+    return false;
+}
+
 /* A free node whose host and zone have the fewest primaries; the first of several. */
 static size_t choose_new_primary(const struct planner *planner) {
     size_t chosen = NOBODY;
@@ -584,7 +602,7 @@ static void plan_exact_shape(struct planner *planner) {
 }
 
 static void plan_all(struct planner *planner) {
-    if (!find_owners(planner)) return;
+    if (!find_owners(planner) || has_rival_owners(planner)) return;
     bool has_free = !slot_set_is_empty(&planner->free);
     if (has_free && planner->is_waiting) return; /* Either all nodes are created, or none yet. */
     if (is_damaged(planner)) return;
