@@ -216,7 +216,8 @@ def test_a_replica_outside_the_set_does_not_take_over_when_the_log_ends(lab):
     replica.call('CONFIG', 'SET', 'cluster-node-timeout', 2000)  # It has not seen its primary die.
     wait_for(lambda: 'not in sync when the metadata log ended' in replica.log_text()[seen:], 'the replica says why it waits')
     primary.start()
-    assert wait_for(lambda: primary.call('GET', KEY), 'the primary serves', timeout=40) == b'confirmed'
+    # Once it has caught up, the replica may replace a primary that is still marked as failed.
+    assert wait_for(lambda: cluster.owner_of(0).call('GET', KEY), 'the shard serves', timeout=40) == b'confirmed'
 
 
 def test_an_earlier_delslots_does_not_take_a_slot_that_comes_later(lab):
