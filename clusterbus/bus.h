@@ -252,8 +252,10 @@ enum bus_input_type {
 enum bus_loaded {
     /* An append-only file: every acknowledged write, except after a power cut. */
     BUS_LOADED_LOG,
-    BUS_LOADED_SNAPSHOT, /* Up to the offset in the facts. */
-    BUS_LOADED_NOTHING,  /* There was no file. Files without keys are a different case. */
+    BUS_LOADED_SNAPSHOT,       /* Up to the offset in the facts. */
+    BUS_LOADED_NOTHING,        /* There was no file. Files without keys are a different case. */
+    BUS_LOADED_FINAL_SNAPSHOT, /* Saved by this primary as it stopped serving. */
+    BUS_LOADED_RESTORED, /* Files that an operator has put in place: see bus_restored_position. */
 };
 
 /* Where the data of a file ends in the history of a shard. */
@@ -727,6 +729,10 @@ uint64_t bus_incarnation(const struct bus *bus);
 /* What files are to say of the data from now on. The offset is BUS_OFFSET_OF_SERVER while the
  * server's own offset belongs to that term. */
 struct bus_position bus_position_view(const struct bus *bus);
+
+/* The position for restored data: ahead of every replica, and behind a primary that was elected
+ * since this node stopped at `stopped`. Before BUS_INPUT_DATASET_LOADED. */
+struct bus_position bus_restored_position(const struct bus *bus, struct bus_position stopped);
 
 bool bus_is_bound(const struct bus *bus);
 

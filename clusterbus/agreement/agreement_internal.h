@@ -86,6 +86,7 @@ struct data_position {
     struct bus_position told;        /* By the file that was loaded, */
     struct topology_position loaded; /* and what that is worth. */
     bool is_guessed;                 /* The file tells no position of this shard. */
+    bool is_restored;
     bool is_as_loaded;
     uint64_t term;
     /* An offset that the primary has told in this term, and when. */

@@ -169,11 +169,14 @@ static bool is_my_turn(struct bus *bus) {
         bool is_rival = has_told && may_stand && is_better(bus, node);
         /* A former primary waits for a better replica that is gone again. */
         rank += is_rival && (i_am_primary(bus) || !is_absent(bus, node));
+        /* The log may show the restart of a restored primary before that has told its position. */
+        rank += !is_informed && node == bus->myself->primary &&
+                mate->standing == TOPOLOGY_IN_SYNC && !node_refuses(node);
         lacks_news |= !is_informed && !is_absent(bus, node);
         if (bus->now_ms - node->log.told_ms >= (is_informed ? BUS_TICK_MS : ASK_AGAIN_MS))
             message_ping_if_idle(bus, node);
     }
-    if (lacks_news && waited_ms < news_ms(bus)) {
+    if ((lacks_news && waited_ms < news_ms(bus)) || successor_awaits_answer(bus)) {
         bus_tick_at(bus, bus->now_ms + ASK_AGAIN_MS);
         return false;
     }

@@ -3,11 +3,21 @@
 
 /* Release 0.1.0 makes the same kind of id from terms of its own. They must not pass for ours. */
 #define TERM_ID_SALT 0x5bd1e995u
+/* One would not do: a replica may be ahead of a primary that had crashed before its clean stop. */
+#define RESTORED_LEAD_BYTES (UINT64_C(1) << 40)
 
 /* The id names the shard too, since a file may be from before this node changed its shard. */
 static uint64_t term_id(const struct bus *bus, uint64_t term) {
     if (term == 0 || term > UINT32_MAX) return 0;
     return (node_id_hash(&bus->myself->shard_id) ^ TERM_ID_SALT) << 32 | term;
+}
+
+struct bus_position bus_restored_position(const struct bus *bus, struct bus_position stopped) {
+    const struct node *primary = my_primary(bus);
+    uint64_t term = later_of(bus->log.status.term, primary != NULL ? primary->config_epoch : 0);
+    uint64_t stopped_term = (uint32_t)stopped.term_id;
+    if (stopped.term_id == term_id(bus, stopped_term)) term = later_of(term, stopped_term);
+    return (struct bus_position){term_id(bus, term), stopped.offset + RESTORED_LEAD_BYTES};
 }
 
 void position_load(struct bus *bus, enum bus_loaded loaded, struct bus_position told) {
@@ -23,8 +33,12 @@ void position_load(struct bus *bus, enum bus_loaded loaded, struct bus_position 
         at.offset = i_am_primary(bus) ? OFFSET_COMPLETE : 1;
     }
     if (at.term > CODEC_COUNTER_MAX) at.term = 0;
-    *position = (struct data_position){
-        .told = told, .loaded = at, .is_guessed = !is_told, .is_as_loaded = true, .term = at.term};
+    *position = (struct data_position){.told = told,
+                                       .loaded = at,
+                                       .is_guessed = !is_told,
+                                       .is_restored = loaded == BUS_LOADED_RESTORED,
+                                       .is_as_loaded = true,
+                                       .term = at.term};
 }
 
 static bool has_data(const struct bus *bus) {

@@ -39,6 +39,7 @@ struct successor_wait {
     uint64_t run_ms;         /* When that was last checked. */
     uint32_t election_count; /* How often a replica has asked a majority for votes. */
     uint64_t loaded_offset;  /* Where the data ended when this node started. */
+    bool may_be_old;         /* The data is from a snapshot after which writes may have come. */
     uint64_t warned_tick;
 };
 
@@ -96,6 +97,9 @@ void manual_failover_on_request(struct bus *bus, struct link *link, struct node 
 
 void successor_await(struct bus *bus, enum bus_loaded loaded); /* Called after the start. */
 void successor_run(struct bus *bus);
+/* True while this primary may have an old snapshot, and a replica has yet to say what it has. For
+ * the node timeout at most. */
+bool successor_awaits_answer(const struct bus *bus);
 void successor_warn_of_waiting(struct bus *bus, const char *problem); /* At each tick. */
 void successor_note_election(struct bus *bus); /* A replica of mine asks for votes. */
 

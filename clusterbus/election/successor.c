@@ -6,8 +6,8 @@
  * replica takes over, either nothing was lost or the newer data is gone, and it serves what it has.
  * If it has nothing, it waits until it knows that its replicas have nothing either.
  *
- * An append-only file counts as having everything. With a metadata log an election does all this:
- * see agreement/candidacy.c.
+ * An append-only file counts as having everything, and so do restored files (adr/0130). With a
+ * metadata log an election does all this: see agreement/candidacy.c.
  */
 #include "clusterbus/election/election.h"
 
@@ -26,9 +26,12 @@ void successor_await(struct bus *bus, enum bus_loaded loaded) {
     /* An earlier start may have found no data and saved files without keys. */
     bool is_lost = loaded == BUS_LOADED_NOTHING || bus->gossip->data.origin == DATA_OF_OTHERS;
     bool has_place = node_slot_count(bus, bus->myself) > 0 && bus->table->count > 1;
-    is_lost = is_lost && has_place && bus->host.key_count(bus->host.context) == 0;
+    bool is_snapshot = loaded == BUS_LOADED_SNAPSHOT || loaded == BUS_LOADED_FINAL_SNAPSHOT;
+    is_lost = is_lost && loaded != BUS_LOADED_RESTORED && has_place &&
+              bus->host.key_count(bus->host.context) == 0;
     role_set_data_origin(bus, is_lost ? DATA_OF_OTHERS : DATA_OF_PRIMARY);
-    bus->gossip->data.awaits_successor = is_lost || (has_place && loaded == BUS_LOADED_SNAPSHOT);
+    bus->gossip->data.awaits_successor = is_lost || (has_place && is_snapshot);
+    bus->elections->successor.may_be_old = loaded == BUS_LOADED_SNAPSHOT;
     bus->elections->successor.end_ms = 0;
     bus->elections->successor.election_count = 0;
     bus->elections->successor.run_ms = bus->now_ms;
@@ -38,6 +41,16 @@ void successor_await(struct bus *bus, enum bus_loaded loaded) {
 static bool is_away(const struct node *node) {
     return node_is(node,
                    BUS_NODE_SUSPECTED | BUS_NODE_FAILED | BUS_NODE_NOADDR | BUS_NODE_HANDSHAKE);
+}
+
+/* A replica that is marked as failed or refuses connections counts too: it may be loading. */
+bool successor_awaits_answer(const struct bus *bus) {
+    if (!bus->gossip->data.awaits_successor || !bus->elections->successor.may_be_old ||
+        bus->now_ms - bus->gossip->state.first_evaluation_ms > bus->config.node_timeout_ms)
+        return false;
+    for (uint32_t i = 0; i < bus->myself->replica_count; i++)
+        if (bus->myself->replicas[i]->answered_ms == 0) return true;
+    return false;
 }
 
 /* My replicas are known when every node has been heard. */
@@ -153,6 +166,7 @@ void successor_run(struct bus *bus) {
     bool is_expected = bus->elections->successor.end_ms != 0;
     bool is_over =
         is_expected ? bus->now_ms > bus->elections->successor.end_ms : has_heard_all(bus);
+    is_over = is_over && !successor_awaits_answer(bus);
     if (is_over && must_wait_for_data(bus)) {
         successor_warn_of_waiting(bus, "has lost its data");
         is_over = false;

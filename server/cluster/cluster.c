@@ -657,10 +657,29 @@ void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64
     cluster->logged = (struct bus_position){term_id, offset};
 }
 
+void cluster_note_restored(struct cluster *cluster, uint64_t term_id, uint64_t offset) {
+    struct replication *replication = cluster->made_of.modules->replication;
+    cluster->loaded = CLUSTER_DATA_RESTORED;
+    cluster_lock(cluster);
+    cluster->logged = bus_restored_position(cluster->bus, (struct bus_position){term_id, offset});
+    cluster_unlock(cluster);
+    replication_begin_history_at(replication, cluster->logged.offset);
+    replication_set_position(replication, cluster->logged.term_id, cluster->logged.offset);
+    moved_keys_forget(cluster->moved_keys); // They have left the data that was replaced.
+}
+
+bool cluster_awaits_successor(const struct cluster *cluster) {
+    return atomic_load(&cluster->awaits_successor);
+}
+
 bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
-    static const enum bus_loaded from[] = {[CLUSTER_DATA_LOG] = BUS_LOADED_LOG,
-                                           [CLUSTER_DATA_SNAPSHOT] = BUS_LOADED_SNAPSHOT,
-                                           [CLUSTER_DATA_NONE] = BUS_LOADED_NOTHING};
+    static const enum bus_loaded from[] = {
+        [CLUSTER_DATA_LOG] = BUS_LOADED_LOG,
+        [CLUSTER_DATA_SNAPSHOT] = BUS_LOADED_SNAPSHOT,
+        [CLUSTER_DATA_NONE] = BUS_LOADED_NOTHING,
+        [CLUSTER_DATA_FINAL_SNAPSHOT] = BUS_LOADED_FINAL_SNAPSHOT,
+        [CLUSTER_DATA_RESTORED] = BUS_LOADED_RESTORED,
+    };
     if (!links_listen(cluster, error, cap)) return false;
     departed_delete(cluster);
     slot_moves_start(cluster->moves);

@@ -112,11 +112,22 @@ struct cluster *cluster_create(const struct cluster_create_options *options, cha
                                size_t cap);
 
 /* Where the data was loaded from: an append-only file has all writes, a snapshot perhaps fewer than
- * the replicas. */
-enum cluster_data { CLUSTER_DATA_LOG, CLUSTER_DATA_SNAPSHOT, CLUSTER_DATA_NONE };
+ * the replicas. See enum bus_loaded. */
+enum cluster_data {
+    CLUSTER_DATA_LOG,
+    CLUSTER_DATA_SNAPSHOT,
+    CLUSTER_DATA_NONE,
+    CLUSTER_DATA_FINAL_SNAPSHOT,
+    CLUSTER_DATA_RESTORED,
+};
 void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded);
 /* Where the loaded file ends in its shard's history, if it tells (struct bus_position). */
 void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64_t offset);
+/* In place of both: an operator has replaced the files since this node stopped at that position.
+ * The data gets a later one, and a history of its own. Everything is parked. */
+void cluster_note_restored(struct cluster *cluster, uint64_t term_id, uint64_t offset);
+/* True on a primary whose replicas may have newer data than it has loaded. Any thread. */
+bool cluster_awaits_successor(const struct cluster *cluster);
 
 /* The data are in memory, and cluster_note_loaded has said where they come from: begins to listen
  * on the bus port and to talk. Before the workers run. False: `error` names the address. */

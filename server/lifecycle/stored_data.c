@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "server/aof/aof.h"
@@ -12,13 +13,27 @@
 #include "server/cluster/cluster.h"
 #include "server/dispatch/module.h"
 #include "server/lifecycle/lifecycle.h"
+#include "server/lifecycle/stop_record.h"
 #include "server/net/network.h"
 #include "server/replication/replication.h"
 #include "server/snapshot/snapshot.h"
 
 struct stored_data {
     bool is_awaited; /* Until the start is complete clients wait or get LOADING. */
+    struct stop_record last_stop;
+    bool is_restored;
+
+    /* Of the shutdown that is under way. */
+    bool was_primary; /* With slots, when it began. */
+    bool has_saved;
+    struct stop_record this_stop;
 };
+
+static struct stop_record_paths record_paths(const struct module_settings *settings) {
+    return (struct stop_record_paths){.nodes_conf = settings->cluster->config_file,
+                                      .dump = settings->snapshot->file_name,
+                                      .aof_folder = settings->aof->folder};
+}
 
 /* -- the start -- */
 
@@ -66,20 +81,40 @@ static void note_dump_position(struct command_modules *modules,
         cluster_note_log_position(modules->cluster, dump->term_id, offset);
 }
 
+/* Everything is parked. The caller writes the files anew, so that later starts find the data's new
+ * position in them. */
+static void note_restored(struct command_modules *modules) {
+    struct stored_data *stored = modules->stored_data;
+    stored->is_restored = true;
+    cluster_note_restored(modules->cluster, stored->last_stop.term_id, stored->last_stop.offset);
+    log_warning("The data files were replaced after a clean stop: %s.",
+                will_follow(modules) ? "they may be overwritten, since this node handed its slots "
+                                       "over to a replica at that stop"
+                                     : "they take the place of the replicas' data");
+}
+
 /* Loads the last dump. False: there is a file, and it is damaged. */
 static bool load_dump(struct command_modules *modules) {
     struct snapshotter *snapshotter = modules->snapshotter;
+    const struct stop_record *last_stop = &modules->stored_data->last_stop;
     struct snapshot_loaded loaded;
     struct snapshot_data fresh;
     snapshot_data_init(snapshotter, &fresh);
     bool is_replica = will_follow(modules);
     enum status status = snapshot_load_file(snapshotter, &fresh, !is_replica, &loaded);
     if (status == STATUS_OK) {
-        note_origin(modules, CLUSTER_DATA_SNAPSHOT);
+        note_origin(modules,
+                    last_stop->is_dump_final ? CLUSTER_DATA_FINAL_SNAPSHOT : CLUSTER_DATA_SNAPSHOT);
         note_dump_position(modules, &loaded.replication);
         exclusive_begin(modules->exclusive, NULL);
         snapshot_data_adopt(snapshotter, &fresh);
         replication_restore(modules->replication, &loaded.replication, is_replica);
+        bool has_aof = modules->settings.aof->is_on;
+        if (last_stop->is_dump_replaced || (has_aof && last_stop->is_aof_replaced)) {
+            note_restored(modules);
+            if (!has_aof && snapshot_save_now(snapshotter) != STATUS_OK)
+                log_warning("Until a save succeeds, a restart may undo this restore.");
+        }
         exclusive_end(modules->exclusive, NULL);
         return true;
     }
@@ -110,12 +145,16 @@ static bool load_log(struct command_modules *modules) {
     if (modules->cluster != NULL)
         cluster_note_log_position(modules->cluster, end.term_id, end.offset);
     replication_restore_from_log(modules->replication, will_follow(modules));
-    bool needs_rewrite =
-        is_loaded && (aof_has_failed_sync(modules->aof) || aof_has_skipped(modules->aof));
+    const struct stored_data *stored = modules->stored_data;
+    if (is_loaded && stored->last_stop.is_aof_replaced && !aof_is_empty(modules->aof))
+        note_restored(modules);
+    bool needs_rewrite = is_loaded && (stored->is_restored || aof_has_failed_sync(modules->aof) ||
+                                       aof_has_skipped(modules->aof));
     if (is_loaded && !needs_rewrite) is_loaded = aof_start(modules->aof);
     exclusive_end(modules->exclusive, NULL);
     if (!needs_rewrite) return is_loaded;
-    log_notice(aof_has_skipped(modules->aof)
+    log_notice(stored->is_restored ? "Rewriting the restored append-only file"
+               : aof_has_skipped(modules->aof)
                    ? "Rewriting the append-only file without the data of modules"
                    : "An fsync of the append-only file failed before this start: rewriting it");
     return aof_start_waiting(modules->aof, false);
@@ -128,10 +167,13 @@ static bool load_files(struct command_modules *modules) {
         return load_log(modules);
     log_notice("There is no append-only file that has the data: loading the dump "
                "file, and starting the append-only file anew");
-    return load_dump(modules) && aof_start_waiting(modules->aof, true);
+    return load_dump(modules) &&
+           aof_start_waiting(modules->aof, !modules->stored_data->is_restored);
 }
 
 static bool load(struct command_modules *modules, struct start_error *error) {
+    const struct stop_record_paths paths = record_paths(&modules->settings);
+    if (modules->is_cluster) modules->stored_data->last_stop = stop_record_read(&paths);
     // Without files, clients are served already. A dump that exists by now is theirs, and older.
     if (!modules->stored_data->is_awaited || load_files(modules)) return true;
     snprintf(error->text, sizeof(error->text), "The data could not be loaded");
@@ -139,7 +181,13 @@ static bool load(struct command_modules *modules, struct start_error *error) {
 }
 
 static bool start(struct command_modules *modules, struct start_error *error) {
-    (void)error;
+    const struct stop_record_paths paths = record_paths(&modules->settings);
+    // If it stayed, the start after a crash would take this process's files for restored ones.
+    if (modules->is_cluster && !stop_record_remove(&paths)) {
+        snprintf(error->text, sizeof(error->text), "Can't remove %s.stopped: %s", paths.nodes_conf,
+                 strerror(errno));
+        return false;
+    }
     // Else clients are served already, and may have sent REPLICAOF: that load is not over.
     if (modules->stored_data->is_awaited) set_loading(modules, false);
     temp_file_remove_abandoned(); // Only now: after a failed load they might help a repair.
@@ -155,7 +203,8 @@ static bool wants_save(void *state) {
 
 static bool save(void *state) {
     const struct command_modules *modules = state;
-    return snapshot_save_now(modules->snapshotter) == STATUS_OK;
+    modules->stored_data->has_saved = snapshot_save_now(modules->snapshotter) == STATUS_OK;
+    return modules->stored_data->has_saved;
 }
 
 static bool end_log(void *state, bool is_forced) {
@@ -168,8 +217,15 @@ static bool log_is_beginning(void *state) {
     return aof_is_beginning(modules->aof);
 }
 
+static bool is_needed(void *state) {
+    const struct command_modules *modules = state;
+    return modules->cluster != NULL && cluster_is_voting(modules->cluster);
+}
+
 static void ask_replicas(void *state) {
     const struct command_modules *modules = state;
+    modules->stored_data->was_primary =
+        is_needed(state) && !dispatcher_is_loading(modules->dispatcher);
     replication_prepare_end(modules->replication);
 }
 
@@ -181,11 +237,6 @@ static bool replicas_caught_up(void *state) {
 static void report_replicas(void *state) {
     const struct command_modules *modules = state;
     replication_report_end(modules->replication);
-}
-
-static bool is_needed(void *state) {
-    const struct command_modules *modules = state;
-    return modules->cluster != NULL && cluster_is_voting(modules->cluster);
 }
 
 static bool hand_over(void *state) {
@@ -215,7 +266,27 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     return true;
 }
 
+static void stop(struct command_modules *modules) {
+    struct stored_data *stored = modules->stored_data;
+    if (stored == NULL || !stored->was_primary) return;
+    struct snapshot_replication end;
+    exclusive_begin(modules->exclusive, NULL);
+    replication_read_history(modules->replication, &end);
+    exclusive_end(modules->exclusive, NULL);
+    stored->this_stop = (struct stop_record){
+        .term_id = end.term_id,
+        .offset = end.is_known ? end.offset : end.term_offset,
+        .is_dump_final = stored->has_saved && !cluster_awaits_successor(modules->cluster),
+    };
+}
+
+/* The files change until all modules have stopped. */
 static void destroy(struct command_modules *modules) {
+    const struct stored_data *stored = modules->stored_data;
+    const struct stop_record_paths paths = record_paths(&modules->settings);
+    if (stored != NULL && stored->was_primary && !stop_record_write(&paths, &stored->this_stop))
+        log_warning("Can't write %s.stopped: %s. The next start will be as after a crash.",
+                    paths.nodes_conf, strerror(errno));
     mem_free(modules->stored_data);
 }
 
@@ -224,5 +295,6 @@ const struct module stored_data_module = {
     .create = create,
     .load = load,
     .start = start,
+    .stop = stop,
     .destroy = destroy,
 };

@@ -63,6 +63,9 @@ void replication_branch_history(struct replication *replication, const char *fre
 
 void replication_restore(struct replication *replication, const struct snapshot_replication *from,
                          bool will_follow) {
+    // A dump has no history after repl-backlog-ttl. Its offset still ranks it against the replicas.
+    if (!from->is_known && from->term_id != 0 && !will_follow && from->term_offset <= INT64_MAX / 2)
+        journal_set_offset(replication->journal, from->term_offset);
     if (!from->is_known || strlen(from->id) != REPLICATION_ID_LEN) return;
     replication->has_restored = true;
     journal_set_offset(replication->journal, from->offset);
@@ -73,6 +76,14 @@ void replication_restore(struct replication *replication, const struct snapshot_
     }
     memcpy(replication->second_id, from->id, sizeof(replication->second_id));
     replication->second_offset = (int64_t)from->offset + 1;
+    journal_open_backlog(replication->journal);
+}
+
+void replication_begin_history_at(struct replication *replication, uint64_t offset) {
+    replication_new_history(replication);
+    log_history_forget_loaded(replication);
+    replication->log_history.is_copy = false;
+    journal_set_offset(replication->journal, offset);
     journal_open_backlog(replication->journal);
 }
 

@@ -121,6 +121,10 @@ void replication_restore(struct replication *replication, const struct snapshot_
 /* The same after a start from the append-only file. */
 void replication_restore_from_log(struct replication *replication, bool will_follow);
 
+/* After either: gives the loaded data a history that no other server can continue. Everything is
+ * parked. */
+void replication_begin_history_at(struct replication *replication, uint64_t offset);
+
 /* No worker runs any more: notes in the append-only file where it ends. */
 void replication_stop(struct replication *replication);
 
