@@ -699,6 +699,14 @@ bool bus_primary_is_gone(const struct bus *bus);
  * not rely on the owners of slots. */
 bool bus_awaits_successor(const struct bus *bus);
 
+/* Whether a replica's data exists elsewhere (adr/0128). */
+struct bus_copy_view {
+    bool has_left_shard; /* The data is not from the shard that this node is in now. */
+    /* The primary that it came from answers, and the link to it lasted while this node followed it. */
+    bool has_other_copy;
+};
+struct bus_copy_view bus_copy_view(const struct bus *bus);
+
 /* The number of valid failure reports about a node (CLUSTER COUNT-FAILURE-REPORTS). False when the
  * node is unknown. */
 bool bus_failure_report_count(const struct bus *bus, struct bytes id, struct bus_now now,

@@ -50,7 +50,10 @@ struct elections {
     uint64_t last_vote_epoch;
     /* The follow number to which the slots' `linked` belongs; 0: not linked since the start. */
     uint64_t linked_follow_number;
-    uint64_t linked_ms;          /* The last tick at which the link was up. */
+    uint64_t linked_ms; /* The last tick at which the link was up. */
+    /* The primary that has all of this replica's data; zero: unknown. This node's own id if it had
+     * no keys when it became a replica. */
+    struct node_id copied_from;
     enum bus_command_type order; /* An order to take over as soon as this node is a replica, */
     uint64_t order_end_ms;       /* valid until this time; 0: there is none. */
     bool wants_failover, wants_manual_failover; /* At the end of this step. */

@@ -32,6 +32,10 @@ static void note_catching_up(struct bus *bus) {
 void failover_note_link(struct bus *bus) {
     enum bus_primary_link link = my_primary_link(bus);
     if (link == BUS_PRIMARY_LINKED) note_catching_up(bus);
+    if (link == BUS_PRIMARY_LINKED)
+        bus->elections->copied_from = bus->myself->primary->id;
+    else if (bus->gossip->data.origin != DATA_OF_OTHERS)
+        bus->elections->copied_from = (struct node_id){0};
     bool is_new = link != BUS_PRIMARY_NEVER_LINKED &&
                   bus->elections->linked_follow_number != bus->gossip->data.follow_number;
     if (link == BUS_PRIMARY_LINKED) bus->elections->linked_ms = bus->now_ms;

@@ -15,6 +15,9 @@ static bool has_deleted_keys_of(const struct bus *bus, const struct node *primar
 void role_become_replica(struct bus *bus, struct node *primary, struct replicate_options options) {
     struct node *me = bus->myself;
     ASSERT(primary != me && node_slot_count(bus, me) == 0);
+    if (i_am_primary(bus))
+        bus->elections->copied_from =
+            bus->host.key_count(bus->host.context) == 0 ? me->id : (struct node_id){0};
     node_drop_flags(me, BUS_NODE_PRIMARY | BUS_NODE_MIGRATE_TO);
     node_add_flags(me, BUS_NODE_REPLICA);
     bus->gossip->data.awaits_successor = false;
@@ -58,4 +61,13 @@ void role_become_primary(struct bus *bus) {
     role_set_data_origin(bus, DATA_OF_PRIMARY);
     effects_add(bus->out, BUS_EFFECT_BECOME_PRIMARY);
     bus->wants_state = true;
+}
+
+struct bus_copy_view bus_copy_view(const struct bus *bus) {
+    const struct node *source =
+        i_am_primary(bus) ? NULL : node_find(bus, &bus->elections->copied_from);
+    bool answers = source != NULL && node_is_reachable(source) && !node_refuses(source) &&
+                   !node_is(source, BUS_NODE_SUSPECTED | BUS_NODE_FAILED);
+    return (struct bus_copy_view){.has_left_shard = bus->gossip->data.origin == DATA_OF_OTHERS,
+                                  .has_other_copy = answers || source == bus->myself};
 }

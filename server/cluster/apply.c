@@ -234,9 +234,11 @@ static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
         cluster_confirmation_refuse_held(cluster->confirmation);
         break;
     case BUS_EFFECT_FLUSH_DATASET:
+        if (!effect->has_other_copy) replication_save_dropped(modules->replication, NULL);
         flush_dataset(cluster, worker);
         break;
     case BUS_EFFECT_DELETE_KEYS:
+        replication_save_dropped(modules->replication, effect->slots);
         delete_keys(worker, effect->slots);
         break;
     case BUS_EFFECT_PAUSE_WRITES:

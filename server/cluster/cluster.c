@@ -74,6 +74,8 @@ static void queue_pending(struct cluster *cluster, const struct bus_effect *effe
         break;
     case BUS_EFFECT_BECOME_PRIMARY:
     case BUS_EFFECT_FLUSH_DATASET:
+        // From before this step, in which a reset has forgotten the primary.
+        pending->has_other_copy = cluster->copy.has_other_copy;
         cluster->pending_promise = cluster->last_promise;
         break;
     case BUS_EFFECT_DELETE_KEYS:
@@ -225,6 +227,9 @@ enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *in
     if (input->type != BUS_INPUT_PUBLISH)
         cluster->will_await_sync = awaits_sync(cluster->bus, &facts);
     take_effects(cluster);
+    cluster->copy = bus_copy_view(cluster->bus);
+    replication_note_copy(cluster->made_of.modules->replication, cluster->copy.has_left_shard,
+                          cluster->copy.has_other_copy);
     sharing_note_step(cluster->sharing);
     replication_prove_primary(cluster->made_of.modules->replication,
                               bus_primary_proven_mono_ms(cluster->bus),

@@ -61,6 +61,7 @@ struct pending_effect {
     char ip[BUS_IP_CAP];
     uint16_t port;
     bool full_resync;
+    bool has_other_copy; /* FLUSH_DATASET */
     uint64_t follow_number;
     enum bus_result result;
     uint64_t until_mono_ms;
@@ -118,8 +119,9 @@ struct cluster {
     bool has_changed_slots;
     bool has_changed_nodes;
     struct applied_view applied;
-    bool will_await_sync;   /* awaits_sync, once the last step is applied. */
-    bool is_in_transaction; /* An EXEC is changing it: the bus's thread takes no step. */
+    struct bus_copy_view copy; /* After the last step. */
+    bool will_await_sync;      /* awaits_sync, once the last step is applied. */
+    bool is_in_transaction;    /* An EXEC is changing it: the bus's thread takes no step. */
     pthread_cond_t transaction_over;
     bool is_apply_posted;
     bool is_flush_posted;

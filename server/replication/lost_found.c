@@ -1,10 +1,12 @@
-/* Writes that only a demoted primary has.
+/* Keeps data that only this server may have, before it is dropped.
  *
  * A primary that is cut off, or stands still, may have accepted writes that its replicas never got.
  * When one of them has taken over, this server follows it, and its data is replaced. Before that,
  * the commands after the point at which the histories part are written to a file in lost+found/,
  * which any client can load (docs/guides/durability.md). Where the backlog does not have these commands, as
  * after a restart, the file is a snapshot of all data.
+ *
+ * A node of a cluster also saves here what a change of the topology makes it drop (adr/0128).
  */
 #include <dirent.h>
 #include <errno.h>
@@ -22,7 +24,6 @@
 #define FOLDER "lost+found"
 #define COMMANDS_SUFFIX ".aof"
 #define SNAPSHOT_SUFFIX ".rdb"
-#define TEMPORARY "unfinished"
 
 enum { CHUNK_BYTES = 1 << 20, NAME_MAX_BYTES = 256 };
 
@@ -129,17 +130,26 @@ static bool extract(struct replication *replication, struct extraction *extracti
 struct folder {
     int fd;
     const char *name;
+    const char *temporary; /* The name of the file while it is written. */
     uint64_t limit_bytes;
 };
 
-static void name_file(const struct own_writes *own, uint64_t offset, const char *suffix,
+/* False with errno. */
+static bool prepare_folder(const struct replication *replication, struct folder *folder) {
+    folder->limit_bytes = replication->options->lost_found_limit;
+    errno = EFBIG;
+    folder->fd = folder->limit_bytes == 0 ? -1 : open_folder(&folder->name);
+    return folder->fd >= 0;
+}
+
+static void name_file(const char *id, uint64_t offset, const char *suffix,
                       char out[NAME_MAX_BYTES]) {
     time_t now = time(NULL);
     struct tm utc;
     gmtime_r(&now, &utc);
     size_t len = strftime(out, NAME_MAX_BYTES, "%Y%m%dT%H%M%SZ", &utc);
-    snprintf(out + len, NAME_MAX_BYTES - len, "-%.8s-%llu%s", own->end.id,
-             (unsigned long long)offset, suffix);
+    snprintf(out + len, NAME_MAX_BYTES - len, "-%.8s-%llu%s", id, (unsigned long long)offset,
+             suffix);
 }
 
 /* Closes the temporary file, and gives it its name if `is_wanted`. Older files make room only now,
@@ -148,11 +158,11 @@ static bool finish_file(const struct folder *folder, int file, bool is_wanted, c
     struct stat about;
     bool is_saved = is_wanted && disk_sync(file) && fstat(file, &about) == 0 &&
                     make_room(folder->fd, (uint64_t)about.st_size, folder->limit_bytes) &&
-                    disk_rename(folder->fd, TEMPORARY, folder->fd, name) &&
+                    disk_rename(folder->fd, folder->temporary, folder->fd, name) &&
                     disk_sync_folder(folder->fd);
     int error = errno;
     close(file);
-    if (!is_saved) disk_clean_up(folder->fd, TEMPORARY);
+    if (!is_saved) disk_clean_up(folder->fd, folder->temporary);
     errno = error;
     return is_saved;
 }
@@ -162,11 +172,12 @@ static bool save_commands(struct replication *replication, const struct folder *
     const struct own_writes *own = &replication->own_writes;
     errno = ENODATA;
     if (own->parting_offset == OFFSET_UNKNOWN) return false;
+    if (own->parting_offset >= own->end.offset) return true;
     struct extraction extraction = {.writes = {.database = NO_DATABASE}};
-    extraction.file = disk_open(folder->fd, TEMPORARY, O_WRONLY | O_CREAT | O_TRUNC);
+    extraction.file = disk_open(folder->fd, folder->temporary, O_WRONLY | O_CREAT | O_TRUNC);
     if (extraction.file < 0) return false;
     char name[NAME_MAX_BYTES];
-    name_file(own, own->parting_offset, COMMANDS_SUFFIX, name);
+    name_file(own->end.id, own->parting_offset, COMMANDS_SUFFIX, name);
     bool is_whole = extract(replication, &extraction);
     uint64_t commands = extraction.writes.commands;
     bool is_saved = finish_file(folder, extraction.file, is_whole && commands > 0, name);
@@ -186,10 +197,10 @@ static bool save_commands(struct replication *replication, const struct folder *
 /* False with errno. */
 static bool save_snapshot(struct replication *replication, const struct folder *folder) {
     const struct own_writes *own = &replication->own_writes;
-    int file = disk_open(folder->fd, TEMPORARY, O_WRONLY | O_CREAT | O_TRUNC);
+    int file = disk_open(folder->fd, folder->temporary, O_WRONLY | O_CREAT | O_TRUNC);
     if (file < 0) return false;
     char name[NAME_MAX_BYTES];
-    name_file(own, own->end.offset, SNAPSHOT_SUFFIX, name);
+    name_file(own->end.id, own->end.offset, SNAPSHOT_SUFFIX, name);
     bool is_whole = lost_snapshot_write(replication, file, folder->limit_bytes);
     if (!finish_file(folder, file, is_whole, name)) return false;
     atomic_fetch_add(&replication->stats.lost_snapshots, 1);
@@ -204,12 +215,9 @@ static bool save_snapshot(struct replication *replication, const struct folder *
 static bool save(struct replication *replication) {
     const struct own_writes *own = &replication->own_writes;
     if (own->parting_offset == OFFSET_UNKNOWN && !own->has_data) return true;
-    struct folder folder = {.limit_bytes = replication->options->lost_found_limit};
-    errno = EFBIG;
-    if (folder.limit_bytes == 0) return false;
-    folder.fd = open_folder(&folder.name);
-    if (folder.fd < 0) return false;
-    bool is_saved = save_commands(replication, &folder) ||
+    struct folder folder = {.temporary = "unfinished"};
+    if (!prepare_folder(replication, &folder)) return false;
+    bool is_saved = (save_commands(replication, &folder) && !own->may_be_last_copy) ||
                     (own->has_data && save_snapshot(replication, &folder));
     int error = errno;
     close(folder.fd);
@@ -217,17 +225,57 @@ static bool save(struct replication *replication) {
     return is_saved;
 }
 
+/* The reason is in errno. */
+static void report_failure(struct replication *replication) {
+    const char *reason = errno == EFBIG     ? "lost-found-limit is too small"
+                         : errno == ENODATA ? "repl-backlog-size is too small for them"
+                                            : strerror(errno);
+    atomic_fetch_add(&replication->stats.lost_unsaved, 1);
+    log_warning("Writes that only this server may have are lost, because they could not be "
+                "saved to " FOLDER ": %s",
+                reason);
+}
+
 void lost_found_save(struct replication *replication) {
     struct own_writes *own = &replication->own_writes;
     pthread_mutex_lock(&own->saving); // The loader of an earlier attempt may still be at it.
-    if (atomic_exchange(&own->is_due, false) && !save(replication)) {
-        const char *reason = errno == EFBIG     ? "lost-found-limit is too small"
-                             : errno == ENODATA ? "repl-backlog-size is too small for them"
-                                                : strerror(errno);
-        atomic_fetch_add(&replication->stats.lost_unsaved, 1);
-        log_warning("Writes that only this server may have are lost, because they could not be "
-                    "saved to " FOLDER ": %s",
-                    reason);
-    }
+    if (atomic_exchange(&own->is_due, false) && !save(replication)) report_failure(replication);
     pthread_mutex_unlock(&own->saving);
+}
+
+/* -- keys that are dropped at once -- */
+
+static uint64_t count_keys(struct databases *databases, const uint8_t *slots) {
+    uint64_t count = 0;
+    for (unsigned slot = 0; slot < SLOT_COUNT; slot++)
+        if (slots == NULL || (slots[slot / 8] >> slot % 8 & 1) != 0)
+            count += databases_slot_keys(databases, (uint16_t)slot);
+    return count;
+}
+
+/* False with errno. */
+static bool save_slots(struct replication *replication, const struct folder *folder,
+                       const uint8_t *slots) {
+    int file = disk_open(folder->fd, folder->temporary, O_WRONLY | O_CREAT | O_TRUNC);
+    if (file < 0) return false;
+    char id[REPLICATION_ID_LEN + 1] = ""; // Several files may have the same time and offset.
+    char name[NAME_MAX_BYTES];
+    rng_hex(&replication->rng, id, REPLICATION_ID_LEN);
+    name_file(id, journal_offset(replication->journal), SNAPSHOT_SUFFIX, name);
+    bool is_whole = lost_snapshot_write_slots(replication, slots, file, folder->limit_bytes);
+    if (!finish_file(folder, file, is_whole, name)) return false;
+    atomic_fetch_add(&replication->stats.lost_snapshots, 1);
+    atomic_fetch_add(&replication->stats.lost_files, 1);
+    log_warning("This node drops keys that no other node may have. They are in %s/%s.",
+                folder->name, name);
+    return true;
+}
+
+void replication_save_dropped(struct replication *replication, const uint8_t *slots) {
+    if (count_keys(replication->made_of.databases, slots) == 0) return;
+    // A loader may be writing its own file, and can't finish while everything is parked.
+    struct folder folder = {.temporary = "unfinished-slots"};
+    if (!prepare_folder(replication, &folder) || !save_slots(replication, &folder, slots))
+        report_failure(replication);
+    if (folder.fd >= 0) close(folder.fd);
 }

@@ -3,12 +3,24 @@
  * The new primary names its history in FULLRESYNC, and in INFO the one that it has branched off from.
  * If one of them is this server's, the offset there is the point at which the two part. Otherwise,
  * for instance after a second failover, everything counts as lost that no replica has acknowledged.
+ *
+ * In a cluster a replica's data may be the last copy too (adr/0128).
  */
 #include <string.h>
 
 #include "server/base/check.h"
 #include "server/base/number.h"
 #include "server/replication/replication_internal.h"
+
+static void note_end(struct replication *replication) {
+    struct own_writes *own = &replication->own_writes;
+    own->end.offset = journal_offset(replication->journal);
+    memcpy(own->end.id, replication->id, sizeof(own->end.id));
+    own->origin = (struct history_end){.id = ""};
+    if (!journal_has_backlog(replication->journal) || replication->second_offset < 1) return;
+    own->origin.offset = (uint64_t)replication->second_offset - 1;
+    memcpy(own->origin.id, replication->second_id, sizeof(own->origin.id));
+}
 
 void own_writes_note_demotion(struct replication *replication) {
     ASSERT_PARKED();
@@ -23,12 +35,9 @@ void own_writes_note_demotion(struct replication *replication) {
     own->is_as_loaded = log_history_is_as_loaded(replication);
     own->parting_offset =
         replication->has_confirmed ? replication->confirmed_offset : OFFSET_UNKNOWN;
-    own->end.offset = journal_offset(replication->journal);
-    memcpy(own->end.id, replication->id, sizeof(own->end.id));
-    own->origin = own->theirs = (struct history_end){.id = ""};
-    if (!has_backlog || replication->second_offset < 1) return;
-    own->origin.offset = (uint64_t)replication->second_offset - 1;
-    memcpy(own->origin.id, replication->second_id, sizeof(own->origin.id));
+    own->theirs = (struct history_end){.id = ""};
+    own->saved_stream_number = 0;
+    note_end(replication);
 }
 
 void own_writes_forget(struct replication *replication) {
@@ -38,6 +47,28 @@ void own_writes_forget(struct replication *replication) {
 
 bool own_writes_are_unsaved(const struct replication *replication) {
     return replication->own_writes.may_exist || atomic_load(&replication->own_writes.is_due);
+}
+
+void replication_note_copy(struct replication *replication, bool has_left_shard,
+                           bool has_other_copy) {
+    atomic_store(&replication->own_writes.has_left_shard, has_left_shard);
+    atomic_store(&replication->own_writes.has_other_copy, has_other_copy);
+}
+
+static uint64_t count_keys(const struct replication *replication) {
+    const struct databases *databases = replication->made_of.databases;
+    uint64_t count = 0;
+    DATABASES_EACH (databases, db)
+        count += databases_key_count(databases, db);
+    return count;
+}
+
+bool own_writes_guard_copy(const struct replication *replication) {
+    return replication->made_of.modules->is_cluster &&
+           !atomic_load(&replication->data_are_incomplete) &&
+           atomic_load(&replication->primary.stream_number) >=
+               replication->own_writes.saved_stream_number &&
+           count_keys(replication) > 0;
 }
 
 /* The value of a line "name:value" of INFO. */
@@ -56,14 +87,35 @@ static struct bytes find_field(struct bytes info, const char *name) {
     return bytes_of(NULL, 0);
 }
 
+/* The sum over the lines "db0:keys=1,...". */
+static uint64_t count_keys_in(struct bytes info) {
+    const struct bytes label = BYTES_LITERAL(":keys=");
+    uint64_t sum = 0;
+    for (const uint8_t *at;
+         info.len > 0 && (at = memmem(info.data, info.len, label.data, label.len)) != NULL;) {
+        info = bytes_from(info, (size_t)(at - info.data) + label.len);
+        const uint8_t *end = memchr(info.data, ',', info.len);
+        uint64_t count = 0;
+        if (end != NULL && number_parse_u64(bytes_of(info.data, (size_t)(end - info.data)), &count))
+            sum += count;
+    }
+    return sum;
+}
+
 void own_writes_read_info(struct replication *replication, struct bytes info) {
-    struct history_end *theirs = &replication->own_writes.theirs;
+    struct own_writes *own = &replication->own_writes;
+    struct history_end *theirs = &own->theirs;
+    own->has_info = true;
+    own->their_key_count = count_keys_in(info);
+    // A start from an append-only file leaves no second id.
+    own->may_be_continued = bytes_equal_text(find_field(info, "aof_enabled"), "1");
     uint64_t valid_to = 0; /* The offset after the last byte that both histories have. */
     *theirs = (struct history_end){.id = ""};
     if (!number_parse_u64(find_field(info, "second_repl_offset"), &valid_to) || valid_to == 0)
         return;
     bytes_to_text(find_field(info, "master_replid2"), theirs->id, sizeof(theirs->id));
     theirs->offset = valid_to - 1;
+    own->may_be_continued = true;
 }
 
 /* False: the new primary does not know this history. Otherwise it has it up to `out_offset`. */
@@ -87,11 +139,46 @@ static uint64_t find_parting(const struct replication *replication) {
     return has_all ? own->end.offset : OFFSET_UNKNOWN;
 }
 
+static bool may_be_last_copy(const struct replication *replication) {
+    const struct own_writes *own = &replication->own_writes;
+    uint64_t shared = 0;
+    if (is_shared(replication, own->end.id, &shared) ||
+        is_shared(replication, own->origin.id, &shared) ||
+        is_shared(replication, replication->log_history.loaded.id, &shared))
+        return false;
+    if (atomic_load(&own->has_left_shard)) return !atomic_load(&own->has_other_copy);
+    // Restarts and failovers also leave unknown histories, but about as many keys.
+    uint64_t count = count_keys(replication);
+    return !own->has_info || !own->may_be_continued || own->their_key_count < count - count / 10;
+}
+
+/* A replica's writes are lost only if the new primary is known to have stopped short of them. */
+static uint64_t find_parting_of_copy(struct replication *replication) {
+    struct own_writes *own = &replication->own_writes;
+    const struct history_note *loaded = &replication->log_history.loaded;
+    uint64_t shared = 0;
+    if (is_shared(replication, loaded->id, &shared))
+        return loaded->has_offset && shared < loaded->offset ? OFFSET_UNKNOWN : own->end.offset;
+    own->parting_offset = own->end.offset;
+    return find_parting(replication);
+}
+
 void own_writes_find(struct replication *replication) {
     struct own_writes *own = &replication->own_writes;
-    if (!own->may_exist) return; // Perhaps an earlier attempt has not come to saving them.
-    own->parting_offset = find_parting(replication);
+    bool guards_copy = own_writes_guard_copy(replication);
+    if (own->may_exist) {
+        own->parting_offset = find_parting(replication);
+    } else if (guards_copy) {
+        note_end(replication);
+        own->has_data = true;
+        own->parting_offset = find_parting_of_copy(replication);
+    } else {
+        return; // Perhaps an earlier attempt has not come to saving them.
+    }
     own->may_exist = false;
-    atomic_store(&own->is_due,
-                 own->parting_offset == OFFSET_UNKNOWN || own->parting_offset < own->end.offset);
+    own->may_be_last_copy = guards_copy && may_be_last_copy(replication);
+    bool is_due = own->may_be_last_copy || own->parting_offset == OFFSET_UNKNOWN ||
+                  own->parting_offset < own->end.offset;
+    if (is_due) own->saved_stream_number = atomic_load(&replication->primary.stream_number) + 1;
+    atomic_store(&own->is_due, is_due);
 }

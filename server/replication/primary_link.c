@@ -311,7 +311,11 @@ static void introduce(struct replication *replication) {
     if (replication->node_id[0] != '\0')
         inform(replication, (const char *const[]){"REPLCONF", "set-cluster-node-id",
                                                   replication->node_id, NULL});
-    if (replication->own_writes.may_exist && replication->own_writes.has_known_id)
+    replication->own_writes.has_info = false;
+    if (own_writes_guard_copy(replication))
+        resp_client_send_words(replication->primary.greeter, (const char *const[]){"INFO", NULL},
+                               on_info, replication);
+    else if (replication->own_writes.may_exist && replication->own_writes.has_known_id)
         resp_client_send_words(replication->primary.greeter,
                                (const char *const[]){"INFO", "replication", NULL}, on_info,
                                replication);

@@ -181,6 +181,14 @@ void replication_primary_address(const struct replication *replication, char *ou
 void replication_follow(struct replication *replication, const char *ip, uint16_t port,
                         bool full_resync);
 
+/* What the cluster knows of this replica's data: see struct bus_copy_view. Any thread. */
+void replication_note_copy(struct replication *replication, bool has_left_shard,
+                           bool has_other_copy);
+
+/* Saves the keys of these slots in lost+found/, before the caller deletes them. `slots` has a bit
+ * for each slot; NULL: all. Everything is parked. */
+void replication_save_dropped(struct replication *replication, const uint8_t *slots);
+
 /* A replica has deleted its data: nobody may continue its history, neither from here nor from a
  * file. If this server is promoted before it has new data, the history starts anew. Everything is
  * parked.

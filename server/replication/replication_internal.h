@@ -297,6 +297,14 @@ struct own_writes {
     bool is_as_loaded; /* Nothing was written since the append-only file was loaded. */
     struct history_end theirs; /* Where the new primary's history has branched off. */
     uint64_t parting_offset;   /* The end of what others have of `end`, or OFFSET_UNKNOWN. */
+
+    /* In a cluster. */
+    _Atomic bool has_left_shard, has_other_copy; /* See replication_note_copy. */
+    bool has_info;                               /* The new primary has answered INFO, */
+    uint64_t their_key_count;
+    bool may_be_continued;        /* and its data may come from a history that it does not name. */
+    bool may_be_last_copy;        /* A snapshot is due, whatever the commands are. */
+    uint64_t saved_stream_number; /* The number of the first stream after the last save. */
 };
 
 /* The history of the append-only file (log_history.c). Worker 0, or everything is parked. */
@@ -608,6 +616,8 @@ void own_writes_note_demotion(struct replication *replication);
 void own_writes_forget(struct replication *replication);
 /* True from the demotion until they are saved, or known not to exist. */
 bool own_writes_are_unsaved(const struct replication *replication);
+/* True on a cluster's replica with keys that are not saved yet. Worker 0. */
+bool own_writes_guard_copy(const struct replication *replication);
 /* Takes INFO's answer of the new primary. Worker 0. */
 void own_writes_read_info(struct replication *replication, struct bytes info);
 /* A full synchronisation begins, with primary.id and primary.offset. Worker 0. */
@@ -621,6 +631,9 @@ void lost_found_save(struct replication *replication);
 /* Writes the served data to `file` as an RDB, and waits for the end. False with errno, which is
  * EFBIG above `max_bytes`. Nothing is locked. */
 bool lost_snapshot_write(struct replication *replication, int file, uint64_t max_bytes);
+/* The same for the slots of replication_save_dropped. Everything is parked. */
+bool lost_snapshot_write_slots(struct replication *replication, const uint8_t *slots, int file,
+                               uint64_t max_bytes);
 
 /* -- stream_errors.c -- */
 

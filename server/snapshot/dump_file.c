@@ -219,6 +219,7 @@ bool snapshot_dump_is(struct snapshotter *snapshotter, uint64_t number) {
 struct direct_save {
     struct rdb_writer writer;
     const struct snapshotter *snapshotter;
+    const uint8_t *slots; /* NULL: all. */
 };
 
 static void write_visit(void *arg, struct record *record) {
@@ -228,18 +229,23 @@ static void write_visit(void *arg, struct record *record) {
 
 static void write_keyspace(struct direct_save *save, struct keyspace *keyspace, unsigned db) {
     rdb_write_select_db(&save->writer, db);
-    rdb_write_resize_db(&save->writer, keyspace_count(keyspace), keyspace_deadline_count(keyspace));
+    if (save->slots == NULL)
+        rdb_write_resize_db(&save->writer, keyspace_count(keyspace),
+                            keyspace_deadline_count(keyspace));
     for (unsigned slot = keyspace_next_slot(keyspace, 0); slot < SLOT_COUNT;
          slot = keyspace_next_slot(keyspace, slot + 1)) {
+        if (rdb_writer_status(&save->writer) != STATUS_OK) return;
+        if (save->slots != NULL && (save->slots[slot / 8] >> slot % 8 & 1) == 0) continue;
         table_walk(keyspace_table(keyspace, (uint16_t)slot), 0, 0, keyspace_hasher(keyspace),
                    write_visit, save);
     }
 }
 
 static enum status write_all(struct snapshotter *snapshotter, bool is_log_base,
+                             const uint8_t *slots,
                              enum status (*write)(void *state, struct bytes bytes), void *state) {
     struct databases *databases = snapshotter->options.databases;
-    struct direct_save save = {.snapshotter = snapshotter};
+    struct direct_save save = {.snapshotter = snapshotter, .slots = slots};
     rdb_writer_init(&save.writer,
                     &(struct rdb_writer_options){
                         .sink = {write, state},
@@ -280,7 +286,14 @@ enum status snapshot_write_base(struct snapshotter *snapshotter,
                                 enum status (*write)(void *state, struct bytes bytes),
                                 void *state) {
     ASSERT_PARKED();
-    return write_all(snapshotter, true, write, state);
+    return write_all(snapshotter, true, NULL, write, state);
+}
+
+enum status snapshot_write_slots(struct snapshotter *snapshotter, const uint8_t *slots,
+                                 enum status (*write)(void *state, struct bytes bytes),
+                                 void *state) {
+    ASSERT_PARKED();
+    return write_all(snapshotter, false, slots, write, state);
 }
 
 enum status snapshot_save_now(struct snapshotter *snapshotter) {
@@ -288,7 +301,7 @@ enum status snapshot_save_now(struct snapshotter *snapshotter) {
     struct dump_file *file = dump_file_open(snapshotter);
     enum status status = STATUS_IO_ERROR;
     if (file != NULL) {
-        status = write_all(snapshotter, false, write_file, file);
+        status = write_all(snapshotter, false, NULL, write_file, file);
         if (status == STATUS_OK) status = finish_file(file);
         dump_file_close(file, status);
     }

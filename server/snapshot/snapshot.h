@@ -140,6 +140,12 @@ struct snapshot_pass *snapshot_begin_base(struct snapshotter *snapshotter,
 enum status snapshot_write_base(struct snapshotter *snapshotter,
                                 enum status (*write)(void *state, struct bytes bytes), void *state);
 
+/* Writes an RDB file with the keys of these slots at once. `slots` has a bit for each slot; NULL:
+ * all. Everything is parked. */
+enum status snapshot_write_slots(struct snapshotter *snapshotter, const uint8_t *slots,
+                                 enum status (*write)(void *state, struct bytes bytes),
+                                 void *state);
+
 /* Appends a whole RDB file with the libraries only, or with nothing. Everything is parked. */
 void snapshot_write_without_keys(const struct snapshotter *snapshotter, bool has_libraries,
                                  struct buffer *out);
