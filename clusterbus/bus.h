@@ -160,10 +160,11 @@ struct bus_facts {
      * opened at this time, and it starts when bus_primary_proven_mono_ms has reached that. 0 = none
      * waits. */
     uint64_t awaits_proof_mono_ms;
-    uint32_t acks_wanted; /* min-replicas-to-ack */
-    bool confirms_all;    /* That is above 0, or confirm-writes is on. */
-    bool confirms_some;   /* The same, or a client has asked for it with CLIENT DURABILITY. */
-    bool shares_state;    /* cluster-shared-state is on, or is to come on. */
+    uint32_t acks_wanted;      /* min-replicas-to-ack */
+    bool confirms_all;         /* That is above 0, or confirm-writes is on. */
+    bool confirms_some;        /* The same, or a client has asked for it with CLIENT DURABILITY. */
+    uint64_t stopping_mono_ms; /* Since when the server writes its last files; 0: it does not. */
+    bool shares_state;         /* cluster-shared-state is on, or is to come on. */
 };
 
 /* Questions about the keyspace, without side effects. Called within bus_step only. */
@@ -729,6 +730,9 @@ struct bus_confirmation {
     bool is_confirming; /* The shard has that mark. Also on a replica. */
 };
 struct bus_confirmation bus_confirmation_view(const struct bus *bus); /* O(1). */
+
+/* True on a replica without which a living primary confirms no write. */
+bool bus_is_awaited(const struct bus *bus);
 
 /* The random number that a replica sends with its acknowledgements; 0 while the node is not bound,
  * since its primary may be of any kind then. */

@@ -5,6 +5,7 @@
 #include "server/base/mem.h"
 
 #define STANDSTILL_MS 500u /* Between two ticks. */
+#define STOP_NEWS_MS 200u
 
 void agreement_create(struct bus *bus, struct bytes log_file) {
     struct agreement *agreement = mem_alloc_zero(sizeof(*agreement));
@@ -238,6 +239,12 @@ static void update_may_lead(struct bus *bus) {
     bus->log.may_lead = may_lead;
 }
 
+/* A primary waits a moment, so that a cluster that is stopped as a whole keeps its roles. */
+static bool tells_of_stop(const struct bus *bus) {
+    uint64_t since_ms = bus->facts.stopping_mono_ms;
+    return since_ms != 0 && (!i_am_primary(bus) || bus->now.mono_ms >= since_ms + STOP_NEWS_MS);
+}
+
 static void update_flags(struct bus *bus, bool is_shown) {
     const struct agreement *agreement = bus->agreement;
     uint64_t leaderless_ms = agreement->log.leaderless_ms;
@@ -248,12 +255,14 @@ static void update_flags(struct bus *bus, bool is_shown) {
     if (ending_is_stuck(bus)) flags |= WIRE_LOG_IS_STUCK;
     if (agreement->is_joining) flags |= WIRE_LOG_IS_JOINING;
     if (bus->facts.awaits_proof_mono_ms != 0) flags |= WIRE_LOG_NEEDS_SNAPSHOT;
+    if (is_shown && tells_of_stop(bus)) flags |= WIRE_LOG_IS_STOPPING;
     if (!log_can_write(bus)) flags |= WIRE_LOG_CANNOT_WRITE;
     if (i_lead(bus))
         flags |= WIRE_LOG_LEADS;
     else if (is_shown && candidacy_may_stand(bus))
         flags |= WIRE_LOG_MAY_STAND;
     bool begins_to_lead = (flags & ~bus->log.status.flags & WIRE_LOG_LEADS) != 0;
+    bool is_stop_news = ((flags ^ bus->log.status.flags) & WIRE_LOG_IS_STOPPING) != 0;
     bool has_disk_news = ((flags ^ bus->log.status.flags) & WIRE_LOG_CANNOT_WRITE) != 0;
     /* Only together: a candidate reads the flags as this node's answer to that entry. */
     bus->log.status.flags = flags;
@@ -261,6 +270,7 @@ static void update_flags(struct bus *bus, bool is_shown) {
     bus->log.knows_all_members = is_shown && !agreement->lacks_nodes;
     if (has_disk_news) tell_leader(bus);
     if (begins_to_lead) message_broadcast_pong(bus, true); /* See has_reached_term. */
+    if (is_stop_news) message_broadcast_pong(bus, false);
 }
 
 /* True when gossip's tables show the view of a log that is in force. */

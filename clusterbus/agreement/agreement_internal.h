@@ -222,6 +222,13 @@ static inline bool node_is_gone(const struct node *node) {
            node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED | BUS_NODE_NOADDR);
 }
 
+/* The word of an earlier process does not count. */
+static inline bool node_is_stopping(const struct bus *bus, const struct node *node) {
+    if (!(node->log.told.flags & WIRE_LOG_IS_STOPPING)) return false;
+    const struct topology_member *member = member_of(bus, &node->id);
+    return member != NULL && member->incarnation == node->log.told.incarnation;
+}
+
 static inline uint64_t later_of(uint64_t a, uint64_t b) {
     return a > b ? a : b;
 }

@@ -30,6 +30,7 @@ static bool needs_primary(struct bus *bus) {
         bool has_died =
             node_refuses(primary) && (primary->data_received_ms > primary->log.elected_ms ||
                                       bus->now_ms - primary->log.elected_ms > DIAL_MS);
+        has_died |= node_is_stopping(bus, primary);
         if (has_died && (config->fast_failover || config->fast_if_confirmed)) return true;
         if (silence_ms > config->node_timeout_ms &&
             bus->now_ms - bus->agreement->lease.began_ms > config->node_timeout_ms)
@@ -124,7 +125,7 @@ static bool may_be_elected(const struct bus *bus) {
 
 bool candidacy_may_stand(const struct bus *bus) {
     bool may_lead = i_am_primary(bus) || !bus->config.replica_no_failover;
-    return may_lead && may_be_elected(bus) && has_fit_data(bus);
+    return may_lead && bus->facts.stopping_mono_ms == 0 && may_be_elected(bus) && has_fit_data(bus);
 }
 
 /* Of equal positions the former primary's goes first, then that of the smaller id. */
@@ -230,6 +231,7 @@ static void stand(struct bus *bus, bool needs_pause) {
 
 void candidacy_run(struct bus *bus) {
     struct agreement *agreement = bus->agreement;
+    if (bus->facts.stopping_mono_ms != 0) return;
     if (bus->elections->manual.end_ms != 0 && bus->elections->manual.can_start) {
         stand(bus, !bus->elections->manual.is_forced);
         return;

@@ -97,7 +97,7 @@ static void read_link(struct bus *bus, struct mate *mate) {
 /* Only a confirming shard has heartbeats, and only there silence shows so early. */
 static bool is_gone(const struct bus *bus, const struct mate *mate) {
     const struct node *node = node_find(bus, &mate->id);
-    if (node_is_gone(node)) return true;
+    if (node_is_gone(node) || node_is_stopping(bus, node)) return true;
     uint64_t heard_ms = later_of(node->data_received_ms, bus->agreement->lease.began_ms);
     return my_shard(bus)->is_confirming && watched_ms(bus, heard_ms) > bus->config.node_timeout_ms;
 }
@@ -260,6 +260,12 @@ bool in_sync_have(const struct bus *bus, uint64_t offset) {
 }
 
 /* ---- What replies wait for ---- */
+
+bool bus_is_awaited(const struct bus *bus) {
+    return bus->agreement->is_current && !node_is_gone(bus->myself->primary) &&
+           my_shard(bus)->is_confirming &&
+           member_of(bus, &bus->myself->id)->standing == TOPOLOGY_IN_SYNC;
+}
 
 static void await_link(struct in_sync *set, uint64_t link) {
     set->links[set->confirmation.link_count++] = link;

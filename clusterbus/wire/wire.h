@@ -98,7 +98,8 @@ enum wire_log_flag {
     WIRE_LOG_CANNOT_WRITE = 0x200,  /* Writes of its log's file fail or hang. */
     WIRE_LOG_NOT_A_MEMBER = 0x400,  /* The receiver is not in its view. */
     /* It has no need of its own for a log. Nodes that don't know `auto` always want one. */
-    WIRE_LOG_IS_OPTIONAL = 0x8000,
+    WIRE_LOG_IS_OPTIONAL = 0x800,
+    WIRE_LOG_IS_STOPPING = 0x1000, /* It writes its last files, and serves nothing. */
 };
 
 /* What a node tells of its metadata log. On the wire: these numbers, 8 bytes each. */

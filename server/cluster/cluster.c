@@ -179,6 +179,7 @@ static struct bus_facts tell_facts(struct cluster *cluster) {
         .primary_heard_mono_ms = from.primary_heard_mono_ms,
         .data_are_incomplete = from.data_are_incomplete,
         .awaits_proof_mono_ms = from.awaits_proof_mono_ms,
+        .stopping_mono_ms = cluster->stopping_ms,
         .shares_state = sharing_needs_log(cluster->sharing),
     };
     cluster_confirmation_fill_facts(cluster->confirmation, &facts);

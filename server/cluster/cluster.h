@@ -132,6 +132,9 @@ bool cluster_awaits_successor(const struct cluster *cluster);
 /* The data are in memory, and cluster_note_loaded has said where they come from: begins to listen
  * on the bus port and to talk. Before the workers run. False: `error` names the address. */
 bool cluster_start(struct cluster *cluster, char *error, size_t cap);
+/* Tells the shard that this node is about to write its last files, or that it goes on after all. A
+ * replica waits up to a second to be out of the in-sync set. Everything is parked. */
+void cluster_set_stopping(struct cluster *cluster, bool is_stopping);
 /* Ends the bus's thread and saves nodes.conf. To be called when no worker runs any more. */
 void cluster_stop(struct cluster *cluster);
 void cluster_destroy(struct cluster *cluster); /* NULL is fine. */

@@ -81,10 +81,11 @@ struct outgoing {
 
 /* See stalls.c. */
 struct stall_watch {
-    _Atomic uint32_t unanswered; /* Workers that have not run the last probe. */
-    _Atomic bool is_ending;      /* The workers have ended, so nobody answers any more. */
-    _Atomic bool is_excused;     /* A worker waits for the bus with everything parked. */
-    uint64_t progress_ms;        /* The last probe, or later progress with everything parked. */
+    _Atomic uint32_t unanswered;       /* Workers that have not run the last probe. */
+    _Atomic bool is_ending;            /* The workers have ended, so nobody answers any more. */
+    _Atomic bool is_excused;           /* A worker waits for the bus with everything parked. */
+    _Atomic uint64_t excused_until_ms; /* See stopping.c. */
+    uint64_t progress_ms; /* The last probe, or later progress with everything parked. */
     uint64_t parked_progress;
     /* At the last probe: */
     uint64_t repl_offset;
@@ -120,6 +121,7 @@ struct cluster {
     bool has_changed_nodes;
     struct applied_view applied;
     struct bus_copy_view copy; /* After the last step. */
+    uint64_t stopping_ms;      /* For struct bus_facts. */
     bool will_await_sync;      /* awaits_sync, once the last step is applied. */
     bool is_in_transaction;    /* An EXEC is changing it: the bus's thread takes no step. */
     pthread_cond_t transaction_over;

@@ -3,7 +3,7 @@ cluster_lib = static_library(
   'latest_states.c', 'links.c', 'log_file.c', 'log_metrics.c', 'meetings.c', 'migrate.c', 'migration_command.c', 'moved_keys.c', 'names.c', 'node_client.c', 'nodes_file.c', 'promises.c', 'read_commands.c', 'redirect.c',
   'scan_command.c', 'set_slot.c', 'slot_copies.c', 'slot_export.c', 'slot_import.c', 'slot_move_commands.c', 'slot_moves.c', 'slot_requests.c',
   'owners.c',
-  'slot_pace.c', 'slot_queue.c', 'slot_sets.c', 'slot_stats.c', 'slot_stream.c', 'stalls.c', 'trim_slots.c', 'write_commands.c',
+  'slot_pace.c', 'slot_queue.c', 'slot_sets.c', 'slot_stats.c', 'slot_stream.c', 'stalls.c', 'stopping.c', 'trim_slots.c', 'write_commands.c',
   'link_auth.c', 'sharing.c', 'sharing_commands.c', 'sharing_file.c', 'sharing_formats.c', 'sharing_functions.c', 'sharing_items.c', 'sharing_options.c', 'sharing_peers.c',
   'sharing_requests.c',
   dependencies: [acl_dep, script_dep, crypto_dep, clusterbus_dep, dispatch_dep, config_dep, generic_dep, net_dep, pubsub_dep, rdb_dep, replication_dep, upkeep_dep])

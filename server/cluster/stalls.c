@@ -60,7 +60,7 @@ static bool is_stalled(struct cluster *cluster) {
         return false;
     }
     if (dispatch_progresses_while_parked(cluster->made_of.node_worker, &watch->parked_progress) ||
-        atomic_load(&watch->is_excused))
+        atomic_load(&watch->is_excused) || now_ms < atomic_load(&watch->excused_until_ms))
         watch->progress_ms = now_ms;
     return now_ms - watch->progress_ms > STALL_MS && !atomic_load(&watch->is_ending);
 }

@@ -222,9 +222,13 @@ static bool save_if_wanted(struct lifecycle *lifecycle) {
 static bool finish(struct lifecycle *lifecycle) {
     const struct lifecycle_hooks *hooks = &lifecycle->hooks;
     if (hooks->report_replicas != NULL) hooks->report_replicas(hooks->state);
-    if (hooks->end_log != NULL && !hooks->end_log(hooks->state, has_word(lifecycle, END_IS_FORCED)))
+    if (hooks->set_stopping != NULL) hooks->set_stopping(hooks->state, true);
+    bool has_ended_log =
+        hooks->end_log == NULL || hooks->end_log(hooks->state, has_word(lifecycle, END_IS_FORCED));
+    if (!has_ended_log || !save_if_wanted(lifecycle)) {
+        if (hooks->set_stopping != NULL) hooks->set_stopping(hooks->state, false);
         return false;
-    if (!save_if_wanted(lifecycle)) return false;
+    }
     // Writes from here on would be in no file, so no client is served any more.
     dispatcher_pause(lifecycle->modules->dispatcher, PAUSE_BY_SHUTDOWN, true, UINT64_MAX);
     lifecycle->ending = ENDING_DONE;

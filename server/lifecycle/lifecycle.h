@@ -93,6 +93,8 @@ struct lifecycle_hooks {
     /* Tells a replica that has everything to take this node's slots. False: there is none.
      * Everything is parked. */
     bool (*hand_over)(void *state);
+    /* The last files are about to be written, or that has failed. Everything is parked. */
+    void (*set_stopping)(void *state, bool is_stopping);
 };
 
 /* Before the configuration is read: the command line becomes the process's title. */

@@ -244,6 +244,11 @@ static bool hand_over(void *state) {
     return replication_hand_over(modules->replication);
 }
 
+static void set_stopping(void *state, bool is_stopping) {
+    const struct command_modules *modules = state;
+    if (modules->cluster != NULL) cluster_set_stopping(modules->cluster, is_stopping);
+}
+
 /* -- life -- */
 
 static bool create(struct command_modules *modules, struct start_error *error) {
@@ -262,6 +267,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
                                                 .report_replicas = report_replicas,
                                                 .is_needed = is_needed,
                                                 .hand_over = hand_over,
+                                                .set_stopping = set_stopping,
                                             });
     return true;
 }

@@ -1,0 +1,42 @@
+/* A node leaves the in-sync set before its final save, in which it acknowledges no write. */
+#include <time.h>
+
+#include "server/base/clock.h"
+#include "server/base/log.h"
+#include "server/cluster/cluster_internal.h"
+
+enum {
+    WAIT_MS = 1000, /* The log may have no majority, as when all nodes stop. */
+    POLL_MS = 2,
+    /* The save stalls the workers. The bus has to go on until the set has changed. */
+    EXCUSED_MS = 5000,
+};
+
+static bool is_awaited(struct cluster *cluster) {
+    cluster_lock(cluster);
+    bool is = bus_is_awaited(cluster->bus);
+    cluster_unlock(cluster);
+    return is;
+}
+
+static void wait_for_removal(struct cluster *cluster) {
+    uint64_t end_ms = clock_monotonic_ms() + WAIT_MS;
+    log_notice("Leaving the in-sync set before exiting.");
+    while (is_awaited(cluster) && clock_monotonic_ms() < end_ms)
+        nanosleep(&(struct timespec){.tv_nsec = POLL_MS * 1000000L}, NULL);
+}
+
+void cluster_set_stopping(struct cluster *cluster, bool is_stopping) {
+    ASSERT_PARKED();
+    if (!cluster->is_started) return;
+    cluster_lock(cluster);
+    cluster->stopping_ms = is_stopping ? clock_monotonic_ms() : 0;
+    cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_FACTS});
+    bool is_excused = is_stopping && bus_confirmation_view(cluster->bus).is_confirming;
+    atomic_store(&cluster->stalls.excused_until_ms,
+                 is_excused ? cluster->stopping_ms + EXCUSED_MS : 0);
+    bool must_wait = is_stopping && bus_is_awaited(cluster->bus);
+    cluster_unlock(cluster);
+    cluster_after_steps(cluster, false);
+    if (must_wait) wait_for_removal(cluster);
+}
