@@ -664,6 +664,7 @@ void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64
 }
 
 void cluster_note_restored(struct cluster *cluster, uint64_t term_id, uint64_t offset) {
+    ASSERT_PARKED();
     struct replication *replication = cluster->made_of.modules->replication;
     cluster->loaded = CLUSTER_DATA_RESTORED;
     cluster_lock(cluster);

@@ -71,6 +71,7 @@ bool lost_snapshot_write(struct replication *replication, int file, uint64_t max
 
 bool lost_snapshot_write_slots(struct replication *replication, const uint8_t *slots, int file,
                                uint64_t max_bytes) {
+    ASSERT_PARKED();
     struct output output = {.file = file, .left_bytes = max_bytes, .error = ECANCELED};
     enum status status = snapshot_write_slots(replication->made_of.modules->snapshotter, slots,
                                               write_bytes, &output);

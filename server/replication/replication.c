@@ -80,6 +80,7 @@ void replication_restore(struct replication *replication, const struct snapshot_
 }
 
 void replication_begin_history_at(struct replication *replication, uint64_t offset) {
+    ASSERT_PARKED();
     replication_new_history(replication);
     log_history_forget_loaded(replication);
     replication->log_history.is_copy = false;
