@@ -31,6 +31,7 @@ struct job {
     uint64_t seed;
     const char *only; /* NULL: each kind of run in its turn. */
     bool prints_trace;
+    bool has_defaults; /* No write is confirmed, so most clusters run by gossip. */
     struct rng rng;
     struct sim_options options;
     struct sim_counts total;
@@ -73,6 +74,11 @@ static struct sim_options *draw_options(struct job *job, uint32_t primaries, uin
     options->data_never_too_old = one_in(job, 3);
     options->replicas_stay = one_in(job, 3);
     options->partitions_reject = one_in(job, 2);
+    if (job->has_defaults) {
+        options->log_is_auto = true;
+        options->confirmation = SIM_CONFIRMS_NOTHING;
+        options->acks_wanted = options->foreign_count = 0;
+    }
     return options;
 }
 
@@ -266,9 +272,16 @@ static const struct run {
     const char *name;
     bool (*run)(struct job *job, struct sim **out_sim);
     uint64_t every; /* One of so many seeds has it; 0: only on request. */
+    bool has_defaults;
 } runs[] = {
-    {"large", run_large, 0},          {"faults", run_faults, 1},           {"year", run_year, 21},
-    {"bootstrap", run_bootstrap, 20}, {"neighbours", run_neighbours, 100}, {"idle", run_idle, 0},
+    {"large", run_large, 0, false},
+    {"faults", run_faults, 1, false},
+    {"defaults", run_faults, 2, true},
+    {"year", run_year, 21, false},
+    {"year-defaults", run_year, 41, true},
+    {"bootstrap", run_bootstrap, 20, false},
+    {"neighbours", run_neighbours, 100, false},
+    {"idle", run_idle, 0, false},
 };
 
 /* ---- Seeds ---- */
@@ -276,6 +289,7 @@ static const struct run {
 static bool run_seed(struct job *job, const struct run *run, uint64_t seed) {
     struct sim *sim = NULL;
     job->seed = seed;
+    job->has_defaults = run->has_defaults;
     rng_seed(&job->rng, ~seed);
     bool is_fine = run->run(job, &sim);
     struct sim_counts counts = sim_counts_view(sim);
