@@ -124,6 +124,7 @@ class Trial:
         say('round %d: %s of %s for %.1f s; shards: %s' % (number, kind, names(victims), timeouts * NODE_TIMEOUT_S,
                                                            ', '.join(map(names, shards))))
         is_survivable = self.must_survive and kind in SURVIVABLE and len(victims) <= len(self.cluster.nodes) // 3
+        is_survivable &= any(shard[0] not in victims for shard in shards)  # All primaries together hold the majority.
         if is_survivable and timeouts > 1:
             self.outlast(self.counts[kind])
             time.sleep(0.3)

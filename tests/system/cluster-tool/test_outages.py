@@ -57,7 +57,7 @@ def test_fix_replaces_a_dead_shard(lab, log, primary):
     cluster = lab.cluster(3, 1, {**CALM, 'cluster-metadata-log': log})
     dead, entry = cluster.owner_of(0), cluster.owner_of(16383)
     dead_id = dead.id
-    wait_for(lambda: log == 'no' or int(entry.cluster_info()['cluster_log_voters']) >= 5, 'the log can lose two voters')
+    wait_for(lambda: log == 'no' or int(entry.cluster_info()['cluster_log_voters']) == 6, 'the log can lose two voters')
     cluster.replica_of(dead).kill()
     dead.kill()
     set_node_timeout(cluster, NODE_TIMEOUT_MS)

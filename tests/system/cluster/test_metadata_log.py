@@ -42,7 +42,7 @@ def wait_for_state(nodes, state):
 
 def test_the_log_comes_on_by_itself_and_shows_itself(lab):
     cluster = lab.cluster(3, 1, CONFIRMED)
-    wait_for_voters(cluster, 5)
+    wait_for_voters(cluster, 6)
     first = cluster.nodes[0]
 
     def is_shown():
@@ -50,17 +50,17 @@ def test_the_log_comes_on_by_itself_and_shows_itself(lab):
         assert (info['cluster_guarantees'], info['cluster_log_off_reason']) == ('agreed', 'none')
         assert (info['cluster_shard_in_sync'], info['cluster_shard_confirming']) == ('2', '1')
         assert info['cluster_shards_not_served'] == '0'
-        assert sorted(entry['log-role'] for entry in seen.values()) == ['leader', 'learner'] + ['voter'] * 4
+        assert sorted(entry['log-role'] for entry in seen.values()) == ['leader'] + ['voter'] * 5
         assert {entry['standing'] for entry in seen.values()} == {'in-sync'}
         assert seen[info['cluster_log_leader']]['log-role'] == 'leader'
         leader = '127.0.0.1:%d' % seen[info['cluster_log_leader']]['port']
         check = run(DUNLIN_CLI, '--cluster', 'check', first.address).stdout
         top = run(DUNLIN_CLI, '--cluster', 'top', first.address, '--cluster-top-count', 1).stdout
-        assert all('Metadata log: on, leader %s, 5 of 5 voters answer.' % leader in text for text in (check, top))
+        assert all('Metadata log: on, leader %s, 6 of 6 voters answer.' % leader in text for text in (check, top))
         assert 'confirms writes; in sync: %s, %s\n' % (first.address, cluster.replica_of(first).address) in check
-        assert top.count(' in-sync') == 6 and top.count(' voter ') == 4
+        assert top.count(' in-sync') == 6 and top.count(' voter ') == 5
         log = json.loads(run(DUNLIN_CLI, '--json', '--cluster', 'check', first.address).stdout.splitlines()[-1])['log']
-        return len(log['voters']) == 5 and [len(shard['in_sync']) for shard in log['shards']] == [2, 2, 2]
+        return len(log['voters']) == 6 and [len(shard['in_sync']) for shard in log['shards']] == [2, 2, 2]
     wait_for(is_shown, 'commands and tools show the log')
     assert b'dunlin_cluster_log_state_info{value="on"} 1' in first.call('INFO', 'prometheus')
 
@@ -107,7 +107,7 @@ def test_a_start_that_fails_leaves_no_file_that_passes_for_lost_data(lab):
     replica = cluster.replica_of(node)
     node.call('SET', KEY, 'kept')
     node.wait_replicated(replica)
-    wait_for_voters(cluster, 5)
+    wait_for_voters(cluster, 6)
     node.kill()
     shutil.rmtree(os.path.join(node.folder, 'appendonlydir'))
     with socket.create_server(('127.0.0.1', node.port + 10000)), pytest.raises(StartFailed):
@@ -133,7 +133,7 @@ def test_a_full_disk_takes_only_the_vote(lab):
 
 def test_two_of_three_primaries_that_die_together_are_replaced(lab):
     cluster = lab.cluster(3, 1, CONFIRMED)
-    wait_for_voters(cluster, 5)
+    wait_for_voters(cluster, 6)
     dying = [cluster.owner_of(0), cluster.owner_of(16383)]
     replicas = [cluster.replica_of(node) for node in dying]
     dying[0].call('SET', KEY, 'kept')
@@ -197,7 +197,7 @@ def test_takeover_ends_a_log_that_has_lost_its_majority(lab):
 def test_a_replica_outside_the_set_does_not_take_over_when_the_log_ends(lab):
     cluster = lab.cluster(3, 1, {**CONFIRMED, 'appendonly': 'yes', 'cluster-fast-failover': 'yes',
                                  'cluster-replica-validity-factor': 0})
-    wait_for_voters(cluster, 5)
+    wait_for_voters(cluster, 6)
     primary, other = cluster.owner_of(0), cluster.owner_of(16383)
     replica = cluster.replica_of(primary)
     wait_for(lambda: primary.call('SET', KEY, 'old'), 'the key is written')

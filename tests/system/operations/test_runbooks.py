@@ -142,23 +142,20 @@ def test_a_failed_node(lab, terminal):
     assert_keys_kept(nodes[2])
 
 
-def wait_for_learner(cluster):
-    """The one node of the six that does not vote in the metadata log."""
-    def learners():
-        found = [node for node in cluster.nodes if node.cluster_info()['cluster_log_is_voter'] == '0']
-        return len(found) == 1 and {node.cluster_info()['cluster_log_voters'] for node in cluster.nodes} == {'5'} and found
-    return wait_for(learners, 'five nodes vote', 60)[0]
+def wait_for_votes(cluster):
+    """Each primary's vote weighs 3, and each replica's 2."""
+    def have_weights():
+        infos = {node: node.cluster_info() for node in cluster.nodes}
+        return all((info['cluster_log_state'], info['cluster_log_voters'], info['cluster_log_vote_weight']) ==
+                   ('on', '6', '3' if node.role() == 'master' else '2') for node, info in infos.items())
+    wait_for(have_weights, 'all nodes vote', 60)
 
 
 def test_clusterdown_without_a_majority(lab, terminal):
     symptom, look, verify, remedy, _, _ = RUNBOOKS['CLUSTERDOWN']
     cluster, nodes = start_cluster(lab, terminal)
     nodes[1].call('CONFIG', 'SET', 'cluster-metadata-log', 'yes')
-    learner = wait_for_learner(cluster)
-    shards = [(nodes[number], nodes[number + 3]) for number in (1, 2, 3)]
-    shards.sort(key=lambda shard: 1 if shard[0] is learner else -1 if shard[1] is learner else 0)  # It survives.
-    nodes = dict(enumerate([primary for primary, _ in shards] + [replica for _, replica in shards], 1))
-    name_hosts(terminal, nodes)
+    wait_for_votes(cluster)
     kill(cluster, nodes[1], nodes[2], nodes[6])
     terminal.watch(symptom + look)
     terminal.run(remedy)
@@ -205,14 +202,9 @@ def lose_site(lab, terminal, log):
     call_all(shards[0][0], 'SET', 'v')
     for primary, replica in shards:
         primary.wait_replicated(replica)
-
-    def find_site():
-        infos = {node: node.cluster_info() for node in cluster.nodes}
-        votes = {node: int(info.get('cluster_log_vote_weight', info['cluster_log_is_voter'])) for node, info in infos.items()}
-        count = sum(map(bool, votes.values()))
-        assert log == 'no' or all(int(info['cluster_log_voters']) == count >= 5 for info in infos.values())
-        return sorted(shards, key=lambda shard: votes[shard[1]] - votes[shard[0]])
-    primaries, replicas = zip(*wait_for(find_site, 'the voters are chosen', 60))
+    if log == 'yes':
+        wait_for_votes(cluster)
+    primaries, replicas = zip(*shards)
     nodes = dict(enumerate(primaries + replicas, 1))
     name_hosts(terminal, nodes)
     for number in 1, 2, 6:
