@@ -10,6 +10,8 @@ from network import CUT, REJECT, Path
 
 ELECTION_S = 5  # How long a fault waits for a successor.
 
+LOST_AOF_BYTES = 2000  # The most that a power cut takes.
+
 
 def nodes_of(shards, without=()):
     return [node for shard in shards for node in shard if node not in without]
@@ -186,7 +188,7 @@ def restart(shards, random, damage):
 
 def restart_aof(switch, shards, random):
     """The file may lack its end, as after a power cut."""
-    return restart(shards, random, lambda node: node.shorten_aof(random.choice([0, 0, 30, 2000])))
+    return restart(shards, random, lambda node: node.shorten_aof(random.choice([0, 0, 30, LOST_AOF_BYTES])))
 
 
 def restart_dump(switch, shards, random):

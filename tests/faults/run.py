@@ -24,7 +24,7 @@ sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '
 os.environ.pop('DUNLIN_TLS', None)
 
 import harness  # noqa: E402
-from faults import FAULTS, SURVIVABLE  # noqa: E402
+from faults import FAULTS, LOST_AOF_BYTES, SURVIVABLE  # noqa: E402
 from list_history import ACKNOWLEDGED, ANOMALIES, Read, anomalies  # noqa: E402
 from load import TAGS, Client, Mover, Route, say  # noqa: E402
 from machines import Machines  # noqa: E402
@@ -106,9 +106,11 @@ class Trial:
         return shards
 
     def write_to_all_replicas(self, number):
+        """By gossip a primary that restarts goes by its append-only file, so padding keeps each key away from the end of that."""
         route = Route(self.cluster, 5)
         for key in ('{%s}%d' % (tag, number) for tag in RESTING_TAGS):
             harness.wait_for(lambda each=key: route.call('SET', each, 'kept') and
+                             route.call('SET', each + 'padding', bytes(LOST_AOF_BYTES)) and
                              route.call('WAIT', self.options.replicas, 1000) == self.options.replicas,
                              'all replicas have a key', RECOVERY_S)
             self.replicated.append((number, key))
