@@ -28,6 +28,8 @@ enum ending_state {
 
 /* A replica that has not won its election by then (5 seconds by default) will not. */
 enum { HAND_OVER_MS = 7000 };
+/* A replica that gets the signal together with its primary has noticed it by then. */
+enum { SIGNAL_SPREAD_MS = 300 };
 
 struct lifecycle {
     struct lifecycle_options *options;
@@ -41,6 +43,7 @@ struct lifecycle {
     int way;                           /* END_* */
     uint64_t deadline_ms;
     int signal_taken;          /* Which is to begin the next one. */
+    uint64_t signal_due_ms;    /* When it does; 0: none waits. On the node's thread. */
     _Atomic bool awaits_log;   /* It begins when the log has its first base. */
     struct session_ids askers; /* Clients that sent SHUTDOWN; none for a signal. */
 };
@@ -402,6 +405,14 @@ void lifecycle_note_role(struct lifecycle *lifecycle) {
         lifecycle_apply_oom_score(lifecycle); // A refusal is in the log.
 }
 
+/* A cluster that is stopped as a whole keeps its roles: the operator may put dumps on its primaries. */
+static uint64_t signal_delay_ms(const struct lifecycle *lifecycle) {
+    const struct lifecycle_hooks *hooks = &lifecycle->hooks;
+    bool hands_over = (way_of_signal(lifecycle) & END_HANDS_OVER) != 0 &&
+                      hooks->is_needed != NULL && hooks->is_needed(hooks->state);
+    return hands_over ? SIGNAL_SPREAD_MS : 0;
+}
+
 void lifecycle_tick(struct lifecycle *lifecycle) {
     supervision_tick(lifecycle->supervision);
     log_tell_omitted();
@@ -411,6 +422,11 @@ void lifecycle_tick(struct lifecycle *lifecycle) {
         signal_seen = 0;
         lifecycle->signal_taken = number;
         log_notice("Received %s scheduling shutdown...", number == SIGINT ? "SIGINT" : "SIGTERM");
+        if (lifecycle->signal_due_ms == 0)
+            lifecycle->signal_due_ms = clock_monotonic_ms() + signal_delay_ms(lifecycle);
+    }
+    if (lifecycle->signal_due_ms != 0 && clock_monotonic_ms() >= lifecycle->signal_due_ms) {
+        lifecycle->signal_due_ms = 0;
         loop_post(worker_loop, begin_by_signal, lifecycle);
     }
     if (atomic_load(&lifecycle->awaits_log) &&
