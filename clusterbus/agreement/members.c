@@ -93,6 +93,10 @@ bool members_take_place(struct bus *bus) {
         entry.other = bus->myself->shard_id;
         entry.flag = true;
         entry.position.offset = position_now(bus).offset;
+        /* Restored data is the shard's by the operator's word, so it waits for no other member. */
+        if (agreement->position.is_restored && agreement->position.is_as_loaded &&
+            node_id_equal(&my_shard(bus)->primary, &me->id))
+            entry.complete_for = me->incarnation;
         log_propose(bus, PROPOSER_SELF, &entry);
         return false;
     }
