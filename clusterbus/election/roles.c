@@ -66,8 +66,10 @@ void role_become_primary(struct bus *bus) {
 struct bus_copy_view bus_copy_view(const struct bus *bus) {
     const struct node *source =
         i_am_primary(bus) ? NULL : node_find(bus, &bus->elections->copied_from);
-    bool answers = source != NULL && node_is_reachable(source) && !node_refuses(source) &&
-                   !node_is(source, BUS_NODE_SUSPECTED | BUS_NODE_FAILED);
+    /* A primary that forgets this node closes the bus's links, but goes on replicating. */
+    bool is_linked = source == bus->myself->primary && my_primary_link(bus) == BUS_PRIMARY_LINKED;
+    bool answers = source != NULL && (is_linked || node_is_reachable(source)) &&
+                   !node_refuses(source) && !node_is(source, BUS_NODE_SUSPECTED | BUS_NODE_FAILED);
     return (struct bus_copy_view){.has_left_shard = bus->gossip->data.origin == DATA_OF_OTHERS,
                                   .has_other_copy = answers || source == bus->myself};
 }

@@ -16,8 +16,10 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "server/base/background.h"
 #include "server/base/disk.h"
 #include "server/base/log.h"
+#include "server/base/mem.h"
 #include "server/replication/lost_writes.h"
 #include "server/replication/replication_internal.h"
 
@@ -132,6 +134,7 @@ struct folder {
     const char *name;
     const char *temporary; /* The name of the file while it is written. */
     uint64_t limit_bytes;
+    struct background *background; /* Syncs the file later; NULL: the caller waits for the disk. */
 };
 
 /* False with errno. */
@@ -152,15 +155,37 @@ static void name_file(const char *id, uint64_t offset, const char *suffix,
              suffix);
 }
 
+struct late_sync {
+    int file, folder;
+};
+
+static void sync_late(void *arg) {
+    struct late_sync *sync = arg;
+    if (!disk_sync(sync->file) || !disk_sync_folder(sync->folder))
+        log_warning("Can't sync a file in " FOLDER ": %s", strerror(errno));
+    close(sync->file);
+    close(sync->folder);
+    mem_free(sync);
+}
+
+static void defer_sync(const struct folder *folder, int file) {
+    struct late_sync *sync = mem_alloc(sizeof(*sync));
+    *sync =
+        (struct late_sync){fcntl(file, F_DUPFD_CLOEXEC, 0), fcntl(folder->fd, F_DUPFD_CLOEXEC, 0)};
+    background_defer(folder->background, sync_late, sync);
+}
+
 /* Closes the temporary file, and gives it its name if `is_wanted`. Older files make room only now,
  * so that a failure does not cost them. False with errno. */
 static bool finish_file(const struct folder *folder, int file, bool is_wanted, const char *name) {
     struct stat about;
-    bool is_saved = is_wanted && disk_sync(file) && fstat(file, &about) == 0 &&
+    bool is_late = folder->background != NULL;
+    bool is_saved = is_wanted && (is_late || disk_sync(file)) && fstat(file, &about) == 0 &&
                     make_room(folder->fd, (uint64_t)about.st_size, folder->limit_bytes) &&
                     disk_rename(folder->fd, folder->temporary, folder->fd, name) &&
-                    disk_sync_folder(folder->fd);
+                    (is_late || disk_sync_folder(folder->fd));
     int error = errno;
+    if (is_saved && is_late) defer_sync(folder, file);
     close(file);
     if (!is_saved) disk_clean_up(folder->fd, folder->temporary);
     errno = error;
@@ -275,7 +300,8 @@ void replication_save_dropped(struct replication *replication, const uint8_t *sl
     ASSERT_PARKED();
     if (count_keys(replication->made_of.databases, slots) == 0) return;
     // A loader may be writing its own file, and can't finish while everything is parked.
-    struct folder folder = {.temporary = "unfinished-slots"};
+    struct folder folder = {.temporary = "unfinished-slots",
+                            .background = replication->made_of.modules->background};
     if (!prepare_folder(replication, &folder) || !save_slots(replication, &folder, slots))
         report_failure(replication);
     if (folder.fd >= 0) close(folder.fd);
