@@ -106,6 +106,9 @@ def test_a_change_holds_when_it_is_acknowledged(lab: Lab, log: str, in_transacti
     ]
     with node.connect() as client:
         for change, question, expected in steps:
+            if change[1] == 'FORGET' and log == 'yes':  # The log keeps a primary that serves slots.
+                other.call('CLUSTER', 'FLUSHSLOTS')
+                wait_for(lambda: len(node.call('CLUSTER', 'SLOTS')) == 1, 'the other node has no slots')
             commands: list[Words] = [('MULTI',), change, ('EXEC',)] if in_transaction else [change]
             replies = pipeline(client, *commands, question)
             assert replies[-2] in (b'OK', [b'OK']) and expected in str(replies[-1]), (change, replies)

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from harness import Cluster, wait_for
-from resp import ReplyError
+from resp import ReplyError, encode
 from test_sentinel import AT_ONCE, NAME, add_sentinel
 
 # Names that end in .silent are 127.0.0.1; while the file exists they are not found, after 3 s.
@@ -151,8 +151,8 @@ def test_so_many_names_are_asked_for_at_a_time(lab, names):
     before = own_threads(node)
     clients = [node.connect() for _ in range(1030)]
     for i, client in enumerate(clients):
-        client.send('SET', i, i)
-        client.send('MIGRATE', 'other-%d.silent' % i, node.port, i, 0, 3600000)
+        # In one packet, so that the OK shows that the MIGRATE has been read.
+        client.send_raw(encode('SET', i, i) + encode('MIGRATE', 'other-%d.silent' % i, node.port, i, 0, 3600000))
         assert client.read() == b'OK'
     for client in clients[-6:]:
         assert str(client.read()).startswith('IOERR')
