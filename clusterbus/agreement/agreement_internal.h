@@ -284,8 +284,8 @@ void voting_run(struct bus *bus); /* On the leader. The view may change. */
 
 /* ---- founding.c ---- */
 
-void founding_run(struct bus *bus);     /* On a free node. */
-void founding_prepare(struct bus *bus); /* While the view is in that phase. */
+void founding_run(struct bus *bus);                           /* On a free node. */
+void founding_prepare(struct bus *bus);                       /* While the view is in that phase. */
 const char *founding_lasting_obstacle(const struct bus *bus); /* That pings do not end, or NULL. */
 
 /* ---- demand.c ---- */

@@ -85,8 +85,8 @@ Test(raft_voters, survive_the_loss_of_any_of_three_domains) {
             settle(); // Before the names are known.
             place(kind, layouts[i]);
             settle();
-            for (char name = 'a'; name <= 'c'; name++)
-                cr_assert_not(holds_majority(kind, name), "%s", layouts[i]);
+            for (const char *name = "abc"; *name != '\0'; name++)
+                cr_assert_not(holds_majority(kind, *name), "%s", layouts[i]);
         }
 }
 

@@ -15,6 +15,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "server/base/check.h"
 #include "server/base/mem.h"
 #include "tests/sim/sim_internal.h"
 
@@ -39,7 +40,9 @@ static bool includes(const struct sim *sim, uint32_t write, uint32_t earlier) {
 /* ---- Exceptions ---- */
 
 static uint32_t cluster_of_node(const struct sim *sim, uint32_t node) {
-    return node / sim_cluster_size(sim);
+    uint32_t size = sim_cluster_size(sim);
+    ASSERT(size > 0);
+    return node / size;
 }
 
 static uint32_t cluster_of_key(const struct sim *sim, uint32_t key) {
