@@ -143,6 +143,6 @@ def test_each_replica_gets_what_it_says_it_reads(lab, diskless):
             assert replica.call('REPLCONF', *words) == b'OK'
             replica.send('PSYNC', '?', '-1')
             heard = b''
-            while b'0012' not in heard and b'Y080' not in heard:
+            while b'S0012' not in heard and b'Y080' not in heard:
                 heard += replica.socket.recv(4096)
             assert header in heard
