@@ -217,6 +217,8 @@ static void set_awaits_successor(struct cluster *cluster, bool awaits) {
 enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *input) {
     replication_begin_decision(cluster->made_of.modules->replication);
     const struct bus_facts facts = tell_facts(cluster);
+    // The link to the primary may have ended since the last step.
+    if (input->type == BUS_INPUT_COMMAND) cluster->copy = bus_copy_view(cluster->bus);
     cluster->step_promise = 0;
     cluster->effects.wants_debug = log_is_enabled(LOG_LEVEL_VERBOSE);
     enum bus_result result =

@@ -57,6 +57,7 @@ def test_a_replica_that_leaves_a_dead_primary(lab, log, command):
         replica.call('CONFIG', 'SET', 'masterauth', '', 'masteruser', '')
         wait_keys(replica, b'c')
     else:
+        wait_for(lambda: replica.info('replication')['master_link_status'] == 'down', 'replication has ended')
         replica.call('CLUSTER', 'RESET')
         wait_keys(replica)
     assert saved_keys(lab, replica) == [b'b']
