@@ -26,9 +26,11 @@ void in_sync_list_mates(struct bus *bus) {
             continue;
         const struct mate *old = in_sync_find(bus, &member->id);
         struct node *node = node_find(bus, &member->id);
-        /* It has restarted, so it is alive, and a candidate must wait for its position. */
-        if (old != NULL && old->incarnation != member->incarnation && node != NULL)
-            node->is_refused = false;
+        /* It has restarted, so it is alive, and a candidate must wait for its position. In this
+         * process's first view, only the lack of a primary shows that. */
+        bool may_be_back = old != NULL ? old->incarnation != member->incarnation
+                                       : node_id_is_zero(&shard->primary);
+        if (may_be_back && node != NULL) node->is_refused = false;
         if (set->term != shard->term) old = NULL;
         struct mate mate = {.id = member->id,
                             .incarnation = member->incarnation,
