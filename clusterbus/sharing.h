@@ -1,5 +1,5 @@
 /* What the bus does for cluster-shared-state: the log holds a state (topology/shared_state.h), and
- * members send each other *notes*, which are opaque here. server/cluster/sharing.h has the rules.
+ * members send each other *notes*, which are opaque here. server/sharing/sharing.h has the rules.
  *
  * The inputs are BUS_INPUT_SHARE and BUS_INPUT_NOTE. Both may be lost, so the server repeats them.
  */

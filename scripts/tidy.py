@@ -28,7 +28,7 @@ FLOORS = {
     'server/dispatch': 4,
     'server/upkeep': 5, 'server/snapshot': 5, 'server/types': 5, 'server/script': 5, 'server/pubsub': 5, 'server/acl': 5,
     'server/compression': 5,
-    'server/net': 6,
+    'server/net': 6, 'server/sharing': 6,
     'server/aof': 7, 'server/replication': 7, 'server/cluster': 7, 'server/sentinel': 7,
     'server/forward': 7,
     'server/observe': 8, 'server/admin': 8, 'server/http': 8, 'server/lifecycle': 8, 'server': 8,
@@ -161,8 +161,16 @@ WRITABLE = {
 }
 
 # Modules whose files, those of their subfolders included, do not call each other in circles (docs/internals/adr/0028).
-WITHOUT_CIRCLES = ('server/command', 'server/waiting', 'server/dispatch', 'server/upkeep', 'server/net',
-                   'clusterbus/raft', 'clusterbus/topology')
+WITHOUT_CIRCLES = (
+    'clusterbus/raft',
+    'clusterbus/topology',
+    'server/command',
+    'server/dispatch',
+    'server/net',
+    'server/sharing',
+    'server/upkeep',
+    'server/waiting',
+)
 
 # Modules whose subfolders only sort the files by job. An internal header is visible in the whole module.
 SORTED_BY_JOB = ('server/dispatch', 'server/net')

@@ -4,7 +4,7 @@
 
 #include "server/base/mem.h"
 #include "server/cluster/cluster_internal.h"
-#include "server/cluster/sharing.h"
+#include "server/sharing/sharing.h"
 
 static const char *keep_text(char *out, size_t cap, const char *text) {
     size_t len = strnlen(text, cap - 1);

@@ -14,7 +14,7 @@
 #include "server/base/thread.h"
 #include "server/cluster/cluster_internal.h"
 #include "server/cluster/confirmation.h"
-#include "server/cluster/sharing.h"
+#include "server/cluster/sharing_host.h"
 #include "server/cluster/slot_moves.h"
 #include "server/dispatch/stats/slot_costs.h"
 #include "server/journal/journal.h"
@@ -127,8 +127,8 @@ static void take_effect(struct cluster *cluster, const struct bus_effect *effect
         queue_outgoing(cluster, effect);
         break;
     case BUS_EFFECT_WRITE_LOG:
-        log_file_write(cluster->log_file, effect->log_bytes, effect->replaces_log,
-                       cluster->last_promise);
+        async_file_write(cluster->log_file, effect->log_bytes, effect->replaces_log,
+                         cluster->last_promise);
         break;
     case BUS_EFFECT_ASK_ACKS:
         break;
@@ -339,11 +339,14 @@ static void before_log_write(void *context, uint64_t promise) {
 }
 
 static void open_log_file(struct cluster *cluster, struct buffer *out) {
-    const struct log_file_events events = {
-        .context = cluster, .before = before_log_write, .written = on_log_written};
+    const struct async_file_events events = {
+        .context = cluster,
+        .before = before_log_write,
+        .written = on_log_written,
+        .consequence = "This node does not vote in the metadata log until it can."};
     char path[1024];
     snprintf(path, sizeof(path), "%.990s.raft", cluster->options->config_file);
-    cluster->log_file = log_file_open(path, &events, out);
+    cluster->log_file = async_file_open(path, &events, out);
 }
 
 /* -- commands -- */
@@ -624,7 +627,7 @@ struct cluster *cluster_create(const struct cluster_create_options *options, cha
     bool is_fine = cluster->nodes_file != NULL && make_bus(cluster, buffer_view(&text), error, cap);
     bool is_new_node = text.len == 0;
     buffer_deinit(&text);
-    if (is_fine) cluster->sharing = sharing_create(cluster, error, cap);
+    if (is_fine) cluster->sharing = cluster_create_sharing(cluster, error, cap);
     if (cluster->sharing == NULL) {
         cluster_destroy(cluster);
         return NULL;
@@ -767,7 +770,7 @@ static void free_queues(struct cluster *cluster) {
 
 void cluster_destroy(struct cluster *cluster) {
     if (cluster == NULL) return;
-    log_file_close(cluster->log_file);     // Its thread uses nodes.conf.
+    async_file_close(cluster->log_file);   // Its thread uses nodes.conf.
     nodes_file_close(cluster->nodes_file); // Its thread uses the rest.
     slot_moves_destroy(cluster->moves);
     sharing_destroy(cluster->sharing);

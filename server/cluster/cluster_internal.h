@@ -6,10 +6,10 @@
 
 #include "clusterbus/bus.h"
 #include "clusterbus/nodes_conf.h"
+#include "server/base/async_file.h"
 #include "server/cluster/applied_view.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/link_auth.h"
-#include "server/cluster/log_file.h"
 #include "server/cluster/moved_keys.h"
 #include "server/cluster/nodes_file.h"
 #include "server/keyspace/keyspace.h"
@@ -138,7 +138,7 @@ struct cluster {
     _Atomic bool has_next_secrets; /* The bus's thread has yet to take them. */
 
     struct nodes_file *nodes_file;
-    struct log_file *log_file;
+    struct async_file *log_file;
     struct moved_keys *moved_keys;
     struct slot_moves *moves;
     struct cluster_confirmation *confirmation;

@@ -4,7 +4,7 @@
 #include "server/base/clock.h"
 #include "server/cluster/cluster_internal.h"
 #include "server/cluster/log_metrics.h"
-#include "server/cluster/sharing.h"
+#include "server/cluster/sharing_host.h"
 #include "server/cluster/slot_moves.h"
 #include "server/dispatch/write_refusal.h"
 #include "server/replication/replication.h"

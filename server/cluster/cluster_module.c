@@ -5,7 +5,7 @@
 #include "server/cluster/cluster_internal.h"
 #include "server/cluster/log_metrics.h"
 #include "server/cluster/migrate.h"
-#include "server/cluster/sharing.h"
+#include "server/cluster/sharing_host.h"
 #include "server/cluster/slot_moves.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/module.h"
@@ -97,7 +97,7 @@ static const struct module_task tasks[] = {
     {.period_ms = 100, .run = count_replicas},
     {.period_ms = 100, .run = slot_moves_tend},
     {.period_ms = 100, .run = cluster_end_grace},
-    {.period_ms = 100, .run = sharing_tend},
+    {.period_ms = 100, .run = cluster_tend_sharing},
     {.run = NULL},
 };
 

@@ -1,19 +1,16 @@
 cluster_lib = static_library(
   'cluster', 'answers.c', 'applied_view.c', 'apply.c', 'cluster.c', 'cluster_cursor.c', 'cluster_metrics.c', 'cluster_module.c', 'cluster_options.c', 'cluster_rows.c', 'conf_edits.c', 'confirmation.c', 'departed.c', 'dump_steps.c', 'flush_slot.c',
-  'latest_states.c', 'links.c', 'log_file.c', 'log_metrics.c', 'meetings.c', 'migrate.c', 'migration_command.c', 'moved_keys.c', 'names.c', 'node_client.c', 'nodes_file.c', 'promises.c', 'read_commands.c', 'redirect.c',
+  'latest_states.c', 'links.c', 'log_metrics.c', 'meetings.c', 'migrate.c', 'migration_command.c', 'moved_keys.c', 'names.c', 'node_client.c', 'nodes_file.c', 'promises.c', 'read_commands.c', 'redirect.c',
   'scan_command.c', 'set_slot.c', 'slot_copies.c', 'slot_export.c', 'slot_import.c', 'slot_move_commands.c', 'slot_moves.c', 'slot_requests.c',
   'owners.c',
   'slot_pace.c', 'slot_queue.c', 'slot_sets.c', 'slot_stats.c', 'slot_stream.c', 'stalls.c', 'stopping.c', 'trim_slots.c', 'write_commands.c',
-  'link_auth.c', 'sharing.c', 'sharing_commands.c', 'sharing_file.c', 'sharing_formats.c', 'sharing_functions.c', 'sharing_items.c', 'sharing_options.c', 'sharing_peers.c',
-  'sharing_requests.c',
-  dependencies: [acl_dep, script_dep, crypto_dep, clusterbus_dep, dispatch_dep, config_dep, generic_dep, net_dep, pubsub_dep, rdb_dep, replication_dep, upkeep_dep])
+  'link_auth.c', 'sharing_host.c',
+  dependencies: [acl_dep, script_dep, crypto_dep, clusterbus_dep, dispatch_dep, config_dep, generic_dep, net_dep, pubsub_dep, rdb_dep, replication_dep, sharing_dep, upkeep_dep])
 cluster_dep = declare_dependency(
   link_with: cluster_lib,
   dependencies: [clusterbus_dep, dispatch_dep, config_dep, generic_dep, net_dep, pubsub_dep, replication_dep, upkeep_dep])
 
 if get_option('fuzzers')
-  executable('sharing_fuzz', 'sharing_fuzz.c', 'sharing_formats.c', dependencies: topology_dep,
-             c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
   executable('link_auth_fuzz', 'link_auth_fuzz.c', 'link_auth.c', dependencies: [base_dep, crypto_dep],
              c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
 endif
@@ -24,8 +21,6 @@ if criterion_dep.found()
   test('link_auth', link_auth_test, suite: ['unit', 'cluster'])
   slot_pace_test = executable('slot_pace_test', 'slot_pace_test.c', 'slot_pace.c', dependencies: [base_dep, criterion_dep])
   test('slot_pace', slot_pace_test, suite: ['unit', 'cluster'])
-  log_file_test = executable('log_file_test', 'log_file_test.c', 'log_file.c', dependencies: [base_dep, criterion_dep])
-  test('log_file', log_file_test, suite: ['unit', 'cluster'])
   moved_keys_test = executable('moved_keys_test', 'moved_keys_test.c', 'moved_keys.c',
                                dependencies: [dispatch_dep, criterion_dep])
   test('moved_keys', moved_keys_test, suite: ['unit', 'cluster'])

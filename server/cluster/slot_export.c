@@ -11,12 +11,12 @@
 #include "server/base/number.h"
 #include "server/cluster/confirmation.h"
 #include "server/cluster/node_client.h"
-#include "server/cluster/sharing.h"
 #include "server/cluster/slot_moves_internal.h"
 #include "server/cluster/slot_pace.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/net/network.h"
 #include "server/replication/replication.h"
+#include "server/sharing/sharing.h"
 #include "server/waiting/session_host.h"
 
 enum {

@@ -9,7 +9,7 @@
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
-#include "server/cluster/sharing_internal.h"
+#include "server/sharing/sharing_internal.h"
 #include "server/waiting/session_host.h"
 
 enum {
@@ -232,15 +232,15 @@ static void begin(struct sharing *sharing, struct sharing_request *request) {
 }
 
 static void time_out(struct sharing *sharing, struct sharing_request *request) {
-    uint64_t limit_ms = sharing->options->node_timeout_ms;
+    uint64_t limit_ms = sharing_settings(sharing).node_timeout_ms;
     uint64_t since_ms =
         request->since_ms > sharing->progress_ms ? request->since_ms : sharing->progress_ms;
     if (sharing->now_ms - since_ms < (limit_ms > TIMEOUT_MIN_MS ? limit_ms : TIMEOUT_MIN_MS))
         return;
     struct bus_log_view log;
-    cluster_lock(sharing->cluster);
-    bus_log_view(sharing->cluster->bus, &log);
-    cluster_unlock(sharing->cluster);
+    pthread_mutex_lock(sharing->host.lock);
+    bus_log_view(sharing->host.bus, &log);
+    pthread_mutex_unlock(sharing->host.lock);
     if (request->stage == STAGE_PROPOSED) {
         fail(request, "CLUSTERDOWN The metadata log has not committed this in time, so it may or "
                       "may not take effect");
@@ -292,7 +292,7 @@ void sharing_submit(struct sharing *sharing, struct command_context *context,
     size_t size = sizeof(struct sharing_request) + context->argc * sizeof(struct bytes);
     for (uint32_t i = 0; i < context->argc; i++)
         size += context->argv[i].len;
-    if (!promises_can_sleep(context)) {
+    if (!sharing->host.can_block(context)) {
         reply_error(context->reply,
                     "ERR With cluster-shared-state this command waits for the other "
                     "nodes, so it is not allowed inside a transaction");
@@ -315,10 +315,10 @@ void sharing_submit(struct sharing *sharing, struct command_context *context,
         at = bytes_put(at, context->argv[i]);
     }
     context->session->block = SESSION_BLOCKED_SAVE;
-    cluster_lock(sharing->cluster);
+    pthread_mutex_lock(sharing->host.lock);
     sharing->is_due = true;
-    cluster_unlock(sharing->cluster);
-    cluster_after_steps(sharing->cluster, false);
+    pthread_mutex_unlock(sharing->host.lock);
+    sharing->host.after_steps(sharing->host.cluster);
 }
 
 struct late_reply {

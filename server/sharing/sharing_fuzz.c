@@ -5,7 +5,7 @@
  */
 #include "clusterbus/raft/codec.h"
 #include "server/base/check.h"
-#include "server/cluster/sharing_formats.h"
+#include "server/sharing/sharing_formats.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -5,8 +5,8 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/utf8.h"
-#include "server/cluster/sharing_internal.h"
 #include "server/script/library_sharing.h"
+#include "server/sharing/sharing_internal.h"
 #include "server/waiting/session_host.h"
 
 enum { DIFFERENCES_MAX_BYTES = 4096, NAME_SHOWN_BYTES = 128 };
@@ -190,7 +190,7 @@ void sharing_adopt(struct sharing *sharing, struct bytes bytes, bool is_news) {
     if (is_news) sharing_save(sharing);
     if (state->is_on != old.is_on) {
         // A node that has only left its cluster is ready for the next one.
-        if (state->version != 0) sharing->options->shares_state = state->is_on;
+        if (state->version != 0) *sharing->host.shares_state = state->is_on;
         buffer_clear(&sharing->obstacle);
         log_notice("The shared state of the cluster is %s here", state->is_on ? "on" : "off");
     }

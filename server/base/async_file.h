@@ -1,7 +1,6 @@
-/* The metadata log's file, `nodes.conf.raft`, written by a thread of its own.
+/* A file whose writes are made durable by a thread of its own.
  *
- * The bus encodes the bytes (clusterbus/raft/file.h). A failed write ends nothing: the bus goes on
- * without its vote, and replaces the file later.
+ * A failed write ends nothing: the caller goes on, and replaces the file later.
  */
 #pragma once
 
@@ -11,24 +10,24 @@
 #include "server/base/buffer.h"
 #include "server/base/bytes.h"
 
-struct log_file;
+struct async_file;
 
 /* Both are called on the file's thread, once for each write. */
-struct log_file_events {
+struct async_file_events {
     void *context;
     void (*before)(void *context, uint64_t tag); /* May wait for what must be durable first. */
     void (*written)(void *context, bool has_failed);
-    const char *consequence; /* Of a failed write, for another file than the log's. A literal. */
+    const char *consequence; /* Of a failed write, for the log line. A literal. */
 };
 
 /* Starts the thread, and appends the file's contents to `out`. A file that can't be read is logged
  * and counts as missing. Never NULL. */
-struct log_file *log_file_open(const char *path, const struct log_file_events *events,
-                               struct buffer *out);
+struct async_file *async_file_open(const char *path, const struct async_file_events *events,
+                                   struct buffer *out);
 /* Completes the queued writes. NULL is fine. */
-void log_file_close(struct log_file *file);
+void async_file_close(struct async_file *file);
 
 /* Queues a durable write of a copy of the bytes; writes are done in their order. With `replaces`
  * they become the whole file, and no bytes remove it. After a failure every append fails until the
  * file has been replaced. Any thread. */
-void log_file_write(struct log_file *file, struct bytes bytes, bool replaces, uint64_t tag);
+void async_file_write(struct async_file *file, struct bytes bytes, bool replaces, uint64_t tag);

@@ -3,9 +3,9 @@
  */
 #include <string.h>
 
-#include "server/cluster/sharing_internal.h"
-#include "server/cluster/slot_moves_internal.h"
 #include "server/dispatch/dispatch.h"
+#include "server/dispatch/execution/own_commands.h"
+#include "server/sharing/sharing_internal.h"
 
 enum { DELETED_MS = 10000 };
 
@@ -43,11 +43,9 @@ bool sharing_was_just_deleted(const struct sharing *sharing, struct bytes name) 
 
 /* A primary may write only while it serves: a failover relies on its offset. */
 bool sharing_can_journal(const struct sharing *sharing) {
-    struct cluster *cluster = sharing->cluster;
     const struct dispatcher *dispatcher = sharing->modules->dispatcher;
     return sharing->is_unjournaled && (dispatcher_admission(dispatcher) & ADMISSION_REPLICA) == 0 &&
-           !dispatcher_writes_paused(dispatcher) && cluster_is_serving(cluster) &&
-           cluster_is_voting(cluster);
+           !dispatcher_writes_paused(dispatcher) && sharing->host.may_write(sharing->host.cluster);
 }
 
 /* Members ignore the command. It is for backups, for replicas outside the cluster, and for the time
@@ -59,12 +57,12 @@ void sharing_journal_libraries(struct sharing *sharing) {
                             BYTES_LITERAL("FLUSH")};
     struct buffer dump = {0};
     struct buffer reply = {0};
-    moves_run_command(sharing->cluster->moves, words, 2, &dump);
+    dispatch_run_own(sharing->modules->node_worker, words, 2, &dump);
     if (bytes_start_with(buffer_view(&dump), "$")) {
         const uint8_t *payload = (const uint8_t *)memchr(dump.data, '\n', dump.len) + 1;
         words[1] = BYTES_LITERAL("RESTORE");
         words[2] = bytes_of(payload, (size_t)(dump.data + dump.len - payload) - 2);
-        moves_run_command(sharing->cluster->moves, words, ARRAY_COUNT(words), &reply);
+        dispatch_run_own(sharing->modules->node_worker, words, ARRAY_COUNT(words), &reply);
     }
     buffer_deinit(&dump);
     buffer_deinit(&reply);

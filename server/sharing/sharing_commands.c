@@ -3,25 +3,24 @@
 
 #include "server/base/clock.h"
 #include "server/base/glob.h"
-#include "server/cluster/sharing_internal.h"
 #include "server/dispatch/dispatch.h"
+#include "server/sharing/sharing_internal.h"
 
 #define OPTION_NAME "cluster-shared-state"
 
 const char *sharing_find_lack(const struct sharing *sharing) {
     if (!sharing_bus_is_authenticated(sharing))
         return OPTION_NAME " needs an authenticated bus: cluster-secret or tls-cluster";
-    bool speaks_log = sharing->options->metadata_log != CLUSTER_METADATA_LOG_NO;
-    return speaks_log ? NULL : OPTION_NAME " needs cluster-metadata-log";
+    return sharing_settings(sharing).speaks_log ? NULL : OPTION_NAME " needs cluster-metadata-log";
 }
 
 /* It has other members, or all slots. Otherwise it has yet to join the cluster whose state counts. */
 static bool has_cluster(const struct sharing *sharing) {
     struct bus_node_view me;
-    cluster_lock(sharing->cluster);
-    bus_node_view_at(sharing->cluster->bus, 0, &me);
+    pthread_mutex_lock(sharing->host.lock);
+    bus_node_view_at(sharing->host.bus, 0, &me);
     bool has_one = me.slot_count == BUS_SLOT_COUNT || sharing_has_peers(sharing);
-    cluster_unlock(sharing->cluster);
+    pthread_mutex_unlock(sharing->host.lock);
     return has_one;
 }
 
@@ -32,20 +31,20 @@ static bool takes_commands(const struct sharing *sharing) {
 
 /* -- hooks of dispatch -- */
 
-static const char *refuse_client(const struct cluster *cluster) {
-    if (!sharing_keeps_clients_out(cluster->sharing) ||
-        clock_monotonic_ms() < atomic_load(&cluster->sharing->hold_until_ms))
+const char *sharing_refuse_client(const struct sharing *sharing) {
+    if (!atomic_load(&sharing->keeps_clients_out) ||
+        clock_monotonic_ms() < atomic_load(&sharing->hold_until_ms))
         return NULL;
     return "LOADING This node has yet to get the shared users from the other nodes of its cluster";
 }
 
-static bool is_shared(const struct cluster *cluster, const struct command *row) {
+bool sharing_is_shared(const struct sharing *sharing, const struct command *row) {
     static const char *const names[][2] = {
         {"acl", "setuser"},      {"acl", "deluser"},     {"acl", "load"},
         {"function", "load"},    {"function", "delete"}, {"function", "flush"},
         {"function", "restore"}, {"cluster", "config"},
     };
-    if (!takes_commands(cluster->sharing)) return false;
+    if (!takes_commands(sharing)) return false;
     for (size_t i = 0; i < ARRAY_COUNT(names); i++) {
         if (strcmp(row->container, names[i][0]) == 0 && strcmp(row->name, names[i][1]) == 0)
             return true;
@@ -67,8 +66,7 @@ static bool take_config_set(struct sharing *sharing, struct command_context *con
     return true;
 }
 
-static bool take_command(struct cluster *cluster, struct command_context *context) {
-    struct sharing *sharing = cluster->sharing;
+bool sharing_take_command(struct sharing *sharing, struct command_context *context) {
     if (strcmp(context->command->container, "config") == 0)
         return take_config_set(sharing, context);
     if (!takes_commands(sharing) || sharing->is_in_trial) return false;
@@ -102,11 +100,7 @@ static bool may_change_options(void *context, struct config_change *change) {
     return true;
 }
 
-void sharing_set_hooks(struct sharing *sharing) {
-    struct dispatch_hooks *hooks = dispatcher_hooks(sharing->modules->dispatcher);
-    hooks->refuse_client = refuse_client;
-    hooks->is_shared = is_shared;
-    hooks->share = take_command;
+void sharing_guard_options(struct sharing *sharing) {
     config_on_changing(sharing->modules->config, may_change_options, sharing);
 }
 
@@ -168,9 +162,7 @@ static void reply_differences(const struct sharing *sharing, struct command_cont
     buffer_deinit(&text);
 }
 
-void cluster_command_config(struct command_context *context) {
-    if (!cluster_is_enabled(context)) return;
-    struct sharing *sharing = context_modules(context)->cluster->sharing;
+void sharing_command_config(struct sharing *sharing, struct command_context *context) {
     uint32_t count = context->argc - 3;
     bool is_get = context_argument_is(context, 2, "GET") && count > 0;
     bool is_diff = context_argument_is(context, 2, "DIFF") && count == 0;
@@ -198,21 +190,14 @@ static const char *state_text(const struct sharing *sharing) {
     return sharing_is_logged(sharing) || sharing->peer_count == 0 ? "on" : "frozen";
 }
 
-struct sharing_sample {
-    const char *state;
-    uint64_t version;
-    uint64_t bytes;
-};
-
-static void read_sharing(void *state, struct metric_samples *samples) {
-    const struct sharing *sharing = ((const struct cluster *)state)->sharing;
+void sharing_read_metrics(const struct sharing *sharing, struct metric_samples *samples) {
     if (!sharing_is_wished(sharing)) return;
     struct sharing_sample *out = metric_samples_add(samples, NULL);
     *out = (struct sharing_sample){state_text(sharing), sharing->state.version, sharing->held.len};
 }
 
 #define OF(member) METRIC_VALUE(struct sharing_sample, member)
-static const struct metric rows[] = {
+const struct metric sharing_metric_rows[] = {
     {.name = "cluster_shared_state",
      .value = OF(state),
      .help = "Only with `cluster-shared-state`: `waiting` until it is switched on, then `on`, or "
@@ -225,11 +210,4 @@ static const struct metric rows[] = {
      .unit = UNIT_BYTES,
      .help = "Size of the shared state; the limit is 2 MB."},
     METRIC_END,
-};
-
-const struct metric_group sharing_group = {
-    .section = METRIC_SECTION_CLUSTER_INFO,
-    .rows = rows,
-    .sample_size = sizeof(struct sharing_sample),
-    .read = read_sharing,
 };

@@ -1,5 +1,5 @@
 /* The life of the shared state on a node, and the order in which its parts run. */
-#include "server/cluster/sharing.h"
+#include "server/sharing/sharing.h"
 
 #include <stdio.h>
 
@@ -7,9 +7,9 @@
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
-#include "server/cluster/sharing_internal.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/users_lease.h"
+#include "server/sharing/sharing_internal.h"
 #include "server/waiting/session_host.h"
 
 enum {
@@ -36,7 +36,7 @@ static _Atomic uint64_t *lease_of(const struct sharing *sharing) {
 }
 
 static uint64_t lease_ms(const struct sharing *sharing) {
-    uint64_t timeout_ms = sharing->options->node_timeout_ms;
+    uint64_t timeout_ms = sharing_settings(sharing).node_timeout_ms;
     uint64_t half_ms = (timeout_ms < SHARING_SPREAD_MS ? timeout_ms : SHARING_SPREAD_MS) / 2;
     return half_ms > LEASE_MIN_MS ? half_ms : LEASE_MIN_MS;
 }
@@ -61,10 +61,10 @@ static bool follow_lease(struct sharing *sharing) {
     }
     if (needs_lease && round->id != 0 && sharing_is_waking(sharing)) return true;
     round->id = 0;
-    cluster_lock(sharing->cluster);
+    pthread_mutex_lock(sharing->host.lock);
     sharing->lease_ms = lease_ms(sharing);
     atomic_store(lease_of(sharing), needs_lease ? sharing->now_ms + sharing->lease_ms : UINT64_MAX);
-    cluster_unlock(sharing->cluster);
+    pthread_mutex_unlock(sharing->host.lock);
     return false;
 }
 
@@ -72,7 +72,7 @@ static bool follow_lease(struct sharing *sharing) {
 
 void sharing_note_step(struct sharing *sharing) {
     renew_lease(sharing);
-    const struct bus_sharing_view now = bus_sharing_view(sharing->cluster->bus);
+    const struct bus_sharing_view now = bus_sharing_view(sharing->host.bus);
     const struct bus_sharing_view *seen = &sharing->seen;
     bool is_other_log = now.generation != seen->generation || now.is_current != seen->is_current;
     // It is copied here, since the log may end before the next run.
@@ -167,7 +167,7 @@ bool sharing_is_on(const struct sharing *sharing) {
 /* It is new, or was reset. The lock is held. */
 static bool has_no_cluster(const struct sharing *sharing) {
     struct bus_node_view me;
-    bus_node_view_at(sharing->cluster->bus, 0, &me);
+    bus_node_view_at(sharing->host.bus, 0, &me);
     return sharing->peer_count == 0 && me.slot_count == 0;
 }
 
@@ -175,7 +175,7 @@ void sharing_run(struct sharing *sharing) {
     ASSERT_PARKED();
     bool is_authenticated = sharing_bus_is_authenticated(sharing);
     struct buffer logged = {0};
-    cluster_lock(sharing->cluster);
+    pthread_mutex_lock(sharing->host.lock);
     bool is_due = sharing->is_due;
     struct received_note *note = sharing->first_note;
     sharing->is_due = false;
@@ -188,7 +188,7 @@ void sharing_run(struct sharing *sharing) {
         sharing_list_peers(sharing);
     }
     bool has_left = has_no_cluster(sharing);
-    cluster_unlock(sharing->cluster);
+    pthread_mutex_unlock(sharing->host.lock);
     if (!is_due) return;
 
     sharing->now_ms = sharing->ran_ms = clock_monotonic_ms();
@@ -207,11 +207,11 @@ void sharing_run(struct sharing *sharing) {
     sharing_answer_owed(sharing);
     sharing_journal_libraries(sharing);
     update_access(sharing);
-    cluster_lock(sharing->cluster);
-    links_note_secrets(sharing->cluster);
+    pthread_mutex_lock(sharing->host.lock);
+    sharing->host.follow_option(sharing->host.cluster);
     sharing->is_watching = sharing_is_wished(sharing) || sharing->first_request != NULL;
-    cluster_unlock(sharing->cluster);
-    cluster_after_steps(sharing->cluster, false);
+    pthread_mutex_unlock(sharing->host.lock);
+    sharing->host.after_steps(sharing->host.cluster);
 }
 
 /* Whether something waits for time to pass, or for a member. */
@@ -224,17 +224,15 @@ static bool has_work(const struct sharing *sharing, uint64_t now_ms) {
     return sharing_is_wished(sharing) && !is_at_rest && now_ms - sharing->ran_ms >= IDLE_MS;
 }
 
-uint64_t sharing_tend(struct command_modules *modules) {
+void sharing_tend(struct sharing *sharing) {
     uint64_t now_ms = clock_monotonic_ms();
-    if (modules->cluster == NULL || !has_work(modules->cluster->sharing, now_ms)) return 0;
-    struct sharing *sharing = modules->cluster->sharing;
+    if (!has_work(sharing, now_ms)) return;
     if (sharing_keeps_clients_out(sharing) && now_ms >= atomic_load(&sharing->hold_until_ms))
-        session_host_retry_paused(modules->host);
-    cluster_lock(sharing->cluster);
+        session_host_retry_paused(sharing->modules->host);
+    pthread_mutex_lock(sharing->host.lock);
     sharing->is_due = true;
-    cluster_unlock(sharing->cluster);
-    cluster_after_steps(sharing->cluster, false);
-    return 0;
+    pthread_mutex_unlock(sharing->host.lock);
+    sharing->host.after_steps(sharing->host.cluster);
 }
 
 /* -- life -- */
@@ -243,27 +241,26 @@ static void load(struct sharing *sharing) {
     struct buffer bytes = {0};
     struct bytes state;
     bool has_file = sharing_read_file(sharing, &bytes);
-    cluster_lock(sharing->cluster);
+    pthread_mutex_lock(sharing->host.lock);
     sharing_list_peers(sharing);
     bool is_new_node = has_no_cluster(sharing);
-    cluster_unlock(sharing->cluster);
+    pthread_mutex_unlock(sharing->host.lock);
     if (has_file && is_new_node) {
         sharing_save(sharing);
     } else if (shared_file_decode(buffer_view(&bytes), &state)) {
         sharing_adopt(sharing, state, false);
     } else if (has_file) {
         log_warning("%s.shared is damaged: this node gets the shared state from the others",
-                    sharing->options->config_file);
-        sharing->options->shares_state = true;
+                    sharing_settings(sharing).config_file);
+        *sharing->host.shares_state = true;
     }
     buffer_deinit(&bytes);
 }
 
-struct sharing *sharing_create(struct cluster *cluster, char *error, size_t cap) {
+struct sharing *sharing_create(const struct sharing_host *host, char *error, size_t cap) {
     struct sharing *sharing = mem_alloc_zero(sizeof(*sharing));
-    sharing->cluster = cluster;
-    sharing->modules = cluster->made_of.modules;
-    sharing->options = sharing->modules->settings.cluster;
+    sharing->host = *host;
+    sharing->modules = host->modules;
     load(sharing);
     const char *lack = sharing_is_wished(sharing) ? sharing_find_lack(sharing) : NULL;
     if (lack != NULL) {
@@ -273,7 +270,7 @@ struct sharing *sharing_create(struct cluster *cluster, char *error, size_t cap)
         return NULL;
     }
     sharing->is_due = sharing_is_wished(sharing);
-    sharing_set_hooks(sharing);
+    sharing_guard_options(sharing);
     update_access(sharing);
     return sharing;
 }
@@ -284,7 +281,7 @@ void sharing_start(struct sharing *sharing) {
 
 void sharing_destroy(struct sharing *sharing) {
     if (sharing == NULL) return;
-    log_file_close(sharing->file);
+    async_file_close(sharing->file);
     sharing_drop_requests(sharing);
     while (sharing->first_note != NULL)
         sharing->first_note = free_first(sharing->first_note);

@@ -1,4 +1,4 @@
-#include "server/cluster/log_file.h"
+#include "server/base/async_file.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -12,16 +12,16 @@
 
 enum { PATH_BYTES = 1024, CHUNK_BYTES = 65536, FILE_MAX_BYTES = 256 << 20 };
 
-struct log_file {
+struct async_file {
     char path[PATH_BYTES];
     char new_path[PATH_BYTES + 8]; /* Written first, then renamed. */
-    struct log_file_events events;
+    struct async_file_events events;
     struct background *thread;
     bool has_failed; /* The thread's: the contents are unknown since a failed write. */
 };
 
 struct write {
-    struct log_file *file;
+    struct async_file *file;
     uint64_t tag;
     bool replaces;
     size_t len;
@@ -43,9 +43,9 @@ static int read_file(const char *path, struct buffer *out) {
     return error;
 }
 
-struct log_file *log_file_open(const char *path, const struct log_file_events *events,
-                               struct buffer *out) {
-    struct log_file *file = mem_alloc_zero(sizeof(*file));
+struct async_file *async_file_open(const char *path, const struct async_file_events *events,
+                                   struct buffer *out) {
+    struct async_file *file = mem_alloc_zero(sizeof(*file));
     snprintf(file->path, sizeof(file->path), "%s", path);
     snprintf(file->new_path, sizeof(file->new_path), "%s.tmp", file->path);
     file->events = *events;
@@ -59,7 +59,7 @@ struct log_file *log_file_open(const char *path, const struct log_file_events *e
     return file;
 }
 
-void log_file_close(struct log_file *file) {
+void async_file_close(struct async_file *file) {
     if (file == NULL) return;
     background_destroy(file->thread);
     mem_free(file);
@@ -76,7 +76,7 @@ static bool write_durably(const char *path, int flags, struct bytes bytes) {
     return is_written;
 }
 
-static bool replace(const struct log_file *file, struct bytes bytes) {
+static bool replace(const struct async_file *file, struct bytes bytes) {
     if (bytes.len == 0) {
         if (!disk_remove(AT_FDCWD, file->path) && errno != ENOENT) return false;
     } else if (!write_durably(file->new_path, O_CREAT | O_TRUNC, bytes) ||
@@ -89,7 +89,7 @@ static bool replace(const struct log_file *file, struct bytes bytes) {
 
 static void carry_out(void *arg) {
     struct write *write = arg;
-    struct log_file *file = write->file;
+    struct async_file *file = write->file;
     struct bytes bytes = bytes_of(write->data, write->len);
     file->events.before(file->events.context, write->tag);
     bool is_written = write->replaces
@@ -97,16 +97,14 @@ static void carry_out(void *arg) {
                           : !file->has_failed && write_durably(file->path, O_APPEND, bytes);
     if (!is_written && !file->has_failed)
         log_warning("Can't write %s: %s. %s", file->path, strerror(errno),
-                    file->events.consequence != NULL
-                        ? file->events.consequence
-                        : "This node does not vote in the metadata log until it can.");
+                    file->events.consequence);
     if (is_written && file->has_failed) log_notice("%s can be written again", file->path);
     file->has_failed = !is_written;
     mem_free(write);
     file->events.written(file->events.context, !is_written);
 }
 
-void log_file_write(struct log_file *file, struct bytes bytes, bool replaces, uint64_t tag) {
+void async_file_write(struct async_file *file, struct bytes bytes, bool replaces, uint64_t tag) {
     struct write *write = mem_alloc(sizeof(*write) + bytes.len);
     *write = (struct write){.file = file, .tag = tag, .replaces = replaces, .len = bytes.len};
     if (bytes.len > 0) memcpy(write->data, bytes.data, bytes.len);

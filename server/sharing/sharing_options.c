@@ -10,7 +10,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/utf8.h"
-#include "server/cluster/sharing_internal.h"
+#include "server/sharing/sharing_internal.h"
 
 enum { WORD_CAP = 129 };
 

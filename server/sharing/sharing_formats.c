@@ -1,4 +1,4 @@
-#include "server/cluster/sharing_formats.h"
+#include "server/sharing/sharing_formats.h"
 
 #include "clusterbus/raft/codec.h"
 #include "server/base/crc.h"

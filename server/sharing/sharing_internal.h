@@ -1,10 +1,13 @@
 /* Shared by the files of cluster-shared-state. Each calls only those above it here. */
 #pragma once
 
+#include <stdatomic.h>
+
 #include "clusterbus/sharing.h"
-#include "server/cluster/cluster_internal.h"
-#include "server/cluster/sharing.h"
-#include "server/cluster/sharing_formats.h"
+#include "server/base/async_file.h"
+#include "server/config/config.h"
+#include "server/sharing/sharing.h"
+#include "server/sharing/sharing_formats.h"
 
 enum {
     SHARING_REPEAT_MS = 1000, /* A proposal that was not applied by then may be lost. */
@@ -41,10 +44,9 @@ struct received_note;
 struct sharing_request;
 
 struct sharing {
-    struct cluster *cluster;
+    struct sharing_host host;
     struct command_modules *modules;
-    struct cluster_options *options;
-    struct log_file *file;
+    struct async_file *file;
 
     /* Under the cluster's lock. */
     bool is_due;
@@ -90,9 +92,13 @@ struct sharing {
     bool is_in_trial;
 };
 
+static inline struct sharing_settings sharing_settings(const struct sharing *sharing) {
+    return sharing->host.settings(sharing->host.cluster);
+}
+
 /* The option is set. It follows the state whenever that is switched. */
 static inline bool sharing_is_wished(const struct sharing *sharing) {
-    return sharing->options->shares_state;
+    return *sharing->host.shares_state;
 }
 
 static inline bool sharing_is_logged(const struct sharing *sharing) {
@@ -106,8 +112,7 @@ static inline bool sharing_log_decides(const struct sharing *sharing) {
 
 /* Anybody could be a member of another bus, so nothing that comes over it counts. */
 static inline bool sharing_bus_is_authenticated(const struct sharing *sharing) {
-    return sharing->options->secret[0] != '\0' || sharing->options->previous_secret[0] != '\0' ||
-           sharing->modules->settings.network->tls.encrypts_cluster;
+    return sharing_settings(sharing).is_bus_authenticated;
 }
 
 /* -- sharing_file.c -- */
@@ -180,6 +185,6 @@ void sharing_drop_requests(struct sharing *sharing);
 
 /* -- sharing_commands.c: hooks of dispatch and of the options -- */
 
-void sharing_set_hooks(struct sharing *sharing);
+void sharing_guard_options(struct sharing *sharing);
 /* NULL, or why this node's options don't allow a shared state. */
 const char *sharing_find_lack(const struct sharing *sharing);

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "server/base/mem.h"
-#include "server/cluster/sharing_internal.h"
+#include "server/sharing/sharing_internal.h"
 
 enum { ASK_AGAIN_MS = 90, ASK_ITEMS_AGAIN_MS = 500 };
 
@@ -20,7 +20,7 @@ static struct sharing_peer *find_peer(const struct sharing *sharing, const struc
 }
 
 bool sharing_has_peers(const struct sharing *sharing) {
-    const struct bus *bus = sharing->cluster->bus;
+    const struct bus *bus = sharing->host.bus;
     for (size_t i = 1; i < bus_node_count(bus); i++) {
         struct bus_node_view node;
         bus_node_view_at(bus, i, &node);
@@ -30,7 +30,7 @@ bool sharing_has_peers(const struct sharing *sharing) {
 }
 
 void sharing_list_peers(struct sharing *sharing) {
-    const struct bus *bus = sharing->cluster->bus;
+    const struct bus *bus = sharing->host.bus;
     struct sharing_peer *peers = mem_alloc(bus_node_count(bus) * sizeof(*peers));
     uint32_t count = 0;
     for (size_t i = 1; i < bus_node_count(bus); i++) {
@@ -53,9 +53,9 @@ void sharing_list_peers(struct sharing *sharing) {
 /* -- sending -- */
 
 static void step(const struct sharing *sharing, const struct bus_input *input) {
-    cluster_lock(sharing->cluster);
-    cluster_step(sharing->cluster, input);
-    cluster_unlock(sharing->cluster);
+    pthread_mutex_lock(sharing->host.lock);
+    sharing->host.step(sharing->host.cluster, input);
+    pthread_mutex_unlock(sharing->host.lock);
 }
 
 void sharing_propose(struct sharing *sharing, struct bytes change) {

@@ -1,0 +1,10 @@
+/* Connects server/sharing to this node. */
+#pragma once
+
+#include "server/sharing/sharing.h"
+
+/* As sharing_create. Also sets the hooks of dispatch. */
+struct sharing *cluster_create_sharing(struct cluster *cluster, char *error, size_t cap);
+uint64_t cluster_tend_sharing(struct command_modules *modules); /* A task. */
+
+extern const struct metric_group sharing_group; /* Its state is the cluster. */
