@@ -3,7 +3,8 @@
 
 Checks what the compiler does not: that includes point down the floors of docs/internals/architecture.md, that internal headers
 stay in their folder, that libraries of others are included where they belong, that only the transport calls recv and
-send, that a source file includes its own header first, that headers have `#pragma once`, that tests/limits.tsv names
+send, that one place calls the handlers of commands,
+that a source file includes its own header first, that headers have `#pragma once`, that tests/limits.tsv names
 a test for each row of docs/reference/limits.md, that the pages and data that a comment or a page names are there, that the
 static libraries of FOLDER (default: the first of build, build-test that is there) have no writable data outside the
 list below, and that in some of them no files call each other in a circle. Prints `file:line: what`; status 1 if any.
@@ -112,6 +113,9 @@ PLACES = {
 SOCKET_CALL = re.compile(r'(?<![\w.>])(recv|recvmsg|recvfrom|send|sendmsg|sendto|accept4?|connect|readv|writev|getaddrinfo)\(')
 SOCKET_FILES = ('server/net/io/ring.c', 'server/net/io/transport.c', 'server/net/io/socket.c', 'server/net/io/resolver.c',
                 'server/tls/socket_bio.c', 'server/tls/stream.c', 'server/lifecycle/supervisor.c')
+
+HANDLER_CALL = re.compile(r'(->|\.)handler\)?\(')
+HANDLER_CALLER = 'server/dispatch/execution/invoke_internal.h'
 
 # Writable data that may exist: (library, symbol) -> why. A static of a function has a number behind a dot.
 WRITABLE = {
@@ -488,12 +492,25 @@ def check_contracts():
     return problems
 
 
+def check_handler_calls():
+    """The server calls a command's handler in one place. Sentinel's core has commands of its own."""
+    calls = []
+    for path in text_files():
+        if re.fullmatch(r'server/(?!sentinel/core/).*\.[ch]', path) and not is_test(path):
+            with open(os.path.join(ROOT, path), encoding='utf-8') as source:
+                calls += [(path, number) for number, line in enumerate(source, 1) if HANDLER_CALL.search(line)]
+    if [path for path, _ in calls] == [HANDLER_CALLER]:
+        return []
+    text = 'handlers are called in %d places; the only one belongs in %s' % (len(calls), HANDLER_CALLER)
+    return [(path, number, text) for path, number in calls or [(HANDLER_CALLER, 0)]]
+
+
 def main():
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument('--build', help='build folder whose libraries are looked at')
     options = arguments.parse_args()
     problems, files = check_sources()
-    problems += check_bounds() + check_references() + check_contracts()
+    problems += check_bounds() + check_references() + check_contracts() + check_handler_calls()
     build = options.build or next((b for b in ('build', 'build-test') if os.path.isdir(os.path.join(ROOT, b))), None)
     libraries = 0
     if build and os.path.isdir(os.path.join(ROOT, build)):

@@ -5,6 +5,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/utf8.h"
+#include "server/dispatch/execution/own_commands.h"
 #include "server/script/library_sharing.h"
 #include "server/sharing/sharing_internal.h"
 #include "server/waiting/session_host.h"
@@ -50,14 +51,15 @@ void sharing_describe_differences(struct bytes items, struct bytes others, const
 }
 
 /* The command's own handler runs, so it has the same checks and replies as on a single server. */
-static void run_on_copies(struct sharing *sharing, struct command_context *context,
+static void run_on_copies(struct sharing *sharing, const struct command *row,
+                          const struct bytes *argv, uint32_t argc, struct buffer *reply,
                           struct buffer *items) {
     struct command_modules *modules = sharing->modules;
     struct acl *served_users = modules->acl;
     modules->acl = acl_copy(served_users);
     scripts_begin_trial(modules->scripts);
     sharing->is_in_trial = true;
-    context->command->handler(context);
+    dispatch_dry_run(modules->node_worker, row, argv, argc, reply);
     sharing->is_in_trial = false;
     sharing_list_own(sharing, sharing->state.version + 1, items);
     scripts_end_trial(modules->scripts);
@@ -67,24 +69,10 @@ static void run_on_copies(struct sharing *sharing, struct command_context *conte
 
 static void try_once(struct sharing *sharing, const struct command *row, const struct bytes *argv,
                      uint32_t argc, struct buffer *reply, struct buffer *items) {
-    struct command_modules *modules = sharing->modules;
     struct buffer before = {0};
     struct buffer after = {0};
-    struct session session;
-    session_init(&session, 0, reply);
-    session_trust(&session);
-    struct command_context context = {.command = row,
-                                      .argv = argv,
-                                      .argc = argc,
-                                      .reply = &session.reply,
-                                      .session = &session,
-                                      .databases = modules->databases,
-                                      .types = modules->settings.types,
-                                      .worker = modules->node_worker,
-                                      .is_exclusive = true};
     sharing_list_own(sharing, 1, &before);
-    run_on_copies(sharing, &context, &after);
-    session_deinit(&session);
+    run_on_copies(sharing, row, argv, argc, reply, &after);
     struct bytes left = buffer_view(&before);
     struct bytes right = buffer_view(&after);
     struct shared_pair pair;

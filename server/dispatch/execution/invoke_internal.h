@@ -95,6 +95,12 @@ void invoke_add_own_effect(const struct command_context *context);
  * its commands has. */
 void invoke_count_failure(const struct command_context *context, bool has_inner_errors);
 
+static inline void call_handler(struct command_context *context) {
+    const struct command_context *outer = running_exchange(context);
+    context->command->handler(context);
+    running_exchange(outer);
+}
+
 /* Calls the handler, shows the command to MONITOR and client tracking, and notes its effects in the
  * worker's unit. Returns the ticks since the last worker_read_clock, without any wait for a slot. */
 static inline uint64_t invoke_handler(struct command_context *context) {
@@ -104,9 +110,7 @@ static inline uint64_t invoke_handler(struct command_context *context) {
     uint64_t errors_counted = worker->stats.errors;
     uint64_t began_ticks = worker->clock.ticks - lock_waited_ticks;
 
-    const struct command_context *outer = running_exchange(context);
-    context->command->handler(context);
-    running_exchange(outer);
+    call_handler(context);
 
     uint64_t ticks = clock_ticks() - lock_waited_ticks - began_ticks;
     if (UNLIKELY(worker->dispatcher->modules->after_handler != NULL))
