@@ -28,6 +28,7 @@ int run_cluster(const struct cli_options *options, bool is_terminal) {
         .in = stdin,
         .out = stdout,
         .err = stderr,
+        .progress = stderr,
     };
     context.options.is_verbose = options->is_verbose;
     context.options.interval_seconds = options->interval_seconds;

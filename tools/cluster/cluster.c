@@ -7,6 +7,7 @@
 #include "tools/cluster/executor/entry.h"
 #include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/executor.h"
+#include "tools/cluster/executor/failure.h"
 #include "tools/cluster/plan/verb_help.h"
 #include "tools/cluster/verbs/verbs.h"
 
@@ -197,8 +198,13 @@ static bool has_no_plan(const struct subcommand *subcommand) {
     return subcommand->run == executor_call || subcommand->run == executor_config;
 }
 
-static bool has_arity(const struct subcommand *subcommand, size_t count) {
+static bool has_arity(const struct subcommand *subcommand, size_t count,
+                      const struct bytes *words) {
+    struct address address;
     if (subcommand->run == executor_help) return count <= 1;
+    // An address may take two words, and these verbs need more than it.
+    if (subcommand->arity == -2 && count == 2 && address_parse_words(count, words, &address) == 2)
+        return false;
     if (subcommand->arity < 0) return count >= (size_t)-subcommand->arity;
     return count == (size_t)subcommand->arity;
 }
@@ -241,7 +247,7 @@ int cluster_run(const struct cluster_context *context, size_t count, const struc
                                           bytes_of_text(port)};
         return cluster_run(context, ARRAY_COUNT(completed), completed);
     }
-    if (!has_arity(subcommand, count - 1)) {
+    if (!has_arity(subcommand, count - 1, words + 1)) {
         fprintf(context->err,
                 "[ERR] Wrong number of arguments for specified --cluster sub command\n");
         if (is_own)
@@ -264,12 +270,16 @@ int cluster_run(const struct cluster_context *context, size_t count, const struc
     }
     struct executor executor;
     interrupt_watch();
-    executor_init(&executor, context);
+    struct cluster_context counting = *context;
+    executor_init(&executor, &counting);
+    counting.err = executor_open_errors(&executor);
     executor.op = subcommand->name;
     int status = CLUSTER_FAILED;
     if (executor_prepare(&executor)) status = subcommand->run(&executor, count - 1, words + 1);
     if (status != CLUSTER_DONE && interrupt_status() != 0) status = interrupt_status();
+    if (status == CLUSTER_FAILED) executor_explain_failure(&executor, 0);
     write_result(&executor, status);
     executor_deinit(&executor);
+    fclose(counting.err);
     return status;
 }

@@ -104,7 +104,8 @@ struct cluster_context {
     int port;
     FILE *in;
     FILE *out;
-    FILE *err;
+    FILE *err;      /* For what has gone wrong. */
+    FILE *progress; /* Standard error, for all else. */
 };
 
 /* The exit status of all sub-commands; scripts rely on it. An interrupted run ends with 130, 143 or

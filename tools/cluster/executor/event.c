@@ -35,6 +35,7 @@ struct json *executor_event(struct executor *executor, const char *type) {
     json_text(json, "op", bytes_of_text(executor->op));
     write_time(json);
     if (strcmp(type, "result") == 0) executor->has_result = true;
+    if (strcmp(type, "problem") == 0) executor->report.reason_count++;
     return json;
 }
 
@@ -57,18 +58,18 @@ void executor_write_node(struct json *json, const char *name, const struct clust
 static void show_line(struct executor *executor) {
     struct buffer line = {0};
     progress_append_line(&executor->progress, &line);
-    fprintf(executor->context->err, "%.*s\n", (int)line.len, (const char *)line.data);
+    fprintf(executor->context->progress, "%.*s\n", (int)line.len, (const char *)line.data);
     buffer_deinit(&line);
 }
 
 static void show_bar(struct executor *executor) {
     struct winsize window = {0};
     struct buffer line = {0};
-    bool is_known = ioctl(fileno(executor->context->err), TIOCGWINSZ, &window) == 0;
+    bool is_known = ioctl(fileno(executor->context->progress), TIOCGWINSZ, &window) == 0;
     unsigned width = is_known && window.ws_col > 0 ? window.ws_col : WIDTH_UNKNOWN;
     progress_append_bar(&executor->progress, width - 1, &line);
-    fprintf(executor->context->err, "\r\033[K%.*s", (int)line.len, (const char *)line.data);
-    fflush(executor->context->err);
+    fprintf(executor->context->progress, "\r\033[K%.*s", (int)line.len, (const char *)line.data);
+    fflush(executor->context->progress);
     buffer_deinit(&line);
 }
 
@@ -118,6 +119,7 @@ size_t executor_count_marks(const struct executor *executor, size_t moved, size_
 
 void executor_progress_end(struct executor *executor) {
     bool has_bar = executor->context->shows_bar && !executor->context->is_json;
-    if (executor->progress.title != NULL && has_bar) fprintf(executor->context->err, "\r\033[K");
+    if (executor->progress.title != NULL && has_bar)
+        fprintf(executor->context->progress, "\r\033[K");
     executor->progress = (struct progress){0};
 }

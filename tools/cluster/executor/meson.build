@@ -10,6 +10,7 @@ cluster_executor_lib = static_library(
   'event.c',
   'executor.c',
   'facts.c',
+  'failure.c',
   'formation.c',
   'functions.c',
   'gather.c',

@@ -470,6 +470,8 @@ static void print_news(struct pool *pool) {
     struct report *report = &pool->executor->report;
     for (; pool->shown < pool->job_count; pool->shown++) {
         struct job *job = &pool->jobs[pool->shown];
+        // A step that will never begin must not hide the failure of a later one.
+        if (job->state == JOB_WAITING && atomic_load(&pool->begins_no_group)) continue;
         if (job->state == JOB_WAITING) break;
         if (!pool->is_intro_shown && job->step->intro != NULL) {
             report_plain(report, "%s", job->step->intro);
@@ -480,6 +482,7 @@ static void print_news(struct pool *pool) {
         buffer_clear(&job->text);
         pthread_mutex_unlock(&pool->lock);
         if (job->state != JOB_ENDED) break;
+        report->reason_count += job->mover.report.reason_count;
         if (job->is_complete && job->mover.is_quiet) report_plain(report, "\n");
         pool->is_intro_shown = false;
     }
@@ -535,6 +538,7 @@ static void run_pool(struct pool *pool) {
         print_news(pool);
         show_progress(pool);
     }
+    print_news(pool);
 }
 
 static bool set_limits(struct executor *executor, struct pool *pool) {

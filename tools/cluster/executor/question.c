@@ -32,6 +32,7 @@ static void tell_no_answer(const struct executor *executor, bool is_too_long) {
 
 bool executor_read_answer(struct executor *executor, const char *question, char *out, size_t cap) {
     report_plain(&executor->report, "%s", question);
+    executor->report.reason_count++; // A run that ends at a question was declined.
     executor_flush(executor);
     struct buffer line = {0};
     interrupt_end_reads(true);

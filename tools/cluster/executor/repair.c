@@ -327,6 +327,7 @@ bool executor_gather_keys(struct executor *executor, const struct step *step) {
         buffer_clear(&mover.report.text);
         executor_flush(executor);
     }
+    executor->report.reason_count += mover.report.reason_count;
     slot_mover_deinit(&mover);
     return is_moved;
 }

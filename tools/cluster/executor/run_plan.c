@@ -6,6 +6,7 @@
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/connection.h"
 #include "tools/cluster/executor/event.h"
+#include "tools/cluster/executor/failure.h"
 #include "tools/cluster/executor/functions.h"
 #include "tools/cluster/executor/joining.h"
 #include "tools/cluster/executor/load.h"
@@ -240,7 +241,9 @@ static bool run_steps(struct executor *executor, const struct plan *plan) {
 bool executor_run_plan(struct executor *executor, const struct plan *plan) {
     const struct plan *before = executor->running;
     executor->running = plan;
+    size_t reason_count = executor_reason_count(executor);
     bool is_done = run_steps(executor, plan);
+    if (!is_done) executor_explain_failure(executor, reason_count);
     executor->running = before;
     return is_done;
 }

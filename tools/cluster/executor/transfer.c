@@ -28,13 +28,13 @@ static void tell_rest(struct executor *executor, bool is_remembered) {
     const struct cluster_context *context = executor->context;
     const struct cluster_node *entry = executor->nodes.items[0];
     if (!context->shows_bar || context->is_json) return;
-    fprintf(context->err, "\r\033[K%zu of %zu slots have moved.", executor->moved_slots,
+    fprintf(context->progress, "\r\033[K%zu of %zu slots have moved.", executor->moved_slots,
             executor->planned_slots);
     if (is_remembered) {
-        fprintf(context->err, " To go on: %s --cluster %s %s:%d --cluster-resume",
+        fprintf(context->progress, " To go on: %s --cluster %s %s:%d --cluster-resume",
                 context->profile->tool, executor->op, entry->host, entry->port);
     }
-    fprintf(context->err, "\n");
+    fprintf(context->progress, "\n");
 }
 
 static void tell_summary(struct executor *executor) {
@@ -50,7 +50,7 @@ static void tell_summary(struct executor *executor) {
     }
     buffer_append_text(&text, " in ");
     progress_append_duration((double)(clock_monotonic_ms() - progress->started_ms) / 1000, &text);
-    fprintf(context->err, "\r\033[K%.*s\n", (int)text.len, (const char *)text.data);
+    fprintf(context->progress, "\r\033[K%.*s\n", (int)text.len, (const char *)text.data);
     buffer_deinit(&text);
 }
 

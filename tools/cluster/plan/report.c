@@ -38,6 +38,7 @@ static void append_message(struct report *report, const char *severity, struct b
 static void append(struct report *report, struct tone tone, const char *format, va_list args) {
     struct buffer text = {0};
     buffer_append_format_list(&text, format, args);
+    report->reason_count += tone.severity != NULL;
     if (!report->is_json) {
         bool is_toned = tone.color != NULL && report->has_color;
         if (is_toned) buffer_append_text(&report->text, tone.color);

@@ -20,6 +20,7 @@ struct report {
     const struct profile *profile; /* Words for roles and for the tool itself. */
     bool has_color;
     bool is_json;
+    size_t reason_count; /* Warnings, errors and other output that explains a failing status. */
 };
 
 void report_plain(struct report *report, const char *format, ...) PRINTF_LIKE(2, 3);

@@ -210,9 +210,9 @@ static bool take_job(struct backup *backup, const struct backup_job *job) {
                      job->error);
         return false;
     }
-    fprintf(context->err, "SYNC sent to %s, writing %llu bytes to '%s/%s'\n",
+    fprintf(context->progress, "SYNC sent to %s, writing %llu bytes to '%s/%s'\n",
             context->profile->primary, (unsigned long long)file->bytes, backup->folder, file->name);
-    fprintf(context->err, "Transfer finished with success.\n");
+    fprintf(context->progress, "Transfer finished with success.\n");
     if (job->warning[0] != 0) {
         report_warning(&backup->executor->report,
                        "*** The file of node %s:%d is intact, but this version can neither check "
@@ -410,7 +410,7 @@ static void take_over(struct backup *backup) {
     drop_outdated(backup);
     drop_doubtful(backup);
     if (manifest->count > 0) {
-        fprintf(backup->executor->context->err,
+        fprintf(backup->executor->context->progress,
                 "Going on with a backup that was interrupted: %zu file(s) are there\n",
                 manifest->count);
     }

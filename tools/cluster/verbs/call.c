@@ -104,6 +104,7 @@ int executor_call(struct executor *executor, size_t count, const struct bytes *w
         has_error |= reply == NULL || reply->kind == REPLY_ERROR;
         reply_destroy(reply);
     }
+    executor->report.reason_count += has_error;
     return has_error && executor->context->errors_fail ? CLUSTER_FAILED : CLUSTER_DONE;
 }
 
@@ -212,6 +213,7 @@ static int change_timeout(struct executor *executor, int64_t timeout_ms) {
     mem_free(change.is_set);
     report_info(&executor->report, ">>> New node timeout set. %zu OK, %zu ERR.\n", counts[1],
                 counts[0]);
+    executor->report.reason_count += counts[0];
     return counts[0] == 0 ? CLUSTER_DONE : CLUSTER_FAILED;
 }
 

@@ -117,6 +117,7 @@ static int get(struct executor *executor, size_t argc, const struct bytes *argv)
         }
     }
     destroy_all(executor, replies);
+    executor->report.reason_count += !is_same;
     return is_same ? CLUSTER_DONE : CLUSTER_FAILED;
 }
 

@@ -148,12 +148,12 @@ static int create_from_used(struct executor *executor, const struct address *add
     enum ensure_verdict verdict = judge(executor, addresses, count, &wish);
     if (verdict == ENSURE_DONE && is_created_already(executor, addresses, count) &&
         executor_check(executor)) {
-        fprintf(executor->context->err, "cluster already created\n");
+        fprintf(executor->context->progress, "cluster already created\n");
         return options->only_plans ? CLUSTER_NOTHING_PLANNED : CLUSTER_DONE;
     }
     wish.is_new = true;
     if (verdict == ENSURE_PLANNED && judge(executor, addresses, count, &wish) == ENSURE_PLANNED) {
-        fprintf(executor->context->err, "going on with a creation that was interrupted\n");
+        fprintf(executor->context->progress, "going on with a creation that was interrupted\n");
         int status = executor_reach(executor, addresses, count, false, &wish);
         if (status != CLUSTER_DONE || options->only_plans) return status;
         return executor_show_formed(executor, &addresses[0]);

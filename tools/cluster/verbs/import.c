@@ -481,7 +481,7 @@ static bool compare(struct import *import, enum sending sending) {
     struct key_sender_counts counts = key_sender_counts(import->sender);
     if (counts.conflicts == 0 && counts.missing == 0) {
         if (import->executor->context->shows_bar && sending == SENDING_NOTHING_BUT_COMPARING) {
-            fprintf(import->executor->context->err, "Compared %llu keys: all are the same\n",
+            fprintf(import->executor->context->progress, "Compared %llu keys: all are the same\n",
                     (unsigned long long)counts.same);
         }
         return true;
@@ -528,6 +528,7 @@ static int look(struct import *import) {
                  "Nothing was changed.\n",
                  (unsigned long long)counts.missing, (unsigned long long)counts.same,
                  (unsigned long long)counts.conflicts);
+    import->executor->report.reason_count += counts.conflicts;
     if (counts.conflicts > 0 && on_conflict == SENDER_FAIL) return CLUSTER_FAILED;
     bool has_work = counts.missing > 0 || (counts.conflicts > 0 && on_conflict == SENDER_REPLACE);
     return has_work ? CLUSTER_DONE : CLUSTER_NOTHING_PLANNED;
@@ -667,6 +668,7 @@ static int import_live(struct executor *executor, const struct address *cluster,
     executor_init(&import->source, &import->context);
     int status = executor_prepare(&import->source) ? run(import, cluster) : CLUSTER_FAILED;
     key_sender_destroy(import->sender);
+    executor->report.reason_count += import->source.report.reason_count;
     executor_deinit(&import->source);
     mem_free(import->locations);
     mem_free(import);

@@ -191,7 +191,7 @@ static bool plan_addition(struct executor *executor, struct addition *addition,
         node = member;
         break;
     case JOIN_DONE:
-        fprintf(executor->context->err, "node is a member already\n");
+        fprintf(executor->context->progress, "node is a member already\n");
         return true;
     case JOIN_REFUSED:
         break;

@@ -139,6 +139,7 @@ int executor_slots(struct executor *executor, size_t count, const struct bytes *
         has_gap |= owner == NULL;
         show_range(executor, first, last, owner);
     }
+    executor->report.reason_count += has_gap;
     return has_gap ? CLUSTER_FAILED : CLUSTER_DONE;
 }
 
@@ -213,6 +214,7 @@ int executor_diff(struct executor *executor, size_t count, const struct bytes *w
     }
     mem_free(disputes);
     mem_free(views);
+    executor->report.reason_count += dispute_count;
     return dispute_count == 0 ? CLUSTER_DONE : CLUSTER_FAILED;
 }
 
@@ -242,7 +244,12 @@ int executor_wait(struct executor *executor, size_t count, const struct bytes *w
     }
     gathering_deinit(&gathering);
     if (is_usable && executor->nodes.count > 0 && executor->nodes.items[0]->is_reachable) {
-        is_ready &= executor_check(executor); /* Reports what is still wrong. */
+        bool is_clean = executor_check(executor); /* Reports what is still wrong. */
+        if (is_clean && !is_ready && !interrupt_is_requested())
+            report_error(&executor->report, "[ERR] The time is over: %s.\n",
+                         executor_is_up(executor) ? "a shard was still synchronising"
+                                                  : "a node says that the cluster is down");
+        is_ready &= is_clean;
     } else if (is_usable) {
         report_error(&executor->report, "[ERR] %s:%d does not answer.\n", address.host,
                      address.port);
