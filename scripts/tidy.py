@@ -171,13 +171,14 @@ WITHOUT_CIRCLES = (
     'server/command',
     'server/dispatch',
     'server/net',
+    'server/replication',
     'server/sharing',
     'server/upkeep',
     'server/waiting',
 )
 
 # Modules whose subfolders only sort the files by job. An internal header is visible in the whole module.
-SORTED_BY_JOB = ('server/dispatch', 'server/net')
+SORTED_BY_JOB = ('server/dispatch', 'server/net', 'server/replication')
 
 INCLUDE = re.compile(r'^\s*#\s*include\s+([<"])([^>"]+)[>"]')
 
@@ -475,10 +476,9 @@ def check_contracts():
     problems = []
     for folder, _, names in sorted(os.walk(os.path.join(ROOT, 'server'))):
         code = ''
-        for name in names:
-            if name.endswith('.c'):
-                with open(os.path.join(folder, name), encoding='utf-8') as file:
-                    code += file.read()
+        for source in glob.glob('**/*.c', root_dir=folder, recursive=True):
+            with open(os.path.join(folder, source), encoding='utf-8') as file:
+                code += file.read()
         for name in sorted(names):
             if not name.endswith('.h'):
                 continue

@@ -9,8 +9,8 @@
 
 #include "server/base/clock.h"
 #include "server/base/log.h"
-#include "server/base/number.h"
-#include "server/replication/replication_internal.h"
+#include "server/replication/primary/primary_internal.h"
+#include "server/replication/replica/replica_internal.h"
 #include "server/waiting/session_host.h"
 
 static void set_state(struct replication *replication, enum failover_state state) {
@@ -18,7 +18,7 @@ static void set_state(struct replication *replication, enum failover_state state
 }
 
 /* Everything parked. */
-void failover_end(struct replication *replication) {
+static void failover_end(struct replication *replication) {
     set_state(replication, FAILOVER_NONE);
     replication_release_blocked(replication);
     struct dispatcher *dispatcher = replication->made_of.modules->dispatcher;
@@ -43,13 +43,13 @@ static void abort_failover(struct replication *replication, const char *why) {
 
 void failover_answered(struct replication *replication, bool is_accepted) {
     if (atomic_load(&replication->failover.state) != FAILOVER_HANDING_OVER) return;
-    replication_begin_exclusive(replication);
+    dispatch_exclusive_begin(replication->worker);
     if (is_accepted) {
         failover_end(replication);
     } else {
         abort_failover(replication, "Failover target rejected psync request");
     }
-    replication_end_exclusive(replication);
+    dispatch_exclusive_end(replication->worker);
 }
 
 /* An IPv6 address has several spellings. */
@@ -104,7 +104,7 @@ void failover_tick(struct replication *replication) {
         replicas_ask_acknowledgement(replication, replication_full_offset(replication));
         return;
     }
-    replication_begin_exclusive(replication);
+    dispatch_exclusive_begin(replication->worker);
     if (atomic_load(&failover->state) == FAILOVER_WAITING) {
         if (find_heir(replication, is_late && failover->is_forced)) {
             hand_over(replication);
@@ -112,7 +112,7 @@ void failover_tick(struct replication *replication) {
             abort_failover(replication, "Replica never caught up before timeout");
         }
     }
-    replication_end_exclusive(replication);
+    dispatch_exclusive_end(replication->worker);
 }
 
 /* -- the command -- */

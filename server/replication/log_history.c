@@ -10,7 +10,6 @@
 #include <string.h>
 
 #include "server/aof/aof.h"
-#include "server/base/check.h"
 #include "server/replication/replication_internal.h"
 
 static struct aof *log_of(const struct replication *replication) {
@@ -32,12 +31,6 @@ void replication_restore_from_log(struct replication *replication, bool will_fol
         .is_copy = will_follow && !note.has_own_writes,
         .can_continue = will_follow && note.has_offset && (unsigned)note.database < DATABASE_MAX,
     };
-}
-
-void log_history_forget_loaded(struct replication *replication) {
-    ASSERT_PARKED();
-    replication->log_history.loaded = (struct history_note){.id = ""};
-    replication->log_history.can_continue = false;
 }
 
 bool log_history_is_as_loaded(const struct replication *replication) {
@@ -71,9 +64,9 @@ void log_history_tick(struct replication *replication) {
     if (!has_paused || position == history->noted_position ||
         !journal_has_backlog(replication->journal))
         return;
-    replication_begin_exclusive(replication);
+    dispatch_exclusive_begin(replication->worker);
     log_history_note(replication);
-    replication_end_exclusive(replication);
+    dispatch_exclusive_end(replication->worker);
 }
 
 void replication_stop(struct replication *replication) {

@@ -1,25 +1,32 @@
 replication_lib = static_library(
-  'replication', 'acks.c', 'catch_up.c', 'confirmation.c', 'failover.c', 'farewell.c', 'full_sync.c', 'full_sync_receive.c', 'log_history.c', 'lost_found.c', 'lost_snapshot.c', 'lost_writes.c', 'own_writes.c', 'primary_channel.c', 'primary_link.c',
-  'replica.c', 'replica_channel.c', 'replication.c', 'replication_commands.c', 'replication_info.c', 'replication_metrics.c', 'replication_module.c', 'replication_options.c', 'replica_kinds.c', 'screen.c', 'spool.c', 'stream_errors.c', 'sync_line.c', 'wait.c',
+  'replication',
+  'failover.c', 'history.c', 'limits.c', 'log_history.c', 'replication.c', 'replication_commands.c', 'replication_info.c',
+  'replication_metrics.c', 'replication_module.c', 'replication_options.c', 'role.c',
+  'primary/acks.c', 'primary/confirmation.c', 'primary/feed.c', 'primary/full_sync.c', 'primary/replica_channel.c',
+  'primary/replica_kinds.c', 'primary/replica_list.c', 'primary/screen.c', 'primary/shutdown.c', 'primary/wait.c',
+  'replica/catch_up.c', 'replica/connection.c', 'replica/handshake.c', 'replica/input.c', 'replica/loader.c',
+  'replica/primary_channel.c', 'replica/primary_link.c', 'replica/snapshot_input.c', 'replica/spool.c', 'replica/stream.c',
+  'replica/stream_buffer.c', 'replica/stream_errors.c', 'replica/sync_line.c',
+  'lost_found/lost_found.c', 'lost_found/lost_snapshot.c', 'lost_found/lost_writes.c', 'lost_found/own_writes.c',
   dependencies: [aof_log_dep, dispatch_dep, config_dep, net_dep, pubsub_dep, snapshot_dep])
 replication_dep = declare_dependency(
   link_with: replication_lib, dependencies: [aof_log_dep, dispatch_dep, config_dep, net_dep, pubsub_dep, snapshot_dep])
 
 if criterion_dep.found()
-  unit = executable('lost_writes_test', 'lost_writes_test.c', dependencies: [replication_dep, criterion_dep])
+  unit = executable('lost_writes_test', 'lost_found/lost_writes_test.c', dependencies: [replication_dep, criterion_dep])
   test('lost_writes', unit, suite: ['unit', 'replication'])
-  unit = executable('screen_test', 'screen_test.c', 'screen.c', dependencies: [rdb_dep, criterion_dep])
+  unit = executable('screen_test', 'primary/screen_test.c', 'primary/screen.c', dependencies: [rdb_dep, criterion_dep])
   test('screen', unit, suite: ['unit', 'replication'])
-  unit = executable('spool_test', 'spool_test.c', dependencies: [replication_dep, criterion_dep])
+  unit = executable('spool_test', 'replica/spool_test.c', dependencies: [replication_dep, criterion_dep])
   test('spool', unit, suite: ['unit', 'replication'])
 endif
 
 # The decoder is compiled again, so that the fuzzer sees its branches.
 if get_option('fuzzers')
   executable(
-    'screen_fuzz', 'screen_fuzz.c', 'screen.c', dependencies: rdb_dep,
+    'screen_fuzz', 'primary/screen_fuzz.c', 'primary/screen.c', dependencies: rdb_dep,
     c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
   executable(
-    'sync_line_fuzz', 'sync_line_fuzz.c', 'sync_line.c', dependencies: base_dep,
+    'sync_line_fuzz', 'replica/sync_line_fuzz.c', 'replica/sync_line.c', dependencies: base_dep,
     c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
 endif

@@ -1,16 +1,16 @@
 /* REPLICAOF, PSYNC, SYNC, REPLCONF, and the rows of all commands of this folder. */
-#include <stdio.h>
 #include <string.h>
 
 #include "server/base/log.h"
 #include "server/base/number.h"
 #include "server/base/words.h"
 #include "server/command/command_words.h"
-#include "server/replication/replication_internal.h"
+#include "server/replication/primary/primary_internal.h"
+#include "server/replication/replica/replica_internal.h"
 
 /* -- REPLICAOF -- */
 
-void replication_command_replicaof(struct command_context *context) {
+static void replication_command_replicaof(struct command_context *context) {
     struct replication *replication = context_modules(context)->replication;
     if (context_modules(context)->cluster != NULL) {
         reply_error(context->reply, "ERR REPLICAOF not allowed in cluster mode.");
@@ -135,7 +135,7 @@ static void continue_after_snapshot(struct command_context *context) {
                              is_number ? open_history(replica, context->argv[1], offset) : NULL);
 }
 
-void replication_command_psync(struct command_context *context) {
+static void replication_command_psync(struct command_context *context) {
     struct replication *replication = context_modules(context)->replication;
     struct session *session = context->session;
     bool is_sync = strcmp(context->command->name, "sync") == 0;
@@ -339,7 +339,7 @@ static void take_acknowledgement(struct command_context *context, uint32_t i) {
                         incarnation);
 }
 
-void replication_command_replconf(struct command_context *context) {
+static void replication_command_replconf(struct command_context *context) {
     if (context->argc % 2 == 0) {
         reply_syntax_error(context->reply);
         return;

@@ -1,8 +1,7 @@
 /* Figures of replication, and ROLE. */
 #include <stdio.h>
 
-#include "server/base/clock.h"
-#include "server/replication/replication_internal.h"
+#include "server/replication/primary/primary_internal.h"
 
 void replication_primary_address(const struct replication *replication, char *out, size_t size) {
     snprintf(out, size, "%s:%u", replication->target.host, replication->target.port);

@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "server/base/clock.h"
-#include "server/replication/replication_internal.h"
+#include "server/replication/primary/primary_internal.h"
 
 /* -- the primary of a replica -- */
 

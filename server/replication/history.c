@@ -1,0 +1,137 @@
+/* The history that this node's data belongs to: its replication ids and offsets. */
+#include <string.h>
+
+#include "server/base/log.h"
+#include "server/replication/replication_internal.h"
+#include "server/script/library_sharing.h"
+
+void replication_set_position(struct replication *replication, uint64_t term_id, uint64_t offset) {
+    pthread_mutex_lock(&replication->lock);
+    replication->confirmation.term_id = term_id;
+    replication->confirmation.term_offset = offset;
+    pthread_mutex_unlock(&replication->lock);
+}
+
+static void confirmation_read_position(struct replication *replication,
+                                       struct snapshot_replication *out) {
+    pthread_mutex_lock(&replication->lock);
+    out->term_id = replication->confirmation.term_id;
+    out->term_offset = replication->confirmation.term_offset;
+    pthread_mutex_unlock(&replication->lock);
+    if (out->term_offset == JOURNAL_OWN_OFFSET)
+        out->term_offset = journal_offset(replication->journal);
+}
+
+void log_history_forget_loaded(struct replication *replication) {
+    ASSERT_PARKED();
+    replication->log_history.loaded = (struct history_note){.id = ""};
+    replication->log_history.can_continue = false;
+}
+
+static void no_second_history(struct replication *replication) {
+    memset(replication->second_id, '0', REPLICATION_ID_LEN);
+    replication->second_id[REPLICATION_ID_LEN] = '\0';
+    replication->second_offset = -1;
+}
+
+void replication_new_history(struct replication *replication) {
+    ASSERT_PARKED();
+    rng_hex(&replication->rng, replication->id, REPLICATION_ID_LEN);
+    replication->id[REPLICATION_ID_LEN] = '\0';
+    no_second_history(replication);
+    replication->confirmed_offset = 0;
+    replication->has_confirmed = false;
+}
+
+void replication_name_node(struct replication *replication, struct bytes node_id) {
+    ASSERT_PARKED();
+    bytes_to_text(node_id, replication->node_id, sizeof(replication->node_id));
+}
+
+void replication_drop_history(struct replication *replication) {
+    ASSERT_PARKED();
+    replication_new_history(replication);
+    replication->has_history = false;
+    log_history_forget_loaded(replication);
+    atomic_store(&replication->data_are_incomplete, atomic_load(&replication->is_replica));
+}
+
+void replication_branch_history(struct replication *replication, const char *fresh_id) {
+    ASSERT_PARKED();
+    memcpy(replication->second_id, replication->id, sizeof(replication->second_id));
+    replication->second_offset = (int64_t)journal_offset(replication->journal) + 1;
+    if (fresh_id == NULL) {
+        rng_hex(&replication->rng, replication->id, REPLICATION_ID_LEN);
+    } else {
+        memcpy(replication->id, fresh_id, REPLICATION_ID_LEN);
+    }
+    log_notice("Setting secondary replication ID to %s, valid up to offset: %lld. New replication "
+               "ID is %s",
+               replication->second_id, (long long)replication->second_offset, replication->id);
+}
+
+void replication_restore(struct replication *replication, const struct snapshot_replication *from,
+                         bool will_follow) {
+    // A dump has no history after repl-backlog-ttl. Its offset still ranks it against the replicas.
+    if (!from->is_known && from->term_id != 0 && !will_follow && from->term_offset <= INT64_MAX / 2)
+        journal_set_offset(replication->journal, from->term_offset);
+    if (!from->is_known || strlen(from->id) != REPLICATION_ID_LEN) return;
+    replication->has_restored = true;
+    journal_set_offset(replication->journal, from->offset);
+    if (will_follow) {
+        memcpy(replication->id, from->id, sizeof(replication->id));
+        journal_set_database(replication->journal, from->database); // replication_follow asks it.
+        return;
+    }
+    memcpy(replication->second_id, from->id, sizeof(replication->second_id));
+    replication->second_offset = (int64_t)from->offset + 1;
+    journal_open_backlog(replication->journal);
+}
+
+void replication_begin_history_at(struct replication *replication, uint64_t offset) {
+    ASSERT_PARKED();
+    replication_new_history(replication);
+    log_history_forget_loaded(replication);
+    replication->log_history.is_copy = false;
+    journal_set_offset(replication->journal, offset);
+    journal_open_backlog(replication->journal);
+}
+
+bool replication_has_data(const struct replication *replication) {
+    ASSERT_PARKED();
+    const struct scripts *scripts = replication->made_of.modules->scripts;
+    return !databases_are_empty(replication->made_of.databases) ||
+           (libraries_count(scripts_libraries(scripts)) > 0 &&
+            !scripts_have_shared_libraries(scripts));
+}
+
+uint64_t replication_own_count(const struct replication *replication) {
+    const struct databases *databases = replication->made_of.databases;
+    uint64_t count = 0;
+    DATABASES_EACH (databases, db)
+        count += databases_own_count(databases, db);
+    return count;
+}
+
+void replication_read_history(void *state, struct snapshot_replication *out) {
+    ASSERT_PARKED();
+    struct replication *replication = state;
+    *out = (struct snapshot_replication){.database = NO_DATABASE};
+    confirmation_read_position(replication, out);
+    bool is_replica = atomic_load(&replication->is_replica);
+    // A node that has never had a replica needs no history.
+    if (!journal_has_backlog(replication->journal) && !is_replica) return;
+    out->is_known = true;
+    memcpy(out->id, replication->id, sizeof(out->id));
+    // A file does not contain which deadlines a writable replica has set by itself, and the primary
+    // would never delete these keys. So after a start from a file the replica needs a full
+    // synchronisation.
+    if (is_replica && replication_own_count(replication) > 0)
+        rng_hex(&replication->rng, out->id, REPLICATION_ID_LEN);
+    out->offset = journal_offset(replication->journal);
+    const struct session *stream = &replication->primary.session;
+    out->database = !is_replica                       ? journal_database(replication->journal)
+                    : stream->kind == SESSION_PRIMARY ? (int)stream->db
+                                                      : replication->stream_database;
+    if (out->database < 0) out->database = 0;
+}

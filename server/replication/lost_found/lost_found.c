@@ -1,0 +1,308 @@
+/* Keeps data that only this server may have, before it is dropped.
+ *
+ * A primary that is cut off, or stands still, may have accepted writes that its replicas never got.
+ * When one of them has taken over, this server follows it, and its data is replaced. Before that,
+ * the commands after the point at which the histories part are written to a file in lost+found/,
+ * which any client can load (docs/guides/durability.md). Where the backlog does not have these commands, as
+ * after a restart, the file is a snapshot of all data.
+ *
+ * A node of a cluster also saves here what a change of the topology makes it drop (adr/0128).
+ */
+#include <dirent.h>
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "server/base/background.h"
+#include "server/base/disk.h"
+#include "server/base/log.h"
+#include "server/base/mem.h"
+#include "server/replication/lost_found/lost_found_internal.h"
+#include "server/replication/lost_found/lost_writes.h"
+
+#define FOLDER "lost+found"
+#define COMMANDS_SUFFIX ".aof"
+#define SNAPSHOT_SUFFIX ".rdb"
+
+enum { CHUNK_BYTES = 1 << 20, NAME_MAX_BYTES = 256 };
+
+/* -- the folder -- */
+
+static bool is_ours(const char *name) {
+    const char *suffix = strrchr(name, '.');
+    return suffix != NULL &&
+           (strcmp(suffix, COMMANDS_SUFFIX) == 0 || strcmp(suffix, SNAPSHOT_SUFFIX) == 0);
+}
+
+/* Returns the size of all files, and the name of the oldest one: names begin with the time. */
+static uint64_t count_files(int folder, char oldest[NAME_MAX_BYTES]) {
+    uint64_t bytes = 0;
+    oldest[0] = '\0';
+    int copy = openat(folder, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    DIR *list = copy < 0 ? NULL : fdopendir(copy);
+    if (list == NULL) {
+        if (copy >= 0) close(copy);
+        return 0;
+    }
+    for (const struct dirent *entry; (entry = readdir(list)) != NULL;) {
+        struct stat about;
+        if (!is_ours(entry->d_name) || fstatat(folder, entry->d_name, &about, 0) != 0) continue;
+        bytes += (uint64_t)about.st_size;
+        if (oldest[0] == '\0' || strcmp(entry->d_name, oldest) < 0)
+            snprintf(oldest, NAME_MAX_BYTES, "%s", entry->d_name);
+    }
+    closedir(list);
+    return bytes;
+}
+
+/* Removes the oldest files until there is room for so many bytes. False with errno. */
+static bool make_room(int folder, uint64_t bytes, uint64_t limit) {
+    char oldest[NAME_MAX_BYTES];
+    errno = EFBIG;
+    if (bytes > limit) return false;
+    while (count_files(folder, oldest) + bytes > limit) {
+        if (oldest[0] == '\0' || !disk_remove(folder, oldest)) return false;
+        log_warning("Removed " FOLDER "/%s: the folder has reached lost-found-limit", oldest);
+    }
+    return true;
+}
+
+/* Where dir is the root of a file system, lost+found belongs to root: then a folder of another name
+ * is used. -1: there is none to write to. */
+static int open_folder(const char **out_name) {
+    static const char *const names[] = {FOLDER, "lost-writes"};
+    for (size_t i = 0; i < ARRAY_COUNT(names); i++) {
+        if (mkdir(names[i], 0755) != 0 && errno != EEXIST) continue;
+        int folder = open(names[i], O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+        if (folder >= 0 && faccessat(folder, ".", W_OK | X_OK, AT_EACCESS) == 0) {
+            *out_name = names[i];
+            return folder;
+        }
+        if (folder >= 0) close(folder);
+    }
+    return -1;
+}
+
+/* -- the file -- */
+
+struct extraction {
+    struct lost_writes writes;
+    struct buffer out;
+    int file;
+};
+
+static bool flush(struct extraction *extraction) {
+    struct bytes out = buffer_view(&extraction->out);
+    if (out.len > 0 && !disk_write(extraction->file, out, NULL)) return false;
+    buffer_clear(&extraction->out);
+    return true;
+}
+
+/* Copies the commands between the two offsets. The journal keeps them while they are read. */
+static bool extract(struct replication *replication, struct extraction *extraction) {
+    const struct own_writes *own = &replication->own_writes;
+    uint64_t from = own->parting_offset;
+    journal_find_unit(replication->journal, own->parting_offset, &from,
+                      &extraction->writes.database);
+    extraction->writes.skip_bytes = own->parting_offset - from;
+    struct journal_reader *reader = journal_reader_open(replication->journal, from);
+    if (reader == NULL) {
+        errno = ENODATA;
+        return false;
+    }
+    bool is_fine = true;
+    while (is_fine && journal_reader_offset(reader) < own->end.offset) {
+        struct bytes bytes = journal_reader_peek(reader);
+        uint64_t left = own->end.offset - journal_reader_offset(reader);
+        if (bytes.len > left) bytes.len = (size_t)left;
+        if (bytes.len == 0) break;
+        errno = EBADMSG;
+        is_fine = lost_writes_take(&extraction->writes, bytes, &extraction->out) == STATUS_OK &&
+                  (extraction->out.len < CHUNK_BYTES || flush(extraction));
+        journal_reader_advance(reader, bytes.len);
+    }
+    journal_reader_close(reader);
+    return is_fine && flush(extraction);
+}
+
+/* Where the files go. */
+struct folder {
+    int fd;
+    const char *name;
+    const char *temporary; /* The name of the file while it is written. */
+    uint64_t limit_bytes;
+    struct background *background; /* Syncs the file later; NULL: the caller waits for the disk. */
+};
+
+/* False with errno. */
+static bool prepare_folder(const struct replication *replication, struct folder *folder) {
+    folder->limit_bytes = replication->options->lost_found_limit;
+    errno = EFBIG;
+    folder->fd = folder->limit_bytes == 0 ? -1 : open_folder(&folder->name);
+    return folder->fd >= 0;
+}
+
+static void name_file(const char *id, uint64_t offset, const char *suffix,
+                      char out[NAME_MAX_BYTES]) {
+    time_t now = time(NULL);
+    struct tm utc;
+    gmtime_r(&now, &utc);
+    size_t len = strftime(out, NAME_MAX_BYTES, "%Y%m%dT%H%M%SZ", &utc);
+    snprintf(out + len, NAME_MAX_BYTES - len, "-%.8s-%llu%s", id, (unsigned long long)offset,
+             suffix);
+}
+
+struct late_sync {
+    int file, folder;
+};
+
+static void sync_late(void *arg) {
+    struct late_sync *sync = arg;
+    if (!disk_sync(sync->file) || !disk_sync_folder(sync->folder))
+        log_warning("Can't sync a file in " FOLDER ": %s", strerror(errno));
+    close(sync->file);
+    close(sync->folder);
+    mem_free(sync);
+}
+
+static void defer_sync(const struct folder *folder, int file) {
+    struct late_sync *sync = mem_alloc(sizeof(*sync));
+    *sync =
+        (struct late_sync){fcntl(file, F_DUPFD_CLOEXEC, 0), fcntl(folder->fd, F_DUPFD_CLOEXEC, 0)};
+    background_defer(folder->background, sync_late, sync);
+}
+
+/* Closes the temporary file, and gives it its name if `is_wanted`. Older files make room only now,
+ * so that a failure does not cost them. False with errno. */
+static bool finish_file(const struct folder *folder, int file, bool is_wanted, const char *name) {
+    struct stat about;
+    bool is_late = folder->background != NULL;
+    bool is_saved = is_wanted && (is_late || disk_sync(file)) && fstat(file, &about) == 0 &&
+                    make_room(folder->fd, (uint64_t)about.st_size, folder->limit_bytes) &&
+                    disk_rename(folder->fd, folder->temporary, folder->fd, name) &&
+                    (is_late || disk_sync_folder(folder->fd));
+    int error = errno;
+    if (is_saved && is_late) defer_sync(folder, file);
+    close(file);
+    if (!is_saved) disk_clean_up(folder->fd, folder->temporary);
+    errno = error;
+    return is_saved;
+}
+
+/* False with errno, which is ENODATA if the backlog does not have them. */
+static bool save_commands(struct replication *replication, const struct folder *folder) {
+    const struct own_writes *own = &replication->own_writes;
+    errno = ENODATA;
+    if (own->parting_offset == OFFSET_UNKNOWN) return false;
+    if (own->parting_offset >= own->end.offset) return true;
+    struct extraction extraction = {.writes = {.database = NO_DATABASE}};
+    extraction.file = disk_open(folder->fd, folder->temporary, O_WRONLY | O_CREAT | O_TRUNC);
+    if (extraction.file < 0) return false;
+    char name[NAME_MAX_BYTES];
+    name_file(own->end.id, own->parting_offset, COMMANDS_SUFFIX, name);
+    bool is_whole = extract(replication, &extraction);
+    uint64_t commands = extraction.writes.commands;
+    bool is_saved = finish_file(folder, extraction.file, is_whole && commands > 0, name);
+    int error = errno;
+    lost_writes_deinit(&extraction.writes);
+    buffer_deinit(&extraction.out);
+    errno = error;
+    if (!is_saved) return is_whole && commands == 0;
+    atomic_fetch_add(&replication->stats.lost_commands, commands);
+    atomic_fetch_add(&replication->stats.lost_files, 1);
+    log_warning("This server had %llu commands that the new primary does not have. They are in "
+                "%s/%s, and no longer in the data.",
+                (unsigned long long)commands, folder->name, name);
+    return true;
+}
+
+/* False with errno. */
+static bool save_snapshot(struct replication *replication, const struct folder *folder) {
+    const struct own_writes *own = &replication->own_writes;
+    int file = disk_open(folder->fd, folder->temporary, O_WRONLY | O_CREAT | O_TRUNC);
+    if (file < 0) return false;
+    char name[NAME_MAX_BYTES];
+    name_file(own->end.id, own->end.offset, SNAPSHOT_SUFFIX, name);
+    bool is_whole = lost_snapshot_write(replication, file, folder->limit_bytes);
+    if (!finish_file(folder, file, is_whole, name)) return false;
+    atomic_fetch_add(&replication->stats.lost_snapshots, 1);
+    atomic_fetch_add(&replication->stats.lost_files, 1);
+    log_warning("This server may have writes that the new primary does not have, and can't tell "
+                "which. All of its old data is in %s/%s.",
+                folder->name, name);
+    return true;
+}
+
+/* False with errno. */
+static bool save(struct replication *replication) {
+    const struct own_writes *own = &replication->own_writes;
+    if (own->parting_offset == OFFSET_UNKNOWN && !own->has_data) return true;
+    struct folder folder = {.temporary = "unfinished"};
+    if (!prepare_folder(replication, &folder)) return false;
+    bool is_saved = (save_commands(replication, &folder) && !own->may_be_last_copy) ||
+                    (own->has_data && save_snapshot(replication, &folder));
+    int error = errno;
+    close(folder.fd);
+    errno = error;
+    return is_saved;
+}
+
+/* The reason is in errno. */
+static void report_failure(struct replication *replication) {
+    const char *reason = errno == EFBIG     ? "lost-found-limit is too small"
+                         : errno == ENODATA ? "repl-backlog-size is too small for them"
+                                            : strerror(errno);
+    atomic_fetch_add(&replication->stats.lost_unsaved, 1);
+    log_warning("Writes that only this server may have are lost, because they could not be "
+                "saved to " FOLDER ": %s",
+                reason);
+}
+
+void lost_found_save(struct replication *replication) {
+    struct own_writes *own = &replication->own_writes;
+    pthread_mutex_lock(&own->saving); // The loader of an earlier attempt may still be at it.
+    if (atomic_exchange(&own->is_due, false) && !save(replication)) report_failure(replication);
+    pthread_mutex_unlock(&own->saving);
+}
+
+/* -- keys that are dropped at once -- */
+
+static uint64_t count_keys(struct databases *databases, const uint8_t *slots) {
+    uint64_t count = 0;
+    for (unsigned slot = 0; slot < SLOT_COUNT; slot++)
+        if (slots == NULL || (slots[slot / 8] >> slot % 8 & 1) != 0)
+            count += databases_slot_keys(databases, (uint16_t)slot);
+    return count;
+}
+
+/* False with errno. */
+static bool save_slots(struct replication *replication, const struct folder *folder,
+                       const uint8_t *slots) {
+    int file = disk_open(folder->fd, folder->temporary, O_WRONLY | O_CREAT | O_TRUNC);
+    if (file < 0) return false;
+    char id[REPLICATION_ID_LEN + 1] = ""; // Several files may have the same time and offset.
+    char name[NAME_MAX_BYTES];
+    rng_hex(&replication->rng, id, REPLICATION_ID_LEN);
+    name_file(id, journal_offset(replication->journal), SNAPSHOT_SUFFIX, name);
+    bool is_whole = lost_snapshot_write_slots(replication, slots, file, folder->limit_bytes);
+    if (!finish_file(folder, file, is_whole, name)) return false;
+    atomic_fetch_add(&replication->stats.lost_snapshots, 1);
+    atomic_fetch_add(&replication->stats.lost_files, 1);
+    log_warning("This node drops keys that no other node may have. They are in %s/%s.",
+                folder->name, name);
+    return true;
+}
+
+void replication_save_dropped(struct replication *replication, const uint8_t *slots) {
+    ASSERT_PARKED();
+    if (count_keys(replication->made_of.databases, slots) == 0) return;
+    // A loader may be writing its own file, and can't finish while everything is parked.
+    struct folder folder = {.temporary = "unfinished-slots",
+                            .background = replication->made_of.modules->background};
+    if (!prepare_folder(replication, &folder) || !save_slots(replication, &folder, slots))
+        report_failure(replication);
+    if (folder.fd >= 0) close(folder.fd);
+}

@@ -1,0 +1,32 @@
+/* Saves data in lost+found/. Each file calls only those above it here. */
+#pragma once
+
+#include "server/replication/replication_internal.h"
+
+/* -- own_writes.c -- */
+
+/* This primary is about to follow another one. Everything is parked. */
+void own_writes_note_demotion(struct replication *replication);
+/* It has continued the other one's history, or is a primary again: there is nothing to save. */
+void own_writes_forget(struct replication *replication);
+/* True on a cluster's replica with keys that are not saved yet. Worker 0. */
+bool own_writes_guard_copy(const struct replication *replication);
+/* Takes INFO's answer of the new primary. Worker 0. */
+void own_writes_read_info(struct replication *replication, struct bytes info);
+/* A full synchronisation begins, with primary.id and primary.offset. Worker 0. */
+void own_writes_find(struct replication *replication);
+
+/* -- lost_snapshot.c -- */
+
+/* Writes the served data to `file` as an RDB, and waits for the end. False with errno, which is
+ * EFBIG above `max_bytes`. Nothing is locked. */
+bool lost_snapshot_write(struct replication *replication, int file, uint64_t max_bytes);
+/* The same for the slots of replication_save_dropped. Everything is parked. */
+bool lost_snapshot_write_slots(struct replication *replication, const uint8_t *slots, int file,
+                               uint64_t max_bytes);
+
+/* -- lost_found.c -- */
+
+/* Saves what is due, before this server's data or its dump is replaced. On the thread that loads
+ * the snapshot; may wait for the disk. */
+void lost_found_save(struct replication *replication);

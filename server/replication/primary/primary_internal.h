@@ -1,0 +1,266 @@
+/* The primary's side of replication. Each file calls only those above it here. */
+#pragma once
+
+#include "server/replication/primary/screen.h"
+#include "server/replication/replication_internal.h"
+
+/* -- replicas, as a primary (or a replica with replicas of its own) sees them -- */
+
+enum replica_state {
+    REPLICA_GREETING,  /* Has sent REPLCONF, but not PSYNC. */
+    REPLICA_WAITING,   /* For a snapshot to begin. */
+    REPLICA_RECEIVING, /* The snapshot. */
+    REPLICA_AWAITING, /* The end of the snapshot on its channel; it may read the journal already. */
+    REPLICA_ONLINE,   /* Reads the journal. */
+    REPLICA_DROPPED,  /* Its link is being closed: it gets nothing more. */
+};
+
+/* One replica link. Its worker owns it. The list, and the members that other threads read, are
+ * protected by the replication's lock. */
+struct replica {
+    struct replication *replication;
+    struct replica *next;
+    struct session *session;
+    uint64_t session_id;
+    uint64_t link_id; /* See struct replication_link. */
+    enum replica_state state;
+    char ip[256]; /* Announced, or the peer's. */
+    char announced_ip[256];
+    uint16_t port;
+    char node_id[CLUSTER_NODE_ID_LEN + 1]; /* In a cluster, when it says so; else "". */
+    bool has_eof;
+    bool has_psync2;
+    bool is_rdb_only;
+    bool has_filter;      /* It wants no keys, */
+    bool wants_libraries; /* but perhaps these. */
+    bool is_plain;        /* SYNC: no offsets, no acknowledgements. */
+    bool knows_setslot;   /* Carries out CLUSTER SETSLOT of its primary's stream. */
+    bool knows_moves;     /* The same of CLUSTER SYNCSLOTS. */
+    bool knows_vrestore;
+    /* Whether the cluster considered it failed when SETSLOT last asked. */
+    bool has_failed;
+    enum replica_kind kind;
+    bool is_counted_foreign;
+    struct screen screen;
+    uint64_t screened_offset; /* The screen has read the stream up to here. */
+    /* The stream starts later: with the acknowledgement of the snapshot, or when the offset of its
+     * channel's snapshot is settled. */
+    bool holds_stream;
+    bool is_urgent; /* Writes are refused until it is in sync: its snapshot is not delayed. */
+    uint64_t waiting_since_ms;
+    uint64_t ack_ms; /* Monotonic: last sign of life. */
+    /* It has acknowledged an offset since it synchronised. Until then the next two offsets are not
+     * valid: ask replica_has. */
+    bool has_acked;
+    uint64_t ack_offset;
+    uint64_t incarnation;   /* As its last acknowledgement says; 0: none. */
+    int64_t durable_offset; /* On its disk, as it says; or NOTHING_DURABLE. */
+    bool has_begun;         /* Its snapshot is being taken. */
+    uint64_t soft_since_ms;
+    uint64_t progress_ms; /* Time when it last took bytes of the snapshot. */
+    bool is_too_slow;     /* Writers have waited for it, and it is closed. */
+    struct journal_reader *reader;
+
+    /* The snapshot channel (replica_channel.c). */
+    bool has_rdb_channel; /* Its capabilities. */
+    bool has_dual_channel;
+    bool wants_channel; /* Dunlin: whatever the options say. */
+    bool is_channel;    /* This entry is no replica, but the channel of one. */
+    bool has_snapshot;  /* The channel has sent all of it. */
+    enum channel_protocol protocol;
+    uint64_t main_id;             /* The main link that a channel has named. */
+    uint64_t partner_id;          /* The session of the other connection; 0: none. */
+    _Atomic uint64_t sent_ms;     /* When the main link last sent a part of the stream, */
+    _Atomic uint64_t sent_offset; /* and up to where. */
+
+    /* What it gets now: first lines, then the snapshot, then the journal. */
+    struct buffer head;
+    size_t head_sent;
+    struct transfer *transfer;
+    struct transfer_chunk *chunk; /* The one to read next; NULL: none yet. */
+    size_t chunk_sent;
+    int fed_from; /* Source of the bytes that the last peek returned: enum feed_source. */
+    int file;     /* Of a snapshot sent from the disk; -1 none. */
+    uint64_t file_left;
+    struct buffer file_bytes;
+    size_t file_sent;
+};
+
+/* -- snapshots for replicas -- */
+
+/* A run of snapshot bytes, shared by the replicas of a round. */
+struct transfer_chunk {
+    struct transfer_chunk *next;
+    uint32_t pins; /* Replicas that have not read it whole. */
+    size_t len;
+    uint8_t bytes[];
+};
+
+/* One snapshot pass that is sent to several replicas; the slowest one determines the speed. */
+struct transfer {
+    struct replication *replication;
+    const struct snapshot_pass *pass; /* What writes to it. */
+    pthread_mutex_t lock;             /* A leaf. */
+    pthread_cond_t room;
+    struct transfer_chunk *first;
+    struct transfer_chunk *last;
+    size_t queued_bytes;
+    uint32_t replica_count;
+    uint32_t refs; /* Replicas, and the pass. */
+    bool is_done;
+    char mark[REPLICATION_ID_LEN + 1];
+};
+
+/* -- WAIT -- */
+
+struct waiter {
+    struct waiter *next;
+    uint64_t session_id;
+    uint64_t offset;
+    uint64_t wanted;
+    bool is_for_logs;       /* WAITAOF: replicas must have */
+    int64_t durable_offset; /* this offset on the disk, */
+    bool wants_log;         /* and so must we, */
+    uint64_t log_position;  /* up to here. */
+    replication_told *fn;   /* Of replication_tell_first; NULL: the client gets a number. */
+    void *arg;
+    uint64_t deadline_ms; /* With fn: monotonic, for when its client leaves. */
+};
+
+/* -- replica_list.c -- */
+
+struct replica *replica_find(const struct session *session);
+/* Whether the entry stands for a replica: it has sent PSYNC, is not dropped, and is no channel. */
+bool replica_is_listed(const struct replica *replica);
+/* Whether it has said that it has everything up to `offset`. A replica that is still being
+ * synchronised, or has not said anything yet, has nothing. The lock is held. */
+bool replica_has(const struct replica *replica, uint64_t offset);
+/* Online replicas that have acknowledged `offset`. */
+uint32_t replicas_count_acked(struct replication *replication, uint64_t offset);
+/* The same for data on their disks. Each replica has NOTHING_DURABLE. */
+bool replica_has_durable(const struct replica *replica, int64_t offset);
+uint32_t replicas_count_durable(struct replication *replication, int64_t offset);
+uint32_t replicas_count_good(struct replication *replication);
+uint32_t replicas_count(struct replication *replication);
+void replica_close(struct replica *replica); /* Any thread: soon. */
+/* Tells one that waits for a snapshot why it gets none, and closes its link. `text` is a literal.
+ * Everything parked. */
+void replica_dismiss(struct replica *replica, const char *text);
+/* Puts REPLCONF GETACK into the stream unless one that covers `offset` is there. Not on a replica:
+ * its stream is its primary's, and those below it speak up once a second. */
+void replicas_ask_acknowledgement(struct replication *replication, uint64_t offset);
+const char *replica_state_text(const struct replica *replica); /* The lock is held. */
+const char *replica_name(const struct replica *replica, char *out, size_t cap);
+/* The other connection of the pair, or NULL. The lock is held, or everything is parked. */
+struct replica *replica_partner(const struct replica *replica);
+void confirmation_tell_facts(const struct replication *replication); /* They have changed. */
+bool replica_state_is_served(enum replica_state state);
+void replica_set_state(struct replica *replica, enum replica_state state);
+
+/* -- replica_kinds.c -- */
+
+/* The error for a replica that does not support fields with deadlines, if there are any: it would
+ * lose them silently. NULL: it may have the data. */
+const char *replica_refusal(const struct replica *replica);
+/* The RDB dialects that the replica does not know: see rdb_dialect_choose. */
+unsigned replica_unreadable(const struct replica *replica);
+/* Redis does not tell its version. A replica that asks for a snapshot again, and has not confirmed
+ * the last one by an acknowledgement, gets an older dialect this once. Everything is parked. */
+void replica_guess_version(struct replica *replica);
+void replica_confirm_version(const struct replica *replica);
+/* False when the next bytes of its reader have a command that it lacks: close the link. */
+bool replica_can_run(struct replica *replica, struct bytes next);
+/* False when the stream after `offset` may have such a command. */
+bool replica_may_continue(const struct replica *replica, uint64_t offset);
+
+/* -- confirmation.c -- */
+
+void confirmation_init(struct replication *replication);
+void confirmation_deinit(struct replication *replication);
+/* Sets the gate's confirmed offset. True: it has risen. The lock is held. */
+bool confirmation_advance(struct replication *replication);
+/* Whether confirmed writes depend on other nodes. */
+bool confirmation_awaits_replicas(const struct replication *replication);
+
+/* -- acks.c -- */
+
+/* Sets the bits of admission that follow from role, link and options. */
+void replication_update_admission(struct replication *replication);
+void acks_init(struct replication *replication);
+void acks_start(struct replication *replication); /* The data is loaded. */
+/* Asks the replicas for an acknowledgement of this offset. Not while writes are paused: the replica
+ * that takes over expects that nothing enters the stream then. Replicas acknowledge by themselves
+ * once a second. */
+void acks_ask(struct replication *replication, uint64_t offset);
+/* Everything is parked. */
+void acks_apply_options(struct replication *replication);
+void acks_advance(struct replication *replication); /* A replica has acknowledged something. */
+/* Replies that wait on a primary that becomes a replica will never be true. Everything is parked. */
+void acks_change_role(struct replication *replication, bool is_replica);
+void acks_tick(struct replication *replication); /* Some replies may have waited for too long. */
+
+/* -- wait.c -- */
+
+/* An acknowledgement came: answers the waiters that have enough of them. */
+void waiters_check(struct replication *replication);
+/* Frees a waiter that is in no list (NULL is allowed): its client has disconnected, or was already
+ * answered. */
+void waiter_drop(struct waiter *waiter);
+/* Once a second: frees waiters whose clients have disconnected. */
+void waiters_tick(struct replication *replication);
+void replication_command_wait(struct command_context *context);
+void replication_command_waitaof(struct command_context *context);
+/* These clients wait for acknowledgements, and a replica collects none. */
+void waiters_refuse_all(struct replication *replication);
+
+/* -- replica_channel.c -- */
+
+/* Tells a replica that needs a snapshot to open a channel. False: it gets the snapshot on this link.
+ * Everything is parked. */
+bool replica_channel_invite(struct replica *replica);
+bool replica_channel_is_awaited(struct replication *replication, uint64_t main_id);
+/* Pairs a channel with its main link. False: none waits for it. Everything is parked. */
+bool replica_channel_join(struct replica *channel);
+/* The snapshot begins now, and so does the main link's stream. False: the main link is gone.
+ * Everything is parked. */
+bool replica_channel_begin(struct replica *channel);
+/* Whether this is a main link of Valkey before its second PSYNC. NULL is allowed. */
+bool replica_channel_awaits_psync(const struct replica *replica);
+/* Whether the channel is to send nothing for now, in favour of the stream. */
+bool replica_channel_yields(const struct replica *channel);
+/* One connection of a pair has ended. Before the end of the snapshot that closes the other one. */
+void replica_channel_note_closed(const struct replica *replica);
+
+/* -- full_sync.c -- */
+
+/* Begins a snapshot for the replicas that wait, when it is time. Everything parked. */
+void full_sync_begin_if_due(struct replication *replication);
+/* True when replicas wait and the time has come, by an unlocked look. */
+bool full_sync_is_due(struct replication *replication);
+/* Removes the dump file that was made for replicas, if it is not to stay. Everything parked. */
+void full_sync_remove_file(struct replication *replication);
+void full_sync_deinit(struct replication *replication);
+bool full_sync_has_file_to_remove(const struct replication *replication); /* An unlocked look. */
+/* Returns the next bytes of the snapshot for this replica; empty: none at the moment. On its
+ * worker. */
+struct bytes transfer_peek(struct replica *replica);
+void transfer_advance(struct replica *replica, size_t count);
+void transfer_leave(struct replica *replica);
+struct bytes file_peek(struct replica *replica);
+void file_advance(struct replica *replica, size_t count);
+
+/* -- feed.c -- */
+
+struct replica *replica_of(struct command_context *context); /* Made when there is none. */
+/* PSYNC and SYNC. Everything parked. */
+void replica_serve_partial(struct replica *replica, struct journal_reader *reader);
+void replica_ask_full(struct replica *replica);
+void replica_feed_more(struct replica *replica); /* There may be more to send. Own worker. */
+void replica_acknowledge(struct replica *replica, uint64_t offset, int64_t durable_offset,
+                         uint64_t incarnation);
+/* Closes all replica links: their history is no longer ours. Everything parked. */
+void replicas_drop_all(struct replication *replication, const char *why);
+void replicas_tick(struct replication *replication); /* Once a second, worker 0. */
+void replicas_wake(void *replication);               /* The journal's wake. */
+/* Answers that PSYNC; without a reader it is refused. Everything is parked. */
+void replica_channel_continue(struct replica *main_link, struct journal_reader *reader);

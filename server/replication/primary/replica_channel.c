@@ -1,0 +1,152 @@
+/* The primary's side of the snapshot channel (spec/replication.md 20).
+ *
+ * A replica with a channel has two entries in the list. The channel gets a snapshot like any client
+ * that asks for nothing else. The main link stands for the replica in every count, reads the
+ * journal from the snapshot's offset, and comes online when the channel has sent everything. The two
+ * may be on different workers, so they know each other by session id.
+ */
+#include <string.h>
+
+#include "server/base/clock.h"
+#include "server/replication/primary/primary_internal.h"
+#include "server/waiting/session_host.h"
+
+enum { STREAM_MOVES_MS = 500 }; /* A main link that has sent nothing for so long is stuck. */
+
+/* -- the main link asks -- */
+
+static enum channel_protocol choose_protocol(const struct replica *replica) {
+    const struct replication_options *options = replica->replication->options;
+    if (replica->is_plain || replica->is_rdb_only || replica->has_filter || !replica->has_eof ||
+        !replica->has_psync2)
+        return CHANNEL_NONE;
+    if (replica->wants_channel || (replica->has_rdb_channel && options->uses_rdb_channel))
+        return CHANNEL_RDB;
+    return replica->has_dual_channel && options->uses_dual_channel ? CHANNEL_DUAL : CHANNEL_NONE;
+}
+
+bool replica_channel_invite(struct replica *replica) {
+    ASSERT_PARKED();
+    replica->protocol = choose_protocol(replica);
+    if (replica->protocol == CHANNEL_NONE) return false;
+    if (replica->protocol == CHANNEL_DUAL) {
+        buffer_append_text(&replica->head, "+DUALCHANNELSYNC\r\n");
+    } else {
+        buffer_append_format(&replica->head, "+RDBCHANNELSYNC %llu\r\n",
+                             (unsigned long long)replica->session_id);
+    }
+    replica->holds_stream = true;
+    replica->progress_ms = clock_monotonic_ms();
+    return true;
+}
+
+/* -- the channel asks -- */
+
+static bool awaits_channel(const struct replica *replica, enum channel_protocol protocol) {
+    return replica->state == REPLICA_AWAITING && replica->protocol == protocol &&
+           replica->partner_id == 0;
+}
+
+bool replica_channel_is_awaited(struct replication *replication, uint64_t main_id) {
+    bool is_awaited = false;
+    pthread_mutex_lock(&replication->lock);
+    for (const struct replica *replica = replication->replicas; replica != NULL;
+         replica = replica->next)
+        is_awaited |= replica->session_id == main_id && awaits_channel(replica, CHANNEL_RDB);
+    pthread_mutex_unlock(&replication->lock);
+    return is_awaited;
+}
+
+/* Valkey's channel does not name its main link, so the address decides. A mix-up of two replicas
+ * with one address does no harm: each main link names its own offset later. */
+static struct replica *find_main(const struct replica *channel) {
+    struct replica *found = NULL;
+    for (struct replica *other = channel->replication->replicas; other != NULL;
+         other = other->next) {
+        if (!awaits_channel(other, channel->protocol)) continue;
+        if (channel->protocol == CHANNEL_RDB) {
+            if (other->session_id == channel->main_id) return other;
+        } else if (other->port == channel->port) {
+            if (found == NULL || strcmp(other->ip, channel->ip) == 0) found = other;
+        }
+    }
+    return found;
+}
+
+bool replica_channel_join(struct replica *channel) {
+    ASSERT_PARKED();
+    channel->protocol = channel->main_id != 0 ? CHANNEL_RDB : CHANNEL_DUAL;
+    struct replica *main_link = find_main(channel);
+    if (main_link == NULL) return false;
+    main_link->partner_id = channel->session_id;
+    channel->partner_id = main_link->session_id;
+    channel->kind = main_link->kind;
+    channel->wants_channel = main_link->wants_channel;
+    channel->is_rdb_only = true;
+    channel->is_plain = false;
+    return true;
+}
+
+/* -- the snapshot and the stream -- */
+
+bool replica_channel_begin(struct replica *channel) {
+    ASSERT_PARKED();
+    struct replication *replication = channel->replication;
+    struct replica *main_link = replica_partner(channel);
+    if (main_link == NULL || main_link->state != REPLICA_AWAITING) return false;
+    uint64_t offset = journal_offset(replication->journal);
+    if (main_link->reader == NULL)
+        main_link->reader = journal_reader_open(replication->journal, offset);
+    if (main_link->reader == NULL) return false;
+    atomic_store(&main_link->sent_offset, offset);
+    if (channel->protocol == CHANNEL_RDB) {
+        main_link->holds_stream = false;
+        buffer_append_format(&channel->head, "+FULLRESYNC %s %llu\r\n", replication->id,
+                             (unsigned long long)offset);
+        return true;
+    }
+    struct snapshot_replication history;
+    replication_read_history(replication, &history);
+    buffer_append_format(&channel->head, "$ENDOFF:%llu %s %d %llu\r\n", (unsigned long long)offset,
+                         replication->id, history.database,
+                         (unsigned long long)channel->session_id);
+    return true;
+}
+
+bool replica_channel_awaits_psync(const struct replica *replica) {
+    return replica != NULL && replica->state == REPLICA_AWAITING &&
+           replica->protocol == CHANNEL_DUAL && replica->holds_stream;
+}
+
+/* Two connections share a slow line evenly, so the stream could use only half of it. When the main
+ * link is far behind although it is being read, the snapshot waits. Only for Dunlin: other
+ * servers may stop reading the stream while they wait for the snapshot. */
+bool replica_channel_yields(const struct replica *channel) {
+    struct replication *replication = channel->replication;
+    if (!channel->wants_channel) return false;
+    uint64_t max = replicas_lag_max(replication);
+    uint64_t soft = replication_output_limit(replication)->soft_bytes;
+    if (soft > 0 && soft < max) max = soft;
+    pthread_mutex_lock(&replication->lock);
+    const struct replica *main_link = replica_partner(channel);
+    uint64_t sent_ms = main_link == NULL ? 0 : atomic_load(&main_link->sent_ms);
+    uint64_t sent_offset = main_link == NULL ? 0 : atomic_load(&main_link->sent_offset);
+    pthread_mutex_unlock(&replication->lock);
+    return clock_monotonic_ms() - sent_ms < STREAM_MOVES_MS &&
+           journal_offset(replication->journal) - sent_offset > max / 4;
+}
+
+/* -- the end -- */
+
+static void partner_closed_posted(struct session *session, void *arg) {
+    struct replica *replica = session == NULL ? NULL : replica_find(session);
+    // A channel that has sent everything closes by itself, after its last bytes.
+    if (replica != NULL && !(replica->is_channel && replica->has_snapshot))
+        session_host_close(arg, session, true);
+}
+
+void replica_channel_note_closed(const struct replica *replica) {
+    struct session_host *host = replica->replication->host;
+    if (replica->partner_id != 0 && !replica->has_snapshot)
+        session_host_post(host, replica->partner_id, partner_closed_posted, host);
+}

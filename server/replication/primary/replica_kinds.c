@@ -1,0 +1,116 @@
+/* Replicas that are not Dunlin of this release: which snapshots they read, and where their stream
+ * must end (adr/0106). */
+
+#include "server/base/crc.h"
+#include "server/base/log.h"
+#include "server/rdb/rdb_dialect.h"
+#include "server/replication/primary/primary_internal.h"
+
+static unsigned features_of(const struct replica *replica) {
+    return snapshot_features(replica->replication->made_of.modules->snapshotter);
+}
+
+unsigned replica_unreadable(const struct replica *replica) {
+    static const unsigned readable[] = {
+        [REPLICA_KIND_OLD] = 0,
+        [REPLICA_KIND_REDIS_8_0] = 1u << RDB_DIALECT_REDIS,
+        [REPLICA_KIND_REDIS] = ~(1u << RDB_DIALECT_VALKEY),
+        [REPLICA_KIND_VALKEY] = 1u << RDB_DIALECT_VALKEY,
+        [REPLICA_KIND_DUNLIN_0_1] = 1u << RDB_DIALECT_VALKEY | 1u << RDB_DIALECT_REDIS,
+        [REPLICA_KIND_DUNLIN] = ~0u,
+    };
+    // A client that only asks for a file, and says nothing of itself, gets all the data.
+    if (replica->kind == REPLICA_KIND_OLD && replica->is_rdb_only && !replica->is_channel) return 0;
+    return ~readable[replica->kind];
+}
+
+const char *replica_refusal(const struct replica *replica) {
+    unsigned unreadable = replica_unreadable(replica);
+    if (replica->has_filter || unreadable == 0) return NULL;
+    unsigned features = features_of(replica);
+    unsigned lost = features & ~rdb_dialect_features(
+                                   rdb_dialect_choose(features, RDB_DIALECT_COMMON, unreadable));
+    bool lacks_vectors = replica->kind == REPLICA_KIND_VALKEY ||
+                         (replica->kind == REPLICA_KIND_OLD && !replica->is_plain);
+    // After any other error code it would try again at once, forever.
+    if ((lost & RDB_FEATURE_ARRAYS) != 0)
+        return "NOMASTERLINK Can't SYNC: there are arrays here, which this replica does not know "
+               "(it takes Redis 8.8, Dunlin 0.2 or newer)";
+    if ((lost & RDB_FEATURE_FIELD_DEADLINES) != 0)
+        return "NOMASTERLINK Can't SYNC: fields of hashes have deadlines here, which this replica "
+               "does not know (it takes Valkey 9.0, Redis 8.0 or newer)";
+    if (lacks_vectors && (features & RDB_FEATURE_VECTOR_SETS) != 0)
+        return "NOMASTERLINK Can't SYNC: there are vector sets here, which this replica does not "
+               "know (it takes Redis 8.0 or newer, or Dunlin)";
+    return NULL;
+}
+
+/* -- which Redis it is -- */
+
+static uint64_t fingerprint_of(const struct replica *replica) {
+    char name[256];
+    return crc64(0, bytes_of_text(replica_name(replica, name, sizeof(name)))) | 1;
+}
+
+/* True when the replica was on trial. */
+static bool end_trial(const struct replica *replica) {
+    struct replication *replication = replica->replication;
+    uint64_t fingerprint = fingerprint_of(replica);
+    bool was_there = false;
+    for (size_t i = 0; i < ARRAY_COUNT(replication->trials); i++) {
+        uint64_t expected = fingerprint;
+        was_there |= atomic_compare_exchange_strong(&replication->trials[i], &expected, 0);
+    }
+    return was_there;
+}
+
+void replica_guess_version(struct replica *replica) {
+    ASSERT_PARKED();
+    struct replication *replication = replica->replication;
+    if (replica->kind != REPLICA_KIND_REDIS ||
+        rdb_dialect_choose(features_of(replica), RDB_DIALECT_REDIS, 0) < RDB_DIALECT_REDIS_13)
+        return;
+    if (!end_trial(replica)) {
+        size_t at = replication->trial_count++ % ARRAY_COUNT(replication->trials);
+        atomic_store(&replication->trials[at], fingerprint_of(replica));
+        return;
+    }
+    char name[256];
+    log_warning(
+        "Replica %s did not load its last snapshot, which needs Redis 8.6 or 8.8. This time "
+        "it is treated as Redis 8.0: streams lack the ids of their producers, and released "
+        "entries belong to a consumer without a name",
+        replica_name(replica, name, sizeof(name)));
+    replica->kind = REPLICA_KIND_REDIS_8_0;
+}
+
+void replica_confirm_version(const struct replica *replica) {
+    if (replica->kind == REPLICA_KIND_REDIS) end_trial(replica);
+}
+
+/* -- the stream -- */
+
+bool replica_can_run(struct replica *replica, struct bytes next) {
+    if (replica->is_plain) return true; // A tool, which runs nothing.
+    uint64_t offset = journal_reader_offset(replica->reader);
+    if (replica->screened_offset < offset) replica->screened_offset = offset;
+    uint64_t known = replica->screened_offset - offset;
+    if (known >= next.len) return true;
+    replica->screened_offset = offset + next.len;
+    if (screen_feed(&replica->screen, replica->kind, bytes_from(next, known))) return true;
+    char name[256];
+    const char *refusal = replica_refusal(replica);
+    log_warning("Closing the link of replica %s, which can't run the next command (%s): %s",
+                replica_name(replica, name, sizeof(name)), replica->screen.refused,
+                refusal != NULL ? refusal : "it gets a snapshot instead");
+    atomic_store(&replica->replication->screened_out_offset,
+                 journal_offset(replica->replication->journal));
+    return false;
+}
+
+bool replica_may_continue(const struct replica *replica, uint64_t offset) {
+    uint64_t screened_out = atomic_load(&replica->replication->screened_out_offset);
+    // A mark beyond the stream's end is from before this server's last full synchronisation.
+    return replica->kind == REPLICA_KIND_DUNLIN || offset >= screened_out ||
+           screened_out > journal_offset(replica->replication->journal);
+}

@@ -1,0 +1,188 @@
+/* The list of replicas: their states, what they have acknowledged, and how a link is closed. */
+#include <stdio.h>
+#include <string.h>
+
+#include "server/base/clock.h"
+#include "server/base/log.h"
+#include "server/dispatch/stats/slot_costs.h"
+#include "server/replication/primary/primary_internal.h"
+#include "server/waiting/session_host.h"
+
+struct replica *replica_find(const struct session *session) {
+    if (session->kind == SESSION_PRIMARY || session->kind == SESSION_LOADER) return NULL;
+    return network_feed_state(session);
+}
+
+const char *replica_name(const struct replica *replica, char *out, size_t cap) {
+    const char *ip = replica->announced_ip[0] != '\0' ? replica->announced_ip : replica->ip;
+    if (replica->port == 0) {
+        snprintf(out, cap, "%.200s:<unknown-replica-port>", ip);
+    } else {
+        snprintf(out, cap, "%.200s:%u", ip, replica->port);
+    }
+    return out;
+}
+
+struct replica *replica_partner(const struct replica *replica) {
+    for (struct replica *other = replica->replication->replicas;
+         other != NULL && replica->partner_id != 0; other = other->next) {
+        if (other->session_id == replica->partner_id) return other;
+    }
+    return NULL;
+}
+
+void confirmation_tell_facts(const struct replication *replication) {
+    const struct confirmation *confirmation = &replication->confirmation;
+    if (confirmation->facts_changed != NULL)
+        confirmation->facts_changed(confirmation->facts_changed_arg);
+}
+
+const char *replica_state_text(const struct replica *replica) {
+    const struct replica *channel = replica_partner(replica);
+    switch (replica->state) {
+    case REPLICA_AWAITING:
+        return channel != NULL && channel->file >= 0 ? "send_bulk" : "wait_bgsave";
+    case REPLICA_WAITING:
+        return "wait_bgsave";
+    case REPLICA_RECEIVING:
+        return replica->file >= 0 ? "send_bulk" : "wait_bgsave";
+    case REPLICA_ONLINE:
+        return "online";
+    default:
+        return "unknown";
+    }
+}
+
+bool replica_state_is_served(enum replica_state state) {
+    return state != REPLICA_GREETING && state != REPLICA_DROPPED;
+}
+
+bool replica_is_listed(const struct replica *replica) {
+    return replica_state_is_served(replica->state) && !replica->is_channel;
+}
+
+void replica_set_state(struct replica *replica, enum replica_state state) {
+    struct replication *replication = replica->replication;
+    pthread_mutex_lock(&replication->lock);
+    bool was_online = replica->state == REPLICA_ONLINE;
+    if (replica_state_is_served(replica->state) != replica_state_is_served(state))
+        atomic_fetch_add(&replication->served_count,
+                         replica_state_is_served(state) ? 1 : (uint32_t)-1);
+    replica->state = state;
+    bool is_foreign =
+        replica_is_listed(replica) && !replica->is_rdb_only && replica->kind != REPLICA_KIND_DUNLIN;
+    replication->foreign_count += (uint32_t)is_foreign - replica->is_counted_foreign;
+    replica->is_counted_foreign = is_foreign;
+    journal_set_foreign_readers(replication->journal, replication->foreign_count > 0);
+    if (was_online != (state == REPLICA_ONLINE)) {
+        atomic_fetch_add(&replication->online_count, was_online ? (uint32_t)-1 : 1);
+        atomic_fetch_add(&replication->arrivals, !was_online);
+        slot_costs_note_replicas(replication->made_of.modules->dispatcher,
+                                 atomic_load(&replication->online_count));
+    }
+    pthread_mutex_unlock(&replication->lock);
+    if (was_online != (state == REPLICA_ONLINE)) confirmation_tell_facts(replication);
+}
+
+static void close_posted(struct session *session, void *arg) {
+    if (session != NULL) session_host_close(arg, session, true);
+}
+
+void replica_close(struct replica *replica) {
+    session_host_post(replica->replication->host, replica->session_id, close_posted,
+                      replica->replication->host);
+}
+
+static void dismiss_posted(struct session *session, void *text) {
+    struct replica *replica = session == NULL ? NULL : replica_find(session);
+    if (replica == NULL) return;
+    buffer_append_format(&replica->head, "-%s\r\n", (const char *)text);
+    session_host_close(replica->replication->host, session, false);
+}
+
+void replica_dismiss(struct replica *replica, const char *text) {
+    ASSERT_PARKED();
+    char name[256];
+    log_warning("Replica %s is not synchronised: %s", replica_name(replica, name, sizeof(name)),
+                text);
+    replica_set_state(replica, REPLICA_GREETING);
+    session_host_post(replica->replication->host, replica->session_id, dismiss_posted,
+                      (void *)text);
+}
+
+static const char ask_text[] = "*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
+
+void replicas_ask_acknowledgement(struct replication *replication, uint64_t offset) {
+    if (atomic_load(&replication->is_replica)) return;
+    pthread_mutex_lock(&replication->lock);
+    bool is_asked = replication->has_asked && replication->asked_offset >= offset;
+    pthread_mutex_unlock(&replication->lock);
+    if (is_asked) return;
+    uint64_t asked_offset = journal_append_raw(replication->journal, bytes_of_text(ask_text));
+    pthread_mutex_lock(&replication->lock);
+    if (!replication->has_asked || asked_offset > replication->asked_offset)
+        replication->asked_offset = asked_offset;
+    replication->has_asked = true;
+    pthread_mutex_unlock(&replication->lock);
+}
+
+uint64_t replication_full_offset(struct replication *replication) {
+    uint64_t offset = journal_offset(replication->journal);
+    pthread_mutex_lock(&replication->lock);
+    if (replication->has_asked && offset == replication->asked_offset + strlen(ask_text))
+        offset = replication->asked_offset;
+    pthread_mutex_unlock(&replication->lock);
+    return offset;
+}
+
+/* -- counting -- */
+
+bool replica_has(const struct replica *replica, uint64_t offset) {
+    return replica->state == REPLICA_ONLINE && replica->has_acked && replica->ack_offset >= offset;
+}
+
+uint32_t replicas_count_acked(struct replication *replication, uint64_t offset) {
+    uint32_t count = 0;
+    pthread_mutex_lock(&replication->lock);
+    for (const struct replica *replica = replication->replicas; replica != NULL;
+         replica = replica->next)
+        count += replica_has(replica, offset);
+    pthread_mutex_unlock(&replication->lock);
+    return count;
+}
+
+bool replica_has_durable(const struct replica *replica, int64_t offset) {
+    return replica_has(replica, 0) && replica->durable_offset >= offset;
+}
+
+uint32_t replicas_count_durable(struct replication *replication, int64_t offset) {
+    uint32_t count = 0;
+    pthread_mutex_lock(&replication->lock);
+    for (const struct replica *replica = replication->replicas; replica != NULL;
+         replica = replica->next)
+        count += replica_has_durable(replica, offset);
+    pthread_mutex_unlock(&replication->lock);
+    return count;
+}
+
+uint32_t replicas_count_good(struct replication *replication) {
+    uint64_t lag_ms = replication->options->min_replicas_max_lag_s * SECOND_MS + SECOND_MS - 1;
+    uint64_t now_ms = clock_monotonic_ms();
+    uint32_t count = 0;
+    pthread_mutex_lock(&replication->lock);
+    for (const struct replica *replica = replication->replicas; replica != NULL;
+         replica = replica->next)
+        count += replica_has(replica, 0) && now_ms - replica->ack_ms <= lag_ms;
+    pthread_mutex_unlock(&replication->lock);
+    return count;
+}
+
+uint32_t replicas_count(struct replication *replication) {
+    uint32_t count = 0;
+    pthread_mutex_lock(&replication->lock);
+    for (const struct replica *replica = replication->replicas; replica != NULL;
+         replica = replica->next)
+        count += replica_is_listed(replica);
+    pthread_mutex_unlock(&replication->lock);
+    return count;
+}

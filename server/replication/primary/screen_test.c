@@ -1,0 +1,59 @@
+#include <criterion/criterion.h>
+
+#include "server/base/buffer.h"
+#include "server/base/words.h"
+#include "server/replication/primary/screen.h"
+
+/* Feeds a PING and the command byte by byte, without the command's last byte. */
+static bool passes(enum replica_kind kind, const char *line) {
+    struct words words = {0};
+    struct buffer stream = {0};
+    struct screen screen = {0};
+    cr_assert_eq(words_split(&words, bytes_of_text(line), 32), STATUS_OK);
+    buffer_append_format(&stream, "*1\r\n$4\r\nPING\r\n\n*%zu\r\n", (size_t)words.count);
+    for (size_t i = 0; i < words.count; i++) {
+        buffer_append_format(&stream, "$%zu\r\n", words.items[i].len);
+        buffer_append_bytes(&stream, words.items[i]);
+        buffer_append_text(&stream, "\r\n");
+    }
+    bool is_fine = true;
+    for (size_t i = 0; i + 1 < stream.len; i++)
+        is_fine = screen_feed(&screen, kind, bytes_of(stream.data + i, 1));
+    buffer_deinit(&stream);
+    words_deinit(&words);
+    return is_fine;
+}
+
+Test(screen, refuses_what_a_kind_lacks_and_nothing_else) {
+    static const struct {
+        const char *line;
+        const char *kinds; /* Who runs it, in the order of enum replica_kind. */
+    } cases[] = {
+        {"SET ifne ifne", "yyyyyy"},
+        {"SET k \"*1\\r\\n$5\\r\\nARSET\\r\\n\"", "yyyyyy"},
+        {"set k \"\" ifne x", "--y--y"},
+        {"SET k v IFEQ x", "--yyyy"},
+        {"BITOP AND one one", "yyyyyy"},
+        {"BITOP ONE a b", "--y--y"},
+        {"XADD acked MINID = 5-1 6-1 acked idmp", "yyyyyy"},
+        {"XADD s MINID = 5-1 ACKED 6-1 f v", "--y--y"},
+        {"ZUNIONSTORE d 2 a count", "yyyyyy"},
+        {"ZUNIONSTORE d 1 a AGGREGATE COUNT", "--y--y"},
+        {"GEOSEARCHSTORE d s BYPOLYGON 3 0 0 1 1 2 0", "---yyy"},
+        {"HPEXPIREAT h 5 FIELDS 1 f", "-yyyyy"},
+        {"HSETEX h PXAT 5 FIELDS 1 nx xx", "-yyyyy"},
+        {"HSETEX h NX FIELDS 1 f v", "---yyy"},
+        {"HSETEX h FIELDS 1 f v PXAT 5", "--y--y"},
+        {"VADD v VALUES 1 1 e", "-yy-yy"},
+        {"ARSET a 0 x", "--y--y"},
+        {"RESTORE k 0 \"\\x00\\x01v\\x0a\\x00checksum\"", "yyyyyy"},
+        {"RESTORE k 0 \"\\x00\\x01v\\x0e\\x00checksum\"", "--y--y"},
+        {"FUNCTION RESTORE \"\\xf5\\x01v\\x50\\x00checksum\"", "---yyy"},
+        {"FUNCTION LOAD \"#!lua name=a long enough\"", "yyyyyy"},
+    };
+    for (size_t i = 0; i < ARRAY_COUNT(cases); i++) {
+        for (enum replica_kind kind = 0; kind <= REPLICA_KIND_DUNLIN; kind++)
+            cr_assert_eq(passes(kind, cases[i].line), cases[i].kinds[kind] == 'y', "%s for kind %d",
+                         cases[i].line, (int)kind);
+    }
+}

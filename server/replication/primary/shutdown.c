@@ -1,0 +1,93 @@
+/* Before the process ends, its replicas get the data that they lack, so that a clean shutdown loses
+ * nothing. */
+#include <string.h>
+
+#include "server/base/clock.h"
+#include "server/base/log.h"
+#include "server/replication/primary/primary_internal.h"
+
+bool replication_caught_up(void *state) {
+    struct replication *replication = state;
+    bool is_caught_up = true;
+    pthread_mutex_lock(&replication->lock);
+    for (const struct replica *replica = replication->replicas; replica != NULL;
+         replica = replica->next) {
+        if (replica_is_listed(replica) && !replica_has(replica, replication->end_offset))
+            is_caught_up = false;
+    }
+    pthread_mutex_unlock(&replication->lock);
+    return is_caught_up;
+}
+
+void replication_prepare_end(void *state) {
+    ASSERT_PARKED();
+    struct replication *replication = state;
+    replication->end_offset = replication_full_offset(replication);
+    if (!replication_caught_up(replication))
+        replicas_ask_acknowledgement(replication, replication->end_offset);
+}
+
+static void report_laggard(const struct replication *replication, const struct replica *replica) {
+    char name[256];
+    uint64_t reached = replica->has_acked ? replica->ack_offset : 0;
+    log_warning("Lagging replica %s reported offset %llu behind master, lag=%llu, state=%s.",
+                replica_name(replica, name, sizeof(name)),
+                (unsigned long long)(replication->end_offset - reached),
+                (unsigned long long)((clock_monotonic_ms() - replica->ack_ms) / SECOND_MS),
+                replica_state_text(replica));
+}
+
+void replication_report_end(void *state) {
+    ASSERT_PARKED();
+    struct replication *replication = state;
+    uint32_t count = 0;
+    uint32_t lagging = 0;
+    pthread_mutex_lock(&replication->lock);
+    for (const struct replica *replica = replication->replicas; replica != NULL;
+         replica = replica->next) {
+        if (!replica_is_listed(replica)) continue;
+        count++;
+        if (replica_has(replica, replication->end_offset)) continue;
+        report_laggard(replication, replica);
+        lagging++;
+    }
+    pthread_mutex_unlock(&replication->lock);
+    if (count > 0)
+        log_notice("%u of %u replicas are in sync when shutting down.", count - lagging, count);
+}
+
+/* The one that has the most; the lock is held. */
+static const struct replica *find_successor(const struct replication *replication) {
+    const struct replica *best = NULL;
+    for (const struct replica *replica = replication->replicas; replica != NULL;
+         replica = replica->next) {
+        if (replica->node_id[0] == '\0' || !replica_has(replica, replication->end_offset)) continue;
+        if (best == NULL || replica->ack_offset > best->ack_offset) best = replica;
+    }
+    return best;
+}
+
+/* The order is a part of the stream, after all data; replicas with another id ignore it. */
+bool replication_hand_over(void *state) {
+    ASSERT_PARKED();
+    struct replication *replication = state;
+    char node_id[CLUSTER_NODE_ID_LEN + 1] = "";
+    if (atomic_load(&replication->is_replica)) return false;
+    pthread_mutex_lock(&replication->lock);
+    const struct replica *successor = find_successor(replication);
+    if (successor != NULL) strcpy(node_id, successor->node_id);
+    pthread_mutex_unlock(&replication->lock);
+    if (node_id[0] == '\0') {
+        log_warning("No replica is in sync that could take over the slots of this node.");
+        return false;
+    }
+    struct buffer order = {0};
+    buffer_append_format(&order,
+                         "*5\r\n$7\r\nCLUSTER\r\n$8\r\nFAILOVER\r\n$5\r\nFORCE\r\n$9\r\nREPLICAID"
+                         "\r\n$%zu\r\n%s\r\n",
+                         strlen(node_id), node_id);
+    journal_append_raw(replication->journal, buffer_view(&order));
+    buffer_deinit(&order);
+    log_notice("Replica %s is to take over the slots of this node.", node_id);
+    return true;
+}

@@ -1,0 +1,449 @@
+/* WAIT, WAITAOF and what replicas must know first: a client that holds still until replicas have
+ * its writes, or disks do. */
+#include "server/aof/aof.h"
+#include "server/base/clock.h"
+#include "server/base/mem.h"
+#include "server/dispatch/session/blocking.h"
+#include "server/replication/primary/primary_internal.h"
+#include "server/waiting/session_host.h"
+
+static const char log_is_off_text[] =
+    "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
+
+/* Removes this session's waiter from the list. Returns NULL if it is no longer there. */
+static struct waiter *take_waiter(struct replication *replication, uint64_t session_id) {
+    struct waiter *found = NULL;
+    pthread_mutex_lock(&replication->lock);
+    for (struct waiter **link = &replication->waiters; *link != NULL; link = &(*link)->next) {
+        if ((*link)->session_id != session_id) continue;
+        found = *link;
+        *link = found->next;
+        break;
+    }
+    pthread_mutex_unlock(&replication->lock);
+    return found;
+}
+
+/* The waiter is no longer in any list. */
+static void conclude(struct waiter *waiter, struct session *session, bool is_told) {
+    bool is_there = session != NULL && session->block == SESSION_BLOCKED_WAIT;
+    if (waiter->fn != NULL) waiter->fn(is_there ? session : NULL, waiter->arg, is_told);
+    mem_free(waiter);
+}
+
+void waiter_drop(struct waiter *waiter) {
+    if (waiter != NULL) conclude(waiter, NULL, false);
+}
+
+static const struct aof *log_of(const struct replication *replication) {
+    return replication->made_of.modules->aof;
+}
+
+/* The offset after the session's last write. An offset from before a change of primary may be
+ * higher than the current end, so it is limited to that. */
+static uint64_t needed_offset(const struct replication *replication,
+                              const struct session *session) {
+    uint64_t end = journal_offset(replication->journal);
+    return session->write_offset < end ? session->write_offset : end;
+}
+
+/* Writes from before the first replica have the offset 0, and still need a replica's disk. */
+static int64_t needed_durable_offset(const struct replication *replication,
+                                     const struct session *session) {
+    uint64_t offset = needed_offset(replication, session);
+    return offset > 0 || session->write_position > 0 ? (int64_t)offset : NOTHING_DURABLE;
+}
+
+/* The offset that has been reached by now. */
+static void reply_reached(struct replication *replication, struct session *session,
+                          bool is_for_logs) {
+    if (!is_for_logs) {
+        reply_integer(&session->reply,
+                      replicas_count_acked(replication, needed_offset(replication, session)));
+        return;
+    }
+    bool is_local = aof_has(log_of(replication), session->write_position);
+    reply_array(&session->reply, 2);
+    reply_integer(&session->reply, is_local);
+    reply_integer(&session->reply,
+                  replicas_count_durable(replication, needed_durable_offset(replication, session)));
+}
+
+static void answer(struct replication *replication, struct session *session, bool is_for_logs) {
+    reply_reached(replication, session, is_for_logs);
+    session_host_unblock(replication->host, session);
+}
+
+static bool is_waiting(struct replication *replication, uint64_t session_id) {
+    bool is_found = false;
+    pthread_mutex_lock(&replication->lock);
+    for (const struct waiter *waiter = replication->waiters; waiter != NULL; waiter = waiter->next)
+        is_found = is_found || waiter->session_id == session_id;
+    pthread_mutex_unlock(&replication->lock);
+    return is_found;
+}
+
+/* On the session's worker: enough replicas have the data. If the session is still in the list, that
+ * entry belongs to an earlier WAIT, which somebody else has answered. */
+static void let_go(struct replication *replication, struct session *session, bool is_for_logs) {
+    if (session == NULL || session->block != SESSION_BLOCKED_WAIT) return;
+    if (is_waiting(replication, session->id)) return;
+    answer(replication, session, is_for_logs);
+}
+
+static void enough(struct session *session, void *arg) {
+    let_go(arg, session, false);
+}
+
+static void enough_in_logs(struct session *session, void *arg) {
+    let_go(arg, session, true);
+}
+
+/* `appendonly` may have been switched off while the client waited for the local disk. */
+static void enough_in_own_log(struct session *session, void *arg) {
+    struct replication *replication = arg;
+    if (aof_is_on(log_of(replication))) {
+        let_go(replication, session, true);
+    } else if (session != NULL && session->block == SESSION_BLOCKED_WAIT &&
+               !is_waiting(replication, session->id)) {
+        reply_error(&session->reply, log_is_off_text);
+        session_host_unblock(replication->host, session);
+    }
+}
+
+static void told(struct session *session, void *arg) {
+    conclude(arg, session, true);
+}
+
+static void refused(struct session *session, void *arg) {
+    conclude(arg, session, false);
+}
+
+/* Whether as many replicas have it as were online when the wait began, and no replica that is
+ * online lacks it. The list is locked. */
+static bool are_told(const struct replication *replication, const struct waiter *waiter) {
+    uint64_t count = 0;
+    for (const struct replica *replica = replication->replicas; replica != NULL;
+         replica = replica->next) {
+        if (!replica_has(replica, 0) || replica->has_failed) continue;
+        if (!replica_has(replica, waiter->offset)) return false;
+        count++;
+    }
+    return count >= waiter->wanted;
+}
+
+/* The list is locked. */
+static bool has_enough(const struct replication *replication, const struct waiter *waiter) {
+    uint64_t count = 0;
+    if (waiter->fn != NULL) return are_told(replication, waiter);
+    if (waiter->wants_log && !aof_is_on(log_of(replication))) return true; // It gets an error.
+    for (const struct replica *replica = replication->replicas; replica != NULL;
+         replica = replica->next) {
+        count += waiter->is_for_logs ? replica_has_durable(replica, waiter->durable_offset)
+                                     : replica_has(replica, waiter->offset);
+    }
+    return count >= waiter->wanted &&
+           (!waiter->wants_log || aof_has(log_of(replication), waiter->log_position));
+}
+
+void waiters_check(struct replication *replication) {
+    struct waiter *done = NULL;
+    pthread_mutex_lock(&replication->lock);
+    struct waiter **link = &replication->waiters;
+    while (*link != NULL) {
+        struct waiter *waiter = *link;
+        if (!has_enough(replication, waiter)) {
+            link = &waiter->next;
+            continue;
+        }
+        *link = waiter->next;
+        waiter->next = done;
+        done = waiter;
+    }
+    pthread_mutex_unlock(&replication->lock);
+    while (done != NULL) {
+        struct waiter *waiter = done;
+        done = waiter->next;
+        if (waiter->fn != NULL) {
+            session_host_post(replication->host, waiter->session_id, told, waiter);
+            continue;
+        }
+        session_host_post(replication->host, waiter->session_id,
+                          waiter->wants_log     ? enough_in_own_log
+                          : waiter->is_for_logs ? enough_in_logs
+                                                : enough,
+                          replication);
+        mem_free(waiter);
+    }
+}
+
+void replication_log_synced(struct replication *replication) {
+    waiters_check(replication);
+}
+
+struct look {
+    struct replication *replication;
+    uint64_t session_id;
+};
+
+/* A client has disconnected while its command waits for replicas (replication_tell_first): until
+ * the deadline the command is still carried out. */
+static bool outlives_client(struct replication *replication, uint64_t session_id) {
+    bool is_found = false;
+    uint64_t now_ms = clock_monotonic_ms();
+    pthread_mutex_lock(&replication->lock);
+    for (const struct waiter *waiter = replication->waiters; waiter != NULL; waiter = waiter->next)
+        is_found = is_found || (waiter->session_id == session_id && waiter->fn != NULL &&
+                                now_ms < waiter->deadline_ms);
+    pthread_mutex_unlock(&replication->lock);
+    return is_found;
+}
+
+static void forget_when_gone(struct session *session, void *arg) {
+    struct look *look = arg;
+    bool is_over = session == NULL ? !outlives_client(look->replication, look->session_id)
+                                   : session->block != SESSION_BLOCKED_WAIT;
+    if (is_over) waiter_drop(take_waiter(look->replication, look->session_id));
+    mem_free(look);
+}
+
+void waiters_tick(struct replication *replication) {
+    waiters_check(replication);
+    pthread_mutex_lock(&replication->lock);
+    for (const struct waiter *waiter = replication->waiters; waiter != NULL;
+         waiter = waiter->next) {
+        struct look *look = mem_alloc(sizeof(*look));
+        *look = (struct look){replication, waiter->session_id};
+        session_host_post(replication->host, waiter->session_id, forget_when_gone, look);
+    }
+    pthread_mutex_unlock(&replication->lock);
+}
+
+static void time_is_over(struct session *session, void *arg) {
+    struct replication *replication = arg;
+    struct waiter *waiter = take_waiter(replication, session->id);
+    if (waiter != NULL && waiter->fn != NULL) {
+        conclude(waiter, session, false);
+        return;
+    }
+    bool is_for_logs = waiter != NULL && waiter->is_for_logs;
+    mem_free(waiter);
+    if (waiter == NULL) return; // It has enough: the answer is on its way.
+    answer(replication, session, is_for_logs);
+}
+
+static void list_take(struct replication *replication, struct waiter *waiter) {
+    pthread_mutex_lock(&replication->lock);
+    waiter->next = replication->waiters;
+    replication->waiters = waiter;
+    pthread_mutex_unlock(&replication->lock);
+}
+
+/* Puts the session to sleep until the waiter, which is taken, has enough. */
+static void sleep_take(struct replication *replication, struct session *session,
+                       struct waiter *waiter, int64_t timeout_ms) {
+    bool wants_replicas = waiter->wanted > 0; // Once it is in the list, any thread may answer it.
+    waiter_drop(take_waiter(replication, session->id));
+    session->block = SESSION_BLOCKED_WAIT;
+    list_take(replication, waiter);
+    session_host_block(replication->host, session,
+                       timeout_ms == 0 ? UINT64_MAX : (uint64_t)timeout_ms, time_is_over,
+                       replication);
+    if (wants_replicas) acks_ask(replication, needed_offset(replication, session));
+    waiters_check(replication); // An acknowledgement may have come in between.
+}
+
+/* -- what replicas must know first -- */
+
+struct telling {
+    struct replication *replication;
+    uint64_t timeout_ms;
+    struct waiter *waiter;
+};
+
+void replication_note_failed(struct replication *replication,
+                             bool (*has_failed)(void *arg, struct bytes node_id), void *arg) {
+    pthread_mutex_lock(&replication->lock);
+    for (struct replica *replica = replication->replicas; replica != NULL; replica = replica->next)
+        replica->has_failed = has_failed(arg, bytes_of_text(replica->node_id));
+    pthread_mutex_unlock(&replication->lock);
+}
+
+/* The replicas that have or will have the stream, and what all of them understand. */
+struct audience {
+    uint32_t count;
+    /* Those that are online. Not those that the cluster holds for failed: a hanging replica keeps
+     * its connection until repl-timeout. They are told all the same, since they may come back. */
+    uint32_t awaited;
+    bool all_know_setslot, all_know_moves, any_knows_moves, all_know_vrestore;
+};
+
+static struct audience find_audience(struct replication *replication) {
+    struct audience audience = {
+        .all_know_setslot = true, .all_know_moves = true, .all_know_vrestore = true};
+    pthread_mutex_lock(&replication->lock);
+    for (const struct replica *replica = replication->replicas; replica != NULL;
+         replica = replica->next) {
+        if (replica->state == REPLICA_GREETING || replica->state == REPLICA_DROPPED) continue;
+        if (!replica->is_rdb_only && !replica->is_channel && !replica->knows_vrestore)
+            audience.all_know_vrestore = false;
+        if (replica->is_rdb_only || replica->is_plain) continue; // Tools, which never take over.
+        audience.count++;
+        audience.awaited += replica_has(replica, 0) && !replica->has_failed;
+        audience.all_know_setslot = audience.all_know_setslot && replica->knows_setslot;
+        audience.all_know_moves = audience.all_know_moves && replica->knows_moves;
+        audience.any_knows_moves = audience.any_knows_moves || replica->knows_moves;
+    }
+    pthread_mutex_unlock(&replication->lock);
+    return audience;
+}
+
+bool replication_knows_moves(struct replication *replication) {
+    struct audience audience = find_audience(replication);
+    return audience.count > 0 && audience.all_know_moves;
+}
+
+bool replication_any_knows_moves(struct replication *replication) {
+    return find_audience(replication).any_knows_moves;
+}
+
+bool replication_all_know_vrestore(struct replication *replication) {
+    return find_audience(replication).all_know_vrestore;
+}
+
+bool replication_can_tell_slots(struct replication *replication) {
+    struct audience audience = find_audience(replication);
+    return audience.count > 0 && audience.all_know_setslot;
+}
+
+uint64_t replication_arrivals(const struct replication *replication) {
+    return atomic_load(&replication->arrivals);
+}
+
+/* The command has run, so its effects are in the stream and the session knows the offset. */
+static void wait_until_told(struct session *session, void *arg) {
+    struct telling telling = *(struct telling *)arg;
+    struct replication *replication = telling.replication;
+    struct waiter *waiter = telling.waiter;
+    mem_free(arg);
+    if (session != NULL && session->block != SESSION_BLOCKED_WAIT) {
+        waiter_drop(waiter);
+        return;
+    }
+    waiter->wanted = find_audience(replication).awaited;
+    waiter->deadline_ms =
+        telling.timeout_ms == 0 ? UINT64_MAX : clock_monotonic_ms() + telling.timeout_ms;
+    if (session != NULL) {
+        waiter->offset = needed_offset(replication, session);
+        sleep_take(replication, session, waiter, (int64_t)telling.timeout_ms);
+        return;
+    }
+    waiter->offset = journal_offset(replication->journal);
+    list_take(replication, waiter);
+    acks_ask(replication, waiter->offset);
+    waiters_check(replication);
+}
+
+void replication_tell_first(struct replication *replication, const struct session *session,
+                            uint64_t timeout_ms, replication_told *fn, void *arg) {
+    struct telling *telling = mem_alloc(sizeof(*telling));
+    struct waiter *waiter = mem_alloc_zero(sizeof(*waiter));
+    *waiter = (struct waiter){.session_id = session->id, .fn = fn, .arg = arg};
+    *telling = (struct telling){replication, timeout_ms, waiter};
+    session_host_post(replication->host, session->id, wait_until_told, telling);
+}
+
+/* Tells a waiter of replication_tell_first that the replicas will not have what it waits for. */
+static void waiter_refuse_telling(struct replication *replication, struct waiter *waiter) {
+    session_host_post(replication->host, waiter->session_id, refused, waiter);
+}
+
+void replication_command_wait(struct command_context *context) {
+    struct replication *replication = context_modules(context)->replication;
+    struct session *session = context->session;
+    int64_t wanted = 0;
+    int64_t timeout_ms = 0;
+    if (atomic_load(&replication->is_replica)) {
+        reply_error(context->reply,
+                    "ERR WAIT cannot be used with replica instances. Please also note that since "
+                    "Redis 4.0 if a replica is configured to be writable (which is not the "
+                    "default) writes to replicas are just local and are not propagated.");
+        return;
+    }
+    if (!context_integer(context, 1, &wanted, NULL)) return;
+    if (!context_timeout_ms(context, 2, &timeout_ms)) return;
+    uint32_t count = replicas_count_acked(replication, needed_offset(replication, session));
+    if (wanted <= (int64_t)count || context->in_transaction) {
+        reply_integer(context->reply, count);
+        return;
+    }
+    struct waiter *waiter = mem_alloc_zero(sizeof(*waiter));
+    *waiter = (struct waiter){.session_id = session->id,
+                              .offset = needed_offset(replication, session),
+                              .wanted = (uint64_t)wanted};
+    sleep_take(replication, session, waiter, timeout_ms);
+}
+
+void replication_command_waitaof(struct command_context *context) {
+    struct replication *replication = context_modules(context)->replication;
+    struct session *session = context->session;
+    int64_t is_local = 0;
+    int64_t wanted = 0;
+    int64_t timeout_ms = 0;
+    if (!context_integer_in(context, 1, 0, 1, &is_local, NULL) ||
+        !context_integer_in(context, 2, 0, INT64_MAX, &wanted,
+                            "ERR value is out of range, must be positive") ||
+        !context_timeout_ms(context, 3, &timeout_ms))
+        return;
+    if (atomic_load(&replication->is_replica)) {
+        reply_error(context->reply,
+                    "ERR WAITAOF cannot be used with replica instances. Please also note that "
+                    "writes to replicas are just local and are not propagated.");
+        return;
+    }
+    if (is_local == 1 && !aof_is_on(log_of(replication))) {
+        reply_error(context->reply, log_is_off_text);
+        return;
+    }
+    bool is_durable = aof_has(log_of(replication), session->write_position);
+    bool is_enough = (is_local == 0 || is_durable) &&
+                     wanted <= (int64_t)replicas_count_durable(
+                                   replication, needed_durable_offset(replication, session));
+    if (is_enough || context->in_transaction) {
+        reply_reached(replication, session, true);
+        return;
+    }
+    struct waiter *waiter = mem_alloc_zero(sizeof(*waiter));
+    *waiter = (struct waiter){.session_id = session->id,
+                              .wanted = (uint64_t)wanted,
+                              .is_for_logs = true,
+                              .durable_offset = needed_durable_offset(replication, session),
+                              .wants_log = is_local == 1,
+                              .log_position = session->write_position};
+    sleep_take(replication, session, waiter, timeout_ms);
+}
+
+static void refuse_waiter(struct session *session, void *arg) {
+    if (session == NULL || session->block != SESSION_BLOCKED_WAIT) return;
+    reply_error(&session->reply, "UNBLOCKED force unblock from blocking operation, instance state "
+                                 "changed (master -> replica?)");
+    session->close_after_reply = true;
+    session_host_unblock(arg, session);
+}
+
+void waiters_refuse_all(struct replication *replication) {
+    pthread_mutex_lock(&replication->lock);
+    struct waiter *waiters = replication->waiters;
+    replication->waiters = NULL;
+    pthread_mutex_unlock(&replication->lock);
+    while (waiters != NULL) {
+        struct waiter *waiter = waiters;
+        waiters = waiter->next;
+        if (waiter->fn != NULL) {
+            waiter_refuse_telling(replication, waiter);
+            continue;
+        }
+        session_host_post(replication->host, waiter->session_id, refuse_waiter, replication->host);
+        mem_free(waiter);
+    }
+}

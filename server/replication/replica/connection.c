@@ -1,0 +1,108 @@
+/* Opens and drops the connections to the primary, and keeps the state of the link. Worker 0. */
+#include "server/base/clock.h"
+#include "server/base/log.h"
+#include "server/dispatch/session/transaction.h"
+#include "server/replication/primary/primary_internal.h"
+#include "server/replication/replica/replica_internal.h"
+
+enum {
+    GREETING_MAX = 128 << 10, /* Limit for an answer in the handshake: INFO lists all replicas. */
+};
+
+void primary_link_set_state(struct replication *replication, enum link_state state) {
+    atomic_store(&replication->primary.state, state);
+    replication_update_admission(replication);
+}
+
+enum link_state primary_link_state(const struct replication *replication) {
+    return (enum link_state)atomic_load(&replication->primary.state);
+}
+
+bool primary_link_is_stale(const struct primary_link *primary) {
+    return primary->link_generation != primary->generation;
+}
+
+struct resp_client *primary_link_connect(struct replication *replication,
+                                         const struct resp_client_events *events) {
+    const struct tls_options *tls = &replication->made_of.network->tls;
+    const struct resp_client_options options = {
+        .link = {.certificates = tls->encrypts_replication ? tls->certificates : NULL,
+                 .bind_source = replication->made_of.network->bind_source,
+                 .receive_max = SIZE_MAX / 2,
+                 .keepalive_s = (int)replication->made_of.network->keepalive_s,
+                 .no_delay = true,
+                 .account = LEDGER_REPLICATION},
+        .reply_max = GREETING_MAX,
+    };
+    return resp_client_connect(replication->loop, replication->target.host,
+                               replication->target.port, &options, events, replication);
+}
+
+/* By default the encrypted port, if the connection to the primary is encrypted. */
+uint64_t primary_link_own_port(const struct replication *replication) {
+    const struct network_options *network = replication->made_of.network;
+    if (replication->options->announce_port != 0) return replication->options->announce_port;
+    bool is_encrypted = network->tls.encrypts_replication && network->tls.port != 0;
+    return is_encrypted ? network->tls.port : network_first_port(network);
+}
+
+void primary_link_login(struct replication *replication, struct resp_client *client,
+                        resp_client_answer *answer) {
+    const struct resp_login login = {.user = replication->options->primary_user,
+                                     .password = buffer_view(&replication->options->primary_auth)};
+    resp_client_login(client, &login, answer, replication);
+}
+
+void primary_link_close(struct primary_link *primary) {
+    struct link *link = primary->link;
+    struct resp_client *greeter = primary->greeter;
+    primary->link = NULL;
+    primary->greeter = NULL;
+    if (greeter != NULL) {
+        resp_client_close(greeter);
+    } else {
+        link_close(link);
+    }
+}
+
+void primary_channel_close(struct primary_link *primary) {
+    struct primary_channel *channel = &primary->channel;
+    if (channel->greeter != NULL) {
+        resp_client_close(channel->greeter);
+    } else {
+        link_close(channel->link);
+    }
+    *channel = (struct primary_channel){.failures = channel->failures};
+}
+
+void primary_link_tell_changed(const struct replication *replication) {
+    if (replication->link_changed != NULL) replication->link_changed(replication->link_changed_arg);
+}
+
+void primary_link_clean_up(struct replication *replication, bool forgets_history) {
+    struct primary_link *primary = &replication->primary;
+    enum link_state state = primary_link_state(replication);
+    receive_abort(replication);
+    primary_channel_close(primary);
+    catch_up_clear(replication);
+    primary->waits_for_log = false; // The next connection is read until it has to wait, too.
+    if (primary->session.kind == SESSION_PRIMARY) {
+        // An open MULTI is dropped; its commands are sent again when the replica continues.
+        transaction_discard(&primary->session);
+        network_unregister_session(replication->network, &primary->session);
+        replication->stream_database = (int)primary->session.db;
+        primary->session.kind = SESSION_NORMAL;
+        if (primary->is_plain) forgets_history = true;
+        if (!forgets_history) log_notice("Caching the disconnected master state.");
+    }
+    if (forgets_history) replication->has_history = false;
+    if (state == LINK_CONNECTED) atomic_store(&primary->lost_ms, clock_monotonic_ms());
+    primary_link_set_state(replication,
+                           atomic_load(&replication->is_replica) ? LINK_DUE : LINK_NONE);
+    if (state == LINK_CONNECTED) primary_link_tell_changed(replication);
+}
+
+void primary_link_drop(struct replication *replication, bool forgets_history) {
+    primary_link_close(&replication->primary);
+    primary_link_clean_up(replication, forgets_history);
+}

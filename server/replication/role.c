@@ -1,0 +1,157 @@
+/* The node's role: which primary it follows, and what the cluster knows and decides about that. */
+#include <stdio.h>
+#include <string.h>
+
+#include "server/aof/aof.h"
+#include "server/base/clock.h"
+#include "server/base/log.h"
+#include "server/dispatch/module.h"
+#include "server/dispatch/session/blocking.h"
+#include "server/replication/lost_found/lost_found_internal.h"
+#include "server/replication/primary/primary_internal.h"
+#include "server/replication/replica/replica_internal.h"
+
+/* Nobody writes here any more, so clients would wait for keys in vain. Readers that have sent
+ * READONLY stay; the others get a redirection to the primary if they understand it. */
+static bool refuse_key_waiter(void *arg, struct command_context *context, uint32_t flags,
+                              const struct key *keys, uint32_t key_count) {
+    const struct replication *replication = arg;
+    (void)keys;
+    (void)key_count;
+    if (context->session->is_readonly && (flags & COMMAND_WRITE) == 0) return false;
+    if (context->session->takes_redirects) {
+        char address[300];
+        replication_primary_address(replication, address, sizeof(address));
+        reply_error_format(context->reply, "REDIRECT %s", address);
+        return true;
+    }
+    reply_error(context->reply, "UNBLOCKED force unblock from blocking operation, instance state "
+                                "changed (master -> replica?)");
+    context->session->close_after_reply = true;
+    return true;
+}
+
+void replication_release_blocked(struct replication *replication) {
+    ASSERT_PARKED();
+    if (!atomic_load(&replication->is_replica) || replication->worker == NULL ||
+        atomic_load(&replication->failover.state) != FAILOVER_NONE)
+        return;
+    waiters_refuse_all(replication);
+    // A cluster redirects its blocked clients when it has updated its routes.
+    if (replication->made_of.modules->cluster == NULL)
+        blocking_refuse(replication->worker, refuse_key_waiter, replication);
+}
+
+void replication_set_role(struct replication *replication, bool is_replica) {
+    acks_change_role(replication, is_replica);
+    atomic_store(&replication->is_replica, is_replica);
+    // For CONFIG REWRITE. In a cluster the role is in nodes.conf, and `replicaof` stops the start.
+    if (replication->made_of.modules->cluster == NULL)
+        replication->options->target = replication->target;
+    pthread_mutex_lock(&replication->lock); // The bus thread is not parked.
+    replication->has_asked = false;         // Offsets may begin anew.
+    pthread_mutex_unlock(&replication->lock);
+    replication->last_replica_ms = clock_monotonic_ms(); // repl-backlog-ttl counts from here.
+    log_set_role(is_replica ? LOG_ROLE_REPLICA : LOG_ROLE_PRIMARY);
+    replication_update_admission(replication);
+    replication_release_blocked(replication);
+    modules_role_changed(replication->made_of.modules);
+}
+
+void replication_follow(struct replication *replication, const char *ip, uint16_t port,
+                        bool full_resync) {
+    ASSERT_PARKED();
+    struct replication_target *target = &replication->target;
+    bool is_replica = atomic_load(&replication->is_replica);
+    bool is_same = is_replica && target->port == port && strcmp(target->host, ip) == 0;
+    if (is_same && !full_resync) return;
+    if (is_replica) {
+        primary_link_finish_batch(replication);
+    } else {
+        replication->stream_database = journal_database(replication->journal);
+        own_writes_note_demotion(replication);
+        log_notice("Before turning into a replica, using my own master parameters to synthesize a "
+                   "cached master: I may be able to synchronize with the new master with just a "
+                   "partial transfer.");
+    }
+    snprintf(target->host, sizeof(target->host), "%s", ip);
+    target->port = port;
+    if (full_resync) replication->has_history = false;
+    atomic_store(&replication->primary.was_up, false);
+    replication_set_role(replication, true);
+    primary_link_retarget(replication);
+    log_notice("Connecting to MASTER %s:%u", target->host, target->port);
+}
+
+void replication_promote(struct replication *replication) {
+    ASSERT_PARKED();
+    if (!atomic_load(&replication->is_replica)) return;
+    primary_link_finish_batch(replication);
+    replication->target = (struct replication_target){.host = ""};
+    replication->has_history = true;
+    if (!own_writes_are_unsaved(replication)) { // The data came from another server.
+        replication->confirmed_offset = journal_offset(replication->journal);
+        replication->has_confirmed = true;
+    }
+    own_writes_forget(replication);
+    replication->log_history.can_continue = false;
+    // A replica that has restarted from its files, and never connected, has no backlog yet.
+    if (journal_offset(replication->journal) > 0 || replication_has_data(replication))
+        journal_open_backlog(replication->journal);
+    replication_branch_history(replication, NULL);
+    journal_forget_database(replication->journal);
+    replicas_drop_all(replication, "this node was promoted and has a new replication id");
+    replication_set_role(replication, false);
+    primary_link_retarget(replication);
+    atomic_store(&replication->primary.lost_ms, 0);
+    log_notice("MASTER MODE enabled");
+    // The data in memory is all that is left, while the append-only file still has what was
+    // deleted.
+    if (atomic_exchange(&replication->data_are_incomplete, false))
+        aof_begin_anew(replication->made_of.modules->aof, false);
+    log_history_note(replication);
+}
+
+void replication_prove_primary(struct replication *replication, uint64_t mono_ms, bool is_gone) {
+    atomic_store(&replication->primary.proven_ms, mono_ms);
+    atomic_store(&replication->primary.is_gone, is_gone);
+}
+
+void replication_begin_decision(struct replication *replication) {
+    pthread_mutex_lock(&replication->deciding);
+}
+
+void replication_end_decision(struct replication *replication, bool is_primary) {
+    replication->is_decided_primary = is_primary;
+    pthread_mutex_unlock(&replication->deciding);
+}
+
+void replication_refuse_replicas(struct replication *replication, bool is_refusing) {
+    atomic_store(&replication->refuses_replicas, is_refusing);
+}
+
+void replication_expect_replicas(struct replication *replication, uint32_t count) {
+    atomic_store(&replication->expected_count, count);
+}
+
+void replication_on_link_changed(struct replication *replication, void (*changed)(void *arg),
+                                 void *arg) {
+    replication->link_changed = changed;
+    replication->link_changed_arg = arg;
+}
+
+void replication_facts_read(const struct replication *replication, struct replication_facts *out) {
+    // Before the offset: after the end of the connection it is final.
+    int state = atomic_load(&replication->primary.state);
+    *out = (struct replication_facts){
+        .offset = journal_offset(replication->journal),
+        .replicates = atomic_load(&replication->is_replica),
+        .primary_link_up = state == LINK_CONNECTED,
+        .primary_was_up = atomic_load(&replication->primary.was_up),
+        .primary_heard_mono_ms = atomic_load(&replication->primary.heard_ms),
+        .data_are_incomplete = atomic_load(&replication->data_are_incomplete),
+        .awaits_proof_mono_ms = atomic_load(&replication->primary.awaits_proof_ms),
+    };
+    // After the offset, which must not be of a later stream.
+    out->stream_number = atomic_load(&replication->primary.stream_number);
+}
