@@ -21,7 +21,7 @@ static void set_state(struct replication *replication, enum failover_state state
 static void failover_end(struct replication *replication) {
     set_state(replication, FAILOVER_NONE);
     replication_release_blocked(replication);
-    struct dispatcher *dispatcher = replication->made_of.modules->dispatcher;
+    struct dispatcher *dispatcher = replication->modules->dispatcher;
     dispatcher_unpause(dispatcher, PAUSE_BY_FAILOVER);
     // A sentinel pauses writes for longer: it closes these connections, which is better than
     // READONLY.
@@ -62,7 +62,7 @@ static bool is_same_host(const char *a, const char *b) {
 }
 
 static bool is_target(const struct failover *failover, const struct replica *replica) {
-    const char *ip = replica->announced_ip[0] != '\0' ? replica->announced_ip : replica->ip;
+    const char *ip = replica_ip(replica);
     return failover->port != 0 && replica->port == failover->port &&
            is_same_host(ip, failover->host);
 }
@@ -80,8 +80,7 @@ static bool find_heir(struct replication *replication, bool is_forced) {
         if (!is_forced && !has_everything) continue;
         is_found = true;
         if (failover->has_target) continue;
-        snprintf(failover->host, sizeof(failover->host), "%s",
-                 replica->announced_ip[0] != '\0' ? replica->announced_ip : replica->ip);
+        snprintf(failover->host, sizeof(failover->host), "%s", replica_ip(replica));
         failover->port = replica->port;
     }
     pthread_mutex_unlock(&replication->lock);

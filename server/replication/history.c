@@ -28,7 +28,7 @@ void log_history_forget_loaded(struct replication *replication) {
     replication->log_history.can_continue = false;
 }
 
-static void no_second_history(struct replication *replication) {
+void replication_clear_second_id(struct replication *replication) {
     memset(replication->second_id, '0', REPLICATION_ID_LEN);
     replication->second_id[REPLICATION_ID_LEN] = '\0';
     replication->second_offset = -1;
@@ -38,7 +38,7 @@ void replication_new_history(struct replication *replication) {
     ASSERT_PARKED();
     rng_hex(&replication->rng, replication->id, REPLICATION_ID_LEN);
     replication->id[REPLICATION_ID_LEN] = '\0';
-    no_second_history(replication);
+    replication_clear_second_id(replication);
     replication->confirmed_offset = 0;
     replication->has_confirmed = false;
 }
@@ -99,14 +99,22 @@ void replication_begin_history_at(struct replication *replication, uint64_t offs
 
 bool replication_has_data(const struct replication *replication) {
     ASSERT_PARKED();
-    const struct scripts *scripts = replication->made_of.modules->scripts;
-    return !databases_are_empty(replication->made_of.databases) ||
+    const struct scripts *scripts = replication->modules->scripts;
+    return !databases_are_empty(replication->modules->databases) ||
            (libraries_count(scripts_libraries(scripts)) > 0 &&
             !scripts_have_shared_libraries(scripts));
 }
 
+uint64_t replication_key_count(const struct replication *replication) {
+    const struct databases *databases = replication->modules->databases;
+    uint64_t count = 0;
+    DATABASES_EACH (databases, db)
+        count += databases_key_count(databases, db);
+    return count;
+}
+
 uint64_t replication_own_count(const struct replication *replication) {
-    const struct databases *databases = replication->made_of.databases;
+    const struct databases *databases = replication->modules->databases;
     uint64_t count = 0;
     DATABASES_EACH (databases, db)
         count += databases_own_count(databases, db);

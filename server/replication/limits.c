@@ -4,17 +4,17 @@
 #include "server/replication/replication_internal.h"
 
 bool replication_removes_sync_files(const struct replication *replication) {
-    const struct command_modules *modules = replication->made_of.modules;
+    const struct command_modules *modules = replication->modules;
     return replication->options->removes_sync_files && !aof_is_on(modules->aof) &&
            !snapshot_wants_save(modules->snapshotter);
 }
 
 const struct output_limit *replication_output_limit(const struct replication *replication) {
-    return &replication->made_of.network->output_limits[1];
+    return &replication->modules->settings.network->output_limits[1];
 }
 
 uint64_t replication_memory_limit(const struct replication *replication) {
-    uint64_t bytes = replication->made_of.modules->settings.types->memory.container_bytes;
+    uint64_t bytes = replication->modules->settings.types->memory.container_bytes;
     return bytes > 0 ? bytes : replication->machine_bytes;
 }
 

@@ -13,12 +13,12 @@
 #include "server/replication/replication_internal.h"
 
 static struct aof *log_of(const struct replication *replication) {
-    return replication->made_of.modules->aof;
+    return replication->modules->aof;
 }
 
 static uint64_t count_changes(const struct replication *replication) {
     struct dispatch_stats stats;
-    dispatcher_stats(replication->made_of.modules->dispatcher, &stats);
+    dispatcher_stats(replication->modules->dispatcher, &stats);
     return stats.changes;
 }
 
@@ -67,12 +67,4 @@ void log_history_tick(struct replication *replication) {
     dispatch_exclusive_begin(replication->worker);
     log_history_note(replication);
     dispatch_exclusive_end(replication->worker);
-}
-
-void replication_stop(struct replication *replication) {
-    if (replication == NULL || replication->timer == NULL) return; // It has not started.
-    atomic_store(&replication->is_stopped, true);
-    exclusive_begin(replication->made_of.exclusive, NULL);
-    log_history_note(replication);
-    exclusive_end(replication->made_of.exclusive, NULL);
 }

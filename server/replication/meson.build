@@ -1,7 +1,7 @@
 replication_lib = static_library(
   'replication',
   'failover.c', 'history.c', 'limits.c', 'log_history.c', 'replication.c', 'replication_commands.c', 'replication_info.c',
-  'replication_metrics.c', 'replication_module.c', 'replication_options.c', 'role.c',
+  'replication_metrics.c', 'replication_options.c', 'role.c',
   'primary/acks.c', 'primary/confirmation.c', 'primary/feed.c', 'primary/full_sync.c', 'primary/replica_channel.c',
   'primary/replica_kinds.c', 'primary/replica_list.c', 'primary/screen.c', 'primary/shutdown.c', 'primary/wait.c',
   'replica/catch_up.c', 'replica/connection.c', 'replica/handshake.c', 'replica/input.c', 'replica/loader.c',

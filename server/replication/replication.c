@@ -1,12 +1,16 @@
 /* The life of the module, and its timers. */
 #include "server/replication/replication.h"
 
+#include <stdio.h>
+
+#include "server/aof/aof.h"
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/memory_limit.h"
+#include "server/dispatch/module.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/replication/replica/replica_internal.h"
 
@@ -16,7 +20,7 @@
  * replicas of a replica get the PING of the first primary. */
 static void ping_replicas(struct replication *replication, uint64_t now_ms) {
     if (atomic_load(&replication->is_replica) || replicas_count(replication) == 0) return;
-    if (dispatcher_writes_paused(replication->made_of.modules->dispatcher)) return;
+    if (dispatcher_writes_paused(replication->modules->dispatcher)) return;
     if (now_ms - replication->pinged_ms < replication->options->ping_period_s * SECOND_MS) return;
     replication->pinged_ms = now_ms;
     journal_append_raw(replication->journal, BYTES_LITERAL("*1\r\n$4\r\nping\r\n"));
@@ -58,7 +62,7 @@ static bool is_busy(struct replication *replication) {
                        atomic_load(&replication->primary.is_gone));
     return must_close || (state != LINK_NONE && state != LINK_CONNECTED) ||
            atomic_load(&replication->failover.state) == FAILOVER_WAITING ||
-           atomic_load(&dispatcher_acks(replication->made_of.modules->dispatcher)->is_on) ||
+           atomic_load(&dispatcher_acks(replication->modules->dispatcher)->is_on) ||
            full_sync_is_due(replication);
 }
 
@@ -82,7 +86,8 @@ static void resume_ticks(void *arg) {
     loop_timer_start(replication->tick_timer, 0, 0);
 }
 
-uint64_t replication_wake_if_busy(struct command_modules *modules) {
+/* Resumes the ticks of replication when there is work for them. As struct module_task. */
+static uint64_t wake_if_busy(struct command_modules *modules) {
     struct replication *replication = modules->replication;
     if (atomic_load(&replication->is_quiet) && is_busy(replication) &&
         atomic_exchange(&replication->is_quiet, false))
@@ -126,13 +131,22 @@ bool replication_apply_options(void *context, struct config_change *change) {
 
 /* -- life -- */
 
-struct replication *replication_create(const struct replication_create_options *options) {
+/* Clients may wait for that (WAITAOF). */
+static void aof_synced(void *replication) {
+    waiters_check(replication);
+}
+
+static bool create(struct command_modules *modules, struct start_error *error) {
+    if (modules->settings.replication->confirms_writes && !modules->is_cluster) {
+        snprintf(error->text, sizeof(error->text), "confirm-writes: %s", NO_IN_SYNC_SET_TEXT);
+        return false;
+    }
     struct replication *replication = mem_alloc_zero(sizeof(*replication));
-    replication->made_of = *options;
-    replication->options = options->options;
-    replication->journal = options->modules->journal;
-    replication->network = options->modules->network;
-    replication->host = options->modules->host;
+    replication->modules = modules;
+    replication->options = modules->settings.replication;
+    replication->journal = modules->journal;
+    replication->network = modules->network;
+    replication->host = modules->host;
     replication->loop = network_loop(replication->network, 0);
     replication->worker = network_dispatch_worker(replication->network, 0);
     replication->stream_database = NO_DATABASE;
@@ -146,14 +160,20 @@ struct replication *replication_create(const struct replication_create_options *
     replication_new_history(replication);
     primary_link_init(replication);
     replication->primary.psync_answered = failover_answered;
-    confirmation_init(replication);
+    replication->confirmation.limit_offset = UINT64_MAX;
     acks_init(replication);
     journal_set_wake(replication->journal, replicas_wake, replication);
     apply_options(replication);
-    return replication;
+    modules->replication = replication;
+    dispatcher_hooks(modules->dispatcher)->primary_address = replication_primary_address;
+    // Passes and saves carry the history with them.
+    snapshot_set_history(modules->snapshotter, replication_read_history, modules->replication);
+    aof_on_synced(modules->aof, aof_synced, modules->replication);
+    return true;
 }
 
-void replication_start(struct replication *replication) {
+static bool start(struct command_modules *modules, struct start_error *error UNUSED) {
+    struct replication *replication = modules->replication;
     const struct replication_target *wanted = &replication->options->target;
     replication->last_replica_ms = clock_monotonic_ms();
     acks_start(replication);
@@ -162,16 +182,27 @@ void replication_start(struct replication *replication) {
     loop_timer_start(replication->tick_timer, TICK_MS, 0);
     replication->timer = loop_timer_create(replication->loop, on_second, replication);
     loop_timer_start(replication->timer, SECOND_MS, SECOND_MS);
+    return true;
 }
 
-void replication_destroy(struct replication *replication) {
+static void stop(struct command_modules *modules) {
+    struct replication *replication = modules->replication;
+    if (replication == NULL || replication->timer == NULL) return; // It has not started.
+    atomic_store(&replication->is_stopped, true);
+    exclusive_begin(replication->modules->exclusive, NULL);
+    log_history_note(replication);
+    exclusive_end(replication->modules->exclusive, NULL);
+}
+
+static void destroy(struct command_modules *modules) {
+    struct replication *replication = modules->replication;
     if (replication == NULL) return;
     journal_set_wake(replication->journal, NULL, NULL);
     loop_timer_destroy(replication->timer);
     loop_timer_destroy(replication->tick_timer);
     primary_link_deinit(replication);
-    full_sync_deinit(replication);
-    confirmation_deinit(replication);
+    full_sync_forget_file(replication);
+    mem_free(replication->confirmation.links);
     while (replication->waiters != NULL) {
         struct waiter *waiter = replication->waiters;
         replication->waiters = waiter->next;
@@ -183,3 +214,55 @@ void replication_destroy(struct replication *replication) {
     pthread_mutex_destroy(&replication->lock);
     mem_free(replication);
 }
+
+static void reset_statistics(const struct command_modules *modules) {
+    struct replication_stats *stats = &modules->replication->stats;
+    atomic_store(&stats->input_bytes, 0);
+    atomic_store(&stats->output_bytes, 0);
+    atomic_store(&stats->sync_full, 0);
+    atomic_store(&stats->sync_partial_ok, 0);
+    atomic_store(&stats->sync_partial_err, 0);
+}
+
+static const char *unready(const struct command_modules *modules) {
+    bool is_in_sync = !atomic_load(&modules->replication->is_replica) ||
+                      atomic_load(&modules->replication->primary.state) == LINK_CONNECTED;
+    return is_in_sync ? NULL : "the replica is not in sync with its primary";
+}
+
+static const struct module_options options[] = {
+    {
+        .title = "Replication",
+        .rows = replication_option_rows,
+        .count = &replication_option_count,
+        .settings = MODULE_SETTINGS(replication),
+        .apply = replication_apply_options,
+    },
+    {.rows = NULL},
+};
+
+static const struct module_metrics metrics[] = {
+    {replication_metrics, MODULE_STATE(replication)},
+    {.groups = NULL},
+};
+
+static const struct module_task tasks[] = {
+    {.period_ms = 100, .run = wake_if_busy},
+    {.run = NULL},
+};
+
+const struct module replication_module = {
+    .name = "replication",
+    .settings = MODULE_SETTINGS(replication),
+    .settings_size = sizeof(struct replication_options),
+    .options = options,
+    .commands = (const struct command *const[]){replication_commands, NULL},
+    .metrics = metrics,
+    .tasks = tasks,
+    .create = create,
+    .start = start,
+    .stop = stop,
+    .destroy = destroy,
+    .reset_statistics = reset_statistics,
+    .unready = unready,
+};

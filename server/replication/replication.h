@@ -98,23 +98,8 @@ extern const struct module replication_module;
 /* REPLICAOF, SLAVEOF, ROLE, PSYNC, SYNC, REPLCONF, WAIT, WAITAOF, FAILOVER. */
 extern const struct command replication_commands[];
 
-/* More of the append-only file is on disk, so clients of WAITAOF may continue. Any thread. */
-void replication_log_synced(struct replication *replication);
-
-struct replication_create_options {
-    struct replication_options *options;
-    const struct network_options *network;
-    struct command_modules *modules; /* Journal, network, snapshotter and dispatcher are there. */
-    struct databases *databases;
-    struct exclusive *exclusive;
-};
-
-struct replication *replication_create(const struct replication_create_options *options);
-/* To be called when no worker runs any more. NULL is allowed. */
-void replication_destroy(struct replication *replication);
-
 /* Takes over the history that a dump file carried (spec 9): as the place to continue from when this
- * node is going to follow a primary, else as second id. Before replication_start. */
+ * node is going to follow a primary, else as second id. Before the module starts. */
 void replication_restore(struct replication *replication, const struct snapshot_replication *from,
                          bool will_follow);
 
@@ -124,15 +109,6 @@ void replication_restore_from_log(struct replication *replication, bool will_fol
 /* After either: gives the loaded data a history that no other server can continue. Everything is
  * parked. */
 void replication_begin_history_at(struct replication *replication, uint64_t offset);
-
-/* No worker runs any more: notes in the append-only file where it ends. */
-void replication_stop(struct replication *replication);
-
-/* Starts the timers and follows the configured primary. Before the workers run. */
-void replication_start(struct replication *replication);
-
-/* Resumes the ticks of replication when there is work for them. As struct module_task. */
-uint64_t replication_wake_if_busy(struct command_modules *modules);
 
 /* For the snapshotter: the history at the moment a pass begins. Everything parked. */
 void replication_read_history(void *replication, struct snapshot_replication *out);
@@ -152,10 +128,6 @@ struct replication_traffic {
     uint64_t output_bytes;
 };
 struct replication_traffic replication_traffic(const struct replication *replication);
-void replication_reset_stats(struct replication *replication);
-
-/* True for a primary, and for a replica that follows its primary's stream. Any thread. */
-bool replication_is_in_sync(const struct replication *replication);
 
 /* For a shutdown, with writes paused. Remembers the current offset as what the replicas must have,
  * and asks them for an acknowledgement. Everything is parked. */

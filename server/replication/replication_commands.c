@@ -91,13 +91,11 @@ static const char *refusal(const struct command_context *context) {
 static struct journal_reader *open_history(struct replica *replica, struct bytes id,
                                            int64_t offset) {
     struct replication *replication = replica->replication;
-    char name[256];
     bool is_mine = bytes_equal_text_nocase(id, replication->id);
     bool is_second = bytes_equal_text_nocase(id, replication->second_id);
     if (!is_mine && (!is_second || offset > replication->second_offset)) {
         if (id.len > 0 && id.data[0] == '?') {
-            log_notice("Full resync requested by replica %s",
-                       replica_name(replica, name, sizeof(name)));
+            log_notice("Full resync requested by replica %s", replica_name(replica).text);
         } else if (!is_second) {
             log_notice("Partial resynchronization not accepted: Replication ID mismatch (Replica "
                        "asked for '%.*s', my replication IDs are '%s' and '%s')",
@@ -113,7 +111,7 @@ static struct journal_reader *open_history(struct replica *replica, struct bytes
     if (offset >= 1 && !replica_may_continue(replica, (uint64_t)offset - 1)) {
         log_notice("Partial resynchronization not accepted: the backlog has a command that replica "
                    "%s may lack",
-                   replica_name(replica, name, sizeof(name)));
+                   replica_name(replica).text);
         return NULL;
     }
     struct journal_reader *reader =
@@ -121,7 +119,7 @@ static struct journal_reader *open_history(struct replica *replica, struct bytes
     if (reader == NULL) {
         log_notice("Unable to partial resync with replica %s for lack of backlog (Replica request "
                    "was: %lld).",
-                   replica_name(replica, name, sizeof(name)), (long long)offset);
+                   replica_name(replica).text, (long long)offset);
     }
     return reader;
 }
@@ -155,7 +153,6 @@ static void replication_command_psync(struct command_context *context) {
         return;
     }
     struct replica *replica = replica_of(context);
-    char name[256];
     replica->is_plain = is_sync;
     if (replica->is_channel) {
         if (replica_channel_join(replica)) {
@@ -165,11 +162,11 @@ static void replication_command_psync(struct command_context *context) {
         }
         return;
     }
-    log_notice("Replica %s asks for synchronization", replica_name(replica, name, sizeof(name)));
+    log_notice("Replica %s asks for synchronization", replica_name(replica).text);
     if (replication->options->gathers_writes) network_gather_writes(session);
     text = replica_refusal(replica);
     if (text != NULL) {
-        log_warning("Replica %s is not synchronised: %s", name, text);
+        log_warning("Replica %s is not synchronised: %s", replica_name(replica).text, text);
         reply_error(context->reply, text);
         return;
     }
@@ -180,7 +177,8 @@ static void replication_command_psync(struct command_context *context) {
         if (reader != NULL) {
             log_notice("Partial resynchronization request from %s accepted. Sending %llu bytes of "
                        "backlog starting from offset %lld.",
-                       name, (unsigned long long)journal_reader_lag(reader), (long long)offset);
+                       replica_name(replica).text, (unsigned long long)journal_reader_lag(reader),
+                       (long long)offset);
             replica_serve_partial(replica, reader);
             return;
         }

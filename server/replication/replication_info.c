@@ -12,20 +12,6 @@ struct replication_traffic replication_traffic(const struct replication *replica
                                         atomic_load(&replication->stats.output_bytes)};
 }
 
-bool replication_is_in_sync(const struct replication *replication) {
-    return !atomic_load(&replication->is_replica) ||
-           atomic_load(&replication->primary.state) == LINK_CONNECTED;
-}
-
-void replication_reset_stats(struct replication *replication) {
-    struct replication_stats *stats = &replication->stats;
-    atomic_store(&stats->input_bytes, 0);
-    atomic_store(&stats->output_bytes, 0);
-    atomic_store(&stats->sync_full, 0);
-    atomic_store(&stats->sync_partial_ok, 0);
-    atomic_store(&stats->sync_partial_err, 0);
-}
-
 struct replication_memory replication_memory(struct replication *replication) {
     struct journal_backlog journal;
     journal_backlog_read(replication->journal, &journal);
@@ -83,12 +69,10 @@ void replication_command_role(struct command_context *context) {
     size_t mark = reply_begin(reply);
     size_t count = 0;
     pthread_mutex_lock(&replication->lock);
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         if (replica->state != REPLICA_ONLINE) continue;
         reply_array(reply, 3);
-        reply_bulk_text(reply,
-                        replica->announced_ip[0] != '\0' ? replica->announced_ip : replica->ip);
+        reply_bulk_text(reply, replica_ip(replica));
         reply_bulk_integer(reply, replica->port);
         reply_bulk_integer(reply, (int64_t)replica->ack_offset);
         count++;

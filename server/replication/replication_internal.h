@@ -145,7 +145,6 @@ struct primary_link {
     _Atomic uint64_t proven_ms;       /* See replication_prove_primary. */
     _Atomic uint64_t awaits_proof_ms; /* connected_ms while a snapshot waits for this; 0: no. */
     _Atomic uint64_t stream_number;   /* Grows whenever a stream begins. */
-    uint64_t input_bytes;
 };
 
 enum failover_state { FAILOVER_NONE, FAILOVER_WAITING, FAILOVER_HANDING_OVER };
@@ -234,7 +233,7 @@ struct sync_file {
 };
 
 struct replication {
-    struct replication_create_options made_of;
+    struct command_modules *modules;
     struct replication_options *options;
     struct journal *journal;
     struct network *network;
@@ -326,6 +325,8 @@ uint64_t replicas_configured_lag_max(const struct replication *replication);
 
 /* A new history: fresh id, no second one. Everything parked. */
 void replication_new_history(struct replication *replication);
+void replication_clear_second_id(struct replication *replication);
+uint64_t replication_key_count(const struct replication *replication);
 /* How many keys have deadlines that clients of this writable replica have set: its primary doesn't
  * know of them. */
 uint64_t replication_own_count(const struct replication *replication);

@@ -215,14 +215,12 @@ static void read_replicas(void *state, struct metric_samples *out) {
     uint64_t now_ms = clock_monotonic_ms();
     unsigned index = 0;
     pthread_mutex_lock(&replication->lock);
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         if (!replica_is_listed(replica)) continue;
         char label[16];
         snprintf(label, sizeof(label), "%u", index++);
         struct replica_sample *sample = metric_samples_add(out, label);
-        snprintf(sample->ip, sizeof(sample->ip), "%s",
-                 replica->announced_ip[0] != '\0' ? replica->announced_ip : replica->ip);
+        snprintf(sample->ip, sizeof(sample->ip), "%s", replica_ip(replica));
         sample->port = replica->port;
         sample->state = replica_state_text(replica);
         sample->offset = replica->ack_offset;
@@ -363,7 +361,7 @@ static void read_traffic(void *state, struct metric_samples *out) {
         .lost_snapshots = atomic_load(&stats->lost_snapshots),
         .lost_unsaved = atomic_load(&stats->lost_unsaved),
         .refused_replies =
-            atomic_load(&dispatcher_acks(replication->made_of.modules->dispatcher)->refused_count),
+            atomic_load(&dispatcher_acks(replication->modules->dispatcher)->refused_count),
     };
 }
 

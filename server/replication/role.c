@@ -14,10 +14,8 @@
 /* Nobody writes here any more, so clients would wait for keys in vain. Readers that have sent
  * READONLY stay; the others get a redirection to the primary if they understand it. */
 static bool refuse_key_waiter(void *arg, struct command_context *context, uint32_t flags,
-                              const struct key *keys, uint32_t key_count) {
+                              const struct key *keys UNUSED, uint32_t key_count UNUSED) {
     const struct replication *replication = arg;
-    (void)keys;
-    (void)key_count;
     if (context->session->is_readonly && (flags & COMMAND_WRITE) == 0) return false;
     if (context->session->takes_redirects) {
         char address[300];
@@ -38,7 +36,7 @@ void replication_release_blocked(struct replication *replication) {
         return;
     waiters_refuse_all(replication);
     // A cluster redirects its blocked clients when it has updated its routes.
-    if (replication->made_of.modules->cluster == NULL)
+    if (replication->modules->cluster == NULL)
         blocking_refuse(replication->worker, refuse_key_waiter, replication);
 }
 
@@ -46,8 +44,7 @@ void replication_set_role(struct replication *replication, bool is_replica) {
     acks_change_role(replication, is_replica);
     atomic_store(&replication->is_replica, is_replica);
     // For CONFIG REWRITE. In a cluster the role is in nodes.conf, and `replicaof` stops the start.
-    if (replication->made_of.modules->cluster == NULL)
-        replication->options->target = replication->target;
+    if (replication->modules->cluster == NULL) replication->options->target = replication->target;
     pthread_mutex_lock(&replication->lock); // The bus thread is not parked.
     replication->has_asked = false;         // Offsets may begin anew.
     pthread_mutex_unlock(&replication->lock);
@@ -55,7 +52,7 @@ void replication_set_role(struct replication *replication, bool is_replica) {
     log_set_role(is_replica ? LOG_ROLE_REPLICA : LOG_ROLE_PRIMARY);
     replication_update_admission(replication);
     replication_release_blocked(replication);
-    modules_role_changed(replication->made_of.modules);
+    modules_role_changed(replication->modules);
 }
 
 void replication_follow(struct replication *replication, const char *ip, uint16_t port,
@@ -108,7 +105,7 @@ void replication_promote(struct replication *replication) {
     // The data in memory is all that is left, while the append-only file still has what was
     // deleted.
     if (atomic_exchange(&replication->data_are_incomplete, false))
-        aof_begin_anew(replication->made_of.modules->aof, false);
+        aof_begin_anew(replication->modules->aof, false);
     log_history_note(replication);
 }
 

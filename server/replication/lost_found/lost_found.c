@@ -298,7 +298,7 @@ static bool save_slots(struct replication *replication, const struct folder *fol
 
 void replication_save_dropped(struct replication *replication, const uint8_t *slots) {
     ASSERT_PARKED();
-    if (count_keys(replication->made_of.databases, slots) == 0) return;
+    if (count_keys(replication->modules->databases, slots) == 0) return;
     // A loader may be writing its own file, and can't finish while everything is parked.
     struct folder folder = {.temporary = "unfinished-slots",
                             .background = replication->made_of.modules->background};

@@ -44,9 +44,9 @@ static void note_end(void *state, enum status status) {
 static bool begin(struct replication *replication, struct output *output) {
     const struct snapshot_sink sink = {.write = write_bytes, .done = note_end, .state = output};
     for (int i = 0; i < RETRIES_MAX && !atomic_load(&replication->is_stopped); i++) {
-        exclusive_begin(replication->made_of.exclusive, NULL);
-        bool has_begun = snapshot_begin(replication->made_of.modules->snapshotter, &sink) != NULL;
-        exclusive_end(replication->made_of.exclusive, NULL);
+        exclusive_begin(replication->modules->exclusive, NULL);
+        bool has_begun = snapshot_begin(replication->modules->snapshotter, &sink) != NULL;
+        exclusive_end(replication->modules->exclusive, NULL);
         if (has_begun) return true;
         usleep(RETRY_US);
     }
@@ -73,8 +73,8 @@ bool lost_snapshot_write_slots(struct replication *replication, const uint8_t *s
                                uint64_t max_bytes) {
     ASSERT_PARKED();
     struct output output = {.file = file, .left_bytes = max_bytes, .error = ECANCELED};
-    enum status status = snapshot_write_slots(replication->made_of.modules->snapshotter, slots,
-                                              write_bytes, &output);
+    enum status status =
+        snapshot_write_slots(replication->modules->snapshotter, slots, write_bytes, &output);
     errno = output.error;
     return status == STATUS_OK;
 }

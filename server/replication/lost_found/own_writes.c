@@ -50,20 +50,11 @@ void replication_note_copy(struct replication *replication, bool has_left_shard,
     atomic_store(&replication->own_writes.has_other_copy, has_other_copy);
 }
 
-static uint64_t count_keys(const struct replication *replication) {
-    const struct databases *databases = replication->made_of.databases;
-    uint64_t count = 0;
-    DATABASES_EACH (databases, db)
-        count += databases_key_count(databases, db);
-    return count;
-}
-
 bool own_writes_guard_copy(const struct replication *replication) {
-    return replication->made_of.modules->is_cluster &&
-           !atomic_load(&replication->data_are_incomplete) &&
+    return replication->modules->is_cluster && !atomic_load(&replication->data_are_incomplete) &&
            atomic_load(&replication->primary.stream_number) >=
                replication->own_writes.saved_stream_number &&
-           count_keys(replication) > 0;
+           replication_key_count(replication) > 0;
 }
 
 /* The value of a line "name:value" of INFO. */
@@ -143,7 +134,7 @@ static bool may_be_last_copy(const struct replication *replication) {
         return false;
     if (atomic_load(&own->has_left_shard)) return !atomic_load(&own->has_other_copy);
     // Restarts and failovers also leave unknown histories, but about as many keys.
-    uint64_t count = count_keys(replication);
+    uint64_t count = replication_key_count(replication);
     return !own->has_info || !own->may_be_continued || own->their_key_count < count - count / 10;
 }
 

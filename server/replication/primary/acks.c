@@ -3,11 +3,11 @@
 #include "server/replication/primary/primary_internal.h"
 
 static struct ack_gate *gate_of(const struct replication *replication) {
-    return dispatcher_acks(replication->made_of.modules->dispatcher);
+    return dispatcher_acks(replication->modules->dispatcher);
 }
 
 void acks_ask(struct replication *replication, uint64_t offset) {
-    if (!dispatcher_writes_paused(replication->made_of.modules->dispatcher))
+    if (!dispatcher_writes_paused(replication->modules->dispatcher))
         replicas_ask_acknowledgement(replication, offset);
 }
 
@@ -78,7 +78,7 @@ void acks_apply_options(struct replication *replication) {
     atomic_store(&gate->timeout_ms, options->acks_timeout_ms);
     // Once a client has used CLIENT DURABILITY the gate stays on: others may follow.
     bool is_on = wanted > 0 || options->confirms_writes || atomic_load(&gate->has_own_wishes);
-    dispatcher_enable_acks(replication->made_of.modules->dispatcher, is_on);
+    dispatcher_enable_acks(replication->modules->dispatcher, is_on);
     if (was_on) network_recheck_held(replication->network);
     confirmation_tell_facts(replication);
 }
@@ -122,7 +122,7 @@ void acks_tick(struct replication *replication) {
 
 void replication_update_admission(struct replication *replication) {
     const struct replication_options *options = replication->options;
-    struct dispatcher *dispatcher = replication->made_of.modules->dispatcher;
+    struct dispatcher *dispatcher = replication->modules->dispatcher;
     bool is_replica = atomic_load(&replication->is_replica);
     bool is_linked = atomic_load(&replication->primary.state) == LINK_CONNECTED;
     bool needs_replicas =

@@ -6,14 +6,6 @@
 #include "server/base/mem.h"
 #include "server/replication/primary/primary_internal.h"
 
-void confirmation_init(struct replication *replication) {
-    replication->confirmation.limit_offset = UINT64_MAX;
-}
-
-void confirmation_deinit(struct replication *replication) {
-    mem_free(replication->confirmation.links);
-}
-
 /* -- facts -- */
 
 void replication_list_links(struct replication *replication,
@@ -21,8 +13,7 @@ void replication_list_links(struct replication *replication,
                             void *arg) {
     if (atomic_load(&replication->online_count) == 0) return;
     pthread_mutex_lock(&replication->lock);
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         if (!replica_has(replica, 0)) continue;
         struct replication_link link = {.id = replica->link_id,
                                         .incarnation = replica->incarnation,
@@ -54,17 +45,15 @@ static void raise_offset(struct awaited_link *links, uint32_t count, uint64_t id
 
 bool confirmation_advance(struct replication *replication) {
     struct confirmation *confirmation = &replication->confirmation;
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication))
         if (replica_has(replica, 0))
             raise_offset(confirmation->links, confirmation->link_count, replica->link_id,
                          replica->ack_offset);
-    }
     uint64_t offset = confirmation->limit_offset;
     for (uint32_t i = 0; i < confirmation->link_count; i++) {
         if (confirmation->links[i].ack_offset < offset) offset = confirmation->links[i].ack_offset;
     }
-    struct ack_gate *gate = dispatcher_acks(replication->made_of.modules->dispatcher);
+    struct ack_gate *gate = dispatcher_acks(replication->modules->dispatcher);
     return atomic_exchange(&gate->confirmed_offset, offset) < offset;
 }
 
@@ -87,6 +76,6 @@ void replication_await(struct replication *replication, const struct awaited_lin
 }
 
 bool confirmation_awaits_replicas(const struct replication *replication) {
-    const struct ack_gate *gate = dispatcher_acks(replication->made_of.modules->dispatcher);
+    const struct ack_gate *gate = dispatcher_acks(replication->modules->dispatcher);
     return atomic_load(&gate->is_on) && atomic_load(&gate->confirmed_offset) != UINT64_MAX;
 }

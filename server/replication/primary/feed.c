@@ -78,11 +78,9 @@ static void count_acknowledgement(struct replica *replica, bool is_first) {
 
 /* Its snapshot is sent. Own worker. */
 static void replica_come_online(struct replica *replica) {
-    char name[256];
     replica->ack_ms = clock_monotonic_ms();
     replica_set_state(replica, REPLICA_ONLINE);
-    log_notice("Synchronization with replica %s succeeded",
-               replica_name(replica, name, sizeof(name)));
+    log_notice("Synchronization with replica %s succeeded", replica_name(replica).text);
     if (replica->has_acked) count_acknowledgement(replica, true); // It has overtaken the channel.
 }
 
@@ -105,9 +103,8 @@ void replica_channel_continue(struct replica *main_link, struct journal_reader *
     replica_feed_more(main_link);
 }
 
-static void snapshot_sent_posted(struct session *session, void *arg) {
-    struct replica *main_link = session == NULL ? NULL : replica_find(session);
-    (void)arg;
+static void snapshot_sent_posted(struct session *session, void *arg UNUSED) {
+    struct replica *main_link = replica_find(session);
     if (main_link == NULL) return;
     main_link->has_snapshot = true;
     main_link->progress_ms = clock_monotonic_ms();
@@ -127,7 +124,6 @@ static void finish_posted(struct session *session, void *arg) {
 
 static void end_snapshot(struct replica *replica) {
     struct session_host *host = replica->replication->host;
-    char name[256];
     bool was_diskless = replica->file < 0;
     if (replica->file >= 0) close(replica->file);
     replica->file = -1;
@@ -137,7 +133,7 @@ static void end_snapshot(struct replica *replica) {
             replica_channel_finish(replica);
         } else {
             log_notice("The snapshot was sent to %s, which asked for nothing else.",
-                       replica_name(replica, name, sizeof(name)));
+                       replica_name(replica).text);
         }
         replica_set_state(replica, REPLICA_DROPPED);
         session_host_post(host, replica->session_id, finish_posted, host);
@@ -195,7 +191,8 @@ static void feed_advance(void *state, size_t count) {
         break;
     case FEED_FILE:
         replica->progress_ms = clock_monotonic_ms();
-        file_advance(replica, count);
+        replica->file_sent += count;
+        replica->file_left -= count;
         break;
     case FEED_JOURNAL:
         journal_reader_advance(replica->reader, count);
@@ -211,10 +208,9 @@ static void feed_advance(void *state, size_t count) {
 static void feed_closed(void *state) {
     struct replica *replica = state;
     struct replication *replication = replica->replication;
-    char name[256];
     replica_channel_note_closed(replica);
     if (replica->state != REPLICA_GREETING && !replica->is_channel)
-        log_notice("Connection with replica %s lost.", replica_name(replica, name, sizeof(name)));
+        log_notice("Connection with replica %s lost.", replica_name(replica).text);
     replica_set_state(replica, REPLICA_DROPPED);
     pthread_mutex_lock(&replication->lock);
     struct replica **link = &replication->replicas;
@@ -271,7 +267,6 @@ static bool is_over_soft_limit(struct replica *replica, uint64_t lag) {
 
 /* Drops a replica that is too far behind, and feeds any other. Own worker. */
 static void feed_or_drop(struct replica *replica) {
-    char name[256];
     uint64_t lag = feed_unsent(replica);
     if (!is_over_hard_limit(replica, lag) && !is_over_soft_limit(replica, lag)) {
         replica_feed_more(replica);
@@ -279,7 +274,7 @@ static void feed_or_drop(struct replica *replica) {
     }
     log_warning("Client %s scheduled to be closed ASAP for overcoming of output buffer limits: the "
                 "replica lacks %llu bytes of the stream.",
-                replica_name(replica, name, sizeof(name)), (unsigned long long)lag);
+                replica_name(replica).text, (unsigned long long)lag);
     replica_set_state(replica, REPLICA_DROPPED);
     replica_release(replica);
     network_drop_lagging(replica->session);
@@ -290,7 +285,7 @@ static void feed_or_drop(struct replica *replica) {
 static void served(struct session *session, void *arg) {
     struct replication *replication = arg;
     journal_readers_served(replication->journal);
-    struct replica *replica = session == NULL ? NULL : replica_find(session);
+    struct replica *replica = replica_find(session);
     if (replica != NULL && replica_state_is_served(replica->state)) feed_or_drop(replica);
 }
 
@@ -301,8 +296,7 @@ void replicas_wake(void *state) {
     bool is_posted = false;
     if (atomic_load_explicit(&replication->served_count, memory_order_relaxed) > 0) {
         pthread_mutex_lock(&replication->lock);
-        for (struct replica *replica = replication->replicas; replica != NULL;
-             replica = replica->next) {
+        for (REPLICAS_EACH(replica, replication)) {
             if (!replica_state_is_served(replica->state)) continue;
             session_host_post(replication->host, replica->session_id, served, replication);
             is_posted = true;
@@ -403,8 +397,7 @@ void replica_acknowledge(struct replica *replica, uint64_t offset, int64_t durab
 void replicas_drop_all(struct replication *replication, const char *why) {
     ASSERT_PARKED();
     bool has_any = false;
-    for (struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         if (!replica_state_is_served(replica->state)) continue;
         replica_set_state(replica, REPLICA_DROPPED);
         replica_release(replica);
@@ -419,11 +412,10 @@ void replicas_drop_all(struct replication *replication, const char *why) {
 /* On the replica's worker. */
 static void tick_posted(struct session *session, void *arg) {
     struct replication *replication = arg;
-    struct replica *replica = session == NULL ? NULL : replica_find(session);
+    struct replica *replica = replica_find(session);
     if (replica == NULL || session->kind != SESSION_REPLICA) return;
     uint64_t now_ms = clock_monotonic_ms();
     uint64_t timeout_ms = replication->options->timeout_s * SECOND_MS;
-    char name[256];
     // While a replica loads it sends empty lines as a sign of life, even if the stream after the
     // snapshot has already begun.
     pthread_mutex_lock(&replication->lock);
@@ -439,7 +431,7 @@ static void tick_posted(struct session *session, void *arg) {
                     now_ms - replica->progress_ms > timeout_ms;
     if (is_silent || is_stuck) {
         log_warning("Disconnecting timedout replica (%s sync): %s",
-                    is_silent ? "streaming" : "full", replica_name(replica, name, sizeof(name)));
+                    is_silent ? "streaming" : "full", replica_name(replica).text);
         session_host_close(replication->host, session, true);
     } else if (replica_state_is_served(replica->state)) {
         feed_or_drop(replica);
@@ -448,10 +440,8 @@ static void tick_posted(struct session *session, void *arg) {
 
 void replicas_tick(struct replication *replication) {
     pthread_mutex_lock(&replication->lock);
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication))
         if (replica_state_is_served(replica->state))
             session_host_post(replication->host, replica->session_id, tick_posted, replication);
-    }
     pthread_mutex_unlock(&replication->lock);
 }

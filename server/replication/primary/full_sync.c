@@ -58,7 +58,6 @@ static void add_chunk(struct transfer *transfer, struct bytes bytes) {
         transfer->last->next = chunk;
     }
     transfer->last = chunk;
-    transfer->queued_bytes += bytes.len;
 }
 
 /* Bytes that not all replicas have read yet. */
@@ -72,27 +71,23 @@ static size_t unread_bytes(const struct transfer *transfer) {
 static void kick_receivers(struct transfer *transfer) {
     struct replication *replication = transfer->replication;
     pthread_mutex_lock(&replication->lock);
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication))
         if (replica->transfer == transfer) network_kick(replication->network, replica->session_id);
-    }
     pthread_mutex_unlock(&replication->lock);
 }
 
 /* Closes the slowest replica, because the snapshot's writers wait for it. */
 static void drop_slowest(struct transfer *transfer) {
     struct replication *replication = transfer->replication;
-    char name[256];
     pthread_mutex_lock(&replication->lock);
     pthread_mutex_lock(&transfer->lock);
-    for (struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         if (replica->transfer != transfer || replica->is_too_slow) continue;
         if (replica->chunk != NULL && replica->chunk != transfer->first) continue;
         replica->is_too_slow = true;
         log_warning("Dropping replica %s: it takes its snapshot so slowly that clients' writes "
                     "wait for it, since 'snapshot-buffer-limit' is reached",
-                    replica_name(replica, name, sizeof(name)));
+                    replica_name(replica).text);
         replica_close(replica);
     }
     pthread_mutex_unlock(&transfer->lock);
@@ -133,10 +128,8 @@ static void done_transfer(void *state, enum status status) {
     } else {
         log_warning("The snapshot for replicas ended early: %s", status_text(status));
         // Everything is parked, so the list does not change.
-        for (struct replica *replica = replication->replicas; replica != NULL;
-             replica = replica->next) {
+        for (REPLICAS_EACH(replica, replication))
             if (replica->transfer == transfer) replica_close(replica);
-        }
     }
     pthread_mutex_lock(&transfer->lock);
     unref_and_unlock(transfer);
@@ -209,11 +202,6 @@ struct bytes file_peek(struct replica *replica) {
     return buffer_view(&replica->file_bytes);
 }
 
-void file_advance(struct replica *replica, size_t count) {
-    replica->file_sent += count;
-    replica->file_left -= count;
-}
-
 /* -- beginning -- */
 
 /* How a replica gets its snapshot. */
@@ -225,7 +213,7 @@ enum sync_way {
 
 static enum sync_way way_of(const struct replication *replication, const struct replica *replica) {
     if (replica->has_filter) return SYNC_WITHOUT_KEYS;
-    const struct snapshotter *snapshotter = replication->made_of.modules->snapshotter;
+    const struct snapshotter *snapshotter = replication->modules->snapshotter;
     enum rdb_dialect needed = snapshot_dialect(snapshotter, replica_unreadable(replica));
     bool can_read_file = needed == snapshot_dialect(snapshotter, 0);
     bool is_for_links = replica->has_eof && !replica->is_plain &&
@@ -243,8 +231,7 @@ static bool waits_for(const struct replica *replica, enum sync_way way) {
  * The list does not change, or is locked. */
 static bool are_all_here(const struct replication *replication) {
     uint32_t count = 0;
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         if (replica->state == REPLICA_AWAITING && replica->partner_id == 0) return false;
         count += replica_is_listed(replica) && !replica->is_rdb_only && !replica->is_plain;
     }
@@ -259,8 +246,7 @@ static bool is_due(const struct replication *replication, enum sync_way way) {
     uint64_t longest_ms = 0;
     uint32_t count = 0;
     bool is_urgent = false;
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         if (!waits_for(replica, way)) continue;
         uint64_t waited_ms = now_ms - replica->waiting_since_ms;
         if (waited_ms > longest_ms) longest_ms = waited_ms;
@@ -330,14 +316,13 @@ static void begin_for_links(struct replication *replication, enum sync_way way) 
     // The writers wait for the lock below before they pass on the first bytes, so no replica misses
     // any.
     pthread_mutex_lock(&transfer->lock);
-    transfer->pass = snapshot_begin(replication->made_of.modules->snapshotter, &sink);
+    transfer->pass = snapshot_begin(replication->modules->snapshotter, &sink);
     if (transfer->pass == NULL) {
         unref_and_unlock(transfer); // As many passes as there may be are running: next tick.
         return;
     }
     log_notice("Starting BGSAVE for SYNC with target: replicas sockets");
-    for (struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         if (!waits_for(replica, way) || !start_at_now(replica)) continue;
         buffer_append_format(&replica->head, "$EOF:%s\r\n", transfer->mark);
         replica->transfer = transfer;
@@ -364,7 +349,7 @@ static bool open_file(struct replica *replica, const struct snapshot_dump *dump)
     return is_open;
 }
 
-static void forget_file(struct replication *replication) {
+void full_sync_forget_file(struct replication *replication) {
     struct sync_file *file = &replication->sync_file;
     if (file->number == 0) return;
     close(file->folder);
@@ -373,7 +358,7 @@ static void forget_file(struct replication *replication) {
 }
 
 static void note_file(struct replication *replication, const struct snapshot_dump *dump) {
-    forget_file(replication);
+    full_sync_forget_file(replication);
     int folder = fcntl(dump->folder, F_DUPFD_CLOEXEC, 0);
     if (folder < 0) return; // It stays.
     replication->sync_file =
@@ -389,23 +374,18 @@ void full_sync_remove_file(struct replication *replication) {
     ASSERT_PARKED();
     if (!full_sync_has_file_to_remove(replication)) return;
     const struct sync_file *file = &replication->sync_file;
-    if (snapshot_dump_is(replication->made_of.modules->snapshotter, file->number)) {
+    if (snapshot_dump_is(replication->modules->snapshotter, file->number)) {
         log_notice("Removing the RDB file used to feed replicas in a persistence-less instance");
         disk_clean_up(file->folder, file->name);
     }
-    forget_file(replication);
-}
-
-void full_sync_deinit(struct replication *replication) {
-    forget_file(replication);
+    full_sync_forget_file(replication);
 }
 
 /* The file is complete; everything is parked. */
 static void file_is_saved(void *arg, enum status status, const struct snapshot_dump *dump) {
     struct replication *replication = arg;
     replication->is_saving_for_replicas = false;
-    for (struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         bool waits_for_file = replica->state == REPLICA_WAITING && replica->has_begun;
         if (!waits_for_file) continue;
         if (status != STATUS_OK || !open_file(replica, dump)) {
@@ -421,8 +401,7 @@ static void file_is_saved(void *arg, enum status status, const struct snapshot_d
 }
 
 static void refuse_waiting(struct replication *replication) {
-    for (struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         if (!waits_for(replica, SYNC_BY_FILE)) continue;
         replica_dismiss(replica, "ERR BGSAVE failed, replication can't continue");
     }
@@ -431,7 +410,7 @@ static void refuse_waiting(struct replication *replication) {
 static void begin_for_file(struct replication *replication) {
     journal_forget_database(replication->journal);
     replication->is_saving_for_replicas = true;
-    if (!snapshot_save_in_background(replication->made_of.modules->snapshotter, file_is_saved,
+    if (!snapshot_save_in_background(replication->modules->snapshotter, file_is_saved,
                                      replication)) {
         replication->is_saving_for_replicas = false; // Another save runs: next tick.
         return;
@@ -441,8 +420,7 @@ static void begin_for_file(struct replication *replication) {
         return;
     }
     log_notice("Starting BGSAVE for SYNC with target: disk");
-    for (struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         if (!waits_for(replica, SYNC_BY_FILE)) continue;
         if (start_at_now(replica)) network_kick(replication->network, replica->session_id);
     }
@@ -450,12 +428,11 @@ static void begin_for_file(struct replication *replication) {
 
 static void begin_without_keys(struct replication *replication) {
     journal_forget_database(replication->journal);
-    for (struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         if (!waits_for(replica, SYNC_WITHOUT_KEYS) || !start_at_now(replica)) continue;
         struct buffer file = {0};
-        snapshot_write_without_keys(replication->made_of.modules->snapshotter,
-                                    replica->wants_libraries, &file);
+        snapshot_write_without_keys(replication->modules->snapshotter, replica->wants_libraries,
+                                    &file);
         buffer_append_format(&replica->head, "$%zu\r\n", file.len);
         buffer_append_bytes(&replica->head, buffer_view(&file));
         buffer_deinit(&file);
@@ -466,8 +443,7 @@ static void begin_without_keys(struct replication *replication) {
 
 /* Deadlines of fields may have come into the data while a replica waited. */
 static void refuse_strangers(struct replication *replication) {
-    for (struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         bool waits = replica->state == REPLICA_WAITING && !replica->has_begun;
         const char *text = waits ? replica_refusal(replica) : NULL;
         if (text != NULL) replica_dismiss(replica, text);

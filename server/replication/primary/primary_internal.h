@@ -86,6 +86,12 @@ struct replica {
     size_t file_sent;
 };
 
+/* For a `for`. The lock is held, or everything is parked. */
+#define REPLICAS_EACH(each, replication)                                                           \
+    struct replica *each = (replication)->replicas;                                                \
+    (each) != NULL;                                                                                \
+    (each) = (each)->next
+
 /* -- snapshots for replicas -- */
 
 /* A run of snapshot bytes, shared by the replicas of a round. */
@@ -104,7 +110,6 @@ struct transfer {
     pthread_cond_t room;
     struct transfer_chunk *first;
     struct transfer_chunk *last;
-    size_t queued_bytes;
     uint32_t replica_count;
     uint32_t refs; /* Replicas, and the pass. */
     bool is_done;
@@ -114,6 +119,7 @@ struct transfer {
 /* -- WAIT -- */
 
 struct waiter {
+    struct replication *replication;
     struct waiter *next;
     uint64_t session_id;
     uint64_t offset;
@@ -129,17 +135,15 @@ struct waiter {
 
 /* -- replica_list.c -- */
 
-struct replica *replica_find(const struct session *session);
+struct replica *replica_find(const struct session *session); /* NULL is allowed. */
 /* Whether the entry stands for a replica: it has sent PSYNC, is not dropped, and is no channel. */
 bool replica_is_listed(const struct replica *replica);
 /* Whether it has said that it has everything up to `offset`. A replica that is still being
  * synchronised, or has not said anything yet, has nothing. The lock is held. */
 bool replica_has(const struct replica *replica, uint64_t offset);
-/* Online replicas that have acknowledged `offset`. */
-uint32_t replicas_count_acked(struct replication *replication, uint64_t offset);
-/* The same for data on their disks. Each replica has NOTHING_DURABLE. */
-bool replica_has_durable(const struct replica *replica, int64_t offset);
-uint32_t replicas_count_durable(struct replication *replication, int64_t offset);
+/* Online replicas that have acknowledged both. Each has NOTHING_DURABLE on its disk. */
+uint32_t replicas_count_acked(struct replication *replication, uint64_t offset,
+                              int64_t durable_offset);
 uint32_t replicas_count_good(struct replication *replication);
 uint32_t replicas_count(struct replication *replication);
 void replica_close(struct replica *replica); /* Any thread: soon. */
@@ -150,7 +154,12 @@ void replica_dismiss(struct replica *replica, const char *text);
  * its stream is its primary's, and those below it speak up once a second. */
 void replicas_ask_acknowledgement(struct replication *replication, uint64_t offset);
 const char *replica_state_text(const struct replica *replica); /* The lock is held. */
-const char *replica_name(const struct replica *replica, char *out, size_t cap);
+const char *replica_ip(const struct replica *replica);         /* Announced, or the peer's. */
+/* Its address, for log lines. */
+struct replica_name {
+    char text[256];
+};
+struct replica_name replica_name(const struct replica *replica);
 /* The other connection of the pair, or NULL. The lock is held, or everything is parked. */
 struct replica *replica_partner(const struct replica *replica);
 void confirmation_tell_facts(const struct replication *replication); /* They have changed. */
@@ -175,8 +184,6 @@ bool replica_may_continue(const struct replica *replica, uint64_t offset);
 
 /* -- confirmation.c -- */
 
-void confirmation_init(struct replication *replication);
-void confirmation_deinit(struct replication *replication);
 /* Sets the gate's confirmed offset. True: it has risen. The lock is held. */
 bool confirmation_advance(struct replication *replication);
 /* Whether confirmed writes depend on other nodes. */
@@ -239,7 +246,7 @@ void full_sync_begin_if_due(struct replication *replication);
 bool full_sync_is_due(struct replication *replication);
 /* Removes the dump file that was made for replicas, if it is not to stay. Everything parked. */
 void full_sync_remove_file(struct replication *replication);
-void full_sync_deinit(struct replication *replication);
+void full_sync_forget_file(struct replication *replication);
 bool full_sync_has_file_to_remove(const struct replication *replication); /* An unlocked look. */
 /* Returns the next bytes of the snapshot for this replica; empty: none at the moment. On its
  * worker. */
@@ -247,7 +254,6 @@ struct bytes transfer_peek(struct replica *replica);
 void transfer_advance(struct replica *replica, size_t count);
 void transfer_leave(struct replica *replica);
 struct bytes file_peek(struct replica *replica);
-void file_advance(struct replica *replica, size_t count);
 
 /* -- feed.c -- */
 
@@ -262,5 +268,5 @@ void replica_acknowledge(struct replica *replica, uint64_t offset, int64_t durab
 void replicas_drop_all(struct replication *replication, const char *why);
 void replicas_tick(struct replication *replication); /* Once a second, worker 0. */
 void replicas_wake(void *replication);               /* The journal's wake. */
-/* Answers that PSYNC; without a reader it is refused. Everything is parked. */
+/* Answers Valkey's second PSYNC; without a reader it is refused. Everything is parked. */
 void replica_channel_continue(struct replica *main_link, struct journal_reader *reader);

@@ -50,8 +50,7 @@ static bool awaits_channel(const struct replica *replica, enum channel_protocol 
 bool replica_channel_is_awaited(struct replication *replication, uint64_t main_id) {
     bool is_awaited = false;
     pthread_mutex_lock(&replication->lock);
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next)
+    for (REPLICAS_EACH(replica, replication))
         is_awaited |= replica->session_id == main_id && awaits_channel(replica, CHANNEL_RDB);
     pthread_mutex_unlock(&replication->lock);
     return is_awaited;
@@ -61,8 +60,7 @@ bool replica_channel_is_awaited(struct replication *replication, uint64_t main_i
  * with one address does no harm: each main link names its own offset later. */
 static struct replica *find_main(const struct replica *channel) {
     struct replica *found = NULL;
-    for (struct replica *other = channel->replication->replicas; other != NULL;
-         other = other->next) {
+    for (REPLICAS_EACH(other, channel->replication)) {
         if (!awaits_channel(other, channel->protocol)) continue;
         if (channel->protocol == CHANNEL_RDB) {
             if (other->session_id == channel->main_id) return other;
@@ -139,7 +137,7 @@ bool replica_channel_yields(const struct replica *channel) {
 /* -- the end -- */
 
 static void partner_closed_posted(struct session *session, void *arg) {
-    struct replica *replica = session == NULL ? NULL : replica_find(session);
+    struct replica *replica = replica_find(session);
     // A channel that has sent everything closes by itself, after its last bytes.
     if (replica != NULL && !(replica->is_channel && replica->has_snapshot))
         session_host_close(arg, session, true);

@@ -7,7 +7,7 @@
 #include "server/replication/primary/primary_internal.h"
 
 static unsigned features_of(const struct replica *replica) {
-    return snapshot_features(replica->replication->made_of.modules->snapshotter);
+    return snapshot_features(replica->replication->modules->snapshotter);
 }
 
 unsigned replica_unreadable(const struct replica *replica) {
@@ -48,8 +48,7 @@ const char *replica_refusal(const struct replica *replica) {
 /* -- which Redis it is -- */
 
 static uint64_t fingerprint_of(const struct replica *replica) {
-    char name[256];
-    return crc64(0, bytes_of_text(replica_name(replica, name, sizeof(name)))) | 1;
+    return crc64(0, bytes_of_text(replica_name(replica).text)) | 1;
 }
 
 /* True when the replica was on trial. */
@@ -75,12 +74,11 @@ void replica_guess_version(struct replica *replica) {
         atomic_store(&replication->trials[at], fingerprint_of(replica));
         return;
     }
-    char name[256];
     log_warning(
         "Replica %s did not load its last snapshot, which needs Redis 8.6 or 8.8. This time "
         "it is treated as Redis 8.0: streams lack the ids of their producers, and released "
         "entries belong to a consumer without a name",
-        replica_name(replica, name, sizeof(name)));
+        replica_name(replica).text);
     replica->kind = REPLICA_KIND_REDIS_8_0;
 }
 
@@ -98,10 +96,9 @@ bool replica_can_run(struct replica *replica, struct bytes next) {
     if (known >= next.len) return true;
     replica->screened_offset = offset + next.len;
     if (screen_feed(&replica->screen, replica->kind, bytes_from(next, known))) return true;
-    char name[256];
     const char *refusal = replica_refusal(replica);
     log_warning("Closing the link of replica %s, which can't run the next command (%s): %s",
-                replica_name(replica, name, sizeof(name)), replica->screen.refused,
+                replica_name(replica).text, replica->screen.refused,
                 refusal != NULL ? refusal : "it gets a snapshot instead");
     atomic_store(&replica->replication->screened_out_offset,
                  journal_offset(replica->replication->journal));

@@ -9,18 +9,21 @@
 #include "server/waiting/session_host.h"
 
 struct replica *replica_find(const struct session *session) {
-    if (session->kind == SESSION_PRIMARY || session->kind == SESSION_LOADER) return NULL;
+    if (session == NULL || session->kind == SESSION_PRIMARY || session->kind == SESSION_LOADER)
+        return NULL;
     return network_feed_state(session);
 }
 
-const char *replica_name(const struct replica *replica, char *out, size_t cap) {
-    const char *ip = replica->announced_ip[0] != '\0' ? replica->announced_ip : replica->ip;
-    if (replica->port == 0) {
-        snprintf(out, cap, "%.200s:<unknown-replica-port>", ip);
-    } else {
-        snprintf(out, cap, "%.200s:%u", ip, replica->port);
-    }
-    return out;
+const char *replica_ip(const struct replica *replica) {
+    return replica->announced_ip[0] != '\0' ? replica->announced_ip : replica->ip;
+}
+
+struct replica_name replica_name(const struct replica *replica) {
+    struct replica_name name;
+    char port[] = "<unknown-replica-port>";
+    if (replica->port != 0) snprintf(port, sizeof(port), "%u", replica->port);
+    snprintf(name.text, sizeof(name.text), "%.200s:%s", replica_ip(replica), port);
+    return name;
 }
 
 struct replica *replica_partner(const struct replica *replica) {
@@ -77,7 +80,7 @@ void replica_set_state(struct replica *replica, enum replica_state state) {
     if (was_online != (state == REPLICA_ONLINE)) {
         atomic_fetch_add(&replication->online_count, was_online ? (uint32_t)-1 : 1);
         atomic_fetch_add(&replication->arrivals, !was_online);
-        slot_costs_note_replicas(replication->made_of.modules->dispatcher,
+        slot_costs_note_replicas(replication->modules->dispatcher,
                                  atomic_load(&replication->online_count));
     }
     pthread_mutex_unlock(&replication->lock);
@@ -94,7 +97,7 @@ void replica_close(struct replica *replica) {
 }
 
 static void dismiss_posted(struct session *session, void *text) {
-    struct replica *replica = session == NULL ? NULL : replica_find(session);
+    struct replica *replica = replica_find(session);
     if (replica == NULL) return;
     buffer_append_format(&replica->head, "-%s\r\n", (const char *)text);
     session_host_close(replica->replication->host, session, false);
@@ -102,9 +105,7 @@ static void dismiss_posted(struct session *session, void *text) {
 
 void replica_dismiss(struct replica *replica, const char *text) {
     ASSERT_PARKED();
-    char name[256];
-    log_warning("Replica %s is not synchronised: %s", replica_name(replica, name, sizeof(name)),
-                text);
+    log_warning("Replica %s is not synchronised: %s", replica_name(replica).text, text);
     replica_set_state(replica, REPLICA_GREETING);
     session_host_post(replica->replication->host, replica->session_id, dismiss_posted,
                       (void *)text);
@@ -141,26 +142,12 @@ bool replica_has(const struct replica *replica, uint64_t offset) {
     return replica->state == REPLICA_ONLINE && replica->has_acked && replica->ack_offset >= offset;
 }
 
-uint32_t replicas_count_acked(struct replication *replication, uint64_t offset) {
+uint32_t replicas_count_acked(struct replication *replication, uint64_t offset,
+                              int64_t durable_offset) {
     uint32_t count = 0;
     pthread_mutex_lock(&replication->lock);
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next)
-        count += replica_has(replica, offset);
-    pthread_mutex_unlock(&replication->lock);
-    return count;
-}
-
-bool replica_has_durable(const struct replica *replica, int64_t offset) {
-    return replica_has(replica, 0) && replica->durable_offset >= offset;
-}
-
-uint32_t replicas_count_durable(struct replication *replication, int64_t offset) {
-    uint32_t count = 0;
-    pthread_mutex_lock(&replication->lock);
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next)
-        count += replica_has_durable(replica, offset);
+    for (REPLICAS_EACH(replica, replication))
+        count += replica_has(replica, offset) && replica->durable_offset >= durable_offset;
     pthread_mutex_unlock(&replication->lock);
     return count;
 }
@@ -170,8 +157,7 @@ uint32_t replicas_count_good(struct replication *replication) {
     uint64_t now_ms = clock_monotonic_ms();
     uint32_t count = 0;
     pthread_mutex_lock(&replication->lock);
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next)
+    for (REPLICAS_EACH(replica, replication))
         count += replica_has(replica, 0) && now_ms - replica->ack_ms <= lag_ms;
     pthread_mutex_unlock(&replication->lock);
     return count;
@@ -180,8 +166,7 @@ uint32_t replicas_count_good(struct replication *replication) {
 uint32_t replicas_count(struct replication *replication) {
     uint32_t count = 0;
     pthread_mutex_lock(&replication->lock);
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next)
+    for (REPLICAS_EACH(replica, replication))
         count += replica_is_listed(replica);
     pthread_mutex_unlock(&replication->lock);
     return count;

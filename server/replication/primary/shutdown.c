@@ -10,11 +10,9 @@ bool replication_caught_up(void *state) {
     struct replication *replication = state;
     bool is_caught_up = true;
     pthread_mutex_lock(&replication->lock);
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication))
         if (replica_is_listed(replica) && !replica_has(replica, replication->end_offset))
             is_caught_up = false;
-    }
     pthread_mutex_unlock(&replication->lock);
     return is_caught_up;
 }
@@ -28,11 +26,9 @@ void replication_prepare_end(void *state) {
 }
 
 static void report_laggard(const struct replication *replication, const struct replica *replica) {
-    char name[256];
     uint64_t reached = replica->has_acked ? replica->ack_offset : 0;
     log_warning("Lagging replica %s reported offset %llu behind master, lag=%llu, state=%s.",
-                replica_name(replica, name, sizeof(name)),
-                (unsigned long long)(replication->end_offset - reached),
+                replica_name(replica).text, (unsigned long long)(replication->end_offset - reached),
                 (unsigned long long)((clock_monotonic_ms() - replica->ack_ms) / SECOND_MS),
                 replica_state_text(replica));
 }
@@ -43,8 +39,7 @@ void replication_report_end(void *state) {
     uint32_t count = 0;
     uint32_t lagging = 0;
     pthread_mutex_lock(&replication->lock);
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         if (!replica_is_listed(replica)) continue;
         count++;
         if (replica_has(replica, replication->end_offset)) continue;
@@ -59,8 +54,7 @@ void replication_report_end(void *state) {
 /* The one that has the most; the lock is held. */
 static const struct replica *find_successor(const struct replication *replication) {
     const struct replica *best = NULL;
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         if (replica->node_id[0] == '\0' || !replica_has(replica, replication->end_offset)) continue;
         if (best == NULL || replica->ack_offset > best->ack_offset) best = replica;
     }

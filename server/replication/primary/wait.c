@@ -36,7 +36,7 @@ void waiter_drop(struct waiter *waiter) {
 }
 
 static const struct aof *log_of(const struct replication *replication) {
-    return replication->made_of.modules->aof;
+    return replication->modules->aof;
 }
 
 /* The offset after the session's last write. An offset from before a change of primary may be
@@ -59,19 +59,16 @@ static void reply_reached(struct replication *replication, struct session *sessi
                           bool is_for_logs) {
     if (!is_for_logs) {
         reply_integer(&session->reply,
-                      replicas_count_acked(replication, needed_offset(replication, session)));
+                      replicas_count_acked(replication, needed_offset(replication, session),
+                                           NOTHING_DURABLE));
         return;
     }
     bool is_local = aof_has(log_of(replication), session->write_position);
     reply_array(&session->reply, 2);
     reply_integer(&session->reply, is_local);
-    reply_integer(&session->reply,
-                  replicas_count_durable(replication, needed_durable_offset(replication, session)));
-}
-
-static void answer(struct replication *replication, struct session *session, bool is_for_logs) {
-    reply_reached(replication, session, is_for_logs);
-    session_host_unblock(replication->host, session);
+    reply_integer(
+        &session->reply,
+        replicas_count_acked(replication, 0, needed_durable_offset(replication, session)));
 }
 
 static bool is_waiting(struct replication *replication, uint64_t session_id) {
@@ -85,34 +82,20 @@ static bool is_waiting(struct replication *replication, uint64_t session_id) {
 
 /* On the session's worker: enough replicas have the data. If the session is still in the list, that
  * entry belongs to an earlier WAIT, which somebody else has answered. */
-static void let_go(struct replication *replication, struct session *session, bool is_for_logs) {
-    if (session == NULL || session->block != SESSION_BLOCKED_WAIT) return;
-    if (is_waiting(replication, session->id)) return;
-    answer(replication, session, is_for_logs);
-}
-
-static void enough(struct session *session, void *arg) {
-    let_go(arg, session, false);
-}
-
-static void enough_in_logs(struct session *session, void *arg) {
-    let_go(arg, session, true);
-}
-
-/* `appendonly` may have been switched off while the client waited for the local disk. */
-static void enough_in_own_log(struct session *session, void *arg) {
-    struct replication *replication = arg;
-    if (aof_is_on(log_of(replication))) {
-        let_go(replication, session, true);
-    } else if (session != NULL && session->block == SESSION_BLOCKED_WAIT &&
-               !is_waiting(replication, session->id)) {
-        reply_error(&session->reply, log_is_off_text);
+static void let_go(struct session *session, void *arg) {
+    struct waiter *waiter = arg;
+    struct replication *replication = waiter->replication;
+    if (waiter->fn == NULL && session != NULL && session->block == SESSION_BLOCKED_WAIT &&
+        !is_waiting(replication, session->id)) {
+        // `appendonly` may have been switched off while the client waited for the local disk.
+        if (waiter->wants_log && !aof_is_on(log_of(replication))) {
+            reply_error(&session->reply, log_is_off_text);
+        } else {
+            reply_reached(replication, session, waiter->is_for_logs);
+        }
         session_host_unblock(replication->host, session);
     }
-}
-
-static void told(struct session *session, void *arg) {
-    conclude(arg, session, true);
+    conclude(waiter, session, true);
 }
 
 static void refused(struct session *session, void *arg) {
@@ -123,8 +106,7 @@ static void refused(struct session *session, void *arg) {
  * online lacks it. The list is locked. */
 static bool are_told(const struct replication *replication, const struct waiter *waiter) {
     uint64_t count = 0;
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         if (!replica_has(replica, 0) || replica->has_failed) continue;
         if (!replica_has(replica, waiter->offset)) return false;
         count++;
@@ -137,11 +119,9 @@ static bool has_enough(const struct replication *replication, const struct waite
     uint64_t count = 0;
     if (waiter->fn != NULL) return are_told(replication, waiter);
     if (waiter->wants_log && !aof_is_on(log_of(replication))) return true; // It gets an error.
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
-        count += waiter->is_for_logs ? replica_has_durable(replica, waiter->durable_offset)
-                                     : replica_has(replica, waiter->offset);
-    }
+    for (REPLICAS_EACH(replica, replication))
+        count += replica_has(replica, waiter->offset) &&
+                 (!waiter->is_for_logs || replica->durable_offset >= waiter->durable_offset);
     return count >= waiter->wanted &&
            (!waiter->wants_log || aof_has(log_of(replication), waiter->log_position));
 }
@@ -164,21 +144,8 @@ void waiters_check(struct replication *replication) {
     while (done != NULL) {
         struct waiter *waiter = done;
         done = waiter->next;
-        if (waiter->fn != NULL) {
-            session_host_post(replication->host, waiter->session_id, told, waiter);
-            continue;
-        }
-        session_host_post(replication->host, waiter->session_id,
-                          waiter->wants_log     ? enough_in_own_log
-                          : waiter->is_for_logs ? enough_in_logs
-                                                : enough,
-                          replication);
-        mem_free(waiter);
+        session_host_post(replication->host, waiter->session_id, let_go, waiter);
     }
-}
-
-void replication_log_synced(struct replication *replication) {
-    waiters_check(replication);
 }
 
 struct look {
@@ -229,11 +196,13 @@ static void time_is_over(struct session *session, void *arg) {
     bool is_for_logs = waiter != NULL && waiter->is_for_logs;
     mem_free(waiter);
     if (waiter == NULL) return; // It has enough: the answer is on its way.
-    answer(replication, session, is_for_logs);
+    reply_reached(replication, session, is_for_logs);
+    session_host_unblock(replication->host, session);
 }
 
 static void list_take(struct replication *replication, struct waiter *waiter) {
     pthread_mutex_lock(&replication->lock);
+    waiter->replication = replication;
     waiter->next = replication->waiters;
     replication->waiters = waiter;
     pthread_mutex_unlock(&replication->lock);
@@ -264,7 +233,7 @@ struct telling {
 void replication_note_failed(struct replication *replication,
                              bool (*has_failed)(void *arg, struct bytes node_id), void *arg) {
     pthread_mutex_lock(&replication->lock);
-    for (struct replica *replica = replication->replicas; replica != NULL; replica = replica->next)
+    for (REPLICAS_EACH(replica, replication))
         replica->has_failed = has_failed(arg, bytes_of_text(replica->node_id));
     pthread_mutex_unlock(&replication->lock);
 }
@@ -282,8 +251,7 @@ static struct audience find_audience(struct replication *replication) {
     struct audience audience = {
         .all_know_setslot = true, .all_know_moves = true, .all_know_vrestore = true};
     pthread_mutex_lock(&replication->lock);
-    for (const struct replica *replica = replication->replicas; replica != NULL;
-         replica = replica->next) {
+    for (REPLICAS_EACH(replica, replication)) {
         if (replica->state == REPLICA_GREETING || replica->state == REPLICA_DROPPED) continue;
         if (!replica->is_rdb_only && !replica->is_channel && !replica->knows_vrestore)
             audience.all_know_vrestore = false;
@@ -353,11 +321,6 @@ void replication_tell_first(struct replication *replication, const struct sessio
     session_host_post(replication->host, session->id, wait_until_told, telling);
 }
 
-/* Tells a waiter of replication_tell_first that the replicas will not have what it waits for. */
-static void waiter_refuse_telling(struct replication *replication, struct waiter *waiter) {
-    session_host_post(replication->host, waiter->session_id, refused, waiter);
-}
-
 void replication_command_wait(struct command_context *context) {
     struct replication *replication = context_modules(context)->replication;
     struct session *session = context->session;
@@ -372,7 +335,8 @@ void replication_command_wait(struct command_context *context) {
     }
     if (!context_integer(context, 1, &wanted, NULL)) return;
     if (!context_timeout_ms(context, 2, &timeout_ms)) return;
-    uint32_t count = replicas_count_acked(replication, needed_offset(replication, session));
+    uint32_t count =
+        replicas_count_acked(replication, needed_offset(replication, session), NOTHING_DURABLE);
     if (wanted <= (int64_t)count || context->in_transaction) {
         reply_integer(context->reply, count);
         return;
@@ -407,8 +371,8 @@ void replication_command_waitaof(struct command_context *context) {
     }
     bool is_durable = aof_has(log_of(replication), session->write_position);
     bool is_enough = (is_local == 0 || is_durable) &&
-                     wanted <= (int64_t)replicas_count_durable(
-                                   replication, needed_durable_offset(replication, session));
+                     wanted <= (int64_t)replicas_count_acked(
+                                   replication, 0, needed_durable_offset(replication, session));
     if (is_enough || context->in_transaction) {
         reply_reached(replication, session, true);
         return;
@@ -440,7 +404,7 @@ void waiters_refuse_all(struct replication *replication) {
         struct waiter *waiter = waiters;
         waiters = waiter->next;
         if (waiter->fn != NULL) {
-            waiter_refuse_telling(replication, waiter);
+            session_host_post(replication->host, waiter->session_id, refused, waiter);
             continue;
         }
         session_host_post(replication->host, waiter->session_id, refuse_waiter, replication->host);

@@ -49,7 +49,7 @@ static void step(void *arg) {
     struct primary_link *primary = &replication->primary;
     struct catch_up *catch_up = &primary->catch_up;
     if (!is_streaming(primary) || waits_for_log(primary)) return;
-    bool is_paused = dispatcher_writes_paused(replication->made_of.modules->dispatcher);
+    bool is_paused = dispatcher_writes_paused(replication->modules->dispatcher);
     if (is_paused && primary->link == NULL) {
         primary_link_drop(replication, false); // The next PSYNC asks for the rest again.
         return;

@@ -24,12 +24,12 @@ bool primary_link_is_stale(const struct primary_link *primary) {
 
 struct resp_client *primary_link_connect(struct replication *replication,
                                          const struct resp_client_events *events) {
-    const struct tls_options *tls = &replication->made_of.network->tls;
+    const struct tls_options *tls = &replication->modules->settings.network->tls;
     const struct resp_client_options options = {
         .link = {.certificates = tls->encrypts_replication ? tls->certificates : NULL,
-                 .bind_source = replication->made_of.network->bind_source,
+                 .bind_source = replication->modules->settings.network->bind_source,
                  .receive_max = SIZE_MAX / 2,
-                 .keepalive_s = (int)replication->made_of.network->keepalive_s,
+                 .keepalive_s = (int)replication->modules->settings.network->keepalive_s,
                  .no_delay = true,
                  .account = LEDGER_REPLICATION},
         .reply_max = GREETING_MAX,
@@ -40,7 +40,7 @@ struct resp_client *primary_link_connect(struct replication *replication,
 
 /* By default the encrypted port, if the connection to the primary is encrypted. */
 uint64_t primary_link_own_port(const struct replication *replication) {
-    const struct network_options *network = replication->made_of.network;
+    const struct network_options *network = replication->modules->settings.network;
     if (replication->options->announce_port != 0) return replication->options->announce_port;
     bool is_encrypted = network->tls.encrypts_replication && network->tls.port != 0;
     return is_encrypted ? network->tls.port : network_first_port(network);

@@ -25,10 +25,8 @@ static size_t on_received(void *arg, struct link *link, struct bytes bytes) {
     return bytes.len;
 }
 
-static void on_closed(void *arg, struct link *link, int reason) {
+static void on_closed(void *arg, struct link *link UNUSED, int reason UNUSED) {
     struct replication *replication = arg;
-    (void)link;
-    (void)reason;
     replication->primary.link = NULL;
     log_notice("Connection with master lost.");
     bool is_current = !primary_link_is_stale(&replication->primary);

@@ -75,12 +75,16 @@ static enum status take_from_queue(void *state, uint8_t *out, size_t cap, size_t
     return STATUS_OK;
 }
 
-static enum status take_from_file(void *state, uint8_t *out, size_t cap, size_t *out_len) {
-    struct loader *loader = state;
+static bool is_cancelled(struct loader *loader) {
     pthread_mutex_lock(&loader->lock);
     bool is_aborted = loader->is_aborted;
     pthread_mutex_unlock(&loader->lock);
-    if (is_aborted) return STATUS_CLOSED;
+    return is_aborted;
+}
+
+static enum status take_from_file(void *state, uint8_t *out, size_t cap, size_t *out_len) {
+    struct loader *loader = state;
+    if (is_cancelled(loader)) return STATUS_CLOSED;
     ssize_t got = 0;
     do {
         got = read(loader->file, out, cap);
@@ -101,7 +105,7 @@ static enum status take_to_load(void *state, uint8_t *out, size_t cap, size_t *o
     enum status status = loader->is_through_file ? take_from_file(loader, out, cap, out_len)
                                                  : take_from_queue(loader, out, cap, out_len);
     if (status == STATUS_OK)
-        snapshot_note_loaded(loader->replication->made_of.modules->snapshotter, *out_len);
+        snapshot_note_loaded(loader->replication->modules->snapshotter, *out_len);
     return status;
 }
 
@@ -138,18 +142,10 @@ static enum status examine(struct loader *loader) {
     if (size < 0 || lseek(loader->file, 0, SEEK_SET) != 0) return STATUS_IO_ERROR;
     loader->guards_data = loader->guards_data && size <= LOST_DATA_BYTES_MAX;
     bool is_whole = loader->is_doubtful || loader->guards_data;
-    enum status status = snapshot_examine(loader->replication->made_of.modules->snapshotter,
-                                          &source, is_whole, &loader->loaded);
+    enum status status = snapshot_examine(loader->replication->modules->snapshotter, &source,
+                                          is_whole, &loader->loaded);
     if (status == STATUS_OK && lseek(loader->file, 0, SEEK_SET) != 0) status = STATUS_IO_ERROR;
     return status;
-}
-
-static uint64_t count_keys(const struct databases *databases) {
-    uint64_t count = 0;
-    for (unsigned db = databases_next(databases, 0); db < DATABASE_MAX;
-         db = databases_next(databases, db + 1))
-        count += databases_key_count(databases, db);
-    return count;
 }
 
 /* A primary that has come back without its data, as a container without a volume does, would have
@@ -157,7 +153,7 @@ static uint64_t count_keys(const struct databases *databases) {
  * once. So where sentinels watch, the replica keeps what it has for a while: when it is told to
  * follow somebody else, or nobody, the snapshot is dropped. */
 static enum status wait_for_sentinels(struct loader *loader) {
-    uint64_t own_count = count_keys(loader->replication->made_of.databases);
+    uint64_t own_count = replication_key_count(loader->replication);
     if (!loader->guards_data || loader->loaded.keys >= own_count / 2 + own_count % 2)
         return STATUS_OK;
     log_warning("The MASTER has come back with %llu keys, and I have %llu: before I give them up, "
@@ -178,10 +174,7 @@ static enum status wait_for_sentinels(struct loader *loader) {
 /* That takes time, in which the synchronisation may be cancelled. */
 static enum status save_own_writes(struct loader *loader) {
     lost_found_save(loader->replication);
-    pthread_mutex_lock(&loader->lock);
-    bool is_aborted = loader->is_aborted;
-    pthread_mutex_unlock(&loader->lock);
-    return is_aborted ? STATUS_CLOSED : STATUS_OK;
+    return is_cancelled(loader) ? STATUS_CLOSED : STATUS_OK;
 }
 
 static enum status take_from_bytes(void *state, uint8_t *out, size_t cap, size_t *out_len) {
@@ -203,7 +196,7 @@ static enum status examine_queue(struct loader *loader) {
     pthread_mutex_unlock(&loader->lock);
     if (!loader->guards_data) return STATUS_OK;
     const struct snapshot_source source = {take_from_bytes, &rest};
-    return snapshot_examine(loader->replication->made_of.modules->snapshotter, &source, true,
+    return snapshot_examine(loader->replication->modules->snapshotter, &source, true,
                             &loader->loaded);
 }
 
@@ -246,15 +239,15 @@ static enum status receive_to_file(struct loader *loader) {
 
 void loader_replace_data(struct replication *replication, struct snapshot_data *fresh) {
     ASSERT_PARKED();
-    struct databases *databases = replication->made_of.databases;
+    struct databases *databases = replication->modules->databases;
     watches_touch_all(databases);
-    tracking_flush(replication->made_of.modules->dispatcher);
-    snapshot_data_adopt(replication->made_of.modules->snapshotter, fresh);
+    tracking_flush(replication->modules->dispatcher);
+    snapshot_data_adopt(replication->modules->snapshotter, fresh);
 }
 
 static void set_loading(struct replication *replication, uint32_t bit, bool is_loading) {
-    dispatcher_set_admission(replication->made_of.modules->dispatcher, bit, is_loading);
-    snapshot_set_loading(replication->made_of.modules->snapshotter, is_loading);
+    dispatcher_set_admission(replication->modules->dispatcher, bit, is_loading);
+    snapshot_set_loading(replication->modules->snapshotter, is_loading);
 }
 
 /* False: the bus has made this node a primary, because it has this data. */
@@ -270,15 +263,15 @@ static bool give_up_data(struct replication *replication) {
  * need not fit into memory. False: the load was cancelled meanwhile. */
 static bool enter_loading(struct loader *loader, uint32_t bit) {
     struct replication *replication = loader->replication;
-    exclusive_begin(replication->made_of.exclusive, NULL);
+    exclusive_begin(replication->modules->exclusive, NULL);
     pthread_mutex_lock(&loader->lock);
     bool is_wanted = !loader->is_aborted && loader->generation == replication->primary.generation &&
                      (!loader->drops_old || give_up_data(replication));
     if (is_wanted && loader->has_set_loading) {
-        dispatcher_set_admission(replication->made_of.modules->dispatcher, bit, true);
+        dispatcher_set_admission(replication->modules->dispatcher, bit, true);
     } else if (is_wanted) {
         set_loading(replication, bit, true);
-        snapshot_expect_bytes(replication->made_of.modules->snapshotter, loader->total_bytes);
+        snapshot_expect_bytes(replication->modules->snapshotter, loader->total_bytes);
         loader->has_set_loading = true;
         loader->removes_file =
             loader->is_through_file && replication_removes_sync_files(replication);
@@ -288,13 +281,13 @@ static bool enter_loading(struct loader *loader, uint32_t bit) {
         log_notice("MASTER <-> REPLICA sync: Flushing old data");
         replicas_drop_all(replication, "the data set is replaced by the primary's");
         struct snapshot_data nothing;
-        snapshot_data_init(replication->made_of.modules->snapshotter, &nothing);
+        snapshot_data_init(replication->modules->snapshotter, &nothing);
         loader_replace_data(replication, &nothing);
         replication_drop_history(replication); // This synchronisation may be cut.
         journal_set_offset(replication->journal,
                            journal_offset(replication->journal)); // Frees the backlog.
     }
-    exclusive_end(replication->made_of.exclusive, NULL);
+    exclusive_end(replication->modules->exclusive, NULL);
     return is_wanted;
 }
 
@@ -309,8 +302,7 @@ static bool pause_briefly(struct loader *loader) {
 }
 
 static bool is_pass_running(const struct loader *loader) {
-    return (dispatcher_admission(loader->replication->made_of.modules->dispatcher) &
-            ADMISSION_PASS) != 0;
+    return (dispatcher_admission(loader->replication->modules->dispatcher) & ADMISSION_PASS) != 0;
 }
 
 static bool has_free_pages(void) {
@@ -322,7 +314,7 @@ static bool has_free_pages(void) {
 /* Waits until deleted data is freed, unless a save holds it, and returns its pages to the kernel:
  * the allocator would not reuse them for this thread. False: the load was cancelled. */
 static bool await_freeing(struct loader *loader) {
-    const struct background *background = loader->replication->made_of.modules->background;
+    const struct background *background = loader->replication->modules->background;
     // Later jobs are not waited for. One job may be between the two counts.
     uint64_t end = background_pending(background) + 1;
     end += background_done(background);
@@ -388,9 +380,9 @@ void *loader_run(void *arg) {
         loader->resident_before = mem_resident_bytes();
         loader->resident_max = loader->memory_limit / 100 * BOTH_SETS_PERCENT;
         log_notice("MASTER <-> REPLICA sync: Loading DB in memory");
-        snapshot_data_init(replication->made_of.modules->snapshotter, &loader->fresh);
-        loader->status = snapshot_load(replication->made_of.modules->snapshotter, &source,
-                                       &loader->fresh, false, &loader->loaded);
+        snapshot_data_init(replication->modules->snapshotter, &loader->fresh);
+        loader->status = snapshot_load(replication->modules->snapshotter, &source, &loader->fresh,
+                                       false, &loader->loaded);
     }
     buffer_deinit(&loader->taken);
     mem_purge(); // The load's buffers: the stream needs that memory next.

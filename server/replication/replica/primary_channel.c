@@ -143,8 +143,7 @@ static void on_greeting_closed(void *arg, int reason) {
             "has ended: ", bytes_of_text(reason == 0 ? "the primary closed it" : strerror(reason)));
 }
 
-static void on_closed(void *arg, struct link *link, int reason) {
-    (void)link;
+static void on_closed(void *arg, struct link *link UNUSED, int reason) {
     on_greeting_closed(arg, reason);
 }
 

@@ -22,7 +22,7 @@ enum {
 
 static void loader_open_folder(struct loader *loader) {
     struct buffer name = {0};
-    config_get_one(loader->replication->made_of.modules->config, "dbfilename", &name);
+    config_get_one(loader->replication->modules->config, "dbfilename", &name);
     loader->file_name = bytes_copy_text(buffer_view(&name));
     buffer_deinit(&name);
     loader->folder = open(".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -37,18 +37,16 @@ static void put_in_place(struct loader *loader) {
     loader_replace_data(replication, &loader->fresh);
     atomic_store(&replication->data_are_incomplete, false);
     if (loader->is_through_file)
-        snapshot_note_dump(replication->made_of.modules->snapshotter, loader->loaded.moves);
+        snapshot_note_dump(replication->modules->snapshotter, loader->loaded.moves);
     replicas_drop_all(replication, "the data set was replaced by the primary's");
     memcpy(replication->id, primary->id, sizeof(replication->id));
-    memset(replication->second_id, '0', REPLICATION_ID_LEN);
-    replication->second_offset = -1;
+    replication_clear_second_id(replication);
     journal_set_offset(replication->journal, primary->offset);
     journal_open_backlog(replication->journal);
     int database = loader->loaded.replication.database;
     journal_set_database(replication->journal, database);
     primary_link_begin_stream(replication, database);
-    aof_begin_anew(replication->made_of.modules->aof,
-                   loader->is_through_file && !loader->removes_file);
+    aof_begin_anew(replication->modules->aof, loader->is_through_file && !loader->removes_file);
     log_history_note(replication);
 }
 
@@ -88,7 +86,7 @@ static void on_loaded(void *arg) {
 
 /* Sentinels listen here for each other. */
 static bool is_watched(const struct replication *replication) {
-    return pubsub_listener_count(replication->made_of.modules->pubsub, SUBSCRIPTION_CHANNEL,
+    return pubsub_listener_count(replication->modules->pubsub, SUBSCRIPTION_CHANNEL,
                                  BYTES_LITERAL("__sentinel__:hello")) > 0;
 }
 
@@ -100,7 +98,7 @@ static void start_loader(struct replication *replication) {
     loader->generation = primary->generation;
     loader->is_through_file =
         mode == DISKLESS_LOAD_DISABLED ||
-        (mode == DISKLESS_LOAD_ON_EMPTY && !databases_are_empty(replication->made_of.databases));
+        (mode == DISKLESS_LOAD_ON_EMPTY && !databases_are_empty(replication->modules->databases));
     loader->drops_old = loader->is_through_file || mode == DISKLESS_LOAD_FLUSH;
     loader->is_same_history = strcmp(primary->id, replication->id) == 0;
     loader->is_doubtful = primary->errors.wait_ms != 0;

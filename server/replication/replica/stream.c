@@ -18,7 +18,7 @@ enum {
 /* When the whole log is on the disk, so is the whole stream: its snapshot is in the log's base, and
  * the rest (PING, GETACK) changes no data. */
 static uint64_t durable_offset(const struct replication *replication) {
-    const struct aof *aof = replication->made_of.modules->aof;
+    const struct aof *aof = replication->modules->aof;
     uint64_t offset = journal_offset(replication->journal);
     return aof_has(aof, journal_log_position(replication->journal)) ? offset
                                                                     : aof_synced_offset(aof);
@@ -36,7 +36,7 @@ static void acknowledge(struct replication *replication, uint64_t offset) {
     struct bytes words[7] = {BYTES_LITERAL("REPLCONF"), BYTES_LITERAL("ACK"),
                              number_word(offset, digits[0])};
     uint32_t count = 3;
-    if (aof_has(replication->made_of.modules->aof, 0)) {
+    if (aof_has(replication->modules->aof, 0)) {
         uint64_t durable = durable_offset(replication);
         words[count++] = BYTES_LITERAL("FACK");
         words[count++] = number_word(durable < offset ? durable : offset, digits[1]);
@@ -127,8 +127,7 @@ void primary_link_begin_stream(struct replication *replication, int database) {
 static bool is_expected(const struct replication *replication, const struct bytes *argv,
                         uint32_t argc) {
     static const char *const words[] = {"select", "ping", "replconf", "cluster"};
-    const struct command *row =
-        command_table_find_logged(replication->made_of.modules->commands, argv[0]);
+    const struct command *row = command_table_find_logged(replication->modules->commands, argv[0]);
     if (row == NULL) return true; // Dispatch refuses these, as it does unknown subcommands.
     if (row->subcommands != NULL && argc > 1) {
         const struct command *inner = command_find_subcommand(row, argv[1]);
@@ -144,7 +143,7 @@ static bool is_expected(const struct replication *replication, const struct byte
 
 /* With skip-module-data the keys of a module are not here, so its commands are left out, too. */
 static bool skip_module_command(struct replication *replication, struct bytes name) {
-    const struct command_modules *modules = replication->made_of.modules;
+    const struct command_modules *modules = replication->modules;
     if (!module_data_may_skip(modules->snapshotter) || !module_data_is_command(name) ||
         command_table_find_logged(modules->commands, name) != NULL)
         return false;
@@ -301,7 +300,7 @@ static size_t apply(struct replication *replication, struct bytes bytes) {
 
 void primary_link_wait_for_log(struct replication *replication) {
     struct primary_link *primary = &replication->primary;
-    size_t unlogged = aof_buffer_bytes(replication->made_of.modules->aof);
+    size_t unlogged = aof_buffer_bytes(replication->modules->aof);
     if (primary->waits_for_log ? unlogged > UNLOGGED_MAX / 2 : unlogged <= UNLOGGED_MAX) return;
     primary->waits_for_log = !primary->waits_for_log;
     log_warning(primary->waits_for_log ? "The disk takes nothing of the append-only file: the "

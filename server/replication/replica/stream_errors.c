@@ -96,7 +96,7 @@ void stream_errors_note(struct replication *replication, struct bytes name) {
 void stream_errors_check_disk(struct replication *replication) {
     enum { WARNING_PERIOD_MS = 10000 };
     struct stream_errors *errors = &replication->primary.errors;
-    const struct command_modules *modules = replication->made_of.modules;
+    const struct command_modules *modules = replication->modules;
     uint32_t admission = dispatcher_admission(modules->dispatcher);
     if (LIKELY((admission & (ADMISSION_DISK_ERROR | ADMISSION_LOG_ERROR)) == 0)) return;
     bool is_to_end = !replication->options->ignores_disk_errors &&
