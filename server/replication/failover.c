@@ -63,7 +63,7 @@ static bool is_same_host(const char *a, const char *b) {
 
 static bool is_target(const struct failover *failover, const struct replica *replica) {
     const char *ip = replica_ip(replica);
-    return failover->port != 0 && replica->port == failover->port &&
+    return failover->port != 0 && replica->peer.port == failover->port &&
            is_same_host(ip, failover->host);
 }
 
@@ -81,7 +81,7 @@ static bool find_heir(struct replication *replication, bool is_forced) {
         is_found = true;
         if (failover->has_target) continue;
         snprintf(failover->host, sizeof(failover->host), "%s", replica_ip(replica));
-        failover->port = replica->port;
+        failover->port = replica->peer.port;
     }
     pthread_mutex_unlock(&replication->lock);
     return is_found || (is_forced && failover->has_target);

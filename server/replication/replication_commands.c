@@ -153,8 +153,9 @@ static void replication_command_psync(struct command_context *context) {
         return;
     }
     struct replica *replica = replica_of(context);
-    replica->is_plain = is_sync;
-    if (replica->is_channel) {
+    replica->peer.capabilities &= ~(unsigned)CAPA_PSYNC;
+    if (!is_sync || replica->purpose == PURPOSE_CHANNEL) replica->peer.capabilities |= CAPA_PSYNC;
+    if (replica->purpose == PURPOSE_CHANNEL) {
         if (replica_channel_join(replica)) {
             replica_ask_full(replica);
         } else {
@@ -195,22 +196,22 @@ static bool set_port(struct command_context *context, uint32_t i) {
     int64_t port = 0;
     if (!context_integer(context, i, &port, NULL)) return false;
     // Redis answers OK to any text; one that is no port number is ignored.
-    replica_of(context)->port = port > 0 && port <= UINT16_MAX ? (uint16_t)port : 0;
+    replica_of(context)->peer.port = port > 0 && port <= UINT16_MAX ? (uint16_t)port : 0;
     return true;
 }
 
 static bool set_ip(struct command_context *context, uint32_t i) {
     struct replica *replica = replica_of(context);
     struct bytes ip = context->argv[i];
-    if (ip.len >= sizeof(replica->announced_ip)) {
+    if (ip.len >= sizeof(replica->peer.announced_ip)) {
         reply_error_format(
             context->reply,
             "ERR REPLCONF ip-address provided by replica instance is too long: %zu bytes", ip.len);
         return false;
     }
     pthread_mutex_lock(&replica->replication->lock);
-    bytes_to_text(ip, replica->announced_ip, sizeof(replica->announced_ip));
-    for (char *c = replica->announced_ip; *c != '\0'; c++) {
+    bytes_to_text(ip, replica->peer.announced_ip, sizeof(replica->peer.announced_ip));
+    for (char *c = replica->peer.announced_ip; *c != '\0'; c++) {
         if (*c <= ' ' || *c == ',') *c = '_'; // It becomes a part of INFO's lines.
     }
     pthread_mutex_unlock(&replica->replication->lock);
@@ -218,7 +219,7 @@ static bool set_ip(struct command_context *context, uint32_t i) {
 }
 
 static void note_kind(struct replica *replica, enum replica_kind kind) {
-    if (kind > replica->kind) replica->kind = kind;
+    if (kind > replica->peer.kind) replica->peer.kind = kind;
 }
 
 /* Valkey's: 9.0 was the first with deadlines of fields. */
@@ -234,22 +235,19 @@ static bool set_version(struct command_context *context, uint32_t i) {
                            bytes_to_text(version, word, sizeof(word)));
         return false;
     }
-    replica_of(context)->knows_setslot = major >= FIRST_WITH_SETSLOT;
+    if (major >= FIRST_WITH_SETSLOT) replica_of(context)->peer.capabilities |= CAPA_SETSLOT;
     if (major >= FIRST_WITH_FIELD_DEADLINES) note_kind(replica_of(context), REPLICA_KIND_VALKEY);
     return true;
 }
 
-static bool set_rdb_only(struct command_context *context, uint32_t i) {
+/* A channel stays one, whatever it says about rdb-only. */
+static bool set_purpose(struct command_context *context, uint32_t i, enum link_purpose purpose) {
     int64_t flag = 0;
     if (!context_integer_in(context, i, 0, 1, &flag, NULL)) return false;
-    replica_of(context)->is_rdb_only = flag == 1;
-    return true;
-}
-
-static bool set_channel(struct command_context *context, uint32_t i) {
-    int64_t flag = 0;
-    if (!context_integer_in(context, i, 0, 1, &flag, NULL)) return false;
-    if (context->session->kind == SESSION_NORMAL) replica_of(context)->is_channel = flag == 1;
+    if (context->session->kind != SESSION_NORMAL) return true;
+    struct replica *replica = replica_of(context);
+    if (flag == 1 && replica->purpose != PURPOSE_CHANNEL) replica->purpose = purpose;
+    if (flag == 0 && replica->purpose == purpose) replica->purpose = PURPOSE_STREAM;
     return true;
 }
 
@@ -260,7 +258,7 @@ static bool set_main_id(struct command_context *context, uint32_t i) {
         reply_error_format(context->reply, "ERR Unrecognized RDB client id: %lld", (long long)id);
         return false;
     }
-    replica_of(context)->main_id = (uint64_t)id;
+    replica_of(context)->pair.main_id = (uint64_t)id;
     return true;
 }
 
@@ -279,19 +277,26 @@ static void answer_channel_id(struct command_context *context, uint32_t i) {
 }
 
 static void set_capability(struct command_context *context, uint32_t i) {
-    struct replica *replica = replica_of(context);
-    if (context_argument_is(context, i, "eof")) replica->has_eof = true;
-    if (context_argument_is(context, i, "psync2")) replica->has_psync2 = true;
-    if (context_argument_is(context, i, "slot-moves")) replica->knows_moves = true;
-    if (context_argument_is(context, i, "vrestore")) replica->knows_vrestore = true;
-    if (context_argument_is(context, i, "slot-moves")) note_kind(replica, REPLICA_KIND_DUNLIN_0_1);
-    if (context_argument_is(context, i, "rdb-14")) note_kind(replica, REPLICA_KIND_DUNLIN);
-    if (context_argument_is(context, i, "dual-channel")) replica->has_dual_channel = true;
-    if (context_argument_is(context, i, "snapshot-channel")) replica->wants_channel = true;
-    if (context_argument_is(context, i, "rdb-channel-repl")) {
-        replica->has_rdb_channel = true;
+    static const struct {
+        const char *name;
+        unsigned capability;
+        enum replica_kind kind;
+    } known[] = {
+        {"eof", CAPA_EOF, REPLICA_KIND_OLD},
+        {"psync2", CAPA_PSYNC2, REPLICA_KIND_OLD},
+        {"slot-moves", CAPA_SLOT_MOVES, REPLICA_KIND_DUNLIN_0_1},
+        {"vrestore", CAPA_VRESTORE, REPLICA_KIND_OLD},
+        {"rdb-14", 0, REPLICA_KIND_DUNLIN},
+        {"dual-channel", CAPA_DUAL_CHANNEL, REPLICA_KIND_OLD},
+        {"snapshot-channel", CAPA_SNAPSHOT_CHANNEL, REPLICA_KIND_OLD},
         // Redis says this from 8.0 on, and nothing about its version.
-        note_kind(replica, REPLICA_KIND_REDIS);
+        {"rdb-channel-repl", CAPA_RDB_CHANNEL, REPLICA_KIND_REDIS},
+    };
+    struct replica *replica = replica_of(context);
+    for (size_t k = 0; k < ARRAY_COUNT(known); k++) {
+        if (!context_argument_is(context, i, known[k].name)) continue;
+        replica->peer.capabilities |= known[k].capability;
+        note_kind(replica, known[k].kind);
     }
 }
 
@@ -312,8 +317,7 @@ static bool set_filter(struct command_context *context, uint32_t i) {
     }
     words_deinit(&words);
     if (!is_fine) return false;
-    replica->has_filter = true;
-    replica->wants_libraries = wants_libraries;
+    replica->peer.filter = wants_libraries ? FILTER_ONLY_LIBRARIES : FILTER_EMPTY;
     return true;
 }
 
@@ -360,17 +364,18 @@ static void replication_command_replconf(struct command_context *context) {
         } else if (context_argument_is(context, i, "capa")) {
             set_capability(context, i + 1);
         } else if (context_argument_is(context, i, "rdb-channel")) {
-            if (!set_channel(context, i + 1)) return;
+            if (!set_purpose(context, i + 1, PURPOSE_CHANNEL)) return;
         } else if (context_argument_is(context, i, "main-ch-client-id")) {
             if (!set_main_id(context, i + 1)) return;
         } else if (context_argument_is(context, i, "set-rdb-client-id")) {
             answer_channel_id(context, i + 1);
             return;
         } else if (context_argument_is(context, i, "rdb-only")) {
-            if (!set_rdb_only(context, i + 1)) return;
+            if (!set_purpose(context, i + 1, PURPOSE_SNAPSHOT)) return;
         } else if (context_argument_is(context, i, "set-cluster-node-id")) {
             struct replica *replica = replica_of(context);
-            bytes_to_text(context->argv[i + 1], replica->node_id, sizeof(replica->node_id));
+            bytes_to_text(context->argv[i + 1], replica->peer.node_id,
+                          sizeof(replica->peer.node_id));
         } else if (context_argument_is(context, i, "version")) {
             if (!set_version(context, i + 1)) return;
         } else if (context_argument_is(context, i, "rdb-filter-only")) {

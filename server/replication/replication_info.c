@@ -73,8 +73,8 @@ void replication_command_role(struct command_context *context) {
         if (replica->state != REPLICA_ONLINE) continue;
         reply_array(reply, 3);
         reply_bulk_text(reply, replica_ip(replica));
-        reply_bulk_integer(reply, replica->port);
-        reply_bulk_integer(reply, (int64_t)replica->ack_offset);
+        reply_bulk_integer(reply, replica->peer.port);
+        reply_bulk_integer(reply, (int64_t)replica->ack.offset);
         count++;
     }
     pthread_mutex_unlock(&replication->lock);

@@ -283,7 +283,6 @@ struct replication {
     uint64_t last_link_id;
     struct confirmation confirmation;
     _Atomic uint32_t online_count;
-    uint32_t foreign_count; /* Served replicas that are not REPLICA_KIND_DUNLIN. Under the lock. */
     /* A command before this offset has ended the stream of one of them. */
     _Atomic uint64_t screened_out_offset;
     /* Fingerprints of the Redis replicas that got RDB 13 or 14 and have not acknowledged it. */

@@ -203,7 +203,7 @@ static const struct metric_group primary_group = {
 /* -- replicas -- */
 
 struct replica_sample {
-    char ip[sizeof(((struct replica *)0)->ip)];
+    char ip[sizeof(((struct replica *)0)->peer.ip)];
     uint32_t port;
     const char *state;
     uint64_t offset;
@@ -221,11 +221,11 @@ static void read_replicas(void *state, struct metric_samples *out) {
         snprintf(label, sizeof(label), "%u", index++);
         struct replica_sample *sample = metric_samples_add(out, label);
         snprintf(sample->ip, sizeof(sample->ip), "%s", replica_ip(replica));
-        sample->port = replica->port;
+        sample->port = replica->peer.port;
         sample->state = replica_state_text(replica);
-        sample->offset = replica->ack_offset;
+        sample->offset = replica->ack.offset;
         if (replica->state == REPLICA_ONLINE)
-            sample->silent_s = (now_ms - replica->ack_ms) / SECOND_MS;
+            sample->silent_s = (now_ms - replica->ack.heard_ms) / SECOND_MS;
     }
     pthread_mutex_unlock(&replication->lock);
 }

@@ -97,7 +97,7 @@ void acks_advance(struct replication *replication) {
     pthread_mutex_lock(&replication->lock);
     for (const struct replica *replica = replication->replicas;
          replica != NULL && count < COUNTED_MAX; replica = replica->next)
-        if (replica_has(replica, 0)) offsets[count++] = replica->ack_offset;
+        if (replica_has(replica, 0)) offsets[count++] = replica->ack.offset;
     bool has_moved = ack_gate_advance(gate, offsets, count);
     has_moved |= confirmation_advance(replication);
     pthread_mutex_unlock(&replication->lock);

@@ -16,10 +16,10 @@ void replication_list_links(struct replication *replication,
     for (REPLICAS_EACH(replica, replication)) {
         if (!replica_has(replica, 0)) continue;
         struct replication_link link = {.id = replica->link_id,
-                                        .incarnation = replica->incarnation,
-                                        .ack_offset = replica->ack_offset,
-                                        .ack_mono_ms = replica->ack_ms};
-        memcpy(link.node_id, replica->node_id, sizeof(link.node_id));
+                                        .incarnation = replica->ack.incarnation,
+                                        .ack_offset = replica->ack.offset,
+                                        .ack_mono_ms = replica->ack.heard_ms};
+        memcpy(link.node_id, replica->peer.node_id, sizeof(link.node_id));
         take(arg, &link);
     }
     pthread_mutex_unlock(&replication->lock);
@@ -48,7 +48,7 @@ bool confirmation_advance(struct replication *replication) {
     for (REPLICAS_EACH(replica, replication))
         if (replica_has(replica, 0))
             raise_offset(confirmation->links, confirmation->link_count, replica->link_id,
-                         replica->ack_offset);
+                         replica->ack.offset);
     uint64_t offset = confirmation->limit_offset;
     for (uint32_t i = 0; i < confirmation->link_count; i++) {
         if (confirmation->links[i].ack_offset < offset) offset = confirmation->links[i].ack_offset;

@@ -15,8 +15,6 @@
 #include "server/replication/primary/primary_internal.h"
 #include "server/waiting/session_host.h"
 
-enum feed_source { FEED_NOTHING, FEED_HEAD, FEED_TRANSFER, FEED_FILE, FEED_JOURNAL };
-
 static const struct client_feed replica_feed;
 
 /* -- making -- */
@@ -35,13 +33,13 @@ struct replica *replica_of(struct command_context *context) {
     struct replication *replication = context_modules(context)->replication;
     replica = ledger_alloc_zero(LEDGER_REPLICATION, sizeof(*replica));
     ledger_charge_buffer(LEDGER_REPLICATION, &replica->head);
-    ledger_charge_buffer(LEDGER_SNAPSHOT, &replica->file_bytes);
+    ledger_charge_buffer(LEDGER_SNAPSHOT, &replica->sync.file_bytes);
     replica->replication = replication;
     replica->session = context->session;
     replica->session_id = context->session->id;
-    replica->file = -1;
-    replica->durable_offset = NOTHING_DURABLE;
-    peer_ip(context->session, replica->ip, sizeof(replica->ip));
+    replica->sync.file = -1;
+    replica->ack.durable_offset = NOTHING_DURABLE;
+    peer_ip(context->session, replica->peer.ip, sizeof(replica->peer.ip));
     pthread_mutex_lock(&replication->lock);
     replica->link_id = ++replication->last_link_id;
     replica->next = replication->replicas;
@@ -54,9 +52,9 @@ struct replica *replica_of(struct command_context *context) {
 /* Closes the replica's journal reader and the source of its snapshot. */
 static void replica_release(struct replica *replica) {
     transfer_leave(replica);
-    if (replica->file >= 0) close(replica->file);
-    replica->file = -1;
-    buffer_deinit(&replica->file_bytes);
+    if (replica->sync.file >= 0) close(replica->sync.file);
+    replica->sync.file = -1;
+    buffer_deinit(&replica->sync.file_bytes);
     journal_reader_close(replica->reader);
     replica->reader = NULL;
 }
@@ -78,14 +76,16 @@ static void count_acknowledgement(struct replica *replica, bool is_first) {
 
 /* Its snapshot is sent. Own worker. */
 static void replica_come_online(struct replica *replica) {
-    replica->ack_ms = clock_monotonic_ms();
+    replica->ack.heard_ms = clock_monotonic_ms();
     replica_set_state(replica, REPLICA_ONLINE);
     log_notice("Synchronization with replica %s succeeded", replica_name(replica).text);
-    if (replica->has_acked) count_acknowledgement(replica, true); // It has overtaken the channel.
+    if (replica->ack.has_come)
+        count_acknowledgement(replica, true); // It has overtaken the channel.
 }
 
 static void come_online_if_ready(struct replica *main_link) {
-    if (main_link->state == REPLICA_AWAITING && main_link->has_snapshot && !main_link->holds_stream)
+    if (main_link->state == REPLICA_AWAITING && main_link->pair.state == PAIR_SNAPSHOT_SENT &&
+        main_link->stream == STREAM_FLOWS)
         replica_come_online(main_link);
 }
 
@@ -97,7 +97,7 @@ void replica_channel_continue(struct replica *main_link, struct journal_reader *
     }
     journal_reader_close(main_link->reader);
     main_link->reader = reader;
-    main_link->holds_stream = false;
+    main_link->stream = STREAM_FLOWS;
     buffer_append_format(&main_link->head, "+CONTINUE %s\r\n", main_link->replication->id);
     come_online_if_ready(main_link);
     replica_feed_more(main_link);
@@ -106,15 +106,16 @@ void replica_channel_continue(struct replica *main_link, struct journal_reader *
 static void snapshot_sent_posted(struct session *session, void *arg UNUSED) {
     struct replica *main_link = replica_find(session);
     if (main_link == NULL) return;
-    main_link->has_snapshot = true;
-    main_link->progress_ms = clock_monotonic_ms();
+    main_link->pair.state = PAIR_SNAPSHOT_SENT;
+    main_link->sync.progress_ms = clock_monotonic_ms();
     come_online_if_ready(main_link);
 }
 
 /* It has sent the whole snapshot. */
 static void replica_channel_finish(struct replica *channel) {
-    channel->has_snapshot = true;
-    session_host_post(channel->replication->host, channel->partner_id, snapshot_sent_posted, NULL);
+    channel->pair.state = PAIR_SNAPSHOT_SENT;
+    session_host_post(channel->replication->host, channel->pair.partner_id, snapshot_sent_posted,
+                      NULL);
 }
 
 /* Closes the link when all that was fed is written. */
@@ -124,12 +125,12 @@ static void finish_posted(struct session *session, void *arg) {
 
 static void end_snapshot(struct replica *replica) {
     struct session_host *host = replica->replication->host;
-    bool was_diskless = replica->file < 0;
-    if (replica->file >= 0) close(replica->file);
-    replica->file = -1;
-    buffer_deinit(&replica->file_bytes);
-    if (replica->is_rdb_only) {
-        if (replica->is_channel) {
+    bool was_diskless = replica->sync.file < 0;
+    if (replica->sync.file >= 0) close(replica->sync.file);
+    replica->sync.file = -1;
+    buffer_deinit(&replica->sync.file_bytes);
+    if (replica->purpose != PURPOSE_STREAM) {
+        if (replica->purpose == PURPOSE_CHANNEL) {
             replica_channel_finish(replica);
         } else {
             log_notice("The snapshot was sent to %s, which asked for nothing else.",
@@ -141,7 +142,8 @@ static void end_snapshot(struct replica *replica) {
     }
     // The end of a snapshot without length is known to a replica once it has read the mark: until
     // it says so the stream waits, since old replicas look for the mark at the end of what came.
-    replica->holds_stream = was_diskless && !replica->is_plain;
+    replica->stream =
+        was_diskless && replica_can(replica, CAPA_PSYNC) ? STREAM_AWAITS_ACK : STREAM_FLOWS;
     replica_come_online(replica);
 }
 
@@ -154,20 +156,20 @@ static struct bytes feed_peek(void *state) {
         return bytes_from(buffer_view(&replica->head), replica->head_sent);
     }
     if (replica->state == REPLICA_RECEIVING) {
-        bool is_file = replica->file >= 0;
+        bool is_file = replica->sync.file >= 0;
         replica->fed_from = is_file ? FEED_FILE : FEED_TRANSFER;
         bytes = is_file ? file_peek(replica) : transfer_peek(replica);
-        if (bytes.len > 0 && replica->is_channel && replica_channel_yields(replica))
+        if (bytes.len > 0 && replica->purpose == PURPOSE_CHANNEL && replica_channel_yields(replica))
             return bytes_of(NULL, 0); // The next write or tick asks again.
         if (bytes.len > 0) return bytes;
-        if (is_file ? replica->file_left > 0 : replica->transfer != NULL) return bytes;
+        if (is_file ? replica->sync.file_left > 0 : replica->sync.transfer != NULL) return bytes;
         if (replica->state == REPLICA_RECEIVING) end_snapshot(replica);
     }
     bool reads_journal = replica->state == REPLICA_ONLINE || replica->state == REPLICA_AWAITING;
-    if (!reads_journal || replica->holds_stream) return bytes_of(NULL, 0);
+    if (!reads_journal || replica->stream != STREAM_FLOWS) return bytes_of(NULL, 0);
     replica->fed_from = FEED_JOURNAL;
     bytes = journal_reader_peek(replica->reader);
-    if (LIKELY(replica->kind == REPLICA_KIND_DUNLIN) || replica_can_run(replica, bytes))
+    if (LIKELY(replica->peer.kind == REPLICA_KIND_DUNLIN) || replica_can_run(replica, bytes))
         return bytes;
     replica_set_state(replica, REPLICA_DROPPED);
     replica_close(replica);
@@ -186,19 +188,19 @@ static void feed_advance(void *state, size_t count) {
         }
         break;
     case FEED_TRANSFER:
-        replica->progress_ms = clock_monotonic_ms();
+        replica->sync.progress_ms = clock_monotonic_ms();
         transfer_advance(replica, count);
         break;
     case FEED_FILE:
-        replica->progress_ms = clock_monotonic_ms();
-        replica->file_sent += count;
-        replica->file_left -= count;
+        replica->sync.progress_ms = clock_monotonic_ms();
+        replica->sync.file_sent += count;
+        replica->sync.file_left -= count;
         break;
     case FEED_JOURNAL:
         journal_reader_advance(replica->reader, count);
         if (LIKELY(replica->state == REPLICA_ONLINE)) break;
-        atomic_store(&replica->sent_offset, journal_reader_offset(replica->reader));
-        atomic_store(&replica->sent_ms, clock_monotonic_ms());
+        atomic_store(&replica->pair.sent_offset, journal_reader_offset(replica->reader));
+        atomic_store(&replica->pair.sent_ms, clock_monotonic_ms());
         break;
     default:
         break;
@@ -209,7 +211,7 @@ static void feed_closed(void *state) {
     struct replica *replica = state;
     struct replication *replication = replica->replication;
     replica_channel_note_closed(replica);
-    if (replica->state != REPLICA_GREETING && !replica->is_channel)
+    if (replica->state != REPLICA_HANDSHAKE && replica->purpose != PURPOSE_CHANNEL)
         log_notice("Connection with replica %s lost.", replica_name(replica).text);
     replica_set_state(replica, REPLICA_DROPPED);
     pthread_mutex_lock(&replication->lock);
@@ -243,7 +245,7 @@ static bool lags_by_one_unit(const struct replica *replica, uint64_t lag) {
     if (lag > replicas_configured_lag_max(replication) ||
         lag > replicas_lag_max(replication) + journal_reader_large_unit(replica->reader))
         return false;
-    return clock_monotonic_ms() - replica->ack_ms < SILENT_MS || ledger_headroom(1) > 0;
+    return clock_monotonic_ms() - replica->ack.heard_ms < SILENT_MS || ledger_headroom(1) > 0;
 }
 
 /* The ledger's bound may fall below the backlog for a moment. A drop would then free nothing. */
@@ -313,11 +315,11 @@ void replica_serve_partial(struct replica *replica, struct journal_reader *reade
     struct replication *replication = replica->replication;
     replica_release(replica);
     replica->reader = reader;
-    replica->holds_stream = false;
-    replica->ack_ms = clock_monotonic_ms();
-    replica->has_acked = true; // It named the offset to continue from.
-    replica->ack_offset = journal_reader_offset(reader);
-    if (replica->has_psync2) {
+    replica->stream = STREAM_FLOWS;
+    replica->ack.heard_ms = clock_monotonic_ms();
+    replica->ack.has_come = true; // It named the offset to continue from.
+    replica->ack.offset = journal_reader_offset(reader);
+    if (replica_can(replica, CAPA_PSYNC2)) {
         buffer_append_format(&replica->head, "+CONTINUE %s\r\n", replication->id);
     } else {
         buffer_append_text(&replica->head, "+CONTINUE\r\n");
@@ -347,11 +349,11 @@ void replica_ask_full(struct replica *replica) {
     struct replication *replication = replica->replication;
     replica_release(replica);
     network_make_replica(replication->network, replica->session);
-    replica->has_acked = replica->has_begun = false;
-    replica->is_urgent =
-        (replica->is_channel || !replica->is_rdb_only) && is_short_of_replicas(replication);
-    replica->waiting_since_ms = replica->ack_ms = clock_monotonic_ms();
-    replication->last_replica_ms = replica->waiting_since_ms;
+    replica->ack.has_come = false;
+    replica->sync.is_urgent =
+        replica->purpose != PURPOSE_SNAPSHOT && is_short_of_replicas(replication);
+    replica->sync.waiting_since_ms = replica->ack.heard_ms = clock_monotonic_ms();
+    replication->last_replica_ms = replica->sync.waiting_since_ms;
     if (!journal_has_backlog(replication->journal)) {
         // Earlier changes were not kept in the backlog, so nobody may continue from an older
         // offset.
@@ -361,7 +363,7 @@ void replica_ask_full(struct replica *replica) {
                    replication->id, replication->second_id);
         log_history_note(replication);
     }
-    if (!replica->is_channel && replica_channel_invite(replica)) {
+    if (replica->purpose != PURPOSE_CHANNEL && replica_channel_invite(replica)) {
         replica_set_state(replica, REPLICA_AWAITING);
         replica_feed_more(replica);
         return;
@@ -375,18 +377,18 @@ void replica_acknowledge(struct replica *replica, uint64_t offset, int64_t durab
                          uint64_t incarnation) {
     struct replication *replication = replica->replication;
     pthread_mutex_lock(&replication->lock);
-    bool is_first = !replica->has_acked;
-    bool is_news = is_first || incarnation != replica->incarnation;
-    replica->incarnation = incarnation;
-    replica->ack_ms = clock_monotonic_ms();
-    if (is_first || offset > replica->ack_offset) replica->ack_offset = offset;
-    replica->durable_offset = durable_offset;
-    replica->has_acked = replication->has_confirmed = true;
-    if (replica->ack_offset > replication->confirmed_offset)
-        replication->confirmed_offset = replica->ack_offset;
+    bool is_first = !replica->ack.has_come;
+    bool is_news = is_first || incarnation != replica->ack.incarnation;
+    replica->ack.incarnation = incarnation;
+    replica->ack.heard_ms = clock_monotonic_ms();
+    if (is_first || offset > replica->ack.offset) replica->ack.offset = offset;
+    replica->ack.durable_offset = durable_offset;
+    replica->ack.has_come = replication->has_confirmed = true;
+    if (replica->ack.offset > replication->confirmed_offset)
+        replication->confirmed_offset = replica->ack.offset;
     pthread_mutex_unlock(&replication->lock);
-    if (replica->state == REPLICA_ONLINE && replica->holds_stream) {
-        replica->holds_stream = false;
+    if (replica->state == REPLICA_ONLINE && replica->stream == STREAM_AWAITS_ACK) {
+        replica->stream = STREAM_FLOWS;
         replica_feed_more(replica);
     }
     count_acknowledgement(replica, is_first);
@@ -419,16 +421,16 @@ static void tick_posted(struct session *session, void *arg) {
     // While a replica loads it sends empty lines as a sign of life, even if the stream after the
     // snapshot has already begun.
     pthread_mutex_lock(&replication->lock);
-    if (session->active_ms > replica->ack_ms) replica->ack_ms = session->active_ms;
+    if (session->active_ms > replica->ack.heard_ms) replica->ack.heard_ms = session->active_ms;
     pthread_mutex_unlock(&replication->lock);
-    if (replica->state == REPLICA_WAITING) buffer_append_u8(&replica->head, '\n');
-    bool is_silent = replica->state == REPLICA_ONLINE && !replica->is_plain &&
-                     now_ms - replica->ack_ms > timeout_ms;
+    if (replica->state == REPLICA_WAITING || replica->state == REPLICA_SAVING)
+        buffer_append_u8(&replica->head, '\n');
+    bool is_silent = replica->state == REPLICA_ONLINE && replica_can(replica, CAPA_PSYNC) &&
+                     now_ms - replica->ack.heard_ms > timeout_ms;
     // While its channel is at work, a main link has no timeout of its own.
-    bool is_alone =
-        replica->state == REPLICA_AWAITING && (replica->partner_id == 0 || replica->has_snapshot);
+    bool is_alone = replica->state == REPLICA_AWAITING && replica->pair.state != PAIR_JOINED;
     bool is_stuck = (replica->state == REPLICA_RECEIVING || is_alone) &&
-                    now_ms - replica->progress_ms > timeout_ms;
+                    now_ms - replica->sync.progress_ms > timeout_ms;
     if (is_silent || is_stuck) {
         log_warning("Disconnecting timedout replica (%s sync): %s",
                     is_silent ? "streaming" : "full", replica_name(replica).text);

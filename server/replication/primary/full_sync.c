@@ -72,7 +72,8 @@ static void kick_receivers(struct transfer *transfer) {
     struct replication *replication = transfer->replication;
     pthread_mutex_lock(&replication->lock);
     for (REPLICAS_EACH(replica, replication))
-        if (replica->transfer == transfer) network_kick(replication->network, replica->session_id);
+        if (replica->sync.transfer == transfer)
+            network_kick(replication->network, replica->session_id);
     pthread_mutex_unlock(&replication->lock);
 }
 
@@ -82,9 +83,9 @@ static void drop_slowest(struct transfer *transfer) {
     pthread_mutex_lock(&replication->lock);
     pthread_mutex_lock(&transfer->lock);
     for (REPLICAS_EACH(replica, replication)) {
-        if (replica->transfer != transfer || replica->is_too_slow) continue;
-        if (replica->chunk != NULL && replica->chunk != transfer->first) continue;
-        replica->is_too_slow = true;
+        if (replica->sync.transfer != transfer || replica->sync.is_too_slow) continue;
+        if (replica->sync.chunk != NULL && replica->sync.chunk != transfer->first) continue;
+        replica->sync.is_too_slow = true;
         log_warning("Dropping replica %s: it takes its snapshot so slowly that clients' writes "
                     "wait for it, since 'snapshot-buffer-limit' is reached",
                     replica_name(replica).text);
@@ -129,30 +130,31 @@ static void done_transfer(void *state, enum status status) {
         log_warning("The snapshot for replicas ended early: %s", status_text(status));
         // Everything is parked, so the list does not change.
         for (REPLICAS_EACH(replica, replication))
-            if (replica->transfer == transfer) replica_close(replica);
+            if (replica->sync.transfer == transfer) replica_close(replica);
     }
     pthread_mutex_lock(&transfer->lock);
     unref_and_unlock(transfer);
 }
 
 struct bytes transfer_peek(struct replica *replica) {
-    struct transfer *transfer = replica->transfer;
+    struct transfer *transfer = replica->sync.transfer;
     struct bytes bytes = bytes_of(NULL, 0);
     if (transfer == NULL) return bytes;
     pthread_mutex_lock(&transfer->lock);
-    if (replica->chunk == NULL) {
-        replica->chunk = transfer->first;
-        replica->chunk_sent = 0;
-    } else if (replica->chunk_sent == replica->chunk->len && replica->chunk->next != NULL) {
-        struct transfer_chunk *read = replica->chunk;
-        replica->chunk = read->next;
-        replica->chunk_sent = 0;
+    if (replica->sync.chunk == NULL) {
+        replica->sync.chunk = transfer->first;
+        replica->sync.chunk_sent = 0;
+    } else if (replica->sync.chunk_sent == replica->sync.chunk->len &&
+               replica->sync.chunk->next != NULL) {
+        struct transfer_chunk *read = replica->sync.chunk;
+        replica->sync.chunk = read->next;
+        replica->sync.chunk_sent = 0;
         read->pins--;
         free_read_chunks(transfer);
     }
-    if (replica->chunk != NULL)
-        bytes = bytes_of(replica->chunk->bytes + replica->chunk_sent,
-                         replica->chunk->len - replica->chunk_sent);
+    if (replica->sync.chunk != NULL)
+        bytes = bytes_of(replica->sync.chunk->bytes + replica->sync.chunk_sent,
+                         replica->sync.chunk->len - replica->sync.chunk_sent);
     bool is_over = bytes.len == 0 && transfer->is_done;
     pthread_mutex_unlock(&transfer->lock);
     if (is_over) transfer_leave(replica);
@@ -160,22 +162,23 @@ struct bytes transfer_peek(struct replica *replica) {
 }
 
 void transfer_advance(struct replica *replica, size_t count) {
-    replica->chunk_sent += count;
+    replica->sync.chunk_sent += count;
     // The pass waits for room, and a chunk that is read whole is room.
-    if (replica->chunk_sent == replica->chunk->len) transfer_peek(replica);
+    if (replica->sync.chunk_sent == replica->sync.chunk->len) transfer_peek(replica);
 }
 
 void transfer_leave(struct replica *replica) {
-    struct transfer *transfer = replica->transfer;
+    struct transfer *transfer = replica->sync.transfer;
     if (transfer == NULL) return;
     pthread_mutex_lock(&replica->replication->lock);
-    replica->transfer = NULL;
+    replica->sync.transfer = NULL;
     pthread_mutex_unlock(&replica->replication->lock);
     pthread_mutex_lock(&transfer->lock);
-    struct transfer_chunk *chunk = replica->chunk != NULL ? replica->chunk : transfer->first;
+    struct transfer_chunk *chunk =
+        replica->sync.chunk != NULL ? replica->sync.chunk : transfer->first;
     for (; chunk != NULL; chunk = chunk->next)
         chunk->pins--;
-    replica->chunk = NULL;
+    replica->sync.chunk = NULL;
     transfer->replica_count--;
     free_read_chunks(transfer);
     unref_and_unlock(transfer);
@@ -184,22 +187,22 @@ void transfer_leave(struct replica *replica) {
 /* -- the file -- */
 
 struct bytes file_peek(struct replica *replica) {
-    if (replica->file_sent < replica->file_bytes.len)
-        return bytes_from(buffer_view(&replica->file_bytes), replica->file_sent);
-    if (replica->file_left == 0) return bytes_of(NULL, 0);
-    buffer_clear(&replica->file_bytes);
-    replica->file_sent = 0;
-    size_t want =
-        replica->file_left < FILE_CHUNK_BYTES ? (size_t)replica->file_left : FILE_CHUNK_BYTES;
-    ssize_t got = read(replica->file, buffer_reserve(&replica->file_bytes, want), want);
+    if (replica->sync.file_sent < replica->sync.file_bytes.len)
+        return bytes_from(buffer_view(&replica->sync.file_bytes), replica->sync.file_sent);
+    if (replica->sync.file_left == 0) return bytes_of(NULL, 0);
+    buffer_clear(&replica->sync.file_bytes);
+    replica->sync.file_sent = 0;
+    size_t want = replica->sync.file_left < FILE_CHUNK_BYTES ? (size_t)replica->sync.file_left
+                                                             : FILE_CHUNK_BYTES;
+    ssize_t got = read(replica->sync.file, buffer_reserve(&replica->sync.file_bytes, want), want);
     if (got <= 0) {
         log_warning("Reading the dump file for a replica failed: %s",
                     got == 0 ? "it is shorter than it was" : strerror(errno));
         replica_close(replica);
         return bytes_of(NULL, 0);
     }
-    replica->file_bytes.len = (size_t)got;
-    return buffer_view(&replica->file_bytes);
+    replica->sync.file_bytes.len = (size_t)got;
+    return buffer_view(&replica->sync.file_bytes);
 }
 
 /* -- beginning -- */
@@ -212,19 +215,18 @@ enum sync_way {
 };
 
 static enum sync_way way_of(const struct replication *replication, const struct replica *replica) {
-    if (replica->has_filter) return SYNC_WITHOUT_KEYS;
+    if (replica->peer.filter != FILTER_NONE) return SYNC_WITHOUT_KEYS;
     const struct snapshotter *snapshotter = replication->modules->snapshotter;
     enum rdb_dialect needed = snapshot_dialect(snapshotter, replica_unreadable(replica));
     bool can_read_file = needed == snapshot_dialect(snapshotter, 0);
-    bool is_for_links = replica->has_eof && !replica->is_plain &&
+    bool is_for_links = replica_can(replica, CAPA_PSYNC | CAPA_EOF) &&
                         (replication->options->is_diskless_sync || !can_read_file);
     return is_for_links ? (enum sync_way)needed : SYNC_BY_FILE;
 }
 
 /* A replica whose dump file is being written keeps that snapshot, whatever the options say now. */
 static bool waits_for(const struct replica *replica, enum sync_way way) {
-    return replica->state == REPLICA_WAITING && !replica->has_begun &&
-           way_of(replica->replication, replica) == way;
+    return replica->state == REPLICA_WAITING && way_of(replica->replication, replica) == way;
 }
 
 /* Whether all replicas that the cluster knows are here, so that no other one can share a snapshot.
@@ -232,8 +234,9 @@ static bool waits_for(const struct replica *replica, enum sync_way way) {
 static bool are_all_here(const struct replication *replication) {
     uint32_t count = 0;
     for (REPLICAS_EACH(replica, replication)) {
-        if (replica->state == REPLICA_AWAITING && replica->partner_id == 0) return false;
-        count += replica_is_listed(replica) && !replica->is_rdb_only && !replica->is_plain;
+        if (replica->state == REPLICA_AWAITING && replica->pair.state == PAIR_NONE) return false;
+        count += replica_is_listed(replica) && replica->purpose == PURPOSE_STREAM &&
+                 replica_can(replica, CAPA_PSYNC);
     }
     return count >= atomic_load(&replication->expected_count);
 }
@@ -248,9 +251,9 @@ static bool is_due(const struct replication *replication, enum sync_way way) {
     bool is_urgent = false;
     for (REPLICAS_EACH(replica, replication)) {
         if (!waits_for(replica, way)) continue;
-        uint64_t waited_ms = now_ms - replica->waiting_since_ms;
+        uint64_t waited_ms = now_ms - replica->sync.waiting_since_ms;
         if (waited_ms > longest_ms) longest_ms = waited_ms;
-        is_urgent = is_urgent || replica->is_urgent;
+        is_urgent = is_urgent || replica->sync.is_urgent;
         count++;
     }
     if (count == 0) return false;
@@ -274,29 +277,26 @@ bool full_sync_is_due(struct replication *replication) {
 static bool start_at_now(struct replica *replica) {
     struct replication *replication = replica->replication;
     uint64_t offset = journal_offset(replication->journal);
-    replica->progress_ms = clock_monotonic_ms();
-    if (replica->is_channel) {
-        replica->has_begun = replica_channel_begin(replica);
-        if (!replica->has_begun)
-            replica_dismiss(replica, "ERR The main link of this RDB channel is closed");
-        return replica->has_begun;
+    replica->sync.progress_ms = clock_monotonic_ms();
+    if (replica->purpose == PURPOSE_CHANNEL) {
+        if (replica_channel_begin(replica)) return true;
+        replica_dismiss(replica, "ERR The main link of this RDB channel is closed");
+        return false;
     }
     journal_reader_close(replica->reader);
-    replica->reader =
-        replica->is_rdb_only ? NULL : journal_reader_open(replication->journal, offset);
-    replica->has_begun = replica->reader != NULL || replica->is_rdb_only;
-    if (!replica->has_begun) return false;
-    if (!replica->is_plain)
+    replica->reader = replica->purpose != PURPOSE_STREAM
+                          ? NULL
+                          : journal_reader_open(replication->journal, offset);
+    if (replica->reader == NULL && replica->purpose == PURPOSE_STREAM) return false;
+    if (replica_can(replica, CAPA_PSYNC))
         buffer_append_format(&replica->head, "+FULLRESYNC %s %llu\r\n", replication->id,
                              (unsigned long long)offset);
     return true;
 }
 
-static void set_receiving(struct replica *replica) {
-    struct replication *replication = replica->replication;
-    pthread_mutex_lock(&replication->lock);
-    replica->state = REPLICA_RECEIVING;
-    pthread_mutex_unlock(&replication->lock);
+static void advance(struct replica *replica, enum replica_state state) {
+    replica_set_state(replica, state);
+    network_kick(replica->replication->network, replica->session_id);
 }
 
 static void begin_for_links(struct replication *replication, enum sync_way way) {
@@ -325,24 +325,24 @@ static void begin_for_links(struct replication *replication, enum sync_way way) 
     for (REPLICAS_EACH(replica, replication)) {
         if (!waits_for(replica, way) || !start_at_now(replica)) continue;
         buffer_append_format(&replica->head, "$EOF:%s\r\n", transfer->mark);
-        replica->transfer = transfer;
-        replica->chunk = NULL;
+        replica->sync.transfer = transfer;
+        replica->sync.chunk = NULL;
         transfer->refs++;
         transfer->replica_count++;
-        set_receiving(replica);
-        network_kick(replication->network, replica->session_id);
+        advance(replica, REPLICA_RECEIVING);
     }
     pthread_mutex_unlock(&transfer->lock);
 }
 
 static bool open_file(struct replica *replica, const struct snapshot_dump *dump) {
-    replica->file = openat(dump->folder, dump->name, O_RDONLY | O_CLOEXEC);
+    replica->sync.file = openat(dump->folder, dump->name, O_RDONLY | O_CLOEXEC);
     struct stat status;
-    bool is_open = replica->file >= 0 && fstat(replica->file, &status) == 0;
+    bool is_open = replica->sync.file >= 0 && fstat(replica->sync.file, &status) == 0;
     if (is_open) {
-        replica->file_left = (uint64_t)status.st_size;
-        replica->file_sent = 0;
-        buffer_append_format(&replica->head, "$%llu\r\n", (unsigned long long)replica->file_left);
+        replica->sync.file_left = (uint64_t)status.st_size;
+        replica->sync.file_sent = 0;
+        buffer_append_format(&replica->head, "$%llu\r\n",
+                             (unsigned long long)replica->sync.file_left);
     } else {
         log_warning("Can't open '%s' to send it to a replica: %s", dump->name, strerror(errno));
     }
@@ -386,15 +386,13 @@ static void file_is_saved(void *arg, enum status status, const struct snapshot_d
     struct replication *replication = arg;
     replication->is_saving_for_replicas = false;
     for (REPLICAS_EACH(replica, replication)) {
-        bool waits_for_file = replica->state == REPLICA_WAITING && replica->has_begun;
-        if (!waits_for_file) continue;
+        if (replica->state != REPLICA_SAVING) continue;
         if (status != STATUS_OK || !open_file(replica, dump)) {
             replica_close(replica);
             continue;
         }
-        replica->progress_ms = clock_monotonic_ms();
-        set_receiving(replica);
-        network_kick(replication->network, replica->session_id);
+        replica->sync.progress_ms = clock_monotonic_ms();
+        advance(replica, REPLICA_RECEIVING);
     }
     if (status == STATUS_OK) note_file(replication, dump);
     full_sync_remove_file(replication);
@@ -422,7 +420,7 @@ static void begin_for_file(struct replication *replication) {
     log_notice("Starting BGSAVE for SYNC with target: disk");
     for (REPLICAS_EACH(replica, replication)) {
         if (!waits_for(replica, SYNC_BY_FILE)) continue;
-        if (start_at_now(replica)) network_kick(replication->network, replica->session_id);
+        if (start_at_now(replica)) advance(replica, REPLICA_SAVING);
     }
 }
 
@@ -431,21 +429,19 @@ static void begin_without_keys(struct replication *replication) {
     for (REPLICAS_EACH(replica, replication)) {
         if (!waits_for(replica, SYNC_WITHOUT_KEYS) || !start_at_now(replica)) continue;
         struct buffer file = {0};
-        snapshot_write_without_keys(replication->modules->snapshotter, replica->wants_libraries,
-                                    &file);
+        snapshot_write_without_keys(replication->modules->snapshotter,
+                                    replica->peer.filter == FILTER_ONLY_LIBRARIES, &file);
         buffer_append_format(&replica->head, "$%zu\r\n", file.len);
         buffer_append_bytes(&replica->head, buffer_view(&file));
         buffer_deinit(&file);
-        set_receiving(replica);
-        network_kick(replication->network, replica->session_id);
+        advance(replica, REPLICA_RECEIVING);
     }
 }
 
 /* Deadlines of fields may have come into the data while a replica waited. */
 static void refuse_strangers(struct replication *replication) {
     for (REPLICAS_EACH(replica, replication)) {
-        bool waits = replica->state == REPLICA_WAITING && !replica->has_begun;
-        const char *text = waits ? replica_refusal(replica) : NULL;
+        const char *text = replica->state == REPLICA_WAITING ? replica_refusal(replica) : NULL;
         if (text != NULL) replica_dismiss(replica, text);
     }
 }

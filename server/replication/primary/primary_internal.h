@@ -6,13 +6,81 @@
 
 /* -- replicas, as a primary (or a replica with replicas of its own) sees them -- */
 
+/* HANDSHAKE -+-------------------------------------+-> ONLINE   partial resynchronisation
+ *            +-> WAITING -> [SAVING] -> RECEIVING -+            a snapshot on this link
+ *            +-> AWAITING -------------------------+            a snapshot on its channel
+ */
 enum replica_state {
-    REPLICA_GREETING,  /* Has sent REPLCONF, but not PSYNC. */
+    REPLICA_HANDSHAKE, /* Has sent REPLCONF, but not PSYNC. */
     REPLICA_WAITING,   /* For a snapshot to begin. */
+    REPLICA_SAVING,    /* Its dump file is being written. */
     REPLICA_RECEIVING, /* The snapshot. */
     REPLICA_AWAITING, /* The end of the snapshot on its channel; it may read the journal already. */
     REPLICA_ONLINE,   /* Reads the journal. */
     REPLICA_DROPPED,  /* Its link is being closed: it gets nothing more. */
+};
+
+/* What a link is for: a replica, a tool that wants only a snapshot, or a replica's channel. */
+enum link_purpose { PURPOSE_STREAM, PURPOSE_SNAPSHOT, PURPOSE_CHANNEL };
+enum snapshot_filter { FILTER_NONE, FILTER_ONLY_LIBRARIES, FILTER_EMPTY };
+/* The stream may have to wait until the snapshot is acknowledged, or its offset is settled. */
+enum stream_state { STREAM_FLOWS, STREAM_AWAITS_ACK, STREAM_AWAITS_OFFSET };
+enum pair_state { PAIR_NONE, PAIR_JOINED, PAIR_SNAPSHOT_SENT };
+enum feed_source { FEED_NOTHING, FEED_HEAD, FEED_TRANSFER, FEED_FILE, FEED_JOURNAL };
+
+enum replica_capability {
+    CAPA_PSYNC = 1 << 0, /* Otherwise SYNC: no offsets, no acknowledgements. */
+    CAPA_PSYNC2 = 1 << 1,
+    CAPA_EOF = 1 << 2,
+    CAPA_SETSLOT = 1 << 3,    /* Carries out CLUSTER SETSLOT of its primary's stream. */
+    CAPA_SLOT_MOVES = 1 << 4, /* The same of CLUSTER SYNCSLOTS. */
+    CAPA_VRESTORE = 1 << 5,
+    CAPA_RDB_CHANNEL = 1 << 6,
+    CAPA_DUAL_CHANNEL = 1 << 7,
+    CAPA_SNAPSHOT_CHANNEL = 1 << 8, /* Dunlin: a channel, whatever the options say. */
+};
+
+/* What the other side has said of itself in the handshake. */
+struct replica_peer {
+    char ip[256], announced_ip[256];
+    uint16_t port;
+    char node_id[CLUSTER_NODE_ID_LEN + 1]; /* In a cluster, when it says so; else "". */
+    enum replica_kind kind;
+    unsigned capabilities;
+    enum snapshot_filter filter;
+};
+
+struct replica_ack {
+    bool has_come; /* Since it synchronised. Until then the offsets are void: ask replica_has. */
+    uint64_t offset;
+    int64_t durable_offset; /* On its disk, as it says; or NOTHING_DURABLE. */
+    uint64_t incarnation;   /* 0: none. */
+    uint64_t heard_ms;      /* Monotonic: last sign of life. */
+};
+
+/* A main link and its snapshot channel (replica_channel.c). */
+struct replica_pair {
+    _Atomic enum pair_state state;
+    enum channel_protocol protocol;
+    uint64_t main_id;             /* The main link that a channel has named. */
+    uint64_t partner_id;          /* The session of the other connection; 0: none. */
+    _Atomic uint64_t sent_ms;     /* When the main link last sent a part of the stream, */
+    _Atomic uint64_t sent_offset; /* and up to where. */
+};
+
+/* Its snapshot, from a transfer or from a file (full_sync.c). */
+struct replica_sync {
+    uint64_t waiting_since_ms;
+    bool is_urgent;       /* Writes are refused until it is in sync: its snapshot is not delayed. */
+    uint64_t progress_ms; /* Time when it last took bytes of the snapshot. */
+    struct transfer *transfer;
+    struct transfer_chunk *chunk; /* The one to read next; NULL: none yet. */
+    size_t chunk_sent;
+    bool is_too_slow; /* Writers have waited for it, and it is closed. */
+    int file;         /* -1: none. */
+    uint64_t file_left;
+    struct buffer file_bytes;
+    size_t file_sent;
 };
 
 /* One replica link. Its worker owns it. The list, and the members that other threads read, are
@@ -23,68 +91,28 @@ struct replica {
     struct session *session;
     uint64_t session_id;
     uint64_t link_id; /* See struct replication_link. */
+    enum link_purpose purpose;
     enum replica_state state;
-    char ip[256]; /* Announced, or the peer's. */
-    char announced_ip[256];
-    uint16_t port;
-    char node_id[CLUSTER_NODE_ID_LEN + 1]; /* In a cluster, when it says so; else "". */
-    bool has_eof;
-    bool has_psync2;
-    bool is_rdb_only;
-    bool has_filter;      /* It wants no keys, */
-    bool wants_libraries; /* but perhaps these. */
-    bool is_plain;        /* SYNC: no offsets, no acknowledgements. */
-    bool knows_setslot;   /* Carries out CLUSTER SETSLOT of its primary's stream. */
-    bool knows_moves;     /* The same of CLUSTER SYNCSLOTS. */
-    bool knows_vrestore;
-    /* Whether the cluster considered it failed when SETSLOT last asked. */
-    bool has_failed;
-    enum replica_kind kind;
-    bool is_counted_foreign;
-    struct screen screen;
-    uint64_t screened_offset; /* The screen has read the stream up to here. */
-    /* The stream starts later: with the acknowledgement of the snapshot, or when the offset of its
-     * channel's snapshot is settled. */
-    bool holds_stream;
-    bool is_urgent; /* Writes are refused until it is in sync: its snapshot is not delayed. */
-    uint64_t waiting_since_ms;
-    uint64_t ack_ms; /* Monotonic: last sign of life. */
-    /* It has acknowledged an offset since it synchronised. Until then the next two offsets are not
-     * valid: ask replica_has. */
-    bool has_acked;
-    uint64_t ack_offset;
-    uint64_t incarnation;   /* As its last acknowledgement says; 0: none. */
-    int64_t durable_offset; /* On its disk, as it says; or NOTHING_DURABLE. */
-    bool has_begun;         /* Its snapshot is being taken. */
-    uint64_t soft_since_ms;
-    uint64_t progress_ms; /* Time when it last took bytes of the snapshot. */
-    bool is_too_slow;     /* Writers have waited for it, and it is closed. */
-    struct journal_reader *reader;
-
-    /* The snapshot channel (replica_channel.c). */
-    bool has_rdb_channel; /* Its capabilities. */
-    bool has_dual_channel;
-    bool wants_channel; /* Dunlin: whatever the options say. */
-    bool is_channel;    /* This entry is no replica, but the channel of one. */
-    bool has_snapshot;  /* The channel has sent all of it. */
-    enum channel_protocol protocol;
-    uint64_t main_id;             /* The main link that a channel has named. */
-    uint64_t partner_id;          /* The session of the other connection; 0: none. */
-    _Atomic uint64_t sent_ms;     /* When the main link last sent a part of the stream, */
-    _Atomic uint64_t sent_offset; /* and up to where. */
+    struct replica_peer peer;
+    struct replica_ack ack;
+    struct replica_pair pair;
+    bool has_failed; /* The cluster considered it failed when SETSLOT last asked. */
 
     /* What it gets now: first lines, then the snapshot, then the journal. */
+    enum feed_source fed_from; /* Of the bytes that the last peek returned. */
     struct buffer head;
     size_t head_sent;
-    struct transfer *transfer;
-    struct transfer_chunk *chunk; /* The one to read next; NULL: none yet. */
-    size_t chunk_sent;
-    int fed_from; /* Source of the bytes that the last peek returned: enum feed_source. */
-    int file;     /* Of a snapshot sent from the disk; -1 none. */
-    uint64_t file_left;
-    struct buffer file_bytes;
-    size_t file_sent;
+    struct replica_sync sync;
+    enum stream_state stream;
+    struct journal_reader *reader;
+    struct screen screen;
+    uint64_t screened_offset; /* The screen has read the stream up to here. */
+    uint64_t soft_since_ms;
 };
+
+static inline bool replica_can(const struct replica *replica, unsigned capabilities) {
+    return (replica->peer.capabilities & capabilities) == capabilities;
+}
 
 /* For a `for`. The lock is held, or everything is parked. */
 #define REPLICAS_EACH(each, replication)                                                           \

@@ -17,34 +17,36 @@ enum { STREAM_MOVES_MS = 500 }; /* A main link that has sent nothing for so long
 
 static enum channel_protocol choose_protocol(const struct replica *replica) {
     const struct replication_options *options = replica->replication->options;
-    if (replica->is_plain || replica->is_rdb_only || replica->has_filter || !replica->has_eof ||
-        !replica->has_psync2)
+    if (replica->purpose != PURPOSE_STREAM || replica->peer.filter != FILTER_NONE ||
+        !replica_can(replica, CAPA_PSYNC | CAPA_PSYNC2 | CAPA_EOF))
         return CHANNEL_NONE;
-    if (replica->wants_channel || (replica->has_rdb_channel && options->uses_rdb_channel))
+    if (replica_can(replica, CAPA_SNAPSHOT_CHANNEL) ||
+        (replica_can(replica, CAPA_RDB_CHANNEL) && options->uses_rdb_channel))
         return CHANNEL_RDB;
-    return replica->has_dual_channel && options->uses_dual_channel ? CHANNEL_DUAL : CHANNEL_NONE;
+    return replica_can(replica, CAPA_DUAL_CHANNEL) && options->uses_dual_channel ? CHANNEL_DUAL
+                                                                                 : CHANNEL_NONE;
 }
 
 bool replica_channel_invite(struct replica *replica) {
     ASSERT_PARKED();
-    replica->protocol = choose_protocol(replica);
-    if (replica->protocol == CHANNEL_NONE) return false;
-    if (replica->protocol == CHANNEL_DUAL) {
+    replica->pair.protocol = choose_protocol(replica);
+    if (replica->pair.protocol == CHANNEL_NONE) return false;
+    if (replica->pair.protocol == CHANNEL_DUAL) {
         buffer_append_text(&replica->head, "+DUALCHANNELSYNC\r\n");
     } else {
         buffer_append_format(&replica->head, "+RDBCHANNELSYNC %llu\r\n",
                              (unsigned long long)replica->session_id);
     }
-    replica->holds_stream = true;
-    replica->progress_ms = clock_monotonic_ms();
+    replica->stream = STREAM_AWAITS_OFFSET;
+    replica->sync.progress_ms = clock_monotonic_ms();
     return true;
 }
 
 /* -- the channel asks -- */
 
 static bool awaits_channel(const struct replica *replica, enum channel_protocol protocol) {
-    return replica->state == REPLICA_AWAITING && replica->protocol == protocol &&
-           replica->partner_id == 0;
+    return replica->state == REPLICA_AWAITING && replica->pair.protocol == protocol &&
+           replica->pair.state == PAIR_NONE;
 }
 
 bool replica_channel_is_awaited(struct replication *replication, uint64_t main_id) {
@@ -61,11 +63,11 @@ bool replica_channel_is_awaited(struct replication *replication, uint64_t main_i
 static struct replica *find_main(const struct replica *channel) {
     struct replica *found = NULL;
     for (REPLICAS_EACH(other, channel->replication)) {
-        if (!awaits_channel(other, channel->protocol)) continue;
-        if (channel->protocol == CHANNEL_RDB) {
-            if (other->session_id == channel->main_id) return other;
-        } else if (other->port == channel->port) {
-            if (found == NULL || strcmp(other->ip, channel->ip) == 0) found = other;
+        if (!awaits_channel(other, channel->pair.protocol)) continue;
+        if (channel->pair.protocol == CHANNEL_RDB) {
+            if (other->session_id == channel->pair.main_id) return other;
+        } else if (other->peer.port == channel->peer.port) {
+            if (found == NULL || strcmp(other->peer.ip, channel->peer.ip) == 0) found = other;
         }
     }
     return found;
@@ -73,15 +75,14 @@ static struct replica *find_main(const struct replica *channel) {
 
 bool replica_channel_join(struct replica *channel) {
     ASSERT_PARKED();
-    channel->protocol = channel->main_id != 0 ? CHANNEL_RDB : CHANNEL_DUAL;
+    channel->pair.protocol = channel->pair.main_id != 0 ? CHANNEL_RDB : CHANNEL_DUAL;
     struct replica *main_link = find_main(channel);
     if (main_link == NULL) return false;
-    main_link->partner_id = channel->session_id;
-    channel->partner_id = main_link->session_id;
-    channel->kind = main_link->kind;
-    channel->wants_channel = main_link->wants_channel;
-    channel->is_rdb_only = true;
-    channel->is_plain = false;
+    main_link->pair.partner_id = channel->session_id;
+    channel->pair.partner_id = main_link->session_id;
+    channel->peer.kind = main_link->peer.kind;
+    channel->peer.capabilities |= main_link->peer.capabilities & CAPA_SNAPSHOT_CHANNEL;
+    channel->pair.state = main_link->pair.state = PAIR_JOINED;
     return true;
 }
 
@@ -96,9 +97,9 @@ bool replica_channel_begin(struct replica *channel) {
     if (main_link->reader == NULL)
         main_link->reader = journal_reader_open(replication->journal, offset);
     if (main_link->reader == NULL) return false;
-    atomic_store(&main_link->sent_offset, offset);
-    if (channel->protocol == CHANNEL_RDB) {
-        main_link->holds_stream = false;
+    atomic_store(&main_link->pair.sent_offset, offset);
+    if (channel->pair.protocol == CHANNEL_RDB) {
+        main_link->stream = STREAM_FLOWS;
         buffer_append_format(&channel->head, "+FULLRESYNC %s %llu\r\n", replication->id,
                              (unsigned long long)offset);
         return true;
@@ -113,7 +114,7 @@ bool replica_channel_begin(struct replica *channel) {
 
 bool replica_channel_awaits_psync(const struct replica *replica) {
     return replica != NULL && replica->state == REPLICA_AWAITING &&
-           replica->protocol == CHANNEL_DUAL && replica->holds_stream;
+           replica->pair.protocol == CHANNEL_DUAL && replica->stream == STREAM_AWAITS_OFFSET;
 }
 
 /* Two connections share a slow line evenly, so the stream could use only half of it. When the main
@@ -121,14 +122,14 @@ bool replica_channel_awaits_psync(const struct replica *replica) {
  * servers may stop reading the stream while they wait for the snapshot. */
 bool replica_channel_yields(const struct replica *channel) {
     struct replication *replication = channel->replication;
-    if (!channel->wants_channel) return false;
+    if (!replica_can(channel, CAPA_SNAPSHOT_CHANNEL)) return false;
     uint64_t max = replicas_lag_max(replication);
     uint64_t soft = replication_output_limit(replication)->soft_bytes;
     if (soft > 0 && soft < max) max = soft;
     pthread_mutex_lock(&replication->lock);
     const struct replica *main_link = replica_partner(channel);
-    uint64_t sent_ms = main_link == NULL ? 0 : atomic_load(&main_link->sent_ms);
-    uint64_t sent_offset = main_link == NULL ? 0 : atomic_load(&main_link->sent_offset);
+    uint64_t sent_ms = main_link == NULL ? 0 : atomic_load(&main_link->pair.sent_ms);
+    uint64_t sent_offset = main_link == NULL ? 0 : atomic_load(&main_link->pair.sent_offset);
     pthread_mutex_unlock(&replication->lock);
     return clock_monotonic_ms() - sent_ms < STREAM_MOVES_MS &&
            journal_offset(replication->journal) - sent_offset > max / 4;
@@ -139,12 +140,13 @@ bool replica_channel_yields(const struct replica *channel) {
 static void partner_closed_posted(struct session *session, void *arg) {
     struct replica *replica = replica_find(session);
     // A channel that has sent everything closes by itself, after its last bytes.
-    if (replica != NULL && !(replica->is_channel && replica->has_snapshot))
+    if (replica != NULL &&
+        !(replica->purpose == PURPOSE_CHANNEL && replica->pair.state == PAIR_SNAPSHOT_SENT))
         session_host_close(arg, session, true);
 }
 
 void replica_channel_note_closed(const struct replica *replica) {
     struct session_host *host = replica->replication->host;
-    if (replica->partner_id != 0 && !replica->has_snapshot)
-        session_host_post(host, replica->partner_id, partner_closed_posted, host);
+    if (replica->pair.state == PAIR_JOINED)
+        session_host_post(host, replica->pair.partner_id, partner_closed_posted, host);
 }

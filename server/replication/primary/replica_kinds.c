@@ -20,18 +20,19 @@ unsigned replica_unreadable(const struct replica *replica) {
         [REPLICA_KIND_DUNLIN] = ~0u,
     };
     // A client that only asks for a file, and says nothing of itself, gets all the data.
-    if (replica->kind == REPLICA_KIND_OLD && replica->is_rdb_only && !replica->is_channel) return 0;
-    return ~readable[replica->kind];
+    if (replica->peer.kind == REPLICA_KIND_OLD && replica->purpose == PURPOSE_SNAPSHOT) return 0;
+    return ~readable[replica->peer.kind];
 }
 
 const char *replica_refusal(const struct replica *replica) {
     unsigned unreadable = replica_unreadable(replica);
-    if (replica->has_filter || unreadable == 0) return NULL;
+    if (replica->peer.filter != FILTER_NONE || unreadable == 0) return NULL;
     unsigned features = features_of(replica);
     unsigned lost = features & ~rdb_dialect_features(
                                    rdb_dialect_choose(features, RDB_DIALECT_COMMON, unreadable));
-    bool lacks_vectors = replica->kind == REPLICA_KIND_VALKEY ||
-                         (replica->kind == REPLICA_KIND_OLD && !replica->is_plain);
+    bool lacks_vectors =
+        replica->peer.kind == REPLICA_KIND_VALKEY ||
+        (replica->peer.kind == REPLICA_KIND_OLD && replica_can(replica, CAPA_PSYNC));
     // After any other error code it would try again at once, forever.
     if ((lost & RDB_FEATURE_ARRAYS) != 0)
         return "NOMASTERLINK Can't SYNC: there are arrays here, which this replica does not know "
@@ -66,7 +67,7 @@ static bool end_trial(const struct replica *replica) {
 void replica_guess_version(struct replica *replica) {
     ASSERT_PARKED();
     struct replication *replication = replica->replication;
-    if (replica->kind != REPLICA_KIND_REDIS ||
+    if (replica->peer.kind != REPLICA_KIND_REDIS ||
         rdb_dialect_choose(features_of(replica), RDB_DIALECT_REDIS, 0) < RDB_DIALECT_REDIS_13)
         return;
     if (!end_trial(replica)) {
@@ -79,23 +80,23 @@ void replica_guess_version(struct replica *replica) {
         "it is treated as Redis 8.0: streams lack the ids of their producers, and released "
         "entries belong to a consumer without a name",
         replica_name(replica).text);
-    replica->kind = REPLICA_KIND_REDIS_8_0;
+    replica->peer.kind = REPLICA_KIND_REDIS_8_0;
 }
 
 void replica_confirm_version(const struct replica *replica) {
-    if (replica->kind == REPLICA_KIND_REDIS) end_trial(replica);
+    if (replica->peer.kind == REPLICA_KIND_REDIS) end_trial(replica);
 }
 
 /* -- the stream -- */
 
 bool replica_can_run(struct replica *replica, struct bytes next) {
-    if (replica->is_plain) return true; // A tool, which runs nothing.
+    if (!replica_can(replica, CAPA_PSYNC)) return true; // A tool, which runs nothing.
     uint64_t offset = journal_reader_offset(replica->reader);
     if (replica->screened_offset < offset) replica->screened_offset = offset;
     uint64_t known = replica->screened_offset - offset;
     if (known >= next.len) return true;
     replica->screened_offset = offset + next.len;
-    if (screen_feed(&replica->screen, replica->kind, bytes_from(next, known))) return true;
+    if (screen_feed(&replica->screen, replica->peer.kind, bytes_from(next, known))) return true;
     const char *refusal = replica_refusal(replica);
     log_warning("Closing the link of replica %s, which can't run the next command (%s): %s",
                 replica_name(replica).text, replica->screen.refused,
@@ -108,6 +109,6 @@ bool replica_can_run(struct replica *replica, struct bytes next) {
 bool replica_may_continue(const struct replica *replica, uint64_t offset) {
     uint64_t screened_out = atomic_load(&replica->replication->screened_out_offset);
     // A mark beyond the stream's end is from before this server's last full synchronisation.
-    return replica->kind == REPLICA_KIND_DUNLIN || offset >= screened_out ||
+    return replica->peer.kind == REPLICA_KIND_DUNLIN || offset >= screened_out ||
            screened_out > journal_offset(replica->replication->journal);
 }

@@ -15,21 +15,21 @@ struct replica *replica_find(const struct session *session) {
 }
 
 const char *replica_ip(const struct replica *replica) {
-    return replica->announced_ip[0] != '\0' ? replica->announced_ip : replica->ip;
+    return replica->peer.announced_ip[0] != '\0' ? replica->peer.announced_ip : replica->peer.ip;
 }
 
 struct replica_name replica_name(const struct replica *replica) {
     struct replica_name name;
     char port[] = "<unknown-replica-port>";
-    if (replica->port != 0) snprintf(port, sizeof(port), "%u", replica->port);
+    if (replica->peer.port != 0) snprintf(port, sizeof(port), "%u", replica->peer.port);
     snprintf(name.text, sizeof(name.text), "%.200s:%s", replica_ip(replica), port);
     return name;
 }
 
 struct replica *replica_partner(const struct replica *replica) {
     for (struct replica *other = replica->replication->replicas;
-         other != NULL && replica->partner_id != 0; other = other->next) {
-        if (other->session_id == replica->partner_id) return other;
+         other != NULL && replica->pair.partner_id != 0; other = other->next) {
+        if (other->session_id == replica->pair.partner_id) return other;
     }
     return NULL;
 }
@@ -44,11 +44,12 @@ const char *replica_state_text(const struct replica *replica) {
     const struct replica *channel = replica_partner(replica);
     switch (replica->state) {
     case REPLICA_AWAITING:
-        return channel != NULL && channel->file >= 0 ? "send_bulk" : "wait_bgsave";
+        return channel != NULL && channel->sync.file >= 0 ? "send_bulk" : "wait_bgsave";
     case REPLICA_WAITING:
+    case REPLICA_SAVING:
         return "wait_bgsave";
     case REPLICA_RECEIVING:
-        return replica->file >= 0 ? "send_bulk" : "wait_bgsave";
+        return replica->sync.file >= 0 ? "send_bulk" : "wait_bgsave";
     case REPLICA_ONLINE:
         return "online";
     default:
@@ -57,11 +58,11 @@ const char *replica_state_text(const struct replica *replica) {
 }
 
 bool replica_state_is_served(enum replica_state state) {
-    return state != REPLICA_GREETING && state != REPLICA_DROPPED;
+    return state != REPLICA_HANDSHAKE && state != REPLICA_DROPPED;
 }
 
 bool replica_is_listed(const struct replica *replica) {
-    return replica_state_is_served(replica->state) && !replica->is_channel;
+    return replica_state_is_served(replica->state) && replica->purpose != PURPOSE_CHANNEL;
 }
 
 void replica_set_state(struct replica *replica, enum replica_state state) {
@@ -72,11 +73,11 @@ void replica_set_state(struct replica *replica, enum replica_state state) {
         atomic_fetch_add(&replication->served_count,
                          replica_state_is_served(state) ? 1 : (uint32_t)-1);
     replica->state = state;
-    bool is_foreign =
-        replica_is_listed(replica) && !replica->is_rdb_only && replica->kind != REPLICA_KIND_DUNLIN;
-    replication->foreign_count += (uint32_t)is_foreign - replica->is_counted_foreign;
-    replica->is_counted_foreign = is_foreign;
-    journal_set_foreign_readers(replication->journal, replication->foreign_count > 0);
+    bool has_foreign = false;
+    for (REPLICAS_EACH(other, replication))
+        has_foreign |= replica_is_listed(other) && other->purpose == PURPOSE_STREAM &&
+                       other->peer.kind != REPLICA_KIND_DUNLIN;
+    journal_set_foreign_readers(replication->journal, has_foreign);
     if (was_online != (state == REPLICA_ONLINE)) {
         atomic_fetch_add(&replication->online_count, was_online ? (uint32_t)-1 : 1);
         atomic_fetch_add(&replication->arrivals, !was_online);
@@ -106,7 +107,7 @@ static void dismiss_posted(struct session *session, void *text) {
 void replica_dismiss(struct replica *replica, const char *text) {
     ASSERT_PARKED();
     log_warning("Replica %s is not synchronised: %s", replica_name(replica).text, text);
-    replica_set_state(replica, REPLICA_GREETING);
+    replica_set_state(replica, REPLICA_HANDSHAKE);
     session_host_post(replica->replication->host, replica->session_id, dismiss_posted,
                       (void *)text);
 }
@@ -139,7 +140,8 @@ uint64_t replication_full_offset(struct replication *replication) {
 /* -- counting -- */
 
 bool replica_has(const struct replica *replica, uint64_t offset) {
-    return replica->state == REPLICA_ONLINE && replica->has_acked && replica->ack_offset >= offset;
+    return replica->state == REPLICA_ONLINE && replica->ack.has_come &&
+           replica->ack.offset >= offset;
 }
 
 uint32_t replicas_count_acked(struct replication *replication, uint64_t offset,
@@ -147,7 +149,7 @@ uint32_t replicas_count_acked(struct replication *replication, uint64_t offset,
     uint32_t count = 0;
     pthread_mutex_lock(&replication->lock);
     for (REPLICAS_EACH(replica, replication))
-        count += replica_has(replica, offset) && replica->durable_offset >= durable_offset;
+        count += replica_has(replica, offset) && replica->ack.durable_offset >= durable_offset;
     pthread_mutex_unlock(&replication->lock);
     return count;
 }
@@ -158,7 +160,7 @@ uint32_t replicas_count_good(struct replication *replication) {
     uint32_t count = 0;
     pthread_mutex_lock(&replication->lock);
     for (REPLICAS_EACH(replica, replication))
-        count += replica_has(replica, 0) && now_ms - replica->ack_ms <= lag_ms;
+        count += replica_has(replica, 0) && now_ms - replica->ack.heard_ms <= lag_ms;
     pthread_mutex_unlock(&replication->lock);
     return count;
 }

@@ -26,10 +26,10 @@ void replication_prepare_end(void *state) {
 }
 
 static void report_laggard(const struct replication *replication, const struct replica *replica) {
-    uint64_t reached = replica->has_acked ? replica->ack_offset : 0;
+    uint64_t reached = replica->ack.has_come ? replica->ack.offset : 0;
     log_warning("Lagging replica %s reported offset %llu behind master, lag=%llu, state=%s.",
                 replica_name(replica).text, (unsigned long long)(replication->end_offset - reached),
-                (unsigned long long)((clock_monotonic_ms() - replica->ack_ms) / SECOND_MS),
+                (unsigned long long)((clock_monotonic_ms() - replica->ack.heard_ms) / SECOND_MS),
                 replica_state_text(replica));
 }
 
@@ -55,8 +55,9 @@ void replication_report_end(void *state) {
 static const struct replica *find_successor(const struct replication *replication) {
     const struct replica *best = NULL;
     for (REPLICAS_EACH(replica, replication)) {
-        if (replica->node_id[0] == '\0' || !replica_has(replica, replication->end_offset)) continue;
-        if (best == NULL || replica->ack_offset > best->ack_offset) best = replica;
+        if (replica->peer.node_id[0] == '\0' || !replica_has(replica, replication->end_offset))
+            continue;
+        if (best == NULL || replica->ack.offset > best->ack.offset) best = replica;
     }
     return best;
 }
@@ -69,7 +70,7 @@ bool replication_hand_over(void *state) {
     if (atomic_load(&replication->is_replica)) return false;
     pthread_mutex_lock(&replication->lock);
     const struct replica *successor = find_successor(replication);
-    if (successor != NULL) strcpy(node_id, successor->node_id);
+    if (successor != NULL) strcpy(node_id, successor->peer.node_id);
     pthread_mutex_unlock(&replication->lock);
     if (node_id[0] == '\0') {
         log_warning("No replica is in sync that could take over the slots of this node.");

@@ -121,7 +121,7 @@ static bool has_enough(const struct replication *replication, const struct waite
     if (waiter->wants_log && !aof_is_on(log_of(replication))) return true; // It gets an error.
     for (REPLICAS_EACH(replica, replication))
         count += replica_has(replica, waiter->offset) &&
-                 (!waiter->is_for_logs || replica->durable_offset >= waiter->durable_offset);
+                 (!waiter->is_for_logs || replica->ack.durable_offset >= waiter->durable_offset);
     return count >= waiter->wanted &&
            (!waiter->wants_log || aof_has(log_of(replication), waiter->log_position));
 }
@@ -234,7 +234,7 @@ void replication_note_failed(struct replication *replication,
                              bool (*has_failed)(void *arg, struct bytes node_id), void *arg) {
     pthread_mutex_lock(&replication->lock);
     for (REPLICAS_EACH(replica, replication))
-        replica->has_failed = has_failed(arg, bytes_of_text(replica->node_id));
+        replica->has_failed = has_failed(arg, bytes_of_text(replica->peer.node_id));
     pthread_mutex_unlock(&replication->lock);
 }
 
@@ -252,15 +252,14 @@ static struct audience find_audience(struct replication *replication) {
         .all_know_setslot = true, .all_know_moves = true, .all_know_vrestore = true};
     pthread_mutex_lock(&replication->lock);
     for (REPLICAS_EACH(replica, replication)) {
-        if (replica->state == REPLICA_GREETING || replica->state == REPLICA_DROPPED) continue;
-        if (!replica->is_rdb_only && !replica->is_channel && !replica->knows_vrestore)
-            audience.all_know_vrestore = false;
-        if (replica->is_rdb_only || replica->is_plain) continue; // Tools, which never take over.
+        if (!replica_is_listed(replica) || replica->purpose != PURPOSE_STREAM) continue;
+        audience.all_know_vrestore &= replica_can(replica, CAPA_VRESTORE);
+        if (!replica_can(replica, CAPA_PSYNC)) continue; // Tools, which never take over.
         audience.count++;
         audience.awaited += replica_has(replica, 0) && !replica->has_failed;
-        audience.all_know_setslot = audience.all_know_setslot && replica->knows_setslot;
-        audience.all_know_moves = audience.all_know_moves && replica->knows_moves;
-        audience.any_knows_moves = audience.any_knows_moves || replica->knows_moves;
+        audience.all_know_setslot &= replica_can(replica, CAPA_SETSLOT);
+        audience.all_know_moves &= replica_can(replica, CAPA_SLOT_MOVES);
+        audience.any_knows_moves |= replica_can(replica, CAPA_SLOT_MOVES);
     }
     pthread_mutex_unlock(&replication->lock);
     return audience;
