@@ -27,6 +27,9 @@ void promises_note(struct cluster *cluster, bool must_be_durable) {
     cluster->step_promise =
         nodes_file_put(cluster->nodes_file, buffer_view(&text), must_be_durable);
     if (cluster->step_promise != 0) cluster->last_promise = cluster->step_promise;
+    // The log's messages wait for this state, and clients wait for them.
+    if (must_be_durable && cluster->is_started && bus_is_bound(cluster->bus))
+        nodes_file_hurry(cluster->nodes_file, cluster->step_promise);
     buffer_deinit(&text);
 }
 
