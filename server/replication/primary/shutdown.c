@@ -70,7 +70,7 @@ bool replication_hand_over(void *state) {
     if (atomic_load(&replication->is_replica)) return false;
     pthread_mutex_lock(&replication->lock);
     const struct replica *successor = find_successor(replication);
-    if (successor != NULL) strcpy(node_id, successor->peer.node_id);
+    if (successor != NULL) memcpy(node_id, successor->peer.node_id, sizeof(node_id));
     pthread_mutex_unlock(&replication->lock);
     if (node_id[0] == '\0') {
         log_warning("No replica is in sync that could take over the slots of this node.");
