@@ -40,9 +40,10 @@
 #include "server/base/bytes.h"
 #include "server/base/log.h"
 #include "server/base/rng.h"
+#include "server/base/slot_set.h"
 #include "server/base/status.h"
 
-#define BUS_SLOT_COUNT 16384u
+#define BUS_SLOT_COUNT HASH_SLOT_COUNT
 #define BUS_SLOT_BYTES (BUS_SLOT_COUNT / 8)
 #define BUS_IP_CAP 46u    /* Textual address with its NUL. */
 #define BUS_NAME_CAP 256u /* Hostname or human node name with its NUL. */
@@ -265,11 +266,6 @@ struct bus_position {
     uint64_t offset;
 };
 #define BUS_OFFSET_OF_SERVER UINT64_MAX /* Writes come in: the server knows the offset of each. */
-
-struct slot_range {
-    uint16_t first;
-    uint16_t last; /* Inclusive. */
-};
 
 enum bus_command_type {
     BUS_COMMAND_MEET,             /* ip, port, bus_port */
@@ -598,6 +594,7 @@ struct bus_node_view {
     uint64_t repl_offset;           /* Own: from the facts. */
     uint64_t ping_sent_wall_ms;     /* 0 = none outstanding. */
     uint64_t pong_received_wall_ms; /* 0 = never. */
+    uint64_t answered_mono_ms;      /* When the last ping was sent that it has answered. */
     uint64_t out_link;              /* BUS_LINK_NONE: disconnected. */
     uint64_t in_link;
     const char *ip; /* Empty when unknown. */

@@ -37,6 +37,8 @@ static void view_node(const struct bus *bus, const struct node *node, struct bus
         .repl_offset = node == bus->myself ? my_offset(bus) : node->repl_offset,
         .ping_sent_wall_ms = wall_of(bus, node->ping_sent_ms),
         .pong_received_wall_ms = wall_of(bus, node->pong_received_ms),
+        .answered_mono_ms =
+            node->answered_ms > BUS_TIME_BASE ? node->answered_ms - BUS_TIME_BASE : 0,
         .out_link = node->out_link != NULL ? node->out_link->id : BUS_LINK_NONE,
         .in_link = node->in_link != NULL ? node->in_link->id : BUS_LINK_NONE,
         .ip = node->ip,

@@ -100,7 +100,7 @@ PLACES = {
     'openssl/ssl.h': (('server/tls',), 'others use server/tls/tls.h'),
     'jemalloc/jemalloc.h': (('server/base', 'server/observe', 'server/admin'), 'others allocate through server/base/mem.h'),
     'server/keyspace/key.h': (('server/keyspace', 'server/dispatch', 'server/upkeep', 'server/snapshot',
-                               'server/cluster/slot_stream.c'),
+                               'server/migration/stream/slot_stream.c'),
                               'a handler gets its keys from context_key, checked and locked'),
     'liburing.h': (('server/net',), 'the ring of a worker'),
     'zstd.h': (('server/structs', 'server/compression'), 'others read through server/structs/compressed.h'),

@@ -24,6 +24,7 @@
 #include "server/lifecycle/program.h"
 #include "server/lifecycle/stored_data.h"
 #include "server/metrics/metrics.h"
+#include "server/migration/migration.h"
 #include "server/modules.h"
 #include "server/net/io/loop.h"
 #include "server/net/network.h"
@@ -44,11 +45,13 @@ enum { STOP_GRACE_MS = 1000 };
 /* A server that holds data: alone, or as a node of a cluster. The modules are created in this
  * order, and dunlin.conf lists their options in it. */
 static const struct module *const data_node[] = {
-    &network_module,     &lifecycle_module,   &dispatch_module,    &acl_module,
-    &pubsub_module,      &upkeep_module,      &types_module,       &script_module,
-    &snapshot_module,    &aof_module,         &replication_module, &cluster_module,
-    &forward_module,     &observe_module,     &admin_module,       &http_module,
-    &stored_data_module, &compression_module, &no_sentinel_module, NULL,
+    &network_module,     &lifecycle_module,   &dispatch_module,
+    &acl_module,         &pubsub_module,      &upkeep_module,
+    &types_module,       &script_module,      &snapshot_module,
+    &aof_module,         &replication_module, &cluster_module,
+    &migration_module,   &forward_module,     &observe_module,
+    &admin_module,       &http_module,        &stored_data_module,
+    &compression_module, &no_sentinel_module, NULL,
 };
 
 /* A sentinel, which watches other servers. It has the keyspace's modules only because dispatch

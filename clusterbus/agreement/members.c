@@ -50,7 +50,7 @@ static bool brings_slots(struct bus *bus) {
         slot_set_add(&entry.slots, slot);
         if (owner != TOPOLOGY_NO_SHARD) entry.kind = TOPOLOGY_ASSIGN_SLOTS;
     }
-    if (slot_set_has_none(&entry.slots)) return false;
+    if (slot_set_is_empty(&entry.slots)) return false;
     /* Gossip needs time to show the owners that are alive. */
     if (entry.kind == TOPOLOGY_ASSIGN_SLOTS &&
         watched_ms(bus, bus->agreement->admitted_ms) < join_limit_ms(bus) / 2)

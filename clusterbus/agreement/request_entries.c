@@ -198,13 +198,13 @@ static enum bus_result delete_slots(struct bus *bus, struct request *request) {
     if (!request->command.may_add_later) slot_set_remove_all(&kept, &mine);
     struct topology_entry entry = entry_for(bus, request, TOPOLOGY_DELETE_SLOTS);
     slot_set_remove_all(&entry.slots, &kept);
-    if (!request->is_proposed && !slot_set_has_none(&kept)) mark_released(bus, &kept, true);
-    return slot_set_has_none(&entry.slots) ? BUS_OK : propose(bus, request, &entry);
+    if (!request->is_proposed && !slot_set_is_empty(&kept)) mark_released(bus, &kept, true);
+    return slot_set_is_empty(&entry.slots) ? BUS_OK : propose(bus, request, &entry);
 }
 
 static enum bus_result flush_slots(struct bus *bus, struct request *request) {
     request->slots = own_slots(bus);
-    if (slot_set_has_none(&request->slots)) return check(bus, request);
+    if (slot_set_is_empty(&request->slots)) return check(bus, request);
     return plain(bus, request, TOPOLOGY_DELETE_SLOTS);
 }
 

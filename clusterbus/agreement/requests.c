@@ -141,7 +141,7 @@ enum bus_result requests_submit(struct bus *bus, const struct bus_command *comma
             slot_set_add_all(&agreement->moving, &slots);
         else
             slot_set_remove_all(&agreement->moving, &slots);
-        bus->gossip->hands_slots_over = !slot_set_has_none(&agreement->moving);
+        bus->gossip->hands_slots_over = !slot_set_is_empty(&agreement->moving);
     }
     if (!is_for_log(command->type) || command->only_checks ||
         (requests->first == NULL && !requests_use_log(bus)))

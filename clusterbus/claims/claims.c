@@ -7,6 +7,7 @@ static void resolve_collision(struct bus *bus, const struct node *sender, uint64
     if (!i_am_primary(bus) || !node_is(sender, BUS_NODE_PRIMARY)) return;
     if (bus->gossip->plan.shares)
         return; /* A new epoch would outrank the ranges that it gives away. */
+    if (bus->gossip->hands_slots_over) return; /* Or the target's claim. */
     if (epoch != me->config_epoch || sender->config_epoch != me->config_epoch) return;
     if (node_id_compare(&sender->id, &me->id) <= 0) return;
     bus->gossip->current_epoch++;

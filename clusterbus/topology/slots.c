@@ -157,7 +157,7 @@ static void shrink_move(struct topology *topology, uint64_t index, uint32_t at,
     struct topology_move *move = &topology->moves[at];
     note_change(topology, index, move);
     if (slots != NULL) slot_set_remove_all(&move->slots, slots);
-    if (slots == NULL || move->kind == TOPOLOGY_WHOLE || slot_set_has_none(&move->slots))
+    if (slots == NULL || move->kind == TOPOLOGY_WHOLE || slot_set_is_empty(&move->slots))
         *move = topology->moves[--topology->move_count];
 }
 
@@ -195,7 +195,7 @@ static void assign(struct topology *topology, uint64_t index, const struct slot_
     for (uint32_t i = topology->move_count; i-- > 0;)
         if (slot_set_overlaps(&topology->moves[i].slots, &changed))
             shrink_move(topology, index, i, &changed);
-    if (to == TOPOLOGY_NO_SHARD || slot_set_has_none(&changed)) return;
+    if (to == TOPOLOGY_NO_SHARD || slot_set_is_empty(&changed)) return;
     topology->shards[to].slots_version = index;
     topology->shards[to].config_epoch = ++topology->epoch;
     // Otherwise the target could elect a replica that lacks the slots' confirmed writes.

@@ -13,6 +13,7 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/base/words.h"
+#include "server/keyspace/labels.h"
 #include "server/rdb/rdb_dialect.h"
 #include "server/snapshot/module_data.h"
 
@@ -253,7 +254,11 @@ static void read_position(struct load *load, struct bytes text) {
 }
 
 static void read_annotation(struct load *load, struct bytes text) {
-    if (!history_note_parse(text, &load->aof->history)) read_position(load, text);
+    if (bytes_start_with(text, SLOT_LABEL_ANNOTATION))
+        databases_read_labels(load->aof->made_of.modules->databases,
+                              bytes_from(text, strlen(SLOT_LABEL_ANNOTATION)));
+    else if (!history_note_parse(text, &load->aof->history))
+        read_position(load, text);
 }
 
 static enum status run_events(struct load *load, struct aof_reader *reader,

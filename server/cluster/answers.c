@@ -8,9 +8,8 @@
 #include <string.h>
 
 #include "server/base/mem.h"
-#include "server/cluster/cluster_internal.h"
-#include "server/cluster/slot_moves.h"
-#include "server/cluster/slot_sets.h"
+#include "server/base/slot_set.h"
+#include "server/cluster/node.h"
 #include "server/waiting/session_host.h"
 
 struct awaited_answer {
@@ -18,7 +17,7 @@ struct awaited_answer {
     uint64_t ticket;
     answer_fn *fn; /* NULL: a thread waits in answers_wait. */
     uint64_t owner;
-    uint8_t *arriving; /* Slots whose clients wait for it, or NULL. */
+    struct slot_set *arriving; /* Slots whose clients wait for it, or NULL. */
     bool has_come;
     struct bus_answer answer;
 };
@@ -103,7 +102,7 @@ static struct awaited_answer *free_first(struct awaited_answer *awaited) {
 void answers_give(struct cluster *cluster, struct awaited_answer *taken) {
     for (; taken != NULL; taken = free_first(taken)) {
         if (taken->arriving != NULL)
-            slot_moves_hold_arriving(cluster->moves, taken->arriving, false);
+            cluster->migration->hold_arriving(cluster->moves, taken->arriving, false);
         taken->fn(cluster, taken->owner, &taken->answer);
     }
 }
@@ -162,7 +161,8 @@ bool answers_await_log(struct cluster *cluster, struct command_context *context)
 }
 
 /* The slots of other nodes that the command would make this node's. The lock is held. */
-static void find_arriving(const struct bus *bus, const struct bus_command *command, uint8_t *out) {
+static void find_arriving(const struct bus *bus, const struct bus_command *command,
+                          struct slot_set *out) {
     const struct slot_range one = {command->slot, command->slot};
     const struct slot_range *ranges = command->ranges;
     size_t count = 0;
@@ -187,15 +187,15 @@ static void find_arriving(const struct bus *bus, const struct bus_command *comma
 void answers_hold_arriving(struct command_context *context, const struct bus_command *command) {
     ASSERT_PARKED();
     struct cluster *cluster = context_modules(context)->cluster;
-    uint8_t slots[BUS_SLOT_BYTES] = {0};
+    struct slot_set slots = {0};
     cluster_lock(cluster);
     struct awaited_answer *awaited = cluster->awaited_answers;
     while (awaited != NULL && (awaited->fn != post_reply || awaited->owner != context->session->id))
         awaited = awaited->next;
-    if (awaited != NULL) find_arriving(cluster->bus, command, slots);
+    if (awaited != NULL) find_arriving(cluster->bus, command, &slots);
     cluster_unlock(cluster);
-    if (awaited == NULL || slot_set_is_empty(slots)) return;
+    if (awaited == NULL || slot_set_is_empty(&slots)) return;
     awaited->arriving = mem_alloc(sizeof(slots));
-    memcpy(awaited->arriving, slots, sizeof(slots));
-    slot_moves_hold_arriving(cluster->moves, slots, true);
+    *awaited->arriving = slots;
+    cluster->migration->hold_arriving(cluster->moves, &slots, true);
 }

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "server/base/mem.h"
-#include "server/cluster/cluster_internal.h"
+#include "server/cluster/node.h"
 #include "server/sharing/sharing.h"
 
 static const char *keep_text(char *out, size_t cap, const char *text) {

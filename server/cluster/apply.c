@@ -6,9 +6,8 @@
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
-#include "server/cluster/cluster_internal.h"
 #include "server/cluster/confirmation.h"
-#include "server/cluster/slot_moves.h"
+#include "server/cluster/node.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/stats/key_usage.h"
@@ -16,7 +15,6 @@
 #include "server/pubsub/pubsub.h"
 #include "server/replication/replication.h"
 #include "server/sharing/sharing.h"
-#include "server/upkeep/deletion.h"
 #include "server/waiting/session_host.h"
 #include "server/waiting/watches.h"
 
@@ -157,12 +155,9 @@ void routes_deinit(struct cluster *cluster) {
 
 /* -- effects -- */
 
-static void delete_keys(struct dispatch_worker *worker, const uint8_t *slots) {
-    uint64_t count = 0;
-    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
-        if ((slots[slot / 8] >> slot % 8 & 1) != 0)
-            count += upkeep_delete_slot(worker, (uint16_t)slot);
-    }
+static void delete_keys(struct cluster *cluster, struct dispatch_worker *worker,
+                        const uint8_t *slots) {
+    uint64_t count = cluster->migration->discard(cluster->moves, worker, slots);
     if (count > 0)
         log_notice("Deleted %llu keys of slots that another node owns", (unsigned long long)count);
 }
@@ -239,7 +234,7 @@ static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
         break;
     case BUS_EFFECT_DELETE_KEYS:
         replication_save_dropped(modules->replication, effect->slots);
-        delete_keys(worker, effect->slots);
+        delete_keys(cluster, worker, effect->slots);
         break;
     case BUS_EFFECT_PAUSE_WRITES:
         dispatcher_pause(modules->dispatcher, PAUSE_BY_FAILOVER, false, effect->until_mono_ms);
@@ -304,7 +299,7 @@ void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
         effect = next;
     }
     tell_home(cluster);
-    slot_moves_follow(cluster->moves);
+    cluster->migration->follow(cluster->moves);
     blocking_refuse(worker, cluster_redirect_blocked, cluster);
     blocking_serve_locked(worker);
     answers_give(cluster, answers);

@@ -12,10 +12,9 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/thread.h"
-#include "server/cluster/cluster_internal.h"
 #include "server/cluster/confirmation.h"
+#include "server/cluster/node.h"
 #include "server/cluster/sharing_host.h"
-#include "server/cluster/slot_moves.h"
 #include "server/dispatch/stats/slot_costs.h"
 #include "server/journal/journal.h"
 #include "server/pubsub/pubsub.h"
@@ -550,7 +549,10 @@ void cluster_apply_options(struct cluster *cluster) {
 
 static uint64_t host_slot_keys(void *context, uint16_t slot) {
     const struct cluster *cluster = context;
-    if (slot_moves_has_copy(cluster->moves, slot)) return 0;
+    // These keys are a copy, or will be in a moment.
+    if (databases_is_hidden(cluster->made_of.databases, slot) ||
+        (cluster->moves != NULL && cluster->migration->is_handing_over(cluster->moves, slot)))
+        return 0;
     return databases_slot_keys(cluster->made_of.databases, slot);
 }
 
@@ -620,12 +622,11 @@ struct cluster *cluster_create(const struct cluster_create_options *options, cha
     rng_seed_from_os(&cluster->rng);
     bus_effects_init(&cluster->effects);
     cluster->loop = loop_create("bus", NULL);
-    cluster->moves = slot_moves_create(cluster);
     cluster->confirmation = cluster_confirmation_create(cluster);
     cluster->nodes_file =
         nodes_file_open(options->options->config_file, promises_kept, cluster, &text, error, cap);
     bool is_fine = cluster->nodes_file != NULL && make_bus(cluster, buffer_view(&text), error, cap);
-    bool is_new_node = text.len == 0;
+    cluster->is_new_node = text.len == 0;
     buffer_deinit(&text);
     if (is_fine) cluster->sharing = cluster_create_sharing(cluster, error, cap);
     if (cluster->sharing == NULL) {
@@ -635,7 +636,7 @@ struct cluster *cluster_create(const struct cluster_create_options *options, cha
     char path[1024];
     snprintf(path, sizeof(path), "%.990s.moved", options->options->config_file);
     cluster->moved_keys = moved_keys_create(path);
-    if (is_new_node) moved_keys_forget(cluster->moved_keys); // They are another node's.
+    if (cluster->is_new_node) moved_keys_forget(cluster->moved_keys); // Another node's.
     struct bus_node_view me;
     bus_node_view_at(cluster->bus, 0, &me);
     cluster_lock(cluster);
@@ -694,7 +695,7 @@ bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
     };
     if (!links_listen(cluster, error, cap)) return false;
     departed_delete(cluster);
-    slot_moves_start(cluster->moves);
+    cluster->migration->start(cluster->moves);
     sharing_start(cluster->sharing);
     cluster_confirmation_start(cluster->confirmation, cluster->logged);
     cluster_lock(cluster);
@@ -772,7 +773,6 @@ void cluster_destroy(struct cluster *cluster) {
     if (cluster == NULL) return;
     async_file_close(cluster->log_file);   // Its thread uses nodes.conf.
     nodes_file_close(cluster->nodes_file); // Its thread uses the rest.
-    slot_moves_destroy(cluster->moves);
     sharing_destroy(cluster->sharing);
     promises_deinit(cluster);
     answers_deinit(cluster);

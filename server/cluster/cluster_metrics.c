@@ -2,11 +2,11 @@
 #include "clusterbus/core/slot_map.h"
 #include "clusterbus/wire/wire.h"
 #include "server/base/clock.h"
-#include "server/cluster/cluster_internal.h"
 #include "server/cluster/log_metrics.h"
+#include "server/cluster/node.h"
 #include "server/cluster/sharing_host.h"
-#include "server/cluster/slot_moves.h"
 #include "server/dispatch/write_refusal.h"
+#include "server/migration/migration.h"
 #include "server/replication/replication.h"
 
 enum { USUAL_INFO_BYTES = 2048 };

@@ -2,11 +2,9 @@
 
 #include "server/cluster/answers.h"
 #include "server/cluster/cluster.h"
-#include "server/cluster/cluster_internal.h"
 #include "server/cluster/log_metrics.h"
-#include "server/cluster/migrate.h"
+#include "server/cluster/node.h"
 #include "server/cluster/sharing_host.h"
-#include "server/cluster/slot_moves.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/module.h"
 #include "server/pubsub/pubsub.h"
@@ -25,9 +23,7 @@ static bool check(struct command_modules *modules, struct start_error *error) {
     return false;
 }
 
-/* The node's place in its cluster; outside one there is only MIGRATE. */
 static bool create(struct command_modules *modules, struct start_error *error) {
-    modules->migrator = migrator_create(modules, modules->databases, modules->settings.network);
     if (!modules->is_cluster) return true;
     modules->cluster = cluster_create(
         &(struct cluster_create_options){
@@ -45,8 +41,6 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     hooks->redirect = cluster_redirect;
     hooks->await_log = answers_await_log;
     hooks->is_arriving = cluster_is_arriving;
-    hooks->is_leaving = slot_moves_is_leaving;
-    hooks->unit_done = slot_moves_unit_done;
     pubsub_on_publish(modules->pubsub, cluster_publish);
     return true;
 }
@@ -61,7 +55,6 @@ static void stop(struct command_modules *modules) {
 }
 
 static void destroy(struct command_modules *modules) {
-    migrator_destroy(modules->migrator);
     cluster_destroy(modules->cluster);
 }
 
@@ -95,7 +88,6 @@ static uint64_t count_replicas(struct command_modules *modules) {
 
 static const struct module_task tasks[] = {
     {.period_ms = 100, .run = count_replicas},
-    {.period_ms = 100, .run = slot_moves_tend},
     {.period_ms = 100, .run = cluster_end_grace},
     {.period_ms = 100, .run = cluster_tend_sharing},
     {.run = NULL},
@@ -132,7 +124,6 @@ static const struct module_options options[] = {
 };
 
 static const struct module_metrics metrics[] = {
-    {migrate_metrics, MODULE_STATE(migrator)},
     {cluster_metrics, MODULE_STATE(cluster)},
     {(const struct metric_group *const[]){&cluster_log_group, &sharing_group, NULL},
      MODULE_STATE(cluster)},
@@ -144,7 +135,7 @@ const struct module cluster_module = {
     .settings = MODULE_SETTINGS(cluster),
     .settings_size = sizeof(struct cluster_options),
     .options = options,
-    .commands = (const struct command *const[]){cluster_commands, migrate_commands, NULL},
+    .commands = (const struct command *const[]){cluster_commands, NULL},
     .metrics = metrics,
     .check = check,
     .create = create,

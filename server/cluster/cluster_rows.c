@@ -1,7 +1,7 @@
 /* The rows of CLUSTER and of the cluster commands that change one connection (READONLY, ASKING). */
-#include "server/cluster/cluster_internal.h"
-#include "server/cluster/slot_moves.h"
+#include "server/cluster/node.h"
 #include "server/command/arguments.h"
+#include "server/migration/migration.h"
 
 static const char *const varying_tips[] = {"nondeterministic_output", NULL};
 static const char *const all_shards_tips[] = {"nondeterministic_output",

@@ -4,8 +4,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
-#include "server/cluster/cluster_internal.h"
-#include "server/cluster/slot_moves.h"
+#include "server/cluster/node.h"
 #include "server/journal/journal.h"
 #include "server/replication/replication.h"
 
@@ -46,7 +45,6 @@ static void give_facts(void *arg) {
     atomic_store(&confirmation->are_facts_posted, false);
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_FACTS});
     cluster_unlock(cluster);
-    slot_moves_note_replicas(cluster->moves);
     cluster_after_steps(cluster, true);
 }
 

@@ -1,6 +1,6 @@
 /* Keys that have moved to other nodes stay away when this one starts from an older dump. */
 #include "server/base/log.h"
-#include "server/cluster/cluster_internal.h"
+#include "server/cluster/node.h"
 #include "server/dispatch/dispatch.h"
 #include "server/snapshot/snapshot.h"
 #include "server/upkeep/deletion.h"

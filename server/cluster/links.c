@@ -10,7 +10,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/words.h"
-#include "server/cluster/cluster_internal.h"
+#include "server/cluster/node.h"
 #include "server/dispatch/execution/running.h"
 #include "server/replication/replication.h"
 #include "server/waiting/session_host.h"

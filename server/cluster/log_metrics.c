@@ -2,7 +2,7 @@
 
 #include <string.h>
 
-#include "server/cluster/cluster_internal.h"
+#include "server/cluster/node.h"
 #include "server/replication/replication.h"
 
 /* Texts that do not apply are "none". */

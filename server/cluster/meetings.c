@@ -7,7 +7,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
-#include "server/cluster/cluster_internal.h"
+#include "server/cluster/node.h"
 #include "server/waiting/session_host.h"
 
 enum { ANSWER_MS = 1000, ADDRESS_CAP = 72 };

@@ -1,10 +1,5 @@
 cluster_lib = static_library(
-  'cluster', 'answers.c', 'applied_view.c', 'apply.c', 'cluster.c', 'cluster_cursor.c', 'cluster_metrics.c', 'cluster_module.c', 'cluster_options.c', 'cluster_rows.c', 'conf_edits.c', 'confirmation.c', 'departed.c', 'dump_steps.c', 'flush_slot.c',
-  'latest_states.c', 'links.c', 'log_metrics.c', 'meetings.c', 'migrate.c', 'migration_command.c', 'moved_keys.c', 'names.c', 'node_client.c', 'nodes_file.c', 'promises.c', 'read_commands.c', 'redirect.c',
-  'scan_command.c', 'set_slot.c', 'slot_copies.c', 'slot_export.c', 'slot_import.c', 'slot_move_commands.c', 'slot_moves.c', 'slot_requests.c',
-  'owners.c',
-  'slot_pace.c', 'slot_queue.c', 'slot_sets.c', 'slot_stats.c', 'slot_stream.c', 'stalls.c', 'stopping.c', 'trim_slots.c', 'write_commands.c',
-  'link_auth.c', 'sharing_host.c',
+  'cluster', 'answers.c', 'applied_view.c', 'apply.c', 'cluster.c', 'cluster_cursor.c', 'cluster_metrics.c', 'cluster_module.c', 'cluster_options.c', 'cluster_rows.c', 'conf_edits.c', 'confirmation.c', 'departed.c', 'latest_states.c', 'links.c', 'log_metrics.c', 'meetings.c', 'moved_keys.c', 'names.c', 'node_client.c', 'nodes_file.c', 'promises.c', 'read_commands.c', 'redirect.c', 'scan_command.c', 'owners.c', 'slot_stats.c', 'stalls.c', 'write_commands.c', 'link_auth.c', 'sharing_host.c', 'stopping.c',
   dependencies: [acl_dep, script_dep, crypto_dep, clusterbus_dep, dispatch_dep, config_dep, generic_dep, net_dep, pubsub_dep, rdb_dep, replication_dep, sharing_dep, upkeep_dep])
 cluster_dep = declare_dependency(
   link_with: cluster_lib,
@@ -19,8 +14,6 @@ if criterion_dep.found()
   link_auth_test = executable('link_auth_test', 'link_auth_test.c', 'link_auth.c',
                               dependencies: [base_dep, crypto_dep, criterion_dep])
   test('link_auth', link_auth_test, suite: ['unit', 'cluster'])
-  slot_pace_test = executable('slot_pace_test', 'slot_pace_test.c', 'slot_pace.c', dependencies: [base_dep, criterion_dep])
-  test('slot_pace', slot_pace_test, suite: ['unit', 'cluster'])
   moved_keys_test = executable('moved_keys_test', 'moved_keys_test.c', 'moved_keys.c',
                                dependencies: [dispatch_dep, criterion_dep])
   test('moved_keys', moved_keys_test, suite: ['unit', 'cluster'])
@@ -37,10 +30,5 @@ if criterion_dep.found()
   cluster_cursor_test = executable(
     'cluster_cursor_test', 'cluster_cursor_test.c', 'cluster_cursor.c',
     dependencies: [dispatch_dep, scan_cursor_dep, criterion_dep])
-  slot_sets_test = executable('slot_sets_test', 'slot_sets_test.c', 'slot_sets.c', dependencies: [base_dep, criterion_dep])
-  test('slot_sets', slot_sets_test, suite: ['unit', 'cluster'])
-  slot_copies_test = executable('slot_copies_test', 'slot_copies_test.c', 'slot_copies.c', 'slot_sets.c',
-                                dependencies: [base_dep, criterion_dep])
-  test('slot_copies', slot_copies_test, suite: ['unit', 'cluster'])
   test('cluster_cursor', cluster_cursor_test, suite: ['unit', 'cluster'])
 endif

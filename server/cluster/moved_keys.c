@@ -269,3 +269,13 @@ uint64_t moved_keys_each(struct moved_keys *moved, uint64_t dump_number, moved_k
     buffer_deinit(&notes);
     return moved->last_number;
 }
+
+void moved_keys_each_label(struct moved_keys *moved, uint64_t dump_number,
+                           void (*visit)(void *arg, struct bytes line), void *arg) {
+    struct buffer text = {0};
+    struct note note = {.end = 0};
+    bool is_read = moved->file >= 0 && read_file(moved, &text);
+    while (is_read && read_record(buffer_view(&text), note.end, &note))
+        if (note.db == MOVED_LABELS && note.number > dump_number) visit(arg, note.name);
+    buffer_deinit(&text);
+}

@@ -16,6 +16,9 @@
  * The file is a sequence of records, little endian:
  *
  *   8 CRC64 of the rest | 8 number | 4 database, top bit: came back | 4 length | name
+ *
+ * The labels that slots have got since the dump are noted too, as keys of MOVED_LABELS that came back
+ * (earlier releases skip those). The name is a line of server/base/slot_label.h.
  */
 #pragma once
 
@@ -25,6 +28,8 @@
 #include "server/base/bytes.h"
 
 struct moved_keys;
+
+#define MOVED_LABELS UINT32_C(0x7fffffff)
 
 struct moved_key {
     uint32_t db;
@@ -58,3 +63,6 @@ void moved_keys_forget(struct moved_keys *moved);
 typedef void moved_keys_visit(void *arg, const struct moved_key *keys, uint32_t count);
 uint64_t moved_keys_each(struct moved_keys *moved, uint64_t dump_number, moved_keys_visit *visit,
                          void *arg);
+/* After that: the labels that such a dump lacks, oldest first. */
+void moved_keys_each_label(struct moved_keys *moved, uint64_t dump_number,
+                           void (*visit)(void *arg, struct bytes line), void *arg);

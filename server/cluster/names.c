@@ -3,7 +3,7 @@
  */
 #include "server/base/log.h"
 #include "server/base/mem.h"
-#include "server/cluster/cluster_internal.h"
+#include "server/cluster/node.h"
 #include "server/net/io/resolver.h"
 
 struct name_question {

@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "server/cluster/cluster_internal.h"
+#include "server/cluster/node.h"
 #include "server/replication/replication.h"
 
 enum { ANSWER_MS = 10000 };

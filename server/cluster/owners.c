@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "server/cluster/cluster_internal.h"
+#include "server/cluster/node.h"
 
 const struct node_id *cluster_slot_owner(const struct cluster *cluster, uint16_t slot) {
     const struct route *route = databases_slot(cluster->made_of.databases, slot)->route;

@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "server/base/mem.h"
-#include "server/cluster/cluster_internal.h"
+#include "server/cluster/node.h"
 #include "server/waiting/session_host.h"
 
 /* A function that a worker runs once a state is durable. */

@@ -7,7 +7,7 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
-#include "server/cluster/cluster_internal.h"
+#include "server/cluster/node.h"
 
 static struct bytes id_bytes(const struct node_id *id) {
     return bytes_of(id->text, NODE_ID_LENGTH);

@@ -7,8 +7,7 @@
 #include "server/base/check.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
-#include "server/cluster/cluster_internal.h"
-#include "server/cluster/slot_moves_internal.h"
+#include "server/cluster/node.h"
 #include "server/dispatch/session/transaction.h"
 
 static bool is_ipv6(const struct session *session) {
@@ -119,7 +118,7 @@ static bool refuse_slots(const struct cluster *cluster, struct command_context *
     for (uint32_t i = 0; i < key_count; i++) {
         const struct route *route = databases_slot(context->databases, keys[i].slot)->route;
         if (route == NULL || route->is_open || !route->owner->is_me ||
-            cluster->moves->streams[keys[i].slot] != NULL)
+            cluster->migration->is_exporting(cluster->moves, keys[i].slot))
             return route_refuse(context, "TRYAGAIN A slot of the request is moving, or has moved");
     }
     return is_down && refuse_when_down(cluster, context, flags, false);

@@ -6,7 +6,7 @@
  * alone.
  */
 #include "server/cluster/cluster_cursor.h"
-#include "server/cluster/cluster_internal.h"
+#include "server/cluster/node.h"
 #include "server/cluster/owners.h"
 #include "server/types/generic/key_walk.h"
 

@@ -1,6 +1,6 @@
 #include "server/cluster/sharing_host.h"
 
-#include "server/cluster/cluster_internal.h"
+#include "server/cluster/node.h"
 #include "server/dispatch/dispatch.h"
 
 /* -- what the shared state asks of the node -- */

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #include "server/base/mem.h"
-#include "server/cluster/cluster_internal.h"
+#include "server/cluster/node.h"
 #include "server/dispatch/stats/key_usage.h"
 #include "server/dispatch/stats/slot_costs.h"
 

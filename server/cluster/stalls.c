@@ -9,7 +9,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/log.h"
-#include "server/cluster/cluster_internal.h"
+#include "server/cluster/node.h"
 #include "server/dispatch/progress.h"
 #include "server/journal/journal.h"
 #include "server/net/network.h"

@@ -3,7 +3,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/log.h"
-#include "server/cluster/cluster_internal.h"
+#include "server/cluster/node.h"
 
 enum {
     WAIT_MS = 1000, /* The log may have no majority, as when all nodes stop. */

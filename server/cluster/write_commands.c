@@ -3,7 +3,7 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/cluster/answers.h"
-#include "server/cluster/cluster_internal.h"
+#include "server/cluster/node.h"
 #include "server/dispatch/session/transaction.h"
 
 void cluster_answer(struct command_context *context, enum bus_result result,

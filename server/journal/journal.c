@@ -9,6 +9,7 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/base/turn.h"
+#include "server/journal/annotation.h"
 #include "server/resp/request.h"
 
 /* A block with its header fills a size class of the allocator. */
@@ -482,6 +483,16 @@ static void append_to_log(struct journal *journal, const struct journal_unit *un
     }
     if (is_transaction(count)) buffer_append_bytes(&journal->log, EXEC);
     atomic_fetch_add(&journal->log_position, journal->log.len - before);
+}
+
+void journal_annotate(struct journal *journal, const char *prefix, struct bytes text) {
+    lock(journal);
+    size_t before = journal->log.len;
+    if (journal_is_logged(journal))
+        buffer_append_format(&journal->log, "%s%.*s\r\n", prefix, (int)text.len,
+                             (const char *)text.data);
+    atomic_fetch_add(&journal->log_position, journal->log.len - before);
+    unlock(journal);
 }
 
 void journal_open_log(struct journal *journal) {

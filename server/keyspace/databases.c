@@ -3,6 +3,7 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/keyspace/keyspace_internal.h"
+#include "server/keyspace/labels.h"
 
 struct databases *databases_create(const struct databases_options *options) {
     ASSERT(options->count >= 1 && options->count <= DATABASE_MAX);
@@ -250,7 +251,10 @@ void databases_adopt(struct databases *databases, struct databases *loaded) {
         sparse_array_set(&databases->keyspaces, db, fresh);
         count_slot_keys(databases, fresh, 1);
     }
+    for (unsigned slot = 0; slot < SLOT_COUNT; slot++)
+        databases_set_label(databases, slot, databases_label(loaded, slot));
     databases_destroy(loaded);
+    if (databases->adopted != NULL) databases->adopted(databases->adopted_arg);
 }
 
 void databases_set_background(struct databases *databases,

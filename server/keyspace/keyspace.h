@@ -248,7 +248,7 @@ const struct data_type *databases_type_of(const struct databases *databases, uns
 uint64_t databases_seed(const struct databases *databases);
 
 /* Hides the keys of a slot, or shows them again. What is hidden is a copy of keys that another node
- * serves (server/cluster/slot_copies.h): walks over all keys leave it out, nothing in it expires or
+ * serves (see server/keyspace/labels.h): walks over all keys leave it out, nothing in it expires or
  * is evicted, and databases_key_count does not count it. The slot is locked. */
 void databases_hide_slot(struct databases *databases, uint16_t slot, bool is_hidden);
 bool databases_is_hidden(const struct databases *databases, uint16_t slot); /* Any thread. */

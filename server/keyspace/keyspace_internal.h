@@ -58,6 +58,10 @@ struct databases {
     void (*before_parting)(void *state);
     void *reader_state;
     uint8_t secret[SECRET_SIZE];
+    void (*adopted)(void *arg);
+    void *adopted_arg;
+    _Atomic uint32_t label_count;
+    _Atomic uint8_t labels[SLOT_COUNT]; /* enum slot_label */
     /* Slots that may have listeners. Only slot_listeners_next clears a bit, so workers rarely write here. */
     _Atomic uint64_t listened[SLOT_COUNT / 64] CACHE_ALIGNED;
     _Atomic bool is_listened; /* Some bit may be set. */

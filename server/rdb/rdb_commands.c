@@ -3,6 +3,7 @@
 #include <math.h>
 #include <string.h>
 
+#include "server/base/slot_label.h"
 #include "server/rdb/rdb_array.h"
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_commands_internal.h"
@@ -340,6 +341,19 @@ static void write_function(struct rdb_commands *commands, struct bytes source) {
     rdb_commands_word(commands, source);
 }
 
+static void write_labels(struct rdb_commands *commands, const struct rdb_item *item) {
+    enum slot_label label;
+    struct slot_set slots;
+    if (!bytes_equal_text(item->name, SLOT_LABEL_RDB_FIELD) ||
+        !slot_label_parse(item->value, &label, &slots))
+        return;
+    struct buffer line = {0};
+    for (unsigned from = 0; slot_label_next_line(label, &slots, &from, &line);)
+        buffer_append_format(&commands->out, SLOT_LABEL_ANNOTATION "%.*s\r\n", (int)line.len,
+                             (const char *)line.data);
+    buffer_deinit(&line);
+}
+
 static enum status write_key(struct rdb_commands *commands, const struct rdb_item *item) {
     buffer_clear(&commands->key);
     buffer_append_bytes(&commands->key, item->name);
@@ -364,6 +378,7 @@ static enum status write_items(struct rdb_commands *commands, struct rdb_file *f
         if (status == STATUS_OK && item.kind == RDB_ITEM_SELECT_DB) db = item.db;
         if (status == STATUS_OK && item.kind == RDB_ITEM_FUNCTION)
             write_function(commands, item.value);
+        if (status == STATUS_OK && item.kind == RDB_ITEM_AUX) write_labels(commands, &item);
         if (status == STATUS_OK && item.kind == RDB_ITEM_KEY) {
             if (db != selected) write_select(commands, db);
             selected = db;

@@ -191,7 +191,6 @@ bool replication_can_tell_slots(struct replication *replication);
 
 /* The same of CLUSTER SYNCSLOTS in the stream: only ours. */
 bool replication_knows_moves(struct replication *replication);
-bool replication_any_knows_moves(struct replication *replication);
 
 /* In the stream, our replicas run the command behind these words. Other servers only acknowledge,
  * provided that the command has an odd number of words. */
@@ -200,8 +199,8 @@ bool replication_any_knows_moves(struct replication *replication);
 /* Whether no replica would fail on VRESTORE in the stream. */
 bool replication_all_know_vrestore(struct replication *replication);
 
-/* How often a replica has come online. It may lack what was said in the stream before. */
-uint64_t replication_arrivals(const struct replication *replication);
+/* How often a replica of an earlier release has come online, which reads no labels of slots. */
+uint64_t replication_old_arrivals(const struct replication *replication);
 
 /* Writes are about to be paused for a manual failover: asks for the acknowledgements that replies
  * wait for, so that clients get them before another node is the primary. Everything is parked. */

@@ -284,6 +284,7 @@ static void set_capability(struct command_context *context, uint32_t i) {
     } known[] = {
         {"eof", CAPA_EOF, REPLICA_KIND_OLD},
         {"psync2", CAPA_PSYNC2, REPLICA_KIND_OLD},
+        {"slot-labels", CAPA_SLOT_LABELS, REPLICA_KIND_DUNLIN},
         {"slot-moves", CAPA_SLOT_MOVES, REPLICA_KIND_DUNLIN_0_1},
         {"vrestore", CAPA_VRESTORE, REPLICA_KIND_OLD},
         {"rdb-14", 0, REPLICA_KIND_DUNLIN},

@@ -15,6 +15,7 @@
 #include "server/base/number.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/key.h"
+#include "server/keyspace/labels.h"
 #include "server/rdb/rdb_file.h"
 #include "server/snapshot/load_internal.h"
 #include "server/snapshot/module_data.h"
@@ -83,6 +84,8 @@ static void take_aux(struct load *load, const struct rdb_item *item) {
                number_parse_i64(item->value, &number) && number >= 0) {
         atomic_store(&load->snapshotter->loading_used_memory, (uint64_t)number);
         load->loaded->used_memory = (uint64_t)number;
+    } else if (bytes_equal_text(item->name, SLOT_LABEL_RDB_FIELD)) {
+        databases_read_labels(load->context.into, item->value);
     } else if (bytes_equal_text(item->name, "dunlin-moves") &&
                number_parse_i64(item->value, &number) && number >= 0) {
         load->loaded->moves = (uint64_t)number;

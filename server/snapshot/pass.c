@@ -13,6 +13,7 @@
 #include "server/base/version.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/key.h"
+#include "server/keyspace/labels.h"
 #include "server/keyspace/passes.h"
 #include "server/snapshot/snapshot_internal.h"
 
@@ -28,6 +29,17 @@ enum {
 };
 
 /* -- what is written -- */
+
+static void write_labels(const struct databases *databases, struct rdb_writer *writer) {
+    struct buffer line = {0};
+    for (enum slot_label label = SLOT_LABEL_NONE + 1; label < SLOT_LABEL_COUNT; label++) {
+        struct slot_set slots;
+        databases_find_label(databases, label, &slots);
+        for (unsigned from = 0; slot_label_next_line(label, &slots, &from, &line);)
+            rdb_write_aux(writer, SLOT_LABEL_RDB_FIELD, buffer_view(&line));
+    }
+    buffer_deinit(&line);
+}
 
 void snapshot_write_head(const struct snapshotter *snapshotter, struct rdb_writer *writer,
                          bool is_log_base, uint64_t used_bytes) {
@@ -54,6 +66,7 @@ void snapshot_write_head(const struct snapshotter *snapshotter, struct rdb_write
     rdb_write_aux_number(writer, "aof-base", is_log_base);
     uint64_t moves = atomic_load(&snapshotter->moves);
     if (moves > 0 && !is_log_base) rdb_write_aux_number(writer, "dunlin-moves", (int64_t)moves);
+    write_labels(snapshotter->options.databases, writer);
 }
 
 unsigned snapshot_features(const struct snapshotter *snapshotter) {

@@ -17,47 +17,29 @@ static void drop(struct dispatch_worker *worker, struct keyspace *keyspace,
     dispatch_drop_key(worker, &session, &key, &entry, true, 0, NULL);
 }
 
-static uint32_t delete_slot_of(struct dispatch_worker *worker, unsigned db, uint16_t slot) {
-    struct databases *databases = databases_of(worker);
-    struct keyspace *keyspace = databases_keyspace_if_any(databases, db, slot);
-    if (keyspace == NULL || keyspace_slot_count(keyspace, slot) == 0) return 0;
+static uint32_t delete_some(struct dispatch_worker *worker, struct keyspace *keyspace,
+                            uint16_t slot, uint32_t max) {
     const struct table *table = keyspace_table(keyspace, slot);
     uint32_t count = table->count;
-    struct record **records = table_list(table, keyspace_hasher(keyspace));
+    struct record **records = count <= max ? table_list(table, keyspace_hasher(keyspace))
+                                           : mem_alloc(max * sizeof(struct record *));
+    if (count > max) count = table_sample(table, dispatch_worker_rng(worker), false, records, max);
     for (uint32_t i = 0; i < count; i++)
         drop(worker, keyspace, records[i]);
     mem_free(records);
     return count;
 }
 
-uint32_t upkeep_delete_slot(struct dispatch_worker *worker, uint16_t slot) {
-    const struct databases *databases = databases_of(worker);
-    uint32_t count = 0;
-    DATABASES_EACH (databases, db)
-        count += delete_slot_of(worker, db, slot);
-    dispatch_end_changes(worker);
-    dispatch_worker_stats(worker)->changes += count;
-    return count;
-}
-
-void upkeep_delete_some(struct dispatch_worker *worker, uint16_t slot, uint32_t max) {
-    enum { AT_ONCE = 64 };
+uint32_t upkeep_delete_slot(struct dispatch_worker *worker, uint16_t slot, uint32_t max) {
     struct databases *databases = databases_of(worker);
-    struct record *records[AT_ONCE];
-    uint32_t left = max < AT_ONCE ? max : AT_ONCE;
-    dispatch_lock_slots(worker, &slot, 1);
+    uint32_t count = 0;
     DATABASES_EACH (databases, db) {
         struct keyspace *keyspace = databases_keyspace_if_any(databases, db, slot);
-        if (left == 0 || keyspace_slot_count(keyspace, slot) == 0) continue;
-        uint32_t count = table_sample(keyspace_table(keyspace, slot), dispatch_worker_rng(worker),
-                                      false, records, left);
-        for (uint32_t i = 0; i < count; i++)
-            drop(worker, keyspace, records[i]);
-        left -= count;
+        if (count < max && keyspace_slot_count(keyspace, slot) > 0)
+            count += delete_some(worker, keyspace, slot, max - count);
     }
-    dispatch_worker_stats(worker)->changes += (max < AT_ONCE ? max : AT_ONCE) - left;
-    dispatch_unlock_and_serve(worker);
-    dispatch_end_changes(worker);
+    dispatch_worker_stats(worker)->changes += count;
+    return count;
 }
 
 bool upkeep_delete_key(struct dispatch_worker *worker, uint32_t db, struct bytes name) {

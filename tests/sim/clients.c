@@ -19,7 +19,10 @@ static bool takes_key(const struct sim *sim, uint32_t node, uint32_t key) {
     const struct migration *migration = &sim->migration;
     struct bus_slot_view view;
     bus_slot_view(machine->bus, sim->keys[key].slot, &view);
-    if (key < WHOLE_KEYS) return view.is_mine && !sim_is_handing_over(sim, node, key);
+    if (key < MOVING_KEYS &&
+        (sim_is_handing_over(sim, node, key) || slot_is_hidden(sim_slot_facts(sim, node, key))))
+        return false;
+    if (key < MIGRATED_KEY) return view.is_mine;
     if (key != MIGRATED_KEY)
         return view.is_mine && key == sim_home_key(sim, node, machine->server.memory.shard);
     if (migration->blocked == node && migration->blocked_life == machine->life) return false;
@@ -135,7 +138,7 @@ static void use_key(struct sim *sim, uint32_t node, uint32_t key) {
         sim_hold_reply(sim, node, REPLY_READ, key);
     if (server->writes_are_paused || sim_happens(sim, 300)) return;
     const struct value *value = sim_value(sim, node, key);
-    sim_set_value(sim, node, key, sim_new_write(sim, value->write), value->is_copy);
+    sim_set_value(sim, node, key, sim_new_write(sim, value->write));
     if (sim->options.confirmation != SIM_CONFIRMS_SOME || sim_happens(sim, 500))
         sim_hold_reply(sim, node, REPLY_WRITE, key);
 }

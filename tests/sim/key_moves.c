@@ -55,6 +55,10 @@ static uint32_t find_primary(const struct sim *sim, uint32_t shard) {
 }
 
 static void set_slot(struct sim *sim, uint32_t node, enum bus_command_type type, uint32_t peer) {
+    if (!sim_open_slot(sim, node, MIGRATED_KEY)) {
+        begin_again(sim);
+        return;
+    }
     sim_trace(sim, node, "key %u: step %d", MIGRATED_KEY, (int)sim->migration.step);
     sim->migration.request = sim_command(sim, node,
                                          (struct bus_command){.type = type,
@@ -78,6 +82,7 @@ static bool accepts(const struct sim *sim, uint32_t node, bool is_source) {
     struct bus_slot_view view;
     bus_slot_view(sim->machines[node].bus, sim->keys[MIGRATED_KEY].slot, &view);
     return sim_is_serving(sim, node) && !sim->machines[node].server.writes_are_paused &&
+           !slot_is_hidden(sim_slot_facts(sim, node, MIGRATED_KEY)) &&
            (is_source ? view.is_migrating : view.is_importing);
 }
 
@@ -87,6 +92,7 @@ static void restore(struct sim *sim, uint32_t source, uint32_t target) {
         begin_again(sim);
         return;
     }
+    sim->migration.has_sent = true;
     sim->migration.blocked = source;
     sim->migration.blocked_life = sim->machines[source].life;
     if (write == 0) {
@@ -94,7 +100,7 @@ static void restore(struct sim *sim, uint32_t source, uint32_t target) {
         return;
     }
     sim_trace(sim, target, "key %u: gets write %u from n%u", MIGRATED_KEY, write, source);
-    sim_set_value(sim, target, MIGRATED_KEY, write, false);
+    sim_set_value(sim, target, MIGRATED_KEY, write);
     await_reply(sim, target, REPLY_RESTORE);
 }
 
@@ -105,7 +111,7 @@ static void delete_key(struct sim *sim, uint32_t source) {
         return;
     }
     sim->migration.blocked = NOBODY;
-    sim_set_value(sim, source, MIGRATED_KEY, 0, false);
+    sim_set_value(sim, source, MIGRATED_KEY, 0);
     await_reply(sim, source, REPLY_MIGRATE);
 }
 
@@ -124,6 +130,10 @@ static void take_step(struct sim *sim) {
         return;
     }
     bool is_astray = !sim_owns(sim, source, slot) && !sim_owns(sim, target, slot);
+    if (!migration->has_sent && !sim_owns(sim, source, slot)) {
+        end(sim); /* An atomic move has taken the slot. */
+        return;
+    }
     if ((is_astray && sim->keys[MIGRATED_KEY].is_exempt) || is_hopeless(sim, source) ||
         is_hopeless(sim, target)) {
         sim_begin_era(sim, MIGRATED_KEY);

@@ -53,7 +53,7 @@ static uint64_t slot_key_count(void *context, uint16_t slot) {
     const struct data_set *memory = &machine->server.memory;
     for (uint32_t key = 0; sim->has_moving_keys && key < MOVING_KEYS; key++)
         if (sim->keys[key].slot == slot)
-            return memory->values[key].write != 0 && !memory->values[key].is_copy;
+            return memory->values[key].write != 0 && memory->values[key].label == SLOT_LABEL_NONE;
     return sim_slot_has_keys(slot) && memory->shard == sim_shard_of_slot(sim, slot) &&
            memory->values[HOME_VALUE].write != 0;
 }

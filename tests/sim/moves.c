@@ -1,199 +1,409 @@
-/* Slots that move as a whole, with the servers' side as clusterbus/bus.h describes it.
- *
- * The source copies the slot, begins the move, stops serving the slot and sends the rest under the
- * move's id. The target commits. The source waits for the end of the move, and gives it up when that
- * takes too long. Without a log the target just takes the slot, and a source that hears nothing of
- * that takes it back. What the clients see meanwhile is judged by confirmed.c.
- */
-#include <inttypes.h>
-
+/* The host of server/migration/core: gives it inputs, and carries out its effects on the simulated
+ * data and network. What the clients see meanwhile is judged by confirmed.c. */
 #include "tests/sim/sim_internal.h"
 
 enum {
-    STEP_MS = 30,      /* So often both sides look at a move. */
-    BEGIN_STEPS = 40,  /* An idle owner begins a move within about so many steps, */
-    SWEEP_STEPS = 10,  /* and deletes a copy within about so many. */
-    COPY_MAX_MS = 500, /* For the first copy. */
+    STEP_MS = 20,       /* So often each node looks at its moves. */
+    BEGIN_STEPS = 50,   /* An idle owner begins a move within about so many steps, */
+    SWEEP_STEPS = 15,   /* and deletes a copy within about so many. */
+    COPY_MAX_MS = 500,  /* For the first copy. */
+    SILENCE_MS = 10000, /* Then a connection is given up. */
     PATIENCE_MS = 3000,
-    CLAIM_EPOCHS = 10, /* Without a log, a claim is to be newer than elections meanwhile. */
 };
 
+/* A key on a node. */
+struct site {
+    struct sim *sim;
+    uint32_t node, key;
+};
+
+static struct move_part *part_at(struct site at) {
+    return &at.sim->machines[at.node].server.moves[at.key];
+}
+
+/* NULL: the source has begun another move since. */
+static struct channel *channel_at(struct site at) {
+    struct channel *channel = &at.sim->channels[part_at(at)->source][at.key];
+    return channel->serial == part_at(at)->serial ? channel : NULL;
+}
+
 bool sim_is_handing_over(const struct sim *sim, uint32_t node, uint32_t key) {
-    enum move_stage stage = sim->machines[node].server.moves[key].stage;
-    return stage == MOVE_HANDING || stage == MOVE_GIVEN_UP;
+    enum move_phase phase = sim->machines[node].server.moves[key].move.phase;
+    return phase == EXPORT_PAUSED || phase == EXPORT_GRANTED;
 }
 
-static struct request command(struct sim *sim, uint32_t node, uint32_t key,
-                              struct bus_command what) {
-    struct slot_range range = {sim->keys[key].slot, sim->keys[key].slot};
-    what.ranges = &range;
-    what.range_count = 1;
-    return sim_command(sim, node, what);
-}
+/* ---- Facts ---- */
 
-static bool may_write(const struct sim *sim, uint32_t node) {
-    return sim_is_serving(sim, node) && !sim->machines[node].server.writes_are_paused;
-}
-
-/* ---- The source ---- */
-
-static void end_export(struct sim *sim, uint32_t node, uint32_t key) {
-    bool is_mine = sim_owns(sim, node, sim->keys[key].slot);
-    sim_trace(sim, node, "key %u: the move has ended, %s", key, is_mine ? "mine" : "not mine");
-    sim->counts.whole_moves += !is_mine;
-    bool is_given_up = sim->machines[node].server.moves[key].stage == MOVE_GIVEN_UP;
-    sim->machines[node].server.moves[key].stage = MOVE_NONE;
-    if (!is_given_up) command(sim, node, key, (struct bus_command){.type = BUS_COMMAND_END_MOVE});
-}
-
-static void begin_copy(struct sim *sim, uint32_t node, uint32_t key) {
-    uint32_t target = sim_primary_of(sim, sim_draw(sim, sim->options.primary_count));
-    if (target == NOBODY || target == node) return;
-    sim_set_value(sim, node, key, sim_value(sim, node, key)->write, true);
-    sim->machines[node].server.moves[key] =
-        (struct move_part){.stage = MOVE_COPYING,
-                           .target = target,
-                           .until_ms = sim->now_ms + sim_draw(sim, COPY_MAX_MS)};
-}
-
-static void hand_over(struct sim *sim, uint32_t node, uint32_t key) {
-    struct move_part *part = &sim->machines[node].server.moves[key];
-    part->stage = MOVE_HANDING;
-    part->id = part->request.epoch;
-    /* Some sources are impatient, so that their abort races with the commit. */
-    part->until_ms = sim->now_ms + (sim_happens(sim, 200) ? sim_draw(sim, 200) : PATIENCE_MS);
-    sim_trace(sim, node, "key %u: move %" PRIu64 " to n%u", key, part->id, part->target);
-    sim->parcels[key] = (struct parcel){.arrives_ms = sim->now_ms + sim_delay_ms(sim),
-                                        .source = node,
-                                        .target = part->target,
-                                        .target_life = sim->machines[part->target].life,
-                                        .id = part->id,
-                                        .write = sim_value(sim, node, key)->write};
-    sim_aim_fault(sim, sim_happens(sim, 500) ? node : part->target, 100);
-}
-
-static struct request take_slot(struct sim *sim, uint32_t node, uint32_t key, uint64_t epochs) {
-    uint64_t epoch = bus_epochs_view(sim->machines[node].bus).current + epochs;
-    sim->has_moved_without_log = true;
-    return command(sim, node, key,
-                   (struct bus_command){.type = BUS_COMMAND_TAKE_SLOTS, .epoch = epoch});
-}
-
-static void await_claim(struct sim *sim, uint32_t node, uint32_t key) {
-    struct machine *machine = &sim->machines[node];
-    uint64_t limit_ms = machine->server.moves[key].until_ms + 2000 + sim->config.node_timeout_ms;
-    sim->has_moved_without_log = true;
-    if (machine->is_log_on || !sim_owns(sim, node, sim->keys[key].slot) ||
-        (sim->now_ms >= limit_ms && bus_is_ok(machine->bus) &&
-         take_slot(sim, node, key, CLAIM_EPOCHS * 2).result == BUS_OK))
-        end_export(sim, node, key);
-}
-
-static void await_end(struct sim *sim, uint32_t node, uint32_t key) {
-    struct machine *machine = &sim->machines[node];
-    struct move_part *part = &machine->server.moves[key];
-    enum bus_move_state state =
-        part->id != 0 ? bus_move_state(machine->bus, part->id) : BUS_MOVE_UNKNOWN;
-    if (state == BUS_MOVE_ENDED) {
-        end_export(sim, node, key);
-    } else if (state == BUS_MOVE_UNKNOWN) {
-        await_claim(sim, node, key);
-    } else if (sim->now_ms >= part->until_ms && part->stage == MOVE_HANDING) {
-        sim_trace(sim, node, "key %u: gives the move up", key);
-        part->stage = MOVE_GIVEN_UP;
-        command(sim, node, key, (struct bus_command){.type = BUS_COMMAND_END_MOVE});
-    }
-}
-
-/* ---- The target ---- */
-
-static void receive_parcel(struct sim *sim, uint32_t key) {
-    struct parcel parcel = sim->parcels[key];
-    uint32_t node = parcel.target;
-    struct machine *machine = &sim->machines[node];
-    struct move_part *part = &machine->server.moves[key];
-    bool is_alive = sim_is_alive(sim, node, parcel.target_life);
-    if (is_alive && (!sim_is_awake(sim, node) || !sim_passes(sim, parcel.source, node))) return;
-    sim->parcels[key].arrives_ms = 0;
-    if (!is_alive || !may_write(sim, node) || part->stage != MOVE_NONE ||
-        sim_owns(sim, node, sim->keys[key].slot))
-        return;
-    sim_trace(sim, node, "key %u: has write %u by move %" PRIu64, key, parcel.write, parcel.id);
-    sim_set_value(sim, node, key, parcel.write, true);
-    if (parcel.id == 0 ||
-        (!bus_is_bound(machine->bus) && bus_move_state(machine->bus, parcel.id) != BUS_MOVE_OPEN)) {
-        if (sim->now_ms < parcel.arrives_ms + PATIENCE_MS) take_slot(sim, node, key, CLAIM_EPOCHS);
-        return;
-    }
-    struct request request = command(
-        sim, node, key, (struct bus_command){.type = BUS_COMMAND_COMMIT_MOVE, .epoch = parcel.id});
-    if (request.result == BUS_PENDING)
-        *part = (struct move_part){.stage = MOVE_COMMITTING, .id = parcel.id, .request = request};
-}
-
-/* ---- Both ---- */
-
-static void run_idle_part(struct sim *sim, uint32_t node, uint32_t key) {
+struct slot_facts sim_slot_facts(const struct sim *sim, uint32_t node, uint32_t key) {
     const struct value *value = sim_value(sim, node, key);
-    if (!sim->machines[node].server.has_led) return;
-    if (value->is_copy) {
-        if (sim_draw(sim, SWEEP_STEPS) != 0 || !may_write(sim, node)) return;
-        bool is_mine = sim_owns(sim, node, sim->keys[key].slot);
-        if (!is_mine) sim_trace(sim, node, "key %u: deletes its copy", key);
-        sim_set_value(sim, node, key, is_mine ? value->write : 0, false);
-    } else if (sim->begins_moves && sim_draw(sim, BEGIN_STEPS) == 0 && may_write(sim, node) &&
-               sim_owns(sim, node, sim->keys[key].slot)) {
-        begin_copy(sim, node, key);
+    struct bus_slot_view view;
+    struct bus_node_view me;
+    bus_slot_view(sim->machines[node].bus, sim->keys[key].slot, &view);
+    bus_node_view_at(sim->machines[node].bus, 0, &me);
+    bool is_primarys = me.has_primary && node_id_equal(&me.primary_id, &view.owner);
+    return (struct slot_facts){
+        .label = value->label,
+        .owner = !view.has_owner ? SLOT_OWNER_NONE
+                 : view.is_mine  ? SLOT_OWNER_ME
+                 : is_primarys   ? SLOT_OWNER_MY_PRIMARY
+                                 : SLOT_OWNER_OTHER,
+        .owner_id = view.owner,
+        .has_keys = value->write != 0,
+        .is_open = view.is_migrating || view.is_importing,
+    };
+}
+
+static struct slot_facts host_slot(const void *host, unsigned slot) {
+    const struct machine *machine = host;
+    uint32_t key = 0;
+    while (machine->sim->keys[key].slot != slot)
+        key++;
+    return sim_slot_facts(machine->sim, (uint32_t)(machine - machine->sim->machines), key);
+}
+
+static struct migration_core *core_at(struct site at) {
+    struct machine *machine = &at.sim->machines[at.node];
+    struct migration_core *core = &machine->server.core;
+    const struct migration_facts facts = {
+        .now_ms = sim_now_of(at.sim, at.node).mono_ms,
+        .bus = machine->bus,
+        .is_applied = true,
+        .is_primary = machine->server.has_led && bus_epochs_view(machine->bus).is_primary,
+        .is_serving = sim_is_serving(at.sim, at.node),
+        .writes_are_paused = machine->server.writes_are_paused,
+    };
+    core->slot = host_slot;
+    core->host = machine;
+    migration_set_facts(core, &facts);
+    return core;
+}
+
+/* ---- Labels ---- */
+
+static bool set_label(struct site at, enum slot_label label) {
+    struct value *value = sim_value(at.sim, at.node, at.key);
+    if (label == value->label) return false;
+    sim_trace(at.sim, at.node, "key %u: label %d", at.key, (int)label);
+    INVARIANT(2, at.sim->machines[at.node].server.has_led);
+    value->label = label;
+    sim_set_value(at.sim, at.node, at.key, value->write);
+    return true;
+}
+
+static void sweep(struct site at) {
+    struct slot_facts facts = sim_slot_facts(at.sim, at.node, at.key);
+    if (!facts.has_keys || !slot_may_delete(facts)) return;
+    sim_trace(at.sim, at.node, "key %u: deletes its copy", at.key);
+    sim_set_value(at.sim, at.node, at.key, 0);
+}
+
+bool sim_open_slot(struct sim *sim, uint32_t node, uint32_t key) {
+    const struct site at = {sim, node, key};
+    if (part_at(at)->is_active || !migration_may_raise_epoch(core_at(at))) return false;
+    do
+        sweep(at);
+    while (set_label(at, slot_open(core_at(at), sim->keys[key].slot)));
+    return sim_value(sim, node, key)->label == SLOT_LABEL_NONE;
+}
+
+/* ---- Effects ---- */
+
+static void post(struct sim *sim, struct parcel *parcel, struct move_input input) {
+    *parcel = (struct parcel){sim->now_ms + 1 + sim_delay_ms(sim), input};
+}
+
+static void post_reply(struct sim *sim, struct channel *channel, enum move_reply reply) {
+    if (channel != NULL)
+        post(sim, &channel->reply,
+             (struct move_input){.type = MOVE_INPUT_REPLY, .reply = reply, .text = "refused"});
+}
+
+static void await_replicas(struct site at, uint64_t until_ms) {
+    part_at(at)->offset = sim_value(at.sim, at.node, at.key)->offset;
+    part_at(at)->until_ms = until_ms;
+    sim_ask_acks(at.sim, at.node);
+}
+
+/* Invariant 6. A target that was replaced loses its last writes, as in any failover. */
+static void check_take_back(struct site at) {
+    struct sim *sim = at.sim;
+    const struct channel *channel = channel_at(at);
+    uint32_t shard = sim_shard_led(sim, channel->target);
+    if (!channel->is_claimed || !sim_owns(sim, channel->target, sim->keys[at.key].slot) ||
+        shard == NO_SHARD)
+        return;
+    struct bus_slot_view home;
+    bus_slot_view(sim->machines[at.node].bus, sim->keys[sim_home_key(sim, 0, shard)].slot, &home);
+    if (node_id_equal(&home.owner, &sim->machines[channel->target].id))
+        sim_fail(sim, "node %u takes key %u back from node %u, which has claimed it", at.node,
+                 at.key, channel->target);
+}
+
+static void tell_bus(struct site at, const struct move_effect *effect) {
+    struct move_part *part = part_at(at);
+    struct slot_range range = {at.sim->keys[at.key].slot, at.sim->keys[at.key].slot};
+    if (effect->command == BUS_COMMAND_TAKE_SLOTS) {
+        at.sim->has_moved_without_log = true;
+        if (part->move.is_export)
+            check_take_back(at);
+        else if (channel_at(at) != NULL)
+            channel_at(at)->is_claimed = true;
+    }
+    const struct bus_command command = {.type = effect->command,
+                                        .node = bytes_of(part->move.peer.text, NODE_ID_LENGTH),
+                                        .epoch = effect->number,
+                                        .timeout_ms = effect->timeout_ms,
+                                        .ranges = &range,
+                                        .range_count = 1};
+    struct request request = sim_command(at.sim, at.node, command);
+    if (!part->is_active || effect->command == BUS_COMMAND_END_MOVE) return;
+    part->request = request;
+    part->awaits_result = part->move.is_export || part->owes_reply;
+}
+
+static void end(struct site at, const struct move_effect *effect) {
+    struct move_part *part = part_at(at);
+    bool is_done = effect->outcome == MOVE_OUTCOME_DONE;
+    sim_trace(at.sim, at.node, "key %u: %s", at.key,
+              is_done                ? "has moved"
+              : effect->text != NULL ? effect->text
+                                     : "refused");
+    at.sim->counts.whole_moves += is_done && part->move.is_export;
+    part->is_active = part->awaits_result = false;
+    if (part->owes_reply)
+        post_reply(at.sim, channel_at(at), is_done ? MOVE_REPLY_OK : MOVE_REPLY_ERROR);
+}
+
+static void carry_out(struct site at, const struct move_effect *effect) {
+    struct sim *sim = at.sim;
+    struct channel *channel = channel_at(at);
+    uint32_t write = sim_value(sim, at.node, at.key)->write;
+    switch (effect->type) {
+    case MOVE_EFFECT_LABEL:
+        set_label(at, effect->label);
+        break;
+    case MOVE_EFFECT_SEND:
+        sim_trace(sim, at.node, "key %u: word %d to n%u", at.key, (int)effect->word,
+                  channel->target);
+        post(sim, &channel->request,
+             (struct move_input){
+                 .type = MOVE_INPUT_WORD, .word = effect->word, .number = effect->number});
+        sim_aim_fault(sim, sim_happens(sim, 500) ? at.node : channel->target,
+                      effect->word >= MOVE_WORD_COMMIT ? 100 : 10);
+        break;
+    case MOVE_EFFECT_REPLY:
+        part_at(at)->owes_reply = false;
+        post_reply(sim, channel, effect->reply);
+        break;
+    case MOVE_EFFECT_STREAM:
+        post(sim, &channel->request,
+             (struct move_input){.type = MOVE_INPUT_CAUGHT_UP, .number = write});
+        break;
+    case MOVE_EFFECT_PAUSE:
+        post(sim, &channel->request,
+             (struct move_input){.type = MOVE_INPUT_DRAINED, .number = write});
+        break;
+    case MOVE_EFFECT_REPLICATE:
+        await_replicas(at, sim->now_ms + effect->timeout_ms);
+        break;
+    case MOVE_EFFECT_BUS:
+        tell_bus(at, effect);
+        break;
+    case MOVE_EFFECT_WARN:
+        sim_trace(sim, at.node, "key %u: %s", at.key, effect->text);
+        break;
+    case MOVE_EFFECT_END:
+        end(at, effect);
+        break;
     }
 }
 
-static void run_part(struct sim *sim, uint32_t node, uint32_t key) {
-    struct machine *machine = &sim->machines[node];
-    struct move_part *part = &machine->server.moves[key];
-    switch (part->stage) {
-    case MOVE_NONE:
-        run_idle_part(sim, node, key);
-        break;
-    case MOVE_COPYING:
-        if (sim->now_ms < part->until_ms) break;
-        part->stage = MOVE_BEGINNING;
-        part->request = command(sim, node, key,
-                                (struct bus_command){.type = BUS_COMMAND_BEGIN_MOVE,
-                                                     .node = sim_id_of(sim, part->target)});
-        break;
-    case MOVE_BEGINNING:
-        if (!sim_has_result(sim, &part->request)) break;
-        if (part->request.result == BUS_OK && machine->server.has_led)
-            hand_over(sim, node, key);
-        else
-            end_export(sim, node, key);
-        break;
-    case MOVE_HANDING:
-    case MOVE_GIVEN_UP:
-        await_end(sim, node, key);
-        break;
-    case MOVE_COMMITTING:
-        if (sim_has_result(sim, &part->request)) part->stage = MOVE_COMMITTED;
-        break;
-    case MOVE_COMMITTED:
-        if (bus_move_state(machine->bus, part->id) != BUS_MOVE_OPEN) part->stage = MOVE_NONE;
-        break;
+/* The process may die in any effect, which clears its part. */
+static void step(struct site at, struct move_input input) {
+    struct move_effects effects;
+    if (!part_at(at)->is_active) return;
+    move_step(core_at(at), &part_at(at)->move, &input, &effects);
+    for (unsigned i = 0; i < effects.count && part_at(at)->is_active; i++)
+        carry_out(at, &effects.list[i]);
+}
+
+/* ---- Inputs ---- */
+
+static void start(struct site at, uint32_t source, uint32_t peer) {
+    struct sim *sim = at.sim;
+    /* Some grants are short, so that the abort races with the commit. */
+    uint64_t grant_ms = sim_happens(sim, 200) ? 50 + sim_draw(sim, 200) : MOVE_GRANT_MAX_MS;
+    *part_at(at) = (struct move_part){
+        .is_active = true,
+        .move = {.is_export = source == at.node,
+                 .peer = sim->machines[peer].id,
+                 .grant_ms = grant_ms},
+        .source = source,
+        .serial = sim->channels[source][at.key].serial,
+    };
+    slot_set_add(&part_at(at)->move.slots, sim->keys[at.key].slot);
+    step(at, (struct move_input){.type = MOVE_INPUT_START});
+}
+
+static void start_export(struct site at) {
+    struct sim *sim = at.sim;
+    uint32_t target = sim_primary_of(sim, sim_draw(sim, sim->options.primary_count));
+    struct channel *channel = &sim->channels[at.node][at.key];
+    /* The tool's last SETSLOT would assign the slot, wherever it has gone. */
+    bool is_tools = at.key == MIGRATED_KEY && sim->migration.has_sent;
+    if (target == NOBODY || target == at.node || is_tools || !sim_is_serving(sim, at.node) ||
+        slot_check_export(core_at(at), sim->keys[at.key].slot) != SLOT_ACCEPTS)
+        return;
+    *channel = (struct channel){
+        .serial = channel->serial + 1, .target = target, .target_life = sim->machines[target].life};
+    start(at, at.node, target);
+}
+
+static void on_begin(struct site at, uint32_t source) {
+    struct sim *sim = at.sim;
+    struct migration_core *core = core_at(at);
+    enum slot_refusal refusal =
+        slot_check_import(core, sim->keys[at.key].slot, &sim->machines[source].id);
+    bool is_final =
+        !core->facts.is_primary || refusal == SLOT_IS_OPEN || refusal == SLOT_HAS_STRAYS;
+    if (!is_final && refusal == SLOT_ACCEPTS)
+        start(at, source, source);
+    else
+        post_reply(sim, &sim->channels[source][at.key],
+                   is_final ? MOVE_REPLY_ERROR : MOVE_REPLY_TRY_AGAIN);
+}
+
+static void on_request(struct site at, uint32_t source) {
+    struct sim *sim = at.sim;
+    struct channel *channel = &sim->channels[source][at.key];
+    struct move_input input = channel->request.input;
+    if (input.word == MOVE_WORD_BEGIN) {
+        on_begin(at, source);
+    } else if (!part_at(at)->is_active || channel_at(at) != channel ||
+               (input.type != MOVE_INPUT_WORD && !sim_is_serving(sim, at.node))) {
+        channel->is_reset = true;
+    } else if (input.type == MOVE_INPUT_WORD) {
+        part_at(at)->owes_reply = true;
+        step(at, input);
+    } else {
+        sim_set_value(sim, at.node, at.key, (uint32_t)input.number);
+        post(sim, &channel->reply, input);
+        if (input.type == MOVE_INPUT_CAUGHT_UP)
+            channel->reply.arrives_ms += sim_draw(sim, COPY_MAX_MS);
     }
+}
+
+static bool arrives(const struct sim *sim, struct parcel *parcel, uint32_t from, uint32_t to) {
+    if (parcel->arrives_ms == 0 || parcel->arrives_ms > sim->now_ms || !sim_passes(sim, from, to))
+        return false;
+    parcel->arrives_ms = 0;
+    return true;
+}
+
+static void receive_requests(struct site at) {
+    struct sim *sim = at.sim;
+    for (uint32_t source = 0; source < sim->options.node_count; source++) {
+        struct channel *channel = &sim->channels[source][at.key];
+        if (channel->target == at.node && sim_is_alive(sim, at.node, channel->target_life) &&
+            !sim->machines[at.node].server.writes_are_paused &&
+            arrives(sim, &channel->request, source, at.node))
+            on_request(at, source);
+    }
+}
+
+static bool is_closed(struct site at) {
+    const struct sim *sim = at.sim;
+    const struct move_part *part = part_at(at);
+    const struct channel *channel = channel_at(at);
+    if (channel == NULL || channel->is_reset) return true;
+    uint64_t sent_ms = channel->request.arrives_ms + channel->reply.arrives_ms;
+    if (sent_ms != 0 && sim->now_ms > sent_ms + SILENCE_MS) return true;
+    if (!sim_reaches(sim, part->source, channel->target)) return sim->partitions_reject;
+    if (part->move.is_export) return !sim_is_alive(sim, channel->target, channel->target_life);
+    const struct move_part *other = &sim->machines[part->source].server.moves[at.key];
+    return channel->request.arrives_ms == 0 && !(other->is_active && other->move.is_export);
+}
+
+static void watch_replicas(struct site at) {
+    struct move_part *part = part_at(at);
+    const struct server *server = &at.sim->machines[at.node].server;
+    bool have_all = true;
+    if (!part->is_active || part->until_ms == 0) return;
+    for (uint32_t i = 0; i < server->stream_count; i++)
+        have_all = have_all && at.sim->streams[server->streams[i]].link.ack_offset >= part->offset;
+    if (!have_all && at.sim->now_ms < part->until_ms) return;
+    part->until_ms = 0;
+    if (part->move.is_export)
+        step(at, (struct move_input){.type = MOVE_INPUT_CAUGHT_UP});
+    else if (have_all)
+        step(at, (struct move_input){.type = MOVE_INPUT_REPLICATED});
+    else
+        carry_out(at, &(struct move_effect){.type = MOVE_EFFECT_REPLY, .reply = MOVE_REPLY_ERROR});
+}
+
+static void watch_bus(struct site at) {
+    struct move_part *part = part_at(at);
+    bool was_pending = part->request.result == BUS_PENDING;
+    if (!part->awaits_result || !sim_has_result(at.sim, &part->request)) return;
+    enum move_reply reply = part->request.result == BUS_OK ? MOVE_REPLY_OK : MOVE_REPLY_ERROR;
+    part->awaits_result = false;
+    if (part->owes_reply)
+        carry_out(at, &(struct move_effect){.type = MOVE_EFFECT_REPLY, .reply = reply});
+    if (part->move.is_export || !was_pending)
+        step(at, (struct move_input){.type = MOVE_INPUT_BUS_RESULT,
+                                     .reply = reply,
+                                     .number = part->request.epoch,
+                                     .text = "the bus refuses"});
+}
+
+static void run_move(struct site at) {
+    struct sim *sim = at.sim;
+    struct channel *channel = channel_at(at);
+    watch_bus(at);
+    step(at, (struct move_input){.type = MOVE_INPUT_TICK});
+    if (!part_at(at)->is_active) return;
+    if (part_at(at)->move.is_export && arrives(sim, &channel->reply, channel->target, at.node)) {
+        if (channel->reply.input.type == MOVE_INPUT_CAUGHT_UP && sim_confirms(sim))
+            await_replicas(at, sim->now_ms + PATIENCE_MS);
+        else
+            step(at, channel->reply.input);
+    } else if (is_closed(at)) {
+        step(at,
+             (struct move_input){.type = MOVE_INPUT_CLOSED, .text = "the connection has ended"});
+    } else if (sim->has_faults && sim_happens(sim, 1)) {
+        step(at, (struct move_input){.type = MOVE_INPUT_CANCEL, .text = "cancelled"});
+    }
+    watch_replicas(at);
+}
+
+static void run_idle(struct site at) {
+    struct sim *sim = at.sim;
+    if (sim_value(sim, at.node, at.key)->label != SLOT_LABEL_NONE) {
+        set_label(at, slot_settle(core_at(at), sim->keys[at.key].slot));
+        if (!sim->machines[at.node].server.writes_are_paused && sim_draw(sim, SWEEP_STEPS) == 0)
+            sweep(at);
+    }
+    if (sim->begins_moves && sim_draw(sim, BEGIN_STEPS) == 0) start_export(at);
 }
 
 void sim_run_moves(struct sim *sim) {
     if (!sim->has_moving_keys) return;
-    for (uint32_t key = 0; key < WHOLE_KEYS; key++) {
-        uint64_t arrives_ms = sim->parcels[key].arrives_ms;
-        if (arrives_ms != 0 && arrives_ms <= sim->now_ms) receive_parcel(sim, key);
-        for (uint32_t i = 0; i < sim->options.node_count; i++)
-            if (sim_is_awake(sim, i)) run_part(sim, i, key);
+    for (uint32_t node = 0; node < sim->options.node_count; node++) {
+        for (uint32_t key = 0; key < MOVING_KEYS && sim_is_awake(sim, node); key++) {
+            const struct site at = {sim, node, key};
+            if (part_at(at)->is_active)
+                run_move(at);
+            else if (sim->machines[node].server.has_led)
+                run_idle(at);
+            receive_requests(at);
+        }
     }
     sim_run_migration(sim);
     sim_plan(sim, 0, EVENT_MOVES, 0, STEP_MS);
 }
 
 void sim_start_moves(struct sim *sim) {
+    ASSERT(sim->options.node_count <= SMALL_CLUSTER_MAX);
     sim->has_moving_keys = sim->begins_moves = true;
     sim->migration.blocked = NOBODY;
     for (uint32_t key = 0; key < MOVING_KEYS; key++) {
@@ -202,7 +412,7 @@ void sim_start_moves(struct sim *sim) {
         uint32_t owner = sim_owner_of(sim, state->slot);
         state->has_owner = true;
         state->owner = sim->machines[owner].id;
-        sim_set_value(sim, owner, key, sim_new_write(sim, 0), false);
+        sim_set_value(sim, owner, key, sim_new_write(sim, 0));
     }
     sim_plan(sim, 0, EVENT_MOVES, 0, STEP_MS);
 }
@@ -219,8 +429,9 @@ static void fix_slot(struct sim *sim, uint32_t key) {
         struct bus_slot_view view;
         bus_slot_view(sim->machines[i].bus, slot, &view);
         const struct value *value = sim_value(sim, i, key);
-        if (!view.is_mine && owner != NOBODY && value->write != 0 && !value->is_copy)
-            sim_set_value(sim, i, key, 0, false);
+        if (!view.is_mine && owner != NOBODY && value->write != 0 &&
+            value->label == SLOT_LABEL_NONE)
+            sim_set_value(sim, i, key, 0);
         if (view.is_migrating || view.is_importing)
             sim_command(sim, i,
                         (struct bus_command){.type = BUS_COMMAND_SETSLOT_STABLE, .slot = slot});
@@ -237,14 +448,13 @@ static void fix_slot(struct sim *sim, uint32_t key) {
 }
 
 static bool has_ended(struct sim *sim, uint32_t key) {
-    if (key == MIGRATED_KEY)
-        return sim->migration.step == MIGRATION_NONE ||
-               sim_not_yet(sim, "the move key by key stays at step %d", (int)sim->migration.step);
+    if (key == MIGRATED_KEY && sim->migration.step != MIGRATION_NONE)
+        return sim_not_yet(sim, "the move key by key stays at step %d", (int)sim->migration.step);
     for (uint32_t i = 0; i < sim->options.node_count; i++) {
-        enum move_stage stage = sim->machines[i].server.moves[key].stage;
-        if (stage != MOVE_NONE)
-            return sim_not_yet(sim, "the move of key %u stays at stage %d on node %u", key,
-                               (int)stage, i);
+        const struct move_part *part = &sim->machines[i].server.moves[key];
+        if (part->is_active)
+            return sim_not_yet(sim, "the move of key %u stays in phase %d on node %u", key,
+                               (int)part->move.phase, i);
     }
     return true;
 }
@@ -256,7 +466,8 @@ static bool is_at_rest(struct sim *sim, uint32_t key) {
         struct bus_slot_view view;
         bus_slot_view(sim->machines[i].bus, sim->keys[key].slot, &view);
         owners += view.is_mine;
-        if (view.is_migrating || view.is_importing || sim_value(sim, i, key)->is_copy)
+        if (view.is_migrating || view.is_importing ||
+            sim_value(sim, i, key)->label != SLOT_LABEL_NONE)
             return sim_not_yet(sim, "the move of key %u has left a mark or a copy on node %u", key,
                                i);
     }

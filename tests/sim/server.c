@@ -390,10 +390,10 @@ void sim_lead(struct sim *sim, uint32_t node) {
 
 /* ---- Writes ---- */
 
-void sim_set_value(struct sim *sim, uint32_t node, uint32_t key, uint32_t write, bool is_copy) {
+void sim_set_value(struct sim *sim, uint32_t node, uint32_t key, uint32_t write) {
     struct data_set *memory = &sim->machines[node].server.memory;
-    *sim_value(sim, node, key) =
-        (struct value){.write = write, .is_copy = is_copy, .offset = ++memory->offset};
+    sim_value(sim, node, key)->write = write;
+    sim_value(sim, node, key)->offset = ++memory->offset;
     feed_replicas(sim, node);
 }
 
@@ -401,7 +401,7 @@ void sim_fill(struct sim *sim, uint32_t node) {
     uint32_t shard = sim_shard_led(sim, node);
     sim->machines[node].server.memory.shard = shard;
     sim->machines[node].server.memory.offset++; /* No real write ends at offset 1. */
-    sim_set_value(sim, node, sim_home_key(sim, node, shard), sim_new_write(sim, 0), false);
+    sim_set_value(sim, node, sim_home_key(sim, node, shard), sim_new_write(sim, 0));
     sim_save(sim, node);
 }
 
@@ -411,12 +411,12 @@ void sim_delete_keys(struct sim *sim, uint32_t node, const uint8_t *slots) {
     for (uint32_t key = 0; sim->has_moving_keys && key < MOVING_KEYS; key++) {
         if (!slot_bits_has(slots, sim->keys[key].slot)) continue;
         sim_trace(sim, node, "deletes key %u", key);
-        sim_set_value(sim, node, key, 0, false);
+        sim_set_value(sim, node, key, 0);
     }
     if (server->memory.shard == NO_SHARD) return;
     uint32_t home = sim_home_key(sim, node, server->memory.shard);
     if (!slot_bits_has(slots, sim->keys[home].slot)) return;
     sim_trace(sim, node, "deletes the keys of shard %u", server->memory.shard);
     server->memory.shard = NO_SHARD;
-    sim_set_value(sim, node, home, 0, false);
+    sim_set_value(sim, node, home, 0);
 }

@@ -8,6 +8,7 @@
 #include "clusterbus/bus.h"
 #include "server/base/buffer.h"
 #include "server/base/rng.h"
+#include "server/migration/core/core.h"
 #include "tests/sim/sim.h"
 
 #define START_MONO_MS 1000u
@@ -28,8 +29,8 @@
 #define LINKS_MAX 32u /* Of replicas, at one server. */
 #define VIEWS_KEPT 64u
 
-/* Keys below WHOLE_KEYS move as a whole. The home keys follow those that move. */
-enum { WHOLE_KEYS = 2, MIGRATED_KEY = WHOLE_KEYS, MOVING_KEYS, HOME_VALUE = MOVING_KEYS };
+/* The keys before the home keys move atomically, and MIGRATED_KEY also key by key. */
+enum { MIGRATED_KEY = 2, MOVING_KEYS, HOME_VALUE = MOVING_KEYS };
 
 enum event_type {
     /* Of the world. */
@@ -77,8 +78,8 @@ struct conn {
 /* ---- Data ---- */
 
 struct value {
-    uint32_t write;  /* 0: the key does not exist. */
-    bool is_copy;    /* Of a move as a whole: hidden and then deleted, unless the node owns it. */
+    uint32_t write; /* 0: the key does not exist. */
+    enum slot_label label;
     uint64_t offset; /* Where its last change ends. */
 };
 
@@ -135,17 +136,6 @@ struct reply {
     uint64_t ran_ms;
 };
 
-/* A node's part in a move as a whole. */
-enum move_stage {
-    MOVE_NONE,
-    MOVE_COPYING,    /* The source: it still serves the slots, */
-    MOVE_BEGINNING,  /* also here, */
-    MOVE_HANDING,    /* but not here, */
-    MOVE_GIVEN_UP,   /* nor here. */
-    MOVE_COMMITTING, /* The target. */
-    MOVE_COMMITTED,  /* It has its answer, and waits for the end of the move. */
-};
-
 /* A command whose result may come later. */
 struct request {
     uint32_t node, life;
@@ -154,12 +144,17 @@ struct request {
     uint64_t epoch;
 };
 
+/* A node's side of an atomic move. */
 struct move_part {
-    enum move_stage stage;
-    uint32_t target;
-    uint64_t id;
-    uint64_t until_ms;
+    bool is_active;
+    struct move move;
+    uint32_t source;
+    uint64_t serial;   /* Of its channel. */
+    uint64_t offset;   /* That its replicas are to reach, */
+    uint64_t until_ms; /* and until when; 0: it does not wait for them. */
+    bool awaits_result;
     struct request request;
+    bool owes_reply;
 };
 
 /* What a server's process has in memory. */
@@ -173,7 +168,8 @@ struct server {
     uint64_t renewed_ms;
     struct reply replies[REPLIES_MAX];
     uint32_t reply_count;
-    struct move_part moves[WHOLE_KEYS];
+    struct migration_core core;
+    struct move_part moves[MOVING_KEYS];
     uint32_t streams[LINKS_MAX]; /* To its replicas. */
     uint32_t stream_count;
     struct bus_replica_link links[LINKS_MAX]; /* For the facts. */
@@ -309,12 +305,18 @@ struct claim {
     uint8_t slots[BUS_SLOT_BYTES];
 };
 
-/* The last writes of a move as a whole, on their way to the target. */
 struct parcel {
-    uint64_t arrives_ms; /* 0: there is none. */
-    uint32_t source, target, target_life;
-    uint64_t id;
-    uint32_t write;
+    uint64_t arrives_ms;     /* 0: there is none. */
+    struct move_input input; /* CAUGHT_UP and DRAINED carry the key's value, and come back. */
+};
+
+/* The connection of an atomic move. It has one request or its reply on the way. */
+struct channel {
+    uint64_t serial;
+    uint32_t target, target_life;
+    struct parcel request, reply;
+    bool is_reset;
+    bool is_claimed; /* By the target, without a log. */
 };
 
 enum migration_step {
@@ -337,6 +339,7 @@ struct migration {
     uint32_t blocked, blocked_life; /* The node that runs MIGRATE; NOBODY: none does. */
     uint64_t asked_ms;              /* When the command ran whose reply it waits for. */
     bool has_reply;
+    bool has_sent; /* MIGRATE has run. */
     bool has_left; /* The source sends clients to the target. */
 };
 
@@ -386,7 +389,7 @@ struct sim {
     bool has_moving_keys;
     bool begins_moves;
     bool has_moved_without_log;
-    struct parcel parcels[WHOLE_KEYS];
+    struct channel channels[SMALL_CLUSTER_MAX][MOVING_KEYS]; /* By source. */
     struct migration migration;
     /* Results. */
     struct sim_counts counts;
@@ -525,7 +528,7 @@ void sim_stop_following(struct sim *sim, uint32_t node);
 void sim_lead(struct sim *sim, uint32_t node);
 void sim_fill(struct sim *sim, uint32_t node); /* A new primary gets its first keys. */
 /* Changes a key on a primary, and sends that to its replicas. */
-void sim_set_value(struct sim *sim, uint32_t node, uint32_t key, uint32_t write, bool is_copy);
+void sim_set_value(struct sim *sim, uint32_t node, uint32_t key, uint32_t write);
 void sim_delete_keys(struct sim *sim, uint32_t node, const uint8_t *slots);
 void sim_ask_acks(struct sim *sim, uint32_t node);
 void sim_replicate(struct sim *sim, uint32_t node); /* Connects, synchronises, times out. */
@@ -583,4 +586,7 @@ struct request sim_order_failover(struct sim *sim, uint32_t node, enum bus_comma
 
 void sim_run_moves(struct sim *sim);
 bool sim_is_handing_over(const struct sim *sim, uint32_t node, uint32_t key);
+struct slot_facts sim_slot_facts(const struct sim *sim, uint32_t node, uint32_t key);
+/* What the server does before SETSLOT. False: it refuses the command. */
+bool sim_open_slot(struct sim *sim, uint32_t node, uint32_t key);
 void sim_run_migration(struct sim *sim);

@@ -35,7 +35,7 @@ enum session_kind {
     SESSION_REPLICA,  /* A replica's link. */
     SESSION_INTERNAL, /* The server's own doing: never refused, journaled like a client's. */
     /* From here on deadlines that are met hide and delete nothing: the other side decides. */
-    SESSION_IMPORTER, /* A node that sends whole slots (server/cluster/slot_import.c). */
+    SESSION_IMPORTER, /* A node that sends whole slots (server/migration/stream/slot_import.c). */
     /* From here on history is replayed.
      * This node's link to the primary: its commands are applied, never answered. */
     SESSION_PRIMARY,

@@ -38,6 +38,7 @@ enum replica_capability {
     CAPA_RDB_CHANNEL = 1 << 6,
     CAPA_DUAL_CHANNEL = 1 << 7,
     CAPA_SNAPSHOT_CHANNEL = 1 << 8, /* Dunlin: a channel, whatever the options say. */
+    CAPA_SLOT_LABELS = 1 << 9,
 };
 
 /* What the other side has said of itself in the handshake. */

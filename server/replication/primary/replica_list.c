@@ -80,7 +80,9 @@ void replica_set_state(struct replica *replica, enum replica_state state) {
     journal_set_foreign_readers(replication->journal, has_foreign);
     if (was_online != (state == REPLICA_ONLINE)) {
         atomic_fetch_add(&replication->online_count, was_online ? (uint32_t)-1 : 1);
-        atomic_fetch_add(&replication->arrivals, !was_online);
+        atomic_fetch_add(&replication->arrivals, !was_online &&
+                                                     replica_can(replica, CAPA_SLOT_MOVES) &&
+                                                     !replica_can(replica, CAPA_SLOT_LABELS));
         slot_costs_note_replicas(replication->modules->dispatcher,
                                  atomic_load(&replication->online_count));
     }

@@ -244,7 +244,7 @@ struct audience {
     /* Those that are online. Not those that the cluster holds for failed: a hanging replica keeps
      * its connection until repl-timeout. They are told all the same, since they may come back. */
     uint32_t awaited;
-    bool all_know_setslot, all_know_moves, any_knows_moves, all_know_vrestore;
+    bool all_know_setslot, all_know_moves, all_know_vrestore;
 };
 
 static struct audience find_audience(struct replication *replication) {
@@ -259,7 +259,6 @@ static struct audience find_audience(struct replication *replication) {
         audience.awaited += replica_has(replica, 0) && !replica->has_failed;
         audience.all_know_setslot &= replica_can(replica, CAPA_SETSLOT);
         audience.all_know_moves &= replica_can(replica, CAPA_SLOT_MOVES);
-        audience.any_knows_moves |= replica_can(replica, CAPA_SLOT_MOVES);
     }
     pthread_mutex_unlock(&replication->lock);
     return audience;
@@ -268,10 +267,6 @@ static struct audience find_audience(struct replication *replication) {
 bool replication_knows_moves(struct replication *replication) {
     struct audience audience = find_audience(replication);
     return audience.count > 0 && audience.all_know_moves;
-}
-
-bool replication_any_knows_moves(struct replication *replication) {
-    return find_audience(replication).any_knows_moves;
 }
 
 bool replication_all_know_vrestore(struct replication *replication) {
@@ -283,7 +278,7 @@ bool replication_can_tell_slots(struct replication *replication) {
     return audience.count > 0 && audience.all_know_setslot;
 }
 
-uint64_t replication_arrivals(const struct replication *replication) {
+uint64_t replication_old_arrivals(const struct replication *replication) {
     return atomic_load(&replication->arrivals);
 }
 

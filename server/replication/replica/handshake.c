@@ -98,6 +98,7 @@ static void name_capabilities(struct replication *replication) {
         "eof",
         "psync2",
         "slot-moves",
+        "slot-labels",
         "vrestore",
         "rdb-14",
         has_channel ? "snapshot-channel" : NULL,

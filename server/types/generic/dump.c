@@ -2,6 +2,7 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/keyspace/access.h"
+#include "server/keyspace/labels.h"
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_dump.h"
 #include "server/rdb/rdb_reader.h"
@@ -237,6 +238,9 @@ void generic_restore(struct command_context *context) {
     struct restore_options options;
     if (!parse_restore_options(context, &options)) return;
     struct key key = context_key(context, 0);
+    // Another server may have continued our stream or file, and it never removes a label.
+    if (context->is_from_primary && (context->command->flags & COMMAND_ASKING) != 0)
+        databases_set_label(context->databases, key.slot, SLOT_LABEL_NONE);
     if (!options.replace && context_peek(context, &key)) {
         reply_error(context->reply, "BUSYKEY Target key name already exists.");
         return;

@@ -17,40 +17,14 @@ size_t slot_set_count(const struct slot_set *set) {
 }
 
 unsigned slot_set_first(const struct slot_set *set) {
-    for (unsigned i = 0; i < CLUSTER_SLOTS / 64; i++) {
-        if (set->words[i] != 0) return i * 64 + (unsigned)__builtin_ctzll(set->words[i]);
-    }
-    return CLUSTER_SLOTS;
-}
-
-bool slot_set_is_empty(const struct slot_set *set) {
-    for (size_t i = 0; i < CLUSTER_SLOTS / 64; i++) {
-        if (set->words[i] != 0) return false;
-    }
-    return true;
-}
-
-void slot_set_add_all(struct slot_set *set, const struct slot_set *other) {
-    for (size_t i = 0; i < CLUSTER_SLOTS / 64; i++)
-        set->words[i] |= other->words[i];
-}
-
-/* The first slot from `at` on that is in the set, or, with `is_gap`, that is not. */
-static unsigned find_from(const struct slot_set *set, unsigned at, bool is_gap) {
-    while (at < CLUSTER_SLOTS) {
-        uint64_t word = is_gap ? ~set->words[at / 64] : set->words[at / 64];
-        word >>= at % 64;
-        if (word != 0) return at + (unsigned)__builtin_ctzll(word);
-        at = (at / 64 + 1) * 64;
-    }
-    return CLUSTER_SLOTS;
+    return slot_set_next(set, 0);
 }
 
 bool slot_set_next_run(const struct slot_set *set, unsigned *slot, unsigned *first,
                        unsigned *last) {
-    *first = find_from(set, *slot, false);
+    *first = slot_set_next(set, *slot);
     if (*first == CLUSTER_SLOTS) return false;
-    *slot = find_from(set, *first, true);
+    *slot = slot_bits_next((const uint8_t *)set, *first, false);
     *last = *slot - 1;
     return true;
 }

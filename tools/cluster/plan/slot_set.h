@@ -1,40 +1,21 @@
-/* A set of hash slots, as a plain value. */
+/* What the tools do with sets of slots besides. */
 #pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
-#include "server/base/buffer.h"
+#include "server/base/slot_set.h"
 
 struct json; /* tools/client/json.h */
 
-#define CLUSTER_SLOTS 16384u
-
-struct slot_set {
-    uint64_t words[CLUSTER_SLOTS / 64];
-};
-
-static inline bool slot_set_has(const struct slot_set *set, unsigned slot) {
-    return (set->words[slot / 64] >> (slot % 64)) & 1;
-}
-
-static inline void slot_set_add(struct slot_set *set, unsigned slot) {
-    set->words[slot / 64] |= UINT64_C(1) << (slot % 64);
-}
-
-static inline void slot_set_remove(struct slot_set *set, unsigned slot) {
-    set->words[slot / 64] &= ~(UINT64_C(1) << (slot % 64));
-}
+#define CLUSTER_SLOTS HASH_SLOT_COUNT
 
 void slot_set_fill(struct slot_set *set); /* All slots. */
 size_t slot_set_count(const struct slot_set *set);
-bool slot_set_is_empty(const struct slot_set *set);
 
 /* The lowest slot, or CLUSTER_SLOTS when the set is empty. */
 unsigned slot_set_first(const struct slot_set *set);
-
-void slot_set_add_all(struct slot_set *set, const struct slot_set *other);
 
 /* Finds the next run of slots in the set at or after `*slot`, and moves `*slot` past it. False when
  * there is none. Begin with *slot = 0. */

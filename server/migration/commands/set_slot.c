@@ -1,0 +1,154 @@
+/* CLUSTER SETSLOT.
+ *
+ * With a metadata log the command is an entry of it, and the bus waits for the replicas. The rest
+ * of this file is for clusters without one.
+ *
+ * Replicas that support it get the command in the stream. Keys that leave or arrive because of it
+ * come after it there, so a promoted replica knows the slot's state that fits its keys.
+ *
+ * When a slot becomes this node's own, its old owner gives it up next. If a replica took over
+ * without knowing this, the slot would have no owner. So the replicas are told first, and the slot
+ * changes here when all of them have the command; if they don't have it in time, it does not
+ * change. Replicas that the cluster considers failed, or that are not connected, are not waited
+ * for.
+ */
+#include <string.h>
+
+#include "server/base/number.h"
+#include "server/cluster/answers.h"
+#include "server/cluster/node.h"
+#include "server/migration/migration_internal.h"
+#include "server/replication/replication.h"
+
+enum { DEFAULT_TIMEOUT_MS = 2000 };
+
+/* Parses [TIMEOUT ms] after the action. */
+static bool parse_timeout(struct command_context *context, uint32_t from, int64_t *out_ms) {
+    for (uint32_t i = from; i < context->argc; i++) {
+        if (!context_argument_is(context, i, "TIMEOUT")) continue;
+        enum bus_result result = BUS_OK;
+        if (i + 1 == context->argc) {
+            result = BUS_TIMEOUT_MISSING;
+        } else if (!number_parse_i64(context->argv[i + 1], out_ms)) {
+            result = BUS_TIMEOUT_NOT_INTEGER;
+        } else if (*out_ms < 0) {
+            result = BUS_TIMEOUT_NEGATIVE;
+        }
+        if (result != BUS_OK) {
+            cluster_answer(context, result, &(struct bus_result_args){0});
+            return false;
+        }
+        i++;
+    }
+    return true;
+}
+
+enum telling {
+    TELL_NOBODY, /* The bus does. */
+    TELL_ALONG,
+    TELL_FIRST,
+};
+
+/* How replicas are told. If only other nodes are concerned, they hear it from the slot's new owner.
+ * A transaction never waits. */
+static enum telling telling_of(const struct command_context *context,
+                               const struct bus_command *command) {
+    struct cluster *cluster = context_modules(context)->cluster;
+    struct bus_slot_view slot;
+    struct bus_node_view me;
+    if (context->session->kind != SESSION_NORMAL || context->in_transaction) return TELL_NOBODY;
+    cluster_note_failed_replicas(cluster);
+    cluster_lock(cluster);
+    bus_slot_view(cluster->bus, command->slot, &slot);
+    bus_node_view_at(cluster->bus, 0, &me);
+    bool is_bound = bus_is_bound(cluster->bus);
+    cluster_unlock(cluster);
+    if (is_bound || !replication_can_tell_slots(context_modules(context)->replication))
+        return TELL_NOBODY;
+    if (command->type != BUS_COMMAND_SETSLOT_NODE) return TELL_ALONG;
+    bool is_to_be_mine = bytes_equal(command->node, bytes_of(me.id.text, NODE_ID_LENGTH));
+    if (is_to_be_mine && !slot.is_mine) return TELL_FIRST;
+    return slot.is_mine || slot.is_importing || slot.is_migrating ? TELL_ALONG : TELL_NOBODY;
+}
+
+/* Whether the command completes an import, with a new config epoch that must wait. */
+static bool would_take_back(struct slot_moves *moves, const struct bus_command *command) {
+    struct bus_slot_view slot;
+    if (command->type != BUS_COMMAND_SETSLOT_NODE || moves->core.moves == NULL) return false;
+    moves_lock(moves);
+    bus_slot_view(moves->cluster->bus, command->slot, &slot);
+    bool would = slot.is_importing && !migration_may_raise_epoch(&moves->core);
+    cluster_unlock(moves->cluster);
+    return would;
+}
+
+/* Returns the error if an atomic move, or the copy that one has left, is in the way. */
+static const char *make_way(struct command_context *context, const struct bus_command *command) {
+    struct slot_moves *moves = context_modules(context)->cluster->moves;
+    uint16_t slot = command->slot;
+    if (would_take_back(moves, command)) return "TRYAGAIN This node is handing over other slots";
+    if (context->session->kind != SESSION_NORMAL) return NULL;
+    if (exports_have(moves, slot)) return "ERR Slot export in progress.";
+    if (imports_have(moves, slot) || requests_have(moves, slot))
+        return "ERR Slot import in progress.";
+    return discard_before_opening(moves, context->worker, slot) ? NULL : MOVES_COPY_REMAINS;
+}
+
+static void set_slot(struct command_context *context, struct bus_command *command,
+                     int64_t timeout_ms) {
+    const char *refusal = command->from_primary_link ? NULL : make_way(context, command);
+    if (refusal != NULL) {
+        reply_error(context->reply, refusal);
+        return;
+    }
+    enum telling telling = telling_of(context, command);
+    command->timeout_ms = (uint64_t)timeout_ms;
+    command->only_checks = telling == TELL_FIRST;
+    bool is_done = cluster_run_command(context, command);
+    answers_hold_arriving(context, command);
+    if (!is_done || telling == TELL_NOBODY) return;
+    // Everybody is parked until this is in the stream. If the node has just become a replica,
+    // because its last slot has left, it no longer has a stream of its own, and the bus tells the
+    // other nodes.
+    context_propagate_to_replicas(context, context->argv, context->argc);
+    if (telling == TELL_ALONG) return;
+    // The claim will wait for the IMPORTING mark, too: the disk writes it while the replicas are
+    // being told.
+    struct cluster *cluster = context_modules(context)->cluster;
+    nodes_file_hurry(cluster->nodes_file, atomic_load(&cluster->mark_promise));
+    cluster_run_when_told(context, (uint64_t)timeout_ms);
+}
+
+void cluster_command_setslot(struct command_context *context) {
+    static const struct {
+        const char *word;
+        enum bus_command_type type;
+        bool has_node;
+    } actions[] = {
+        {"MIGRATING", BUS_COMMAND_SETSLOT_MIGRATING, true},
+        {"IMPORTING", BUS_COMMAND_SETSLOT_IMPORTING, true},
+        {"STABLE", BUS_COMMAND_SETSLOT_STABLE, false},
+        {"NODE", BUS_COMMAND_SETSLOT_NODE, true},
+    };
+    struct bus_command command = {
+        .from_primary_link = context->session->kind == SESSION_PRIMARY,
+    };
+    int64_t timeout_ms = DEFAULT_TIMEOUT_MS;
+    if (!cluster_is_enabled(context)) return;
+    struct cluster *cluster = context_modules(context)->cluster;
+    if (!cluster->is_primary && !command.from_primary_link) {
+        cluster_answer(context, BUS_SETSLOT_REPLICA, &(struct bus_result_args){0});
+        return;
+    }
+    if (!cluster_parse_slot(context, 2, &command.slot)) return;
+    for (size_t i = 0; i < ARRAY_COUNT(actions); i++) {
+        if (!context_argument_is(context, 3, actions[i].word)) continue;
+        uint32_t words = actions[i].has_node ? 5 : 4;
+        if (context->argc < words) break;
+        command.type = actions[i].type;
+        if (actions[i].has_node) command.node = context->argv[4];
+        if (parse_timeout(context, words, &timeout_ms)) set_slot(context, &command, timeout_ms);
+        return;
+    }
+    cluster_answer(context, BUS_SETSLOT_SYNTAX, &(struct bus_result_args){0});
+}

@@ -1,0 +1,142 @@
+/* TRIMSLOTS and CLUSTER TRIMSLOTS: keys go that are here while the node does not own their slots.
+ *
+ * They were left by an interrupted move, or came with an old file. Since they may be the only copy,
+ * nothing deletes them without being asked. Then their slots become discardable: hidden
+ * at once, and deleted in the background, however many keys there are.
+ */
+#include "server/base/log.h"
+#include "server/base/mem.h"
+#include "server/migration/migration_internal.h"
+
+/* -- which slots -- */
+
+/* Reads `RANGES count first last ...`, with the errors of Redis. */
+static bool read_ranges(struct command_context *context, struct slot_set *out) {
+    int64_t count;
+    if (!context_argument_is(context, 1, "RANGES")) {
+        reply_error(context->reply, "ERR missing ranges argument");
+        return false;
+    }
+    if (!context_integer(context, 2, &count, NULL)) return false;
+    if (count < 1 || count > BUS_SLOT_COUNT || context->argc != 3 + 2 * (uint32_t)count) {
+        reply_error(context->reply, "ERR invalid number of ranges");
+        return false;
+    }
+    for (uint32_t i = 3; i < context->argc; i += 2) {
+        uint16_t first;
+        uint16_t last;
+        if (!cluster_parse_slot(context, i, &first) || !cluster_parse_slot(context, i + 1, &last))
+            return false;
+        if (first > last) {
+            reply_error_format(context->reply,
+                               "ERR start slot number %u is greater than end slot number %u", first,
+                               last);
+            return false;
+        }
+        for (unsigned slot = first; slot <= last; slot++) {
+            if (slot_set_has(out, slot)) {
+                reply_error_format(context->reply, "ERR Slot %u specified multiple times", slot);
+                return false;
+            }
+            slot_set_add(out, slot);
+        }
+    }
+    return true;
+}
+
+/* Keys of the slot are on their way, so they are no leftovers. */
+static bool is_moving(struct cluster *cluster, unsigned slot) {
+    struct bus_slot_view view;
+    cluster_lock(cluster);
+    bus_slot_view(cluster->bus, (uint16_t)slot, &view);
+    cluster_unlock(cluster);
+    return view.has_import_mark || exports_have(cluster->moves, slot) ||
+           imports_have(cluster->moves, slot);
+}
+
+static bool may_trim(struct command_context *context, const struct slot_set *slots) {
+    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
+        if (!slot_set_has(slots, slot)) continue;
+        if (cluster_has_slot(context->databases, (uint16_t)slot) ||
+            is_moving(context_modules(context)->cluster, slot)) {
+            reply_error_format(context->reply, "ERR the slot %u is served by this node", slot);
+            return false;
+        }
+    }
+    return true;
+}
+
+/* -- deleting -- */
+
+/* Slots with such keys were shown as imported from their owner. */
+static void close_slots(struct command_context *context, const struct slot_set *slots) {
+    struct cluster *cluster = context_modules(context)->cluster;
+    cluster_apply(cluster, context->worker); // Earlier decisions are applied first.
+    cluster_lock(cluster);
+    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
+        const struct bus_input input = {
+            .type = BUS_INPUT_COMMAND,
+            .command = {.type = BUS_COMMAND_SETSLOT_STABLE, .slot = (uint16_t)slot},
+        };
+        if (slot_set_has(slots, slot)) (void)cluster_step(cluster, &input);
+    }
+    cluster_unlock(cluster);
+    cluster_apply(cluster, context->worker);
+    cluster_after_steps(cluster, false);
+}
+
+/* Returns how many keys go. */
+static uint64_t trim(struct command_context *context, const struct slot_set *slots) {
+    struct slot_moves *moves = context_modules(context)->cluster->moves;
+    struct slot_set with_keys = {0};
+    uint64_t key_count = 0;
+    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
+        uint32_t keys = databases_slot_keys(context->databases, (uint16_t)slot);
+        if (!slot_set_has(slots, slot) || keys == 0 ||
+            databases_is_hidden(context->databases, (uint16_t)slot))
+            continue;
+        slot_set_add(&with_keys, slot);
+        key_count += keys;
+    }
+    if (key_count == 0) return 0;
+    struct buffer text = {0};
+    slot_set_write(&with_keys, &text);
+    log_notice("Deleting %llu keys of slots that this node does not own, as %s has asked: %.*s",
+               (unsigned long long)key_count, context->session->peer,
+               text.len > 200 ? 200 : (int)text.len, (const char *)text.data);
+    buffer_deinit(&text);
+    close_slots(context, &with_keys);
+    discard_later(moves, &with_keys);
+    return key_count;
+}
+
+/* -- the commands -- */
+
+void cluster_command_trimslots(struct command_context *context) {
+    struct slot_set slots = {0};
+    if (!cluster_is_enabled(context) || !read_ranges(context, &slots)) return;
+    // What a primary or a file says has happened there, whoever owns the slots here.
+    if (context->is_from_primary) {
+        for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++)
+            if (slot_set_has(&slots, slot)) cluster_flush_slot(context, (uint16_t)slot);
+    } else if (may_trim(context, &slots)) {
+        trim(context, &slots);
+    } else {
+        return;
+    }
+    reply_ok(context->reply);
+}
+
+void cluster_command_trim_strays(struct command_context *context) {
+    struct slot_set slots = {0};
+    if (!cluster_is_enabled(context)) return;
+    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
+        const struct route *route = databases_slot(context->databases, (uint16_t)slot)->route;
+        // Keys of a slot without an owner are certainly the only copy.
+        if (route != NULL && route->owner != NULL &&
+            !cluster_has_slot(context->databases, (uint16_t)slot) &&
+            !is_moving(context_modules(context)->cluster, slot))
+            slot_set_add(&slots, slot);
+    }
+    reply_integer(context->reply, (int64_t)trim(context, &slots));
+}

@@ -1,0 +1,20 @@
+# The simulation compiles these, too.
+migration_core_sources = files(
+  'core/by_gossip.c', 'core/by_log.c', 'core/core.c', 'core/move.c', 'core/slot_states.c', 'core/source.c', 'core/target.c')
+
+migration_lib = static_library(
+  'migration', migration_core_sources,
+  'discard.c', 'labels.c', 'migration_module.c', 'recovery.c', 'replicas_first.c', 'slot_moves.c',
+
+  'stream/dump_steps.c', 'stream/slot_export.c', 'stream/slot_import.c', 'stream/slot_pace.c', 'stream/slot_queue.c',
+  'stream/slot_requests.c', 'stream/slot_stream.c',
+
+  'commands/flush_slot.c', 'commands/migrate.c', 'commands/migration_command.c', 'commands/set_slot.c',
+  'commands/slot_move_commands.c', 'commands/trim_slots.c',
+  dependencies: [cluster_dep, rdb_dep, sharing_dep])
+migration_dep = declare_dependency(link_with: migration_lib, dependencies: cluster_dep)
+
+if criterion_dep.found()
+  unit = executable('slot_pace_test', 'stream/slot_pace_test.c', 'stream/slot_pace.c', dependencies: [base_dep, criterion_dep])
+  test('slot_pace', unit, suite: ['unit', 'migration'])
+endif

@@ -1,0 +1,600 @@
+/* The source's connection: carries out the core's effects, and sends keys on the node's loop. */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "server/base/check.h"
+#include "server/base/clock.h"
+#include "server/base/ledger.h"
+#include "server/base/log.h"
+#include "server/base/mem.h"
+#include "server/cluster/confirmation.h"
+#include "server/cluster/node_client.h"
+#include "server/dispatch/execution/own_commands.h"
+#include "server/dispatch/session/blocking.h"
+#include "server/migration/migration_internal.h"
+#include "server/migration/stream/slot_pace.h"
+#include "server/net/network.h"
+#include "server/replication/replication.h"
+#include "server/sharing/sharing.h"
+#include "server/waiting/session_host.h"
+
+enum {
+    WALK_US = 300,          /* The node's loop walks for so long before it does other work. */
+    AHEAD_BYTES = 2 << 20,  /* What the walk may queue for the target. */
+    LINK_BYTES = 1 << 20,   /* The part of the queue that is copied to the connection. */
+    WINDOW_BYTES = 4 << 20, /* Sent and not answered: the target may have to keep them in memory. */
+    LIMIT_MIN_BYTES = 2 * AHEAD_BYTES,
+    CAUGHT_UP_REQUESTS = 512, /* Unanswered ones: then the rest is sent within a moment. */
+};
+
+struct slot_export {
+    struct slot_export *next;
+    struct slot_moves *moves;
+    struct slot_move *move;
+    struct move core;
+    uint64_t number;
+    struct resp_client *client; /* NULL: not connected. */
+    struct slot_stream *stream;
+    struct slot_pace pace;
+    uint64_t flushed_bytes; /* Of the stream, since the beginning. */
+    uint64_t answers;
+    uint64_t answered_bytes;
+    /* The next position at which answered_bytes is updated: in requests, and in bytes. */
+    uint64_t check_requests;
+    uint64_t check_bytes;
+    uint64_t label_offset;   /* A replica with this offset knows that the slots are on the move. */
+    uint64_t paused_ms;      /* Monotonic: since when the slots' clients wait; 0: they don't. */
+    uint64_t unconfirmed;    /* Changes that were sent and that the target has not answered yet. */
+    enum move_word due_word; /* For the node's loop to send, */
+    uint64_t due_number;     /* with this argument. */
+    bool is_requested;       /* By the target. */
+    bool knows_own_commands; /* The target and its replicas can take any value in steps. */
+    bool is_slowing;         /* Writers wait for the target. */
+};
+
+static struct dispatch_worker *worker_of(const struct slot_export *export) {
+    return export->moves->cluster->made_of.node_worker;
+}
+
+/* Then the node's loop frees it, and `move` may be gone. */
+static bool is_over(const struct slot_export *export) {
+    return export->core.phase == MOVE_ENDED;
+}
+
+/* -- effects; everything is parked -- */
+
+static void set_waits(struct slot_export *export, enum slot_wait wait) {
+    struct slot_moves *moves = export->moves;
+    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
+        if (slot_set_has(&export->core.slots, slot)) moves->waits[slot] = (uint8_t)wait;
+    }
+    moves_update_admission(moves);
+    if (wait == SLOT_WAITS_NOT) session_host_retry_paused(moves->cluster->made_of.modules->host);
+}
+
+static void set_stream(struct slot_export *export, struct slot_stream *stream) {
+    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
+        if (slot_set_has(&export->core.slots, slot)) export->moves->streams[slot] = stream;
+    }
+    moves_update_admission(export->moves);
+}
+
+static void finish(struct slot_export *export, const struct move_effect *end) {
+    if (end->outcome == MOVE_OUTCOME_DONE) export->move->message[0] = '\0';
+    move_note_end(export->move, end);
+    export->move->unsent_bytes = 0;
+    if (export->paused_ms != 0) export->move->paused_ms = clock_monotonic_ms() - export->paused_ms;
+    set_stream(export, NULL);
+    if (export->stream != NULL) slot_stream_abort(export->stream);
+    labels_hide(export->moves); // Before the bus counts the keys again.
+    set_waits(export, SLOT_WAITS_NOT);
+    labels_settle(export->moves);
+}
+
+static answer_fn on_bus_result;
+
+static void carry_out(struct slot_export *export, const struct move_effect *effect) {
+    struct slot_moves *moves = export->moves;
+    switch (effect->type) {
+    case MOVE_EFFECT_LABEL:
+        labels_write(moves, effect->label, &export->core.slots);
+        export->label_offset =
+            replication_full_offset(moves->cluster->made_of.modules->replication);
+        replication_ask_acks(moves->cluster->made_of.modules->replication);
+        break;
+    case MOVE_EFFECT_SEND:
+        export->due_word = effect->word;
+        export->due_number = effect->number;
+        if (export->core.phase == EXPORT_GRANTED) move_set_state(export->move, MOVE_GRANTED, NULL);
+        break;
+    case MOVE_EFFECT_PAUSE:
+        export->paused_ms = clock_monotonic_ms();
+        set_waits(export, SLOT_CLIENTS_WAIT);
+        break;
+    case MOVE_EFFECT_BUS:
+        moves_tell_bus(moves, &export->core, effect,
+                       effect->command == BUS_COMMAND_END_MOVE ? NULL : on_bus_result,
+                       export->number);
+        break;
+    case MOVE_EFFECT_WARN:
+        log_warning("Move of slots to %.40s: %s", export->move->target.text, effect->text);
+        snprintf(export->move->message, sizeof(export->move->message), "%s", effect->text);
+        break;
+    case MOVE_EFFECT_END:
+        finish(export, effect);
+        break;
+    default: // The node's loop starts the stream.
+        break;
+    }
+    moves_wake(moves);
+}
+
+static void step(struct slot_export *export, struct move_input input) {
+    struct move_effects effects;
+    moves_step(export->moves, &export->core, &input, &effects);
+    for (unsigned i = 0; i < effects.count; i++)
+        carry_out(export, &effects.list[i]);
+}
+
+static struct slot_export *find_number(const struct slot_moves *moves, uint64_t number) {
+    struct slot_export *export = moves->exports;
+    while (export != NULL && (export->number != number || is_over(export)))
+        export = export->next;
+    return export;
+}
+
+static void on_bus_result(struct cluster *cluster, uint64_t number,
+                          const struct bus_answer *answer) {
+    struct slot_export *export = find_number(cluster->moves, number);
+    char message[256];
+    if (export == NULL) return;
+    snprintf(message, sizeof(message), "The hand-over can't begin: %s", answer_text(answer));
+    step(export, (struct move_input){
+                     .type = MOVE_INPUT_BUS_RESULT,
+                     .reply = answer_is_success(answer) ? MOVE_REPLY_OK : MOVE_REPLY_ERROR,
+                     .number = answer->epoch,
+                     .text = message,
+                 });
+}
+
+/* -- inputs from the node's loop -- */
+
+static void park_and_step(struct slot_export *export, struct move_input input) {
+    dispatch_exclusive_begin(worker_of(export));
+    step(export, input);
+    dispatch_exclusive_end(worker_of(export));
+}
+
+static void fail(struct slot_export *export, const char *message) {
+    park_and_step(export, (struct move_input){.type = MOVE_INPUT_FAIL, .text = message});
+}
+
+static void fail_with_reply(struct slot_export *export, const char *what,
+                            const struct reply *reply) {
+    char message[256];
+    snprintf(message, sizeof(message), "%s: %.*s", what, BYTES_PRINTED(reply->text));
+    fail(export, message);
+}
+
+/* -- the stream -- */
+
+static void on_applied(void *arg, const struct reply *reply) {
+    struct slot_export *export = arg;
+    if (is_over(export)) return;
+    if (reply->kind == REPLY_ERROR) {
+        fail_with_reply(export, "The target can't take a change", reply);
+        return;
+    }
+    export->unconfirmed--;
+    if (++export->answers == export->check_requests) {
+        export->answered_bytes = export->check_bytes;
+        moves_wake(export->moves);
+    }
+    if (export->move->state == MOVE_STREAM && export->unconfirmed < CAUGHT_UP_REQUESTS)
+        moves_wake(export->moves);
+}
+
+static size_t queued(const struct slot_export *export) {
+    return link_queued_bytes(resp_client_link(export->client));
+}
+
+static bool has_room(const struct slot_export *export) {
+    return queued(export) < LINK_BYTES &&
+           export->flushed_bytes - export->answered_bytes < WINDOW_BYTES;
+}
+
+/* Passes requests to the connection: all, or as many as it has room for. */
+static void flush(struct slot_export *export, bool is_all) {
+    struct slot_chunk *chunk;
+    if (export->unconfirmed == 0) export->answered_bytes = export->flushed_bytes;
+    while ((is_all || has_room(export)) && (chunk = slot_stream_take(export->stream)) != NULL) {
+        export->unconfirmed += chunk->count;
+        export->flushed_bytes += chunk->len;
+        export->move->heard_ms = clock_wall_ms();
+        resp_client_send_many(export->client, bytes_of(chunk->data, chunk->len), chunk->count,
+                              on_applied, export);
+        slot_chunk_free(chunk);
+    }
+    if (export->answers < export->check_requests) return;
+    export->check_requests = export->answers + export->unconfirmed;
+    export->check_bytes = export->flushed_bytes;
+}
+
+/* The memory that one export may use: as much as a replica's output, and its share of what the
+ * ledger allows. */
+static size_t limit_bytes(const struct slot_export *export) {
+    enum { REPLICA_CLASS = 1 };
+    const struct network_options *network = export->moves->cluster->made_of.network;
+    size_t limit = network->output_limits[REPLICA_CLASS].hard_bytes;
+    size_t count = 1;
+    for (const struct slot_export *other = export->moves->exports; other != NULL;
+         other = other->next)
+        count += other != export && !is_over(other);
+    size_t share = ledger_bound(LEDGER_SLOT_MOVES) / count;
+    if (limit == 0) limit = SIZE_MAX;
+    if (share != 0 && share < limit) limit = share;
+    return limit > LIMIT_MIN_BYTES ? limit : LIMIT_MIN_BYTES;
+}
+
+/* With how many bytes still on the way the slots are handed over. None at all would rarely come
+ * about while clients write. */
+static size_t handover_lag_bytes(const struct slot_export *export) {
+    enum { LEAST = 64 << 10 };
+    uint64_t bytes = export->moves->cluster->options->handover_lag_bytes;
+    return bytes > LEAST ? bytes : LEAST;
+}
+
+/* Whether the target has nearly everything that could be sent. */
+static bool is_caught_up(const struct slot_export *export) {
+    size_t unsent = slot_stream_state(export->stream).ready_bytes + queued(export);
+    if (export->move->state == MOVE_SNAPSHOT) return unsent < AHEAD_BYTES;
+    return unsent <= handover_lag_bytes(export) &&
+           resp_client_unanswered(export->client) < CAUGHT_UP_REQUESTS;
+}
+
+static void pace_writers(struct slot_export *export) {
+    struct slot_stream_state state = slot_stream_state(export->stream);
+    size_t in_link = queued(export);
+    // The connection also carries a few requests that are not the stream's.
+    uint64_t sent = export->flushed_bytes > in_link ? export->flushed_bytes - in_link : 0;
+    const struct slot_pace_view view = {
+        .now_ms = clock_monotonic_ms(),
+        .writer_bytes = state.writer_bytes,
+        .sent_bytes = sent > export->pace.last.sent_bytes ? sent : export->pace.last.sent_bytes,
+        .answers = export->answers,
+        .queued_bytes = state.ready_bytes + state.held_bytes + in_link,
+        .limit_bytes = limit_bytes(export),
+        .is_caught_up = is_caught_up(export),
+        .is_idle = state.ready_bytes + in_link == 0,
+        .is_wanted = state.is_wanted,
+    };
+    export->move->unsent_bytes = view.queued_bytes;
+    enum slot_pace_verdict verdict = slot_pace_judge(&export->pace, &view);
+    if (verdict == SLOT_PACE_GIVE_UP) {
+        fail(export, "The target takes no data, and the changes for it have reached their limit");
+        return;
+    }
+    bool must_slow = verdict == SLOT_PACE_SLOW;
+    if (must_slow == export->is_slowing) return;
+    export->is_slowing = must_slow;
+    dispatch_exclusive_begin(worker_of(export));
+    if (!is_over(export)) set_waits(export, must_slow ? SLOT_WRITERS_WAIT : SLOT_WAITS_NOT);
+    dispatch_exclusive_end(worker_of(export));
+}
+
+/* -- which commands the target knows -- */
+
+static void on_features(void *arg, const struct reply *reply) {
+    struct slot_export *export = arg;
+    if (is_over(export)) return;
+    export->knows_own_commands =
+        reply->kind == REPLY_SIMPLE && bytes_equal_text(reply->text, MOVE_FEATURE_VRESTORE);
+    if (!export->knows_own_commands && export->stream != NULL)
+        fail(export, "The target has got a replica that can't take a vector set in pieces");
+}
+
+/* An older release answers with an error. */
+static void ask_features(struct slot_export *export) {
+    resp_client_send_words(export->client,
+                           (const char *const[]){"CLUSTER", "SYNCSLOTS", "FEATURES", NULL},
+                           on_features, export);
+}
+
+/* -- the words of CLUSTER SYNCSLOTS -- */
+
+static void on_reply(void *arg, const struct reply *reply) {
+    struct slot_export *export = arg;
+    enum move_phase phase = export->core.phase;
+    char message[sizeof(export->move->message)] = "";
+    struct move_input input = {.type = MOVE_INPUT_REPLY, .reply = MOVE_REPLY_OK, .text = message};
+    if (is_over(export)) return;
+    if (reply->kind == REPLY_ERROR) {
+        input.reply =
+            bytes_start_with(reply->text, "TRYAGAIN") ? MOVE_REPLY_TRY_AGAIN : MOVE_REPLY_ERROR;
+        const char *what = phase == EXPORT_OFFERED ? "does not take the slots as a whole"
+                           : phase == EXPORT_ASKED ? "is not ready"
+                                                   : "has not taken the slots";
+        snprintf(message, sizeof(message), "The target %s: %.*s", what, BYTES_PRINTED(reply->text));
+        if (phase == EXPORT_OFFERED && node_client_is_other_kind(reply))
+            input.text = "The target " NODE_IS_OTHER_KIND;
+        if (phase == EXPORT_GRANTED) memcpy(export->move->message, message, sizeof(message));
+    }
+    park_and_step(export, input);
+}
+
+static void send_word(struct slot_export *export) {
+    static const struct slot_set none;
+    static const char *const verbs[] = {[MOVE_WORD_BEGIN] = "BEGIN",
+                                        [MOVE_WORD_READY] = "READY",
+                                        [MOVE_WORD_COMMIT] = "COMMIT",
+                                        [MOVE_WORD_TAKE] = "TAKE"};
+    const struct slot_move *move = export->move;
+    enum move_word word = export->due_word;
+    bool begins = word == MOVE_WORD_BEGIN;
+    char argument[NODE_ID_LENGTH + 1];
+    struct slot_words words;
+    if (is_over(export) || word == MOVE_WORD_NONE) return;
+    export->due_word = MOVE_WORD_NONE;
+    if (word == MOVE_WORD_READY && slot_stream_state(export->stream).has_own_commands)
+        ask_features(export);
+    if (begins)
+        snprintf(argument, sizeof(argument), "%.40s", move->source.text);
+    else
+        snprintf(argument, sizeof(argument), "%llu", (unsigned long long)export->due_number);
+    const char *verb = begins && export->is_requested ? "COMPLY" : verbs[word];
+    slot_words_init(&words,
+                    (const char *const[]){"CLUSTER", "SYNCSLOTS", verb, move->name, argument, NULL},
+                    begins ? &move->slots : &none);
+    resp_client_send(export->client, words.argv, words.argc, on_reply, export);
+    slot_words_deinit(&words);
+}
+
+/* -- beginning -- */
+
+static void wake_exports(void *moves) {
+    moves_wake(moves);
+}
+
+/* While snapshots use all passes this does nothing, and is tried again. */
+static void start_stream(struct slot_export *export) {
+    struct slot_moves *moves = export->moves;
+    dispatch_exclusive_begin(worker_of(export));
+    if (!is_over(export) && moves->pass == NULL)
+        moves->pass = slot_pass_create(moves->cluster->made_of.modules, wake_exports, moves);
+    if (!is_over(export) && moves->pass != NULL) {
+        export->stream =
+            slot_stream_create(moves->pass, &export->core.slots, export->knows_own_commands);
+        move_set_state(export->move, MOVE_SNAPSHOT, NULL);
+        set_stream(export, export->stream);
+        // A forwarded command that blocks may use several slots, which must be at rest.
+        blocking_refuse(worker_of(export), cluster_redirect_blocked, moves->cluster);
+    }
+    dispatch_exclusive_end(worker_of(export));
+}
+
+static void on_login(void *arg, const struct reply *reply) {
+    struct slot_export *export = arg;
+    if (!is_over(export) && node_client_is_refused(reply))
+        fail_with_reply(export, "The target refuses the login", reply);
+}
+
+static void on_closed(void *arg, int reason) {
+    struct slot_export *export = arg;
+    char message[256];
+    export->client = NULL;
+    if (is_over(export)) return;
+    snprintf(message, sizeof(message), "The connection to the target has ended: %s",
+             reason == 0 ? "closed by it" : strerror(reason));
+    park_and_step(export, (struct move_input){.type = MOVE_INPUT_CLOSED, .text = message});
+}
+
+static void on_sent(void *arg) {
+    struct slot_export *export = arg;
+    moves_wake(export->moves);
+}
+
+static void on_functions(void *arg, const struct reply *reply) {
+    const struct slot_export *export = arg;
+    if (reply->kind != REPLY_ERROR) return;
+    log_warning("Node %.40s gets its first slots and has refused the functions: %.*s",
+                export->move->target.text, BYTES_PRINTED(reply->text));
+}
+
+/* Writes the request that loads this node's libraries, if it has any and the target has no slots
+ * yet: clients load libraries only on primaries that serve slots. */
+static void write_functions(const struct slot_export *export, struct buffer *out) {
+    static const char no_libraries[] = "$10\r\n"; // A payload with only its version and checksum.
+    const struct bytes words[] = {BYTES_LITERAL("FUNCTION"), BYTES_LITERAL("DUMP")};
+    struct cluster *cluster = export->moves->cluster;
+    struct bus_node_view target;
+    struct buffer dump = {0};
+    cluster_lock(cluster);
+    bool is_new =
+        bus_node_find(cluster->bus, bytes_of(export->move->target.text, NODE_ID_LENGTH), &target) &&
+        target.slot_count == 0;
+    cluster_unlock(cluster);
+    if (is_new && !sharing_is_on(cluster->sharing))
+        dispatch_run_own(worker_of(export), words, ARRAY_COUNT(words), &dump);
+    struct bytes bulk = buffer_view(&dump); // Encoded like an argument of a request.
+    if (bytes_start_with(bulk, "$") && !bytes_start_with(bulk, no_libraries)) {
+        buffer_append_text(out, "*4\r\n$8\r\nFUNCTION\r\n$7\r\nRESTORE\r\n");
+        buffer_append_bytes(out, bulk);
+        buffer_append_text(out, "$7\r\nREPLACE\r\n");
+    }
+    buffer_deinit(&dump);
+}
+
+static void connect_target(struct slot_export *export) {
+    static const struct resp_client_events events = {.closed = on_closed, .sent = on_sent};
+    struct buffer functions = {0};
+    export->client = node_client_connect(export->moves->cluster, &export->move->target, &events,
+                                         on_login, export);
+    if (export->client == NULL) {
+        fail(export, "The target's address is unknown");
+        return;
+    }
+    write_functions(export, &functions);
+    if (functions.len > 0)
+        resp_client_send_encoded(export->client, buffer_view(&functions), on_functions, export);
+    buffer_deinit(&functions);
+    ask_features(export);
+}
+
+static struct slot_export *export_create(struct slot_moves *moves, const struct slot_set *slots,
+                                         const struct bytes *name) {
+    struct slot_export *export = mem_alloc_zero(sizeof(*export));
+    char own_name[NODE_ID_LENGTH];
+    struct bus_node_view me;
+    cluster_lock(moves->cluster);
+    rng_hex(&moves->cluster->rng, own_name, sizeof(own_name));
+    bus_node_view_at(moves->cluster->bus, 0, &me);
+    cluster_unlock(moves->cluster);
+    export->moves = moves;
+    export->number = ++moves->export_count;
+    export->move =
+        move_create(moves, name != NULL ? *name : bytes_of(own_name, sizeof(own_name)), slots);
+    export->move->is_export = true;
+    export->move->source = me.id;
+    export->next = moves->exports;
+    moves->exports = export;
+    return export;
+}
+
+void export_start(struct slot_moves *moves, const struct node_id *target,
+                  const struct slot_set *slots, const struct bytes *name) {
+    ASSERT_PARKED();
+    struct slot_export *export = export_create(moves, slots, name);
+    uint64_t pause_ms = moves->cluster->options->handover_pause_ms;
+    export->is_requested = name != NULL;
+    export->move->target = *target;
+    export->core = (struct move){
+        .is_export = true,
+        .peer = *target,
+        .slots = *slots,
+        .grant_ms = pause_ms == 0 || pause_ms > MOVE_GRANT_MAX_MS ? MOVE_GRANT_MAX_MS : pause_ms,
+    };
+    step(export, (struct move_input){.type = MOVE_INPUT_START});
+}
+
+/* -- on the node's loop -- */
+
+/* Returns whether there is room to go on at once. */
+static bool walk(struct slot_export *export) {
+    struct slot_stream_state state = slot_stream_state(export->stream);
+    size_t unsent = state.ready_bytes + queued(export);
+    bool is_ahead = unsent >= AHEAD_BYTES;
+    if (is_ahead &&
+        !(state.is_wanted && slot_pace_has_room(unsent + state.held_bytes, limit_bytes(export))))
+        return false;
+    if (slot_stream_walk(export->stream, worker_of(export), WALK_US, is_ahead)) return true;
+    if (!slot_stream_state(export->stream).is_aborted)
+        move_set_state(export->move, MOVE_STREAM, NULL);
+    return false;
+}
+
+/* Returns whether the walk goes on at once. */
+static bool copy(struct slot_export *export) {
+    if (export->stream == NULL) start_stream(export);
+    if (export->stream == NULL || is_over(export)) return false;
+    bool has_more = export->move->state == MOVE_SNAPSHOT && walk(export);
+    if (slot_stream_state(export->stream).is_aborted) {
+        fail(export, "The data were flushed or exchanged on the source");
+        return false;
+    }
+    flush(export, false);
+    pace_writers(export);
+    if (is_over(export)) return false;
+    if (export->move->state != MOVE_STREAM || !is_caught_up(export)) return has_more;
+    // A replica that took over without the label would keep the old keys as strays.
+    if (export->core.phase == EXPORT_COPYING &&
+        cluster_confirmation_has_reached(export->moves->cluster->confirmation,
+                                         export->label_offset))
+        park_and_step(export, (struct move_input){.type = MOVE_INPUT_CAUGHT_UP});
+    send_word(export);
+    return false;
+}
+
+static bool carry_on(struct slot_export *export) {
+    enum move_phase phase = export->core.phase;
+    if (phase > EXPORT_OFFERED && phase < EXPORT_PAUSED) return copy(export);
+    if (phase == EXPORT_OFFERED && export->client == NULL) connect_target(export);
+    if (phase == EXPORT_PAUSED) {
+        flush(export, true);
+        if (export->unconfirmed == 0)
+            park_and_step(export, (struct move_input){.type = MOVE_INPUT_DRAINED});
+    }
+    send_word(export);
+    return false;
+}
+
+static void export_free(struct slot_export *export) {
+    resp_client_close(export->client);
+    slot_stream_destroy(export->stream);
+    mem_free(export);
+}
+
+/* Frees those that are over. Returns whether one of them still has marks to clear. */
+static bool reap(struct slot_moves *moves) {
+    struct dispatch_worker *worker = moves->cluster->made_of.node_worker;
+    bool has_more = false;
+    for (struct slot_export *export = moves->exports; export != NULL; export = export->next) {
+        if (!is_over(export) || export->stream == NULL) continue;
+        resp_client_close(export->client);
+        export->client = NULL;
+        if (slot_stream_walk(export->stream, worker, WALK_US, false)) {
+            has_more = true;
+            continue;
+        }
+        dispatch_exclusive_begin(worker);
+        slot_stream_destroy(export->stream);
+        export->stream = NULL;
+        if (slot_pass_release(moves->pass)) moves->pass = NULL;
+        dispatch_exclusive_end(worker);
+    }
+    for (struct slot_export **link = &moves->exports; *link != NULL;) {
+        struct slot_export *export = *link;
+        if (!is_over(export) || export->stream != NULL) {
+            link = &export->next;
+            continue;
+        }
+        *link = export->next;
+        export_free(export);
+    }
+    return has_more;
+}
+
+bool exports_work(struct slot_moves *moves) {
+    bool has_more = false;
+    for (struct slot_export *export = moves->exports; export != NULL; export = export->next)
+        has_more |= carry_on(export);
+    return reap(moves) || has_more;
+}
+
+/* -- for the rest of the server; everything is parked -- */
+
+uint32_t exports_stop(struct slot_moves *moves, const struct bytes *name, enum move_input_type how,
+                      const char *message) {
+    uint32_t count = 0;
+    for (struct slot_export *export = moves->exports; export != NULL; export = export->next) {
+        if (is_over(export) || (name != NULL && !bytes_equal_text(*name, export->move->name)))
+            continue;
+        step(export, (struct move_input){.type = how, .text = message});
+        count += is_over(export);
+    }
+    return count;
+}
+
+void exports_tick(struct slot_moves *moves) {
+    for (struct slot_export *export = moves->exports; export != NULL; export = export->next)
+        step(export, (struct move_input){.type = MOVE_INPUT_TICK});
+}
+
+void exports_destroy(struct slot_moves *moves) {
+    while (moves->exports != NULL) {
+        struct slot_export *export = moves->exports;
+        moves->exports = export->next;
+        export_free(export);
+    }
+    slot_pass_destroy(moves->pass);
+}
