@@ -23,7 +23,7 @@ SOURCES = ('server', 'clusterbus', 'tools', 'tests')
 FLOORS = {
     'server/base': 0,
     'server/resp': 1, 'server/structs': 1, 'server/tls': 1, 'server/config': 1, 'server/metrics': 1, 'clusterbus': 1,
-    'server/sentinel/core': 2,
+    'server/sentinel/core': 2, 'server/migration/core': 2,
     'server/command': 2, 'server/keyspace': 2, 'server/journal': 2,
     'server/rdb': 3, 'server/waiting': 3,
     'server/dispatch': 4,
@@ -31,7 +31,7 @@ FLOORS = {
     'server/compression': 5,
     'server/net': 6, 'server/sharing': 6,
     'server/aof': 7, 'server/replication': 7, 'server/cluster': 7, 'server/sentinel': 7,
-    'server/forward': 7,
+    'server/forward': 7, 'server/migration': 7, 'server/cluster/commands': 7,
     'server/observe': 8, 'server/admin': 8, 'server/http': 8, 'server/lifecycle': 8, 'server': 8,
 }
 # The rooms of the cluster bus. Its public headers are below all of them, and the files at its top above.
@@ -83,6 +83,11 @@ SAME_FLOOR = {
     ('server/acl', 'server/types'): 'its unit test asks about real commands',
     ('server/acl', 'server/pubsub'): 'whoever may not hear a channel any more is closed',
     ('server/cluster', 'server/replication'): 'a node that becomes a replica or a primary turns its link',
+    ('server/migration', 'server/cluster'): 'a move asks the bus for the slots, and follows the routes',
+    ('server/migration', 'server/replication'): 'a hand-over waits for the replicas',
+    ('server/cluster/commands', 'server/cluster'): 'they show and change the node',
+    ('server/cluster/commands', 'server/migration'): 'CLUSTER has the subcommands that move slots',
+    ('server/cluster/commands', 'server/replication'): 'CLUSTER INFO tells how many replicas a write needs',
     ('server/forward', 'server/cluster'): 'a command goes to the owner of its slot',
     ('server/forward', 'server/replication'): 'a tunnel logs in as a replica does',
     ('server/observe', 'server/lifecycle'): 'INFO tells how the process was started, and a crash report has its sections',
@@ -102,6 +107,7 @@ PLACES = {
     'server/keyspace/key.h': (('server/keyspace', 'server/dispatch', 'server/upkeep', 'server/snapshot',
                                'server/migration/stream/slot_stream.c'),
                               'a handler gets its keys from context_key, checked and locked'),
+    'server/cluster/node.h': (('server/cluster', 'server/migration'), 'others use server/cluster/cluster.h'),
     'liburing.h': (('server/net',), 'the ring of a worker'),
     'zstd.h': (('server/structs', 'server/compression'), 'others read through server/structs/compressed.h'),
     'zdict.h': (('server/compression',), 'it trains the dictionaries'),
@@ -168,6 +174,7 @@ WRITABLE = {
 WITHOUT_CIRCLES = (
     'clusterbus/raft',
     'clusterbus/topology',
+    'server/cluster server/migration',  # Checked together.
     'server/command',
     'server/dispatch',
     'server/net',
@@ -178,7 +185,7 @@ WITHOUT_CIRCLES = (
 )
 
 # Modules whose subfolders only sort the files by job. An internal header is visible in the whole module.
-SORTED_BY_JOB = ('server/dispatch', 'server/net', 'server/replication')
+SORTED_BY_JOB = ('server/dispatch', 'server/migration', 'server/net', 'server/replication')
 
 INCLUDE = re.compile(r'^\s*#\s*include\s+([<"])([^>"]+)[>"]')
 
@@ -363,7 +370,8 @@ def find_circle(calls):
 def check_circles(build):
     problems = []
     for module in WITHOUT_CIRCLES:
-        archives = sorted(glob.glob(os.path.join(ROOT, build, module, '**', 'lib*.a'), recursive=True))
+        archives = sorted(archive for folder in module.split()
+                          for archive in glob.glob(os.path.join(ROOT, build, folder, '**', 'lib*.a'), recursive=True))
         circle = find_circle(calls_between_files(archives)) if archives else None
         if circle:
             problems.append((module, 0, 'files call each other in a circle: ' + ' -> '.join(circle)))

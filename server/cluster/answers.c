@@ -12,23 +12,6 @@
 #include "server/cluster/node.h"
 #include "server/waiting/session_host.h"
 
-struct awaited_answer {
-    struct awaited_answer *next;
-    uint64_t ticket;
-    answer_fn *fn; /* NULL: a thread waits in answers_wait. */
-    uint64_t owner;
-    struct slot_set *arriving; /* Slots whose clients wait for it, or NULL. */
-    bool has_come;
-    struct bus_answer answer;
-};
-
-void answer_init(struct bus_answer *answer, enum bus_result result,
-                 const struct bus_result_args *args) {
-    *answer = (struct bus_answer){.result = result, .epoch = args->epoch};
-    bus_result_write(result, args, &answer->text);
-    buffer_append_u8(&answer->text, '\0');
-}
-
 static struct awaited_answer *add(struct cluster *cluster, answer_fn *fn, uint64_t owner) {
     struct awaited_answer **link = &cluster->awaited_answers;
     while (*link != NULL)
@@ -62,16 +45,6 @@ void answers_wait(struct cluster *cluster, struct bus_answer *out) {
     *link = awaited->next;
     *out = awaited->answer;
     mem_free(awaited);
-}
-
-void answers_note(struct cluster *cluster, const struct bus_effect *effect) {
-    struct awaited_answer *awaited = cluster->awaited_answers;
-    for (; awaited != NULL; awaited = awaited->next) {
-        if (awaited->ticket != effect->ticket) continue;
-        answer_init(&awaited->answer, effect->answer, &effect->answer_args);
-        awaited->has_come = true;
-        if (awaited->fn == NULL) pthread_cond_signal(&cluster->answer_came);
-    }
 }
 
 struct awaited_answer *answers_take(struct cluster *cluster) {

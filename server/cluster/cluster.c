@@ -11,283 +11,16 @@
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
-#include "server/base/thread.h"
 #include "server/cluster/confirmation.h"
 #include "server/cluster/node.h"
 #include "server/cluster/sharing_host.h"
 #include "server/dispatch/stats/slot_costs.h"
 #include "server/journal/journal.h"
-#include "server/pubsub/pubsub.h"
 #include "server/replication/replication.h"
 #include "server/snapshot/snapshot.h"
 #include "server/waiting/session_host.h"
 
-enum { PORT_MAX = 65535, TRANSACTION_MAX_S = 1, OUTGOING_MAX = 10000 };
-
-void cluster_lock(struct cluster *cluster) {
-    pthread_mutex_lock(&cluster->lock);
-}
-
-void cluster_unlock(struct cluster *cluster) {
-    pthread_mutex_unlock(&cluster->lock);
-}
-
-struct bus_now cluster_now(void) {
-    return (struct bus_now){clock_monotonic_ms(), clock_wall_ms()};
-}
-
-/* -- effects of a step; the lock is held -- */
-
-static void queue_outgoing(struct cluster *cluster, const struct bus_effect *effect) {
-    if (effect->type == BUS_EFFECT_SEND && effect->packet->is_message &&
-        !links_admit_message(cluster, effect->link, effect->packet->len))
-        return;
-    struct outgoing *outgoing = mem_alloc_zero(sizeof(*outgoing));
-    outgoing->type = effect->type;
-    outgoing->link = effect->link;
-    outgoing->promise = cluster->last_promise;
-    if (effect->type == BUS_EFFECT_SEND) outgoing->packet = bus_packet_ref(effect->packet);
-    if (effect->type == BUS_EFFECT_CONNECT) {
-        snprintf(outgoing->ip, sizeof(outgoing->ip), "%s", effect->ip);
-        outgoing->port = effect->port;
-    }
-    if (cluster->outgoing_last == NULL) {
-        cluster->outgoing_first = outgoing;
-    } else {
-        cluster->outgoing_last->next = outgoing;
-    }
-    cluster->outgoing_last = outgoing;
-    cluster->outgoing_count++;
-}
-
-static void queue_pending(struct cluster *cluster, const struct bus_effect *effect) {
-    struct pending_effect *pending = mem_alloc_zero(sizeof(*pending));
-    pending->type = effect->type;
-    switch (effect->type) {
-    case BUS_EFFECT_BECOME_REPLICA:
-        snprintf(pending->ip, sizeof(pending->ip), "%s", effect->primary_ip);
-        pending->port = effect->primary_port;
-        pending->full_resync = effect->full_resync;
-        pending->follow_number = effect->follow_number;
-        cluster->pending_promise = cluster->last_promise;
-        break;
-    case BUS_EFFECT_BECOME_PRIMARY:
-    case BUS_EFFECT_FLUSH_DATASET:
-        // From before this step, in which a reset has forgotten the primary.
-        pending->has_other_copy = cluster->copy.has_other_copy;
-        cluster->pending_promise = cluster->last_promise;
-        break;
-    case BUS_EFFECT_DELETE_KEYS:
-        cluster->pending_promise = cluster->last_promise;
-        pending->slots = mem_alloc(BUS_SLOT_BYTES);
-        memcpy(pending->slots, cluster->effects.deleted_keys, BUS_SLOT_BYTES);
-        break;
-    case BUS_EFFECT_ANSWER:
-        if (cluster->step_promise != 0) cluster->pending_promise = cluster->step_promise;
-        answers_note(cluster, effect);
-        break;
-    case BUS_EFFECT_PAUSE_WRITES:
-        pending->until_mono_ms = effect->until_mono_ms;
-        break;
-    case BUS_EFFECT_DROP_CHANNELS:
-        pending->slots = mem_alloc(BUS_SLOT_BYTES);
-        memcpy(pending->slots, cluster->effects.dropped_channels, BUS_SLOT_BYTES);
-        break;
-    case BUS_EFFECT_MET:
-        snprintf(pending->ip, sizeof(pending->ip), "%s", effect->ip);
-        pending->port = effect->port;
-        pending->result = effect->result;
-        break;
-    default:
-        break;
-    }
-    if (cluster->pending_last == NULL) {
-        cluster->pending_first = pending;
-    } else {
-        cluster->pending_last->next = pending;
-    }
-    cluster->pending_last = pending;
-}
-
-static void note_changed_slots(struct cluster *cluster) {
-    for (unsigned i = 0; i < BUS_SLOT_BYTES; i++)
-        cluster->changed_slots[i] |= cluster->effects.routes[i];
-    cluster->has_changed_slots = true;
-}
-
-static void take_effect(struct cluster *cluster, const struct bus_effect *effect) {
-    switch (effect->type) {
-    case BUS_EFFECT_PERSIST:
-        promises_note(cluster, effect->must_fsync);
-        break;
-    case BUS_EFFECT_SEND:
-    case BUS_EFFECT_CONNECT:
-    case BUS_EFFECT_CLOSE:
-        queue_outgoing(cluster, effect);
-        break;
-    case BUS_EFFECT_WRITE_LOG:
-        async_file_write(cluster->log_file, effect->log_bytes, effect->replaces_log,
-                         cluster->last_promise);
-        break;
-    case BUS_EFFECT_ASK_ACKS:
-        break;
-    case BUS_EFFECT_LOOK_UP:
-        names_look_up(cluster, effect);
-        break;
-    case BUS_EFFECT_NOTE:
-        sharing_take_note(cluster->sharing, effect);
-        break;
-    case BUS_EFFECT_ROUTES:
-        note_changed_slots(cluster);
-        break;
-    case BUS_EFFECT_NODE_CHANGED:
-        cluster->has_changed_nodes = true;
-        break;
-    case BUS_EFFECT_LOG:
-        log_write(effect->level, "%s", effect->text);
-        break;
-    case BUS_EFFECT_DELIVER:
-        pubsub_publish(cluster->made_of.modules->pubsub, effect->channel, effect->message,
-                       effect->is_shard);
-        break;
-    default:
-        queue_pending(cluster, effect);
-        break;
-    }
-}
-
-static void take_effects(struct cluster *cluster) {
-    for (size_t i = 0; i < cluster->effects.count; i++)
-        take_effect(cluster, &cluster->effects.list[i]);
-}
-
-static struct bus_facts tell_facts(struct cluster *cluster) {
-    struct replication_facts from;
-    // First, so that the link is of this change of primary or of a later one.
-    uint64_t follow_number = atomic_load(&cluster->follow_number);
-    replication_facts_read(cluster->made_of.modules->replication, &from);
-    struct bus_facts facts = {
-        .repl_offset = from.offset,
-        .replicates = from.replicates,
-        .follow_number = follow_number,
-        .primary_link = from.primary_link_up  ? BUS_PRIMARY_LINKED
-                        : from.primary_was_up ? BUS_PRIMARY_LOST
-                                              : BUS_PRIMARY_NEVER_LINKED,
-        .stream_number = from.stream_number,
-        .has_heard_primary = from.primary_heard_mono_ms != 0,
-        .primary_heard_mono_ms = from.primary_heard_mono_ms,
-        .data_are_incomplete = from.data_are_incomplete,
-        .awaits_proof_mono_ms = from.awaits_proof_mono_ms,
-        .stopping_mono_ms = cluster->stopping_ms,
-        .shares_state = sharing_needs_log(cluster->sharing),
-    };
-    cluster_confirmation_fill_facts(cluster->confirmation, &facts);
-    bus_set_facts(cluster->bus, &facts);
-    return facts;
-}
-
-/* A rolling restart stops the primary as soon as its replica is ready. So a replica is ready only when
- * it can take over. */
-static bool awaits_sync(const struct bus *bus, const struct bus_facts *facts) {
-    struct bus_node_view me;
-    struct bus_member_view member;
-    if (bus_epochs_view(bus).is_primary) return false;
-    if (!facts->replicates) return true;
-    if (!facts->confirms_all || !bus_is_bound(bus) || bus_config_view(bus)->replica_no_failover)
-        return false;
-    bus_node_view_at(bus, 0, &me);
-    return !bus_member_view(bus, &me.id, &member) || strcmp(member.standing, "in-sync") != 0;
-}
-
-/* Such a node serves no key and can have no replica. Tools give it the cluster's functions before
- * they let it join. */
-static bool is_unjoined(const struct bus *bus) {
-    struct bus_node_view me;
-    if (bus_node_count(bus) > 1) return false;
-    bus_node_view_at(bus, 0, &me);
-    return me.slot_count == 0;
-}
-
-static void set_awaits_successor(struct cluster *cluster, bool awaits) {
-    atomic_store(&cluster->awaits_successor, awaits);
-    replication_refuse_replicas(cluster->made_of.modules->replication, awaits);
-}
-
-enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *input) {
-    replication_begin_decision(cluster->made_of.modules->replication);
-    const struct bus_facts facts = tell_facts(cluster);
-    // The link to the primary may have ended since the last step.
-    if (input->type == BUS_INPUT_COMMAND) cluster->copy = bus_copy_view(cluster->bus);
-    cluster->step_promise = 0;
-    cluster->effects.wants_debug = log_is_enabled(LOG_LEVEL_VERBOSE);
-    enum bus_result result =
-        bus_step(cluster->bus, input, cluster_now(), &cluster->rng, &cluster->effects);
-    replication_end_decision(cluster->made_of.modules->replication,
-                             bus_epochs_view(cluster->bus).is_primary);
-    cluster_confirmation_publish(cluster->confirmation);
-    if (bus_is_taking_over(cluster->bus)) atomic_store(&cluster->is_taking_over, true);
-    if (input->type != BUS_INPUT_PUBLISH)
-        cluster->will_await_sync = awaits_sync(cluster->bus, &facts);
-    take_effects(cluster);
-    cluster->copy = bus_copy_view(cluster->bus);
-    replication_note_copy(cluster->made_of.modules->replication, cluster->copy.has_left_shard,
-                          cluster->copy.has_other_copy);
-    sharing_note_step(cluster->sharing);
-    replication_prove_primary(cluster->made_of.modules->replication,
-                              bus_primary_proven_mono_ms(cluster->bus),
-                              bus_primary_is_gone(cluster->bus));
-    // A refusal begins at once. It ends when the new role is applied.
-    if (bus_awaits_successor(cluster->bus)) set_awaits_successor(cluster, true);
-    replication_waive_acks(cluster->made_of.modules->replication, is_unjoined(cluster->bus));
-    return result;
-}
-
-static void flush_posted(void *arg) {
-    links_flush(arg);
-}
-
-void cluster_renew_certainty(struct cluster *cluster) {
-    atomic_store(&cluster->awaits_sync, cluster->will_await_sync);
-    set_awaits_successor(cluster, bus_awaits_successor(cluster->bus));
-    atomic_store(&cluster->certain_until_ms, bus_certain_until_mono_ms(cluster->bus));
-    if (!atomic_load(&cluster->is_taking_over) || bus_is_taking_over(cluster->bus)) return;
-    atomic_store(&cluster->is_taking_over, false);
-    session_host_retry_paused(cluster->made_of.modules->host);
-}
-
-/* On the bus's thread. */
-static void plan_early_tick(struct cluster *cluster, uint64_t due_ms) {
-    if (due_ms == 0) return;
-    uint64_t now_ms = clock_monotonic_ms();
-    loop_timer_start(cluster->early_timer, due_ms > now_ms ? due_ms - now_ms : 1, 0);
-}
-
-void cluster_after_steps(struct cluster *cluster, bool is_bus_thread) {
-    cluster_lock(cluster);
-    uint64_t due_ms = bus_due_mono_ms(cluster->bus);
-    bool has_more = !cluster_is_applied(cluster) || sharing_is_due(cluster->sharing);
-    if (!has_more && !cluster->is_apply_posted) cluster_renew_certainty(cluster);
-    bool must_apply = has_more && !cluster->is_apply_posted;
-    bool must_flush = !is_bus_thread && links_can_flush(cluster) && !cluster->is_flush_posted;
-    if (must_apply) cluster->is_apply_posted = true;
-    if (must_flush) cluster->is_flush_posted = true;
-    cluster_unlock(cluster);
-    if (must_apply) loop_post(cluster->made_of.node_loop, cluster_apply_posted, cluster);
-    if (must_flush) loop_post(cluster->loop, flush_posted, cluster);
-    if (!is_bus_thread) return;
-    plan_early_tick(cluster, due_ms);
-    links_flush(cluster);
-}
-
-void cluster_publish(struct cluster *cluster, struct bytes channel, struct bytes message,
-                     bool is_shard) {
-    const struct bus_input input = {
-        .type = BUS_INPUT_PUBLISH, .channel = channel, .message = message, .is_shard = is_shard};
-    cluster_lock(cluster);
-    cluster_step(cluster, &input);
-    cluster_unlock(cluster);
-    cluster_after_steps(cluster, false);
-}
+enum { PORT_MAX = 65535 };
 
 static void on_tick(void *arg) {
     struct cluster *cluster = arg;
@@ -346,133 +79,6 @@ static void open_log_file(struct cluster *cluster, struct buffer *out) {
     char path[1024];
     snprintf(path, sizeof(path), "%.990s.raft", cluster->options->config_file);
     cluster->log_file = async_file_open(path, &events, out);
-}
-
-/* -- commands -- */
-
-/* On the node's loop, which runs this when nobody has everything parked any more. */
-static void end_transaction(void *arg) {
-    struct cluster *cluster = arg;
-    cluster_lock(cluster);
-    cluster->is_in_transaction = false;
-    pthread_cond_signal(&cluster->transaction_over);
-    cluster_unlock(cluster);
-}
-
-/* `--cluster fix` takes a slot and then a new epoch in one EXEC. A claim of the slot's old owner in
- * between would win, and the slot's keys would be lost. A bound node hears no such claims. The lock
- * is held. */
-static void begin_transaction(struct cluster *cluster) {
-    if (cluster->is_in_transaction || bus_is_bound(cluster->bus)) return;
-    cluster->is_in_transaction = true;
-    loop_post(cluster->made_of.node_loop, end_transaction, cluster);
-}
-
-void cluster_lock_for_bus(struct cluster *cluster) {
-    cluster_lock(cluster);
-    if (UNLIKELY(cluster->outgoing_count > OUTGOING_MAX)) { // The disk hangs, or nearly so.
-        cluster_unlock(cluster);
-        promises_wait(cluster);
-        cluster_lock(cluster);
-    }
-    if (LIKELY(!cluster->is_in_transaction)) return;
-    // A limit, because heartbeats must be sent meanwhile.
-    uint64_t end_us = clock_monotonic_us() + (uint64_t)TRANSACTION_MAX_S * 1000000;
-    while (cluster->is_in_transaction &&
-           thread_wait_until(&cluster->transaction_over, &cluster->lock, end_us))
-        continue;
-}
-
-/* If a slot of the primary's stream can't be set here, the data does not differ: the bus will send
- * the slot's state. */
-static void excuse(struct command_context *context, const char *error) {
-    if (error[0] != '\0') // BUS_PENDING has no text.
-        log_warning("The primary's CLUSTER SETSLOT can't be carried out here: %s", error);
-    reply_ok(context->reply);
-}
-
-/* Returns the state that must be durable before the command of the last step is answered; 0: none.
- *
- * A reshard sends several SETSLOT for each slot, so these do not wait for their own state:
- *
- *   - SETSLOT NODE about another node: the owner announces the slot itself.
- *   - MIGRATING and IMPORTING: MIGRATE waits for the mark where deletions are durable (migrate.c).
- *   - SETSLOT NODE that completes an import: it waits for the IMPORTING mark. A node that loses the
- *     claim in a power cut still has the mark, and takes the slot again because the source has
- *     given it up.
- *
- * The lock is held. */
-static uint64_t promise_of(struct cluster *cluster, const struct bus_command *command,
-                           bool had_mark) {
-    uint64_t promise = cluster->step_promise;
-    struct bus_slot_view slot;
-    switch (command->type) {
-    case BUS_COMMAND_SETSLOT_MIGRATING:
-    case BUS_COMMAND_SETSLOT_IMPORTING:
-        if (promise != 0) atomic_store(&cluster->mark_promise, promise);
-        return 0;
-    case BUS_COMMAND_SETSLOT_NODE:
-        bus_slot_view(cluster->bus, command->slot, &slot);
-        if (!slot.is_mine) return 0;
-        return had_mark ? atomic_load(&cluster->mark_promise) : promise;
-    default:
-        return promise;
-    }
-}
-
-/* The last step has returned BUS_PENDING. False: the client is blocked; else `out` is the answer.
- * The lock is held. */
-static bool await_answer(struct command_context *context, const struct bus_command *command,
-                         struct bus_answer *out) {
-    struct cluster *cluster = context_modules(context)->cluster;
-    if (promises_can_sleep(context)) {
-        answers_block_client(cluster, context->session);
-        return false;
-    }
-    if (command->from_primary_link) return true; // Nobody reads the reply.
-    buffer_deinit(&out->text);
-    answers_wait(cluster, out);
-    return true;
-}
-
-bool cluster_run_command(struct command_context *context, const struct bus_command *command) {
-    ASSERT_PARKED();
-    struct cluster *cluster = context_modules(context)->cluster;
-    struct bus_input input = {.type = BUS_INPUT_COMMAND, .command = *command};
-    cluster_apply(cluster, context->worker); // Earlier decisions are applied first.
-    cluster_lock(cluster);
-    if (context->in_transaction) begin_transaction(cluster);
-    struct bus_slot_view slot;
-    bus_slot_view(cluster->bus, command->slot, &slot);
-    enum bus_result result = cluster_step(cluster, &input);
-    uint64_t promise = promise_of(cluster, command, slot.has_import_mark);
-    struct bus_answer answer;
-    answer_init(&answer, result, &cluster->effects.result_args);
-    bool is_meeting = command->type == BUS_COMMAND_MEET && result == BUS_OK;
-    bool is_answered_later =
-        is_meeting ? meetings_await(context, command)
-                   : result == BUS_PENDING && !await_answer(context, command, &answer);
-    cluster_unlock(cluster);
-    if (is_meeting) loop_post(cluster->loop, on_tick, cluster); // Connects at once.
-    cluster_apply(cluster, context->worker);
-    cluster_after_steps(cluster, false);
-    const char *words = answer_text(&answer);
-    bool is_done = answer_is_success(&answer);
-    int save_error =
-        command->type == BUS_COMMAND_SAVECONFIG ? nodes_file_save(cluster->nodes_file) : 0;
-    if (save_error != 0) {
-        is_done = false;
-        reply_error_format(context->reply, "ERR error saving the cluster node config: %s",
-                           strerror(save_error));
-    } else if (is_done) {
-        if (!command->only_checks && !is_answered_later) promises_answer(context, promise, words);
-    } else if (command->from_primary_link) {
-        excuse(context, words);
-    } else if (!is_answered_later) {
-        reply_error(context->reply, words);
-    }
-    buffer_deinit(&answer.text);
-    return is_done;
 }
 
 /* -- configuration -- */
@@ -547,6 +153,20 @@ void cluster_apply_options(struct cluster *cluster) {
 
 /* -- life -- */
 
+static void flush_links(void *cluster) {
+    links_flush(cluster);
+}
+
+static const struct cluster_drivers drivers = {
+    .tick = on_tick,
+    .flush = flush_links,
+    .apply = cluster_apply_posted,
+    .admit_message = links_admit_message,
+    .look_up = names_look_up,
+    .fill_facts = cluster_confirmation_fill_facts,
+    .publish = cluster_confirmation_publish,
+};
+
 static uint64_t host_slot_keys(void *context, uint16_t slot) {
     const struct cluster *cluster = context;
     // These keys are a copy, or will be in a moment.
@@ -594,7 +214,7 @@ static bool make_bus(struct cluster *cluster, struct bytes text, char *error, si
     links_note_secrets(cluster);
     enum status status =
         bus_create(&options, cluster_now(), &cluster->rng, &cluster->effects, &cluster->bus);
-    if (status == STATUS_OK) take_effects(cluster);
+    if (status == STATUS_OK) cluster_take_effects(cluster);
     cluster_unlock(cluster);
     buffer_deinit(&log_bytes);
     if (status == STATUS_OK) return true;
@@ -615,6 +235,7 @@ struct cluster *cluster_create(const struct cluster_create_options *options, cha
     struct cluster *cluster = mem_alloc_zero(sizeof(*cluster));
     struct buffer text = {0};
     cluster->made_of = *options;
+    cluster->drivers = &drivers;
     cluster->options = options->options;
     pthread_mutex_init(&cluster->lock, NULL);
     pthread_cond_init(&cluster->transaction_over, NULL);
@@ -726,32 +347,13 @@ void cluster_stop(struct cluster *cluster) {
     links_deinit(cluster); // The other nodes see at once that this one has ended.
     cluster->is_started = false;
     cluster_lock(cluster);
-    tell_facts(cluster);
+    cluster_tell_facts(cluster);
     promises_note(cluster, false);
     cluster_unlock(cluster);
     int error = nodes_file_save(cluster->nodes_file);
     if (error != 0)
         log_warning("Can't save the cluster configuration file at the end: %s", strerror(error));
     departed_tidy(cluster); // The last dump is there by now.
-}
-
-bool cluster_is_serving(const struct cluster *cluster) {
-    return cluster_is_ok_at(cluster, clock_monotonic_ms()) &&
-           !atomic_load(&cluster->awaits_successor);
-}
-
-bool cluster_has_slot(struct databases *databases, uint16_t slot) {
-    const struct route *route = databases_slot(databases, slot)->route;
-    return route != NULL && route->owner != NULL &&
-           (route->owner->is_me || route->owner->is_my_primary);
-}
-
-bool cluster_is_voting(struct cluster *cluster) {
-    struct bus_node_view me;
-    cluster_lock(cluster);
-    bus_node_view_at(cluster->bus, 0, &me);
-    cluster_unlock(cluster);
-    return !me.has_primary && me.slot_count > 0;
 }
 
 static void free_queues(struct cluster *cluster) {

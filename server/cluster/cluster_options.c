@@ -4,7 +4,7 @@
 #include "clusterbus/bus.h"
 #include "server/base/compiler.h"
 #include "server/cluster/cluster.h"
-#include "server/cluster/link_auth.h"
+#include "server/cluster/io/link_auth.h"
 
 static bool check_config_file(const char *value, struct buffer *error) {
     if (value[0] != '\0') return true;

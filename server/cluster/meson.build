@@ -1,34 +1,46 @@
 cluster_lib = static_library(
-  'cluster', 'answers.c', 'applied_view.c', 'apply.c', 'cluster.c', 'cluster_cursor.c', 'cluster_metrics.c', 'cluster_module.c', 'cluster_options.c', 'cluster_rows.c', 'conf_edits.c', 'confirmation.c', 'departed.c', 'latest_states.c', 'links.c', 'log_metrics.c', 'meetings.c', 'moved_keys.c', 'names.c', 'node_client.c', 'nodes_file.c', 'promises.c', 'read_commands.c', 'redirect.c', 'scan_command.c', 'owners.c', 'slot_stats.c', 'stalls.c', 'write_commands.c', 'link_auth.c', 'sharing_host.c', 'stopping.c',
+  'cluster',
+  'answers.c', 'cluster.c', 'cluster_options.c', 'confirmation.c', 'meetings.c', 'node.c', 'run_command.c', 'sharing_host.c',
+  'step.c', 'stopping.c',
+
+  'io/link_auth.c', 'io/links.c', 'io/names.c', 'io/node_client.c', 'io/stalls.c',
+
+  'files/conf_edits.c', 'files/departed.c', 'files/latest_states.c', 'files/moved_keys.c', 'files/nodes_file.c',
+  'files/promises.c',
+
+  'routing/applied_view.c', 'routing/apply.c', 'routing/cluster_cursor.c', 'routing/owners.c', 'routing/redirect.c',
+
+  'commands/cluster_metrics.c', 'commands/cluster_module.c', 'commands/cluster_rows.c', 'commands/log_metrics.c',
+  'commands/read_commands.c', 'commands/scan_command.c', 'commands/slot_stats.c', 'commands/write_commands.c',
   dependencies: [acl_dep, script_dep, crypto_dep, clusterbus_dep, dispatch_dep, config_dep, generic_dep, net_dep, pubsub_dep, rdb_dep, replication_dep, sharing_dep, upkeep_dep])
 cluster_dep = declare_dependency(
   link_with: cluster_lib,
   dependencies: [clusterbus_dep, dispatch_dep, config_dep, generic_dep, net_dep, pubsub_dep, replication_dep, upkeep_dep])
 
 if get_option('fuzzers')
-  executable('link_auth_fuzz', 'link_auth_fuzz.c', 'link_auth.c', dependencies: [base_dep, crypto_dep],
+  executable('link_auth_fuzz', 'io/link_auth_fuzz.c', 'io/link_auth.c', dependencies: [base_dep, crypto_dep],
              c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
 endif
 
 if criterion_dep.found()
-  link_auth_test = executable('link_auth_test', 'link_auth_test.c', 'link_auth.c',
+  link_auth_test = executable('link_auth_test', 'io/link_auth_test.c', 'io/link_auth.c',
                               dependencies: [base_dep, crypto_dep, criterion_dep])
   test('link_auth', link_auth_test, suite: ['unit', 'cluster'])
-  moved_keys_test = executable('moved_keys_test', 'moved_keys_test.c', 'moved_keys.c',
+  moved_keys_test = executable('moved_keys_test', 'files/moved_keys_test.c', 'files/moved_keys.c',
                                dependencies: [dispatch_dep, criterion_dep])
   test('moved_keys', moved_keys_test, suite: ['unit', 'cluster'])
-  latest_states_test = executable('latest_states_test', 'latest_states_test.c', 'conf_edits.c', 'latest_states.c',
+  latest_states_test = executable('latest_states_test', 'files/latest_states_test.c', 'files/conf_edits.c', 'files/latest_states.c',
                                   dependencies: [base_dep, criterion_dep])
   test('latest_states', latest_states_test, suite: ['unit', 'cluster'])
-  conf_edits_test = executable('conf_edits_test', 'conf_edits_test.c', 'conf_edits.c',
+  conf_edits_test = executable('conf_edits_test', 'files/conf_edits_test.c', 'files/conf_edits.c',
                                dependencies: [base_dep, criterion_dep])
   test('conf_edits', conf_edits_test, suite: ['unit', 'cluster'])
-  nodes_file_test = executable('nodes_file_test', 'nodes_file_test.c', 'conf_edits.c', 'latest_states.c',
-                             'nodes_file.c',
+  nodes_file_test = executable('nodes_file_test', 'files/nodes_file_test.c', 'files/conf_edits.c', 'files/latest_states.c',
+                             'files/nodes_file.c',
                                dependencies: [base_dep, criterion_dep])
   test('nodes_file', nodes_file_test, suite: ['unit', 'cluster'])
   cluster_cursor_test = executable(
-    'cluster_cursor_test', 'cluster_cursor_test.c', 'cluster_cursor.c',
+    'cluster_cursor_test', 'routing/cluster_cursor_test.c', 'routing/cluster_cursor.c',
     dependencies: [dispatch_dep, scan_cursor_dep, criterion_dep])
   test('cluster_cursor', cluster_cursor_test, suite: ['unit', 'cluster'])
 endif

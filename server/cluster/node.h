@@ -7,11 +7,11 @@
 #include "clusterbus/bus.h"
 #include "clusterbus/nodes_conf.h"
 #include "server/base/async_file.h"
-#include "server/cluster/applied_view.h"
 #include "server/cluster/cluster.h"
-#include "server/cluster/link_auth.h"
-#include "server/cluster/moved_keys.h"
-#include "server/cluster/nodes_file.h"
+#include "server/cluster/files/moved_keys.h"
+#include "server/cluster/files/nodes_file.h"
+#include "server/cluster/io/link_auth.h"
+#include "server/cluster/routing/applied_view.h"
 #include "server/keyspace/keyspace.h"
 #include "server/net/io/link.h"
 
@@ -93,6 +93,19 @@ struct stall_watch {
     bool awaits_disk; /* The append-only file had writes beyond the gate. */
 };
 
+/* The parts that give the bus its inputs also take its effects. cluster.c hands them down. */
+struct cluster_confirmation;
+struct cluster_drivers {
+    void (*tick)(void *cluster);  /* On the bus's loop, */
+    void (*flush)(void *cluster); /* as this one. */
+    void (*apply)(void *cluster); /* On the node's loop. */
+    /* In a step. */
+    bool (*admit_message)(struct cluster *cluster, uint64_t link, size_t len);
+    void (*look_up)(struct cluster *cluster, const struct bus_effect *effect);
+    void (*fill_facts)(struct cluster_confirmation *confirmation, struct bus_facts *facts);
+    void (*publish)(struct cluster_confirmation *confirmation);
+};
+
 /* What the node asks of server/migration, which lies above it. Set before the node starts. */
 struct slot_moves;
 struct migration_hooks {
@@ -121,6 +134,7 @@ struct cluster {
     struct bus_position logged; /* At the end of the loaded file. */
     bool is_new_node;           /* It has started without a nodes.conf. */
     const struct cluster_options *options;
+    const struct cluster_drivers *drivers;
 
     pthread_mutex_t lock; /* Protects all of the bus, down to `stats`. A leaf. */
     struct bus *bus;
@@ -204,7 +218,7 @@ static inline bool cluster_is_ok_at(const struct cluster *cluster, uint64_t mono
     return monotonic_ms <= atomic_load(&cluster->certain_until_ms) && atomic_load(&cluster->is_ok);
 }
 
-/* -- cluster.c -- */
+/* -- node.c, step.c, run_command.c -- */
 
 /* The lock keeps the bus still. Replies show the applied view instead (applied_view.h). */
 void cluster_lock(struct cluster *cluster);
@@ -212,6 +226,11 @@ void cluster_unlock(struct cluster *cluster);
 
 /* One step; the lock is held. Persists, queues the rest. */
 enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *input);
+/* Its first and its last part. */
+struct bus_facts cluster_tell_facts(struct cluster *cluster);
+void cluster_take_effects(struct cluster *cluster);
+void cluster_set_awaits_successor(struct cluster *cluster, bool awaits);
+bool cluster_may_send(const struct cluster *cluster, const struct outgoing *outgoing);
 /* Publishes until when workers may rely on the last step (bus_certain_until_mono_ms) and what this
  * node waits for, and releases the commands that waited for a promotion. The lock is held, and no
  * effect waits to be applied. */
@@ -252,7 +271,6 @@ void routes_deinit(struct cluster *cluster);
 bool links_listen(struct cluster *cluster, char *error, size_t cap);
 /* Carries out the queued effects, up to the first that has to wait for the disk. */
 void links_flush(struct cluster *cluster);
-bool links_can_flush(const struct cluster *cluster); /* There is something. The lock is held. */
 void links_check_limits(struct cluster *cluster);
 /* Notes the secrets of the options. Links that rely on others deliver nothing more, and are closed.
  * Any thread; the lock is held. */
@@ -310,6 +328,16 @@ static inline bool answer_is_success(const struct bus_answer *answer) {
  * called if the server ends first. */
 typedef void answer_fn(struct cluster *cluster, uint64_t owner, const struct bus_answer *answer);
 
+struct awaited_answer {
+    struct awaited_answer *next;
+    uint64_t ticket;
+    answer_fn *fn; /* NULL: a thread waits in answers_wait. */
+    uint64_t owner;
+    struct slot_set *arriving; /* Slots whose clients wait for it, or NULL. */
+    bool has_come;
+    struct bus_answer answer;
+};
+
 /* Three ways to get the answer after a step has returned BUS_PENDING. The lock is held since that
  * step. */
 void answers_await(struct cluster *cluster, answer_fn *fn, uint64_t owner);
@@ -317,8 +345,6 @@ void answers_block_client(struct cluster *cluster, struct session *session);
 /* Waits here, without the lock meanwhile. Everything is parked; the caller applies the effects. */
 void answers_wait(struct cluster *cluster, struct bus_answer *out);
 
-/* For BUS_EFFECT_ANSWER. The lock is held. */
-void answers_note(struct cluster *cluster, const struct bus_effect *effect);
 /* Removes those that have come, to be given after the effects so far. The lock is held. */
 struct awaited_answer *answers_take(struct cluster *cluster);
 void answers_give(struct cluster *cluster, struct awaited_answer *taken);
@@ -368,12 +394,6 @@ bool route_send_to(const struct cluster *cluster, struct command_context *contex
                    uint16_t slot, const struct route_node *node);
 /* Answers that the command can't run here now, and may later. Returns true. */
 bool route_refuse(struct command_context *context, const char *text);
-
-/* -- scan_command.c -- */
-
-/* Whether the scan with this CLUSTERSCAN cursor has already visited the old owner of a moving
- * slot. */
-bool cluster_scan_goes_on_elsewhere(struct bytes cursor);
 
 /* -- commands -- */
 

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "server/base/rng.h"
-#include "server/cluster/owners.h"
+#include "server/cluster/routing/owners.h"
 #include "server/forward/forward.h"
 #include "server/forward/mux.h"
 #include "server/forward/policy.h"

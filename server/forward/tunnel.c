@@ -11,7 +11,7 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/log.h"
-#include "server/cluster/node_client.h"
+#include "server/cluster/io/node_client.h"
 #include "server/forward/forward_internal.h"
 #include "server/replication/replication.h"
 #include "server/waiting/session_host.h"

@@ -9,7 +9,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/cluster/confirmation.h"
-#include "server/cluster/node_client.h"
+#include "server/cluster/io/node_client.h"
 #include "server/dispatch/execution/own_commands.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/migration/migration_internal.h"

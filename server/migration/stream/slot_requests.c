@@ -5,7 +5,7 @@
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
-#include "server/cluster/node_client.h"
+#include "server/cluster/io/node_client.h"
 #include "server/migration/migration_internal.h"
 
 enum {

@@ -1,4 +1,4 @@
-#include "server/cluster/conf_edits.h"
+#include "server/cluster/files/conf_edits.h"
 
 #include "clusterbus/core/conf_words.h"
 #include "server/base/compiler.h"

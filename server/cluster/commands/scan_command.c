@@ -5,9 +5,9 @@
  * another node. So each slot is scanned where its keys are. A slot that is being moved is scanned
  * alone.
  */
-#include "server/cluster/cluster_cursor.h"
 #include "server/cluster/node.h"
-#include "server/cluster/owners.h"
+#include "server/cluster/routing/cluster_cursor.h"
+#include "server/cluster/routing/owners.h"
 #include "server/types/generic/key_walk.h"
 
 struct scan {
@@ -267,9 +267,4 @@ void cluster_scan_forwarded(struct command_context *context) {
     } else if (!is_sent_away(context, &cursor)) {
         run_scan(context, &scan, &cursor, last);
     }
-}
-
-bool cluster_scan_goes_on_elsewhere(struct bytes text) {
-    struct cluster_cursor cursor;
-    return cluster_cursor_parse(text, &cursor) && cursor.maker % 2 == 1;
 }

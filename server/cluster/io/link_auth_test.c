@@ -1,6 +1,6 @@
 #include <criterion/criterion.h>
 
-#include "server/cluster/link_auth.h"
+#include "server/cluster/io/link_auth.h"
 
 #define OLD "the old secret of the cluster"
 #define NEW "the new secret of the cluster"

@@ -2,7 +2,7 @@
 
 #include "server/cluster/answers.h"
 #include "server/cluster/cluster.h"
-#include "server/cluster/log_metrics.h"
+#include "server/cluster/commands/log_metrics.h"
 #include "server/cluster/node.h"
 #include "server/cluster/sharing_host.h"
 #include "server/dispatch/dispatch.h"

@@ -1,4 +1,4 @@
-#include "server/cluster/owners.h"
+#include "server/cluster/routing/owners.h"
 
 #include <stdio.h>
 

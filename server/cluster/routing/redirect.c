@@ -8,6 +8,7 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/cluster/node.h"
+#include "server/cluster/routing/cluster_cursor.h"
 #include "server/dispatch/session/transaction.h"
 
 static bool is_ipv6(const struct session *session) {
@@ -106,6 +107,12 @@ static bool is_clusterscan(const struct command_context *context) {
     return strcmp(context->command->name, "clusterscan") == 0;
 }
 
+/* Whether the scan has already visited the old owner of a moving slot. */
+static bool scan_goes_on_elsewhere(struct bytes text) {
+    struct cluster_cursor cursor;
+    return cluster_cursor_parse(text, &cursor) && cursor.maker % 2 == 1;
+}
+
 /* Only a forwarded command may use several slots. All must be this node's and at rest, since a slot
  * that moves takes along only the commands on its own keys. */
 static bool refuse_slots(const struct cluster *cluster, struct command_context *context,
@@ -159,7 +166,7 @@ static inline bool is_sent_away(struct cluster *cluster, struct command_context 
             databases_is_hidden(context->databases, number))
             return route_refuse(context, MOVES_COPY_REMAINS);
         if (is_migrate) return false;
-        if (is_migrating && is_scan && cluster_scan_goes_on_elsewhere(context->argv[1]))
+        if (is_migrating && is_scan && scan_goes_on_elsewhere(context->argv[1]))
             return route_send_to(cluster, context, "ASK", number, route->migrating_to);
         if ((is_migrating || is_asking) && leaves_database(context))
             return route_refuse(context, "TRYAGAIN Multiple keys request during rehashing of slot");

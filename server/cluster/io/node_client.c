@@ -1,4 +1,4 @@
-#include "server/cluster/node_client.h"
+#include "server/cluster/io/node_client.h"
 
 #include <stdio.h>
 

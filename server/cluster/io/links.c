@@ -493,14 +493,6 @@ static void carry_out(struct cluster *cluster, const struct outgoing *effect) {
     }
 }
 
-static bool may_leave(const struct cluster *cluster, const struct outgoing *effect) {
-    return nodes_file_has(cluster->nodes_file, effect->promise);
-}
-
-bool links_can_flush(const struct cluster *cluster) {
-    return cluster->outgoing_first != NULL && may_leave(cluster, cluster->outgoing_first);
-}
-
 /* Takes the effects whose promises are durable. The first one that has to wait holds up all after
  * it, because the order of packets matters. */
 static struct outgoing *take_outgoing(struct cluster *cluster) {
@@ -508,7 +500,7 @@ static struct outgoing *take_outgoing(struct cluster *cluster) {
     cluster_lock(cluster);
     struct outgoing *first = cluster->outgoing_first;
     struct outgoing *next = first;
-    for (; next != NULL && may_leave(cluster, next); next = next->next) {
+    for (; next != NULL && cluster_may_send(cluster, next); next = next->next) {
         last = next;
         cluster->outgoing_count--;
     }

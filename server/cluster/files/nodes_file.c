@@ -1,4 +1,4 @@
-#include "server/cluster/nodes_file.h"
+#include "server/cluster/files/nodes_file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -17,8 +17,8 @@
 #include "server/base/mem.h"
 #include "server/base/text.h"
 #include "server/base/thread.h"
-#include "server/cluster/conf_edits.h"
-#include "server/cluster/latest_states.h"
+#include "server/cluster/files/conf_edits.h"
+#include "server/cluster/files/latest_states.h"
 
 enum {
     PATH_BYTES = 1024,

@@ -1,4 +1,4 @@
-#include "server/cluster/cluster_cursor.h"
+#include "server/cluster/routing/cluster_cursor.h"
 
 #include <string.h>
 

@@ -1,4 +1,4 @@
-#include "server/cluster/moved_keys.h"
+#include "server/cluster/files/moved_keys.h"
 
 #include <errno.h>
 #include <pthread.h>

@@ -1,4 +1,4 @@
-#include "server/cluster/link_auth.h"
+#include "server/cluster/io/link_auth.h"
 
 #include <string.h>
 

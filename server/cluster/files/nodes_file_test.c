@@ -15,7 +15,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/disk_fault.h"
-#include "server/cluster/nodes_file.h"
+#include "server/cluster/files/nodes_file.h"
 
 enum { WAIT_MS = 20000 };
 

@@ -1,7 +1,7 @@
 /* Which parts of nodes.conf an edit changes. */
 #include <criterion/criterion.h>
 
-#include "server/cluster/conf_edits.h"
+#include "server/cluster/files/conf_edits.h"
 
 #define OTHER " 10.0.0.2:2@12,host master - 0 0 2 connected 1\n"
 #define ME " 10.0.0.1:1@11 slave,myself b 0 0 0 connected\n"

@@ -1,4 +1,4 @@
-#include "server/cluster/latest_states.h"
+#include "server/cluster/files/latest_states.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -10,7 +10,7 @@
 #include "server/base/crc.h"
 #include "server/base/disk.h"
 #include "server/base/mem.h"
-#include "server/cluster/conf_edits.h"
+#include "server/cluster/files/conf_edits.h"
 
 enum { PLACE_COUNT = 4, PLACE_NONE = -1, PAGE_BYTES = 4096, MORE_BYTES = 8192 };
 

@@ -315,11 +315,6 @@ void cluster_apply_as_node(struct cluster *cluster) {
     dispatch_lend(cluster->made_of.node_worker, apply_lent, cluster);
 }
 
-bool cluster_is_applied(const struct cluster *cluster) {
-    return cluster->pending_first == NULL && !cluster->has_changed_slots &&
-           !cluster->has_changed_nodes;
-}
-
 void cluster_apply_posted(void *arg) {
     struct cluster *cluster = arg;
     struct turn *turn = dispatch_worker_turn(cluster->made_of.node_worker);

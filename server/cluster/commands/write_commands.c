@@ -6,31 +6,6 @@
 #include "server/cluster/node.h"
 #include "server/dispatch/session/transaction.h"
 
-void cluster_answer(struct command_context *context, enum bus_result result,
-                    const struct bus_result_args *args) {
-    struct buffer text = {0};
-    bus_result_write(result, args, &text);
-    buffer_append_u8(&text, '\0');
-    reply_error(context->reply, (const char *)text.data);
-    buffer_deinit(&text);
-}
-
-bool cluster_is_enabled(struct command_context *context) {
-    if (context_modules(context)->cluster != NULL) return true;
-    cluster_answer(context, BUS_DISABLED, &(struct bus_result_args){0});
-    return false;
-}
-
-bool cluster_parse_slot(struct command_context *context, uint32_t argument, uint16_t *out) {
-    int64_t slot = 0;
-    if (number_parse_i64(context->argv[argument], &slot) && slot >= 0 && slot < BUS_SLOT_COUNT) {
-        *out = (uint16_t)slot;
-        return true;
-    }
-    cluster_answer(context, BUS_BAD_SLOT, &(struct bus_result_args){0});
-    return false;
-}
-
 static void run_plain(struct command_context *context, enum bus_command_type type) {
     if (!cluster_is_enabled(context)) return;
     cluster_run_command(context, &(struct bus_command){.type = type});

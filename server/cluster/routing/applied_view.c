@@ -1,4 +1,4 @@
-#include "server/cluster/applied_view.h"
+#include "server/cluster/routing/applied_view.h"
 
 #include <string.h>
 

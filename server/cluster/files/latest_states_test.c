@@ -8,7 +8,7 @@
 
 #include <criterion/criterion.h>
 
-#include "server/cluster/latest_states.h"
+#include "server/cluster/files/latest_states.h"
 
 enum { PLACE_COUNT = 4 };
 

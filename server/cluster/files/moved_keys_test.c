@@ -7,7 +7,7 @@
 
 #include <criterion/criterion.h>
 
-#include "server/cluster/moved_keys.h"
+#include "server/cluster/files/moved_keys.h"
 #include "server/keyspace/keyspace.h"
 
 struct fixture {

@@ -1,4 +1,4 @@
-#include "server/cluster/log_metrics.h"
+#include "server/cluster/commands/log_metrics.h"
 
 #include <string.h>
 

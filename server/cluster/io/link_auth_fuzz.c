@@ -2,7 +2,7 @@
  * secret sends, and none of it may pass.
  */
 #include "server/base/check.h"
-#include "server/cluster/link_auth.h"
+#include "server/cluster/io/link_auth.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

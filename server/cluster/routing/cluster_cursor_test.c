@@ -1,6 +1,6 @@
 #include <criterion/criterion.h>
 
-#include "server/cluster/cluster_cursor.h"
+#include "server/cluster/routing/cluster_cursor.h"
 #include "server/keyspace/keyspace.h"
 
 Test(cluster_cursor, is_routed_by_its_slot_and_comes_back_as_it_was) {

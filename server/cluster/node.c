@@ -1,0 +1,86 @@
+#include "server/cluster/node.h"
+
+#include "server/base/clock.h"
+#include "server/replication/replication.h"
+#include "server/sharing/sharing.h"
+#include "server/waiting/session_host.h"
+
+void cluster_lock(struct cluster *cluster) {
+    pthread_mutex_lock(&cluster->lock);
+}
+
+void cluster_unlock(struct cluster *cluster) {
+    pthread_mutex_unlock(&cluster->lock);
+}
+
+struct bus_now cluster_now(void) {
+    return (struct bus_now){clock_monotonic_ms(), clock_wall_ms()};
+}
+
+bool cluster_is_applied(const struct cluster *cluster) {
+    return cluster->pending_first == NULL && !cluster->has_changed_slots &&
+           !cluster->has_changed_nodes;
+}
+
+bool cluster_is_serving(const struct cluster *cluster) {
+    return cluster_is_ok_at(cluster, clock_monotonic_ms()) &&
+           !atomic_load(&cluster->awaits_successor);
+}
+
+bool cluster_has_slot(struct databases *databases, uint16_t slot) {
+    const struct route *route = databases_slot(databases, slot)->route;
+    return route != NULL && route->owner != NULL &&
+           (route->owner->is_me || route->owner->is_my_primary);
+}
+
+bool cluster_is_voting(struct cluster *cluster) {
+    struct bus_node_view me;
+    cluster_lock(cluster);
+    bus_node_view_at(cluster->bus, 0, &me);
+    cluster_unlock(cluster);
+    return !me.has_primary && me.slot_count > 0;
+}
+
+void cluster_set_awaits_successor(struct cluster *cluster, bool awaits) {
+    atomic_store(&cluster->awaits_successor, awaits);
+    replication_refuse_replicas(cluster->made_of.modules->replication, awaits);
+}
+
+void cluster_renew_certainty(struct cluster *cluster) {
+    atomic_store(&cluster->awaits_sync, cluster->will_await_sync);
+    cluster_set_awaits_successor(cluster, bus_awaits_successor(cluster->bus));
+    atomic_store(&cluster->certain_until_ms, bus_certain_until_mono_ms(cluster->bus));
+    if (!atomic_load(&cluster->is_taking_over) || bus_is_taking_over(cluster->bus)) return;
+    atomic_store(&cluster->is_taking_over, false);
+    session_host_retry_paused(cluster->made_of.modules->host);
+}
+
+bool cluster_may_send(const struct cluster *cluster, const struct outgoing *effect) {
+    return nodes_file_has(cluster->nodes_file, effect->promise);
+}
+
+/* On the bus's thread. */
+static void plan_early_tick(struct cluster *cluster, uint64_t due_ms) {
+    if (due_ms == 0) return;
+    uint64_t now_ms = clock_monotonic_ms();
+    loop_timer_start(cluster->early_timer, due_ms > now_ms ? due_ms - now_ms : 1, 0);
+}
+
+void cluster_after_steps(struct cluster *cluster, bool is_bus_thread) {
+    cluster_lock(cluster);
+    uint64_t due_ms = bus_due_mono_ms(cluster->bus);
+    bool has_more = !cluster_is_applied(cluster) || sharing_is_due(cluster->sharing);
+    if (!has_more && !cluster->is_apply_posted) cluster_renew_certainty(cluster);
+    bool must_apply = has_more && !cluster->is_apply_posted;
+    bool must_flush = !is_bus_thread && cluster->outgoing_first != NULL &&
+                      cluster_may_send(cluster, cluster->outgoing_first) &&
+                      !cluster->is_flush_posted;
+    if (must_apply) cluster->is_apply_posted = true;
+    if (must_flush) cluster->is_flush_posted = true;
+    cluster_unlock(cluster);
+    if (must_apply) loop_post(cluster->made_of.node_loop, cluster->drivers->apply, cluster);
+    if (must_flush) loop_post(cluster->loop, cluster->drivers->flush, cluster);
+    if (!is_bus_thread) return;
+    plan_early_tick(cluster, due_ms);
+    cluster->drivers->flush(cluster);
+}

@@ -1,0 +1,141 @@
+/* Runs a CLUSTER command on the bus, and replies. */
+#include <string.h>
+
+#include "server/base/log.h"
+#include "server/base/number.h"
+#include "server/cluster/node.h"
+
+void cluster_answer(struct command_context *context, enum bus_result result,
+                    const struct bus_result_args *args) {
+    struct buffer text = {0};
+    bus_result_write(result, args, &text);
+    buffer_append_u8(&text, '\0');
+    reply_error(context->reply, (const char *)text.data);
+    buffer_deinit(&text);
+}
+
+bool cluster_is_enabled(struct command_context *context) {
+    if (context_modules(context)->cluster != NULL) return true;
+    cluster_answer(context, BUS_DISABLED, &(struct bus_result_args){0});
+    return false;
+}
+
+bool cluster_parse_slot(struct command_context *context, uint32_t argument, uint16_t *out) {
+    int64_t slot = 0;
+    if (number_parse_i64(context->argv[argument], &slot) && slot >= 0 && slot < BUS_SLOT_COUNT) {
+        *out = (uint16_t)slot;
+        return true;
+    }
+    cluster_answer(context, BUS_BAD_SLOT, &(struct bus_result_args){0});
+    return false;
+}
+
+/* On the node's loop, which runs this when nobody has everything parked any more. */
+static void end_transaction(void *arg) {
+    struct cluster *cluster = arg;
+    cluster_lock(cluster);
+    cluster->is_in_transaction = false;
+    pthread_cond_signal(&cluster->transaction_over);
+    cluster_unlock(cluster);
+}
+
+/* `--cluster fix` takes a slot and then a new epoch in one EXEC. A claim of the slot's old owner in
+ * between would win, and the slot's keys would be lost. A bound node hears no such claims. The lock
+ * is held. */
+static void begin_transaction(struct cluster *cluster) {
+    if (cluster->is_in_transaction || bus_is_bound(cluster->bus)) return;
+    cluster->is_in_transaction = true;
+    loop_post(cluster->made_of.node_loop, end_transaction, cluster);
+}
+
+/* If a slot of the primary's stream can't be set here, the data does not differ: the bus will send
+ * the slot's state. */
+static void excuse(struct command_context *context, const char *error) {
+    if (error[0] != '\0') // BUS_PENDING has no text.
+        log_warning("The primary's CLUSTER SETSLOT can't be carried out here: %s", error);
+    reply_ok(context->reply);
+}
+
+/* Returns the state that must be durable before the command of the last step is answered; 0: none.
+ *
+ * A reshard sends several SETSLOT for each slot, so these do not wait for their own state:
+ *
+ *   - SETSLOT NODE about another node: the owner announces the slot itself.
+ *   - MIGRATING and IMPORTING: MIGRATE waits for the mark where deletions are durable (migrate.c).
+ *   - SETSLOT NODE that completes an import: it waits for the IMPORTING mark. A node that loses the
+ *     claim in a power cut still has the mark, and takes the slot again because the source has
+ *     given it up.
+ *
+ * The lock is held. */
+static uint64_t promise_of(struct cluster *cluster, const struct bus_command *command,
+                           bool had_mark) {
+    uint64_t promise = cluster->step_promise;
+    struct bus_slot_view slot;
+    switch (command->type) {
+    case BUS_COMMAND_SETSLOT_MIGRATING:
+    case BUS_COMMAND_SETSLOT_IMPORTING:
+        if (promise != 0) atomic_store(&cluster->mark_promise, promise);
+        return 0;
+    case BUS_COMMAND_SETSLOT_NODE:
+        bus_slot_view(cluster->bus, command->slot, &slot);
+        if (!slot.is_mine) return 0;
+        return had_mark ? atomic_load(&cluster->mark_promise) : promise;
+    default:
+        return promise;
+    }
+}
+
+/* The last step has returned BUS_PENDING. False: the client is blocked; else `out` is the answer.
+ * The lock is held. */
+static bool await_answer(struct command_context *context, const struct bus_command *command,
+                         struct bus_answer *out) {
+    struct cluster *cluster = context_modules(context)->cluster;
+    if (promises_can_sleep(context)) {
+        answers_block_client(cluster, context->session);
+        return false;
+    }
+    if (command->from_primary_link) return true; // Nobody reads the reply.
+    buffer_deinit(&out->text);
+    answers_wait(cluster, out);
+    return true;
+}
+
+bool cluster_run_command(struct command_context *context, const struct bus_command *command) {
+    ASSERT_PARKED();
+    struct cluster *cluster = context_modules(context)->cluster;
+    struct bus_input input = {.type = BUS_INPUT_COMMAND, .command = *command};
+    cluster_apply(cluster, context->worker); // Earlier decisions are applied first.
+    cluster_lock(cluster);
+    if (context->in_transaction) begin_transaction(cluster);
+    struct bus_slot_view slot;
+    bus_slot_view(cluster->bus, command->slot, &slot);
+    enum bus_result result = cluster_step(cluster, &input);
+    uint64_t promise = promise_of(cluster, command, slot.has_import_mark);
+    struct bus_answer answer;
+    answer_init(&answer, result, &cluster->effects.result_args);
+    bool is_meeting = command->type == BUS_COMMAND_MEET && result == BUS_OK;
+    bool is_answered_later =
+        is_meeting ? meetings_await(context, command)
+                   : result == BUS_PENDING && !await_answer(context, command, &answer);
+    cluster_unlock(cluster);
+    if (is_meeting) loop_post(cluster->loop, cluster->drivers->tick, cluster); // Connects at once.
+    cluster_apply(cluster, context->worker);
+    cluster_after_steps(cluster, false);
+    const char *words = answer_text(&answer);
+    bool is_done = answer_is_success(&answer);
+    int save_error =
+        command->type == BUS_COMMAND_SAVECONFIG ? nodes_file_save(cluster->nodes_file) : 0;
+    if (save_error != 0) {
+        is_done = false;
+        reply_error_format(context->reply, "ERR error saving the cluster node config: %s",
+                           strerror(save_error));
+    } else if (is_done) {
+        if (!command->only_checks && !is_answered_later) promises_answer(context, promise, words);
+    } else if (command->from_primary_link) {
+        excuse(context, words);
+    } else if (!is_answered_later) {
+        reply_error(context->reply, words);
+    }
+    buffer_deinit(&answer.text);
+    return is_done;
+}
