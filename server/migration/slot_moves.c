@@ -85,14 +85,17 @@ struct slot_facts moves_slot_facts(const void *host, unsigned slot) {
 
 void moves_lock(struct slot_moves *moves) {
     struct cluster *cluster = moves->cluster;
+    struct dispatcher *dispatcher = cluster->made_of.modules->dispatcher;
     cluster_lock(cluster);
     const struct migration_facts facts = {
         .now_ms = clock_monotonic_ms(),
         .bus = cluster->bus,
         .is_applied = cluster_is_applied(cluster),
-        .is_primary = cluster->is_primary,
+        // A new primary first applies the rest of its stream.
+        .is_primary =
+            cluster->is_primary && (dispatcher_admission(dispatcher) & ADMISSION_REPLICA) == 0,
         .is_serving = cluster_is_serving(cluster),
-        .writes_are_paused = dispatcher_writes_paused(cluster->made_of.modules->dispatcher),
+        .writes_are_paused = dispatcher_writes_paused(dispatcher),
     };
     migration_set_facts(&moves->core, &facts);
 }

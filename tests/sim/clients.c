@@ -138,7 +138,11 @@ static void use_key(struct sim *sim, uint32_t node, uint32_t key) {
         sim_hold_reply(sim, node, REPLY_READ, key);
     if (server->writes_are_paused || sim_happens(sim, 300)) return;
     const struct value *value = sim_value(sim, node, key);
+    /* Also by gossip, atomic moves lose nothing unless something fails. */
+    if (key < MIGRATED_KEY && !sim->had_faults && value->write < sim->keys[key].last_write)
+        sim_fail(sim, "node %u has lost a write to key %u without any fault", node, key);
     sim_set_value(sim, node, key, sim_new_write(sim, value->write));
+    sim->keys[key].last_write = value->write;
     if (sim->options.confirmation != SIM_CONFIRMS_SOME || sim_happens(sim, 500))
         sim_hold_reply(sim, node, REPLY_WRITE, key);
 }

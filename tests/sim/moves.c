@@ -388,6 +388,7 @@ static void run_idle(struct site at) {
 
 void sim_run_moves(struct sim *sim) {
     if (!sim->has_moving_keys) return;
+    sim->had_faults |= sim->has_faults;
     for (uint32_t node = 0; node < sim->options.node_count; node++) {
         for (uint32_t key = 0; key < MOVING_KEYS && sim_is_awake(sim, node); key++) {
             const struct site at = {sim, node, key};

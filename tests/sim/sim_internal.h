@@ -279,8 +279,9 @@ struct key {
      * nodes that have applied less than `era_index`. */
     uint32_t era;
     uint64_t era_index;
-    bool is_migrating; /* Key by key. */
-    bool is_exempt;    /* An exception has hit that move, so nothing holds until it ends. */
+    uint32_t last_write; /* Confirmed or not. */
+    bool is_migrating;   /* Key by key. */
+    bool is_exempt;      /* An exception has hit that move, so nothing holds until it ends. */
     bool has_owner;
     struct node_id owner;         /* In the latest view. */
     uint64_t written_ms, read_ms; /* When the last commands ran that were answered. */
@@ -363,6 +364,7 @@ struct sim {
     uint64_t partition_until_ms;
     /* Faults. */
     bool has_faults;
+    bool had_faults;
     uint32_t loss_permille, duplicate_permille, reorder_permille, torn_permille;
     uint32_t delay_max_ms, fsync_max_ms;
     bool is_confirming_off; /* The operator has switched it off for a while. */

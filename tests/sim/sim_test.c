@@ -129,6 +129,20 @@ static bool run_faults(struct job *job, struct sim **out_sim) {
     return heal(job, sim);
 }
 
+/* Slots are always on the move: first in peace, then among faults. Even seeds run without the log. */
+static bool run_moves(struct job *job, struct sim **out_sim) {
+    struct sim_options *options = draw_options(job, 3, 3);
+    options->foreign_count = job->seed % 2 == 0 ? options->node_count : 0;
+    struct sim *sim = *out_sim = sim_create(options);
+    if (!heal(job, sim)) return false;
+    sim_start_moves(sim);
+    if (!sim_run(sim, SECONDS(20))) return false;
+    sim_set_faults(sim, true);
+    if (!sim_run(sim, SECONDS(40))) return false;
+    sim_set_faults(sim, false);
+    return sim_end_moves(sim, MINUTES(3)) && heal(job, sim);
+}
+
 static void move_some_slots(struct sim *sim) {
     sim_move_slots(sim, 5);
 }
@@ -282,6 +296,7 @@ static const struct run {
     {"bootstrap", run_bootstrap, 20, false},
     {"neighbours", run_neighbours, 100, false},
     {"idle", run_idle, 0, false},
+    {"moves", run_moves, 11, false},
 };
 
 /* ---- Seeds ---- */

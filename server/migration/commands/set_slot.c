@@ -86,6 +86,13 @@ static bool would_take_back(struct slot_moves *moves, const struct bus_command *
 static const char *make_way(struct command_context *context, const struct bus_command *command) {
     struct slot_moves *moves = context_modules(context)->cluster->moves;
     uint16_t slot = command->slot;
+    if (command->from_primary_link) { // A primary of another kind removes no labels.
+        struct slot_set slots = {0};
+        slot_set_add(&slots, slot);
+        if (databases_label(context->databases, slot) != SLOT_LABEL_NONE)
+            labels_store(moves, SLOT_LABEL_NONE, &slots);
+        return NULL;
+    }
     if (would_take_back(moves, command)) return "TRYAGAIN This node is handing over other slots";
     if (context->session->kind != SESSION_NORMAL) return NULL;
     if (exports_have(moves, slot)) return "ERR Slot export in progress.";
@@ -96,7 +103,7 @@ static const char *make_way(struct command_context *context, const struct bus_co
 
 static void set_slot(struct command_context *context, struct bus_command *command,
                      int64_t timeout_ms) {
-    const char *refusal = command->from_primary_link ? NULL : make_way(context, command);
+    const char *refusal = make_way(context, command);
     if (refusal != NULL) {
         reply_error(context->reply, refusal);
         return;
@@ -111,6 +118,10 @@ static void set_slot(struct command_context *context, struct bus_command *comman
     // because its last slot has left, it no longer has a stream of its own, and the bus tells the
     // other nodes.
     context_propagate_to_replicas(context, context->argv, context->argc);
+    // The reply waits for no acknowledgement: an error would say that nothing has changed.
+    const struct ack_need needs = context->session->needs;
+    context_commit(context);
+    context->session->needs = needs;
     if (telling == TELL_ALONG) return;
     // The claim will wait for the IMPORTING mark, too: the disk writes it while the replicas are
     // being told.

@@ -2,6 +2,7 @@
 import concurrent.futures
 import contextlib
 import pathlib
+import re
 import time
 
 import pytest
@@ -38,6 +39,11 @@ def ask(node, *command):
         return client.call(*command)
 
 
+def saved_labels(node):
+    node.call('SAVE')
+    return re.findall(rb'dunlin-slots.([a-z]+ [\d-]+)', pathlib.Path(node.folder, 'dump.rdb').read_bytes(), re.S)
+
+
 def begin_import(stream):
     source_id = min(stream.call('CLUSTER', 'SLOTS'))[2][2]
     stream.call('CLUSTER', 'SYNCSLOTS', 'BEGIN', NAME, source_id, 0, 0)
@@ -49,7 +55,7 @@ def test_a_mark_that_commits_during_an_import_ends_it(lab, then):
     cluster = lab.cluster(3, int(then == 'failover'), {**OPTIONS, **WITH_LOG, **logged})
     source, target = cluster.owner_of(0), cluster.owner_of(16383)
     source.call('SET', KEY, 'data')
-    if then == 'dump':  # Emptied slots usually stay copies until there is a newer one.
+    if then == 'dump':
         target.call('SAVE')
     with target.connect() as stream:
         with pending(cluster, target, 'CLUSTER', 'SETSLOT', 0, 'IMPORTING', source.id):
@@ -95,31 +101,36 @@ def test_an_import_does_not_write_to_a_slot_that_the_target_has_been_given(lab):
 
 
 def test_a_slot_is_no_copy_on_the_disk_when_its_keys_may_come_back(lab):
-    cluster = lab.cluster(3, 0, {'cluster-metadata-log': 'no'})
+    cluster = lab.cluster(3, 0, {'cluster-metadata-log': 'no', 'appendonly': 'yes'})
     source, target = cluster.owner_of(0), cluster.owner_of(16383)
+    source.call('SET', STALE, 'copy')
     source.call('SAVE')
     begin(source, target, 0, 0)
     wait_for_end(source)
-    file = pathlib.Path(source.folder, 'nodes.conf.copies')
-    assert file.exists()
-    source.call('CLUSTER', 'SETSLOT', 0, 'IMPORTING', target.id)
-    assert not file.exists()
+    wait_for(lambda: source.call('CLUSTER', 'SETSLOT', 0, 'IMPORTING', target.id), 'the slot may come back')
+    ask(source, 'SET', KEY, 'data')
+    source.kill()
+    source.start()
+    cluster.wait_ok()
+    assert source.call('CLUSTER', 'GETKEYSINSLOT', 0, 10) == [KEY.encode()]
 
 
-def test_a_replica_that_has_missed_the_end_of_an_import_keeps_later_keys(lab):
+@pytest.mark.parametrize('sync', ['full', 'partial'])
+def test_a_replica_that_has_missed_the_end_of_an_import_keeps_later_keys(lab, sync):
     cluster = lab.cluster(3, 2, OPTIONS)
     source, target = cluster.owner_of(0), cluster.owner_of(16383)
     replica, other = [node for node in cluster.nodes if node.info('replication').get('master_port') == str(target.port)]
     source.call('SET', KEY, 'data')
     with target.connect() as stream:
         begin_import(stream)
-        wait_for(pathlib.Path(replica.folder, 'nodes.conf.copies').exists, 'the replica knows of the import')
+        wait_for(lambda: saved_labels(replica) == [b'importing 0-0'], 'the replica knows of the import')
         replica.kill()
     wait_for(lambda: target.call('CLUSTER', 'SETSLOT', 0, 'IMPORTING', source.id), 'the import has ended')
     source.call('CLUSTER', 'SETSLOT', 0, 'MIGRATING', target.id)
     source.call('MIGRATE', '127.0.0.1', target.port, KEY, 0, 30000)
     wait_for(lambda: other.call('CLUSTER', 'COUNTKEYSINSLOT', 0) == 1, 'the other replica is told')
-    pathlib.Path(replica.folder, 'dump.rdb').unlink(missing_ok=True)  # A snapshot does not say which slots are copies.
+    if sync == 'full':
+        pathlib.Path(replica.folder, 'dump.rdb').unlink()
     replica.start()
     wait_for(lambda: replica.call('CLUSTER', 'COUNTKEYSINSLOT', 0) == 1, 'the key is data on the replica', 30)
 
@@ -133,7 +144,7 @@ def test_keys_that_come_back_beside_a_foreign_replica_survive_a_failover(lab, lo
     home.call('SAVE')
     begin(home, away, 0, 0)
     wait_for_end(home)
-    wait_for(pathlib.Path(replica.folder, 'nodes.conf.copies').exists, 'the replica knows of the copy')
+    home.wait_replicated(replica)
     with home.connect() as foreign:
         foreign.send('PSYNC', '?', -1)
         wait_for(lambda: home.info('replication')['connected_slaves'] == '2', 'the foreign replica is attached')
@@ -155,7 +166,7 @@ def test_a_confirming_source_hands_over_when_its_in_sync_set_knows_of_the_move(l
     source.call('SET', KEY, 'data')
     replica.pause()
     with source.connect() as client:
-        client.send('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', 0, 0, 'NODE', target.id)  # Its reply waits, too.
+        client.send('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', 0, 0, 'NODE', target.id)
         wait_for(lambda: moves(target), 'the move begins')
         time.sleep(1)
         assert moves(target)[0]['state'] == b'snapshotting'

@@ -15,7 +15,7 @@ NO_LOG = {'cluster-metadata-log': 'no'}
 
 
 @contextlib.contextmanager
-def silent_target(lab, source, target):
+def silent_target(lab, source, target, on_ready=lambda: None):
     """Moves slot 0 to a target that does not answer the last word. Yields that word."""
     port = lab.ports.take()
     with socket.create_server(('127.0.0.1', port)) as listener:
@@ -31,8 +31,10 @@ def silent_target(lab, source, target):
                 words = stream.read()
                 if words[2:3] in ([b'COMMIT'], [b'TAKE']):
                     break
+                if words[2:3] == [b'READY']:
+                    target.call('CONFIG', 'SET', 'cluster-announce-port', 0)
+                    on_ready()
                 stream.send_raw(b'+OK\r\n')
-            target.call('CONFIG', 'SET', 'cluster-announce-port', 0)
             yield words[2:]
 
 
@@ -77,3 +79,30 @@ def test_slots_move_both_ways_without_a_log(lab):
         assert target.call('GET', KEY) == b'kept'
         wait_for(lambda: cluster.replica_of(target).call('DBSIZE') == 1, 'its replica has the key')
         source, target = target, source
+
+
+def test_by_gossip_a_source_waits_for_a_target_that_may_have_the_slot(lab):
+    options = {**tls_mode.PLAIN, **NO_LOG, 'cluster-require-full-coverage': 'no'}
+    cluster = lab.cluster(3, 0, options)
+    source, target = cluster.owner_of(0), cluster.owner_of(16383)
+    source.call('SET', KEY, 'kept')
+    with silent_target(lab, source, target, on_ready=target.pause):
+        wait_for(lambda: b'may have taken' in moves(source)[0]['message'], 'the claim is overdue', 60)
+        assert moves(source)[0]['state'] == b'failover-granted'
+        target.resume()
+        wait_for_end(source, 'failed')
+    assert wait_for(lambda: source.call('GET', KEY), 'the source serves the slot') == b'kept'
+
+
+def test_by_gossip_two_nodes_can_exchange_slots(lab):
+    cluster = lab.cluster(3, 0, {**NO_LOG, 'cluster-node-timeout': 20000})
+    one, other = cluster.owner_of(0), cluster.owner_of(15495)
+    for count in range(1, 6):
+        assert (one.call('INCR', KEY), other.call('INCR', 'a')) == (count, count)
+        one_id, other_id = one.id, other.id
+        with one.connect() as first, other.connect() as second:
+            first.send('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', 0, 0, 'NODE', other_id)
+            second.send('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', 15495, 15495, 'NODE', one_id)
+            assert first.read() == second.read() == b'OK'
+        wait_for(lambda: all(move['state'] == b'success' for move in moves(one) + moves(other)), 'both slots move')
+        one, other = other, one

@@ -74,7 +74,8 @@ def test_strays_go_with_one_command(lab):
     with pytest.raises(ReplyError, match='READONLY'):
         replica.call('CLUSTER', 'TRIMSLOTS')
     assert target.call('CLUSTER', 'TRIMSLOTS') == MOVED_KEYS
-    assert os.path.exists(os.path.join(target.folder, 'nodes.conf.copies')), 'the reply waits for the disk'
+    with open(os.path.join(target.folder, 'nodes.conf.moved'), 'rb') as notes:
+        assert b'discardable %d-%d' % (slot, slot) in notes.read(), 'the reply waits for the disk'
     assert target.cluster_info()['cluster_stray_keys'] == '0' and open_slots(target) == []
     assert 'Deleting %d keys of slots that this node does not own' % MOVED_KEYS in target.log_text()
     assert target.call('CLUSTER', 'TRIMSLOTS') == 0
