@@ -56,12 +56,26 @@ static void note_lost_keys(struct bus *bus, struct claim *claim, uint16_t slot) 
     }
 }
 
+/* The source of a slot has got a higher epoch before it heard that the slot is mine. It is about to give
+ * the slot up, which would leave it without an owner. */
+static bool crosses_import(const struct bus *bus, const struct claim *claim, uint16_t slot) {
+    const struct slot_state *state = bus->slot_state;
+    return state->came_from[slot] == claim->node->member &&
+           bus->now_ms - state->completed_ms <= bus->config.node_timeout_ms &&
+           slot_map_migrating(bus->slots, slot) == MEMBER_NONE && !bus->gossip->hands_slots_over;
+}
+
 /* Applies a claim for a slot that the node does not have yet (5.4 step 2). */
 static void take_slot(struct bus *bus, struct claim *claim, uint16_t slot) {
     if (slot_map_claim_is_stale(bus->slots, slot, claim->node->member, claim->epoch)) return;
     struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
-    if (owner == bus->myself && bus->host.slot_key_count(bus->host.context, slot) > 0)
+    if (owner == bus->myself && crosses_import(bus, claim, slot)) {
+        slot_set_importing(bus, slot, claim->node); /* follow_open_slot takes it again. */
+        bus->slot_state->imported_ms = bus->now_ms;
+    } else if (owner == bus->myself && bus->host.slot_key_count(bus->host.context, slot) > 0) {
         note_lost_keys(bus, claim, slot);
+    }
+    bus->slot_state->came_from[slot] = MEMBER_NONE;
     if (owner != NULL && owner == claim->served) claim->took_from_served++;
 
     if (slot_map_migrating(bus->slots, slot) != MEMBER_NONE && !claim->same_shard)

@@ -428,6 +428,17 @@ Test(claims, keys_that_have_just_arrived_outlast_a_claim_of_their_slot) {
     fixture_end(&f);
 }
 
+Test(claims, a_claim_of_the_source_that_crosses_mine_opens_the_import_again) {
+    struct fixture f;
+    struct bus_slot_view slot;
+    fixture_start(&f, fixture_three_primaries);
+    receive_slot(&f, 6000);
+    claim_range(&f, 'b', 5461, 10922, 20);
+    bus_slot_view(f.bus, 6000, &slot);
+    cr_assert(slot.has_import_mark && slot.importing_from.text[0] == 'b');
+    fixture_end(&f);
+}
+
 /* These may be the only copy of the keys. */
 Test(claims, keys_of_others_that_are_found_at_the_start_are_kept_and_shown_as_imported) {
     struct fixture f;

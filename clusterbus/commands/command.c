@@ -251,6 +251,8 @@ static enum bus_result set_slot_node(struct bus *bus, const struct bus_command *
         role_become_replica(bus, target, options);
     }
     if ((target == me || target == served) && was_importing) {
+        bus->slot_state->came_from[slot] = slot_map_importing(bus->slots, slot);
+        bus->slot_state->completed_ms = bus->now_ms;
         slot_set_importing(bus, slot, NULL);
         if (target == me) {
             epoch_bump(bus);

@@ -16,6 +16,8 @@ struct slot_state {
     uint64_t imported_ms;            /* When this node was last told to import a slot, */
     uint64_t adopted_ms;             /* or to own one because it has keys. */
     uint64_t given_up_ms;            /* When a source was last seen to stop claiming such a slot. */
+    uint64_t completed_ms;           /* When SETSLOT NODE last completed an import, */
+    uint16_t came_from[BUS_SLOT_COUNT]; /* and each such slot's source. */
 };
 
 /* The node that a slot is imported from, either by command or because its keys were found here. */

@@ -386,9 +386,19 @@ static void run_idle(struct site at) {
     if (sim->begins_moves && sim_draw(sim, BEGIN_STEPS) == 0) start_export(at);
 }
 
+/* Moves that cross each other need no operator. */
+static void check_owners(struct sim *sim) {
+    for (uint32_t key = 0; key < MOVING_KEYS; key++) {
+        if (sim_owner_of(sim, sim->keys[key].slot) != NOBODY) sim->keys[key].owned_ms = sim->now_ms;
+        if (sim->now_ms > sim->keys[key].owned_ms + SILENCE_MS)
+            sim_fail(sim, "key %u has lost its owner without any fault", key);
+    }
+}
+
 void sim_run_moves(struct sim *sim) {
     if (!sim->has_moving_keys) return;
     sim->had_faults |= sim->has_faults;
+    if (!sim->had_faults) check_owners(sim);
     for (uint32_t node = 0; node < sim->options.node_count; node++) {
         for (uint32_t key = 0; key < MOVING_KEYS && sim_is_awake(sim, node); key++) {
             const struct site at = {sim, node, key};

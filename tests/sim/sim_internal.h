@@ -279,6 +279,7 @@ struct key {
      * nodes that have applied less than `era_index`. */
     uint32_t era;
     uint64_t era_index;
+    uint64_t owned_ms;   /* When a node last had its slot. */
     uint32_t last_write; /* Confirmed or not. */
     bool is_migrating;   /* Key by key. */
     bool is_exempt;      /* An exception has hit that move, so nothing holds until it ends. */
