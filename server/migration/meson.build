@@ -17,4 +17,7 @@ migration_dep = declare_dependency(link_with: migration_lib, dependencies: clust
 if criterion_dep.found()
   unit = executable('slot_pace_test', 'stream/slot_pace_test.c', 'stream/slot_pace.c', dependencies: [base_dep, criterion_dep])
   test('slot_pace', unit, suite: ['unit', 'migration'])
+  unit = executable('migration_core_test', 'core/core_test.c', migration_core_sources, '../../clusterbus/test_fixture.c',
+                    '../../clusterbus/test_fixture_log.c', dependencies: [clusterbus_dep, criterion_dep])
+  test('migration_core', unit, suite: ['unit', 'migration'])
 endif

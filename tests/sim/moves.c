@@ -139,6 +139,21 @@ static void check_take_back(struct site at) {
                  at.key, channel->target);
 }
 
+/* Some claims stay within their shard for longer than the source would like to wait. */
+static void note_claim(struct site at) {
+    struct sim *sim = at.sim;
+    if (channel_at(at) != NULL) channel_at(at)->is_claimed = true;
+    if (!sim->has_faults || sim->partition_until_ms > sim->now_ms || !sim_happens(sim, 100)) return;
+    sim_trace(sim, at.node, "is cut off with its replicas");
+    for (uint32_t i = 0; i < sim->options.node_count; i++) {
+        const struct server *server = &sim->machines[i].server;
+        sim->machines[i].island =
+            i == at.node || (server->replicates && server->primary == at.node);
+    }
+    sim->partition_until_ms = sim->now_ms + SILENCE_MS;
+    sim_plan(sim, 0, EVENT_PARTITION_ENDS, 0, SILENCE_MS);
+}
+
 static void tell_bus(struct site at, const struct move_effect *effect) {
     struct move_part *part = part_at(at);
     struct slot_range range = {at.sim->keys[at.key].slot, at.sim->keys[at.key].slot};
@@ -146,8 +161,8 @@ static void tell_bus(struct site at, const struct move_effect *effect) {
         at.sim->has_moved_without_log = true;
         if (part->move.is_export)
             check_take_back(at);
-        else if (channel_at(at) != NULL)
-            channel_at(at)->is_claimed = true;
+        else
+            note_claim(at);
     }
     const struct bus_command command = {.type = effect->command,
                                         .node = bytes_of(part->move.peer.text, NODE_ID_LENGTH),
