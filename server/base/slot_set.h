@@ -23,7 +23,7 @@ struct slot_range {
 /* 64 slots from slot 64 * index on; slot 64 * index is the lowest bit. */
 static inline uint64_t slot_bits_word(const uint8_t *bitmap, uint32_t index) {
     uint64_t word;
-    memcpy(&word, bitmap + index * 8, 8);
+    memcpy(&word, bitmap + (size_t)index * 8, 8);
 #if __BYTE_ORDER__ == __ORDER_BIG_ENDIAN__
     word = __builtin_bswap64(word);
 #endif
