@@ -301,7 +301,7 @@ void replication_save_dropped(struct replication *replication, const uint8_t *sl
     if (count_keys(replication->modules->databases, slots) == 0) return;
     // A loader may be writing its own file, and can't finish while everything is parked.
     struct folder folder = {.temporary = "unfinished-slots",
-                            .background = replication->made_of.modules->background};
+                            .background = replication->modules->background};
     if (!prepare_folder(replication, &folder) || !save_slots(replication, &folder, slots))
         report_failure(replication);
     if (folder.fd >= 0) close(folder.fd);
