@@ -169,9 +169,9 @@ static const struct cluster_drivers drivers = {
 
 static uint64_t host_slot_keys(void *context, uint16_t slot) {
     const struct cluster *cluster = context;
-    // These keys are a copy, or will be in a moment.
-    if (databases_is_hidden(cluster->made_of.databases, slot) ||
-        (cluster->moves != NULL && cluster->migration->is_handing_over(cluster->moves, slot)))
+    // These keys will be a copy in a moment, or are one. A slot passes the two states in this order.
+    if ((cluster->moves != NULL && cluster->migration->is_handing_over(cluster->moves, slot)) ||
+        databases_is_hidden(cluster->made_of.databases, slot))
         return 0;
     return databases_slot_keys(cluster->made_of.databases, slot);
 }

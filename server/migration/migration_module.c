@@ -113,10 +113,10 @@ static void tick(struct slot_moves *moves) {
 }
 
 static void follow(struct slot_moves *moves) {
+    labels_hide(moves); // Before a move ends, or the bus would count its keys for a moment.
     tick(moves);
     if (!moves->cluster->is_primary)
         requests_cancel(moves, NULL, "The target has become a replica");
-    labels_hide(moves);
 }
 
 static bool is_streamed(const struct slot_moves *moves, unsigned slot) {

@@ -153,7 +153,9 @@ void own_writes_find(struct replication *replication) {
     struct own_writes *own = &replication->own_writes;
     bool guards_copy = own_writes_guard_copy(replication);
     if (own->may_exist) {
-        own->parting_offset = find_parting(replication);
+        // The writes of a primary that has given all its keys to other shards are there now.
+        bool is_drained = atomic_load(&own->has_left_shard) && atomic_load(&own->has_other_copy);
+        own->parting_offset = is_drained ? own->end.offset : find_parting(replication);
     } else if (guards_copy) {
         note_end(replication);
         own->has_data = true;

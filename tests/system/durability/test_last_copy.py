@@ -99,3 +99,16 @@ def test_ordinary_operation_saves_nothing(lab, log):
     run(DUNLIN_CLI, '--cluster', 'del-node', primaries[0].address, replicas[0].id)
     wait_keys(replicas[0])
     assert [path for node in cluster.nodes for path in files_of(node)] == []
+
+
+@pytest.mark.parametrize('replica_count', [0, pytest.param(1, marks=pytest.mark.deep)])
+def test_keys_that_have_moved_are_not_saved_although_they_are_not_deleted_yet(lab, log, replica_count):
+    cluster = lab.cluster(3, replica_count, {'cluster-metadata-log': log, 'cluster-node-timeout': 120000,
+                                             'cluster-ping-interval': 100})
+    source, target = cluster.owner_of(KEYS['a']), cluster.owner_of(KEYS['c'])
+    target.call('SET', 'c', 1)
+    source.call('EVAL', "for i = 1, 20000 do redis.call('SET', '{a}' .. i, i) end", 1, 'a')
+    source.call('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', 10923, 16383, 'NODE', target.id)
+    wait_for(lambda: source.call('KEYS', 'c') == [b'c'], 'the source replicates the target', 60)
+    assert files_of(source) == []
+    assert 'lost+found' not in Path(source.folder, 'output.log').read_text()
