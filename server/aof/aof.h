@@ -138,6 +138,9 @@ bool aof_reload(struct aof *aof, struct dispatch_worker *worker);
  * same. */
 bool aof_prepare_end(struct aof *aof, bool is_forced);
 
+/* A replication offset beyond the end of the loaded files. 0: they name none. */
+uint64_t aof_offset_after_loaded(const struct aof *aof);
+
 /* -- while it runs -- */
 
 /* Called when a full synchronisation has replaced the data: the log starts anew, waiting. With

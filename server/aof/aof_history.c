@@ -1,7 +1,14 @@
 /* Writes the annotations that place the log in a replication history (history_note.h). */
+#include <string.h>
+
 #include "server/aof/aof_internal.h"
 #include "server/base/check.h"
 #include "server/base/disk.h"
+#include "server/base/number.h"
+#include "server/journal/annotation.h"
+
+#define OFFSET_PREFIX "#OFFSET:"
+#define UNLOGGED_BYTES (64u << 20) /* More than a year of the pings that only replicas get. */
 
 /* A note that can't be written costs a full synchronisation at most, so that is no error. */
 static void append_note(struct aof *aof, const struct history_note *note) {
@@ -31,6 +38,26 @@ void aof_repeat_history(struct aof *aof) {
     ASSERT_PARKED();
     aof->history.has_offset = false;
     if (aof->history.has_own_writes) append_note(aof, &aof->history);
+    uint64_t offset = journal_offset(aof->journal);
+    if (!aof->made_of.modules->is_cluster || offset == 0) return;
+    struct buffer text = {0};
+    buffer_append_format(&text, "%llu", (unsigned long long)offset);
+    journal_annotate(aof->journal, OFFSET_PREFIX, buffer_view(&text));
+    buffer_deinit(&text);
+}
+
+bool aof_read_history(struct aof *aof, struct bytes text) {
+    if (bytes_start_with(text, OFFSET_PREFIX))
+        return number_parse_u64(bytes_from(text, strlen(OFFSET_PREFIX)), &aof->loaded_offset);
+    if (!history_note_parse(text, &aof->history)) return false;
+    if (aof->history.has_offset) aof->loaded_offset = aof->history.offset;
+    return true;
+}
+
+uint64_t aof_offset_after_loaded(const struct aof *aof) {
+    bool has_replicated = aof->loaded_offset > 0 || aof->history.id[0] != '\0';
+    if (!has_replicated || aof->loaded_offset > INT64_MAX / 2) return 0;
+    return aof->loaded_offset + atomic_load(&aof->current_bytes) + UNLOGGED_BYTES;
 }
 
 struct history_note aof_loaded_history(const struct aof *aof) {

@@ -41,6 +41,7 @@ struct aof {
     struct aof_position loaded;
     bool has_loaded_changes;     /* An increment had a command, not only annotations. */
     struct history_note history; /* The last one that was loaded or noted. */
+    uint64_t loaded_offset;      /* The last replication offset that the files named. */
 
     /* The files. The folder stays open, so the log stays in place when `dir` changes. */
     /* A thread that holds this lock does not ask for an exclusive section. */
@@ -202,6 +203,8 @@ void aof_before_replies(void *aof); /* See network_before_replies. */
 
 /* A new increment has begun, and will outlive the file with the last note. Everything is parked. */
 void aof_repeat_history(struct aof *aof);
+/* Takes an annotation of a file that is loading. False: it is not about the history. */
+bool aof_read_history(struct aof *aof, struct bytes text);
 
 /* -- aof_rewrite.c -- */
 

@@ -257,7 +257,7 @@ static void read_annotation(struct load *load, struct bytes text) {
     if (bytes_start_with(text, SLOT_LABEL_ANNOTATION))
         databases_read_labels(load->aof->made_of.modules->databases,
                               bytes_from(text, strlen(SLOT_LABEL_ANNOTATION)));
-    else if (!history_note_parse(text, &load->aof->history))
+    else if (!aof_read_history(load->aof, text))
         read_position(load, text);
 }
 

@@ -26,6 +26,7 @@ void log_history_forget_loaded(struct replication *replication) {
     ASSERT_PARKED();
     replication->log_history.loaded = (struct history_note){.id = ""};
     replication->log_history.can_continue = false;
+    replication->log_history.next_offset = 0;
 }
 
 void replication_clear_second_id(struct replication *replication) {

@@ -28,9 +28,19 @@ void replication_restore_from_log(struct replication *replication, bool will_fol
     replication->log_history = (struct log_history){
         .loaded = note,
         .loaded_changes = count_changes(replication),
+        .next_offset =
+            replication->modules->is_cluster ? aof_offset_after_loaded(log_of(replication)) : 0,
         .is_copy = will_follow && !note.has_own_writes,
         .can_continue = will_follow && note.has_offset && (unsigned)note.database < DATABASE_MAX,
     };
+}
+
+void log_history_open_backlog(struct replication *replication) {
+    ASSERT_PARKED();
+    uint64_t offset = replication->log_history.next_offset;
+    if (!journal_has_backlog(replication->journal) && journal_offset(replication->journal) < offset)
+        journal_set_offset(replication->journal, offset);
+    journal_open_backlog(replication->journal);
 }
 
 bool log_history_is_as_loaded(const struct replication *replication) {

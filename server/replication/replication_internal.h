@@ -193,6 +193,7 @@ struct own_writes {
 struct log_history {
     struct history_note loaded; /* What the file said at the start; void after a synchronisation. */
     uint64_t loaded_changes;    /* The dispatcher's count of changes at that time. */
+    uint64_t next_offset;       /* Where a new history on the loaded data begins. */
     bool is_copy;               /* This server starts as a replica, from the files of a replica. */
     bool can_continue;          /* PSYNC may ask for the stream after `loaded`. */
     uint64_t seen_position;     /* Log positions: at the last tick, and at the last note. */
@@ -337,6 +338,10 @@ bool replication_has_data(const struct replication *replication);
 void log_history_forget_loaded(struct replication *replication);
 
 /* -- log_history.c -- */
+
+/* A primary's first backlog. Its offsets go on beyond those of the append-only file, so that no older
+ * dump or replica outranks the writes that follow. */
+void log_history_open_backlog(struct replication *replication);
 
 /* Notes the present role, id and offset in the append-only file. Everything is parked. */
 void log_history_note(struct replication *replication);

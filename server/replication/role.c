@@ -86,15 +86,15 @@ void replication_promote(struct replication *replication) {
     primary_link_finish_batch(replication);
     replication->target = (struct replication_target){.host = ""};
     replication->has_history = true;
+    // A replica that has restarted from its files, and never connected, has no backlog yet.
+    if (journal_offset(replication->journal) > 0 || replication_has_data(replication))
+        log_history_open_backlog(replication);
     if (!own_writes_are_unsaved(replication)) { // The data came from another server.
         replication->confirmed_offset = journal_offset(replication->journal);
         replication->has_confirmed = true;
     }
     own_writes_forget(replication);
     replication->log_history.can_continue = false;
-    // A replica that has restarted from its files, and never connected, has no backlog yet.
-    if (journal_offset(replication->journal) > 0 || replication_has_data(replication))
-        journal_open_backlog(replication->journal);
     replication_branch_history(replication, NULL);
     journal_forget_database(replication->journal);
     replicas_drop_all(replication, "this node was promoted and has a new replication id");

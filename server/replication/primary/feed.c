@@ -358,7 +358,7 @@ void replica_ask_full(struct replica *replica) {
         // Earlier changes were not kept in the backlog, so nobody may continue from an older
         // offset.
         if (!atomic_load(&replication->is_replica)) replication_new_history(replication);
-        journal_open_backlog(replication->journal);
+        log_history_open_backlog(replication);
         log_notice("Replication backlog created, my new replication IDs are '%s' and '%s'",
                    replication->id, replication->second_id);
         log_history_note(replication);

@@ -142,3 +142,20 @@ def test_a_primary_with_its_final_dump_serves_without_its_replica(lab, mode):
     primary.kill()
     primary.start().call('CONFIG', 'SET', 'cluster-node-timeout', 2000)
     wait_value(primary, b'last')  # After a crash, the wait ends with the node timeout.
+
+
+@pytest.mark.parametrize('is_rewritten', [False, True])
+def test_a_dump_from_before_a_restart_from_the_append_only_file_is_old(lab, is_rewritten):
+    _, primary, replica = start_shard(lab, {**GOSSIP, 'appendonly': 'yes'})
+    write(primary, replica, 'old' * 10000)
+    back_up(primary)
+    if is_rewritten:
+        primary.call('BGREWRITEAOF')
+        wait_for(lambda: list(Path(primary.folder).glob('appendonlydir/*.1.incr.aof')) == [], 'the rewrite has ended')
+    primary.kill()
+    primary.start()
+    wait_for(lambda: primary.call('SET', KEY, 'new') == b'OK', 'the primary takes writes')
+    wait_value(replica, b'new')
+    primary.kill()
+    shutil.rmtree(Path(primary.folder, 'appendonlydir'))
+    wait_value(primary.start(), b'new')
