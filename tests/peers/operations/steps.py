@@ -55,7 +55,9 @@ class Procedures:
         fault = self.choice((*PROCESS_FAULTS, act.cut, act.cut, act.reject))
         known_places = self.layout.site_of if self.layout.has_zones else self.layout.machine_of
         is_one_place = places is known_places and len({places[node] for node in lost}) == 1
-        yield Step(fault, lost, survived='also like Valkey' if is_one_place else 'by a majority')
+        # The guide's row for 1 + 2: replicas on machines of their own can replace the primary, so it stops without both.
+        can_elect = len(self.layout.shards) == 1 and len({self.layout.machine_of[node] for node in lost}) > 1
+        yield Step(fault, lost, survived='also like Valkey' if is_one_place and not can_elect else 'by a majority')
         if self.random.random() < 0.7:
             yield Step(act.take_over, gives_up='away')
             if fault in (act.kill, act.stop):
