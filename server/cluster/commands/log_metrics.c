@@ -84,6 +84,7 @@ static const struct metric rows[] = {
     GAUGE("cluster_log_is_voter", is_voter, "Whether this node votes in the log."),
     GAUGE("cluster_log_vote_weight", view.own_weight,
           "Weight of this node's vote. A majority has more than half of the sum."),
+    GAUGE("cluster_log_total_weight", view.total_weight, "Sum of the weights of all voters."),
     GAUGE("cluster_log_write_failing", view.is_write_failing,
           "Whether this node can't write the log's file, so that its vote does not count."),
     GAUGE("cluster_shard_term", term, "Term of this node's shard; each election raises it."),

@@ -92,9 +92,10 @@ static struct log_facts read_log_facts(struct bytes info) {
     return (struct log_facts){
         .is_in_force = true,
         .has_leader = info_number(info, "cluster_log_has_leader") != 0,
-        .voter_count = info_number(info, "cluster_log_voters"),
-        .vote_weight = has_weights ? info_number(info, "cluster_log_vote_weight")
-                                   : info_number(info, "cluster_log_is_voter") * USUAL_VOTE_WEIGHT,
+        .total_weight =
+            info_number(info, has_weights ? "cluster_log_total_weight" : "cluster_log_voters"),
+        .vote_weight =
+            info_number(info, has_weights ? "cluster_log_vote_weight" : "cluster_log_is_voter"),
     };
 }
 

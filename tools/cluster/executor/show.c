@@ -105,7 +105,7 @@ void executor_find(struct executor *executor, struct findings *out) {
         .searches_owners = options->searches_owners,
         .searches_writes = executor->checks_writes,
         .searches_outage = executor->checks_outage,
-        .searches_places = executor->checks_places,
+        .searches_domains = executor->checks_places,
         .searches_extra = options->shows_extra_checks || executor->context->is_json,
         .wanted_replicas = options->replicas > 0 ? (size_t)options->replicas : 0,
     };

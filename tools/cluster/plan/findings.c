@@ -40,7 +40,7 @@ static const struct {
     [FINDING_VERSION_MIX] = {"version-mix", "finish the upgrade"},
     [FINDING_SINGLE_POINT] =
         {"single-point-of-failure",
-         "spread the primaries, and the nodes of each shard, over three or more places"},
+         "spread the primaries, and the nodes of each shard, over three or more machines or zones"},
 };
 
 /* ---- the list ---- */
@@ -382,24 +382,24 @@ static void find_versions(const struct node_list *nodes, struct findings *out) {
     }
 }
 
-static bool is_first_in(struct place place, const struct node_list *nodes, size_t index) {
+static bool is_first_in(struct failure_domain domain, const struct node_list *nodes, size_t index) {
     for (size_t i = 0; i <= index; i++)
-        if (place_has(place, nodes->items[i])) return i == index;
+        if (domain_has(domain, nodes->items[i])) return i == index;
     return false;
 }
 
-static void find_single_points(const struct node_list *nodes, enum place_kind kind,
+static void find_single_points(const struct node_list *nodes, enum domain_kind kind,
                                struct findings *out) {
     for (size_t i = 0; i < nodes->count; i++) {
-        struct place place = place_of_node(nodes->items[i], kind);
-        if (!is_first_in(place, nodes, i)) continue;
-        enum place_loss loss = place_judge_loss(place, nodes);
-        if (loss == PLACE_LOSS_NONE) continue;
+        struct failure_domain domain = domain_of_node(nodes->items[i], kind);
+        if (!is_first_in(domain, nodes, i)) continue;
+        enum domain_loss loss = domain_judge_loss(domain, nodes);
+        if (loss == DOMAIN_LOSS_NONE) continue;
         struct finding *finding = add(out, FINDING_SINGLE_POINT);
-        finding->place = place;
+        finding->domain = domain;
         finding->loss = loss;
         for (size_t k = i; k < nodes->count; k++)
-            if (place_has(place, nodes->items[k])) add_node(finding, nodes->items[k]);
+            if (domain_has(domain, nodes->items[k])) add_node(finding, nodes->items[k]);
     }
 }
 
@@ -436,12 +436,12 @@ void findings_collect(const struct node_list *nodes, const struct finding_option
         find_no_leader(nodes, out);
     }
     if (options->searches_extra) find_extra(nodes, options, out);
-    // A cluster that has lost a shard or its leader would name every place.
+    // A cluster that has lost a shard or its leader would name every domain.
     bool has_stopped =
         findings_count(out, FINDING_UNCOVERED) + findings_count(out, FINDING_NO_LEADER) > 0;
-    if (options->searches_places && !has_stopped) {
-        find_single_points(nodes, PLACE_MACHINE, out);
-        find_single_points(nodes, PLACE_ZONE, out);
+    if (options->searches_domains && !has_stopped) {
+        find_single_points(nodes, DOMAIN_MACHINE, out);
+        find_single_points(nodes, DOMAIN_ZONE, out);
     }
 }
 
@@ -514,16 +514,16 @@ static void describe_open(const struct finding *finding, struct buffer *out) {
     }
 }
 
-static const char *const place_kinds[] = {[PLACE_MACHINE] = "machine", [PLACE_ZONE] = "zone"};
+static const char *const domain_kinds[] = {[DOMAIN_MACHINE] = "machine", [DOMAIN_ZONE] = "zone"};
 
 static void describe_single_point(const struct finding *finding, struct buffer *out) {
     static const char *const losses[] = {
-        [PLACE_LOSS_SHARD] = "a shard would have no node left",
-        [PLACE_LOSS_PRIMARIES] = "no majority of the primaries would be left",
-        [PLACE_LOSS_VOTES] = "no majority of the metadata log's votes would be left",
+        [DOMAIN_LOSS_SHARD] = "a shard would have no node left",
+        [DOMAIN_LOSS_PRIMARIES] = "no majority of the primaries would be left",
+        [DOMAIN_LOSS_VOTES] = "no majority of the metadata log's votes would be left",
     };
     buffer_append_format(out, "The loss of %s %s would stop the cluster: %s",
-                         place_kinds[finding->place.kind], finding->place.name,
+                         domain_kinds[finding->domain.kind], finding->domain.name,
                          losses[finding->loss]);
 }
 
@@ -596,7 +596,7 @@ void finding_write_json(const struct finding *finding, struct json *json) {
         write_nodes(finding, "nodes", 0, finding->node_count, json);
     }
     if (finding->code == FINDING_SINGLE_POINT)
-        json_text(json, place_kinds[finding->place.kind], bytes_of_text(finding->place.name));
+        json_text(json, domain_kinds[finding->domain.kind], bytes_of_text(finding->domain.name));
     json_text(json, "text", buffer_view(&text));
     json_text(json, "hint", bytes_of_text(codes[finding->code].hint));
     buffer_deinit(&text);

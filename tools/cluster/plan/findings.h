@@ -13,8 +13,8 @@
 #include "server/base/buffer.h"
 #include "server/base/compiler.h"
 #include "tools/client/json.h"
+#include "tools/cluster/plan/failure_domains.h"
 #include "tools/cluster/plan/node_model.h"
-#include "tools/cluster/plan/places.h"
 
 enum finding_code {
     /* These fail the check. */
@@ -52,8 +52,8 @@ struct finding {
     /* For an open slot: this many of the first nodes migrate it, the others import it. */
     size_t migrating_count;
     /* For a single point of failure. */
-    struct place place;
-    enum place_loss loss;
+    struct failure_domain domain;
+    enum domain_loss loss;
 };
 
 /* All zero: nothing found. */
@@ -68,7 +68,7 @@ struct finding_options {
     bool searches_writes; /* Primaries that refuse writes; needs the nodes' `facts`. */
     bool
         searches_outage; /* Whether the cluster serves and its log has a leader; needs them, too. */
-    bool searches_places;   /* Single points of failure; needs `facts` and `machine`. */
+    bool searches_domains;  /* Single points of failure; needs `facts` and `machine`. */
     bool searches_extra;    /* Also what does not fail the check; needs the nodes' `facts`. */
     size_t wanted_replicas; /* Of each primary with slots; 0 means 1. */
 };

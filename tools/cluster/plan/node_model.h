@@ -22,7 +22,6 @@
 #define NODE_ZONE_MAX 64u
 #define NODE_LIST_MAX 20000u /* Nodes in one view. */
 #define CLUSTER_BUS_OFFSET 10000
-#define USUAL_VOTE_WEIGHT 2u /* In the metadata log. A voter that breaks ties has one more. */
 
 struct open_slot {
     uint16_t slot;
@@ -49,7 +48,7 @@ static inline bool write_facts_refuse(const struct write_facts *facts) {
 struct log_facts {
     bool is_in_force;
     bool has_leader;
-    uint64_t voter_count;
+    uint64_t total_weight;
     uint64_t vote_weight; /* Its own; 0: it does not vote. */
 };
 
