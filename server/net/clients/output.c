@@ -154,6 +154,11 @@ static NOINLINE void discard_output(struct client *client) {
     }
 }
 
+/* It has deleted its own shared user, and the other nodes have yet to confirm that. */
+static bool awaits_last_reply(const struct session *session) {
+    return session->block == SESSION_BLOCKED_SAVE && session->access == SESSION_ACCESS_NONE;
+}
+
 void client_flush(struct client *client) {
     if (client->is_dying) return;
     if (UNLIKELY(client->is_output_lost)) {
@@ -179,7 +184,7 @@ void client_flush(struct client *client) {
             network_resume(client->worker->network, &client->session);
         return;
     }
-    if (is_done && client->session.close_after_reply) {
+    if (is_done && client->session.close_after_reply && !awaits_last_reply(&client->session)) {
         client_kill(client);
         return;
     }
