@@ -116,6 +116,7 @@ def test_the_life_of_a_cluster(network):
             pod.stop()
             pod.start()
             wait_for(lambda: pod.is_ready() and pod.call('ROLE')[0] == b'slave', 'it is ready, and follows who has its slots', 60)
+        wait_for(lambda: len(counted) == len(keys), 'each key has had an answered write', 60)
     wait_formed(running)
     for key in keys:
         assert 0 < counted[key] <= int(call(running, 'GET', 'count:' + key)), 'no answered write is lost'
