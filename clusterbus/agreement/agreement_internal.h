@@ -160,7 +160,7 @@ struct agreement {
     bool is_joining;
     uint64_t admitted_ms;   /* When a joining node first saw itself in the view. */
     bool serves_alone;      /* It has restarted as a primary, and most voters are gone. */
-    bool owes_epoch;        /* See ending_defend_slots. */
+    uint64_t owes_epoch_ms; /* Since when; 0: it does not. See ending_defend_slots. */
     bool wants_new_shard;   /* REPLICATE NO ONE was proposed. */
     bool had_moves;         /* In the view that was shown last. */
     bool lacks_nodes;       /* Gossip did not know all members when it last showed the view. */

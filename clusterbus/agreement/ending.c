@@ -39,25 +39,34 @@ static void finish(struct bus *bus, uint64_t generation, const char *why) {
         last_copy_way_back(bus) == NULL)
         projection_run(bus);
     bool is_forced = view != NULL && bus->gossip->current_epoch >= view->epoch + EPOCH_LEAP / 2;
-    agreement->owes_epoch = is_forced && node_is_voting(bus, bus->myself) && !log_has_leader(bus);
+    /* Right after a partition began, the operator's side still knows a leader but misses no node yet. */
+    bool is_given_up = log_has_leader(bus) && state_misses_replica(bus);
+    agreement->owes_epoch_ms =
+        is_forced && node_is_voting(bus, bus->myself) && !is_given_up ? bus->now_ms : 0;
     log_end(bus, generation, why);
 }
 
 void ending_force(struct bus *bus, uint64_t generation) {
     epoch_leap(bus);
-    bus->agreement->owes_epoch = node_is_voting(bus, bus->myself);
+    bus->agreement->owes_epoch_ms = node_is_voting(bus, bus->myself) ? bus->now_ms : 0;
     log_end(bus, generation, "it has no majority, and the operator goes on without");
+}
+
+static bool have_replicas_answered(const struct bus *bus, uint64_t since_ms) {
+    for (uint32_t i = 0; i < bus->myself->replica_count; i++)
+        if (bus->myself->replicas[i]->answered_ms < since_ms) return false;
+    return true;
 }
 
 /* The side that an operator has given up may still elect a replica of this primary. So a primary that
  * serves on the operator's side takes an epoch from after the leap, as a promoted replica does. */
 void ending_defend_slots(struct bus *bus) {
     struct agreement *agreement = bus->agreement;
-    if (!agreement->owes_epoch) return;
-    agreement->owes_epoch = !i_am_bound(bus) && node_is_voting(bus, bus->myself) &&
-                            (!bus->gossip->state.is_ok || state_misses_replica(bus));
-    if (!agreement->owes_epoch || !bus->gossip->state.is_ok) return;
-    agreement->owes_epoch = false;
+    if (i_am_bound(bus) || !node_is_voting(bus, bus->myself)) agreement->owes_epoch_ms = 0;
+    if (agreement->owes_epoch_ms == 0 || !bus->gossip->state.is_ok) return;
+    if (have_replicas_answered(bus, agreement->owes_epoch_ms)) agreement->owes_epoch_ms = 0;
+    if (!state_misses_replica(bus)) return;
+    agreement->owes_epoch_ms = 0;
     if (epoch_bump(bus)) message_broadcast_pong(bus, false);
 }
 

@@ -27,7 +27,7 @@ foreach scenario : [
     'replica-migration', 'refused-commands',
     'alert', 'cut-off-pair', 'back-in-office', 'new-cluster', 'spare-shard', 'new-addresses', 'firewall', 'firewall-and-acks',
     'log-founding', 'log-two-of-three', 'log-one-shard', 'log-lost-zone', 'log-second-death', 'log-other-server', 'log-takeover',
-    'log-returning-site', 'log-surviving-primary', 'log-refusals', 'log-two-rooms',
+    'log-returning-site', 'log-surviving-primary', 'log-early-takeover', 'log-refusals', 'log-two-rooms',
     'log-shrinking', 'log-forgotten-primary', 'log-restore',
     'log-lost-file', 'log-third-node']
   test('scenario-' + scenario, scenario_exe, args: files(scenario + '.scenario'), suite: 'sim')
