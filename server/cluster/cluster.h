@@ -126,6 +126,8 @@ void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64
 /* In place of both: an operator has replaced the files since this node stopped at that position.
  * The data gets a later one, and a history of its own. Everything is parked. */
 void cluster_note_restored(struct cluster *cluster, uint64_t term_id, uint64_t offset);
+/* After that, on a node that handed its slots over at its stop, so long ago. */
+void cluster_plan_failback(struct cluster *cluster, uint64_t stopped_ago_ms);
 /* True on a primary whose replicas may have newer data than it has loaded. Any thread. */
 bool cluster_awaits_successor(const struct cluster *cluster);
 

@@ -1,9 +1,11 @@
-/* A node leaves the in-sync set before its final save, in which it acknowledges no write. */
+/* A planned stop. A node leaves the in-sync set before its final save, in which it acknowledges no
+ * write. If it comes back with restored files, it may take back the slots that it handed over. */
 #include <time.h>
 
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/cluster/node.h"
+#include "server/replication/replication.h"
 
 enum {
     WAIT_MS = 1000, /* The log may have no majority, as when all nodes stop. */
@@ -39,4 +41,24 @@ void cluster_set_stopping(struct cluster *cluster, bool is_stopping) {
     cluster_unlock(cluster);
     cluster_after_steps(cluster, false);
     if (must_wait) wait_for_removal(cluster);
+}
+
+static void force_failover(void *arg) {
+    struct cluster *cluster = arg;
+    cluster_lock(cluster);
+    cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_COMMAND,
+                                              .command.type = BUS_COMMAND_FAILOVER_FORCE});
+    cluster_unlock(cluster);
+    cluster_after_steps(cluster, false);
+}
+
+void cluster_plan_failback(struct cluster *cluster, uint64_t stopped_ago_ms) {
+    replication_plan_failback(
+        cluster->made_of.modules->replication,
+        &(struct failback_plan){.force_failover = force_failover,
+                                .arg = cluster,
+                                .stopped_ago_ms = stopped_ago_ms,
+                                .node_timeout_ms = cluster->options->node_timeout_ms,
+                                .failover_timeout_ms =
+                                    cluster->options->manual_failover_timeout_ms});
 }

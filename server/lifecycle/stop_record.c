@@ -9,11 +9,22 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "server/base/clock.h"
 #include "server/base/crc.h"
 #include "server/base/disk.h"
 
 /* The file is these numbers, each of 64 bits and little-endian. */
-enum { TERM_ID, OFFSET, IS_DUMP_FINAL, DUMP_DIGEST, DUMP_TIME, AOF_DIGEST, CHECKSUM, FIELD_COUNT };
+enum {
+    TERM_ID,
+    OFFSET,
+    IS_DUMP_FINAL,
+    DUMP_DIGEST,
+    DUMP_TIME,
+    AOF_DIGEST,
+    STOP_TIME,
+    CHECKSUM,
+    FIELD_COUNT
+};
 
 enum { SAMPLE_BYTES = 4096 };
 
@@ -81,6 +92,7 @@ bool stop_record_write(const struct stop_record_paths *paths, const struct stop_
         [DUMP_DIGEST] = htole64(digest_file(AT_FDCWD, paths->dump)),
         [DUMP_TIME] = htole64(modified_ns(paths->dump)),
         [AOF_DIGEST] = htole64(digest_folder(paths->aof_folder)),
+        [STOP_TIME] = htole64((uint64_t)clock_wall_ms()),
     };
     fields[CHECKSUM] = checksum_of(fields);
     char path[PATH_MAX];
@@ -114,6 +126,7 @@ struct stop_record stop_record_read(const struct stop_record_paths *paths) {
         .term_id = le64toh(fields[TERM_ID]),
         .offset = le64toh(fields[OFFSET]),
         .is_dump_final = fields[IS_DUMP_FINAL] != 0,
+        .age_ms = (uint64_t)clock_wall_ms() - le64toh(fields[STOP_TIME]),
         .is_dump_replaced =
             is_rewritten || digest_file(AT_FDCWD, paths->dump) != le64toh(fields[DUMP_DIGEST]),
         .is_aof_replaced = digest_folder(paths->aof_folder) != le64toh(fields[AOF_DIGEST]),

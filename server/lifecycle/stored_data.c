@@ -87,6 +87,7 @@ static void note_restored(struct command_modules *modules) {
     struct stored_data *stored = modules->stored_data;
     stored->is_restored = true;
     cluster_note_restored(modules->cluster, stored->last_stop.term_id, stored->last_stop.offset);
+    if (will_follow(modules)) cluster_plan_failback(modules->cluster, stored->last_stop.age_ms);
     log_warning("The data files were replaced after a clean stop: %s.",
                 will_follow(modules) ? "they may be overwritten, since this node handed its slots "
                                        "over to a replica at that stop"

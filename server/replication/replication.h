@@ -110,6 +110,18 @@ void replication_restore_from_log(struct replication *replication, bool will_fol
  * parked. */
 void replication_begin_history_at(struct replication *replication, uint64_t offset);
 
+struct failback_plan {
+    void (*force_failover)(void *arg); /* Called on worker 0. */
+    void *arg;
+    uint64_t stopped_ago_ms;
+    uint64_t node_timeout_ms;
+    uint64_t failover_timeout_ms;
+};
+
+/* This replica has restored files, and was the primary until its stop. Before it synchronises, it
+ * checks whether it should be the primary again. Everything is parked. */
+void replication_plan_failback(struct replication *replication, const struct failback_plan *plan);
+
 /* For the snapshotter: the history at the moment a pass begins. Everything parked. */
 void replication_read_history(void *replication, struct snapshot_replication *out);
 

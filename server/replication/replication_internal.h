@@ -263,6 +263,8 @@ struct replication {
     uint64_t confirmed_offset;
     bool has_confirmed;
     struct own_writes own_writes;
+    struct failback_plan failback; /* All zero: none. */
+    uint64_t failback_end_ms;      /* 0: it has not begun. */
     struct log_history log_history;
     /* True from the loss of the old data until the new data is complete. */
     _Atomic bool data_are_incomplete;

@@ -94,6 +94,7 @@ void replication_promote(struct replication *replication) {
         replication->has_confirmed = true;
     }
     own_writes_forget(replication);
+    replication->failback = (struct failback_plan){0};
     replication->log_history.can_continue = false;
     replication_branch_history(replication, NULL);
     journal_forget_database(replication->journal);

@@ -11,6 +11,8 @@ void own_writes_note_demotion(struct replication *replication);
 void own_writes_forget(struct replication *replication);
 /* True on a cluster's replica with keys that are not saved yet. Worker 0. */
 bool own_writes_guard_copy(const struct replication *replication);
+/* The value of a line "name:value" of INFO. */
+struct bytes primary_info_field(struct bytes info, const char *name);
 /* Takes INFO's answer of the new primary. Worker 0. */
 void own_writes_read_info(struct replication *replication, struct bytes info);
 /* A full synchronisation begins, with primary.id and primary.offset. Worker 0. */

@@ -57,8 +57,7 @@ bool own_writes_guard_copy(const struct replication *replication) {
            replication_key_count(replication) > 0;
 }
 
-/* The value of a line "name:value" of INFO. */
-static struct bytes find_field(struct bytes info, const char *name) {
+struct bytes primary_info_field(struct bytes info, const char *name) {
     size_t len = strlen(name);
     while (info.len > 0) {
         const uint8_t *end = memchr(info.data, '\n', info.len);
@@ -94,12 +93,13 @@ void own_writes_read_info(struct replication *replication, struct bytes info) {
     own->has_info = true;
     own->their_key_count = count_keys_in(info);
     // A start from an append-only file leaves no second id.
-    own->may_be_continued = bytes_equal_text(find_field(info, "aof_enabled"), "1");
+    own->may_be_continued = bytes_equal_text(primary_info_field(info, "aof_enabled"), "1");
     uint64_t valid_to = 0; /* The offset after the last byte that both histories have. */
     *theirs = (struct history_end){.id = ""};
-    if (!number_parse_u64(find_field(info, "second_repl_offset"), &valid_to) || valid_to == 0)
+    if (!number_parse_u64(primary_info_field(info, "second_repl_offset"), &valid_to) ||
+        valid_to == 0)
         return;
-    bytes_to_text(find_field(info, "master_replid2"), theirs->id, sizeof(theirs->id));
+    bytes_to_text(primary_info_field(info, "master_replid2"), theirs->id, sizeof(theirs->id));
     theirs->offset = valid_to - 1;
     own->may_be_continued = true;
 }

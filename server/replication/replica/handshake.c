@@ -83,7 +83,10 @@ static void on_info(void *arg, const struct reply *reply) {
     struct replication *replication = arg;
     if (primary_link_is_stale(&replication->primary)) return;
     if (reply->kind == REPLY_BULK) own_writes_read_info(replication, reply->text);
-    on_informed(replication, reply);
+    if (failback_run(replication, reply->text))
+        primary_link_drop(replication, false);
+    else
+        on_informed(replication, reply);
 }
 
 static void inform(struct replication *replication, const char *const *words) {
@@ -132,7 +135,7 @@ static void introduce(struct replication *replication) {
         inform(replication, (const char *const[]){"REPLCONF", "set-cluster-node-id",
                                                   replication->node_id, NULL});
     replication->own_writes.has_info = false;
-    if (own_writes_guard_copy(replication))
+    if (own_writes_guard_copy(replication) || replication->failback.force_failover != NULL)
         resp_client_send_words(replication->primary.greeter, (const char *const[]){"INFO", NULL},
                                on_info, replication);
     else if (replication->own_writes.may_exist && replication->own_writes.has_known_id)

@@ -158,6 +158,11 @@ void primary_channel_open(struct replication *replication, enum channel_protocol
                           uint64_t main_id);
 uint64_t primary_channel_silent_ms(const struct primary_link *primary);
 
+/* -- failback.c -- */
+
+/* Takes the primary's INFO. True: this node stands for election, and must not synchronise now. */
+bool failback_run(struct replication *replication, struct bytes info);
+
 /* -- handshake.c -- */
 
 void handshake_begin(struct replication *replication);

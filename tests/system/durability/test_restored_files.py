@@ -159,3 +159,24 @@ def test_a_dump_from_before_a_restart_from_the_append_only_file_is_old(lab, is_r
     primary.kill()
     shutil.rmtree(Path(primary.folder, 'appendonlydir'))
     wait_value(primary.start(), b'new')
+
+
+@both_modes
+@pytest.mark.parametrize('is_late', [False, pytest.param(True, marks=pytest.mark.deep)])
+def test_a_primary_that_has_handed_over_takes_its_slots_back_within_the_node_timeout(lab, mode, is_late):
+    _, primary, replica = start_shard(lab, mode)
+    write(primary, replica, 'restored')
+    backup = back_up(primary)
+    write(primary, replica, 'later')
+    if is_late:
+        primary.call('CONFIG', 'SET', 'cluster-node-timeout', 1000)
+        primary.call('CONFIG', 'REWRITE')
+    shut_down(primary, how='FAILOVER')
+    wait_for(lambda: replica.call('SET', KEY, 'later'), 'the replica has taken over')
+    if is_late:
+        stopped_s = int(replica.info('server')['uptime_in_seconds'])
+        wait_for(lambda: int(replica.info('server')['uptime_in_seconds']) > stopped_s + 2, 'the node timeout is over')
+    dump_of(primary).write_bytes(backup)
+    primary.start()
+    for node in (primary, replica):
+        wait_value(node, b'later' if is_late else b'restored')
