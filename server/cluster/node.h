@@ -150,6 +150,9 @@ struct cluster {
     bool has_changed_slots;
     bool has_changed_nodes;
     struct applied_view applied;
+    /* The other members at CLUSTER RESET ... REDIRECT, which get this node's clients; else no nodes.
+     * Changed with the lock while everything is parked. */
+    struct applied_view former;
     struct bus_copy_view copy; /* After the last step. */
     uint64_t stopping_ms;      /* For struct bus_facts. */
     bool will_await_sync;      /* awaits_sync, once the last step is applied. */
@@ -197,7 +200,8 @@ struct cluster {
     _Atomic uint64_t limit_exceeded_count;
     _Atomic uint64_t dropped_message_count;
     _Atomic uint64_t takeover_count;
-    _Atomic bool is_full; /* Publishing clients have to wait. */
+    _Atomic uint64_t last_backup_s; /* Unix time of the last CLUSTER NOTEBACKUP. */
+    _Atomic bool is_full;           /* Publishing clients have to wait. */
     _Atomic uint64_t link_bytes;
     _Atomic uint64_t mark_promise; /* The last slot that SETSLOT opened. */
     _Atomic bool is_taking_over;   /* bus_is_taking_over, until the promotion has been applied. */
@@ -264,6 +268,8 @@ uint64_t cluster_end_grace(struct command_modules *modules);
 /* For blocking_refuse: redirects or refuses a blocked client whose keys are not served here. */
 bool cluster_redirect_blocked(void *arg, struct command_context *context, uint32_t flags,
                               const struct key *keys, uint32_t key_count);
+/* Replaces `former`; cluster_apply has to follow. Everything is parked, the lock not held. */
+void routes_take_former(struct cluster *cluster, struct applied_view former);
 void routes_deinit(struct cluster *cluster);
 
 /* -- links.c: sockets of the bus, on its thread -- */
@@ -408,6 +414,7 @@ void cluster_command_flushslots(struct command_context *context);
 void cluster_command_set_config_epoch(struct command_context *context);
 void cluster_command_bumpepoch(struct command_context *context);
 void cluster_command_failover(struct command_context *context);
+void cluster_command_notebackup(struct command_context *context);
 void cluster_command_reset(struct command_context *context);
 void cluster_command_saveconfig(struct command_context *context);
 void cluster_command_config(struct command_context *context);

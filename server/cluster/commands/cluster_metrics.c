@@ -1,4 +1,6 @@
 /* The figures of CLUSTER INFO, and INFO's section "Cluster Info". */
+#include <stdio.h>
+
 #include "clusterbus/core/slot_map.h"
 #include "clusterbus/wire/wire.h"
 #include "server/base/clock.h"
@@ -34,6 +36,9 @@ struct cluster_sample {
     bool lacks_replicas;
     uint64_t replicas_needed;
     char shard[NODE_ID_LENGTH + 1];
+    char machine[BUS_NAME_CAP];
+    uint32_t my_slots;
+    uint64_t last_backup_s;
 };
 
 static uint64_t count_needed_replicas(const struct replication_options *options) {
@@ -111,6 +116,11 @@ static void read_cluster(void *state, struct metric_samples *out) {
     const struct applied_view *applied = applied_view_lock(cluster);
     sample->status = applied->status;
     memcpy(sample->shard, applied->nodes[0].view.shard_id.text, NODE_ID_LENGTH);
+    const char *machine = cluster->options->announce_machine;
+    snprintf(sample->machine, sizeof(sample->machine), "%s",
+             machine != NULL && machine[0] != '\0' ? machine : applied->nodes[0].ip);
+    sample->my_slots = applied->nodes[0].view.slot_count;
+    sample->last_backup_s = atomic_load(&cluster->last_backup_s);
     copy_shard_slots(applied, shard_slots);
     bus_status_view(cluster->bus, &current);
     cluster_unlock(cluster);
@@ -176,6 +186,20 @@ static const struct metric cluster_metric_rows[] = {
      .value = OF(shard),
      .is_open_only = true,
      .help = "Id of this node's shard. A failover does not change it."},
+    {.name = "cluster_machine",
+     .value = OF(machine),
+     .is_open_only = true,
+     .help = "`cluster-announce-machine`, or else this node's address."},
+    {.name = "cluster_my_slots",
+     .value = OF(my_slots),
+     .is_open_only = true,
+     .help = "Slots that this node owns; 0 on a replica."},
+    {.name = "cluster_last_backup_time",
+     .value = OF(last_backup_s),
+     .unit = UNIT_SECONDS,
+     .is_open_only = true,
+     .help = "Unix time of the last complete `--cluster backup` with this primary; 0: none since "
+             "its start."},
     {.name = "cluster_stats_messages_*_sent",
      .value = OF(sent),
      .type = METRIC_COUNTER,

@@ -183,6 +183,7 @@ static const struct argument cluster_reset_arguments[] = {
      .kind = ARGUMENT_ONE_OF,
      .is_optional = true,
      .children = cluster_reset_hard_soft_arguments},
+    {.name = "redirect", .kind = ARGUMENT_PURE_TOKEN, .token = "REDIRECT", .is_optional = true},
     {.name = NULL},
 };
 
@@ -575,6 +576,17 @@ static const struct command cluster_subcommands[] = {
         .summary = "Node table in nodes.conf line syntax.",
         .complexity = "O(N)",
         .tips = varying_tips,
+    },
+    {
+        .name = "notebackup",
+        .arity = 2,
+        .group = GROUP_CLUSTER,
+        .flags = COMMAND_ADMIN | COMMAND_NO_SCRIPT | COMMAND_STALE,
+        .container = "cluster",
+        .handler = cluster_command_notebackup,
+        .since = "8.0.0",
+        .summary = "Record that a backup is complete, for monitoring.",
+        .complexity = "O(1)",
     },
     {
         .name = "replicas",

@@ -234,6 +234,7 @@ void cluster_command_slots(struct command_context *context) {
     uint8_t firsts[BUS_SLOT_BYTES] = {0};
     uint16_t owners[BUS_SLOT_COUNT];
     const struct applied_view *applied = applied_view_lock(cluster);
+    if (cluster->former.node_count > 0) applied = &cluster->former; // Clients ask after a MOVED.
     size_t count = applied->node_count;
     struct ranked_node *nodes = rank_nodes(applied);
     encode_serving(context, nodes, count);
@@ -557,12 +558,15 @@ void cluster_command_help(struct command_context *context) {
         "    The id of the shard that this node belongs to.",
         "NODES",
         "    The table of nodes, in the form of nodes.conf.",
+        "NOTEBACKUP",
+        "    Records that a backup is complete, for monitoring.",
         "REPLICATE (<node-id>|NO ONE)",
         "    Become a replica of this node, or an empty primary without slots.",
         "REPLICAS <node-id>",
         "    The replicas of a node, as lines of NODES.",
-        "RESET [HARD|SOFT]",
+        "RESET [HARD|SOFT] [REDIRECT]",
         "    Forget the cluster; HARD also forgets id and epochs.",
+        "    With REDIRECT, clients are still sent to the owners of the slots.",
         "SAVECONFIG",
         "    Write nodes.conf now.",
         "SET-CONFIG-EPOCH <epoch>",

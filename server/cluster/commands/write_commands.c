@@ -117,21 +117,32 @@ void cluster_command_failover(struct command_context *context) {
 }
 
 void cluster_command_reset(struct command_context *context) {
-    enum bus_command_type type = BUS_COMMAND_RESET_SOFT;
     if (!cluster_is_enabled(context)) return;
-    if (context->argc > 3) {
+    struct cluster *cluster = context_modules(context)->cluster;
+    bool redirects = context_argument_is(context, context->argc - 1, "REDIRECT");
+    uint32_t argc = context->argc - redirects;
+    bool is_hard = argc == 3 && context_argument_is(context, 2, "HARD");
+    if (argc > 3 || (argc == 3 && !is_hard && !context_argument_is(context, 2, "SOFT"))) {
         reply_syntax_error(context->reply);
         return;
     }
-    if (context->argc == 3) {
-        if (context_argument_is(context, 2, "HARD")) {
-            type = BUS_COMMAND_RESET_HARD;
-        } else if (!context_argument_is(context, 2, "SOFT")) {
-            reply_syntax_error(context->reply);
-            return;
-        }
+    const struct bus_command command = {.type = is_hard ? BUS_COMMAND_RESET_HARD
+                                                        : BUS_COMMAND_RESET_SOFT};
+    struct applied_view others = {0};
+    if (redirects) others = applied_view_copy_others(cluster);
+    bool is_repeated = redirects && others.node_count == 0;
+    if (cluster_run_command(context, &command) && !is_repeated) {
+        routes_take_former(cluster, others);
+        cluster_apply(cluster, context->worker);
+    } else {
+        applied_view_deinit(&others);
     }
-    run_plain(context, type);
+}
+
+void cluster_command_notebackup(struct command_context *context) {
+    if (!cluster_is_enabled(context)) return;
+    atomic_store(&context_modules(context)->cluster->last_backup_s, context->now_ms / 1000);
+    reply_ok(context->reply);
 }
 
 /* -- slots -- */

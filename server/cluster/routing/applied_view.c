@@ -47,6 +47,16 @@ void applied_view_update(struct cluster *cluster) {
     nodes_line_write_open_slots(cluster->bus, &cluster->applied.open_slots);
 }
 
+struct applied_view applied_view_copy_others(struct cluster *cluster) {
+    cluster_lock(cluster);
+    size_t count = bus_node_count(cluster->bus);
+    struct applied_view view = {.nodes = mem_alloc(count * sizeof(*view.nodes))};
+    for (size_t i = 1; i < count; i++)
+        copy_node(cluster->bus, i, &view.nodes[view.node_count++]);
+    cluster_unlock(cluster);
+    return view;
+}
+
 void applied_view_deinit(struct applied_view *view) {
     mem_free(view->nodes);
     buffer_deinit(&view->open_slots);

@@ -36,6 +36,8 @@ struct applied_view {
 
 /* Copies the bus's state, which the caller is applying. The lock is held. */
 void applied_view_update(struct cluster *cluster);
+/* A view with only the other nodes of the bus, which the caller owns. Takes the lock. */
+struct applied_view applied_view_copy_others(struct cluster *cluster);
 void applied_view_deinit(struct applied_view *view);
 
 /* Takes the cluster's lock and returns the view, which is valid until cluster_unlock. Offsets, ping

@@ -6,6 +6,7 @@
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/slot_set.h"
 #include "server/cluster/confirmation.h"
 #include "server/cluster/node.h"
 #include "server/dispatch/session/blocking.h"
@@ -58,9 +59,13 @@ static void refresh_nodes(struct cluster *cluster) {
     for (struct route_node *node = cluster->nodes; node != NULL; node = node->next)
         node->is_known = false;
     size_t count = bus_node_count(cluster->bus);
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; i < count + cluster->former.node_count; i++) {
         struct bus_node_view view;
-        bus_node_view_at(cluster->bus, i, &view);
+        if (i < count) {
+            bus_node_view_at(cluster->bus, i, &view);
+        } else {
+            view = cluster->former.nodes[i - count].view;
+        }
         struct route_node *node = find_or_add_node(cluster, &view.id);
         node->is_known = true;
         node->is_me = i == 0;
@@ -84,6 +89,11 @@ static void count_refs(const struct route *route, int change) {
 
 /* The lock is held. */
 static const struct route *make_route(struct cluster *cluster, uint16_t slot) {
+    for (size_t i = 0; i < cluster->former.node_count; i++) {
+        const struct bus_node_view *node = &cluster->former.nodes[i].view;
+        if (node->slots != NULL && slot_bits_has(node->slots, slot))
+            return &find_or_add_node(cluster, &node->id)->route;
+    }
     struct bus_slot_view view;
     bus_slot_view(cluster->bus, slot, &view);
     struct route_node *owner = view.has_owner ? find_or_add_node(cluster, &view.owner) : NULL;
@@ -128,8 +138,25 @@ static void drop_unknown_nodes(struct cluster *cluster) {
     }
 }
 
+static void replace_former(struct cluster *cluster, struct applied_view former) {
+    applied_view_deinit(&cluster->former);
+    cluster->former = former;
+    memset(cluster->changed_slots, 0xff, sizeof(cluster->changed_slots));
+    cluster->has_changed_slots = true;
+}
+
+void routes_take_former(struct cluster *cluster, struct applied_view former) {
+    ASSERT_PARKED();
+    cluster_lock(cluster);
+    replace_former(cluster, former);
+    cluster_unlock(cluster);
+}
+
 /* The lock is held. */
 static void update_routes(struct cluster *cluster) {
+    bool is_in_use = cluster->applied.node_count > 1 || cluster->applied.status.slots_assigned > 0;
+    if (is_in_use && cluster->former.node_count > 0)
+        replace_former(cluster, (struct applied_view){0});
     if (!cluster->has_changed_slots && !cluster->has_changed_nodes) return;
     refresh_nodes(cluster);
     for (unsigned byte = 0; byte < BUS_SLOT_BYTES; byte++) {
@@ -144,6 +171,7 @@ static void update_routes(struct cluster *cluster) {
 }
 
 void routes_deinit(struct cluster *cluster) {
+    applied_view_deinit(&cluster->former);
     for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++)
         set_route(cluster, (uint16_t)slot, NULL);
     while (cluster->nodes != NULL) {

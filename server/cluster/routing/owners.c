@@ -39,9 +39,11 @@ bool cluster_find_peer(struct cluster *cluster, const struct node_id *id,
     cluster_lock(cluster);
     bool is_known = cluster->is_started &&
                     bus_node_find(cluster->bus, bytes_of(id->text, NODE_ID_LENGTH), &node);
-    if (is_known) describe(cluster, &node, out);
+    const struct bus_node_view *found =
+        is_known ? &node : applied_view_find(&cluster->former, bytes_of(id->text, NODE_ID_LENGTH));
+    if (found != NULL) describe(cluster, found, out);
     cluster_unlock(cluster);
-    return is_known;
+    return found != NULL;
 }
 
 bool cluster_peer_at(struct cluster *cluster, size_t index, struct cluster_peer *out) {
@@ -51,6 +53,9 @@ bool cluster_peer_at(struct cluster *cluster, size_t index, struct cluster_peer 
     if (is_known) {
         bus_node_view_at(cluster->bus, index, &node);
         describe(cluster, &node, out);
+    } else if (index > 0 && index <= cluster->former.node_count) {
+        is_known = true;
+        describe(cluster, &cluster->former.nodes[index - 1].view, out);
     }
     cluster_unlock(cluster);
     return is_known;

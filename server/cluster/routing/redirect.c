@@ -75,6 +75,7 @@ static uint32_t count_missing(struct command_context *context, const struct key 
 /* Whether the command is refused because the cluster's state is fail. */
 static bool refuse_when_down(const struct cluster *cluster, struct command_context *context,
                              uint32_t flags, bool is_shard_channel) {
+    if (cluster->former.node_count > 0) return false; // Every key is redirected.
     if (is_shard_channel) {
         if (cluster->options->allows_pubsubshard_when_down) return false;
     } else if (cluster->options->allows_reads_when_down &&
