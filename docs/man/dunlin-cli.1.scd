@@ -287,7 +287,7 @@ which keys are evicted next. Ctrl-C ends them with what is known so far.
 *--cluster import* _host:port_ --cluster-from _host:port_|_file_ [--cluster-copy]
 	Take keys from a server, another cluster or an RDB file. Without *--cluster-copy* they leave the server. With *--cluster-from-plain* only the cluster is reached by TLS.
 
-*--cluster map* _host:port_ [--cluster-map-by _keys_|_bytes_|_ops_] [--svg _file_]
+*--cluster map* _host:port_ [--cluster-map-by _keys_|_memory_|_bytes_|_ops_] [--svg _file_]
 	Draw who has which slots, or how much is in them.
 
 *--cluster top* _host:port_ [-i _seconds_] [--cluster-top-count _count_]

@@ -386,6 +386,7 @@ static const struct row rows[] = {
     FLAG("--cluster-fix-with-unreachable-masters", CLUSTER(fixes_with_unreachable)),
     FLAG("--cluster-fix-with-unreachable-primaries", CLUSTER(fixes_with_unreachable)),
     FLAG("--cluster-fix-coverage", CLUSTER(fixes_coverage)),
+    FLAG("--cluster-ignore-memory", CLUSTER(ignores_memory)),
     FLAG("--cluster-force", CLUSTER(is_forced)),
     NUMBER("--cluster-primaries", CLUSTER(primaries)),
     NUMBER("--cluster-masters", CLUSTER(primaries)),

@@ -22,10 +22,11 @@ struct subcommand {
 /* What all moving of slots understands. */
 #define MOVING_OPTIONS                                                                             \
     "--cluster-timeout <arg>", "--cluster-pipeline <arg>", "--cluster-replace",                    \
-        "--cluster-parallel <pairs>", "--cluster-rate <slots or bytes a second>",                  \
-        "--cluster-max-lag <bytes>", "--cluster-window <from-until>",                              \
-        "--cluster-wait-idle <seconds>", "--cluster-legacy-slot-migration",                        \
-        "--cluster-plan-out <file>", "--cluster-apply <file>", "--cluster-resume"
+        "--cluster-ignore-memory", "--cluster-parallel <pairs>",                                   \
+        "--cluster-rate <slots or bytes a second>", "--cluster-max-lag <bytes>",                   \
+        "--cluster-window <from-until>", "--cluster-wait-idle <seconds>",                          \
+        "--cluster-legacy-slot-migration", "--cluster-plan-out <file>", "--cluster-apply <file>",  \
+        "--cluster-resume"
 
 #define ANY_NODE "<host:port> or <host> <port> - separated by either colon or space"
 
@@ -60,7 +61,7 @@ static const struct subcommand subcommands[] = {
      executor_rebalance,
      ANY_NODE,
      {"--cluster-weight <node1=w1...nodeN=wN>", "--cluster-use-empty-masters", "--cluster-simulate",
-      "--cluster-threshold <arg>", "--by slots|keys|bytes|ops", "--cluster-spread-replicas",
+      "--cluster-threshold <arg>", "--by slots|keys|memory|bytes|ops", "--cluster-spread-replicas",
       "--cluster-zone <host=zone,...>", "--cluster-wait <seconds>", MOVING_OPTIONS}},
     {"add-node",
      -2,
@@ -72,7 +73,7 @@ static const struct subcommand subcommands[] = {
      -2,
      executor_del_node,
      "host:port node_id",
-     {"--cluster-drain", "--cluster-ignore-missing"}},
+     {"--cluster-drain", "--cluster-ignore-memory", "--cluster-ignore-missing"}},
     {"call",
      -2,
      executor_call,
@@ -109,18 +110,22 @@ static const struct subcommand subcommands[] = {
      "host1:port1 ... hostN:portN, or a name that has all their addresses",
      {"--cluster-masters <arg>", "--cluster-replicas <arg>", "--cluster-zone <host=zone,...>",
       "--cluster-threshold <arg>", "--cluster-wait <seconds>", "--cluster-allow-few-masters",
-      "--cluster-exact", "--cluster-fix-with-unreachable-masters"}},
+      "--cluster-exact", "--cluster-ignore-memory", "--cluster-fix-with-unreachable-masters"}},
     {"top", -1, executor_top, ANY_NODE, {"-i <seconds>", "--cluster-top-count <arg>"}},
     {"map",
      -1,
      executor_map,
      ANY_NODE,
-     {"--cluster-map-by slots|keys|bytes|ops", "--cluster-map-width <arg>",
+     {"--cluster-map-by slots|keys|memory|bytes|ops", "--cluster-map-width <arg>",
       "--cluster-map-rows <arg>", "--svg <file>"}},
     {"nodes", -1, executor_nodes, ANY_NODE, {NULL}},
     {"slots", -1, executor_slots, ANY_NODE, {NULL}},
     {"slot", -1, executor_slot, "key ...", {NULL}},
-    {"drain", -2, executor_drain, "host:port node_id ...", {"--cluster-parallel <pairs>"}},
+    {"drain",
+     -2,
+     executor_drain,
+     "host:port node_id ...",
+     {"--cluster-parallel <pairs>", "--cluster-ignore-memory"}},
     {"failover",
      -2,
      executor_failover,

@@ -77,7 +77,8 @@ def test_the_heat_map_explains_itself(shared_cluster, lab):
     assert len(tool(cluster.nodes[0], 'map', '--cluster-map-by', 'keys', '--svg', path).stdout.splitlines()) < 24
     drawing = xml.dom.minidom.parse(path)
     texts = [each.firstChild.data for each in drawing.getElementsByTagName('text')]
-    assert texts[0] == 'Slots by keys' and texts[-13:-3] == ['0', '1-3', '4-5', '6-7', '8-9', '10-11', '12-13', '14-15', '16-17', '18']
+    assert texts[0] == 'Slots by keys' and texts[-12:-3] == ['0', '1', '2', '3-4', '5-6', '7-8', '9-12', '13-17', '18']
+    assert texts[-13] == 'Hottest slots: 0 (A, 18). The scale is logarithmic.'
     assert texts[-3] == 'A: %s, 5461 slots, 18 keys' % cluster.nodes[0].address
     borders = drawing.getElementsByTagName('path')[0].getAttribute('d')
     assert (borders.count('h'), borders.count('v')) == (2 * 128, 2)
@@ -108,8 +109,10 @@ def test_map_refuses(lab):
     serve_all(node)
     wrong = tool(node, 'map', '--cluster-map-by', 'colour', check=False)
     assert wrong.returncode == 1 and "not 'colour'" in wrong.stderr
-    dark = tool(node, 'map', '--cluster-map-by', 'ops', check=False)
+    dark = tool(node, 'map', '--cluster-map-by', 'bytes', check=False)
     assert dark.returncode == 1 and 'cluster-slot-stats-enabled' in dark.stdout
+    wait_for(lambda: node.call('SET', 'a', 1) and 'Hottest slots: 15495 ' in tool(node, 'map', '--cluster-map-by', 'ops').stdout,
+             'the sample has the slot')
     node.call('CONFIG', 'SET', 'cluster-slot-stats-enabled', 'yes')
     node.call('SET', 'a', 1)
     assert '9' in tool(node, 'map', '--cluster-map-by', 'ops').stdout

@@ -20,7 +20,7 @@ struct cluster_options {
     const char *primary_id;      /* add-node: the primary to replicate. */
     struct word_list weights;    /* rebalance: "node=weight" each. */
     double threshold;            /* rebalance: percent that a node may be off. */
-    const char *measure;         /* rebalance, map: slots, keys, bytes or ops. */
+    const char *measure;         /* rebalance, map: slots, keys, memory, bytes or ops. */
     const char *zones;           /* host=zone,...: instead of hosts, for spreading replicas. */
     bool uses_empty_primaries;   /* rebalance. */
     bool spreads_replicas;       /* rebalance: they change primaries, too. */
@@ -55,6 +55,7 @@ struct cluster_options {
     int64_t pipeline;          /* Keys in one MIGRATE; 0: as many as take a few milliseconds. */
     int64_t timeout_ms;        /* Of one MIGRATE. */
     bool replaces_keys;        /* A key that the target has is overwritten. */
+    bool ignores_memory;       /* Slots also go to a node that has no room for them. */
     bool plans_like_reference; /* reshard: its rounding, which may lose some slots. */
     int64_t parallel;          /* Pairs of nodes that work at a time; 0: as many as there are. */
     bool needs_atomic;         /* Fails where the servers cannot hand slots over at one moment. */

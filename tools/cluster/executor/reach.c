@@ -1,6 +1,7 @@
 /* ensure: from whatever there is to the wanted cluster. */
 #include "tools/cluster/executor/reach.h"
 
+#include <math.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -11,7 +12,9 @@
 #include "tools/cluster/executor/gather.h"
 #include "tools/cluster/executor/joining.h"
 #include "tools/cluster/executor/run_plan.h"
+#include "tools/cluster/executor/slot_loads.h"
 #include "tools/cluster/plan/ensure_plan.h"
+#include "tools/cluster/plan/memory_balance.h"
 
 #define ROUND_US 500000u
 #define QUIET_MS 1000u /* And up to as much again, by chance. */
@@ -30,6 +33,8 @@ struct course {
     uint64_t changed_ms;   /* When that was last different. */
     uint64_t quiet_ms;     /* So long it must be the same before we move slots. */
     bool has_changed_something;
+    bool has_measured_memory;
+    bool keeps_balance; /* Slots move only to a new shard, or from one that goes. */
 };
 
 static void clear_round(struct course *course) {
@@ -101,6 +106,7 @@ static void run_plan(struct executor *executor, struct course *course) {
         const struct step *step = &course->plan.items[i];
         if (step->kind == STEP_MOVE_SLOTS) slots += slot_set_count(&step->slots);
     }
+    if (slots > 0) course->keeps_balance = false; /* Moves that have begun are completed. */
     if (slots > 0) executor_progress_begin(executor, "Balancing", "slots", slots);
     bool is_done = executor_run_plan(executor, &course->plan);
     if (slots > 0) executor_progress_end(executor);
@@ -167,14 +173,38 @@ static int give_up(struct executor *executor, const struct course *course, const
     return CLUSTER_FAILED;
 }
 
+static enum ensure_verdict plan_round(const struct executor *executor, struct course *course) {
+    struct ensure_wish wish = course->wish;
+    if (course->keeps_balance) wish.threshold = INFINITY;
+    clear_round(course);
+    return ensure_plan(course->gathering.nodes, executor->nodes.count, &wish, &course->plan,
+                       &course->why);
+}
+
+/* Unequal numbers of slots come from `rebalance --by memory`, or from a growth that was interrupted.
+ * The effect of the planned moves tells which. A run measures once, since that delays clients. */
+static bool would_undo_balance(struct executor *executor, struct course *course) {
+    const struct plan *plan = &course->plan;
+    bool moves = plan->count > 0 && plan->items[plan->count - 1].kind == STEP_MOVE_SLOTS;
+    if (!moves || course->has_measured_memory) return false;
+    course->has_measured_memory = true;
+    uint64_t *bytes = mem_alloc(CLUSTER_SLOTS * sizeof(*bytes));
+    bool would_undo = executor_try_read_memory(executor, bytes) &&
+                      memory_is_better_without(plan, &executor->nodes, bytes);
+    mem_free(bytes);
+    return would_undo;
+}
+
 /* One look and what follows from it. Returns the exit status, or -1 to go on. */
 static int take_turn(struct executor *executor, struct course *course) {
     uint64_t patience_ms = (uint64_t)executor->context->options.wait_seconds * 1000;
-    clear_round(course);
     uint64_t idle_ms = clock_monotonic_ms() - course->changed_ms;
     course->wish.finishes_moves = idle_ms > LEFT_OVER_MS;
-    enum ensure_verdict verdict = ensure_plan(course->gathering.nodes, executor->nodes.count,
-                                              &course->wish, &course->plan, &course->why);
+    enum ensure_verdict verdict = plan_round(executor, course);
+    if (would_undo_balance(executor, course)) {
+        course->keeps_balance = true;
+        verdict = plan_round(executor, course);
+    }
     if (verdict == ENSURE_REFUSED) return give_up(executor, course, "Nothing was changed");
     if (verdict == ENSURE_DONE && !executor->context->options.only_plans) {
         return finish(executor, course);

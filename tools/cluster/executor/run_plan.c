@@ -14,6 +14,7 @@
 #include "tools/cluster/executor/question.h"
 #include "tools/cluster/executor/readiness.h"
 #include "tools/cluster/executor/repair_internal.h"
+#include "tools/cluster/executor/room.h"
 #include "tools/cluster/executor/slot_stats.h"
 #include "tools/cluster/executor/transfer.h"
 
@@ -21,7 +22,8 @@
 
 enum proposal executor_propose(struct executor *executor, const struct plan *plan,
                                const char *question) {
-    if (!executor_write_plan(executor, plan)) return PROPOSAL_REFUSED;
+    if (!executor_expect_room(executor, plan) || !executor_write_plan(executor, plan))
+        return PROPOSAL_REFUSED;
     if (executor->context->options.only_plans)
         executor_measure_steps(executor, plan->items, plan->count);
     struct json *json = executor_event(executor, "plan");
@@ -151,7 +153,15 @@ static bool forget(struct executor *executor, const struct step *step) {
 
 static bool reset(struct executor *executor, const struct step *step) {
     struct member *member = executor_member(executor, step->node);
-    return tell(executor, step, executor_ask_when_loaded(member->client, "CLUSTER RESET SOFT"));
+    struct reply *reply = executor_ask_when_loaded(member->client, "CLUSTER RESET SOFT REDIRECT");
+    if (reply != NULL && reply->kind == REPLY_ERROR) { // Other servers lack the last argument.
+        reply_destroy(reply);
+        reply = executor_ask_when_loaded(member->client, "CLUSTER RESET SOFT");
+    } else if (reply != NULL) {
+        // No redirection reaches a subscriber, which would wait for messages in vain.
+        reply_destroy(executor_ask(member->client, "CLIENT KILL TYPE pubsub"));
+    }
+    return tell(executor, step, reply);
 }
 
 static bool fail_over(struct executor *executor, const struct step *step) {

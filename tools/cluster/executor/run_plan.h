@@ -6,7 +6,7 @@
 enum proposal {
     PROPOSAL_RUN,     /* Go ahead. */
     PROPOSAL_SHOWN,   /* It was --plan: done, change nothing. */
-    PROPOSAL_REFUSED, /* Somebody said no. */
+    PROPOSAL_REFUSED, /* The user said no, or a node has no room for its slots. */
 };
 
 /* Shows a plan as --plan and --json want it and asks `question`, if there is one (NULL: none). */

@@ -141,8 +141,9 @@ int executor_transfer_saved(struct executor *executor, const char *title) {
     for (size_t i = 0; i < plan.count && executor->marks_slots; i++)
         step_set_moving_intro(&plan.items[i]);
     int status = CLUSTER_DONE;
-    if (executor_propose(executor, &plan, NULL) == PROPOSAL_SHOWN) {
-        status = executor_plan_status(&plan);
+    enum proposal proposal = executor_propose(executor, &plan, NULL);
+    if (proposal != PROPOSAL_RUN) {
+        status = proposal == PROPOSAL_SHOWN ? executor_plan_status(&plan) : CLUSTER_FAILED;
     } else {
         report_info(&executor->report, ">>> Moving %zu slots as planned before\n",
                     count_slots(&plan));

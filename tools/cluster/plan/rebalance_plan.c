@@ -364,12 +364,12 @@ static bool plan_by_load(const struct rebalance_request *request, struct rebalan
         struct level before = new_level(plan);
         memcpy(before.balances, spread->level.balances, plan->share_count * sizeof(int64_t));
         bool is_needed = is_anybody_over(plan, &spread->level, request->threshold);
+        drain(spread); /* Also a node whose slots have no load. */
         if (is_needed) {
-            drain(spread);
             /* Well within the threshold: loads change, and the next run shall find nothing. */
             even_out(spread, request->threshold / 2);
-            add_steps(spread);
         }
+        add_steps(spread);
         plan->outcome = plan->steps.count > 0 ? REBALANCE_PLANNED
                         : is_needed           ? REBALANCE_STUCK
                                               : REBALANCE_EVEN;

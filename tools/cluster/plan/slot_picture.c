@@ -1,5 +1,6 @@
 #include "tools/cluster/plan/slot_picture.h"
 
+#include <math.h>
 #include <stdio.h>
 
 #include "server/base/mem.h"
@@ -7,6 +8,7 @@
 #include "tools/cluster/plan/figures.h"
 
 #define ID_SHOWN 4 /* Characters of a node's id. */
+#define HOTTEST_MAX 5
 
 /* ---- colours: numbers of the 256 that terminals have ---- */
 
@@ -144,20 +146,28 @@ static uint64_t weight_of(const struct slot_picture *picture, unsigned first, un
     return sum;
 }
 
-static unsigned heat_level(uint64_t weight, uint64_t most) {
+/* Level 1 begins at `least` and level 9 at `most`, with the same factor from each to the next. */
+struct heat_scale {
+    uint64_t least;
+    uint64_t most;
+};
+
+static unsigned heat_level(uint64_t weight, struct heat_scale scale) {
     if (weight == 0) return 0;
-    unsigned level = (unsigned)((double)weight * 9 / (double)most);
-    return level < 1 ? 1 : level > 9 ? 9 : level;
+    if (weight >= scale.most) return 9;
+    if (weight <= scale.least) return 1;
+    double least = (double)scale.least;
+    return 1 + (unsigned)(8 * log2((double)weight / least) / log2((double)scale.most / least));
 }
 
 static struct cell look_at(const struct slot_picture *picture, unsigned first, unsigned end,
-                           uint64_t most) {
+                           struct heat_scale scale) {
     char trouble = cell_trouble(picture, first, end);
     if (trouble != 0)
         return (struct cell){trouble,
                              picture->weights == NULL ? trouble_color : heat_trouble_color};
     if (picture->weights != NULL) {
-        unsigned level = heat_level(weight_of(picture, first, end), most);
+        unsigned level = heat_level(weight_of(picture, first, end), scale);
         return (struct cell){(char)('0' + level), heat_colors[level]};
     }
     uint16_t owner = cell_owner(picture, first, end);
@@ -169,10 +179,31 @@ static char shard_letter(size_t shard) {
     return (char)('A' + shard % 26);
 }
 
-/* What the weights count, in words. */
-static const char *unit_of(const struct slot_picture *picture) {
-    if (strcmp(picture->measure, "bytes") == 0) return "bytes of network traffic";
-    return strcmp(picture->measure, "keys") == 0 ? "keys" : "microseconds of commands";
+/* The slots with the highest weights above 0, in falling order. Returns their number. */
+static size_t find_hottest(const uint64_t *weights, unsigned out[HOTTEST_MAX]) {
+    size_t count = 0;
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
+        if (weights[slot] <= (count < HOTTEST_MAX ? 0 : weights[out[count - 1]])) continue;
+        if (count < HOTTEST_MAX) count++;
+        size_t at = count - 1;
+        for (; at > 0 && weights[out[at - 1]] < weights[slot]; at--)
+            out[at] = out[at - 1];
+        out[at] = slot;
+    }
+    return count;
+}
+
+static void append_hottest(const struct slot_picture *picture, struct buffer *out) {
+    unsigned slots[HOTTEST_MAX];
+    size_t count = find_hottest(picture->weights, slots);
+    buffer_append_text(out, count > 0 ? "Hottest slots:" : "Hottest slots: none");
+    for (size_t i = 0; i < count; i++) {
+        uint16_t owner = picture->owners[slots[i]];
+        buffer_append_format(out, "%s %u (%c, ", i > 0 ? "," : "", slots[i],
+                             owner < picture->shard_count ? shard_letter(owner) : '?');
+        figures_append_count(picture->weights[slots[i]], out);
+        buffer_append_u8(out, ')');
+    }
 }
 
 /* The letters of the shards that have slots from `first` to `end`; at most a few. */
@@ -202,14 +233,17 @@ static unsigned min(unsigned a, unsigned b) {
     return a < b ? a : b;
 }
 
-static uint64_t most_weight(const struct slot_picture *picture, unsigned per_cell) {
-    uint64_t most = 1;
-    if (picture->weights == NULL) return most;
-    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot += per_cell) {
+static struct heat_scale find_scale(const struct slot_picture *picture, unsigned per_cell) {
+    struct heat_scale scale = {.least = UINT64_MAX, .most = 1};
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS && picture->weights != NULL; slot += per_cell) {
         uint64_t weight = weight_of(picture, slot, min(slot + per_cell, CLUSTER_SLOTS));
-        if (weight > most) most = weight;
+        if (weight > scale.most) scale.most = weight;
+        if (weight > 0 && weight < scale.least) scale.least = weight;
     }
-    return most;
+    // The factor is at least 2 where the weights allow it, so that an even load looks even.
+    uint64_t bound = (scale.most + 255) / 256;
+    if (scale.least > bound) scale.least = bound;
+    return scale;
 }
 
 static void append_cell(struct cell cell, bool has_color, int *background, struct buffer *out) {
@@ -253,7 +287,7 @@ void slot_picture_draw(const struct slot_picture *picture, const struct picture_
                        struct buffer *out) {
     unsigned cell_count = size->columns * size->rows;
     unsigned per_cell = (CLUSTER_SLOTS + cell_count - 1) / cell_count;
-    uint64_t most = most_weight(picture, per_cell);
+    struct heat_scale scale = find_scale(picture, per_cell);
     for (unsigned row = 0; row < CLUSTER_SLOTS; row += per_cell * size->columns) {
         int background = -1;
         buffer_append_format(out, "%6u ", row);
@@ -261,7 +295,7 @@ void slot_picture_draw(const struct slot_picture *picture, const struct picture_
             unsigned first = row + column * per_cell;
             if (first >= CLUSTER_SLOTS) break;
             unsigned end = min(first + per_cell, CLUSTER_SLOTS);
-            append_cell(look_at(picture, first, end, most), size->has_color, &background, out);
+            append_cell(look_at(picture, first, end, scale), size->has_color, &background, out);
         }
         if (size->has_color) buffer_append_text(out, "\033[0m");
         if (picture->weights != NULL)
@@ -272,8 +306,10 @@ void slot_picture_draw(const struct slot_picture *picture, const struct picture_
     for (size_t i = 0; i < picture->shard_count; i++)
         append_shard(picture, i, size->has_color, out);
     if (picture->weights == NULL) return;
-    buffer_append_format(out, "A cell has %u slots. 0: no %s, 9: %llu.\n", per_cell,
-                         unit_of(picture), (unsigned long long)most);
+    append_hottest(picture, out);
+    buffer_append_format(out,
+                         "\nThe scale is logarithmic. A cell has %u slots. 0: no %s, 9: %llu.\n",
+                         per_cell, picture->unit, (unsigned long long)scale.most);
 }
 
 /* ---- for a browser ---- */
@@ -329,25 +365,25 @@ static void append_run(const struct slot_picture *picture, unsigned first, unsig
     if (slot_set_has(&picture->open, first)) buffer_append_text(out, ", open");
     if (picture->weights != NULL) {
         buffer_append_format(out, ", %llu %s", (unsigned long long)weight_of(picture, first, end),
-                             picture->measure);
+                             picture->unit);
     }
     buffer_append_text(out, "</title></rect>\n");
 }
 
 /* Two slots that look the same may still have different owners when the picture shows weights. */
 static bool is_same_run(const struct slot_picture *picture, unsigned slot, unsigned rgb,
-                        unsigned next, uint64_t most) {
+                        unsigned next, struct heat_scale scale) {
     return next % SVG_COLUMNS != 0 && picture->owners[next] == picture->owners[slot] &&
            slot_set_has(&picture->open, next) == slot_set_has(&picture->open, slot) &&
-           color_rgb(look_at(picture, next, next + 1, most).color) == rgb;
+           color_rgb(look_at(picture, next, next + 1, scale).color) == rgb;
 }
 
 static void append_rows(const struct slot_picture *picture, struct buffer *out) {
-    uint64_t most = most_weight(picture, 1);
+    struct heat_scale scale = find_scale(picture, 1);
     for (unsigned first = 0; first < CLUSTER_SLOTS;) {
-        unsigned rgb = color_rgb(look_at(picture, first, first + 1, most).color);
+        unsigned rgb = color_rgb(look_at(picture, first, first + 1, scale).color);
         unsigned end = first + 1;
-        while (end < CLUSTER_SLOTS && is_same_run(picture, first, rgb, end, most))
+        while (end < CLUSTER_SLOTS && is_same_run(picture, first, rgb, end, scale))
             end++;
         append_run(picture, first, end, rgb, out);
         first = end;
@@ -387,12 +423,12 @@ static void append_swatch(unsigned x, unsigned y, unsigned width, uint8_t color,
 }
 
 /* The lowest weight that has at least this level; most + 1 if there is none. */
-static uint64_t level_start(unsigned level, uint64_t most) {
+static uint64_t level_start(unsigned level, struct heat_scale scale) {
     uint64_t low = 0;
-    uint64_t high = most + 1;
+    uint64_t high = scale.most + 1;
     while (low < high) {
         uint64_t middle = low + (high - low) / 2;
-        if (heat_level(middle, most) >= level) {
+        if (heat_level(middle, scale) >= level) {
             high = middle;
         } else {
             low = middle + 1;
@@ -403,11 +439,11 @@ static uint64_t level_start(unsigned level, uint64_t most) {
 
 /* The colours that a slot can have, each with its range. Takes two lines. */
 static void append_scale(const struct slot_picture *picture, unsigned y, struct buffer *out) {
-    uint64_t most = most_weight(picture, 1);
+    struct heat_scale scale = find_scale(picture, 1);
     unsigned x = SVG_MARGIN;
     for (unsigned level = 0; level < sizeof(heat_colors); level++) {
-        uint64_t from = level_start(level, most);
-        uint64_t end = level_start(level + 1, most);
+        uint64_t from = level_start(level, scale);
+        uint64_t end = level_start(level + 1, scale);
         if (from == end) continue;
         append_swatch(x, y, SVG_SWATCH, heat_colors[level], out);
         buffer_append_format(out, "<text x=\"%u\" y=\"%u\" text-anchor=\"middle\">",
@@ -437,7 +473,7 @@ static void append_shard_line(const struct slot_picture *picture, size_t index, 
             sum += picture->owners[slot] == index ? picture->weights[slot] : 0;
         buffer_append_text(out, ", ");
         figures_append_count(sum, out);
-        buffer_append_format(out, " %s", unit_of(picture));
+        buffer_append_format(out, " %s", picture->unit);
     }
     buffer_append_text(out, "</text>\n");
 }
@@ -445,13 +481,17 @@ static void append_shard_line(const struct slot_picture *picture, size_t index, 
 /* Returns where it ends. */
 static unsigned append_legend(const struct slot_picture *picture, unsigned y, struct buffer *out) {
     if (picture->weights != NULL) {
-        append_scale(picture, y, out);
-        y += 2 * SVG_LINE;
+        buffer_append_format(out, "<text x=\"%d\" y=\"%u\">", SVG_MARGIN, y + 10);
+        append_hottest(picture, out);
+        buffer_append_text(out, ". The scale is logarithmic.</text>\n");
+        append_scale(picture, y + SVG_LINE, out);
+        y += 3 * SVG_LINE;
     }
     for (size_t i = 0; i < picture->shard_count; i++, y += SVG_LINE)
         append_shard_line(picture, i, y, out);
     if (cell_trouble(picture, 0, CLUSTER_SLOTS) == 0) return y;
-    append_swatch(SVG_MARGIN, y, 12, look_at(picture, 0, CLUSTER_SLOTS, 1).color, out);
+    append_swatch(SVG_MARGIN, y, 12,
+                  look_at(picture, 0, CLUSTER_SLOTS, find_scale(picture, 1)).color, out);
     buffer_append_format(out,
                          "<text x=\"%d\" y=\"%u\">open, without an owner, or with several</text>\n",
                          SVG_MARGIN + 18, y + 10);
@@ -465,7 +505,7 @@ void slot_picture_write_svg(const struct slot_picture *picture, struct buffer *o
         "<text x=\"%d\" y=\"18\" font-size=\"15\" font-weight=\"bold\">Slots by %s</text>\n"
         "<text x=\"%d\" y=\"33\">A square is a slot, %d to a row. White lines divide the "
         "shards.</text>\n",
-        SVG_MARGIN, picture->weights == NULL ? "shard" : unit_of(picture), SVG_MARGIN, SVG_COLUMNS);
+        SVG_MARGIN, picture->weights == NULL ? "shard" : picture->unit, SVG_MARGIN, SVG_COLUMNS);
     append_rows(picture, &body);
     append_borders(picture, &body);
     unsigned width = SVG_MARGIN + SVG_COLUMNS * SVG_CELL + SVG_RIGHT;
@@ -522,6 +562,13 @@ void slot_picture_write_json(const struct slot_picture *picture, struct json *js
     write_owned_by(picture, PICTURE_SEVERAL, "several", json);
     if (picture->weights == NULL) return;
     json_text(json, "measure", bytes_of_text(picture->measure));
+    json_text(json, "unit", bytes_of_text(picture->unit));
+    unsigned hottest[HOTTEST_MAX];
+    size_t count = find_hottest(picture->weights, hottest);
+    json_array(json, "hottest");
+    for (size_t i = 0; i < count; i++)
+        json_number(json, NULL, hottest[i]);
+    json_end(json);
     json_array(json, "weights");
     for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
         json_number(json, NULL, (int64_t)picture->weights[slot]);

@@ -6,7 +6,7 @@
  * several owners, `!` an open slot, `.` a slot without an owner.
  *
  * With *weights* (keys, bytes or work of each slot) a cell shows how much it has against the
- * fullest one instead: 0 for nothing, 1 to 9.
+ * fullest one instead: 0 for nothing, 1 to 9 on a logarithmic scale.
  *
  * Pure: the nodes and weights come from the caller and are borrowed as long as the picture lives.
  */
@@ -35,7 +35,8 @@ struct slot_picture {
     uint16_t owners[CLUSTER_SLOTS]; /* Index of the shard, or one of the two below. */
     struct slot_set open;           /* Migrating or importing somewhere. */
     const uint64_t *weights;        /* Of each slot; NULL: none. */
-    const char *measure;            /* The unit of the weights, as in "keys". */
+    const char *measure;            /* As the user names it: "memory". */
+    const char *unit;               /* Of the weights: "bytes of memory". */
 };
 
 #define PICTURE_NOBODY UINT16_MAX
@@ -52,7 +53,7 @@ struct picture_size {
 };
 
 /* Appends the rows, each led by its first slot, and a line for each shard. With weights a row ends
- * with the letters of its shards, and a last line explains the digits. */
+ * with the letters of its shards, and two last lines name the hottest slots and explain the digits. */
 void slot_picture_draw(const struct slot_picture *picture, const struct picture_size *size,
                        struct buffer *out);
 
@@ -60,6 +61,6 @@ void slot_picture_draw(const struct slot_picture *picture, const struct picture_
  * slots names its owner. */
 void slot_picture_write_svg(const struct slot_picture *picture, struct buffer *out);
 
-/* Writes "shards", "uncovered", "open", "several" and, if there are any, "weights" into the open
- * object. */
+/* Writes "shards", "uncovered", "open", "several" and, if there are any, "weights" and "hottest"
+ * into the open object. */
 void slot_picture_write_json(const struct slot_picture *picture, struct json *json);

@@ -1,7 +1,5 @@
 #include "tools/cluster/plan/slot_stats.h"
 
-#include <string.h>
-
 #include "server/base/bytes.h"
 
 static void add_counter(struct slot_stats *stats, unsigned slot, struct bytes name, int64_t value) {
@@ -11,6 +9,10 @@ static void add_counter(struct slot_stats *stats, unsigned slot, struct bytes na
     } else if (bytes_equal_text(name, "memory-bytes")) {
         stats->memory[slot] += amount;
         stats->has_memory = true;
+    } else if (bytes_equal_text(name, "reads")) {
+        stats->reads[slot] = amount;
+    } else if (bytes_equal_text(name, "writes")) {
+        stats->writes[slot] = amount;
     } else if (bytes_equal_text(name, "cpu-usec")) {
         stats->busy_us[slot] += amount;
         stats->has_traffic = true;
@@ -29,11 +31,14 @@ static bool add_slot(struct slot_stats *stats, const struct reply *entry) {
         return false;
     }
     if (!reply_is_aggregate(counters) || counters->count % 2 != 0) return false;
+    bool has_traffic = false;
     for (size_t i = 0; i < counters->count; i += 2) {
+        has_traffic |= bytes_equal_text(counters->items[i].text, "cpu-usec");
         if (counters->items[i + 1].kind != REPLY_INTEGER) continue; /* Of a newer server. */
         add_counter(stats, (unsigned)slot->integer, counters->items[i].text,
                     counters->items[i + 1].integer);
     }
+    stats->lacks_traffic |= !has_traffic;
     return true;
 }
 
@@ -43,11 +48,4 @@ bool slot_stats_add(struct slot_stats *stats, const struct reply *reply) {
         if (!add_slot(stats, &reply->items[i])) return false;
     }
     return true;
-}
-
-const uint64_t *slot_stats_measure(const struct slot_stats *stats, const char *measure) {
-    if (strcmp(measure, "keys") == 0) return stats->keys;
-    if (strcmp(measure, "bytes") == 0) return stats->bytes;
-    if (strcmp(measure, "ops") == 0) return stats->busy_us;
-    return NULL;
 }

@@ -100,6 +100,7 @@ static const struct entry options[] = {
     {"--cluster-from-plain", "with --tls: the source is not encrypted; needs --cluster-copy"},
     {"--cluster-from-user", "user of the source"},
     {"--cluster-grace", "how long what has begun may go on after an interrupt"},
+    {"--cluster-ignore-memory", "moves slots also to a node that has no room for their keys"},
     {"--cluster-ignore-missing", "it is fine if the node is gone already"},
     {"--cluster-legacy-slot-migration", "moves keys although the servers could hand slots over"},
     {"--cluster-map-by", "what the picture shades"},

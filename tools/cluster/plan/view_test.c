@@ -100,9 +100,11 @@ Test(slot_picture, shades_by_weight) {
     weights[16383] = 500;
     slot_picture_init(&picture, &nodes);
     picture.weights = weights;
-    picture.measure = "keys";
+    picture.unit = "keys";
     slot_picture_draw(&picture, &(struct picture_size){.columns = 4, .rows = 1}, &out);
-    cr_assert_eq(memcmp(out.data, "     0 9104 A", 13), 0);
+    cr_assert_eq(memcmp(out.data, "     0 9108 A", 13), 0);
+    buffer_append_u8(&out, 0);
+    cr_assert_not_null(strstr((const char *)out.data, "Hottest slots: 0 (A, 1.0k), 16383 ("));
     buffer_deinit(&out);
     slot_picture_deinit(&picture);
     node_list_deinit(&nodes);
@@ -147,8 +149,6 @@ Test(slot_stats, adds_both_protocols_and_refuses_others) {
     reply_destroy(reply);
     cr_assert(stats.has_traffic && stats.keys[7] == 3 && stats.busy_us[7] == 30);
     cr_assert_eq(stats.bytes[7], 11);
-    cr_assert_eq(slot_stats_measure(&stats, "ops"), stats.busy_us);
-    cr_assert_null(slot_stats_measure(&stats, "slots"));
     const char *const wrong[] = {"*1\r\n*2\r\n:16384\r\n*0\r\n", "*1\r\n*1\r\n:1\r\n", "+OK\r\n",
                                  "*1\r\n*2\r\n:1\r\n*1\r\n$9\r\nkey-count\r\n"};
     for (size_t i = 0; i < ARRAY_COUNT(wrong); i++) {

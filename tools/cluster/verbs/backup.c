@@ -473,6 +473,15 @@ static bool finish(struct backup *backup) {
     return is_done;
 }
 
+/* For the alert about old backups. Errors don't matter: other servers lack the command. */
+static void note_backup(struct executor *executor) {
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct member *member = &executor->members[i];
+        if (is_saved(member->node) && member->node->is_reachable)
+            reply_destroy(executor_ask(member->client, "CLUSTER NOTEBACKUP"));
+    }
+}
+
 /* For tests: what happens when the run ends at a given moment. */
 static bool order_fault(const struct executor *executor) {
     const char *order = getenv("DUNLIN_DISK_FAULT");
@@ -497,6 +506,7 @@ static bool run(struct backup *backup) {
     if (!executor_save_shared(executor, backup->folder, &backup->manifest) || !collect(backup) ||
         !has_slots(executor) || !check_shards(backup) || !finish(backup))
         return false;
+    note_backup(executor);
     executor_warn_of_unassigned(executor, &backup->manifest);
     if (!backup->is_clean) {
         report_warning(&executor->report,

@@ -11,10 +11,9 @@
 #include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/executor.h"
 #include "tools/cluster/executor/load.h"
-#include "tools/cluster/executor/slot_stats.h"
+#include "tools/cluster/executor/slot_loads.h"
 #include "tools/cluster/plan/info_text.h"
 #include "tools/cluster/plan/slot_picture.h"
-#include "tools/cluster/plan/slot_stats.h"
 #include "tools/cluster/verbs/verbs.h"
 
 #define COLUMNS_DEFAULT 64u
@@ -31,21 +30,18 @@ static uint64_t count_keys(const struct member *member) {
 
 /* The measurement that the colours show. */
 static bool add_weights(struct executor *executor, struct slot_picture *picture,
-                        struct slot_stats *stats) {
+                        uint64_t weights[CLUSTER_SLOTS]) {
     const char *measure = executor->context->options.measure;
     if (measure == NULL || strcmp(measure, "slots") == 0) return true;
-    picture->weights = slot_stats_measure(stats, measure);
-    picture->measure = measure;
-    if (picture->weights == NULL) {
-        fprintf(executor->context->err,
-                "[ERR] --cluster-map-by is slots, keys, bytes or ops, not '%s'\n", measure);
+    if (!slot_loads_is_measure(measure)) {
+        fprintf(executor->context->err, "[ERR] --cluster-map-by is " SLOT_MEASURES ", not '%s'\n",
+                measure);
         return false;
     }
-    if (!executor_load_slot_stats(executor, stats)) return false;
-    if (stats->has_traffic || strcmp(measure, "keys") == 0) return true;
-    report_error(&executor->report,
-                 "[ERR] The nodes don't count %s by slot (cluster-slot-stats-enabled)\n", measure);
-    return false;
+    picture->weights = weights;
+    picture->measure = measure;
+    picture->unit = executor_read_loads(executor, measure, weights);
+    return picture->unit != NULL;
 }
 
 static bool write_svg(struct executor *executor, const struct slot_picture *picture) {
@@ -89,14 +85,14 @@ int executor_map(struct executor *executor, size_t count, const struct bytes *wo
     if (executor_entry_address(executor, count, words, &address) == 0) return CLUSTER_FAILED;
     if (!executor_load(executor, &address)) return CLUSTER_FAILED;
     struct slot_picture picture;
-    struct slot_stats *stats = mem_alloc_zero(sizeof(*stats));
+    uint64_t *weights = mem_alloc(CLUSTER_SLOTS * sizeof(*weights));
     slot_picture_init(&picture, &executor->nodes);
     for (size_t i = 0; i < picture.shard_count; i++)
         picture.shards[i].keys = count_keys(executor_member(executor, picture.shards[i].primary));
-    bool is_shown = add_weights(executor, &picture, stats);
+    bool is_shown = add_weights(executor, &picture, weights);
     if (is_shown) show(executor, &picture);
     is_shown = is_shown && write_svg(executor, &picture);
     slot_picture_deinit(&picture);
-    mem_free(stats);
+    mem_free(weights);
     return is_shown ? CLUSTER_DONE : CLUSTER_FAILED;
 }

@@ -9,12 +9,11 @@
 #include "tools/cluster/executor/journal.h"
 #include "tools/cluster/executor/load.h"
 #include "tools/cluster/executor/run_plan.h"
-#include "tools/cluster/executor/slot_stats.h"
+#include "tools/cluster/executor/slot_loads.h"
 #include "tools/cluster/executor/spread.h"
 #include "tools/cluster/executor/transfer.h"
 #include "tools/cluster/plan/check.h"
 #include "tools/cluster/plan/rebalance_plan.h"
-#include "tools/cluster/plan/slot_stats.h"
 #include "tools/cluster/verbs/verbs.h"
 
 #define TITLE "Rebalancing" /* Of the progress. */
@@ -70,7 +69,9 @@ static void tell_if_none_is_empty(struct executor *executor) {
 static void describe(struct executor *executor, const struct rebalance_plan *plan) {
     struct report *report = &executor->report;
     const char *measure = executor->context->options.measure;
-    const char *unit = measure == NULL ? "slots" : measure;
+    const char *unit = measure == NULL                  ? "slots"
+                       : strcmp(measure, "memory") == 0 ? "bytes"
+                                                        : measure;
     report_info(report, ">>> Rebalancing across %zu nodes. Total weight = %.2f\n",
                 plan->share_count, plan->total_weight);
     for (size_t i = 0; i < plan->share_count && executor->context->options.is_verbose; i++) {
@@ -163,30 +164,13 @@ static bool can_spread(struct executor *executor) {
 /* Counters run since a slot came to its node, so that only what happens now can be compared. */
 static bool measure_traffic(struct executor *executor, const char *measure, uint64_t *out) {
     double seconds = executor->context->options.interval_seconds;
-    struct slot_stats *before = mem_alloc_zero(2 * sizeof(*before));
-    struct slot_stats *after = before + 1;
-    bool is_read = executor_load_slot_stats(executor, before);
-    if (is_read && !before->has_traffic) {
-        report_error(&executor->report,
-                     "[ERR] The nodes don't count %s by slot (cluster-slot-stats-enabled)\n",
-                     measure);
-        is_read = false;
-    }
-    if (is_read) usleep((useconds_t)((seconds > 0 ? seconds : SAMPLE_SECONDS) * 1e6));
-    is_read = is_read && executor_load_slot_stats(executor, after);
-    const uint64_t *old = slot_stats_measure(before, measure);
-    const uint64_t *new = slot_stats_measure(after, measure);
+    if (executor_read_loads(executor, measure, out) == NULL) return false;
+    usleep((useconds_t)((seconds > 0 ? seconds : SAMPLE_SECONDS) * 1e6));
+    uint64_t *after = mem_alloc(CLUSTER_SLOTS * sizeof(*after));
+    bool is_read = executor_read_loads(executor, measure, after) != NULL;
     for (unsigned slot = 0; slot < CLUSTER_SLOTS && is_read; slot++)
-        out[slot] = new[slot] > old[slot] ? new[slot] - old[slot] : 0;
-    mem_free(before);
-    return is_read;
-}
-
-static bool measure_keys(struct executor *executor, uint64_t *out) {
-    struct slot_stats *stats = mem_alloc_zero(sizeof(*stats));
-    bool is_read = executor_load_slot_stats(executor, stats);
-    memcpy(out, stats->keys, sizeof(stats->keys));
-    mem_free(stats);
+        out[slot] = after[slot] > out[slot] ? after[slot] - out[slot] : 0;
+    mem_free(after);
     return is_read;
 }
 
@@ -196,13 +180,13 @@ static bool measure_slots(struct executor *executor, uint64_t **out_loads) {
     *out_loads = NULL;
     if (measure == NULL || strcmp(measure, "slots") == 0) return true;
     bool is_traffic = strcmp(measure, "bytes") == 0 || strcmp(measure, "ops") == 0;
-    if (!is_traffic && strcmp(measure, "keys") != 0) {
-        report_error(&executor->report, "[ERR] --by is slots, keys, bytes or ops, not '%s'\n",
-                     measure);
+    if (!slot_loads_is_measure(measure)) {
+        report_error(&executor->report, "[ERR] --by is " SLOT_MEASURES ", not '%s'\n", measure);
         return false;
     }
     uint64_t *loads = mem_alloc_zero(CLUSTER_SLOTS * sizeof(*loads));
-    if (is_traffic ? measure_traffic(executor, measure, loads) : measure_keys(executor, loads)) {
+    if (is_traffic ? measure_traffic(executor, measure, loads)
+                   : executor_read_loads(executor, measure, loads) != NULL) {
         *out_loads = loads;
         return true;
     }
