@@ -608,4 +608,4 @@ spec:
                 optional: false
             - name: backups
               persistentVolumeClaim: {claimName: "dunlin-backups"}
-# sha256 087e6ceb1f344865cacc78ab518a158b0ba701b8376654b4ecf1e63b6a20eca6
+# sha256 d84b7ea5d0619ae7a3e6140467dcda04e11271cef0dd7d2b223c35ddb1d170b3

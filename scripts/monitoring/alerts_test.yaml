@@ -334,3 +334,162 @@ tests:
             exp_annotations:
               summary: "a confirms writes without the metadata log, so a failover may lose them."
               runbook: docs/operations/alerts.md#the-log-is-off
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_ready{job="bad",instance="old",pod="p"}', values: 1 stale}
+      - {series: 'up{job="bad",instance="a",pod="p"}', values: _ 0x20}
+    alert_rule_test:
+      - alertname: DunlinDown
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad, instance: a, pod: p}
+            exp_annotations:
+              summary: "a does not answer scrapes."
+              runbook: docs/operations/runbooks.md#a-failed-node
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_ready{job="bad",instance="a"}', values: 1 stale}
+      - {series: 'dunlin_ready{job="good",instance="a"}', values: 1 stale}
+      - {series: 'dunlin_ready{job="good",instance="b"}', values: _ 1x20}
+    alert_rule_test:
+      - alertname: DunlinClusterGone
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad}
+            exp_annotations:
+              summary: "No node of bad answers scrapes."
+              runbook: docs/operations/alerts.md#the-cluster-is-gone
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_cluster_log_write_failing{job="bad",instance="a"}', values: 1x20}
+      - {series: 'dunlin_cluster_log_write_failing{job="good",instance="a"}', values: 0x20}
+    alert_rule_test:
+      - alertname: DunlinVoterCannotWrite
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad, instance: a}
+            exp_annotations:
+              summary: "a can not write the metadata log, so its vote does not count."
+              runbook: docs/operations/runbooks.md#a-full-disk
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_cluster_machine_info{job="bad",instance="a",value="m1"}', values: 1x40}
+      - {series: 'dunlin_cluster_machine_info{job="bad",instance="b",value="m1"}', values: 1x40}
+      - {series: 'dunlin_cluster_machine_info{job="bad",instance="c",value="m2"}', values: 1x40}
+      - {series: 'dunlin_cluster_my_slots{job="bad",instance="a"}', values: 9x40}
+      - {series: 'dunlin_cluster_my_slots{job="bad",instance="b"}', values: 9x40}
+      - {series: 'dunlin_cluster_my_slots{job="bad",instance="c"}', values: 9x40}
+      - {series: 'dunlin_cluster_size{job="bad",instance="a"}', values: 3x40}
+      - {series: 'dunlin_cluster_machine_info{job="good",instance="a",value="m1"}', values: 1x40}
+      - {series: 'dunlin_cluster_machine_info{job="good",instance="b",value="m2"}', values: 1x40}
+      - {series: 'dunlin_cluster_machine_info{job="good",instance="c",value="m3"}', values: 1x40}
+      - {series: 'dunlin_cluster_my_slots{job="good",instance="a"}', values: 9x40}
+      - {series: 'dunlin_cluster_my_slots{job="good",instance="b"}', values: 9x40}
+      - {series: 'dunlin_cluster_my_slots{job="good",instance="c"}', values: 9x40}
+      - {series: 'dunlin_cluster_size{job="good",instance="a"}', values: 3x40}
+    alert_rule_test:
+      - alertname: DunlinSinglePointOfFailure
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, machine: m1}
+            exp_annotations:
+              summary: "The loss of the machine m1 would stop bad."
+              runbook: docs/operations/alerts.md#a-single-point-of-failure
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_cluster_machine_info{job="bad",instance="a",value="m1"}', values: 1x40}
+      - {series: 'dunlin_cluster_machine_info{job="bad",instance="b",value="m2"}', values: 1x40}
+      - {series: 'dunlin_cluster_log_vote_weight{job="bad",instance="a"}', values: 2x40}
+      - {series: 'dunlin_cluster_log_vote_weight{job="bad",instance="b"}', values: 1x40}
+      - {series: 'dunlin_cluster_log_total_weight{job="bad",instance="a"}', values: 3x40}
+      - {series: 'dunlin_cluster_machine_info{job="good",instance="a",value="m1"}', values: 1x40}
+      - {series: 'dunlin_cluster_machine_info{job="good",instance="b",value="m2"}', values: 1x40}
+      - {series: 'dunlin_cluster_machine_info{job="good",instance="c",value="m3"}', values: 1x40}
+      - {series: 'dunlin_cluster_log_vote_weight{job="good",instance="a"}', values: 1x40}
+      - {series: 'dunlin_cluster_log_vote_weight{job="good",instance="b"}', values: 1x40}
+      - {series: 'dunlin_cluster_log_vote_weight{job="good",instance="c"}', values: 1x40}
+      - {series: 'dunlin_cluster_log_total_weight{job="good",instance="a"}', values: 3x40}
+      - {series: 'dunlin_cluster_my_slots{job="good",instance="a"}', values: 9x40}
+      - {series: 'dunlin_cluster_size{job="good",instance="a"}', values: 1x40}
+    alert_rule_test:
+      - alertname: DunlinSinglePointOfFailure
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, machine: m1}
+            exp_annotations:
+              summary: "The loss of the machine m1 would stop bad."
+              runbook: docs/operations/alerts.md#a-single-point-of-failure
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_cluster_machine_info{job="bad",instance="a",value="m1"}', values: 1x40}
+      - {series: 'dunlin_cluster_machine_info{job="bad",instance="b",value="m1"}', values: 1x40}
+      - {series: 'dunlin_cluster_machine_info{job="bad",instance="c",value="m2"}', values: 1x40}
+      - {series: 'dunlin_cluster_shard_info{job="bad",instance="a",value="s"}', values: 1x40}
+      - {series: 'dunlin_cluster_shard_info{job="bad",instance="b",value="s"}', values: 1x40}
+      - {series: 'dunlin_cluster_shard_info{job="bad",instance="c",value="t"}', values: 1x40}
+      - {series: 'dunlin_cluster_my_slots{job="bad",instance="a"}', values: 9x40}
+      - {series: 'dunlin_cluster_machine_info{job="good",instance="a",value="m1"}', values: 1x40}
+      - {series: 'dunlin_cluster_machine_info{job="good",instance="b",value="m2"}', values: 1x40}
+      - {series: 'dunlin_cluster_shard_info{job="good",instance="a",value="s"}', values: 1x40}
+      - {series: 'dunlin_cluster_shard_info{job="good",instance="b",value="s"}', values: 1x40}
+      - {series: 'dunlin_cluster_my_slots{job="good",instance="a"}', values: 9x40}
+    alert_rule_test:
+      - alertname: DunlinSinglePointOfFailure
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, machine: m1}
+            exp_annotations:
+              summary: "The loss of the machine m1 would stop bad."
+              runbook: docs/operations/alerts.md#a-single-point-of-failure
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_cluster_last_backup_time_seconds{job="bad",instance="a"}', values: 1 0x1600}
+      - {series: 'dunlin_cluster_last_backup_time_seconds{job="good",instance="a"}', values: 0x1600}
+      - {series: 'dunlin_ready{job="bad",instance="a"}', values: 1x1600}
+      - {series: 'dunlin_ready{job="good",instance="a"}', values: 1x1600}
+    alert_rule_test:
+      - alertname: DunlinBackupTooOld
+        eval_time: 26h20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations:
+              summary: "bad has had no complete backup for 26 hours."
+              runbook: docs/operations/alerts.md#an-old-backup
+  - interval: 1m
+    input_series:
+      - {series: 'kube_cronjob_created{job="kube",cronjob="bad-backup"}', values: 1x1600}
+      - {series: 'kube_cronjob_created{job="kube",cronjob="good-backup"}', values: 1x1600}
+      - {series: 'kube_cronjob_created{job="kube",cronjob="other-backup"}', values: 1x1600}
+      - {series: 'dunlin_cluster_last_backup_time_seconds{job="good",instance="a"}', values: 0x1500 90000}
+      - {series: 'dunlin_ready{job="bad",instance="a"}', values: 1x1600}
+      - {series: 'dunlin_ready{job="good",instance="a"}', values: 1x1600}
+    alert_rule_test:
+      - alertname: DunlinBackupTooOld
+        eval_time: 26h20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations:
+              summary: "bad has had no complete backup for 26 hours."
+              runbook: docs/operations/alerts.md#an-old-backup
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_mem_account_data_bytes{job="bad",instance="a"}', values: 70x40}
+      - {series: 'dunlin_maxmemory_bytes{job="bad",instance="a"}', values: 100x40}
+      - {series: 'dunlin_cluster_my_slots{job="bad",instance="a"}', values: 9x40}
+      - {series: 'dunlin_mem_account_data_bytes{job="bad",instance="b"}', values: 20x40}
+      - {series: 'dunlin_maxmemory_bytes{job="bad",instance="b"}', values: 100x40}
+      - {series: 'dunlin_cluster_my_slots{job="bad",instance="b"}', values: 9x40}
+      - {series: 'dunlin_mem_account_data_bytes{job="good",instance="a"}', values: 70x40}
+      - {series: 'dunlin_maxmemory_bytes{job="good",instance="a"}', values: 100x40}
+      - {series: 'dunlin_cluster_my_slots{job="good",instance="a"}', values: 9x40}
+      - {series: 'dunlin_mem_account_data_bytes{job="good",instance="b"}', values: 60x40}
+      - {series: 'dunlin_maxmemory_bytes{job="good",instance="b"}', values: 100x40}
+      - {series: 'dunlin_cluster_my_slots{job="good",instance="b"}', values: 9x40}
+    alert_rule_test:
+      - alertname: DunlinMemoryUneven
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: a}
+            exp_annotations:
+              summary: "a holds over 30% more data than the average shard."
+              runbook: docs/operations/alerts.md#uneven-memory

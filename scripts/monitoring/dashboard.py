@@ -6,8 +6,10 @@ from typing import Any
 
 SOURCE = {'type': 'prometheus', 'uid': '${datasource}'}
 GRID_COLUMNS = 24
-CLUSTER = 'namespace=~"$namespace",job="$job"'
-NODE = CLUSTER + ',instance=~"$instance"'
+SIZES = {'stat': (4, 4), 'timeseries': (8, 8), 'table': (GRID_COLUMNS, 8)}
+# One namespace at a time. Outside Kubernetes the variable is empty, which matches series without the label.
+CLUSTER = 'namespace="$namespace",job="$job"'
+NODE = CLUSTER + ',instance=~"$instance",pod=~"$pod"'
 # A shard goes by the first eight digits of its id.
 SHARDS = f'label_replace(dunlin_cluster_shard_info{{{CLUSTER},value=~"($shard).*"}}, "shard", "$1", "value", "(.{{8}}).*")'
 
@@ -28,6 +30,11 @@ def gauge(name: str, scope: str = CLUSTER) -> str:
 
 def rate(name: str, scope: str = CLUSTER) -> str:
     return f'rate({gauge(name, scope)}[$__rate_interval])'
+
+
+def named(expression: str, kept_label: str = 'shard') -> str:
+    """Replaces the address by the name of the pod, if there is one. A pod's line then goes on when its address changes."""
+    return f'max by (instance, {kept_label}) (label_replace({expression}, "instance", "$1", "pod", "(.+)"))'
 
 
 def of_primaries(expression: str) -> str:
@@ -85,7 +92,7 @@ def shard_panels() -> list[Panel]:
     buckets = f'{rate("command_duration_seconds_bucket")} * on (instance) group_left (shard) {SHARDS}'
     return [
         Panel('Primaries', 'The primary of each shard. A failover starts a new line.', 'none',
-              {'{{shard}} {{instance}}': f'max by (shard, instance) ({of_primaries(SHARDS)})'}),
+              {'{{shard}} {{instance}}': of_primaries(SHARDS)}),
         panel('Replicas by shard', 'Replicas that are connected to the primary.', 'none', 'max',
               of_primaries(gauge('connected_slaves'))),
         panel('Replication lag by shard', 'Bytes that the slowest replica has not acknowledged.', 'bytes', 'max', lag),
@@ -99,6 +106,45 @@ def shard_panels() -> list[Panel]:
     ]
 
 
+def node_table() -> Panel:
+    def text(column: str, name: str, pattern: str = '(.*)') -> str:
+        return f'label_replace({gauge(name + "_info", NODE)}, "{column}", "$1", "value", "{pattern}")'
+
+    columns = {
+        'Role': text('Role', 'role'), 'Shard': text('Shard', 'cluster_shard', '(.{8}).*'),
+        'Machine': text('Machine', 'cluster_machine'), 'Version': text('Version', 'version'),
+        'Up': f'up{{{NODE}}}', 'Ready': gauge('ready', NODE), 'Slots': gauge('cluster_my_slots', NODE),
+        'Memory': gauge('mem_account_data_bytes', NODE), 'Clients': gauge('connected_clients', NODE),
+        'Uptime': gauge('uptime_in_seconds', NODE)}
+    return Panel('Nodes', 'A row for each target.', 'none', {name: named(query, name) for name, query in columns.items()}, 'table')
+
+
+def operation_panels() -> list[Panel]:
+    backup = f'max(max_over_time({gauge("cluster_last_backup_time_seconds")}[7d]) > 0)'
+    index = gauge('cluster_log_applied_index')
+    return [
+        Panel('Metadata log: voters', 'A failover needs a majority. All lines are 0 while the log is off.', 'none',
+              {'voters': f'max({gauge("cluster_log_voters")})', 'reachable': f'min({gauge("cluster_log_voters_reachable")})',
+               'can not write': f'sum({gauge("cluster_log_write_failing")})'}),
+        Panel('Metadata log: leader', '1: the node knows a leader.', 'none', {'{{instance}}': gauge('cluster_log_has_leader')}),
+        Panel('Metadata log: lag', 'Entries that another node has applied, and this one not yet.', 'none',
+              {'{{instance}}': f'scalar(max({index})) - {index}'}),
+        Panel('Slots by shard', 'The lines change while slots move.', 'none',
+              {'{{shard}}': by_shard('max', gauge('cluster_my_slots'))}),
+        Panel('Slot moves', 'Atomic migrations from or to the node.', 'none',
+              {'{{instance}}': gauge('cluster_slot_migration_active_tasks')}),
+        Panel('Stray keys', 'Keys of slots that another node serves. They should be gone soon after a move.', 'short',
+              {'{{instance}}': gauge('cluster_stray_keys')}),
+        Panel('Forwarding', 'Commands on cluster-forwarding-port. Empty without that port.', 'ops',
+              {'{{instance}}': rate('forwarded_commands_total')}),
+        Panel('Forwarding: failures', 'An uncertain write has lost its owner before the reply.', 'ops',
+              {name.replace('_', ' '): 'sum(%s)' % rate(f'forwarded_{name}_total')
+               for name in ('retries', 'timeouts', 'uncertain_writes')}),
+        Panel('Backup age', 'Time since the last complete --cluster backup. Empty before the first.', 's',
+              {'age': f'time() - {backup}'}),
+    ]
+
+
 def node_panels() -> list[Panel]:
     def gauges(**names: str) -> dict[str, str]:
         return {'{{instance}} ' + legend: gauge(name, NODE) for legend, name in names.items()}
@@ -108,7 +154,7 @@ def node_panels() -> list[Panel]:
 
     return [
         Panel('Commands by node', 'Commands that were run.', 'ops', {'{{instance}}': rate('commands_processed_total', NODE)}),
-        Panel('Latency by node', 'The 99th percentile.', 's', {'{{instance}}': quantile(0.99, 'le, instance', NODE)}),
+        Panel('Latency by node', 'The 99th percentile.', 's', {'{{instance}}': quantile(0.99, 'le, instance, pod', NODE)}),
         Panel('CPU', 'Cores in use.', 'none',
               {'{{instance}}': f'{rate("used_cpu_user_seconds_total", NODE)} + {rate("used_cpu_sys_seconds_total", NODE)}'}),
         Panel('Memory', 'What the server has allocated, and what the kernel counts.', 'bytes',
@@ -139,15 +185,32 @@ def thresholds(alarm: tuple[str, float] | None) -> dict[str, Any]:
     return {'mode': 'absolute', 'steps': steps}
 
 
+def table_json(panel: Panel) -> dict[str, Any]:
+    """A query for each column. Grafana merges their rows by the label `instance`; a text is a label, whose value is hidden."""
+    texts = ('Role', 'Shard', 'Machine', 'Version')
+    names = {'instance': 'Node', **{f'Value #{name}': name for name in panel.queries if name not in texts}}
+    hidden = {'Time': True, **{f'Value #{name}': True for name in texts}}
+    organize = {'excludeByName': hidden, 'renameByName': names, 'indexByName': {'instance': 0}}
+    units = [{'matcher': {'id': 'byName', 'options': name}, 'properties': [{'id': 'unit', 'value': unit}]}
+             for name, unit in (('Memory', 'bytes'), ('Uptime', 's'))]
+    targets = [{'refId': name, 'datasource': SOURCE, 'expr': query, 'legendFormat': '{{instance}}', 'instant': True,
+                'format': 'table'} for name, query in panel.queries.items()]
+    return {'type': 'table', 'title': panel.title, 'description': panel.description, 'datasource': SOURCE,
+            'fieldConfig': {'defaults': {}, 'overrides': units}, 'targets': targets,
+            'transformations': [{'id': 'merge', 'options': {}}, {'id': 'organize', 'options': organize}]}
+
+
 def panel_json(panel: Panel) -> dict[str, Any]:
+    if panel.kind == 'table':
+        return table_json(panel)
     is_stat = panel.kind == 'stat'
     defaults: dict[str, Any] = {'unit': panel.unit, 'min': 0}
     options: dict[str, Any] = {'tooltip': {'mode': 'multi', 'sort': 'desc'}}
     if is_stat:
         defaults['thresholds'] = thresholds(panel.alarm)
         options = {'reduceOptions': {'calcs': ['lastNotNull']}, 'graphMode': 'none'}
-    targets = [{'refId': chr(ord('A') + i), 'datasource': SOURCE, 'expr': query, 'legendFormat': legend, 'instant': is_stat}
-               for i, (legend, query) in enumerate(panel.queries.items())]
+    targets = [{'refId': chr(ord('A') + i), 'datasource': SOURCE, 'expr': named(query) if '{{instance}}' in legend else query,
+                'legendFormat': legend, 'instant': is_stat} for i, (legend, query) in enumerate(panel.queries.items())]
     return {'type': panel.kind, 'title': panel.title, 'description': panel.description, 'datasource': SOURCE,
             'fieldConfig': {'defaults': defaults, 'overrides': []}, 'options': options, 'targets': targets}
 
@@ -156,7 +219,7 @@ def lay_out(rows: dict[str, list[Panel]]) -> list[dict[str, Any]]:
     boxes: list[tuple[dict[str, Any], int, int]] = []
     for title, panels in rows.items():
         boxes.append(({'type': 'row', 'title': title, 'collapsed': False, 'panels': []}, GRID_COLUMNS, 1))
-        boxes += [(panel_json(panel), 4, 4) if panel.kind == 'stat' else (panel_json(panel), 8, 8) for panel in panels]
+        boxes += [(panel_json(panel), *SIZES[panel.kind]) for panel in panels]
     x = y = bottom = 0
     for number, (box, width, height) in enumerate(boxes, 1):
         if x + width > GRID_COLUMNS:
@@ -174,14 +237,16 @@ def variable(name: str, label: str, query: str, has_all: bool = True, regex: str
 def dashboard() -> dict[str, Any]:
     variables = [
         {'type': 'datasource', 'name': 'datasource', 'label': 'Data source', 'query': 'prometheus'},
-        variable('namespace', 'Namespace', 'label_values(dunlin_ready, namespace)'),
-        variable('job', 'Cluster', 'label_values(dunlin_ready{namespace=~"$namespace"}, job)', has_all=False),
+        variable('namespace', 'Namespace', 'label_values(dunlin_ready, namespace)', has_all=False),
+        variable('job', 'Cluster', 'label_values(dunlin_ready{namespace="$namespace"}, job)', has_all=False),
         variable('shard', 'Shard', f'label_values({gauge("cluster_shard_info")}, value)', regex='/^(.{8})/'),
-        variable('instance', 'Node', f'label_values({gauge("ready")}, instance)'),
+        variable('pod', 'Pod', f'label_values({gauge("ready")}, pod)'),
+        variable('instance', 'Address', f'label_values({gauge("ready")}, instance)'),
     ]
     return {'uid': 'dunlin', 'title': 'Dunlin', 'tags': ['dunlin'], 'schemaVersion': 37, 'graphTooltip': 1, 'refresh': '30s',
             'time': {'from': 'now-1h', 'to': 'now'}, 'templating': {'list': variables},
-            'panels': lay_out({'Cluster': cluster_panels(), 'Shards': shard_panels(), 'Nodes': node_panels()})}
+            'panels': lay_out({'Cluster': cluster_panels(), 'Shards': shard_panels(), 'Nodes': [node_table(), *node_panels()],
+                               'Operations': operation_panels()})}
 
 
 if __name__ == '__main__':

@@ -213,7 +213,6 @@ def test_each_alert_fires_once_beside_other_releases(tmp_path):
         suite['rule_files'].append('%s-%s.yaml' % (namespace, name))
         (tmp_path / suite['rule_files'][-1]).write_text(yaml.safe_dump(rules))
     for case in suite['tests']:
-        case['input_series'].append({'series': 'up{job="bad",instance="healthy"}', 'values': '1x200'})
         for series in case['input_series']:
             series['series'] = series['series'].replace('{', '{namespace="here",')
         for check in case['alert_rule_test']:

@@ -81,7 +81,7 @@ restore:
   partial: false
 
 reshape:
-  # Slots are balanced after an upgrade if a shard is further than this from its share.
+  # Slots are balanced after an upgrade if a shard is further than this from its share, unless that would undo a balance by memory.
   thresholdPercent: 2
   # The Job gives up when nothing has progressed for so long. A replica's full synchronisation must fit.
   waitSeconds: 600

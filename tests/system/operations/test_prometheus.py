@@ -73,20 +73,23 @@ def test_node_exporter_reads_the_documented_file(lab):
 @pytest.fixture
 def cluster(lab):
     ports = [lab.ports.take() for _ in range(6)]
-    nodes = [lab.cluster_node({'metrics-port': port, 'maxmemory': '100mb', 'appendonly': 'yes'}) for port in ports]
+    nodes = [lab.cluster_node({'metrics-port': port, 'maxmemory': '100mb', 'appendonly': 'yes',
+                               'cluster-forwarding-port': lab.ports.take()}) for port in ports]
     made = Cluster(nodes).create(1)
+    run(DUNLIN_CLI, '--cluster', 'backup', nodes[0].address, lab.folder)
     made.metrics_ports = ports
     return made
 
 
 @pytest.fixture
 def prometheus(lab, cluster):
-    """Its port."""
+    """Its port. It scrapes the nodes twice: as they are, and as pods of a namespace."""
     port, config = lab.ports.take(), pathlib.Path(lab.folder, 'prometheus.yml')
     targets = [f'127.0.0.1:{metrics_port}' for metrics_port in cluster.metrics_ports]
+    pods = [{'targets': [target], 'labels': {'namespace': 'shop', 'pod': f'dunlin-{i}'}} for i, target in enumerate(targets)]
     config.write_text(json.dumps({
         'global': {'scrape_interval': '1s', 'evaluation_interval': '1s'}, 'rule_files': [str(MONITORING / 'alerts.yaml')],
-        'scrape_configs': [{'job_name': 'dunlin', 'static_configs': [{'targets': targets}]}]}))
+        'scrape_configs': [{'job_name': 'dunlin', 'static_configs': [{'targets': targets}, *pods]}]}))
     with running('prometheus', f'--config.file={config}', f'--storage.tsdb.path={lab.folder}/tsdb',
                  f'--web.listen-address=127.0.0.1:{port}'):
         wait_for(lambda: fetch(port, '/-/ready'), 'Prometheus is ready', timeout=60)
@@ -103,7 +106,7 @@ def work(cluster):
 
 def filled_in(query, **chosen):
     """As Grafana does it."""
-    values = {'namespace': '.*', 'job': 'dunlin', 'shard': '.*', 'instance': '.*', '__rate_interval': '1m', **chosen}
+    values = {'namespace': '', 'pod': '.*', 'job': 'dunlin', 'shard': '.*', 'instance': '.*', '__rate_interval': '1m', **chosen}
     return re.sub(r'\$([a-z_]+)', lambda found: values[found[1]], query)
 
 
@@ -132,13 +135,16 @@ def test_every_panel_shows_data_and_alerts_notice_a_dead_primary(cluster, promet
 
     for title, target in targets:
         wait_for(lambda: is_complete(title, target), f'{title} has all its lines', timeout=60, every=0.3)
+        if '{{instance}}' in target['legendFormat']:
+            wait_for(lambda: {one['metric']['instance'][:-1] for one in series(target, namespace='shop')} == {'dunlin-'},
+                     f'{title} names pods')
     assert series(dict(targets)['Keys'])[0]['value'][1] == '3'
 
     primary = cluster.primaries()[0]
     shard = primary.call('CLUSTER', 'MYSHARDID').decode()[:8]
     assert [one['metric'] for one in series(dict(targets)['Keys by shard'], shard=shard)] == [{'shard': shard}]
-    for variable in dashboard['templating']['list'][2:]:  # The first is the data source; only Kubernetes has a namespace.
-        selector, label = re.fullmatch(r'label_values\((.*), (\w+)\)', filled_in(variable['query'])).groups()
+    for variable in dashboard['templating']['list'][1:]:  # The first is the data source.
+        selector, label = re.fullmatch(r'label_values\((.*), (\w+)\)', filled_in(variable['query'], namespace='shop')).groups()
         assert api(prometheus, f'label/{label}/values', **{'match[]': selector})
     for port in cluster.metrics_ports:
         run('promtool', 'check', 'metrics', stdin=scrape(port, 'text/plain')[1])

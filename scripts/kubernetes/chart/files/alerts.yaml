@@ -4,12 +4,22 @@ groups:
   - name: dunlin
     rules:
       - alert: DunlinDown
-        expr: up == 0 and on (namespace, job, instance) last_over_time(dunlin_ready[1d])
+        expr: |
+          up == 0 and on (namespace, job, instance) last_over_time(dunlin_ready[1d])
+          # A pod that is replaced keeps its name, but not its address.
+          or up{pod!=""} == 0 and on (namespace, job, pod) last_over_time(dunlin_ready[1d])
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not answer scrapes."
           runbook: docs/operations/runbooks.md#a-failed-node
+      - alert: DunlinClusterGone
+        expr: count by (namespace, job) (last_over_time(dunlin_ready[1d])) unless on (namespace, job) dunlin_ready
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} answers scrapes."
+          runbook: docs/operations/alerts.md#the-cluster-is-gone
       - alert: DunlinNotReady
         expr: dunlin_ready == 0
         for: 10m
@@ -60,6 +70,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} knows no leader of the metadata log, so nothing fails over."
           runbook: docs/operations/alerts.md#the-log-has-no-leader
+      - alert: DunlinVoterCannotWrite
+        expr: dunlin_cluster_log_write_failing == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} can not write the metadata log, so its vote does not count."
+          runbook: docs/operations/runbooks.md#a-full-disk
       - alert: DunlinLogOff
         expr: |
           dunlin_cluster_confirms_writes == 1
@@ -70,6 +87,30 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} confirms writes without the metadata log, so a failover may lose them."
           runbook: docs/operations/alerts.md#the-log-is-off
+      - alert: DunlinSinglePointOfFailure
+        expr: |
+          max by (namespace, job, machine) (
+            # It has half of the votes: those of the metadata log, or else one for each primary with slots.
+            2 * sum by (namespace, job, machine) (
+              label_replace(dunlin_cluster_machine_info, "machine", "$1", "value", "(.*)")
+              * on (namespace, job, instance) group_left () (
+                dunlin_cluster_log_vote_weight and on (namespace, job) dunlin_cluster_log_total_weight > 0
+                or dunlin_cluster_my_slots > bool 0))
+            >= on (namespace, job) group_left () (
+              max by (namespace, job) (dunlin_cluster_log_total_weight > 0) or max by (namespace, job) (dunlin_cluster_size > 0))
+            # It has all nodes of a shard with slots.
+            or count by (namespace, job, value, machine) (
+              dunlin_cluster_shard_info * on (namespace, job, instance) group_left (machine)
+              label_replace(dunlin_cluster_machine_info, "machine", "$1", "value", "(.*)"))
+            == on (namespace, job, value) group_left () count by (namespace, job, value) (dunlin_cluster_shard_info)
+            and on (namespace, job, value) (dunlin_cluster_shard_info and on (namespace, job, instance) dunlin_cluster_my_slots > 0))
+          # A cluster on the loopback address is not meant to outlive its machine.
+          and on (namespace, job) dunlin_cluster_machine_info{value!~"127.0.0.1|::1|"}
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The loss of the machine {{ $labels.machine }} would stop {{ $labels.job }}."
+          runbook: docs/operations/alerts.md#a-single-point-of-failure
       - alert: DunlinFailover
         expr: increase(dunlin_cluster_takeovers_total[10m]) > 0
         labels: {severity: info}
@@ -133,6 +174,20 @@ groups:
         annotations:
           summary: "A failover has taken back writes of {{ $labels.instance }}. See its lost+found folder."
           runbook: docs/operations/runbooks.md#files-in-lostfound
+      - alert: DunlinBackupTooOld
+        expr: |
+          time() - max by (namespace, job) (
+            max_over_time(dunlin_cluster_last_backup_time_seconds[7d]) > 0
+            # With kube-state-metrics, also a CronJob of the chart that has never succeeded.
+            or label_replace(
+              kube_cronjob_status_last_successful_time{cronjob=~".+-backup"} or kube_cronjob_created{cronjob=~".+-backup"},
+              "job", "$1", "cronjob", "(.+)-backup")) > 26 * 3600
+          and on (namespace, job) dunlin_ready
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has had no complete backup for 26 hours."
+          runbook: docs/operations/alerts.md#an-old-backup
       - alert: DunlinMemoryHigh
         expr: |
           dunlin_mem_account_data_bytes / (dunlin_maxmemory_bytes > 0) > 0.9
@@ -142,6 +197,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses over 90% of maxmemory, and may not evict."
           runbook: docs/operations/runbooks.md#out-of-memory
+      - alert: DunlinMemoryUneven
+        expr: |
+          (dunlin_mem_account_data_bytes and dunlin_cluster_my_slots > 0)
+          > on (namespace, job) group_left () 1.3 * avg by (namespace, job) (dunlin_mem_account_data_bytes and dunlin_cluster_my_slots > 0)
+          and (dunlin_mem_account_data_bytes / (dunlin_maxmemory_bytes > 0) > 0.5 or dunlin_mem_account_data_bytes > 2 ^ 30)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} holds over 30% more data than the average shard."
+          runbook: docs/operations/alerts.md#uneven-memory
       - alert: DunlinOutOfMemory
         expr: max without (error) (rate(dunlin_errors_total{error="OOM"}[2m])) > 0
         for: 2m

@@ -29,9 +29,11 @@ metadata:
 {{- $alerts := .Files.Get "files/alerts.yaml" | fromYaml }}
 {{- /* Without this, the rules of each release would fire for all. Only the chart's ServiceMonitor makes the job's name known. */}}
 {{- if has (toString $monitoring.serviceMonitor) $on }}
+{{- /* A constant, since a release whose pods are all gone has no series. */}}
+{{- $scope := printf `label_replace(label_replace(vector(1), "namespace", %q, "", ""), "job", %q, "", "")` .Release.Namespace $name }}
 {{- range $group := $alerts.groups }}
 {{- range $rule := $group.rules }}
-{{- $_ := set $rule "expr" (printf "(%s)\nand on (namespace, job) up{namespace=%q, job=%q}" (trim $rule.expr) $.Release.Namespace $name) }}
+{{- $_ := set $rule "expr" (printf "(%s)\nand on (namespace, job) %s" (trim $rule.expr) $scope) }}
 {{- end }}
 {{- end }}
 {{- end }}
