@@ -8,7 +8,7 @@ paths = {
 }
 
 # systemd looks in lib/, whatever libdir is.
-foreach unit : ['dunlin.service', 'dunlin@.service']
+foreach unit : ['dunlin.service', 'dunlin@.service', 'dunlin-sentinel.service']
   configure_file(input: unit + '.in', output: unit, configuration: paths, install_dir: 'lib/systemd/system')
 endforeach
 configure_file(input: 'tmpfiles.conf.in', output: 'dunlin.conf', configuration: paths, install_dir: 'lib/tmpfiles.d')

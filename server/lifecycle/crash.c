@@ -1,6 +1,5 @@
 #include "server/lifecycle/crash.h"
 
-#include <execinfo.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -18,6 +17,10 @@
 #include "server/base/version.h"
 #include "server/command/secrets.h"
 #include "server/dispatch/execution/running.h"
+
+#ifndef DUNLIN_NO_BACKTRACE
+#include <execinfo.h>
+#endif
 
 enum {
     REPORT_SECONDS_MAX = 5,
@@ -37,9 +40,11 @@ static struct {
 
 void crash_set_sources(const struct crash_sources *sources) {
     crash.sources = *sources;
+#ifndef DUNLIN_NO_BACKTRACE
     // The first call loads a library, which the handler must not do.
     void *frame = NULL;
     (void)backtrace(&frame, 1);
+#endif
 }
 
 #ifdef DUNLIN_SANITIZED
@@ -223,9 +228,13 @@ static void write_registers(const ucontext_t *context) {
 }
 
 static void write_stack(void) {
-    void *frames[FRAMES_MAX];
     write_text("--- stack");
+#ifdef DUNLIN_NO_BACKTRACE
+    write_text("not known with this C library");
+#else
+    void *frames[FRAMES_MAX];
     backtrace_symbols_fd(frames, backtrace(frames, FRAMES_MAX), atomic_load(&crash.fd));
+#endif
 }
 
 /* -- the command -- */

@@ -1,6 +1,7 @@
 #include "server/lifecycle/stored_data.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -11,7 +12,9 @@
 #include "server/base/temp_file.h"
 #include "server/base/turn.h"
 #include "server/cluster/cluster.h"
+#include "server/config/config.h"
 #include "server/dispatch/module.h"
+#include "server/lifecycle/file_claims.h"
 #include "server/lifecycle/lifecycle.h"
 #include "server/lifecycle/stop_record.h"
 #include "server/net/network.h"
@@ -22,6 +25,7 @@ struct stored_data {
     bool is_awaited; /* Until the start is complete clients wait or get LOADING. */
     struct stop_record last_stop;
     bool is_restored;
+    int claims; /* See file_claims.h; -1: none. */
 
     /* Of the shutdown that is under way. */
     bool was_primary; /* With slots, when it began. */
@@ -252,9 +256,35 @@ static void set_stopping(void *state, bool is_stopping) {
 
 /* -- life -- */
 
+static void claim_file(const struct command_modules *modules, const char *name) {
+    if (file_claims_add(modules->stored_data->claims, name)) return;
+    log_warning("WARNING: Another running server also uses '%s' in '%s'. They will overwrite and "
+                "load each other's data. Give each server its own 'dir'.",
+                name, modules->settings.lifecycle->directory);
+}
+
+static void claim_files(const struct command_modules *modules) {
+    if (modules->stored_data->claims >= 0) close(modules->stored_data->claims);
+    modules->stored_data->claims = file_claims_open();
+    claim_file(modules, modules->settings.snapshot->file_name);
+    const struct aof_options *aof = modules->settings.aof;
+    char path[PATH_MAX];
+    snprintf(path, sizeof(path), "%s/%s", aof->folder, aof->file_prefix);
+    if (aof->is_on) claim_file(modules, path);
+}
+
+static void follow(struct command_modules *modules, const struct config_change *change) {
+    if (change == NULL || modules->stored_data == NULL) return;
+    if (config_change_has(change, "dir") || config_change_has(change, "dbfilename") ||
+        config_change_has(change, "appendonly"))
+        claim_files(modules);
+}
+
 static bool create(struct command_modules *modules, struct start_error *error) {
     (void)error;
     modules->stored_data = mem_alloc_zero(sizeof(*modules->stored_data));
+    modules->stored_data->claims = -1;
+    claim_files(modules);
     modules->stored_data->is_awaited = has_to_load(modules);
     if (modules->stored_data->is_awaited) hold_clients(modules);
     lifecycle_set_hooks(modules->lifecycle, &(struct lifecycle_hooks){
@@ -294,6 +324,7 @@ static void destroy(struct command_modules *modules) {
     if (stored != NULL && stored->was_primary && !stop_record_write(&paths, &stored->this_stop))
         log_warning("Can't write %s.stopped: %s. The next start will be as after a crash.",
                     paths.nodes_conf, strerror(errno));
+    if (stored != NULL && stored->claims >= 0) close(stored->claims);
     mem_free(modules->stored_data);
 }
 
@@ -304,4 +335,5 @@ const struct module stored_data_module = {
     .start = start,
     .stop = stop,
     .destroy = destroy,
+    .follow = follow,
 };

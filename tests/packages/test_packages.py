@@ -46,7 +46,7 @@ def test_the_server_runs_after_its_installation(machine):
     assert 'Ready to accept connections' in machine.sh('cat /var/log/dunlin/dunlin-server.log')
     assert machine.sh('dunlin-cli CONFIG SET oom-score-adj yes; cat /proc/$(systemctl show -P MainPID dunlin)/oom_score_adj') == \
         'OK\n0', 'what the unit forbids does not keep an option from working'
-    machine.sh('systemd-analyze verify --man=no dunlin.service dunlin@x.service')
+    machine.sh('systemd-analyze verify --man=no dunlin.service dunlin@x.service dunlin-sentinel.service')
 
 
 def test_the_options_are_rewritten_in_place(machine):
@@ -71,6 +71,12 @@ def test_a_node_needs_two_lines(machine):
     assert 'cluster_known_nodes:1' in machine.sh('dunlin-cli -p 7001 CLUSTER INFO')
     assert machine.sh('stat -c %U /var/lib/dunlin/a/nodes.conf') == 'dunlin'
     machine.sh('journalctl -u dunlin@a | grep -q Ready && systemctl stop dunlin@a')
+
+
+def test_a_sentinel_needs_one_line(machine):
+    machine.sh('cd /etc/dunlin && echo "sentinel monitor main 127.0.0.1 6379 1" >sentinel.conf && chown dunlin sentinel.conf')
+    assert 'name=main' in machine.sh('systemctl start dunlin-sentinel && dunlin-cli -p 26379 INFO sentinel')
+    machine.sh('systemctl stop dunlin-sentinel')
 
 
 def test_a_crash_is_followed_by_a_start(machine):
@@ -150,5 +156,7 @@ def test_the_guide_leads_from_redis_and_back(machine):
 
 
 def test_a_purge_leaves_nothing(machine):
+    machine.sh('systemctl enable --now dunlin@a dunlin-sentinel')
     machine.sh('apt-get purge -y dunlin-server dunlin-tools')
+    machine.sh('! systemctl is-active dunlin@a dunlin-sentinel')
     assert machine.sh('find /etc /usr /var /run -xdev -name "*dunlin*" ! -path "/var/cache/apt/*"; getent passwd dunlin || true') == ''

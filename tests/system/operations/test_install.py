@@ -36,8 +36,8 @@ def test_an_installation_is_complete_and_keeps_the_operators_configuration(lab):
     assert len(options) > 200 and options <= shown, options - shown
 
     conf = folder('sysconfdir') / 'dunlin/dunlin.conf'
-    for name, file in ('dunlin.service', 'dunlin.conf'), ('dunlin@.service', '%i.conf'):
-        unit = (folder('prefix') / 'lib/systemd/system' / name).read_text()
+    for name, file in ('dunlin', 'dunlin.conf'), ('dunlin@', '%i.conf'), ('dunlin-sentinel', 'sentinel.conf'):
+        unit = (folder('prefix') / 'lib/systemd/system' / f'{name}.service').read_text()
         program, argument = re.search(r'^ExecStart=/(\S+) /(\S+)', unit, re.M).groups()
         assert root / program == folder('bindir') / 'dunlin-server' and root / argument == conf.with_name(file)
         assert f'\nReadWritePaths=-/{conf.parent.relative_to(root)}\n' in unit and '\nUser=dunlin\n' in unit
@@ -52,6 +52,19 @@ def test_an_installation_is_complete_and_keeps_the_operators_configuration(lab):
     conf.write_text('maxmemory 1gb\n')
     install(root)
     assert conf.read_text() == 'maxmemory 1gb\n'
+
+
+def test_servers_that_share_a_dump_say_so(lab):
+    first = lab.node()
+    same = {'dir': first.folder}
+    assert "also uses 'dump.rdb'" in stopped_log(lab.node(same))
+    assert 'also uses' not in stopped_log(lab.node({**same, 'dbfilename': 'other.rdb'})) + stopped_log(first)
+    assert 'also uses' not in stopped_log(lab.node(same))
+
+
+def stopped_log(node):
+    node.stop()
+    return node.log_text()
 
 
 def setup_with(lab, scripts, *purposes):
