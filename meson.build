@@ -56,8 +56,8 @@ root_inc = include_directories('.')
 
 threads_dep = dependency('threads')
 ev_dep = cc.find_library('ev')
-uring_dep = dependency('liburing', version: '>=2.3')
-xxhash_dep = dependency('libxxhash')
+uring_dep = dependency('liburing', version: '>=2.3', required: get_option('io-uring'))
+xxhash_dep = dependency('libxxhash', version: '>=0.8.0') # XXH3 is final since then.
 crypto_dep = dependency('libcrypto')
 ssl_dep = dependency('openssl', version: '>=3.0') # libssl and libcrypto
 zstd_dep = dependency('libzstd', version: '>=1.4.5')
@@ -78,7 +78,7 @@ endif
 # A sanitizer brings an allocator of its own, so jemalloc stays out of such a build.
 if get_option('b_sanitize') == 'none'
   jemalloc_dep = declare_dependency(
-    dependencies: dependency('jemalloc'), compile_args: '-DDUNLIN_JEMALLOC=1')
+    dependencies: dependency('jemalloc', version: '>=5.2.1'), compile_args: '-DDUNLIN_JEMALLOC=1')
 else
   jemalloc_dep = declare_dependency()
   add_project_arguments('-DDUNLIN_SANITIZED=1', language: 'c')

@@ -180,8 +180,12 @@ void mem_stats_read(struct mem_stats *out) {
     out->muzzy_bytes = read_stat(muzzy_pages) * read_stat("arenas.page");
 }
 
+#define DOTTED(major, minor, patch) #major "." #minor "." #patch
+#define VERSION_TEXT(major, minor, patch) DOTTED(major, minor, patch)
+
 const char *mem_allocator_name(void) {
-    return "jemalloc-5.3.0";
+    return "jemalloc-" VERSION_TEXT(JEMALLOC_VERSION_MAJOR, JEMALLOC_VERSION_MINOR,
+                                    JEMALLOC_VERSION_BUGFIX);
 }
 
 void mem_report(void (*append)(void *arg, const char *text), void *arg) {

@@ -7,6 +7,9 @@ base_dep = declare_dependency(
   link_with: base_lib, include_directories: root_inc,
   dependencies: [threads_dep, jemalloc_dep, m_dep])
 
+# Link-time optimisation would merge its constructor with code for the newer processor.
+processor_check_lib = static_library('processor_check', 'processor_check.c', c_args: '-fno-lto')
+
 commit_c = vcs_tag(
   command: ['sh', meson.project_source_root() / 'scripts/commit'], input: 'commit.c.in', output: 'commit.c',
   fallback: '00000000:0')

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "server/base/clock.h"
@@ -48,7 +49,7 @@ static pid_t parse_writer(const char *name) {
 /* Version 0.2.0 takes no lock, and some file systems have none. In a container the writer's id is
  * often that of this process, or of one of its threads. */
 static bool is_other_process(pid_t pid) {
-    return tgkill(getpid(), pid, 0) != 0 && (kill(pid, 0) == 0 || errno != ESRCH);
+    return syscall(SYS_tgkill, getpid(), pid, 0) != 0 && (kill(pid, 0) == 0 || errno != ESRCH);
 }
 
 static void remove_if_abandoned(const char *name) {

@@ -47,9 +47,17 @@ bool thread_wait_until(pthread_cond_t *condition, pthread_mutex_t *lock, uint64_
     uint64_t now_us = clock_monotonic_us();
     uint64_t left_us = deadline_us > now_us ? deadline_us - now_us : 0;
     struct timespec end;
+#ifdef __GLIBC__
     clock_gettime(CLOCK_MONOTONIC, &end);
+#else // musl lacks pthread_cond_clockwait.
+    clock_gettime(CLOCK_REALTIME, &end);
+#endif
     end.tv_nsec += (long)(left_us % 1000000) * 1000;
     end.tv_sec += (time_t)(left_us / 1000000) + end.tv_nsec / 1000000000;
     end.tv_nsec %= 1000000000;
+#ifdef __GLIBC__
     return pthread_cond_clockwait(condition, lock, CLOCK_MONOTONIC, &end) == 0;
+#else
+    return pthread_cond_timedwait(condition, lock, &end) == 0;
+#endif
 }

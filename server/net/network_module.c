@@ -1,3 +1,4 @@
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -56,6 +57,11 @@ static bool apply_client_limit(struct network *network, struct config_change *ch
 static bool check_ring(const struct network_options *options, struct start_error *error) {
     int reason = options->ring_use == RING_ALWAYS ? ring_probe() : 0;
     if (reason == 0) return true;
+    if (reason == ENOPKG) {
+        snprintf(error->text, sizeof(error->text),
+                 "This server was built without liburing. 'io-uring auto' works without it.");
+        return false;
+    }
     snprintf(error->text, sizeof(error->text),
              "The system refuses io_uring (%s). It needs Linux 6.1, and many containers forbid it. "
              "'io-uring auto' works without it.",

@@ -1,9 +1,22 @@
 # Lua's static library, so that the linker can send some of its calls to lua_strings.c and lua_tables.c.
-lua_package = dependency('lua5.1', 'lua-5.1', 'lua51') # Distributions differ in the name.
+lua_dir = get_option('lua-dir')
+lua_advice = 'See "Other systems" in docs/guides/install.md.'
+if lua_dir == ''
+  lua_package = dependency('lua5.1', 'lua-5.1', 'lua51', version: '>=5.1.5', required: false) # Distributions differ in the name.
+  assert(lua_package.found(), 'Lua 5.1.5 is missing. ' + lua_advice)
+  lua_headers = lua_package.partial_dependency(includes: true, compile_args: true)
+  lua_library = cc.find_library(lua_package.name(), static: true, dirs: lua_package.get_variable('libdir'), required: false)
+else
+  lua_headers = declare_dependency(compile_args: '-I' + lua_dir)
+  lua_library = cc.find_library('lua', static: true, dirs: lua_dir, required: false)
+endif
+assert(lua_library.found(), 'The static library of Lua 5.1 is missing. ' + lua_advice)
+if not meson.is_cross_build()
+  lua_probe = cc.run(files('lua_probe.c'), dependencies: [lua_headers, lua_library, m_dep], name: 'patched Lua 5.1')
+  assert(lua_probe.compiled() and lua_probe.returncode() == 0, 'This is not Lua 5.1 with the fix of CVE-2014-5461. ' + lua_advice)
+endif
 lua_dep = declare_dependency(
-  dependencies: [
-    lua_package.partial_dependency(includes: true, compile_args: true),
-    cc.find_library(lua_package.name(), static: true, dirs: lua_package.get_variable('libdir')), m_dep],
+  dependencies: [lua_headers, lua_library, m_dep],
   link_args: '-Wl,--wrap=luaS_newlstr,--wrap=luaH_set,--wrap=luaH_setnum')
 
 script_lib = static_library(
@@ -30,3 +43,6 @@ if get_option('fuzzers')
     'libraries_fuzz', 'libraries_fuzz.c', 'libraries.c', 'library.c', 'library_interpreter.c', dependencies: [script_dep, rdb_dep],
     c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
 endif
+
+# For the compilation database, which clang-tidy reads.
+executable('lua_probe', 'lua_probe.c', dependencies: [lua_headers, lua_library, m_dep], build_by_default: false)

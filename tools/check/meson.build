@@ -4,7 +4,7 @@ check_rdb_lib = static_library(
 check_rdb_dep = declare_dependency(
   link_with: check_rdb_lib, dependencies: [base_dep, rdb_dep, jsonc_dep])
 
-executable('dunlin-check-rdb', 'check_rdb_main.c', dependencies: check_rdb_dep, install: true)
+executable('dunlin-check-rdb', 'check_rdb_main.c', dependencies: check_rdb_dep, link_whole: processor_check_lib, install: true)
 
 if criterion_dep.found()
   unit = executable('check_rdb_test', 'check_rdb_test.c', dependencies: [check_rdb_dep, criterion_dep])
@@ -17,7 +17,7 @@ check_aof_lib = static_library(
   'check_aof_program.c', dependencies: check_aof_deps)
 check_aof_dep = declare_dependency(link_with: check_aof_lib, dependencies: check_aof_deps)
 
-executable('dunlin-check-aof', 'check_aof_main.c', dependencies: check_aof_dep, install: true)
+executable('dunlin-check-aof', 'check_aof_main.c', dependencies: check_aof_dep, link_whole: processor_check_lib, install: true)
 
 if criterion_dep.found()
   unit = executable('check_aof_test', 'check_aof_test.c', dependencies: [check_aof_dep, criterion_dep])

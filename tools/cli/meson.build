@@ -10,7 +10,7 @@ cli_lib = static_library(
 cli_dep = declare_dependency(
   link_with: cli_lib, dependencies: [base_dep, client_dep, cluster_tool_dep, resp_dep, scan_dep])
 
-executable('dunlin-cli', 'main.c', dependencies: cli_dep, install: true)
+executable('dunlin-cli', 'main.c', dependencies: cli_dep, link_whole: processor_check_lib, install: true)
 
 if criterion_dep.found()
   foreach name : ['live_view', 'modes', 'options', 'typing']

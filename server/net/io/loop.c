@@ -123,7 +123,7 @@ struct ring *loop_ring(struct loop *loop) {
     if (LIKELY(loop->ring != NULL) || loop->is_ring_refused) return loop->ring;
     loop->ring = ring_create(loop->ev);
     loop->is_ring_refused = loop->ring == NULL;
-    if (loop->is_ring_refused)
+    if (loop->is_ring_refused && errno != ENOPKG)
         log_notice("%s goes on with epoll alone: the system refuses io_uring (%s)", loop->name,
                    strerror(errno));
     return loop->ring;

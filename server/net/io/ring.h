@@ -24,7 +24,8 @@ struct ev_loop;
 struct ring;
 struct ring_socket;
 
-/* 0 if this process may have rings, which takes Linux 6.1. Otherwise the reason, as an errno. */
+/* 0 if this process may have rings, which takes Linux 6.1. Otherwise the reason, as an errno:
+ * ENOPKG in a build without liburing. */
 int ring_probe(void);
 
 /* NULL with errno set. Maps about a megabyte. */
