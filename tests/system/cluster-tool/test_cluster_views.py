@@ -148,13 +148,19 @@ class Screen:
         self.seen = ''
 
     def expect(self, text, timeout=15):
-        """Reads until the text comes, and forgets what was before it."""
+        """Reads until the text comes, and returns what was before it."""
         deadline = time.monotonic() + timeout
         while text not in self.seen:
             assert time.monotonic() < deadline, 'no %r in %r' % (text, self.seen[-3000:])
             if select.select([self.master], [], [], 0.2)[0]:
                 self.seen += os.read(self.master, 65536).decode()
-        self.seen = self.seen[self.seen.index(text) + len(text):]
+        before, self.seen = self.seen.split(text, 1)
+        return before
+
+    def next_first_row(self):
+        self.expect('OUT/s')
+        self.expect('\r\n')
+        return self.expect('\r\n')
 
     def press(self, key):
         os.write(self.master, key)
@@ -182,10 +188,8 @@ def test_top_on_a_terminal(lab):
     screen.expect('[q]uit')
     for key, node in ((b'm', third), (b'k', first)):
         screen.press(key)
-        screen.expect('OUT/s')  # The picture may be one from before the key.
-        screen.expect('OUT/s')
-        screen.expect('\r\n')
-        assert screen.seen.startswith(node.address)
+        # Pictures from before the key may come first.
+        wait_for(lambda: screen.next_first_row().startswith(node.address), 'the table is sorted')
     screen.press(b's')
     screen.expect('SLOT ')
     screen.expect(str(first.call('CLUSTER', 'KEYSLOT', keys[first])))
