@@ -116,7 +116,8 @@ def node_table() -> Panel:
         'Up': f'up{{{NODE}}}', 'Ready': gauge('ready', NODE), 'Slots': gauge('cluster_my_slots', NODE),
         'Memory': gauge('mem_account_data_bytes', NODE), 'Clients': gauge('connected_clients', NODE),
         'Uptime': gauge('uptime_in_seconds', NODE)}
-    return Panel('Nodes', 'A row for each target.', 'none', {name: named(query, name) for name, query in columns.items()}, 'table')
+    queries = {name: named(query, name) for name, query in columns.items()}
+    return Panel('Nodes', 'A row for each target.', 'none', queries, 'table')
 
 
 def operation_panels() -> list[Panel]:
