@@ -443,13 +443,13 @@ tests:
               runbook: docs/operations/alerts.md#a-single-point-of-failure
   - interval: 1m
     input_series:
-      - {series: 'dunlin_cluster_last_backup_time_seconds{job="bad",instance="a"}', values: 1 0x1600}
-      - {series: 'dunlin_cluster_last_backup_time_seconds{job="good",instance="a"}', values: 0x1600}
-      - {series: 'dunlin_ready{job="bad",instance="a"}', values: 1x1600}
-      - {series: 'dunlin_ready{job="good",instance="a"}', values: 1x1600}
+      - {series: 'dunlin_cluster_last_backup_time_seconds{job="bad",instance="a"}', values: -100000 stale}
+      - {series: 'dunlin_cluster_last_backup_time_seconds{job="good",instance="a"}', values: 0x20}
+      - {series: 'dunlin_ready{job="bad",instance="a"}', values: 1x20}
+      - {series: 'dunlin_ready{job="good",instance="a"}', values: 1x20}
     alert_rule_test:
       - alertname: DunlinBackupTooOld
-        eval_time: 26h20m
+        eval_time: 18m
         exp_alerts:
           - exp_labels: {severity: warning, job: bad}
             exp_annotations:
@@ -457,15 +457,15 @@ tests:
               runbook: docs/operations/alerts.md#an-old-backup
   - interval: 1m
     input_series:
-      - {series: 'kube_cronjob_created{job="kube",cronjob="bad-backup"}', values: 1x1600}
-      - {series: 'kube_cronjob_created{job="kube",cronjob="good-backup"}', values: 1x1600}
-      - {series: 'kube_cronjob_created{job="kube",cronjob="other-backup"}', values: 1x1600}
-      - {series: 'dunlin_cluster_last_backup_time_seconds{job="good",instance="a"}', values: 0x1500 90000}
-      - {series: 'dunlin_ready{job="bad",instance="a"}', values: 1x1600}
-      - {series: 'dunlin_ready{job="good",instance="a"}', values: 1x1600}
+      - {series: 'kube_cronjob_created{job="kube",cronjob="bad-backup"}', values: -100000+0x20}
+      - {series: 'kube_cronjob_created{job="kube",cronjob="good-backup"}', values: -100000+0x20}
+      - {series: 'kube_cronjob_created{job="kube",cronjob="other-backup"}', values: -100000+0x20}
+      - {series: 'dunlin_cluster_last_backup_time_seconds{job="good",instance="a"}', values: 1x20}
+      - {series: 'dunlin_ready{job="bad",instance="a"}', values: 1x20}
+      - {series: 'dunlin_ready{job="good",instance="a"}', values: 1x20}
     alert_rule_test:
       - alertname: DunlinBackupTooOld
-        eval_time: 26h20m
+        eval_time: 18m
         exp_alerts:
           - exp_labels: {severity: warning, job: bad}
             exp_annotations:

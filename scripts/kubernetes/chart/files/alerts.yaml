@@ -177,7 +177,7 @@ groups:
       - alert: DunlinBackupTooOld
         expr: |
           time() - max by (namespace, job) (
-            max_over_time(dunlin_cluster_last_backup_time_seconds[7d]) > 0
+            max_over_time(dunlin_cluster_last_backup_time_seconds[7d]) != 0
             # With kube-state-metrics, also a CronJob of the chart that has never succeeded.
             or label_replace(
               kube_cronjob_status_last_successful_time{cronjob=~".+-backup"} or kube_cronjob_created{cronjob=~".+-backup"},
