@@ -513,6 +513,7 @@ bool sim_end_moves(struct sim *sim, uint64_t limit_ms) {
             is_done = is_done && is_over && is_at_rest(sim, key);
         }
         if (is_done && may_fix && sim_views_agree(sim)) return true;
+        if (is_done && may_fix) sim_employ_drained(sim);
     }
     return false;
 }

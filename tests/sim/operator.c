@@ -424,6 +424,15 @@ static void employ(struct sim *sim, uint32_t node) {
                 (struct bus_command){.type = BUS_COMMAND_REPLICATE, .node = sim_id_of(sim, best)});
 }
 
+void sim_employ_drained(struct sim *sim) {
+    for (uint32_t i = 0; i < sim->options.node_count && sim->options.replicas_stay; i++) {
+        struct bus_node_view me;
+        if (!sim_is_awake(sim, i)) continue;
+        bus_node_view_at(sim->machines[i].bus, 0, &me);
+        if (!me.has_primary && me.slot_count == 0) employ(sim, i);
+    }
+}
+
 static void allow_data_loss(struct sim *sim, uint32_t node, bool is_allowed) {
     if (sim->machines[node].bus == NULL) return;
     struct bus_config config = *bus_config_view(sim->machines[node].bus);

@@ -583,6 +583,8 @@ void sim_aim_fault(struct sim *sim, uint32_t node, uint32_t permille);
 /* CLUSTER MEET with the address that the other machine has now. */
 void sim_meet(struct sim *sim, uint32_t node, uint32_t other);
 void sim_order_replicate(struct sim *sim, uint32_t replica, uint32_t primary);
+/* Without replica migration, a primary whose last slot has moved waits for the operator. */
+void sim_employ_drained(struct sim *sim);
 struct request sim_order_failover(struct sim *sim, uint32_t node, enum bus_command_type type);
 
 /* ---- moves.c: as a whole; key_moves.c: key by key ---- */
