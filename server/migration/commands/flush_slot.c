@@ -19,7 +19,7 @@ static void delete_some(struct command_context *context, struct record *const *r
         struct key key = context_key_anywhere(context, name);
         struct table_entry entry;
         at += name.len;
-        if (!context_find_to_remove(context, &key, &entry)) continue; // Its time was over.
+        if (!context_find_for_write(context, &key, &entry)) continue; // Its time was over.
         context_unlink(context, &key, &entry);
         context_changed(context, &key, EVENT_GENERIC, "del");
         effect[words++] = name;
