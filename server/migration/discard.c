@@ -22,7 +22,7 @@ static uint32_t delete_keys(const struct slot_moves *moves, struct dispatch_work
                             uint16_t slot, uint32_t max) {
     if (!has_keys_to_delete(moves, slot)) return 0;
     INVARIANT(1, slot_move_of(&moves->core, slot) == NULL);
-    return upkeep_delete_slot(worker, slot, max);
+    return upkeep_delete_slot(worker, NULL, slot, max);
 }
 
 bool discard_some(struct slot_moves *moves) {

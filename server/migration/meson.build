@@ -9,7 +9,7 @@ migration_lib = static_library(
   'stream/dump_steps.c', 'stream/slot_export.c', 'stream/slot_import.c', 'stream/slot_pace.c', 'stream/slot_queue.c',
   'stream/slot_requests.c', 'stream/slot_stream.c',
 
-  'commands/flush_slot.c', 'commands/migrate.c', 'commands/migration_command.c', 'commands/set_slot.c',
+  'commands/migrate.c', 'commands/migration_command.c', 'commands/set_slot.c',
   'commands/slot_move_commands.c', 'commands/trim_slots.c',
   dependencies: [cluster_dep, rdb_dep, sharing_dep])
 migration_dep = declare_dependency(link_with: migration_lib, dependencies: cluster_dep)

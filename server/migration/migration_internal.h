@@ -204,7 +204,7 @@ void cluster_run_when_told(struct command_context *context, uint64_t timeout_ms)
 /* Before replicas are told something first: those that the cluster holds for failed are not waited for. */
 void cluster_note_failed_replicas(struct cluster *cluster);
 
-/* -- flush_slot.c -- */
+/* -- migration_command.c -- */
 
-/* Deletes all keys of a slot, in all databases. Everything is parked. */
-void cluster_flush_slot(struct command_context *context, uint16_t slot);
+/* Adds the pairs `first last` from the fourth argument on. False after an error was answered. */
+bool moves_read_ranges(struct command_context *context, struct slot_set *out);

@@ -17,28 +17,51 @@ static void drop(struct dispatch_worker *worker, struct keyspace *keyspace,
     dispatch_drop_key(worker, &session, &key, &entry, true, 0, NULL);
 }
 
-static uint32_t delete_some(struct dispatch_worker *worker, struct keyspace *keyspace,
-                            uint16_t slot, uint32_t max) {
+/* As the command's own DEL, which every server knows. */
+static void drop_for(struct command_context *command, struct keyspace *keyspace,
+                     const struct record *record) {
+    struct keyspace *own = command->keyspace;
+    struct buffer name = {0}; // Outlives the record.
+    struct table_entry entry;
+    buffer_append_bytes(&name, record_key(record));
+    command->keyspace = keyspace;
+    struct key key = context_key_anywhere(command, buffer_view(&name));
+    if (context_find_to_remove(command, &key, &entry)) {
+        context_unlink(command, &key, &entry);
+        context_changed(command, &key, EVENT_GENERIC, "del");
+        context_propagate(command, (const struct bytes[]){BYTES_LITERAL("DEL"), key.name}, 2);
+    }
+    command->keyspace = own;
+    buffer_deinit(&name);
+}
+
+static uint32_t delete_some(struct dispatch_worker *worker, struct command_context *command,
+                            struct keyspace *keyspace, uint16_t slot, uint32_t max) {
     const struct table *table = keyspace_table(keyspace, slot);
     uint32_t count = table->count;
     struct record **records = count <= max ? table_list(table, keyspace_hasher(keyspace))
                                            : mem_alloc(max * sizeof(struct record *));
     if (count > max) count = table_sample(table, dispatch_worker_rng(worker), false, records, max);
-    for (uint32_t i = 0; i < count; i++)
-        drop(worker, keyspace, records[i]);
+    for (uint32_t i = 0; i < count; i++) {
+        if (command != NULL)
+            drop_for(command, keyspace, records[i]);
+        else
+            drop(worker, keyspace, records[i]);
+    }
     mem_free(records);
     return count;
 }
 
-uint32_t upkeep_delete_slot(struct dispatch_worker *worker, uint16_t slot, uint32_t max) {
+uint32_t upkeep_delete_slot(struct dispatch_worker *worker, struct command_context *command,
+                            uint16_t slot, uint32_t max) {
     struct databases *databases = databases_of(worker);
     uint32_t count = 0;
     DATABASES_EACH (databases, db) {
         struct keyspace *keyspace = databases_keyspace_if_any(databases, db, slot);
         if (count < max && keyspace_slot_count(keyspace, slot) > 0)
-            count += delete_some(worker, keyspace, slot, max - count);
+            count += delete_some(worker, command, keyspace, slot, max - count);
     }
-    dispatch_worker_stats(worker)->changes += count;
+    if (command == NULL) dispatch_worker_stats(worker)->changes += count;
     return count;
 }
 

@@ -1,4 +1,4 @@
-/* Deletes keys that now belong to another node, without a command that asks for it.
+/* Deletes keys that now belong to another node, or whose slot is flushed.
  *
  * On a primary each deletion is a unit of its own in the journal, as a DEL. Clients that watch the
  * keys, wait for them or have copies of them are told. The keys' slot is locked.
@@ -7,7 +7,9 @@
 
 #include "server/dispatch/dispatch.h"
 
-/* Up to `max` keys of a slot, in all databases. Returns how many. dispatch_end_changes must follow. */
-uint32_t upkeep_delete_slot(struct dispatch_worker *worker, uint16_t slot, uint32_t max);
+/* Up to `max` keys of a slot, in all databases. Returns how many.
+ * With a `command`, the deletions are its effects. With NULL, dispatch_end_changes must follow. */
+uint32_t upkeep_delete_slot(struct dispatch_worker *worker, struct command_context *command,
+                            uint16_t slot, uint32_t max);
 /* One key. False: there was none. */
 bool upkeep_delete_key(struct dispatch_worker *worker, uint32_t db, struct bytes name);

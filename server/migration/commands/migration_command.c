@@ -9,7 +9,7 @@ static bool refuse(struct command_context *context, const char *text) {
     return false;
 }
 
-static bool read_slots(struct command_context *context, struct slot_set *out) {
+bool moves_read_ranges(struct command_context *context, struct slot_set *out) {
     for (uint32_t at = 3; at < context->argc; at += 2) {
         struct slot_range range;
         struct bus_result_args args = {0};
@@ -86,7 +86,7 @@ static void import(struct command_context *context, struct slot_moves *moves) {
         context_arity_error(context);
         return;
     }
-    if (!read_slots(context, &slots)) return;
+    if (!moves_read_ranges(context, &slots)) return;
     if (!moves->cluster->is_primary) {
         refuse(context, "ERR slot migration not allowed on replica.");
         return;

@@ -1,5 +1,6 @@
-/* TRIMSLOTS and CLUSTER TRIMSLOTS: keys go that are here while the node does not own their slots.
+/* Commands that delete the keys of slots: CLUSTER FLUSHSLOT, and both forms of TRIMSLOTS.
  *
+ * TRIMSLOTS is for keys that are here while the node does not own their slots.
  * They were left by an interrupted move, or came with an old file. Since they may be the only copy,
  * nothing deletes them without being asked. Then their slots become discardable: hidden
  * at once, and deleted in the background, however many keys there are.
@@ -7,6 +8,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/migration/migration_internal.h"
+#include "server/upkeep/deletion.h"
 
 /* -- which slots -- */
 
@@ -22,26 +24,7 @@ static bool read_ranges(struct command_context *context, struct slot_set *out) {
         reply_error(context->reply, "ERR invalid number of ranges");
         return false;
     }
-    for (uint32_t i = 3; i < context->argc; i += 2) {
-        uint16_t first;
-        uint16_t last;
-        if (!cluster_parse_slot(context, i, &first) || !cluster_parse_slot(context, i + 1, &last))
-            return false;
-        if (first > last) {
-            reply_error_format(context->reply,
-                               "ERR start slot number %u is greater than end slot number %u", first,
-                               last);
-            return false;
-        }
-        for (unsigned slot = first; slot <= last; slot++) {
-            if (slot_set_has(out, slot)) {
-                reply_error_format(context->reply, "ERR Slot %u specified multiple times", slot);
-                return false;
-            }
-            slot_set_add(out, slot);
-        }
-    }
-    return true;
+    return moves_read_ranges(context, out);
 }
 
 /* Keys of the slot are on their way, so they are no leftovers. */
@@ -50,8 +33,7 @@ static bool is_moving(struct cluster *cluster, unsigned slot) {
     cluster_lock(cluster);
     bus_slot_view(cluster->bus, (uint16_t)slot, &view);
     cluster_unlock(cluster);
-    return view.has_import_mark || exports_have(cluster->moves, slot) ||
-           imports_have(cluster->moves, slot);
+    return view.has_import_mark || slot_move_of(&cluster->moves->core, slot) != NULL;
 }
 
 static bool may_trim(struct command_context *context, const struct slot_set *slots) {
@@ -117,8 +99,8 @@ void cluster_command_trimslots(struct command_context *context) {
     if (!cluster_is_enabled(context) || !read_ranges(context, &slots)) return;
     // What a primary or a file says has happened there, whoever owns the slots here.
     if (context->is_from_primary) {
-        for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++)
-            if (slot_set_has(&slots, slot)) cluster_flush_slot(context, (uint16_t)slot);
+        SLOT_SET_FOR_EACH (slot, &slots)
+            upkeep_delete_slot(context->worker, context, (uint16_t)slot, UINT32_MAX);
     } else if (may_trim(context, &slots)) {
         trim(context, &slots);
     } else {
@@ -139,4 +121,27 @@ void cluster_command_trim_strays(struct command_context *context) {
             slot_set_add(&slots, slot);
     }
     reply_integer(context->reply, (int64_t)trim(context, &slots));
+}
+
+/* ASYNC and SYNC are both taken: big values are freed in the background, as those of DEL are. */
+void cluster_command_flushslot(struct command_context *context) {
+    uint16_t slot;
+    if (!cluster_is_enabled(context)) return;
+    if (context->argc > 4) {
+        context_misuse_error(context);
+        return;
+    }
+    if (!cluster_parse_slot(context, 2, &slot)) return;
+    if (context->argc == 4 && !context_argument_is(context, 3, "ASYNC") &&
+        !context_argument_is(context, 3, "SYNC")) {
+        reply_syntax_error(context->reply);
+        return;
+    }
+    // The source would hand the slot over without sending these keys again.
+    if (imports_have(context_modules(context)->cluster->moves, slot)) {
+        reply_error(context->reply, "ERR Slot import in progress.");
+        return;
+    }
+    upkeep_delete_slot(context->worker, context, slot, UINT32_MAX);
+    reply_ok(context->reply);
 }
