@@ -31,8 +31,8 @@ struct claim {
     bool gave_me_slots; /* Slots that I was importing, and it has given up. */
     bool has_dirty;
     bool has_unmoved;
-    uint8_t dirty[BUS_SLOT_BYTES];   /* Slots with keys that I have lost. */
-    uint8_t unmoved[BUS_SLOT_BYTES]; /* The same, where the claimant has not got the keys. */
+    struct slot_set dirty;   /* Slots with keys that I have lost. */
+    struct slot_set unmoved; /* The same, where the claimant has not got the keys. */
 };
 
 /* True when the claim may be from a node that has not heard yet that the slot was given to me: its
@@ -48,10 +48,10 @@ static bool may_cross_adoption(const struct bus *bus) {
 static void note_lost_keys(struct bus *bus, struct claim *claim, uint16_t slot) {
     const struct node *target = node_of_member(bus, slot_map_migrating(bus->slots, slot));
     if (may_cross_adoption(bus) || (target != NULL && node_same_shard(target, claim->node))) {
-        slot_bits_add(claim->unmoved, slot);
+        slot_set_add(&claim->unmoved, slot);
         claim->has_unmoved = true;
     } else {
-        slot_bits_add(claim->dirty, slot);
+        slot_set_add(&claim->dirty, slot);
         claim->has_dirty = true;
     }
 }
@@ -215,15 +215,15 @@ static bool keeps_strays(const struct bus *bus, const struct claim *claim) {
     uint64_t lost = 0;
     for (uint16_t slot = 0;
          slot < BUS_SLOT_COUNT && claim->has_dirty && bus->gossip->state.has_served; slot++)
-        if (slot_bits_has(claim->dirty, slot))
+        if (slot_set_has(&claim->dirty, slot))
             lost += bus->host.slot_key_count(bus->host.context, slot);
     return bus->host.key_count(bus->host.context) > lost;
 }
 
-static void keep_as_strays(struct bus *bus, const struct claim *claim, const uint8_t *slots,
+static void keep_as_strays(struct bus *bus, const struct claim *claim, const struct slot_set *slots,
                            const char *when) {
-    for (uint16_t slot = 0; slot < BUS_SLOT_COUNT; slot++)
-        if (slot_bits_has(slots, slot)) slot_set_stray(bus, slot, true);
+    SLOT_SET_FOR_EACH (slot, slots)
+        slot_set_stray(bus, (uint16_t)slot, true);
     bus_log(bus, LOG_LEVEL_WARNING,
             "Slots with keys were given to " ID_FORMAT " while %s. The keys are kept: '--cluster "
             "fix' takes them there.",
@@ -231,20 +231,16 @@ static void keep_as_strays(struct bus *bus, const struct claim *claim, const uin
 }
 
 static void settle_lost_keys(struct bus *bus, const struct claim *claim) {
-    if (claim->has_unmoved) keep_as_strays(bus, claim, claim->unmoved, "slots were moving");
+    if (claim->has_unmoved) keep_as_strays(bus, claim, &claim->unmoved, "slots were moving");
     if (!claim->has_dirty) return;
+    slot_set_add_all(&bus->slot_state->lost, &claim->dirty);
     if (!bus->gossip->state.has_served) {
-        for (uint32_t i = 0; i < BUS_SLOT_BYTES; i++)
-            bus->slot_state->left_behind[i] =
-                (uint8_t)(bus->slot_state->left_behind[i] | claim->dirty[i]);
-        keep_as_strays(bus, claim, claim->dirty, "this node was down");
+        keep_as_strays(bus, claim, &claim->dirty, "this node was down");
         return;
     }
     uint8_t *deleted = effects_slots(bus->out, BUS_EFFECT_DELETE_KEYS);
-    for (uint32_t i = 0; i < BUS_SLOT_BYTES; i++) {
-        deleted[i] |= claim->dirty[i];
-        bus->slot_state->emptied[i] |= claim->dirty[i];
-    }
+    SLOT_SET_FOR_EACH (slot, &claim->dirty)
+        slot_bits_add(deleted, (uint16_t)slot);
 }
 
 void claims_hand_over(struct bus *bus, const uint8_t *slots, struct node *owner) {

@@ -6,9 +6,11 @@
 
 /* A primary that loses its slots in several steps deletes the keys of all but the last. */
 static bool has_deleted_keys_of(const struct bus *bus, const struct node *primary) {
-    const uint8_t *served = slot_map_bitmap_view(bus->slots, primary->member);
-    for (uint32_t i = 0; i < SLOT_WORDS; i++)
-        if (slot_bits_word(bus->slot_state->emptied, i) & slot_bits_word(served, i)) return true;
+    SLOT_SET_FOR_EACH (slot, &bus->slot_state->lost) {
+        if (slot_map_owner(bus->slots, (uint16_t)slot) == primary->member &&
+            !slot_bits_has(bus->slot_state->strays, (uint16_t)slot))
+            return true;
+    }
     return false;
 }
 
@@ -21,6 +23,8 @@ void role_become_replica(struct bus *bus, struct node *primary, struct replicate
     node_drop_flags(me, BUS_NODE_PRIMARY | BUS_NODE_MIGRATE_TO);
     node_add_flags(me, BUS_NODE_REPLICA);
     bus->gossip->data.awaits_successor = false;
+    options.full_resync |= has_deleted_keys_of(bus, primary);
+    bus->slot_state->lost = (struct slot_set){0};
     if (options.closes_slots) slots_close_all(bus);
     /* Its data will be its primary's. A promotion looks for strays again. */
     for (uint16_t slot = 0; slot < BUS_SLOT_COUNT && bus->slot_state->stray_count > 0; slot++)
@@ -28,8 +32,6 @@ void role_become_replica(struct bus *bus, struct node *primary, struct replicate
     node_set_primary(me, primary);
     me->shard_id = primary->shard_id;
     node_changed(bus, me);
-    options.full_resync |= has_deleted_keys_of(bus, primary);
-    memset(bus->slot_state->emptied, 0, BUS_SLOT_BYTES);
     if (options.full_resync)
         role_set_data_origin(bus, DATA_OF_OTHERS);
     else if (bus->gossip->data.origin == DATA_OF_PRIMARY)

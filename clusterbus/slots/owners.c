@@ -22,7 +22,7 @@ void slot_assign(struct bus *bus, uint16_t slot, struct node *owner) {
         slot_set_stray(bus, slot, false);
         /* A DELSLOTS from before the slot came must not take it away. */
         slot_bits_remove(bus->log.released, slot);
-        slot_bits_remove(bus->slot_state->emptied, slot);
+        slot_set_remove(&bus->slot_state->lost, slot);
     }
     if (before == member) return;
     /* My primary may die before the next tick. */
@@ -45,7 +45,7 @@ bool slot_assign_word(struct bus *bus, uint16_t first, struct node *owner) {
     slot_map_assign_word(bus->slots, first, owner->member);
     if (owner == bus->myself) {
         memset(bus->log.released + first / 8, 0, 8);
-        memset(bus->slot_state->emptied + first / 8, 0, 8);
+        bus->slot_state->lost.words[first / 64] = 0;
     }
     if (owner == bus->myself->primary && my_primary_link(bus) == BUS_PRIMARY_LINKED)
         memset(bus->slot_state->linked + first / 8, 0xff, 8);

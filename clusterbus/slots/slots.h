@@ -9,14 +9,14 @@ struct slot_state {
      * Not saved: found again after a start. */
     uint8_t strays[BUS_SLOT_BYTES];
     uint32_t stray_count;
-    /* Strays of slots that were my shard's when this node stopped: a successor has these keys, too. */
-    uint8_t left_behind[BUS_SLOT_BYTES];
-    uint8_t emptied[BUS_SLOT_BYTES]; /* Lost slots whose keys this primary has deleted. */
-    uint8_t linked[BUS_SLOT_BYTES];  /* The primary's slots when this node was last linked to it. */
-    uint64_t imported_ms;            /* When this node was last told to import a slot, */
-    uint64_t adopted_ms;             /* or to own one because it has keys. */
-    uint64_t given_up_ms;            /* When a source was last seen to stop claiming such a slot. */
-    uint64_t completed_ms;           /* When SETSLOT NODE last completed an import, */
+    /* Slots that had keys when this primary lost them. The keys are deleted, unless the node was
+     * down: then they are strays, which a successor has too. */
+    struct slot_set lost;
+    uint8_t linked[BUS_SLOT_BYTES]; /* The primary's slots when this node was last linked to it. */
+    uint64_t imported_ms;           /* When this node was last told to import a slot, */
+    uint64_t adopted_ms;            /* or to own one because it has keys. */
+    uint64_t given_up_ms;           /* When a source was last seen to stop claiming such a slot. */
+    uint64_t completed_ms;          /* When SETSLOT NODE last completed an import, */
     uint16_t came_from[BUS_SLOT_COUNT]; /* and each such slot's source. */
 };
 

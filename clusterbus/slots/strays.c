@@ -62,7 +62,7 @@ bool strays_have_others(const struct bus *bus) {
     if (bus->slot_state->stray_count == 0) return false;
     for (uint16_t slot = 0; slot < BUS_SLOT_COUNT; slot++) {
         if (!slot_bits_has(bus->slot_state->strays, slot) ||
-            slot_bits_has(bus->slot_state->left_behind, slot))
+            slot_set_has(&bus->slot_state->lost, slot))
             continue;
         const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
         if (owner == NULL || !node_same_shard(owner, bus->myself)) return true;

@@ -323,7 +323,7 @@ bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_DATASET_LOADED,
                                               .loaded = from[cluster->loaded],
                                               .position = cluster->logged});
-    memset(cluster->changed_slots, 0xff, sizeof(cluster->changed_slots));
+    memset(&cluster->changed_slots, 0xff, sizeof(cluster->changed_slots));
     cluster->has_changed_slots = true;
     cluster_unlock(cluster);
     dispatcher_set_admission(cluster->made_of.modules->dispatcher, ADMISSION_CLUSTER, true);

@@ -146,7 +146,7 @@ struct cluster {
     struct pending_effect *pending_first;
     struct pending_effect *pending_last;
     uint64_t pending_promise; /* The state that must be durable before they are applied; 0: none. */
-    uint8_t changed_slots[BUS_SLOT_BYTES]; /* Slots whose routes must be looked up again. */
+    struct slot_set changed_slots; /* Slots whose routes must be looked up again. */
     bool has_changed_slots;
     bool has_changed_nodes;
     struct applied_view applied;

@@ -104,8 +104,9 @@ static void queue_pending(struct cluster *cluster, const struct bus_effect *effe
 }
 
 static void note_changed_slots(struct cluster *cluster) {
-    for (unsigned i = 0; i < BUS_SLOT_BYTES; i++)
-        cluster->changed_slots[i] |= cluster->effects.routes[i];
+    struct slot_set changed;
+    memcpy(&changed, cluster->effects.routes, sizeof(changed));
+    slot_set_add_all(&cluster->changed_slots, &changed);
     cluster->has_changed_slots = true;
 }
 

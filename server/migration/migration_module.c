@@ -15,10 +15,8 @@ enum { TICK_MS = 100 };
 
 static void hold_arriving(struct slot_moves *moves, const struct slot_set *slots, bool is_held) {
     ASSERT_PARKED();
-    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
-        if (slot_set_has(slots, slot))
-            moves->arriving[slot] = (uint16_t)(moves->arriving[slot] + (is_held ? 1 : -1));
-    }
+    SLOT_SET_FOR_EACH (slot, slots)
+        moves->arriving[slot] = (uint16_t)(moves->arriving[slot] + (is_held ? 1 : -1));
     moves_update_admission(moves);
     if (!is_held) session_host_retry_paused(moves->cluster->made_of.modules->host);
 }

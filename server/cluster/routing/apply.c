@@ -159,13 +159,9 @@ static void update_routes(struct cluster *cluster) {
         replace_former(cluster, (struct applied_view){0});
     if (!cluster->has_changed_slots && !cluster->has_changed_nodes) return;
     refresh_nodes(cluster);
-    for (unsigned byte = 0; byte < BUS_SLOT_BYTES; byte++) {
-        for (unsigned bits = cluster->changed_slots[byte]; bits != 0; bits &= bits - 1) {
-            uint16_t slot = (uint16_t)(byte * 8 + (unsigned)__builtin_ctz(bits));
-            set_route(cluster, slot, make_route(cluster, slot));
-        }
-    }
-    memset(cluster->changed_slots, 0, sizeof(cluster->changed_slots));
+    SLOT_SET_FOR_EACH (slot, &cluster->changed_slots)
+        set_route(cluster, (uint16_t)slot, make_route(cluster, (uint16_t)slot));
+    cluster->changed_slots = (struct slot_set){0};
     cluster->has_changed_slots = cluster->has_changed_nodes = false;
     drop_unknown_nodes(cluster);
 }

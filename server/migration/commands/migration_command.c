@@ -39,9 +39,8 @@ static bool find_source(struct command_context *context, const struct slot_set *
     struct cluster *cluster = context_modules(context)->cluster;
     bool has_source = false;
     bool is_mine = false;
-    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
+    SLOT_SET_FOR_EACH (slot, slots) {
         struct bus_slot_view view;
-        if (!slot_set_has(slots, slot)) continue;
         cluster_lock(cluster);
         bus_slot_view(cluster->bus, (uint16_t)slot, &view);
         cluster_unlock(cluster);

@@ -100,9 +100,8 @@ static bool may_export(struct command_context *context, const struct slot_set *s
     struct cluster *cluster = context_modules(context)->cluster;
     uint32_t here = 0;
     uint32_t elsewhere = 0;
-    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
+    SLOT_SET_FOR_EACH (slot, slots) {
         struct bus_slot_view view;
-        if (!slot_set_has(slots, slot)) continue;
         cluster_lock(cluster);
         bus_slot_view(cluster->bus, (uint16_t)slot, &view);
         cluster_unlock(cluster);

@@ -37,8 +37,7 @@ static bool is_moving(struct cluster *cluster, unsigned slot) {
 }
 
 static bool may_trim(struct command_context *context, const struct slot_set *slots) {
-    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
-        if (!slot_set_has(slots, slot)) continue;
+    SLOT_SET_FOR_EACH (slot, slots) {
         if (cluster_has_slot(context->databases, (uint16_t)slot) ||
             is_moving(context_modules(context)->cluster, slot)) {
             reply_error_format(context->reply, "ERR the slot %u is served by this node", slot);

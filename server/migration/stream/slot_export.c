@@ -66,17 +66,15 @@ static bool is_over(const struct slot_export *export) {
 
 static void set_waits(struct slot_export *export, enum slot_wait wait) {
     struct slot_moves *moves = export->moves;
-    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
-        if (slot_set_has(&export->core.slots, slot)) moves->waits[slot] = (uint8_t)wait;
-    }
+    SLOT_SET_FOR_EACH (slot, &export->core.slots)
+        moves->waits[slot] = (uint8_t)wait;
     moves_update_admission(moves);
     if (wait == SLOT_WAITS_NOT) session_host_retry_paused(moves->cluster->made_of.modules->host);
 }
 
 static void set_stream(struct slot_export *export, struct slot_stream *stream) {
-    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
-        if (slot_set_has(&export->core.slots, slot)) export->moves->streams[slot] = stream;
-    }
+    SLOT_SET_FOR_EACH (slot, &export->core.slots)
+        export->moves->streams[slot] = stream;
     moves_update_admission(export->moves);
 }
 
