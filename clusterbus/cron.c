@@ -105,8 +105,11 @@ static bool is_to_prove_itself(const struct bus *bus, const struct node *node) {
 static void watch_node(struct bus *bus, struct node *node) {
     drop_stale_link(bus, node);
     meet_again(bus, node);
+    /* A source needs each node's own answer to end a hand-over. Gossip about the node is not enough. */
+    bool needs_answer = bus->gossip->hands_slots_over && !i_am_bound(bus);
+    uint64_t heard_ms = needs_answer ? node->answered_ms : node->pong_received_ms;
     if (node_is_reachable(node) && node->ping_sent_ms == 0 &&
-        (bus->now_ms - node->pong_received_ms > ping_interval_ms(bus) || watch_is_due(bus, node) ||
+        (bus->now_ms - heard_ms > ping_interval_ms(bus) || watch_is_due(bus, node) ||
          is_to_prove_itself(bus, node) || failure_may_end(bus, node))) {
         message_send_gossip(bus, node->out_link, WIRE_PING);
         return;

@@ -151,6 +151,9 @@ void aof_begin_anew(struct aof *aof, bool is_dumped);
 /* Appends the note after all changes so far. Everything is parked. */
 void aof_note_history(struct aof *aof, const struct history_note *note);
 
+/* Writes what the journal has now, without waiting for an fsync. For changes outside a worker's turn. */
+void aof_flush(struct aof *aof);
+
 /* Starts rewrites that are due. The node's loop calls it once a cron period. */
 void aof_tick(struct aof *aof, uint64_t monotonic_ms);
 

@@ -396,6 +396,12 @@ void aof_before_replies(void *state) {
     write_up_to(aof, position);
 }
 
+void aof_flush(struct aof *aof) {
+    if (aof_buffer_bytes(aof) == 0 || atomic_load(&aof->has_write_error)) return;
+    aof_write_out(aof);
+    if (policy_of(aof) == AOF_SYNC_ALWAYS) wake_thread(aof, false);
+}
+
 /* -- files and policies -- */
 
 bool aof_sync_now(struct aof *aof) {

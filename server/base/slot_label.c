@@ -1,7 +1,7 @@
 #include "server/base/slot_label.h"
 
-static const char *const names[SLOT_LABEL_COUNT] = {"none", "exporting", "importing",
-                                                    "discardable"};
+static const char *const names[SLOT_LABEL_COUNT] = {"none", "exporting", "importing", "discardable",
+                                                    "granted"};
 
 bool slot_label_next_line(enum slot_label label, const struct slot_set *slots, unsigned *from,
                           struct buffer *out) {

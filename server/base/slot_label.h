@@ -13,6 +13,7 @@ enum slot_label {
     SLOT_LABEL_EXPORTING,
     SLOT_LABEL_IMPORTING,
     SLOT_LABEL_DISCARDABLE,
+    SLOT_LABEL_GRANTED, /* Exporting, and the target may have claimed the slot by gossip. */
     SLOT_LABEL_COUNT,
 };
 

@@ -57,6 +57,7 @@ struct slot_moves {
     struct slot_pass *pass; /* While any export has a stream. */
     struct slot_import *imports;
     struct slot_request *requests;
+    struct told_command *postponed;
     uint64_t export_count;     /* Since the start: the number of the last one. */
     _Atomic bool is_posted;    /* The node's loop will look at the exports. */
     void (*work)(void *moves); /* What it runs then. */
@@ -201,6 +202,9 @@ void requests_destroy(struct slot_moves *moves);
  * they know, it is run again as the server's own (SESSION_INTERNAL) and its client gets the reply;
  * if they don't in time, the client gets NOREPLICAS. Blocks the session. */
 void cluster_run_when_told(struct command_context *context, uint64_t timeout_ms);
+/* The same, but it runs again when an export ends or is overdue. Everything is parked. */
+void moves_postpone(struct slot_moves *moves, struct command_context *context);
+void moves_end_postponed(struct slot_moves *moves, bool should_retry);
 /* Before replicas are told something first: those that the cluster holds for failed are not waited for. */
 void cluster_note_failed_replicas(struct cluster *cluster);
 

@@ -199,6 +199,7 @@ static void destroy(struct command_modules *modules) {
     exports_destroy(moves);
     imports_destroy(moves);
     requests_destroy(moves);
+    moves_end_postponed(moves, false);
     while (moves->newest != NULL) {
         struct slot_move *move = moves->newest;
         moves->newest = move->next;

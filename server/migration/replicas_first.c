@@ -1,10 +1,12 @@
-/* Commands that take effect only when the replicas have what came before them. */
+/* Commands that take effect only when the replicas have what came before them, or when a hand-over
+ * has ended. */
 #include "server/base/mem.h"
 #include "server/migration/migration_internal.h"
 #include "server/replication/replication.h"
 #include "server/waiting/session_host.h"
 
 struct told_command {
+    struct told_command *next; /* Among the postponed ones. */
     struct command_modules const *modules;
     const struct cluster *cluster;
     uint64_t session_id;
@@ -71,6 +73,28 @@ void cluster_run_when_told(struct command_context *context, uint64_t timeout_ms)
     context->session->block = SESSION_BLOCKED_WAIT;
     replication_tell_first(context_modules(context)->replication, context->session, timeout_ms,
                            on_told, copy_command(context));
+}
+
+void moves_postpone(struct slot_moves *moves, struct command_context *context) {
+    struct told_command *command = copy_command(context);
+    context->session->block = SESSION_BLOCKED_SAVE;
+    command->next = moves->postponed;
+    moves->postponed = command;
+}
+
+static void retry(struct session *client, void *command) {
+    on_told(client != NULL && client->block == SESSION_BLOCKED_SAVE ? client : NULL, command, true);
+}
+
+void moves_end_postponed(struct slot_moves *moves, bool should_retry) {
+    while (moves->postponed != NULL) {
+        struct told_command *command = moves->postponed;
+        moves->postponed = command->next;
+        if (should_retry)
+            session_host_post(command->modules->host, command->session_id, retry, command);
+        else
+            mem_free(command);
+    }
 }
 
 static bool has_failed(void *bus, struct bytes node_id) {

@@ -21,7 +21,7 @@ static struct move_part *part_at(struct site at) {
     return &at.sim->machines[at.node].server.moves[at.key];
 }
 
-/* NULL: the source has begun another move since. */
+/* NULL: the source has begun another move since, or has resumed this one. */
 static struct channel *channel_at(struct site at) {
     struct channel *channel = &at.sim->channels[part_at(at)->source][at.key];
     return channel->serial == part_at(at)->serial ? channel : NULL;
@@ -29,6 +29,10 @@ static struct channel *channel_at(struct site at) {
 
 bool sim_is_handing_over(const struct sim *sim, uint32_t node, uint32_t key) {
     enum move_phase phase = sim->machines[node].server.moves[key].move.phase;
+    /* The server resumes a grant at once, and this host at its next step. */
+    if (!sim->machines[node].server.moves[key].is_active)
+        return sim_value(sim, node, key)->label == SLOT_LABEL_GRANTED &&
+               !bus_is_bound(sim->machines[node].bus);
     return phase == EXPORT_PAUSED || phase == EXPORT_GRANTED;
 }
 
@@ -128,6 +132,7 @@ static void await_replicas(struct site at, uint64_t until_ms) {
 static void check_take_back(struct site at) {
     struct sim *sim = at.sim;
     const struct channel *channel = channel_at(at);
+    if (channel == NULL) return;
     uint32_t shard = sim_shard_led(sim, channel->target);
     if (!channel->is_claimed || !sim_owns(sim, channel->target, sim->keys[at.key].slot) ||
         shard == NO_SHARD)
@@ -215,6 +220,7 @@ static void carry_out(struct site at, const struct move_effect *effect) {
              (struct move_input){.type = MOVE_INPUT_CAUGHT_UP, .number = write});
         break;
     case MOVE_EFFECT_PAUSE:
+        if (channel == NULL) break;
         post(sim, &channel->request,
              (struct move_input){.type = MOVE_INPUT_DRAINED, .number = write});
         break;
@@ -377,7 +383,8 @@ static void run_move(struct site at) {
     watch_bus(at);
     step(at, (struct move_input){.type = MOVE_INPUT_TICK});
     if (!part_at(at)->is_active) return;
-    if (part_at(at)->move.is_export && arrives(sim, &channel->reply, channel->target, at.node)) {
+    if (part_at(at)->move.is_export && channel != NULL &&
+        arrives(sim, &channel->reply, channel->target, at.node)) {
         if (channel->reply.input.type == MOVE_INPUT_CAUGHT_UP && sim_confirms(sim))
             await_replicas(at, sim->now_ms + PATIENCE_MS);
         else
@@ -391,9 +398,21 @@ static void run_move(struct site at) {
     watch_replicas(at);
 }
 
+static void resume(struct site at) {
+    sim_trace(at.sim, at.node, "key %u: resumes a grant", at.key);
+    *part_at(at) = (struct move_part){
+        .is_active = true, .move = {.is_export = true}, .source = at.node, .serial = UINT64_MAX};
+    slot_set_add(&part_at(at)->move.slots, at.sim->keys[at.key].slot);
+    step(at, (struct move_input){.type = MOVE_INPUT_RESUME});
+}
+
 static void run_idle(struct site at) {
     struct sim *sim = at.sim;
     if (sim_value(sim, at.node, at.key)->label != SLOT_LABEL_NONE) {
+        if (slot_must_resume(core_at(at), sim->keys[at.key].slot)) {
+            resume(at);
+            return;
+        }
         set_label(at, slot_settle(core_at(at), sim->keys[at.key].slot));
         if (!sim->machines[at.node].server.writes_are_paused && sim_draw(sim, SWEEP_STEPS) == 0)
             sweep(at);

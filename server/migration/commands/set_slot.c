@@ -74,12 +74,27 @@ static enum telling telling_of(const struct command_context *context,
 /* Whether the command completes an import, with a new config epoch that must wait. */
 static bool would_take_back(struct slot_moves *moves, const struct bus_command *command) {
     struct bus_slot_view slot;
+    struct bus_node_view me;
     if (command->type != BUS_COMMAND_SETSLOT_NODE || moves->core.moves == NULL) return false;
     moves_lock(moves);
     bus_slot_view(moves->cluster->bus, command->slot, &slot);
-    bool would = slot.is_importing && !migration_may_raise_epoch(&moves->core);
+    bus_node_view_at(moves->cluster->bus, 0, &me);
+    bool would = slot.is_importing &&
+                 bytes_equal(command->node, bytes_of(me.id.text, NODE_ID_LENGTH)) &&
+                 !migration_may_raise_epoch(&moves->core);
     cluster_unlock(moves->cluster);
     return would;
+}
+
+/* Tools take any error for the end. But an overdue hand-over may last until an operator comes. */
+static void await_handover(struct command_context *context, struct slot_moves *moves) {
+    bool can_wait = promises_can_sleep(context);
+    for (const struct move *move = moves->core.moves; move != NULL; move = move->next)
+        can_wait = can_wait && !move->has_warned;
+    if (can_wait)
+        moves_postpone(moves, context);
+    else
+        reply_error(context->reply, "TRYAGAIN This node is handing over other slots");
 }
 
 /* Returns the error if an atomic move, or the copy that one has left, is in the way. */
@@ -93,7 +108,6 @@ static const char *make_way(struct command_context *context, const struct bus_co
             labels_store(moves, SLOT_LABEL_NONE, &slots);
         return NULL;
     }
-    if (would_take_back(moves, command)) return "TRYAGAIN This node is handing over other slots";
     if (context->session->kind != SESSION_NORMAL) return NULL;
     if (exports_have(moves, slot)) return "ERR Slot export in progress.";
     if (imports_have(moves, slot) || requests_have(moves, slot))
@@ -109,6 +123,11 @@ static void set_slot(struct command_context *context, struct bus_command *comman
         return;
     }
     enum telling telling = telling_of(context, command);
+    struct cluster *cluster = context_modules(context)->cluster;
+    if (telling != TELL_FIRST && would_take_back(cluster->moves, command)) {
+        await_handover(context, cluster->moves);
+        return;
+    }
     command->timeout_ms = (uint64_t)timeout_ms;
     command->only_checks = telling == TELL_FIRST;
     bool is_done = cluster_run_command(context, command);
@@ -125,7 +144,6 @@ static void set_slot(struct command_context *context, struct bus_command *comman
     if (telling == TELL_ALONG) return;
     // The claim will wait for the IMPORTING mark, too: the disk writes it while the replicas are
     // being told.
-    struct cluster *cluster = context_modules(context)->cluster;
     nodes_file_hurry(cluster->nodes_file, atomic_load(&cluster->mark_promise));
     cluster_run_when_told(context, (uint64_t)timeout_ms);
 }

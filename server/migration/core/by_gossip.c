@@ -23,23 +23,37 @@ static void grant(const struct step *step) {
     EMIT(step, MOVE_EFFECT_SEND, .word = MOVE_WORD_TAKE, .number = claim_epoch(step));
 }
 
+static bool has_successor(const struct bus *bus, const struct bus_node_view *former) {
+    for (size_t i = 0; i < bus_node_count(bus); i++) {
+        struct bus_node_view node;
+        bus_node_view_at(bus, i, &node);
+        if (node.slot_count > 0 && (node.flags & BUS_NODE_FAILED) == 0 &&
+            node_id_equal(&node.shard_id, &former->shard_id))
+            return true;
+    }
+    return false;
+}
+
+static bool must_answer(const struct bus *bus, const struct move *move,
+                        const struct bus_node_view *node) {
+    // The target may have passed the slots on.
+    if (node->slot_count > 0 && (node->flags & BUS_NODE_FAILED) == 0) return true;
+    bool may_be_target = node_id_is_zero(&move->peer) ? (node->flags & BUS_NODE_PRIMARY) != 0
+                                                      : node_id_equal(&node->id, &move->peer);
+    // A successor speaks for the target, unless that has said that it took the slots.
+    return may_be_target && (move->reply == MOVE_REPLY_OK || !has_successor(bus, node));
+}
+
 /* Silence proves nothing. A node that has the slots claims them in its answer to any ping from after
- * the grant's end, and the target may have passed them on. */
+ * the grant's end. */
 static bool is_unclaimed(const struct step *step, const struct move *move) {
     uint64_t ended_ms = move->since_ms + move->grant_ms + GOSSIP_MS;
-    struct bus_node_view target;
-    bool is_heard =
-        !find_node(step->bus, &move->peer, &target) || target.answered_mono_ms > ended_ms;
     for (size_t i = 1; i < bus_node_count(step->bus); i++) {
         struct bus_node_view node;
         bus_node_view_at(step->bus, i, &node);
-        if (node.slot_count == 0 || (node.flags & BUS_NODE_FAILED) != 0) continue;
-        if (node.answered_mono_ms <= ended_ms) return false;
-        // A successor speaks for the target, unless that has said that it took the slots.
-        is_heard = is_heard || (move->reply != MOVE_REPLY_OK &&
-                                node_id_equal(&node.shard_id, &target.shard_id));
+        if (node.answered_mono_ms <= ended_ms && must_answer(step->bus, move, &node)) return false;
     }
-    return is_heard && step->now_ms > ended_ms;
+    return step->now_ms > ended_ms;
 }
 
 /* The new epoch would beat the claims of other targets, too. */
@@ -52,8 +66,8 @@ static bool are_all_unclaimed(const struct step *step) {
 /* A replaced target may come back with a claim that nobody has heard, so this epoch is higher. */
 static void take_back(const struct step *step) {
     INVARIANT(6, is_unclaimed(step, step->move));
-    EMIT(step, MOVE_EFFECT_BUS, .command = BUS_COMMAND_TAKE_SLOTS,
-         .number = claim_epoch(step) + CLAIM_EPOCHS);
+    step->move->epoch = claim_epoch(step) + CLAIM_EPOCHS;
+    EMIT(step, MOVE_EFFECT_BUS, .command = BUS_COMMAND_TAKE_SLOTS, .number = step->move->epoch);
 }
 
 static void watch_export(const struct step *step) {

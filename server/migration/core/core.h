@@ -55,6 +55,7 @@ enum slot_state {
     SLOT_OPEN,
     SLOT_STRAY,
     SLOT_EXPORTING,
+    SLOT_GRANTED,
     SLOT_IMPORTING,
     SLOT_DISCARDABLE,
 };
@@ -79,6 +80,10 @@ enum slot_refusal {
 enum slot_refusal slot_check_export(const struct migration_core *core, unsigned slot);
 enum slot_refusal slot_check_import(const struct migration_core *core, unsigned slot,
                                     const struct node_id *source);
+
+/* Whether an earlier process or primary has granted the slot. The host gives it to an export with
+ * MOVE_INPUT_RESUME before any client is served. */
+bool slot_must_resume(const struct migration_core *core, unsigned slot);
 
 /* These return the slot's next label, or the present one. The host journals it and asks again. */
 
@@ -131,7 +136,7 @@ struct move {
     struct move *next;
     enum move_phase phase;
     uint64_t id;           /* In the metadata log; 0: none. */
-    uint64_t epoch;        /* Of the target's claim by gossip. */
+    uint64_t epoch;        /* Of this side's claim by gossip; 0: none yet. */
     uint64_t since_ms;     /* When the present wait began. */
     uint64_t retry_ms;     /* When to repeat a word; 0: no need. */
     uint64_t log_ended_ms; /* When an import saw that its log had ended. */
@@ -142,10 +147,11 @@ struct move {
 };
 
 enum move_input_type {
-    MOVE_INPUT_START,      /* Each slot has passed its check. */
-    MOVE_INPUT_TICK,       /* Time has passed, or owners have changed. */
-    MOVE_INPUT_WORD,       /* From the source: `word`, `number`. */
-    MOVE_INPUT_REPLY,      /* To the last word: `reply`, `text`. */
+    MOVE_INPUT_START,  /* Each slot has passed its check. */
+    MOVE_INPUT_RESUME, /* In place of that: see slot_must_resume. The peer is unknown, and zero. */
+    MOVE_INPUT_TICK,   /* Time has passed, or owners have changed. */
+    MOVE_INPUT_WORD,   /* From the source: `word`, `number`. */
+    MOVE_INPUT_REPLY,  /* To the last word: `reply`, `text`. */
     MOVE_INPUT_CAUGHT_UP,  /* The target has nearly all, and the in-sync replicas have the label. */
     MOVE_INPUT_DRAINED,    /* The target has confirmed every change. */
     MOVE_INPUT_REPLICATED, /* After MOVE_EFFECT_REPLICATE. */

@@ -25,6 +25,8 @@ static inline bool find_node(const struct bus *bus, const struct node_id *id,
 
 enum slot_label slot_export(const struct migration_core *core, const struct move *move);
 enum slot_label slot_import(const struct migration_core *core, const struct move *move);
+enum slot_label slot_grant(const struct migration_core *core, const struct move *move);
+enum slot_label slot_end_grant(const struct move *move);
 enum slot_label slot_keep(void);
 
 /* -- move.c: what both sides do -- */
@@ -32,7 +34,7 @@ enum slot_label slot_keep(void);
 void step_emit(const struct step *step, struct move_effect effect);
 #define EMIT(step, ...) step_emit(step, (struct move_effect){.type = __VA_ARGS__})
 
-void step_begin(const struct step *step, enum move_phase phase, enum slot_label label);
+void step_begin(const struct step *step, enum move_phase phase);
 /* Tells the bus once that the source no longer waits for the hand-over. */
 void step_withdraw(const struct step *step);
 void step_end(const struct step *step, enum move_outcome outcome, const char *reason);

@@ -109,3 +109,15 @@ Test(migration, a_target_whose_replicas_are_late_claims_nothing) {
     f.core.facts.now_ms += 101;
     cr_assert_eq(STEP(THEIRS, MOVE_INPUT_REPLICATED).reply, MOVE_REPLY_ERROR);
 }
+
+Test(migration, a_grant_outlives_its_process) {
+    grant();
+    f.core.moves = NULL;
+    f.moves[MINE] = (struct move){.is_export = true, .slots = f.moves[MINE].slots};
+    cr_assert(slot_must_resume(&f.core, MINE));
+    cr_assert_eq(slot_settle(&f.core, MINE), SLOT_LABEL_GRANTED);
+    STEP(MINE, MOVE_INPUT_RESUME);
+    STEP(MINE, MOVE_INPUT_BUS_RESULT, .reply = MOVE_REPLY_OK);
+    f.core.facts.now_ms += 3600000;
+    cr_assert_eq(STEP(MINE, MOVE_INPUT_TICK).type, MOVE_EFFECT_WARN);
+}

@@ -10,12 +10,11 @@ void step_emit(const struct step *step, struct move_effect effect) {
     step->out->list[step->out->count++] = effect;
 }
 
-void step_begin(const struct step *step, enum move_phase phase, enum slot_label label) {
+void step_begin(const struct step *step, enum move_phase phase) {
     step->move->phase = phase;
     step->move->since_ms = step->now_ms;
     step->move->next = step->core->moves;
     step->core->moves = step->move;
-    EMIT(step, MOVE_EFFECT_LABEL, .label = label);
 }
 
 void step_withdraw(const struct step *step) {
@@ -29,6 +28,10 @@ void step_end(const struct step *step, enum move_outcome outcome, const char *re
         link = &(*link)->next;
     *link = step->move->next;
     step->move->phase = MOVE_ENDED;
+    // Before END_MOVE, after which a manual failover may rely on the replication offset.
+    if (step->core->facts.is_primary &&
+        facts_of(step->core, slot_set_next(&step->move->slots, 0)).label == SLOT_LABEL_GRANTED)
+        EMIT(step, MOVE_EFFECT_LABEL, .label = slot_end_grant(step->move));
     step_withdraw(step);
     EMIT(step, MOVE_EFFECT_END, .outcome = outcome, .text = reason);
 }

@@ -7,6 +7,7 @@ static bool is_shards(struct slot_facts slot) {
 
 enum slot_state slot_state_of(struct slot_facts slot) {
     if (slot.label == SLOT_LABEL_EXPORTING) return SLOT_EXPORTING;
+    if (slot.label == SLOT_LABEL_GRANTED) return SLOT_GRANTED;
     if (slot.label == SLOT_LABEL_IMPORTING) return SLOT_IMPORTING;
     if (slot.label == SLOT_LABEL_DISCARDABLE) return SLOT_DISCARDABLE;
     if (slot.is_open) return SLOT_OPEN;
@@ -47,6 +48,13 @@ enum slot_refusal slot_check_import(const struct migration_core *core, unsigned 
     return facts.has_keys ? SLOT_HAS_COPY : SLOT_ACCEPTS;
 }
 
+bool slot_must_resume(const struct migration_core *core, unsigned slot) {
+    struct slot_facts facts = facts_of(core, slot);
+    return facts.label == SLOT_LABEL_GRANTED && facts.owner == SLOT_OWNER_ME &&
+           core->facts.is_primary && !bus_is_bound(core->facts.bus) &&
+           slot_move_of(core, slot) == NULL;
+}
+
 /* -- transitions -- */
 
 enum slot_label slot_export(const struct migration_core *core, const struct move *move) {
@@ -61,6 +69,16 @@ enum slot_label slot_import(const struct migration_core *core, const struct move
         INVARIANT(4, slot_check_import(core, slot, &move->peer) == SLOT_ACCEPTS);
     }
     return SLOT_LABEL_IMPORTING;
+}
+
+enum slot_label slot_grant(const struct migration_core *core, const struct move *move) {
+    INVARIANT(5, core->facts.is_primary && move->phase < EXPORT_GRANTED);
+    return SLOT_LABEL_GRANTED;
+}
+
+enum slot_label slot_end_grant(const struct move *move) {
+    INVARIANT(6, move->phase == MOVE_ENDED);
+    return SLOT_LABEL_EXPORTING;
 }
 
 /* Keeping is always safe. */
@@ -82,7 +100,8 @@ static enum slot_label slot_release(struct slot_facts facts) {
 
 static bool is_idle(const struct migration_core *core, unsigned slot, struct slot_facts facts) {
     return facts.label != SLOT_LABEL_NONE && core->facts.is_primary &&
-           !bus_awaits_successor(core->facts.bus) && slot_move_of(core, slot) == NULL;
+           !bus_awaits_successor(core->facts.bus) && slot_move_of(core, slot) == NULL &&
+           !slot_must_resume(core, slot);
 }
 
 /* Without one, this copy may be all that is left. */
@@ -106,8 +125,8 @@ enum slot_label slot_settle(const struct migration_core *core, unsigned slot) {
     if (!is_idle(core, slot, facts) || core->facts.writes_are_paused) return facts.label;
     if (!is_shards(facts)) return settle_copy(core, slot, facts);
     // A source that has restarted may yet hear that the slot has left.
-    bool may_have_left =
-        facts.label == SLOT_LABEL_EXPORTING && !(core->knows_owners && core->facts.is_serving);
+    bool was_leaving = facts.label == SLOT_LABEL_EXPORTING || facts.label == SLOT_LABEL_GRANTED;
+    bool may_have_left = was_leaving && !(core->knows_owners && core->facts.is_serving);
     return may_have_left ? facts.label : slot_keep();
 }
 

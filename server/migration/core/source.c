@@ -20,6 +20,9 @@ static bool has_turn(const struct step *step) {
 
 static void ask_if_due(const struct step *step) {
     if (step->now_ms < step->move->retry_ms || !has_turn(step)) return;
+    // A round trip ahead of the grant, so that the disk and the replicas have it first.
+    if (ownership_of(step) == &ownership_by_gossip && step->core->facts.is_primary)
+        EMIT(step, MOVE_EFFECT_LABEL, .label = slot_grant(step->core, step->move));
     step->move->phase = EXPORT_ASKED;
     EMIT(step, MOVE_EFFECT_SEND, .word = MOVE_WORD_READY, .number = step->move->grant_ms);
 }
@@ -33,6 +36,15 @@ static void grant(const struct step *step) {
     INVARIANT(5, step->move->phase == EXPORT_PAUSED && step->core->facts.is_serving);
     enter(step, EXPORT_GRANTED);
     ownership_of(step)->grant(step);
+}
+
+/* The grant is older than this process or its election, so it ends within the longest time. */
+static void resume(const struct step *step) {
+    step_begin(step, EXPORT_GRANTED);
+    step->move->grant_ms = MOVE_GRANT_MAX_MS;
+    step->move->is_announced = true;
+    EMIT(step, MOVE_EFFECT_PAUSE);
+    EMIT(step, MOVE_EFFECT_BUS, .command = BUS_COMMAND_BEGIN_MOVE);
 }
 
 static void watch_grant(const struct step *step) {
@@ -123,7 +135,7 @@ static void step_granted(const struct step *step, const struct move_input *input
         step->move->reply = is_ok ? MOVE_REPLY_OK : MOVE_REPLY_ERROR;
     if (input->type == MOVE_INPUT_CLOSED) step->move->is_closed = true;
     if (input->type == MOVE_INPUT_REPLY || input->type == MOVE_INPUT_TICK) watch_grant(step);
-    if (input->type != MOVE_INPUT_BUS_RESULT || !is_ok) return;
+    if (input->type != MOVE_INPUT_BUS_RESULT || !is_ok || step->move->epoch == 0) return;
     EMIT(step, MOVE_EFFECT_WARN,
          .text = "The target has not claimed the slots: this node has taken them back");
     step_fail(step, step_grant_failure(step));
@@ -137,8 +149,12 @@ void source_step(const struct step *step, const struct move_input *input) {
     }
     switch (input->type) {
     case MOVE_INPUT_START:
-        step_begin(step, EXPORT_OFFERED, slot_export(step->core, step->move));
+        EMIT(step, MOVE_EFFECT_LABEL, .label = slot_export(step->core, step->move));
+        step_begin(step, EXPORT_OFFERED);
         offer(step);
+        break;
+    case MOVE_INPUT_RESUME:
+        resume(step);
         break;
     case MOVE_INPUT_TICK:
         on_tick(step);

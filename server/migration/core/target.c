@@ -92,7 +92,8 @@ void target_step(const struct step *step, const struct move_input *input) {
     }
     switch (input->type) {
     case MOVE_INPUT_START:
-        step_begin(step, IMPORT_COPYING, slot_import(step->core, step->move));
+        EMIT(step, MOVE_EFFECT_LABEL, .label = slot_import(step->core, step->move));
+        step_begin(step, IMPORT_COPYING);
         EMIT(step, MOVE_EFFECT_REPLY, .reply = MOVE_REPLY_OK);
         break;
     case MOVE_INPUT_TICK:

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "server/aof/aof.h"
 #include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
@@ -97,6 +98,7 @@ static void carry_out(struct slot_export *export, const struct move_effect *effe
     switch (effect->type) {
     case MOVE_EFFECT_LABEL:
         labels_write(moves, effect->label, &export->core.slots);
+        if (effect->label == SLOT_LABEL_GRANTED) aof_flush(moves->cluster->made_of.modules->aof);
         export->label_offset =
             replication_full_offset(moves->cluster->made_of.modules->replication);
         replication_ask_acks(moves->cluster->made_of.modules->replication);
@@ -118,9 +120,11 @@ static void carry_out(struct slot_export *export, const struct move_effect *effe
     case MOVE_EFFECT_WARN:
         log_warning("Move of slots to %.40s: %s", export->move->target.text, effect->text);
         snprintf(export->move->message, sizeof(export->move->message), "%s", effect->text);
+        moves_end_postponed(moves, true);
         break;
     case MOVE_EFFECT_END:
         finish(export, effect);
+        moves_end_postponed(moves, true);
         break;
     default: // The node's loop starts the stream.
         break;
@@ -583,7 +587,25 @@ uint32_t exports_stop(struct slot_moves *moves, const struct bytes *name, enum m
     return count;
 }
 
+static void resume_grants(struct slot_moves *moves) {
+    struct slot_set slots;
+    databases_find_label(moves->cluster->made_of.databases, SLOT_LABEL_GRANTED, &slots);
+    if (slot_set_is_empty(&slots)) return;
+    moves_lock(moves);
+    SLOT_SET_FOR_EACH (slot, &slots)
+        if (!slot_must_resume(&moves->core, slot)) slot_set_remove(&slots, slot);
+    cluster_unlock(moves->cluster);
+    if (slot_set_is_empty(&slots)) return;
+    log_notice("Slots were being handed over. Their clients wait until the owner is known");
+    struct slot_export *export = export_create(moves, &slots, NULL);
+    memset(export->move->target.text, '0', NODE_ID_LENGTH);
+    move_set_state(export->move, MOVE_GRANTED, NULL);
+    export->core = (struct move){.is_export = true, .slots = slots};
+    step(export, (struct move_input){.type = MOVE_INPUT_RESUME});
+}
+
 void exports_tick(struct slot_moves *moves) {
+    resume_grants(moves);
     for (struct slot_export *export = moves->exports; export != NULL; export = export->next)
         step(export, (struct move_input){.type = MOVE_INPUT_TICK});
 }

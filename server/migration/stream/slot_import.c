@@ -60,15 +60,50 @@ static bool step(struct slot_moves *moves, struct slot_import *import, struct mo
     return false;
 }
 
+struct unsaved_claim {
+    struct slot_moves *moves;
+    struct slot_set slots;
+};
+
+static void serve_claimed(void *arg) {
+    struct unsaved_claim *claim = arg;
+    const struct cluster *cluster = claim->moves->cluster;
+    dispatch_exclusive_begin(cluster->made_of.node_worker);
+    cluster->migration->hold_arriving(claim->moves, &claim->slots, false);
+    dispatch_exclusive_end(cluster->made_of.node_worker);
+    mem_free(claim);
+}
+
+static void on_claim_saved(void *arg) {
+    const struct unsaved_claim *claim = arg;
+    loop_post(claim->moves->cluster->made_of.node_loop, serve_claimed, arg);
+}
+
+/* After a restart without its claim this node would deny it, and the source would take the slots back. */
+static void hold_until_saved(struct slot_moves *moves, const struct slot_set *slots) {
+    struct cluster *cluster = moves->cluster;
+    struct unsaved_claim *claim = mem_alloc(sizeof(*claim));
+    *claim = (struct unsaved_claim){moves, *slots};
+    cluster_lock(cluster);
+    uint64_t state = cluster->last_promise;
+    cluster_unlock(cluster);
+    if (promises_await(cluster, state, 0, on_claim_saved, claim))
+        cluster->migration->hold_arriving(moves, slots, true);
+    else
+        mem_free(claim);
+}
+
 /* The command may apply its own result, which ends the import. */
 static void take_slots(struct command_context *context, struct slot_moves *moves,
                        struct slot_import *import, const struct move_effect *effect) {
+    const struct slot_set slots = import->core.slots;
     struct slot_range *ranges;
     struct bus_command command = moves_bus_command(&import->core, effect, &ranges);
     command.node = bytes_of(NULL, 0);
     import->keeps_connection = true;
     bool is_done = cluster_run_command(context, &command);
     answers_hold_arriving(context, &command);
+    if (is_done && command.type == BUS_COMMAND_TAKE_SLOTS) hold_until_saved(moves, &slots);
     mem_free(ranges);
     import = find(moves, context->argv[3]);
     if (import == NULL || is_done || context->session->block != SESSION_NOT_BLOCKED) return;

@@ -16,7 +16,7 @@ NO_LOG = {'cluster-metadata-log': 'no'}
 
 @contextlib.contextmanager
 def silent_target(lab, source, target, on_ready=lambda: None):
-    """Moves slot 0 to a target that does not answer the last word. Yields that word."""
+    """Moves slot 0 to a target that does not answer the last word. Yields that word and the connection."""
     port = lab.ports.take()
     with socket.create_server(('127.0.0.1', port)) as listener:
         listener.settimeout(20)
@@ -35,7 +35,7 @@ def silent_target(lab, source, target, on_ready=lambda: None):
                     target.call('CONFIG', 'SET', 'cluster-announce-port', 0)
                     on_ready()
                 stream.send_raw(b'+OK\r\n')
-            yield words[2:]
+            yield *words[2:], stream
 
 
 @pytest.mark.parametrize('options,word', [(WITH_LOG, b'COMMIT'), (NO_LOG, b'TAKE')], ids=['log', 'gossip'])
@@ -43,7 +43,7 @@ def test_a_source_that_hears_nothing_serves_the_slot_again(lab, options, word):
     cluster = lab.cluster(3, 0, {**tls_mode.PLAIN, **options})
     source, target = cluster.owner_of(0), cluster.owner_of(16383)
     source.call('SET', KEY, 'kept')
-    with silent_target(lab, source, target) as (verb, _, number):
+    with silent_target(lab, source, target) as (verb, _, number, _):
         assert verb == word
         assert wait_for(lambda: source.call('GET', KEY), 'the source serves the slot', timeout=40) == b'kept'
     assert b'has not claimed' in wait_for_end(source, 'failed')['message']
@@ -54,7 +54,7 @@ def test_a_restart_of_the_source_ends_the_move(lab):
     cluster = lab.cluster(3, 0, {**tls_mode.PLAIN, **WITH_LOG, 'appendonly': 'yes', 'cluster-node-timeout': 60000})
     source, target = cluster.owner_of(0), cluster.owner_of(16383)
     source.call('SET', KEY, 'old')
-    with silent_target(lab, source, target) as (_, _, move_id):
+    with silent_target(lab, source, target) as (_, _, move_id, _):
         source.restart()
     wait_for(lambda: source.call('SET', KEY, 'new'), 'the source serves the slot')
     with target.connect() as stream:
@@ -106,3 +106,63 @@ def test_by_gossip_two_nodes_can_exchange_slots(lab):
             assert first.read() == second.read() == b'OK'
         wait_for(lambda: all(move['state'] == b'success' for move in moves(one) + moves(other)), 'both slots move')
         one, other = other, one
+
+
+def wait_until_blocked(node):
+    wait_for(lambda: node.info('clients')['blocked_clients'] == '1', 'the command waits')
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize('event', ['restart from the log', 'restart from a dump', 'failover'])
+def test_by_gossip_a_grant_outlives_the_source(lab, event):
+    options = {**tls_mode.PLAIN, **NO_LOG, 'cluster-require-full-coverage': 'no', 'cluster-replica-no-failover': 'yes',
+               'appendonly': 'yes' if 'log' in event else 'no'}
+    cluster = lab.cluster(3, int(event == 'failover'), options)
+    source, target = cluster.owner_of(0), cluster.owner_of(16383)
+    heir = cluster.replica_of(source) if event == 'failover' else source
+    source.call('SET', KEY, 'kept')
+    source.call('SAVE')
+    if heir is not source:
+        cluster.replica_of(target).kill()  # It would connect to the silent target.
+    with silent_target(lab, source, target, on_ready=target.pause):
+        if heir is not source:
+            source.wait_replicated(heir)
+        source.kill()
+    if heir is source:
+        source.start()
+    else:
+        heir.call('CLUSTER', 'FAILOVER', 'TAKEOVER')
+    wait_for(lambda: any(b'may have taken' in move['message'] for move in moves(heir)), 'the claim is overdue', 60)
+    with heir.connect() as client:
+        client.send('GET', KEY)
+        wait_until_blocked(heir)
+        target.resume()
+        assert client.read() == b'kept'
+
+
+def test_by_gossip_a_target_serves_once_its_claim_is_durable(stuck_disk, lab):
+    cluster = lab.cluster(3, 0, {**NO_LOG, 'cluster-node-timeout': 60000})
+    source, target = cluster.owner_of(0), cluster.owner_of(16383)
+    with target.connect() as stream, target.connect() as client:
+        stream.call('CLUSTER', 'SYNCSLOTS', 'BEGIN', NAME, source.id, 0, 0)
+        stuck_disk.hold('sync', target.folder + '/*')
+        stream.send_raw(f'CLUSTER SYNCSLOTS READY {NAME} 3000\r\nCLUSTER SYNCSLOTS TAKE {NAME} 100\r\n'.encode())
+        wait_for(lambda: moves(target)[0]['state'] == b'success', 'the target has the slot')
+        client.send('SET', KEY, 'new')
+        wait_for(lambda: target.info('clients')['blocked_clients'] == '2', 'the source and the client wait')
+        stuck_disk.release()
+        assert client.read() == b'OK'
+
+
+@pytest.mark.parametrize('replicas', [0, pytest.param(1, marks=pytest.mark.deep)])
+def test_by_gossip_setslot_waits_for_a_handover(lab, replicas):
+    cluster = lab.cluster(3, replicas, {**tls_mode.PLAIN, **NO_LOG, 'cluster-node-timeout': 60000})
+    source, target = cluster.owner_of(0), cluster.owner_of(16383)
+    if replicas:
+        cluster.replica_of(target).kill()  # It would connect to the silent target.
+    source.call('CLUSTER', 'SETSLOT', 16383, 'IMPORTING', target.id)
+    with silent_target(lab, source, target) as (*_, stream), source.connect() as tool:
+        tool.send('CLUSTER', 'SETSLOT', 16383, 'NODE', source.id, 'TIMEOUT', 60000)
+        wait_until_blocked(source)
+        stream.send_raw(b'-ERR refused\r\n')
+        assert tool.read() == b'OK'
