@@ -77,6 +77,18 @@ static void restore(struct bus *bus, struct bytes state) {
     log->is_changed = true;
 }
 
+/* For must_yield in request_entries.c. */
+static void count_stale(struct bus *bus, uint64_t index, struct topology_entry entry,
+                        enum topology_verdict verdict) {
+    struct node *node = node_find(bus, &entry.node);
+    if (node == NULL || entry.kind < TOPOLOGY_ADD_SLOTS || entry.kind == TOPOLOGY_SHARE) return;
+    entry.seen_index = index;
+    bool will_retry = verdict == TOPOLOGY_STALE &&
+                      topology_check(bus->agreement->log.view, &entry) == TOPOLOGY_VALID;
+    node->log.stale_count = will_retry ? node->log.stale_count + 1 : 0;
+    node->log.stale_ms = bus->now_ms;
+}
+
 static void apply(struct bus *bus, uint64_t index, struct bytes bytes) {
     struct log_driver *log = &bus->agreement->log;
     struct topology_entry entry;
@@ -93,6 +105,7 @@ static void apply(struct bus *bus, uint64_t index, struct bytes bytes) {
     bus_log(bus, LOG_LEVEL_VERBOSE, "Metadata log entry %llu, %s of " ID_FORMAT ": %s",
             (unsigned long long)index, topology_entry_kind_text(entry.kind), entry.node.text,
             topology_verdict_text(verdict));
+    count_stale(bus, index, entry, verdict);
     log->is_changed |= verdict == TOPOLOGY_VALID;
     if (entry.request_id == log->barrier_id) log->barrier_id = 0;
     for (int i = 0; i < PROPOSER_COUNT; i++)

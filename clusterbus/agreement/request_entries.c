@@ -6,6 +6,8 @@
 #define MOVE_INDEX_MASK ((UINT64_C(1) << MOVE_INDEX_BITS) - 1)
 
 #define BARRIER_MAX_MS 2000u
+#define STARVED_COUNT 3u /* Stale entries in a row. */
+#define YIELD_MAX_MS 1000u
 
 static uint64_t move_id_of(const struct bus *bus, uint64_t index) {
     return bus->log.status.generation << MOVE_INDEX_BITS | index;
@@ -56,9 +58,23 @@ static bool is_so(const struct bus *bus, struct topology_entry *entry) {
     return topology_check(bus->agreement->log.view, entry) == TOPOLOGY_UNCHANGED;
 }
 
+/* While a shard's slots keep changing, each proposal of a slower node is stale on arrival. So the node
+ * that has lost most often goes first. */
+static bool must_yield(const struct bus *bus, const struct request *request) {
+    for (uint32_t i = 1; i < bus->table->count; i++) {
+        const struct node_log *its = &bus->table->nodes[i]->log;
+        if (its->stale_count >= STARVED_COUNT && its->stale_count > bus->myself->log.stale_count &&
+            bus->now_ms - its->stale_ms < YIELD_MAX_MS)
+            return bus->now_ms - request->since_ms < YIELD_MAX_MS;
+    }
+    return false;
+}
+
 /* A node that gossip knows is admitted soon, and a shard without a primary soon has one. */
 static enum bus_result propose(struct bus *bus, struct request *request,
                                struct topology_entry *entry) {
+    if (entry->kind >= TOPOLOGY_ADD_SLOTS && must_yield(bus, request) && !is_so(bus, entry))
+        return BUS_PENDING;
     enum topology_verdict verdict = log_propose(bus, PROPOSER_REQUEST, entry);
     request->is_proposed |= verdict == TOPOLOGY_VALID;
     request->verdict = verdict;

@@ -53,6 +53,9 @@ struct node_log {
     uint8_t vote_weight; /* 0: it is no voter. */
     bool is_introduced;
     bool is_released; /* I lead its shard, and do not await it. */
+    uint32_t
+        stale_count;   /* Its last entries about slots that failed only because they were stale, */
+    uint64_t stale_ms; /* and when the last one did. */
 };
 
 /* Whether a node can take part in the log, by its last header. */
