@@ -1,10 +1,13 @@
 """Slots move between this build and the programs in the folder DUNLIN_PREVIOUS, and its files open in the middle of a move."""
+import contextlib
 import os
 
 import pytest
 
+import tls_mode
 from harness import DUNLIN_SERVER, Cluster, wait_for
 from test_competing_moves import KEY, OPTIONS, STALE, begin_import
+from test_handover import silent_target
 from test_slot_labels import ends, move_key
 from test_slot_moves import begin, wait_for_end
 
@@ -42,24 +45,33 @@ def test_slots_move_both_ways_with_mixed_replicas(lab, log):
         assert heir.call('GET', KEY) == b'data'
 
 
-@pytest.mark.parametrize('way', ['atomic', 'keys'])
-def test_folders_from_the_middle_of_a_move_open(lab, log, way):
-    cluster = lab.cluster(3, 0, {**OPTIONS, 'cluster-metadata-log': log, 'appendonly': 'yes'}, binary=PREVIOUS)
+@pytest.mark.parametrize('file', ['log', 'dump'])
+@pytest.mark.parametrize('way', ['import', 'grant', 'keys', 'keys back'])
+def test_folders_from_the_middle_of_a_move_open(lab, log, way, file):
+    options = {**OPTIONS, **tls_mode.PLAIN, 'cluster-metadata-log': log, 'appendonly': 'yes' if file == 'log' else 'no'}
+    cluster = lab.cluster(3, 0, options, binary=PREVIOUS)
     source, target = ends(cluster)
     source.call('MSET', KEY, 'data', STALE, 'data')
-    with target.connect() as stream:
-        if way == 'atomic':
+    source.call('SAVE')
+    if way == 'keys back':
+        begin(source, target, 0, 0)
+        wait_for_end(source)
+        source, target = target, source
+        source.call('SAVE')
+    with target.connect() as stream, silent_target(lab, source, target) if way == 'grant' else contextlib.nullcontext():
+        if way == 'import':
             begin_import(stream)
             stream.call('SET', KEY, 'copy')
-        else:
+        elif way != 'grant':
             move_key(source, target)
+        target.call('SAVE')
         for node in reversed(cluster.nodes):
             node.kill()
     for node in cluster.nodes:
         node.binary = DUNLIN_SERVER
         node.start()
     cluster.wait_ok()
-    if way == 'atomic':
+    if 'keys' not in way:
         begin(source, target, 0, 0)
         wait_for_end(source)
     else:
