@@ -85,6 +85,7 @@ SAME_FLOOR = {
     ('server/cluster', 'server/replication'): 'a node that becomes a replica or a primary turns its link',
     ('server/migration', 'server/cluster'): 'a move asks the bus for the slots, and follows the routes',
     ('server/migration', 'server/replication'): 'a hand-over waits for the replicas',
+    ('server/migration', 'server/aof'): 'a grant is in the file before it is sent',
     ('server/cluster/commands', 'server/cluster'): 'they show and change the node',
     ('server/cluster/commands', 'server/migration'): 'CLUSTER has the subcommands that move slots',
     ('server/cluster/commands', 'server/replication'): 'CLUSTER INFO tells how many replicas a write needs',

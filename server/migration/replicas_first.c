@@ -76,6 +76,7 @@ void cluster_run_when_told(struct command_context *context, uint64_t timeout_ms)
 }
 
 void moves_postpone(struct slot_moves *moves, struct command_context *context) {
+    ASSERT_PARKED();
     struct told_command *command = copy_command(context);
     context->session->block = SESSION_BLOCKED_SAVE;
     command->next = moves->postponed;
