@@ -26,7 +26,7 @@ FLOORS = {
     'server/sentinel/core': 2, 'server/migration/core': 2,
     'server/command': 2, 'server/keyspace': 2, 'server/journal': 2,
     'server/rdb': 3, 'server/waiting': 3,
-    'server/dispatch': 4,
+    'server/dispatch': 4, 'server/image': 4,
     'server/upkeep': 5, 'server/snapshot': 5, 'server/types': 5, 'server/script': 5, 'server/pubsub': 5, 'server/acl': 5,
     'server/compression': 5,
     'server/net': 6, 'server/sharing': 6,

@@ -1,5 +1,5 @@
 /* Encodes commands about one key as RESP requests, argument by argument. Data types use it to turn
- * a big value into commands that build it again (`rebuild_step` of struct data_type). */
+ * a big value into commands that build it again (`describe` of struct data_type). */
 #pragma once
 
 #include <stdbool.h>

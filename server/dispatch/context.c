@@ -69,7 +69,7 @@ static COLD void delete_expired(struct command_context *context, const struct ke
         journal_unit_mark_own(context->unit, effects_before);
     }
     dispatch_touch(context->worker, context->keyspace, key, EVENT_EXPIRED);
-    keyspace_before_removal(context->keyspace, key, entry->record);
+    keyspace_before_change(context->keyspace, key, entry->record);
     dispatch_notify(context->worker, context->keyspace, key->name, EVENT_EXPIRED, "expired");
     keyspace_delete(context->keyspace, key, entry, context->types->lazy_expire);
     context->worker->stats.expired_keys++;
@@ -128,8 +128,8 @@ struct record *context_find(struct command_context *context, const struct key *k
     return record;
 }
 
-static bool find_for_change(struct command_context *context, const struct key *key,
-                            struct table_entry *entry, bool is_removal) {
+bool context_find_for_write(struct command_context *context, const struct key *key,
+                            struct table_entry *entry) {
     if (keyspace_look_up(context->keyspace, key, entry) == NULL) return false;
     if (UNLIKELY(is_expired(context, entry->record))) {
         // Includes expired keys that a replica hides: a write on a writable replica replaces them.
@@ -137,23 +137,9 @@ static bool find_for_change(struct command_context *context, const struct key *k
         entry->record = NULL;
         return false;
     }
-    if (is_removal) {
-        keyspace_before_removal(context->keyspace, key, entry->record);
-    } else {
-        keyspace_before_change(context->keyspace, key, entry->record);
-    }
+    keyspace_before_change(context->keyspace, key, entry->record);
     if (!context->session->is_no_touch) note_use(context, entry->record);
     return true;
-}
-
-bool context_find_for_write(struct command_context *context, const struct key *key,
-                            struct table_entry *entry) {
-    return find_for_change(context, key, entry, false);
-}
-
-bool context_find_to_remove(struct command_context *context, const struct key *key,
-                            struct table_entry *entry) {
-    return find_for_change(context, key, entry, true);
 }
 
 /* The record if it has the type. */

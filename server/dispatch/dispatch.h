@@ -44,7 +44,7 @@ enum {
         1 << 17,              /* Session: a replica or a monitor, which gets no data replies. */
     ADMISSION_HOLD = 1 << 18, /* Some keys are held (waiting/holds.h). */
     ADMISSION_LONG_REPLY = 1 << 19,   /* Some values are being sent in pieces (long_reply.h). */
-    ADMISSION_PASS = 1 << 20,         /* A snapshot may ask writes to wait (keyspace.h). */
+    ADMISSION_PASS = 1 << 20,         /* A pass is running. It concerns no command. */
     ADMISSION_BUS_FULL = 1 << 21,     /* Messages for other nodes wait: PUBLISH does, too. */
     ADMISSION_PAUSE_WRITES = 1 << 22, /* CLIENT PAUSE, a failover or a shutdown. */
     ADMISSION_PAUSE_ALL = 1 << 23,    /* Never without ADMISSION_PAUSE_WRITES. */

@@ -37,12 +37,12 @@ struct exclusive *dispatcher_exclusive(const struct dispatcher *dispatcher) {
 }
 
 /* A running command was admitted by these bits, and relies on them until its end. The end of a
- * pause, of a load or of a pass only lets more commands in. */
+ * pause or of a load only lets more commands in. */
 enum {
     SETTLED_WHEN_CLEARED = ADMISSION_CLUSTER | ADMISSION_READ_ONLY | ADMISSION_REPLICA |
                            ADMISSION_IMPORT | ADMISSION_GATE | ADMISSION_ACKS,
-    SETTLED_WHEN_SET = SETTLED_WHEN_CLEARED | ADMISSION_LOADING | ADMISSION_PAUSE_WRITES |
-                       ADMISSION_PAUSE_ALL | ADMISSION_PASS,
+    SETTLED_WHEN_SET =
+        SETTLED_WHEN_CLEARED | ADMISSION_LOADING | ADMISSION_PAUSE_WRITES | ADMISSION_PAUSE_ALL,
 };
 
 void dispatcher_set_admission(struct dispatcher *dispatcher, uint32_t bits, bool is_set) {

@@ -33,6 +33,7 @@ static bool step_in_value(const struct slot_walk *slot_walk, struct record **ino
                           struct save_walk *walk) {
     struct compaction *compaction = slot_walk->compaction;
     const struct data_type *type = databases_type(slot_walk->databases, *inout_record);
+    if (type->readers(*inout_record) != NULL) return true; // A snapshot points into it.
     if (compaction->recoder == NULL) return type->compact(*inout_record, walk, &compaction->mover);
     compaction->mover.left--;
     if (type->recode == NULL) return true;

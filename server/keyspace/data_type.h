@@ -32,7 +32,9 @@ enum record_type {
 struct rdb_writer;
 struct rdb_reader;
 struct command_context;
-struct command_writer;
+struct cow_reader;
+struct image;
+struct image_output;
 struct key;
 struct recoder;
 struct table_entry;
@@ -142,17 +144,14 @@ struct data_type {
     bool (*save_step)(const struct record *record, struct save_walk *walk,
                       struct rdb_writer *writer, size_t max_bytes);
 
-    /* Writes the next commands of those that build the value from a missing key, until the writer
-     * is full (command/command_writer.h), and advances the walk. True at the end. For huge values
-     * only. The key is a valid value after each command. The value must not change between steps. */
-    bool (*rebuild_step)(const struct record *record, struct save_walk *walk,
-                         struct command_writer *writer);
+    /* Lays out an image of the value (image/image.h): what `save` writes, or commands that build
+     * it from a missing key. The key is a valid value after each command. */
+    void (*describe)(const struct record *record, struct image *image, struct image_output *out);
     /* These commands are Dunlin's own: other servers need the value in one RESTORE. */
     bool has_own_rebuild;
 
-    /* Makes another record with the same key, deadline and value in O(1). Later changes of one do
-     * not affect the other. NULL, or returning NULL: this value can't be shared. */
-    struct record *(*share)(const struct record *record);
+    /* One reader of each image that still refers to the value, as a list (structs/cow.h). O(1) */
+    struct cow_reader *(*readers)(const struct record *record);
 
     /* True when this type loads RDB type byte `rdb_type`. */
     bool (*loads)(uint8_t rdb_type);

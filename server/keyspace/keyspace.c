@@ -194,10 +194,11 @@ void keyspace_moved(struct keyspace *keyspace, const struct key *key, struct tab
     swap_record(keyspace, key->slot, entry, record);
 }
 
-static struct record *take_out(struct keyspace *keyspace, const struct key *key,
+struct record *keyspace_detach(struct keyspace *keyspace, const struct key *key,
                                struct table_entry *entry) {
     DEBUG_ASSERT(is_ours(keyspace->databases, key->slot));
     struct record *record = entry->record;
+    passes_check_seen(keyspace, key, record);
     if (record_is_timed(record)) uncount_timed(keyspace, key->slot, record);
     uncount_features(keyspace, record);
     bool was_timed = record_is_timed(record);
@@ -210,19 +211,10 @@ static struct record *take_out(struct keyspace *keyspace, const struct key *key,
     return record;
 }
 
-struct record *keyspace_detach(struct keyspace *keyspace, const struct key *key,
-                               struct table_entry *entry) {
-    passes_check_seen(keyspace, key, entry->record);
-    return take_out(keyspace, key, entry);
-}
-
-static void part_with(struct keyspace *keyspace, struct record *record,
-                      struct keyspace_orphan *orphan, bool is_lazy) {
-    if (UNLIKELY(orphan != NULL)) {
-        keyspace_orphan_unref(orphan);
-    } else {
-        keyspace_destroy_record(keyspace->databases, record, is_lazy);
-    }
+static void part_with(struct keyspace *keyspace, struct record *record, bool is_lazy) {
+    struct databases *databases = keyspace->databases;
+    if (LIKELY(databases->pass_count == 0) || !pins_adopt(databases, record))
+        keyspace_destroy_record(databases, record, is_lazy);
 }
 
 static inline bool has_only_deadline(const struct record *record) {
@@ -234,12 +226,8 @@ NOINLINE void keyspace_replace_take(struct keyspace *keyspace, const struct key 
                                     bool is_lazy) {
     DEBUG_ASSERT(is_ours(keyspace->databases, key->slot));
     struct record *old = entry->record;
-    struct keyspace_orphan *orphan = passes_give_whole(keyspace, key, old);
-    if (LIKELY(orphan == NULL)) {
-        record_set_marks(record, record_marks(old));
-    } else {
-        passes_mark_newborn(keyspace, key, record);
-    }
+    passes_check_seen(keyspace, key, old);
+    record_set_marks(record, record_marks(old));
     if (has_only_deadline(old) && has_only_deadline(record)) {
         move_deadline(keyspace, key->slot, record_deadline_ms(old), record_deadline_ms(record));
     } else {
@@ -250,14 +238,12 @@ NOINLINE void keyspace_replace_take(struct keyspace *keyspace, const struct key 
     count_features(keyspace, record);
     if (record_is_timed(old)) keyspace_forget_own(keyspace, key);
     swap_record(keyspace, key->slot, entry, record);
-    part_with(keyspace, old, orphan, is_lazy);
+    part_with(keyspace, old, is_lazy);
 }
 
 NOINLINE void keyspace_delete(struct keyspace *keyspace, const struct key *key,
                               struct table_entry *entry, bool is_lazy) {
-    struct keyspace_orphan *orphan = passes_give_whole(keyspace, key, entry->record);
-    struct record *record = take_out(keyspace, key, entry);
-    part_with(keyspace, record, orphan, is_lazy);
+    part_with(keyspace, keyspace_detach(keyspace, key, entry), is_lazy);
 }
 
 NOINLINE struct record *keyspace_set_deadline(struct keyspace *keyspace, const struct key *key,

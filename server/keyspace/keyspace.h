@@ -87,48 +87,19 @@ struct key {
     uint16_t slot;
 };
 
-/* A value that was removed from the keyspace before all passes had saved it. The last of them frees
- * it. */
-struct keyspace_orphan {
-    _Atomic uint32_t refs;
-    struct databases *databases;
-    struct record *record;
-};
-void keyspace_orphan_unref(struct keyspace_orphan *orphan);
-
 /* Values from about this encoded size on are not saved while a client waits. */
 #define KEYSPACE_HUGE_BYTES 65536u
 
-/* The change that is about to happen. */
-enum keyspace_change {
-    /* The value is not huge (keyspace_is_huge), so the kind of change does not matter. */
-    KEYSPACE_CHANGE_SMALL,
-    KEYSPACE_CHANGE_INSIDE, /* A part of a huge value changes. */
-    KEYSPACE_CHANGE_WHOLE,  /* A huge value is deleted or replaced. */
-};
-
 /* What a snapshot pass supplies to learn of changes (see server/snapshot). */
 struct keyspace_pass {
-    unsigned mark;        /* Its bit in record_marks. */
-    _Atomic bool is_full; /* It holds as many old values as it may. */
+    unsigned mark; /* Its bit in record_marks. */
     /* True when the pass has left (keyspace, slot, order) behind it, or began without this
      * keyspace. The slot is locked. */
     bool (*is_behind)(struct keyspace_pass *pass, const struct keyspace *keyspace, uint16_t slot,
                       uint64_t order);
-    /* Saves the record as it is now. The slot is locked. */
+    /* Saves the record as it is now, or pins its value (keyspace/pin.h). The slot is locked. */
     void (*save)(struct keyspace_pass *pass, struct keyspace *keyspace, const struct key *key,
                  struct record *record);
-    /* Takes the value of a deleted key, to save it later; the pass gets a reference to `orphan`.
-     * The slot is locked. */
-    void (*take)(struct keyspace_pass *pass, struct keyspace *keyspace, const struct key *key,
-                 struct keyspace_orphan *orphan);
-    /* True when a change of this record must wait, because the pass saves it first or has no room
-     * for the old value. The pass later makes the waiting command run again. The slot is locked. */
-    bool (*must_wait)(struct keyspace_pass *pass, struct keyspace *keyspace, const struct key *key,
-                      const struct record *record, enum keyspace_change change);
-    /* Called only on a full pass. True when it is still full: it then makes the waiting command run
-     * again as soon as it has room. */
-    bool (*await_room)(struct keyspace_pass *pass);
     /* Called when FLUSHALL puts a keyspace aside, with everything parked. A pass that needs the
      * keyspace calls keyspace_ref. */
     void (*put_aside)(struct keyspace_pass *pass, struct keyspace *keyspace);
@@ -291,18 +262,6 @@ void keyspace_prefetch_record(const struct keyspace *keyspace, const struct key 
 void keyspace_before_change(struct keyspace *keyspace, const struct key *key,
                             struct record *record);
 
-/* The same before keyspace_delete or keyspace_replace_take only. A huge value is not saved here;
- * the passes take it over. */
-void keyspace_before_removal(struct keyspace *keyspace, const struct key *key,
-                             struct record *record);
-
-/* True while a snapshot pass is under way. Only then can keyspace_must_wait be true. */
-bool keyspace_has_pass(const struct keyspace *keyspace);
-
-/* True when a pass wants a change of the record to wait (struct keyspace_pass, must_wait). */
-bool keyspace_must_wait(struct keyspace *keyspace, const struct key *key,
-                        const struct record *record, enum keyspace_change change);
-
 /* True when the estimated size of the value is above KEYSPACE_HUGE_BYTES. O(1) */
 bool keyspace_is_huge(const struct databases *databases, const struct record *record);
 
@@ -320,9 +279,8 @@ void keyspace_make_room(struct keyspace *keyspace, uint16_t slot);
 /* Prefetches what keyspace_prefetch itself needs. */
 void keyspace_prefetch_slot(const struct keyspace *keyspace, uint16_t slot);
 
-/* Replaces the record of a key, after keyspace_before_change or _removal. The old value is
- * destroyed, in the background when it is big and `is_lazy`, or goes to the passes that have not
- * seen it. */
+/* Replaces the record of a key, after keyspace_before_change. The old value is
+ * destroyed, in the background when it is big and `is_lazy`, or left to its pins. */
 void keyspace_replace_take(struct keyspace *keyspace, const struct key *key,
                            struct table_entry *entry, struct record *record, bool is_lazy);
 
@@ -335,8 +293,8 @@ void keyspace_moved(struct keyspace *keyspace, const struct key *key, struct tab
 struct record *keyspace_detach(struct keyspace *keyspace, const struct key *key,
                                struct table_entry *entry);
 
-/* Removes and destroys the record, in the background when it is big and `is_lazy`; or gives it to
- * the passes that have not seen it. Call it after keyspace_before_change or _removal. */
+/* Removes and destroys the record, in the background when it is big and `is_lazy`; or leaves it to
+ * its pins. Call it after keyspace_before_change. */
 void keyspace_delete(struct keyspace *keyspace, const struct key *key, struct table_entry *entry,
                      bool is_lazy);
 

@@ -155,12 +155,15 @@ static inline void forget_own(struct keyspace *keyspace, const struct key *key, 
 }
 void own_deadlines_destroy(struct keyspace *keyspace);
 
+/* -- pin.c -- */
+
+/* The record is being inserted here; it may come from another key. */
+void pins_follow(struct keyspace *keyspace, uint16_t slot, const struct record *record);
+/* Gives a record that has left the keyspace to its pins. False: it has none. */
+bool pins_adopt(struct databases *databases, struct record *record);
+
 /* -- passes.c -- */
 
-/* Gives a deleted record to the passes that have not seen it. Returns NULL when no pass needs it;
- * else one reference is the caller's. */
-struct keyspace_orphan *passes_give_whole(struct keyspace *keyspace, const struct key *key,
-                                          struct record *record);
 /* Marks a new record as seen by the passes that have not reached its place, since it did not exist
  * when they began. */
 void passes_mark_newborn(struct keyspace *keyspace, const struct key *key, struct record *record);

@@ -1,11 +1,11 @@
 keyspace_lib = static_library(
   'keyspace', 'keyspace.c', 'candidates.c', 'compaction.c', 'databases.c', 'deadlines.c', 'draw.c', 'freeing.c', 'key.c', 'labels.c', 'passes.c', 'prefetch.c', 'slot_tables.c',
-  'memory_options.c', 'type_options.c', 'digest.c',
+  'memory_options.c', 'pin.c', 'type_options.c', 'digest.c',
   dependencies: [
-    base_dep, table_dep, sparse_array_dep, crypto_dep,
+    base_dep, leaf_tree_dep, table_dep, sparse_array_dep, crypto_dep,
     xxhash_dep.partial_dependency(includes: true, compile_args: true)])
 keyspace_dep = declare_dependency(
-  link_with: keyspace_lib, dependencies: [base_dep, compressed_dep, table_dep, sparse_array_dep, crypto_dep])
+  link_with: keyspace_lib, dependencies: [base_dep, compressed_dep, leaf_tree_dep, table_dep, sparse_array_dep, crypto_dep])
 
 if criterion_dep.found()
   foreach name : ['candidates', 'digest', 'draw', 'keyspace', 'slot_tables']

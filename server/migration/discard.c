@@ -1,7 +1,6 @@
 /* Deletes the keys of discardable slots. */
 #include "server/base/clock.h"
 #include "server/dispatch/execution/between_commands.h"
-#include "server/keyspace/passes.h"
 #include "server/migration/migration_internal.h"
 #include "server/upkeep/deletion.h"
 
@@ -34,7 +33,6 @@ bool discard_some(struct slot_moves *moves) {
     SLOT_SET_FOR_EACH (number, &slots) {
         uint16_t slot = (uint16_t)number;
         while (has_keys_to_delete(moves, slot) && !dispatcher_writes_paused(modules->dispatcher)) {
-            if (databases_have_full_pass(modules->databases)) return true;
             dispatch_lock_slots(worker, &slot, 1);
             delete_keys(moves, worker, slot, SWEEP_KEYS);
             dispatch_unlock_and_serve(worker);

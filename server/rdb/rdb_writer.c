@@ -146,6 +146,12 @@ static unsigned compress(struct rdb_writer *writer, struct bytes text, uint8_t *
     return packed_len;
 }
 
+void rdb_write_compressed_head(struct rdb_writer *writer, uint64_t packed_len, uint64_t len) {
+    rdb_write_u8(writer, 0xc3);
+    rdb_write_length(writer, packed_len);
+    rdb_write_length(writer, len);
+}
+
 static bool write_compressed(struct rdb_writer *writer, struct bytes text) {
     if (text.len > UINT_MAX) return false;
     unsigned len = (unsigned)text.len;
@@ -153,9 +159,7 @@ static bool write_compressed(struct rdb_writer *writer, struct bytes text) {
     uint8_t *out = buffer_reserve(&writer->packed, len);
     unsigned packed_len = compress(writer, text, out);
     if (packed_len == 0) return false;
-    rdb_write_u8(writer, 0xc3);
-    rdb_write_length(writer, packed_len);
-    rdb_write_length(writer, len);
+    rdb_write_compressed_head(writer, packed_len, len);
     rdb_write_raw(writer, bytes_of(out, packed_len));
     if (writer->packed.cap > (1 << 20))
         // A very long string, which is rare.

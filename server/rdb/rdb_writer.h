@@ -80,6 +80,8 @@ void rdb_write_u8(struct rdb_writer *writer, uint8_t byte);
 void rdb_write_raw(struct rdb_writer *writer, struct bytes bytes);
 void rdb_write_length(struct rdb_writer *writer, uint64_t length);
 void rdb_write_string(struct rdb_writer *writer, struct bytes text);
+/* Begins a string of `len` bytes. The caller adds `packed_len` bytes of LZF. */
+void rdb_write_compressed_head(struct rdb_writer *writer, uint64_t packed_len, uint64_t len);
 /* Writes the number as a string. */
 void rdb_write_integer(struct rdb_writer *writer, int64_t number);
 void rdb_write_double(struct rdb_writer *writer, double value);

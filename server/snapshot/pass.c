@@ -12,7 +12,6 @@
 #include "server/base/thread.h"
 #include "server/base/version.h"
 #include "server/keyspace/access.h"
-#include "server/keyspace/key.h"
 #include "server/keyspace/labels.h"
 #include "server/keyspace/passes.h"
 #include "server/snapshot/snapshot_internal.h"
@@ -26,6 +25,8 @@ enum {
     BYTES_A_STEP = 1 << 14, /* but at most this many bytes. */
     FLUSHED_SHARE = 4,      /* Flushed keys may take this part of the memory beside maxmemory. */
     SMALL_BYTES = 1 << 10,  /* A larger value is postponed, like a huge one. */
+    /* While a pass hurries, writers encode values up to this size: they could outrun it. */
+    HURRIED_BYTES = 1 << 20,
 };
 
 /* -- what is written -- */
@@ -107,8 +108,8 @@ void snapshot_write_record(const struct snapshotter *snapshotter, struct rdb_wri
 
 /* -- what the keyspace calls -- */
 
-const struct pass_part *pass_part_of(const struct snapshot_pass *pass,
-                                     const struct keyspace *keyspace) {
+static const struct pass_part *pass_part_of(const struct snapshot_pass *pass,
+                                            const struct keyspace *keyspace) {
     // A keyspace that is newer than the pass has an undefined index.
     uint32_t index = keyspace_pass_index(keyspace, &pass->base);
     return index < pass->part_count && pass->parts[index].keyspace == keyspace ? &pass->parts[index]
@@ -125,20 +126,33 @@ static bool is_behind(struct keyspace_pass *base, const struct keyspace *keyspac
     if (part == NULL || (part->groups >> slot / SLOT_GROUP & 1) == 0) return true;
     uint64_t mine = (uint64_t)(part - pass->parts) << 16 | slot;
     uint64_t place = atomic_load(&pass->slot_place);
-    bool is_passed = mine != place ? mine < place : order < atomic_load(&pass->order_place);
-    return is_passed && !pass_values_has(pass, keyspace, slot, order);
+    return mine != place ? mine < place : order < atomic_load(&pass->order_place);
 }
 
 void snapshot_note_longest(_Atomic uint64_t *longest, uint64_t us) {
     if (us > atomic_load_explicit(longest, memory_order_relaxed)) atomic_store(longest, us);
 }
 
+static size_t effort_of(const struct snapshot_pass *pass, const struct record *record) {
+    return data_type_save_effort(databases_type(pass->snapshotter->options.databases, record),
+                                 record);
+}
+
 static void save_preimage(struct keyspace_pass *base, struct keyspace *keyspace,
                           const struct key *key, struct record *record) {
     struct snapshot_pass *pass = (struct snapshot_pass *)base;
+    if (snapshot_is_aborted(pass)) return;
     uint64_t began_us = clock_monotonic_us();
-    pass_values_save(pass, keyspace, pass_part_of(pass, keyspace)->number, key, record);
-    atomic_fetch_add_explicit(&pass->snapshotter->preimages, 1, memory_order_relaxed);
+    const struct pass_part *part = pass_part_of(pass, keyspace);
+    DEBUG_ASSERT(pass_check_is_unchanged(pass, part->number, record));
+    if (effort_of(pass, record) >
+        (atomic_load(&pass->is_hurried) ? HURRIED_BYTES : KEYSPACE_HUGE_BYTES)) {
+        pass_values_add(pass, part, key->slot, record);
+    } else {
+        pass_output_side(pass, part->number, record);
+        atomic_fetch_add_explicit(&pass->snapshotter->preimages, 1, memory_order_relaxed);
+    }
+    pass_enforce_limit(pass);
     snapshot_note_longest(&pass->snapshotter->preimage_us_max, clock_monotonic_us() - began_us);
 }
 
@@ -172,16 +186,9 @@ static void put_aside(struct keyspace_pass *base, struct keyspace *keyspace) {
 
 /* A value that would make the step too long is postponed: it is written right after the step, in
  * steps of its own. */
-static bool is_put_off(struct snapshot_pass *pass, struct keyspace *keyspace, unsigned number,
-                       const struct record *record) {
-    struct databases *databases = pass->snapshotter->options.databases;
-    size_t bytes = data_type_save_effort(databases_type(databases, record), record);
+static bool is_put_off(const struct snapshot_pass *pass, const struct record *record) {
     bool has_written = rdb_writer_offset(&pass->main.writer) - pass->step_begin > BYTES_A_STEP;
-    if (bytes <= KEYSPACE_HUGE_BYTES && (bytes <= SMALL_BYTES || !has_written)) return false;
-    struct key key;
-    key_init(&key, databases, record_key(record));
-    pass_values_put_off(pass, keyspace, number, &key);
-    return true;
+    return effort_of(pass, record) > (has_written ? SMALL_BYTES : KEYSPACE_HUGE_BYTES);
 }
 
 static void visit(void *arg, struct record *record) {
@@ -193,10 +200,10 @@ static void visit(void *arg, struct record *record) {
         return;
     }
     if (atomic_load_explicit(&pass->is_aborted, memory_order_relaxed)) return;
-    const struct pass_part *part =
-        &pass->parts[atomic_load_explicit(&pass->slot_place, memory_order_relaxed) >> 16];
-    if (is_put_off(pass, part->keyspace, part->number, record)) return;
+    uint64_t place = atomic_load_explicit(&pass->slot_place, memory_order_relaxed);
+    const struct pass_part *part = &pass->parts[place >> 16];
     DEBUG_ASSERT(pass_check_is_unchanged(pass, part->number, record));
+    if (is_put_off(pass, record)) return pass_values_add(pass, part, (uint16_t)place, record);
     snapshot_write_record(pass->snapshotter, pass_output_main(pass, part->number), record);
     pass->keys_written++;
 }
@@ -224,7 +231,7 @@ static bool step(struct snapshot_pass *pass, struct keyspace *keyspace, struct s
     return false;
 }
 
-/* rdb-key-save-delay makes a pass slow, for tests. Skipped while a client waits for the pass. */
+/* rdb-key-save-delay makes a pass slow, for tests. Skipped while the pass hurries. */
 static void dawdle(struct snapshot_pass *pass, uint64_t keys) {
     int64_t delay_us = pass->snapshotter->options.options->key_delay_us;
     uint64_t us = delay_us < 0 ? keys / (uint64_t)-delay_us : keys * (uint64_t)delay_us;
@@ -232,7 +239,7 @@ static void dawdle(struct snapshot_pass *pass, uint64_t keys) {
     turn_end(pass->turn);
     uint64_t end_us = clock_monotonic_us() + us;
     pthread_mutex_lock(&pass->lock);
-    while (pass->wanted_count == 0 && !atomic_load(&pass->is_aborted)) {
+    while (!atomic_load(&pass->is_hurried) && !atomic_load(&pass->is_aborted)) {
         if (!thread_wait_until(&pass->has_room, &pass->lock, end_us)) break;
     }
     pthread_mutex_unlock(&pass->lock);
@@ -276,7 +283,7 @@ static void walk_group(struct snapshot_pass *pass, unsigned part, unsigned first
     atomic_store(&pass->slot_place, (uint64_t)part << 16 | first);
     for (unsigned slot = first; slot < first + SLOT_GROUP; slot++)
         walk_slot(pass, pass->parts[part].keyspace, (uint16_t)slot);
-    // When all slots were skipped, nothing has checked for waiting commands yet.
+    // When all slots were skipped, nothing has looked for postponed values yet.
     pass_values_write(pass);
     pass_output_wait(pass);
 }
@@ -344,6 +351,7 @@ static void run(void *arg) {
     prctl(PR_SET_TIMERSLACK, TIMER_SLACK_NS); // The pass sleeps for microseconds only.
     walk(pass);
     pass_output_finish(pass);
+    image_store_deinit(&pass->store); // Every key is seen, so no writer uses it any more.
     log_notice("Snapshot pass: %llu keys, %llu of them handed over by writers",
                (unsigned long long)(pass->keys_written + pass->preimages_written),
                (unsigned long long)pass->preimages_written);
@@ -410,9 +418,6 @@ static struct snapshot_pass *begin(struct snapshotter *snapshotter,
     pass->base = (struct keyspace_pass){
         .is_behind = is_behind,
         .save = save_preimage,
-        .take = pass_values_take,
-        .must_wait = pass_values_must_wait,
-        .await_room = pass_values_await_room,
         .put_aside = put_aside,
     };
     pass->snapshotter = snapshotter;
@@ -435,6 +440,7 @@ static struct snapshot_pass *begin(struct snapshotter *snapshotter,
     atomic_fetch_add(&snapshotter->pass_count, 1);
     dispatcher_set_admission(snapshotter->options.modules->dispatcher, ADMISSION_PASS, true);
     if (start_threads(pass)) return pass;
+    image_store_deinit(&pass->store);
     retire(pass); // No command has run since it was attached, so no record has its mark.
     return NULL;
 }
@@ -454,16 +460,9 @@ bool snapshot_is_aborted(const struct snapshot_pass *pass) {
     return atomic_load(&pass->is_aborted);
 }
 
-uint64_t snapshot_writers_wait_ms(const struct snapshot_pass *pass) {
-    uint64_t since_ms = atomic_load(&pass->refused_ms);
-    // A command that waits for a huge value waits for the sink only while that is at the limit.
-    if (since_ms == 0 && atomic_load(&pass->is_wanted_at_limit))
-        since_ms = atomic_load(&pass->sending_ms);
-    return since_ms == 0 ? 0 : clock_monotonic_ms() - since_ms;
-}
-
 void snapshot_abort(struct snapshot_pass *pass) {
     atomic_store(&pass->is_aborted, true);
+    atomic_store(&pass->store.is_cancelled, true);
     pthread_mutex_lock(&pass->lock);
     pthread_cond_signal(&pass->has_room);
     pthread_mutex_unlock(&pass->lock);

@@ -20,7 +20,7 @@ static void move_record(struct databases *databases, struct keyspace *from, stru
         keyspace_insert_take(to, &key, record);
         return;
     }
-    keyspace_before_removal(to, &key, entry.record);
+    keyspace_before_change(to, &key, entry.record);
     keyspace_replace_take(to, &key, &entry, record, true);
 }
 

@@ -483,9 +483,11 @@ const struct option snapshot_option_rows[] = {
         .field = OPTION_MEMORY(struct snapshot_options, buffer_limit),
         .range = {.initial = 268435456, .min = 0, .max = INT64_MAX},
         .live = true,
-        .doc = "How many bytes of old values may be kept for a snapshot while its disk or replica "
-               "is slow; above that writes wait. 0: at most one old value of each key, and with "
-               "maxmemory as a percentage no more than the snapshots' share of the memory.",
+        .doc =
+            "How many bytes of old values a snapshot may keep in memory while its disk or replica "
+            "is slow. From half of that on they spill to a file in `dir`; a snapshot that stays "
+            "above it for 3 seconds fails. Less than 1 MB counts as 1 MB. 0: no limit. With "
+            "maxmemory as a percentage, the snapshots' share of the memory applies if it is less.",
     },
 };
 const uint32_t snapshot_option_count = ARRAY_COUNT(snapshot_option_rows);

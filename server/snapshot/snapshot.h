@@ -4,7 +4,7 @@
  * was when the pass began. Before a command changes a key that the pass has not reached, it gives
  * the pass the old value (keyspace_before_change). The output goes to a sink: the dump file, or the
  * links of replicas. While the sink is slow, the pass waits without any lock. Only the old values
- * from writers can pile up then.
+ * from writers can pile up then, and those spill to a file. No writer waits for a pass.
  *
  * Words
  *     pass                one walk over all keys
@@ -153,11 +153,6 @@ void snapshot_write_without_keys(const struct snapshotter *snapshotter, bool has
 /* Ends the pass soon, with STATUS_CLOSED. Any thread, while the pass exists. */
 void snapshot_abort(struct snapshot_pass *pass);
 bool snapshot_is_aborted(const struct snapshot_pass *pass);
-
-/* How long writers have been waiting because the pass holds as much as it may
- * (snapshot-buffer-limit) and its sink is slow; 0: none waits. Any thread, while the pass exists.
- */
-uint64_t snapshot_writers_wait_ms(const struct snapshot_pass *pass);
 
 /* The file that a save has written, even if `dir` and `dbfilename` have changed since. */
 struct snapshot_dump {

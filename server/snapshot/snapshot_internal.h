@@ -6,43 +6,13 @@
 
 #include "server/base/lock.h"
 #include "server/base/thread_group.h"
-#include "server/rdb/rdb_writer.h"
+#include "server/image/image.h"
 #include "server/snapshot/snapshot.h"
-
-/* A value that the pass writes in steps: a huge one, or one that was postponed to keep a step
- * short. While it is in the keyspace, its slot's lock covers it, too, and a command that must
- * change it writes the rest. */
-struct pass_value {
-    struct pass_value *next;
-    struct keyspace *keyspace;
-    unsigned number; /* Number of the database. */
-    struct key key;  /* The name follows this struct. */
-    struct save_walk walk;
-    bool is_begun;
-    bool is_done;
-    bool is_wanted;                 /* A command waits until the value is written. */
-    struct keyspace_orphan *orphan; /* The value has left the keyspace, and the pass owns it. */
-    size_t held_bytes;              /* Memory that the orphan keeps in use. */
-    uint8_t name[];
-};
 
 /* A buffer for records, and the database that it has selected. */
 struct pass_lane {
     struct rdb_writer writer;
     int database;
-};
-
-/* A piece of the output. All have one size and are used again. */
-struct pass_chunk {
-    struct pass_chunk *next;
-    size_t len;
-    uint8_t data[(1 << 16) - 16];
-};
-
-struct pass_chunks {
-    struct pass_chunk *first;
-    struct pass_chunk *last;
-    size_t bytes; /* Allocated. */
 };
 
 /* A keyspace as it was when the pass began: a reference, and the number it had then. */
@@ -74,35 +44,30 @@ struct snapshot_pass {
     uint64_t step_begin; /* Output position where the step began; only for the pass's thread. */
     uint64_t rested_us;  /* When it last slept; likewise. */
 
-    /* For the pass's thread, or for the thread that holds the slot of the value that is being
-     * written in steps.
-     */
-    struct pass_lane main;
-    struct pass_chunk *filling; /* The chunk that collects the main lane's output, or NULL. */
+    /* Its stash also has the side lane and the output for the sink. */
+    struct image_store store;
+    _Atomic bool is_hurried;         /* Deleted values take much memory until they are written. */
+    _Atomic uint64_t headroom_at_ms; /* When the process's memory was last looked at. */
 
-    /* A leaf lock for all fields that follow. No step is encoded while it is held. */
+    /* For the pass's thread. */
+    struct pass_lane main;
+    struct stash_tail main_tail;
+    struct stash_tail string_tail;
+    uint64_t keys_written;
+    pthread_t pump;
+
+    /* For all fields that follow. Nothing is encoded while it is held. */
     pthread_mutex_t lock;
     pthread_cond_t has_output;
     pthread_cond_t has_room;
-    /* The side lane: what writers save. The pass moves it to the main lane. */
-    struct pass_lane side;
-    struct pass_chunks aside;    /* The side lane's output, */
-    size_t merging_bytes;        /* and the part that is being moved to the main lane. */
-    struct pass_chunks outgoing; /* Chunks that wait for the sink, */
-    size_t sent_bytes;           /* the bytes that it is writing, */
-    _Atomic uint64_t sending_ms; /* and since when (monotonic); 0: it is not writing. */
-    struct pass_chunk *spare_chunks;
-    unsigned spare_chunk_count;
-    bool is_complete; /* The output is complete. */
-    pthread_t pump;
-    struct pass_value *values; /* In the order in which they will be written. */
-    _Atomic uint32_t value_count;
-    uint32_t wanted_count;
-    size_t values_bytes;             /* Memory that these values keep in use. */
-    bool has_refused;                /* A command waits because the pass is full, */
-    _Atomic uint64_t refused_ms;     /* since this time (monotonic); 0: none waits. */
-    _Atomic bool is_wanted_at_limit; /* A command waits for a value, and that for the sink. */
-    uint64_t keys_written;
+    struct stash_range side; /* What writers have saved. The pass moves it to the main lane. */
+    struct stash_tail side_tail;
+    int side_database;
+    struct stash_range outgoing; /* Waits for the sink. */
+    size_t unsent_bytes;         /* That, and what the sink's thread has taken but not written. */
+    bool is_complete;            /* The output is complete. */
+    struct pass_value *values;   /* In the order in which they will be written. */
+    struct pass_value *last_value;
     uint64_t preimages_written;
 };
 
@@ -160,7 +125,6 @@ struct snapshotter {
     _Atomic uint64_t preimage_us_max;
     _Atomic uint64_t step_us_max;
     _Atomic uint64_t preimages;
-    _Atomic uint64_t paused_writes; /* How often a write had to wait. */
     _Atomic uint64_t held_bytes_max;
 };
 
@@ -199,9 +163,10 @@ bool pass_check_is_unchanged(const struct snapshot_pass *pass, unsigned number,
 
 /* -- pass_output.c: lanes and the sink -- */
 
-/* As rdb_writer_init, with the buffers charged to snapshots. */
-void pass_output_init_writer(struct rdb_writer *writer, const struct rdb_writer_options *options);
+/* A writer without a sink, in the pass's dialect and account. */
+void pass_output_init_writer(const struct snapshot_pass *pass, struct rdb_writer *writer);
 void pass_output_init(struct snapshot_pass *pass); /* The sink is set. */
+/* Leaves the store, whose end may wait for the disk. */
 void pass_output_deinit(struct snapshot_pass *pass);
 /* The work of the thread `pump`: feeds the sink until pass_output_finish. */
 void pass_output_feed(struct snapshot_pass *pass);
@@ -210,43 +175,36 @@ void pass_output_finish(struct snapshot_pass *pass);
 
 /* Returns the writer of the main lane with this database selected. Only for its owner. */
 struct rdb_writer *pass_output_main(struct snapshot_pass *pass, unsigned number);
-/* The same for the side lane. The pass's lock is held. */
-struct rdb_writer *pass_output_side(struct snapshot_pass *pass, unsigned number);
+/* Writes a record to the side lane. Its slot is locked. */
+void pass_output_side(struct snapshot_pass *pass, unsigned number, const struct record *record);
+/* Moves bytes of the stash to the main lane. Only the turn is held. */
+void pass_output_copy(struct snapshot_pass *pass, struct stash_range range);
+/* Aborts the pass since the stash's file can't be read; errno has the reason. */
+void pass_output_fail_read(struct snapshot_pass *pass);
 /* Moves the side lane's content to the main lane. Called by the pass's thread, between two
  * values; only the turn is held. */
 void pass_output_merge(struct snapshot_pass *pass);
-/* Checks whether the pass holds more than it may. The pass's lock is held. */
-void pass_output_measure(struct snapshot_pass *pass);
 
-/* Called between two steps: waits while the sink is behind, and sleeps now and then unless a
- * command waits for the pass. Only the turn is held. */
+/* Called between two steps: waits while the sink is behind, and sleeps now and then. Only the turn
+ * is held. */
 void pass_output_wait(struct snapshot_pass *pass);
 /* Unlocks a slot for a moment, so that waiting threads get it. */
 void pass_release_slot(struct slot_lock *lock);
 
+/* -- pass_bound.c: the memory of a pass. Any thread that holds a turn. -- */
+
+/* The option, or this pass's share of what the ledger allows if that is less. 0: no limit. */
+size_t pass_limit_bytes(const struct snapshot_pass *pass);
+/* Call it when the pass may hold more than before, without its lock. May abort the pass. */
+void pass_enforce_limit(struct snapshot_pass *pass);
+
 /* -- pass_values.c: values that are written in steps -- */
 
-/* Postpones a record: it is written soon, in steps. The slot is locked. */
-void pass_values_put_off(struct snapshot_pass *pass, struct keyspace *keyspace, unsigned number,
-                         const struct key *key);
-/* True when the key is still in its keyspace and not written yet. The slot is locked. */
-bool pass_values_has(struct snapshot_pass *pass, const struct keyspace *keyspace, uint16_t slot,
-                     uint64_t order);
-/* Writes a value that a command is about to change. The slot is locked. */
-void pass_values_save(struct snapshot_pass *pass, struct keyspace *keyspace, unsigned number,
-                      const struct key *key, const struct record *record);
-/* For struct keyspace_pass. */
-void pass_values_take(struct keyspace_pass *base, struct keyspace *keyspace, const struct key *key,
-                      struct keyspace_orphan *orphan);
-bool pass_values_await_room(struct keyspace_pass *base);
-bool pass_values_must_wait(struct keyspace_pass *base, struct keyspace *keyspace,
-                           const struct key *key, const struct record *record,
-                           enum keyspace_change change);
+/* Takes an image of the record, which is written soon. The slot is locked. */
+void pass_values_add(struct snapshot_pass *pass, const struct pass_part *part, uint16_t slot,
+                     const struct record *record);
 /* Writes all postponed values. Called by the pass's thread; only the turn is held. */
 void pass_values_write(struct snapshot_pass *pass);
-/* The part of the pass that has this keyspace, or NULL. */
-const struct pass_part *pass_part_of(const struct snapshot_pass *pass,
-                                     const struct keyspace *keyspace);
 
 uint64_t snapshot_changes(const struct snapshotter *snapshotter);
 

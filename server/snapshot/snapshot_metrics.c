@@ -218,7 +218,6 @@ static void read_passes(void *state, struct metric_samples *out) {
         .preimages = atomic_load(&snapshotter->preimages),
         .preimage_us_max = atomic_load(&snapshotter->preimage_us_max),
         .step_us_max = atomic_load(&snapshotter->step_us_max),
-        .paused_writes = atomic_load(&snapshotter->paused_writes),
         .held_bytes_max = atomic_load(&snapshotter->held_bytes_max),
     };
 }
@@ -243,11 +242,11 @@ static const struct metric pass_rows[] = {
     {.name = "snapshot_paused_writes",
      .value = OF(paused_writes),
      .type = METRIC_COUNTER,
-     .help = "Writes that waited for a slow disk or replica (`snapshot-buffer-limit`)."},
+     .help = "Always 0: no write waits for a snapshot."},
     {.name = "snapshot_held_bytes_max",
      .value = OF(held_bytes_max),
      .unit = UNIT_BYTES,
-     .help = "The most that a snapshot has held back for a slow disk or replica."},
+     .help = "The most that a snapshot has held in memory for a slow disk or replica."},
     METRIC_END,
 };
 #undef OF

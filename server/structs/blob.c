@@ -12,6 +12,7 @@ static struct blob *blob_init(struct blob *blob, size_t cap) {
     blob->cap = cap;
     blob->data = (uint8_t *)(blob + 1);
     blob->block = NULL;
+    blob->readers = NULL;
     return blob;
 }
 
@@ -122,6 +123,8 @@ struct blob *blob_make_room(struct blob *blob, size_t len) {
         if (copy == NULL) return NULL;
         memcpy(copy->data, blob->data, blob->len);
         copy->len = blob->len;
+        copy->readers = blob->readers;
+        blob->readers = NULL;
         blob_release(blob);
         return copy;
     }

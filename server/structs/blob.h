@@ -18,9 +18,10 @@
 struct blob {
     _Atomic uint64_t refs; /* Owners in the low half, borrowers in the high half. */
     size_t len;
-    size_t cap;    /* The length of a string that fits into `data`. */
-    uint8_t *data; /* Behind this struct, or in `block`. */
-    void *block;   /* An adopted allocation, or NULL. */
+    size_t cap;                 /* The length of a string that fits into `data`. */
+    uint8_t *data;              /* Behind this struct, or in `block`. */
+    void *block;                /* An adopted allocation, or NULL. */
+    struct cow_reader *readers; /* Of the string that owns it (structs/cow.h). */
 };
 
 /* A blob with one reference, length 0 and room for at least `cap` bytes. blob_create never returns
@@ -76,5 +77,6 @@ static inline struct bytes blob_view(const struct blob *blob) {
 /* Returns the same bytes in a blob that only the caller refers to, with room for `len` bytes: the
  * same blob, or a copy, for which the caller's reference was dropped. Bytes after the old length
  * are undefined. The capacity doubles up to a megabyte and then grows by an eighth, so appending is
- * O(1) amortised. NULL when there is no memory; the old reference stays. */
+ * O(1) amortised. NULL when there is no memory; the old reference stays. `readers` goes with the
+ * result, and the caller tells them (cow_moved). */
 MUST_USE struct blob *blob_make_room(struct blob *blob, size_t len);

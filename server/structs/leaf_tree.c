@@ -4,6 +4,7 @@
 
 #include "server/base/check.h"
 #include "server/base/mem.h"
+#include "server/structs/cow.h"
 
 /* Every node but the root is at least half full, so two neighbours either fit into one node or have
  * enough to share. A full node takes a little less than a kilobyte, a size class of the allocator.
@@ -48,8 +49,9 @@ static size_t node_bytes(uint32_t cap, bool has_keys) {
 struct leaf_tree {
     struct leaf_tree_node *root; /* NULL: empty. */
     uint64_t count;
-    uint64_t leaf_count;
-    uint64_t node_count : 63;
+    struct cow_reader *readers;
+    uint32_t leaf_count;
+    uint32_t node_count : 31;
     bool has_keys : 1;
 };
 
@@ -90,6 +92,7 @@ static void destroy_under(struct leaf_tree_node *node, void (*free_leaf)(void *l
 
 void leaf_tree_destroy(struct leaf_tree *tree, void (*free_leaf)(void *leaf)) {
     if (tree == NULL) return;
+    cow_before_end(&tree->readers);
     if (tree->root != NULL) destroy_under(tree->root, free_leaf);
     mem_free(tree);
 }
@@ -105,7 +108,7 @@ size_t leaf_tree_leaf_count(const struct leaf_tree *tree) {
 size_t leaf_tree_memory_used(const struct leaf_tree *tree) {
     if (tree->root == NULL) return sizeof(*tree);
     return sizeof(*tree) + node_bytes(tree->root->cap, tree->has_keys) +
-           (tree->node_count - 1) * node_bytes(FAN_OUT, tree->has_keys);
+           ((size_t)tree->node_count - 1) * node_bytes(FAN_OUT, tree->has_keys);
 }
 
 /* -- finding -- */
@@ -126,6 +129,7 @@ bool leaf_tree_first(const struct leaf_tree *tree, struct leaf_place *out) {
     out->nodes[0] = tree->root;
     out->indexes[0] = 0;
     out->depth = 1;
+    out->readers = tree->readers;
     descend(out, false);
     return true;
 }
@@ -135,6 +139,7 @@ bool leaf_tree_last(const struct leaf_tree *tree, struct leaf_place *out) {
     out->nodes[0] = tree->root;
     out->indexes[0] = (uint16_t)(tree->root->count - 1);
     out->depth = 1;
+    out->readers = tree->readers;
     descend(out, true);
     return true;
 }
@@ -147,6 +152,7 @@ bool leaf_tree_at(const struct leaf_tree *tree, uint64_t rank, struct leaf_place
         return true;
     }
     out->depth = 0;
+    out->readers = tree->readers;
     struct leaf_tree_node *node = tree->root;
     for (;;) {
         uint32_t i = 0;
@@ -183,6 +189,7 @@ bool leaf_tree_find(const struct leaf_tree *tree,
                     const void *wanted, struct leaf_place *out) {
     if (tree->root == NULL) return false;
     out->depth = 0;
+    out->readers = tree->readers;
     struct leaf_tree_node *node = tree->root;
     for (;;) {
         uint32_t i = child_for(node, compare, wanted);
@@ -195,6 +202,7 @@ bool leaf_tree_find(const struct leaf_tree *tree,
 
 bool leaf_tree_find_high(const struct leaf_tree *tree, uint64_t high, struct leaf_place *out) {
     out->depth = 0;
+    out->readers = tree->readers;
     for (struct leaf_tree_node *node = tree->root; node != NULL;) {
         // A binary search without branches, which random keys would mispredict.
         const struct leaf_key *keys = keys_of(node);
@@ -253,6 +261,43 @@ uint64_t leaf_place_rank(const struct leaf_place *place) {
     return rank;
 }
 
+/* -- readers -- */
+
+struct cow_reader **leaf_tree_readers(struct leaf_tree *tree) {
+    return &tree->readers;
+}
+
+const struct leaf_tree_node *leaf_tree_root(const struct leaf_tree *tree) {
+    return tree->root;
+}
+
+uint32_t leaf_tree_child_count(const struct leaf_tree_node *node) {
+    return node->count;
+}
+
+struct leaf_tree_child leaf_tree_child(const struct leaf_tree_node *node, uint32_t index) {
+    return (struct leaf_tree_child){children_of(node)[index], node->level == 0,
+                                    (uint32_t)counts_of(node)[index], key_at(node, index)};
+}
+
+static void keep_nodes(const struct leaf_place *place) {
+    for (uint32_t d = 0; place->readers != NULL && d < place->depth; d++)
+        cow_keep_address(place->readers, place->nodes[d]);
+}
+
+NOINLINE void leaf_place_keep(const struct leaf_place *place) {
+    keep_nodes(place);
+    cow_keep_address(place->readers, leaf_place_leaf(place));
+}
+
+/* False if leaf_place_before_change was forgotten. */
+static inline bool may_change(const struct leaf_place *place) {
+    for (uint32_t d = 0; place->readers != NULL && d < place->depth; d++) {
+        if (cow_needs_address(place->readers, place->nodes[d])) return false;
+    }
+    return !cow_needs_address(place->readers, leaf_place_leaf(place));
+}
+
 /* -- changing -- */
 
 void leaf_tree_set_leaf(struct leaf_place *place, void *leaf) {
@@ -260,6 +305,7 @@ void leaf_tree_set_leaf(struct leaf_place *place, void *leaf) {
 }
 
 void leaf_tree_set_count(struct leaf_tree *tree, struct leaf_place *place, uint32_t count) {
+    DEBUG_ASSERT(may_change(place));
     ASSERT(count > 0);
     // Unsigned arithmetic wraps when the node shrinks.
     uint64_t change = (uint64_t)count - leaf_place_count(place);
@@ -369,15 +415,17 @@ static void insert_first(struct leaf_tree *tree, struct leaf_place *place, void 
     place->nodes[0] = tree->root;
     place->indexes[0] = 0;
     place->depth = 1;
+    place->readers = tree->readers;
 }
 
 /* `shift` 1: behind the place, 0: before it. */
 static void insert(struct leaf_tree *tree, struct leaf_place *place, void *leaf, uint32_t count,
                    struct leaf_key key, unsigned shift) {
-    ASSERT(count > 0);
+    ASSERT(count > 0 && tree->leaf_count < UINT32_MAX);
     if (tree->root == NULL) {
         insert_first(tree, place, leaf, count, key);
     } else {
+        keep_nodes(place);
         make_room(tree, place, place->depth - 1);
         uint32_t bottom = place->depth - 1;
         uint32_t at = place->indexes[bottom] + shift;
@@ -405,6 +453,8 @@ void leaf_tree_insert_before(struct leaf_tree *tree, struct leaf_place *place, v
 static void balance(struct leaf_tree *tree, struct leaf_tree_node *parent, uint32_t at) {
     struct leaf_tree_node *left = children_of(parent)[at];
     struct leaf_tree_node *right = children_of(parent)[at + 1];
+    cow_keep_address(tree->readers, left);
+    cow_keep_address(tree->readers, right);
     uint32_t total = left->count + right->count;
     if (total <= FAN_OUT) {
         move_children(left, left->count, right, 0, right->count);
@@ -446,6 +496,7 @@ static void shrink_root(struct leaf_tree *tree) {
 }
 
 bool leaf_tree_remove(struct leaf_tree *tree, struct leaf_place *place) {
+    ASSERT(may_change(place));
     uint64_t rank = leaf_place_rank(place);
     uint32_t count = leaf_place_count(place);
     uint32_t bottom = place->depth - 1;

@@ -24,6 +24,7 @@
 #include "server/base/compiler.h"
 #include "server/base/mem_mover.h"
 
+struct cow_reader;
 struct leaf_tree;
 struct leaf_tree_node;
 
@@ -38,6 +39,7 @@ struct leaf_place {
     struct leaf_tree_node *nodes[LEAF_TREE_DEPTH_MAX]; /* From the root down. */
     uint16_t indexes[LEAF_TREE_DEPTH_MAX];
     uint32_t depth;
+    struct cow_reader *readers; /* Those of the tree. */
 };
 
 /* Creates an empty tree. Never NULL. Keys cost 16 bytes for each leaf; without them a leaf is found
@@ -85,6 +87,14 @@ uint64_t leaf_place_rank(const struct leaf_place *place); /* Elements before the
 
 /* -- changing -- */
 
+void leaf_place_keep(const struct leaf_place *place);
+
+/* Must be called before the leaf, or anything that it points to, is changed, moved or freed: a
+ * snapshot may still need it (structs/cow.h). */
+static inline void leaf_place_before_change(const struct leaf_place *place) {
+    if (UNLIKELY(place->readers != NULL)) leaf_place_keep(place);
+}
+
 /* Records that the leaf at the place has another address, another number of elements (not 0), or
  * another first key. Keys must stay in order. */
 void leaf_tree_set_leaf(struct leaf_place *place, void *leaf); /* O(1) */
@@ -121,6 +131,20 @@ MUST_USE struct leaf_tree *leaf_tree_compact(struct leaf_tree *tree, struct mem_
  */
 bool leaf_tree_compact_leaves(struct leaf_tree *tree, uint64_t *inout_rank, struct mem_mover *mover,
                               const struct leaf_compactor *compactor);
+
+/* -- for readers (structs/cow.h); all O(1) -- */
+
+struct leaf_tree_child {
+    const void *address; /* Of a node or a leaf. */
+    bool is_leaf;
+    uint32_t count; /* These two are those of a leaf. */
+    struct leaf_key key;
+};
+
+struct cow_reader **leaf_tree_readers(struct leaf_tree *tree);
+const struct leaf_tree_node *leaf_tree_root(const struct leaf_tree *tree); /* NULL: empty. */
+uint32_t leaf_tree_child_count(const struct leaf_tree_node *node);
+struct leaf_tree_child leaf_tree_child(const struct leaf_tree_node *node, uint32_t index);
 
 /* -- for tests -- */
 

@@ -8,7 +8,7 @@ collections_lib = static_library(
   'collections', 'distinct_words.c', 'element.c', 'multi_pop.c', 'element_scan.c', 'table_picks.c', 'table_piece.c',
   dependencies: [dispatch_dep, scan_cursor_dep, table_dep, listpack_dep])
 collections_dep = declare_dependency(
-  link_with: collections_lib, dependencies: [dispatch_dep, scan_cursor_dep])
+  link_with: collections_lib, dependencies: [dispatch_dep, image_dep, scan_cursor_dep])
 
 # A new type is its folder and its name here: `name.h` declares name_type and name_commands, and its code is RECORD_NAME.
 types = ['hash', 'list', 'set', 'zset', 'stream', 'vectorset', 'array']

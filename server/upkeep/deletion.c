@@ -26,7 +26,7 @@ static void drop_for(struct command_context *command, struct keyspace *keyspace,
     buffer_append_bytes(&name, record_key(record));
     command->keyspace = keyspace;
     struct key key = context_key_anywhere(command, buffer_view(&name));
-    if (context_find_to_remove(command, &key, &entry)) {
+    if (context_find_for_write(command, &key, &entry)) {
         context_unlink(command, &key, &entry);
         context_changed(command, &key, EVENT_GENERIC, "del");
         context_propagate(command, (const struct bytes[]){BYTES_LITERAL("DEL"), key.name}, 2);

@@ -5,7 +5,6 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/dispatch/execution/between_commands.h"
-#include "server/keyspace/passes.h"
 #include "server/upkeep/budget.h"
 #include "server/upkeep/victims.h"
 
@@ -188,8 +187,6 @@ static bool evict_until_enough(struct eviction *eviction, struct dispatch_worker
     for (uint32_t evicted = 0; may_evict(eviction); evicted++) {
         uint64_t expected = expected_bytes(demand);
         if (expected <= ledger_bound(LEDGER_DATA)) break;
-        if (databases_have_full_pass(dispatcher_databases(eviction->options.dispatcher)))
-            break; // Admission makes the write wait.
         if (evicted > 0 && evicted % LOOKS_AT_CLOCK == 0 &&
             clock_monotonic_us() - began_us >= budget_us &&
             expected <= tolerated_bytes(eviction, demand, expected))

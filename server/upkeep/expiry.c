@@ -6,7 +6,6 @@
 #include "server/base/mem.h"
 #include "server/dispatch/execution/between_commands.h"
 #include "server/keyspace/key.h"
-#include "server/keyspace/passes.h"
 
 enum { DUE_AT_ONCE = 16, BUCKETS_AT_ONCE = 64, DATABASES_AT_ONCE = 1024, CYCLE_US = 100000 };
 enum { VAIN_VISITS_MAX = 512 }; /* In one step of table_coarse_deadline. */
@@ -141,7 +140,7 @@ static bool is_over(const struct cycle *cycle) {
                               ADMISSION_IMPORT | ADMISSION_REPLICA;
     return turn_should_yield(dispatch_worker_turn(cycle->worker)) ||
            cycle->deleted >= cycle->budget || cycle->looked_at >= cycle->budget ||
-           databases_have_full_pass(cycle->expiry->databases) ||
+
            (dispatcher_admission(cycle->expiry->dispatcher) & blocking) != cycle->role;
 }
 

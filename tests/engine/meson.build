@@ -25,6 +25,11 @@ scan_exe = executable(
   dependencies: [types_dep, snapshot_dep, script_dep, upkeep_dep, net_dep])
 test('engine_scan', scan_exe, suite: 'sim', timeout: 120)
 
+image_exe = executable(
+  'engine_image_test', 'engine.c', 'host.c', 'image_test.c', 'points.c', 'schedule.c', link_args: schedule_wraps,
+  dependencies: [types_dep, snapshot_dep, script_dep, upkeep_dep, net_dep])
+test('engine_image', image_exe, suite: 'sim', timeout: 600)
+
 memory_exe = executable('engine_memory_test', 'engine.c', 'memory_test.c', 'talk.c',
                         dependencies: [types_dep, snapshot_dep, script_dep, upkeep_dep, net_dep])
 test('engine_memory', memory_exe, suite: 'sim', timeout: 120)

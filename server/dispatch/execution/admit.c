@@ -5,11 +5,10 @@
 #include "server/dispatch/execution/resolve_internal.h"
 #include "server/dispatch/session/long_reply.h"
 #include "server/dispatch/session/queue_internal.h"
-#include "server/keyspace/passes.h"
 
 enum {
     /* Another module needs some keys unchanged for a while. */
-    KEYS_IN_USE = ADMISSION_HOLD | ADMISSION_LONG_REPLY | ADMISSION_PASS,
+    KEYS_IN_USE = ADMISSION_HOLD | ADMISSION_LONG_REPLY,
     PAUSES = PAUSE_BITS | ADMISSION_STALLED,
     /* A command that is only queued does not wait for these. Its EXEC does. */
     WAITS = ADMISSION_SLOTS_LEAVE | KEYS_IN_USE | ADMISSION_BUS_FULL | PAUSES,
@@ -83,7 +82,7 @@ static uint32_t exemptions(const struct session *session, const struct command *
     if (session->kind == SESSION_REPLICA) return exempt | PAUSES;
     // History and the server's own commands are never refused. A primary's stream can wait.
     uint32_t kept = ADMISSION_IN_MULTI | ADMISSION_QUEUE;
-    if (session->waits_for_passes) kept |= ADMISSION_PASS | ADMISSION_PAUSE_WRITES;
+    if (session->can_wait) kept |= ADMISSION_PAUSE_WRITES;
     return exempt | ~kept;
 }
 
@@ -229,45 +228,6 @@ static enum outcome check_long_replies(const struct command_context *context,
     return wait_if(long_reply_blocks_read(dispatcher, plan->keys, plan->key_count));
 }
 
-/* Whether the command replaces or deletes its index-th key as a whole. */
-static bool removes_key(const struct command_context *context, uint32_t index) {
-    uint32_t positions[KEYS_ON_STACK];
-    uint32_t flags[KEYS_ON_STACK];
-    int count = command_keys(context->command, context->argv, context->argc, positions, flags,
-                             KEYS_ON_STACK);
-    if (index >= KEYS_ON_STACK || (int)index >= count) return false;
-    return (flags[index] & (KEY_OW | KEY_RM)) != 0;
-}
-
-/* The same for all its keys and whatever its options are. Among string commands, variable flags mark SET
- * and DELEX. */
-static inline bool only_removes(const struct command *row) {
-    const uint32_t flags = KEY_OW | KEY_RM | (row->group == GROUP_STRING ? KEY_VARIABLE_FLAGS : 0);
-    return (row->keys[0].flags & flags) != 0 && row->keys[1].begin == KEY_BEGIN_NONE;
-}
-
-/* A snapshot may need a value before it changes. It learns of every key that the command waits for. */
-static enum outcome check_snapshots(const struct command_context *context,
-                                    const struct plan *plan) {
-    // A snapshot with room simply takes over the old values.
-    if (only_removes(context->command) && !databases_have_full_pass(context->databases))
-        return OUTCOME_RUN;
-    // Under maxmemory any write may evict keys, whose values the snapshot would have to keep.
-    if ((admission_now(context->worker->dispatcher) & ADMISSION_MEMORY) != 0 &&
-        databases_await_full_pass(context->databases))
-        return OUTCOME_PUT_ASIDE;
-    bool must_wait = false;
-    for (uint32_t i = 0; i < plan->key_count; i++) {
-        const struct record *record = keyspace_find(context->keyspace, &plan->keys[i]);
-        if (record == NULL) continue;
-        enum keyspace_change change = KEYSPACE_CHANGE_SMALL;
-        if (UNLIKELY(keyspace_is_huge(context->databases, record)))
-            change = removes_key(context, i) ? KEYSPACE_CHANGE_WHOLE : KEYSPACE_CHANGE_INSIDE;
-        must_wait |= keyspace_must_wait(context->keyspace, &plan->keys[i], record, change);
-    }
-    return wait_if(must_wait);
-}
-
 static enum outcome queue(const struct command_context *context, const struct plan *plan) {
     struct session *session = context->session;
     enum command_class class = plan->lock_count > LOCK_MAX ? COMMAND_CLASS_EXCLUSIVE : plan->class;
@@ -325,8 +285,6 @@ static inline enum outcome check(struct command_context *context, const struct p
         return check_holds(context, plan);
     case ADMISSION_LONG_REPLY:
         return check_long_replies(context, plan);
-    case ADMISSION_PASS:
-        return check_snapshots(context, plan);
     case ADMISSION_QUEUE:
         return queue(context, plan);
     default: // HOLD_ALL, BUS_FULL and the pauses.

@@ -30,7 +30,7 @@ void dispatch_drop_key(struct dispatch_worker *worker, struct session *session,
     }
     dispatch_touch(worker, context.keyspace, key, event_class);
     dispatch_notify(worker, context.keyspace, key->name, event_class, event);
-    keyspace_before_removal(context.keyspace, key, entry->record);
+    keyspace_before_change(context.keyspace, key, entry->record);
     keyspace_delete(context.keyspace, key, entry, is_lazy);
     dispatch_commit(worker, session);
 }

@@ -8,7 +8,7 @@ enum { STEPS_ASIDE_MAX = 4 };
 
 static bool can_be_put_aside(const struct dispatcher *dispatcher, const struct session *session) {
     if (session == NULL || session->id == 0 || dispatcher->modules->host == NULL) return false;
-    return session->kind == SESSION_NORMAL || session->waits_for_passes;
+    return session->kind == SESSION_NORMAL || session->can_wait;
 }
 
 static bool steps_aside(struct session *session, uint64_t script_began_us) {

@@ -269,7 +269,6 @@ static void pace_writers(struct slot_export *export) {
         .limit_bytes = limit_bytes(export),
         .is_caught_up = is_caught_up(export),
         .is_idle = state.ready_bytes + in_link == 0,
-        .is_wanted = state.is_wanted,
     };
     export->move->unsent_bytes = view.queued_bytes;
     enum slot_pace_verdict verdict = slot_pace_judge(&export->pace, &view);
@@ -484,12 +483,8 @@ void export_start(struct slot_moves *moves, const struct node_id *target,
 /* Returns whether there is room to go on at once. */
 static bool walk(struct slot_export *export) {
     struct slot_stream_state state = slot_stream_state(export->stream);
-    size_t unsent = state.ready_bytes + queued(export);
-    bool is_ahead = unsent >= AHEAD_BYTES;
-    if (is_ahead &&
-        !(state.is_wanted && slot_pace_has_room(unsent + state.held_bytes, limit_bytes(export))))
-        return false;
-    if (slot_stream_walk(export->stream, worker_of(export), WALK_US, is_ahead)) return true;
+    if (state.ready_bytes + queued(export) >= AHEAD_BYTES) return false;
+    if (slot_stream_walk(export->stream, worker_of(export), WALK_US)) return true;
     if (!slot_stream_state(export->stream).is_aborted)
         move_set_state(export->move, MOVE_STREAM, NULL);
     return false;
@@ -544,7 +539,7 @@ static bool reap(struct slot_moves *moves) {
         if (!is_over(export) || export->stream == NULL) continue;
         resp_client_close(export->client);
         export->client = NULL;
-        if (slot_stream_walk(export->stream, worker, WALK_US, false)) {
+        if (slot_stream_walk(export->stream, worker, WALK_US)) {
             has_more = true;
             continue;
         }

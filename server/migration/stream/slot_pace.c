@@ -19,9 +19,7 @@ enum slot_pace_verdict slot_pace_judge(struct slot_pace *pace, const struct slot
     uint64_t silent_ms = view->now_ms - pace->progress_ms;
     size_t margin = pace->is_slowing ? RESUME_BYTES : 0;
     bool is_full = view->queued_bytes + margin > view->limit_bytes;
-    bool is_blocking =
-        is_full || (view->is_wanted && !slot_pace_has_room(view->queued_bytes, view->limit_bytes));
-    if (is_blocking && silent_ms >= SLOT_PACE_GIVE_UP_MS) return SLOT_PACE_GIVE_UP;
+    if (is_full && silent_ms >= SLOT_PACE_GIVE_UP_MS) return SLOT_PACE_GIVE_UP;
     bool is_ahead = pace->debt_bytes + margin >= SLOT_PACE_BURST_BYTES;
     pace->is_slowing = is_full || (is_ahead && silent_ms < SLOT_PACE_STALL_MS);
     return pace->is_slowing ? SLOT_PACE_SLOW : SLOT_PACE_GO;

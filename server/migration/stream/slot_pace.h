@@ -25,7 +25,6 @@ struct slot_pace_view {
     size_t limit_bytes;    /* and the most that may be. */
     bool is_caught_up;     /* The target is so close that writers need no limit. */
     bool is_idle;          /* Nothing waits for the target. */
-    bool is_wanted;        /* A command waits until a huge value is queued. */
 };
 
 /* An all-zero struct is the beginning. */
@@ -39,9 +38,3 @@ struct slot_pace {
 enum slot_pace_verdict { SLOT_PACE_GO, SLOT_PACE_SLOW, SLOT_PACE_GIVE_UP };
 
 enum slot_pace_verdict slot_pace_judge(struct slot_pace *pace, const struct slot_pace_view *view);
-
-/* Whether a huge value for which a command waits may be queued ahead of the target. The rest of the
- * limit is left to other writers. */
-static inline bool slot_pace_has_room(size_t queued_bytes, size_t limit_bytes) {
-    return queued_bytes < limit_bytes - limit_bytes / 8;
-}

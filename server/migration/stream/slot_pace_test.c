@@ -56,10 +56,3 @@ Test(slot_pace, a_stalled_target_stops_writers_only_at_the_limit_and_then_fails)
     cr_assert_leq(waited_ms, SLOT_PACE_STALL_MS);
     cr_assert_eq(move.view.queued_bytes, LIMIT + MB);
 }
-
-Test(slot_pace, a_command_does_not_wait_for_ever_for_a_value_that_has_no_room) {
-    struct move move = {.view = {.queued_bytes = LIMIT - MB, .is_wanted = true}};
-    for (int ms = 0; ms <= SLOT_PACE_GIVE_UP_MS; ms++)
-        tick(&move, 0, 0);
-    cr_assert_eq(move.verdict, SLOT_PACE_GIVE_UP);
-}

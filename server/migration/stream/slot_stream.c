@@ -9,10 +9,9 @@
 #include "server/base/slot_set.h"
 #include "server/command/command_writer.h"
 #include "server/dispatch/execution/between_commands.h"
-#include "server/keyspace/key.h"
+#include "server/image/image.h"
 #include "server/keyspace/passes.h"
 #include "server/types/generic/generic.h"
-#include "server/waiting/session_host.h"
 
 enum { BUCKETS_A_STEP = 16 }; /* About a hundred keys under one lock. */
 
@@ -22,12 +21,7 @@ enum slot_phase { SLOT_AHEAD, SLOT_IN_WALK, SLOT_BEHIND };
 struct stream_value {
     struct stream_value *next;
     unsigned db;
-    struct key key; /* The name follows this struct. */
-    struct save_walk walk;
-    struct keyspace_orphan *orphan; /* The value has left the keyspace. */
-    size_t orphan_bytes;
-    bool is_wanted; /* A command waits until it is queued. */
-    uint8_t name[];
+    struct image *image;
 };
 
 struct slot_stream {
@@ -42,8 +36,8 @@ struct slot_stream {
     unsigned db; /* DATABASE_MAX: only values are left. */
     uint64_t place;
     struct stream_value *values;
-    _Atomic uint32_t wanted_count;
-    _Atomic size_t orphan_bytes;
+    struct stream_value *last_value;
+    struct image_store store; /* Its stash has no limit, and so no file. */
     _Atomic bool has_own_commands;
 
     pthread_mutex_t lock; /* A leaf, for all that follows. */
@@ -105,35 +99,6 @@ static void write_whole(const struct slot_stream *stream, const struct record *r
     ledger_leave(previous);
 }
 
-/* Writes the next piece of a huge value. True at the end. */
-static bool write_piece(struct slot_stream *stream, const struct record *record,
-                        struct save_walk *walk, struct command_writer *writer) {
-    const struct data_type *type = databases_type(databases_of(stream), record);
-    bool needs_own =
-        type->has_own_rebuild || (type->rdb_features != NULL && type->rdb_features(record) != 0);
-    if (needs_own && !stream->knows_own_commands) {
-        write_whole(stream, record, writer);
-        return true;
-    }
-    if (needs_own) atomic_store(&stream->has_own_commands, true);
-    writer->key = record_key(record);
-    if (!type->rebuild_step(record, walk, writer)) return false;
-    if (record_has_deadline(record)) {
-        command_writer_begin(writer, "PEXPIREAT");
-        command_writer_add_number(writer, record_deadline_ms(record));
-    }
-    return true;
-}
-
-static bool queue_piece(struct slot_stream *stream, unsigned db, const struct record *record,
-                        struct save_walk *walk) {
-    struct command_writer writer;
-    writer_init(&writer, stream);
-    bool is_done = write_piece(stream, record, walk, &writer);
-    writer_finish(&writer, stream, db, false);
-    return is_done;
-}
-
 void slot_stream_add_effect(struct slot_stream *stream, uint16_t slot, unsigned db,
                             struct bytes effect) {
     if (stream->phases[slot] == SLOT_AHEAD) return;
@@ -156,9 +121,9 @@ struct slot_stream_state slot_stream_state(struct slot_stream *stream) {
     pthread_mutex_lock(&stream->lock);
     struct slot_stream_state state = {
         .ready_bytes = stream->ready.bytes,
-        .held_bytes = stream->held.bytes + atomic_load(&stream->orphan_bytes),
+        .held_bytes = stream->held.bytes + atomic_load(&stream->store.orphan_bytes) +
+                      stash_state(stream->store.stash).memory_bytes,
         .writer_bytes = stream->writer_bytes,
-        .is_wanted = atomic_load(&stream->wanted_count) > 0,
         .is_aborted = stream->is_aborted,
         .has_own_commands = atomic_load(&stream->has_own_commands),
     };
@@ -168,71 +133,45 @@ struct slot_stream_state slot_stream_state(struct slot_stream *stream) {
 
 /* -- huge values; the walk's slot is locked -- */
 
-/* Finds a value that is still in the keyspace. */
-static struct stream_value *find_value(const struct slot_stream *stream, unsigned db,
-                                       const struct key *key) {
-    for (struct stream_value *value = stream->values; value != NULL; value = value->next) {
-        if (value->db == db && value->orphan == NULL && bytes_equal(value->key.name, key->name))
-            return value;
-    }
-    return NULL;
-}
-
-static struct stream_value *find_or_add_value(struct slot_stream *stream, unsigned db,
-                                              const struct key *key) {
-    struct stream_value *value = find_value(stream, db, key);
-    if (value != NULL) return value;
-    value = ledger_alloc_zero(LEDGER_SLOT_MOVES, sizeof(*value) + key->name.len);
-    if (key->name.len > 0) memcpy(value->name, key->name.data, key->name.len);
-    value->key = (struct key){bytes_of(value->name, key->name.len), key->order, key->slot};
+/* Takes an image of a huge value. False: the value has to be sent whole. */
+static bool add_value(struct slot_stream *stream, unsigned db, const struct record *record) {
+    struct databases *databases = databases_of(stream);
+    const struct data_type *type = databases_type(databases, record);
+    bool needs_own =
+        type->has_own_rebuild || (type->rdb_features != NULL && type->rdb_features(record) != 0);
+    if (!keyspace_is_huge(databases, record) || (needs_own && !stream->knows_own_commands))
+        return false;
+    if (needs_own) atomic_store(&stream->has_own_commands, true);
+    uint16_t slot = (uint16_t)stream->slot;
+    struct stream_value *value = ledger_alloc_zero(LEDGER_SLOT_MOVES, sizeof(*value));
     value->db = db;
-    value->next = stream->values;
-    stream->values = value;
-    return value;
+    value->image =
+        image_create(&stream->store, databases_keyspace(databases, db, slot), slot, record);
+    *(stream->values == NULL ? &stream->values : &stream->last_value->next) = value;
+    stream->last_value = value;
+    return true;
 }
 
-static void release_waiters(struct slot_stream *stream, struct stream_value *value) {
-    if (!value->is_wanted) return;
-    value->is_wanted = false;
-    atomic_fetch_sub(&stream->wanted_count, 1);
-    session_host_retry_paused(stream->pass->modules->host);
-}
-
-static void drop_value(struct slot_stream *stream, struct stream_value *value) {
-    struct stream_value **link = &stream->values;
-    while (*link != value)
-        link = &(*link)->next;
-    *link = value->next;
-    release_waiters(stream, value);
-    atomic_fetch_sub(&stream->orphan_bytes, value->orphan_bytes);
-    if (value->orphan != NULL) keyspace_orphan_unref(value->orphan);
+static void drop_first_value(struct slot_stream *stream) {
+    struct stream_value *value = stream->values;
+    stream->values = value->next;
+    image_close(value->image);
+    image_destroy(value->image);
     ledger_free(LEDGER_SLOT_MOVES, value);
 }
 
-/* The oldest value for which a command waits, or else the oldest. */
-static struct stream_value *next_value(const struct slot_stream *stream) {
-    struct stream_value *chosen = stream->values;
-    for (struct stream_value *value = chosen; value != NULL; value = value->next) {
-        if (value->is_wanted || !chosen->is_wanted) chosen = value;
-    }
-    return chosen;
+static void step_value(struct slot_stream *stream) {
+    struct command_writer writer;
+    writer_init(&writer, stream);
+    bool is_done = image_step(stream->values->image);
+    bool is_read = image_collect(&stream->store, &writer.out, &writer.count);
+    ASSERT(is_read);
+    writer_finish(&writer, stream, stream->values->db, false);
+    if (is_done) drop_first_value(stream);
 }
 
-static bool is_passed(const struct slot_stream *stream, unsigned db, uint64_t order) {
-    return db != stream->db ? db < stream->db : order < stream->place;
-}
-
-static void step_value(struct slot_stream *stream, struct stream_value *value) {
-    struct record *record =
-        value->orphan != NULL
-            ? value->orphan->record
-            : keyspace_find(databases_keyspace(databases_of(stream), value->db, value->key.slot),
-                            &value->key);
-    ASSERT(record != NULL);
-    if (!queue_piece(stream, value->db, record, &value->walk)) return;
-    if (value->orphan == NULL && !is_passed(stream, value->db, value->key.order))
-        record_set_marks(record, record_marks(record) | stream->pass->base.mark);
-    drop_value(stream, value);
+static void note_growth(void *stream) {
+    wake(stream);
 }
 
 /* -- what the keyspace calls; the slot is locked -- */
@@ -246,52 +185,20 @@ static bool is_behind(struct keyspace_pass *base, const struct keyspace *keyspac
     const struct slot_stream *stream = walker_of(base, slot);
     if (stream == NULL || stream->is_aborted) return true;
     unsigned db = keyspace_database(keyspace);
-    for (const struct stream_value *value = stream->values; value != NULL; value = value->next) {
-        if (value->db == db && value->key.order == order && value->orphan == NULL) return false;
-    }
-    return is_passed(stream, db, order);
+    return db != stream->db ? db < stream->db : order < stream->place;
 }
 
-/* A huge value gets here only with a command that can't wait, which then pays for the rest. */
 static void save_preimage(struct keyspace_pass *base, struct keyspace *keyspace,
                           const struct key *key, struct record *record) {
     struct slot_stream *stream = walker_of(base, key->slot);
     unsigned db = keyspace_database(keyspace);
-    if (find_value(stream, db, key) != NULL || keyspace_is_huge(databases_of(stream), record)) {
-        struct stream_value *value = find_or_add_value(stream, db, key);
-        while (!queue_piece(stream, db, record, &value->walk)) {
-        }
-        drop_value(stream, value);
-    } else {
+    if (!add_value(stream, db, record)) {
         struct command_writer writer;
         writer_init(&writer, stream);
         write_whole(stream, record, &writer);
         writer_finish(&writer, stream, db, true);
     }
     wake(stream);
-}
-
-static void take_orphan(struct keyspace_pass *base, struct keyspace *keyspace,
-                        const struct key *key, struct keyspace_orphan *orphan) {
-    struct slot_stream *stream = walker_of(base, key->slot);
-    struct stream_value *value = find_or_add_value(stream, keyspace_database(keyspace), key);
-    value->orphan = orphan;
-    value->orphan_bytes = keyspace_orphan_charge(orphan, LEDGER_SLOT_MOVES);
-    atomic_fetch_add(&stream->orphan_bytes, value->orphan_bytes);
-    release_waiters(stream, value);
-}
-
-static bool must_wait(struct keyspace_pass *base, struct keyspace *keyspace, const struct key *key,
-                      const struct record *record, enum keyspace_change change) {
-    if (change != KEYSPACE_CHANGE_INSIDE || (record_marks(record) & base->mark) != 0 ||
-        is_behind(base, keyspace, key->slot, key->order))
-        return false;
-    struct slot_stream *stream = walker_of(base, key->slot);
-    struct stream_value *value = find_or_add_value(stream, keyspace_database(keyspace), key);
-    if (!value->is_wanted) atomic_fetch_add(&stream->wanted_count, 1);
-    value->is_wanted = true;
-    wake(stream);
-    return true;
 }
 
 /* The keys that were sent and the marks on the others are gone with the keyspace. */
@@ -317,13 +224,7 @@ static void visit(void *arg, struct record *record) {
     unsigned mark = stream->pass->base.mark;
     if ((marks & mark) != 0) { // Sent before a change, or created after the walk entered the slot.
         record_set_marks(record, marks & ~mark);
-    } else if (stream->is_aborted) {
-        return;
-    } else if (keyspace_is_huge(databases_of(stream), record)) {
-        struct key key;
-        key_init(&key, databases_of(stream), record_key(record));
-        find_or_add_value(stream, stream->db, &key);
-    } else {
+    } else if (!stream->is_aborted && !add_value(stream, stream->db, record)) {
         write_whole(stream, record, &step->writer);
     }
 }
@@ -369,7 +270,7 @@ static bool step(struct slot_stream *stream) {
         stream->phases[stream->slot] = SLOT_IN_WALK;
     }
     if (stream->values != NULL) {
-        step_value(stream, next_value(stream));
+        step_value(stream);
     } else if (stream->db < DATABASE_MAX) {
         step_table(stream);
     }
@@ -378,14 +279,13 @@ static bool step(struct slot_stream *stream) {
 }
 
 bool slot_stream_walk(struct slot_stream *stream, struct dispatch_worker *worker,
-                      uint64_t budget_us, bool is_urgent_only) {
+                      uint64_t budget_us) {
     uint64_t began_us = clock_monotonic_us();
     bool goes_on = true;
     while (goes_on && clock_monotonic_us() - began_us < budget_us) {
         struct slot_range run;
         if (!slot_set_next_range(&stream->slots, stream->slot, &run)) return false;
         if (stream->is_aborted && stream->phases[run.first] != SLOT_IN_WALK) return false;
-        if (is_urgent_only && atomic_load(&stream->wanted_count) == 0) break;
         if (stream->phases[run.first] != SLOT_IN_WALK) stream->slot = run.first;
         dispatch_lock_slots(worker, &run.first, 1);
         goes_on = step(stream);
@@ -404,8 +304,6 @@ struct slot_pass *slot_pass_create(const struct command_modules *modules,
     pass->base = (struct keyspace_pass){
         .is_behind = is_behind,
         .save = save_preimage,
-        .take = take_orphan,
-        .must_wait = must_wait,
         .put_aside = put_aside,
     };
     pass->modules = modules;
@@ -438,6 +336,13 @@ struct slot_stream *slot_stream_create(struct slot_pass *pass, const struct slot
     stream->pass = pass;
     stream->knows_own_commands = knows_own_commands;
     stream->slots = *slots;
+    image_store_init(&stream->store, &(struct image_store_options){
+                                         .account = LEDGER_SLOT_MOVES,
+                                         .is_commands = true,
+                                         .commands = pass->modules->commands,
+                                         .grown = note_growth,
+                                         .arg = stream,
+                                     });
     pthread_mutex_init(&stream->lock, NULL);
     return stream;
 }
@@ -446,12 +351,13 @@ void slot_stream_abort(struct slot_stream *stream) {
     ASSERT_PARKED();
     stream->is_aborted = true;
     while (stream->values != NULL)
-        drop_value(stream, stream->values);
+        drop_first_value(stream);
     wake(stream);
 }
 
 static void free_job(void *arg) {
     struct slot_stream *stream = arg;
+    image_store_deinit(&stream->store);
     slot_queue_deinit(&stream->ready);
     slot_queue_deinit(&stream->held);
     pthread_mutex_destroy(&stream->lock);
@@ -461,7 +367,7 @@ static void free_job(void *arg) {
 void slot_stream_destroy(struct slot_stream *stream) {
     if (stream == NULL) return;
     while (stream->values != NULL)
-        drop_value(stream, stream->values);
+        drop_first_value(stream);
     stream->pass->stream_count--;
     databases_defer(databases_of(stream), free_job, stream);
 }

@@ -9,8 +9,7 @@
  *
  * In its current slot the walk is a pass (keyspace.h): it sends each key once, as it was when the
  * walk entered the slot. A key that is about to change is sent first. A small value is one RESTORE.
- * A huge one is sent in steps, as commands that build it (`rebuild_step` of struct data_type), and
- * commands that would change a part of it wait until it is queued.
+ * A huge one is sent in steps, as commands that build it (image/image.h), while it may change.
  */
 #pragma once
 
@@ -45,10 +44,9 @@ void slot_stream_destroy(struct slot_stream *stream);
 /* Ends the stream. What is left for the walk is to clear its marks. Everything is parked. */
 void slot_stream_abort(struct slot_stream *stream);
 
-/* Walks on for about `budget_us`, one slot locked at a time. With `is_urgent_only` it sends only
- * values for which commands wait. False: the walk is over. */
+/* Walks on for about `budget_us`, one slot locked at a time. False: the walk is over. */
 bool slot_stream_walk(struct slot_stream *stream, struct dispatch_worker *worker,
-                      uint64_t budget_us, bool is_urgent_only);
+                      uint64_t budget_us);
 
 /* An effect in `db`, as the journal has it. Its slot is locked. */
 void slot_stream_add_effect(struct slot_stream *stream, uint16_t slot, unsigned db,
@@ -58,10 +56,9 @@ void slot_stream_add_effect(struct slot_stream *stream, uint16_t slot, unsigned 
 struct slot_chunk *slot_stream_take(struct slot_stream *stream);
 
 struct slot_stream_state {
-    size_t ready_bytes; /* Requests that can be sent, */
-    size_t held_bytes;  /* and effects that are held back, with deleted values that are not sent. */
+    size_t ready_bytes;    /* Requests that can be sent, */
+    size_t held_bytes;     /* and effects that are held back, with old values that are not sent. */
     uint64_t writer_bytes; /* What writers have added since the beginning. */
-    bool is_wanted;        /* A command waits for the walk. */
     bool is_aborted;       /* Also when a database was replaced during the walk. */
     bool has_own_commands; /* Some of the requests are for Dunlin only. */
 };

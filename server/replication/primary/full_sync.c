@@ -16,7 +16,6 @@
 enum {
     QUEUE_BYTES_MAX = 4 << 20, /* How far the slowest replica may be behind the pass. */
     ROOM_WAIT_MS = 200,
-    WRITERS_WAIT_MS = 1000, /* For the slowest replica; then it is dropped. */
     FILE_CHUNK_BYTES = 256 * 1024,
 };
 
@@ -77,24 +76,6 @@ static void kick_receivers(struct transfer *transfer) {
     pthread_mutex_unlock(&replication->lock);
 }
 
-/* Closes the slowest replica, because the snapshot's writers wait for it. */
-static void drop_slowest(struct transfer *transfer) {
-    struct replication *replication = transfer->replication;
-    pthread_mutex_lock(&replication->lock);
-    pthread_mutex_lock(&transfer->lock);
-    for (REPLICAS_EACH(replica, replication)) {
-        if (replica->sync.transfer != transfer || replica->sync.is_too_slow) continue;
-        if (replica->sync.chunk != NULL && replica->sync.chunk != transfer->first) continue;
-        replica->sync.is_too_slow = true;
-        log_warning("Dropping replica %s: it takes its snapshot so slowly that clients' writes "
-                    "wait for it, since 'snapshot-buffer-limit' is reached",
-                    replica_name(replica).text);
-        replica_close(replica);
-    }
-    pthread_mutex_unlock(&transfer->lock);
-    pthread_mutex_unlock(&replication->lock);
-}
-
 /* On the pass's thread, nothing locked and no turn held: the slowest replica sets the pace. */
 static enum status write_transfer(void *state, struct bytes bytes) {
     struct transfer *transfer = state;
@@ -103,10 +84,6 @@ static enum status write_transfer(void *state, struct bytes bytes) {
            !snapshot_is_aborted(transfer->pass)) {
         thread_wait_until(&transfer->room, &transfer->lock,
                           clock_monotonic_us() + (uint64_t)ROOM_WAIT_MS * 1000);
-        if (snapshot_writers_wait_ms(transfer->pass) < WRITERS_WAIT_MS) continue;
-        pthread_mutex_unlock(&transfer->lock);
-        drop_slowest(transfer);
-        pthread_mutex_lock(&transfer->lock);
     }
     bool has_readers = transfer->replica_count > 0;
     if (has_readers) add_chunk(transfer, bytes);

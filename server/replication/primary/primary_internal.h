@@ -77,8 +77,7 @@ struct replica_sync {
     struct transfer *transfer;
     struct transfer_chunk *chunk; /* The one to read next; NULL: none yet. */
     size_t chunk_sent;
-    bool is_too_slow; /* Writers have waited for it, and it is closed. */
-    int file;         /* -1: none. */
+    int file; /* -1: none. */
     uint64_t file_left;
     struct buffer file_bytes;
     size_t file_sent;

@@ -253,7 +253,7 @@ void primary_link_finish_batch(struct replication *replication) {
     if (!primary->is_applying || primary_link_is_stale(primary)) return;
     if (primary->running_bytes > 0)
         end_command(replication, &primary->request, !dispatch_cancel_waiting(replication->worker));
-    primary->session.waits_for_passes = false;
+    primary->session.can_wait = false;
     dispatch_lend(replication->worker, apply_rest, replication);
     stream_errors_end_history(replication);
 }
@@ -264,7 +264,7 @@ static size_t apply(struct replication *replication, struct bytes bytes) {
     bool is_broken = false;
     primary->waits_for_pass = false;
     // When the primary is gone, a promotion may come at any time.
-    primary->session.waits_for_passes = primary->link != NULL;
+    primary->session.can_wait = primary->link != NULL;
     if (bytes.len < primary->need_bytes) return 0;
     stream_errors_check_disk(replication);
     // If the unit began earlier, its part up to apply_at is already queued.

@@ -1,5 +1,5 @@
 /* Arrays as a data type: memory, RDB, digest. */
-#include "server/command/command_writer.h"
+#include "server/image/image.h"
 #include "server/keyspace/digest.h"
 #include "server/rdb/rdb_array.h"
 #include "server/types/array/array_internal.h"
@@ -102,32 +102,44 @@ static enum status load(uint8_t type, struct rdb_reader *reader, struct bytes ke
     return STATUS_OK;
 }
 
-/* -- rebuilding -- */
+/* -- images -- */
 
 static void add_index(struct command_writer *writer, uint64_t index) {
     char digits[NUMBER_TEXT_MAX];
     command_writer_add(writer, bytes_of(digits, number_format_u64(index, digits)));
 }
 
-/* place[0]: the lowest index that is not written yet. */
-static bool rebuild_step(const struct record *record, struct save_walk *walk,
-                         struct command_writer *writer) {
+static void encode_values(struct image_output *out, const struct array_leaf *leaf) {
+    if (out->is_commands) command_writer_begin(&out->commands, "ARMSET");
+    for (uint32_t i = 0; i < leaf->count; i++) {
+        struct array_item item = array_leaf_item(leaf, i);
+        if (out->is_commands) {
+            add_index(&out->commands, item.index);
+            command_writer_add(&out->commands, item.value);
+        } else {
+            rdb_array_write_value(&out->rdb, item.index, item.value);
+        }
+    }
+}
+
+static void encode_leaf(struct image_output *out, const struct cow_part *part, struct bytes arg) {
+    (void)arg;
+    encode_values(out, part->source);
+}
+
+static void describe(const struct record *record, struct image *image, struct image_output *out) {
     const struct array *array = record_pointer(record);
-    struct array_cursor cursor;
-    array_cursor_begin(&cursor, array, walk->place[0], false);
-    command_writer_begin(writer, "ARMSET");
-    for (struct array_item item; array_cursor_next(&cursor, &item);) {
-        add_index(writer, item.index);
-        command_writer_add(writer, item.value);
-        walk->place[0] = item.index + 1;
-        if (command_writer_is_full(writer)) break;
-    }
-    if (cursor.leaf != NULL) return false;
-    if (array->next_index != 0) {
-        command_writer_begin(writer, "ARSEEK");
-        add_index(writer, array->next_index);
-    }
-    return true;
+    if (!out->is_commands) rdb_array_write_head(&out->rdb, array_count(array), array->next_index);
+    if (array->only != NULL) encode_values(out, array->only);
+    image_add_tree(image, array->tree, (struct image_encoder){.encode = encode_leaf});
+    if (!out->is_commands || array->next_index == 0) return;
+    command_writer_begin(&out->commands, "ARSEEK");
+    add_index(&out->commands, array->next_index);
+}
+
+static struct cow_reader *readers(const struct record *record) {
+    const struct array *array = record_pointer(record);
+    return array->tree == NULL ? NULL : *leaf_tree_readers(array->tree);
 }
 
 /* -- digest -- */
@@ -164,7 +176,8 @@ const struct data_type array_type = {
     .rdb_features = rdb_features,
     .save = save,
     .save_step = save_step,
-    .rebuild_step = rebuild_step,
+    .describe = describe,
+    .readers = readers,
     .loads = loads,
     .load = load,
     .compact = compact,

@@ -30,6 +30,10 @@ static struct array_leaf *step_leaf(const struct array *array, struct leaf_place
     return has_more ? leaf_place_leaf(place) : NULL;
 }
 
+static void before_change(const struct array *array, const struct leaf_place *place) {
+    if (array->tree != NULL) leaf_place_before_change(place);
+}
+
 /* Records the address, count and first index of the leaf at the place after a change. */
 static void store_leaf(struct array *array, struct leaf_place *place, struct array_leaf *leaf) {
     if (array->tree == NULL) {
@@ -69,6 +73,7 @@ static void remove_leaf(struct array *array, struct leaf_place *place) {
         array->only = NULL;
         return;
     }
+    leaf_place_before_change(place);
     mem_free(leaf_place_leaf(place));
     (void)leaf_tree_remove(array->tree, place);
     if (leaf_tree_leaf_count(array->tree) > 1) return;
@@ -210,6 +215,7 @@ static void join_leaves(struct array *array, uint64_t index, bool with_previous)
                      found->value_bytes + neighbour->value_bytes))
         return;
     if (!with_previous) (void)step_leaf(array, &place, true);
+    before_change(array, &place);
     store_leaf(array, &place,
                with_previous ? array_leaf_append(neighbour, found, 0)
                              : array_leaf_append(found, neighbour, 0));
@@ -235,6 +241,7 @@ static void add_beside(struct array *array, struct leaf_place *place, bool is_af
                        const struct array_item *item) {
     struct array_leaf *next = is_after ? step_leaf(array, place, false) : NULL;
     if (next != NULL && array_leaf_fits(next->count + 1u, next->value_bytes + item->value.len)) {
+        before_change(array, place);
         store_leaf(array, place, array_leaf_splice(next, 0, 0, item, 1));
     } else {
         insert_leaf(array, array_leaf_splice(NULL, 0, 0, item, 1));
@@ -250,6 +257,7 @@ bool array_set(struct array *array, uint64_t index, struct bytes value) {
             array->only = array_leaf_splice(NULL, 0, 0, &item, 1);
             return true;
         }
+        before_change(array, &place);
         uint32_t at = array_leaf_rank(leaf, index);
         bool is_new = !is_at(leaf, at, index);
         size_t old_len = is_new ? 0 : array_leaf_item(leaf, at).value.len;
@@ -283,6 +291,7 @@ uint64_t array_delete(struct array *array, uint64_t low, uint64_t high) {
             remove_leaf(array, &cursor.place);
             may_join = true;
         } else {
+            before_change(array, &cursor.place);
             leaf = array_leaf_splice(leaf, cursor.at, count, NULL, 0);
             store_leaf(array, &cursor.place, leaf);
             may_join |= is_joinable(leaf->count, leaf->value_bytes);

@@ -1,4 +1,5 @@
 /* Commands that change an array. All are deterministic, so they are propagated as they were sent. */
+#include "server/structs/cow.h"
 #include "server/types/array/array_internal.h"
 
 struct array_write {
@@ -172,6 +173,8 @@ static void resize_ring(struct command_context *context, struct array_write *wri
     copy_run(write->array, old, length - 1, older);
     copy_run(write->array, old, newest, newer);
     record_set_pointer(write->entry.record, write->array);
+    // Now, under the slot's lock: the old array may be freed in the background.
+    if (old->tree != NULL) cow_before_end(leaf_tree_readers(old->tree));
     keyspace_destroy_record(context->databases, array_record_create(write->key.name, old),
                             context->types->lazy_server_del);
 }

@@ -48,7 +48,7 @@ void bitmap_setbit(struct command_context *context) {
     if (!context_find_typed_for_write(context, &key, RECORD_STRING, &entry)) return;
     size_t needed = (size_t)(offset / 8) + 1;
     bool has_grown = entry.record == NULL || string_len(entry.record) < needed;
-    uint8_t *bytes = string_make_writable(context, &key, &entry, needed);
+    uint8_t *bytes = string_make_writable(context, &key, &entry, needed - 1, needed);
     if (bytes == NULL) return;
     uint8_t mask = (uint8_t)(1u << (7 - offset % 8));
     bool was_set = (bytes[offset / 8] & mask) != 0;
@@ -208,7 +208,7 @@ static void store_result(struct command_context *context, const struct bytes *op
         bits_combine(string_bytes(result), len, operands, count, operation);
     }
     struct table_entry entry;
-    bool was_there = context_find_to_remove(context, &target, &entry);
+    bool was_there = context_find_for_write(context, &target, &entry);
     // A replica may not know the operations after NOT, so it gets their result.
     if (operation > BITS_NOT && (result != NULL || was_there)) {
         const struct bytes effect[] = {bytes_of_text(result != NULL ? "SET" : "DEL"), target.name,

@@ -136,9 +136,10 @@ static void run(struct command_context *context, const struct field_request *req
     size_t needed = (size_t)((request->write_end + 7) / 8);
     size_t len = entry.record == NULL ? 0 : string_len(entry.record);
     bool has_grown = len < needed;
-    uint8_t *bytes = string_make_writable(context, &key, &entry, needed);
+    uint8_t *bytes = string_make_writable(context, &key, &entry, needed, needed);
     if (bytes == NULL) return;
     if (has_grown) len = needed;
+    struct cow_reader *readers = entry.record == NULL ? NULL : string_readers(entry.record);
     uint64_t changes = 0;
     reply_array(context->reply, request->count);
     for (uint32_t i = 0; i < request->count; i++) {
@@ -146,6 +147,8 @@ static void run(struct command_context *context, const struct field_request *req
         if (operation->kind == FIELD_GET) {
             reply_integer(context->reply, read_field(bytes_of(bytes, len), operation));
         } else {
+            string_before_write(readers, operation->offset / 8,
+                                (operation->offset + operation->width + 7) / 8);
             changes += write_field(context, bytes, len, operation);
         }
     }

@@ -25,7 +25,7 @@ bool generic_database(struct command_context *context, uint32_t argument, unsign
 static void rename_record(struct command_context *context, const struct key *source,
                           const struct key *target) {
     struct table_entry entry;
-    bool was_there = context_find_to_remove(context, target, &entry);
+    bool was_there = context_find_for_write(context, target, &entry);
     unsigned old_type = was_there ? record_type(entry.record) : 0;
     if (was_there) generic_delete(context, target, &entry, context->types->lazy_server_del);
     bool is_there = context_find_for_write(context, source, &entry);
@@ -143,7 +143,7 @@ void generic_copy(struct command_context *context) {
     struct record *copy = copy_record(context, record, target.name);
     context->keyspace = other;
     struct table_entry entry;
-    bool was_there = context_find_to_remove(context, &target, &entry);
+    bool was_there = context_find_for_write(context, &target, &entry);
     unsigned old_type = was_there ? record_type(entry.record) : 0;
     if (was_there) generic_delete(context, &target, &entry, context->types->lazy_server_del);
     propagate_copy(context, &target, copy);

@@ -5,16 +5,6 @@
 
 /* -- the expiry -- */
 
-/* True when a snapshot pass still needs the hash, which is too large to be saved now. */
-static bool is_in_use(const struct command_context *context, const struct key *key,
-                      const struct record *record) {
-    if (LIKELY(!keyspace_has_pass(context->keyspace))) return false; // Measuring a hash takes long.
-    enum keyspace_change change = keyspace_is_huge(context->databases, record)
-                                      ? KEYSPACE_CHANGE_INSIDE
-                                      : KEYSPACE_CHANGE_SMALL;
-    return keyspace_must_wait(context->keyspace, key, record, change);
-}
-
 /* Propagates and announces the expiry, while the fields still exist. */
 static void report_end(struct command_context *context, const struct key *key,
                        struct record *const *fields, uint32_t count) {
@@ -38,15 +28,12 @@ uint32_t hash_expire_parts(struct command_context *context, const struct key *ke
     struct record *record = entry->record;
     struct table *table = &hash_table_of(record)->table;
     struct record *due[DATA_TYPE_EXPIRE_MAX];
-    uint32_t found = 0;
     uint32_t cursor = 0;
     uint32_t earliest;
-    if (!is_in_use(context, key, record)) {
-        // The search is a change already: it takes the due fields out of the table's bounds.
-        keyspace_before_change(context->keyspace, key, record);
-        found = table_collect_due(table, context->now_ms, UINT32_MAX, &cursor, due,
-                                  DATA_TYPE_EXPIRE_MAX, &earliest);
-    }
+    // The search is a change already: it takes the due fields out of the table's bounds.
+    keyspace_before_change(context->keyspace, key, record);
+    uint32_t found = table_collect_due(table, context->now_ms, UINT32_MAX, &cursor, due,
+                                       DATA_TYPE_EXPIRE_MAX, &earliest);
     if (found > 0) {
         report_end(context, key, due, found);
         for (uint32_t i = 0; i < found; i++)

@@ -21,6 +21,7 @@ struct hash_table {
     uint32_t timed_count; /* How many fields have a deadline. */
     uint64_t seed;        /* Seed of the fields' order. */
     struct slim_pool pool;
+    struct cow_reader *readers;
 };
 _Static_assert(offsetof(struct hash_table, earliest) == offsetof(struct timed_parts, earliest),
                "the keyspace reads it there");

@@ -1,7 +1,7 @@
 /* Hashes as a data type: encodings, memory, RDB, digest. */
 #include "server/base/check.h"
 #include "server/base/mem.h"
-#include "server/command/command_writer.h"
+#include "server/image/image.h"
 #include "server/keyspace/digest.h"
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_reader.h"
@@ -229,7 +229,7 @@ static void digest(const struct record *record, struct digest *digest) {
     hash_walk(record, 0, 0, digest_pair, digest);
 }
 
-/* -- rebuilding -- */
+/* -- images -- */
 
 /* Fields without a deadline gather in one HSET; each of the others needs its own command. */
 static void rebuild_pair(void *arg, const struct hash_pair *pair) {
@@ -249,16 +249,56 @@ static void rebuild_pair(void *arg, const struct hash_pair *pair) {
     if (pair->deadline_ms != 0) command_writer_end(writer);
 }
 
-/* place[0]: place in the table's order. */
-static bool rebuild_step(const struct record *record, struct save_walk *walk,
-                         struct command_writer *writer) {
+static void rebuild_field(void *arg, struct record *field) {
+    const struct hash_pair pair = hash_pair_of(field);
+    rebuild_pair(arg, &pair);
+}
+
+static void save_field(void *arg, struct record *field) {
+    const struct hash_pair pair = hash_pair_of(field);
+    save_pair(arg, &pair);
+}
+
+static void encode_part(struct image_output *out, const struct cow_part *part, struct bytes arg) {
+    const struct hash_table *hash = part->source;
+    const struct table_hasher hasher = hash_hasher(hash);
+    if (out->is_commands)
+        return cow_table_walk(&hash->table, part, &hasher, rebuild_field, &out->commands);
+    struct hash_saver saver;
+    memcpy(&saver, arg.data, sizeof(saver));
+    saver.writer = &out->rdb;
+    cow_table_walk(&hash->table, part, &hasher, save_field, &saver);
+}
+
+/* Finding the earliest deadline may read all fields. A time before it serves as well. */
+static int64_t base_ms_of(const struct record *record) {
+    enum { EXACT_FIELDS_MAX = 4096 };
     const struct hash_table *hash = hash_table_of(record);
-    do {
-        uint64_t next = hash == NULL ? 0 : table_place_after(&hash->table, walk->place[0], 1);
-        hash_walk(record, walk->place[0], next, rebuild_pair, writer);
-        walk->place[0] = next;
-    } while (walk->place[0] != 0 && !command_writer_is_full(writer));
-    return walk->place[0] == 0;
+    if (hash->table.count > EXACT_FIELDS_MAX && hash->earliest > 0)
+        return table_step_ms(hash->earliest);
+    return limit_for_redis(hash_earliest_ms(record));
+}
+
+static void describe(const struct record *record, struct image *image, struct image_output *out) {
+    struct hash_table *hash = hash_table_of(record);
+    if (hash == NULL && out->is_commands)
+        return hash_walk(record, 0, 0, rebuild_pair, &out->commands);
+    if (hash == NULL) return save(record, &out->rdb);
+    struct hash_saver saver = {.writer = &out->rdb};
+    if (!out->is_commands) {
+        saver.type = rdb_dialect_type(out->rdb.options.dialect, (enum rdb_type)rdb_type(record));
+        if (saver.type == RDB_TYPE_HASH_TIMED_REDIS) saver.base_ms = base_ms_of(record);
+        save_head(record, &saver);
+    }
+    uint64_t parts = cow_table_parts(&hash->table, data_type_save_effort(&hash_type, record));
+    image_add_numbered(
+        image, &hash->readers, hash, parts,
+        (struct image_encoder){.encode = encode_part, .arg = bytes_of(&saver, sizeof(saver))});
+}
+
+static struct cow_reader *readers(const struct record *record) {
+    const struct hash_table *hash = hash_table_of(record);
+    return hash == NULL ? NULL : hash->readers;
 }
 
 const struct data_type hash_type = {
@@ -274,7 +314,8 @@ const struct data_type hash_type = {
     .rdb_type = rdb_type,
     .save = save,
     .save_step = save_step,
-    .rebuild_step = rebuild_step,
+    .describe = describe,
+    .readers = readers,
     .loads = loads,
     .load = load,
     .prefetch = hash_prefetch,

@@ -3,12 +3,20 @@
 #include <xxhash.h>
 
 #include "server/base/mem.h"
+#include "server/structs/cow.h"
 #include "server/types/hash/hash_field_internal.h"
 #include "server/types/hash/hash_small_internal.h"
 
 static uint64_t field_order(const void *state, struct bytes field) {
     const uint64_t *seed = state;
     return XXH3_64bits_withSeed(field.data, field.len, *seed);
+}
+
+/* Every change of a field begins here, since a snapshot may need the old one. */
+static ALWAYS_INLINE uint64_t order_for_change(const struct hash_table *hash, struct bytes field) {
+    uint64_t order = field_order(&hash->seed, field);
+    cow_before_table_change(hash->readers, order);
+    return order;
 }
 
 struct table_hasher hash_hasher(const struct hash_table *hash) {
@@ -63,6 +71,7 @@ void hash_destroy(struct record *record) {
         return;
     }
     struct table_hasher hasher = hash_hasher(hash);
+    cow_before_end(&hash->readers);
     table_walk(&hash->table, 0, 0, &hasher, hash_field_destroy, NULL);
     table_deinit(&hash->table);
     mem_free(hash);
@@ -209,7 +218,7 @@ bool hash_get(const struct record *record, struct bytes field, int64_t now_ms,
 }
 
 static NOINLINE bool set_in_table(struct hash_table *hash, struct bytes field, struct bytes value) {
-    uint64_t order = field_order(&hash->seed, field);
+    uint64_t order = order_for_change(hash, field);
     struct table_entry entry = table_find_entry(&hash->table, field, order);
     if (entry.record == NULL) {
         struct table_hasher hasher = hash_hasher(hash);
@@ -313,7 +322,7 @@ NOINLINE bool hash_set_timed(struct record *record, struct bytes field, struct b
     hash_convert(record, policy);
     struct hash_table *hash = hash_table_of(record);
     note_deadline(hash, deadline_ms);
-    uint64_t order = field_order(&hash->seed, field);
+    uint64_t order = order_for_change(hash, field);
     struct table_entry entry = table_find_entry(&hash->table, field, order);
     if (entry.record == NULL) {
         struct table_hasher hasher = hash_hasher(hash);
@@ -337,8 +346,7 @@ bool hash_set_deadline(struct record *record, struct bytes field, int64_t deadli
         hash_convert(record, &(struct hash_policy){.seed = seed});
         hash = hash_table_of(record);
     }
-    struct table_entry entry =
-        table_find_entry(&hash->table, field, field_order(&hash->seed, field));
+    struct table_entry entry = table_find_entry(&hash->table, field, order_for_change(hash, field));
     if (entry.record == NULL) return false;
     note_deadline(hash, deadline_ms);
     bool had_deadline = record_has_deadline(entry.record);
@@ -352,7 +360,7 @@ bool hash_delete(struct record *record, struct bytes field) {
     if (hash != NULL) {
         struct table_hasher hasher = hash_hasher(hash);
         struct table_entry entry =
-            table_find_entry(&hash->table, field, field_order(&hash->seed, field));
+            table_find_entry(&hash->table, field, order_for_change(hash, field));
         if (entry.record == NULL) return false;
         struct record *deleted = table_detach(&hash->table, &entry, &hasher);
         if (UNLIKELY(record_has_deadline(deleted))) count_timed(record, -1);

@@ -47,7 +47,7 @@ static bool change_begin(struct command_context *context, uint32_t index, struct
     if (!check_valid(context, value)) return false;
     if (hll_is_dense(value)) {
         change->in_place =
-            string_make_writable(context, &change->key, &change->entry, HLL_DENSE_BYTES);
+            string_make_writable(context, &change->key, &change->entry, 0, HLL_DENSE_BYTES);
         return change->in_place != NULL;
     }
     buffer_append_bytes(&change->copy, value);
@@ -119,7 +119,7 @@ static void keep_count(struct command_context *context, uint64_t count) {
     bool may_change = context->is_primary || context->is_from_primary;
     if (!may_change || !context_find_for_write(context, &key, &entry)) return;
     size_t len = string_len(entry.record);
-    uint8_t *bytes = string_make_writable(context, &key, &entry, len);
+    uint8_t *bytes = string_make_writable(context, &key, &entry, 0, len);
     if (bytes == NULL) return;
     hll_set_cached_count(bytes, count);
     context_changed(context, &key, EVENT_STRING, NULL); // The value is the same.

@@ -27,6 +27,9 @@ size_t list_unpacked_bytes(const struct record *record, size_t samples);
  * them. They are all from one leaf. Returns how many. */
 size_t list_cursor_reply(struct list_cursor *cursor, struct reply_writer *reply, uint64_t count);
 
+/* Calls `visit` for the block of a leaf of the tree. */
+void list_visit_leaf(const void *leaf, void (*visit)(void *arg, const uint8_t *block), void *arg);
+
 /* Calls `visit` for the block of each leaf, from the head on. */
 void list_walk_blocks(const struct record *record, void (*visit)(void *arg, const uint8_t *block),
                       void *arg);

@@ -1,6 +1,6 @@
 /* Lists as a data type: encodings, memory, RDB, digest. */
 #include "server/base/mem.h"
-#include "server/command/command_writer.h"
+#include "server/image/image.h"
 #include "server/keyspace/digest.h"
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_reader.h"
@@ -135,22 +135,33 @@ static void digest(const struct record *record, struct digest *digest) {
     list_walk_blocks(record, digest_block, digest);
 }
 
-/* -- rebuilding -- */
+/* -- images -- */
 
 static void rebuild_block(void *arg, const uint8_t *block) {
+    command_writer_begin(arg, "RPUSH");
     char scratch[NUMBER_TEXT_MAX];
     for (size_t at = listpack_first(block); at != 0; at = listpack_next(block, at))
         command_writer_add(arg, listpack_text(block, at, scratch));
 }
 
-/* place[0]: index of the next element. */
-static bool rebuild_step(const struct record *record, struct save_walk *walk,
-                         struct command_writer *writer) {
-    command_writer_begin(writer, "RPUSH");
-    do {
-        walk->place[0] = list_visit_block(record, walk->place[0], rebuild_block, writer);
-    } while (walk->place[0] < list_count(record) && !command_writer_is_full(writer));
-    return walk->place[0] >= list_count(record);
+static void encode_leaf(struct image_output *out, const struct cow_part *part, struct bytes arg) {
+    (void)arg;
+    if (out->is_commands) return list_visit_leaf(part->source, rebuild_block, &out->commands);
+    list_visit_leaf(part->source, save_block, &out->rdb);
+}
+
+static void describe(const struct record *record, struct image *image, struct image_output *out) {
+    struct leaf_tree *tree = list_tree_of(record);
+    if (tree == NULL && out->is_commands)
+        return list_walk_blocks(record, rebuild_block, &out->commands);
+    if (tree == NULL) return save(record, &out->rdb);
+    if (!out->is_commands) rdb_write_length(&out->rdb, leaf_tree_leaf_count(tree));
+    image_add_tree(image, tree, (struct image_encoder){.encode = encode_leaf});
+}
+
+static struct cow_reader *readers(const struct record *record) {
+    struct leaf_tree *tree = list_tree_of(record);
+    return tree == NULL ? NULL : *leaf_tree_readers(tree);
 }
 
 const struct data_type list_type = {
@@ -166,7 +177,8 @@ const struct data_type list_type = {
     .rdb_type = rdb_type,
     .save = save,
     .save_step = save_step,
-    .rebuild_step = rebuild_step,
+    .describe = describe,
+    .readers = readers,
     .loads = loads,
     .load = load,
     .compact = list_compact,

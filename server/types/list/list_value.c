@@ -76,6 +76,7 @@ static void free_leaf(void *leaf) {
 
 /* The leaf at the place as a listpack, ready for a change. */
 static uint8_t *open_leaf(struct leaf_place *place) {
+    leaf_place_before_change(place);
     void *leaf = leaf_place_leaf(place);
     if (LIKELY(form_of(leaf) == LEAF_PLAIN)) return leaf;
     uint8_t *block;
@@ -422,8 +423,7 @@ size_t list_unpacked_bytes(const struct record *record, size_t samples) {
     return sum_leaves(record, samples, plain_bytes);
 }
 
-static void visit_leaf(const void *leaf, void (*visit)(void *arg, const uint8_t *block),
-                       void *arg) {
+void list_visit_leaf(const void *leaf, void (*visit)(void *arg, const uint8_t *block), void *arg) {
     uint8_t *opened = block_in(leaf) == NULL ? plain_copy(leaf) : NULL;
     visit(arg, opened != NULL ? opened : block_in(leaf));
     mem_free(opened);
@@ -433,13 +433,13 @@ void list_walk_blocks(const struct record *record, void (*visit)(void *arg, cons
                       void *arg) {
     struct leaf_tree *tree = list_tree_of(record);
     if (tree == NULL) {
-        if (list_count(record) > 0) visit_leaf(only_leaf(record), visit, arg);
+        if (list_count(record) > 0) list_visit_leaf(only_leaf(record), visit, arg);
         return;
     }
     struct leaf_place place;
     bool has_more = leaf_tree_first(tree, &place);
     for (; has_more; has_more = leaf_place_next(&place))
-        visit_leaf(leaf_place_leaf(&place), visit, arg);
+        list_visit_leaf(leaf_place_leaf(&place), visit, arg);
 }
 
 uint64_t list_visit_block(const struct record *record, uint64_t index,
@@ -452,7 +452,7 @@ uint64_t list_visit_block(const struct record *record, uint64_t index,
         return list_count(record);
     }
     if (!leaf_tree_at(tree, index, &place, &offset)) return index;
-    visit_leaf(leaf_place_leaf(&place), visit, arg);
+    list_visit_leaf(leaf_place_leaf(&place), visit, arg);
     return index - offset + leaf_place_count(&place);
 }
 
@@ -610,6 +610,7 @@ static bool is_worth_shifting(const struct leaf_tree *tree, const void *leaf, si
 static void add_to_leaf(const struct leaf_tree *tree, struct leaf_place *place,
                         struct bytes element, bool at_head, size_t further,
                         const struct data_type_options *options) {
+    leaf_place_before_change(place);
     void *leaf = leaf_place_leaf(place);
     size_t room = element.len + LISTPACK_FRAME_MAX;
     if (at_head && LIKELY(prepend_in_place(leaf, element))) return;
@@ -797,6 +798,7 @@ void list_replace(struct record *record, uint64_t index, struct bytes element,
 /* Drops the first elements of a plain or shifted leaf. The others stay where they are, until they
  * fill less than half of its memory. */
 static void drop_first(struct leaf_place *place, uint64_t count) {
+    leaf_place_before_change(place);
     void *leaf = leaf_place_leaf(place);
     struct shifted_leaf *shifted = memory_of(leaf);
     uint8_t *block = listpack_drop_first_in_place(block_in(leaf), count);
@@ -835,6 +837,7 @@ static void delete_in_tree(struct leaf_tree *tree, uint64_t index, uint64_t coun
         uint64_t part = held - offset < count ? held - offset : count;
         count -= part;
         if (part == held) {
+            leaf_place_before_change(&place);
             free_leaf(leaf_place_leaf(&place));
             has_leaf = leaf_tree_remove(tree, &place);
             continue;

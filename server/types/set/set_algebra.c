@@ -206,7 +206,7 @@ static void store(struct command_context *context, const char *event,
     sources_deinit(&sources);
     free_unused_room(&output);
     struct table_entry entry;
-    bool was_there = context_find_to_remove(context, &target, &entry);
+    bool was_there = context_find_for_write(context, &target, &entry);
     if (output.count > 0) {
         if (was_there) context_overwritten(context, &target, record_type(entry.record), RECORD_SET);
         context_put_take(context, &target, &entry, output.set);

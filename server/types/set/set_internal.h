@@ -14,6 +14,7 @@ enum set_encoding { SET_INTSET = 0, SET_LISTPACK = 1, SET_TABLE = 2, SET_PACKED 
 struct set_table {
     struct table table;
     uint64_t seed; /* Seed of the members' order. */
+    struct cow_reader *readers;
 };
 
 void set_destroy(struct record *record); /* Frees what the record points to. */

@@ -1,6 +1,6 @@
 /* Sets as a data type: encodings, memory, RDB, digest. */
 #include "server/base/mem.h"
-#include "server/command/command_writer.h"
+#include "server/image/image.h"
 #include "server/keyspace/digest.h"
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_reader.h"
@@ -221,7 +221,7 @@ static void digest(const struct record *record, struct digest *digest) {
     set_walk(record, digest_member, digest);
 }
 
-/* -- rebuilding -- */
+/* -- images -- */
 
 static void rebuild_member(void *arg, const struct listpack_value *member) {
     char scratch[NUMBER_TEXT_MAX];
@@ -233,21 +233,28 @@ static void rebuild_record(void *arg, struct record *member) {
     rebuild_member(arg, &(struct listpack_value){.text = record_key(member)});
 }
 
-/* place[0]: place in the table's order. */
-static bool rebuild_step(const struct record *record, struct save_walk *walk,
-                         struct command_writer *writer) {
+static void encode_part(struct image_output *out, const struct cow_part *part, struct bytes arg) {
+    (void)arg;
+    const struct set_table *set = part->source;
+    const struct table_hasher hasher = set_hasher(set);
+    if (out->is_commands)
+        return cow_table_walk(&set->table, part, &hasher, rebuild_record, &out->commands);
+    cow_table_walk(&set->table, part, &hasher, save_record, &out->rdb);
+}
+
+static void describe(const struct record *record, struct image *image, struct image_output *out) {
+    struct set_table *set = set_table_of(record);
+    if (set == NULL && out->is_commands) return set_walk(record, rebuild_member, &out->commands);
+    if (set == NULL) return save(record, &out->rdb);
+    if (!out->is_commands) rdb_write_length(&out->rdb, set_count(record));
+    uint64_t parts = cow_table_parts(&set->table, data_type_save_effort(&set_type, record));
+    image_add_numbered(image, &set->readers, set, parts,
+                       (struct image_encoder){.encode = encode_part});
+}
+
+static struct cow_reader *readers(const struct record *record) {
     const struct set_table *set = set_table_of(record);
-    if (set == NULL) {
-        set_walk(record, rebuild_member, writer);
-        return true;
-    }
-    struct table_hasher hasher = set_hasher(set);
-    do {
-        uint64_t next = table_place_after(&set->table, walk->place[0], 1);
-        table_walk(&set->table, walk->place[0], next, &hasher, rebuild_record, writer);
-        walk->place[0] = next;
-    } while (walk->place[0] != 0 && !command_writer_is_full(writer));
-    return walk->place[0] == 0;
+    return set == NULL ? NULL : set->readers;
 }
 
 const struct data_type set_type = {
@@ -262,7 +269,8 @@ const struct data_type set_type = {
     .rdb_type = rdb_type,
     .save = save,
     .save_step = save_step,
-    .rebuild_step = rebuild_step,
+    .describe = describe,
+    .readers = readers,
     .loads = loads,
     .load = load,
     .prefetch = set_prefetch,

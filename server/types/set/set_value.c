@@ -1,5 +1,6 @@
 /* The structure of a set: intset, listpack, packed set or table. */
 #include "server/base/mem.h"
+#include "server/structs/cow.h"
 #include "server/types/set/set_internal.h"
 #include "server/types/table_picks.h"
 
@@ -59,6 +60,7 @@ void set_destroy(struct record *record) {
         return;
     }
     struct table_hasher hasher = set_hasher(set);
+    cow_before_end(&set->readers);
     table_walk(&set->table, 0, 0, &hasher, free_member, NULL);
     table_deinit(&set->table);
     mem_free(set);
@@ -291,6 +293,7 @@ bool set_contains_element(const struct record *record, const struct listpack_val
 static bool add_in_table(struct set_table *set, struct bytes member) {
     uint64_t order = packed_set_order(&set->seed, member);
     if (table_find(&set->table, member, order) != NULL) return false;
+    cow_before_table_change(set->readers, order);
     insert_member(set, member, order);
     return true;
 }
@@ -389,9 +392,10 @@ bool set_remove(struct record *record, struct bytes member) {
     uint8_t *block = record_pointer(record);
     if (set != NULL) {
         struct table_hasher hasher = set_hasher(set);
-        struct table_entry entry =
-            table_find_entry(&set->table, member, packed_set_order(&set->seed, member));
+        uint64_t order = packed_set_order(&set->seed, member);
+        struct table_entry entry = table_find_entry(&set->table, member, order);
         if (entry.record == NULL) return false;
+        cow_before_table_change(set->readers, order);
         record_free(table_detach(&set->table, &entry, &hasher));
         return true;
     }

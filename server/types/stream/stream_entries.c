@@ -28,6 +28,7 @@ void stream_node_free(void *node) {
 
 /* The listpack of a node, ready for a change. */
 static uint8_t *open_node(struct leaf_place *place) {
+    leaf_place_before_change(place);
     void *node = leaf_place_leaf(place);
     if (LIKELY(!compressed_is_block(node))) return node;
     uint8_t *block = compressed_block_expand(node);
@@ -212,6 +213,29 @@ void stream_append(struct stream *stream, struct stream_id id, const struct byte
 
 /* -- walking -- */
 
+static inline struct stream_entry entry_of(const uint8_t *block, const struct node_head *head,
+                                           const struct entry_head *entry) {
+    return (struct stream_entry){
+        .id = entry->id,
+        .field_count = entry->field_count,
+        .block = block,
+        .name_at = (entry->flags & RDB_STREAM_ENTRY_SAME_FIELDS) != 0 ? head->names_at : 0,
+        .value_at = entry->value_at,
+    };
+}
+
+void stream_node_walk(const void *node, struct stream_id master,
+                      void (*visit)(void *arg, struct stream_entry *entry), void *arg) {
+    const uint8_t *block = stream_node_block(node);
+    struct node_head head = read_head(block);
+    for (size_t at = head.entries_at; at != 0;) {
+        struct entry_head found = read_entry(block, at, master, head.field_count);
+        struct stream_entry entry = entry_of(block, &head, &found);
+        if ((found.flags & RDB_STREAM_ENTRY_DELETED) == 0) visit(arg, &entry);
+        at = found.behind;
+    }
+}
+
 static void enter_node(struct stream_cursor *cursor) {
     cursor->block = stream_node_view(&cursor->place);
     cursor->is_compressed = cursor->block != leaf_place_leaf(&cursor->place);
@@ -263,13 +287,7 @@ bool stream_cursor_next(struct stream_cursor *cursor, struct stream_entry *out) 
                 cursor->at = 0;
                 return false;
             }
-            *out = (struct stream_entry){
-                .id = entry.id,
-                .field_count = entry.field_count,
-                .block = cursor->block,
-                .name_at = (entry.flags & RDB_STREAM_ENTRY_SAME_FIELDS) != 0 ? head.names_at : 0,
-                .value_at = entry.value_at,
-            };
+            *out = entry_of(cursor->block, &head, &entry);
             if (!cursor->is_reversed) {
                 cursor->at = entry.behind;
             } else if (cursor->at != head.entries_at) {
@@ -339,6 +357,7 @@ static ptrdiff_t mark_deleted(uint8_t **block, size_t at) {
 }
 
 static void remove_node(struct stream *stream, struct leaf_place *place) {
+    leaf_place_before_change(place);
     stream_node_free(leaf_place_leaf(place));
     leaf_tree_remove(stream->nodes, place);
 }

@@ -31,6 +31,8 @@ static void free_consumer(struct stream_consumer *consumer) {
 }
 
 static void free_group(struct stream_group *group) {
+    stream_pel_before_end(&group->pel);
+    stream_pel_before_end(&group->released);
     for (uint32_t i = 0; i < group->consumer_count; i++)
         free_consumer(group->consumers[i]);
     struct stream_pel_cursor cursor;
@@ -149,6 +151,7 @@ struct stream_consumer *stream_add_consumer(struct stream_group *group, struct b
 }
 
 uint64_t stream_remove_consumer(struct stream_group *group, struct stream_consumer *consumer) {
+    stream_pel_before_end(&consumer->pel);
     uint64_t pending = stream_pel_count(&consumer->pel);
     struct stream_pel_cursor cursor;
     for (stream_pel_seek(&consumer->pel, STREAM_ID_MIN, &cursor); cursor.has;
@@ -196,6 +199,7 @@ void stream_remove_pending(struct stream_group *group, struct stream_pending *pe
 
 void stream_hand_pending(struct stream_group *group, struct stream_pending *pending,
                          struct stream_consumer *consumer, int64_t delivered_ms) {
+    stream_pel_before_change(&group->pel, pending);
     leave_queue(group, pending);
     if (pending->consumer != consumer) {
         if (pending->consumer != NULL) stream_pel_remove(&pending->consumer->pel, pending->id);

@@ -3,6 +3,7 @@
 
 #include "server/dispatch/context.h"
 #include "server/dispatch/session/blocking.h"
+#include "server/image/image.h"
 #include "server/keyspace/recoder.h"
 #include "server/rdb/rdb_reader.h"
 #include "server/structs/leaf_tree.h"
@@ -77,6 +78,10 @@ struct stream_pel_cursor {
 };
 
 void stream_pel_deinit(struct stream_pel *pel);
+/* For snapshots (structs/cow.h): call the first before a member of an entry changes, and the second
+ * before entries are freed that are still in the list. */
+void stream_pel_before_change(const struct stream_pel *pel, const struct stream_pending *pending);
+void stream_pel_before_end(const struct stream_pel *pel);
 size_t stream_pel_count(const struct stream_pel *pel);
 struct stream_pending *stream_pel_find(const struct stream_pel *pel, struct stream_id id);
 /* The entry is not in the list. */
@@ -169,8 +174,8 @@ void stream_free(struct stream *stream);
 /* See struct data_type. */
 bool stream_compact(struct record *record, struct save_walk *walk, struct mem_mover *mover);
 bool stream_recode(struct record **inout_record, struct save_walk *walk, struct recoder *recoder);
-bool stream_rebuild_step(const struct record *record, struct save_walk *walk,
-                         struct command_writer *writer);
+void stream_describe_commands(const struct stream *stream, struct image *image,
+                              struct command_writer *writer);
 MUST_USE struct stream *stream_clone(const struct stream *stream);
 static inline struct stream *stream_of(const struct record *record) {
     return record_pointer(record);
@@ -184,10 +189,12 @@ MUST_USE struct record *stream_record_create(struct bytes key, struct stream *st
 /* -- entries -- */
 
 /* The listpack of a node, for reading. That of a compressed one ends as compressed_view says. */
-static inline const uint8_t *stream_node_view(const struct leaf_place *place) {
-    const void *node = leaf_place_leaf(place);
+static inline const uint8_t *stream_node_block(const void *node) {
     if (LIKELY(!compressed_is_block(node))) return node;
     return compressed_view(compressed_block_stored(node)).data;
+}
+static inline const uint8_t *stream_node_view(const struct leaf_place *place) {
+    return stream_node_block(leaf_place_leaf(place));
 }
 MUST_USE void *stream_node_copy(const void *node);
 void stream_node_free(void *node);
@@ -220,6 +227,10 @@ struct stream_cursor {
 void stream_cursor_begin(struct stream_cursor *cursor, const struct stream *stream,
                          struct stream_id start, struct stream_id end, bool is_reversed);
 bool stream_cursor_next(struct stream_cursor *cursor, struct stream_entry *out);
+
+/* Visits the entries of one node that are not deleted. */
+void stream_node_walk(const void *node, struct stream_id master,
+                      void (*visit)(void *arg, struct stream_entry *entry), void *arg);
 
 bool stream_has_entry(const struct stream *stream, struct stream_id id);
 /* Id of the first or last entry. False when there is none. */
@@ -310,7 +321,8 @@ uint64_t stream_remove_consumer(struct stream_group *group, struct stream_consum
 /* Adds a pending entry that was delivered once. stream_hand_pending must follow. */
 struct stream_pending *stream_add_pending(struct stream_group *group, struct stream_id id);
 void stream_remove_pending(struct stream_group *group, struct stream_pending *pending);
-/* Gives the entry to a consumer at this time, or releases it (`consumer` NULL, time 0). */
+/* Gives the entry to a consumer at this time, or releases it (`consumer` NULL, time 0). Its count
+ * may be changed only after this call, which lets snapshots keep the old entry. */
 void stream_hand_pending(struct stream_group *group, struct stream_pending *pending,
                          struct stream_consumer *consumer, int64_t delivered_ms);
 /* Fills group->delivered, and keeps it from now on. O(n log n) the first time. */

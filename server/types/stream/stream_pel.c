@@ -24,6 +24,18 @@ void stream_pel_deinit(struct stream_pel *pel) {
     pel->tree = NULL;
 }
 
+void stream_pel_before_change(const struct stream_pel *pel, const struct stream_pending *pending) {
+    if (LIKELY(*leaf_tree_readers(pel->tree) == NULL)) return;
+    struct stream_pel_cursor cursor;
+    stream_pel_seek(pel, stream_pel_key(pel, pending), &cursor);
+    ASSERT(cursor.has);
+    leaf_place_before_change(&cursor.place);
+}
+
+void stream_pel_before_end(const struct stream_pel *pel) {
+    if (pel->tree != NULL) cow_before_end(leaf_tree_readers(pel->tree));
+}
+
 size_t stream_pel_count(const struct stream_pel *pel) {
     return pel->tree == NULL ? 0 : leaf_tree_count(pel->tree);
 }
@@ -99,6 +111,7 @@ void stream_pel_insert(struct stream_pel *pel, struct stream_pending *pending) {
     struct packed_pointer *leaf = leaf_place_leaf(&place);
     uint32_t count = leaf_place_count(&place);
     uint32_t index = lower_bound(pel, leaf, count, key);
+    leaf_place_before_change(&place);
     if (count == LEAF_MAX) {
         if (index == count) { // Entries that are delivered in order fill one leaf after the other.
             insert_leaf(pel, &place, pointer_leaf_create(pending), 1);
@@ -129,6 +142,7 @@ void stream_pel_remove(struct stream_pel *pel, struct stream_id id) {
     uint32_t index = lower_bound(pel, leaf, count, id);
     if (index == count || stream_id_compare(stream_pel_key(pel, pending_at(leaf, index)), id) != 0)
         return;
+    leaf_place_before_change(&place);
     if (count == 1) {
         mem_free(leaf);
         leaf_tree_remove(pel->tree, &place);

@@ -1,66 +1,22 @@
-/* A stream as commands that build it again, in steps.
+/* A stream as commands that build it again.
  *
  * XCLAIM creates a pending entry only for an entry that exists. Pending entries can outlive theirs,
- * so the groups are built first, on placeholder entries, which the real ones then replace. No
+ * so each group is built on placeholder entries, and the real entries come last. No
  * command sets when a consumer was last seen: that becomes the time of the rebuild.
  */
 #include "server/command/command_writer.h"
+#include "server/structs/pointer_leaf.h"
 #include "server/types/element.h"
 #include "server/types/stream/stream_internal.h"
-
-enum { SEEKS_A_STEP = 1024 };
-
-struct rebuild {
-    const struct stream *stream;
-    struct save_walk *walk; /* place: the id at which the stage continues. */
-    struct command_writer *writer;
-    uint32_t seeks; /* Work that writes nothing. */
-};
-
-static bool is_spent(const struct rebuild *rebuild) {
-    return command_writer_is_full(rebuild->writer) || rebuild->seeks >= SEEKS_A_STEP;
-}
-
-static struct stream_id cursor_of(const struct rebuild *rebuild) {
-    return (struct stream_id){rebuild->walk->place[0], rebuild->walk->place[1]};
-}
-
-static void set_cursor(struct rebuild *rebuild, struct stream_id id) {
-    rebuild->walk->place[0] = id.ms;
-    rebuild->walk->place[1] = id.seq;
-}
-
-/* False: `id` is the highest possible one. */
-static bool move_past(struct rebuild *rebuild, struct stream_id id) {
-    bool has_next = stream_id_next(&id);
-    set_cursor(rebuild, id);
-    return has_next;
-}
 
 static void add_id(struct command_writer *writer, struct stream_id id) {
     char text[STREAM_ID_TEXT_MAX];
     command_writer_add(writer, bytes_of(text, stream_id_text(id, text)));
 }
 
-/* The lowest id from the cursor on that is pending in any group. False: there is none. */
-static bool next_pending(struct rebuild *rebuild, struct stream_id *out) {
-    const struct stream *stream = rebuild->stream;
-    bool is_found = false;
-    *out = STREAM_ID_MAX;
-    for (uint32_t i = 0; i < stream->group_count; i++) {
-        struct stream_pel_cursor cursor;
-        stream_pel_seek(&stream->groups[i]->pel, cursor_of(rebuild), &cursor);
-        if (!cursor.has || stream_id_compare(stream_pel_at(&cursor)->id, *out) > 0) continue;
-        *out = stream_pel_at(&cursor)->id;
-        is_found = true;
-    }
-    rebuild->seeks += stream->group_count;
-    return is_found;
-}
-
 /* -- entries -- */
 
-static void add_entry(struct command_writer *writer, struct stream_entry *entry) {
+static void add_entry(void *writer, struct stream_entry *entry) {
     command_writer_begin(writer, "XADD");
     add_id(writer, entry->id);
     for (uint64_t i = 0; i < entry->field_count; i++) {
@@ -73,44 +29,33 @@ static void add_entry(struct command_writer *writer, struct stream_entry *entry)
     }
 }
 
-/* True at the end, as for the other stages. */
-static bool add_entries(struct rebuild *rebuild) {
-    struct stream_cursor cursor;
-    struct stream_entry entry;
-    stream_cursor_begin(&cursor, rebuild->stream, cursor_of(rebuild), STREAM_ID_MAX, false);
-    while (stream_cursor_next(&cursor, &entry)) {
-        add_entry(rebuild->writer, &entry);
-        if (!move_past(rebuild, entry.id)) break;
-        if (is_spent(rebuild)) return false;
-    }
-    return true;
+static void add_entries(struct image_output *out, const struct cow_part *part, struct bytes arg) {
+    (void)arg;
+    stream_node_walk(part->source, (struct stream_id){part->key.high, part->key.low}, add_entry,
+                     &out->commands);
 }
 
-static bool add_placeholders(struct rebuild *rebuild) {
-    struct command_writer *writer = rebuild->writer;
-    struct stream_id id;
-    while (next_pending(rebuild, &id)) {
+static void add_placeholders(struct image_output *out, const struct cow_part *part,
+                             struct bytes arg) {
+    (void)arg;
+    struct command_writer *writer = &out->commands;
+    for (size_t i = 0; i < part->end; i++) {
+        const struct stream_pending *pending = pointer_leaf_get(part->source, i);
         command_writer_begin(writer, "XADD");
-        add_id(writer, id);
+        add_id(writer, pending->id);
         command_writer_add_text(writer, "");
         command_writer_add_text(writer, "");
-        if (!move_past(rebuild, id)) break;
-        if (is_spent(rebuild)) return false;
     }
-    return true;
 }
 
-/* Leaves an empty stream that accepts any id. XADD also creates it, if no group has. */
-static bool remove_placeholders(struct rebuild *rebuild) {
+/* Leaves an empty stream that accepts any id. */
+static void make_empty(struct command_writer *writer, bool exists) {
     static const char *const empty[] = {"MAXLEN", "0", "0-1", "", ""};
-    struct command_writer *writer = rebuild->writer;
-    bool exists = rebuild->stream->group_count > 0;
     command_writer_begin(writer, exists ? "XTRIM" : "XADD");
     for (size_t i = 0; i < (exists ? 2 : ARRAY_COUNT(empty)); i++)
         command_writer_add_text(writer, empty[i]);
     command_writer_begin(writer, "XSETID");
     add_id(writer, STREAM_ID_MIN);
-    return true;
 }
 
 /* -- groups -- */
@@ -124,10 +69,10 @@ static void add_group(struct command_writer *writer, const struct stream_group *
     command_writer_add_number(writer, group->entries_read);
 }
 
-static void add_claim(struct command_writer *writer, const struct stream_group *group,
+static void add_claim(struct command_writer *writer, struct bytes group,
                       const struct stream_pending *pending) {
     command_writer_begin(writer, "XCLAIM");
-    command_writer_add(writer, group->name);
+    command_writer_add(writer, group);
     command_writer_add(writer, pending->consumer->name);
     command_writer_add_number(writer, 0);
     add_id(writer, pending->id);
@@ -139,70 +84,45 @@ static void add_claim(struct command_writer *writer, const struct stream_group *
     command_writer_add_text(writer, "FORCE");
 }
 
-/* Item 0 is the group itself, its consumers are the items from 1 on, and its pending entries
- * follow. */
-static bool add_members(struct rebuild *rebuild, const struct stream_group *group) {
-    struct command_writer *writer = rebuild->writer;
-    struct save_walk *walk = rebuild->walk;
-    for (; walk->item <= group->consumer_count; walk->item++) {
-        if (is_spent(rebuild)) return false;
-        if (walk->item == 0) {
-            add_group(writer, group);
-            continue;
-        }
+/* `arg` is the group's name, here and for the released entries. */
+static void add_claims(struct image_output *out, const struct cow_part *part, struct bytes arg) {
+    struct command_writer *writer = &out->commands;
+    for (size_t i = 0; i < part->end; i++) {
+        const struct stream_pending *pending = pointer_leaf_get(part->source, i);
+        if (pending->consumer != NULL) add_claim(writer, arg, pending);
+    }
+}
+
+static void add_released(struct image_output *out, const struct cow_part *part, struct bytes arg) {
+    struct command_writer *writer = &out->commands;
+    for (size_t i = 0; i < part->end; i++) {
+        const struct stream_pending *pending = pointer_leaf_get(part->source, i);
+        command_writer_begin(writer, "XNACK");
+        command_writer_add(writer, arg);
+        command_writer_add_text(writer, "FAIL");
+        command_writer_add_text(writer, "IDS");
+        command_writer_add_number(writer, 1);
+        add_id(writer, pending->id);
+        command_writer_add_text(writer, "RETRYCOUNT");
+        command_writer_add_number(writer, (int64_t)pending->count);
+        command_writer_add_text(writer, "FORCE");
+    }
+}
+
+static void describe_group(const struct stream_group *group, struct image *image,
+                           struct command_writer *writer) {
+    image_add_tree(image, group->pel.tree, (struct image_encoder){.encode = add_placeholders});
+    add_group(writer, group);
+    for (uint32_t i = 0; i < group->consumer_count; i++) {
         command_writer_begin_subcommand(writer, "XGROUP", "CREATECONSUMER");
         command_writer_add(writer, group->name);
-        command_writer_add(writer, group->consumers[walk->item - 1]->name);
+        command_writer_add(writer, group->consumers[i]->name);
     }
-    struct stream_pel_cursor cursor;
-    for (stream_pel_seek(&group->pel, cursor_of(rebuild), &cursor); cursor.has;
-         stream_pel_next(&cursor)) {
-        set_cursor(rebuild, stream_pel_at(&cursor)->id);
-        if (is_spent(rebuild)) return false;
-        if (stream_pel_at(&cursor)->consumer != NULL) {
-            add_claim(writer, group, stream_pel_at(&cursor));
-        } else {
-            rebuild->seeks++;
-        }
-    }
-    return true;
-}
-
-static bool add_groups(struct rebuild *rebuild) {
-    struct save_walk *walk = rebuild->walk;
-    for (; walk->group < rebuild->stream->group_count; walk->group++) {
-        if (!add_members(rebuild, rebuild->stream->groups[walk->group])) return false;
-        walk->item = 0;
-        set_cursor(rebuild, STREAM_ID_MIN);
-    }
-    return true;
-}
-
-/* In the order of their release. The cursor is a key of that list. */
-static bool add_released(struct rebuild *rebuild) {
-    struct command_writer *writer = rebuild->writer;
-    struct save_walk *walk = rebuild->walk;
-    for (; walk->group < rebuild->stream->group_count; walk->group++) {
-        const struct stream_group *group = rebuild->stream->groups[walk->group];
-        struct stream_pel_cursor cursor;
-        for (stream_pel_seek(&group->released, cursor_of(rebuild), &cursor); cursor.has;
-             stream_pel_next(&cursor)) {
-            const struct stream_pending *pending = stream_pel_at(&cursor);
-            set_cursor(rebuild, stream_pel_key(&group->released, pending));
-            if (is_spent(rebuild)) return false;
-            command_writer_begin(writer, "XNACK");
-            command_writer_add(writer, group->name);
-            command_writer_add_text(writer, "FAIL");
-            command_writer_add_text(writer, "IDS");
-            command_writer_add_number(writer, 1);
-            add_id(writer, pending->id);
-            command_writer_add_text(writer, "RETRYCOUNT");
-            command_writer_add_number(writer, (int64_t)pending->count);
-            command_writer_add_text(writer, "FORCE");
-        }
-        set_cursor(rebuild, STREAM_ID_MIN);
-    }
-    return true;
+    image_add_tree(image, group->pel.tree,
+                   (struct image_encoder){.encode = add_claims, .arg = group->name});
+    image_add_tree(image, group->released.tree,
+                   (struct image_encoder){.encode = add_released, .arg = group->name});
+    if (group->pel.tree != NULL) make_empty(writer, true);
 }
 
 /* -- producers -- */
@@ -213,30 +133,22 @@ static void add_setting(struct command_writer *writer, const char *name, uint64_
     command_writer_add_number(writer, (int64_t)value);
 }
 
-/* `group` is the index of a producer, `item` that of its next message. */
-static bool add_producers(struct rebuild *rebuild) {
-    const struct stream_producers *producers = rebuild->stream->producers;
-    struct command_writer *writer = rebuild->writer;
-    struct save_walk *walk = rebuild->walk;
-    if (producers == NULL) return true;
-    if (walk->group == 0 && walk->item == 0) {
-        add_setting(writer, "IDMP-DURATION", rebuild->stream->limits.duration_s);
-        add_setting(writer, "IDMP-MAXSIZE", rebuild->stream->limits.max_size);
-    }
-    for (; walk->group < producers->count; walk->group++, walk->item = 0) {
-        const struct stream_producer *producer = producers->items[walk->group];
-        while (walk->item < producer->count) {
-            const struct stream_message *message = producer->by_age[walk->item++];
+static void add_producers(const struct stream *stream, struct command_writer *writer) {
+    const struct stream_producers *producers = stream->producers;
+    if (producers == NULL) return;
+    add_setting(writer, "IDMP-DURATION", stream->limits.duration_s);
+    add_setting(writer, "IDMP-MAXSIZE", stream->limits.max_size);
+    for (uint32_t i = 0; i < producers->count; i++) {
+        const struct stream_producer *producer = producers->items[i];
+        for (uint32_t age = 0; age < producer->count; age++) {
             command_writer_begin(writer, "XIDMPRECORD");
             command_writer_add(writer, producer->name);
-            command_writer_add(writer, message->name);
-            add_id(writer, message->id);
-            if (is_spent(rebuild)) return false;
+            command_writer_add(writer, producer->by_age[age]->name);
+            add_id(writer, producer->by_age[age]->id);
         }
     }
     add_setting(writer, "IIDS-ADDED", producers->added);
     add_setting(writer, "IIDS-DUPLICATES", producers->duplicates);
-    return true;
 }
 
 /* -- the end -- */
@@ -250,16 +162,12 @@ static void set_counters(const struct stream *stream, struct command_writer *wri
     add_id(writer, stream->max_deleted);
 }
 
-bool stream_rebuild_step(const struct record *record, struct save_walk *walk,
-                         struct command_writer *writer) {
-    static bool (*const stages[])(struct rebuild *) = {
-        add_placeholders, add_groups, add_released, remove_placeholders, add_entries, add_producers,
-    };
-    struct rebuild rebuild = {.stream = stream_of(record), .walk = walk, .writer = writer};
-    while (walk->stage < ARRAY_COUNT(stages)) {
-        if (!stages[walk->stage](&rebuild)) return false;
-        *walk = (struct save_walk){.stage = walk->stage + 1};
-    }
-    set_counters(rebuild.stream, writer);
-    return true;
+void stream_describe_commands(const struct stream *stream, struct image *image,
+                              struct command_writer *writer) {
+    if (stream->group_count == 0) make_empty(writer, false);
+    for (uint32_t i = 0; i < stream->group_count; i++)
+        describe_group(stream->groups[i], image, writer);
+    image_add_tree(image, stream->nodes, (struct image_encoder){.encode = add_entries});
+    add_producers(stream, writer);
+    set_counters(stream, writer);
 }

@@ -104,6 +104,7 @@ static bool release_id(struct command_context *context, const struct release *re
         pending = stream_add_pending(release->group, id);
         pending->count = 0;
     }
+    stream_hand_pending(release->group, pending, NULL, 0);
     if (release->retry_count >= 0) {
         pending->count = (uint64_t)release->retry_count;
     } else if (release->mode == RELEASE_FATAL) {
@@ -111,7 +112,6 @@ static bool release_id(struct command_context *context, const struct release *re
     } else if (release->mode == RELEASE_SILENT && pending->count > 0) {
         pending->count--;
     }
-    stream_hand_pending(release->group, pending, NULL, 0);
     propagate_release(context, release, pending);
     return true;
 }

@@ -6,6 +6,7 @@
 #include "server/rdb/rdb_reader.h"
 #include "server/rdb/rdb_stream_node.h"
 #include "server/rdb/rdb_writer.h"
+#include "server/structs/pointer_leaf.h"
 #include "server/types/stream/stream_internal.h"
 
 struct record *stream_record_create(struct bytes key, struct stream *stream) {
@@ -120,6 +121,20 @@ static void save_id_as_lengths(struct rdb_writer *writer, struct stream_id id) {
     rdb_write_length(writer, id.seq);
 }
 
+static void save_node(struct rdb_writer *writer, struct leaf_key key, const uint8_t *block) {
+    rdb_write_length(writer, 16);
+    rdb_write_stream_id(writer, key.high, key.low);
+    rdb_write_string(writer, bytes_of(block, listpack_bytes(block)));
+}
+
+static void save_pending(struct rdb_writer *writer, const struct stream_pending *pending,
+                         bool has_details) {
+    rdb_write_stream_id(writer, pending->id.ms, pending->id.seq);
+    if (!has_details) return;
+    rdb_write_ms(writer, pending->delivered_ms);
+    rdb_write_length(writer, pending->count);
+}
+
 /* True when this step has written enough. */
 struct save_budget {
     struct rdb_writer *writer;
@@ -140,11 +155,7 @@ static bool save_nodes(const struct stream *stream, struct save_walk *walk,
     uint64_t offset = 0;
     bool has_more = leaf_tree_at(stream->nodes, walk->place[0], &place, &offset);
     while (has_more) {
-        struct leaf_key key = leaf_place_key(&place);
-        const uint8_t *block = stream_node_view(&place);
-        rdb_write_length(writer, 16);
-        rdb_write_stream_id(writer, key.high, key.low);
-        rdb_write_string(writer, bytes_of(block, listpack_bytes(block)));
+        save_node(writer, leaf_place_key(&place), stream_node_view(&place));
         walk->place[0] += leaf_place_count(&place);
         has_more = leaf_place_next(&place);
         if (has_more && is_spent(budget)) return false;
@@ -168,10 +179,7 @@ static bool save_pel(const struct stream_pel *pel, struct save_walk *walk,
             walk->place[1] = key.seq;
             return false;
         }
-        rdb_write_stream_id(writer, pending->id.ms, pending->id.seq);
-        if (!has_details) continue;
-        rdb_write_ms(writer, pending->delivered_ms);
-        rdb_write_length(writer, pending->count);
+        save_pending(writer, pending, has_details);
     }
     walk->place[0] = walk->place[1] = 0;
     return true;
@@ -321,6 +329,76 @@ static void save(const struct record *record, struct rdb_writer *writer) {
     struct save_walk walk = {0};
     while (!save_step(record, &walk, writer, SIZE_MAX))
         continue;
+}
+
+/* -- images: the same bytes as `save` -- */
+
+static void encode_node(struct image_output *out, const struct cow_part *part, struct bytes arg) {
+    (void)arg;
+    save_node(&out->rdb, part->key, stream_node_block(part->source));
+}
+
+enum pel_form { PEL_DETAILS, PEL_IDS, PEL_LENT };
+
+/* `arg`: a byte with the form. */
+static void encode_pending(struct image_output *out, const struct cow_part *part,
+                           struct bytes arg) {
+    for (size_t i = 0; i < part->end; i++) {
+        const struct stream_pending *pending = pointer_leaf_get(part->source, i);
+        if (arg.data[0] != PEL_LENT || stream_owner_name(pending).len == 0)
+            save_pending(&out->rdb, pending, arg.data[0] == PEL_DETAILS);
+    }
+}
+
+static void describe_pel(const struct stream_pel *pel, uint8_t form, struct image *image,
+                         struct rdb_writer *writer) {
+    if (form != PEL_LENT) rdb_write_length(writer, stream_pel_count(pel));
+    image_add_tree(image, pel->tree,
+                   (struct image_encoder){.encode = encode_pending, .arg = bytes_of(&form, 1)});
+}
+
+static void describe_group(const struct stream_group *group, struct image *image,
+                           struct rdb_writer *writer) {
+    bool is_lent = lends_released(group, writer);
+    const struct stream_consumer *nameless =
+        is_lent ? stream_find_consumer(group, BYTES_LITERAL("")) : NULL;
+    save_group_head(group, writer);
+    describe_pel(&group->pel, PEL_DETAILS, image, writer);
+    rdb_write_length(writer, group->consumer_count + (is_lent && nameless == NULL));
+    for (uint32_t i = 0; i < group->consumer_count; i++) {
+        if (group->consumers[i] == nameless) continue;
+        save_consumer_head(group->consumers[i], writer);
+        describe_pel(&group->consumers[i]->pel, PEL_IDS, image, writer);
+    }
+    if (is_lent) {
+        const struct stream_consumer stand_in = {.name = BYTES_LITERAL(""), .active_ms = -1};
+        if (nameless == NULL) nameless = &stand_in;
+        save_consumer_head(nameless, writer);
+        rdb_write_length(writer,
+                         stream_pel_count(&group->released) + stream_pel_count(&nameless->pel));
+        describe_pel(&group->pel, PEL_LENT, image, writer);
+    } else if (writer->options.dialect >= RDB_DIALECT_REDIS_14) {
+        describe_pel(&group->released, PEL_IDS, image, writer);
+    }
+}
+
+/* O(groups + consumers + ids of producers) */
+static void describe(const struct record *record, struct image *image, struct image_output *out) {
+    const struct stream *stream = stream_of(record);
+    if (out->is_commands) return stream_describe_commands(stream, image, &out->commands);
+    struct rdb_writer *writer = &out->rdb;
+    rdb_write_length(writer, leaf_tree_leaf_count(stream->nodes));
+    image_add_tree(image, stream->nodes, (struct image_encoder){.encode = encode_node});
+    save_frame(stream, writer);
+    for (uint32_t i = 0; i < stream->group_count; i++)
+        describe_group(stream->groups[i], image, writer);
+    if (writer->options.dialect >= RDB_DIALECT_REDIS_13)
+        (void)save_producers(stream, &(struct save_walk){0},
+                             &(struct save_budget){writer, 0, SIZE_MAX});
+}
+
+static struct cow_reader *readers(const struct record *record) {
+    return *leaf_tree_readers(stream_of(record)->nodes);
 }
 
 /* -- loading -- */
@@ -598,7 +676,8 @@ const struct data_type stream_type = {
     .rdb_features = rdb_features,
     .save = save,
     .save_step = save_step,
-    .rebuild_step = stream_rebuild_step,
+    .describe = describe,
+    .readers = readers,
     .loads = loads,
     .load = load,
     .compact = stream_compact,

@@ -3,9 +3,9 @@ string_lib = static_library(
   'string', 'string_commands.c', 'string_increx.c', 'string_lcs.c', 'string_numbers.c', 'string_record.c',
   'string_rows.c', 'string_type.c', 'string_value.c',
   implicit_include_directories: false,
-  dependencies: [base_dep, blob_dep, resp_dep, keyspace_dep, dispatch_dep, rdb_dep])
+  dependencies: [base_dep, blob_dep, resp_dep, image_dep, keyspace_dep, dispatch_dep, rdb_dep])
 string_dep = declare_dependency(
-  link_with: string_lib, dependencies: [blob_dep, keyspace_dep, dispatch_dep, rdb_dep])
+  link_with: string_lib, dependencies: [blob_dep, image_dep, keyspace_dep, dispatch_dep, rdb_dep])
 
 if criterion_dep.found()
   unit = executable(

@@ -17,8 +17,10 @@
 #include "server/dispatch/context.h"
 #include "server/keyspace/recoder.h"
 #include "server/structs/blob.h"
+#include "server/structs/cow.h"
 
 #define STRING_EMBEDDED_MAX 1024u
+#define STRING_PART_BYTES 4096u /* The unit in which a snapshot keeps the old bytes of a blob. */
 
 enum string_encoding {
     STRING_INT = 0,
@@ -37,6 +39,11 @@ extern const struct command string_commands[];
 
 static inline bool string_is_compressed(const struct record *record) {
     return record_encoding(record) >= STRING_COMPRESSED;
+}
+
+static inline struct cow_reader *string_readers(const struct record *record) {
+    if (record_encoding(record) != STRING_BLOB) return NULL;
+    return ((const struct blob *)record_pointer(record))->readers;
 }
 
 /* The value as bytes: a view into the record or its blob, or into `scratch` (NUMBER_TEXT_MAX bytes)
@@ -89,11 +96,18 @@ MUST_USE struct record *string_record_set_piece(struct record *record, struct pi
 void string_reply(struct reply_writer *reply, const struct record *record);
 
 /* Makes the value at `entry` (from context_find_typed_for_write; its record is NULL for a missing
- * key) a text of at least `len` bytes. The caller may change it until the next look-up. New bytes
- * are zero, and the length never shrinks. NULL after an error reply: there is no memory. The caller
- * calls context_changed. */
+ * key) a text of at least `len` bytes. The caller may change those from `from` to `len` until the
+ * next look-up. New bytes are zero, and the length never shrinks. NULL after an error reply: there
+ * is no memory. The caller calls context_changed. */
 uint8_t *string_make_writable(struct command_context *context, const struct key *key,
-                              struct table_entry *entry, size_t len);
+                              struct table_entry *entry, size_t from, size_t len);
+
+/* After that, allows a change of the bytes `from` .. `end` - 1, too. */
+static inline void string_before_write(struct cow_reader *readers, size_t from, size_t end) {
+    if (LIKELY(readers == NULL) || from >= end) return;
+    for (size_t part = from / STRING_PART_BYTES; part <= (end - 1) / STRING_PART_BYTES; part++)
+        cow_keep_number(readers, part);
+}
 
 /* False after an error reply: `len + extra` is longer than a string may be. */
 bool string_check_len(struct command_context *context, size_t len, size_t extra);

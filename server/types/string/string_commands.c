@@ -297,7 +297,7 @@ static NOINLINE void set_with_options(struct command_context *context) {
     if (failed) return;
 
     struct table_entry entry;
-    bool exists = context_find_to_remove(context, &key, &entry);
+    bool exists = context_find_for_write(context, &key, &entry);
     if (!meets_condition(context, &set, exists ? entry.record : NULL, &failed)) {
         if (!failed && (set.options & OPTION_GET) == 0) reply_null(context->reply);
         return;
@@ -342,7 +342,7 @@ FLATTEN void string_set(struct command_context *context) {
     }
     struct key key = context_key(context, 0);
     struct table_entry entry;
-    (void)context_find_to_remove(context, &key, &entry);
+    (void)context_find_for_write(context, &key, &entry);
     string_store(context, &key, &entry, context->argv[2], 0);
     context_changed(context, &key, EVENT_STRING, "set");
     reply_ok(context->reply);
@@ -354,7 +354,7 @@ static void set_with_time(struct command_context *context, unsigned option) {
     if (!read_deadline(context, 2, option, &deadline_ms)) return;
     struct key key = context_key(context, 0);
     struct table_entry entry;
-    (void)context_find_to_remove(context, &key, &entry);
+    (void)context_find_for_write(context, &key, &entry);
     string_store(context, &key, &entry, context->argv[3], deadline_ms);
     context_changed(context, &key, EVENT_STRING, "set");
     context_event(context, &key, EVENT_GENERIC, "expire");
@@ -373,7 +373,7 @@ void string_psetex(struct command_context *context) {
 void string_setnx(struct command_context *context) {
     struct key key = context_key(context, 0);
     struct table_entry entry;
-    bool exists = context_find_to_remove(context, &key, &entry);
+    bool exists = context_find_for_write(context, &key, &entry);
     if (!exists) {
         string_store(context, &key, &entry, context->argv[2], 0);
         context_changed(context, &key, EVENT_STRING, "set");
@@ -387,7 +387,7 @@ void string_getset(struct command_context *context) {
     (void)reply_value(context, &key, &failed);
     if (failed) return;
     struct table_entry entry;
-    (void)context_find_to_remove(context, &key, &entry);
+    (void)context_find_for_write(context, &key, &entry);
     string_store(context, &key, &entry, context->argv[2], 0);
     context_changed(context, &key, EVENT_STRING, "set");
     propagate_set(context, context->argv[1], context->argv[2], NULL, 0);
@@ -398,7 +398,7 @@ void string_getdel(struct command_context *context) {
     bool failed;
     if (reply_value(context, &key, &failed) == NULL) return;
     struct table_entry entry;
-    if (!context_find_to_remove(context, &key, &entry)) return;
+    if (!context_find_for_write(context, &key, &entry)) return;
     context_delete(context, &key, &entry);
     context_changed(context, &key, EVENT_GENERIC, "del");
     propagate_key(context, "DEL", key.name, 0);
@@ -411,7 +411,7 @@ void string_delifeq(struct command_context *context) {
     const struct record *record = context_find_typed(context, &key, RECORD_STRING, &failed);
     if (failed) return;
     bool is_equal = record != NULL && has_value(record, context->argv[2]);
-    if (is_equal && context_find_to_remove(context, &key, &entry)) {
+    if (is_equal && context_find_for_write(context, &key, &entry)) {
         context_delete(context, &key, &entry);
         context_changed(context, &key, EVENT_GENERIC, "del");
         propagate_key(context, "DEL", key.name, 0);
@@ -444,7 +444,7 @@ void string_delex(struct command_context *context) {
     struct key key = context_key(context, 0);
     struct table_entry entry;
     bool failed = false;
-    bool is_deleted = context_find_to_remove(context, &key, &entry) &&
+    bool is_deleted = context_find_for_write(context, &key, &entry) &&
                       (context->argc == 2 || may_delete(context, entry.record, &failed));
     if (is_deleted) {
         keyspace_delete(context->keyspace, &key, &entry, context->types->lazy_user_del);
@@ -500,7 +500,7 @@ static void store_pairs(struct command_context *context) {
     for (uint32_t i = 0; i < context->key_count; i++) {
         struct key key = context_key(context, i);
         struct table_entry entry;
-        (void)context_find_to_remove(context, &key, &entry);
+        (void)context_find_for_write(context, &key, &entry);
         string_store(context, &key, &entry, context->argv[2 * i + 2], 0);
         context_changed(context, &key, EVENT_STRING, "set");
     }
@@ -518,7 +518,7 @@ void string_msetnx(struct command_context *context) {
         struct key key = context_key(context, i);
         struct table_entry entry;
         // Looks the key up as for a write, so that an expired key is deleted.
-        if (!context_find_to_remove(context, &key, &entry)) continue;
+        if (!context_find_for_write(context, &key, &entry)) continue;
         reply_integer(context->reply, 0);
         return;
     }
@@ -533,7 +533,7 @@ static void store_pair_with(struct command_context *context, uint32_t index,
     struct bytes value = context->argv[2 * index + 3];
     bool keeps = (set->options & OPTION_KEEPTTL) != 0;
     struct table_entry entry;
-    bool exists = context_find_to_remove(context, &key, &entry);
+    bool exists = context_find_for_write(context, &key, &entry);
     if (keeps && exists) deadline_ms = record_deadline_ms(entry.record);
     string_store(context, &key, &entry, value, deadline_ms);
     context_changed(context, &key, EVENT_STRING, "set");
@@ -552,7 +552,7 @@ static bool all_meet_condition(struct command_context *context, unsigned options
         struct key key = context_key(context, i);
         struct table_entry entry;
         // Looks the key up as for a write, so that an expired key is deleted.
-        bool exists = context_find_to_remove(context, &key, &entry);
+        bool exists = context_find_for_write(context, &key, &entry);
         if (exists == ((options & OPTION_NX) != 0)) return false;
     }
     return true;
@@ -590,7 +590,7 @@ void string_append(struct command_context *context) {
     } else {
         len = string_len(entry.record);
         if (!string_check_len(context, len, tail.len)) return;
-        uint8_t *bytes = string_make_writable(context, &key, &entry, len + tail.len);
+        uint8_t *bytes = string_make_writable(context, &key, &entry, len, len + tail.len);
         if (bytes == NULL) return;
         if (tail.len > 0) memcpy(bytes + len, tail.data, tail.len);
     }
@@ -616,7 +616,7 @@ void string_setrange(struct command_context *context) {
     }
     if (!string_check_len(context, (size_t)offset, part.len)) return;
     size_t end = (size_t)offset + part.len;
-    uint8_t *bytes = string_make_writable(context, &key, &entry, end);
+    uint8_t *bytes = string_make_writable(context, &key, &entry, (size_t)offset, end);
     if (bytes == NULL) return;
     memcpy(bytes + offset, part.data, part.len);
     context_changed(context, &key, EVENT_STRING, "setrange");

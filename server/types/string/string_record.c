@@ -124,7 +124,10 @@ uint8_t *string_bytes(struct record *record) {
 
 static NOINLINE void release_value(struct record *record) {
     if (string_is_compressed(record)) compressed_release(string_piece(record).bytes);
-    if (string_has_blob(record)) blob_release(record_pointer(record));
+    if (!string_has_blob(record)) return;
+    struct blob *blob = record_pointer(record);
+    cow_before_end(&blob->readers);
+    blob_release(blob);
 }
 
 void string_destroy(struct record *record) {
@@ -184,6 +187,7 @@ static bool overwrite_blob(const struct record *record, struct bytes value) {
     if (record_encoding(record) != STRING_BLOB) return false;
     struct blob *blob = record_pointer(record);
     if (blob_is_shared(blob) || value.len > blob->cap || value.len < blob->cap / 2) return false;
+    cow_before_end(&blob->readers);
     memcpy(blob->data, value.data, value.len);
     blob->len = value.len;
     return true;

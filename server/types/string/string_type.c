@@ -1,6 +1,6 @@
 /* Strings as a data type: encodings, memory, RDB, digest. */
 #include "server/base/number.h"
-#include "server/command/command_writer.h"
+#include "server/image/image.h"
 #include "server/keyspace/digest.h"
 #include "server/rdb/rdb_reader.h"
 #include "server/rdb/rdb_writer.h"
@@ -65,20 +65,6 @@ static void save(const struct record *record, struct rdb_writer *writer) {
     }
 }
 
-static struct record *share(const struct record *record) {
-    struct record *twin = NULL;
-    if (string_has_blob(record)) {
-        twin = string_record_create_blob(record_key(record), blob_retain(record_pointer(record)),
-                                         record_has_deadline(record), record_deadline_ms(record));
-        record_set_encoding(twin, record_encoding(record));
-        if (string_is_compressed(twin)) compressed_retain(string_piece(twin).bytes);
-    } else if (string_is_compressed(record)) { // A huge value may compress to a few bytes.
-        twin = record_with_deadline(copy_compressed(record, record_key(record)),
-                                    record_has_deadline(record), record_deadline_ms(record));
-    }
-    return twin;
-}
-
 static bool compact(struct record *record, struct save_walk *walk, struct mem_mover *mover) {
     (void)walk;
     string_compact(record, mover);
@@ -113,21 +99,43 @@ static void digest(const struct record *record, struct digest *digest) {
     digest_mix(digest, string_view(record, scratch));
 }
 
-/* -- rebuilding -- */
+/* -- images -- */
 
-/* The last piece comes first, so that the string gets its final size at once and is never copied.
- * place[0]: how many bytes are written. */
-static bool rebuild_step(const struct record *record, struct save_walk *walk,
-                         struct command_writer *writer) {
+static void rebuild_range(struct command_writer *writer, size_t offset, struct bytes bytes) {
+    command_writer_begin(writer, "SETRANGE");
+    command_writer_add_number(writer, (int64_t)offset);
+    command_writer_add(writer, bytes);
+}
+
+/* `arg`: the length that the string had. */
+static void encode_part(struct image_output *out, const struct cow_part *part, struct bytes arg) {
+    const struct blob *blob = part->source;
+    size_t offset = part->first * STRING_PART_BYTES;
+    size_t end = part->end * STRING_PART_BYTES;
+    if (part->end == part->total) memcpy(&end, arg.data, sizeof(end));
+    struct bytes bytes = bytes_of(blob->data + offset, end - offset);
+    if (out->is_commands) return rebuild_range(&out->commands, offset, bytes);
+    rdb_write_raw(&out->rdb, bytes);
+}
+
+static void describe(const struct record *record, struct image *image, struct image_output *out) {
     char scratch[NUMBER_TEXT_MAX];
     struct bytes value = string_view(record, scratch);
-    size_t end = value.len - walk->place[0];
-    size_t len = end < COMMAND_WRITER_STEP_BYTES ? end : COMMAND_WRITER_STEP_BYTES;
-    command_writer_begin(writer, "SETRANGE");
-    command_writer_add_number(writer, (int64_t)(end - len));
-    command_writer_add(writer, bytes_of(value.data + end - len, len));
-    walk->place[0] += len;
-    return len == end;
+    if (record_encoding(record) != STRING_BLOB || value.len == 0) {
+        if (!out->is_commands) return save(record, &out->rdb);
+        command_writer_begin(&out->commands, "SET");
+        return command_writer_add(&out->commands, value);
+    }
+    if (out->is_commands) {
+        // The last byte comes first, so that the string gets its size at once and is never copied.
+        rebuild_range(&out->commands, value.len - 1, bytes_from(value, value.len - 1));
+    } else {
+        image_set_string_len(image, value.len);
+    }
+    struct blob *blob = record_pointer(record);
+    image_add_numbered(image, &blob->readers, blob, (value.len - 1) / STRING_PART_BYTES + 1,
+                       (struct image_encoder){.encode = encode_part,
+                                              .arg = bytes_of(&value.len, sizeof(value.len))});
 }
 
 const struct data_type string_type = {
@@ -142,8 +150,8 @@ const struct data_type string_type = {
     .element_count = element_count,
     .rdb_type = rdb_type,
     .save = save,
-    .share = share,
-    .rebuild_step = rebuild_step,
+    .describe = describe,
+    .readers = string_readers,
     .loads = loads,
     .load = load,
     .compact = compact,

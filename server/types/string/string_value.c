@@ -58,7 +58,7 @@ void string_store(struct command_context *context, const struct key *key, struct
     if (old != NULL) context_overwritten(context, key, record_type(old), RECORD_STRING);
     struct blob *blob = adopt_argument(context, value);
     if (old != NULL && record_type(old) == RECORD_STRING &&
-        record_has_deadline(old) == has_deadline) {
+        record_has_deadline(old) == has_deadline && LIKELY(string_readers(old) == NULL)) {
         put_back(context, key, entry,
                  blob != NULL ? replace_by_blob(old, blob) : string_record_set(old, value));
         // A deadline that the primary sets replaces the replica's own one, even if the time is the
@@ -171,7 +171,7 @@ static NOINLINE struct record *expand(struct record *record) {
 }
 
 uint8_t *string_make_writable(struct command_context *context, const struct key *key,
-                              struct table_entry *entry, size_t len) {
+                              struct table_entry *entry, size_t from, size_t len) {
     struct record *record = entry->record;
     if (record == NULL) return create_writable(context, key, len);
     if (UNLIKELY(string_is_compressed(record))) {
@@ -179,6 +179,7 @@ uint8_t *string_make_writable(struct command_context *context, const struct key 
         record = entry->record;
     }
     size_t old_len = string_len(record);
+    size_t end = len;
     if (len < old_len) len = old_len;
     if (record_encoding(record) != STRING_BLOB && len <= STRING_EMBEDDED_MAX) {
         put_back(context, key, entry, extend_embedded(record, len));
@@ -186,6 +187,10 @@ uint8_t *string_make_writable(struct command_context *context, const struct key 
     }
     struct blob *blob = extend_to_blob(record, len);
     if (blob == NULL) return no_memory(context);
+    if (UNLIKELY(blob->readers != NULL)) {
+        cow_moved(&blob->readers, blob);
+        string_before_write(blob->readers, from, end);
+    }
     put_back(context, key, entry, string_record_set_blob(record, blob));
     return blob->data;
 }

@@ -6,6 +6,7 @@
 
 #include "server/base/check.h"
 #include "server/base/mem.h"
+#include "server/structs/cow.h"
 
 #define NO_NODE UINT32_MAX
 
@@ -79,6 +80,7 @@ static struct graph_links *grow_links(struct graph *graph, uint32_t node, uint32
 }
 
 void graph_append_link(struct graph *graph, uint32_t from, uint32_t level, uint32_t to) {
+    cow_before_change(graph->readers, from);
     struct graph_links *links = graph_links_of(graph, from, level);
     if (links->count == links->room) links = grow_links(graph, from, level);
     links->nodes[links->count++] = to;
@@ -92,6 +94,7 @@ static uint32_t place_of(const struct graph_links *links, uint32_t node) {
 }
 
 static void drop_half(struct graph *graph, uint32_t from, uint32_t level, uint32_t to) {
+    cow_before_change(graph->readers, from);
     struct graph_links *links = graph_links_of(graph, from, level);
     uint32_t at = place_of(links, to);
     ASSERT(at < links->count);
@@ -691,9 +694,11 @@ static uint32_t next_entry(const struct graph *graph) {
 }
 
 static void renumber(struct graph *graph, uint32_t from, uint32_t to) {
+    cow_before_change(graph->readers, from);
     for (uint32_t level = 0; level <= graph->nodes[from]->level; level++) {
         const struct graph_links *links = graph_links_of(graph, from, level);
         for (uint32_t i = 0; i < links->count; i++) {
+            cow_before_change(graph->readers, links->nodes[i]);
             struct graph_links *back = graph_links_of(graph, links->nodes[i], level);
             back->nodes[place_of(back, from)] = to;
         }
@@ -704,6 +709,7 @@ static void renumber(struct graph *graph, uint32_t from, uint32_t to) {
 
 void graph_remove(struct graph *graph, uint32_t node) {
     ASSERT(node < graph->count);
+    cow_before_change(graph->readers, node);
     if (graph->entry == node) graph->entry = next_entry(graph);
     for (uint32_t level = 0; level <= graph->nodes[node]->level; level++)
         detach(graph, node, level);

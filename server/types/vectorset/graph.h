@@ -47,6 +47,7 @@ struct graph {
     uint32_t cap;
     uint32_t entry; /* While there are nodes. */
     uint32_t links; /* How many a new node gets on each level; twice as many is the limit on 0. */
+    struct cow_reader *readers; /* Each node is a part (structs/cow.h). */
 };
 
 /* A node at its distance from what is looked for. */

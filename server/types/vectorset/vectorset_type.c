@@ -3,7 +3,7 @@
 #include <xxhash.h>
 
 #include "server/base/mem.h"
-#include "server/command/command_writer.h"
+#include "server/image/image.h"
 #include "server/keyspace/digest.h"
 #include "server/rdb/rdb_module.h"
 #include "server/types/vectorset/vectorset_internal.h"
@@ -94,11 +94,11 @@ static void save_links(const struct graph *graph, uint32_t node, uint32_t level,
 }
 
 static void save_node(const struct vectorset *set, uint32_t node, uint32_t below,
-                      struct rdb_writer *writer) {
+                      bool has_attributes, struct rdb_writer *writer) {
     const struct graph *graph = &set->graph;
     const struct graph_node *found = graph->nodes[node];
     rdb_write_module_string(writer, vectorset_name(set, node));
-    if (set->attribute_count > 0) rdb_write_module_string(writer, vectorset_attributes(set, node));
+    if (has_attributes) rdb_write_module_string(writer, vectorset_attributes(set, node));
     rdb_write_module_string(writer, bytes_of(found->data, graph->shape.bytes));
     uint64_t numbers = 3;
     for (uint32_t level = 0; level <= found->level; level++)
@@ -119,7 +119,7 @@ static bool save_step(const struct record *record, struct save_walk *walk,
     if (walk->place[0] == 0) save_head(set, writer);
     uint32_t node = walk->place[0] == 0 ? 0 : (uint32_t)(walk->place[0] - 1);
     while (node < set->graph.count) {
-        save_node(set, node++, set->graph.count, writer);
+        save_node(set, node++, set->graph.count, set->attribute_count > 0, writer);
         if (rdb_writer_offset(writer) - begin >= max_bytes) break;
     }
     walk->place[0] = node + (uint64_t)1;
@@ -425,29 +425,45 @@ static bool loads(uint8_t type) {
  * is a valid one after each piece, and has all of the sender's links after the last.
  */
 
-/* place[0]: how many nodes are written. */
-static bool rebuild_step(const struct record *record, struct save_walk *walk,
-                         struct command_writer *writer) {
-    const struct vectorset *set = vectorset_of(record);
-    uint32_t first = (uint32_t)walk->place[0];
-    uint32_t node = first;
-    struct rdb_writer nodes;
+static void write_piece(struct command_writer *writer, const struct cow_part *part,
+                        bool has_attributes, struct bytes head) {
     struct rdb_writer piece;
-    rdb_writer_init(&nodes, &(struct rdb_writer_options){0});
     rdb_writer_init(&piece, &(struct rdb_writer_options){0});
-    for (; node < set->graph.count && nodes.buffer.len < COMMAND_WRITER_STEP_BYTES; node++)
-        save_node(set, node, node, &nodes);
-    if (first == 0) save_head(set, &piece);
-    rdb_write_module_number(&piece, set->attribute_count > 0);
-    rdb_write_module_number(&piece, node - first);
-    rdb_write_raw(&piece, buffer_view(&nodes.buffer));
+    if (part->first == 0) rdb_write_raw(&piece, head);
+    rdb_write_module_number(&piece, has_attributes);
+    rdb_write_module_number(&piece, part->end - part->first);
+    for (uint32_t node = (uint32_t)part->first; node < part->end; node++)
+        save_node(part->source, node, node, has_attributes, &piece);
     command_writer_begin(writer, "VRESTORE");
-    command_writer_add_number(writer, first);
+    command_writer_add_number(writer, (int64_t)part->first);
     command_writer_add(writer, buffer_view(&piece.buffer));
-    rdb_writer_deinit(&nodes);
     rdb_writer_deinit(&piece);
-    walk->place[0] = node;
-    return node == set->graph.count;
+}
+
+/* `arg`: a byte that says whether nodes have attributes; for commands then the head. */
+static void encode_nodes(struct image_output *out, const struct cow_part *part, struct bytes arg) {
+    bool has_attributes = arg.data[0] != 0;
+    if (out->is_commands)
+        return write_piece(&out->commands, part, has_attributes, bytes_from(arg, 1));
+    for (uint32_t node = (uint32_t)part->first; node < part->end; node++)
+        save_node(part->source, node, (uint32_t)part->total, has_attributes, &out->rdb);
+}
+
+static void describe(const struct record *record, struct image *image, struct image_output *out) {
+    struct vectorset *set = vectorset_of(record);
+    struct rdb_writer arg;
+    rdb_writer_init(&arg, &(struct rdb_writer_options){0});
+    rdb_write_u8(&arg, set->attribute_count > 0);
+    save_head(set, out->is_commands ? &arg : &out->rdb);
+    image_add_numbered(
+        image, &set->graph.readers, set, set->graph.count,
+        (struct image_encoder){.encode = encode_nodes, .arg = buffer_view(&arg.buffer)});
+    rdb_writer_deinit(&arg);
+    if (!out->is_commands) rdb_write_module_end(&out->rdb);
+}
+
+static struct cow_reader *readers(const struct record *record) {
+    return vectorset_of(record)->graph.readers;
 }
 
 /* A set that was saved and loaded between two pieces may have got links of its own. So a link may
@@ -549,7 +565,8 @@ const struct data_type vectorset_type = {
     .rdb_type = rdb_type,
     .save = save,
     .save_step = save_step,
-    .rebuild_step = rebuild_step,
+    .describe = describe,
+    .readers = readers,
     .rdb_features = rdb_features,
     .has_own_rebuild = true,
     .loads = loads,

@@ -6,6 +6,7 @@
 
 #include "server/base/mem.h"
 #include "server/structs/blob.h"
+#include "server/structs/cow.h"
 #include "server/types/vectorset/vectorset_internal.h"
 
 /* -- elements as records: the number of the node, then the attributes or, if they are long, a pointer
@@ -102,6 +103,7 @@ struct vectorset *vectorset_create(const struct vectorset_spec *spec) {
 }
 
 void vectorset_free(struct vectorset *set) {
+    cow_before_end(&set->graph.readers);
     for (uint32_t i = 0; i < set->graph.count; i++)
         free_member(set->graph.nodes[i]->member);
     graph_deinit(&set->graph);
@@ -220,6 +222,7 @@ bool vectorset_put(struct vectorset *set, struct bytes name, const float *values
 }
 
 void vectorset_set_attributes(struct vectorset *set, uint32_t node, struct bytes attributes) {
+    cow_before_change(set->graph.readers, node);
     struct record *old = set->graph.nodes[node]->member;
     struct bytes name = record_key(old);
     struct record *member = create_member(name, node, attributes);

@@ -49,7 +49,7 @@ void zset_propagate_result(struct command_context *context, const struct key *ke
 void zset_store_take(struct command_context *context, const struct key *key, const char *event,
                      struct record *result) {
     struct table_entry entry;
-    bool was_there = context_find_to_remove(context, key, &entry);
+    bool was_there = context_find_for_write(context, key, &entry);
     size_t count = zset_count(result);
     if (count > 0) {
         if (was_there) context_overwritten(context, key, record_type(entry.record), RECORD_ZSET);

@@ -2,11 +2,12 @@
 #include <math.h>
 
 #include "server/base/mem.h"
-#include "server/command/command_writer.h"
+#include "server/image/image.h"
 #include "server/keyspace/digest.h"
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_reader.h"
 #include "server/rdb/rdb_writer.h"
+#include "server/structs/pointer_leaf.h"
 #include "server/types/zset/zset_internal.h"
 
 static const char *encoding_name(const struct record *record) {
@@ -174,25 +175,54 @@ static void digest(const struct record *record, struct digest *digest) {
     }
 }
 
-/* -- rebuilding -- */
+/* -- images -- */
 
-/* place[0]: how many members are written. */
-static bool rebuild_step(const struct record *record, struct save_walk *walk,
-                         struct command_writer *writer) {
+static void rebuild_member(struct command_writer *writer, struct bytes member, double score) {
+    char text[NUMBER_SHORTEST_TEXT_MAX];
+    if (!command_writer_is_open(writer)) command_writer_begin(writer, "ZADD");
+    command_writer_add(writer, bytes_of(text, number_format_shortest(score, text)));
+    command_writer_add(writer, member);
+}
+
+static void rebuild_listpack(const struct record *record, struct command_writer *writer) {
     struct zset_cursor cursor;
-    zset_cursor_begin(&cursor, record, walk->place[0]);
-    command_writer_begin(writer, "ZADD");
-    do {
+    for (zset_cursor_begin(&cursor, record, 0); zset_cursor_has(&cursor);
+         zset_cursor_next(&cursor)) {
         struct zset_element element = zset_cursor_get(&cursor);
         char scratch[NUMBER_TEXT_MAX];
-        char score[NUMBER_SHORTEST_TEXT_MAX];
-        size_t len = number_format_shortest(element.score, score);
-        command_writer_add(writer, bytes_of(score, len));
-        command_writer_add(writer, element_text(&element.member, scratch));
-        walk->place[0]++;
-        zset_cursor_next(&cursor);
-    } while (zset_cursor_has(&cursor) && !command_writer_is_full(writer));
-    return !zset_cursor_has(&cursor);
+        rebuild_member(writer, element_text(&element.member, scratch), element.score);
+    }
+}
+
+/* RDB has the members from the highest to the lowest. */
+static void encode_leaf(struct image_output *out, const struct cow_part *part, struct bytes arg) {
+    (void)arg;
+    for (size_t i = 0; i < part->end; i++)
+        PREFETCH(pointer_leaf_get(part->source, i));
+    for (size_t i = 0; i < part->end; i++) {
+        const struct record *member =
+            pointer_leaf_get(part->source, out->is_commands ? i : part->end - 1 - i);
+        if (out->is_commands) {
+            rebuild_member(&out->commands, record_key(member), zset_record_score(member));
+        } else {
+            rdb_write_string(&out->rdb, record_key(member));
+            rdb_write_double(&out->rdb, zset_record_score(member));
+        }
+    }
+}
+
+static void describe(const struct record *record, struct image *image, struct image_output *out) {
+    const struct zset_table *set = zset_table_of(record);
+    if (set == NULL && out->is_commands) return rebuild_listpack(record, &out->commands);
+    if (set == NULL) return save(record, &out->rdb);
+    if (!out->is_commands) rdb_write_length(&out->rdb, zset_count(record));
+    image_add_tree(image, set->tree,
+                   (struct image_encoder){.encode = encode_leaf, .is_reversed = !out->is_commands});
+}
+
+static struct cow_reader *readers(const struct record *record) {
+    const struct zset_table *set = zset_table_of(record);
+    return set == NULL ? NULL : *leaf_tree_readers(set->tree);
 }
 
 const struct data_type zset_type = {
@@ -207,7 +237,8 @@ const struct data_type zset_type = {
     .rdb_type = rdb_type,
     .save = save,
     .save_step = save_step,
-    .rebuild_step = rebuild_step,
+    .describe = describe,
+    .readers = readers,
     .loads = loads,
     .load = load,
     .prefetch = zset_prefetch,

@@ -139,6 +139,7 @@ static void put_leaf_behind(struct leaf_tree *tree, struct leaf_place *place,
 
 static void insert_at(struct leaf_tree *tree, struct leaf_place *place, uint32_t index,
                       struct record *member) {
+    leaf_place_before_change(place);
     uint32_t count = leaf_place_count(place);
     leaf_tree_set_leaf(place, pointer_leaf_insert(leaf_place_leaf(place), count, index, member));
     leaf_tree_set_count(tree, place, count + 1);
@@ -147,6 +148,7 @@ static void insert_at(struct leaf_tree *tree, struct leaf_place *place, uint32_t
 
 /* Splits a full leaf. The place is then the half where `*index` belongs. */
 static void split_leaf(struct leaf_tree *tree, struct leaf_place *place, uint32_t *index) {
+    leaf_place_before_change(place);
     enum { HALF = LEAF_MAX / 2 };
     struct packed_pointer *leaf = leaf_place_leaf(place);
     struct packed_pointer *upper = pointer_leaf_split(&leaf, LEAF_MAX, HALF);
@@ -196,6 +198,8 @@ static void join_with_next(struct leaf_tree *tree, struct leaf_place *place) {
     if (count > LEAF_MAX / 4 || !leaf_place_next(&next)) return;
     uint32_t more = leaf_place_count(&next);
     if (count + more > LEAF_MAX / 2) return;
+    leaf_place_before_change(place);
+    leaf_place_before_change(&next);
     struct packed_pointer *behind = leaf_place_leaf(&next);
     struct packed_pointer *leaf = leaf_place_leaf(place);
     leaf_tree_remove(tree, &next);
@@ -214,6 +218,7 @@ static void join_with_next(struct leaf_tree *tree, struct leaf_place *place) {
  * the leaf is removed and none follows; else the place is that leaf or the next one. */
 static bool remove_at(struct leaf_tree *tree, struct leaf_place *place, uint32_t index,
                       uint32_t count) {
+    leaf_place_before_change(place);
     uint32_t held = leaf_place_count(place);
     struct packed_pointer *leaf = leaf_place_leaf(place);
     if (held == count) {
@@ -246,6 +251,7 @@ static void tree_move(struct leaf_tree *tree, struct record *member, double scor
     struct leaf_place place;
     uint32_t index = tree_find(tree, member, &place);
     if (keeps_place(&place, index, score)) {
+        leaf_place_before_change(&place);
         zset_record_set_score(member, score);
         return;
     }
@@ -489,10 +495,9 @@ static void put_in_table(struct zset_table *set, struct bytes member, double sco
     struct record *found = zset_find_or_insert(set, member, score, &is_new);
     if (is_new) {
         tree_insert(set->tree, found);
-    } else if (zset_record_score(found) != score) {
+    } else if (zset_record_score(found) != score ||
+               !signbit(zset_record_score(found)) != !signbit(score)) {
         tree_move(set->tree, found, score);
-    } else {
-        zset_record_set_score(found, score); // Both zeros have the same place.
     }
 }
 

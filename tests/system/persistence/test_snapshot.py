@@ -230,7 +230,7 @@ def test_a_huge_value_may_go_as_a_whole(lab, change):
 
 
 @pytest.mark.parametrize('writer', ['script', 'primary'])
-def test_scripts_and_primaries_wait_for_a_huge_value_instead_of_encoding_it(lab, writer):
+def test_scripts_and_primaries_do_not_encode_a_whole_huge_value(lab, writer):
     """Encoding it at once would stop the other clients of their worker."""
     node = lab.node({**DEBUG, 'rdb-key-save-delay': 10000000})
     source = lab.node({'repl-diskless-sync-delay': 0}) if writer == 'primary' else node
@@ -282,39 +282,45 @@ def test_old_values_for_a_stalled_snapshot_are_no_data(lab):
     wait_for(lambda: accounts()[b'account.snapshot'] == before, 'the snapshot has ended')
 
 
-def test_writes_wait_when_too_much_is_held(lab):
-    node = lab.node({**DEBUG, 'rdb-key-save-delay': 2000, 'snapshot-buffer-limit': '1mb', 'rdbcompression': 'no'}, workers=2)
+def await_spilled(node):
+    wait_for(lambda: 'spills to a temporary file' in node.log_text(), 'the snapshot spills')
+    wait_for(lambda: int(node.info('memory')['mem_account_snapshot']) < 3 << 20, 'the old values have left the memory')
+    assert node.info('persistence')['rdb_bgsave_in_progress'] == '1'
+    node.call('CONFIG', 'SET', 'rdb-key-save-delay', 0)
+    wait_saved(node)
+
+
+def test_old_values_spill_when_too_much_is_held(lab):
+    node = lab.node({**DEBUG, 'rdb-key-save-delay': 200000, 'snapshot-buffer-limit': '1mb', 'rdbcompression': 'no'}, workers=2)
+    node.call('MSET', *range(2000))  # They keep the save going.
     with node.connect() as connection:
         for i in range(400):
             connection.call('SET', 'k%d' % i, bytes(random.Random(i).randbytes(30000)))
         digest = begin_save(node)
         for i in range(400):
             connection.call('SET', 'k%d' % i, 'new')
-    figures = node.info('persistence')
-    wait_saved(node)
-    assert int(figures['snapshot_held_bytes_max']) < 3 << 20, figures
+    await_spilled(node)
     assert digest_of_file(lab, node) == digest
 
 
 @pytest.mark.parametrize('cause', ('eviction', 'expiry'))
-def test_keys_that_the_server_deletes_wait_when_too_much_is_held(lab, cause):
-    node = lab.node({**DEBUG, 'rdb-key-save-delay': 50000, 'snapshot-buffer-limit': '1mb', 'rdbcompression': 'no',
-                     'maxmemory': '16mb', 'maxmemory-policy': 'allkeys-lru'}, workers=2)
+def test_keys_that_the_server_deletes_spill_when_too_much_is_held(lab, cause):
+    node = lab.node({**DEBUG, 'rdb-key-save-delay': 200000, 'snapshot-buffer-limit': '1mb', 'rdbcompression': 'no',
+                     'maxmemory': '16mb', 'maxmemory-policy': 'volatile-lru'}, workers=2)
     with node.connect() as connection:
         connection.call('DEBUG', 'SET-ACTIVE-EXPIRE', 0)
+        connection.call('MSET', *range(2000))  # They keep the save going.
         for i in range(400):
             connection.call('SET', 'k%d' % i, random.Random(i).randbytes(30000), 'PX', 1 if cause == 'expiry' else 1 << 30)
         connection.call('BGSAVE')
         if cause == 'expiry':
             connection.call('DEBUG', 'SET-ACTIVE-EXPIRE', 1)
-            wait_for(lambda: connection.call('DBSIZE') == 0, 'all keys have expired')
+            wait_for(lambda: connection.call('DBSIZE') == 1000, 'all keys have expired')
         else:
             for i in range(400):
-                assert connection.call('SET', 'new%d' % i, bytes(30000)) == b'OK'
+                assert connection.call('SET', 'new%d' % i, bytes(30000), 'PX', 1 << 30) == b'OK'
             assert int(node.info('stats')['evicted_keys']) > 300
-        connection.call('CONFIG', 'SET', 'rdb-key-save-delay', 0)
-    wait_saved(node)
-    assert int(node.info('persistence')['snapshot_held_bytes_max']) < 3 << 20
+    await_spilled(node)
     assert int(node.info('memory')['mem_account_data']) < 16.3 * (1 << 20)
 
 

@@ -1,5 +1,6 @@
 """How much memory a replica, a primary and the connection between them can use is limited, as docs/reference/limits.md says."""
 import random
+import re
 import time
 
 import pytest
@@ -88,36 +89,42 @@ def test_a_snapshot_waits_for_who_reads_it(lab, workers):
     assert most - before < 12 * MB
 
 
-def test_writers_do_not_wait_for_a_replica_that_stands_still(lab, workers):
-    """What they change is kept for its snapshot, up to a limit; then it has to come again."""
-    primary = lab.node({**DEBUG, 'repl-diskless-sync': 'yes', 'snapshot-buffer-limit': '10mb', 'repl-timeout': 3600},
-                       workers=workers)
-    fill(primary)
-    with ask_for_snapshot(primary), primary.connect(timeout=30) as writer:
-        longest = 0
-        for i in range(100):
-            begin = time.monotonic()
-            writer.call('SET', 'big:%d' % i, 'new')
-            longest = max(longest, time.monotonic() - begin)
-        assert longest > 0.5
-    assert 'takes its snapshot so slowly' in primary.log_text()
+def read_snapshot(replica):
+    """The file, from a connection that has sent PSYNC and read nothing since."""
+    taken, mark = bytearray(), None
+    while mark is None or len(taken) < mark.end() + 40 or not taken.endswith(mark[1]):
+        piece = replica.socket.recv(1 << 20)
+        assert piece
+        taken += piece
+        mark = mark or re.search(rb'\$EOF:(.{40})\r\n', bytes(taken))
+    return taken[mark.end():-40]
 
 
-@pytest.mark.deep  # A machine that stands still for a second would drop the replica.
-def test_writers_go_at_the_pace_of_a_replica_that_reads(lab):
-    """They resume long before half of the limit is free: that wait would get the replica dropped."""
-    primary = lab.node({**DEBUG, 'repl-diskless-sync': 'yes', 'snapshot-buffer-limit': '24mb', 'rdbcompression': 'no'})
-    primary.fill(1000, random.Random(1).randbytes(50000))
-    with ask_for_snapshot(primary) as replica, primary.connect(timeout=30) as writer:
-        writer.send_raw(b''.join(encode('SET', 'key:%d' % i, 'new') for i in range(1000)))
-        taken = 0
-        while primary.call('STRLEN', 'key:999') != 3:
-            piece = replica.socket.recv(65536)
-            assert piece, primary.log_tail()
-            taken += len(piece)
-            time.sleep(len(piece) / (8 * MB))
-    assert int(primary.info('everything')['snapshot_paused_writes']) > 0
-    assert 'takes its snapshot so slowly' not in primary.log_text()
+@pytest.mark.parametrize('change', ['whole', 'parts'])
+def test_writers_do_not_wait_for_a_replica_that_stands_still(lab, change):
+    """What they change is kept for its snapshot, in a file from the limit on."""
+    primary = lab.node({**DEBUG, 'repl-diskless-sync': 'yes', 'snapshot-buffer-limit': '4mb', 'repl-timeout': 3600}, workers=2)
+    noise = random.Random(1).randbytes(2 * MB)
+    for i in range(20):
+        primary.call('SET', i, noise)
+    digest = primary.call('DEBUG', 'DIGEST')
+    with ask_for_snapshot(primary) as replica:
+        for i in range(20):
+            primary.call(*(('SET', i, 'new') if change == 'whole' else ('SETRANGE', i, 5, bytes(2 * MB))))
+        wait_for(lambda: int(primary.info('memory')['mem_account_snapshot']) < 12 * MB, 'the old values have spilled')
+        (primary.dir / 'dump.rdb').write_bytes(read_snapshot(replica))
+    primary.call('DEBUG', 'RELOAD', 'NOSAVE')
+    assert primary.call('DEBUG', 'DIGEST') == digest
+
+
+def test_a_snapshot_that_can_not_spill_fails_with_the_reason(lab):
+    primary = lab.node({**DEBUG, 'repl-diskless-sync': 'yes', 'snapshot-buffer-limit': '1mb', 'repl-timeout': 3600})
+    primary.fill(800, random.Random(1).randbytes(50000))
+    primary.call('DEBUG', 'DISK-FAULT', 'ENOSPC', 'write', 1, 'temp*')
+    with ask_for_snapshot(primary):
+        primary.fill(800, b'new')
+        wait_for(lambda: "can't spill them to a file: No space left" in primary.log_text(), 'the snapshot fails')
+        wait_for(lambda: primary.info('replication')['connected_slaves'] == '0', 'the replica is closed')
 
 
 def test_a_snapshot_waits_for_its_file(lab, workers):

@@ -1,0 +1,259 @@
+#include "server/image/image.h"
+
+#include "server/keyspace/passes.h"
+
+enum {
+    STEP_BYTES = 1 << 14, /* Encoding these many bytes takes some fifty microseconds. */
+    STEP_PARTS = 64,      /* Parts may be empty, or compress to almost nothing. */
+};
+
+/* Encoded bytes in the stash. */
+struct kept {
+    struct stash_range range;
+    uint32_t command_count;
+};
+
+struct insertion {
+    size_t offset;
+    struct kept kept;
+};
+
+/* What the type wrote at once, then the parts of a structure. */
+struct section {
+    struct cow_reader reader; /* Must be first. */
+    struct kept head;
+    struct image_encoder encoder;
+    uint64_t arg[];
+};
+
+struct image {
+    struct keyspace_pin pin; /* Must be first. Its readers are the sections. */
+    struct image_store *store;
+    struct section *section;   /* The last one while the type describes, then the one being read. */
+    struct image_output *head; /* While the type describes. */
+    size_t string_len;
+    size_t orphan_bytes;
+    size_t key_len;
+    uint8_t key[];
+};
+
+/* -- output -- */
+
+static void output_init(struct image_output *out, const struct image_store_options *options) {
+    out->is_commands = options->is_commands;
+    out->commands = (struct command_writer){.commands = options->commands};
+    rdb_writer_init(&out->rdb, &(struct rdb_writer_options){
+                                   .is_compressing = options->is_compressing,
+                                   .dialect = options->dialect,
+                               });
+    ledger_charge_buffer(options->account, &out->rdb.buffer);
+    ledger_charge_buffer(options->account, &out->rdb.packed);
+    ledger_charge_buffer(options->account, &out->commands.out);
+    ledger_charge_buffer(options->account, &out->commands.arguments);
+}
+
+static void output_deinit(struct image_output *out) {
+    rdb_writer_deinit(&out->rdb);
+    command_writer_deinit(&out->commands);
+}
+
+/* Ends the open command, so that other commands may follow the bytes. */
+static struct bytes output_view(struct image_output *out) {
+    command_writer_end(&out->commands);
+    return buffer_view(out->is_commands ? &out->commands.out : &out->rdb.buffer);
+}
+
+static void output_clear(struct image_output *out) {
+    buffer_clear(&out->rdb.buffer);
+    buffer_clear(&out->commands.out);
+    out->commands.count = 0;
+}
+
+static struct kept move_to_stash(struct image_store *store, struct image_output *out) {
+    struct bytes bytes = output_view(out);
+    pthread_mutex_lock(&store->lock);
+    const struct kept kept = {stash_append(store->stash, &store->tail, bytes), out->commands.count};
+    pthread_mutex_unlock(&store->lock);
+    output_clear(out);
+    return kept;
+}
+
+void image_store_init(struct image_store *store, const struct image_store_options *options) {
+    *store = (struct image_store){.options = *options, .stash = stash_create(options->account)};
+    pthread_mutex_init(&store->lock, NULL);
+    output_init(&store->step, options);
+    ledger_charge_buffer(options->account, &store->insertions);
+}
+
+void image_store_deinit(struct image_store *store) {
+    stash_destroy(store->stash);
+    pthread_mutex_destroy(&store->lock);
+    output_deinit(&store->step);
+    buffer_deinit(&store->insertions);
+}
+
+/* -- what writers call -- */
+
+static void *keep(struct cow_reader *reader, const struct cow_part *part) {
+    const struct section *section = (const struct section *)reader;
+    const struct image *image = (const struct image *)reader->owner;
+    struct image_store *store = image->store;
+    struct kept *kept = ledger_alloc_zero(store->options.account, sizeof(*kept));
+    // A copy of the process has no passes, and may have copied the store's locks while held.
+    if (store->is_cancelled || databases_pass_count(image->pin.databases) == 0) return kept;
+    struct image_output out;
+    output_init(&out, &store->options);
+    out.rdb.options.is_compressing = false; // One command may remove thousands of parts.
+    out.commands.key = image_key(image);
+    section->encoder.encode(&out, part, section->encoder.arg);
+    *kept = move_to_stash(store, &out);
+    output_deinit(&out);
+    store->options.grown(store->options.arg);
+    return kept;
+}
+
+static void note_orphan(struct keyspace_pin *pin, size_t bytes) {
+    struct image *image = (struct image *)pin;
+    image->orphan_bytes = bytes;
+    image->store->orphan_bytes += bytes;
+    image->store->options.grown(image->store->options.arg);
+}
+
+/* -- describing -- */
+
+static struct cow_reader *add_section(struct image *image, struct image_encoder encoder) {
+    struct cow_owner *owner = &image->pin.owner;
+    struct section *section = ledger_alloc_zero(owner->account, sizeof(*section) + encoder.arg.len);
+    section->reader.owner = owner;
+    section->head = move_to_stash(image->store, image->head);
+    if (encoder.arg.len > 0) memcpy(section->arg, encoder.arg.data, encoder.arg.len);
+    section->encoder = encoder;
+    section->encoder.arg = bytes_of(section->arg, encoder.arg.len);
+    *(image->section == NULL ? &owner->first : &image->section->reader.next_of_owner) =
+        &section->reader;
+    image->section = section;
+    return &section->reader;
+}
+
+void image_add_tree(struct image *image, struct leaf_tree *tree, struct image_encoder encoder) {
+    if (tree != NULL) cow_begin_tree(add_section(image, encoder), tree, encoder.is_reversed);
+}
+
+void image_add_numbered(struct image *image, struct cow_reader **readers, const void *source,
+                        uint64_t total, struct image_encoder encoder) {
+    cow_begin_numbered(add_section(image, encoder), readers, source, total);
+}
+
+void image_set_string_len(struct image *image, size_t len) {
+    image->string_len = len;
+}
+
+struct image *image_create(struct image_store *store, struct keyspace *keyspace, uint16_t slot,
+                           const struct record *record) {
+    struct bytes key = record_key(record);
+    struct image *image = ledger_alloc_zero(store->options.account, sizeof(*image) + key.len);
+    image->store = store;
+    image->key_len = key.len;
+    memcpy(image->key, key.data, key.len);
+    image->pin.owner = (struct cow_owner){.keep = keep, .account = store->options.account};
+    image->pin.orphaned = note_orphan;
+    keyspace_pin(&image->pin, keyspace, slot);
+    struct image_output head;
+    output_init(&head, &store->options);
+    head.commands.key = key;
+    image->head = &head;
+    databases_type(image->pin.databases, record)->describe(record, image, &head);
+    if (head.is_commands && record_has_deadline(record)) {
+        command_writer_begin(&head.commands, "PEXPIREAT");
+        command_writer_add_number(&head.commands, record_deadline_ms(record));
+    }
+    (void)add_section(image, (struct image_encoder){0}); // For what follows the last structure.
+    image->head = NULL;
+    output_deinit(&head);
+    image->section = (struct section *)image->pin.owner.first;
+    return image;
+}
+
+/* -- reading -- */
+
+struct bytes image_key(const struct image *image) {
+    return bytes_of(image->key, image->key_len);
+}
+
+size_t image_string_len(const struct image *image) {
+    return image->string_len;
+}
+
+uint16_t image_slot(const struct image *image) {
+    return image->pin.slot;
+}
+
+/* Moves the bytes to the step, and returns how many there are. */
+static size_t insert(struct image_store *store, struct kept *kept) {
+    const struct insertion insertion = {output_view(&store->step).len, *kept};
+    if (kept->range.len > 0) buffer_append(&store->insertions, &insertion, sizeof(insertion));
+    *kept = (struct kept){0};
+    return insertion.kept.range.len;
+}
+
+bool image_step(struct image *image) {
+    ASSERT(slot_is_ours(databases_slot(image->pin.databases, image->pin.slot)));
+    struct image_store *store = image->store;
+    store->step.commands.key = image_key(image);
+    size_t kept_bytes = 0;
+    for (unsigned i = 0; i < STEP_PARTS && image->section != NULL &&
+                         output_view(&store->step).len + kept_bytes < STEP_BYTES;
+         i++) {
+        struct section *section = image->section;
+        struct cow_part part;
+        void *kept;
+        kept_bytes += insert(store, &section->head);
+        if (!cow_next(&section->reader, &part, &kept)) {
+            image->section = (struct section *)section->reader.next_of_owner;
+        } else if (kept == NULL) {
+            section->encoder.encode(&store->step, &part, section->encoder.arg);
+        } else {
+            kept_bytes += insert(store, kept);
+            ledger_free(store->options.account, kept);
+        }
+    }
+    return image->section == NULL;
+}
+
+bool image_collect(struct image_store *store, struct buffer *out, uint32_t *inout_count) {
+    struct bytes encoded = output_view(&store->step);
+    size_t done = 0;
+    bool is_read = true;
+    *inout_count += store->step.commands.count;
+    for (size_t at = 0; is_read && at < store->insertions.len; at += sizeof(struct insertion)) {
+        struct insertion insertion;
+        memcpy(&insertion, store->insertions.data + at, sizeof(insertion));
+        if (insertion.offset > done)
+            buffer_append(out, encoded.data + done, insertion.offset - done);
+        done = insertion.offset;
+        *inout_count += insertion.kept.command_count;
+        is_read = stash_read(store->stash, &insertion.kept.range, SIZE_MAX, out);
+    }
+    if (is_read && encoded.len > done) buffer_append_bytes(out, bytes_from(encoded, done));
+    buffer_clear(&store->insertions);
+    output_clear(&store->step);
+    // A huge element must not leave its room behind.
+    if (encoded.len > (size_t)STEP_BYTES * STEP_PARTS) output_deinit(&store->step);
+    return is_read;
+}
+
+void image_close(struct image *image) {
+    keyspace_unpin(&image->pin);
+    image->store->orphan_bytes -= image->orphan_bytes;
+}
+
+void image_destroy(struct image *image) {
+    struct cow_owner *owner = &image->pin.owner;
+    while (owner->first != NULL) {
+        struct cow_reader *reader = owner->first;
+        owner->first = reader->next_of_owner;
+        cow_deinit(reader);
+        ledger_free(owner->account, reader);
+    }
+    ledger_free(owner->account, image);
+}

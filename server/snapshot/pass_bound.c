@@ -1,0 +1,60 @@
+/* Keeps the memory of a pass within its limit, without making a writer wait.
+ *
+ * Encoded bytes spill to the stash's file. A deleted value is freed only once it is encoded, so when
+ * those pile up the pass hurries: it stops waiting for its sink, and its output spills, too.
+ */
+#include <string.h>
+
+#include "server/base/clock.h"
+#include "server/base/log.h"
+#include "server/snapshot/snapshot_internal.h"
+
+enum {
+    LIMIT_MIN_BYTES = 1 << 20, /* What a pass needs without any writer. */
+    GRACE_MS = 3000,           /* A burst of writes may outrun the disk for this long. */
+};
+
+size_t pass_limit_bytes(const struct snapshot_pass *pass) {
+    size_t limit = pass->snapshotter->options.options->buffer_limit;
+    uint32_t count = atomic_load_explicit(&pass->snapshotter->pass_count, memory_order_relaxed);
+    size_t share = ledger_bound(LEDGER_SNAPSHOT) / (count > 0 ? count : 1);
+    if (limit == 0 || (share != 0 && share < limit)) limit = share;
+    return limit != 0 && limit < LIMIT_MIN_BYTES ? LIMIT_MIN_BYTES : limit;
+}
+
+static void set_hurried(struct snapshot_pass *pass, bool is_hurried) {
+    if (atomic_load(&pass->is_hurried) == is_hurried) return;
+    pthread_mutex_lock(&pass->lock);
+    atomic_store(&pass->is_hurried, is_hurried);
+    pthread_cond_signal(&pass->has_room);
+    pthread_mutex_unlock(&pass->lock);
+}
+
+/* Why a pass that is above its limit can't go on; NULL: it can. */
+static const char *reason_to_fail(struct snapshot_pass *pass, const struct stash_state *stash) {
+    uint64_t now_ms = clock_monotonic_ms();
+    if (stash->over_since_ms != 0 && stash->error != 0) return strerror(stash->error);
+    if (stash->over_since_ms != 0 && now_ms >= stash->over_since_ms + GRACE_MS)
+        return "the disk is too slow";
+    if (atomic_exchange(&pass->headroom_at_ms, now_ms) != now_ms && ledger_headroom(1) == 0)
+        return "the process has reached its memory limit first";
+    return NULL;
+}
+
+void pass_enforce_limit(struct snapshot_pass *pass) {
+    size_t limit = pass_limit_bytes(pass);
+    stash_set_limit(pass->store.stash, limit);
+    struct stash_state stash = stash_state(pass->store.stash);
+    size_t orphan_bytes = atomic_load(&pass->store.orphan_bytes);
+    size_t held = stash.memory_bytes + orphan_bytes;
+    snapshot_note_longest(&pass->snapshotter->held_bytes_max, held);
+    set_hurried(pass, limit != 0 && orphan_bytes > limit / 4);
+    if (limit == 0 || held <= limit || snapshot_is_aborted(pass)) return;
+    const char *reason = reason_to_fail(pass, &stash);
+    if (reason == NULL) return;
+    snapshot_abort(pass);
+    log_warning("A snapshot fails: it holds %zu MB of old values, above its limit of %zu MB "
+                "('snapshot-buffer-limit', or its share of the memory), and can't spill them to a "
+                "file: %s",
+                held >> 20, limit >> 20, reason);
+}
