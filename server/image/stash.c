@@ -1,8 +1,10 @@
 #include "server/image/stash.h"
 
 #include <errno.h>
+#include <linux/magic.h>
 #include <stdatomic.h>
 #include <string.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include "server/base/clock.h"
@@ -31,7 +33,8 @@ struct stash {
     _Atomic size_t memory_bytes;
     _Atomic uint64_t over_since_ms;
     _Atomic int error;
-    int file; /* Set by the thread before any chunk is in it. */
+    int file;                /* Set by the thread before any chunk is in it. */
+    uint64_t file_bytes_max; /* Likewise. */
 
     pthread_mutex_t lock; /* A leaf, for the chunks and all that follows. Never held for a copy. */
     pthread_cond_t has_work;
@@ -102,16 +105,27 @@ static off_t take_offset(struct stash *stash) {
     return offset;
 }
 
+/* Half of the free space is left to other files. Under a memory limit a tmpfs has none, since its
+ * files count as memory. */
+static bool open_file(struct stash *stash) {
+    char name[TEMP_FILE_NAME_SIZE];
+    struct statfs disk;
+    stash->file = temp_file_create(AT_FDCWD, name);
+    if (stash->file < 0) return false;
+    disk_clean_up(AT_FDCWD, name);
+    if (fstatfs(stash->file, &disk) != 0) return false;
+    if (disk.f_type == TMPFS_MAGIC && ledger_headroom(0) != SIZE_MAX) return true;
+    stash->file_bytes_max = disk.f_bavail / 2 * (uint64_t)disk.f_bsize;
+    log_notice(
+        "A snapshot spills to a temporary file: it is written more slowly than its keys change");
+    return true;
+}
+
 static bool write_chunk(struct stash *stash, const uint8_t *data, off_t offset) {
-    if (stash->file < 0) {
-        char name[TEMP_FILE_NAME_SIZE];
-        stash->file = temp_file_create(AT_FDCWD, name);
-        if (stash->file < 0) return false;
-        disk_clean_up(AT_FDCWD, name);
-        log_notice("A snapshot spills to a temporary file: it is written more slowly than its "
-                   "keys change");
-    }
-    return lseek(stash->file, offset, SEEK_SET) == offset &&
+    if (stash->file < 0 && !open_file(stash)) return false;
+    errno = ENOSPC;
+    return (uint64_t)offset + CHUNK_BYTES <= stash->file_bytes_max &&
+           lseek(stash->file, offset, SEEK_SET) == offset &&
            disk_write(stash->file, bytes_of(data, CHUNK_BYTES), NULL);
 }
 

@@ -18,6 +18,7 @@
 
 enum {
     TIMER_SLACK_NS = 1000,
+    DELAY_POLL_US = 20000,
     /* Scheduling weight of a nice value of 5: 335, against the usual 1024. */
     NICER = 5,
     /* Records of one step: about a hundred, which take some ten microseconds, */
@@ -231,19 +232,24 @@ static bool step(struct snapshot_pass *pass, struct keyspace *keyspace, struct s
     return false;
 }
 
-/* rdb-key-save-delay makes a pass slow, for tests. Skipped while the pass hurries. */
+/* rdb-key-save-delay makes a pass slow, for tests. A sleep ends when the option changes or the
+ * pass hurries. */
 static void dawdle(struct snapshot_pass *pass, uint64_t keys) {
     int64_t delay_us = pass->snapshotter->options.options->key_delay_us;
     uint64_t us = delay_us < 0 ? keys / (uint64_t)-delay_us : keys * (uint64_t)delay_us;
     if (LIKELY(us == 0)) return;
-    turn_end(pass->turn);
-    uint64_t end_us = clock_monotonic_us() + us;
-    pthread_mutex_lock(&pass->lock);
-    while (!atomic_load(&pass->is_hurried) && !atomic_load(&pass->is_aborted)) {
-        if (!thread_wait_until(&pass->has_room, &pass->lock, end_us)) break;
+    uint64_t now_us = clock_monotonic_us();
+    uint64_t end_us = now_us + us;
+    while (now_us < end_us && pass->snapshotter->options.options->key_delay_us == delay_us &&
+           !atomic_load(&pass->is_hurried) && !snapshot_is_aborted(pass)) {
+        turn_end(pass->turn);
+        pthread_mutex_lock(&pass->lock);
+        thread_wait_until(&pass->has_room, &pass->lock,
+                          end_us < now_us + DELAY_POLL_US ? end_us : now_us + DELAY_POLL_US);
+        pthread_mutex_unlock(&pass->lock);
+        turn_begin(pass->turn);
+        now_us = clock_monotonic_us();
     }
-    pthread_mutex_unlock(&pass->lock);
-    turn_begin(pass->turn);
 }
 
 /* Skips an empty slot. False: the slot has got keys by now. */

@@ -33,9 +33,8 @@ static void set_hurried(struct snapshot_pass *pass, bool is_hurried) {
 /* Why a pass that is above its limit can't go on; NULL: it can. */
 static const char *reason_to_fail(struct snapshot_pass *pass, const struct stash_state *stash) {
     uint64_t now_ms = clock_monotonic_ms();
-    if (stash->over_since_ms != 0 && stash->error != 0) return strerror(stash->error);
     if (stash->over_since_ms != 0 && now_ms >= stash->over_since_ms + GRACE_MS)
-        return "the disk is too slow";
+        return stash->error != 0 ? strerror(stash->error) : "the disk is too slow";
     if (atomic_exchange(&pass->headroom_at_ms, now_ms) != now_ms && ledger_headroom(1) == 0)
         return "the process has reached its memory limit first";
     return NULL;

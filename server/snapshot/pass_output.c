@@ -145,8 +145,7 @@ void pass_output_merge(struct snapshot_pass *pass) {
 static bool is_ahead(const struct snapshot_pass *pass, size_t limit) {
     size_t most = limit != 0 && limit / 4 < AHEAD_BYTES ? limit / 4 : AHEAD_BYTES;
     if (pass->unsent_bytes < most || snapshot_is_aborted(pass)) return false;
-    struct stash_state stash = stash_state(pass->store.stash);
-    return !atomic_load(&pass->is_hurried) || stash.memory_bytes > limit - limit / 4;
+    return !atomic_load(&pass->is_hurried) || stash_state(pass->store.stash).over_since_ms != 0;
 }
 
 /* Without a spare core, a thread that never sleeps makes the workers wait until the scheduler

@@ -77,14 +77,18 @@ static void compress(struct snapshot_pass *pass, struct bytes text, struct buffe
 }
 
 /* Pieces of LZF can be joined. RDB wants their total length first, so they wait in the stash.
- * False, with nothing written, if the first piece, which is in `text`, does not shrink. */
+ * False, with nothing written, if the first piece, which is in `text`, does not shrink, or suggests
+ * that all would take much of the limit. */
 static bool write_compressed(struct snapshot_pass *pass, struct pass_value *value,
                              struct buffer *text) {
     struct buffer packed = {0};
     struct stash_range all = {0};
     ledger_charge_buffer(LEDGER_SNAPSHOT, &packed);
     compress(pass, buffer_view(text), &packed);
-    bool shrinks = packed.len < text->len;
+    size_t limit = pass_limit_bytes(pass);
+    bool shrinks =
+        packed.len < text->len &&
+        (limit == 0 || image_string_len(value->image) / text->len * packed.len < limit / 4);
     while (shrinks && packed.len > 0) {
         stash_range_extend(
             &all, stash_append(pass->store.stash, &pass->string_tail, buffer_view(&packed)));

@@ -34,16 +34,8 @@ def wait_saved(node):
 
 
 def release_save(node):
-    """A write to a huge value that the snapshot still needs ends its sleep."""
     node.call('CONFIG', 'SET', 'rdb-key-save-delay', 0)
-    with node.connect() as connection:
-        connection.call('SELECT', last_database(node))
-        connection.call('RPUSH', 'huge', 'x')
     wait_saved(node)
-
-
-def last_database(node):
-    return int(node.call('CONFIG', 'GET', 'databases')[1]) - 1
 
 
 def begin_held_save(node):
@@ -51,9 +43,6 @@ def begin_held_save(node):
     node.call('SET', 'first', 1)
     node.call('CONFIG', 'SET', 'rdb-key-save-delay', HELD)
     with node.connect() as connection:
-        connection.call('SELECT', last_database(node))
-        connection.call('RPUSH', 'huge', *(b'%0500d' % i for i in range(200)))
-        connection.call('LTRIM', 'huge', 0, 199)
         for words in (['MULTI'], ['DEBUG', 'DIGEST'], ['BGSAVE']):
             connection.call(*words)
         return connection.call('EXEC')[0]

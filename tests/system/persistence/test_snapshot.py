@@ -291,8 +291,8 @@ def await_spilled(node):
 
 
 def test_old_values_spill_when_too_much_is_held(lab):
-    node = lab.node({**DEBUG, 'rdb-key-save-delay': 200000, 'snapshot-buffer-limit': '1mb', 'rdbcompression': 'no'}, workers=2)
-    node.call('MSET', *range(2000))  # They keep the save going.
+    node = lab.node({**DEBUG, 'rdb-key-save-delay': 60000000, 'snapshot-buffer-limit': '1mb', 'rdbcompression': 'no'}, workers=2)
+    node.call('MSET', *range(20))  # The save stops at one of these at the latest.
     with node.connect() as connection:
         for i in range(400):
             connection.call('SET', 'k%d' % i, bytes(random.Random(i).randbytes(30000)))
@@ -305,17 +305,17 @@ def test_old_values_spill_when_too_much_is_held(lab):
 
 @pytest.mark.parametrize('cause', ('eviction', 'expiry'))
 def test_keys_that_the_server_deletes_spill_when_too_much_is_held(lab, cause):
-    node = lab.node({**DEBUG, 'rdb-key-save-delay': 200000, 'snapshot-buffer-limit': '1mb', 'rdbcompression': 'no',
+    node = lab.node({**DEBUG, 'rdb-key-save-delay': 60000000, 'snapshot-buffer-limit': '1mb', 'rdbcompression': 'no',
                      'maxmemory': '16mb', 'maxmemory-policy': 'volatile-lru'}, workers=2)
     with node.connect() as connection:
         connection.call('DEBUG', 'SET-ACTIVE-EXPIRE', 0)
-        connection.call('MSET', *range(2000))  # They keep the save going.
+        connection.call('MSET', *range(20))  # The save stops at one of these at the latest.
         for i in range(400):
             connection.call('SET', 'k%d' % i, random.Random(i).randbytes(30000), 'PX', 1 if cause == 'expiry' else 1 << 30)
         connection.call('BGSAVE')
         if cause == 'expiry':
             connection.call('DEBUG', 'SET-ACTIVE-EXPIRE', 1)
-            wait_for(lambda: connection.call('DBSIZE') == 1000, 'all keys have expired')
+            wait_for(lambda: connection.call('DBSIZE') == 10, 'all keys have expired')
         else:
             for i in range(400):
                 assert connection.call('SET', 'new%d' % i, bytes(30000), 'PX', 1 << 30) == b'OK'

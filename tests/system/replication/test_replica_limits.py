@@ -1,4 +1,5 @@
 """How much memory a replica, a primary and the connection between them can use is limited, as docs/reference/limits.md says."""
+import pathlib
 import random
 import re
 import time
@@ -112,7 +113,7 @@ def test_writers_do_not_wait_for_a_replica_that_stands_still(lab, change):
         for i in range(20):
             primary.call(*(('SET', i, 'new') if change == 'whole' else ('SETRANGE', i, 5, bytes(2 * MB))))
         wait_for(lambda: int(primary.info('memory')['mem_account_snapshot']) < 12 * MB, 'the old values have spilled')
-        (primary.dir / 'dump.rdb').write_bytes(read_snapshot(replica))
+        pathlib.Path(primary.folder, 'dump.rdb').write_bytes(read_snapshot(replica))
     primary.call('DEBUG', 'RELOAD', 'NOSAVE')
     assert primary.call('DEBUG', 'DIGEST') == digest
 
