@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "tests/engine/schedule.h"
 
@@ -300,7 +301,10 @@ WRAP(void *, mem_realloc, void *block, size_t size) {
     return __real_mem_realloc(block, size);
 }
 
+/* A snapshot indexes leaves by their address, so how many buckets it frees differs between runs. */
 WRAP(void, mem_free, void *block) {
-    schedule_point();
+    enum ledger_account account = ledger_enter(LEDGER_DATA);
+    ledger_leave(account);
+    if (account != LEDGER_SNAPSHOT) schedule_point();
     __real_mem_free(block);
 }
