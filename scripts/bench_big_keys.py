@@ -16,7 +16,7 @@ KINDS: dict[str, tuple[str, str]] = {
     'sorted set': ("'ZADD', KEYS[1], i, 'member:' .. i", 'ZINCRBY big 1000 member:{}'),
     'list': ("'RPUSH', KEYS[1], 'element:' .. i", 'LMOVE big big LEFT RIGHT'),
     'stream': ("'XADD', KEYS[1], '*', 'field', 'value:' .. i", 'XADD big * field {}'),
-    'string': ("'APPEND', KEYS[1], string.format('%100d', i)", 'SETRANGE big {}00 new'),
+    'string': ("'APPEND', KEYS[1], string.format('%99d,', i)", 'SETRANGE big {}00 new'),
 }
 Figures = dict[str, dict[str, float]]
 
