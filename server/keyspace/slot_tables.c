@@ -1,5 +1,6 @@
 #include "server/keyspace/slot_tables.h"
 
+#include "server/base/check.h"
 #include "server/base/mem.h"
 
 static const struct table nothing;
@@ -7,10 +8,6 @@ static const struct table nothing;
 void slot_tables_make_block(struct slot_tables *tables) {
     // Fresh memory is not touched: a page is used with the first key of its 128 slots.
     tables->block = mem_alloc_zero(SLOT_COUNT * sizeof(struct table));
-}
-
-static unsigned leaf_of(unsigned slot) {
-    return slot % SLOT_GROUP / SLOT_LEAF;
 }
 
 void slot_tables_deinit(struct slot_tables *tables) {
@@ -27,11 +24,37 @@ void slot_tables_deinit(struct slot_tables *tables) {
     *tables = (struct slot_tables){0};
 }
 
-struct table *slot_tables_find_leaf(const struct slot_tables *tables, uint16_t slot) {
+struct slot_entry {
+    struct table table;
+    _Atomic uint32_t due; /* Both as in struct slot_group. */
+    uint32_t deadlines;
+};
+
+enum { FIRST_LEAF = 2 };
+
+static inline unsigned leaf_of(unsigned position) {
+    return (position + SLOT_LEAF - FIRST_LEAF) / SLOT_LEAF;
+}
+
+/* Any run of positions has different remainders, so `position % SLOT_LEAF` is the index in a leaf. */
+static unsigned leaf_size(unsigned leaf) {
+    return leaf == 0 ? FIRST_LEAF : SLOT_LEAF;
+}
+
+/* NULL: the slot was never used. */
+static inline struct slot_entry *find_entry(const struct slot_tables *tables, unsigned slot) {
     const struct slot_group *group = slot_tables_group(tables, slot);
     if (group == NULL) return NULL;
-    struct table *leaf = __atomic_load_n(&group->leaves[leaf_of(slot)], __ATOMIC_ACQUIRE);
-    return leaf == NULL ? NULL : &leaf[slot % SLOT_LEAF];
+    unsigned own = slot % SLOT_GROUP;
+    uint64_t placed = atomic_load_explicit(&group->placed[own / 64], memory_order_acquire);
+    if ((placed >> own % 64 & 1) == 0) return NULL;
+    unsigned at = atomic_load_explicit(&group->positions[own], memory_order_relaxed);
+    return __atomic_load_n(&group->leaves[leaf_of(at)], __ATOMIC_RELAXED) + at % SLOT_LEAF;
+}
+
+struct table *slot_tables_find_leaf(const struct slot_tables *tables, uint16_t slot) {
+    struct slot_entry *entry = find_entry(tables, slot);
+    return entry == NULL ? NULL : &entry->table;
 }
 
 const struct table *slot_tables_view_leaf(const struct slot_tables *tables, uint16_t slot) {
@@ -62,22 +85,36 @@ static inline struct slot_group *get_or_make_group(struct slot_tables *tables, u
     return LIKELY(group != NULL) ? group : make_group(tables, slot);
 }
 
-static COLD struct table *make_leaf(struct slot_group *group, unsigned slot) {
-    return claim((void **)&group->leaves[leaf_of(slot)],
-                 mem_alloc_zero(SLOT_LEAF * sizeof(struct table)));
+/* The slot is locked, so it gets one position only. */
+static COLD struct slot_entry *make_entry(struct slot_group *group, unsigned slot) {
+    unsigned own = slot % SLOT_GROUP;
+    unsigned at = atomic_fetch_add(&group->position_count, 1);
+    ASSERT(at < SLOT_GROUP);
+    struct slot_entry *leaf = __atomic_load_n(&group->leaves[leaf_of(at)], __ATOMIC_ACQUIRE);
+    if (leaf == NULL)
+        leaf = claim((void **)&group->leaves[leaf_of(at)],
+                     mem_alloc_zero(leaf_size(leaf_of(at)) * sizeof(*leaf)));
+    atomic_store_explicit(&group->positions[own], (uint8_t)at, memory_order_relaxed);
+    atomic_fetch_or(&group->placed[own / 64], (uint64_t)1 << own % 64);
+    return leaf + at % SLOT_LEAF;
+}
+
+static NOINLINE struct slot_entry *get_or_make_entry(struct slot_tables *tables, unsigned slot) {
+    struct slot_entry *entry = find_entry(tables, slot);
+    return LIKELY(entry != NULL) ? entry : make_entry(get_or_make_group(tables, slot), slot);
 }
 
 struct table *slot_tables_make(struct slot_tables *tables, uint16_t slot) {
-    struct table *table = slot_tables_find(tables, slot);
-    if (LIKELY(table != NULL)) return table;
-    return &make_leaf(get_or_make_group(tables, slot), slot)[slot % SLOT_LEAF];
+    if (LIKELY(tables->block != NULL)) return &tables->block[slot];
+    struct slot_entry *entry = get_or_make_entry(tables, slot);
+    return &entry->table;
 }
 
 unsigned slot_tables_next(const struct slot_tables *tables, unsigned from) {
     while (from < SLOT_COUNT) {
         const struct table *table = slot_tables_find(tables, (uint16_t)from);
         if (table == NULL) {
-            unsigned step = slot_tables_group(tables, from) == NULL ? SLOT_GROUP : SLOT_LEAF;
+            unsigned step = slot_tables_group(tables, from) == NULL ? SLOT_GROUP : 1;
             from = (from / step + 1) * step;
         } else if (table->bucket_count > 0) {
             return from;
@@ -140,26 +177,78 @@ unsigned slot_tables_next_used(const struct slot_tables *tables, unsigned from) 
 
 /* -- deadlines -- */
 
-void slot_tables_count_deadline(struct slot_tables *tables, unsigned slot, int change) {
-    struct slot_group *group = get_or_make_group(tables, slot);
+uint32_t slot_tables_leaf_deadlines(const struct slot_tables *tables, unsigned slot) {
+    struct slot_entry *entry = find_entry(tables, slot);
+    return entry == NULL ? 0 : __atomic_load_n(&entry->deadlines, __ATOMIC_RELAXED);
+}
+
+static uint32_t *get_or_make_count(struct slot_tables *tables, struct slot_group *group,
+                                   unsigned slot) {
+    if (tables->block == NULL) {
+        struct slot_entry *entry = get_or_make_entry(tables, slot);
+        return &entry->deadlines;
+    }
     uint32_t *counts = __atomic_load_n(&group->deadlines, __ATOMIC_ACQUIRE);
     if (UNLIKELY(counts == NULL))
         counts = claim((void **)&group->deadlines, mem_alloc_zero(SLOT_GROUP * sizeof(*counts)));
-    uint32_t *count = &counts[slot % SLOT_GROUP];
+    return &counts[slot % SLOT_GROUP];
+}
+
+void slot_tables_count_deadline(struct slot_tables *tables, unsigned slot, int change) {
+    struct slot_group *group = get_or_make_group(tables, slot);
+    uint32_t *count = get_or_make_count(tables, group, slot);
     __atomic_store_n(count, *count + (uint32_t)change, __ATOMIC_RELAXED);
     atomic_fetch_add_explicit(&group->deadline_count, (uint64_t)change, memory_order_relaxed);
 }
 
-static _Atomic uint32_t *due_at(const struct slot_tables *tables, unsigned slot) {
+/* NULL: the slot never had a deadline. */
+static inline _Atomic uint32_t *due_of(const struct slot_tables *tables, unsigned slot) {
+    if (tables->block == NULL) {
+        struct slot_entry *entry = find_entry(tables, slot);
+        return entry == NULL ? NULL : &entry->due;
+    }
     struct slot_group *group = slot_tables_group(tables, slot);
-    return group == NULL ? NULL : atomic_load_explicit(&group->due, memory_order_acquire);
+    _Atomic uint32_t *due =
+        group == NULL ? NULL : atomic_load_explicit(&group->due, memory_order_acquire);
+    return due == NULL ? NULL : &due[slot % SLOT_GROUP];
+}
+
+static COLD _Atomic uint32_t *make_due(struct slot_tables *tables, unsigned slot) {
+    if (tables->block == NULL) {
+        struct slot_entry *entry = get_or_make_entry(tables, slot);
+        return &entry->due;
+    }
+    _Atomic uint32_t *due = claim((void **)&get_or_make_group(tables, slot)->due,
+                                  mem_alloc_zero(SLOT_GROUP * sizeof(*due)));
+    return &due[slot % SLOT_GROUP];
 }
 
 uint32_t slot_tables_earliest(const struct slot_tables *tables, unsigned slot) {
-    _Atomic uint32_t *due = due_at(tables, slot);
-    return due == NULL ? TABLE_NO_DEADLINE
-                       : TABLE_NO_DEADLINE -
-                             atomic_load_explicit(&due[slot % SLOT_GROUP], memory_order_relaxed);
+    _Atomic uint32_t *due = due_of(tables, slot);
+    return TABLE_NO_DEADLINE - (due == NULL ? 0 : atomic_load_explicit(due, memory_order_relaxed));
+}
+
+static uint32_t raise_to_values(uint32_t highest, const _Atomic uint32_t *due, unsigned count) {
+    for (unsigned i = 0; i < count; i++) {
+        uint32_t value = atomic_load_explicit(&due[i], memory_order_relaxed);
+        if (value > highest) highest = value;
+    }
+    return highest;
+}
+
+/* The earliest bound in the slot's group, in its stored form. */
+static uint32_t highest_of_group(const struct slot_tables *tables, unsigned slot) {
+    struct slot_group *group = slot_tables_group(tables, slot);
+    if (group == NULL) return 0;
+    _Atomic uint32_t *due = atomic_load_explicit(&group->due, memory_order_acquire);
+    if (due != NULL) return raise_to_values(0, due, SLOT_GROUP);
+    uint32_t highest = 0;
+    for (unsigned i = 0; i < SLOT_LEAVES; i++) {
+        const struct slot_entry *leaf = __atomic_load_n(&group->leaves[i], __ATOMIC_ACQUIRE);
+        for (unsigned k = 0; leaf != NULL && k < leaf_size(i); k++)
+            highest = raise_to_values(highest, &leaf[k].due, 1);
+    }
+    return highest;
 }
 
 /* The bound of all slots. It is lowered after the slot's own bound, and each time a counter in its
@@ -178,36 +267,31 @@ static void raise_common(struct slot_tables *tables) {
     uint32_t highest = 0;
     uint64_t common = atomic_load(&tables->due);
     for (unsigned first = 0; first < SLOT_COUNT; first += SLOT_GROUP) {
-        _Atomic uint32_t *due = due_at(tables, first);
-        for (unsigned i = 0; due != NULL && i < SLOT_GROUP; i++) {
-            uint32_t value = atomic_load_explicit(&due[i], memory_order_relaxed);
-            if (value > highest) highest = value;
-        }
+        uint32_t value = highest_of_group(tables, first);
+        if (value > highest) highest = value;
     }
     atomic_compare_exchange_strong(&tables->due, &common, common >> 32 << 32 | highest);
 }
 
 void slot_tables_set_earliest(struct slot_tables *tables, unsigned slot, uint32_t earliest) {
-    _Atomic uint32_t *due = due_at(tables, slot);
+    _Atomic uint32_t *due = due_of(tables, slot);
     if (UNLIKELY(due == NULL)) {
         if (earliest == TABLE_NO_DEADLINE) return;
-        due = claim((void **)&get_or_make_group(tables, slot)->due,
-                    mem_alloc_zero(SLOT_GROUP * sizeof(*due)));
+        due = make_due(tables, slot);
     }
-    atomic_store_explicit(&due[slot % SLOT_GROUP], TABLE_NO_DEADLINE - earliest,
-                          memory_order_relaxed);
+    atomic_store_explicit(due, TABLE_NO_DEADLINE - earliest, memory_order_relaxed);
     lower_common(tables, TABLE_NO_DEADLINE - earliest);
 }
 
 static unsigned find_due(const struct slot_tables *tables, unsigned from, uint32_t until) {
     while (from < SLOT_COUNT) {
-        _Atomic uint32_t *due = due_at(tables, from);
-        unsigned end = (from / SLOT_GROUP + 1) * SLOT_GROUP;
-        for (; due != NULL && from < end; from++) {
-            uint32_t value = atomic_load_explicit(&due[from % SLOT_GROUP], memory_order_relaxed);
-            if (TABLE_NO_DEADLINE - value <= until) return from;
+        if (from % SLOT_GROUP == 0 && TABLE_NO_DEADLINE - highest_of_group(tables, from) > until) {
+            from += SLOT_GROUP;
+        } else if (slot_tables_earliest(tables, from) <= until) {
+            return from;
+        } else {
+            from++;
         }
-        from = end;
     }
     return SLOT_COUNT;
 }
@@ -233,7 +317,7 @@ size_t slot_tables_memory_used(const struct slot_tables *tables) {
             bytes += SLOT_GROUP * sizeof(uint32_t);
         for (unsigned i = 0; i < SLOT_LEAVES; i++) {
             if (__atomic_load_n(&group->leaves[i], __ATOMIC_RELAXED) != NULL)
-                bytes += SLOT_LEAF * sizeof(struct table);
+                bytes += leaf_size(i) * sizeof(struct slot_entry);
         }
     }
     return bytes;

@@ -2,12 +2,13 @@
  * the number of keys, and a bound of the earliest deadline.
  *
  * Memory is allocated on use. The tables of the first database are in one block. Those of others
- * are created 16 at a time when they get keys, so a database with one key takes 1.3 KB:
+ * are created when their slots get keys, and fill the leaves of their group in that order. So a small
+ * database pays for the slots that it has used, and not for their neighbours:
  *
- *     group (256 slots) -> leaf (16 slots) -> table (one slot)
+ *     group (256 slots) -> the slot's position -> leaf (8 positions; the first has 2) -> table
  *
  * A slot's lock covers its table. Groups and leaves are created by the first thread that needs one,
- * and stay.
+ * and stay. A table never moves.
  */
 #pragma once
 
@@ -17,19 +18,26 @@
 
 #define SLOT_COUNT 16384u
 #define SLOT_GROUP 256u /* Keys are counted for groups of this many slots. */
-#define SLOT_LEAF 16u
+#define SLOT_LEAF 8u
 
-enum { SLOT_GROUPS = SLOT_COUNT / SLOT_GROUP, SLOT_LEAVES = SLOT_GROUP / SLOT_LEAF };
+enum { SLOT_GROUPS = SLOT_COUNT / SLOT_GROUP, SLOT_LEAVES = SLOT_GROUP / SLOT_LEAF + 1 };
+
+struct slot_entry;
 
 struct slot_group {
     /* In a cache line of its own, since writers of all slots change it. */
     _Atomic uint64_t key_count;
     _Atomic uint64_t deadline_count; /* Keys that have a deadline. */
+    /* These two are used with the one block only. */
     _Atomic(_Atomic uint32_t *) due; /* By slot, as TABLE_NO_DEADLINE - value; NULL: no deadline. */
     uint32_t *deadlines;             /* `deadline_count` by slot; NULL: there never was one. */
     _Atomic uint64_t used[SLOT_GROUP / 64]; /* A bit for each slot that has keys. */
-    struct table *leaves[SLOT_LEAVES] CACHE_ALIGNED;
-    _Atomic uint32_t largest; /* The most keys that one of its slots has ever had. */
+    _Atomic uint32_t largest CACHE_ALIGNED; /* The most keys that one of its slots has ever had. */
+    /* The rest is used without the block only. */
+    _Atomic uint32_t position_count;
+    _Atomic uint64_t placed[SLOT_GROUP / 64]; /* A bit for each slot that has a position. */
+    _Atomic uint8_t positions[SLOT_GROUP];
+    struct slot_entry *leaves[SLOT_LEAVES];
 };
 
 /* All zero: unused, and without the one block. */
@@ -93,7 +101,9 @@ unsigned slot_tables_next_used(const struct slot_tables *tables, unsigned from);
 /* Counts a key of the slot that got a deadline (1) or lost it (-1). The slot is locked. */
 void slot_tables_count_deadline(struct slot_tables *tables, unsigned slot, int change);
 /* How many keys of the slot have a deadline. */
+uint32_t slot_tables_leaf_deadlines(const struct slot_tables *tables, unsigned slot);
 static inline uint32_t slot_tables_deadlines(const struct slot_tables *tables, unsigned slot) {
+    if (tables->block == NULL) return slot_tables_leaf_deadlines(tables, slot);
     const struct slot_group *group = slot_tables_group(tables, slot);
     const uint32_t *counts =
         group == NULL ? NULL : __atomic_load_n(&group->deadlines, __ATOMIC_ACQUIRE);

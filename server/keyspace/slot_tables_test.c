@@ -87,3 +87,20 @@ Test(slot_tables, knows_where_something_is_due) {
         destroy(&tables);
     }
 }
+
+Test(slot_tables, scattered_slots_do_not_pay_for_their_neighbours) {
+    struct slot_tables tables = {0};
+    for (unsigned i = 0; i < SLOT_COUNT; i++) {
+        uint16_t slot = (uint16_t)(i * 7919 % SLOT_COUNT);
+        put(&tables, slot);
+        slot_tables_count_deadline(&tables, slot, 1);
+        slot_tables_set_earliest(&tables, slot, slot);
+        if (i == 2000) cr_expect_leq(slot_tables_memory_used(&tables), (size_t)i * 70);
+    }
+    for (uint16_t slot = 0; slot < SLOT_COUNT; slot++) {
+        cr_assert_eq(slot_tables_view(&tables, slot)->count, 1);
+        cr_assert_eq(slot_tables_deadlines(&tables, slot), 1);
+        cr_assert_eq(slot_tables_earliest(&tables, slot), slot);
+    }
+    destroy(&tables);
+}
