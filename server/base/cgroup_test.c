@@ -149,3 +149,21 @@ Test(memory_limit, is_unknown_while_a_file_fails_to_open) {
     cr_expect_eq(bytes, 7);
     destroy(&machine);
 }
+
+Test(memory_limit, the_kernel_holds_what_it_can_not_take_back) {
+    struct machine machine = create();
+    struct memory_group group;
+    put(&machine, "/proc/self/mountinfo", unified_mount);
+    put(&machine, "/proc/self/cgroup", "0::/a\n");
+    put(&machine, "/sys/fs/cgroup/a/memory.max", "max\n");
+    put(&machine, "/sys/fs/cgroup/a/memory.stat",
+        "anon 9000\nkernel 7000\npagetables 20\nsock 100\nslab_reclaimable "
+        "5000\nslab_unreclaimable 3\n");
+    memory_limit_find_group(machine.root, &group);
+    cr_expect_eq(memory_limit_kernel_bytes(&group), 123);
+    cr_expect_not(group.has_hidden_parents);
+    put(&machine, "/sys/fs/cgroup/memory.max", "max\n");
+    memory_limit_find_group(machine.root, &group);
+    cr_expect(group.has_hidden_parents);
+    destroy(&machine);
+}

@@ -41,6 +41,11 @@ enum { PROCESS = LEDGER_ACCOUNT_COUNT }; /* Its bound follows those of the accou
 static _Atomic size_t bounds[PROCESS + 1];
 static _Thread_local struct thread_ledger this_thread;
 
+static struct {
+    _Atomic size_t socket_bytes;
+    _Atomic size_t reported_bytes;
+} kernel CACHE_ALIGNED;
+
 #define LOAD(field) atomic_load_explicit(&(field), memory_order_acquire)
 #define STORE(field, value) atomic_store_explicit(&(field), (value), memory_order_release)
 
@@ -316,6 +321,7 @@ static size_t room_below(size_t bound) {
     size_t used = mem_used_bytes();
     size_t resident = memory_limit_usage();
     if (resident > used) used = resident;
+    used += ledger_kernel_bytes();
     return bound > used ? bound - used : 0;
 }
 
@@ -330,4 +336,24 @@ size_t ledger_headroom(size_t wanted_bytes) {
 
 void ledger_set_process_bound(size_t bytes) {
     atomic_store_explicit(&bounds[PROCESS], bytes, memory_order_relaxed);
+}
+
+/* -- the kernel -- */
+
+void ledger_add_socket_bytes(int64_t change) {
+    atomic_fetch_add_explicit(&kernel.socket_bytes, (size_t)change, memory_order_relaxed);
+}
+
+size_t ledger_socket_bytes(void) {
+    return LOAD(kernel.socket_bytes);
+}
+
+void ledger_set_kernel_bytes(size_t bytes) {
+    STORE(kernel.reported_bytes, bytes);
+}
+
+size_t ledger_kernel_bytes(void) {
+    size_t sockets = LOAD(kernel.socket_bytes);
+    size_t reported = LOAD(kernel.reported_bytes);
+    return sockets > reported ? sockets : reported;
 }

@@ -96,3 +96,13 @@ void ledger_set_bound(enum ledger_account account, size_t bytes);
  * Asks the kernel, so it takes some microseconds. */
 size_t ledger_headroom(size_t wanted_bytes);
 void ledger_set_process_bound(size_t bytes); /* 0: none. */
+
+/* -- the kernel's memory for the process: in no account, but a container's limit counts it -- */
+
+/* Bytes that are known to wait in the sockets of clients. */
+void ledger_add_socket_bytes(int64_t change);
+size_t ledger_socket_bytes(void);
+
+/* The control group's own figure, which is complete but comes late (memory_limit_kernel_bytes). */
+void ledger_set_kernel_bytes(size_t bytes);
+size_t ledger_kernel_bytes(void); /* The larger of the two. */

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "server/base/cgroup.h"
+#include "server/base/mem.h"
 #include "server/base/number.h"
 
 #define UNLIMITED_BYTES (UINT64_C(1) << 62)
@@ -49,6 +50,41 @@ bool memory_limit_read(const char *root, uint64_t *out_bytes) {
     return true;
 }
 
+/* Only the real root lacks memory.max, and the last group of a walk is the highest visible one. */
+static void note_group(void *arg, struct cgroup *group) {
+    struct memory_group *out = arg;
+    if (!group->is_unified) return;
+    FILE *file = cgroup_open(group, "memory.max");
+    out->has_hidden_parents = file != NULL;
+    if (file == NULL) return;
+    fclose(file);
+    if (out->folder[0] == '\0') snprintf(out->folder, sizeof(out->folder), "%s", group->folder);
+}
+
+void memory_limit_find_group(const char *root, struct memory_group *out) {
+    *out = (struct memory_group){0};
+    (void)cgroup_walk(root, "memory", note_group, out); // A part of the walk is better than none.
+}
+
+uint64_t memory_limit_kernel_bytes(const struct memory_group *group) {
+    // The line "kernel" includes caches of the file system, which the kernel does take back.
+    static const char *const labels[] = {"sock ", "kernel_stack ", "pagetables ", "percpu ",
+                                         "slab_unreclaimable "};
+    if (group->folder[0] == '\0') return 0;
+    FILE *file = cgroup_open(&(struct cgroup){.folder = group->folder}, "memory.stat");
+    if (file == NULL) return 0;
+    uint64_t bytes = 0;
+    char line[128];
+    while (fgets(line, sizeof(line), file) != NULL) {
+        for (size_t i = 0; i < ARRAY_COUNT(labels); i++) {
+            size_t len = strlen(labels[i]);
+            if (strncmp(line, labels[i], len) == 0) bytes += memory_limit_parse(line + len);
+        }
+    }
+    fclose(file);
+    return bytes;
+}
+
 struct resident_memory memory_limit_resident(void) {
     int fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
     if (fd < 0) return (struct resident_memory){0};
@@ -65,6 +101,17 @@ struct resident_memory memory_limit_resident(void) {
 uint64_t memory_limit_usage(void) {
     struct resident_memory resident = memory_limit_resident();
     return resident.bytes - resident.file_bytes;
+}
+
+uint64_t memory_limit_usage_with(uint64_t extra_bytes, uint64_t max_bytes) {
+    enum { PURGES_MAX = 4, REST_US = 5000 };
+    uint64_t bytes = memory_limit_usage() + extra_bytes;
+    for (int i = 0; i < PURGES_MAX && bytes > max_bytes; i++) {
+        if (i > 0) usleep(REST_US); // A purge skips an arena that another thread is purging.
+        mem_purge();
+        bytes = memory_limit_usage() + extra_bytes;
+    }
+    return bytes;
 }
 
 uint64_t memory_limit_of_machine(void) {

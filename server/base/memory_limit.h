@@ -1,6 +1,7 @@
 /* How much memory the process may use before the kernel kills or stalls it. */
 #pragma once
 
+#include <limits.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -8,6 +9,18 @@
  * MemoryHigh), in bytes; 0: there is none. `root` is as for cgroup_walk. Returns false, with
  * `out_bytes` unchanged, if the files can't be read at the moment. */
 bool memory_limit_read(const char *root, uint64_t *out_bytes);
+
+/* The process's own group of version 2. */
+struct memory_group {
+    char folder[PATH_MAX];   /* Empty: there is none with a memory controller. */
+    bool has_hidden_parents; /* A cgroup namespace hides groups above it, and their limits. */
+};
+
+void memory_limit_find_group(const char *root, struct memory_group *out);
+
+/* What the kernel holds for the group and can't take back: buffers of sockets, page tables and the
+ * like. 0 if it does not tell. */
+uint64_t memory_limit_kernel_bytes(const struct memory_group *group);
 
 /* Parses the value in a group's file. 0 for "max", for the huge number that means the same in
  * version 1, and for anything that is not a number. */
@@ -23,5 +36,9 @@ struct resident_memory memory_limit_resident(void);
 
 /* The resident memory of the process that the kernel can't take back: all but pages of files. */
 uint64_t memory_limit_usage(void);
+
+/* The usage with `extra_bytes` more. If that is above `max_bytes`, free pages go back to the kernel
+ * first. */
+uint64_t memory_limit_usage_with(uint64_t extra_bytes, uint64_t max_bytes);
 
 uint64_t memory_limit_of_machine(void); /* Physical memory, in bytes. */

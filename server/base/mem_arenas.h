@@ -1,0 +1,15 @@
+/* Lets workers reuse the memory of loaded data.
+ *
+ * jemalloc gives each thread an arena, and a freed block returns to the arena that it came from. The
+ * threads that load a file end, so nobody would fill the gaps in their arenas. Instead, loaders and
+ * workers take turns in one set of arenas. Each worker visits all of them, because one worker may
+ * do all the writing, as on a replica.
+ */
+#pragma once
+
+/* From now on mem_arenas_rotate moves threads through so many arenas. Any thread. */
+void mem_arenas_share(unsigned count);
+
+/* Moves the calling thread to the next shared arena, if it has allocated enough in this one.
+ * Otherwise it takes some nanoseconds. */
+void mem_arenas_rotate(void);
