@@ -11,6 +11,7 @@
 #include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/memory_limit.h"
 #include "server/base/number.h"
 #include "server/base/words.h"
 #include "server/keyspace/labels.h"
@@ -35,6 +36,7 @@ struct load {
     struct buffer error; /* Errors of the last command, a line each. */
     uint64_t commands;
     size_t compressed_bytes;       /* The data's size after its last compression. */
+    int64_t checked_bytes;         /* mem_thread_bytes when the process was last measured. */
     uint64_t module_commands;      /* Those that were left out. */
     struct aof_position annotated; /* The last one, also if commands follow it. */
 };
@@ -261,6 +263,22 @@ static void read_annotation(struct load *load, struct bytes text) {
         read_position(load, text);
 }
 
+/* Refuses the file before the kernel would end the process. */
+static enum status check_memory(struct load *load) {
+    enum { STEP_BYTES = 256 << 10 };
+    const struct memory_options *memory = &load->aof->made_of.modules->settings.types->memory;
+    uint64_t max = memory_load_limit(memory);
+    if (max == 0 || mem_thread_bytes() < load->checked_bytes + STEP_BYTES) return STATUS_OK;
+    load->checked_bytes = mem_thread_bytes();
+    uint64_t needed = memory_limit_usage_with(0, max);
+    if (needed <= max) return STATUS_OK;
+    log_warning(
+        "The data of the append only file %s does not fit into memory: it needs at least %" PRIu64
+        " bytes. The memory limit is %" PRIu64 " bytes",
+        load->name, needed, memory->container_bytes);
+    return STATUS_NO_MEMORY;
+}
+
 static enum status run_events(struct load *load, struct aof_reader *reader,
                               enum aof_event_kind *out_kind) {
     struct aof_event event;
@@ -269,6 +287,7 @@ static enum status run_events(struct load *load, struct aof_reader *reader,
         *out_kind = aof_reader_next(reader, &event);
         if (*out_kind == AOF_EVENT_ANNOTATION) read_annotation(load, event.text);
         if (*out_kind == AOF_EVENT_COMMAND) status = run_command(load, &event);
+        if (status == STATUS_OK) status = check_memory(load);
     } while (*out_kind > AOF_EVENT_BROKEN && status == STATUS_OK);
     return status;
 }
@@ -294,6 +313,7 @@ static enum status run_file(struct load *load, struct aof_reader *reader) {
             read_some(load, load->piece, left < PIECE_BYTES ? (size_t)left : PIECE_BYTES, &len);
         if (status != STATUS_OK || len == 0) return status;
         left -= len;
+        snapshot_share_arenas(load->aof->made_of.modules->snapshotter, load->end - left);
         aof_reader_feed(reader, bytes_of(load->piece, len));
         dispatch_batch_begin(load->worker);
         status = run_events(load, reader, &kind);

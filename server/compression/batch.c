@@ -87,7 +87,7 @@ static void begin_key(struct recoder *recoder, const struct record *record) {
     struct batch *batch = (struct batch *)recoder;
     const struct compression_options *options = batch->compressor->options;
     const struct memory_options *memory = &batch->compressor->modules->settings.types->memory;
-    recoder->is_key_idle = options->is_forced ||
+    recoder->is_key_idle = options->is_forced || batch->compressor->is_full_replica ||
                            is_idle(memory, record, (int64_t)options->idle_s * 1000, batch->now_ms);
     // Reads that the clock has missed (an LRM policy, CLIENT NO-TOUCH) leave the key idle.
     batch->has_clock = !recoder->is_key_idle && !memory_is_lrm(memory);
@@ -106,7 +106,9 @@ static enum goal choose_for_plain(const struct batch *batch, struct bytes origin
 static enum goal choose_for_stored(const struct batch *batch, struct bytes stored) {
     const struct compression_options *options = batch->compressor->options;
     if (!options->is_on) return GOAL_PLAIN;
-    enum compressed_heat heat = options->is_forced ? COMPRESSED_COLD : compressed_heat(stored);
+    enum compressed_heat heat = options->is_forced || batch->compressor->is_full_replica
+                                    ? COMPRESSED_COLD
+                                    : compressed_heat(stored);
     unsigned dictionary = compressed_dictionary(stored);
     if (dictionary == COMPRESSED_VERBATIM)
         return heat == COMPRESSED_COLD && !batch->only_expands ? GOAL_COMPRESS : GOAL_KEEP;
@@ -152,9 +154,14 @@ static bool has_room(const struct batch *batch, const struct memory_options *mem
                      struct bytes stored) {
     size_t bytes = compressed_len(stored);
     if (memory->max_bytes == 0 || bytes <= stored.len) return true;
-    if (batch->compressor->seen.is_on && (memory->policy & EVICT_ALL_KEYS) != 0) return true;
+    if (batch->compressor->seen.is_on && !batch->compressor->is_replica &&
+        (memory->policy & EVICT_ALL_KEYS) != 0)
+        return true;
+    bool is_of_replica = batch->compressor->seen.is_on && batch->compressor->is_replica;
+    uint64_t most =
+        is_of_replica ? memory->max_bytes / 4 * 3 : memory->max_bytes; // See is_full_replica.
     return ledger_bytes(LEDGER_DATA) + batch->results.len + bytes <=
-           memory->max_bytes - memory->max_bytes / ROOM_SHARE;
+           most - memory->max_bytes / ROOM_SHARE;
 }
 
 static bool compress(struct batch *batch, const struct job *job, struct bytes original) {

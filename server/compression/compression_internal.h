@@ -66,6 +66,10 @@ struct compressor {
     bool had_values;                 /* In a stored form, after the last round. */
     size_t data_bytes;
     bool has_pressure;
+    bool is_replica;
+    /* A replica can neither evict nor refuse writes. So when it is full, it compresses whatever its
+     * clients read, and as fast as its primary can. */
+    bool is_full_replica;
     bool is_serving;
     uint64_t traffic_us; /* How long is_serving lasts without another command. */
     uint64_t commands;

@@ -43,6 +43,8 @@ static void watch(struct compressor *compressor, uint64_t now_us) {
     turn_begin(&compressor->turn);
     compressor->seen = *compressor->options;
     uint64_t max_bytes = compressor->modules->settings.types->memory.max_bytes;
+    compressor->is_replica =
+        (dispatcher_admission(compressor->modules->dispatcher) & ADMISSION_REPLICA) != 0;
     dispatcher_stats(compressor->modules->dispatcher, &stats);
     turn_end(&compressor->turn);
     uint64_t since_us = now_us - compressor->watched_us;
@@ -53,6 +55,7 @@ static void watch(struct compressor *compressor, uint64_t now_us) {
     compressor->process_us = process_us;
     compressor->data_bytes = ledger_bytes(LEDGER_DATA);
     compressor->has_pressure = max_bytes != 0 && compressor->data_bytes > max_bytes / 4 * 3;
+    compressor->is_full_replica = compressor->is_replica && compressor->has_pressure;
     compressor->watched_us = now_us;
     compressed_set_time(now_us / 1000);
     hints_follow(compressor);
@@ -81,7 +84,8 @@ static bool rest(struct compressor *compressor, uint64_t duration_us) {
 
 static uint64_t allowed_percent(const struct compressor *compressor) {
     uint64_t percent = compressor->process_percent / SERVING_SHARE;
-    if (!compressor->is_serving || percent > QUIET_PERCENT) return QUIET_PERCENT;
+    if (!compressor->is_serving || compressor->is_full_replica || percent > QUIET_PERCENT)
+        return QUIET_PERCENT;
     uint64_t least = compressor->has_pressure ? PRESSURE_PERCENT : SERVING_PERCENT;
     return percent > least ? percent : least;
 }
@@ -121,6 +125,7 @@ static void rest_between_rounds(struct compressor *compressor, struct round_resu
         size_t bytes = compressor->data_bytes;
         if (bytes < data_bytes / 2) return;
         if (bytes <= data_bytes + data_bytes / GROWTH_SHARE) continue;
+        if (compressor->is_full_replica) return;
         data_bytes = bytes;
         early_us = now_us + idle_us;
     }

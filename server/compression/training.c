@@ -11,8 +11,16 @@
 
 enum { NICER = 10 }; /* A tenth of a processor that a worker wants, too. */
 
+/* Near the memory limit the current dictionary has to do. */
+static bool may_train(struct encoder *encoder, bool is_last) {
+    enum { TRAINING_BYTES = 11 << 20 };
+    return encoder_is_due(encoder, is_last, clock_monotonic_ms()) &&
+           ledger_headroom(0) >= TRAINING_BYTES;
+}
+
 /* Values that were compressed just before the dictionary changed may be of the new kind. */
 void compressor_adapt(struct compressor *compressor, bool is_last) {
+    if (!may_train(compressor->encoder, is_last)) return;
     unsigned before = encoder_dictionary(compressor->encoder);
     if (!encoder_adapt(compressor->encoder, is_last, clock_monotonic_ms())) return;
     atomic_fetch_or(&compressor->next_reviewed, 1u << before);
@@ -40,7 +48,7 @@ static void *train(void *arg) {
 
 void training_run_if_due(struct compressor *compressor, bool is_last) {
     if (!compressor->seen.is_on) return;
-    if (encoder_is_due(compressor_take_encoder(compressor), is_last, clock_monotonic_ms())) {
+    if (may_train(compressor_take_encoder(compressor), is_last)) {
         struct training training = {.compressor = compressor, .is_last = is_last};
         pthread_t thread;
         if (compressor->is_serving && thread_start(&thread, "trainer", train, &training)) {

@@ -91,7 +91,18 @@ struct data_type_load_context {
     const struct data_type_options *options;
     uint64_t hash_seed;
     bool is_deep_check; /* Check every element, not only the frame: for payloads from clients. */
+    bool (*on_growth)(void *arg,
+                      struct record *record); /* See data_type_note_growth; may be NULL. */
+    void *growth_arg;
 };
+
+/* A collection that can be compressed calls this after each part that it has loaded, since the whole may
+ * not fit into memory uncompressed. Its pieces may be recoded, but the record stays. True: it has grown
+ * much since the last such result. */
+static inline bool data_type_note_growth(const struct data_type_load_context *context,
+                                         struct record *record) {
+    return context->on_growth != NULL && context->on_growth(context->growth_arg, record);
+}
 
 /* A digest of 20 bytes, as DEBUG DIGEST-VALUE shows it. See keyspace/digest.h for how elements are
  * mixed in. */

@@ -8,6 +8,7 @@
 #include "server/base/check.h"
 #include "server/base/crc.h"
 #include "server/base/mem.h"
+#include "server/base/memory_limit.h"
 #include "server/rdb/rdb_format.h"
 #include "server/rdb/rdb_lzf.h"
 
@@ -18,12 +19,15 @@ enum { LENGTH_32 = 0x80, LENGTH_64 = 0x81 };
 
 enum { TIME_BYTES = 8 };
 
+enum { CHECK_BYTES = 128 << 10, LONG_STRING_BYTES = 1 << 20 };
+
 enum string_encoding { ENCODING_INT_8, ENCODING_INT_16, ENCODING_INT_32, ENCODING_LZF };
 
 static const uint8_t no_bytes[1]; // A valid address, so that no pointer is ever NULL.
 
 static void init(struct rdb_reader *reader, struct bytes bytes) {
-    *reader = (struct rdb_reader){.string_max_bytes = RDB_STRING_MAX_BYTES};
+    *reader = (struct rdb_reader){.string_max_bytes = RDB_STRING_MAX_BYTES,
+                                  .held_max_bytes = RDB_HELD_MAX};
     reader->at = bytes.len > 0 ? bytes.data : no_bytes;
     reader->end = reader->at + bytes.len;
     reader->unsummed = reader->at;
@@ -138,10 +142,27 @@ struct bytes rdb_reader_rest_view(const struct rdb_reader *reader) {
     return bytes_of(reader->at, at_hand(reader));
 }
 
+enum status rdb_reader_expect_memory(struct rdb_reader *reader, size_t bytes) {
+    uint64_t max = reader->memory_max_bytes;
+    reader->unchecked_bytes += bytes;
+    if (max == 0 || reader->unchecked_bytes < CHECK_BYTES) return STATUS_OK;
+    reader->unchecked_bytes = 0;
+    uint64_t needed = memory_limit_usage_with(bytes, max);
+    if (needed <= max) return STATUS_OK;
+    return rdb_reader_fail(reader, STATUS_NO_MEMORY,
+                           "the data does not fit into memory: it needs at least %llu bytes",
+                           (unsigned long long)needed);
+}
+
+void rdb_reader_trim(struct rdb_reader *reader) {
+    if (UNLIKELY(reader->spill.cap >= LONG_STRING_BYTES)) buffer_deinit(&reader->spill);
+}
+
 /* Pulls 1 .. cap bytes. */
 static enum status pull(struct rdb_reader *reader, uint8_t *out, size_t cap, size_t *out_len) {
     if (is_memory(reader)) return fail_short(reader);
     size_t len = 0;
+    if (cap > LONG_STRING_BYTES) cap = LONG_STRING_BYTES;
     enum status status = reader->source.fill(reader->source.context, out, cap, &len);
     if (status != STATUS_OK)
         return rdb_reader_fail(reader, status, "Reading failed: %s",
@@ -149,7 +170,7 @@ static enum status pull(struct rdb_reader *reader, uint8_t *out, size_t cap, siz
     if (len == 0) return fail_short(reader);
     ASSERT(len <= cap);
     *out_len = len;
-    return STATUS_OK;
+    return rdb_reader_expect_memory(reader, len);
 }
 
 /* Makes `from` .. end the start of a chunk of at least `cap` bytes: this one, or a new one when the
@@ -185,7 +206,7 @@ static enum status make_room(struct rdb_reader *reader, size_t len) {
     rdb_reader_checksum(reader);
     const uint8_t *from = reader->held != NULL ? reader->held : reader->at;
     size_t needed = (size_t)(reader->at - from) + len;
-    if (needed > RDB_HELD_MAX) return STATUS_TOO_BIG;
+    if (needed > reader->held_max_bytes) return STATUS_TOO_BIG;
     // Doubles the room for held bytes each time, up to the limit.
     begin_chunk(reader, from, needed <= reader->chunk_cap ? needed : needed * 2);
     return STATUS_OK;
@@ -436,6 +457,51 @@ static enum status take(struct rdb_reader *reader, uint64_t len, struct buffer *
     return STATUS_OK;
 }
 
+/* Decodes the LZF instruction at `in`, of which `ready` bytes are there. Returns its length; 0: it is
+ * invalid, or would make `out` longer than `len`. */
+static size_t decode_lzf_step(const uint8_t *in, size_t ready, struct buffer *out, size_t len) {
+    enum { LITERALS_MAX = 32, LONG_MATCH = 7 };
+    uint8_t *to = out->data + out->len;
+    if (in[0] < LITERALS_MAX) {
+        size_t count = (size_t)in[0] + 1;
+        if (count >= ready || count > len - out->len) return 0;
+        memcpy(to, in + 1, count);
+        out->len += count;
+        return count + 1;
+    }
+    size_t used = in[0] >> 5 == LONG_MATCH ? 3 : 2;
+    if (used > ready) return 0;
+    size_t count = (size_t)(in[0] >> 5) + 2 + (used == 3 ? in[1] : 0);
+    size_t distance = ((size_t)(in[0] & 0x1f) << 8 | in[used - 1]) + 1;
+    if (distance > out->len || count > len - out->len) return 0;
+    for (const uint8_t *from = to - distance, *end = to + count; to < end;)
+        *to++ = *from++;
+    out->len += count;
+    return used;
+}
+
+/* Decompresses chunk by chunk, because both forms together might not fit into memory. */
+static enum status stream_lzf(struct rdb_reader *reader, size_t packed_len, size_t len,
+                              struct buffer *spill) {
+    enum { STEP_MAX = 33, OUTPUT_MAX = 264 };
+    for (spill->len = 0; packed_len > 0;) {
+        size_t ready = packed_len < STEP_MAX ? packed_len : STEP_MAX;
+        enum status status = ensure(reader, ready);
+        if (status == STATUS_OK && spill->cap < len && spill->cap - spill->len < OUTPUT_MAX) {
+            size_t cap = 2 * spill->len + RDB_CHUNK_BYTES;
+            status = set_cap(reader, spill, cap < len ? cap : len);
+        }
+        if (status != STATUS_OK) return status;
+        size_t used = decode_lzf_step(reader->at, ready, spill, len);
+        if (used == 0) break;
+        reader->at += used;
+        packed_len -= used;
+    }
+    if (packed_len > 0 || spill->len < len)
+        return fail_corrupt(reader, "Invalid LZF compressed string");
+    return STATUS_OK;
+}
+
 static NOINLINE enum status read_lzf(struct rdb_reader *reader, struct buffer *spill,
                                      struct bytes *out) {
     uint64_t packed_len = 0;
@@ -448,6 +514,13 @@ static NOINLINE enum status read_lzf(struct rdb_reader *reader, struct buffer *s
     bool is_possible = packed_len > 0 && packed_len <= UINT_MAX && len > 0 && len <= UINT_MAX &&
                        len <= packed_len * LZF_RATIO_MAX + LZF_SLACK;
     if (!is_possible) return fail_corrupt(reader, "Invalid LZF compressed string");
+    status = rdb_reader_expect_memory(reader, len);
+    if (status != STATUS_OK) return status;
+    if (packed_len >= LONG_STRING_BYTES && !is_memory(reader) && reader->memory_max_bytes != 0) {
+        status = stream_lzf(reader, packed_len, len, spill);
+        *out = buffer_view(spill);
+        return status;
+    }
     struct bytes packed = {0};
     status = take(reader, packed_len, &reader->packed, &packed);
     if (status != STATUS_OK) return status;
@@ -494,7 +567,7 @@ static NOINLINE enum status read_string(struct rdb_reader *reader, struct buffer
     }
 }
 
-enum status rdb_read_view(struct rdb_reader *reader, struct bytes *out) {
+static inline enum status read_view(struct rdb_reader *reader, struct bytes *out) {
     enum { SHORT = 64 }; // Shorter strings have a length of one byte.
     if (LIKELY(reader->error.status == STATUS_OK && at_hand(reader) >= SHORT &&
                *reader->at < SHORT)) {
@@ -503,6 +576,23 @@ enum status rdb_read_view(struct rdb_reader *reader, struct bytes *out) {
         return check_string_size(reader, out->len);
     }
     return read_string(reader, &reader->spill, out);
+}
+
+enum status rdb_read_view(struct rdb_reader *reader, struct bytes *out) {
+    enum status status = read_view(reader, out);
+    if (status != STATUS_OK || LIKELY(out->len < LONG_STRING_BYTES)) return status;
+    return rdb_reader_expect_memory(reader, out->len); // The caller will copy it.
+}
+
+enum status rdb_read_view_or_block(struct rdb_reader *reader, struct bytes *out, void **out_block) {
+    enum status status = read_view(reader, out);
+    *out_block = NULL;
+    if (status != STATUS_OK || LIKELY(out->len < LONG_STRING_BYTES)) return status;
+    if (out->data != reader->spill.data || out->len != reader->spill.cap)
+        return rdb_reader_expect_memory(reader, out->len);
+    *out_block = reader->spill.data;
+    reader->spill = (struct buffer){0};
+    return STATUS_OK;
 }
 
 enum status rdb_read_string(struct rdb_reader *reader, struct buffer *out) {

@@ -56,6 +56,10 @@ struct rdb_reader {
     uint64_t end_offset;     /* Offset of `end` in the input. */
     uint64_t checksum;
     uint64_t string_max_bytes;
+    size_t held_max_bytes; /* At first RDB_HELD_MAX. */
+    uint64_t
+        memory_max_bytes;     /* Reading fails before the process grows beyond this; 0: no limit. */
+    size_t unchecked_bytes;   /* Produced since the process was last measured. */
     struct rdb_source source; /* `fill` is NULL: all the input is in memory. */
     uint8_t *chunk;
     size_t chunk_cap;
@@ -100,6 +104,18 @@ void rdb_reader_hold(struct rdb_reader *reader);
 struct bytes rdb_reader_release(struct rdb_reader *reader);
 /* Goes back to where holding began, and releases. */
 void rdb_reader_go_back(struct rdb_reader *reader);
+
+/* The caller is about to use so much more memory. STATUS_NO_MEMORY fails the reading: that would pass
+ * `memory_max_bytes`. Small amounts are added up before the process is measured. */
+MUST_USE enum status rdb_reader_expect_memory(struct rdb_reader *reader, size_t bytes);
+
+/* As rdb_read_view. But a string of a megabyte or more that is in memory of its own is not kept:
+ * `out_block` is then that memory, which the caller owns. Otherwise it is NULL. */
+MUST_USE enum status rdb_read_view_or_block(struct rdb_reader *reader, struct bytes *out,
+                                            void **out_block);
+
+/* Frees what long strings have left behind. Ends all views. */
+void rdb_reader_trim(struct rdb_reader *reader);
 
 /* Fails the reading with the caller's reason, unless it has failed before. Returns the first
  * failure. */

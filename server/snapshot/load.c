@@ -12,6 +12,7 @@
 #include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/mem_arenas.h"
 #include "server/base/number.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/key.h"
@@ -19,10 +20,13 @@
 #include "server/rdb/rdb_file.h"
 #include "server/snapshot/load_internal.h"
 #include "server/snapshot/module_data.h"
+#include "server/waiting/session_host.h"
 
 enum {
     BATCH_BYTES = 256 * 1024, /* Bytes of the file in a batch, about. */
     KEYS_AT_FIRST = 256,      /* Initial room for keys in a batch; it grows. */
+    HELD_SHARE = 512,         /* Of the memory limit: a larger value is decoded while it is read. */
+    GROWTH_SHARE = 32,        /* Of the memory limit. */
 };
 
 struct load {
@@ -34,10 +38,12 @@ struct load {
     struct load_batch *batch;
     struct load_tally tally;   /* What this thread has loaded itself. */
     struct keyspace *keyspace; /* The database that the file has selected. */
+    const struct snapshot_source *source;
     struct rdb_reader reader;
     struct rdb_file file;
     struct snapshot_loaded *loaded;
     struct module_data modules;
+    uint64_t container_bytes;
     bool may_skip_modules;
     bool has_id;
     bool has_offset;
@@ -277,6 +283,47 @@ static void find_types(struct load_context *context) {
         context->types[rdb_type] = type_that_loads(context->into, (uint8_t)rdb_type);
 }
 
+void snapshot_share_arenas(const struct snapshotter *snapshotter, uint64_t loaded_bytes) {
+    const struct session_host *host = snapshotter->options.modules->host;
+    if (host == NULL || loaded_bytes < RDB_CHUNK_BYTES) return;
+    mem_arenas_share(host->worker_count);
+    mem_arenas_rotate();
+}
+
+static enum status fill_reader(void *state, uint8_t *out, size_t cap, size_t *out_len) {
+    struct load *load = state;
+    enum status status = load->source->fill(load->source->state, out, cap, out_len);
+    if (status == STATUS_OK)
+        snapshot_share_arenas(load->snapshotter, load->reader.end_offset + *out_len);
+    return status;
+}
+
+/* Under a memory limit the file may hold more than fits uncompressed, or more than fits at all. */
+static void limit_memory(struct load *load) {
+    const struct memory_options *memory = &load->snapshotter->options.types->memory;
+    const struct command_modules *modules = load->snapshotter->options.modules;
+    uint64_t limit = memory->container_bytes > 0 ? memory->container_bytes : memory->max_bytes;
+    if (limit == 0) return;
+    if (modules->compress_loaded != NULL) load->context.compressing = modules;
+    load->context.growth_step_bytes = limit / GROWTH_SHARE + BATCH_BYTES;
+    load->reader.memory_max_bytes = load->context.memory_max_bytes = memory_load_limit(memory);
+    load->container_bytes = memory->container_bytes;
+    uint64_t held_max = limit / HELD_SHARE + BATCH_BYTES;
+    if (held_max < RDB_HELD_MAX) load->reader.held_max_bytes = held_max;
+}
+
+static void add_sizes_to_error(const struct load *load) {
+    struct snapshot_loaded *loaded = load->loaded;
+    size_t len = strlen(loaded->error);
+    len += (size_t)snprintf(loaded->error + len, sizeof(loaded->error) - len,
+                            ". The memory limit is %llu bytes",
+                            (unsigned long long)load->container_bytes);
+    if (loaded->used_memory > 0)
+        snprintf(loaded->error + len, sizeof(loaded->error) - len,
+                 ", and the server that saved the data used %llu bytes",
+                 (unsigned long long)loaded->used_memory);
+}
+
 /* Reading or decoding has failed, or both; reports the failure that comes first in the file. */
 static enum status finish(struct load *load) {
     struct snapshot_loaded *loaded = load->loaded;
@@ -290,6 +337,7 @@ static enum status finish(struct load *load) {
     if (error->status != STATUS_OK)
         snprintf(loaded->error, sizeof(loaded->error), "%s (at byte %llu)", error->reason,
                  (unsigned long long)error->offset);
+    if (error->status == STATUS_NO_MEMORY && load->container_bytes > 0) add_sizes_to_error(load);
     loaded->keys = tally->keys;
     loaded->expired = tally->expired;
     loaded->bytes = rdb_reader_offset(&load->reader);
@@ -315,14 +363,12 @@ enum status snapshot_load(struct snapshotter *snapshotter, const struct snapshot
         .drops_expired = drops_expired,
         .now_ms = (int64_t)clock_wall_ms(),
     };
-    const struct memory_options *memory = &snapshotter->options.types->memory;
-    const struct command_modules *modules = snapshotter->options.modules;
-    if (modules->compress_loaded != NULL && (memory->max_bytes > 0 || memory->container_bytes > 0))
-        load->context.compressing = modules;
+    load->source = source;
+    rdb_reader_init(&load->reader, (struct rdb_source){fill_reader, load});
+    limit_memory(load);
     find_types(&load->context);
     load->crew = load_crew_create(&load->context);
     load->batch = load_crew_batch(load->crew);
-    rdb_reader_init(&load->reader, (struct rdb_source){source->fill, source->state});
     rdb_reader_retire_chunks(&load->reader, BATCH_BYTES);
     rdb_file_init(&load->file, &load->reader,
                   &(struct rdb_file_options){

@@ -1,18 +1,20 @@
 /* The threads that decode a file's keys, and the batches between them and the reader. */
 #include <pthread.h>
-#include <sched.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <sys/prctl.h>
 
 #include "server/base/check.h"
+#include "server/base/cpu_quota.h"
 #include "server/base/fault_stack.h"
 #include "server/base/mem.h"
+#include "server/base/mem_arenas.h"
 #include "server/snapshot/load_internal.h"
 
 enum {
-    THREADS_MAX = 15,     /* Besides the reader. */
-    WAITING_A_THREAD = 2, /* How many batches may wait for each thread. */
+    THREADS_MAX = 15,            /* Besides the reader. */
+    WAITING_A_THREAD = 2,        /* How many batches may wait for each thread. */
+    MEMORY_A_THREAD = 128 << 20, /* Of the memory limit, so that batches take little of it. */
 };
 
 struct load_thread {
@@ -38,18 +40,18 @@ struct load_crew {
     bool is_over;
 };
 
-/* How many cores this process may use besides the reader's. */
-static uint32_t spare_cores(void) {
-    cpu_set_t cores;
-    if (sched_getaffinity(0, sizeof(cores), &cores) != 0) return 0;
-    uint32_t count = (uint32_t)CPU_COUNT(&cores) - 1;
+/* How many threads this process can afford besides the reader. */
+static uint32_t spare_threads(uint64_t memory_max_bytes) {
+    uint32_t count = cpu_count_usable() - 1;
+    if (memory_max_bytes != 0 && count > memory_max_bytes / MEMORY_A_THREAD)
+        count = (uint32_t)(memory_max_bytes / MEMORY_A_THREAD);
     return count < THREADS_MAX ? count : THREADS_MAX;
 }
 
 struct load_crew *load_crew_create(const struct load_context *context) {
     struct load_crew *crew = mem_alloc_zero(sizeof(*crew));
     crew->context = context;
-    crew->wanted_threads = spare_cores();
+    crew->wanted_threads = spare_threads(context->memory_max_bytes);
     crew->last = &crew->first;
     crew->self.crew = crew;
     rdb_reader_init_memory(&crew->self.reader, (struct bytes){0});
@@ -89,6 +91,7 @@ static struct load_batch *take_work(struct load_crew *crew, bool may_wait) {
 
 static void do_batch(struct load_thread *thread, struct load_batch *batch) {
     struct load_crew *crew = thread->crew;
+    mem_arenas_rotate();
     if (!load_crew_has_failed(crew) &&
         !load_keys(crew->context, batch, &thread->reader, &thread->tally))
         atomic_store(&crew->has_failed, true);

@@ -46,13 +46,48 @@ static bool put_in(const struct load_context *context, const struct load_attribu
     return is_new;
 }
 
+struct growing_value {
+    const struct load_context *context;
+    const struct data_type *type;
+    int64_t compressed_at; /* mem_thread_bytes */
+};
+
+static bool compress_if_grown(void *arg, struct record *record) {
+    struct growing_value *value = arg;
+    if (mem_thread_bytes() - value->compressed_at < (int64_t)value->context->growth_step_bytes)
+        return false;
+    const struct command_modules *modules = value->context->compressing;
+    if (modules != NULL) modules->compress_loaded(modules->compressor, value->type, record);
+    value->compressed_at = mem_thread_bytes();
+    return true;
+}
+
+static enum status decode_value(const struct load_context *context, uint8_t rdb_type,
+                                struct bytes name, struct rdb_reader *reader,
+                                struct record **out_record) {
+    const struct data_type *type = context->types[rdb_type];
+    if (context->growth_step_bytes == 0)
+        return type->load(rdb_type, reader, name, &context->values, out_record);
+    int64_t before = mem_thread_bytes();
+    struct growing_value value = {context, type, before};
+    struct data_type_load_context values = context->values;
+    values.on_growth = compress_if_grown;
+    values.growth_arg = &value;
+    reader->memory_max_bytes = context->memory_max_bytes;
+    enum status status = rdb_reader_expect_memory(reader, 0);
+    if (status == STATUS_OK) status = type->load(rdb_type, reader, name, &values, out_record);
+    rdb_reader_trim(reader);
+    int64_t growth = mem_thread_bytes() - before;
+    if (growth > 0) reader->unchecked_bytes += (size_t)growth;
+    return status;
+}
+
 bool load_value(const struct load_context *context, const struct load_attributes *attributes,
                 const struct key *key, struct rdb_reader *reader, uint64_t offset,
                 struct load_tally *tally) {
     const struct data_type *type = context->types[attributes->rdb_type];
     struct record *record = NULL;
-    enum status status =
-        type->load(attributes->rdb_type, reader, key->name, &context->values, &record);
+    enum status status = decode_value(context, attributes->rdb_type, key->name, reader, &record);
     if (status != STATUS_OK) {
         // A type's loader may fail without an error of the reader.
         rdb_reader_fail(reader, status, "%s", status_text(status));

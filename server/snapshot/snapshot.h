@@ -232,6 +232,10 @@ enum status snapshot_examine(struct snapshotter *snapshotter, const struct snaps
 enum status snapshot_load_file(struct snapshotter *snapshotter, const struct snapshot_data *into,
                                bool drops_expired, struct snapshot_loaded *out);
 
+/* For a thread that loads data, after each read, with the bytes so far: unless the file is tiny, the
+ * thread allocates where workers can reuse the memory (base/mem_arenas.h). */
+void snapshot_share_arenas(const struct snapshotter *snapshotter, uint64_t loaded_bytes);
+
 /* Options of DEBUG RELOAD. */
 struct snapshot_reload {
     bool is_saving;  /* Save first; false with NOSAVE. */

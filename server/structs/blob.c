@@ -32,6 +32,13 @@ struct blob *blob_create_copy(struct bytes bytes) {
     return blob;
 }
 
+struct blob *blob_create_take(void *block, size_t len) {
+    struct blob *blob = blob_create(0);
+    blob->data = blob->block = block;
+    blob->len = blob->cap = len;
+    return blob;
+}
+
 /* A blob that has one borrower and no owner. */
 static struct blob *create_borrowed(struct bytes bytes) {
     enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);

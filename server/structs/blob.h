@@ -32,6 +32,9 @@ MUST_USE struct blob *blob_try_create(size_t cap);
 /* A blob of these bytes. Never NULL. */
 MUST_USE struct blob *blob_create_copy(struct bytes bytes);
 
+/* A blob of the first `len` bytes of an allocation, without a copy. */
+MUST_USE struct blob *blob_create_take(void *block, size_t len);
+
 /* An allocation that its owner would part with, such as the buffer in which a long request has
  * arrived. It is charged to the clients' account. */
 struct blob_offer {

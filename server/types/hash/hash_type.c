@@ -173,7 +173,8 @@ static enum status load_listpack(struct rdb_reader *reader, struct bytes key,
 }
 
 static enum status add_pairs(struct record *record, struct rdb_pairs *pairs,
-                             const struct hash_policy *policy) {
+                             const struct hash_policy *policy,
+                             const struct data_type_load_context *context) {
     // It will be long, so it starts as a table: a growing listpack would be searched for every
     // field.
     if (pairs->count > policy->options->hash_max_listpack_entries) hash_convert(record, policy);
@@ -189,6 +190,7 @@ static enum status add_pairs(struct record *record, struct rdb_pairs *pairs,
         if (!is_new)
             return rdb_reader_fail(pairs->reader, STATUS_BAD_FORMAT,
                                    "Duplicate hash fields detected");
+        data_type_note_growth(context, record);
     }
 }
 
@@ -202,7 +204,7 @@ static enum status load(uint8_t type, struct rdb_reader *reader, struct bytes ke
     enum { RESERVED_MAX = 1 << 20 }; // The count comes from a file, and may be wrong.
     policy.expected_count = pairs.count < RESERVED_MAX ? (uint32_t)pairs.count : RESERVED_MAX;
     struct record *record = hash_record_create(key);
-    status = add_pairs(record, &pairs, &policy);
+    status = add_pairs(record, &pairs, &policy, context);
     rdb_pairs_deinit(&pairs);
     if (status != STATUS_OK || hash_count(record) == 0) {
         hash_destroy(record);

@@ -93,7 +93,8 @@ static enum status add_node(struct record *record, struct rdb_reader *reader,
 }
 
 static enum status load_parts(struct record *record, struct rdb_reader *reader, uint8_t type,
-                              const struct data_type_options *options) {
+                              const struct data_type_load_context *context) {
+    const struct data_type_options *options = context->options;
     if (type == RDB_TYPE_LIST_ZIPLIST) return add_blob(record, reader, type);
     uint64_t count = 0;
     enum status status = rdb_read_count(reader, &count);
@@ -105,6 +106,7 @@ static enum status load_parts(struct record *record, struct rdb_reader *reader, 
         } else {
             status = add_node(record, reader, options);
         }
+        if (data_type_note_growth(context, record)) list_settle(record, options);
     }
     return status;
 }
@@ -112,7 +114,7 @@ static enum status load_parts(struct record *record, struct rdb_reader *reader, 
 static enum status load(uint8_t type, struct rdb_reader *reader, struct bytes key,
                         const struct data_type_load_context *context, struct record **out_record) {
     struct record *record = list_record_create(key);
-    enum status status = load_parts(record, reader, type, context->options);
+    enum status status = load_parts(record, reader, type, context);
     if (status == STATUS_OK) list_settle(record, context->options);
     if (status != STATUS_OK || list_count(record) == 0) {
         list_destroy(record);

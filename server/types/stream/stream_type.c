@@ -599,13 +599,17 @@ static enum status load_producers(struct stream *stream, struct rdb_reader *read
     return status;
 }
 
-static enum status load_parts(struct stream *stream, struct rdb_reader *reader, uint8_t type) {
+static enum status load_parts(struct record *record, struct rdb_reader *reader, uint8_t type,
+                              const struct data_type_load_context *context) {
+    struct stream *stream = stream_of(record);
     uint64_t nodes = 0;
     uint64_t len = 0;
     uint64_t groups = 0;
     enum status status = rdb_read_count(reader, &nodes);
-    for (uint64_t i = 0; status == STATUS_OK && i < nodes; i++)
+    for (uint64_t i = 0; status == STATUS_OK && i < nodes; i++) {
         status = load_node(stream, reader);
+        data_type_note_growth(context, record);
+    }
     if (status == STATUS_OK) status = rdb_read_length(reader, &len);
     if (status == STATUS_OK && len != stream_len(stream))
         return corrupt(reader, "Stream length inconsistent with its entries");
@@ -631,7 +635,9 @@ static enum status load_parts(struct stream *stream, struct rdb_reader *reader, 
 static enum status load(uint8_t type, struct rdb_reader *reader, struct bytes key,
                         const struct data_type_load_context *context, struct record **out_record) {
     struct stream *stream = stream_create(context->options);
-    enum status status = load_parts(stream, reader, type);
+    struct record *unfinished = stream_record_create(key, stream);
+    enum status status = load_parts(unfinished, reader, type, context);
+    record_free(unfinished);
     if (status != STATUS_OK) {
         stream_free(stream);
         return status;

@@ -89,9 +89,13 @@ static enum status load(uint8_t type, struct rdb_reader *reader, struct bytes ke
     (void)type;
     (void)context;
     struct bytes value;
-    enum status status = rdb_read_view(reader, &value);
-    if (status == STATUS_OK) *out_record = string_record_create(key, value, false, 0);
-    return status;
+    void *block;
+    enum status status = rdb_read_view_or_block(reader, &value, &block);
+    if (status != STATUS_OK) return status;
+    *out_record = block == NULL ? string_record_create(key, value, false, 0)
+                                : string_record_create_blob(key, blob_create_take(block, value.len),
+                                                            false, 0);
+    return STATUS_OK;
 }
 
 static void digest(const struct record *record, struct digest *digest) {
