@@ -58,6 +58,20 @@ enum {
     ADMISSION_GATE = 1 << 29, /* Replies wait for the disk, so what they depend on is noted. */
 };
 
+/* Memory for one request, beyond the bound of the clients' account (hooks.claim_room). */
+struct room_claim {
+    uint64_t held_bytes;  /* What its client has now. */
+    uint64_t extra_bytes; /* What it needs for its next step, */
+    uint64_t later_bytes; /* and after that, as far as it is known. */
+    bool may_evict;
+};
+
+enum room_verdict {
+    ROOM_GRANTED,
+    ROOM_LATER, /* Ask again. */
+    ROOM_REFUSED,
+};
+
 enum dispatch_result {
     DISPATCH_DONE,    /* Answered. */
     DISPATCH_BLOCKED, /* session->block says why; the reply comes later. */
@@ -157,7 +171,12 @@ struct dispatch_hooks {
      * locked. `write_bytes` is the size of its arguments, or 0 for a command that adds no data.
      * False: more memory is used than may be and no key can go (upkeep/eviction.h). */
     bool (*make_room)(void *state, struct dispatch_worker *worker, uint64_t write_bytes);
-    void *make_room_state;
+    /* For one request at a time, with nothing locked. It may yield the turn. The room is kept until
+     * the next claim, or until release_room. */
+    enum room_verdict (*claim_room)(void *state, struct dispatch_worker *worker,
+                                    const struct room_claim *claim);
+    void (*release_room)(void *state);
+    void *make_room_state; /* Of all three. */
     /* For EVAL, FCALL and their variants, before they are admitted. Nothing is locked. */
     struct script_plan (*plan_script)(const struct command_modules *modules,
                                       struct dispatch_worker *worker, const struct command *row,
@@ -271,6 +290,11 @@ void dispatch_prepare(const struct dispatch_worker *worker, const struct session
  * turn while it waits for a lock. */
 enum dispatch_result dispatch_execute(struct dispatch_worker *worker, struct session *session,
                                       const struct command_request *request);
+
+/* Instead of dispatch_execute: answers that the request does not fit into memory. `entry` is NULL if
+ * it has not been parsed. */
+void dispatch_refuse_for_memory(struct dispatch_worker *worker, struct session *session,
+                                const struct command_entry *entry);
 
 /* Reads the worker's clock, which every command also does when it has its locks. */
 void dispatch_batch_begin(struct dispatch_worker *worker);

@@ -8,6 +8,7 @@
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/mem_arenas.h"
 #include "server/dispatch/execution/scripted.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/tracking.h"
@@ -25,6 +26,7 @@ static void before_sleep(void *arg) {
     // While no client is pending. Eviction may wait for a long script, which serves clients.
     client_free_dying(worker);
     client_evict_heaviest(worker);
+    mem_arenas_rotate();
 }
 
 /* Closes idle clients, and checks soft limits. */
@@ -53,6 +55,7 @@ static void worker_cron(void *arg) {
     struct worker *worker = arg;
     const struct tls_options *tls = &worker->network->options->tls;
     check_clients(worker);
+    room_on_timer(worker);
     worker_free_spares(worker); // A burst may have left megabytes; refilling is cheap.
     if (worker->index != 0) return;
     worker->sums.must_look = true; // The bound may have been lowered.
@@ -70,6 +73,7 @@ static void worker_init(struct network *network, struct worker *worker, uint32_t
     worker->dispatch = dispatch_worker_create(network->dispatcher, &worker->turn);
     worker->read_buffer = mem_alloc(READ_BUFFER);
     loop_before_sleep(worker->loop, before_sleep, worker);
+    worker->waiting.timer = loop_timer_create(worker->loop, room_on_timer, worker);
     worker->cron = loop_timer_create(worker->loop, worker_cron, worker);
     loop_timer_start(worker->cron, CRON_MS, CRON_MS);
 }
@@ -120,6 +124,7 @@ void network_destroy(struct network *network) {
     for (uint32_t i = 0; i < network->host.worker_count; i++) {
         struct worker *worker = &network->workers[i];
         loop_timer_destroy(worker->cron);
+        loop_timer_destroy(worker->waiting.timer);
         if (i == 0) loop_timer_destroy(network->hold);
         dispatch_worker_destroy(worker->dispatch);
         loop_destroy(worker->loop);

@@ -63,6 +63,44 @@ struct newcomer {
 
 #define SEND_QUEUE_UNKNOWN UINT32_MAX
 
+/* A client under a memory limit (clients/room.c). */
+struct client_room {
+    struct client *next;  /* In its worker's queue, while it waits for memory. */
+    struct client **link; /* NULL: it does not wait. */
+    uint64_t since_ms;
+    size_t wanted_bytes;
+    size_t reply_bytes;       /* What the reply of its next command has lacked. */
+    size_t queue_bytes;       /* Its transaction may grow to this size without asking. */
+    struct request_skip skip; /* Of a request that was refused before it was complete. */
+    uint32_t progress;        /* At the timer's last look. */
+    uint32_t stalled_ms;
+    uint32_t unsent_bytes; /* These two were in its socket at the last look, */
+    uint32_t unread_bytes;
+    uint32_t written_bytes; /* and this was written since. */
+    bool has_small_buffers;
+    bool has_overdraft;
+    bool uses_overdraft; /* Its last claim was granted. */
+    bool has_asked;      /* Since the timer has resumed it. */
+};
+
+struct room_queue {
+    struct client *first;
+    struct client **last;
+    struct loop_timer *timer;
+    uint64_t period_ms; /* 0: the timer is off. */
+    uint64_t looked_ms; /* At all clients. */
+};
+
+struct network_room {
+    _Atomic bool
+        is_short; /* Commands that add to the memory of clients must look before they run. */
+    _Atomic bool has_lagging_subscriber; /* Publishers must look. */
+    _Atomic bool has_large_script_reply; /* Scripts must look. */
+    _Atomic bool is_overdrawn;           /* A client has the overdraft, */
+    _Atomic uint64_t overdraft_bytes;    /* and so much memory. */
+    _Atomic uint32_t waiting_count;
+};
+
 struct client {
     struct session session; /* The first member, so that a session can be cast to its client. */
     struct worker *worker;
@@ -120,6 +158,7 @@ struct client {
     bool is_counted_evictable;
     bool is_counted_blocked;      /* It is included in its worker's blocked_count. */
     size_t unauthenticated_bytes; /* The amount that is included in the network's sum. */
+    struct client_room room;
 };
 
 /* Memory of a worker's clients, while there is a limit or a bound (client_memory.c). */
@@ -168,6 +207,7 @@ struct worker {
     struct loop_timer *cron;
     struct worker_stats stats;
     struct client_sums sums;
+    struct room_queue waiting;
     _Atomic uint64_t blocked_count;
 } CACHE_ALIGNED;
 
@@ -199,9 +239,10 @@ struct network {
     /* Total size of the buffers of clients that have not authenticated. */
     _Atomic size_t unauthenticated_bytes;
     _Atomic uint64_t rejected_count;
-    struct session *guests[8];        /* Sessions without a client: the connection to a primary. */
-    ev_signal hangup;                 /* SIGHUP: certificates are read anew. */
-    struct greeter *greeter;          /* Created with the first TLS client. */
+    struct session *guests[8]; /* Sessions without a client: the connection to a primary. */
+    ev_signal hangup;          /* SIGHUP: certificates are read anew. */
+    struct greeter *greeter;   /* Created with the first TLS client. */
+    struct network_room room;
     pthread_mutex_t adoptions_lock;   /* A leaf; it protects: */
     struct adoption *adoptions;       /* Connections that have not reached their workers yet. */
     struct loop_timer *hold;          /* Ends network_hold_commands. */

@@ -23,20 +23,47 @@ static bool admit(struct reply_writer *reply, size_t len) {
     return false;
 }
 
-/* Loans take no memory of their own, so only the buffer is held against the account's bound. */
+/* For a buffer whose owner is not asked: that of a script, or a piece of a long reply. */
 static bool fits_memory(const struct reply_writer *reply, size_t len) {
     enum { UNMEASURED_BYTES = 1 << 20 };
-    size_t bound = ledger_bound(LEDGER_CLIENTS);
-    if (bound == 0 || reply->max_len == 0) return true;
     size_t bytes = reply->out->len + len;
-    bool is_of_client = reply->out->account == LEDGER_CLIENTS;
-    if (bytes <= (is_of_client ? bound / 4 * 3 : UNMEASURED_BYTES)) return true;
-    if (!reply->uses_headroom && !reply->is_of_write) return !is_of_client;
+    if (reply->max_len == 0 || bytes <= UNMEASURED_BYTES) return true;
+    if (reply->out->account == LEDGER_CLIENTS) {
+        bytes = len + reply->out->len / 8;
+    } else if (!reply->uses_headroom && !reply->is_of_write) {
+        return true;
+    }
     // A script copies the reply. Asking also gives back the pages of what a write has removed.
     return ledger_headroom(bytes) >= bytes || reply->is_of_write;
 }
 
+/* A command that will run again goes on without output, to learn how much it needs. */
+static void note_lack(struct reply_writer *reply, size_t len) {
+    enum { USUAL_LINE = 6 };
+    reply->lacking_bytes += len >= LINE_CAP ? len - LINE_CAP + USUAL_LINE : len;
+    if (!reply->may_repeat || reply->is_piece) reply->is_cut = reply->is_muted = true;
+}
+
+void reply_take_back(struct reply_writer *reply, size_t written_bytes, size_t lent_bytes) {
+    size_t from = written_bytes - lent_bytes;
+    reply->lacking_bytes += reply->out->len - from;
+    reply->out->len = from;
+    reply->lent_bytes = lent_bytes;
+    loans_truncate(reply->loans, from);
+    reply->is_cut = reply->is_muted = false;
+}
+
 static COLD uint8_t *grow(struct reply_writer *reply, size_t len) {
+    if (reply->reserve != NULL && takes_loans(reply) && ledger_bound(LEDGER_CLIENTS) != 0) {
+        if (!admit(reply, reply->lacking_bytes + len)) {
+            reply->lacking_bytes = 0; // More memory would not help.
+            return NULL;
+        }
+        if (reply->lacking_bytes == 0 && reply->reserve(reply, len))
+            return reply->out->data + reply->out->len;
+        note_lack(reply, len);
+        return NULL;
+    }
     if (!fits_memory(reply, len)) {
         reply->is_cut = reply->is_muted = true;
         return NULL;

@@ -6,6 +6,9 @@
  * allocates except by growing the buffer, and the buffer has a limit. A reply that would exceed it
  * is cut off, and everything written after that is dropped. The buffer's owner checks for this
  * (is_cut) and closes the connection, because the client could not parse the rest.
+ *
+ * Under a memory limit the owner is asked before the buffer grows. If it says no, the reply is
+ * incomplete (lacking_bytes), and dispatch takes it back.
  */
 #pragma once
 
@@ -36,10 +39,15 @@ struct reply_writer {
     bool is_cut;           /* The bound was reached. */
     bool is_of_write;      /* It tells what a write has done, so only `max_len` bounds it. */
     bool uses_headroom; /* `out` may grow beyond its account's bound while the process has room. */
+    bool may_repeat;    /* Its command has no effects, so it can run again when there is memory. */
+    bool is_piece;      /* Of a long reply, whose rest needs no memory now. */
     uint32_t error_count;       /* Errors written so far: whether a command failed. */
     char last_error[24];        /* First word of the last error, for INFO errorstats. */
     struct buffer *muted_error; /* While muted: gets the text of the last error, unless NULL. */
     bool keeps_all_errors;      /* It gets them all, a line each. */
+    /* Makes room for `len` more bytes in the buffer of `loans`, or returns false. May be NULL. */
+    bool (*reserve)(const struct reply_writer *reply, size_t len);
+    size_t lacking_bytes; /* About so many were not written for that reason. */
 };
 
 void reply_ok(struct reply_writer *reply);
@@ -85,6 +93,10 @@ void reply_end_set(struct reply_writer *reply, size_t mark, size_t count);
 
 /* Bytes that are RESP already, as they are. */
 void reply_raw(struct reply_writer *reply, struct bytes encoded);
+
+/* Takes back a reply that began at these values of reply_written_bytes and `lent_bytes`, and adds its
+ * length to `lacking_bytes`. */
+void reply_take_back(struct reply_writer *reply, size_t written_bytes, size_t lent_bytes);
 
 /* The difference of two calls within a command is the size of what was written between them. */
 static inline size_t reply_written_bytes(const struct reply_writer *reply) {

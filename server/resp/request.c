@@ -194,6 +194,25 @@ static NOINLINE enum request_result parse_any(struct request *request, struct by
     return REQUEST_COMPLETE;
 }
 
+enum request_result request_skip(struct request_skip *skip, struct bytes input,
+                                 size_t *out_consumed) {
+    for (size_t at = 0;;) {
+        size_t len = input.len - at < skip->bytes_left ? input.len - at : skip->bytes_left;
+        skip->bytes_left -= len;
+        *out_consumed = at += len;
+        if (!request_is_skipping(skip)) return REQUEST_COMPLETE;
+        if (at == input.len) return REQUEST_INCOMPLETE;
+        bool is_first = skip->arguments_left == REQUEST_SKIP_ALL;
+        if (input.data[at++] != (is_first ? '*' : '$')) return REQUEST_INVALID;
+        int64_t number = 0;
+        int got = read_length(input, &at, &number);
+        if (got == 0) return REQUEST_INCOMPLETE;
+        if (got < 0 || number < 0) return REQUEST_INVALID;
+        skip->arguments_left = is_first ? number : skip->arguments_left - 1;
+        skip->bytes_left = is_first ? 0 : (uint64_t)number + 2;
+    }
+}
+
 /* -- writing -- */
 
 /* Every effect of a command comes through here: room is asked for once. */

@@ -55,6 +55,23 @@ MUST_USE enum request_result request_parse(struct request *request, struct bytes
                                            const struct request_limits *limits,
                                            size_t *out_consumed, size_t *out_need);
 
+/* Passes over a request in array form without keeping it. */
+struct request_skip {
+    uint64_t bytes_left; /* Of the current argument, with its CRLF. */
+    int64_t
+        arguments_left; /* After that one. At first REQUEST_SKIP_ALL; 0 if nothing is skipped. */
+};
+
+enum { REQUEST_SKIP_ALL = -1 };
+
+static inline bool request_is_skipping(const struct request_skip *skip) {
+    return (skip->bytes_left | (uint64_t)skip->arguments_left) != 0;
+}
+
+/* `out_consumed` is set for every result. The rest of `input` must be offered again. */
+MUST_USE enum request_result request_skip(struct request_skip *skip, struct bytes input,
+                                          size_t *out_consumed);
+
 /* Appends a command as a client sends it, or one word of it. Before the first word the caller must
  * have appended "*<count>\r\n". */
 void request_append(struct buffer *out, const struct bytes *argv, uint32_t argc);

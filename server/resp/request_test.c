@@ -145,3 +145,20 @@ Test(reply, differs_between_protocols_only_where_it_should) {
     cr_assert(bytes_equal_text(buffer_view(&out), "%1\r\n$1\r\na\r\n,0.5\r\n_\r\n"));
     buffer_deinit(&out);
 }
+
+Test(request, a_skipped_one_ends_at_the_same_byte_however_it_arrives) {
+    const char text[] = "*3\r\n$3\r\nSET\r\n$0\r\n\r\n$12\r\n*1\r\n$2\r\nno\r\n\r\nPING\r\n";
+    for (size_t step = 1; step < sizeof(text); step++) {
+        struct request_skip skip = {.arguments_left = REQUEST_SKIP_ALL};
+        size_t at = 0;
+        for (size_t end = step; request_is_skipping(&skip); end += step) {
+            size_t len = (end < sizeof(text) ? end : sizeof(text)) - at;
+            cr_assert_neq(request_skip(&skip, bytes_of(text + at, len), &len), REQUEST_INVALID);
+            at += len;
+        }
+        cr_expect_str_eq(text + at, "PING\r\n");
+    }
+    struct request_skip skip = {.arguments_left = 1};
+    size_t len = 0;
+    cr_expect_eq(request_skip(&skip, BYTES_LITERAL("$-2\r\n"), &len), REQUEST_INVALID);
+}

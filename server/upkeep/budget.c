@@ -1,5 +1,7 @@
 #include "server/upkeep/budget.h"
 
+#include <sched.h>
+
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/mem_reuse.h"
@@ -24,6 +26,7 @@ enum {
     YIELD_ALL_US =
         20 * 1000 * 1000,       /* The limit of data falls at this pace, from maxmemory to 0. */
     ASSIST_MAX_US = 100 * 1000, /* For one write. */
+    KERNEL_US = 10 * 1000,      /* Between two readings of the kernel's memory. */
     CACHES_US = 200 * 1000,
     TIMER_MIN_MS = 10,
     DEFRAG_REST_MS = 3, /* After each round in the background. */
@@ -35,10 +38,15 @@ struct budget {
     _Atomic uint64_t review_at_us;
     _Atomic bool is_loading;
     _Atomic bool is_wasteful;
+    _Atomic bool is_full;
     _Atomic bool wants_defrag;
     _Atomic bool needs_defrag; /* Writers must help. */
     _Atomic bool is_reviewing;
-    /* These two are covered by `is_reviewing`. */
+    struct memory_group group; /* Changed while everything is parked. */
+    /* These five are covered by `is_reviewing`. */
+    uint64_t request_bytes;
+    uint64_t claimed_bytes;
+    uint64_t kernel_at_us;
     uint64_t unpurged_bytes; /* The waste besides fragmentation that the last purge left. */
     uint64_t reviewed_us;
     uint64_t caches_at_us; /* When the timer may have caches given back again. */
@@ -70,7 +78,8 @@ struct budget_plan budget_plan(const struct budget_facts *facts) {
     uint64_t margin = margin_of(whole);
     uint64_t pool_min = higher(less(whole, facts->max_bytes) / POOL_MIN_SHARE, margin);
     uint64_t data = higher(totals->bytes[LEDGER_DATA], facts->is_loading ? facts->max_bytes : 0);
-    uint64_t spare = less(whole, margin + data);
+    uint64_t request = facts->claimed_bytes > 0 ? facts->request_bytes : 0;
+    uint64_t spare = less(whole, margin + data + request);
     // Waste can grow faster than an account gives memory back, so the pool keeps its distance.
     uint64_t pool = higher(less(spare, facts->waste_bytes + margin), pool_min);
     uint64_t lasting_waste = less(facts->waste_bytes, facts->fragmented_bytes);
@@ -78,21 +87,31 @@ struct budget_plan budget_plan(const struct budget_facts *facts) {
         .is_wasteful = facts->waste_bytes > spare / 2,
         .is_full = facts->waste_bytes + pool_min > spare,
     };
-    uint64_t pooled = totals->used_bytes - totals->bytes[LEDGER_DATA];
+    // Clients count the sockets that they know of against their own bound.
+    uint64_t of_clients =
+        less(totals->bytes[LEDGER_CLIENTS], facts->request_bytes) + facts->socket_bytes;
+    uint64_t pooled = totals->used_bytes - totals->bytes[LEDGER_DATA] -
+                      totals->bytes[LEDGER_CLIENTS] + of_clients +
+                      less(facts->kernel_bytes, facts->socket_bytes);
     for (int account = LEDGER_DATA + 1; account < LEDGER_ACCOUNT_COUNT; account++) {
-        uint64_t others = pooled - totals->bytes[account];
+        uint64_t others =
+            pooled - (account == LEDGER_CLIENTS ? of_clients : totals->bytes[account]);
         uint64_t left = less(pool, others);
         // Clients stay connected while another account is over its bound.
         if (account == LEDGER_CLIENTS) left = higher(left, pool_min / 4 * 3);
         plan.bounds[account] = higher(left / 3 * 2, BOUND_MIN_BYTES);
     }
     // Clients stay above their bound only with results of writes, which must not be dropped.
-    uint64_t clients = less(totals->bytes[LEDGER_CLIENTS], totals->command_bytes);
+    uint64_t clients = less(totals->bytes[LEDGER_CLIENTS], totals->command_bytes + request);
     uint64_t reserved =
         clients > plan.bounds[LEDGER_CLIENTS] ? higher(clients, pool_min) : pool_min;
     uint64_t data_room =
         higher(less(whole, margin + reserved + lasting_waste), whole / DATA_MIN_SHARE);
     plan.bounds[LEDGER_DATA] = lower(facts->max_bytes, data_room);
+    // Whatever else fills the process, a request evicts no more than its own size.
+    uint64_t beside = less(whole, margin + facts->claimed_bytes + pool_min / 2 + lasting_waste);
+    plan.data_beside_request =
+        higher(higher(beside, less(facts->max_bytes, request)), whole / DATA_MIN_SHARE);
     plan.bounds[LEDGER_FREEING] =
         lower(plan.bounds[LEDGER_FREEING], freeing_bound(facts->max_bytes));
     return plan;
@@ -108,8 +127,10 @@ uint64_t budget_reuse_limit(uint64_t whole_bytes, uint64_t max_bytes) {
 static uint64_t measure(struct budget_facts *facts) {
     uint64_t resident = memory_limit_usage();
     ledger_read(&facts->totals);
+    facts->kernel_bytes = ledger_kernel_bytes();
+    facts->socket_bytes = ledger_socket_bytes();
     facts->waste_bytes = less(resident, facts->totals.used_bytes);
-    return resident;
+    return resident + facts->kernel_bytes;
 }
 
 /* Purges free pages if enough have gathered, and finds out what defragmentation could recover. */
@@ -147,7 +168,13 @@ static void review(struct budget *budget, uint64_t now_us) {
         .whole_bytes = budget->limits->max.whole_bytes,
         .max_bytes = budget->limits->max_bytes,
         .is_loading = atomic_load(&budget->is_loading),
+        .request_bytes = budget->request_bytes,
+        .claimed_bytes = budget->claimed_bytes,
     };
+    if (now_us >= budget->kernel_at_us) {
+        ledger_set_kernel_bytes(memory_limit_kernel_bytes(&budget->group));
+        budget->kernel_at_us = now_us + KERNEL_US;
+    }
     uint64_t resident = measure(&facts);
     struct budget_plan plan = budget_plan(&facts);
     if (plan.is_wasteful || plan.is_full) {
@@ -156,11 +183,13 @@ static void review(struct budget *budget, uint64_t now_us) {
     }
     plan.bounds[LEDGER_DATA] =
         higher(plan.bounds[LEDGER_DATA], lowest_data_limit(budget, &facts, now_us));
+    plan.bounds[LEDGER_DATA] = lower(plan.bounds[LEDGER_DATA], plan.data_beside_request);
     budget->reviewed_us = now_us;
     for (int account = 0; account < LEDGER_ACCOUNT_COUNT; account++)
         ledger_set_bound((enum ledger_account)account, plan.bounds[account]);
     ledger_set_process_bound(
         higher(less(facts.whole_bytes, margin_of(facts.whole_bytes)), BOUND_MIN_BYTES));
+    atomic_store(&budget->is_full, plan.is_full);
     atomic_store(&budget->is_wasteful, plan.is_wasteful);
     atomic_store(&budget->wants_defrag, facts.fragmented_bytes > 0);
     atomic_store(&budget->needs_defrag, facts.fragmented_bytes > 0 && plan.is_full);
@@ -194,6 +223,8 @@ void budget_destroy(struct budget *budget) {
 void budget_apply_limits(struct budget *budget) {
     ASSERT_PARKED();
     budget->reviewed_us = 0;
+    budget->group = (struct memory_group){0};
+    if (budget->limits->container_bytes > 0) memory_limit_find_group("", &budget->group);
     uint64_t max_bytes = budget->limits->max_bytes;
     mem_reuse_set_limit(budget_reuse_limit(budget->limits->max.whole_bytes, max_bytes));
     if (memory_is_confined(budget->limits)) return review(budget, clock_monotonic_us());
@@ -212,6 +243,49 @@ void budget_before_write(struct budget *budget, struct dispatch_worker *worker) 
         if (!defrag_force_round(budget->defrag, worker)) turn_nap(dispatch_worker_turn(worker));
         if (!memory_is_confined(budget->limits) || review_if_due(budget) >= end_us) break;
     }
+}
+
+static void set_request(struct budget *budget, uint64_t request_bytes, uint64_t claimed_bytes) {
+    while (atomic_exchange(&budget->is_reviewing, true))
+        sched_yield(); // A review waits for nothing.
+    bool has_changed = request_bytes > 0 || budget->request_bytes > 0;
+    budget->request_bytes = request_bytes;
+    budget->claimed_bytes = claimed_bytes;
+    if (has_changed && memory_is_confined(budget->limits)) review(budget, clock_monotonic_us());
+    atomic_store(&budget->is_reviewing, false);
+}
+
+bool budget_reserve(struct budget *budget, const struct room_claim *claim, bool has_victims) {
+    struct budget_facts facts = {0};
+    measure(&facts);
+    uint64_t whole = budget->limits->max.whole_bytes;
+    uint64_t margin = margin_of(whole);
+    uint64_t data = facts.totals.bytes[LEDGER_DATA];
+    uint64_t claimed = facts.totals.used_bytes - data - facts.totals.bytes[LEDGER_FREEING] +
+                       facts.kernel_bytes + claim->extra_bytes;
+    uint64_t staying = (has_victims ? lower(data, whole / DATA_MIN_SHARE) : data) +
+                       lower(facts.waste_bytes, margin);
+    if (claim->extra_bytes == 0) {
+        claimed = higher(less(claimed, claim->held_bytes), 1);
+    } else if (staying + claimed + claim->later_bytes + margin > whole) {
+        return false;
+    }
+    set_request(budget, claim->held_bytes + claim->extra_bytes, claim->may_evict ? claimed : 0);
+    return true;
+}
+
+void budget_release(struct budget *budget) {
+    set_request(budget, 0, 0);
+}
+
+bool budget_is_full(const struct budget *budget) {
+    return memory_is_confined(budget->limits) && atomic_load(&budget->is_full);
+}
+
+bool budget_defragment(struct budget *budget, struct dispatch_worker *worker) {
+    if (!atomic_load(&budget->wants_defrag)) return false;
+    if (!defrag_force_round(budget->defrag, worker)) turn_nap(dispatch_worker_turn(worker));
+    return true;
 }
 
 uint64_t budget_continue(struct budget *budget, struct dispatch_worker *worker) {

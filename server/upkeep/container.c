@@ -22,6 +22,12 @@ void container_apply(struct memory_options *limits) {
     limits->max_bytes = max_bytes < INT64_MAX ? max_bytes : INT64_MAX; // Budgets are signed.
 }
 
+static bool may_have_hidden_limit(void) {
+    struct memory_group group;
+    memory_limit_find_group("", &group);
+    return group.has_hidden_parents;
+}
+
 void container_log(const struct memory_options *limits) {
     uint64_t container = limits->container_bytes;
     uint64_t whole = limits->max.whole_bytes;
@@ -32,6 +38,11 @@ void container_log(const struct memory_options *limits) {
         log_notice("maxmemory is %" PRIu64 " bytes: %" PRIu64 "%% of the %s.", limits->max_bytes,
                    limits->max.percent,
                    whole == container ? "container's memory limit" : "machine's memory");
+    if (container == 0 && limits->max.percent > 0 && may_have_hidden_limit())
+        log_warning(
+            "maxmemory is a percentage of the whole machine, because this container has no memory "
+            "limit of its own. A limit outside its cgroup namespace, such as that of a pod or "
+            "task, can't be seen. Set a limit on the container, or set maxmemory to a size.");
     if (container > 0 && limits->max_bytes == 0) {
         log_warning("maxmemory is not set, but the container's memory limit is %" PRIu64
                     " bytes: the kernel kills the server when it grows beyond that. Set "

@@ -291,6 +291,10 @@ bool defrag_may_help(const struct defrag *defrag) {
            clock_monotonic_us() >= atomic_load(&defrag->vain_until_us);
 }
 
+void defrag_expect_gaps(struct defrag *defrag) {
+    atomic_store(&defrag->vain_until_us, 0);
+}
+
 void defrag_move_values(struct defrag *defrag, bool is_on) {
     ASSERT_PARKED();
     defrag->compaction.mover.moves_all = is_on;

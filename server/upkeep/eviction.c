@@ -5,7 +5,9 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/dispatch/execution/between_commands.h"
+#include "server/dispatch/modules.h"
 #include "server/upkeep/budget.h"
+#include "server/upkeep/defrag.h"
 #include "server/upkeep/victims.h"
 
 enum {
@@ -15,6 +17,7 @@ enum {
     TENACITY_DEFAULT_US = 500,
     WAIT_MAX_US = 1000 * 1000, /* For the reclaimer, by one write. */
     BACKLOG_REST_MS = 1,
+    CLAIM_STEP_US = 4000,
 };
 
 #define NO_LEVEL UINT64_MAX
@@ -26,6 +29,7 @@ struct eviction {
     struct budget *budget;
     _Atomic uint64_t data_level; /* Of data, since the limit could last not be enforced. */
     _Atomic uint64_t held_level; /* Of data plus "freeing", since the reclaimer was last idle. */
+    _Atomic uint64_t compressed_bytes; /* Data after the last compress_on_replica. */
     _Atomic uint64_t evicted_keys;
     _Atomic uint64_t exceeded_us;
     _Atomic uint64_t exceeded_since_us; /* 0: it is not. */
@@ -223,6 +227,22 @@ static bool make_up_for_excess(struct eviction *eviction, struct dispatch_worker
     return is_enough;
 }
 
+/* A replica can't evict or refuse. If its compression has fallen behind that of its primary, the stream
+ * waits for it. */
+static void compress_on_replica(struct eviction *eviction, struct dispatch_worker *worker) {
+    enum { GROWTH_SHARE = 32 };
+    const struct command_modules *modules = eviction->options.modules;
+    if (!budget_is_full(eviction->budget) || modules == NULL ||
+        modules->compress_replayed == NULL ||
+        (dispatcher_admission(modules->dispatcher) & (ADMISSION_REPLICA | ADMISSION_LOADING)) !=
+            ADMISSION_REPLICA)
+        return;
+    uint64_t last = atomic_load(&eviction->compressed_bytes);
+    size_t bytes = modules->compress_replayed(modules->compressor, dispatch_worker_turn(worker),
+                                              last + last / GROWTH_SHARE);
+    if (bytes > 0) atomic_store(&eviction->compressed_bytes, bytes);
+}
+
 bool eviction_make_room(void *state, struct dispatch_worker *worker, uint64_t write_bytes) {
     struct eviction *eviction = state;
     if (dispatch_has_everything(worker)) return true;
@@ -233,6 +253,7 @@ bool eviction_make_room(void *state, struct dispatch_worker *worker, uint64_t wr
         budget_before_write(eviction->budget, worker);
     }
     if (!may_evict(eviction)) {
+        if (demand.is_write) compress_on_replica(eviction, worker);
         forget_level(&eviction->data_level);
         return true;
     }
@@ -249,6 +270,39 @@ bool eviction_make_room(void *state, struct dispatch_worker *worker, uint64_t wr
     if (!make_up_for_excess(eviction, worker, demand, expected)) return false;
     if (ledger_bytes(LEDGER_DATA) <= limit) note_exceeded(eviction, false);
     return true;
+}
+
+/* -- room for one request -- */
+
+/* Evicted keys leave gaps, and only defragmentation turns those into free pages. False: neither helps. */
+static bool free_some_pages(struct eviction *eviction, struct dispatch_worker *worker) {
+    if (may_evict(eviction) && ledger_bytes(LEDGER_DATA) > ledger_bound(LEDGER_DATA)) {
+        uint64_t before = atomic_load(&eviction->evicted_keys);
+        bool goes_on = eviction_make_room(eviction, worker, 0);
+        if (atomic_load(&eviction->evicted_keys) != before && eviction->options.defrag != NULL)
+            defrag_expect_gaps(eviction->options.defrag);
+        if (goes_on) return true;
+    }
+    return budget_defragment(eviction->budget, worker) || pending_frees(eviction) > 0;
+}
+
+enum room_verdict eviction_claim_room(void *state, struct dispatch_worker *worker,
+                                      const struct room_claim *claim) {
+    struct eviction *eviction = state;
+    bool has_victims =
+        claim->may_evict && may_evict(eviction) && victims_exist(worker, limits_of(eviction));
+    if (!budget_reserve(eviction->budget, claim, has_victims)) return ROOM_REFUSED;
+    forget_level(&eviction->data_level); // Other writers need not make this room.
+    if (ledger_headroom(claim->extra_bytes) >= claim->extra_bytes) return ROOM_GRANTED;
+    uint64_t end_us = clock_monotonic_us() + CLAIM_STEP_US;
+    if (!free_some_pages(eviction, worker)) return ROOM_REFUSED;
+    while (clock_monotonic_us() < end_us && free_some_pages(eviction, worker)) {
+    }
+    return ROOM_LATER;
+}
+
+void eviction_release_room(void *state) {
+    budget_release(((struct eviction *)state)->budget);
 }
 
 uint64_t eviction_continue(struct eviction *eviction, struct dispatch_worker *worker) {

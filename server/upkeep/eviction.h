@@ -23,9 +23,10 @@ struct eviction;
 
 struct eviction_options {
     struct dispatcher *dispatcher;
-    const struct memory_options *limits; /* They change while everything is parked. */
-    const struct background *reclaimer;  /* NULL: values are freed at once. */
-    struct defrag *defrag;               /* For budget.h; may be NULL. */
+    const struct memory_options *limits;   /* They change while everything is parked. */
+    const struct background *reclaimer;    /* NULL: values are freed at once. */
+    struct defrag *defrag;                 /* For budget.h; may be NULL. */
+    const struct command_modules *modules; /* For compression; may be NULL. */
 };
 
 struct eviction *eviction_create(const struct eviction_options *options);
@@ -37,6 +38,11 @@ void eviction_apply_limits(struct eviction *eviction);
 /* For hooks.make_room, `eviction` being its state: before a command, with nothing locked. False
  * when the command's data does not fit and no key can go. */
 bool eviction_make_room(void *eviction, struct dispatch_worker *worker, uint64_t write_bytes);
+
+/* For hooks.claim_room and hooks.release_room. A call evicts and defragments for a few milliseconds. */
+enum room_verdict eviction_claim_room(void *eviction, struct dispatch_worker *worker,
+                                      const struct room_claim *claim);
+void eviction_release_room(void *eviction);
 
 /* Goes on with what commands left undone, for instance after the limit was lowered; for a timer.
  * The worker's turn is held, no slot locked. Returns after how many milliseconds to call again; 0:

@@ -68,9 +68,12 @@ static bool create(struct command_modules *modules, struct start_error *error) {
         .limits = &settings->memory,
         .reclaimer = modules->background,
         .defrag = modules->defrag,
+        .modules = modules,
     });
     struct dispatch_hooks *hooks = dispatcher_hooks(modules->dispatcher);
     hooks->make_room = eviction_make_room;
+    hooks->claim_room = eviction_claim_room;
+    hooks->release_room = eviction_release_room;
     hooks->make_room_state = modules->eviction;
     eviction_apply_limits(modules->eviction);
     return true;

@@ -200,6 +200,26 @@ Test(budget, data_yields_to_results_that_clients_have_not_read) {
     cr_expect_eq(budget_plan(&facts).bounds[LEDGER_DATA], facts.max_bytes);
 }
 
+Test(budget, a_request_evicts_what_it_lacks_and_never_more_than_its_size) {
+    struct budget_facts facts = full_cache(0);
+    facts.request_bytes = facts.claimed_bytes = MB(100);
+    cr_expect_geq(budget_plan(&facts).data_beside_request, facts.max_bytes);
+    facts.request_bytes = facts.claimed_bytes = MB(300);
+    cr_expect_eq(budget_plan(&facts).data_beside_request, MB(1024 - 32 - 32 - 300));
+    facts.request_bytes = MB(10);
+    cr_expect_eq(budget_plan(&facts).data_beside_request, facts.max_bytes - MB(10));
+    facts.claimed_bytes = 0;
+    cr_expect_geq(budget_plan(&facts).data_beside_request, facts.max_bytes);
+}
+
+Test(budget, memory_of_the_kernel_comes_out_of_the_pool) {
+    struct budget_facts facts = full_cache(0);
+    uint64_t before = budget_plan(&facts).bounds[LEDGER_CLIENTS];
+    facts.kernel_bytes = MB(90);
+    cr_expect_eq(budget_plan(&facts).bounds[LEDGER_CLIENTS], before - MB(60));
+    cr_expect_eq(budget_plan(&facts).bounds[LEDGER_DATA], facts.max_bytes);
+}
+
 Test(budget, free_memory_is_kept_in_proportion_to_the_limits) {
     cr_expect_eq(budget_reuse_limit(MB(32), MB(20)), MB(1));
     cr_expect_eq(budget_reuse_limit(MB(1024), MB(800)), MB(8));

@@ -11,6 +11,21 @@
 #include "server/dispatch/session/transaction.h"
 #include "server/dispatch/stats/account_internal.h"
 
+#define NO_ROOM_ERROR "OOM the request or its reply does not fit into the server's memory limit."
+
+/* The reply has found no memory. Other commands of a transaction may have had effects, so its reply
+ * stays cut. */
+static COLD enum outcome take_reply_back(const struct command_context *context, size_t lent_bytes) {
+    struct session *session = context->session;
+    struct reply_writer *reply = &session->reply;
+    if (!reply->may_repeat && command_is_exec(context->command)) return OUTCOME_RUN;
+    reply_take_back(reply, session->reply_from, lent_bytes);
+    if (reply->may_repeat) return OUTCOME_PUT_ASIDE;
+    reply->lacking_bytes = 0;
+    reply_error(reply, NO_ROOM_ERROR);
+    return OUTCOME_RUN;
+}
+
 /* The steps from acquire to release. No lock outlives this function. */
 static inline enum outcome run_guarded(struct dispatch_worker *worker, struct session *session,
                                        const struct command_request *request, struct plan *plan,
@@ -23,13 +38,16 @@ static inline enum outcome run_guarded(struct dispatch_worker *worker, struct se
     context_set_request(&context, request, plan->keys, plan->key_count);
     session_begin_reply(session);
     session->reply_from = reply_written_bytes(&session->reply);
+    size_t lent_bytes = session->reply.lent_bytes;
     session->has_written = false;
     session->reply.is_of_write = (context.command->flags & COMMAND_WRITE) != 0;
 
     outcome = admit_command(&context, plan);
-    if (LIKELY(outcome == OUTCOME_RUN)) *out_ticks = invoke_handler(&context);
+    bool runs = outcome == OUTCOME_RUN;
+    if (LIKELY(runs)) *out_ticks = invoke_handler(&context);
+    if (UNLIKELY(session->reply.lacking_bytes > 0)) outcome = take_reply_back(&context, lent_bytes);
     session_answered(session);
-    if (LIKELY(outcome == OUTCOME_RUN)) {
+    if (LIKELY(runs)) {
         if (UNLIKELY(session->block != SESSION_NOT_BLOCKED)) {
             session->errors_when_blocked = session->reply.error_count;
             outcome = OUTCOME_BLOCKED;
@@ -54,6 +72,19 @@ static COLD void fail_transaction(struct dispatch_worker *worker, struct session
     }
     transaction_discard(session);
     transaction_unwatch(worker->dispatcher->databases, session, worker->guard.kind == GUARD_WORLD);
+}
+
+void dispatch_refuse_for_memory(struct dispatch_worker *worker, struct session *session,
+                                const struct command_entry *entry) {
+    if (entry == NULL) {
+        reply_error(&session->reply, NO_ROOM_ERROR);
+    } else {
+        reply_refusal(&session->reply, entry->row, NO_ROOM_ERROR);
+    }
+    fail_transaction(worker, session, entry);
+    if (session->transaction == NULL) session->is_asking = false;
+    session->commands_run++;
+    account_refusal(worker, session, entry);
 }
 
 /* ASKING and CLIENT CACHING apply to one command, or to one transaction. */

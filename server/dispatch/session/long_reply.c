@@ -26,6 +26,7 @@ struct long_reply {
     bool is_linked;
     bool is_cut;                 /* More was gathered than may wait for the session. */
     bool is_wanted;              /* A write to the key waits. */
+    bool lacks_memory;           /* To gather more for that write. The owner's. */
     struct buffer gathered;      /* The part that is not yet appended to the session's output. */
     _Atomic size_t gathered_len; /* For the owner's look at limits. */
     size_t max_len;
@@ -145,6 +146,9 @@ static void gather_posted(struct session *session, void *arg) {
     if (session == NULL || session->long_reply == NULL) return;
     struct long_reply *reply = session->long_reply;
     struct dispatch_worker *worker = reply->owner;
+    size_t bound = ledger_bound(LEDGER_CLIENTS);
+    reply->lacks_memory = bound != 0 && ledger_bytes(LEDGER_CLIENTS) > bound / 4 * 3;
+    if (reply->lacks_memory) return; // The write waits for the reader instead.
     dispatch_lock_slots(worker, &reply->key.slot, 1);
     if (reply->is_linked) gather(reply, keyspace_find(reply->keyspace, &reply->key), PIECE);
     bool is_linked = reply->is_linked;
@@ -152,6 +156,14 @@ static void gather_posted(struct session *session, void *arg) {
     session_host_pushed(reply->dispatcher->modules->host, session);
     if (is_linked)
         session_host_post(reply->dispatcher->modules->host, reply->session_id, gather_posted, arg);
+}
+
+bool long_reply_retry_gathering(struct session *session) {
+    struct long_reply *reply = session->long_reply;
+    if (reply == NULL || !reply->lacks_memory) return false;
+    reply->lacks_memory = false;
+    session_host_post(reply->dispatcher->modules->host, reply->session_id, gather_posted, NULL);
+    return true;
 }
 
 /* -- writes that wait, and reads behind them -- */
@@ -291,7 +303,10 @@ void reply_walk_value(struct command_context *context, const struct key *key,
         write_whole(context, record, &now);
         return;
     }
-    if (!now.step(&now, record, context->reply, PIECE)) {
+    context->reply->is_piece = true;
+    bool is_over = now.step(&now, record, context->reply, PIECE);
+    context->reply->is_piece = false;
+    if (!is_over && context->reply->lacking_bytes == 0) {
         struct session *session = context->session;
         struct long_reply *reply =
             ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*reply) + key->name.len);

@@ -69,6 +69,7 @@ static size_t keep_words(struct queued_command *queued, const struct bytes *argv
 void transaction_queue(struct session *session, const struct command_entry *entry,
                        enum command_class class, const struct bytes *argv, uint32_t argc) {
     struct transaction *transaction = session->transaction;
+    if (transaction->is_failed) return; // It will not run, and may have failed for lack of memory.
     if (transaction->count == transaction->cap) {
         transaction->cap = transaction->cap == 0 ? 4 : transaction->cap * 2;
         transaction->commands = ledger_realloc(LEDGER_CLIENTS, transaction->commands,

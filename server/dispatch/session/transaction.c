@@ -157,7 +157,8 @@ static void exec(struct command_context *context) {
     session->command = context->command;
     context_propagate_nothing(context); // The commands have noted their own effects.
     session->transaction = transaction;
-    transaction_discard(session);
+    bool runs_again = session->reply.may_repeat && session->reply.lacking_bytes > 0;
+    if (!runs_again) transaction_discard(session);
 }
 
 const struct command transaction_commands[] = {

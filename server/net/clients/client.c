@@ -79,6 +79,7 @@ struct client *client_create(struct worker *worker, uint64_t id) {
     client->session.pushes = push_queue_of(&network->host, id);
     client->loans.buffer = &client->out;
     client->session.reply.loans = &client->loans;
+    client->session.reply.reserve = room_for_reply;
     acl_session_begin(network->modules->acl, &client->session);
     ev_timer_init(&client->block_timer, on_block_timer, 0, 0);
     client->block_timer.data = client;
@@ -93,6 +94,7 @@ struct client *client_create_take(struct worker *worker, const struct newcomer *
     if (newcomer->tls != NULL) transport_secure_take(&client->transport, newcomer->tls);
     socket_prepare(newcomer->fd, !is_unix,
                    is_unix ? 0 : (int)worker->network->options->keepalive_s);
+    socket_memory_limit(client);
     name_peers(client, is_unix);
     if (newcomer->is_forwarding) client->session.forwarding = FORWARDING_CLIENT;
     worker->stats.connections++;

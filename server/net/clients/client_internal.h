@@ -9,6 +9,10 @@
 /* Bytes of replies that may wait for a client that has not authenticated. */
 enum { UNAUTHENTICATED_OUTPUT_MAX = 16384 };
 
+/* A long request gets a buffer of its size, with so much room for short arguments behind the announced
+ * ones. */
+enum { LAST_ARGUMENTS_ROOM = 256 };
+
 #define NO_BUFFER ((struct buffer){.account = LEDGER_CLIENTS})
 
 static inline bool client_may_run(const struct client *client) {
@@ -64,6 +68,69 @@ void client_keep_input(struct client *client, struct bytes input);
 void client_count_results(struct client *client, uint64_t bytes);
 void client_forget_results(struct client *client);
 
+/* -- socket_memory.c -- */
+
+/* Under a memory limit, keeps the kernel's buffers for its socket small. */
+void socket_memory_limit(struct client *client);
+/* Asks the kernel what the socket holds, and tells the ledger. */
+void socket_memory_measure(struct client *client);
+/* After a write under a memory limit. True: output waits in the socket. */
+bool socket_memory_note_write(struct client *client, size_t len);
+void socket_memory_forget(struct client *client);
+
+static inline size_t client_socket_bytes(const struct client *client) {
+    return (size_t)client->room.unsent_bytes + client->room.unread_bytes;
+}
+
+/* -- room.c -- */
+
+enum {
+    ROOM_FREE_BYTES = 16384, /* A client may have so much without asking. */
+    ROOM_STALLED_MS = 3000,  /* So long without progress, it may be closed for others. */
+    ROOM_RETRY_MS = 1,
+    ROOM_LOOK_MS = 100,
+};
+
+/* Replicas, slot imports and tunnels have limits of their own. */
+static inline bool room_applies(const struct client *client) {
+    return ledger_bound(LEDGER_CLIENTS) != 0 && client->session.kind == SESSION_NORMAL &&
+           client->session.forwarding != FORWARDING_TUNNEL;
+}
+
+/* The clients' account with their sockets, but without running commands. */
+uint64_t room_account_bytes(void);
+uint64_t room_result_bytes(const struct network *network);
+/* The part of the account that its bound applies to: without results of writes and the overdraft. */
+uint64_t room_bounded_bytes(const struct network *network);
+/* Whether `bytes` more fit beside `bounded_bytes`. */
+bool room_fits(uint64_t bounded_bytes, size_t bytes);
+/* Whether clients are over their bound, and the process has little left. Sets `is_short`. */
+bool room_is_short(struct network *network);
+/* Asks for memory; `held_bytes` is filled in. With ROOM_LATER the client is queued, and will be
+ * resumed. Nothing is locked, and the turn may be yielded. */
+enum room_verdict room_claim(struct client *client, struct room_claim claim);
+/* Queues the client, unless it is queued. Returns how long it has waited. */
+uint64_t room_wait(struct client *client, size_t bytes);
+void room_end_wait(struct client *client);
+/* Its request is about to become data, for which the command makes room by itself. */
+void room_hand_over(struct client *client);
+/* Gives up the overdraft if the client no longer needs it. */
+void room_settle(struct client *client);
+void room_release(struct client *client);
+/* Has the worker's timer run at least so often. */
+void room_start_timer(struct worker *worker, uint64_t period_ms);
+
+/* -- room_needs.c -- */
+
+/* Before each command. */
+enum room_verdict room_for_command(struct client *client, const struct command_request *request);
+/* After a command that was put aside because its reply lacked memory. */
+void room_note_lack(struct client *client);
+/* For reply_writer.reserve. */
+bool room_for_reply(const struct reply_writer *reply, size_t len);
+/* Before a read into the client's own buffer, which it makes larger if that is full. */
+enum room_verdict room_for_input(struct client *client);
+
 /* -- client_memory.c -- */
 
 /* To be called after the client was read from or written to. */
@@ -83,9 +150,13 @@ bool client_fills_account(struct client *client);
 uint64_t client_count_bound(bool is_encrypted);
 /* For the log, after the name of a limit that the bound may have lowered. */
 const char *client_bound_remark(void);
+/* Whether its output holds results of writes. */
+bool client_has_results(const struct client *client);
+/* Logs and counts that the client is closed for its memory. */
+void client_note_evicted(struct worker *worker, struct client *client);
 /* After a read: client_evict_heaviest, if the worker's clients have taken more memory. */
 void client_evict_if_grown(struct worker *worker);
-/* At the end of a turn: closes clients if all together exceed the limit or the bound. */
+/* At the end of a turn: closes clients if all together exceed the limit. */
 void client_evict_heaviest(struct worker *worker);
 
 /* -- close.c -- */
@@ -154,10 +225,17 @@ void client_run_busy(struct client *client, struct dispatch_worker *stand_in,
 
 /* -- input.c -- */
 
+/* False: nothing can be read into the client's own buffer now. */
+bool client_ask_for_input_room(struct client *client);
 bool client_receive(struct client *client);
 void client_on_readable(struct ev_loop *ev, ev_io *watcher, int events);
 /* Continues with the input that the client has sent. */
 void client_resume(struct client *client);
+
+/* -- room_timer.c -- */
+
+/* For the timer of the worker's queue, and once a second. */
+void room_on_timer(void *worker);
 
 /* -- client.c -- */
 

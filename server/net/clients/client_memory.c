@@ -1,11 +1,10 @@
-/* How much memory clients use. If all together exceed maxmemory-clients, or the clients' account of
- * the ledger nears its bound, those with the most memory are closed. At the bound, memory counts
- * for more the longer its client has neither sent nor read.
+/* How much memory clients use. If all together exceed maxmemory-clients, those with the most memory are
+ * closed. At the bound of their account in the ledger they wait instead (room.c).
  *
  * While there is a limit, each worker keeps the sum of its clients and updates it after each read
- * or write. It reads the ledger whenever its share of the account has grown by a step. A worker that
- * finds either too high parks everybody, counts again and closes clients: they may belong to other
- * workers.
+ * or write. A worker that finds the total too high parks everybody, counts again and closes clients:
+ * they may belong to other workers. It reads the ledger whenever its share of the account has grown
+ * by a step.
  *
  * What closing a client can't free has a fixed part of the bound: connections a half, the tracking
  * table and messages for the cluster bus an eighth each.
@@ -70,11 +69,15 @@ static NOINLINE void count(struct client *client) {
 
 void client_note_memory(struct client *client) {
     if (UNLIKELY(client->worker->network->client_memory_limit != 0)) count(client);
+    if (UNLIKELY(client->room.has_overdraft)) room_settle(client);
 }
 
 void client_forget_memory(struct client *client) {
     set_counted(client, 0, false);
     client_forget_results(client);
+    socket_memory_forget(client);
+    room_end_wait(client);
+    room_release(client);
 }
 
 static uint64_t sum_all(struct network *network, uint64_t *out_evictable) {
@@ -98,18 +101,10 @@ static void count_all(struct network *network) {
 
 /* -- the bound -- */
 
-/* Without running commands: they may be making data, and end by themselves. */
-static uint64_t account_bytes(void) {
-    struct ledger_totals totals;
-    ledger_read(&totals);
-    size_t bytes = totals.bytes[LEDGER_CLIENTS];
-    return bytes > totals.command_bytes ? bytes - totals.command_bytes : 0;
-}
-
 /* Leaves room for the commands of others. */
 static bool account_has_room(uint64_t growth) {
     uint64_t bound = ledger_bound(LEDGER_CLIENTS);
-    return bound == 0 || account_bytes() + growth < bound / 2;
+    return bound == 0 || room_account_bytes() + growth < bound / 2;
 }
 
 void client_keep_results(struct client *client) {
@@ -121,34 +116,13 @@ void client_keep_results(struct client *client) {
     if (!account_has_room(bytes)) client->unread_requests++;
 }
 
-static bool has_results(const struct client *client) {
+bool client_has_results(const struct client *client) {
     const struct reply_writer *reply = &client->session.reply;
     return reply->uses_headroom || (client->is_in_command && reply->is_of_write);
 }
 
-static uint64_t result_bytes(const struct network *network) {
-    uint64_t bytes = 0;
-    for (uint32_t i = 0; i < network->host.worker_count; i++)
-        bytes += atomic_load_explicit(&network->workers[i].sums.result_bytes, memory_order_relaxed);
-    return bytes;
-}
-
-/* The part of the account that the bound applies to. */
-static uint64_t bounded_bytes(const struct network *network) {
-    uint64_t bytes = account_bytes();
-    uint64_t results = result_bytes(network);
-    return bytes > results ? bytes - results : 0;
-}
-
 static bool results_fill_process(const struct network *network) {
-    return result_bytes(network) > ledger_bound(LEDGER_CLIENTS) && ledger_headroom(1) == 0;
-}
-
-/* Closing begins an eighth below the bound, since other workers go on until they are parked. */
-static uint64_t account_excess(const struct network *network) {
-    uint64_t allowed = ledger_bound(LEDGER_CLIENTS) / 8 * 7;
-    uint64_t bytes = allowed == 0 ? 0 : bounded_bytes(network);
-    return bytes > allowed ? bytes - allowed : 0;
+    return room_result_bytes(network) > ledger_bound(LEDGER_CLIENTS) && ledger_headroom(1) == 0;
 }
 
 static bool has_grown(struct client_sums *sums) {
@@ -159,14 +133,17 @@ static bool has_grown(struct client_sums *sums) {
     return has_stepped;
 }
 
-/* One command may push to thousands of clients, and nobody can be parked within it. */
+/* One command may push to thousands of clients, and can't wait for them to read. */
 bool client_fills_account(struct client *client) {
     struct client_sums *sums = &client->worker->sums;
     size_t bound = ledger_bound(LEDGER_CLIENTS);
     if (LIKELY(bound == 0)) return false;
+    if (client_unsent_bytes(client) > STEP_BYTES && session_is_subscriber(&client->session))
+        atomic_store(&client->worker->network->room.has_lagging_subscriber, true);
     if (has_grown(sums) || sums->is_account_full)
-        sums->is_account_full = bounded_bytes(client->worker->network) > bound;
-    return sums->is_account_full && is_counted(client) && !has_results(client) &&
+        sums->is_account_full =
+            room_is_short(client->worker->network) && ledger_headroom(bound / 16) < bound / 16;
+    return sums->is_account_full && is_counted(client) && !client_has_results(client) &&
            !client->session.is_no_evict &&
            client_unsent_bytes(client) + client->session.behind.len > SMALL_BYTES;
 }
@@ -202,6 +179,11 @@ void network_limit_client_memory(struct network *network) {
     if (limit != 0 && limit < LIMIT_MIN) limit = LIMIT_MIN;
     network->client_memory_limit = limit;
     if (limit != 0) count_all(network);
+    for (uint32_t i = 0; i < network->host.worker_count; i++) {
+        for (struct client *client = network->workers[i].clients; client != NULL;
+             client = client->next)
+            socket_memory_limit(client);
+    }
 }
 
 bool client_output_may_grow(const struct client *client) {
@@ -248,12 +230,16 @@ static struct candidate *list_heaviest(struct network *network, uint64_t idle_st
     return list;
 }
 
-static void evict(struct worker *worker, struct client *client) {
+void client_note_evicted(struct worker *worker, struct client *client) {
     struct buffer line = {0};
     session_host_describe(&worker->network->host, &client->session, &line);
     log_notice("Evicting client: %.*s", (int)line.len, (const char *)line.data);
     buffer_deinit(&line);
     worker->stats.evicted++;
+}
+
+static void evict(struct worker *worker, struct client *client) {
+    client_note_evicted(worker, client);
     session_host_kill(&worker->network->host, &client->session, NULL);
     count(client);
 }
@@ -265,41 +251,12 @@ static bool is_over_limit(struct network *network) {
            sum_all(network, &evictable) > network->client_memory_limit && evictable > 0;
 }
 
-/* Memory of clients that are closed already, and that their workers are about to free. */
-static uint64_t leaving_bytes(const struct network *network) {
-    uint64_t bytes = 0;
-    for (uint32_t i = 0; i < network->host.worker_count; i++) {
-        const struct worker *worker = &network->workers[i];
-        for (const struct client *client = worker->dying; client != NULL; client = client->next)
-            bytes += client_memory(client);
-        for (const struct client *client = worker->clients; client != NULL; client = client->next)
-            bytes += client->session.close_now ? client_memory(client) : 0;
-    }
-    return bytes;
-}
-
 static void evict_for_limit(struct worker *worker) {
     uint32_t count = 0;
     if (!is_over_limit(worker->network)) return;
     struct candidate *list = list_heaviest(worker->network, 0, &count);
     for (uint32_t i = 0; i < count && is_over_limit(worker->network); i++)
         evict(worker, list[i].client);
-    mem_free(list);
-}
-
-/* A client in the middle of a large request should outlive smaller ones that have stalled. */
-static void evict_for_bound(struct worker *worker) {
-    uint64_t excess = account_excess(worker->network);
-    uint64_t freed = leaving_bytes(worker->network);
-    uint32_t count = 0;
-    if (freed >= excess) return;
-    struct candidate *list = list_heaviest(worker->network, IDLE_STEPS_MAX, &count);
-    for (uint32_t i = 0; i < count && freed < excess; i++) {
-        uint64_t bytes = list[i].client->counted_bytes;
-        if (bytes <= sizeof(struct client) + SMALL_BYTES || has_results(list[i].client)) continue;
-        freed += bytes;
-        evict(worker, list[i].client);
-    }
     mem_free(list);
 }
 
@@ -328,7 +285,6 @@ static void evict_parked(struct worker *worker) {
         worker_free_spares(&network->workers[i]);
     count_all(network);
     evict_for_limit(worker);
-    evict_for_bound(worker);
     evict_for_process(worker);
 }
 
@@ -339,8 +295,8 @@ void client_evict_heaviest(struct worker *worker) {
     bool looks = has_grown(sums) || sums->must_look;
     sums->must_look = false;
     struct network *network = worker->network;
-    bool is_over_bound = looks && (account_excess(network) > 0 || results_fill_process(network));
-    if (!is_over_limit(network) && !is_over_bound) return;
+    if (looks && room_is_short(network)) worker_free_spares(worker);
+    if (!is_over_limit(network) && !(looks && results_fill_process(network))) return;
     dispatch_exclusive_begin(worker->dispatch);
     evict_parked(worker);
     dispatch_exclusive_end(worker->dispatch);

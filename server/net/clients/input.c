@@ -9,10 +9,9 @@
 enum {
     /* Additional room when the size of an incomplete command is known. */
     READ_AHEAD = 16384,
-    /* A request longer than READ_BUFFER gets a buffer of its size, with so much room for short
-     * arguments behind the announced ones, */
-    LAST_ARGUMENTS_ROOM = 256,
-    TRUSTED_BYTES = 1 << 20, /* when twice what has arrived, and so much more, would complete it. */
+    /* A request longer than READ_BUFFER gets a buffer of its size when twice what has arrived, and so
+     * much more, would complete it. */
+    TRUSTED_BYTES = 1 << 20,
     /* A client uses the ring after so many short reads in a row. Long input is read straight to its
      * place, and a connection for one request is not worth the ring's setup. */
     RING_AFTER_READS = 8,
@@ -35,6 +34,7 @@ static void note_read(struct client *client, size_t len) {
  * can't be trusted, so the buffer grows only with what arrives. */
 static size_t make_input_room(struct client *client) {
     struct buffer *in = &client->in;
+    if (room_applies(client) && in->len < in->cap) return in->cap - in->len;
     size_t missing = client->in_need > in->len ? client->in_need - in->len : 0;
     // The value will stay in this buffer (blob_adopt), so it should not be larger than the request.
     // A request of many arguments announces its size bit by bit: that is left to the usual growth.
@@ -88,7 +88,24 @@ bool client_receive(struct client *client) {
     return true;
 }
 
+bool client_ask_for_input_room(struct client *client) {
+    if (!room_applies(client)) return true;
+    bool was_in_work = client->is_in_work;
+    client->is_in_work = true;
+    enum room_verdict verdict = room_for_input(client);
+    client->is_in_work = was_in_work;
+    if (verdict == ROOM_LATER) {
+        transport_watch_input(&client->transport, false); // Until client_resume.
+        socket_memory_measure(client);
+    } else if (verdict == ROOM_REFUSED) {
+        client->room.skip.arguments_left = REQUEST_SKIP_ALL;
+        client_resume(client);
+    }
+    return verdict == ROOM_GRANTED;
+}
+
 static void read_into_own(struct client *client) {
+    if (!client_ask_for_input_room(client)) return;
     if (!client_receive(client)) return;
     if (UNLIKELY(client->awaits_reading))
         client->awaits_reading = client_must_read_first(client, client->in.len);

@@ -65,7 +65,13 @@ bool client_waits_for_server(const struct client *client) {
 uint64_t client_input_limit(const struct client *client) {
     uint64_t limit = client->worker->network->options->query_buffer_limit;
     uint64_t share = ledger_bound(LEDGER_CLIENTS) / 4 * 3;
-    if (share != 0 && share < limit) limit = share;
+    bool asks_for_room = room_applies(client) && client->session.forwarding != FORWARDING_STREAM;
+    // The others can't be made to wait. Half of the headroom is left for a copy of their request.
+    if (share != 0 && !asks_for_room && client->in.len > share / 2) {
+        uint64_t most = (client->in.len + ledger_headroom(client->in.len)) / 2;
+        if (most > share) share = most;
+    }
+    if (share != 0 && share < limit && !asks_for_room) limit = share;
     bool is_unauthenticated = client->session.access == SESSION_ACCESS_NONE;
     return is_unauthenticated && limit > UNAUTHENTICATED_INPUT_MAX ? UNAUTHENTICATED_INPUT_MAX
                                                                    : limit;

@@ -16,6 +16,8 @@ static void note_write(struct client *client, size_t len) {
     client->worker->stats.writes++;
     client->worker->stats.output_bytes += len;
     client->output_bytes += len;
+    if (ledger_bound(LEDGER_CLIENTS) != 0 && socket_memory_note_write(client, len))
+        room_start_timer(client->worker, ROOM_LOOK_MS);
     if (client->session.kind != SESSION_NORMAL) return;
     client->session.active_ms = clock_monotonic_ms();
     if (len > SHORT_WRITE_MAX) client->send_queue_bytes = SEND_QUEUE_UNKNOWN;

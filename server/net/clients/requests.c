@@ -45,6 +45,38 @@ static bool is_result(const struct client *client, size_t from) {
     return type != '+' && type != ':' && type != '-';
 }
 
+static inline enum dispatch_result execute(struct client *client,
+                                           const struct command_request *request) {
+    struct session *session = &client->session;
+    enum room_verdict verdict =
+        room_applies(client) ? room_for_command(client, request) : ROOM_GRANTED;
+    enum dispatch_result result = DISPATCH_PAUSED;
+    if (LIKELY(verdict == ROOM_GRANTED)) {
+        if (UNLIKELY(client->room.link != NULL)) room_end_wait(client);
+        result = dispatch_execute(client->worker->dispatch, session, request);
+        if (UNLIKELY(result == DISPATCH_PAUSED) && session->reply.lacking_bytes > 0)
+            room_note_lack(client);
+    } else if (verdict == ROOM_REFUSED) {
+        dispatch_refuse_for_memory(client->worker->dispatch, session, request->entry);
+        result = DISPATCH_DONE;
+    }
+    session->reply.may_repeat = false;
+    return result;
+}
+
+/* Drops a request that does not fit into memory, and answers at its end. Returns the length dropped. */
+static COLD size_t skip_request(struct client *client, struct bytes input) {
+    size_t len = 0;
+    client->in_need = 0;
+    enum request_result result = request_skip(&client->room.skip, input, &len);
+    if (result == REQUEST_INVALID) reject_protocol(client, "invalid bulk length");
+    if (result != REQUEST_COMPLETE) return len;
+    before_command(&client->session);
+    dispatch_refuse_for_memory(client->worker->dispatch, &client->session, NULL);
+    after_command(&client->session);
+    return len;
+}
+
 /* False: the request was put aside, to be run again. */
 static bool run_request(struct client *client, const struct command_request *request) {
     struct session *session = &client->session;
@@ -56,7 +88,7 @@ static bool run_request(struct client *client, const struct command_request *req
     before_command(session);
     client->is_in_command = true;
     size_t reply_from = client->out.len;
-    enum dispatch_result result = dispatch_execute(client->worker->dispatch, session, request);
+    enum dispatch_result result = execute(client, request);
     client->is_retrying = UNLIKELY(result == DISPATCH_PAUSED) && !session->close_now;
     if (UNLIKELY(client->is_retrying)) {
         client->is_in_command = false;
@@ -126,6 +158,11 @@ size_t client_run_requests(struct client *client, struct bytes input) {
     dispatch_batch_begin(worker->dispatch);
     session->active_ms = dispatch_batch_now_ms(worker->dispatch);
     while (at < input.len && client_may_run(client)) {
+        if (UNLIKELY(request_is_skipping(&client->room.skip))) {
+            at = skip_request(client, input);
+            if (request_is_skipping(&client->room.skip)) break;
+            continue;
+        }
         // Computed again each time: the client may have authenticated since.
         const struct request_limits limits = limits_of(client);
         session->reply.max_len = client->out_sent + client_hard_output_limit(client);
@@ -179,7 +216,11 @@ void client_run_buffered(struct client *client) {
     }
     if (client->is_dying) return;
     buffer_consume(&client->in, used);
-    if (client->in.len == 0) worker_return_buffer(client->worker, &client->in);
+    if (client->in.len == 0) {
+        worker_return_buffer(client->worker, &client->in);
+    } else if (used > READ_BUFFER && used > client->in.len && room_applies(client)) {
+        buffer_set_cap(&client->in, client->in.len); // Others may wait for this memory.
+    }
 }
 
 /* -- while a script runs for long -- */

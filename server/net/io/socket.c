@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
+#include <linux/sockios.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
@@ -39,6 +40,26 @@ void socket_allow_delay(int fd) {
 
 void socket_limit_unsent(int fd, int max_bytes) {
     if (max_bytes > 0) set_option(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, max_bytes);
+}
+
+void socket_limit_received(int fd, int max_bytes) {
+    set_option(fd, SOL_SOCKET, SO_RCVBUF, max_bytes);
+}
+
+void socket_reset_on_close(int fd) {
+    const struct linger at_once = {.l_onoff = 1};
+    (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &at_once, sizeof(at_once)); // As set_option.
+}
+
+uint32_t socket_unsent_bytes(int fd) {
+    int bytes = 0;
+    // A unix socket has only the other figure.
+    return ioctl(fd, SIOCOUTQNSD, &bytes) == 0 ? (uint32_t)bytes : socket_send_queue_bytes(fd);
+}
+
+uint32_t socket_unread_bytes(int fd) {
+    int bytes = 0;
+    return ioctl(fd, FIONREAD, &bytes) == 0 ? (uint32_t)bytes : 0;
 }
 
 void socket_format_ip(const struct sockaddr_storage *address, char *out, size_t cap) {

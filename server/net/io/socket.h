@@ -14,6 +14,13 @@ void socket_prepare(int fd, bool no_delay, int keepalive_s);
 void socket_allow_delay(int fd);
 /* The kernel accepts no more while so many bytes are unsent. 0: the kernel's own limit. */
 void socket_limit_unsent(int fd, int max_bytes);
+/* Fixes the receive buffer, which the kernel would let grow to megabytes. */
+void socket_limit_received(int fd, int max_bytes);
+/* Closing it resets the connection, so that the kernel drops what is unsent. */
+void socket_reset_on_close(int fd);
+/* Bytes that wait in the kernel: for room at the peer, and for a read. */
+uint32_t socket_unsent_bytes(int fd);
+uint32_t socket_unread_bytes(int fd);
 
 /* "127.0.0.1:50000", "[::1]:50000"; `path` for unix sockets. */
 void socket_format(const struct sockaddr_storage *address, char *out, size_t cap);

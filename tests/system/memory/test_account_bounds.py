@@ -40,10 +40,6 @@ def ask_for_much(node, clients):
         client.send('MGET', *['small'] * 1000)
 
 
-def ask_for_too_much_at_once(node, clients):
-    clients[0].send('MGET', *['small'] * 30000)
-
-
 def send_half_requests(node, clients):
     for client in clients:
         with contextlib.suppress(OSError):
@@ -73,7 +69,7 @@ def keep_old_values(node, clients):
         node.call('DEL', 'long')
 
 
-@pytest.mark.parametrize('press', [ask_for_much, ask_for_too_much_at_once, send_half_requests, hear_much_in_one_command,
+@pytest.mark.parametrize('press', [ask_for_much, send_half_requests, hear_much_in_one_command,
                                    hear_different_long_messages, keep_old_values])
 def test_clients_are_closed_at_their_bound(lab, press):
     node = start(lab, workers=2)
@@ -81,11 +77,45 @@ def test_clients_are_closed_at_their_bound(lab, press):
     with contextlib.ExitStack() as stack:
         idle = stack.enter_context(node.connect())
         press(node, [stack.enter_context(connect_slow_reader(node)) for _ in range(14)])
-        wait_for(lambda: closed_count(node) > 0, 'a client is closed')
-        wait_for(lambda: accounts(node)['clients'] <= bound(node, 'clients'), 'the rest is within the bound')
+        wait_for(lambda: closed_count(node) > 0, 'a client is closed', 120)
+        wait_for(lambda: accounts(node)['clients'] <= bound(node, 'clients'), 'the rest is within the bound', 120)  # They take turns.
         assert idle.call('STRLEN', 'small') == 8000
     assert node.info('stats')['evicted_keys'] == '0'
     assert int(node.info('memory')['used_memory_peak']) < LIMIT
+
+
+@pytest.mark.parametrize('commands', [
+    [['MGET', *['small'] * 30000]],
+    [['MULTI'], ['MGET', *['small'] * 30000], ['EXEC']],
+    [['SET', 'small', None]],
+    [['MULTI'], ['DEL', 'small'], ['HSET', 'hash', 'a', None, 'b', 1], ['EXEC']],
+], ids=['reply', 'reply of EXEC', 'request', 'queued request'])
+def test_what_can_not_fit_gets_an_error_and_has_no_effect(lab, commands):
+    node = start(lab, workers=2)
+    node.call('SET', 'small', 'x' * 8000)
+    with node.connect() as connection:
+        for words in commands:
+            connection.send(*[b'x' * LIMIT if word is None else word for word in words])
+        replies = [connection.read() for _ in commands]
+        assert isinstance(replies[-1], ReplyError) and 'OOM the request or its reply' in str(replies)
+        assert connection.call('STRLEN', 'small') == 8000
+    assert closed_count(node) == 0 and node.info('stats')['evicted_keys'] == '0'
+    assert int(node.info('memory')['used_memory_peak']) < LIMIT
+
+
+def test_a_full_cache_serves_requests_above_the_bound(lab):
+    node = start(lab, workers=2)
+    page = b'p' * MB
+    with node.connect() as connection:
+        connection.call('CLIENT', 'NO-EVICT', 'ON')  # On a busy machine the test may stall.
+        connection.call_all(['SETRANGE', number, 100000, 'x'] for number in range(600))
+        wait_for(lambda: bound(node, 'clients') < 8 * MB, 'the bounds follow the data')
+        connection.call('HSET', 'page', 'html', page)
+        connection.call('CONFIG', 'SET', 'maxmemory-policy', 'volatile-lru')
+        connection.call_all(['EXPIRE', number, 9999] for number in range(600))
+        assert connection.call('HMGET', 'page', *['html'] * 12) == [page] * 12
+        assert connection.call('SET', 'large', page * 12) == b'OK'
+        assert connection.call('DBSIZE') > 200
 
 
 READS = 4000  # Of 10 KB each: more than the bound of clients.

@@ -1,0 +1,47 @@
+/* The kernel's buffers for a client's socket. A control group of version 2 counts them for its limit, and
+ * by default each may grow to several megabytes. */
+#include "server/keyspace/memory_options.h"
+#include "server/net/clients/client_internal.h"
+#include "server/net/io/socket.h"
+
+enum {
+    UNSENT_MAX = 64 << 10,    /* Bytes in flight don't count, so this costs no throughput. */
+    RECEIVED_MAX = 128 << 10, /* This does on a long path, so it is only for */
+    SMALL_LIMIT_MB = 2048,    /* containers up to this size. */
+};
+
+void socket_memory_limit(struct client *client) {
+    int fd = client->transport.fd;
+    if (client->room.has_small_buffers || fd < 0 || ledger_bound(LEDGER_CLIENTS) == 0) return;
+    client->room.has_small_buffers = true;
+    socket_limit_unsent(fd, UNSENT_MAX);
+    if (client->worker->network->types->memory.max.whole_bytes >> 20 <= SMALL_LIMIT_MB)
+        socket_limit_received(fd, RECEIVED_MAX);
+}
+
+static void set_bytes(struct client *client, uint32_t unsent, uint32_t unread) {
+    int64_t change = (int64_t)unsent + unread - (int64_t)client_socket_bytes(client);
+    if (change != 0) ledger_add_socket_bytes(change);
+    client->worker->sums.must_look |= change > 0;
+    client->room.unsent_bytes = unsent;
+    client->room.unread_bytes = unread;
+    client->room.written_bytes = 0;
+}
+
+void socket_memory_measure(struct client *client) {
+    int fd = client->transport.fd;
+    if (fd < 0 || client->is_dying) return;
+    set_bytes(client, socket_unsent_bytes(fd),
+              client->transport.wants_input ? 0 : socket_unread_bytes(fd));
+}
+
+bool socket_memory_note_write(struct client *client, size_t len) {
+    client->room.written_bytes += (uint32_t)len;
+    if (LIKELY(client->room.written_bytes < ROOM_FREE_BYTES)) return false;
+    socket_memory_measure(client);
+    return client->room.unsent_bytes > 0;
+}
+
+void socket_memory_forget(struct client *client) {
+    set_bytes(client, 0, 0);
+}
