@@ -103,6 +103,11 @@ def memory(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
         seconds = os.environ.get('DUNLIN_MEMORY_SECONDS', str(MEMORY_SECONDS))
         stage.check(sys.executable, 'tests/memory/run.py', '--seconds', seconds, DUNLIN_BUILD=PLAIN.folder)
+        stage.check(sys.executable, 'tests/memory/scenarios.py', DUNLIN_BUILD=PLAIN.folder)
+        if not os.path.exists('/sys/fs/cgroup/cgroup.controllers') and stage.prepare('scripts/setup', 'vm'):
+            for command in (['scenarios.py'], ['run.py', '--seconds', '60', '--policy', 'allkeys-lru']):
+                stage.check(sys.executable, 'tests/memory/in_vm.py', 'tests/memory/' + command[0], *command[1:],
+                            DUNLIN_BUILD=PLAIN.folder)
 
 
 def system(stage: Stage) -> None:

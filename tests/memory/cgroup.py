@@ -42,5 +42,5 @@ class Cgroup:
         binary, node.binary = node.binary, 'sh'
         node.spawn('-ec', 'echo $$ > "$0"; exec "$@"', str(self.folder / 'cgroup.procs'), binary, node.conf_path)
         node.binary = binary
-        node.wait_ready()
+        node.wait_ready(300)
         return node

@@ -1,0 +1,266 @@
+#!/usr/bin/python3
+"""usage: tests/memory/scenarios.py [NAME...]
+
+Large requests, slow clients and loads in a real control group of 128 MB with `maxmemory 75%`; as root.
+No process may be killed, and no client that makes progress may be closed.
+"""
+import concurrent.futures
+import contextlib
+import os
+import pathlib
+import sys
+import time
+import traceback
+
+sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', 'system')]
+
+import harness  # noqa: E402
+from cgroup import Cgroup  # noqa: E402
+from harness import wait_for  # noqa: E402
+from resp import ReplyError, encode  # noqa: E402
+
+MB = 1 << 20
+LIMIT = 128 * MB
+PATIENCE_S = 120
+PAGE = os.urandom(MB)
+EVENT = ''.join('{"item":%d,"state":"shipped","active":true,"note":"left at the door"},' % i for i in range(28))
+COMPRESSING = {'compress-values': 'yes', 'compress-values-idle-seconds': 1}
+SCENARIOS = {}
+
+
+def scenario(function):
+    SCENARIOS[function.__name__] = function
+    return function
+
+
+class Run:
+    def __init__(self, stack, name):
+        self.stack = stack
+        self.group = stack.enter_context(Cgroup(name, LIMIT))
+        self.lab = harness.Lab(harness.Ports(), name)
+        stack.push(lambda failure, *_: self.lab.close(failure is not None))
+
+    def start(self, options=None, **kwargs):
+        options = {'maxmemory': '75%', 'maxmemory-policy': 'volatile-lru', **(options or {})}
+        self.node = self.group.start(self.lab.node(options, workers=4, start=False, **kwargs))
+        self.client = self.connect()
+
+    def connect(self, node=None):
+        return self.stack.enter_context((node or self.node).connect(timeout=PATIENCE_S))
+
+    def start_full(self, options=None):
+        """Only the filling can be evicted."""
+        self.start(options)
+        self.client.call('HSET', 'page', 'html', PAGE, 'part', PAGE[:10000])
+        self.client.call_all([['RPUSH', 'list', PAGE[:3000]]] * 1000)
+        repeat(self.client, "'SET', n, ARGV[2], 'EX', 9999", 52000, PAGE[:2000])
+        self.keys = self.client.call('DBSIZE')
+
+    def evicted_mb(self):
+        return (self.keys - self.client.call('DBSIZE')) * 2048 / MB
+
+    def together(self, *jobs):
+        with concurrent.futures.ThreadPoolExecutor(len(jobs)) as pool:
+            for future in [pool.submit(job, self.connect()) for job in jobs]:
+                future.result()
+
+    def files_of(self, fill, options=None):
+        """A folder that a server without a limit has saved."""
+        node = self.lab.node(options)
+        client = self.connect(node)
+        fill(client)
+        client.call('SAVE')
+        node.kill()
+        return node.folder
+
+
+def repeat(client, words, count, value, first=0):
+    for at in range(first, first + count, 200):
+        client.call('EVAL', f'for n = ARGV[1], ARGV[1] + 199 do redis.call({words}) end', 0, at, value)
+
+
+def expect(reply, *commands, times=5):
+    def job(client):
+        for _ in range(times):
+            assert client.call_all(commands, batch=len(commands))[-1] == reply
+    return job
+
+
+# -- clients --
+
+@scenario
+def many_readers(run):
+    run.start_full()
+    read = ['HGET', 'page', 'html']
+    run.together(*[expect(PAGE, read)] * 40)
+    run.together(*[expect([PAGE], ['MULTI'], read, ['EXEC'])] * 40)
+    run.together(*[expect(PAGE, ['EVAL', "return redis.call('HGET', KEYS[1], 'html')", 1, 'page'])] * 40)
+    run.together(*[expect(PAGE[:10000], *[['HGET', 'page', 'part']] * 3000, times=1)] * 4)
+    assert run.evicted_mb() < 4
+
+
+@scenario
+def pipeline_that_is_sent_before_it_is_read(run):
+    run.start_full()
+    run.client.call('SET', 'k', PAGE[:500])
+    expect(PAGE[:500], *[['GET', 'k']] * 300000, times=1)(run.client)
+    expect(PAGE[:500], *[['SET', 'other', PAGE[:10000]], ['GET', 'k']] * 6000, times=1)(run.client)
+    assert run.evicted_mb() < 2
+
+
+@scenario
+def readers_beside_a_writer(run):
+    run.start_full()
+    run.together(*[expect([PAGE[:3000]] * 1000, ['LRANGE', 'list', 0, -1])] * 20,
+                 expect(b'OK', ['LSET', 'list', 0, PAGE[:3000]], times=50))
+
+
+@scenario
+def many_writers(run):
+    run.start_full()
+    run.together(*[expect(b'OK', ['SET', 'large', PAGE * 4], times=3)] * 24)
+    run.together(*[expect([b'OK'] * 500, ['MULTI'], *[['SET', 'k', PAGE[:10000]]] * 500, ['EXEC'], times=1)] * 10)
+    assert run.evicted_mb() < 20
+
+
+@scenario
+def large_requests(run):
+    run.start_full()
+    for words in (['SET', 'large', PAGE * 120], ['HSET', 'page', 'large', PAGE * 60], ['HMGET', 'page', *['html'] * 120]):
+        run.client.send(*words)
+        reply = run.client.read()
+        assert isinstance(reply, ReplyError) and reply.code == 'OOM' and run.evicted_mb() < 1
+    assert run.client.call('HMGET', 'page', *['html'] * 30) == [PAGE] * 30 and run.evicted_mb() < 32
+    assert run.client.call('SET', 'large', PAGE * 39) == b'OK' and run.evicted_mb() < 42
+    assert run.client.call('DEL', 'large') == 1
+    assert run.client.call('RPUSH', 'many', *[PAGE[:1000]] * 20000) == 20000
+
+
+@scenario
+def large_write_with_copies(run):
+    run.start_full({'appendonly': 'yes', 'auto-aof-rewrite-percentage': 0, 'repl-diskless-sync-delay': 0})
+    replica = run.lab.node()
+    replica.follow(run.node, PATIENCE_S)
+    run.client.call('SET', 'large', PAGE * 10)
+    wait_for(lambda: replica.call('STRLEN', 'large') == 10 * MB, 'the replica has it', PATIENCE_S)
+    assert run.node.info('stats')['sync_full'] == '1'
+
+
+@scenario
+def fast_publisher(run):
+    run.start_full()
+    subscribers = [run.connect() for _ in range(8)]
+    for subscriber in subscribers:
+        subscriber.call('SUBSCRIBE', 'news')
+
+    def listen(_):
+        for _ in range(2000):
+            assert all(subscriber.read()[0] == b'message' for subscriber in subscribers)
+            time.sleep(0.001)
+    run.together(listen, expect(8, *[['PUBLISH', 'news', PAGE[:10000]]] * 100, times=20))
+
+
+@scenario
+def stalled_readers(run):
+    run.start_full()
+    for _ in range(300):
+        run.connect().send_raw(encode('HGET', 'page', 'part') * 200)
+    wait_for(lambda: run.node.info('stats')['evicted_clients'] != '0', 'some are closed', PATIENCE_S)
+    assert run.client.call('HGET', 'page', 'html') == PAGE
+    assert run.evicted_mb() < 2
+
+
+@scenario
+def slow_readers(run):
+    def read_slowly(client):
+        client.send('HGET', 'page', 'html')
+        left = MB
+        while left > 0:
+            piece = client.socket.recv(20000)
+            assert piece
+            left -= len(piece)
+            time.sleep(0.1)
+    run.start_full()
+    run.together(*[read_slowly] * 24)
+    assert run.evicted_mb() < 2
+
+
+# -- loading --
+
+@scenario
+def compressed_values_load(run):
+    for words, options in (("'XADD', 'k', '*', 'json', ARGV[2]", COMPRESSING), ("'HSET', 'k', n, ARGV[2]", COMPRESSING),
+                           ("'RPUSH', 'k', ARGV[2]", COMPRESSING), ("'RPUSH', 'k', ARGV[2]", {'list-compress-depth': 1})):
+        run.start(options, folder=run.files_of(lambda client, words=words: repeat(client, words, 80000, EVENT)))
+        assert run.client.call('DBSIZE') == 1
+        run.node.kill()
+
+
+@scenario
+def long_strings_load(run):
+    for value in (PAGE * 79, b''.join(os.urandom(700) + b'ab' * 162 for _ in range(1024)) * 79):
+        run.start(folder=run.files_of(lambda client, value=value: client.call('SET', 'k', value)))
+        assert run.client.call('GET', 'k') == value
+        run.node.kill()
+
+
+@scenario
+def files_that_are_too_large(run):
+    for words, options in (("'SET', n, ARGV[2]", {}), ("'SADD', 'k', n .. ARGV[2]", {}),
+                           ("'SET', n, ARGV[2]", {'appendonly': 'yes', 'auto-aof-rewrite-percentage': 0})):
+        folder = run.files_of(lambda client, words=words: repeat(client, words, 80000, EVENT), options)
+        try:
+            run.start(options, folder=folder)
+        except harness.StartFailed as error:
+            assert 'ended with 1' in str(error) and 'needs at least' in str(error) and str(LIMIT) in str(error), error
+        else:
+            raise AssertionError('it has started')
+
+
+@scenario
+def replica_that_is_read(run):
+    primary = run.lab.node({'repl-diskless-sync-delay': 0})
+    run.start({**COMPRESSING, 'compress-values-idle-seconds': 600, 'maxmemory-policy': 'allkeys-lru'})
+    run.node.follow(primary, PATIENCE_S)
+    writer = run.connect(primary)
+    for first in range(0, 8000, 200):
+        repeat(writer, "'SET', n, ARGV[2]", 200, EVENT * 10, first)
+        primary.wait_replicated(run.node, timeout=30)
+    for first in range(0, 8000, 200):
+        for _ in range(20):
+            repeat(run.client, "'GETRANGE', n, 0, 0", 200, '', first)
+    assert run.client.call('DBSIZE') == 8000
+
+
+@scenario
+def loaded_memory_is_reused(run):
+    def resident():
+        run.client.call('MEMORY', 'PURGE')
+        return run.node.rss_bytes()
+    run.start({'maxmemory': 0}, folder=run.files_of(lambda client: repeat(client, "'SET', n, ARGV[2]", 100000, PAGE[:560])))
+    before = resident()
+    repeat(run.client, "'DEL', n % 5 == 0 and 'none' or n", 100000, '')
+    repeat(run.client, "'SET', n, ARGV[2]", 80000, PAGE[:560], 100000)
+    assert resident() < before * 1.35
+
+
+def main():
+    failed = []
+    for name in sys.argv[1:] or SCENARIOS:
+        began = time.monotonic()
+        try:
+            with contextlib.ExitStack() as stack:
+                run = Run(stack, name)
+                SCENARIOS[name](run)
+                peak = next(path for path in (pathlib.Path(run.group.folder, file) for file in
+                                              ('memory.peak', 'memory.max_usage_in_bytes', 'memory.current')) if path.exists())
+                print('%s: %.0f s, %s %d MB' % (name, time.monotonic() - began, peak.name, int(peak.read_text()) >> 20), flush=True)
+        except Exception:
+            traceback.print_exc(-4)
+            print(name, 'has failed', flush=True)
+            failed.append(name)
+    return 1 if failed else 0
+
+
+if __name__ == '__main__':
+    sys.exit(main())
