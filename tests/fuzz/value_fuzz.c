@@ -55,7 +55,8 @@ static const struct data_type *type_for(uint8_t rdb_type) {
 
 static struct record *load(const struct data_type *type, uint8_t rdb_type, struct bytes bytes,
                            const struct data_type_options *options, bool is_ours) {
-    const struct data_type_load_context context = {options, 7, true};
+    const struct data_type_load_context context = {
+        .options = options, .hash_seed = 7, .is_deep_check = true};
     struct rdb_reader reader;
     struct record *record = NULL;
     rdb_reader_init_memory(&reader, bytes);

@@ -254,7 +254,8 @@ def main():
                 SCENARIOS[name](run)
                 peak = next(path for path in (pathlib.Path(run.group.folder, file) for file in
                                               ('memory.peak', 'memory.max_usage_in_bytes', 'memory.current')) if path.exists())
-                print('%s: %.0f s, %s %d MB' % (name, time.monotonic() - began, peak.name, int(peak.read_text()) >> 20), flush=True)
+                print('%s: %.0f s, %s %d MB' % (name, time.monotonic() - began, peak.name, int(peak.read_text()) >> 20),
+                      flush=True)
         except Exception:
             traceback.print_exc(-4)
             print(name, 'has failed', flush=True)

@@ -118,7 +118,8 @@ static void expect_survives(struct record *record, const struct model *model,
     struct record *loaded = NULL;
     struct digest before = {0};
     struct digest after = {0};
-    const struct data_type_load_context context = {&options, 7, true};
+    const struct data_type_load_context context = {
+        .options = &options, .hash_seed = 7, .is_deep_check = true};
     rdb_writer_init(&writer, &(struct rdb_writer_options){.dialect = dialect});
     struct save_walk walk = {0};
     while (!stream_type.save_step(record, &walk, &writer, 50))

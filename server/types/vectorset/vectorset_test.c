@@ -11,7 +11,8 @@
 enum { DIM = 12, NAMES = 300 };
 
 static const struct data_type_options options = {.rdb_dialect = 0};
-static const struct data_type_load_context context = {&options, 7, true};
+static const struct data_type_load_context context = {
+    .options = &options, .hash_seed = 7, .is_deep_check = true};
 
 static struct record *create(enum vector_form form, uint32_t input_dim) {
     return vectorset_record_create(

@@ -103,7 +103,8 @@ static void assert_survives(const struct record *record, const struct model *mod
     struct digest before = {0};
     struct digest after = {0};
     struct record *loaded = NULL;
-    const struct data_type_load_context context = {&options, 7, true};
+    const struct data_type_load_context context = {
+        .options = &options, .hash_seed = 7, .is_deep_check = true};
     rdb_writer_init(&writer, &(struct rdb_writer_options){0});
     zset_type.save(record, &writer);
     rdb_reader_init_memory(&reader, buffer_view(&writer.buffer));

@@ -78,7 +78,7 @@ def test_clients_are_closed_at_their_bound(lab, press):
         idle = stack.enter_context(node.connect())
         press(node, [stack.enter_context(connect_slow_reader(node)) for _ in range(14)])
         wait_for(lambda: closed_count(node) > 0, 'a client is closed', 120)
-        wait_for(lambda: accounts(node)['clients'] <= bound(node, 'clients'), 'the rest is within the bound', 120)  # They take turns.
+        wait_for(lambda: accounts(node)['clients'] <= bound(node, 'clients'), 'the rest is within the bound', 120)
         assert idle.call('STRLEN', 'small') == 8000
     assert node.info('stats')['evicted_keys'] == '0'
     assert int(node.info('memory')['used_memory_peak']) < LIMIT
