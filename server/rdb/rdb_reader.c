@@ -424,9 +424,10 @@ static enum status check_string_size(struct rdb_reader *reader, uint64_t len) {
 static enum status set_cap(struct rdb_reader *reader, struct buffer *buffer, size_t cap) {
     if (cap <= buffer->cap) return STATUS_OK;
     uint8_t *grown = mem_try_realloc(buffer->data, cap);
-    if (grown == NULL)
-        return rdb_reader_fail(reader, STATUS_NO_MEMORY, "No memory for a string of %zu bytes",
-                               cap);
+    if (grown == NULL) {
+        rdb_reader_fail(reader, STATUS_NO_MEMORY, "No memory for a string of %zu bytes", cap);
+        return STATUS_NO_MEMORY;
+    }
     buffer->data = grown;
     buffer->cap = cap;
     return STATUS_OK;
@@ -461,6 +462,7 @@ static enum status take(struct rdb_reader *reader, uint64_t len, struct buffer *
  * invalid, or would make `out` longer than `len`. */
 static size_t decode_lzf_step(const uint8_t *in, size_t ready, struct buffer *out, size_t len) {
     enum { LITERALS_MAX = 32, LONG_MATCH = 7 };
+    ASSERT(out->data != NULL);
     uint8_t *to = out->data + out->len;
     if (in[0] < LITERALS_MAX) {
         size_t count = (size_t)in[0] + 1;

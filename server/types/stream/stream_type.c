@@ -541,7 +541,8 @@ static enum status load_group(struct stream *stream, struct rdb_reader *reader, 
         if (group == NULL) status = corrupt(reader, "Duplicated consumer group name");
     }
     buffer_deinit(&name);
-    if (status == STATUS_OK) status = load_group_pel(group, reader);
+    if (group == NULL) return status;
+    status = load_group_pel(group, reader);
     if (status == STATUS_OK) status = rdb_read_count(reader, &consumers);
     for (uint64_t i = 0; status == STATUS_OK && i < consumers; i++)
         status = load_consumer(group, reader, type);
