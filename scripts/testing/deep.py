@@ -105,9 +105,9 @@ def memory(stage: Stage) -> None:
         stage.check(sys.executable, 'tests/memory/run.py', '--seconds', seconds, DUNLIN_BUILD=PLAIN.folder)
         stage.check(sys.executable, 'tests/memory/scenarios.py', DUNLIN_BUILD=PLAIN.folder)
         if not os.path.exists('/sys/fs/cgroup/cgroup.controllers') and stage.prepare('scripts/setup', 'vm'):
-            for command in (['scenarios.py'], ['run.py', '--seconds', '60', '--policy', 'allkeys-lru']):
-                stage.check(sys.executable, 'tests/memory/in_vm.py', 'tests/memory/' + command[0], *command[1:],
-                            DUNLIN_BUILD=PLAIN.folder)
+            # Emulation is slow, so it gets only the scenarios that fill sockets.
+            stage.check(sys.executable, 'tests/memory/in_vm.py', 'tests/memory/scenarios.py', 'stalled_readers', 'many_writers',
+                        DUNLIN_BUILD=PLAIN.folder)
 
 
 def system(stage: Stage) -> None:
