@@ -141,7 +141,7 @@ static void drop_unknown_nodes(struct cluster *cluster) {
 static void replace_former(struct cluster *cluster, struct applied_view former) {
     applied_view_deinit(&cluster->former);
     cluster->former = former;
-    memset(cluster->changed_slots, 0xff, sizeof(cluster->changed_slots));
+    memset(&cluster->changed_slots, 0xff, sizeof(cluster->changed_slots));
     cluster->has_changed_slots = true;
 }
 
