@@ -225,6 +225,12 @@ class Node:
             self.process.kill()
             self.process.wait(10)
 
+    def queued_bytes(self):
+        """In the kernel's send queues of its connections. They may be lost when the process is killed."""
+        with open('/proc/net/tcp') as table:
+            rows = [line.split() for line in table]
+        return sum(int(row[4].split(':')[0], 16) for row in rows if row[1].endswith(':%04X' % self.port))
+
     def pause(self):
         """Returns when every thread of it stands still: the signal alone is only on its way."""
         self.process.send_signal(signal.SIGSTOP)

@@ -232,6 +232,7 @@ def test_a_replica_applies_all_that_its_dead_primary_has_sent_before_it_takes_ov
         for number in range(60):
             assert connection.call('SET', '%s:%d' % (tag, number), 'v' * 1000) == b'OK'
         wait_for(lambda: unsent_bytes(old) <= before, 'all of it is sent')
+        wait_for(lambda: old.queued_bytes() == 0, "all of it is in the replica's socket")
     old.kill()
     new.resume()
     wait_for(lambda: leads(new), 'the replica takes over', 30)

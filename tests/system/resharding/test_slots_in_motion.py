@@ -204,6 +204,7 @@ def test_a_replica_that_reads_of_a_move_after_its_primary_has_died_goes_on_with_
     try:
         slot, keys = begin_move(source, target)
         wait_for(lambda: sent_beyond_stream(node) == before, 'the whole stream is on its way')
+        wait_for(lambda: node.queued_bytes() == 0, 'it has arrived')
         node.kill()
     finally:
         heir.resume()
