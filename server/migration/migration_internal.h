@@ -200,8 +200,10 @@ void requests_destroy(struct slot_moves *moves);
 
 /* The command has put into the stream what replicas are to know before it takes effect here. When
  * they know, it is run again as the server's own (SESSION_INTERNAL) and its client gets the reply;
- * if they don't in time, the client gets NOREPLICAS. Blocks the session. */
-void cluster_run_when_told(struct command_context *context, uint64_t timeout_ms);
+ * if they don't in time, the client gets NOREPLICAS, or `late_reply` (encoded, and not counted as an
+ * error). Blocks the session. */
+void cluster_run_when_told(struct command_context *context, uint64_t timeout_ms,
+                           const char *late_reply);
 /* The same, but it runs again when an export ends or is overdue. Everything is parked. */
 void moves_postpone(struct slot_moves *moves, struct command_context *context);
 void moves_end_postponed(struct slot_moves *moves, bool should_retry);

@@ -10,6 +10,7 @@ struct told_command {
     struct command_modules const *modules;
     const struct cluster *cluster;
     uint64_t session_id;
+    const char *late_reply; /* Encoded; NULL: NOREPLICAS. */
     uint32_t argc;
     struct bytes argv[]; /* The words follow this struct. */
 };
@@ -23,6 +24,7 @@ static struct told_command *copy_command(const struct command_context *context) 
     command->modules = context_modules(context);
     command->cluster = context_modules(context)->cluster;
     command->session_id = context->session->id;
+    command->late_reply = NULL;
     command->argc = context->argc;
     uint8_t *at = (uint8_t *)command + size;
     for (uint32_t i = 0; i < context->argc; i++) {
@@ -62,6 +64,8 @@ static void on_told(struct session *client, void *arg, bool is_told) {
     bool is_answered = true;
     if (is_told || (client != NULL && !command->cluster->is_primary)) {
         is_answered = run_told(client, command);
+    } else if (client != NULL && command->late_reply != NULL) {
+        reply_raw(&client->reply, bytes_of_text(command->late_reply));
     } else if (client != NULL) {
         reply_error(&client->reply, "NOREPLICAS Not enough good replicas to write.");
     }
@@ -69,10 +73,13 @@ static void on_told(struct session *client, void *arg, bool is_told) {
     mem_free(command);
 }
 
-void cluster_run_when_told(struct command_context *context, uint64_t timeout_ms) {
+void cluster_run_when_told(struct command_context *context, uint64_t timeout_ms,
+                           const char *late_reply) {
+    struct told_command *command = copy_command(context);
+    command->late_reply = late_reply;
     context->session->block = SESSION_BLOCKED_WAIT;
     replication_tell_first(context_modules(context)->replication, context->session, timeout_ms,
-                           on_told, copy_command(context));
+                           on_told, command);
 }
 
 void moves_postpone(struct slot_moves *moves, struct command_context *context) {

@@ -145,7 +145,7 @@ static void set_slot(struct command_context *context, struct bus_command *comman
     // The claim will wait for the IMPORTING mark, too: the disk writes it while the replicas are
     // being told.
     nodes_file_hurry(cluster->nodes_file, atomic_load(&cluster->mark_promise));
-    cluster_run_when_told(context, (uint64_t)timeout_ms);
+    cluster_run_when_told(context, (uint64_t)timeout_ms, NULL);
 }
 
 void cluster_command_setslot(struct command_context *context) {

@@ -8,11 +8,14 @@
 #include "server/replication/replication.h"
 #include "server/waiting/session_host.h"
 
+enum { READY_WAIT_MS = 100 }; /* Short: the source's changes queue up behind READY. */
+
 struct slot_import {
     struct slot_import *next;
     struct slot_move *move;
     struct move core;
     uint64_t session_id;
+    uint64_t ready_offset;    /* Of the stream at the first READY. */
     uint32_t harmless_errors; /* The session's error count while no change has been refused. */
     bool keeps_connection;    /* At its end: the source waits for a reply. */
 };
@@ -113,14 +116,24 @@ static void take_slots(struct command_context *context, struct slot_moves *moves
                              .text = "The cluster refuses the move"});
 }
 
-/* True: the command runs again when the replicas have everything. False: none is waited for. */
-static bool await_replicas(struct command_context *context, uint64_t timeout_ms) {
+/* True: the command runs again when the replicas have `offset`. False: none is waited for. */
+static bool await_replicas(struct command_context *context, uint64_t offset, uint64_t timeout_ms,
+                           const char *late_reply) {
     const struct command_modules *modules = context_modules(context);
     cluster_note_failed_replicas(modules->cluster);
     if (!replication_knows_moves(modules->replication)) return false;
-    context->session->write_offset = replication_full_offset(modules->replication);
-    cluster_run_when_told(context, timeout_ms);
+    context->session->write_offset = offset;
+    cluster_run_when_told(context, timeout_ms, late_reply);
     return true;
+}
+
+/* The grant will wait for the replicas with the slots' clients paused. One that is slow or silent is
+ * awaited before, while the source still serves. */
+static bool await_replicas_early(struct command_context *context, struct slot_import *import) {
+    if (import->ready_offset == 0)
+        import->ready_offset = replication_full_offset(context_modules(context)->replication);
+    return await_replicas(context, import->ready_offset, READY_WAIT_MS,
+                          "-TRYAGAIN A replica of the target lacks the keys (NOREPLICAS)\r\n");
 }
 
 /* A step for a command of the source. Its last effect leads to the reply. */
@@ -129,7 +142,8 @@ static void step_and_reply(struct command_context *context, struct slot_moves *m
     struct move_effects effects;
     moves_step(moves, &import->core, &input, &effects);
     if (effects.count > 0 && effects.list[0].type == MOVE_EFFECT_REPLICATE) {
-        if (await_replicas(context, effects.list[0].timeout_ms)) return;
+        uint64_t offset = replication_full_offset(context_modules(context)->replication);
+        if (await_replicas(context, offset, effects.list[0].timeout_ms, NULL)) return;
         moves_step(moves, &import->core, &(struct move_input){.type = MOVE_INPUT_REPLICATED},
                    &effects);
     }
@@ -145,7 +159,8 @@ static void step_and_reply(struct command_context *context, struct slot_moves *m
             reply_ok(context->reply);
         else if (effect->reply != MOVE_REPLY_NONE)
             reply_error(context->reply, effect->text);
-        import->harmless_errors += effect->reply == MOVE_REPLY_TRY_AGAIN;
+        if (effect->reply == MOVE_REPLY_TRY_AGAIN && context->session->kind != SESSION_INTERNAL)
+            import->harmless_errors++;
     }
 }
 
@@ -277,7 +292,8 @@ void import_continue(struct command_context *context, struct slot_moves *moves,
         (word == MOVE_WORD_READY && (!has_number || input.number > MOVE_GRANT_MAX_MS))) {
         reply_syntax_error(context->reply);
     } else if (session->kind == SESSION_INTERNAL) { // See await_replicas.
-        step_and_reply(context, moves, import, (struct move_input){.type = MOVE_INPUT_REPLICATED});
+        if (word != MOVE_WORD_READY) input.type = MOVE_INPUT_REPLICATED;
+        step_and_reply(context, moves, import, input);
     } else if (session->reply.error_count != import->harmless_errors) {
         refuse_incomplete(context, moves, import);
     } else if (!has_number || (word == MOVE_WORD_COMMIT && input.number == 0)) {
@@ -285,6 +301,7 @@ void import_continue(struct command_context *context, struct slot_moves *moves,
     } else {
         import->move->heard_ms = (uint64_t)context->now_ms;
         move_set_state(import->move, MOVE_STREAM, NULL);
+        if (word == MOVE_WORD_READY && await_replicas_early(context, import)) return;
         step_and_reply(context, moves, import, input);
     }
 }

@@ -221,13 +221,35 @@ def test_a_silent_replica_of_the_source_delays_the_move(lab):
     wait_for(lambda: replica.call('DBSIZE') == 0, 'the replica has no copy either')
 
 
+@pytest.mark.parametrize('fate', ['returns', 'fails'])
+def test_the_source_serves_while_a_replica_of_the_target_is_silent(lab, fate):
+    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 60000})
+    source, target = cluster.primaries()[:2]
+    keys = names(*MOVED, 100)
+    fill(cluster, keys)
+    replica = cluster.replica_of(target)
+    replica.pause()
+    begin(source, target)
+    wait_for(lambda: [move['state'] for move in moves(target)] == [b'replicating'], 'the source asks for the hand-over')
+    assert source.call('SET', keys[0], 'later') == b'OK'
+    if fate == 'returns':
+        replica.resume()
+    else:
+        for node in cluster.nodes:
+            if node is not replica:
+                node.call('CONFIG', 'SET', 'cluster-node-timeout', 5000)
+    wait_for_end(source)
+    assert keys_in(target) == 100 and target.call('GET', keys[0]) == b'later'
+
+
+@pytest.mark.deep
 def test_a_move_that_the_target_refuses_at_the_end_names_the_reason(lab):
     cluster = lab.cluster(3, 1, {'cluster-node-timeout': 60000})
     source, target = cluster.primaries()[:2]
     fill(cluster, names(*MOVED, 100))
     cluster.replica_of(target).pause()
     begin(source, target)
-    assert b'NOREPLICAS' in wait_for_end(source, 'failed')['message']
+    assert b'NOREPLICAS' in wait_for_end(source, 'failed', 60)['message']
     assert keys_in(source) == 100
 
 
