@@ -1,7 +1,9 @@
 /* Keys that have moved to other nodes stay away when this one starts from an older dump. */
 #include "server/base/log.h"
+#include "server/base/slot_label.h"
 #include "server/cluster/node.h"
 #include "server/dispatch/dispatch.h"
+#include "server/replication/replication.h"
 #include "server/snapshot/snapshot.h"
 #include "server/upkeep/deletion.h"
 
@@ -31,6 +33,26 @@ static void delete_departed(void *arg, const struct moved_key *keys, uint32_t co
         deletion->count += upkeep_delete_key(deletion->worker, keys[i].db, keys[i].name);
 }
 
+static void add_slots_of_keys(void *slots, const struct moved_key *keys, uint32_t count) {
+    for (uint32_t i = 0; i < count; i++)
+        slot_set_add(slots, key_hash_slot(keys[i].name));
+}
+
+static void add_discarded_slots(void *slots, struct bytes line) {
+    enum slot_label label;
+    struct slot_set labelled;
+    if (slot_label_parse(line, &label, &labelled) && label == SLOT_LABEL_DISCARDABLE)
+        slot_set_add_all(slots, &labelled);
+}
+
+/* The target may have fallen back to a dump from before the move, too. */
+static void save_moved_slots(struct cluster *cluster, uint64_t dump_number) {
+    struct slot_set slots = {0};
+    moved_keys_each(cluster->moved_keys, dump_number, add_slots_of_keys, &slots);
+    moved_keys_each_label(cluster->moved_keys, dump_number, add_discarded_slots, &slots);
+    replication_save_dropped(cluster->made_of.modules->replication, (const uint8_t *)&slots);
+}
+
 void departed_delete(struct cluster *cluster) {
     ASSERT_PARKED();
     struct deletion deletion = {.worker = cluster->made_of.node_worker};
@@ -40,6 +62,7 @@ void departed_delete(struct cluster *cluster) {
         moved_keys_forget(cluster->moved_keys);
         return;
     }
+    save_moved_slots(cluster, dump_number);
     // Else the next dump would be one without a number, and keys written until then be deleted.
     snapshot_set_moves(
         snapshotter, moved_keys_each(cluster->moved_keys, dump_number, delete_departed, &deletion));

@@ -124,6 +124,25 @@ def test_a_dump_from_before_a_move_brings_no_keys_back(lab, release):
     check_no_keys_are_left(cluster, source)
 
 
+@pytest.mark.parametrize('way', ['atomic', 'key by key'])
+def test_moved_keys_are_saved_when_both_sides_fall_back_to_older_dumps(lab, way):
+    source, target = ends(lab.cluster(3, 0, OPTIONS))
+    source.call('SET', KEY, 'the only copy')
+    source.call('SAVE')
+    if way == 'atomic':
+        begin(source, target, 0, 0)
+        wait_for_end(source)
+        wait_for(lambda: b'discardable' in pathlib.Path(source.folder, 'nodes.conf.moved').read_bytes(), 'the copy is given up')
+    else:
+        move_key(source, target)
+    target.kill()
+    source.kill()
+    source.start()
+    assert source.call('DBSIZE') == 0
+    [saved] = pathlib.Path(source.folder, 'lost+found').glob('*.rdb')
+    assert b'the only copy' in saved.read_bytes()
+
+
 def test_a_reader_of_the_stream_can_tell_moves_from_writes(lab):
     home, away = ends(lab.cluster(3, 0, {**OPTIONS, **tls_mode.PLAIN}))
     home.call('SET', KEY, 'data')
