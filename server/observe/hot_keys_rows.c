@@ -4,6 +4,7 @@
 
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/slot_set.h"
 #include "server/cluster/cluster.h"
 #include "server/dispatch/stats/key_usage.h"
 #include "server/observe/observe.h"
@@ -58,10 +59,6 @@ static bool read_metrics(struct command_context *context, struct hot_session_opt
     return false;
 }
 
-static bool has_slot(const uint8_t *slots, unsigned slot) {
-    return (slots[slot / 8] >> slot % 8 & 1) != 0;
-}
-
 /* SLOTS count slot...; `*at` is the index of the count, then that of the next option. */
 static bool read_slots(struct command_context *context, struct hot_session_options *options,
                        uint32_t *at) {
@@ -90,11 +87,11 @@ static bool read_slots(struct command_context *context, struct hot_session_optio
             reply_error_format(context->reply, "ERR slot %d not handled by this node", (int)slot);
             return false;
         }
-        if (has_slot(options->slots, (unsigned)slot)) {
+        if (slot_bits_has(options->slots, (uint16_t)slot)) {
             reply_error(context->reply, "ERR duplicate slot number");
             return false;
         }
-        options->slots[slot / 8] |= (uint8_t)(1u << slot % 8);
+        slot_bits_add(options->slots, (uint16_t)slot);
     }
     options->has_slots = true;
     return true;
@@ -164,7 +161,7 @@ static void reset(struct command_context *context) {
 
 static bool is_selected(const struct command_context *context, const struct hot_session *session,
                         unsigned slot) {
-    if (session->options.has_slots) return has_slot(session->options.slots, slot);
+    if (session->options.has_slots) return slot_bits_has(session->options.slots, (uint16_t)slot);
     return !context_modules(context)->is_cluster ||
            cluster_has_slot(context->databases, (uint16_t)slot);
 }

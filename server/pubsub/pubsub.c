@@ -7,6 +7,7 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/rng.h"
+#include "server/base/slot_set.h"
 #include "server/pubsub/pubsub_internal.h"
 #include "server/waiting/session_host.h"
 
@@ -353,7 +354,7 @@ static void drop_channel(void *arg, struct record *record) {
     struct drop_walk *walk = arg;
     struct bytes channel = record_key(record);
     uint16_t slot = key_hash_slot(channel);
-    if ((walk->slots[slot / 8] >> slot % 8 & 1) == 0) return;
+    if (!slot_bits_has(walk->slots, slot)) return;
     struct session_ids *listeners = record_pointer(record);
     const struct push_content content = {
         .type = &end_push, .owner = walk->pubsub, .parts = {[PART_CHANNEL] = channel}};

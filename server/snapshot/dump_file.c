@@ -9,6 +9,7 @@
 #include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/slot_set.h"
 #include "server/base/temp_file.h"
 #include "server/snapshot/snapshot_internal.h"
 
@@ -235,7 +236,7 @@ static void write_keyspace(struct direct_save *save, struct keyspace *keyspace, 
     for (unsigned slot = keyspace_next_slot(keyspace, 0); slot < SLOT_COUNT;
          slot = keyspace_next_slot(keyspace, slot + 1)) {
         if (rdb_writer_status(&save->writer) != STATUS_OK) return;
-        if (save->slots != NULL && (save->slots[slot / 8] >> slot % 8 & 1) == 0) continue;
+        if (save->slots != NULL && !slot_bits_has(save->slots, (uint16_t)slot)) continue;
         table_walk(keyspace_table(keyspace, (uint16_t)slot), 0, 0, keyspace_hasher(keyspace),
                    write_visit, save);
     }

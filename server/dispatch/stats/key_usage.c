@@ -7,6 +7,7 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/slot_set.h"
 #include "server/dispatch/execution/keys_internal.h"
 #include "server/dispatch/stats/account_internal.h"
 #include "server/dispatch/stats/hot_keys.h"
@@ -158,7 +159,7 @@ static void add_to_session(struct dispatch_worker *worker, const struct use *use
     struct session_part *part = usage->session;
     uint16_t slot = use->keys[0].slot;
     add_cost(&part->all, use);
-    if (options->has_slots && (options->slots[slot / 8] >> slot % 8 & 1) == 0) return;
+    if (options->has_slots && !slot_bits_has(options->slots, slot)) return;
     add_cost(&part->selected, use);
     if (options->ratio > 1 && rng_below(&usage->rng, options->ratio) > 0) return;
     add_cost(&part->sampled, use);

@@ -20,6 +20,7 @@
 #include "server/base/disk.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/slot_set.h"
 #include "server/replication/lost_found/lost_found_internal.h"
 #include "server/replication/lost_found/lost_writes.h"
 
@@ -273,7 +274,7 @@ void lost_found_save(struct replication *replication) {
 static uint64_t count_keys(struct databases *databases, const uint8_t *slots) {
     uint64_t count = 0;
     for (unsigned slot = 0; slot < SLOT_COUNT; slot++)
-        if (slots == NULL || (slots[slot / 8] >> slot % 8 & 1) != 0)
+        if (slots == NULL || slot_bits_has(slots, (uint16_t)slot))
             count += databases_slot_keys(databases, (uint16_t)slot);
     return count;
 }

@@ -120,7 +120,7 @@ static uint64_t find_parting(const struct replication *replication) {
     if (is_shared(replication, own->origin.id, &shared))
         return shared < own->origin.offset ? shared : own->origin.offset;
     if (!is_shared(replication, loaded->id, &shared)) return own->parting_offset;
-    // Offsets have begun anew at the start, so this can only tell whether it has everything.
+    // The offset has jumped at the start, so this can only tell whether it has everything.
     bool has_all = loaded->has_offset && shared >= loaded->offset && own->is_as_loaded;
     return has_all ? own->end.offset : OFFSET_UNKNOWN;
 }
