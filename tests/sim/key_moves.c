@@ -56,7 +56,7 @@ static uint32_t find_primary(const struct sim *sim, uint32_t shard) {
 
 static void set_slot(struct sim *sim, uint32_t node, enum bus_command_type type, uint32_t peer) {
     if (!sim_open_slot(sim, node, MIGRATED_KEY)) {
-        begin_again(sim);
+        if (sim_happens(sim, 20)) begin_again(sim); /* Usually it repeats the step. */
         return;
     }
     sim_trace(sim, node, "key %u: step %d", MIGRATED_KEY, (int)sim->migration.step);
@@ -92,6 +92,8 @@ static void restore(struct sim *sim, uint32_t source, uint32_t target) {
         begin_again(sim);
         return;
     }
+    if (sim_value(sim, target, MIGRATED_KEY)->label != SLOT_LABEL_NONE)
+        sim_fail(sim, "node %u takes a migrated key into a copy", target);
     sim->migration.has_sent = true;
     sim->migration.blocked = source;
     sim->migration.blocked_life = sim->machines[source].life;

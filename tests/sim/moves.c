@@ -266,9 +266,15 @@ static void start(struct site at, uint32_t source, uint32_t peer) {
     step(at, (struct move_input){.type = MOVE_INPUT_START});
 }
 
+/* An import that begins while the tool's SETSLOT is on its way leaves a copy in an open slot. */
+static bool competes_with_tool(struct site at) {
+    return at.key == MIGRATED_KEY && at.sim->migration.step == MIGRATION_IMPORTING;
+}
+
 static void start_export(struct site at) {
     struct sim *sim = at.sim;
     uint32_t target = sim_primary_of(sim, sim_draw(sim, sim->options.primary_count));
+    if (competes_with_tool(at)) target = sim_primary_of(sim, sim->migration.target_shard);
     struct channel *channel = &sim->channels[at.node][at.key];
     /* The tool's last SETSLOT would assign the slot, wherever it has gone. */
     bool is_tools = at.key == MIGRATED_KEY && sim->migration.has_sent;
@@ -417,7 +423,8 @@ static void run_idle(struct site at) {
         if (!sim->machines[at.node].server.writes_are_paused && sim_draw(sim, SWEEP_STEPS) == 0)
             sweep(at);
     }
-    if (sim->begins_moves && sim_draw(sim, BEGIN_STEPS) == 0) start_export(at);
+    if (sim->begins_moves && sim_draw(sim, competes_with_tool(at) ? 3 : BEGIN_STEPS) == 0)
+        start_export(at);
 }
 
 /* Moves that cross each other need no operator. */
