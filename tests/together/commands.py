@@ -19,7 +19,7 @@ LEFT_OUT = {'migrate', 'restore-asking', 'trimslots', 'flushall', 'flushdb', 'sw
 RUN_ALL = b"""
 local at = 1
 while at <= #ARGV do
-  local last = at + ARGV[at]
+  local last = at + math.max(ARGV[at], 0)
   redis.pcall(unpack(ARGV, at + 1, last))
   at = last + 1
 end"""
