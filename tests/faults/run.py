@@ -81,6 +81,10 @@ class Trial:
             self.cluster.print_views()
             counts['outages'] += 1
 
+    def close_open_slots(self):
+        for mover in self.movers:
+            mover.fix()
+
     def recover(self, counts):
         """Repairs everything, and returns the shards when every list takes writes again."""
         self.cluster.switch.set_paths({})
@@ -93,9 +97,10 @@ class Trial:
                     counts['exits'] += 1
                 node.repair()
             self.assert_served_since(began)
+            if self.cluster.nodes[0].cluster_info().get('cluster_log_off_reason') == 'slots-are-moving':
+                self.close_open_slots()  # A new metadata log waits for that.
             shards = self.cluster.shards_when_well()
-            for mover in self.movers:
-                mover.fix()
+            self.close_open_slots()
             return shards
         try:
             shards = harness.wait_for(recovered, 'the cluster has recovered', USUAL_RECOVERY_S, 0.15)
