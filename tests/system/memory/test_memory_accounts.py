@@ -259,7 +259,7 @@ def test_after_random_work_the_accounts_are_right(lab):
     replica.call('CLUSTER', 'REPLICATE', source.id)
     wait_for(lambda: follows(replica, source), 'it has synchronised')
     wait_for(lambda: not any(accounts(node)['snapshot'] > KB for node in nodes), 'the snapshot is freed')
-    starts = [accounts(node) for node in nodes]
+    starts = [{**accounts(node), 'aof': 0} for node in nodes]  # Its buffers come and go; an idle file has none.
     rng = random.Random(1)
     for _ in range(2):
         work(rng, source, target, replica)
