@@ -135,7 +135,7 @@ def ring(stage: Stage) -> None:
 
 def timing(stage: Stage) -> None:
     if stage.build(PLAIN, *PROGRAMS):
-        stage.check(sys.executable, 'scripts/bench_worst_cases.py', DUNLIN_BUILD=PLAIN.folder)
+        stage.check(sys.executable, 'scripts/benchmarks/bench_worst_cases.py', DUNLIN_BUILD=PLAIN.folder)
 
 
 def compression(stage: Stage) -> None:

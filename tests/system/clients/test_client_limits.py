@@ -454,7 +454,7 @@ def test_who_is_closed_by_an_eviction_leaves_nothing_behind(lab):
 
 @pytest.mark.deep_with_tls
 def test_many_ids_do_not_meet_many_connections(lab):
-    """scripts/bench_worst_cases.py measures how the time grows."""
+    """scripts/benchmarks/bench_worst_cases.py measures how the time grows."""
     node = lab.node()
     crowd = [node.connect() for _ in range(300)]
     assert node.call('CLIENT', 'LIST', 'ID', *range(10**6, 10**6 + 100000)) == b''
@@ -466,7 +466,7 @@ def test_many_ids_do_not_meet_many_connections(lab):
 
 
 def test_many_keys_of_one_slot_are_watched_and_waited_for_at_once(lab):
-    """scripts/bench_worst_cases.py measures how long the slot is locked."""
+    """scripts/benchmarks/bench_worst_cases.py measures how long the slot is locked."""
     node = lab.cluster_node()
     node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
     wait_for(lambda: node.cluster_info()['cluster_state'] == 'ok', 'it serves')

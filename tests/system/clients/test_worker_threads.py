@@ -51,7 +51,7 @@ def test_a_rewritten_file_moves_to_another_machine(lab):
 
 
 def test_eight_that_rest(lab):
-    """Idle workers sleep. scripts/bench_worst_cases.py measures the processor time."""
+    """Idle workers sleep. scripts/benchmarks/bench_worst_cases.py measures the processor time."""
     node = lab.node(PLAIN, workers=8)
 
     def rest():

@@ -339,7 +339,7 @@ def test_programs_get_objects(lab):
 
 @pytest.mark.parametrize('count', [200, pytest.param(1000, marks=pytest.mark.deep)])
 def test_a_large_cluster_is_loaded(lab, count):
-    """scripts/bench_worst_cases.py measures its processor time."""
+    """scripts/benchmarks/bench_worst_cases.py measures its processor time."""
     with FakeCluster(lab.ports.take(), count) as cluster:
         status, out, err = run('info', cluster.entry, timeout=90)
     assert (status, err) == (0, '') and '[OK] 0 keys in %d masters.' % count in out

@@ -219,7 +219,7 @@ def test_a_reader_that_leaves_leaves_nothing(lab, workers):
 
 
 def test_a_huge_set_goes_at_once(lab, workers):
-    """DEL leaves the work to the background. scripts/bench_worst_cases.py measures it with ten times the members."""
+    """DEL leaves the work to the background. scripts/benchmarks/bench_worst_cases.py measures it with ten times the members."""
     node = lab.node({}, workers=workers)
     empty = info(node, 'memory', 'used_memory')
     with node.connect() as connection:

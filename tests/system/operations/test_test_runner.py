@@ -158,4 +158,4 @@ def test_no_test_asserts_an_upper_bound_on_time():
     assert list(upper_bounds_on_time(sample)) == [4, 5]
     texts = {path.name: path.read_text() for path in pathlib.Path(ROOT, 'tests', 'system').glob('*/test_*.py')}
     found = [(name, line) for name, text in texts.items() if re.search(ELAPSED, text) for line in upper_bounds_on_time(text)]
-    assert not found, 'prove it by order or by a counter, or measure it in scripts/bench_worst_cases.py'
+    assert not found, 'prove it by order or by a counter, or measure it in scripts/benchmarks/bench_worst_cases.py'

@@ -102,7 +102,7 @@ def test_memory_follows_what_is_used(lab):
 
 @pytest.mark.skipif(is_stand_in(), reason='it makes them all at its start')
 def test_clients_that_wait_outlast_a_flushall_of_many_databases(lab):
-    """scripts/bench_worst_cases.py measures its time."""
+    """scripts/benchmarks/bench_worst_cases.py measures its time."""
     node = lab.node({'databases': 10000, **PLAIN})
     with node.connect() as waiting, node.connect() as connection:
         waiting.send('BLPOP', 'q', 0)

@@ -57,7 +57,7 @@ def test_random_picks_pass_over_what_is_over(node):
 
 
 def test_random_picks_of_a_large_hash_skip_a_field_that_waits(node):
-    """scripts/bench_worst_cases.py measures their time."""
+    """scripts/benchmarks/bench_worst_cases.py measures their time."""
     node.call('DEBUG', 'SET-ACTIVE-EXPIRE', 0)
     node.call('HSET', 'h', *[word for i in range(100000) for word in (i, 'v')])
     node.call('HPEXPIRE', 'h', 1, 'FIELDS', 1, 7)

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""usage: scripts/bench_worst_cases.py [CASE]...
+"""usage: scripts/benchmarks/bench_worst_cases.py [CASE]...
 
 Measures what only a clock can show: that no cost grows with the square of a size, and that no prompt reaction waits for a timer.
 The system tests check the results of the same cases. Run it on an idle machine. The status is 1 if a figure is over its limit.
@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'tests' / 'system'))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'tests' / 'system'))
 harness = importlib.import_module('harness')  # The modules of the tests have no annotations.
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""usage: scripts/bench_reshard.py [--runs N] [--slots N] [--keys N] [--replicas N] [--server PATH ...]
+"""usage: scripts/benchmarks/bench_reshard.py [--runs N] [--slots N] [--keys N] [--replicas N] [--server PATH ...]
 
 How long `redis-cli --cluster reshard` takes in a cluster of three shards: on the build (DUNLIN_BUILD) by gossip and with the
 metadata log, and on each --server. The clusters take turns, so that a busy machine hits all of them. --keys is the number of
@@ -11,7 +11,7 @@ import statistics
 import sys
 import time
 
-sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', 'tests', 'system')]
+sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'tests', 'system')]
 
 from harness import REDIS_CLI, Cluster, Lab, Ports, run  # type: ignore[import]  # noqa: E402
 from resp import slot_of  # type: ignore[import]  # noqa: E402

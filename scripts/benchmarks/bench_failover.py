@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""usage: scripts/bench_failover.py [--rounds N] [--timeout MS] [--fast] [--confirmed] [--replica] [--server PATH]...
+"""usage: scripts/benchmarks/bench_failover.py [--rounds N] [--timeout MS] [--fast] [--confirmed] [--replica] [--server PATH]...
                                  [--log] [--replicas N] [--frozen | --half PRIMARIES | --idle NODES]
 
 How long a shard of a cluster takes no writes when its primary fails: from kill -9 until its replica has taken a write.
@@ -28,7 +28,7 @@ import subprocess
 import sys
 import time
 
-sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', 'tests', 'system')]
+sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'tests', 'system')]
 
 from harness import DUNLIN_SERVER, Lab, Ports, is_stand_in  # noqa: E402
 from in_sync import wait_in_sync  # noqa: E402

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""usage: scripts/bench_defrag.py [--keys N] [--rounds N] [--seconds N] [--rate N]
+"""usage: scripts/benchmarks/bench_defrag.py [--keys N] [--rounds N] [--seconds N] [--rate N]
 
 What active defragmentation gains, and what clients feel of it. A heap is made in which seven in ten blocks are holes; then
 clients ask for some 20,000 keys a second while it is cleaned up. How long they wait is compared with rounds without
@@ -20,7 +20,7 @@ import subprocess
 import sys
 import time
 
-sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', 'tests', 'system')]
+sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'tests', 'system')]
 
 import fragments  # noqa: E402
 import harness  # noqa: E402

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""usage: scripts/bench_slot_moves.py [--runs N] [--server PATH ...] [--rate WRITES]
+"""usage: scripts/benchmarks/bench_slot_moves.py [--runs N] [--server PATH ...] [--rate WRITES]
 
 How fast 1,000 slots with 73,000 keys of 100 bytes move to another node, and how long their clients wait meanwhile. Each run has
 a new cluster of each server, one after the other, so that a busy machine hits all of them:
@@ -20,7 +20,7 @@ import statistics
 import sys
 import time
 
-sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', 'tests', 'system')]
+sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'tests', 'system')]
 
 from harness import DUNLIN_CLI, DUNLIN_SERVER, Lab, Ports, run, wait_for  # noqa: E402
 from resp import Connection, encode  # noqa: E402
