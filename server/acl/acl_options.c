@@ -90,13 +90,14 @@ const struct option acl_option_rows[] = {
         .file_only = true,
         .secret = true,
         .doc = "A user's name and rules, as ACL SETUSER takes them: `user reader on >secret "
-               "~news:* +@read` may read the keys that begin with news:.",
+               "~news:* +@read` may read the keys that begin with news:. A line for the user "
+               "default overrides requirepass. Without one, that user has all rights.",
     },
     {
         .name = "aclfile",
         .field = OPTION_STRING(struct acl_options, file),
-        .doc = "File with such lines. ACL LOAD reads it again, and ACL SAVE writes it. With this "
-               "option the configuration must not contain `user` lines.",
+        .doc = "File with one `user` line for each user. ACL LOAD reads it again, and ACL SAVE "
+               "writes it. With this option the configuration must not contain `user` lines.",
     },
     {
         .name = "acl-pubsub-default",

@@ -81,7 +81,7 @@ static const struct command acl_subcommands[] = {
         .handler = acl_command_cat,
         .since = "6.0.0",
         .summary = "Lists the categories of commands, or the commands of one",
-        .complexity = "O(1), as there are so many commands",
+        .complexity = "O(1), since the number of commands is fixed",
         .arguments = cat_arguments,
     },
     {
@@ -180,7 +180,7 @@ static const struct command acl_subcommands[] = {
         .flags = ADMINISTRATOR,
         .handler = acl_command_log,
         .since = "6.0.0",
-        .summary = "Shows what was denied, or forgets it",
+        .summary = "Lists or clears the denied commands and logins",
         .complexity = "O(N), when N is the number of entries shown",
         .arguments = log_arguments,
         .history = log_history,

@@ -426,7 +426,7 @@ static const struct command memory_subcommands[] = {
         .class = COMMAND_CLASS_EXCLUSIVE,
         .handler = admin_memory_stats,
         .since = "4.0.0",
-        .summary = "Where the memory goes.",
+        .summary = "Memory use by purpose.",
         .complexity = "O(1)",
         .tips = varying_shards_tips,
     },

@@ -84,17 +84,17 @@ const struct option aof_option_rows[] = {
         .field = OPTION_BOOL(struct aof_options, loads_truncated),
         .range = {.initial = 1},
         .live = true,
-        .doc = "If the last file ends in the middle of a command, as after a power cut, remove "
-               "that command and start; otherwise refuse to start.",
+        .doc = "If the append-only file ends in the middle of a command, as after a power cut, "
+               "remove that command and start; otherwise refuse to start.",
     },
     {
         .name = "aof-load-corrupt-tail-max-size",
         .field = OPTION_MEMORY(struct aof_options, corrupt_tail_max_bytes),
         .range = {.max = INT64_MAX},
         .live = true,
-        .doc = "If the last file is damaged within so many bytes of its end, remove everything "
-               "from the damaged command on and start. The writes in that part are lost. 0: refuse "
-               "to start.",
+        .doc = "If the append-only file is damaged within this many bytes of its end, remove "
+               "everything from the damaged command on and start. The writes in that part are "
+               "lost. 0: refuse to start.",
     },
     {
         .name = "aof-use-rdb-preamble",
@@ -116,7 +116,7 @@ const struct option aof_option_rows[] = {
         .field = OPTION_BOOL(struct aof_options, syncs_rewrite_in_pieces),
         .range = {.initial = 1},
         .live = true,
-        .doc = "Fsync the file every 4 MB during a rewrite.",
+        .doc = "Fsync the new append-only file every 4 MB during a rewrite.",
     },
     {
         .name = "aof-disable-auto-gc",
@@ -130,7 +130,7 @@ const struct option aof_option_rows[] = {
         .field = OPTION_UINT(struct aof_options, rewrite_percentage),
         .range = {.initial = 100, .min = 0, .max = INT32_MAX},
         .live = true,
-        .doc = "Rewrite the append-only file when it has grown by so many percent since the last "
+        .doc = "Rewrite the append-only file when it has grown by this many percent since the last "
                "rewrite, which removes outdated changes; 0: only with BGREWRITEAOF.",
     },
     {
@@ -138,7 +138,7 @@ const struct option aof_option_rows[] = {
         .field = OPTION_MEMORY(struct aof_options, rewrite_min_bytes),
         .range = {.initial = 64 << 20, .max = INT64_MAX},
         .live = true,
-        .doc = "Smaller files are not rewritten automatically.",
+        .doc = "Minimum size of the append-only file for an automatic rewrite.",
     },
 };
 const uint32_t aof_option_count = ARRAY_COUNT(aof_option_rows);

@@ -167,9 +167,10 @@ const struct option cluster_option_rows[] = {
         .field = OPTION_MS(struct cluster_options, node_timeout_ms),
         .range = {.initial = 15000, .min = 0, .max = INT64_MAX},
         .live = true,
-        .doc = "If a node has not answered for so many milliseconds, it is suspected to have "
-               "failed. When most primaries agree, a replica takes over. A lower value makes "
-               "interruptions shorter, but causes false alarms in an unreliable network.",
+        .doc = "If a node has not answered for this many milliseconds, it is suspected to have "
+               "failed. When a majority agrees (of the primaries, or of the voters of the metadata "
+               "log), a replica takes over. A lower value makes interruptions shorter, but causes "
+               "false alarms in an unreliable network.",
     },
     {
         .name = "cluster-ping-interval",
@@ -177,7 +178,7 @@ const struct option cluster_option_rows[] = {
         .range = {.initial = 0, .min = 0, .max = INT64_MAX},
         .live = true,
         .hidden = true,
-        .doc = "Ping a node after so many milliseconds without a message from it; 0: half the "
+        .doc = "Ping a node after this many milliseconds without a message from it; 0: half the "
                "node timeout.",
     },
     {
@@ -208,14 +209,14 @@ const struct option cluster_option_rows[] = {
         .field = OPTION_UINT(struct cluster_options, replica_validity_factor),
         .range = {.initial = 10, .min = 0, .max = INT32_MAX},
         .live = true,
-        .doc = "A replica can take over only if its connection to the primary was lost at most so "
-               "many node timeouts ago; 0: always.",
+        .doc = "A replica can take over only if its connection to the primary was lost at most "
+               "this many node timeouts ago; 0: always.",
     },
     {
         .name = "cluster-link-sendbuf-limit",
         .field = OPTION_MEMORY(struct cluster_options, link_sendbuf_limit),
         .live = true,
-        .doc = "Close the connection to a node when so many bytes wait for it; 0: no limit.",
+        .doc = "Close the connection to a node when this many bytes wait for it; 0: no limit.",
     },
     {
         .name = "cluster-require-full-coverage",
@@ -270,12 +271,12 @@ const struct option cluster_option_rows[] = {
         .field = OPTION_ENUM(struct cluster_options, metadata_log),
         .choices = metadata_log_choices,
         .live = true,
-        .doc = "Agree on primaries, in-sync sets and the owners of slots in a Raft log. `auto` "
-               "starts the log when any node confirms writes, shares state or says `yes`, and in "
-               "a cluster of three or more nodes whose one or two primaries could not elect a "
-               "replica. A cluster that has had a log keeps it. `no` on any node switches it off. "
-               "Without the log the cluster has Redis's "
-               "guarantees: a failover may lose confirmed writes, and only primaries vote.",
+        .doc = "Agree on primaries, in-sync sets and the owners of slots in the metadata log, a "
+               "Raft log. `auto` starts it when any node confirms writes, shares state or says "
+               "`yes`, and in a cluster of three or more nodes whose one or two primaries could "
+               "not elect a replica. A cluster that has had one keeps it. `no` on any node "
+               "switches it off. Without it the cluster has Redis's guarantees: a failover may "
+               "lose confirmed writes, and only primaries vote.",
     },
     {
         .name = "cluster-allow-data-loss",
@@ -291,7 +292,7 @@ const struct option cluster_option_rows[] = {
         .field = OPTION_MEMORY(struct cluster_options, handover_lag_bytes),
         .range = {.initial = 1 << 20, .max = INT64_MAX},
         .live = true,
-        .doc = "Slots that move as a whole are handed over when no more than so many bytes are "
+        .doc = "Slots that move as a whole are handed over when no more than this many bytes are "
                "still on the way to their new owner. Less than 64kb counts as 64kb.",
     },
     {
@@ -299,9 +300,9 @@ const struct option cluster_option_rows[] = {
         .field = OPTION_MS(struct cluster_options, handover_pause_ms),
         .range = {.initial = 10000, .max = INT64_MAX},
         .live = true,
-        .doc = "For so many milliseconds, and 3 seconds at most, clients of slots that are handed "
-               "over may have to wait for the new owner. If it is slower, the move fails and the "
-               "slots stay. 0: 3 seconds.",
+        .doc = "For this many milliseconds, and 3 seconds at most, clients of slots that are "
+               "handed over may have to wait for the new owner. If it is slower, the move fails "
+               "and the slots stay. 0: 3 seconds.",
     },
     {
         .name = "cluster-slot-stats-enabled",
@@ -381,7 +382,7 @@ const struct option cluster_option_rows[] = {
         .range = {.initial = 0, .min = 0, .max = BUS_NODES_MAX},
         .live = true,
         .doc =
-            "Let so many new nodes with the same cluster-seeds form a cluster by themselves. A "
+            "Let this many new nodes with the same cluster-seeds form a cluster by themselves. A "
             "new node that finds a cluster joins it instead. 0: only an operator connects nodes.",
     },
     {
@@ -459,7 +460,8 @@ const struct option cluster_option_rows[] = {
         .field = OPTION_UINT(struct cluster_options, announce_client_tls_port),
         .range = {.initial = 0, .min = 0, .max = 65535},
         .live = true,
-        .doc = "The same for encrypted connections.",
+        .doc = "TLS port to announce to clients if it differs from the one for nodes; 0: that for "
+               "nodes.",
     },
     {
         .name = "cluster-announce-client-ipv4",

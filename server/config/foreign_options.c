@@ -156,7 +156,7 @@ const struct option foreign_option_rows[] = {
     KEPT_NUMBER("max-new-tls-connections-per-cycle", 1, 1, 1000,
                 "Accepting never holds up a worker."),
     KEPT_SWITCH("mptcp", false, false, "Clients get TCP, as where the kernel lacks multipath."),
-    KEPT_SWITCH("repl-mptcp", false, false, "Primaries get TCP too."),
+    KEPT_SWITCH("repl-mptcp", false, false, "Replication uses plain TCP."),
     KEPT("rdma-rx-size", OPTION_KIND_INT, "Buffer of an RDMA connection.",
          .range = {.initial = 1 << 20, .min = 64 << 10, .max = 16 << 20}),
     KEPT("rdma-completion-vector", OPTION_KIND_INT, "Interrupts of RDMA.",

@@ -150,7 +150,7 @@ static const struct metric stats_rows[] = {
             "Commands of `cluster-forwarding-port` that were sent to the owners of their keys, "
             "this node included."),
     COUNTER("forwarded_retries", retries,
-            "Times that such a command was sent again, after a redirection or a failure."),
+            "Times that a forwarded command was sent again, after a redirection or a failure."),
     COUNTER("forwarded_uncertain_writes", uncertain,
             "Forwarded writes whose owner was lost before its reply."),
     COUNTER("forwarded_timeouts", timeouts,
@@ -246,8 +246,9 @@ static const struct option rows[] = {
         .field = OPTION_MS(struct forward_options, timeout_ms),
         .range = {.initial = 0, .min = 0, .max = 86400000},
         .live = true,
-        .doc = "For so many milliseconds a forwarded command waits out a failover or a slot move, "
-               "and an owner may be silent. 0: twice cluster-node-timeout, and 5 seconds more.",
+        .doc =
+            "For this many milliseconds a forwarded command waits out a failover or a slot move, "
+            "and an owner may be silent. 0: twice cluster-node-timeout, and 5 seconds more.",
     },
 };
 static const uint32_t row_count = ARRAY_COUNT(rows);

@@ -140,8 +140,8 @@ static const struct option rows[] = {
         .field = OPTION_UINT(struct http_options, port),
         .range = {.initial = 0, .min = 0, .max = 65535},
         .live = true,
-        .doc = "Port for HTTP requests: /livez and /readyz for probes, /metrics for Prometheus. "
-               "Whoever reaches it may read them. 0: none.",
+        .doc = "Port for HTTP requests: /livez and /readyz for probes, /metrics for Prometheus. It "
+               "has no authentication. 0: none.",
     },
     {
         .name = "metrics-bind",

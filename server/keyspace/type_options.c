@@ -128,7 +128,8 @@ const struct option data_type_option_rows[] = {
         .field = OPTION_UINT(struct data_type_options, stream_idmp_maxsize),
         .range = {.initial = 100, .min = 1, .max = 10000},
         .live = true,
-        .doc = "Number of such ids that a new stream remembers for each producer.",
+        .doc = "Number of ids of XADD IDMP and IDMPAUTO that a new stream remembers for each "
+               "producer.",
     },
     {
         .name = "stream-node-max-entries",

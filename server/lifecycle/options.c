@@ -139,8 +139,8 @@ const struct option lifecycle_option_rows[] = {
         .initial_text = "{title} {listen-addr} {server-mode}",
         .check = title_check,
         .live = true,
-        .doc = "Template of the title. {title} is the program, {listen-addr} its first address "
-               "and port, {server-mode} shows whether it is a node of a cluster; {port}, "
+        .doc = "Template of the process title. {title} is the program, {listen-addr} its first "
+               "address and port, {server-mode} shows whether it is a node of a cluster; {port}, "
                "{tls-port}, {unixsocket} and {config-file} are the options.",
     },
     {
@@ -172,20 +172,20 @@ const struct option lifecycle_option_rows[] = {
         .field = OPTION_ENUM(struct lifecycle_options, log_time_format),
         .choices = log_time_formats,
         .live = true,
-        .doc = "Format of times in the log: as redis-server (legacy), a date with its time zone "
-               "(iso8601), or milliseconds since 1970.",
+        .doc = "Format of times in the log file: as redis-server (legacy), a date with its time "
+               "zone (iso8601), or milliseconds since 1970.",
     },
     {
         .name = "hide-user-data-from-log",
         .field = OPTION_BOOL(struct lifecycle_options, hides_data),
         .range = {.initial = true},
         .live = true,
-        .doc = "Keep clients' data out of the log and of crash reports.",
+        .doc = "Keep clients' data out of the log file and of crash reports.",
     },
     {
         .name = "syslog-enabled",
         .field = OPTION_BOOL(struct lifecycle_options, syslog_enabled),
-        .doc = "Send the log to syslog as well.",
+        .doc = "Send log messages to syslog as well.",
     },
     {
         .name = "syslog-ident",
@@ -205,7 +205,7 @@ const struct option lifecycle_option_rows[] = {
         .field = OPTION_BOOL(struct lifecycle_options, has_crash_log),
         .range = {.initial = true},
         .live = true,
-        .doc = "Write a report to the log when the server crashes.",
+        .doc = "Write a report to the log file when the server crashes.",
     },
     {
         .name = "dir",
@@ -249,8 +249,9 @@ const struct option lifecycle_option_rows[] = {
         .ops = &oom_score_ops,
         .live = true,
         .multi_word = true,
-        .doc = "The values for a primary, for a replica, and for forked processes, which do not "
-               "exist here. The kernel kills the process with the highest value first.",
+        .doc =
+            "The values of oom-score-adj for a primary, for a replica, and for forked processes, "
+            "which do not exist here. The kernel kills the process with the highest value first.",
     },
     {
         .name = "databases",
@@ -262,7 +263,8 @@ const struct option lifecycle_option_rows[] = {
         .name = "cluster-databases",
         .field = OPTION_UINT(struct lifecycle_options, cluster_databases),
         .range = {.initial = 1, .min = 1, .max = INT32_MAX},
-        .doc = "The same for a node of a cluster. All nodes should have the same number.",
+        .doc = "Number of databases that clients can select on a node of a cluster. All nodes "
+               "should have the same number.",
     },
     {
         .name = "loading-wait",

@@ -172,7 +172,8 @@ const struct option network_option_rows[] = {
         .live = true,
         .multi_word = true,
         .doc = "Addresses to listen on: * is every IPv4 address of the machine, ::* every IPv6 "
-               "address. A leading '-' forgives an address that the machine lacks.",
+               "address. A leading '-' makes an address optional: it is skipped if the machine "
+               "lacks it.",
     },
     {
         .name = "bind-source-addr",
@@ -184,7 +185,7 @@ const struct option network_option_rows[] = {
     {
         .name = "unixsocket",
         .field = OPTION_STRING(struct network_options, unix_socket),
-        .doc = "Path of a unix socket for clients of the same machine, for whom it is faster than "
+        .doc = "Path of a unix socket for clients of the same machine, where it is faster than "
                "TCP; empty: none.",
     },
     {
@@ -203,8 +204,8 @@ const struct option network_option_rows[] = {
         .name = "availability-zone",
         .field = OPTION_STRING(struct network_options, availability_zone),
         .live = true,
-        .doc = "Name of the place where this server stands. Clients that prefer a near server read "
-               "it in HELLO and INFO.",
+        .doc = "The server's zone. Clients that prefer a near server read it in HELLO and INFO. A "
+               "cluster uses it to spread replicas and voters.",
     },
     {
         .name = REDIS_VERSION_OPTION,
@@ -238,17 +239,18 @@ const struct option network_option_rows[] = {
         .name = "socket-mark-id",
         .field = OPTION_UINT(struct network_options, socket_mark),
         .range = {.initial = 0, .min = 0, .max = UINT32_MAX},
-        .doc = "Mark of the packets of clients and of the bus, by which rules of a firewall or of "
-               "routing know them; 0: none.",
+        .doc = "Mark (SO_MARK) on the packets to clients and on the cluster bus, for firewall and "
+               "routing rules; 0: none.",
     },
     {
         .name = "maxclients",
         .field = OPTION_UINT(struct network_options, max_clients),
         .range = {.initial = 10000, .min = 1, .max = UINT32_MAX},
         .live = true,
-        .doc = "Most clients at a time; further ones are turned away. Each needs an open file: the "
-               "server lowers the number when the system allows fewer (ulimit -n, or LimitNOFILE "
-               "of its unit). It keeps about 150 files for itself, and 3 more for each worker.",
+        .doc = "Maximum number of connected clients; further ones are rejected. Each needs an open "
+               "file: the server lowers the number when the system allows fewer (ulimit -n, or "
+               "LimitNOFILE of its unit). It keeps about 150 files for itself, and 3 more for each "
+               "worker.",
     },
     {
         .name = "timeout",
@@ -286,8 +288,8 @@ const struct option network_option_rows[] = {
         .name = "maxmemory-clients",
         .field = OPTION_PERCENT(struct network_options, max_memory_clients),
         .live = true,
-        .doc = "Memory that all clients together may take; beyond it the heaviest are "
-               "disconnected. In bytes, or as a part of maxmemory such as 5%; 0: no limit.",
+        .doc = "Memory that all clients together may take; beyond it the largest are disconnected. "
+               "In bytes, or as a part of maxmemory such as 5%; 0: no limit.",
     },
     {
         .name = "client-query-buffer-limit",

@@ -37,14 +37,14 @@ const struct option tls_option_rows[] = {
         .name = "tls-key-file",
         .field = OPTION_STRING(struct network_options, tls.key_file),
         .live = true,
-        .doc = "Key of the certificate (PEM).",
+        .doc = "Private key of tls-cert-file (PEM).",
     },
     {
         .name = "tls-key-file-pass",
         .field = OPTION_STRING(struct network_options, tls.key_passphrase),
         .live = true,
         .secret = true,
-        .doc = "Passphrase of the key, if it has one.",
+        .doc = "Passphrase of tls-key-file, if it has one.",
     },
     {
         .name = "tls-client-cert-file",
@@ -57,14 +57,14 @@ const struct option tls_option_rows[] = {
         .name = "tls-client-key-file",
         .field = OPTION_STRING(struct network_options, tls.client_key_file),
         .live = true,
-        .doc = "Key of that certificate.",
+        .doc = "Private key of tls-client-cert-file (PEM).",
     },
     {
         .name = "tls-client-key-file-pass",
         .field = OPTION_STRING(struct network_options, tls.client_key_passphrase),
         .live = true,
         .secret = true,
-        .doc = "Passphrase of that key, if it has one.",
+        .doc = "Passphrase of tls-client-key-file, if it has one.",
     },
     {
         .name = "tls-dh-params-file",
@@ -83,7 +83,8 @@ const struct option tls_option_rows[] = {
         .name = "tls-ca-cert-dir",
         .field = OPTION_STRING(struct network_options, tls.ca_folder),
         .live = true,
-        .doc = "The same as a folder of files whose names `openssl rehash` has made.",
+        .doc = "Folder with the certificates of trusted authorities (CAs), prepared with `openssl "
+               "rehash`.",
     },
     {
         .name = "tls-auth-clients",
@@ -92,7 +93,7 @@ const struct option tls_option_rows[] = {
         .range = {.initial = TLS_PEER_REQUIRED},
         .live = true,
         .doc = "Whether clients must show a certificate; optional: one that is shown must be "
-               "good. Nodes of the cluster must always show one.",
+               "valid. Nodes of the cluster must always show one.",
     },
     {
         .name = "tls-auth-clients-user",
@@ -154,7 +155,7 @@ const struct option tls_option_rows[] = {
         .field = OPTION_UINT(struct network_options, tls.session_cache_size),
         .range = {.initial = 20480, .min = 0, .max = INT32_MAX},
         .live = true,
-        .doc = "Sessions that are kept to be resumed; 0: no limit.",
+        .doc = "Number of TLS sessions that are cached for resumption; 0: no limit.",
     },
     {
         .name = "tls-session-cache-timeout",
@@ -183,8 +184,8 @@ const struct option tls_option_rows[] = {
         .field = OPTION_SECONDS(struct network_options, tls.reload_interval_s),
         .range = {.initial = 0, .min = 0, .max = INT32_MAX},
         .live = true,
-        .doc = "Seconds after which the files of certificates and keys are read anew if one has "
-               "changed; 0: never. Connections that live are left alone.",
+        .doc = "Seconds after which the files of certificates and keys are reloaded if one has "
+               "changed; 0: never. Open connections are not affected.",
     },
 };
 const uint32_t tls_option_count = ARRAY_COUNT(tls_option_rows);

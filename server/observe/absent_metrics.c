@@ -17,10 +17,10 @@ static void read_nothing(void *state, struct metric_samples *out) {
     }
 static const struct metric absent_rows[] = {
     ALWAYS_0("io_threaded_freed_objects", "there are workers, and no threads for I/O alone."),
-    ALWAYS_0("io_threaded_accept_processed", "the same."),
-    ALWAYS_0("io_threaded_poll_processed", "the same."),
-    ALWAYS_0("io_threaded_total_prefetch_batches", "the same."),
-    ALWAYS_0("io_threaded_total_prefetch_entries", "the same."),
+    ALWAYS_0("io_threaded_accept_processed", "there are no I/O threads."),
+    ALWAYS_0("io_threaded_poll_processed", "there are no I/O threads."),
+    ALWAYS_0("io_threaded_total_prefetch_batches", "there are no I/O threads."),
+    ALWAYS_0("io_threaded_total_prefetch_entries", "there are no I/O threads."),
     METRIC_END,
 };
 

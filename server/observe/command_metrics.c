@@ -51,12 +51,15 @@ static void read_commands(void *state, struct metric_samples *out) {
 
 #define OF(member) METRIC_VALUE(struct command_sample, member)
 static const struct metric command_rows[] = {
-    {.name = "calls", .value = OF(stats.calls), .type = METRIC_COUNTER, .help = "Calls."},
+    {.name = "calls",
+     .value = OF(stats.calls),
+     .type = METRIC_COUNTER,
+     .help = "Calls of the command."},
     {.name = "usec",
      .value = OF(stats.usec),
      .type = METRIC_COUNTER,
      .unit = UNIT_MICROSECONDS,
-     .help = "Time that they took."},
+     .help = "Total time of the command's calls."},
     {.name = "usec_per_call",
      .value = OF(mean_us),
      .unit = UNIT_MICROSECONDS,
@@ -99,13 +102,13 @@ static const struct metric slow_call_rows[] = {
      .value = OF(max_ms),
      .unit = UNIT_MILLISECONDS,
      .open_name = "slow_call_longest",
-     .help = "The longest of them."},
+     .help = "Longest call that was added to the slow log."},
     {.name = "slowlog_commands_time_ms_sum",
      .value = OF(sum_ms),
      .type = METRIC_COUNTER,
      .unit = UNIT_MILLISECONDS,
      .open_name = "slow_calls_time",
-     .help = "Time that they took."},
+     .help = "Total time of the calls that were added to the slow log."},
     METRIC_END,
 };
 #undef OF
@@ -170,7 +173,7 @@ static const struct metric latency_rows[] = {
      .label = "percentile",
      .open_name = "latency",
      .decimals = 3,
-     .help = "Time within which so many percent of the calls ended. "
+     .help = "Time within which this many percent of the calls ended. "
              "`latency-tracking-info-percentiles` says which percentiles there are."},
     {.name = "duration",
      .value = METRIC_VALUE(struct latency_sample, histogram),
@@ -277,14 +280,14 @@ static void read_databases(void *state, struct metric_samples *out) {
 #define OF(member) METRIC_VALUE(struct database_sample, member)
 static const struct metric database_rows[] = {
     {.name = "keys", .value = OF(keys), .help = "Keys in the database."},
-    {.name = "expires", .value = OF(expires), .help = "Keys with a deadline."},
+    {.name = "expires", .value = OF(expires), .help = "Keys with an expiry time."},
     {.name = "avg_ttl",
      .value = OF(mean_ttl_ms),
      .unit = UNIT_MILLISECONDS,
-     .help = "Mean time that these keys have left."},
+     .help = "Mean time to live of the keys with an expiry time."},
     {.name = "keys_with_volatile_items",
      .value = OF(timed_parts),
-     .help = "Hashes that have fields with a deadline."},
+     .help = "Hashes that have fields with an expiry time."},
     METRIC_END,
 };
 #undef OF

@@ -71,13 +71,13 @@ struct remarkable observe_costs(const struct observe_options *options) {
         .field = OPTION_INT(struct observe_options, logs[which].from),                             \
         .range = {.initial = 1 << 20, .min = -1, .max = INT64_MAX},                                \
         .live = true,                                                                              \
-        .doc = "A " what " of at least so many bytes is logged; -1: none.",                        \
+        .doc = "A " what " of at least this many bytes goes to COMMANDLOG; -1: none.",             \
     },                                                                                             \
     {                                                                                              \
         .name = "commandlog-large-" what "-max-len",                                               \
         .field = OPTION_UINT(struct observe_options, logs[which].max_entries),                     \
         .range = {.initial = 128, .min = 0, .max = INT64_MAX}, .live = true,                       \
-        .doc = "How many entries that log keeps.",                                                 \
+        .doc = "Number of entries in the command log large-" what ".",                             \
     }
 
 const struct option observe_option_rows[] = {
@@ -105,8 +105,8 @@ const struct option observe_option_rows[] = {
         .field = OPTION_INT(struct observe_options, logs[COMMAND_LOG_SLOW].from),
         .range = {.initial = 10000, .min = -1, .max = INT64_MAX},
         .live = true,
-        .doc = "Commands that take at least so many microseconds are added to the slow log, which "
-               "SLOWLOG GET shows; -1: none.",
+        .doc = "Commands that take at least this many microseconds are added to the slow log, "
+               "which SLOWLOG GET shows; -1: none.",
     },
     {
         .name = "slowlog-max-len",
@@ -128,7 +128,8 @@ const struct option observe_option_rows[] = {
         .field = OPTION_MEMORY(struct observe_options, entry_max_word_bytes),
         .range = {.initial = 128, .min = 1, .max = INT64_MAX},
         .live = true,
-        .doc = "Number of bytes that such an entry keeps of each argument.",
+        .doc = "Number of bytes that an entry of the slow log or of another command log keeps of "
+               "each argument.",
     },
     LARGE_LOG("request", COMMAND_LOG_LARGE_REQUEST),
     LARGE_LOG("reply", COMMAND_LOG_LARGE_REPLY),
@@ -137,8 +138,8 @@ const struct option observe_option_rows[] = {
         .field = OPTION_UINT(struct observe_options, latency_event_from_ms),
         .range = {.initial = 0, .min = 0, .max = INT64_MAX},
         .live = true,
-        .doc = "LATENCY records events that delay the server by at least so many milliseconds; 0: "
-               "none.",
+        .doc = "LATENCY records events that delay the server by at least this many milliseconds; "
+               "0: none.",
     },
 };
 const uint32_t observe_option_count = ARRAY_COUNT(observe_option_rows);

@@ -1,4 +1,4 @@
-/* LZF, the compression of strings in RDB files (spec/rdb.md 8.6; adr/0119, adr/0121). */
+/* LZF, the compression of strings in RDB files (spec/rdb.md 8.6; adr/0121). */
 #pragma once
 
 #include <stdbool.h>

@@ -490,7 +490,7 @@ const struct command replication_commands[] = {
         .categories = CATEGORY_DANGEROUS | CATEGORY_ADMIN,
         .handler = replication_command_role,
         .since = "2.8.12",
-        .summary = "Tells the role in replication, with details.",
+        .summary = "Returns the replication role, with details.",
         .complexity = "O(1)",
     },
     {
@@ -510,7 +510,7 @@ const struct command replication_commands[] = {
         .flags = COMMAND_ADMIN | COMMAND_NO_ASYNC_LOADING | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
         .handler = replication_command_psync,
         .since = "1.0.0",
-        .summary = "Begins replication with everything, the old way.",
+        .summary = "Begins replication with a full synchronisation; the predecessor of PSYNC.",
     },
     {
         .name = "replconf",

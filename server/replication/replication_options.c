@@ -135,7 +135,8 @@ const struct option replication_option_rows[] = {
         .field = OPTION_UINT(struct replication_options, diskless_max_replicas),
         .range = {.initial = 0, .min = 0, .max = INT32_MAX},
         .live = true,
-        .doc = "Start the snapshot at once when so many replicas wait; 0: always wait.",
+        .doc = "Start a full synchronisation without repl-diskless-sync-delay when this many "
+               "replicas wait; 0: always wait.",
     },
     {
         .name = "repl-diskless-load",
@@ -179,16 +180,21 @@ const struct option replication_option_rows[] = {
         .name = "propagation-error-behavior",
         .field = OPTION_ENUM(struct replication_options, error_behavior),
         .choices = error_behavior_choices,
+        .initial_text = "resync",
         .live = true,
-        .doc = "What a replica does when a command of its primary fails. If this is not set, it "
-               "closes the connection and starts a full synchronisation.",
+        .doc =
+            "What a replica does when a command of its primary fails. resync: it starts a full "
+            "synchronisation. ignore: it continues, although its data may differ. panic, "
+            "panic-on-replicas: it exits. A command with bad arguments in the append-only file "
+            "stops the start, except with ignore; with panic, every command that fails there does.",
     },
     {
         .name = "replica-ignore-disk-write-errors",
         .field = OPTION_BOOL(struct replication_options, ignores_disk_errors),
+        .initial_text = "yes",
         .live = true,
-        .doc = "Whether a replica continues if it can't write to its disk. It ends only if this "
-               "was explicitly set to `no`; by default it continues.",
+        .doc = "What a replica does when it can't write to its disk. yes: it logs the error and "
+               "continues. no: it exits.",
     },
     {
         .name = "repl-disable-tcp-nodelay",
@@ -273,7 +279,7 @@ const struct option replication_option_rows[] = {
         .field = OPTION_UINT(struct replication_options, min_replicas),
         .range = {.initial = 0, .min = 0, .max = INT32_MAX},
         .live = true,
-        .doc = "Refuse writes unless at least so many replicas are connected and up to date; 0: "
+        .doc = "Refuse writes unless at least this many replicas are connected and up to date; 0: "
                "never.",
     },
     {
@@ -283,7 +289,7 @@ const struct option replication_option_rows[] = {
         .range = {.initial = 10, .min = 0, .max = INT32_MAX},
         .live = true,
         .doc = "A replica counts for min-replicas-to-write and min-replicas-to-ack if it has sent "
-               "an acknowledgement within so many seconds.",
+               "an acknowledgement within this many seconds.",
     },
     {
         .name = "confirm-writes",
@@ -298,31 +304,32 @@ const struct option replication_option_rows[] = {
         .field = OPTION_UINT(struct replication_options, acks_wanted),
         .range = {.initial = 0, .min = 0, .max = ACK_REPLICAS_MAX},
         .live = true,
-        .doc = "The reply to a write is sent when so many replicas have the write, so a failover "
-               "does not take back what a client was told; 0: at once. While fewer replicas are "
-               "there, writes are refused. A connection can choose its own number with CLIENT "
-               "DURABILITY.",
+        .doc = "The reply to a write is sent when this many replicas have the write; 0: at once. "
+               "With fewer replicas, writes are refused. In a cluster a failover then loses no "
+               "confirmed write. Under Sentinel that holds only if this is the number of all "
+               "replicas, and reads may return unconfirmed writes while replicas are missing. A "
+               "connection can choose its own number with CLIENT DURABILITY.",
     },
     {
         .name = "min-replicas-to-ack-timeout",
         .field = OPTION_MS(struct replication_options, acks_timeout_ms),
         .range = {.initial = 10000, .min = 0, .max = INT32_MAX},
         .live = true,
-        .doc = "How many milliseconds a reply waits for the replicas of min-replicas-to-ack. Then "
-               "the client gets an error instead, since it is not known whether the write will "
-               "last, and its connection is closed; 0: the reply waits as long as it takes. "
-               "For the in-sync replicas of a cluster a reply waits at least cluster-node-timeout "
-               "and five seconds.",
+        .doc =
+            "How many milliseconds a reply waits for the replicas of min-replicas-to-ack. Then the "
+            "client gets an error instead, since it is not known whether the write will last, and "
+            "its connection is closed; 0: the reply waits as long as it takes. For the in-sync "
+            "replicas of a cluster a reply waits at least cluster-node-timeout plus five seconds.",
     },
     {
         .name = "lost-found-limit",
         .field = OPTION_MEMORY(struct replication_options, lost_found_limit),
         .range = {.initial = 1 << 30, .min = 0, .max = INT64_MAX},
         .live = true,
-        .doc = "How much the files in lost+found/ may take, a folder in dir. When this server was "
-               "a primary and has to follow another one, the writes that only it has are saved "
-               "there, or a snapshot of its data if it can't name them; the oldest files make room "
-               "for new ones. 0: such writes are not saved.",
+        .doc = "Size limit of the folder lost+found/ in dir. When this server was a primary and "
+               "has to follow another one, the writes that only it has are saved there, or a "
+               "snapshot of its data if it can't name them; the oldest files make room for new "
+               "ones. 0: such writes are not saved.",
     },
 };
 const uint32_t replication_option_count = ARRAY_COUNT(replication_option_rows);

@@ -74,8 +74,8 @@ const struct option script_option_rows[] = {
         .field = OPTION_MS(struct script_options, busy_after_ms),
         .range = {.initial = 5000, .max = INT64_MAX},
         .live = true,
-        .doc = "When a script has run for so many milliseconds, commands that wait for it get the "
-               "error BUSY, and SCRIPT KILL can end it; 0: never.",
+        .doc = "When a script has run for this many milliseconds, commands that wait for it get "
+               "the error BUSY, and SCRIPT KILL can end it; 0: never.",
     },
     {
         .name = "script-memory-limit",

@@ -68,7 +68,7 @@ static struct shared_state *shared_state_of(lua_State *lua) {
 }
 
 /* The hash decides the order of `pairs`. With Lua's formula over all bytes, it is the order that
- * scripts see in Redis. It is too slow for long strings, which are seldom keys (adr/0120). */
+ * scripts see in Redis. It is too slow for long strings, which are seldom keys (adr/0096). */
 static unsigned hash_of(const char *text, size_t len) {
     if (len > BYTEWISE_MAX) return (unsigned)XXH3_64bits(text, len);
     unsigned hash = (unsigned)len;

@@ -91,11 +91,9 @@ const struct option sentinel_option_rows[] = {
         .multi_word = true,
         .file_only = true,
         .secret = true,
-        .doc =
-            "What a sentinel watches and how, as `sentinel monitor mymaster 127.0.0.1 6379 2`. A "
-            "sentinel rewrites these lines when something changes (docs/guides/sentinel.md); a "
-            "server "
-            "that is none refuses them.",
+        .doc = "What a sentinel watches and how, as `sentinel monitor mymaster 127.0.0.1 6379 2`. "
+               "A sentinel rewrites these lines when something changes (docs/guides/sentinel.md); "
+               "a data server refuses them.",
     },
 };
 const uint32_t sentinel_option_count = ARRAY_COUNT(sentinel_option_rows);

@@ -16,14 +16,14 @@ static const struct metric all_rows[] = {
     {.name = "sentinel_masters", .value = OF(shards), .help = "Primaries that are watched."},
     {.name = "sentinel_tilt",
      .value = OF(is_in_tilt),
-     .help = "1: nothing is decided for a while, since the clock jumped or the process stood "
-             "still."},
+     .help =
+         "1: nothing is decided for a while, since the clock jumped or the process was paused."},
     {.name = "sentinel_running_scripts",
      .value = OF(running_scripts),
      .help = "Notification and reconfiguration scripts that run."},
     {.name = "sentinel_scripts_queue_length",
      .value = OF(waiting_scripts),
-     .help = "These, and scripts that wait for their turn."},
+     .help = "Notification and reconfiguration scripts that run or are queued."},
     METRIC_END,
 };
 #undef OF
@@ -61,7 +61,7 @@ static const struct metric shard_rows[] = {
     {.name = "ok_sentinels",
      .value = OF(ok_sentinels),
      .is_open_only = true,
-     .help = "Of these, sentinels that answer."},
+     .help = "Sentinels of this primary that answer."},
     {.name = "quorum",
      .value = OF(quorum),
      .is_open_only = true,

@@ -310,7 +310,7 @@ const struct command snapshot_commands[] = {
         .flags = COMMAND_ADMIN | COMMAND_NO_SCRIPT | COMMAND_NO_ASYNC_LOADING | COMMAND_NO_MULTI,
         .handler = save,
         .since = "1.0.0",
-        .summary = "Saves the data to the dump file before it answers",
+        .summary = "Saves the data to the dump file before it returns",
         .complexity = "O(N) where N is the total number of keys in all databases",
     },
     {
@@ -439,10 +439,9 @@ const struct option snapshot_option_rows[] = {
         .name = "skip-module-data",
         .field = OPTION_BOOL(struct snapshot_options, skips_module_data),
         .live = true,
-        .doc =
-            "Leave out the keys and commands of modules, such as JSON and Bloom filters, instead "
-            "of refusing a dump, an append-only file or a primary that has any. The log lists "
-            "what was left out, and the original files are kept under other names.",
+        .doc = "Leave out the keys and commands of modules, such as JSON and Bloom filters, "
+               "instead of refusing a dump, an append-only file or a primary that has any. The log "
+               "file lists what was left out, and the original files are kept under other names.",
     },
     {
         .name = "stop-writes-on-bgsave-error",

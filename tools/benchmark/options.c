@@ -318,7 +318,7 @@ static const struct row rows[] = {
     AMOUNT("--duration", duration_seconds, "seconds", "Run so long instead of -n"),
     AMOUNT("--warmup", warmup_seconds, "seconds", "Run so long before measuring"),
     AMOUNT("--rps", rate, "rate",
-           "Send so many requests a second, at planned times. Latency then "
+           "Send this many requests a second, at planned times. Latency then "
            "counts from the planned time, so that a server that stands "
            "still is not spared"),
     READ("--arrival", read_arrival, "const|poisson", "Planned times: evenly or by chance"),
@@ -358,7 +358,7 @@ static const struct row rows[] = {
          "A mix with keys and sizes that suit it: ycsb-a, ycsb-b, ycsb-c, cache, session, queue, "
          "counter, leaderboard, stream. Options behind it change it"),
     COUNT("--tx", transaction_size, 1, 10000, "commands",
-          "A request is a transaction of so many times its command"),
+          "A request is a transaction of this many times its command"),
     FLAG("--preload", preloads, "Write every __key__ once before"),
     FLAG("--preload-only", only_preloads, "Do only that"),
     FLAG("--verify", verifies, "Check what is read: values have a checksum and a version"),

@@ -75,7 +75,7 @@ static const char *const lines[] = {
     "                     cent of the samples do not exceed; for programs in microseconds.",
     "  --mono             The spectrum in grey.",
     "  --intrinsic-latency <seconds> Measure how long the system makes a process wait.",
-    "  --lru-test <keys>  Use so many keys as a cache, some more often, and count the hits.",
+    "  --lru-test <keys>  Use this many keys as a cache, some more often, and count the hits.",
     "  --vset-recall <key> Measure how much of the exact answer VSIM finds, until Ctrl-C.",
     "  --vset-recall-count <n> Neighbours in each query (default: 100).",
     "  --vset-recall-ef <n> Search effort of the queries (default: 500).",

@@ -305,7 +305,8 @@ const struct command generic_commands[] = {
         .keys = KEYS_RANGE(1, -1, 1, KEY_RM | KEY_DELETE),
         .handler = generic_del,
         .since = "1.0.0",
-        .summary = "Remove keys, freeing values synchronously.",
+        .summary = "Remove keys; lazyfree-lazy-user-del decides whether values are freed in the "
+                   "background.",
         .complexity = "O(N) where N is the number of keys. A value of M elements that is freed at "
                       "once adds O(M).",
         .arguments = keys_arguments,
@@ -731,11 +732,11 @@ const struct option generic_option_rows[] = {
         .field = OPTION_ENUM(struct data_type_options, rdb_version_check),
         .choices = version_check_choices,
         .range = {.initial = RDB_VERSION_CHECK_UNSET},
+        .initial_text = "relaxed",
         .live = true,
-        .doc =
-            "What happens to a dump or a RESTORE payload of an RDB version that is newer than "
-            "this release. Set to strict, it is refused by its number. Set to relaxed, or not "
-            "set at all, it is read, and refused only at a type that this release does not know.",
+        .doc = "What happens to a dump or a RESTORE payload of an RDB version that is newer than "
+               "this release. strict: it is refused. relaxed: it is read, and refused only at an "
+               "unknown type.",
     },
     {
         .name = "rdb-dialect",

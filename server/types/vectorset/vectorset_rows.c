@@ -119,7 +119,7 @@ const struct command vectorset_commands[] = {
         .keys = KEYS_AT(1, KEY_RW | KEY_INSERT | KEY_UPDATE),
         .handler = vectorset_vadd,
         .since = "8.0.0",
-        .summary = "Give an element of a vector set its vector.",
+        .summary = "Add an element to a vector set, or update its vector.",
         .complexity = "O(log(N))",
         .arguments = vadd_arguments,
     },

@@ -24,6 +24,21 @@ def test_no_two_records_have_one_number():
     assert len(numbers) > 60 and len(numbers) == len(set(numbers))
 
 
+def test_each_cited_record_exists():
+    numbers = {path.name[:4] for path in pathlib.Path(ROOT, 'docs/internals/adr').glob('[0-9]*.md')}
+    paths = [path for top in ('clusterbus', 'docs', 'scripts', 'server', 'tools') for path in pathlib.Path(ROOT, top).rglob('*')]
+    cited = {(path.name, number) for path in paths if path.suffix in ('.c', '.h', '.md', '.py')
+             for number in re.findall(r'adr/(\d{4})', path.read_text(encoding='utf-8'))}
+    assert cited and not [(name, number) for name, number in cited if number not in numbers]
+
+
+@pytest.mark.parametrize('page', ['options', 'commands', 'metrics'])
+def test_no_help_text_leans_on_its_neighbour(page):
+    """Prometheus and the help of dunlin-cli show each text alone."""
+    text = pathlib.Path(ROOT, f'docs/reference/{page}.md').read_text(encoding='utf-8')
+    assert not re.findall(r'\| (?:The same|Of these|These|Their|Its)\b.*', text)
+
+
 def without_fences(page):
     return re.sub(r'^ *```.*?^ *```', '', page.read_text(encoding='utf-8'), flags=re.M | re.S)
 

@@ -1,10 +1,11 @@
 """The configuration file that the server can print; the package's dunlin.conf is one."""
+import pathlib
 import re
 import subprocess
 
 import pytest
 
-from harness import DUNLIN_SERVER
+from harness import DUNLIN_SERVER, ROOT
 from resp import ReplyError
 from tls_mode import PLAIN
 
@@ -30,6 +31,42 @@ def test_every_option_is_explained(lab):
     missing = {name.decode() for name in values[::2]} - set(shown) - aliases
     assert not missing
     assert all(before.startswith('#') for before in shown.values())
+
+
+def listed_defaults():
+    """{option: the values in the default column of the reference}"""
+    page = pathlib.Path(ROOT, 'docs/reference/options.md').read_text()
+    return {name: re.findall('`(.*?)`', cell) for name, cell in re.findall(r'^\| `(\S+)`[^|]*\|([^|]*)\|', page, re.M)}
+
+
+def test_writing_down_the_listed_defaults_changes_nothing(lab):
+    defaults = listed_defaults()
+    assert len(defaults) > 250
+    node = lab.node(PLAIN, start=False)
+    conf = pathlib.Path(node.conf_path)
+    own = conf.read_text()
+    taken = set(re.findall(r'^\S+', own, re.M))
+
+    def state(text):
+        conf.write_text(text)
+        node.start()
+        # A rewrite into an empty file lists each value that is not the initial one, even if CONFIG GET shows no difference.
+        conf.write_text('')
+        node.call('CONFIG', 'REWRITE')
+        values = node.call('CONFIG', 'GET', *defaults)
+        found = dict(zip(values[::2], values[1::2])), node.call('ACL', 'LIST'), conf.read_text()
+        node.kill()
+        return found
+
+    lines = ''.join(f'{name} {value}\n' for name, values in defaults.items() if name not in taken for value in values)
+    assert state(lines + own) == state(own)
+
+
+def test_an_option_that_acts_by_being_set_lists_no_default():
+    sources = [path for path in pathlib.Path(ROOT, 'server').rglob('*.c') if not path.name.endswith('_test.c')]
+    names = {name for path in sources for name in re.findall(r'config_is_given\([^;"]*,\s*"([\w-]+)"', path.read_text())}
+    defaults = listed_defaults()
+    assert names and not [name for name in names if defaults[name]]
 
 
 def test_a_printed_config_sets_what_was_given(lab):

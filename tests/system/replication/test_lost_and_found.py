@@ -218,7 +218,7 @@ def check(appenders, cluster):
     for appender in appenders:
         assert appender.confirmed, 'it could write'
         owner = cluster.owner_of(0)
-        # A new primary serves reads only when it has a lease (adr/0051).
+        # A new primary serves reads only when it has a lease (adr/0041).
         kept = list(map(int, wait_for(lambda: owner.call('LRANGE', appender.name, 0, -1), 'the owner serves the list')))
         missing = set(appender.confirmed) - set(kept)
         assert not missing, '%d of %d confirmed writes are lost' % (len(missing), len(appender.confirmed))
