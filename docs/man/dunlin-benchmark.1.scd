@@ -100,7 +100,7 @@ counts from there: the standstill is charged to all requests that came into it.
 	Run so long before measuring.
 
 *--rps* _RATE_
-	Send so many requests a second, at planned times.
+	Send this many requests a second, at planned times.
 
 *--arrival* _const|poisson_
 	Planned times have even distances, or come by chance with the same mean, as independent users do.
@@ -183,7 +183,7 @@ Several commands are divided by _;_ and a number before one repeats it. Together
 	_stream_. Options behind it change it.
 
 *--tx* _COMMANDS_
-	Each request is a transaction: MULTI, so many times its command, and EXEC. The rate is that of transactions.
+	Each request is a transaction: MULTI, this many times its command, and EXEC. The rate is that of transactions.
 
 *--preload*, *--preload-only*
 	Write every _\_\_key\_\__ once before, or do nothing else.

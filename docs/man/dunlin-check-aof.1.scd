@@ -12,7 +12,7 @@ dunlin-check-aof - find damage in an append-only file and cut it off
 
 _FILE_ is the manifest of an append-only log (_appendonlydir/appendonly.aof.manifest_), whose files are then all checked, or
 one file of commands. What is checked is the form: lengths, line ends, transactions that are complete, and the checksum of the
-snapshot that a log begins with. Not whether a server knows the commands.
+snapshot that an append-only file begins with. Not whether a server knows the commands.
 
 Stop the server before a file is changed, and keep a copy.
 
@@ -25,7 +25,7 @@ Stop the server before a file is changed, and keep a copy.
 	Does not ask.
 
 *--truncate-to-timestamp* _SECONDS_
-	Cuts off what was written after that time, in seconds since 1970: the way back from a FLUSHALL. The log must have been
+	Cuts off what was written after that time, in seconds since 1970: the way back from a FLUSHALL. The file must have been
 	written with *aof-timestamp-enabled yes*.
 
 *--json*

@@ -11,7 +11,7 @@ dunlin-check-rdb - check a dump file
 # DESCRIPTION
 
 Reads an RDB file to its last byte, checks its form and its checksum, and says what is in it. The file is not changed. It
-may come from Dunlin, from Redis up to 8.0 or from Valkey up to 9.1.
+may come from Dunlin, from Redis up to 8.8 or from Valkey up to 9.1.
 
 # OPTIONS
 

@@ -85,7 +85,7 @@ Options stand before the command; what follows its first word belongs to it.
 # COMMANDS
 
 *-r* _count_
-	Run the command so many times; below 0 for ever.
+	Run the command this many times; below 0 for ever.
 
 *-i* _seconds_
 	Between two repetitions, as 0.1.
@@ -148,7 +148,7 @@ which keys are evicted next. Ctrl-C ends them with what is known so far.
 	compared; without one a server of Dunlin reports those of the last seconds, and others refuse.
 
 *--memkeys-samples* _count_, *--keystats-samples* _count_
-	As *--memkeys* and *--keystats*; the memory of a key is estimated from so many of its nested values, 0 for all.
+	As *--memkeys* and *--keystats*; the memory of a key is estimated from this many of its nested values, 0 for all.
 
 *--pattern* _glob_, *--quoted-pattern* _glob_, *--type* _type_
 	Only keys that match, or are of this type.
@@ -182,7 +182,7 @@ which keys are evicted next. Ctrl-C ends them with what is known so far.
 	Measure how long the operating system makes a process wait. Needs no server.
 
 *--lru-test* _keys_
-	Use so many keys as a cache, some of them often and most of them rarely, and count what is there and what is missing. It
+	Use this many keys as a cache, some of them often and most of them rarely, and count what is there and what is missing. It
 	writes keys named *lru:*_number_: not for a server with data.
 
 *--vset-recall* _key_

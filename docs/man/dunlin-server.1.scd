@@ -52,7 +52,7 @@ port 6379.
 
 # EXIT STATUS
 
-0 after an orderly end, 1 when the server could not start; the log, or standard error, says why.
+0 after an orderly end, 1 when the server could not start; the log file, or standard error, says why.
 
 # OTHER NAMES
 
@@ -90,7 +90,7 @@ _/var/lib/dunlin_
 	Data: *dump.rdb*, *appendonlydir* and, of a node of a cluster, *nodes.conf*.
 
 _/var/log/dunlin_
-	The log.
+	The log file.
 
 # SEE ALSO
 
