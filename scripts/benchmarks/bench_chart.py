@@ -17,7 +17,8 @@ LEFT, TOP, PANEL_WIDTH, BAR_WIDTH, BAR_HEIGHT = 130, 64, 250, 190, 14  # Pixels.
 
 def panels_of(tables: Tables) -> dict[str, Panel]:
     """As in the tables, each product has the median of its best number of threads."""
-    return {title: {row: {product: min(map(statistics.median, by_threads.values())) for product, by_threads in products.items()}
+    return {title: {row: {product: min(statistics.median(repeats) for repeats in by_threads.values())
+                          for product, by_threads in products.items()}
                     for row, products in tables.figures[name].items() if row in WORKLOADS}
             for name, title in TITLES.items()}
 
