@@ -24,6 +24,8 @@ static void grant(const struct step *step) {
 }
 
 static bool has_successor(const struct bus *bus, const struct bus_node_view *former) {
+    // A failover during a move can leave two primaries with the same shard id.
+    if (former->slot_count > 0) return false;
     for (size_t i = 0; i < bus_node_count(bus); i++) {
         struct bus_node_view node;
         bus_node_view_at(bus, i, &node);
