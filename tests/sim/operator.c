@@ -185,9 +185,29 @@ static uint64_t outage_limit_ms(const struct sim *sim, uint32_t victims, bool is
     return (is_silent ? options->node_timeout_ms + 500 : 1000) + 6 * BUS_TICK_MS;
 }
 
+static uint64_t digest_weights(const struct sim *sim) {
+    uint64_t digest = 0;
+    for (uint32_t i = 0; i < sim->options.node_count; i++) {
+        struct bus_log_view log = {0};
+        if (sim->machines[i].bus != NULL) bus_log_view(sim->machines[i].bus, &log);
+        digest = (digest * 31 + log.own_weight) * 31 + log.total_weight;
+    }
+    return digest;
+}
+
+/* While the leader moves the weights to new primaries, a minority of one step may be half of the next. */
+static void await_weights(struct sim *sim) {
+    for (uint32_t tries = 0; tries < 60; tries++) {
+        uint64_t before = digest_weights(sim);
+        if (!sim_run(sim, 500) || digest_weights(sim) == before) return;
+    }
+    sim_fail(sim, "the voters keep changing");
+}
+
 /* Invariant 4 of the log. */
 void sim_lose_minority(struct sim *sim) {
     if (!sim_log_is_in_force(sim, 0)) return;
+    await_weights(sim);
     struct bus_log_view log;
     bus_log_view(sim->machines[0].bus, &log);
     if (log.voter_count < 3) return;
