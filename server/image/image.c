@@ -1,21 +1,20 @@
 #include "server/image/image.h"
 
+#include <time.h>
+
 #include "server/keyspace/passes.h"
 
 enum {
     STEP_BYTES = 1 << 14, /* Encoding these many bytes takes some fifty microseconds. */
     STEP_PARTS = 64,      /* Parts may be empty, or compress to almost nothing. */
+    APPEND_BYTES = 1 << 20,
+    SPILL_POLL_NS = 200 * 1000,
 };
 
 /* Encoded bytes in the stash. */
 struct kept {
     struct stash_range range;
     uint32_t command_count;
-};
-
-struct insertion {
-    size_t offset;
-    struct kept kept;
 };
 
 /* What the type wrote at once, then the parts of a structure. */
@@ -39,10 +38,43 @@ struct image {
 
 /* -- output -- */
 
-static void output_init(struct image_output *out, const struct image_store_options *options) {
-    out->is_commands = options->is_commands;
+/* The owner cancels a store that stays above its limit. */
+static void await_spill(struct image_store *store) {
+    const size_t wanted = 3 * (size_t)APPEND_BYTES;
+    for (;;) {
+        store->options.grown(store->options.arg);
+        struct stash_state state = stash_state(store->stash);
+        if (store->is_cancelled || state.over_since_ms == 0 || state.error != 0 ||
+            ledger_headroom(wanted) >= wanted)
+            return;
+        nanosleep(&(struct timespec){.tv_nsec = SPILL_POLL_NS}, NULL);
+    }
+}
+
+struct stash_range image_store_append(struct image_store *store, struct stash_tail *tail,
+                                      struct bytes bytes) {
+    struct stash_range range = {0};
+    while (bytes.len > 0 && !store->is_cancelled) {
+        size_t len = bytes.len < APPEND_BYTES ? bytes.len : APPEND_BYTES;
+        stash_range_extend(&range, stash_append(store->stash, tail, bytes_of(bytes.data, len)));
+        bytes = bytes_from(bytes, len);
+        if (bytes.len > 0) await_spill(store);
+    }
+    return range;
+}
+
+static enum status flush_output(void *context, struct bytes bytes) {
+    struct image_output *out = context;
+    stash_range_extend(&out->flushed, image_store_append(out->store, &out->tail, bytes));
+    return STATUS_OK;
+}
+
+static void output_init(struct image_output *out, struct image_store *store) {
+    const struct image_store_options *options = &store->options;
+    *out = (struct image_output){.is_commands = options->is_commands, .store = store};
     out->commands = (struct command_writer){.commands = options->commands};
     rdb_writer_init(&out->rdb, &(struct rdb_writer_options){
+                                   .sink = {flush_output, out},
                                    .is_compressing = options->is_compressing,
                                    .dialect = options->dialect,
                                });
@@ -67,13 +99,23 @@ static void output_clear(struct image_output *out) {
     buffer_clear(&out->rdb.buffer);
     buffer_clear(&out->commands.out);
     out->commands.count = 0;
+    out->flushed = (struct stash_range){0};
 }
 
 static struct kept move_to_stash(struct image_store *store, struct image_output *out) {
     struct bytes bytes = output_view(out);
-    pthread_mutex_lock(&store->lock);
-    const struct kept kept = {stash_append(store->stash, &store->tail, bytes), out->commands.count};
-    pthread_mutex_unlock(&store->lock);
+    struct kept kept = {.command_count = out->commands.count};
+    if (out->flushed.len > 0) {
+        rdb_writer_flush(&out->rdb);
+        stash_end_tail(store->stash, &out->tail);
+        kept.range = out->flushed;
+    } else if (out == &store->step) {
+        kept.range = stash_append(store->stash, &store->step_tail, bytes);
+    } else {
+        pthread_mutex_lock(&store->lock);
+        kept.range = stash_append(store->stash, &store->tail, bytes);
+        pthread_mutex_unlock(&store->lock);
+    }
     output_clear(out);
     return kept;
 }
@@ -81,15 +123,15 @@ static struct kept move_to_stash(struct image_store *store, struct image_output 
 void image_store_init(struct image_store *store, const struct image_store_options *options) {
     *store = (struct image_store){.options = *options, .stash = stash_create(options->account)};
     pthread_mutex_init(&store->lock, NULL);
-    output_init(&store->step, options);
-    ledger_charge_buffer(options->account, &store->insertions);
+    output_init(&store->step, store);
+    ledger_charge_buffer(options->account, &store->pieces);
 }
 
 void image_store_deinit(struct image_store *store) {
     stash_destroy(store->stash);
     pthread_mutex_destroy(&store->lock);
     output_deinit(&store->step);
-    buffer_deinit(&store->insertions);
+    buffer_deinit(&store->pieces);
 }
 
 /* -- what writers call -- */
@@ -102,7 +144,7 @@ static void *keep(struct cow_reader *reader, const struct cow_part *part) {
     // A copy of the process has no passes, and may have copied the store's locks while held.
     if (store->is_cancelled || databases_pass_count(image->pin.databases) == 0) return kept;
     struct image_output out;
-    output_init(&out, &store->options);
+    output_init(&out, store);
     out.rdb.options.is_compressing = false; // One command may remove thousands of parts.
     out.commands.key = image_key(image);
     section->encoder.encode(&out, part, section->encoder.arg);
@@ -159,7 +201,7 @@ struct image *image_create(struct image_store *store, struct keyspace *keyspace,
     image->pin.orphaned = note_orphan;
     keyspace_pin(&image->pin, keyspace, slot);
     struct image_output head;
-    output_init(&head, &store->options);
+    output_init(&head, store);
     head.commands.key = key;
     image->head = &head;
     databases_type(image->pin.databases, record)->describe(record, image, &head);
@@ -188,12 +230,19 @@ uint16_t image_slot(const struct image *image) {
     return image->pin.slot;
 }
 
-/* Moves the bytes to the step, and returns how many there are. */
+/* Returns its length. */
+static size_t add_piece(struct image_store *store, struct kept piece) {
+    if (piece.range.len > 0) buffer_append(&store->pieces, &piece, sizeof(piece));
+    return piece.range.len;
+}
+
+/* Moves what the step has encoded so far to its pieces, and then the kept bytes. Returns their length. */
 static size_t insert(struct image_store *store, struct kept *kept) {
-    const struct insertion insertion = {output_view(&store->step).len, *kept};
-    if (kept->range.len > 0) buffer_append(&store->insertions, &insertion, sizeof(insertion));
+    if (kept->range.len == 0) return 0;
+    size_t len = add_piece(store, move_to_stash(store, &store->step));
+    len += add_piece(store, *kept);
     *kept = (struct kept){0};
-    return insertion.kept.range.len;
+    return len;
 }
 
 bool image_step(struct image *image) {
@@ -201,8 +250,9 @@ bool image_step(struct image *image) {
     struct image_store *store = image->store;
     store->step.commands.key = image_key(image);
     size_t kept_bytes = 0;
-    for (unsigned i = 0; i < STEP_PARTS && image->section != NULL &&
-                         output_view(&store->step).len + kept_bytes < STEP_BYTES;
+    for (unsigned i = 0;
+         i < STEP_PARTS && image->section != NULL &&
+         output_view(&store->step).len + store->step.flushed.len + kept_bytes < STEP_BYTES;
          i++) {
         struct section *section = image->section;
         struct cow_part part;
@@ -217,28 +267,31 @@ bool image_step(struct image *image) {
             ledger_free(store->options.account, kept);
         }
     }
+    add_piece(store, move_to_stash(store, &store->step));
+    // A huge element must not leave its room behind.
+    if (store->step.commands.out.cap + store->step.rdb.packed.cap > (size_t)STEP_BYTES * STEP_PARTS)
+        output_deinit(&store->step);
     return image->section == NULL;
 }
 
-bool image_collect(struct image_store *store, struct buffer *out, uint32_t *inout_count) {
-    struct bytes encoded = output_view(&store->step);
-    size_t done = 0;
-    bool is_read = true;
-    *inout_count += store->step.commands.count;
-    for (size_t at = 0; is_read && at < store->insertions.len; at += sizeof(struct insertion)) {
-        struct insertion insertion;
-        memcpy(&insertion, store->insertions.data + at, sizeof(insertion));
-        if (insertion.offset > done)
-            buffer_append(out, encoded.data + done, insertion.offset - done);
-        done = insertion.offset;
-        *inout_count += insertion.kept.command_count;
-        is_read = stash_read(store->stash, &insertion.kept.range, SIZE_MAX, out);
+bool image_take_piece(struct image_store *store, struct stash_range *out_range,
+                      uint32_t *inout_count) {
+    if (store->taken_bytes == store->pieces.len) {
+        store->taken_bytes = store->pieces.len = 0;
+        return false;
     }
-    if (is_read && encoded.len > done) buffer_append_bytes(out, bytes_from(encoded, done));
-    buffer_clear(&store->insertions);
-    output_clear(&store->step);
-    // A huge element must not leave its room behind.
-    if (encoded.len > (size_t)STEP_BYTES * STEP_PARTS) output_deinit(&store->step);
+    struct kept piece;
+    memcpy(&piece, store->pieces.data + store->taken_bytes, sizeof(piece));
+    store->taken_bytes += sizeof(piece);
+    *out_range = piece.range;
+    *inout_count += piece.command_count;
+    return true;
+}
+
+bool image_collect(struct image_store *store, struct buffer *out, uint32_t *inout_count) {
+    bool is_read = true;
+    for (struct stash_range range; image_take_piece(store, &range, inout_count);)
+        is_read = is_read && stash_read(store->stash, &range, SIZE_MAX, out);
     return is_read;
 }
 

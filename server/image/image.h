@@ -23,6 +23,10 @@ struct image_output {
     bool is_commands;
     struct rdb_writer rdb;
     struct command_writer commands;
+    /* Not for types: long RDB output goes to the stash as it is written. */
+    struct image_store *store;
+    struct stash_tail tail;
+    struct stash_range flushed;
 };
 
 /* -- for types -- */
@@ -62,12 +66,20 @@ struct image_store {
     _Atomic bool is_cancelled;   /* Set by the reader: writers keep nothing any more. */
     pthread_mutex_t lock;        /* For: */
     struct stash_tail tail;
-    struct image_output step; /* The reader's: what the last step has encoded, */
-    struct buffer insertions; /* and where kept parts belong in that. */
+    /* The rest is the reader's. Its bytes are read soon, so they share no chunks with those of writers. */
+    struct stash_tail step_tail;
+    struct image_output step;
+    struct buffer pieces; /* The output of the last step, as ranges of the stash. */
+    size_t taken_bytes;   /* Of `pieces`. */
 };
 
 void image_store_init(struct image_store *store, const struct image_store_options *options);
 void image_store_deinit(struct image_store *store); /* It has no images. May wait for the disk. */
+
+/* stash_append for bytes of any length. If one element of a value is larger than the memory that the
+ * process has left, this waits for the stash's file. The range is incomplete once the store is cancelled. */
+struct stash_range image_store_append(struct image_store *store, struct stash_tail *tail,
+                                      struct bytes bytes);
 
 /* The record's slot is locked. O(1) for a value that consists of parts. */
 struct image *image_create(struct image_store *store, struct keyspace *keyspace, uint16_t slot,
@@ -85,6 +97,10 @@ bool image_step(struct image *image);
 /* Must follow each step: appends its bytes to `out`, and adds the number of its commands to
  * *inout_count. Needs no lock, and may wait for the disk. False as for stash_read. */
 MUST_USE bool image_collect(struct image_store *store, struct buffer *out, uint32_t *inout_count);
+
+/* Instead of image_collect: takes the step's next bytes, for stash_read. False: there are no more. */
+bool image_take_piece(struct image_store *store, struct stash_range *out_range,
+                      uint32_t *inout_count);
 
 /* Lets go of the value, at any point. The image's slot is locked; image_destroy needs no lock. */
 void image_close(struct image *image);

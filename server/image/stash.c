@@ -266,6 +266,19 @@ struct stash_range stash_append(struct stash *stash, struct stash_tail *tail, st
     return range;
 }
 
+void stash_end_tail(struct stash *stash, struct stash_tail *tail) {
+    struct stash_chunk *chunk = tail->chunk;
+    if (chunk == NULL) return;
+    memset(chunk->data + tail->offset, 0, CHUNK_BYTES - tail->offset);
+    pthread_mutex_lock(&stash->lock);
+    move_to(&stash->spillable, chunk);
+    chunk->read_bytes += CHUNK_BYTES - tail->offset;
+    chunk->users++;
+    end_use(stash, chunk);
+    pthread_mutex_unlock(&stash->lock);
+    *tail = (struct stash_tail){0};
+}
+
 /* Reads `len` bytes of the range's first chunk. */
 static bool read_chunk(struct stash *stash, struct stash_range *range, size_t len, uint8_t *to) {
     struct stash_chunk *chunk = range->chunk;

@@ -34,6 +34,9 @@ void stash_set_limit(struct stash *stash, size_t bytes); /* 0: none. */
 
 struct stash_range stash_append(struct stash *stash, struct stash_tail *tail, struct bytes bytes);
 
+/* No more is appended at this tail, so its last bytes can be spilled and freed, too. It is all-zero again. */
+void stash_end_tail(struct stash *stash, struct stash_tail *tail);
+
 /* Adds the range that was appended next at the same tail. */
 static inline void stash_range_extend(struct stash_range *range, struct stash_range next) {
     if (range->len == 0) {

@@ -5,6 +5,7 @@
 
 #include "server/base/check.h"
 #include "server/base/crc.h"
+#include "server/base/ledger.h"
 #include "server/base/number.h"
 #include "server/rdb/rdb_lzf.h"
 
@@ -154,6 +155,10 @@ void rdb_write_compressed_head(struct rdb_writer *writer, uint64_t packed_len, u
 
 static bool write_compressed(struct rdb_writer *writer, struct bytes text) {
     if (text.len > UINT_MAX) return false;
+    // A sink takes the plain bytes without a copy in between.
+    if (text.len > (1 << 20) && writer->options.sink.write != NULL &&
+        ledger_headroom(2 * text.len) < 2 * text.len)
+        return false;
     unsigned len = (unsigned)text.len;
     buffer_clear(&writer->packed);
     uint8_t *out = buffer_reserve(&writer->packed, len);

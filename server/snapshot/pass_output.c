@@ -28,7 +28,7 @@ enum {
 static enum status gather(void *context, struct bytes bytes) {
     struct snapshot_pass *pass = context;
     if (snapshot_is_aborted(pass)) return STATUS_OK;
-    struct stash_range range = stash_append(pass->store.stash, &pass->main_tail, bytes);
+    struct stash_range range = image_store_append(&pass->store, &pass->main_tail, bytes);
     pthread_mutex_lock(&pass->lock);
     stash_range_extend(&pass->outgoing, range);
     pass->unsent_bytes += range.len;

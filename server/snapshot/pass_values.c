@@ -46,18 +46,22 @@ static struct slot_lock *lock_image(const struct snapshot_pass *pass, const stru
     }
 }
 
+static void step_value(struct snapshot_pass *pass, struct pass_value *value) {
+    pass_output_wait(pass);
+    struct slot_lock *lock = lock_image(pass, value->image);
+    uint64_t began_us = clock_monotonic_us();
+    value->is_closed = snapshot_is_aborted(pass) || image_step(value->image);
+    if (value->is_closed) image_close(value->image);
+    snapshot_note_longest(&pass->snapshotter->step_us_max, clock_monotonic_us() - began_us);
+    pass_release_slot(lock);
+}
+
 /* Replaces `out` by the next bytes of the value: at least `min_bytes`, unless it ends. */
 static void read_value(struct snapshot_pass *pass, struct pass_value *value, size_t min_bytes,
                        struct buffer *out) {
     buffer_clear(out);
     while (!value->is_closed && out->len < min_bytes) {
-        pass_output_wait(pass);
-        struct slot_lock *lock = lock_image(pass, value->image);
-        uint64_t began_us = clock_monotonic_us();
-        value->is_closed = snapshot_is_aborted(pass) || image_step(value->image);
-        if (value->is_closed) image_close(value->image);
-        snapshot_note_longest(&pass->snapshotter->step_us_max, clock_monotonic_us() - began_us);
-        pass_release_slot(lock);
+        step_value(pass, value);
         uint32_t commands = 0;
         turn_end(pass->turn);
         if (!image_collect(&pass->store, out, &commands)) pass_output_fail_read(pass);
@@ -125,8 +129,10 @@ static void write_value(struct snapshot_pass *pass, struct pass_value *value) {
     rdb_write_raw(pass_output_main(pass, value->number), buffer_view(&value->head.buffer));
     if (image_string_len(value->image) > 0) begin_string(pass, value, &bytes);
     while (!value->is_closed) {
-        read_value(pass, value, 1, &bytes);
-        rdb_write_raw(&pass->main.writer, buffer_view(&bytes));
+        step_value(pass, value);
+        uint32_t commands = 0;
+        for (struct stash_range range; image_take_piece(&pass->store, &range, &commands);)
+            pass_output_copy(pass, range);
     }
     buffer_deinit(&bytes);
 }
