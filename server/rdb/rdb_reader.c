@@ -2,13 +2,19 @@
 
 #include <errno.h>
 #include <limits.h>
+#include <linux/magic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <sys/vfs.h>
+#include <unistd.h>
 
 #include "server/base/check.h"
 #include "server/base/crc.h"
+#include "server/base/disk.h"
 #include "server/base/mem.h"
 #include "server/base/memory_limit.h"
+#include "server/base/temp_file.h"
 #include "server/rdb/rdb_format.h"
 #include "server/rdb/rdb_lzf.h"
 
@@ -89,6 +95,7 @@ void rdb_reader_go_back(struct rdb_reader *reader) {
 }
 
 void rdb_reader_deinit(struct rdb_reader *reader) {
+    rdb_reader_trim(reader);
     mem_free(reader->chunk);
     mem_free(reader->retired);
     buffer_deinit(&reader->spill);
@@ -156,6 +163,9 @@ enum status rdb_reader_expect_memory(struct rdb_reader *reader, size_t bytes) {
 
 void rdb_reader_trim(struct rdb_reader *reader) {
     if (UNLIKELY(reader->spill.cap >= LONG_STRING_BYTES)) buffer_deinit(&reader->spill);
+    if (LIKELY(reader->mapped.len == 0)) return;
+    munmap((void *)(uintptr_t)reader->mapped.data, reader->mapped.len);
+    reader->mapped = (struct bytes){0};
 }
 
 /* Pulls 1 .. cap bytes. */
@@ -580,10 +590,34 @@ static inline enum status read_view(struct rdb_reader *reader, struct bytes *out
     return read_string(reader, &reader->spill, out);
 }
 
+/* The kernel can drop the pages of a file while the caller copies them, except on a tmpfs. On any failure
+ * the string stays where it is. */
+static COLD void move_spill_to_file(struct rdb_reader *reader, struct bytes *inout_view) {
+    char name[TEMP_FILE_NAME_SIZE];
+    struct statfs disk;
+    int file = temp_file_create(AT_FDCWD, name);
+    if (file < 0) return;
+    disk_clean_up(AT_FDCWD, name);
+    void *pages = MAP_FAILED;
+    if (fstatfs(file, &disk) == 0 && disk.f_type != TMPFS_MAGIC &&
+        disk_write(file, *inout_view, NULL) && disk_sync_data(file))
+        pages = mmap(NULL, inout_view->len, PROT_READ, MAP_SHARED, file, 0);
+    close(file);
+    if (pages == MAP_FAILED) return;
+    buffer_deinit(&reader->spill);
+    *inout_view = reader->mapped = bytes_of(pages, inout_view->len);
+}
+
 enum status rdb_read_view(struct rdb_reader *reader, struct bytes *out) {
+    uint64_t max = reader->memory_max_bytes;
+    if (max != 0) rdb_reader_trim(reader);
     enum status status = read_view(reader, out);
     if (status != STATUS_OK || LIKELY(out->len < LONG_STRING_BYTES)) return status;
-    return rdb_reader_expect_memory(reader, out->len); // The caller will copy it.
+    // The caller will copy it.
+    if (max != 0 && out->data == reader->spill.data &&
+        memory_limit_usage_with(out->len + LONG_STRING_BYTES, max) > max)
+        move_spill_to_file(reader, out);
+    return rdb_reader_expect_memory(reader, out->len);
 }
 
 enum status rdb_read_view_or_block(struct rdb_reader *reader, struct bytes *out, void **out_block) {

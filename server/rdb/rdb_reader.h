@@ -70,6 +70,7 @@ struct rdb_reader {
     const uint8_t *held;  /* Consumed bytes from here on are kept; NULL: none are. */
     struct buffer spill;  /* The last string, when it is not in the chunk. */
     struct buffer packed; /* Its compressed form, when that is not in the chunk. */
+    struct bytes mapped;  /* Instead of `spill`, if that and its copy don't fit into memory. */
     char number_text[NUMBER_TEXT_MAX];
     uint64_t misdated_fields; /* Hash fields that expire before their hash's "earliest" time. */
     struct rdb_error error;
