@@ -123,8 +123,20 @@ static size_t grown_cap(size_t old_cap, size_t len) {
     return mem_good_size(sizeof(struct blob) + cap) - sizeof(struct blob);
 }
 
+/* Unlike a copy, mem_try_realloc does not hold a long string twice. */
+static struct blob *grow_block(struct blob *blob, size_t cap) {
+    size_t offset = (size_t)(blob->data - (uint8_t *)blob->block);
+    uint8_t *block =
+        mem_try_realloc(blob->block, cap > offset + blob->len ? cap : offset + blob->len);
+    if (block == NULL) return NULL;
+    if (offset > 0) memmove(block, block + offset, blob->len);
+    blob->data = blob->block = block;
+    blob->cap = cap;
+    return blob;
+}
+
 struct blob *blob_make_room(struct blob *blob, size_t len) {
-    if (blob_is_shared(blob) || (blob->block != NULL && len > blob->cap)) {
+    if (blob_is_shared(blob)) {
         struct blob *copy =
             blob_try_create(len > blob->len ? grown_cap(blob->len, len) : blob->len);
         if (copy == NULL) return NULL;
@@ -137,6 +149,7 @@ struct blob *blob_make_room(struct blob *blob, size_t len) {
     }
     if (len <= blob->cap) return blob;
     size_t cap = grown_cap(blob->cap, len);
+    if (blob->block != NULL) return grow_block(blob, cap);
     struct blob *grown = mem_try_realloc(blob, sizeof(*blob) + cap);
     if (grown == NULL) return NULL;
     grown->cap = cap;
