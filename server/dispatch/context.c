@@ -108,6 +108,7 @@ static inline void note_use(const struct command_context *context, struct record
 
 static inline struct record *look_up(struct command_context *context, const struct key *key) {
     struct record *record = find_living(context, key);
+    if (UNLIKELY(context->worker->room.repeating == context->session)) return record;
     if (record == NULL) {
         context->worker->stats.keyspace_misses++;
         dispatch_notify(context->worker, context->keyspace, key->name, EVENT_MISS, "keymiss");

@@ -79,6 +79,25 @@ struct worker_clock {
     int64_t wall_us; /* Of the same reading. */
 };
 
+/* The running command's memory (execution/command_room.h). */
+struct worker_room {
+    int64_t began_at;                /* mem_thread_bytes before the command, */
+    int64_t checked_at;              /* and at its last check of the headroom. */
+    bool is_metered;                 /* A request runs under maxmemory, so those two are valid. */
+    bool has_asked;                  /* It has queued up for the headroom, */
+    bool is_first;                   /* and has set dispatcher_room.is_taken. */
+    const struct session *repeating; /* Its read runs again (command_room_run_again); or NULL. */
+};
+
+struct command_need;
+
+struct dispatcher_room {
+    void (*evict)(void *state, struct dispatch_worker *worker, const struct command_need *need);
+    void *evict_state;
+    _Atomic bool is_taken; /* A running command counts on the headroom. */
+    _Atomic bool is_evicting;
+};
+
 /* One for each thread that runs commands; its thread alone writes it. */
 struct dispatch_worker {
     struct turn *turn;
@@ -115,6 +134,7 @@ struct dispatch_worker {
     struct plan *waiting_plan;     /* Of the command that may be parked before its handler. */
     const struct transaction *executed; /* Inside EXEC: its queue, */
     uint32_t executed_index;            /* and the command that runs. */
+    struct worker_room room;
     struct dispatch_worker *next;
     struct guard guard; /* Last, since most of it is hardly ever used. */
 } CACHE_ALIGNED;
@@ -185,6 +205,7 @@ struct dispatcher {
     struct script_state scripts;
     struct ack_gate acks;
     struct holds holds;
+    struct dispatcher_room room;
     pthread_mutex_t long_replies_lock; /* A leaf, for the next two (long_reply.c). */
     uint32_t long_reply_count;
     struct awaited_key *awaited_keys;

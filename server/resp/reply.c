@@ -23,7 +23,7 @@ static bool admit(struct reply_writer *reply, size_t len) {
     return false;
 }
 
-/* For a buffer whose owner is not asked: that of a script, or a piece of a long reply. */
+/* For a buffer whose owner is not asked, such as a piece of a long reply. */
 static bool fits_memory(const struct reply_writer *reply, size_t len) {
     enum { UNMEASURED_BYTES = 1 << 20 };
     size_t bytes = reply->out->len + len;
@@ -33,7 +33,7 @@ static bool fits_memory(const struct reply_writer *reply, size_t len) {
     } else if (!reply->uses_headroom && !reply->is_of_write) {
         return true;
     }
-    // A script copies the reply. Asking also gives back the pages of what a write has removed.
+    // Asking also gives back the pages of what a write has removed.
     return ledger_headroom(bytes) >= bytes || reply->is_of_write;
 }
 
@@ -64,11 +64,13 @@ static COLD uint8_t *grow(struct reply_writer *reply, size_t len) {
         note_lack(reply, len);
         return NULL;
     }
-    if (!fits_memory(reply, len)) {
+    if (!admit(reply, len)) return NULL;
+    bool has_owner = reply->reserve != NULL && reply->loans == NULL;
+    if (!(has_owner ? reply->reserve(reply, len) : fits_memory(reply, len))) {
         reply->is_cut = reply->is_muted = true;
         return NULL;
     }
-    return admit(reply, len) ? buffer_grow(reply->out, len) : NULL;
+    return buffer_reserve(reply->out, len);
 }
 
 /* Room for some more bytes; NULL: the reply is cut off here. */

@@ -3,6 +3,7 @@
 #include <sched.h>
 
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/dispatch/execution/between_commands.h"
 #include "server/keyspace/compaction.h"
@@ -283,6 +284,19 @@ bool defrag_force_round(struct defrag *defrag, struct dispatch_worker *worker) {
     atomic_store(&defrag->is_taken, false);
     if (turn_should_yield(turn)) turn_yield(turn);
     return true;
+}
+
+void defrag_walk_for_headroom(const struct defrag *defrag, struct dispatch_worker *worker,
+                              size_t bytes, uint64_t end_us) {
+    enum { STEPS_A_LOOK = 1024 };
+    struct defrag *own = defrag_create(&defrag->setup);
+    bool has_more = own->can_tell;
+    mem_give_back_cache();
+    while (has_more && ledger_headroom(bytes) < bytes && clock_monotonic_us() < end_us) {
+        for (unsigned i = 0; has_more && i < STEPS_A_LOOK; i++)
+            has_more = step(own, worker);
+    }
+    defrag_destroy(own);
 }
 
 bool defrag_may_help(const struct defrag *defrag) {

@@ -39,6 +39,11 @@ uint64_t defrag_continue(struct defrag *defrag, struct dispatch_worker *worker);
  * options say. Any worker, with its turn held and no slot locked. False: another thread is at it. */
 bool defrag_force_round(struct defrag *defrag, struct dispatch_worker *worker);
 
+/* One walk over the keys, apart from that of `defrag`, whose thread may be waiting for a slot. It ends
+ * early when the process has so much headroom, or at that monotonic time. The worker needs no turn. */
+void defrag_walk_for_headroom(const struct defrag *defrag, struct dispatch_worker *worker,
+                              size_t bytes, uint64_t end_us);
+
 /* Asks all threads that free values to empty their allocator caches: each block there keeps a run of
  * pages in use. Any thread, once the workers run. */
 void defrag_give_back_caches(const struct defrag *defrag);

@@ -1,5 +1,7 @@
 #include "server/upkeep/eviction.h"
 
+#include <sched.h>
+
 #include "server/base/background.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
@@ -18,6 +20,8 @@ enum {
     WAIT_MAX_US = 1000 * 1000, /* For the reclaimer, by one write. */
     BACKLOG_REST_MS = 1,
     CLAIM_STEP_US = 4000,
+    COMMAND_ROUNDS = 6, /* Of evicting and defragmenting, while a command stands still. */
+    COMMAND_MAX_US = 5 * 1000 * 1000,
 };
 
 #define NO_LEVEL UINT64_MAX
@@ -303,6 +307,55 @@ enum room_verdict eviction_claim_room(void *state, struct dispatch_worker *worke
 
 void eviction_release_room(void *state) {
     budget_release(((struct eviction *)state)->budget);
+}
+
+/* -- room for a running command -- */
+
+/* Whatever else fills the process, a command evicts no more than its own size. A script with an endless
+ * loop must not empty the cache before it fails. */
+static uint64_t least_data_beside(const struct memory_options *limits,
+                                  const struct command_need *need) {
+    uint64_t least = need->may_be_endless ? limits->max_bytes / 4 * 3 : limits->max.whole_bytes / 4;
+    uint64_t size = need->taken_bytes + need->extra_bytes;
+    return limits->max_bytes > least + size ? limits->max_bytes - size : least;
+}
+
+/* False: no key has gone. */
+static bool evict_down_to(struct eviction *eviction, struct dispatch_worker *worker, uint64_t bytes,
+                          uint64_t end_us) {
+    uint64_t count = 0;
+    while (ledger_bytes(LEDGER_DATA) > bytes && clock_monotonic_us() < end_us &&
+           victims_evict_one(worker, limits_of(eviction), false) == VICTIMS_EVICTED)
+        count++;
+    atomic_fetch_add(&eviction->evicted_keys, count);
+    dispatch_end_changes(worker);
+    return count > 0;
+}
+
+void eviction_run_for_command(void *state, struct dispatch_worker *worker,
+                              const struct command_need *need) {
+    struct eviction *eviction = state;
+    const struct memory_options *limits = limits_of(eviction);
+    uint64_t least = least_data_beside(limits, need);
+    // A walk over all keys is too dear for each small step of a command.
+    uint64_t wanted = need->extra_bytes + need->taken_bytes / 8;
+    uint64_t end_us = clock_monotonic_us() + COMMAND_MAX_US;
+    for (unsigned round = 0; round < COMMAND_ROUNDS && may_evict(eviction); round++) {
+        uint64_t headroom = ledger_headroom(need->extra_bytes);
+        uint64_t data = ledger_bytes(LEDGER_DATA);
+        uint64_t spare = data > least ? data - least : 0;
+        if (headroom >= need->extra_bytes || (round == 0 && headroom + spare < need->extra_bytes))
+            return;
+        uint64_t missing = wanted - headroom;
+        if (!evict_down_to(eviction, worker, missing < spare ? data - missing : least, end_us) &&
+            round == 0)
+            return;
+        while (ledger_bytes(LEDGER_FREEING) > COMMAND_ROOM_STEP && clock_monotonic_us() < end_us)
+            sched_yield();
+        // A walk empties only the pages that are less full than the average.
+        for (unsigned i = 0; i < 3 && eviction->options.defrag != NULL; i++)
+            defrag_walk_for_headroom(eviction->options.defrag, worker, wanted, end_us);
+    }
 }
 
 uint64_t eviction_continue(struct eviction *eviction, struct dispatch_worker *worker) {

@@ -15,6 +15,7 @@
 #pragma once
 
 #include "server/dispatch/dispatch.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/keyspace/memory_options.h"
 
 struct background;
@@ -43,6 +44,10 @@ bool eviction_make_room(void *eviction, struct dispatch_worker *worker, uint64_t
 enum room_verdict eviction_claim_room(void *eviction, struct dispatch_worker *worker,
                                       const struct room_claim *claim);
 void eviction_release_room(void *eviction);
+
+/* For command_room_set_evictor. Evicts and defragments until the process has the headroom. */
+void eviction_run_for_command(void *eviction, struct dispatch_worker *worker,
+                              const struct command_need *need);
 
 /* Goes on with what commands left undone, for instance after the limit was lowered; for a timer.
  * The worker's turn is held, no slot locked. Returns after how many milliseconds to call again; 0:

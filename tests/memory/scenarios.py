@@ -185,7 +185,50 @@ def slow_readers(run):
     assert run.evicted_mb() < 2
 
 
+@scenario
+def commands_that_grow_while_they_run(run):
+    jobs = [PAGE[:1000]] * 30000
+    for reply, *commands in (
+            (1, ['COPY', 'jobs', 'copy']), (jobs, ['LPOP', 'jobs', len(jobs)]), (jobs, ['SORT', 'jobs', 'ALPHA']),
+            (jobs[:15000], ['EVAL', "return redis.call('LRANGE', KEYS[1], 0, 14999)", 1, 'jobs']),
+            (None, ['EVAL', "for i = 1, 400 do redis.call('RPUSH', KEYS[1], ARGV[1]) end", 1, 'new', PAGE[:80000]]),
+            ([jobs, 1], ['MULTI'], ['LRANGE', 'jobs', 0, -1], ['DEL', 'jobs'], ['EXEC']),
+            ([jobs], ['WATCH', 'jobs'], ['MULTI'], ['LRANGE', 'jobs', 0, -1], ['EXEC'])):
+        run.start()
+        repeat(run.client, "'RPUSH', 'jobs', ARGV[2]", len(jobs), jobs[0])
+        repeat(run.client, "'SET', n, ARGV[2], 'EX', 9999", 35000, PAGE[:2000])
+        expect(reply, *commands, times=1)(run.client)
+        assert run.client.call('DBSIZE') > 3000
+        run.node.kill()
+
+
+@scenario
+def many_transactions_that_read_and_write(run):
+    run.start_full()
+    run.together(*[expect([[PAGE] * 2, b'OK'], ['MULTI'], ['HMGET', 'page', 'html', 'html'], ['SET', 'k', 1], ['EXEC'])] * 40)
+
+
+@scenario
+def long_string_grows(run):
+    run.start()
+    run.client.call('SET', 'k', PAGE * 63)
+    assert run.client.call('APPEND', 'k', PAGE * 3) == 66 * MB
+
+
 # -- loading --
+
+@scenario
+def huge_elements_are_saved_and_loaded(run):
+    for words in (['HSET', 'k', 'field'], ['RPUSH', 'k'], ['SADD', 'k']):
+        run.start()
+        run.client.call_all([['SELECT', 1], [*words, PAGE * 39], ['SELECT', 0]])  # So it is loaded last.
+        repeat(run.client, "'SET', n, ARGV[2], 'EX', 9999", 30000, PAGE[:2000])
+        assert run.client.call('SAVE') == b'OK'
+        run.node.kill()
+        run.start(folder=run.node.folder)
+        assert run.client.call_all([['SELECT', 1], ['EXISTS', 'k']])[1] == 1
+        run.node.kill()
+
 
 @scenario
 def compressed_values_load(run):

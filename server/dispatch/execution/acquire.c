@@ -1,5 +1,6 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/mem.h"
 #include "server/dispatch/execution/acquire_internal.h"
 #include "server/dispatch/execution/between_commands.h"
 #include "server/dispatch/execution/guard_internal.h"
@@ -105,6 +106,8 @@ NOINLINE enum outcome acquire_memory(struct dispatch_worker *worker, struct sess
         if (UNLIKELY(outcome != OUTCOME_RUN)) return outcome;
     }
     ledger_begin_command();
+    worker->room.is_metered = true;
+    worker->room.began_at = worker->room.checked_at = mem_thread_bytes();
     return OUTCOME_RUN;
 }
 

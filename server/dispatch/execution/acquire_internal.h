@@ -3,6 +3,7 @@
 
 #include "server/base/ledger.h"
 #include "server/dispatch/execution/clock_internal.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/dispatch/execution/plan_internal.h"
 #include "server/dispatch/execution/serial_order_internal.h"
@@ -98,5 +99,8 @@ static inline void release_guard(struct dispatch_worker *worker, const struct pl
         if (!is_nested) dispatch_exclusive_end(worker);
     }
     if (UNLIKELY(guard->runs_script) && !is_nested) guard_end_script(worker);
-    if (plan->is_metered) ledger_end_command();
+    if (!plan->is_metered) return;
+    ledger_end_command();
+    worker->room.is_metered = false;
+    if (UNLIKELY(worker->room.has_asked)) command_room_end(worker);
 }

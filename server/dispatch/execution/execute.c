@@ -11,13 +11,11 @@
 #include "server/dispatch/session/transaction.h"
 #include "server/dispatch/stats/account_internal.h"
 
-#define NO_ROOM_ERROR "OOM the request or its reply does not fit into the server's memory limit."
-
-/* The reply has found no memory. Other commands of a transaction may have had effects, so its reply
- * stays cut. */
+/* The reply has found no memory. */
 static COLD enum outcome take_reply_back(const struct command_context *context, size_t lent_bytes) {
     struct session *session = context->session;
     struct reply_writer *reply = &session->reply;
+    // EXEC has had effects, and not even an error has fitted in place of one reply.
     if (!reply->may_repeat && command_is_exec(context->command)) return OUTCOME_RUN;
     reply_take_back(reply, session->reply_from, lent_bytes);
     if (reply->may_repeat) return OUTCOME_PUT_ASIDE;

@@ -123,7 +123,17 @@ bool dispatch_try_lock_slot(struct dispatch_worker *worker, uint16_t slot) {
     return true;
 }
 
+/* Serving a blocked client may need other slots, and copying the rest of a long reply needs memory. */
+static bool lock_idle_slot(struct dispatch_worker *worker, uint16_t number) {
+    if (!guard_try_slot(worker, number)) return false;
+    struct slot *slot = databases_slot(worker->dispatcher->databases, number);
+    if (slot_listeners(slot).waiters == NULL && slot->long_replies == NULL) return true;
+    guard_unlock_slots(worker, false);
+    return false;
+}
+
 bool dispatch_lock_slot_unless_scripted(struct dispatch_worker *worker, uint16_t slot) {
+    if (worker->turn == NULL) return lock_idle_slot(worker, slot); // See command_room.h.
     struct wait wait = {.worker = worker, .lock = lock_of(worker, slot)};
     while (!dispatch_try_lock_slot(worker, slot)) {
         if (is_in_long_script(&wait)) return false;

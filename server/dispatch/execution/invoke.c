@@ -1,4 +1,5 @@
 #include "server/dispatch/execution/clock_internal.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/invoke_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
 #include "server/dispatch/stats/account_internal.h"
@@ -40,8 +41,10 @@ void context_init_inner(struct command_context *context, const struct command_co
 uint64_t invoke_inner(struct command_context *context) {
     struct dispatch_worker *worker = context->worker;
     context->session->command = context->command;
+    if (worker->room.is_metered) command_room_keep_ahead();
     worker_read_clock(worker);
     uint64_t ticks = invoke_handler(context);
+    if (UNLIKELY(worker->room.repeating == context->session)) return ticks;
     worker->stats.commands++;
     account_call(worker, context->request->entry, ticks);
     account_cost(worker, context->session, context->request, ticks);

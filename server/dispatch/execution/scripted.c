@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "server/base/ledger.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
@@ -38,6 +39,14 @@ enum script_need scripted_has(const struct scripted *scripted) {
     return guard->has_serial ? SCRIPT_NEEDS_SERIAL : SCRIPT_NEEDS_KEYS;
 }
 
+/* The script will copy the reply. */
+static bool reserve_reply(const struct reply_writer *reply, size_t len) {
+    size_t bytes = reply->out->len + len;
+    if (bytes > COMMAND_ROOM_STEP && !command_room_make(bytes) && !reply->is_of_write) return false;
+    buffer_grow(reply->out, len);
+    return true;
+}
+
 void scripted_begin(struct scripted *scripted, struct command_context *outer,
                     const struct script_rights *rights, bool (*gives_up)(void *arg), void *arg) {
     *scripted = (struct scripted){.outer = outer,
@@ -47,6 +56,7 @@ void scripted_begin(struct scripted *scripted, struct command_context *outer,
                                   .targets = JOURNAL_FOR_ALL};
     session_init(&scripted->session, 0, &scripted->out);
     scripted->session.reply.uses_headroom = true;
+    scripted->session.reply.reserve = reserve_reply;
     scripted->session.db = outer->session->db;
     scripted->session.is_authenticated = true;
     scripted->session.user = outer->session->user;

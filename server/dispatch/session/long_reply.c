@@ -112,6 +112,7 @@ static void gather(struct long_reply *reply, const struct record *record, size_t
         return;
     }
     walk_on(reply, record, &reply->gathered, max_bytes);
+    if (reply->is_cut) buffer_deinit(&reply->gathered); // The other readers may fit.
     atomic_store_explicit(&reply->gathered_len, reply->gathered.len, memory_order_relaxed);
 }
 

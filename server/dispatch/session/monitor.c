@@ -61,7 +61,8 @@ static void close_monitor(struct session *session, void *owner) {
 static const struct push_type line_push = {PUSH_MONITOR, deliver_line, close_monitor};
 
 void monitor_feed(struct dispatch_worker *worker, const struct command_context *context) {
-    if ((context->command->flags & (COMMAND_SKIP_MONITOR | COMMAND_ADMIN)) == 0)
+    if ((context->command->flags & (COMMAND_SKIP_MONITOR | COMMAND_ADMIN)) == 0 &&
+        worker->room.repeating != context->session)
         monitor_show(worker, context);
 }
 

@@ -3,6 +3,7 @@
 #include "server/base/ledger.h"
 #include "server/command/arguments.h"
 #include "server/dispatch/execution/access.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
 #include "server/dispatch/session/queue_internal.h"
@@ -111,6 +112,14 @@ static uint64_t invoke_queued(struct command_context *inner, const struct queued
     return ticks;
 }
 
+/* For the reply of one command that has found no memory. */
+static COLD void replace_by_error(struct reply_writer *reply, size_t from, size_t lent_bytes) {
+    reply_take_back(reply, from, lent_bytes);
+    reply->lacking_bytes = 0;
+    buffer_reserve(reply->out, sizeof("-" NO_ROOM_ERROR "\r\n"));
+    reply_error(reply, NO_ROOM_ERROR);
+}
+
 /* Runs with the slots of all queued commands and of the watched keys locked, or everything
  * parked. */
 static void exec(struct command_context *context) {
@@ -123,8 +132,8 @@ static void exec(struct command_context *context) {
     bool is_dirty = atomic_load_explicit(&session->is_dirty, memory_order_relaxed) ||
                     watch_list_has_expired(session->watches, context->databases, context->now_ms);
     session->transaction = NULL;
-    // The slots of the watched keys are already locked.
-    transaction_unwatch(context->databases, session, true);
+    // The slots of the watched keys are already locked. A second run needs the watches again.
+    if (!session->reply.may_repeat) transaction_unwatch(context->databases, session, true);
     if (transaction->is_failed) {
         reply_error(context->reply, "EXECABORT Transaction discarded because of previous errors.");
     } else if (is_dirty) {
@@ -145,8 +154,13 @@ static void exec(struct command_context *context) {
                                      queued->argv, queued->argc))
                 continue;
             size_t reply_from = reply_written_bytes(&session->reply);
+            size_t lent_bytes = session->reply.lent_bytes;
+            bool was_whole = !session->reply.is_cut;
             context->worker->executed_index = i;
             uint64_t ticks = invoke_queued(&inner, queued);
+            if (UNLIKELY(session->reply.lacking_bytes > 0) && was_whole &&
+                !session->reply.may_repeat)
+                replace_by_error(&session->reply, reply_from, lent_bytes);
             if ((inner.command->flags & COMMAND_WRITE) != 0) session_note_write(session);
             dispatch_note_inner_need(&inner, session);
             if (UNLIKELY(--context->worker->until_noted == 0))
@@ -158,7 +172,9 @@ static void exec(struct command_context *context) {
     context_propagate_nothing(context); // The commands have noted their own effects.
     session->transaction = transaction;
     bool runs_again = session->reply.may_repeat && session->reply.lacking_bytes > 0;
-    if (!runs_again) transaction_discard(session);
+    if (runs_again) return;
+    if (session->reply.may_repeat) transaction_unwatch(context->databases, session, true);
+    transaction_discard(session);
 }
 
 const struct command transaction_commands[] = {

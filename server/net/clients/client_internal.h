@@ -106,6 +106,8 @@ uint64_t room_bounded_bytes(const struct network *network);
 bool room_fits(uint64_t bounded_bytes, size_t bytes);
 /* Whether clients are over their bound, and the process has little left. Sets `is_short`. */
 bool room_is_short(struct network *network);
+/* Whether the process has little left, and unread results of writes are a reason. */
+bool room_is_taken_by_results(const struct network *network);
 /* Asks for memory; `held_bytes` is filled in. With ROOM_LATER the client is queued, and will be
  * resumed. Nothing is locked, and the turn may be yielded. */
 enum room_verdict room_claim(struct client *client, struct room_claim claim);

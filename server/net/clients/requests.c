@@ -1,6 +1,7 @@
 /* Parses the requests in a client's input and hands them to dispatch. */
 #include "server/base/clock.h"
 #include "server/base/log.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/net/clients/client_internal.h"
 #include "server/structs/blob.h"
 
@@ -48,12 +49,15 @@ static bool is_result(const struct client *client, size_t from) {
 static inline enum dispatch_result execute(struct client *client,
                                            const struct command_request *request) {
     struct session *session = &client->session;
+    bool has_run = client->room.reply_bytes > 0;
     enum room_verdict verdict =
         room_applies(client) ? room_for_command(client, request) : ROOM_GRANTED;
     enum dispatch_result result = DISPATCH_PAUSED;
     if (LIKELY(verdict == ROOM_GRANTED)) {
         if (UNLIKELY(client->room.link != NULL)) room_end_wait(client);
-        result = dispatch_execute(client->worker->dispatch, session, request);
+        result = UNLIKELY(has_run)
+                     ? command_room_run_again(client->worker->dispatch, session, request)
+                     : dispatch_execute(client->worker->dispatch, session, request);
         if (UNLIKELY(result == DISPATCH_PAUSED) && session->reply.lacking_bytes > 0)
             room_note_lack(client);
     } else if (verdict == ROOM_REFUSED) {

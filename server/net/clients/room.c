@@ -55,6 +55,10 @@ bool room_is_short(struct network *network) {
     return is_short;
 }
 
+bool room_is_taken_by_results(const struct network *network) {
+    return room_result_bytes(network) > ledger_bound(LEDGER_CLIENTS) / 2 && !process_has_spare(0);
+}
+
 /* -- the queue -- */
 
 void room_start_timer(struct worker *worker, uint64_t period_ms) {

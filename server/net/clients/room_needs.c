@@ -2,6 +2,7 @@
  * room.c decides whether it gets that. */
 #include "server/base/mem.h"
 #include "server/command/entry.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/journal/journal.h"
 #include "server/net/clients/client_internal.h"
@@ -102,6 +103,15 @@ static bool grow_within_bound(struct client *client, size_t len) {
     return false;
 }
 
+/* Only the reply of the client's running command may evict keys, and only if the earlier ones are read. */
+static bool has_room(const struct client *client, size_t bytes) {
+    const struct session *session = &client->session;
+    bool may_evict = session->is_answering && client->is_in_command &&
+                     client_unsent_bytes(client) + session->reply_from <=
+                         reply_written_bytes(&session->reply) + ROOM_FREE_BYTES;
+    return may_evict ? command_room_make(bytes) : ledger_headroom(bytes) >= bytes;
+}
+
 bool room_for_reply(const struct reply_writer *reply, size_t len) {
     struct client *client = owner_of(reply);
     const struct session *session = &client->session;
@@ -112,11 +122,14 @@ bool room_for_reply(const struct reply_writer *reply, size_t len) {
                     reply_written_bytes(reply) + len > session->reply_from + ROOM_FREE_BYTES &&
                     bytes > ROOM_FREE_BYTES;
     if (may_fail && reply->may_repeat) return grow_within_bound(client, len);
-    if (may_fail && bytes > LARGE_BYTES && session->command->class == COMMAND_CLASS_SCRIPT)
+    bool is_of_write = session->is_answering && reply->is_of_write &&
+                       reply_written_bytes(reply) + len > session->reply_from + LARGE_BYTES;
+    bool is_of_script = may_fail && session->command->class == COMMAND_CLASS_SCRIPT;
+    if (bytes > LARGE_BYTES && (is_of_script || is_of_write))
         atomic_store(&client->worker->network->room.has_large_script_reply, true);
     // Asking also gives back the pages of what a write has removed.
     size_t growth = len + client->out.cap / GROWTH_SHARE;
-    if (bytes > ledger_bound(LEDGER_CLIENTS) / 4 && ledger_headroom(growth) < growth && may_fail)
+    if (bytes > ledger_bound(LEDGER_CLIENTS) / 4 && !has_room(client, growth) && may_fail)
         return false;
     buffer_grow(&client->out, len);
     return true;
@@ -149,25 +162,11 @@ static bool only_reads(const struct command *row) {
     return (row->flags & COMMAND_READONLY) != 0 && row->group != GROUP_SCRIPTING;
 }
 
-/* EXEC ends the watches, so it could not check them a second time. */
 static bool transaction_only_reads(const struct session *session) {
     for (uint32_t i = 0; i < transaction_queued(session); i++) {
         if (!only_reads(transaction_command_at(session, i).entry->row)) return false;
     }
-    return transaction_watched(session) == 0;
-}
-
-static enum room_verdict claim_queue(struct client *client, struct bytes request) {
-    size_t queued = transaction_bytes(&client->session);
-    if (transaction_queued(&client->session) == 0) client->room.queue_bytes = ROOM_FREE_BYTES;
-    if (queued + request.len <= client->room.queue_bytes ||
-        transaction_view(&client->session).is_failed)
-        return ROOM_GRANTED;
-    size_t step = request.len + queued / GROWTH_SHARE + ROOM_FREE_BYTES;
-    enum room_verdict verdict =
-        room_claim(client, (struct room_claim){.extra_bytes = step, .may_evict = true});
-    if (verdict == ROOM_GRANTED) client->room.queue_bytes = queued + step;
-    return verdict;
+    return true;
 }
 
 static size_t queued_write_bytes(const struct session *session) {
@@ -179,6 +178,24 @@ static size_t queued_write_bytes(const struct session *session) {
             bytes += queued.argv[k].len + sizeof(void *);
     }
     return bytes;
+}
+
+static enum room_verdict claim_queue(struct client *client, const struct command *row,
+                                     struct bytes request) {
+    size_t queued = transaction_bytes(&client->session);
+    if (transaction_queued(&client->session) == 0) client->room.queue_bytes = ROOM_FREE_BYTES;
+    if (queued + request.len <= client->room.queue_bytes ||
+        transaction_view(&client->session).is_failed)
+        return ROOM_GRANTED;
+    size_t step = request.len + queued / GROWTH_SHARE + ROOM_FREE_BYTES;
+    struct room_claim claim = {.extra_bytes = step, .may_evict = true};
+    // No more keys are evicted once it is clear that EXEC would find no room for the copies.
+    if ((row->flags & COMMAND_WRITE) != 0 && client->room.has_overdraft)
+        claim.later_bytes =
+            queued_write_bytes(&client->session) * copy_count(client, (struct bytes){0});
+    enum room_verdict verdict = room_claim(client, claim);
+    if (verdict == ROOM_GRANTED) client->room.queue_bytes = queued + step;
+    return verdict;
 }
 
 static enum room_verdict claim_copies(struct client *client, const struct command_request *request,
@@ -213,17 +230,21 @@ static bool must_let_others_read(struct client *client, const struct command_req
            room_wait(client, 0) < 2 * (uint64_t)ROOM_STALLED_MS;
 }
 
-/* Messages and the replies of scripts are copied several times, and can't be taken back. So once they have
+/* Messages, and the replies of scripts and of transactions that write, can't be taken back. So once they have
  * piled up, as `has_cause` says, the commands that make them wait early. */
 static bool must_wait_early(struct client *client, _Atomic bool *has_cause) {
     if (LIKELY(!atomic_load_explicit(has_cause, memory_order_relaxed)) ||
-        client->session.transaction != NULL || client->room.has_overdraft)
+        client->room.has_overdraft)
         return false;
     uint64_t allowed = ledger_bound(LEDGER_CLIENTS) / 2;
     // Large requests that wait here would themselves keep the account full.
     uint64_t patience_ms =
-        client->in.cap > 2 * (size_t)READ_BUFFER ? ROOM_LOOK_MS : 2 * ROOM_STALLED_MS;
-    if (room_bounded_bytes(client->worker->network) > allowed) {
+        client->in.cap + transaction_bytes(&client->session) > 2 * (size_t)READ_BUFFER
+            ? ROOM_LOOK_MS
+            : 2 * ROOM_STALLED_MS;
+    const struct network *network = client->worker->network;
+    if (room_bounded_bytes(network) > allowed ||
+        (client->result_bytes == 0 && room_is_taken_by_results(network))) {
         worker_free_spares(client->worker);
         if (room_wait(client, 0) < patience_ms) return true;
     }
@@ -250,12 +271,13 @@ enum room_verdict room_for_command(struct client *client, const struct command_r
         must_let_others_read(client, request))
         return ROOM_LATER;
     const uint32_t publishes = COMMAND_PUBSUB | COMMAND_MAY_REPLICATE;
-    if (UNLIKELY((row->flags & publishes) == publishes) &&
+    if (UNLIKELY((row->flags & publishes) == publishes) && session->transaction == NULL &&
         must_wait_early(client, &shared->has_lagging_subscriber))
         return ROOM_LATER;
-    if (row->class == COMMAND_CLASS_SCRIPT &&
-        must_wait_early(client, &shared->has_large_script_reply))
-        return ROOM_LATER;
+    bool is_compound = session->transaction == NULL
+                           ? row->class == COMMAND_CLASS_SCRIPT
+                           : command_is_exec(row) && !transaction_only_reads(session);
+    if (is_compound && must_wait_early(client, &shared->has_large_script_reply)) return ROOM_LATER;
     size_t bytes = request->wire.len;
     if (LIKELY(session->transaction == NULL)) {
         session->reply.may_repeat = only_reads(row);
@@ -265,7 +287,7 @@ enum room_verdict room_for_command(struct client *client, const struct command_r
         session->reply.may_repeat = transaction_only_reads(session);
         bytes = queued_write_bytes(session);
     } else if ((row->flags & COMMAND_TRANSACTION) == 0) {
-        return claim_queue(client, request->wire);
+        return claim_queue(client, row, request->wire);
     }
     if (UNLIKELY(client->room.reply_bytes > 0)) return claim_reply(client);
     return session->reply.may_repeat ? ROOM_GRANTED : claim_copies(client, request, bytes);

@@ -1,6 +1,7 @@
 /* DUMP and RESTORE: a value as a string, and back. */
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/labels.h"
 #include "server/rdb/rdb_blob.h"
@@ -20,9 +21,20 @@ static void write_payload(const struct data_type *type, const struct record *rec
                                  .dialect = dialect,
                              });
     rdb_write_type(&writer, (enum rdb_type)type->rdb_type(record));
-    type->save(record, &writer);
+    if (type->save_step == NULL) {
+        type->save(record, &writer);
+    } else {
+        for (struct save_walk walk = {0};
+             !type->save_step(record, &walk, &writer, COMMAND_ROOM_STEP);)
+            command_room_keep_ahead();
+    }
     rdb_write_dump_footer(&writer);
-    buffer_append_bytes(out, buffer_view(&writer.buffer));
+    if (out->cap == 0 && out->account == writer.buffer.account) {
+        *out = writer.buffer;
+        writer.buffer = (struct buffer){0};
+    } else {
+        buffer_append_bytes(out, buffer_view(&writer.buffer));
+    }
     rdb_writer_deinit(&writer);
 }
 

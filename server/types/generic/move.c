@@ -2,7 +2,9 @@
 #include <limits.h>
 
 #include "server/base/check.h"
+#include "server/base/ledger.h"
 #include "server/base/number.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/modules.h"
 #include "server/types/generic/generic.h"
 #include "server/types/generic/generic_internal.h"
@@ -119,6 +121,13 @@ static void propagate_copy(struct command_context *context, const struct key *ta
     buffer_deinit(&payload);
 }
 
+/* Measuring reads the whole value, so it is done only under a memory limit. */
+static bool has_room_for_copy(struct command_context *context, const struct record *record) {
+    if (ledger_bound(LEDGER_CLIENTS) == 0) return true;
+    return command_room_require(context,
+                                databases_type(context->databases, record)->memory_used(record, 0));
+}
+
 void generic_copy(struct command_context *context) {
     struct key source = context_key(context, 0);
     struct key target = context_key(context, 1);
@@ -140,6 +149,7 @@ void generic_copy(struct command_context *context) {
         reply_integer(context->reply, 0);
         return;
     }
+    if (!has_room_for_copy(context, record)) return;
     struct record *copy = copy_record(context, record, target.name);
     context->keyspace = other;
     struct table_entry entry;

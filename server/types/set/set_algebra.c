@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "server/base/mem.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/element_seed.h"
 #include "server/types/set/set_internal.h"
 
@@ -59,7 +60,7 @@ static void add_member(void *arg, const struct listpack_value *member) {
     struct output *output = arg;
     bool was_table = set_table_of(output->set) != NULL;
     if (!set_add_element(output->set, member, &output->policy)) return;
-    output->count++;
+    command_room_note_element(++output->count);
     if (was_table ? output->count == PACKED_SET_COUNT_MAX + 1 : set_table_of(output->set) != NULL)
         make_room(output);
 }

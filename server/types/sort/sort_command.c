@@ -6,6 +6,7 @@
 #include "server/base/merge_sort.h"
 #include "server/base/number.h"
 #include "server/dispatch/execution/access.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/element_seed.h"
 #include "server/types/hash/hash.h"
 #include "server/types/list/list.h"
@@ -157,6 +158,7 @@ static void add_element(struct elements *elements, struct bytes text) {
     elements->items[elements->count++] =
         (struct element){.text_at = elements->texts.len, .text_len = text.len};
     buffer_append_bytes(&elements->texts, text);
+    command_room_note_element(elements->count);
 }
 
 static struct bytes text_of(const struct elements *elements, const struct element *element) {
@@ -451,6 +453,7 @@ struct list_output {
 static void put_in_list(void *arg, bool is_there, struct bytes value) {
     const struct list_output *output = arg;
     list_push(output->record, is_there ? value : BYTES_LITERAL(""), false, output->options);
+    command_room_note_element(list_count(output->record));
 }
 
 /* The effect is what was stored. A replica may order ties or read numbers in another way, see other

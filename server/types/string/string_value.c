@@ -4,6 +4,7 @@
 
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/string/string_internal.h"
 
 /* A short string that grows will probably grow again, so it gets a blob of double its size, up to
@@ -111,6 +112,7 @@ static uint8_t *create_writable(struct command_context *context, const struct ke
     if (len <= STRING_EMBEDDED_MAX) {
         record = string_record_create_text(key->name, bytes_of(NULL, len), true, false, 0);
     } else {
+        if (!command_room_require(context, len)) return NULL;
         struct blob *blob = blob_try_create(len);
         if (blob == NULL) return no_memory(context);
         blob->len = len;
@@ -184,6 +186,11 @@ uint8_t *string_make_writable(struct command_context *context, const struct key 
     if (record_encoding(record) != STRING_BLOB && len <= STRING_EMBEDDED_MAX) {
         put_back(context, key, entry, extend_embedded(record, len));
         return record_payload(entry->record);
+    }
+    if (UNLIKELY(len >= COMMAND_ROOM_STEP)) {
+        bool stays =
+            record_encoding(record) == STRING_BLOB && !blob_is_shared(record_pointer(record));
+        if (!command_room_require(context, stays ? len - old_len : len)) return NULL;
     }
     struct blob *blob = extend_to_blob(record, len);
     if (blob == NULL) return no_memory(context);

@@ -1,6 +1,7 @@
 /* Builds a sorted set from members in any order: first the table, then the tree in one pass. */
 #include "server/base/mem.h"
 #include "server/base/merge_sort.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/zset/zset_internal.h"
 
 enum { RESERVED_MAX = 1 << 16 }; /* `expected` may come from a file. */
@@ -25,6 +26,7 @@ struct record *zset_builder_add(struct zset_builder *builder, struct bytes membe
         builder->members = mem_realloc(builder->members, builder->cap * sizeof(struct record *));
     }
     builder->members[builder->count++] = record;
+    command_room_note_element(builder->count);
     return NULL;
 }
 

@@ -87,9 +87,11 @@ def test_clients_are_closed_at_their_bound(lab, press):
 @pytest.mark.parametrize('commands', [
     [['MGET', *['small'] * 30000]],
     [['MULTI'], ['MGET', *['small'] * 30000], ['EXEC']],
+    [['WATCH', 'small'], ['MULTI'], ['MGET', *['small'] * 30000], ['EXEC']],
+    [['SETRANGE', 'small', LIMIT, 'x']],
     [['SET', 'small', None]],
     [['MULTI'], ['DEL', 'small'], ['HSET', 'hash', 'a', None, 'b', 1], ['EXEC']],
-], ids=['reply', 'reply of EXEC', 'request', 'queued request'])
+], ids=['reply', 'reply of EXEC', 'reply after WATCH', 'value', 'request', 'queued request'])
 def test_what_can_not_fit_gets_an_error_and_has_no_effect(lab, commands):
     node = start(lab, workers=2)
     node.call('SET', 'small', 'x' * 8000)
@@ -101,6 +103,39 @@ def test_what_can_not_fit_gets_an_error_and_has_no_effect(lab, commands):
         assert connection.call('STRLEN', 'small') == 8000
     assert closed_count(node) == 0 and node.info('stats')['evicted_keys'] == '0'
     assert int(node.info('memory')['used_memory_peak']) < LIMIT
+
+
+def test_a_transaction_that_can_not_run_again_gets_an_error_for_one_reply(lab):
+    node = start(lab)
+    node.call('SET', 'small', 'x' * 8000)
+    with node.connect() as connection:
+        for words in (['MULTI'], ['SELECT', 0], ['MGET', *['small'] * 30000], ['STRLEN', 'small']):
+            connection.call(*words)
+        selected, values, length = connection.call('EXEC')
+        assert selected == b'OK' and 'OOM' in str(values) and length == 8000
+
+
+def test_a_read_that_runs_again_is_seen_once(lab):
+    node = start(lab)
+    node.call('HSET', 'page', 'html', 'x' * MB)
+    count = bound(node, 'clients') // MB
+    with node.connect() as connection, node.connect() as monitor:
+        connection.call('CLIENT', 'NO-EVICT', 'ON')
+        monitor.call('MONITOR')
+        assert len(connection.call('HMGET', 'page', *['html'] * count)) == count
+        connection.call('PING')
+        assert b'HMGET' in monitor.read() and b'PING' in monitor.read()
+    assert node.info('stats')['keyspace_hits'] == '1'
+
+
+def test_a_script_evicts_for_itself(lab):
+    node = start(lab, {'maxmemory-policy': 'volatile-lru'})
+    with node.connect() as connection:
+        connection.call_all(['SET', number, 'x' * 100000, 'EX', 9999] for number in range(350))
+        # The heap of a script is not data, so nothing else evicts for it.
+        script = "redis.call('SET', KEYS[1], 1) local t = {} for i = 1, 300 do t[i] = i .. ARGV[1] end return #t"
+        assert connection.call('EVAL', script, 1, 'k', 'x' * 100000) == 300
+        assert 50 < connection.call('DBSIZE') < 350
 
 
 def test_a_full_cache_serves_requests_above_the_bound(lab):
