@@ -3,7 +3,34 @@
 #include "server/base/check.h"
 #include "server/base/mem.h"
 
+enum { LEAF = 8 };
+
+struct slot_entry {
+    struct table table;
+    _Atomic uint32_t due; /* Both as in struct slot_group. */
+    uint32_t deadlines;
+};
+
+struct slot_positions {
+    _Atomic uint8_t positions[SLOT_GROUP]; /* By slot; 0: it has none, or one of the first. */
+    struct slot_entry *leaves[(SLOT_GROUP - SLOT_FIRST_POSITIONS) / LEAF];
+};
+
 static const struct table nothing;
+
+static unsigned leaf_size(unsigned position) {
+    return position < SLOT_FIRST_POSITIONS ? SLOT_FIRST_LEAF : LEAF;
+}
+
+/* NULL: it is not made yet. */
+static inline struct slot_entry *leaf_at(const struct slot_group *group, unsigned position) {
+    if (position < SLOT_FIRST_POSITIONS)
+        return __atomic_load_n(&group->first_leaves[position / SLOT_FIRST_LEAF], __ATOMIC_ACQUIRE);
+    const struct slot_positions *index = __atomic_load_n(&group->index, __ATOMIC_ACQUIRE);
+    if (index == NULL) return NULL;
+    return __atomic_load_n(&index->leaves[(position - SLOT_FIRST_POSITIONS) / LEAF],
+                           __ATOMIC_ACQUIRE);
+}
 
 void slot_tables_make_block(struct slot_tables *tables) {
     // Fresh memory is not touched: a page is used with the first key of its 128 slots.
@@ -14,8 +41,9 @@ void slot_tables_deinit(struct slot_tables *tables) {
     for (unsigned i = 0; i < SLOT_GROUPS; i++) {
         struct slot_group *group = tables->groups[i];
         if (group == NULL) continue;
-        for (unsigned leaf = 0; leaf < SLOT_LEAVES; leaf++)
-            mem_free(group->leaves[leaf]);
+        for (unsigned at = 0; at < group->position_count; at += leaf_size(at))
+            mem_free(leaf_at(group, at));
+        mem_free(group->index);
         mem_free((void *)group->due);
         mem_free(group->deadlines);
         mem_free(group);
@@ -24,32 +52,23 @@ void slot_tables_deinit(struct slot_tables *tables) {
     *tables = (struct slot_tables){0};
 }
 
-struct slot_entry {
-    struct table table;
-    _Atomic uint32_t due; /* Both as in struct slot_group. */
-    uint32_t deadlines;
-};
-
-enum { FIRST_LEAF = 2 };
-
-static inline unsigned leaf_of(unsigned position) {
-    return (position + SLOT_LEAF - FIRST_LEAF) / SLOT_LEAF;
-}
-
-/* Any run of positions has different remainders, so `position % SLOT_LEAF` is the index in a leaf. */
-static unsigned leaf_size(unsigned leaf) {
-    return leaf == 0 ? FIRST_LEAF : SLOT_LEAF;
-}
-
 /* NULL: the slot was never used. */
 static inline struct slot_entry *find_entry(const struct slot_tables *tables, unsigned slot) {
     const struct slot_group *group = slot_tables_group(tables, slot);
     if (group == NULL) return NULL;
     unsigned own = slot % SLOT_GROUP;
-    uint64_t placed = atomic_load_explicit(&group->placed[own / 64], memory_order_acquire);
-    if ((placed >> own % 64 & 1) == 0) return NULL;
-    unsigned at = atomic_load_explicit(&group->positions[own], memory_order_relaxed);
-    return __atomic_load_n(&group->leaves[leaf_of(at)], __ATOMIC_RELAXED) + at % SLOT_LEAF;
+    const struct slot_positions *index = __atomic_load_n(&group->index, __ATOMIC_ACQUIRE);
+    unsigned at =
+        index == NULL ? 0 : atomic_load_explicit(&index->positions[own], memory_order_acquire);
+    if (at != 0)
+        return __atomic_load_n(&index->leaves[(at - SLOT_FIRST_POSITIONS) / LEAF],
+                               __ATOMIC_RELAXED) +
+               at % LEAF;
+    for (; at < SLOT_FIRST_POSITIONS; at++) {
+        if (atomic_load_explicit(&group->first_slots[at], memory_order_acquire) == slot + 1)
+            return leaf_at(group, at) + at % SLOT_FIRST_LEAF;
+    }
+    return NULL;
 }
 
 struct table *slot_tables_find_leaf(const struct slot_tables *tables, uint16_t slot) {
@@ -85,18 +104,26 @@ static inline struct slot_group *get_or_make_group(struct slot_tables *tables, u
     return LIKELY(group != NULL) ? group : make_group(tables, slot);
 }
 
+static void *get_or_make(void **place, size_t size) {
+    void *found = __atomic_load_n(place, __ATOMIC_ACQUIRE);
+    return found != NULL ? found : claim(place, mem_alloc_zero(size));
+}
+
 /* The slot is locked, so it gets one position only. */
 static COLD struct slot_entry *make_entry(struct slot_group *group, unsigned slot) {
-    unsigned own = slot % SLOT_GROUP;
     unsigned at = atomic_fetch_add(&group->position_count, 1);
     ASSERT(at < SLOT_GROUP);
-    struct slot_entry *leaf = __atomic_load_n(&group->leaves[leaf_of(at)], __ATOMIC_ACQUIRE);
-    if (leaf == NULL)
-        leaf = claim((void **)&group->leaves[leaf_of(at)],
-                     mem_alloc_zero(leaf_size(leaf_of(at)) * sizeof(*leaf)));
-    atomic_store_explicit(&group->positions[own], (uint8_t)at, memory_order_relaxed);
-    atomic_fetch_or(&group->placed[own / 64], (uint64_t)1 << own % 64);
-    return leaf + at % SLOT_LEAF;
+    size_t bytes = leaf_size(at) * sizeof(struct slot_entry);
+    struct slot_entry *leaf;
+    if (at < SLOT_FIRST_POSITIONS) {
+        leaf = get_or_make((void **)&group->first_leaves[at / SLOT_FIRST_LEAF], bytes);
+        atomic_store(&group->first_slots[at], (uint16_t)(slot + 1));
+    } else {
+        struct slot_positions *index = get_or_make((void **)&group->index, sizeof(*index));
+        leaf = get_or_make((void **)&index->leaves[(at - SLOT_FIRST_POSITIONS) / LEAF], bytes);
+        atomic_store(&index->positions[slot % SLOT_GROUP], (uint8_t)at);
+    }
+    return leaf + at % leaf_size(at);
 }
 
 static NOINLINE struct slot_entry *get_or_make_entry(struct slot_tables *tables, unsigned slot) {
@@ -243,9 +270,9 @@ static uint32_t highest_of_group(const struct slot_tables *tables, unsigned slot
     _Atomic uint32_t *due = atomic_load_explicit(&group->due, memory_order_acquire);
     if (due != NULL) return raise_to_values(0, due, SLOT_GROUP);
     uint32_t highest = 0;
-    for (unsigned i = 0; i < SLOT_LEAVES; i++) {
-        const struct slot_entry *leaf = __atomic_load_n(&group->leaves[i], __ATOMIC_ACQUIRE);
-        for (unsigned k = 0; leaf != NULL && k < leaf_size(i); k++)
+    for (unsigned at = 0; at < group->position_count; at += leaf_size(at)) {
+        const struct slot_entry *leaf = leaf_at(group, at);
+        for (unsigned k = 0; leaf != NULL && k < leaf_size(at); k++)
             highest = raise_to_values(highest, &leaf[k].due, 1);
     }
     return highest;
@@ -312,12 +339,13 @@ size_t slot_tables_memory_used(const struct slot_tables *tables) {
         const struct slot_group *group = slot_tables_group(tables, slot);
         if (group == NULL) continue;
         bytes += sizeof(*group);
+        if (__atomic_load_n(&group->index, __ATOMIC_RELAXED) != NULL)
+            bytes += sizeof(struct slot_positions);
         if (atomic_load(&group->due) != NULL) bytes += SLOT_GROUP * sizeof(uint32_t);
         if (__atomic_load_n(&group->deadlines, __ATOMIC_RELAXED) != NULL)
             bytes += SLOT_GROUP * sizeof(uint32_t);
-        for (unsigned i = 0; i < SLOT_LEAVES; i++) {
-            if (__atomic_load_n(&group->leaves[i], __ATOMIC_RELAXED) != NULL)
-                bytes += leaf_size(i) * sizeof(struct slot_entry);
+        for (unsigned at = 0; at < group->position_count; at += leaf_size(at)) {
+            if (leaf_at(group, at) != NULL) bytes += leaf_size(at) * sizeof(struct slot_entry);
         }
     }
     return bytes;

@@ -5,7 +5,10 @@
  * are created when their slots get keys, and fill the leaves of their group in that order. So a small
  * database pays for the slots that it has used, and not for their neighbours:
  *
- *     group (256 slots) -> the slot's position -> leaf (8 positions; the first has 2) -> table
+ *     group (256 slots) -> the slot's position -> leaf -> table
+ *
+ * The first 8 positions are listed in the group, and have leaves of 2. Further ones need an index, and have
+ * leaves of 8.
  *
  * A slot's lock covers its table. Groups and leaves are created by the first thread that needs one,
  * and stay. A table never moves.
@@ -18,11 +21,11 @@
 
 #define SLOT_COUNT 16384u
 #define SLOT_GROUP 256u /* Keys are counted for groups of this many slots. */
-#define SLOT_LEAF 8u
 
-enum { SLOT_GROUPS = SLOT_COUNT / SLOT_GROUP, SLOT_LEAVES = SLOT_GROUP / SLOT_LEAF + 1 };
+enum { SLOT_GROUPS = SLOT_COUNT / SLOT_GROUP, SLOT_FIRST_POSITIONS = 8, SLOT_FIRST_LEAF = 2 };
 
 struct slot_entry;
+struct slot_positions;
 
 struct slot_group {
     /* In a cache line of its own, since writers of all slots change it. */
@@ -35,9 +38,9 @@ struct slot_group {
     _Atomic uint32_t largest CACHE_ALIGNED; /* The most keys that one of its slots has ever had. */
     /* The rest is used without the block only. */
     _Atomic uint32_t position_count;
-    _Atomic uint64_t placed[SLOT_GROUP / 64]; /* A bit for each slot that has a position. */
-    _Atomic uint8_t positions[SLOT_GROUP];
-    struct slot_entry *leaves[SLOT_LEAVES];
+    _Atomic uint16_t first_slots[SLOT_FIRST_POSITIONS]; /* The slot + 1; 0: none yet. */
+    struct slot_entry *first_leaves[SLOT_FIRST_POSITIONS / SLOT_FIRST_LEAF];
+    struct slot_positions *index; /* Of the further positions, or NULL. */
 };
 
 /* All zero: unused, and without the one block. */

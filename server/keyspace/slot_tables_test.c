@@ -95,6 +95,7 @@ Test(slot_tables, scattered_slots_do_not_pay_for_their_neighbours) {
         put(&tables, slot);
         slot_tables_count_deadline(&tables, slot, 1);
         slot_tables_set_earliest(&tables, slot, slot);
+        if (i == 200) cr_expect_leq(slot_tables_memory_used(&tables), (size_t)i * 100);
         if (i == 2000) cr_expect_leq(slot_tables_memory_used(&tables), (size_t)i * 70);
     }
     for (uint16_t slot = 0; slot < SLOT_COUNT; slot++) {
