@@ -257,6 +257,8 @@ static bool is_caught_up(const struct slot_export *export) {
 
 static void pace_writers(struct slot_export *export) {
     struct slot_stream_state state = slot_stream_state(export->stream);
+    if (state.has_lost_parts) return fail(export, "The temporary file can't be read");
+    slot_stream_set_spill_limit(export->stream, limit_bytes(export) / 2);
     size_t in_link = queued(export);
     // The connection also carries a few requests that are not the stream's.
     uint64_t sent = export->flushed_bytes > in_link ? export->flushed_bytes - in_link : 0;

@@ -37,7 +37,8 @@ struct slot_stream {
     uint64_t place;
     struct stream_value *values;
     struct stream_value *last_value;
-    struct image_store store; /* Its stash has no limit, and so no file. */
+    struct image_store store;
+    bool has_lost_parts; /* The stash's file could not be read. The walk's thread. */
     _Atomic bool has_own_commands;
 
     pthread_mutex_t lock; /* A leaf, for all that follows. */
@@ -125,6 +126,7 @@ struct slot_stream_state slot_stream_state(struct slot_stream *stream) {
                       stash_state(stream->store.stash).memory_bytes,
         .writer_bytes = stream->writer_bytes,
         .is_aborted = stream->is_aborted,
+        .has_lost_parts = stream->has_lost_parts,
         .has_own_commands = atomic_load(&stream->has_own_commands),
     };
     pthread_mutex_unlock(&stream->lock);
@@ -160,14 +162,18 @@ static void drop_first_value(struct slot_stream *stream) {
     ledger_free(LEDGER_SLOT_MOVES, value);
 }
 
-static void step_value(struct slot_stream *stream) {
+/* Queues the output of an image's step. It may come from the disk, so no slot is locked. */
+static void collect_value(struct slot_stream *stream, unsigned db) {
     struct command_writer writer;
     writer_init(&writer, stream);
-    bool is_done = image_step(stream->values->image);
-    bool is_read = image_collect(&stream->store, &writer.out, &writer.count);
-    ASSERT(is_read);
-    writer_finish(&writer, stream, stream->values->db, false);
-    if (is_done) drop_first_value(stream);
+    if (image_collect(&stream->store, &writer.out, &writer.count))
+        return writer_finish(&writer, stream, db, false);
+    stream->has_lost_parts = true;
+    command_writer_deinit(&writer);
+}
+
+void slot_stream_set_spill_limit(struct slot_stream *stream, size_t bytes) {
+    stash_set_limit(stream->store.stash, bytes);
 }
 
 static void note_growth(void *stream) {
@@ -269,11 +275,12 @@ static bool step(struct slot_stream *stream) {
         *walker = stream;
         stream->phases[stream->slot] = SLOT_IN_WALK;
     }
+    if (stream->has_lost_parts && !stream->is_aborted) return false;
     if (stream->values != NULL) {
-        step_value(stream);
-    } else if (stream->db < DATABASE_MAX) {
-        step_table(stream);
+        if (image_step(stream->values->image)) drop_first_value(stream);
+        return true; // The held changes must follow the step's output.
     }
+    if (stream->db < DATABASE_MAX) step_table(stream);
     if (stream->values == NULL && stream->db == DATABASE_MAX) leave_slot(stream);
     return true;
 }
@@ -288,8 +295,10 @@ bool slot_stream_walk(struct slot_stream *stream, struct dispatch_worker *worker
         if (stream->is_aborted && stream->phases[run.first] != SLOT_IN_WALK) return false;
         if (stream->phases[run.first] != SLOT_IN_WALK) stream->slot = run.first;
         dispatch_lock_slots(worker, &run.first, 1);
+        unsigned value_db = stream->values != NULL ? stream->values->db : DATABASE_MAX;
         goes_on = step(stream);
         dispatch_unlock_slots(worker);
+        if (value_db != DATABASE_MAX) collect_value(stream, value_db);
     }
     return true;
 }

@@ -55,10 +55,14 @@ void slot_stream_add_effect(struct slot_stream *stream, uint16_t slot, unsigned 
 /* As slot_queue_take, for the requests that can be sent. */
 struct slot_chunk *slot_stream_take(struct slot_stream *stream);
 
+/* Old parts of huge values go to a temporary file before they take so much memory (image/stash.h). */
+void slot_stream_set_spill_limit(struct slot_stream *stream, size_t bytes);
+
 struct slot_stream_state {
     size_t ready_bytes;    /* Requests that can be sent, */
     size_t held_bytes;     /* and effects that are held back, with old values that are not sent. */
     uint64_t writer_bytes; /* What writers have added since the beginning. */
+    bool has_lost_parts;   /* The temporary file can't be read, so the walk stands still. */
     bool is_aborted;       /* Also when a database was replaced during the walk. */
     bool has_own_commands; /* Some of the requests are for Dunlin only. */
 };
