@@ -45,7 +45,7 @@ struct reply_writer {
     char last_error[24];        /* First word of the last error, for INFO errorstats. */
     struct buffer *muted_error; /* While muted: gets the text of the last error, unless NULL. */
     bool keeps_all_errors;      /* It gets them all, a line each. */
-    /* Makes room for `len` more bytes in the buffer of `loans`, or returns false. May be NULL. */
+    /* Makes room for `len` more bytes in `out` (with loans: in their buffer), or returns false. May be NULL. */
     bool (*reserve)(const struct reply_writer *reply, size_t len);
     size_t lacking_bytes; /* About so many were not written for that reason. */
 };

@@ -10,6 +10,13 @@ enum {
     REPEATED_AT_ONCE_MAX = 32 * 1024 * 1024, /* Of random picks, where a reply can't be long. */
 };
 
+/* A value as it was before a change, for one or more readers. */
+struct value_copy {
+    struct record *record;
+    size_t bytes;
+    _Atomic uint32_t reader_count;
+};
+
 /* Covered by the lock of its key's slot, but for what says otherwise. */
 struct long_reply {
     struct long_reply *next; /* In its slot, while the walk is not over. */
@@ -19,10 +26,9 @@ struct long_reply {
     struct dispatch_worker *owner; /* The session's. */
     uint64_t session_id;
     struct keyspace *keyspace;
-    struct key key;      /* The name follows this struct. */
-    struct record *copy; /* Of the value, which may have changed since; or NULL. */
-    size_t copy_bytes;
-    bool is_over; /* The walk has ended. */
+    struct key key;                    /* The name follows this struct. */
+    _Atomic(struct value_copy *) copy; /* NULL: the walk reads the key itself. */
+    bool is_over;                      /* The walk has ended. */
     bool is_linked;
     bool is_cut;                 /* More was gathered than may wait for the session. */
     bool is_wanted;              /* A write to the key waits. */
@@ -96,19 +102,27 @@ static void walk_on(struct long_reply *reply, const struct record *record, struc
     if (is_over || writer.is_cut) end_walk(reply);
 }
 
-static void take_copy(struct long_reply *reply, const struct record *record) {
+static struct value_copy *create_copy(const struct long_reply *reply, const struct record *record) {
     enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
+    struct value_copy *copy = mem_alloc_zero(sizeof(*copy));
     int64_t before = mem_thread_bytes();
-    struct databases *databases = reply->dispatcher->databases;
-    reply->copy = databases_type(databases, record)->copy(record, reply->key.name);
-    reply->copy_bytes = (size_t)(mem_thread_bytes() - before);
+    copy->record =
+        databases_type(reply->dispatcher->databases, record)->copy(record, reply->key.name);
+    copy->bytes = (size_t)(mem_thread_bytes() - before);
     ledger_leave(previous);
+    return copy;
+}
+
+/* A copy has the order of its value, so the walk's place stays valid. */
+static void read_copy(struct long_reply *reply, struct value_copy *copy) {
+    copy->reader_count++;
+    reply->copy = copy;
     leave_value(reply);
 }
 
 static void gather(struct long_reply *reply, const struct record *record, size_t max_bytes) {
     if (reply->walk.repeats) {
-        take_copy(reply, record);
+        read_copy(reply, create_copy(reply, record));
         return;
     }
     walk_on(reply, record, &reply->gathered, max_bytes);
@@ -121,13 +135,31 @@ static void gather_all(struct long_reply *reply, const struct record *record) {
         gather(reply, record, PIECE);
 }
 
+/* Under a memory limit, further readers share a copy once the first ones have taken about as much. */
+static bool is_worth_a_copy(const struct databases *databases, const struct record *record,
+                            size_t gathered_bytes) {
+    if (gathered_bytes == 0 || ledger_bound(LEDGER_CLIENTS) == 0) return false;
+    size_t bytes = data_type_save_effort(databases_type(databases, record), record);
+    return gathered_bytes >= bytes / 2 && ledger_headroom(bytes) >= bytes;
+}
+
 void long_reply_before_change(void *state, struct keyspace *keyspace, const struct key *key,
                               struct record *record) {
     struct dispatcher *dispatcher = state;
     struct long_reply *reply = databases_slot(dispatcher->databases, key->slot)->long_replies;
+    struct value_copy *copy = NULL;
+    size_t gathered_bytes = 0;
     for (struct long_reply *next = NULL; reply != NULL; reply = next) {
         next = reply->next;
-        if (reads(reply, keyspace, key)) gather_all(reply, record);
+        if (!reads(reply, keyspace, key)) continue;
+        if (copy == NULL && is_worth_a_copy(dispatcher->databases, record, gathered_bytes))
+            copy = create_copy(reply, record);
+        if (copy != NULL) {
+            read_copy(reply, copy);
+        } else {
+            gather_all(reply, record);
+            gathered_bytes += reply->gathered.len;
+        }
     }
 }
 
@@ -137,7 +169,8 @@ void long_reply_before_parting(void *state) {
         struct long_reply *reply;
         while ((reply = databases_slot(dispatcher->databases, (uint16_t)slot)->long_replies) !=
                NULL)
-            gather_all(reply, keyspace_find(reply->keyspace, &reply->key));
+            long_reply_before_change(dispatcher, reply->keyspace, &reply->key,
+                                     keyspace_find(reply->keyspace, &reply->key));
     }
 }
 
@@ -344,12 +377,14 @@ static void free_reply(struct session *session) {
     struct long_reply *reply = session->long_reply;
     session->long_reply = NULL;
     buffer_deinit(&reply->gathered);
-    if (reply->copy != NULL) {
+    struct value_copy *copy = reply->copy;
+    if (copy != NULL && --copy->reader_count == 0) {
         // Values are destroyed as data, but other threads must not see the copy as such.
         ledger_begin_command();
-        ledger_move(LEDGER_CLIENTS, LEDGER_DATA, reply->copy_bytes);
-        keyspace_destroy_record(reply->dispatcher->databases, reply->copy, true);
+        ledger_move(LEDGER_CLIENTS, LEDGER_DATA, copy->bytes);
+        keyspace_destroy_record(reply->dispatcher->databases, copy->record, true);
         ledger_end_command();
+        ledger_free(LEDGER_CLIENTS, copy);
     }
     ledger_free(LEDGER_CLIENTS, reply);
 }
@@ -361,8 +396,9 @@ bool long_reply_continue(struct dispatch_worker *worker, struct session *session
         move_buffer(session->out, &reply->gathered);
         atomic_store_explicit(&reply->gathered_len, 0, memory_order_relaxed);
     } else if (!reply->is_over) {
+        const struct value_copy *copy = reply->copy;
         const struct record *record =
-            reply->copy != NULL ? reply->copy : keyspace_find(reply->keyspace, &reply->key);
+            copy != NULL ? copy->record : keyspace_find(reply->keyspace, &reply->key);
         walk_on(reply, record, session->out, PIECE);
     }
     session->reply.is_cut |= reply->is_cut;
@@ -377,7 +413,9 @@ bool long_reply_continue(struct dispatch_worker *worker, struct session *session
 size_t long_reply_pending(const struct session *session) {
     const struct long_reply *reply = session->long_reply;
     if (LIKELY(reply == NULL)) return session->behind.len;
-    return atomic_load_explicit(&reply->gathered_len, memory_order_relaxed) + reply->copy_bytes +
+    const struct value_copy *copy = reply->copy;
+    size_t share = copy == NULL ? 0 : copy->bytes / copy->reader_count;
+    return atomic_load_explicit(&reply->gathered_len, memory_order_relaxed) + share +
            session->behind.len;
 }
 
