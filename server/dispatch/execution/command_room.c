@@ -85,11 +85,12 @@ NOINLINE void command_room_end(struct dispatch_worker *worker) {
 
 /* -- asking -- */
 
-/* A stopped world has no locks that would protect the command's keys. Commands of other classes may
- * hold a leaf lock. */
+/* A stopped world has no locks that would protect the command's keys. Pub/sub and commands of other
+ * classes may hold a leaf lock. */
 static bool may_evict_beside(const struct command_context *context) {
     const struct dispatch_worker *worker = context->worker;
     enum command_class class = context->command->class;
+    if ((context->command->flags & COMMAND_PUBSUB) != 0) return false;
     return worker->room.is_metered && worker->dispatcher->room.evict != NULL &&
            !context->is_from_primary && worker->guard.kind != GUARD_SHARED &&
            !exclusive_is_mine() && (class == COMMAND_CLASS_KEYS || class == COMMAND_CLASS_SCRIPT);
