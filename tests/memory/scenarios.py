@@ -118,10 +118,11 @@ def readers_beside_a_writer(run):
 @scenario
 def readers_beside_a_script(run):
     run.start_full()
-    fields = {b'%d' % n: PAGE[n:n + 3000] for n in range(1000)}
+    fields = {b'%d' % n: PAGE[n:n + 300] for n in range(10000)}
     run.client.call_all(['HSET', 'hash', *pair] for pair in fields.items())
     readers = [run.connect() for _ in range(20)]
     for reader in readers:
+        reader.call('CLIENT', 'NO-EVICT', 'ON')  # It stalls while the others are read.
         reader.send('HVALS', 'hash')
     wait_for(lambda: 'calls=20,' in run.node.info('commandstats').get('cmdstat_hvals', ''), 'all replies have begun')
     run.client.call('EVAL', "redis.call('DEL', ARGV[1])", 0, 'hash')
