@@ -86,7 +86,7 @@ struct worker_room {
     bool is_metered;                 /* A request runs under maxmemory, so those two are valid. */
     bool has_asked;                  /* It has queued up for the headroom, */
     bool is_first;                   /* and has set dispatcher_room.is_taken. */
-    const struct session *repeating; /* Its read runs again (command_room_run_again); or NULL. */
+    const struct session *repeating; /* Its read runs again; or NULL. */
 };
 
 struct command_need;

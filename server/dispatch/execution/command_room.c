@@ -135,10 +135,6 @@ void command_room_keep_ahead(void) {
     (void)make_room(context, COMMAND_ROOM_STEP + worker->unit.bytes.len);
 }
 
-enum dispatch_result command_room_run_again(struct dispatch_worker *worker, struct session *session,
-                                            const struct command_request *request) {
+void command_room_set_repeating(struct dispatch_worker *worker, const struct session *session) {
     worker->room.repeating = session;
-    enum dispatch_result result = dispatch_execute(worker, session, request);
-    worker->room.repeating = NULL;
-    return result;
 }

@@ -30,10 +30,9 @@ static inline void command_room_note_element(uint64_t count) {
 
 /* -- for the owner of a session -- */
 
-/* dispatch_execute for a read whose reply was taken back for lack of memory. MONITOR, keyspace events
- * and the statistics have seen its first run, and don't see this one. */
-enum dispatch_result command_room_run_again(struct dispatch_worker *worker, struct session *session,
-                                            const struct command_request *request);
+/* Around the second run of a read whose reply was taken back for lack of memory; NULL afterwards. MONITOR,
+ * keyspace events and the statistics have seen the first run, and don't see this one. */
+void command_room_set_repeating(struct dispatch_worker *worker, const struct session *session);
 
 /* -- for server/upkeep -- */
 

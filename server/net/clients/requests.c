@@ -55,9 +55,9 @@ static inline enum dispatch_result execute(struct client *client,
     enum dispatch_result result = DISPATCH_PAUSED;
     if (LIKELY(verdict == ROOM_GRANTED)) {
         if (UNLIKELY(client->room.link != NULL)) room_end_wait(client);
-        result = UNLIKELY(has_run)
-                     ? command_room_run_again(client->worker->dispatch, session, request)
-                     : dispatch_execute(client->worker->dispatch, session, request);
+        if (UNLIKELY(has_run)) command_room_set_repeating(client->worker->dispatch, session);
+        result = dispatch_execute(client->worker->dispatch, session, request);
+        if (UNLIKELY(has_run)) command_room_set_repeating(client->worker->dispatch, NULL);
         if (UNLIKELY(result == DISPATCH_PAUSED) && session->reply.lacking_bytes > 0)
             room_note_lack(client);
     } else if (verdict == ROOM_REFUSED) {
