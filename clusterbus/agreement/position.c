@@ -82,12 +82,14 @@ static bool has_reached_term(struct bus *bus) {
            bus->facts.primary_heard_mono_ms + BUS_TIME_BASE >= position->goal_ms;
 }
 
-/* Without a log the config epoch stands in for the term. Both come from one counter. */
+/* Without a log the config epoch stands in for the term. Both come from one counter. A new
+ * node's epoch does not: it may be above the term with which a log admits the node. */
 static uint64_t reached_term(struct bus *bus, bool serves) {
     const struct node *primary = my_primary(bus);
     if (!i_am_bound(bus)) {
         bool is_fed = serves || my_primary_link(bus) == BUS_PRIMARY_LINKED;
-        return primary != NULL && is_fed && primary->config_epoch <= CODEC_COUNTER_MAX
+        return primary != NULL && node_slot_count(bus, primary) > 0 && is_fed &&
+                       primary->config_epoch <= CODEC_COUNTER_MAX
                    ? primary->config_epoch
                    : 0;
     }
