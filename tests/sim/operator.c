@@ -445,11 +445,16 @@ static void employ(struct sim *sim, uint32_t node) {
 }
 
 void sim_employ_drained(struct sim *sim) {
-    for (uint32_t i = 0; i < sim->options.node_count && sim->options.replicas_stay; i++) {
+    for (uint32_t i = 0; i < sim->options.node_count; i++) {
         struct bus_node_view me;
         if (!sim_is_awake(sim, i)) continue;
         bus_node_view_at(sim->machines[i].bus, 0, &me);
-        if (!me.has_primary && me.slot_count == 0) employ(sim, i);
+        if (me.has_primary || me.slot_count > 0) continue;
+        /* Stray keys also keep a node a primary, until `--cluster fix` has taken them. */
+        struct value *strays = &sim->machines[i].server.memory.values[HOME_VALUE];
+        if (!sim->options.replicas_stay && strays->write == 0) continue;
+        strays->write = 0;
+        employ(sim, i);
     }
 }
 
