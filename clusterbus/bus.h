@@ -92,6 +92,7 @@ struct bus_config {
     uint16_t announce_tcp_port;
     uint16_t announce_tls_port;
     uint16_t announce_bus_port;
+    uint16_t unsharded_checksum; /* Of cluster-unsharded-databases. All members have the same. */
     bool tls_cluster;
     bool tls_replication;
     bool require_full_coverage;   /* true */
@@ -366,6 +367,8 @@ struct bus_input {
       "ERR The node at %s belongs to another cluster. It can join after CLUSTER RESET")            \
     X(BUS_MEET_SAME_SLOTS,                                                                         \
       "ERR This cluster and the node at %s own the same slots, so they can't be joined")           \
+    X(BUS_MEET_OTHER_DATABASES,                                                                    \
+      "ERR The node at %s has another list of cluster-unsharded-databases")                        \
     X(BUS_MEET_TURNED_AWAY, "ERR The node at %s has refused: its log has the reason")              \
     X(BUS_FORGET_MYSELF, "ERR I tried hard but I can't forget myself...")                          \
     X(BUS_FORGET_PRIMARY, "ERR Can't forget my master!")                                           \

@@ -192,8 +192,12 @@ static void turn_away(struct bus *bus, struct link *link, const struct node *sen
     struct node *node = link->node;
     bool is_answer = link->is_outbound && header->type == WIRE_PONG;
     bool is_meeting = is_answer && node_is(node, BUS_NODE_HANDSHAKE);
-    if (header->type == WIRE_MEET || (is_meeting && node_is(node, BUS_NODE_MEET)))
+    bool is_misconfigured = why == BUS_MEET_OTHER_DATABASES;
+    if (header->type == WIRE_MEET || (is_meeting && node_is(node, BUS_NODE_MEET)) ||
+        (is_misconfigured && header->type == WIRE_PING))
         cluster_id_log(bus, why, header, header_ip(link, header));
+    /* Such a member counts as unreachable, and keeps its place until it has the right list again. */
+    if (is_misconfigured && sender != NULL) return;
     if (header->type == WIRE_PING || header->type == WIRE_MEET)
         cluster_id_answer_stranger(bus, link, header);
     if (!is_answer) return;

@@ -104,6 +104,7 @@ static void create_databases(struct command_modules *modules) {
         .count =
             (unsigned)(modules->is_cluster ? settings->cluster_databases : settings->databases),
         .is_cluster = modules->is_cluster,
+        .unsharded = settings->unsharded,
         .seed = choose_seed(modules->settings.types),
         .types = modules->types == NULL ? no_types : modules->types,
     });

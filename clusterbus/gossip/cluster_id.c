@@ -13,6 +13,8 @@
  *
  * Two clusters without ids are told apart by their slots: nodes that are new to each other and claim
  * the same slots do not become mates.
+ *
+ * Nodes with different unsharded databases would give one key different slots, so they stay apart too.
  */
 #include <string.h>
 
@@ -36,6 +38,7 @@ static bool has_any_slot(const uint8_t *slots) {
 
 void cluster_id_fill(const struct bus *bus, struct wire_header *header) {
     header->cluster_id = bus->gossip->cluster.id;
+    header->unsharded_checksum = bus->config.unsharded_checksum;
     header->message_flags[2] |= WIRE_TELLS_CLUSTER;
     if (bus->gossip->cluster.is_agreed) header->message_flags[2] |= WIRE_CLUSTER_IS_AGREED;
     if (bus->gossip->cluster.turns_away) header->message_flags[2] |= WIRE_TURNS_AWAY;
@@ -153,8 +156,11 @@ static bool is_mate(const struct bus *bus, const struct wire_header *header) {
 
 enum bus_result cluster_id_check(const struct bus *bus, const struct node *sender,
                                  const struct wire_header *header) {
+    if (bus->gossip->cluster.is_agreed && names_agreed_id(header) && !is_mate(bus, header))
+        return BUS_MEET_OTHER_CLUSTER;
+    if ((knows_ids(header) ? header->unsharded_checksum : 0) != bus->config.unsharded_checksum)
+        return BUS_MEET_OTHER_DATABASES;
     if (is_mate(bus, header)) return BUS_OK;
-    if (bus->gossip->cluster.is_agreed && names_agreed_id(header)) return BUS_MEET_OTHER_CLUSTER;
     bool is_stranger = sender == NULL && header->type <= WIRE_MEET;
     if (is_stranger && header->message_flags[2] & WIRE_TURNS_AWAY) return BUS_MEET_TURNED_AWAY;
     return is_stranger && claims_our_slots(bus, header) ? BUS_MEET_SAME_SLOTS : BUS_OK;
@@ -170,8 +176,10 @@ void cluster_id_log(struct bus *bus, enum bus_result why, const struct wire_head
     bus_log(bus, LOG_LEVEL_WARNING, "Node " ID_FORMAT " at %s:%u is turned away: %s",
             header->sender.text, ip, header->port,
             why == BUS_MEET_OTHER_CLUSTER ? "it belongs to another cluster"
-            : why == BUS_MEET_SAME_SLOTS  ? "it and this cluster own the same slots"
-                                          : "it wants none of this cluster's nodes");
+            : why == BUS_MEET_OTHER_DATABASES
+                ? "it has another list of cluster-unsharded-databases, or does not know that option"
+            : why == BUS_MEET_SAME_SLOTS ? "it and this cluster own the same slots"
+                                         : "it wants none of this cluster's nodes");
 }
 
 /* A node of another kind would take an answer for consent. One that knows ids learns from the answer

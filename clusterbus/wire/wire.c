@@ -24,6 +24,7 @@ enum {
     AT_PLANNER = 2224,
     AT_GIVEN = 2232,
     AT_GIVEN_EPOCH = 2236,
+    AT_UNSHARDED = 2244,
     AT_OTHER_PORT = 2246,
     AT_BUS_PORT = 2248,
     AT_FLAGS = 2250,
@@ -111,6 +112,7 @@ static void decode_header(const uint8_t *in, struct wire_header *out) {
     out->planner = wire_get_u64(in + AT_PLANNER);
     out->given = (struct slot_range){get_u16(in + AT_GIVEN), get_u16(in + AT_GIVEN + 2)};
     out->given_epoch = wire_get_u64(in + AT_GIVEN_EPOCH);
+    out->unsharded_checksum = get_u16(in + AT_UNSHARDED);
     out->other_port = get_u16(in + AT_OTHER_PORT);
     out->bus_port = get_u16(in + AT_BUS_PORT);
     out->flags = get_u16(in + AT_FLAGS);
@@ -296,6 +298,7 @@ uint8_t *wire_put_header(uint8_t *out, const struct wire_header *header) {
     put_u16(out + AT_GIVEN, header->given.first);
     put_u16(out + AT_GIVEN + 2, header->given.last);
     wire_put_u64(out + AT_GIVEN_EPOCH, header->given_epoch);
+    put_u16(out + AT_UNSHARDED, header->unsharded_checksum);
     put_u16(out + AT_OTHER_PORT, header->other_port);
     put_u16(out + AT_BUS_PORT, header->bus_port);
     put_u16(out + AT_FLAGS, header->flags);

@@ -134,6 +134,7 @@ struct wire_header {
     uint64_t planner; /* node_id_hash of the node that the sender supports; 0: none. */
     struct slot_range given;
     uint64_t given_epoch;
+    uint16_t unsharded_checksum;
     uint16_t other_port; /* TLS port on a TCP bus, TCP port on a TLS bus. */
     uint16_t bus_port;
     uint16_t flags;

@@ -12,6 +12,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/thread.h"
+#include "server/journal/annotation.h"
 
 static enum aof_state state_of(const struct aof *aof) {
     return (enum aof_state)atomic_load(&aof->state);
@@ -159,6 +160,10 @@ bool aof_start(struct aof *aof) {
     aof_drop_temporary_base(aof);
     journal_stamp_log(aof->journal, aof->options->has_timestamps);
     journal_open_log(aof->journal);
+    const struct unsharded *unsharded = databases_unsharded(aof->made_of.modules->databases);
+    if (!unsharded_equal(unsharded, &aof->loaded_unsharded))
+        journal_annotate(aof->journal, UNSHARDED_ANNOTATION,
+                         bytes_of_text(unsharded_format(unsharded).text));
     atomic_store(&aof->state, AOF_ON);
     aof_apply_sync(aof);
     return aof_start_thread(aof);

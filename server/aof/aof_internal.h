@@ -37,7 +37,8 @@ struct aof {
     _Atomic int state; /* enum aof_state */
     _Atomic int sync;  /* enum aof_sync; the policy in force. */
     bool has_stamps;
-    bool has_skipped; /* The load left out data of modules. */
+    struct unsharded loaded_unsharded; /* The list at the end of the loaded files. */
+    bool has_skipped;                  /* The load left out data of modules. */
     struct aof_position loaded;
     bool has_loaded_changes;     /* An increment had a command, not only annotations. */
     struct history_note history; /* The last one that was loaded or noted. */

@@ -60,6 +60,21 @@ static enum status fill(void *state, uint8_t *out, size_t cap, size_t *out_len) 
     return read_some(state, out, cap, out_len);
 }
 
+/* Commands are replayed with the unsharded databases with which they first ran. `turn`: the caller's,
+ * if it holds one. */
+static enum status set_unsharded(struct load *load, const struct unsharded *list,
+                                 struct turn *turn) {
+    struct databases *databases = load->aof->made_of.modules->databases;
+    char error[256];
+    if (unsharded_equal(list, databases_unsharded(databases))) return STATUS_OK;
+    if (!load->is_parked) exclusive_begin(load->aof->made_of.exclusive, turn);
+    bool is_set = databases_set_unsharded(databases, list, error, sizeof(error));
+    if (!load->is_parked) exclusive_end(load->aof->made_of.exclusive, turn);
+    if (is_set) return STATUS_OK;
+    log_warning("Can't load the append only file: %s", error);
+    return STATUS_UNSUPPORTED;
+}
+
 /* -- the base as an RDB -- */
 
 static bool starts_with_rdb(const struct load *load) {
@@ -74,6 +89,7 @@ static enum status load_rdb(struct load *load, uint64_t *out_end) {
     struct snapshot_loaded loaded;
     const struct snapshot_source source = {fill, load};
     snapshot_data_init(snapshotter, &fresh);
+    fresh.is_aof_base = true;
     enum status status = snapshot_load(snapshotter, &source, &fresh, false, &loaded);
     if (status != STATUS_OK) {
         bool is_old_style = strcmp(load->name, load->aof->options->file_prefix) == 0;
@@ -255,12 +271,24 @@ static void read_position(struct load *load, struct bytes text) {
         load->aof->loaded = load->annotated = position;
 }
 
-static void read_annotation(struct load *load, struct bytes text) {
+static enum status read_unsharded(struct load *load, struct bytes text) {
+    struct unsharded list = {0};
+    if (unsharded_add_text(&list, text))
+        return set_unsharded(load, &list, dispatch_worker_turn(load->worker));
+    log_warning("The list of unsharded databases in the append only file %s is damaged",
+                load->name);
+    return STATUS_BAD_FORMAT;
+}
+
+static enum status read_annotation(struct load *load, struct bytes text) {
+    if (bytes_start_with(text, UNSHARDED_ANNOTATION))
+        return read_unsharded(load, bytes_from(text, strlen(UNSHARDED_ANNOTATION)));
     if (bytes_start_with(text, SLOT_LABEL_ANNOTATION))
         databases_read_labels(load->aof->made_of.modules->databases,
                               bytes_from(text, strlen(SLOT_LABEL_ANNOTATION)));
     else if (!aof_read_history(load->aof, text))
         read_position(load, text);
+    return STATUS_OK;
 }
 
 /* Refuses the file before the kernel would end the process. */
@@ -285,7 +313,7 @@ static enum status run_events(struct load *load, struct aof_reader *reader,
     enum status status = STATUS_OK;
     do {
         *out_kind = aof_reader_next(reader, &event);
-        if (*out_kind == AOF_EVENT_ANNOTATION) read_annotation(load, event.text);
+        if (*out_kind == AOF_EVENT_ANNOTATION) status = read_annotation(load, event.text);
         if (*out_kind == AOF_EVENT_COMMAND) status = run_command(load, &event);
         if (status == STATUS_OK) status = check_memory(load);
     } while (*out_kind > AOF_EVENT_BROKEN && status == STATUS_OK);
@@ -485,11 +513,16 @@ static enum status sum_bytes(struct aof *aof, uint64_t *out_base, uint64_t *out_
 
 static enum status load_all(struct load *load) {
     const struct aof_manifest *manifest = &load->aof->manifest;
-    enum status status = STATUS_OK;
-    if (manifest->base.name != NULL) status = load_file(load, &manifest->base, true);
+    const struct databases *databases = load->aof->made_of.modules->databases;
+    const struct unsharded configured = *databases_unsharded(databases);
+    enum status status =
+        set_unsharded(load, &(struct unsharded){0}, NULL); // Unless a file names a list.
+    if (status == STATUS_OK && manifest->base.name != NULL)
+        status = load_file(load, &manifest->base, true);
     for (size_t i = 0; status == STATUS_OK && i < manifest->increments.count; i++)
         status = load_file(load, &manifest->increments.items[i], false);
-    return status;
+    load->aof->loaded_unsharded = *databases_unsharded(databases);
+    return status == STATUS_OK ? set_unsharded(load, &configured, NULL) : status;
 }
 
 /* No other thread uses the worker, or it owns an exclusive section. */

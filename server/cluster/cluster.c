@@ -122,6 +122,7 @@ static void fill_config(const struct cluster *cluster, struct bus_config *out) {
     out->fast_if_confirmed = options->fast_failover != CLUSTER_FAST_FAILOVER_NO;
     out->speaks_log = options->metadata_log != CLUSTER_METADATA_LOG_NO;
     out->log_is_auto = options->metadata_log == CLUSTER_METADATA_LOG_AUTO;
+    out->unsharded_checksum = unsharded_checksum(&cluster->unsharded);
     out->allow_data_loss = options->allows_data_loss;
     out->announce_client_port = (uint16_t)options->announce_client_port;
     out->announce_client_tls_port = (uint16_t)options->announce_client_tls_port;
@@ -235,6 +236,7 @@ struct cluster *cluster_create(const struct cluster_create_options *options, cha
     struct cluster *cluster = mem_alloc_zero(sizeof(*cluster));
     struct buffer text = {0};
     cluster->made_of = *options;
+    cluster->unsharded = *databases_unsharded(options->databases);
     cluster->drivers = &drivers;
     cluster->options = options->options;
     pthread_mutex_init(&cluster->lock, NULL);
@@ -256,7 +258,7 @@ struct cluster *cluster_create(const struct cluster_create_options *options, cha
     }
     char path[1024];
     snprintf(path, sizeof(path), "%.990s.moved", options->options->config_file);
-    cluster->moved_keys = moved_keys_create(path);
+    cluster->moved_keys = moved_keys_create(path, &cluster->unsharded);
     if (cluster->is_new_node) moved_keys_forget(cluster->moved_keys); // Another node's.
     struct bus_node_view me;
     bus_node_view_at(cluster->bus, 0, &me);

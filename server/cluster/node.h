@@ -130,6 +130,7 @@ enum { LINK_BUCKETS = 1024, BUS_LISTENER_MAX = 16, BUS_PORT_OFFSET = 10000 };
 
 struct cluster {
     struct cluster_create_options made_of;
+    struct unsharded unsharded; /* As configured, also during a load. Never changes. */
     enum cluster_data loaded;   /* At the start. */
     struct bus_position logged; /* At the end of the loaded file. */
     bool is_new_node;           /* It has started without a nodes.conf. */

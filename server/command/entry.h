@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "server/base/bytes.h"
+#include "server/base/unsharded.h"
 #include "server/command/command.h"
 
 struct command_entry {
@@ -45,4 +46,9 @@ const struct command_entry *command_table_entry(const struct command_table *tabl
 
 static inline bool command_is_exec(const struct command *row) {
     return (row->flags & COMMAND_TRANSACTION) != 0 && strcmp(row->name, "exec") == 0;
+}
+
+/* The database for slot_of_key, if the command runs in `db`. Channels and cursors have none. */
+static inline uint32_t command_key_database(const struct command *row, uint32_t db) {
+    return (row->keys[0].flags & KEY_NOT_KEY) != 0 ? DATABASE_NONE : db;
 }

@@ -21,7 +21,7 @@ struct key context_key_anywhere(const struct command_context *context, struct by
     ASSERT_PARKED();
     struct key key;
     ASSERT(context->is_exclusive);
-    key_init(&key, context->databases, name);
+    key_init(&key, context->databases, context_database(context), name);
     return key;
 }
 

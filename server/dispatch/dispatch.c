@@ -13,6 +13,7 @@
 struct dispatcher *dispatcher_create(const struct dispatch_options *options) {
     struct dispatcher *dispatcher = mem_alloc_aligned_zero(sizeof(*dispatcher), CACHE_LINE);
     dispatcher->databases = options->databases;
+    dispatcher->has_unsharded = !unsharded_is_empty(databases_unsharded(options->databases));
     dispatcher->exclusive = options->exclusive;
     dispatcher->types = options->types;
     dispatcher->modules = options->modules;

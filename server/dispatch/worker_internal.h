@@ -184,6 +184,7 @@ struct dispatcher {
     _Atomic uint32_t monitor_count;
     _Atomic uint32_t replica_count; /* Connected replicas, to measure what an effect costs. */
     _Atomic uint32_t worker_count;
+    bool has_unsharded;  /* cluster-unsharded-databases names any. */
     bool has_slot_costs; /* Changed while everything is parked, */
     bool tracks_latency; /* as are all that follow here. */
     uint64_t slow_ticks; /* From when on a command is slow. */

@@ -15,7 +15,9 @@
 #include "server/forward/forward_internal.h"
 #include "server/forward/reply_end.h"
 
-#define CROSS_SLOT "CROSSSLOT Keys in request don't hash to the same slot"
+#define CROSS_SLOT                                                                                 \
+    "CROSSSLOT Keys in request don't hash to the same slot. Use hash tags, or name the database "  \
+    "in cluster-unsharded-databases"
 
 enum { LANE_SCRIPTS = 64 };
 

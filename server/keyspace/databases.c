@@ -1,4 +1,6 @@
 /* All databases, with the slots that they share. */
+#include <stdio.h>
+
 #include "server/base/check.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
@@ -12,6 +14,7 @@ struct databases *databases_create(const struct databases_options *options) {
     databases->marks = mem_alloc_aligned_zero(SLOT_COUNT * sizeof(struct slot_mark), CACHE_LINE);
     databases->count = options->count;
     databases->is_cluster = options->is_cluster;
+    databases->unsharded = options->unsharded;
     databases->seed = options->seed;
     databases->types = options->types;
     databases->hasher = (struct table_hasher){
@@ -24,6 +27,7 @@ struct databases *databases_create_sibling(const struct databases *databases) {
     struct databases *sibling = databases_create(&(struct databases_options){
         .count = databases->count,
         .is_cluster = databases->is_cluster,
+        .unsharded = databases->unsharded,
         .seed = databases->seed,
         .types = databases->types,
     });
@@ -96,6 +100,30 @@ unsigned databases_next(const struct databases *databases, unsigned from) {
 
 bool databases_is_cluster(const struct databases *databases) {
     return databases->is_cluster;
+}
+
+const struct unsharded *databases_unsharded(const struct databases *databases) {
+    return &databases->unsharded;
+}
+
+bool databases_set_unsharded(struct databases *databases, const struct unsharded *list, char *error,
+                             size_t error_cap) {
+    ASSERT(is_all_ours(databases));
+    if (!databases->is_cluster) return true;
+    DATABASES_EACH (databases, db) {
+        bool was_unsharded = unsharded_has(&databases->unsharded, db);
+        if (was_unsharded == unsharded_has(list, db) ||
+            keyspace_count(keyspace_at(databases, db)) == 0)
+            continue;
+        snprintf(
+            error, error_cap,
+            "cluster-unsharded-databases can't change for database %u, which has keys. They were "
+            "stored with the list \"%.80s\"",
+            db, unsharded_format(&databases->unsharded).text);
+        return false;
+    }
+    databases->unsharded = *list;
+    return true;
 }
 
 const struct data_type *databases_type(const struct databases *databases,
@@ -253,6 +281,9 @@ void databases_adopt(struct databases *databases, struct databases *loaded) {
     }
     for (unsigned slot = 0; slot < SLOT_COUNT; slot++)
         databases_set_label(databases, slot, databases_label(loaded, slot));
+    // Threads that are never parked may read the list, which changes only at the start.
+    if (!unsharded_equal(&databases->unsharded, &loaded->unsharded))
+        databases->unsharded = loaded->unsharded;
     databases_destroy(loaded);
     if (databases->adopted != NULL) databases->adopted(databases->adopted_arg);
 }

@@ -26,7 +26,7 @@ static void put(struct fixture *f, unsigned db, const char *tag, int64_t deadlin
     char name[32];
     snprintf(name, sizeof(name), "{%s}%04u", tag, f->count);
     struct key key;
-    key_init(&key, f->databases, bytes_of_text(name));
+    key_init(&key, f->databases, 0, bytes_of_text(name));
     struct keyspace *keyspace = databases_whole(f->databases, db);
     keyspace_insert_take(keyspace, &key, record_create(&(struct record_spec){.key = key.name}));
     struct table_entry entry = keyspace_find_entry(keyspace, &key);
@@ -65,7 +65,7 @@ Test(draw, gives_each_key_the_same_chance) {
     struct fixture f = {.databases = databases_create(&(struct databases_options){
                             .count = 16, .is_cluster = true, .types = text_types})};
     const int64_t soon_ms = INT64_C(3000000000000);
-    databases_hide_slot(f.databases, key_hash_slot(BYTES_LITERAL("hidden")), true);
+    databases_hide_slot(f.databases, slot_of_name(BYTES_LITERAL("hidden")), true);
     for (unsigned i = 0; i < 300; i++) {
         put(&f, 0, "dense", i % 2 == 0 ? soon_ms : 0);
         put(&f, 0, "sparse", i % 50 == 0 ? soon_ms : 0);
@@ -86,7 +86,7 @@ Test(draw, is_as_even_in_a_group_whose_slots_all_have_keys) {
     for (unsigned i = 0; i < 60000; i++) {
         char tag[16];
         snprintf(tag, sizeof(tag), "%u", i * 7919);
-        if (key_hash_slot(bytes_of_text(tag)) < 256)
+        if (slot_of_name(bytes_of_text(tag)) < 256)
             put(&f, 0, tag, f.count % 2 == 0 ? INT64_C(3000000000000) : 0);
     }
     cr_assert_gt(f.count, 800);

@@ -4,8 +4,6 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-#include "server/base/processor.h"
-#include "server/base/slot_tag.h"
 #include "server/keyspace/keyspace_internal.h"
 
 enum { STANDALONE_SLOT_BITS = 14, SHORT_NAME_MAX = 32 };
@@ -30,42 +28,36 @@ uint64_t key_order_standalone(const void *state, struct bytes name) {
     return hash(state, name) << STANDALONE_SLOT_BITS;
 }
 
-NOINLINE uint16_t key_hash_slot(struct bytes name) {
-    return slot_of_key(name);
+uint16_t databases_key_slot(const struct databases *databases, uint32_t db, struct bytes name) {
+    return slot_of_key(&databases->unsharded, db, name);
 }
 
-/* True when a name of 16 to 32 bytes has no hash tag: cheaper than a call of memchr. */
-static inline bool is_short_and_untagged(struct bytes name) {
-    const size_t width = PROCESSOR_MATCH_BYTES;
-    if (name.len < width || name.len > 2 * width) return false;
-    return (processor_match_bytes(name.data, '{') |
-            processor_match_bytes(name.data + name.len - width, '{')) == 0;
+static NOINLINE FLATTEN void set_cluster_slot(struct key *key, const struct databases *databases,
+                                              uint32_t db) {
+    key->slot = databases_key_slot(databases, db, key->name);
 }
 
-static NOINLINE void set_cluster_slot(struct key *key) {
-    key->slot =
-        is_short_and_untagged(key->name) ? crc16(key->name) % SLOT_COUNT : key_hash_slot(key->name);
-}
-
-static inline void set_key(struct key *key, const struct databases *databases, struct bytes name) {
+static inline void set_key(struct key *key, const struct databases *databases, uint32_t db,
+                           struct bytes name) {
     uint64_t value = hash(databases, name);
     key->name = name;
     if (databases->is_cluster) {
         key->order = value;
-        set_cluster_slot(key);
+        set_cluster_slot(key, databases, db);
     } else {
         key->slot = (uint16_t)(value >> (64 - STANDALONE_SLOT_BITS));
         key->order = value << STANDALONE_SLOT_BITS;
     }
 }
 
-static NOINLINE void set_long_key(struct key *key, const struct databases *databases,
+static NOINLINE void set_long_key(struct key *key, const struct databases *databases, uint32_t db,
                                   struct bytes name) {
-    set_key(key, databases, name);
+    set_key(key, databases, db, name);
 }
 
 /* The hash of short names is inline here, and needs few registers. */
-FLATTEN void key_init(struct key *key, const struct databases *databases, struct bytes name) {
-    if (name.len > SHORT_NAME_MAX) return set_long_key(key, databases, name);
-    set_key(key, databases, name);
+FLATTEN void key_init(struct key *key, const struct databases *databases, uint32_t db,
+                      struct bytes name) {
+    if (name.len > SHORT_NAME_MAX) return set_long_key(key, databases, db, name);
+    set_key(key, databases, db, name);
 }

@@ -9,5 +9,5 @@
 
 #include "server/keyspace/keyspace.h"
 
-/* Fills in slot and order. `name` is borrowed. About 5 ns for short keys. */
-void key_init(struct key *key, const struct databases *databases, struct bytes name);
+/* Fills in slot and order. `db` may be DATABASE_NONE. `name` is borrowed. About 5 ns for short keys. */
+void key_init(struct key *key, const struct databases *databases, uint32_t db, struct bytes name);

@@ -1,8 +1,8 @@
 /* Slots, databases and their keys.
  *
  *     slot       one of 16384 parts of the keys: in a cluster by the CRC16 of the key or its hash
- *                tag, else by 14 bits of the key's hash. A slot's lock covers its keys in all
- *                databases.
+ *                tag, or by its database (base/unsharded.h), else by 14 bits of the key's hash. A
+ *                slot's lock covers its keys in all databases.
  *     keyspace   the tables of one database. It is an object of its own, so that FLUSHALL can
  *                replace it, SWAPDB exchange two, and a snapshot pass keep those it began with.
  *     databases  all of them, with the slots that they share
@@ -24,6 +24,7 @@
 #include "server/base/lock.h"
 #include "server/base/rng.h"
 #include "server/base/turn.h"
+#include "server/base/unsharded.h"
 #include "server/keyspace/data_type.h"
 #include "server/keyspace/slot_tables.h"
 #include "server/structs/sparse_array.h"
@@ -108,7 +109,8 @@ struct keyspace_pass {
 struct databases_options {
     unsigned count;  /* How many databases clients may select, 1 .. DATABASE_MAX. */
     bool is_cluster; /* Slots by CRC16 and hash tags. */
-    uint64_t seed;   /* Seed of the hash; from the operating system in production. */
+    struct unsharded unsharded;
+    uint64_t seed; /* Seed of the hash; from the operating system in production. */
     /* By type code, RECORD_TYPE_COUNT entries, NULL = absent. */
     const struct data_type *const *types;
 };
@@ -228,7 +230,15 @@ bool databases_is_hidden(const struct databases *databases, uint16_t slot); /* A
  * callers that must not touch tables, such as the bus. */
 uint32_t databases_slot_keys(const struct databases *databases, uint16_t slot);
 
-uint16_t key_hash_slot(struct bytes name); /* The cluster's slot, hash tags honoured. */
+/* slot_of_key with the list of these databases. */
+uint16_t databases_key_slot(const struct databases *databases, uint32_t db, struct bytes name);
+
+/* The list of the option; while a file is loaded, the list with which it was written. */
+const struct unsharded *databases_unsharded(const struct databases *databases);
+/* Changes the list; outside a cluster it stays empty. False, with the reason in `error`: keys would get
+ * another slot. Everything is parked, or no other thread uses the databases. */
+MUST_USE bool databases_set_unsharded(struct databases *databases, const struct unsharded *list,
+                                      char *error, size_t error_cap);
 
 /* -- one keyspace -- */
 

@@ -46,6 +46,7 @@ struct databases {
     bool is_cluster;
     bool is_served; /* Other threads use the databases, too. */
     unsigned count;
+    struct unsharded unsharded;
     _Atomic uint32_t hidden_count;            /* How many slots are hidden, */
     _Atomic uint64_t hidden[SLOT_COUNT / 64]; /* and which. */
     uint64_t seed;

@@ -100,7 +100,7 @@ static struct databases *create_with_texts(void) {
 
 static struct key put(struct databases *databases, const char *name, int64_t deadline_ms) {
     struct key key;
-    key_init(&key, databases, bytes_of_text(name));
+    key_init(&key, databases, 0, bytes_of_text(name));
     struct record *record = record_create(
         &(struct record_spec){.key = key.name, .has_deadline = true, .deadline_ms = deadline_ms});
     keyspace_insert_take(databases_whole(databases, 0), &key, record);
@@ -156,8 +156,8 @@ Test(keyspace, finds_a_hash_tag_anywhere_in_a_name_of_any_length) {
             name[at] = '{';
             name[at + 2] = '}';
             struct key key;
-            key_init(&key, databases, bytes_of(name, len));
-            cr_assert_eq(key.slot, key_hash_slot(at + 2 < len ? BYTES_LITERAL("a") : key.name));
+            key_init(&key, databases, 0, bytes_of(name, len));
+            cr_assert_eq(key.slot, slot_of_name(at + 2 < len ? BYTES_LITERAL("a") : key.name));
         }
     }
     databases_destroy(databases);
@@ -167,13 +167,13 @@ Test(keyspace, counts_the_bytes_of_its_tables_through_all_changes) {
     struct databases *databases = databases_create(
         &(struct databases_options){.count = 1, .is_cluster = true, .types = text_types});
     struct keyspace *keyspace = databases_whole(databases, 0);
-    const struct table *table = keyspace_table(keyspace, key_hash_slot(BYTES_LITERAL("a")));
+    const struct table *table = keyspace_table(keyspace, slot_of_name(BYTES_LITERAL("a")));
     enum { KEYS = 2000, GROWTH_BYTES_MAX = 64 }; // A resize has a small struct of its own.
     bool has_grown = false;
     for (unsigned i = 0; i < 3 * KEYS; i++) {
         char name[32];
         struct key key;
-        key_init(&key, databases, bytes_of(name, (size_t)sprintf(name, "{a}%u", i % KEYS)));
+        key_init(&key, databases, 0, bytes_of(name, (size_t)sprintf(name, "{a}%u", i % KEYS)));
         struct table_entry entry = keyspace_find_entry(keyspace, &key);
         if (i < KEYS) {
             keyspace_insert_take(keyspace, &key,

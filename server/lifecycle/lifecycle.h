@@ -9,6 +9,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "server/base/unsharded.h"
 #include "server/config/option.h"
 #include "server/dispatch/modules.h"
 #include "server/lifecycle/supervisor.h"
@@ -55,6 +56,7 @@ struct lifecycle_options {
     char *directory;          /* dir */
     uint64_t databases;
     uint64_t cluster_databases; /* cluster-databases */
+    struct unsharded unsharded; /* cluster-unsharded-databases */
     uint64_t shutdown_timeout_s;
     int on_sigterm; /* shutdown-on-sigterm: END_*; 0: in a cluster it hands over. */
     int on_sigint;

@@ -1,5 +1,6 @@
 #include <errno.h>
 #include <limits.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <unistd.h>
@@ -65,11 +66,23 @@ static void disable_huge_pages(void) {
 /* Applies the options to the process: log file, folder, daemon, processors. Start scripts read the
  * exit status of the process that they started, so mistakes are reported before it becomes a
  * daemon. */
+static bool check_unsharded(const struct module_settings *settings, struct start_error *error) {
+    uint32_t end = settings->lifecycle->unsharded.end;
+    bool is_cluster = settings->cluster != NULL && settings->cluster->is_enabled;
+    if (end <= (is_cluster ? settings->lifecycle->cluster_databases : 0)) return true;
+    snprintf(
+        error->text, sizeof(error->text),
+        "cluster-unsharded-databases needs cluster-enabled yes, and cluster-databases %u or more",
+        end);
+    return false;
+}
+
 static bool check(struct command_modules *modules, struct start_error *error) {
     const struct lifecycle_options *settings = modules->settings.lifecycle;
     enum supervisor wanted = (enum supervisor)settings->supervised;
     enum supervisor supervisor = lifecycle_supervisor(modules->lifecycle);
-    if (!lifecycle_open_log(settings, error->text, sizeof(error->text)) ||
+    if (!check_unsharded(&modules->settings, error) ||
+        !lifecycle_open_log(settings, error->text, sizeof(error->text)) ||
         !lifecycle_enter_directory(settings, needs_files(&modules->settings), error->text,
                                    sizeof(error->text)))
         return false;

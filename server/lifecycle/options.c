@@ -95,6 +95,23 @@ static bool check_end(int64_t value, struct buffer *error) {
     return false;
 }
 
+static bool parse_unsharded(void *out, const struct option_input *input, struct buffer *error) {
+    for (size_t i = 0; i < input->word_count; i++) {
+        if (unsharded_add_text(out, input->words[i])) continue;
+        buffer_append_format(error, "argument(s) must be numbers of databases between 0 and %u",
+                             UNSHARDED_MAX - 1);
+        return false;
+    }
+    return true;
+}
+
+static void format_unsharded(const void *field, struct buffer *out) {
+    buffer_append_text(out, unsharded_format(field).text);
+}
+
+static const struct option_ops unsharded_ops = {.parse = parse_unsharded,
+                                                .format = format_unsharded};
+
 const struct option lifecycle_option_rows[] = {
     {
         .name = "daemonize",
@@ -265,6 +282,17 @@ const struct option lifecycle_option_rows[] = {
         .range = {.initial = 1, .min = 1, .max = INT32_MAX},
         .doc = "Number of databases that clients can select on a node of a cluster. All nodes "
                "should have the same number.",
+    },
+    {
+        .name = "cluster-unsharded-databases",
+        .field = OPTION_SPECIAL(struct lifecycle_options, unsharded),
+        .ops = &unsharded_ops,
+        .multi_word = true,
+        .may_be_bare = true,
+        .doc = "Numbers of databases, from 0 to 255, that each keep all their keys in one slot, so "
+               "that any of them can "
+               "be used together. All nodes must have the same list, and it can change only for "
+               "empty databases.",
     },
     {
         .name = "loading-wait",

@@ -1,6 +1,7 @@
 /* Connects slot migration to dispatch, to the node and to its loop. */
 #include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/command/entry.h"
 #include "server/dispatch/module.h"
 #include "server/journal/journal.h"
 #include "server/migration/commands/migrate.h"
@@ -73,7 +74,9 @@ static bool is_flush(const struct command *row) {
 /* In a cluster all keys of a command are in one slot. */
 static void pass_on(struct slot_moves *moves, const struct effect *effect) {
     if (!effect->has_key) return;
-    uint16_t slot = key_hash_slot(effect->request.argv[effect->first_key]);
+    uint16_t slot = databases_key_slot(moves->cluster->made_of.databases,
+                                       command_key_database(effect->row, effect->db),
+                                       effect->request.argv[effect->first_key]);
     if (moves->streams[slot] != NULL)
         slot_stream_add_effect(moves->streams[slot], slot, effect->db, effect->bytes);
 }

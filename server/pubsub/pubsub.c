@@ -353,7 +353,7 @@ struct drop_walk {
 static void drop_channel(void *arg, struct record *record) {
     struct drop_walk *walk = arg;
     struct bytes channel = record_key(record);
-    uint16_t slot = key_hash_slot(channel);
+    uint16_t slot = slot_of_name(channel);
     if (!slot_bits_has(walk->slots, slot)) return;
     struct session_ids *listeners = record_pointer(record);
     const struct push_content content = {

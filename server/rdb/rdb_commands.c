@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "server/base/slot_label.h"
+#include "server/base/unsharded.h"
 #include "server/rdb/rdb_array.h"
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_commands_internal.h"
@@ -354,6 +355,13 @@ static void write_labels(struct rdb_commands *commands, const struct rdb_item *i
     buffer_deinit(&line);
 }
 
+static void write_unsharded(struct rdb_commands *commands, const struct rdb_item *item) {
+    struct unsharded list = {0};
+    if (bytes_equal_text(item->name, UNSHARDED_RDB_FIELD) && unsharded_add_text(&list, item->value))
+        buffer_append_format(&commands->out, UNSHARDED_ANNOTATION "%s\r\n",
+                             unsharded_format(&list).text);
+}
+
 static enum status write_key(struct rdb_commands *commands, const struct rdb_item *item) {
     buffer_clear(&commands->key);
     buffer_append_bytes(&commands->key, item->name);
@@ -378,7 +386,10 @@ static enum status write_items(struct rdb_commands *commands, struct rdb_file *f
         if (status == STATUS_OK && item.kind == RDB_ITEM_SELECT_DB) db = item.db;
         if (status == STATUS_OK && item.kind == RDB_ITEM_FUNCTION)
             write_function(commands, item.value);
-        if (status == STATUS_OK && item.kind == RDB_ITEM_AUX) write_labels(commands, &item);
+        if (status == STATUS_OK && item.kind == RDB_ITEM_AUX) {
+            write_unsharded(commands, &item);
+            write_labels(commands, &item);
+        }
         if (status == STATUS_OK && item.kind == RDB_ITEM_KEY) {
             if (db != selected) write_select(commands, db);
             selected = db;

@@ -83,6 +83,11 @@ static const char *refusal(const struct command_context *context) {
         return "NOMASTERLINK Can't SYNC while not connected with my master";
     if (atomic_load(&replication->refuses_replicas))
         return "NOMASTERLINK Can't SYNC: replicas may have newer data than I";
+    const struct replica *replica = replica_find(context->session);
+    if (replica != NULL && replica->peer.node_id[0] != '\0' &&
+        !unsharded_equal(&replica->peer.unsharded, databases_unsharded(context->databases)))
+        return "NOMASTERLINK Can't SYNC: this replica has another list of "
+               "cluster-unsharded-databases";
     if (context->session->out->len > 0) return "ERR SYNC and PSYNC are invalid with pending output";
     return NULL;
 }
@@ -322,6 +327,12 @@ static bool set_filter(struct command_context *context, uint32_t i) {
     return true;
 }
 
+static bool set_unsharded(struct command_context *context, uint32_t i) {
+    if (unsharded_add_text(&replica_of(context)->peer.unsharded, context->argv[i])) return true;
+    reply_syntax_error(context->reply);
+    return false;
+}
+
 /* ACK offset [FACK offset] [INCARNATION number]. Other words are ignored. */
 static void take_acknowledgement(struct command_context *context, uint32_t i) {
     int64_t offset = 0;
@@ -377,6 +388,8 @@ static void replication_command_replconf(struct command_context *context) {
             struct replica *replica = replica_of(context);
             bytes_to_text(context->argv[i + 1], replica->peer.node_id,
                           sizeof(replica->peer.node_id));
+        } else if (context_argument_is(context, i, "unsharded-databases")) {
+            if (!set_unsharded(context, i + 1)) return;
         } else if (context_argument_is(context, i, "version")) {
             if (!set_version(context, i + 1)) return;
         } else if (context_argument_is(context, i, "rdb-filter-only")) {

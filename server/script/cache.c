@@ -266,6 +266,8 @@ static struct kept_script *create_kept(const struct command_context *context, lu
     enum ledger_account account = ledger_enter(LEDGER_SCRIPTS);
     kept->analysis = script_analyse(lua, text.len, context_modules(context)->commands);
     ledger_leave(account);
+    if (kept->analysis.selects && !unsharded_is_empty(databases_unsharded(context->databases)))
+        kept->analysis = (struct key_analysis){.obstacle = "it may select an unsharded database"};
     if (!kept->analysis.keeps_to_keys)
         log_verbose("Script %s may not run in parallel: in line %u %s", sha1, kept->analysis.line,
                     kept->analysis.obstacle);

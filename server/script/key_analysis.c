@@ -279,6 +279,7 @@ static void call_command(struct analyser *analyser, const struct values *argv) {
     const struct command *row = entry->row;
     if (row->classify != NULL || scripted_need(entry, row->class) != SCRIPT_NEEDS_KEYS)
         fail(analyser, "it calls a command that publishes, or may need more than its keys");
+    analyser->result.selects |= row->databases == DATABASES_FIRST;
     if (row->find_keys != NULL)
         fail_keys(analyser, "the positions of a command's keys depend on its arguments");
     for (uint32_t i = 0; i < COMMAND_KEY_SPEC_MAX && row->keys[i].begin != KEY_BEGIN_NONE; i++)

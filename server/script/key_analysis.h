@@ -14,6 +14,7 @@ struct key_analysis {
     bool has_known_commands;
     /* In addition each key is an element of KEYS, if the script gets at least min_key_count. */
     bool keeps_to_keys;
+    bool selects; /* It calls SELECT, after which the same names may have other slots. */
     uint32_t min_key_count;
     const char *obstacle; /* Without keeps_to_keys: the first reason, a literal, */
     uint32_t line;        /* and its line. */

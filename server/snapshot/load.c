@@ -48,12 +48,14 @@ struct load {
     bool has_id;
     bool has_offset;
     bool has_database;
+    bool has_keys;
 };
 
 /* -- what is loaded -- */
 
 void snapshot_data_init(const struct snapshotter *snapshotter, struct snapshot_data *data) {
     data->databases = databases_create_sibling(snapshotter->options.databases);
+    data->is_aof_base = false;
     data->libraries = libraries_create(snapshotter->options.modules->scripts);
 }
 
@@ -102,6 +104,20 @@ static void take_aux(struct load *load, const struct rdb_item *item) {
                number_parse_i64(item->value, &number) && number >= 0) {
         replication->term_offset = (uint64_t)number;
     }
+}
+
+static enum status set_unsharded(struct load *load, const struct unsharded *list) {
+    struct snapshot_loaded *loaded = load->loaded;
+    return databases_set_unsharded(load->context.into, list, loaded->error, sizeof(loaded->error))
+               ? STATUS_OK
+               : STATUS_UNSUPPORTED;
+}
+
+static enum status take_unsharded(struct load *load, struct bytes text) {
+    struct unsharded list = {0};
+    if (!load->has_keys && unsharded_add_text(&list, text)) return set_unsharded(load, &list);
+    return rdb_reader_fail(&load->reader, STATUS_BAD_FORMAT,
+                           "the list of unsharded databases is damaged, or follows a key");
 }
 
 /* -- keys -- */
@@ -175,7 +191,8 @@ static enum status load_here(struct load *load, const struct load_attributes *at
     struct key key;
     enum status status = rdb_read_string(&load->reader, &name);
     if (status == STATUS_OK) {
-        key_init(&key, load->context.into, buffer_view(&name));
+        key_init(&key, load->context.into, keyspace_database(attributes->keyspace),
+                 buffer_view(&name));
         if (!load_value(&load->context, attributes, &key, &load->reader, 0, &load->tally))
             status = load->reader.error.status;
     }
@@ -233,6 +250,8 @@ static enum status load_library(struct load *load, const struct rdb_item *item) 
 static enum status take_item(struct load *load, const struct rdb_item *item) {
     switch (item->kind) {
     case RDB_ITEM_AUX:
+        if (bytes_equal_text(item->name, UNSHARDED_RDB_FIELD))
+            return take_unsharded(load, item->value);
         take_aux(load, item);
         return STATUS_OK;
     case RDB_ITEM_SELECT_DB:
@@ -245,6 +264,7 @@ static enum status take_item(struct load *load, const struct rdb_item *item) {
     case RDB_ITEM_FUNCTION:
         return load_library(load, item);
     case RDB_ITEM_KEY:
+        load->has_keys = true;
         return gather_key(load, item);
     case RDB_ITEM_MODULE_AUX:
     case RDB_ITEM_END:
@@ -255,7 +275,8 @@ static enum status take_item(struct load *load, const struct rdb_item *item) {
 
 static enum status load_items(struct load *load) {
     struct rdb_item item = {0};
-    enum status status = STATUS_OK;
+    enum status status =
+        set_unsharded(load, &(struct unsharded){0}); // Unless the file names a list.
     while (status == STATUS_OK && item.kind != RDB_ITEM_END && !load_crew_has_failed(load->crew)) {
         status = rdb_file_next(&load->file, &item);
         hand_over_left(load);
@@ -381,8 +402,10 @@ enum status snapshot_load(struct snapshotter *snapshotter, const struct snapshot
                       .loads_module_values = true,
                       .leaves_names = true,
                   });
+    const struct unsharded configured = *databases_unsharded(databases);
     (void)load_items(load); // The details of a failure are in the reader or in the crew.
     enum status status = finish(load);
+    if (status == STATUS_OK && !into->is_aof_base) status = set_unsharded(load, &configured);
     if (status == STATUS_OK) {
         atomic_store(&snapshotter->loaded_keys, out->keys);
         atomic_store(&snapshotter->loaded_expired, out->expired);

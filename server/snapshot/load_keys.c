@@ -133,7 +133,7 @@ static bool decode_name(const struct load_context *context, const struct raw_key
         out->owned_name = bytes_copy_text(name);
         name.data = (const uint8_t *)out->owned_name;
     }
-    key_init(&out->key, context->into, name);
+    key_init(&out->key, context->into, keyspace_database(raw->attributes.keyspace), name);
     keyspace_prefetch_slot(raw->attributes.keyspace, out->key.slot);
     return true;
 }

@@ -68,6 +68,9 @@ void snapshot_write_head(const struct snapshotter *snapshotter, struct rdb_write
     rdb_write_aux_number(writer, "aof-base", is_log_base);
     uint64_t moves = atomic_load(&snapshotter->moves);
     if (moves > 0 && !is_log_base) rdb_write_aux_number(writer, "dunlin-moves", (int64_t)moves);
+    const struct unsharded *unsharded = databases_unsharded(snapshotter->options.databases);
+    if (!unsharded_is_empty(unsharded))
+        rdb_write_aux(writer, UNSHARDED_RDB_FIELD, bytes_of_text(unsharded_format(unsharded).text));
     write_labels(snapshotter->options.databases, writer);
 }
 

@@ -11,7 +11,7 @@
 static void move_record(struct databases *databases, struct keyspace *from, struct keyspace *to,
                         const struct record *listed) {
     struct key key;
-    key_init(&key, databases, record_key(listed));
+    key_init(&key, databases, keyspace_database(to), record_key(listed));
     struct table_entry loaded = keyspace_find_entry(from, &key);
     struct record *record = keyspace_detach(from, &key, &loaded);
     key.name = record_key(record);
@@ -47,7 +47,7 @@ struct search {
 static void look_up(void *arg, struct record *record) {
     struct search *search = arg;
     struct key key;
-    key_init(&key, search->databases, record_key(record));
+    key_init(&key, search->databases, keyspace_database(search->keyspace), record_key(record));
     if (keyspace_find(search->keyspace, &key) != NULL) search->has_found = true;
 }
 
@@ -80,7 +80,7 @@ struct own_deadlines {
 static void carry_over(void *arg, struct record *own) {
     const struct own_deadlines *deadlines = arg;
     struct key key;
-    key_init(&key, deadlines->databases, record_key(own));
+    key_init(&key, deadlines->databases, keyspace_database(deadlines->loaded), record_key(own));
     const struct record *record = keyspace_find(deadlines->loaded, &key);
     if (record == NULL) return;
     if ((record_marks(own) & KEYSPACE_OWN_KEY) != 0 && record_has_deadline(record))

@@ -190,6 +190,8 @@ void snapshot_tick(struct snapshotter *snapshotter);
 struct snapshot_data {
     struct databases *databases;
     struct libraries *libraries;
+    /* Commands follow the snapshot, so the databases keep its list of unsharded ones. */
+    bool is_aof_base;
 };
 
 /* Creates an empty one with the options of what is served. */

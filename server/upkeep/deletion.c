@@ -12,7 +12,7 @@ static void drop(struct dispatch_worker *worker, struct keyspace *keyspace,
                  const struct record *record) {
     struct session session = {.kind = SESSION_NORMAL, .db = keyspace_database(keyspace)};
     struct key key;
-    key_init(&key, databases_of(worker), record_key(record));
+    key_init(&key, databases_of(worker), session.db, record_key(record));
     struct table_entry entry = keyspace_find_entry(keyspace, &key);
     dispatch_drop_key(worker, &session, &key, &entry, true, 0, NULL);
 }
@@ -69,7 +69,7 @@ bool upkeep_delete_key(struct dispatch_worker *worker, uint32_t db, struct bytes
     struct databases *databases = databases_of(worker);
     struct session session = {.kind = SESSION_NORMAL, .db = db};
     struct key key;
-    key_init(&key, databases, name);
+    key_init(&key, databases, db, name);
     struct keyspace *keyspace = databases_keyspace_if_any(databases, db, key.slot);
     if (keyspace == NULL) return false;
     struct table_entry entry = keyspace_find_entry(keyspace, &key);

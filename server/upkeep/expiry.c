@@ -118,7 +118,7 @@ static uint32_t expire_slot(const struct cycle *cycle, struct session *session, 
     for (uint32_t i = 0; i < found; i++) {
         struct bytes name = record_key(due[i]);
         struct key key;
-        key_init(&key, databases, name);
+        key_init(&key, databases, keyspace_database(keyspace), name);
         struct table_entry entry = keyspace_find_entry(keyspace, &key);
         unsigned own = is_own ? record_marks(due[i]) : 0;
         key.name = record_key(entry.record); // The old name may be freed below.

@@ -65,7 +65,7 @@ static struct key put(struct node *node, unsigned number, int64_t deadline_ms) {
     static unsigned numbers[MANY_KEYS];
     struct key key;
     numbers[number] = number;
-    key_init(&key, node->databases, bytes_of(&numbers[number], sizeof(number)));
+    key_init(&key, node->databases, 0, bytes_of(&numbers[number], sizeof(number)));
     struct record *record = record_create(&(struct record_spec){
         .key = key.name, .has_deadline = deadline_ms != 0, .deadline_ms = deadline_ms});
     dispatch_lock_slots(node->worker, &key.slot, 1);

@@ -64,7 +64,7 @@ static bool evict(const struct search *search, struct keyspace *keyspace, const 
 static bool evict_record(const struct search *search, struct keyspace *keyspace,
                          const struct record *record) {
     struct key key;
-    key_init(&key, search->databases, record_key(record));
+    key_init(&key, search->databases, keyspace_database(keyspace), record_key(record));
     struct table_entry entry = keyspace_find_entry(keyspace, &key);
     return evict(search, keyspace, &key, &entry);
 }
@@ -116,7 +116,7 @@ static bool evict_best(struct search *search) {
     offer_samples(search);
     while (!is_evicted && (best = candidates_best(candidates)) != NULL) {
         struct key key;
-        key_init(&key, search->databases, buffer_view(&best->name));
+        key_init(&key, search->databases, best->db, buffer_view(&best->name));
         struct keyspace *keyspace = lock_slot(search, best->db, key.slot);
         struct table_entry entry = {0};
         if (keyspace != NULL) entry = keyspace_find_entry(keyspace, &key);

@@ -11,8 +11,8 @@ Test(tracked_keys, are_known_with_their_readers_until_they_are_forgotten) {
     const struct table_hasher *hasher = databases_hasher(databases);
     struct tracked_counts counts = {0};
     struct key keys[2];
-    key_init(&keys[0], databases, BYTES_LITERAL("{a}first"));
-    key_init(&keys[1], databases, BYTES_LITERAL("{a}second"));
+    key_init(&keys[0], databases, 0, BYTES_LITERAL("{a}first"));
+    key_init(&keys[1], databases, 0, BYTES_LITERAL("{a}second"));
     struct slot *slot = databases_slot(databases, keys[0].slot);
     struct table_entry entry;
     cr_assert_null(tracked_keys_find(slot, &keys[0], &entry));

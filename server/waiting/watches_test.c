@@ -18,7 +18,7 @@ static struct databases *create(void) {
 
 static struct key key_named(const struct databases *databases, const char *name) {
     struct key key;
-    key_init(&key, databases, bytes_of_text(name));
+    key_init(&key, databases, 0, bytes_of_text(name));
     return key;
 }
 
@@ -81,7 +81,7 @@ Test(watches, many_keys_are_found_again_and_told_one_by_one) {
     for (unsigned round = 0; round < 2; round++) {
         for (unsigned i = 0; i < KEYS; i++) {
             struct key key;
-            key_init(&key, databases, bytes_of(&i, sizeof(i)));
+            key_init(&key, databases, 0, bytes_of(&i, sizeof(i)));
             size_t bytes = watch_list_add(list, databases, databases_whole(databases, 0), &key, 1);
             cr_assert_eq(bytes > 0, round == 0);
         }

@@ -193,7 +193,7 @@ static void print_difference(void *arg, struct record *record) {
     const struct digest_walk *walk = arg;
     struct bytes name = record_key(record);
     struct key key;
-    key_init(&key, walk->others, name);
+    key_init(&key, walk->others, 0, name);
     const struct record *other = keyspace_find(databases_whole(walk->others, walk->db), &key);
     struct digest digest = digest_of(walk->databases, record);
     struct digest wanted = {0};

@@ -310,7 +310,7 @@ static void ignore_growth(void *arg) {
 /* Everything is parked. */
 static const struct record *find_big(struct databases *databases, struct key *out_key,
                                      struct digest *out_digest) {
-    key_init(out_key, databases, BYTES_LITERAL("big"));
+    key_init(out_key, databases, 0, BYTES_LITERAL("big"));
     const struct record *record = keyspace_find(databases_whole(databases, 0), out_key);
     if (record != NULL) digest_record(out_digest, databases_type(databases, record), record);
     return record;

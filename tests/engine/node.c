@@ -130,7 +130,7 @@ static void hold_key(struct node *node) {
     snprintf(name, sizeof(name), "%s:%u", schedule_random(2) == 0 ? "list" : "string",
              (unsigned)schedule_random(4));
     struct key key;
-    key_init(&key, engine->databases, bytes_of_text(name));
+    key_init(&key, engine->databases, 0, bytes_of_text(name));
     struct holder holder = {.node = node};
     session_init(&holder.session, 0, &holder.out);
     session_trust(&holder.session);

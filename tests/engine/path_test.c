@@ -37,7 +37,7 @@ static void *hold(void *arg) {
     struct test *test = arg;
     struct dispatch_worker *worker = engine_begin_turn(test->engine, 1);
     struct key key;
-    key_init(&key, test->engine->databases, BYTES_LITERAL("k"));
+    key_init(&key, test->engine->databases, 0, BYTES_LITERAL("k"));
     if (test->stops_world) {
         dispatch_exclusive_begin(worker);
     } else {

@@ -260,7 +260,7 @@ static bool has_expired_key(uint32_t db, int64_t now_ms, const struct bytes *arg
     struct dispatch_worker *worker = engine_begin_turn(reference->engine, 0);
     for (uint32_t i = 1; i < argc; i++) {
         struct key key;
-        key_init(&key, databases, argv[i]);
+        key_init(&key, databases, 0, argv[i]);
         dispatch_lock_slots(worker, &key.slot, 1);
         const struct record *record =
             keyspace_find(databases_keyspace(databases, db, key.slot), &key);

@@ -80,7 +80,7 @@ static void name_elements(struct run *run) {
                 snprintf(run->names[i], NAME_CAP, "{%u}:%s:%u", i % SLOTS, what, i);
             else
                 snprintf(run->names[i], NAME_CAP, "%u:%s:%u", salt++, what, i);
-            key_init(&key, databases, bytes_of_text(run->names[i]));
+            key_init(&key, databases, 0, bytes_of_text(run->names[i]));
         } while (!databases_is_cluster(databases) && key.slot >= SLOTS);
     }
 }

@@ -11,6 +11,7 @@ import harness
 NOT_DRAWN = {
     'drawn with the layout of the round':
         'worker-threads cluster-enabled replicaof databases cluster-databases min-replicas-to-ack confirm-writes maxmemory',
+    'all nodes must agree on it, and the clients find slots by names': 'cluster-unsharded-databases',
     'addresses, and what reaches outside the folder':
         '*port bind* metrics-bind unixsocket* socket-mark-id *-announce-* cluster-seeds cluster-bootstrap-* dir pidfile '
         'cluster-preferred-endpoint-type daemonize supervised syslog-* *-cpulist oom-score-*',

@@ -6,7 +6,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
-#include "server/base/slot_tag.h"
+#include "server/base/unsharded.h"
 #include "server/resp/request.h"
 #include "tools/cli/pipe_count.h"
 #include "tools/cli/pipe_input.h"
@@ -14,6 +14,7 @@
 #include "tools/cli/run.h"
 #include "tools/cli/session_state.h"
 #include "tools/client/command_keys.h"
+#include "tools/cluster/plan/info_text.h"
 #include "tools/cluster/plan/node_model.h"
 
 #define LINKS_MAX 1024u
@@ -33,6 +34,8 @@ struct pipe_cluster {
     struct command_keys *keys;
     struct pipe_link *links; /* The first is the node of the command line. */
     size_t link_count;
+    struct unsharded unsharded;
+    uint32_t db;
     uint16_t link_of_slot[SLOT_TAG_SLOTS];
 
     struct pipe_input input;
@@ -97,6 +100,13 @@ static bool read_nodes(struct pipe_cluster *pipe, const struct cli_options *opti
     return is_cluster;
 }
 
+static void read_unsharded(struct pipe_cluster *pipe) {
+    struct bytes argv[] = {BYTES_LITERAL("CLUSTER"), BYTES_LITERAL("INFO")};
+    struct reply *reply = session_ask(pipe->session, ARRAY_COUNT(argv), argv);
+    if (reply != NULL) pipe->unsharded = info_unsharded(reply->text);
+    reply_destroy(reply);
+}
+
 static bool read_commands(struct pipe_cluster *pipe) {
     struct bytes argv = BYTES_LITERAL("COMMAND");
     struct reply *reply = session_ask(pipe->session, 1, &argv);
@@ -133,7 +143,7 @@ static void route(struct pipe_cluster *pipe, struct bytes bytes) {
         return;
     }
     if (command_keys_find(pipe->keys, request->argc, request->argv, &key)) {
-        link = pipe->link_of_slot[slot_of_key(key)];
+        link = pipe->link_of_slot[slot_of_key(&pipe->unsharded, pipe->db, key)];
     }
     pipe_link_add(&pipe->links[link], bytes, &(struct pipe_command){0});
 }
@@ -315,6 +325,8 @@ int pipe_cluster_run(const struct cli_options *options, struct session *session)
     pipe->links = mem_alloc_zero(LINKS_MAX * sizeof(*pipe->links));
     pipe->count.is_shown = options->transfer.shows_pipe_progress;
     pipe->timeout_ms = (uint64_t)options->transfer.pipe_timeout_seconds * 1000;
+    pipe->db = (uint32_t)options->db;
+    read_unsharded(pipe);
     int status = -1;
     if (read_commands(pipe) && read_nodes(pipe, options) && pipe->link_count > 0) {
         bool is_told = false;

@@ -9,6 +9,7 @@
 
 #include "server/base/crc.h"
 #include "server/base/mem.h"
+#include "server/base/unsharded.h"
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_file.h"
 #include "server/rdb/rdb_format.h"
@@ -21,6 +22,7 @@ struct rdb_keys {
     struct rdb_reader reader;
     struct rdb_file file;
     uint64_t db;
+    struct unsharded unsharded;
     bool has_checksum;
     char replication_id[REPLICATION_ID_LEN + 1];
 };
@@ -73,6 +75,7 @@ static enum status take_key(struct rdb_keys *keys, const struct rdb_item *item,
     *out = (struct rdb_keys_item){
         .kind = RDB_KEYS_KEY,
         .db = keys->db,
+        .slot = slot_of_key(&keys->unsharded, keys->db, item->name),
         .name = item->name,
         .type = item->type,
         .value =
@@ -90,6 +93,11 @@ enum status rdb_keys_next(struct rdb_keys *keys, struct rdb_keys_item *out, stru
         struct rdb_item item;
         enum status status = rdb_file_next(&keys->file, &item);
         if (status == STATUS_OK && item.kind == RDB_ITEM_KEY) status = take_key(keys, &item, out);
+        if (status == STATUS_OK && item.kind == RDB_ITEM_AUX &&
+            bytes_equal_text(item.name, UNSHARDED_RDB_FIELD) &&
+            !unsharded_add_text(&keys->unsharded, item.value))
+            status = rdb_reader_fail(&keys->reader, STATUS_BAD_FORMAT,
+                                     "the list of unsharded databases is damaged");
         if (status != STATUS_OK) {
             buffer_append_format(error, "%s (byte %llu)", keys->reader.error.reason,
                                  (unsigned long long)keys->reader.error.offset);

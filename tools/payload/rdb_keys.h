@@ -30,6 +30,7 @@ struct rdb_keys_item {
     enum rdb_keys_kind kind;
     uint64_t db;
     struct bytes name;     /* Until the next call. */
+    uint16_t slot;         /* In the cluster that wrote the file. */
     unsigned type;         /* enum rdb_type */
     struct bytes value;    /* As in the file, without type: for payload_append. */
     int64_t expires_at_ms; /* 0: never. */

@@ -31,6 +31,7 @@ struct cluster_sample {
     uint64_t dropped_messages;
     uint64_t takeovers;
     uint64_t stray_keys;
+    uint64_t cross_slot_commands;
     uint32_t active_moves;
     bool lacks_disk;
     bool lacks_replicas;
@@ -142,6 +143,9 @@ static void read_cluster(void *state, struct metric_samples *out) {
     sample->active_moves = slot_moves_active_count(cluster->moves);
     sample->stray_keys = count_stray_keys(cluster->made_of.databases, shard_slots);
     const struct command_modules *modules = cluster->made_of.modules;
+    struct dispatch_stats stats;
+    dispatcher_stats(modules->dispatcher, &stats);
+    sample->cross_slot_commands = stats.cross_slot_commands;
     sample->lacks_disk = writes_lack_disk(modules->dispatcher);
     sample->lacks_replicas = writes_lack_replicas(modules->dispatcher);
     sample->replicas_needed = count_needed_replicas(modules->settings.replication);
@@ -240,6 +244,9 @@ static const struct metric cluster_metric_rows[] = {
           "Whether this primary refuses writes because it has too few replicas (NOREPLICAS)."),
     GAUGE("cluster_writes_min_replicas", replicas_needed,
           "Replicas that a write needs: `min-replicas-to-write` or `min-replicas-to-ack`."),
+    COUNTER("cluster_cross_slot_commands", cross_slot_commands,
+            "Commands, also inside of scripts, that ran only because this node has several slots "
+            "together. They may fail when slots move."),
     METRIC_END,
 };
 #undef OF
@@ -251,13 +258,33 @@ static const struct metric_group cluster_group = {
     .read = read_cluster,
 };
 
-const struct metric_group *const cluster_metrics[] = {&cluster_group, NULL};
+static void read_unsharded(void *state, struct metric_samples *out) {
+    const struct cluster *cluster = state;
+    if (unsharded_is_empty(&cluster->unsharded)) return;
+    *(struct unsharded_text *)metric_samples_add(out, NULL) = unsharded_format(&cluster->unsharded);
+}
+
+static const struct metric_group unsharded_group = {
+    .section = METRIC_SECTION_CLUSTER_INFO,
+    .rows =
+        (const struct metric[]){
+            {.name = "cluster_unsharded_databases",
+             .value = METRIC_VALUE(struct unsharded_text, text),
+             .help = "`cluster-unsharded-databases`, unless it is empty."},
+            METRIC_END,
+        },
+    .sample_size = sizeof(struct unsharded_text),
+    .read = read_unsharded,
+};
+
+const struct metric_group *const cluster_metrics[] = {&cluster_group, &unsharded_group, NULL};
 
 void cluster_command_info(struct command_context *context) {
     struct buffer text = {0};
     if (!cluster_is_enabled(context)) return;
     buffer_set_cap(&text, USUAL_INFO_BYTES);
     metrics_append_group(&cluster_group, context_modules(context)->cluster, &text);
+    metrics_append_group(&unsharded_group, context_modules(context)->cluster, &text);
     metrics_append_group(&cluster_log_group, context_modules(context)->cluster, &text);
     metrics_append_group(&sharing_group, context_modules(context)->cluster, &text);
     reply_verbatim(context->reply, buffer_view(&text));

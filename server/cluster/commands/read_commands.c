@@ -433,7 +433,8 @@ void cluster_command_links(struct command_context *context) {
 /* -- keys of slots -- */
 
 void cluster_command_keyslot(struct command_context *context) {
-    reply_integer(context->reply, key_hash_slot(context->argv[2]));
+    reply_integer(context->reply,
+                  databases_key_slot(context->databases, context->session->db, context->argv[2]));
 }
 
 /* Tools that repair the cluster give a slot to the node with most of its keys. So these numbers are

@@ -76,11 +76,10 @@ static bool take_options(struct command_context *context, struct scan *scan) {
 
 /* Where matching keys can lie. False: nowhere. */
 static bool find_bounds(const struct scan *scan, unsigned *out_first, unsigned *out_last) {
-    struct bytes tag;
+    unsigned slot;
     *out_first = scan->has_slot ? scan->slot : 0;
     *out_last = scan->has_slot ? scan->slot : BUS_SLOT_COUNT - 1;
-    if (scan->walk.pattern.data == NULL || !scan_pattern_tag(scan->walk.pattern, &tag)) return true;
-    unsigned slot = key_hash_slot(tag);
+    if (!key_walk_find_only_slot(&scan->walk, &slot)) return true;
     if (slot < *out_first || slot > *out_last) return false;
     *out_first = *out_last = slot;
     return true;

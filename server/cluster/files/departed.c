@@ -33,9 +33,15 @@ static void delete_departed(void *arg, const struct moved_key *keys, uint32_t co
         deletion->count += upkeep_delete_key(deletion->worker, keys[i].db, keys[i].name);
 }
 
-static void add_slots_of_keys(void *slots, const struct moved_key *keys, uint32_t count) {
+struct moved_slots {
+    const struct unsharded *unsharded;
+    struct slot_set *slots;
+};
+
+static void add_slots_of_keys(void *arg, const struct moved_key *keys, uint32_t count) {
+    const struct moved_slots *moved = arg;
     for (uint32_t i = 0; i < count; i++)
-        slot_set_add(slots, key_hash_slot(keys[i].name));
+        slot_set_add(moved->slots, slot_of_key(moved->unsharded, keys[i].db, keys[i].name));
 }
 
 static void add_discarded_slots(void *slots, struct bytes line) {
@@ -48,7 +54,8 @@ static void add_discarded_slots(void *slots, struct bytes line) {
 /* The target may have fallen back to a dump from before the move, too. */
 static void save_moved_slots(struct cluster *cluster, uint64_t dump_number) {
     struct slot_set slots = {0};
-    moved_keys_each(cluster->moved_keys, dump_number, add_slots_of_keys, &slots);
+    moved_keys_each(cluster->moved_keys, dump_number, add_slots_of_keys,
+                    &(struct moved_slots){&cluster->unsharded, &slots});
     moved_keys_each_label(cluster->moved_keys, dump_number, add_discarded_slots, &slots);
     replication_save_dropped(cluster->made_of.modules->replication, (const uint8_t *)&slots);
 }

@@ -28,6 +28,7 @@ enum {
 struct moved_keys {
     pthread_mutex_t lock; /* A leaf, for all but `slots`. */
     char path[1024];
+    struct unsharded unsharded;
     int file; /* -1: not open. */
     uint64_t size;
     uint64_t last_number;      /* Number of the file's last record, or of the dump. */
@@ -44,10 +45,11 @@ struct note {
     size_t end; /* Where its record ends in the file. */
 };
 
-struct moved_keys *moved_keys_create(const char *path) {
+struct moved_keys *moved_keys_create(const char *path, const struct unsharded *unsharded) {
     struct moved_keys *moved = mem_alloc_zero(sizeof(*moved));
     pthread_mutex_init(&moved->lock, NULL);
     snprintf(moved->path, sizeof(moved->path), "%s", path);
+    moved->unsharded = *unsharded;
     moved->file = -1;
     return moved;
 }
@@ -63,8 +65,8 @@ bool moved_keys_has_slot(const struct moved_keys *moved, uint16_t slot) {
     return atomic_load_explicit(&moved->slots[slot / 8], memory_order_relaxed) >> slot % 8 & 1;
 }
 
-static void add_slot(struct moved_keys *moved, struct bytes name) {
-    uint16_t slot = key_hash_slot(name);
+static void add_slot(struct moved_keys *moved, uint32_t db, struct bytes name) {
+    uint16_t slot = slot_of_key(&moved->unsharded, db, name);
     atomic_fetch_or_explicit(&moved->slots[slot / 8], (uint8_t)(1u << slot % 8),
                              memory_order_relaxed);
 }
@@ -166,7 +168,7 @@ static void drop_saved(struct moved_keys *moved, uint64_t dump_number) {
         struct bytes rest = bytes_from(buffer_view(&text), keep);
         drop_all(moved);
         for (size_t at = 0; read_record(rest, at, &note); at = note.end)
-            add_slot(moved, note.name);
+            add_slot(moved, note.db, note.name);
         if (rest.len > 0 && !append_bytes(moved, rest))
             log_warning("Can't rewrite %s: %s", moved->path, strerror(errno));
     }
@@ -200,7 +202,7 @@ uint64_t moved_keys_note(struct moved_keys *moved, uint64_t dump_number,
     moved->last_number = number;
     for (uint32_t i = 0; i < count && has_room; i++) {
         append_record(&text, number, &keys[i], has_come_back);
-        add_slot(moved, keys[i].name);
+        add_slot(moved, keys[i].db, keys[i].name);
     }
     if (has_room && !append_bytes(moved, buffer_view(&text)))
         log_warning("Can't record in %s which keys have moved away: %s", moved->path,
@@ -260,7 +262,7 @@ uint64_t moved_keys_each(struct moved_keys *moved, uint64_t dump_number, moved_k
         while (read_record(buffer_view(&text), note.end, &note)) {
             if (note.number > moved->last_number) moved->last_number = note.number;
             if (note.number > dump_number) buffer_append(&notes, &note, sizeof(note));
-            add_slot(moved, note.name);
+            add_slot(moved, note.db, note.name);
         }
         if (note.end < moved->size && disk_truncate(moved->file, note.end)) moved->size = note.end;
         visit_notes((struct note *)(void *)notes.data, notes.len / sizeof(note), visit, arg);

@@ -26,6 +26,7 @@
 #include <stdint.h>
 
 #include "server/base/bytes.h"
+#include "server/base/unsharded.h"
 
 struct moved_keys;
 
@@ -37,7 +38,7 @@ struct moved_key {
 };
 
 /* `path`: of the file, which is created with the first note. */
-struct moved_keys *moved_keys_create(const char *path);
+struct moved_keys *moved_keys_create(const char *path, const struct unsharded *unsharded);
 void moved_keys_destroy(struct moved_keys *moved); /* NULL is fine. Leaves the file. */
 
 /* Notes that keys have left, or come back. `dump_number` is the last dump's: notes that it contains

@@ -22,7 +22,7 @@ static void start(struct fixture *f) {
         close(mkstemp(f->path));
     }
     moved_keys_destroy(f->moved);
-    f->moved = moved_keys_create(f->path);
+    f->moved = moved_keys_create(f->path, &(struct unsharded){0});
 }
 
 static void end(struct fixture *f) {
@@ -80,7 +80,7 @@ Test(moved_keys, a_key_that_came_back_stays) {
 Test(moved_keys, slots_of_noted_keys_are_known) {
     struct fixture f = {.path = ""};
     start(&f);
-    uint16_t slot = key_hash_slot(bytes_of_text("a"));
+    uint16_t slot = slot_of_name(bytes_of_text("a"));
     cr_assert(!moved_keys_has_slot(f.moved, slot));
     note(&f, 0, "a", false);
     cr_assert(moved_keys_has_slot(f.moved, slot));
@@ -148,7 +148,7 @@ Test(moved_keys, a_full_file_waits_for_a_dump) {
     note(&f, 0, "one too many", false);
     cr_assert_eq(stat(f.path, &status), 0);
     cr_assert_lt(status.st_size, bound + 100);
-    uint16_t slot = key_hash_slot(bytes_of_text("one too many"));
+    uint16_t slot = slot_of_name(bytes_of_text("one too many"));
     cr_assert(!moved_keys_has_slot(f.moved, slot));
     note(&f, last + 1000, "after a dump", false);
     cr_assert_eq(stat(f.path, &status), 0);

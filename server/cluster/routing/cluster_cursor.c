@@ -19,7 +19,7 @@ bool cluster_cursor_parse(struct bytes text, struct cluster_cursor *out) {
     if (!scan_cursor_parse(bytes_from(rest, (size_t)(second - rest.data) + 1), &place))
         return false;
     *out = (struct cluster_cursor){
-        .slot = key_hash_slot(text),
+        .slot = slot_of_name(text),
         .place = place << SCAN_PLACE_CUT,
     };
     if (!scan_cursor_parse(bytes_of(text.data, maker_len), &out->maker))

@@ -10,7 +10,7 @@ Test(cluster_cursor, is_routed_by_its_slot_and_comes_back_as_it_was) {
         struct cluster_cursor read;
         struct buffer text = {0};
         cluster_cursor_write(&cursor, &text);
-        cr_assert_eq(key_hash_slot(buffer_view(&text)), slots[i]);
+        cr_assert_eq(slot_of_name(buffer_view(&text)), slots[i]);
         cr_assert(cluster_cursor_parse(buffer_view(&text), &read));
         cr_expect_eq(read.slot, cursor.slot);
         cr_expect_eq(read.maker, cursor.maker);

@@ -182,11 +182,29 @@ static enum outcome check_leaving(const struct command_context *context, const s
 static inline bool is_at_home(const struct dispatch_worker *worker, const struct plan *plan) {
     const struct dispatcher *dispatcher = worker->dispatcher;
     const void *route = databases_slot(dispatcher->databases, plan->keys[0].slot)->route;
-    return (plan->key_count == 1 || worker->guard.slot_count == 1) &&
+    return (plan->lock_count == 1 || worker->guard.slot_count == 1) &&
            (plan->flags & COMMAND_ASKING) == 0 && route != NULL &&
            route == dispatcher->home_route &&
            worker->clock.monotonic_ms <=
                atomic_load_explicit(dispatcher->home_until_ms, memory_order_relaxed);
+}
+
+/* MSETNX has the tip, but its condition is about all keys. */
+static bool can_be_split(const struct command *row) {
+    return row->tips != NULL && strcmp(row->tips[0], "request_policy:multi_shard") == 0 &&
+           strcmp(row->name, "msetnx") != 0;
+}
+
+/* Whether the command works only while one node has all its slots. */
+static bool needs_slots_together(const struct command_context *context, const struct plan *plan) {
+    const struct command *row = context->command;
+    if (context->session->forwarding != FORWARDING_STREAM ||
+        transaction_would_queue(context->session, row) || can_be_split(row))
+        return false;
+    for (uint32_t i = 1; i < plan->lock_count; i++) {
+        if (plan->keys[i].slot != plan->keys[0].slot) return true;
+    }
+    return false;
 }
 
 static enum outcome check_cluster(struct command_context *context, const struct plan *plan) {
@@ -197,7 +215,9 @@ static enum outcome check_cluster(struct command_context *context, const struct 
         return OUTCOME_PUT_ASIDE;
     bool is_answered = dispatcher->hooks.redirect(dispatcher->modules->cluster, context,
                                                   plan->flags, plan->keys, plan->key_count);
-    return is_answered ? OUTCOME_REFUSED : OUTCOME_RUN;
+    if (is_answered) return OUTCOME_REFUSED;
+    context->worker->stats.cross_slot_commands += needs_slots_together(context, plan);
+    return OUTCOME_RUN;
 }
 
 /* A script, or a command that names another database: it may write more than its keys. */
@@ -236,7 +256,7 @@ static enum outcome queue(const struct command_context *context, const struct pl
     // Commands that follow a SELECT are checked against the database that it names.
     int64_t db;
     if (context->command->databases == DATABASES_FIRST && number_parse_i64(context->argv[1], &db) &&
-        db >= 0 && db < databases_count(context->databases))
+        db >= 0 && db < context_database_count(context))
         session->transaction->db = (uint32_t)db;
     reply_simple(context->reply, "QUEUED");
     return OUTCOME_QUEUED;

@@ -18,7 +18,7 @@ FLATTEN void dispatch_prepare(const struct dispatch_worker *worker, const struct
     out->argc = argc;
     out->wire = wire;
     out->entry = command_table_resolve(dispatcher->modules->commands, argv, argc, &out->container);
-    request_find_key(worker, out);
+    request_find_key(worker, session, out);
     if (out->has_key)
         databases_prefetch_slot(dispatcher->databases, session->db, out->key.slot,
                                 (out->entry->row->flags & COMMAND_SHARES) != 0);
@@ -55,7 +55,7 @@ static void prefetch(const struct command_batch *batch, const struct dispatch_wo
         if (UNLIKELY(!request->has_key)) {
             const struct bytes *name = guess_first_key(request);
             if (name == NULL) continue;
-            key_init(&guesses[i], databases, *name);
+            key_init(&guesses[i], databases, session->db, *name);
             databases_prefetch_slot(databases, session->db, guesses[i].slot, false);
             keys[count++] = (struct key_ahead){&guesses[i], NULL};
             continue;

@@ -54,7 +54,7 @@ bool dispatch_show_value(struct dispatch_worker *worker, uint32_t db, struct byt
                          void (*show)(void *arg, const struct record *record), void *arg) {
     struct databases *databases = worker->dispatcher->databases;
     struct key key;
-    key_init(&key, databases, name);
+    key_init(&key, databases, db, name);
     dispatch_lock_slots(worker, &key.slot, 1);
     const struct keyspace *keyspace = databases_keyspace_if_any(databases, db, key.slot);
     const struct record *record = keyspace == NULL ? NULL : keyspace_find(keyspace, &key);

@@ -98,6 +98,9 @@ static inline void end_command_modes(struct dispatch_worker *worker, struct sess
 FLATTEN enum dispatch_result dispatch_execute(struct dispatch_worker *worker,
                                               struct session *session,
                                               const struct command_request *request) {
+    struct command_request copy;
+    if (UNLIKELY(worker->dispatcher->has_unsharded))
+        request = request_follow_select(worker, session, request, &copy);
     session->request_bytes = request->wire.len;
     bool was_asking = session->is_asking;
     enum outcome outcome = OUTCOME_REFUSED;
@@ -129,6 +132,6 @@ enum dispatch_result dispatch_run(struct dispatch_worker *worker, struct session
     struct command_request request = {.argv = argv, .argc = argc};
     request.entry = command_table_resolve_logged(worker->dispatcher->modules->commands, argv, argc,
                                                  &request.container);
-    request_find_key(worker, &request);
+    request_find_key(worker, session, &request);
     return dispatch_execute(worker, session, &request);
 }

@@ -25,7 +25,8 @@ COLD void invoke_count_failure(const struct command_context *context, bool has_i
 void context_init_inner(struct command_context *context, const struct command_context *outer,
                         struct session *session, const struct command_request *request) {
     struct dispatch_worker *worker = outer->worker;
-    uint32_t key_count = keys_append(worker, request->entry, request->argv, request->argc, 0);
+    uint32_t key_count =
+        keys_append(worker, session->db, request->entry, request->argv, request->argc, 0);
     context_init(context, worker, session, outer->now_ms);
     context_set_request(context, request, worker->keys, key_count);
     context->in_transaction = true;

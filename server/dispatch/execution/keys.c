@@ -19,13 +19,14 @@ NOINLINE void keys_free(struct dispatch_worker *worker) {
     worker->key_cap = 0;
 }
 
-uint32_t keys_append(struct dispatch_worker *worker, const struct command_entry *entry,
+uint32_t keys_append(struct dispatch_worker *worker, uint32_t db, const struct command_entry *entry,
                      const struct bytes *argv, uint32_t argc, uint32_t count) {
     if (!entry->has_keys) return count;
     const struct databases *databases = worker->dispatcher->databases;
+    db = command_key_database(entry->row, db);
     reserve(worker, count + KEYS_ON_STACK);
     if (entry->single_key != 0 && entry->single_key < argc) {
-        key_init(&worker->keys[count], databases, argv[entry->single_key]);
+        key_init(&worker->keys[count], databases, db, argv[entry->single_key]);
         return count + 1;
     }
     uint32_t room = worker->key_cap - count;
@@ -36,8 +37,40 @@ uint32_t keys_append(struct dispatch_worker *worker, const struct command_entry 
         found = command_keys(entry->row, argv, argc, worker->positions, NULL, (uint32_t)found);
     }
     for (int i = 0; i < found; i++)
-        key_init(&worker->keys[count++], databases, argv[worker->positions[i]]);
+        key_init(&worker->keys[count++], databases, db, argv[worker->positions[i]]);
     return count;
+}
+
+/* The database in which the session's next command will run. */
+static uint32_t next_database(const struct session *session) {
+    return session->transaction != NULL ? session->transaction->db : session->db;
+}
+
+NOINLINE const struct command_request *request_follow_select(const struct dispatch_worker *worker,
+                                                             const struct session *session,
+                                                             const struct command_request *request,
+                                                             struct command_request *copy) {
+    if (!request->has_key) return request;
+    uint32_t db = command_key_database(request->entry->row, next_database(session));
+    uint16_t slot = databases_key_slot(worker->dispatcher->databases, db, request->key.name);
+    if (slot == request->key.slot) return request;
+    *copy = *request;
+    copy->key.slot = slot;
+    return copy;
+}
+
+/* As keys_append. A script without keys gets one without a name if its database is unsharded, so that
+ * it runs where all keys are that it can use. */
+static uint32_t append_for_routing(struct dispatch_worker *worker, uint32_t db,
+                                   const struct command_entry *entry, const struct bytes *argv,
+                                   uint32_t argc, uint32_t count) {
+    const struct databases *databases = worker->dispatcher->databases;
+    uint32_t end = keys_append(worker, db, entry, argv, argc, count);
+    if (end > count || !entry->has_keys || entry->row->class != COMMAND_CLASS_SCRIPT ||
+        !unsharded_has(databases_unsharded(databases), db))
+        return end;
+    key_init(&worker->keys[count], databases, db, BYTES_LITERAL(""));
+    return count + 1;
 }
 
 /* EXEC needs all that its queued commands need, and the slots of the watched keys. */
@@ -47,7 +80,8 @@ static void plan_transaction(struct dispatch_worker *worker, const struct sessio
     uint32_t count = 0;
     for (uint32_t i = 0; !transaction->is_failed && i < transaction->count; i++) {
         const struct queued_command *queued = &transaction->commands[i];
-        count = keys_append(worker, queued->entry, queued->argv, queued->argc, count);
+        count = append_for_routing(worker, queued->db, queued->entry, queued->argv, queued->argc,
+                                   count);
     }
     plan->key_count = count;
     struct key key;
@@ -70,7 +104,8 @@ NOINLINE void plan_other_keys(struct dispatch_worker *worker, const struct sessi
     if (transaction_is_executed_by(session, row)) {
         plan_transaction(worker, session, plan);
     } else {
-        plan->key_count = keys_append(worker, request->entry, request->argv, request->argc, 0);
+        plan->key_count = append_for_routing(worker, next_database(session), request->entry,
+                                             request->argv, request->argc, 0);
         plan->lock_count = plan->key_count;
     }
     plan->keys = worker->keys;

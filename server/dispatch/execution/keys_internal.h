@@ -4,9 +4,9 @@
 #include "server/dispatch/execution/plan_internal.h"
 #include "server/keyspace/key.h"
 
-/* Appends the keys of a command to the first `count` of worker->keys, and returns the new count. The
- * array may move. */
-uint32_t keys_append(struct dispatch_worker *worker, const struct command_entry *entry,
+/* Appends the keys of a command in database `db` to the first `count` of worker->keys, and returns the
+ * new count. The array may move. */
+uint32_t keys_append(struct dispatch_worker *worker, uint32_t db, const struct command_entry *entry,
                      const struct bytes *argv, uint32_t argc, uint32_t count);
 
 void keys_free(struct dispatch_worker *worker);
@@ -19,12 +19,21 @@ static inline void keys_trim(struct dispatch_worker *worker) {
 
 /* Most commands have one key at a fixed position. It is hashed early, for prefetching. */
 static inline void request_find_key(const struct dispatch_worker *worker,
+                                    const struct session *session,
                                     struct command_request *request) {
     const struct command_entry *entry = request->entry;
     request->has_key = entry != NULL && entry->locked_key < request->argc;
     if (LIKELY(request->has_key))
-        key_init(&request->key, worker->dispatcher->databases, request->argv[entry->locked_key]);
+        key_init(&request->key, worker->dispatcher->databases, session->db,
+                 request->argv[entry->locked_key]);
 }
+
+/* With unsharded databases, a SELECT since request_find_key may have changed the key's slot. Returns
+ * `request`, or `copy` with the right slot. */
+const struct command_request *request_follow_select(const struct dispatch_worker *worker,
+                                                    const struct session *session,
+                                                    const struct command_request *request,
+                                                    struct command_request *copy);
 
 /* Completes the plan of a request without such a key. */
 void plan_other_keys(struct dispatch_worker *worker, const struct session *session,

@@ -200,6 +200,11 @@ static const char *refuse_keys(struct scripted *scripted, struct command_context
     for (uint32_t i = 0; scripted->rights.keeps_to_one_slot && i < count; i++) {
         if (keys[i].slot != scripted->slot) return OTHER_SLOT;
     }
+    // A forwarded script without keys has met its key's owner by chance.
+    worker->stats.cross_slot_commands +=
+        keys[0].slot != scripted->slot ||
+        (scripted->outer->key_count == 0 && scripted->session.forwarding == FORWARDING_STREAM &&
+         !unsharded_has(databases_unsharded(context->databases), scripted->session.db));
     return NULL;
 }
 

@@ -78,8 +78,9 @@ static void copy_arguments(struct key_waiter *waiter, const struct bytes *argv, 
     }
 }
 
-static void add_key(struct key_waiter *waiter, struct databases *databases, struct bytes name) {
-    key_init(&waiter->keys[waiter->key_count++], databases, name);
+static void add_key(struct key_waiter *waiter, const struct command_context *context,
+                    struct bytes name) {
+    key_init(&waiter->keys[waiter->key_count++], context->databases, context->session->db, name);
 }
 
 static int compare_keys(const void *a, const void *b) {
@@ -120,11 +121,11 @@ static void collect_keys(struct key_waiter *waiter, const struct command_context
     waiter->keys =
         ledger_alloc(LEDGER_CLIENTS, (request->key_count + count) * sizeof(*waiter->keys));
     for (uint32_t i = 0; i < request->key_count; i++)
-        add_key(waiter, context->databases, waiter->argv[positions[i]]);
+        add_key(waiter, context, waiter->argv[positions[i]]);
     if (waiter->key_count > 1) waiter->key_count = drop_repeated(waiter->keys, waiter->key_count);
     waiter->entry_count = waiter->key_count;
     for (uint32_t i = 0; i < count; i++)
-        add_key(waiter, context->databases, waiter->argv[positions[i]]);
+        add_key(waiter, context, waiter->argv[positions[i]]);
     ledger_free(LEDGER_CLIENTS, positions);
     waiter->slot_count = slots_of_keys(waiter->keys, waiter->key_count, waiter->slots);
 }

@@ -165,7 +165,7 @@ void tracking_note_read(struct dispatch_worker *worker, const struct command_con
     }
     for (int i = 0; i < count; i++) {
         struct key key;
-        key_init(&key, context->databases, context->argv[positions[i]]);
+        key_init(&key, context->databases, context->session->db, context->argv[positions[i]]);
         tracked_keys_add(&worker->dispatcher->tracking.counts, context->databases, &key,
                          reader->id);
     }
@@ -480,7 +480,8 @@ static bool forget_some_key(struct dispatch_worker *worker, uint16_t index) {
     if (tracked != NULL) {
         struct record *record = table_random(tracked, &worker->rng);
         struct key key;
-        key_init(&key, databases, record_key(record));
+        key_init(&key, databases, DATABASE_NONE, record_key(record));
+        key.slot = index; // The table does not know the databases of its names.
         invalidate_key(worker->dispatcher, slot, &key, 0); // NOLOOP does not apply.
     }
     if (worker->guard.kind != GUARD_WORLD) dispatch_unlock_slots(worker);

@@ -87,6 +87,10 @@ static void watch(struct command_context *context) {
     if (session->watches == NULL)
         session->watches =
             watch_list_create(&context->worker->dispatcher->watches, &session->is_dirty);
+    // A file that is being loaded may have other unsharded databases, so the slots may be wrong.
+    struct dispatcher *dispatcher = context->worker->dispatcher;
+    if (UNLIKELY(dispatcher->has_unsharded) && dispatcher_is_loading(dispatcher))
+        atomic_store(&session->is_dirty, true);
     // A dirty session cannot get clean again by watching more.
     for (uint32_t i = 0; i < context->key_count; i++) {
         struct key key = context_key(context, i);
@@ -120,6 +124,16 @@ static COLD void replace_by_error(struct reply_writer *reply, size_t from, size_
     reply_error(reply, NO_ROOM_ERROR);
 }
 
+/* A queued SELECT fails if the user's rules have changed since. The commands after it may then need
+ * slots that were neither routed nor locked. */
+static bool has_other_slots(const struct command_context *context,
+                            const struct queued_command *queued) {
+    uint32_t db = context->session->db;
+    if (LIKELY(db == queued->db) || !queued->entry->has_keys) return false;
+    const struct unsharded *list = databases_unsharded(context->databases);
+    return unsharded_has(list, db) || unsharded_has(list, queued->db);
+}
+
 /* Runs with the slots of all queued commands and of the watched keys locked, or everything
  * parked. */
 static void exec(struct command_context *context) {
@@ -146,6 +160,10 @@ static void exec(struct command_context *context) {
         context->worker->executed = transaction;
         for (uint32_t i = 0; i < transaction->count; i++) {
             const struct queued_command *queued = &transaction->commands[i];
+            if (has_other_slots(context, queued)) {
+                reply_error(context->reply, "ERR The SELECT before this command has failed");
+                continue;
+            }
             struct command_context inner;
             const struct command_request request = {
                 .entry = queued->entry, .argv = queued->argv, .argc = queued->argc};

@@ -236,7 +236,8 @@ NOINLINE void key_usage_note(struct dispatch_worker *worker, const struct sessio
                 .bytes = session->request_bytes + reply_bytes_of(session),
             };
             if (!request->has_key) {
-                use.key_count = keys_append(worker, entry, request->argv, request->argc, 0);
+                use.key_count =
+                    keys_append(worker, session->db, entry, request->argv, request->argc, 0);
                 use.keys = worker->keys;
             }
             if (use.key_count > 0) note_keys(worker, &use, is_sampled);
@@ -259,9 +260,10 @@ void key_usage_note_queued(struct dispatch_worker *worker, const struct command_
     const struct session *session = context->session;
     bool is_sampled = reach_sample(worker);
     size_t reply_end = reply_written_bytes(&session->reply);
-    uint32_t key_count = uses_keys(session, entry->row)
-                             ? keys_append(worker, entry, context->argv, context->argc, 0)
-                             : 0;
+    uint32_t key_count =
+        uses_keys(session, entry->row)
+            ? keys_append(worker, session->db, entry, context->argv, context->argc, 0)
+            : 0;
     if (key_count > 0) {
         const struct use use = {
             .keys = worker->keys,

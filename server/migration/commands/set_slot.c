@@ -115,8 +115,25 @@ static const char *make_way(struct command_context *context, const struct bus_co
     return discard_before_opening(moves, context->worker, slot) ? NULL : MOVES_COPY_REMAINS;
 }
 
+/* True after an error reply. The target can't know whether the database has keys, so an empty one is
+ * refused, too. */
+static bool would_split_database(struct command_context *context,
+                                 const struct bus_command *command) {
+    bool opens = command->type == BUS_COMMAND_SETSLOT_MIGRATING ||
+                 command->type == BUS_COMMAND_SETSLOT_IMPORTING;
+    uint32_t db = unsharded_database_at(databases_unsharded(context->databases), command->slot);
+    if (!opens || db == DATABASE_NONE || context->is_from_primary) return false;
+    reply_error_format(context->reply,
+                       "ERR Slot %u holds database %u of cluster-unsharded-databases, which a "
+                       "key-by-key move would split. "
+                       "Use dunlin-cli --cluster or CLUSTER MIGRATESLOTS",
+                       command->slot, db);
+    return true;
+}
+
 static void set_slot(struct command_context *context, struct bus_command *command,
                      int64_t timeout_ms) {
+    if (would_split_database(context, command)) return;
     const char *refusal = make_way(context, command);
     if (refusal != NULL) {
         reply_error(context->reply, refusal);

@@ -46,6 +46,7 @@ struct replica_peer {
     char ip[256], announced_ip[256];
     uint16_t port;
     char node_id[CLUSTER_NODE_ID_LEN + 1]; /* In a cluster, when it says so; else "". */
+    struct unsharded unsharded;
     enum replica_kind kind;
     unsigned capabilities;
     enum snapshot_filter filter;

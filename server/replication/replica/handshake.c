@@ -118,6 +118,25 @@ static void name_capabilities(struct replication *replication) {
     inform(replication, words);
 }
 
+static void on_unsharded_named(void *arg, const struct reply *reply) {
+    struct replication *replication = arg;
+    if (primary_link_is_stale(&replication->primary) || reply->kind != REPLY_ERROR) return;
+    log_warning("The primary does not accept cluster-unsharded-databases: -%.*s",
+                BYTES_PRINTED(reply->text));
+    primary_link_drop(replication, false);
+}
+
+/* With another list than its primary, this node would put keys into slots of other shards. */
+static void name_unsharded(struct replication *replication) {
+    const struct unsharded_text list =
+        unsharded_format(databases_unsharded(replication->modules->databases));
+    if (list.text[0] == '\0') return;
+    resp_client_send_words(
+        replication->primary.greeter,
+        (const char *const[]){"REPLCONF", "unsharded-databases", list.text, NULL},
+        on_unsharded_named, replication);
+}
+
 /* All commands before PSYNC are sent at once. */
 static void introduce(struct replication *replication) {
     const struct replication_options *options = replication->options;
@@ -128,6 +147,7 @@ static void introduce(struct replication *replication) {
     if (options->announce_ip[0] != '\0')
         inform(replication,
                (const char *const[]){"REPLCONF", "ip-address", options->announce_ip, NULL});
+    name_unsharded(replication);
     name_capabilities(replication);
     // Valkey requires it before it sends a snapshot that older servers can't read.
     inform(replication, (const char *const[]){"REPLCONF", "version", READS_AS_VALKEY, NULL});

@@ -44,3 +44,7 @@ struct scan_position key_walk_run(struct key_walk *walk, struct scan_position po
 static inline bool key_walk_is_over(const struct key_walk *walk, struct scan_position position) {
     return position.slot > walk->last_slot;
 }
+
+/* True if all matching keys lie in one slot of a cluster: the pattern has a hash tag, or the database
+ * is unsharded. */
+bool key_walk_find_only_slot(const struct key_walk *walk, unsigned *out_slot);

@@ -68,6 +68,19 @@ void generic_renamenx(struct command_context *context) {
     rename_key(context, true);
 }
 
+/* Only the slot that a key has in the session's database is routed and locked. False after an error
+ * reply. */
+static bool keeps_slot(struct command_context *context, unsigned db) {
+    const struct unsharded *list = databases_unsharded(context->databases);
+    if (db == context->session->db ||
+        (!unsharded_has(list, db) && !unsharded_has(list, context->session->db)))
+        return true;
+    reply_error(context->reply,
+                "CROSSSLOT Keys can't be moved or copied into or out of a database of "
+                "cluster-unsharded-databases. Use DUMP and RESTORE");
+    return false;
+}
+
 struct copy_options {
     unsigned db;
     bool replace;
@@ -132,7 +145,7 @@ void generic_copy(struct command_context *context) {
     struct key source = context_key(context, 0);
     struct key target = context_key(context, 1);
     struct copy_options options;
-    if (!parse_copy_options(context, &options)) return;
+    if (!parse_copy_options(context, &options) || !keeps_slot(context, options.db)) return;
     if (options.db == context->session->db && bytes_equal(source.name, target.name)) {
         reply_error(context->reply, SAME_OBJECT_ERROR);
         return;
@@ -166,7 +179,7 @@ void generic_copy(struct command_context *context) {
 
 void generic_move(struct command_context *context) {
     unsigned db;
-    if (!generic_database(context, 2, &db)) return;
+    if (!generic_database(context, 2, &db) || !keeps_slot(context, db)) return;
     if (db == context->session->db) {
         reply_error(context->reply, SAME_OBJECT_ERROR);
         return;

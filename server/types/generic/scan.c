@@ -71,15 +71,22 @@ static struct scan_position walk_step(struct key_walk *walk, struct scan_positio
     return (struct scan_position){next_slot(context, position.slot + 1), 0};
 }
 
-/* Where a walk from `position` begins. In a cluster, a pattern with a hash tag limits the walk to one
- * slot. */
+bool key_walk_find_only_slot(const struct key_walk *walk, unsigned *out_slot) {
+    const struct databases *databases = walk->context->databases;
+    uint32_t db = walk->context->session->db;
+    struct bytes tag = {0};
+    if (!databases_is_cluster(databases)) return false;
+    bool has_tag = walk->pattern.data != NULL && scan_pattern_tag(walk->pattern, &tag);
+    if (!has_tag && !unsharded_has(databases_unsharded(databases), db)) return false;
+    *out_slot = databases_key_slot(databases, db, tag);
+    return true;
+}
+
+/* Where a walk from `position` begins. */
 static struct scan_position walk_begin(struct key_walk *walk, struct scan_position position) {
     unsigned first = 0;
     walk->last_slot = SLOT_COUNT - 1;
-    struct bytes tag;
-    if (databases_is_cluster(walk->context->databases) && walk->pattern.data &&
-        scan_pattern_tag(walk->pattern, &tag))
-        first = walk->last_slot = key_hash_slot(tag);
+    if (key_walk_find_only_slot(walk, &first)) walk->last_slot = first;
     return position.slot < first ? (struct scan_position){first, 0} : position;
 }
 

@@ -70,8 +70,9 @@ int sort_find_keys(const struct bytes *argv, uint32_t argc, uint32_t *out, uint3
 }
 
 /* Whether every key that the pattern can make lies in the slot of the sorted key: the pattern has a
- * whole hash tag before its star. */
+ * whole hash tag before its star, or the database is unsharded. */
 static bool keeps_to_slot(const struct command_context *context, struct bytes pattern) {
+    if (unsharded_has(databases_unsharded(context->databases), context->session->db)) return true;
     const uint8_t *star = memchr(pattern.data, '*', pattern.len);
     const uint8_t *open = memchr(pattern.data, '{', (size_t)(star - pattern.data));
     const uint8_t *close = open == NULL ? NULL : memchr(open, '}', (size_t)(star - open));

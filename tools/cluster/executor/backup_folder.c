@@ -11,7 +11,6 @@
 
 #include "server/base/disk.h"
 #include "server/base/mem.h"
-#include "server/base/slot_tag.h"
 #include "server/base/text.h"
 #include "tools/payload/rdb_keys.h"
 
@@ -166,7 +165,7 @@ static enum status count_keys(struct rdb_keys *keys, const struct slot_set *slot
         if (status != STATUS_OK || item.kind == RDB_KEYS_END) return status;
         if (item.kind != RDB_KEYS_KEY) continue;
         content->misdated_fields += rdb_keys_count_misdated(&item);
-        unsigned slot = slot_of_key(item.name);
+        unsigned slot = item.slot;
         slot_set_add(&content->used_slots, slot);
         if (slot_set_has(slots, slot)) {
             content->key_count++;

@@ -7,7 +7,6 @@
 
 #include "server/base/glob.h"
 #include "server/base/mem.h"
-#include "server/base/slot_tag.h"
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/connection.h"
 #include "tools/cluster/executor/event.h"
@@ -131,7 +130,7 @@ static bool is_wanted(struct reading *reading, const struct key_file *file,
     if (options->match != NULL && !glob_matches(bytes_of_text(options->match), item->name, false)) {
         return false;
     }
-    if (file->slots == NULL || slot_set_has(file->slots, slot_of_key(item->name))) return true;
+    if (file->slots == NULL || slot_set_has(file->slots, item->slot)) return true;
     reading->elsewhere++;
     return false;
 }

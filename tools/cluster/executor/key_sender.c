@@ -8,10 +8,10 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
-#include "server/base/slot_tag.h"
 #include "server/resp/request.h"
 #include "tools/client/format.h"
 #include "tools/cluster/executor/connect.h"
+#include "tools/cluster/executor/databases.h"
 #include "tools/cluster/executor/size_limits.h"
 #include "tools/cluster/plan/address.h"
 #include "tools/payload/payload.h"
@@ -77,6 +77,7 @@ struct target {
 
 struct key_sender {
     struct key_sender_options options;
+    struct unsharded unsharded;
     uint16_t owners[CLUSTER_SLOTS]; /* Index of the target. */
     struct target **targets;        /* Owned. */
     size_t target_count;
@@ -125,6 +126,7 @@ static void clear(struct queue *queue) {
 struct key_sender *key_sender_create(const struct key_sender_options *options) {
     struct key_sender *sender = mem_alloc_zero(sizeof(*sender));
     sender->options = *options;
+    sender->unsharded = executor_unsharded(options->executor);
     for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
         sender->owners[slot] = NO_TARGET;
     return sender;
@@ -409,7 +411,9 @@ static void flush(struct key_sender *sender, uint16_t index) {
 
 /* Puts a key on its way. */
 static void dispatch(struct key_sender *sender, struct entry *entry) {
-    uint16_t index = entry->is_asking ? entry->target : sender->owners[slot_of_key(entry->name)];
+    uint16_t index = entry->is_asking
+                         ? entry->target
+                         : sender->owners[slot_of_key(&sender->unsharded, entry->db, entry->name)];
     if (index == NO_TARGET) index = 0; /* Nobody is known to serve it: the first one says so. */
     struct target *target = sender->targets[index];
     entry->target = index;
@@ -458,7 +462,7 @@ static void redirect(struct key_sender *sender, struct entry *entry, const struc
         entry->is_asking = true;
         entry->target = target;
     } else {
-        sender->owners[slot_of_key(entry->name)] = target;
+        sender->owners[slot_of_key(&sender->unsharded, entry->db, entry->name)] = target;
     }
     try_again(sender, entry, (const char *)reply->text.data);
 }

@@ -6,6 +6,7 @@ cluster_executor_lib = static_library(
   'connect.c',
   'connection.c',
   'copies.c',
+  'databases.c',
   'entry.c',
   'event.c',
   'executor.c',

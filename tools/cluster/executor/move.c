@@ -19,6 +19,7 @@
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/connect.h"
 #include "tools/cluster/executor/connection.h"
+#include "tools/cluster/executor/databases.h"
 #include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/load.h"
 #include "tools/cluster/executor/slot_export.h"
@@ -309,12 +310,27 @@ static bool target_outranks_source(struct job *job) {
     }
 }
 
+/* The nodes would refuse that slot, but only when others of its group are open already. */
+static bool would_split_database(const struct job *job) {
+    const struct unsharded list = executor_ask_unsharded(job->mover.source_client);
+    for (uint32_t db = 0; db < list.end; db++) {
+        if (unsharded_has(&list, db) && slot_set_has(&job->step->slots, slot_of_database(db)))
+            return true;
+    }
+    return false;
+}
+
 static bool move_all(struct job *job) {
     const struct cluster_options *options = &job->pool->executor->context->options;
     job->is_export = choose_export(job);
     if (job->is_export) return export_slots(job);
-    if (options->needs_atomic) {
-        slot_mover_fail(&job->mover, "the nodes do not support atomic slot migration");
+    if (options->needs_atomic || would_split_database(job)) {
+        slot_mover_fail(&job->mover,
+                        options->needs_atomic
+                            ? "the nodes do not support atomic slot migration"
+                            : "a key-by-key move would split a database of "
+                              "cluster-unsharded-databases. An atomic move needs no open slots, "
+                              "no --cluster-legacy-slot-migration and no rate in bytes");
         report_group(job, &(struct slot_set){0});
         return false;
     }

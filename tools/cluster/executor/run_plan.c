@@ -5,6 +5,7 @@
 
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/connection.h"
+#include "tools/cluster/executor/databases.h"
 #include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/failure.h"
 #include "tools/cluster/executor/functions.h"
@@ -20,10 +21,18 @@
 
 /* ---- proposals ---- */
 
+static bool moves_slots(const struct plan *plan) {
+    for (size_t i = 0; i < plan->count; i++) {
+        if (plan->items[i].kind == STEP_MOVE_SLOTS) return true;
+    }
+    return false;
+}
+
 enum proposal executor_propose(struct executor *executor, const struct plan *plan,
                                const char *question) {
     if (!executor_expect_room(executor, plan) || !executor_write_plan(executor, plan))
         return PROPOSAL_REFUSED;
+    if (moves_slots(plan)) executor_warn_of_cross_slot_commands(executor);
     if (executor->context->options.only_plans)
         executor_measure_steps(executor, plan->items, plan->count);
     struct json *json = executor_event(executor, "plan");

@@ -47,3 +47,11 @@ uint64_t info_key_count(struct bytes info) {
     }
     return sum;
 }
+
+struct unsharded info_unsharded(struct bytes info) {
+    struct unsharded list = {0};
+    struct bytes text;
+    bool is_read =
+        info_find(info, "cluster_unsharded_databases", &text) && unsharded_add_text(&list, text);
+    return is_read ? list : (struct unsharded){0};
+}

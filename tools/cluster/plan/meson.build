@@ -7,6 +7,7 @@ cluster_plan_lib = static_library(
   'backup_manifest.c',
   'backup_manifest_read.c',
   'check.c',
+  'database_balance.c',
   'describe.c',
   'ensure_plan.c',
   'figures.c',
@@ -45,6 +46,7 @@ if criterion_dep.found()
   foreach name : [
     'allocation',
     'backup',
+    'database_balance',
     'ensure',
     'fix_plan',
     'members', 'memory_balance',

@@ -5,6 +5,7 @@
 
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "tools/cluster/plan/database_balance.h"
 
 #define NOBODY UINT16_MAX
 #define REMAINDER_UNIT 1e-6 /* Remainders that differ by less are equal: rounding of doubles. */
@@ -52,8 +53,11 @@ static void set_balances(const struct rebalance_plan *plan, int64_t total, struc
     struct target **sorted = mem_alloc(count * sizeof(struct target *));
     size_t weighty_count = 0;
     int64_t left = total;
+    double total_weight = 0;
+    for (size_t i = 0; i < count; i++)
+        total_weight += plan->shares[i].weight;
     for (size_t i = 0; i < count; i++) {
-        double exact = (double)total * (plan->shares[i].weight / plan->total_weight);
+        double exact = (double)total * (plan->shares[i].weight / total_weight);
         double whole = floor(exact + REMAINDER_UNIT);
         targets[i] = (struct target){
             .amount = (int64_t)whole,
@@ -147,12 +151,12 @@ static struct slot_set take_lowest(struct slot_set *left, int64_t count) {
 
 /* The node with the largest surplus gives to the one with the largest need, until one of the two is
  * even. */
-static void pair_up(struct rebalance_plan *plan) {
+static void pair_up(const struct rebalance_request *request, struct rebalance_plan *plan) {
     size_t first = 0;
     size_t last = plan->share_count - 1;
     int64_t wanted = -plan->shares[first].balance;
     int64_t surplus = plan->shares[last].balance;
-    struct slot_set left = plan->shares[last].node->slots;
+    struct slot_set left = database_balance_ordinary_slots(request, plan->shares[last].node);
     while (first < last) {
         int64_t count = wanted < surplus ? wanted : surplus;
         if (count > 0) {
@@ -165,23 +169,26 @@ static void pair_up(struct rebalance_plan *plan) {
             wanted = -plan->shares[++first].balance;
         } else {
             surplus = plan->shares[--last].balance;
-            left = plan->shares[last].node->slots;
+            left = database_balance_ordinary_slots(request, plan->shares[last].node);
         }
     }
 }
 
 static void plan_by_slots(const struct rebalance_request *request, struct rebalance_plan *plan) {
+    if (!unsharded_is_empty(&request->unsharded)) database_balance_plan(request, plan);
     struct level level = new_level(plan);
     int64_t total = 0;
     for (size_t i = 0; i < plan->share_count; i++) {
-        level.had[i] = (int64_t)slot_set_count(&plan->shares[i].node->slots);
+        const struct slot_set slots =
+            database_balance_ordinary_slots(request, plan->shares[i].node);
+        level.had[i] = (int64_t)slot_set_count(&slots);
         total += level.had[i];
     }
     set_balances(plan, total, &level);
     bool is_needed = is_anybody_over(plan, &level, request->threshold);
     sort_shares(plan, &level);
     free_level(&level);
-    if (is_needed) pair_up(plan);
+    if (is_needed) pair_up(request, plan);
     plan->outcome = plan->steps.count > 0 ? REBALANCE_PLANNED : REBALANCE_EVEN;
 }
 

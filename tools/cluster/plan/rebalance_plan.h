@@ -14,6 +14,7 @@
 #include <stdint.h>
 
 #include "server/base/compiler.h"
+#include "server/base/unsharded.h"
 #include "tools/client/word_list.h"
 #include "tools/cluster/plan/node_model.h"
 #include "tools/cluster/plan/plan.h"
@@ -25,6 +26,8 @@ struct rebalance_request {
     const uint64_t *loads;     /* Of each slot, CLUSTER_SLOTS of them. NULL: slots count alike. */
     double threshold;          /* Percent that a node may be off before anything moves. */
     bool uses_empty_primaries; /* Otherwise a primary without slots gets none. */
+    struct unsharded unsharded; /* Without `loads`: see database_balance.h. */
+    const uint64_t *slot_bytes; /* The memory of each slot; needed if that list is not empty. */
 };
 
 /* A primary that takes part. */

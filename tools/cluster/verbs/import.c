@@ -13,10 +13,10 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
-#include "server/base/slot_tag.h"
 #include "tools/client/interrupt.h"
 #include "tools/cluster/executor/connect.h"
 #include "tools/cluster/executor/connection.h"
+#include "tools/cluster/executor/databases.h"
 #include "tools/cluster/executor/entry.h"
 #include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/executor.h"
@@ -46,11 +46,12 @@
 struct import {
     struct executor *executor; /* Of the cluster that gets the keys. */
     struct cluster_context context;
-    struct executor source;    /* With the credentials of the source. */
-    struct address address;    /* Of the source. */
-    bool is_lfu;               /* The source counts how often keys are used, not when. */
-    uint32_t target_db;        /* For the keys of the database that is being read. */
-    struct key_sender *sender; /* With --cluster-copy. */
+    struct executor source;     /* With the credentials of the source. */
+    struct address address;     /* Of the source. */
+    bool is_lfu;                /* The source counts how often keys are used, not when. */
+    uint32_t target_db;         /* For the keys of the database that is being read. */
+    struct key_sender *sender;  /* With --cluster-copy. */
+    struct unsharded unsharded; /* Of the cluster that gets the keys. */
     const struct cluster_node *owners[CLUSTER_SLOTS];
     struct address *locations; /* Owned. Of each member, for MIGRATE. */
     size_t together;           /* Keys in the next MIGRATE. */
@@ -327,12 +328,15 @@ static bool move_batch(struct import *import, const struct member *from,
     return true;
 }
 
+static const struct cluster_node *owner_of(const struct import *import, struct bytes key) {
+    return import->owners[slot_of_key(&import->unsharded, import->target_db, key)];
+}
+
 /* A cluster moves only keys of one slot with a command. */
 static bool can_join(const struct import *import, const struct member *from, struct bytes a,
                      struct bytes b) {
-    uint16_t slots[] = {slot_of_key(a), slot_of_key(b)};
-    if (slot_set_count(&from->node->slots) > 0) return slots[0] == slots[1];
-    return import->owners[slots[0]] == import->owners[slots[1]];
+    if (slot_set_count(&from->node->slots) > 0) return slot_of_name(a) == slot_of_name(b);
+    return owner_of(import, a) == owner_of(import, b);
 }
 
 /* Takes the keys that can go together with the first one that is left, batch by batch. */
@@ -349,7 +353,7 @@ static bool move_keys(struct import *import, const struct member *from, const st
             batch[count++] = keys->items[i].text;
             is_taken[i] = true;
         }
-        is_moved = move_batch(import, from, import->owners[slot_of_key(name)], count, batch);
+        is_moved = move_batch(import, from, owner_of(import, name), count, batch);
     }
     mem_free(is_taken);
     mem_free(batch);
@@ -589,6 +593,7 @@ static bool is_usable_source(struct import *import) {
 }
 
 static void find_owners(struct import *import) {
+    import->unsharded = executor_unsharded(import->executor);
     const struct node_list *nodes = &import->executor->nodes;
     for (size_t i = 0; i < nodes->count; i++) {
         for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {

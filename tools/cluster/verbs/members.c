@@ -5,6 +5,7 @@
 #include "server/base/mem.h"
 #include "tools/cluster/executor/connect.h"
 #include "tools/cluster/executor/connection.h"
+#include "tools/cluster/executor/databases.h"
 #include "tools/cluster/executor/entry.h"
 #include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/executor.h"
@@ -223,6 +224,7 @@ static int add_nodes(struct executor *executor, struct addition *addition) {
     }
     if (!executor_load_settled(executor, &addition->entry) || !executor_check(executor)) return 1;
     if (!find_wanted_primary(executor, addition) || !plan_additions(executor, addition)) return 1;
+    if (!executor->context->options.adds_replica) executor_warn_of_cross_slot_commands(executor);
     switch (executor_propose(executor, &addition->plan, NULL)) {
     case PROPOSAL_SHOWN:
         return executor_plan_status(&addition->plan);

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "server/base/mem.h"
+#include "tools/cluster/executor/databases.h"
 #include "tools/cluster/executor/entry.h"
 #include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/executor.h"
@@ -206,13 +207,19 @@ int executor_rebalance(struct executor *executor, size_t count, const struct byt
     }
     double *weights = mem_alloc(executor->nodes.count * sizeof(*weights));
     uint64_t *loads = NULL;
+    uint64_t *slot_bytes = mem_alloc_zero(CLUSTER_SLOTS * sizeof(*slot_bytes));
+    const struct unsharded unsharded = executor_unsharded(executor);
     int status = CLUSTER_FAILED;
     if (rebalance_read_weights(&executor->nodes, &options->weights, weights, &executor->report) &&
-        check(executor) && measure_slots(executor, &loads)) {
+        check(executor) && measure_slots(executor, &loads) &&
+        (loads != NULL || unsharded_is_empty(&unsharded) ||
+         executor_read_loads(executor, "memory", slot_bytes) != NULL)) {
         struct rebalance_request request = {
             .nodes = &executor->nodes,
             .weights = weights,
             .loads = loads,
+            .unsharded = unsharded,
+            .slot_bytes = slot_bytes,
             .threshold = options->threshold,
             .uses_empty_primaries = options->uses_empty_primaries,
         };
@@ -222,6 +229,7 @@ int executor_rebalance(struct executor *executor, size_t count, const struct byt
         rebalance_plan_deinit(&plan);
     }
     mem_free(loads);
+    mem_free(slot_bytes);
     mem_free(weights);
     return status;
 }

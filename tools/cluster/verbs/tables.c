@@ -5,8 +5,8 @@
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
-#include "server/base/slot_tag.h"
 #include "tools/client/interrupt.h"
+#include "tools/cluster/executor/databases.h"
 #include "tools/cluster/executor/entry.h"
 #include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/executor.h"
@@ -154,8 +154,9 @@ int executor_slot(struct executor *executor, size_t count, const struct bytes *w
         executor_translate(executor, &address);
         if (!executor_load(executor, &address)) return CLUSTER_FAILED;
     }
+    const struct unsharded unsharded = executor_unsharded(executor);
     for (size_t i = 0; i < count; i++) {
-        unsigned slot = slot_of_key(words[i]);
+        unsigned slot = slot_of_key(&unsharded, 0, words[i]);
         const struct cluster_node *owner = owner_of(executor, slot);
         struct json *json = executor_event(executor, "slot");
         if (json != NULL) {

@@ -1,0 +1,13 @@
+/* What the tool must know of unsharded databases, and of clients that need one. */
+#pragma once
+
+#include "server/base/unsharded.h"
+#include "tools/cluster/executor/executor.h"
+
+/* The node's cluster-unsharded-databases; empty if it tells none. */
+struct unsharded executor_ask_unsharded(struct client *client);
+/* The same of the cluster. */
+struct unsharded executor_unsharded(const struct executor *executor);
+
+/* Warns if clients use keys of different slots together, which a new shard or a move may part. */
+void executor_warn_of_cross_slot_commands(struct executor *executor);
