@@ -608,4 +608,4 @@ spec:
                 optional: false
             - name: backups
               persistentVolumeClaim: {claimName: "dunlin-backups"}
-# sha256 d84b7ea5d0619ae7a3e6140467dcda04e11271cef0dd7d2b223c35ddb1d170b3
+# sha256 98ff16867c938bd45c6ca35adadfea8c3cb810d7e69f61796dfefc57c3decb97

@@ -186,6 +186,13 @@ def test_operators_get_their_resources():
     assert 'secretName: "%s",' % kinds['Certificate']['spec']['secretName'] in text
 
 
+def test_unsharded_databases_can_be_selected():
+    for value, count, words in ('{0}', 16, '0'), ('{20,1}', 21, '20 1'):
+        text = run('helm', 'template', 'cache', CHART, '--set', 'unshardedDatabases=' + value)
+        assert 'cluster-databases %d\n' % count in text and 'cluster-unsharded-databases %s\n' % words in text
+    assert 'databases' not in run('helm', 'template', 'cache', CHART)
+
+
 def test_forwarding_gets_a_port_and_a_service():
     text = run('helm', 'template', 'cache', CHART, '--set', 'forwarding.enabled=true,forwarding.serviceType=LoadBalancer',
                '--set', 'tls.enabled=true', '--set-json', 'tls.certManager.issuerRef=' + json.dumps({'name': 'ca'}))

@@ -13,6 +13,10 @@ forwarding:
   serviceType: ClusterIP
   serviceAnnotations: {}
 
+# Databases that each stay on one shard, such as [1, 2] for job queues. With any, the cluster has at least 16 databases.
+# Set it when you install: a later change needs all pods to restart together (docs/guides/unsharded-databases.md).
+unshardedDatabases: []
+
 image:
   # Built from scripts/container/Containerfile. `localhost/` is never pulled from a public registry: load the image into the
   # nodes, or name your own registry.

@@ -63,6 +63,12 @@ shutdown-on-sigterm failover
 {{- if (.Values.forwarding).enabled }}
 cluster-forwarding-port 6380
 {{- end }}
+{{- with .Values.unshardedDatabases }}
+{{- $count := 16 }}
+{{- range . }}{{ $count = max $count (add1 .) }}{{ end }}
+cluster-databases {{ $count }}
+cluster-unsharded-databases {{ join " " . }}
+{{- end }}
 {{- if .Values.tls.enabled }}
 port 0
 tls-port 6379
