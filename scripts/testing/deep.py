@@ -34,7 +34,8 @@ FORWARDING_TESTS = ('cluster_secret', 'forwarding', 'forwarding_clients', 'forwa
 FORWARDING_COST = 'test_a_forwarded_get_costs'
 UNPACKED = ROOT / 'build-monitoring'
 MONITORING_PATH = f'{UNPACKED}/usr/bin:{os.environ["PATH"]}'
-OWN_STAGES = ('--ignore', FAULT_ROUNDS, '--ignore', MONITORING)
+JOB_QUEUES = 'tests/system/cluster/test_job_queues.py'
+OWN_STAGES = ('--ignore', FAULT_ROUNDS, '--ignore', MONITORING, '--ignore', JOB_QUEUES)
 PEERS = ('VALKEY_SERVER', 'REDIS8_SERVER', 'REDIS88_SERVER')  # Variables that name their programs.
 NEWEST_COMMANDS = 'xackdel,xdelex,xnack,xcfgset,xidmprecord,xtrim,xadd,delex,increx,bitop,zunionstore,zinterstore'
 LIMIT_S = 4 * 3600
@@ -121,6 +122,9 @@ def forwarding(stage: Stage) -> None:
         tests = [*system_files(FORWARDING_TESTS), '-m', 'deep']
         stage.pytest(PLAIN, [*tests, '-k', f'not {FORWARDING_COST}'], CORES)
         stage.pytest(PLAIN, [*tests, '-k', FORWARDING_COST, '-s'])  # Alone, since it measures.
+        bullmq = ('npm', 'ci', '--prefix', 'tests/system/programs/queues', '--ignore-scripts', '--no-audit', '--no-fund')
+        if stage.prepare('scripts/setup', 'queues') and stage.prepare(*bullmq):
+            stage.pytest(PLAIN, [JOB_QUEUES], CORES)
 
 
 def tls(stage: Stage) -> None:
