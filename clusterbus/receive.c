@@ -192,12 +192,8 @@ static void turn_away(struct bus *bus, struct link *link, const struct node *sen
     struct node *node = link->node;
     bool is_answer = link->is_outbound && header->type == WIRE_PONG;
     bool is_meeting = is_answer && node_is(node, BUS_NODE_HANDSHAKE);
-    bool is_misconfigured = why == BUS_MEET_OTHER_DATABASES;
-    if (header->type == WIRE_MEET || (is_meeting && node_is(node, BUS_NODE_MEET)) ||
-        (is_misconfigured && header->type == WIRE_PING))
+    if (header->type == WIRE_MEET || (is_meeting && node_is(node, BUS_NODE_MEET)))
         cluster_id_log(bus, why, header, header_ip(link, header));
-    /* Such a member counts as unreachable, and keeps its place until it has the right list again. */
-    if (is_misconfigured && sender != NULL) return;
     if (header->type == WIRE_PING || header->type == WIRE_MEET)
         cluster_id_answer_stranger(bus, link, header);
     if (!is_answer) return;
@@ -207,6 +203,15 @@ static void turn_away(struct bus *bus, struct link *link, const struct node *sen
         on_defector(bus, node);
     else
         on_other_identity(bus, link);
+}
+
+/* The member keeps its place until the lists agree again. It is suspected at once: if this node has the
+ * wrong list, it must not take writes until the node timeout. */
+static void on_other_databases(struct bus *bus, const struct link *link, struct node *sender,
+                               const struct wire_header *header) {
+    if (header->type == WIRE_PING)
+        cluster_id_log(bus, BUS_MEET_OTHER_DATABASES, header, header_ip(link, header));
+    if (sender != bus->myself) failure_suspect(bus, sender);
 }
 
 static void on_pong(struct bus *bus, struct node *node) {
@@ -415,6 +420,10 @@ static void receive_unpacked(struct bus *bus, struct link *link, struct bytes pa
     struct node *sender = node_find(bus, &message.header.sender);
     if (sender != NULL && node_is(sender, BUS_NODE_HANDSHAKE)) sender = NULL;
     enum bus_result why = cluster_id_check(bus, sender, &message.header);
+    if (why == BUS_MEET_OTHER_DATABASES && sender != NULL) {
+        on_other_databases(bus, link, sender, &message.header);
+        return;
+    }
     if (why != BUS_OK) {
         turn_away(bus, link, sender, &message.header, why);
         return;

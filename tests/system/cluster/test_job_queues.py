@@ -1,6 +1,6 @@
 """Sidekiq, Celery and BullMQ in an unsharded database, on the forwarding port. `scripts/check-deep forwarding` installs them.
 
-A producer enqueues a job for each line of its input. It and the worker note each job as a file in tried/, acknowledged/ and done/.
+A producer enqueues a job for each line of its input. Each job is noted as a file in tried/, acknowledged/ and done/.
 """
 import concurrent.futures
 import os

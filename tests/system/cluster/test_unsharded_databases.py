@@ -1,5 +1,6 @@
 """cluster-unsharded-databases: all keys of such a database have one slot."""
 import os
+import random
 
 import pytest
 
@@ -208,6 +209,13 @@ def test_a_member_with_another_list_stays_out_until_it_is_put_right(lab):
     assert [call(replica, db, 'CLUSTER', 'COUNTKEYSINSLOT', SLOTS[db]) for db in (1, 2)] == [len(KEYS), 2]
 
 
+def test_a_primary_with_another_list_does_not_serve_until_the_node_timeout(lab):
+    node = cluster_of(lab, HALVES, {'cluster-node-timeout': 3600000, 'cluster-ping-interval': 100}).nodes[0]
+    restart(node, '2')
+    wait_for(lambda: node.cluster_info()['cluster_slots_ok'] == '8192', 'the other primary counts as unreachable')
+    wait_for(lambda: node.cluster_info()['cluster_state'] == 'fail', 'the node serves nothing')
+
+
 def test_the_tool_warns_before_it_parts_keys_that_are_used_together(lab):
     first, second = cluster_of(lab, [(0, 16383)], spare=1).nodes
     plan = ('--cluster-use-empty-masters', '--cluster-simulate')
@@ -224,7 +232,7 @@ def test_the_tool_warns_before_it_parts_keys_that_are_used_together(lab):
 def test_rebalance_gives_the_owner_of_a_large_database_fewer_slots(lab):
     cluster = cluster_of(lab, HALVES)
     first, second = cluster.nodes
-    call(second, 1, 'SET', 'b', os.urandom(100000))
+    call(second, 1, 'SET', 'b', random.randbytes(100000))
     tool('rebalance', first)
     cluster.wait_ok()
     assert [cluster.owner_of(slot) for slot in (8500, 10000, SLOTS[1])] == [first, second, second]
