@@ -144,6 +144,7 @@ void script_cache_add(struct dispatch_worker *owner, struct bytes text) {
     struct buffer error = {0};
     struct command_context context = {.worker = owner,
                                       .reply = &(struct reply_writer){.out = &error, .resp = 2}};
+    context.databases = context_modules(&context)->databases;
     struct script_worker *worker = script_worker_of(context_modules(&context)->scripts, owner);
     struct local_script *local = script_keep(&context, worker, text);
     if (local != NULL) script_note_use(worker, local);
