@@ -30,7 +30,7 @@ struct write {
 
 /* Returns 0 or errno. */
 static int read_file(const char *path, struct buffer *out) {
-    int fd = disk_open(AT_FDCWD, path, O_RDONLY);
+    int fd = disk_open_private(AT_FDCWD, path, O_RDONLY);
     if (fd < 0) return errno;
     ssize_t got = 1;
     while (got != 0 && out->len <= FILE_MAX_BYTES) {
@@ -67,7 +67,7 @@ void async_file_close(struct async_file *file) {
 
 /* The file is opened by name for each write, so an append to a deleted file fails. */
 static bool write_durably(const char *path, int flags, struct bytes bytes) {
-    int fd = disk_open(AT_FDCWD, path, O_WRONLY | flags);
+    int fd = disk_open_private(AT_FDCWD, path, O_WRONLY | flags);
     if (fd < 0) return false;
     bool is_written = disk_write(fd, bytes, NULL) && disk_sync_data(fd);
     int error = errno;

@@ -1,6 +1,7 @@
 /* A file whose writes are made durable by a thread of its own.
  *
  * A failed write ends nothing: the caller goes on, and replaces the file later.
+ * Only the server's user may read the file, since it may hold hashes of passwords.
  */
 #pragma once
 

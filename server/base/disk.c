@@ -11,7 +11,7 @@
 
 #include "server/base/disk_fault.h"
 
-enum { FILE_MODE = 0644 };
+enum { FILE_MODE = 0644, PRIVATE_MODE = 0600 };
 
 /* The fault that was ordered for an operation (disk_fault.h). The name may be NULL: then the file's
  * own name counts. */
@@ -40,13 +40,26 @@ static bool end(const struct disk_fault *fault, enum disk_operation operation, i
     return is_done;
 }
 
-int disk_open(int folder, const char *name, int flags) {
+static int open_with_mode(int folder, const char *name, int flags, unsigned mode) {
     bool is_for_writing = (flags & O_ACCMODE) != O_RDONLY;
     struct disk_fault fault = {0};
     if (is_for_writing) fault = fault_of(DISK_OPEN, -1, name);
     if (!may_go_on(&fault)) return -1;
-    int file = openat(folder, name, flags | O_CLOEXEC, FILE_MODE);
+    int file = openat(folder, name, flags | O_CLOEXEC, mode);
     end(&fault, DISK_OPEN, -1, file >= 0);
+    return file;
+}
+
+int disk_open(int folder, const char *name, int flags) {
+    return open_with_mode(folder, name, flags, FILE_MODE);
+}
+
+int disk_open_private(int folder, const char *name, int flags) {
+    int file = open_with_mode(folder, name, flags, PRIVATE_MODE);
+    struct stat facts;
+    if (file >= 0 && fstat(file, &facts) == 0 && S_ISREG(facts.st_mode) &&
+        (facts.st_mode & (S_IRWXG | S_IRWXO)) != 0)
+        (void)fchmod(file, PRIVATE_MODE); // It may be another user's, or on a read-only disk.
     return file;
 }
 

@@ -19,6 +19,8 @@
 /* Opens a file in `folder` (AT_FDCWD: the working folder), closed on exec, created with mode 0644.
  * `flags` are those of open(2). -1 on failure. */
 MUST_USE int disk_open(int folder, const char *name, int flags);
+/* The same with mode 0600, which an existing file gets too. */
+MUST_USE int disk_open_private(int folder, const char *name, int flags);
 
 /* Writes all the bytes at the file's position. `out_done` (may be NULL) is how many were written,
  * also on failure. When the disk takes nothing and gives no reason it is full: ENOSPC. */

@@ -69,7 +69,7 @@ static bool is_folder_closed(int reason) {
 static enum status replace_resolved(const char *path, struct bytes content) {
     struct buffer name = {0};
     struct stat old;
-    mode_t mode = stat(path, &old) == 0 ? old.st_mode & 07777 : 0644;
+    mode_t mode = stat(path, &old) == 0 ? old.st_mode & 07777 : 0600; // It may hold passwords.
     buffer_append_format(&name, "%s.tmp-XXXXXX", path);
     buffer_append_u8(&name, 0);
     char *temporary = (char *)name.data;
