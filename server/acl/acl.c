@@ -133,6 +133,7 @@ static void update_access(const struct acl *acl, struct session *session) {
 }
 
 void acl_session_begin(const struct acl *acl, struct session *session) {
+    session->password_tag = 0;
     session->user = acl->default_user;
     session->is_authenticated = !must_authenticate(acl);
     update_access(acl, session);
@@ -180,19 +181,24 @@ bool acl_session_is_nopass(const struct session *session) {
     return session->user == NULL || session->user->needs_no_password;
 }
 
+bool acl_accepts_password_tag(const struct session *session, uint64_t tag) {
+    return acl_session_is_nopass(session) || user_has_password_tag(session->user, tag);
+}
+
 bool acl_authenticate(struct acl *acl, struct command_context *context, struct bytes user,
                       struct bytes password) {
     const struct acl_user *found = acl_find(acl, user);
     // An unknown name also costs a comparison, so the time does not reveal which names exist.
-    bool is_right = user_has_password(found != NULL ? found : acl->default_user, password);
+    uint64_t tag = user_find_password(found != NULL ? found : acl->default_user, password);
     struct session *session = context->session;
-    if (found == NULL || !found->is_on || !(is_right || found->needs_no_password)) {
+    if (found == NULL || !found->is_on || !(tag != 0 || found->needs_no_password)) {
         denial_log_add(acl, session, DENIAL_AUTH,
                        context->in_transaction ? ACCESS_IN_MULTI : ACCESS_AT_TOP, context->argv[0],
                        user);
         return false;
     }
     login(acl, session, found);
+    session->password_tag = tag;
     return true;
 }
 

@@ -74,6 +74,8 @@ void acl_login_by_certificate(struct acl *acl, struct session *session, struct b
 bool acl_login_forwarded(struct acl *acl, struct session *session, struct bytes user,
                          bool is_nopass);
 bool acl_session_is_nopass(const struct session *session);
+/* Whether the session's user could log in now with the password that has this `password_tag`. */
+bool acl_accepts_password_tag(const struct session *session, uint64_t tag);
 bool acl_user_is_on(struct acl *acl, struct bytes user); /* False also if there is none. */
 
 /* "(superuser)" for the server's own. Valid while nothing changes users. */

@@ -338,13 +338,13 @@ Test(acl, passwords_are_kept_as_digests) {
     struct fixture fixture;
     setup(&fixture);
     apply(&fixture, ">pw >\"\"");
-    cr_assert(user_has_password(fixture.user, BYTES_LITERAL("pw")));
-    cr_assert(user_has_password(fixture.user, BYTES_LITERAL("")));
-    cr_assert_not(user_has_password(fixture.user, BYTES_LITERAL("pW")));
+    cr_assert(user_find_password(fixture.user, BYTES_LITERAL("pw")));
+    cr_assert(user_find_password(fixture.user, BYTES_LITERAL("")));
+    cr_assert_not(user_find_password(fixture.user, BYTES_LITERAL("pW")));
     apply(&fixture, "<pw");
-    cr_assert_not(user_has_password(fixture.user, BYTES_LITERAL("pw")));
+    cr_assert_not(user_find_password(fixture.user, BYTES_LITERAL("pw")));
     apply(&fixture, "#30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4");
-    cr_assert(user_has_password(fixture.user, BYTES_LITERAL("pw")));
+    cr_assert(user_find_password(fixture.user, BYTES_LITERAL("pw")));
     cr_assert_not(fixture.user->needs_no_password);
     apply(&fixture, "nopass");
     cr_assert_eq(fixture.user->passwords.count, 0u);

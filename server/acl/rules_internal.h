@@ -116,7 +116,9 @@ bool user_apply(struct acl_user *user, const struct rule_set *rules, const struc
                 uint32_t count, bool is_plain, struct buffer *error);
 
 /* Takes the same time whichever passwords there are and whatever they begin with. */
-bool user_has_password(const struct acl_user *user, struct bytes password);
+/* Returns the password's tag: the start of its hash, never 0. 0: it is not one of the user's. */
+uint64_t user_find_password(const struct acl_user *user, struct bytes password);
+bool user_has_password_tag(const struct acl_user *user, uint64_t tag);
 
 enum access_verdict user_check(const struct acl_user *user, const struct access_request *request,
                                uint32_t *out_argument);

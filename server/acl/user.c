@@ -1,5 +1,6 @@
 #define OPENSSL_SUPPRESS_DEPRECATED
 #include <stdio.h>
+#include <stdlib.h>
 
 #include <openssl/crypto.h>
 #include <openssl/sha.h>
@@ -100,13 +101,26 @@ static bool is_hash(struct bytes text) {
 }
 
 /* Every password is compared, and each comparison takes the same time. */
-bool user_has_password(const struct acl_user *user, struct bytes password) {
+static uint64_t tag_of(const char *hash) {
+    char start[17] = {0};
+    memcpy(start, hash, sizeof(start) - 1);
+    return strtoull(start, NULL, 16) | 1;
+}
+
+bool user_has_password_tag(const struct acl_user *user, uint64_t tag) {
+    for (uint32_t i = 0; i < user->passwords.count; i++) {
+        if (tag_of(user->passwords.items[i]) == tag) return true;
+    }
+    return false;
+}
+
+uint64_t user_find_password(const struct acl_user *user, struct bytes password) {
     char hash[PASSWORD_HEX + 1];
     hash_password(password, hash);
     bool is_found = false;
     for (uint32_t i = 0; i < user->passwords.count; i++)
         is_found |= CRYPTO_memcmp(user->passwords.items[i], hash, PASSWORD_HEX) == 0;
-    return is_found;
+    return is_found ? tag_of(hash) : 0;
 }
 
 static const char *apply_password(struct acl_user *user, struct bytes rule) {

@@ -1,5 +1,6 @@
 /* CONFIG: the registry of options, as clients see it. */
 #include "server/admin/admin_internal.h"
+#include "server/base/number.h"
 #include "server/config/config.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/module.h"
@@ -8,10 +9,14 @@
 struct get_reply {
     struct reply_writer *reply;
     size_t count;
+    unsigned databases; /* Shown in place of the option; 0: not. */
 };
 
 static void reply_option(void *arg, const char *name, struct bytes value) {
     struct get_reply *get = arg;
+    char digits[NUMBER_TEXT_MAX];
+    if (get->databases != 0 && bytes_equal_text_nocase(bytes_of_text(name), "databases"))
+        value = bytes_of(digits, number_format_u64(get->databases, digits));
     reply_bulk_text(get->reply, name);
     reply_bulk(get->reply, value);
     get->count++;
@@ -19,6 +24,9 @@ static void reply_option(void *arg, const char *name, struct bytes value) {
 
 void admin_config_get(struct command_context *context) {
     struct get_reply get = {.reply = context->reply};
+    // Such a client knows nothing of cluster-databases.
+    if (context->session->forwarding != FORWARDING_NONE)
+        get.databases = databases_count(context->databases);
     size_t mark = reply_begin(context->reply);
     config_get(context_modules(context)->config, context->argv + 2, context->argc - 2, reply_option,
                &get);

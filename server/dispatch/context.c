@@ -70,7 +70,7 @@ static COLD void delete_expired(struct command_context *context, const struct ke
     }
     dispatch_touch(context->worker, context->keyspace, key, EVENT_EXPIRED);
     keyspace_before_change(context->keyspace, key, entry->record);
-    dispatch_notify(context->worker, context->keyspace, key->name, EVENT_EXPIRED, "expired");
+    dispatch_notify(context, key, EVENT_EXPIRED, "expired");
     keyspace_delete(context->keyspace, key, entry, context->types->lazy_expire);
     context->worker->stats.expired_keys++;
 }
@@ -111,7 +111,7 @@ static inline struct record *look_up(struct command_context *context, const stru
     if (UNLIKELY(context->worker->room.repeating == context->session)) return record;
     if (record == NULL) {
         context->worker->stats.keyspace_misses++;
-        dispatch_notify(context->worker, context->keyspace, key->name, EVENT_MISS, "keymiss");
+        dispatch_notify(context, key, EVENT_MISS, "keymiss");
         return NULL;
     }
     context->worker->stats.keyspace_hits++;
@@ -200,7 +200,7 @@ NOINLINE void context_insert_take(struct command_context *context, const struct 
     record_set_access(record, access_new(&context->types->memory, context->now_ms));
     keyspace_insert_take(context->keyspace, key, record);
     note_deadline(context, key, record, KEYSPACE_OWN_KEY | KEYSPACE_OWN_PARTS);
-    dispatch_notify(context->worker, context->keyspace, key->name, EVENT_NEW, "new");
+    dispatch_notify(context, key, EVENT_NEW, "new");
 }
 
 void context_replace_take(struct command_context *context, const struct key *key,
@@ -262,8 +262,7 @@ void context_count_expired_parts(struct command_context *context, uint32_t count
 static NOINLINE void announce_change(struct command_context *context, const struct key *key,
                                      unsigned event_class, const char *event) {
     dispatch_touch(context->worker, context->keyspace, key, event_class);
-    if (LIKELY(event != NULL))
-        dispatch_notify(context->worker, context->keyspace, key->name, event_class, event);
+    if (LIKELY(event != NULL)) dispatch_notify(context, key, event_class, event);
 }
 
 void context_changed(struct command_context *context, const struct key *key, unsigned event_class,
@@ -275,7 +274,7 @@ void context_changed(struct command_context *context, const struct key *key, uns
 
 void context_event(struct command_context *context, const struct key *key, unsigned event_class,
                    const char *event) {
-    dispatch_notify(context->worker, context->keyspace, key->name, event_class, event);
+    dispatch_notify(context, key, event_class, event);
 }
 
 static NOINLINE void announce_overwritten(struct command_context *context, const struct key *key,
@@ -302,7 +301,7 @@ void context_subkey_event(struct command_context *context, const struct key *key
     if (count == 0 || !context_wants_subkeys(context, event_class)) return;
     const struct dispatch_hooks *hooks = &context->worker->dispatcher->hooks;
     hooks->notify_subkeys(hooks->notify_state, keyspace_database(context->keyspace), key->name,
-                          event, subkeys, count);
+                          event, subkeys, count, dispatch_is_copy(context, key, event_class));
 }
 
 /* -- propagation -- */

@@ -99,6 +99,7 @@ struct remarkable {
 struct script_plan {
     uint32_t flags;   /* COMMAND_*, by which it is admitted. */
     bool is_parallel; /* It needs no slots but those of its declared keys. */
+    bool is_confined; /* That is so only because a cluster refuses it any other slot. */
 };
 
 /* A request of a session that takes part in forwarding (hooks.forward). */
@@ -142,6 +143,10 @@ struct dispatch_hooks {
     /* Before anything else, for sessions that take part in forwarding. Nothing is locked. */
     enum forward_verdict (*forward)(struct forward *forward, struct session *session,
                                     struct forward_request *request);
+    /* Asks the node of a stream whether its client is still there. blocking_confirm is the answer. */
+    void (*ask_presence)(struct session *stream);
+    /* Whether all keys of the slot are on this node; with SLOT_COUNT, those of all slots. */
+    bool (*has_all_keys)(const struct cluster *cluster, uint32_t slot);
     /* With ADMISSION_ACCESS as a state of the node: its users may be outdated, so no client's
      * command runs. Returns the error, or NULL if the command is to wait. */
     const char *(*refuse_client)(const struct cluster *cluster);
@@ -160,12 +165,13 @@ struct dispatch_hooks {
     enum access_verdict (*may_run)(struct acl *acl, struct session *session,
                                    const struct access_request *request);
     struct bytes (*user_name)(const struct session *session);
-    /* Gets keyspace events of the classes in `*notify_events` (NULL: none). Slots locked. */
+    /* Gets keyspace events of the classes in `*notify_events` (NULL: none). Slots locked.
+     * `is_copy`: replication or a slot move has caused the event. */
     const uint32_t *notify_events;
     void (*notify)(void *state, unsigned db, struct bytes key, unsigned event_class,
-                   const char *event);
+                   const char *event, bool is_copy);
     void (*notify_subkeys)(void *state, unsigned db, struct bytes key, const char *event,
-                           const struct bytes *subkeys, uint32_t count);
+                           const struct bytes *subkeys, uint32_t count, bool is_copy);
     void *notify_state;
     /* With ADMISSION_MEMORY, before a command, when the worker has used up its room; nothing is
      * locked. `write_bytes` is the size of its arguments, or 0 for a command that adds no data.

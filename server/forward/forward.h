@@ -1,4 +1,4 @@
-/* Forwarding: a port on which a node of a cluster looks like a standalone server (adr/0118).
+/* Forwarding: a port on which a node of a cluster looks like a standalone server (adr/0118, 0143).
  *
  * Terms
  *   entry     the node that the client is connected to
@@ -7,6 +7,8 @@
  *   stream    the bytes of one client in a tunnel (mux.h). At the owner it is a client without a
  *             socket (streams.c), so it has a user, watches, blocks and waits like any other
  *   pipeline  a client's commands that have no reply yet, in their order (pipeline.c)
+ *   part      what one node runs of a command for several (split.c, spread.c, gather.c)
+ *   note      a message between the ends of a stream, beside commands and replies (note.h)
  *
  *     client -> dispatch -> route.c -> pipeline.c -> tunnel -> streams.c -> dispatch
  *
@@ -18,9 +20,12 @@
 
 struct module;
 
+enum forward_uncertain { FORWARD_UNCERTAIN_CLOSE, FORWARD_UNCERTAIN_ERROR };
+
 struct forward_options {
     uint64_t port;       /* 0: none. */
     uint64_t timeout_ms; /* 0: derived from cluster-node-timeout. */
+    int uncertain;       /* enum forward_uncertain */
 };
 
 extern const struct module forward_module;

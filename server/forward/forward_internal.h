@@ -4,12 +4,16 @@
 
 #include "server/base/rng.h"
 #include "server/cluster/routing/owners.h"
+#include "server/dispatch/execution/access.h"
 #include "server/forward/forward.h"
-#include "server/forward/mux.h"
+#include "server/forward/note.h"
 #include "server/forward/policy.h"
 #include "server/net/forwarding.h"
+#include "server/net/io/resp_client.h"
+#include "server/resp/request.h"
 
 struct pipeline;
+struct sequencer;
 struct tunnel;
 
 /* Written by their worker; INFO may read slightly old values. */
@@ -18,7 +22,13 @@ struct forward_stats {
     uint64_t retries;
     uint64_t uncertain;
     uint64_t timeouts;
+};
+
+/* The same, but not reset. */
+struct forward_counts {
     uint64_t tunnels;
+    uint64_t incoming_tunnels;
+    uint64_t tracking_streams;
 };
 
 struct forward_worker {
@@ -28,16 +38,22 @@ struct forward_worker {
     bool is_retry_timed;
     struct loop *loop;
     struct tunnel *tunnels;
-    struct tunnel *due_tunnels;         /* They have work at the end of the iteration, */
-    struct pipeline *due_pipelines;     /* as these do. */
-    struct pipeline *waiting_pipelines; /* They are due when the retry timer fires. */
+    struct tunnel *due_tunnels;           /* They have work at the end of the iteration, */
+    struct pipeline *due_pipelines;       /* as these do. */
+    struct pipeline *waiting_pipelines;   /* They are due when the retry timer fires. */
+    struct pipeline *listening_pipelines; /* Their clients have subscribed or tracked. */
+    struct loop_timer *listening_timer;
+    uint32_t listening_ticks;
     struct loop_timer *tunnel_timer;
     struct loop_timer *retry_timer;
     struct buffer shards;    /* For each primary its first slot, a uint16_t; */
     uint64_t shards_version; /* by this cluster_owners_version, plus 1. */
+    struct buffer nodes;     /* Of struct cluster_peer, */
+    uint64_t nodes_version;  /* and how often they have changed. */
     uint64_t refusal_log_ms; /* Monotonic: before it, no refused tunnel is logged. */
     struct rng rng;
     struct forward_stats stats;
+    struct forward_counts counts;
 } CACHE_ALIGNED;
 
 struct forward {
@@ -45,6 +61,7 @@ struct forward {
     const struct forward_options *options;
     struct forward_policy *policies;
     struct forward_worker *workers;
+    struct sequencer *sequencer;
     const struct mux_events *stream_events; /* Of streams.c. */
 };
 
@@ -57,20 +74,81 @@ static inline uint64_t forward_timeout_ms(const struct forward *forward) {
     return 2 * node_timeout_ms + ELECTION_MS;
 }
 
+/* How long a client that can do without a silent node waits for it. */
+static inline uint64_t forward_patience_ms(const struct forward *forward) {
+    enum { PATIENCE_MIN_MS = 2000 };
+    uint64_t ms = forward->modules->settings.cluster->node_timeout_ms / 10;
+    return ms > PATIENCE_MIN_MS ? ms : PATIENCE_MIN_MS;
+}
+
+/* Parses one whole request, of any size. The caller deinits `out` in both cases. */
+static inline bool forward_parse(struct bytes bytes, struct request *out) {
+    const struct request_limits limits = {.bulk_max = UINT64_MAX, .is_authenticated = true};
+    size_t used;
+    size_t need;
+    return request_parse(out, bytes, &limits, &used, &need) == REQUEST_COMPLETE;
+}
+
+/* False: the command does not exist, or the user may not run it. */
+static inline bool forward_may_run(const struct command_modules *modules, struct session *session,
+                                   const struct bytes *argv, uint32_t argc) {
+    const struct command_entry *container = NULL;
+    const struct command_entry *entry =
+        command_table_resolve(modules->commands, argv, argc, &container);
+    return entry != NULL && access_check(modules->dispatcher, session, session->db, entry, argv,
+                                         argc, ACCESS_AT_TOP, true) == ACCESS_GRANTED;
+}
+
+/* An owner's answers that the entry looks for. */
+#define NOT_TAKEN "ERR The node that has the keys does not take this command from another node"
+#define NO_TUNNELS "ERR The owner of the slot is a server that takes no forwarded commands"
+#define PASSWORD_REMOVED                                                                           \
+    "NOPERM The password of this connection had been removed on other nodes when it logged in"
+
+/* -- nodes.c -- */
+
+/* The first slot of each primary. A cluster without any gets slot 0, for which commands wait. */
+uint32_t nodes_find_shards(struct forward_worker *worker, const uint16_t **out);
+bool nodes_has_slots(struct forward_worker *worker, const struct node_id *node);
+/* Asks the bus for all nodes. This one is the first; there is none before the bus has started. */
+uint32_t nodes_list(struct forward_worker *worker, const struct cluster_peer **out);
+
+/* Connects to the node's ordinary port and logs in. NULL: that has failed at once. */
+struct resp_client *nodes_dial(struct forward_worker *worker, const struct cluster_peer *node,
+                               const struct resp_client_events *events,
+                               void (*on_login)(void *arg, const struct reply *reply), void *arg);
+
 /* -- tunnel.c -- */
 
-#define FORWARD_VERSION "1"
+/* In version 1 there are no notes, and the entry does not name itself. */
+#define FORWARD_VERSION "2"
+#define FORWARD_OLD_VERSION "1"
+#define FORWARD_REMOVED "removed" /* In place of the entry's id: see cluster_is_removed. */
+#define NO_MEMBER "TRYAGAIN The client's node is not a member of this cluster"
+
+/* The other end of an incoming tunnel. */
+struct tunnel_entry {
+    enum { ENTRY_UNNAMED, ENTRY_MEMBER, ENTRY_REMOVED } kind;
+    struct node_id node; /* Of a member. */
+};
 
 /* The mux to this node, which is connected if it was not. `events` are for its streams, and their
  * `arg` is the tunnel. NULL: the last attempt has failed a moment ago. */
 struct mux *tunnel_to(struct forward_worker *worker, const struct node_id *node,
                       const struct mux_events *events);
 bool tunnel_is_ready(const struct forward_worker *worker, const struct node_id *node);
+bool tunnel_has_notes(const struct tunnel *tunnel);
+uint64_t tunnel_silent_ms(const struct tunnel *tunnel);
+/* It has been silent for forward_patience_ms. */
+bool tunnel_is_stalled(const struct tunnel *tunnel);
 /* If the node will not accept a tunnel: a reply that says why, which is a literal. Else NULL. */
 const char *tunnel_refusal(const struct tunnel *tunnel);
 
 /* The session's connection becomes the owner's end of a tunnel. */
-void tunnel_accept(struct forward_worker *worker, struct session *session);
+void tunnel_accept(struct forward_worker *worker, struct session *session,
+                   const struct tunnel_entry *entry);
+bool tunnel_is_from_removed(const struct tunnel *tunnel);
+bool tunnel_is_from_forgotten(const struct tunnel *tunnel);
 size_t tunnel_receive(struct session *session, struct bytes input);
 struct forward_worker *tunnel_worker(const struct tunnel *tunnel);
 bool tunnel_is_own(const struct tunnel *tunnel); /* Both its ends are in this worker. */
@@ -78,6 +156,30 @@ bool tunnel_is_own(const struct tunnel *tunnel); /* Both its ends are in this wo
 void tunnels_flush(struct forward_worker *worker); /* Those that are due. */
 void tunnels_tick(void *worker);
 void tunnels_destroy(struct forward_worker *worker);
+
+/* -- stream_notes.c: at the owner -- */
+
+/* The forwarding_state of a stream's session. */
+struct stream {
+    struct session *session;
+    struct mux_stream *mux_stream;
+    struct tunnel *tunnel;
+    bool is_tracking;            /* It is in forward_counts. */
+    uint32_t held_messages;      /* Its output waits for so many of its messages, */
+    uint32_t published_messages; /* and so many of those have been published. */
+};
+
+/* Returns why the stream has to end, or NULL. */
+const char *stream_take_note(struct session *session, const struct note *note);
+void stream_tell_blocked(struct session *session);
+void stream_ask_presence(struct session *session);
+
+/* -- sequencer.c: at the owner -- */
+
+struct sequencer *sequencer_create(struct forward_worker *worker);
+void sequencer_destroy(struct sequencer *sequencer);
+/* For pubsub_on_forwarded. */
+bool sequencer_pass_on(struct session *session, struct bytes channel, struct bytes text);
 
 /* -- streams.c: at the owner -- */
 
@@ -91,3 +193,7 @@ void stream_closed(struct session *session);
 
 enum forward_verdict route_request(struct forward_worker *worker, struct session *session,
                                    struct forward_request *offer);
+
+/* -- forward_metrics.c -- */
+
+extern const struct metric_group *const forward_metrics[];

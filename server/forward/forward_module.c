@@ -33,6 +33,7 @@ static void start_worker(struct forward_worker *worker) {
     worker->is_started = true;
     worker->tunnel_timer = loop_timer_create(worker->loop, tunnels_tick, worker);
     worker->retry_timer = loop_timer_create(worker->loop, pipelines_tick, worker);
+    worker->listening_timer = loop_timer_create(worker->loop, listening_tick, worker);
     rng_seed_from_os(&worker->rng);
     loop_before_sleep(worker->loop, before_sleep, worker);
 }
@@ -62,16 +63,18 @@ static void on_closed(struct session *session) {
     if (session->forwarding == FORWARDING_STREAM) {
         stream_closed(session);
     } else {
+        listening_end(session->forwarding_state);
         pipeline_destroy(session->forwarding_state);
     }
 }
 
-static const struct forwarding_calls calls = {tunnel_receive, stream_write, on_drained, on_closed};
+static const struct forwarding_calls calls = {tunnel_receive,   stream_write,        on_drained,
+                                              pipeline_unblock, invalidations_reach, on_closed};
 
 /* -- FORWARDLINK -- */
 
 /* The connection will act for any user. So its own user must have all rights, and gains none. */
-static const char *check_link(const struct command_context *context) {
+static const char *check_link(const struct command_context *context, struct tunnel_entry *out) {
     struct cluster *cluster = context_modules(context)->cluster;
     const struct session *session = context->session;
     struct cluster_peer me;
@@ -81,16 +84,25 @@ static const char *check_link(const struct command_context *context) {
     if (session->kind != SESSION_NORMAL || session->subscriptions != NULL ||
         session->tracking != NULL || session->is_monitor || network_feed_state(session) != NULL)
         return "ERR FORWARDLINK needs a connection of its own";
-    if (!bytes_equal_text(context->argv[1], FORWARD_VERSION))
-        return "ERR This node knows only version " FORWARD_VERSION " of forwarding";
+    if (context->argc > 4 ||
+        !bytes_equal_text(context->argv[1],
+                          context->argc == 3 ? FORWARD_OLD_VERSION : FORWARD_VERSION))
+        return "ERR This node knows no such version of forwarding";
     if (!cluster_peer_at(cluster, 0, &me) ||
         !bytes_equal(context->argv[2], bytes_of(me.id.text, NODE_ID_LENGTH)))
         return "TRYAGAIN Another node has this address";
-    return NULL;
+    if (context->argc == 3) return NULL;
+    out->kind = bytes_equal_text(context->argv[3], FORWARD_REMOVED) ? ENTRY_REMOVED : ENTRY_MEMBER;
+    if (out->kind == ENTRY_REMOVED) return NULL;
+    // A node that has just joined may be known here in a moment.
+    return node_id_parse(context->argv[3], &out->node) && cluster_has_member(cluster, &out->node)
+               ? NULL
+               : NO_MEMBER;
 }
 
 static void forwardlink(struct command_context *context) {
-    const char *error = check_link(context);
+    struct tunnel_entry entry = {.kind = ENTRY_UNNAMED};
+    const char *error = check_link(context, &entry);
     if (error != NULL) {
         reply_error(context->reply, error);
         return;
@@ -98,19 +110,20 @@ static void forwardlink(struct command_context *context) {
     struct forward_worker *worker = worker_of(context_modules(context)->forward, context->session);
     if (!worker->is_started) start_worker(worker);
     reply_ok(context->reply);
-    tunnel_accept(worker, context->session);
+    tunnel_accept(worker, context->session, &entry);
 }
 
 static const struct argument forwardlink_arguments[] = {
     {.name = "version", .kind = ARGUMENT_INTEGER},
     {.name = "node-id", .kind = ARGUMENT_STRING},
+    {.name = "sender-id", .kind = ARGUMENT_STRING, .is_optional = true},
     {.name = NULL},
 };
 
 static const struct command commands[] = {
     {
         .name = "forwardlink",
-        .arity = 3,
+        .arity = -3,
         .group = GROUP_CLUSTER,
         .class = COMMAND_CLASS_CLIENT,
         .flags =
@@ -123,58 +136,6 @@ static const struct command commands[] = {
     },
     COMMAND_END,
 };
-
-/* -- metrics -- */
-
-static void read_forward_stats(void *state, struct metric_samples *out) {
-    const struct forward *forward = state;
-    if (forward->options->port == 0) return;
-    struct forward_stats *sum = metric_samples_add(out, NULL);
-    for (uint32_t i = 0; i < forward->modules->host->worker_count; i++) {
-        const struct forward_stats *stats = &forward->workers[i].stats;
-        sum->commands += stats->commands;
-        sum->retries += stats->retries;
-        sum->uncertain += stats->uncertain;
-        sum->timeouts += stats->timeouts;
-        sum->tunnels += stats->tunnels;
-    }
-}
-
-#define COUNTER(name_, member, help_)                                                              \
-    {                                                                                              \
-        .name = (name_), .value = METRIC_VALUE(struct forward_stats, member),                      \
-        .type = METRIC_COUNTER, .help = (help_),                                                   \
-    }
-static const struct metric stats_rows[] = {
-    COUNTER("forwarded_commands", commands,
-            "Commands of `cluster-forwarding-port` that were sent to the owners of their keys, "
-            "this node included."),
-    COUNTER("forwarded_retries", retries,
-            "Times that a forwarded command was sent again, after a redirection or a failure."),
-    COUNTER("forwarded_uncertain_writes", uncertain,
-            "Forwarded writes whose owner was lost before its reply."),
-    COUNTER("forwarded_timeouts", timeouts,
-            "Forwarded commands that no node served within `cluster-forwarding-timeout`."),
-    {.name = "forwarding_links",
-     .value = METRIC_VALUE(struct forward_stats, tunnels),
-     .help = "Connections on which this node forwards commands to others."},
-    METRIC_END,
-};
-
-static const struct metric_group stats_group = {
-    .section = METRIC_SECTION_STATS,
-    .order = 4,
-    .rows = stats_rows,
-    .sample_size = sizeof(struct forward_stats),
-    .read = read_forward_stats,
-};
-
-static void reset_statistics(const struct command_modules *modules) {
-    for (uint32_t i = 0; modules->forward != NULL && i < modules->host->worker_count; i++) {
-        struct forward_stats *stats = &modules->forward->workers[i].stats;
-        *stats = (struct forward_stats){.tunnels = stats->tunnels};
-    }
-}
 
 /* -- life -- */
 
@@ -209,11 +170,22 @@ static bool create(struct command_modules *modules, struct start_error *error) {
         forward->workers[i].index = i;
         forward->workers[i].loop = network_loop(modules->network, i);
     }
-    dispatcher_hooks(modules->dispatcher)->forward = on_request;
+    struct dispatch_hooks *hooks = dispatcher_hooks(modules->dispatcher);
+    hooks->forward = on_request;
+    hooks->ask_presence = stream_ask_presence;
+    hooks->has_all_keys = cluster_has_all_keys;
+    forward->sequencer = sequencer_create(&forward->workers[0]);
+    pubsub_on_forwarded(modules->pubsub, sequencer_pass_on);
+    pubsub_on_change(modules->pubsub, listening_note_subscription);
     modules->scan_cluster = cluster_scan_forwarded;
     modules->scan_cluster_slots = cluster_scan_forwarded_slots;
     network_set_forwarding(modules->network, &calls, (uint16_t)forward->options->port);
     return true;
+}
+
+static void reset_statistics(const struct command_modules *modules) {
+    for (uint32_t i = 0; modules->forward != NULL && i < modules->host->worker_count; i++)
+        modules->forward->workers[i].stats = (struct forward_stats){0};
 }
 
 /* All clients are gone by now, and the workers' loops still exist. */
@@ -225,12 +197,21 @@ static void destroy(struct command_modules *modules) {
         tunnels_destroy(worker);
         loop_timer_destroy(worker->tunnel_timer);
         loop_timer_destroy(worker->retry_timer);
+        loop_timer_destroy(worker->listening_timer);
+        buffer_deinit(&worker->nodes);
         buffer_deinit(&worker->shards);
     }
+    sequencer_destroy(forward->sequencer);
     mem_free(forward->workers);
     mem_free(forward->policies);
     mem_free(forward);
 }
+
+static const struct option_choice uncertain_choices[] = {
+    {"close", FORWARD_UNCERTAIN_CLOSE},
+    {"error", FORWARD_UNCERTAIN_ERROR},
+    {NULL, 0},
+};
 
 static const struct option rows[] = {
     {
@@ -250,6 +231,16 @@ static const struct option rows[] = {
             "For this many milliseconds a forwarded command waits out a failover or a slot move, "
             "and an owner may be silent. 0: twice cluster-node-timeout, and 5 seconds more.",
     },
+    {
+        .name = "cluster-forwarding-uncertain",
+        .field = OPTION_ENUM(struct forward_options, uncertain),
+        .choices = uncertain_choices,
+        .live = true,
+        .doc =
+            "What a client of the forwarding port gets when an owner is lost under its write. "
+            "`close` ends the connection, as the loss of a standalone server does. `error` answers "
+            "`UNCERTAIN`, for libraries that would repeat the write on a new connection.",
+    },
 };
 static const uint32_t row_count = ARRAY_COUNT(rows);
 
@@ -264,7 +255,7 @@ static const struct module_options options[] = {
 };
 
 static const struct module_metrics metrics[] = {
-    {(const struct metric_group *const[]){&stats_group, NULL}, MODULE_STATE(forward)},
+    {forward_metrics, MODULE_STATE(forward)},
     {.groups = NULL},
 };
 

@@ -2,6 +2,7 @@
  * only note what has happened; pipeline.c acts on it at the end of the event-loop iteration. */
 #include "server/acl/acl.h"
 #include "server/base/ledger.h"
+#include "server/dispatch/session/tracking.h"
 #include "server/forward/pipeline_internal.h"
 #include "server/forward/stream_settings.h"
 
@@ -39,7 +40,99 @@ void pipeline_set_waiting(struct pipeline *pipeline) {
     join_list(pipeline, &worker->waiting_pipelines);
 }
 
+static void end(struct lane *lane, const char *refusal) {
+    lane->stream = NULL;
+    lane->has_ended = true;
+    lane->refusal = refusal;
+    pipeline_set_due(lane->pipeline);
+}
+
+/* -- notes -- */
+
+static bool tracks_next_reads(const struct session_tracking *own) {
+    return own->mode.is_opt_in ? own->caching == TRACKING_CACHING_YES
+                               : own->caching != TRACKING_CACHING_NO;
+}
+
+static void send_tracking(struct lane *lane) {
+    const struct session_tracking *own = lane->pipeline->session->tracking;
+    struct buffer prefixes = {.account = LEDGER_CLIENTS};
+    uint64_t flags = 0;
+    if (own != NULL) {
+        flags = TRACK_ON | (own->mode.is_broadcast ? TRACK_BROADCAST : 0) |
+                (own->mode.is_no_loop ? TRACK_NO_LOOP : 0) |
+                (tracks_next_reads(own) ? 0 : TRACK_NO_READS);
+        request_append(&prefixes, own->prefixes, own->prefix_count);
+    }
+    note_send(lane->stream, &(struct note){NOTE_TRACKING, {flags}, buffer_view(&prefixes)});
+    lane->notes.is_tracking = own != NULL;
+    buffer_deinit(&prefixes);
+}
+
+struct subscription_walk {
+    struct mux_stream *stream;
+    unsigned kind;
+};
+
+static bool send_subscription(void *arg, struct bytes name) {
+    const struct subscription_walk *walk = arg;
+    note_send(walk->stream, &(struct note){NOTE_SUBSCRIBE, {walk->kind}, name});
+    return true;
+}
+
+/* Only a tunnel that is ready knows whether its owner takes notes. */
+static void send_notes(struct lane *lane) {
+    const struct command_modules *modules = pipeline_modules(lane->pipeline);
+    const struct session *session = lane->pipeline->session;
+    struct lane_notes *notes = &lane->notes;
+    notes->are_due = false;
+    if (!lane_takes_notes(lane)) {
+        if (!lane->is_listener && session->tracking == NULL) return;
+        mux_close(lane->stream);
+        end(lane, OLD_OWNER);
+        return;
+    }
+    // A connection stays logged in when its password is removed later.
+    uint64_t tag =
+        acl_accepts_password_tag(session, session->password_tag) ? session->password_tag : 0;
+    note_send(lane->stream, &(struct note){.type = NOTE_CLIENT,
+                                           .numbers = {session->id, tag,
+                                                       cluster_users_version(modules->cluster)}});
+    if (!lane->is_listener && (session->tracking != NULL || notes->is_tracking))
+        send_tracking(lane);
+    if (lane->is_listener && !notes->is_subscribed) {
+        notes->is_subscribed = true;
+        for (struct subscription_walk walk = {lane->stream, 0}; walk.kind <= SUBSCRIPTION_SHARD;
+             walk.kind++)
+            pubsub_each_own(modules->pubsub, session, walk.kind, send_subscription, &walk);
+    }
+    uint64_t wanted_id = lane->pipeline->listening.wanted_id;
+    if (lane->is_listener && wanted_id != 0)
+        note_send(lane->stream, &(struct note){.type = NOTE_FIND, .numbers = {wanted_id}});
+    if (notes->wants_echo) note_send(lane->stream, &(struct note){.type = NOTE_ECHO});
+    notes->echoes_owed += notes->wants_echo;
+    notes->wants_echo = false;
+}
+
 /* -- the mux's events -- */
+
+static void on_note(void *owner, struct bytes bytes) {
+    struct lane *lane = owner;
+    struct note note;
+    if (!note_parse(bytes, &note)) return;
+    if (note.type == NOTE_PRESENCE && !network_is_closing(lane->pipeline->session) &&
+        !departure_has_left(lane->pipeline))
+        note_send(lane->stream, &(struct note){.type = NOTE_PRESENCE});
+    if (note.type == NOTE_FIND) lane->notes.found_id = note.numbers[0];
+    if (note.type == NOTE_BLOCKED && lane->count > 0) {
+        buffer_clear(&lane->pipeline->next_request);
+        buffer_append_bytes(&lane->pipeline->next_request, note.text);
+    }
+    if (note.type == NOTE_ECHO && lane->notes.echoes_owed > 0) {
+        lane->notes.echoes_owed--;
+        pipeline_set_due(lane->pipeline);
+    }
+}
 
 static void on_data(void *owner, struct bytes data) {
     struct lane *lane = owner;
@@ -49,27 +142,26 @@ static void on_data(void *owner, struct bytes data) {
 
 static void on_writable(void *owner) {
     struct lane *lane = owner;
-    if (lane->sent < lane->requests.len)
+    if (UNLIKELY(lane->pipeline->session->close_now || departure_check(lane->pipeline))) {
+        pipeline_set_due(lane->pipeline);
+        return;
+    }
+    if (UNLIKELY(lane->notes.are_due)) send_notes(lane);
+    if (lane->stream != NULL && lane->sent < lane->requests.len)
         lane->sent += mux_write(lane->stream, bytes_from(buffer_view(&lane->requests), lane->sent));
 }
 
-static void end(struct lane *lane, const char *refusal) {
-    lane->stream = NULL;
-    lane->has_ended = true;
-    lane->refusal = refusal;
-    pipeline_set_due(lane->pipeline);
-}
-
 static void on_ended(void *tunnel, void *owner) {
+    ((struct lane *)owner)->silent_ms = tunnel_silent_ms(tunnel);
     end(owner, tunnel_refusal(tunnel));
 }
 
-static const struct mux_events events = {NULL, on_data, on_writable, on_ended};
+static const struct mux_events events = {NULL, on_data, on_writable, on_ended, on_note};
 
 /* -- lanes -- */
 
-struct lane *lane_to(struct pipeline *pipeline, const struct node_id *node, bool is_idle) {
-    struct lane **link = &pipeline->lanes;
+static struct lane *find_or_add(struct pipeline *pipeline, struct lane **link,
+                                const struct node_id *node, bool is_idle) {
     for (; *link != NULL; link = &(*link)->next) {
         if (node_id_equal(&(*link)->node, node) && (!is_idle || (*link)->count == 0)) return *link;
     }
@@ -78,7 +170,20 @@ struct lane *lane_to(struct pipeline *pipeline, const struct node_id *node, bool
     lane->node = *node;
     ledger_charge_buffer(LEDGER_CLIENTS, &lane->requests);
     ledger_charge_buffer(LEDGER_CLIENTS, &lane->replies);
+    ledger_charge_buffer(LEDGER_CLIENTS, &lane->push);
     return *link = lane;
+}
+
+struct lane *lane_to(struct pipeline *pipeline, const struct node_id *node, bool is_idle) {
+    struct lane *lane = find_or_add(pipeline, &pipeline->lanes, node, is_idle);
+    if (UNLIKELY(lane->notes.is_input_over) && lane->count == 0) lane_reset(lane);
+    return lane;
+}
+
+struct lane *lane_listening_to(struct pipeline *pipeline, const struct node_id *node) {
+    struct lane *lane = find_or_add(pipeline, &pipeline->listening.listeners, node, false);
+    lane->is_listener = true;
+    return lane;
 }
 
 void lane_tell(struct lane *lane, uint8_t flags) {
@@ -102,11 +207,17 @@ void lane_tell(struct lane *lane, uint8_t flags) {
     } else if (lane->stream != NULL) {
         mux_send_settings(lane->stream, buffer_view(&payload));
     } else {
+        const struct listening *listening = &lane->pipeline->listening;
+        lane->notes.has_gap =
+            lane->is_listener ? listening->was_subscriber : listening->was_broadcasting;
+        lane->notes.wants_echo |= lane->notes.has_gap;
         struct mux *mux = tunnel_to(lane->pipeline->worker, &lane->node, &events);
         if (mux != NULL) lane->stream = mux_open(mux, buffer_view(&payload), lane);
         if (mux == NULL) end(lane, NULL);
     }
     buffer_deinit(&payload);
+    lane->notes.are_due = true;
+    if (lane->stream != NULL) mux_want_write(lane->stream);
 }
 
 void lane_send(struct lane *lane, struct bytes request) {
@@ -129,7 +240,7 @@ void lane_tidy(struct lane *lane) {
     if (lane->stream != NULL && lane->read > lane->credited)
         mux_consume(lane->stream, lane->read - lane->credited);
     lane->credited = lane->read;
-    if (lane->count == 0) {
+    if (lane->count == 0 && lane->read == lane->replies.len) {
         drop_bytes(lane);
         return;
     }
@@ -152,7 +263,21 @@ void lane_reset(struct lane *lane) {
     lane->count = 0;
     lane->has_ended = lane->is_watching = false;
     lane->refusal = NULL;
+    lane->silent_ms = 0;
+    lane->pipeline->listening.has_lost_lane = true;
+    lane->pipeline->listening.must_drop_cache |= lane->notes.is_tracking;
+    lane->notes = (struct lane_notes){0};
+    lane->array = (struct lane_array){0};
+    lane->push_end = (struct reply_end){0};
+    buffer_deinit(&lane->push);
     memset(lane->scripts, 0, sizeof(lane->scripts));
+}
+
+void lane_destroy(struct lane **link) {
+    struct lane *lane = *link;
+    lane_reset(lane);
+    *link = lane->next;
+    ledger_free(LEDGER_CLIENTS, lane);
 }
 
 void lane_lose_writes(struct lane *lane) {

@@ -2,10 +2,10 @@
 
 #include "server/base/ledger.h"
 #include "server/base/number.h"
+#include "server/forward/info_sum.h"
 #include "server/forward/reply_end.h"
 
-/* Moves the first reply of `*rest` to `*out`. */
-static bool take_reply(struct bytes *rest, struct bytes *out) {
+bool merge_take_reply(struct bytes *rest, struct bytes *out) {
     struct reply_end state = {0};
     size_t len;
     if (reply_end_find(&state, *rest, &len) != REPLY_END_FOUND) return false;
@@ -14,8 +14,7 @@ static bool take_reply(struct bytes *rest, struct bytes *out) {
     return true;
 }
 
-/* Takes a line of this type, with a number that is not negative, from `*rest`. */
-static bool take_number(struct bytes *rest, uint8_t type, int64_t *out) {
+bool merge_take_number(struct bytes *rest, uint8_t type, int64_t *out) {
     const uint8_t *end = rest->len == 0 ? NULL : memchr(rest->data, '\n', rest->len);
     if (end == NULL || end - rest->data < 3 || rest->data[0] != type) return false;
     size_t len = (size_t)(end - rest->data) + 1;
@@ -29,32 +28,34 @@ static bool open_arrays(struct bytes *parts, uint32_t count, uint64_t *out_total
     *out_total = 0;
     for (uint32_t i = 0; i < count; i++) {
         int64_t elements;
-        if (!take_number(&parts[i], '*', &elements)) return false;
+        if (!merge_take_number(&parts[i], '*', &elements)) return false;
         *out_total += (uint64_t)elements;
     }
     return true;
 }
 
-static bool merge_integer(struct bytes *parts, uint32_t count, bool is_sum,
+static bool merge_integer(struct bytes *parts, uint32_t count, enum merge_kind kind,
                           struct reply_writer *out) {
-    int64_t result = is_sum ? 0 : INT64_MAX;
+    bool is_sum = kind == MERGE_SUM;
+    int64_t result = kind == MERGE_LEAST ? INT64_MAX : 0;
     for (uint32_t i = 0; i < count; i++) {
         int64_t value;
-        if (!take_number(&parts[i], ':', &value) || (is_sum && value > INT64_MAX - result))
+        if (!merge_take_number(&parts[i], ':', &value) || (is_sum && value > INT64_MAX - result))
             return false;
-        result = is_sum ? result + value : value < result ? value : result;
+        if (is_sum) value += result;
+        if (kind == MERGE_LEAST ? value < result : value > result) result = value;
     }
     reply_integer(out, result);
     return true;
 }
 
 static bool merge_least(struct bytes *parts, uint32_t count, struct reply_writer *out) {
-    if (parts[0].data[0] == ':') return merge_integer(parts, count, false, out);
+    if (parts[0].data[0] == ':') return merge_integer(parts, count, MERGE_LEAST, out);
     uint64_t total;
     if (!open_arrays(parts, count, &total) || total % count != 0) return false;
     reply_array(out, total / count);
     for (uint64_t i = 0; i < total / count; i++) {
-        if (!merge_integer(parts, count, false, out)) return false;
+        if (!merge_integer(parts, count, MERGE_LEAST, out)) return false;
     }
     return true;
 }
@@ -84,9 +85,27 @@ static bool merge_by_key(const struct merge *merge, struct bytes *parts, struct 
     reply_array(out, total);
     for (uint32_t i = 0; i < merge->key_count; i++) {
         struct bytes value;
-        if (!take_reply(&parts[merge->parts[i]], &value)) return false;
+        if (!merge_take_reply(&parts[merge->parts[i]], &value)) return false;
         reply_raw(out, value);
     }
+    return true;
+}
+
+static bool merge_texts(const struct merge *merge, struct bytes *parts, struct reply_writer *out) {
+    for (uint32_t i = 0; i < merge->part_count; i++) {
+        bool is_verbatim = parts[i].data[0] == '=';
+        int64_t format_len = is_verbatim ? 4 : 0; // "txt:"
+        int64_t len;
+        if (!merge_take_number(&parts[i], is_verbatim ? '=' : '$', &len) || len < format_len)
+            return false;
+        parts[i] = bytes_of(parts[i].data + format_len, (size_t)(len - format_len));
+    }
+    struct buffer text = {.account = LEDGER_CLIENTS};
+    if (merge->kind == MERGE_INFO) info_sum(merge, parts, &text);
+    for (uint32_t i = 0; merge->kind == MERGE_LINES && i < merge->part_count; i++)
+        buffer_append_bytes(&text, parts[i]);
+    reply_verbatim(out, buffer_view(&text));
+    buffer_deinit(&text);
     return true;
 }
 
@@ -113,13 +132,24 @@ static bool merge_errors(const struct merge *merge, const struct bytes *parts,
 
 static bool merge_parts(const struct merge *merge, struct bytes *parts, struct reply_writer *out) {
     uint32_t count = merge->part_count;
+    for (uint32_t i = 0; merge->kind == MERGE_FOUND && i < count; i++) {
+        if (parts[i].data[0] != '+') continue;
+        reply_raw(out, parts[i]);
+        return true;
+    }
     if (merge_errors(merge, parts, out)) return true;
     switch (merge->kind) {
     case MERGE_FIRST:
         reply_raw(out, parts[0]);
         return true;
     case MERGE_SUM:
-        return merge_integer(parts, count, true, out);
+    case MERGE_FOUND:
+        return merge_integer(parts, count, MERGE_SUM, out);
+    case MERGE_MOST:
+        return merge_integer(parts, count, MERGE_MOST, out);
+    case MERGE_LINES:
+    case MERGE_INFO:
+        return merge_texts(merge, parts, out);
     case MERGE_LEAST:
         return merge_least(parts, count, out);
     case MERGE_JOIN:
@@ -138,7 +168,7 @@ void merge_replies(const struct merge *merge, struct bytes replies, struct reply
     size_t begin = out->out->len;
     bool is_whole = merge->part_count > 0;
     for (uint32_t i = 0; is_whole && i < merge->part_count; i++)
-        is_whole = take_reply(&replies, &parts[i]);
+        is_whole = merge_take_reply(&replies, &parts[i]);
     if (!is_whole || !merge_parts(merge, parts, out)) {
         out->out->len = begin;
         reply_error(out, "ERR The replies of the shards do not fit together");

@@ -10,12 +10,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     enum { CHOICES = 3, COUNT_MAX = 4 };
     if (size < CHOICES) return 0;
     struct merge *merge = mem_alloc(sizeof(*merge) + COUNT_MAX * sizeof(merge->parts[0]));
-    *merge = (struct merge){.kind = data[0] % (MERGE_BY_KEY + 1),
+    *merge = (struct merge){.kind = data[0] % (MERGE_INFO + 1),
                             .is_write = data[0] >= 128,
                             .part_count = data[1] % COUNT_MAX + 1u,
                             .random = data[2],
                             .key_count = data[2] % COUNT_MAX + 1u};
-    for (uint32_t i = 0; i < merge->key_count; i++)
+    for (uint32_t i = 0; i < COUNT_MAX; i++)
         merge->parts[i] = i % merge->part_count;
     struct buffer out = {0};
     merge_replies(merge, bytes_of(data + CHOICES, size - CHOICES),

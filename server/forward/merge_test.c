@@ -1,6 +1,7 @@
 #include <criterion/criterion.h>
 
 #include "server/base/mem.h"
+#include "server/forward/info_sum.h"
 #include "server/forward/merge.h"
 
 #define MISFIT "-ERR The replies of the shards do not fit together\r\n"
@@ -17,6 +18,10 @@ Test(merge, two_replies_become_one) {
         {MERGE_LEAST, false, ":2\r\n:1\r\n", ":1\r\n"},
         {MERGE_LEAST, false, "*2\r\n:1\r\n:0\r\n*2\r\n:1\r\n:1\r\n", "*2\r\n:1\r\n:0\r\n"},
         {MERGE_JOIN, false, "*1\r\n$1\r\na\r\n*1\r\n$1\r\nb\r\n", "*2\r\n$1\r\na\r\n$1\r\nb\r\n"},
+        {MERGE_MOST, true, ":0\r\n:1\r\n", ":1\r\n"},
+        {MERGE_FOUND, true, "-ERR No such client\r\n+OK\r\n", "+OK\r\n"},
+        {MERGE_FOUND, true, ":1\r\n:1\r\n", ":2\r\n"},
+        {MERGE_LINES, false, "$2\r\na\n\r\n=6\r\ntxt:b\n\r\n", "$4\r\na\nb\n\r\n"},
         {MERGE_ANY, false, "$-1\r\n$1\r\nb\r\n", "$1\r\nb\r\n"},
         {MERGE_ANY, false, "_\r\n_\r\n", "_\r\n"},
         {MERGE_BY_KEY, false, "*1\r\n:0\r\n*2\r\n_\r\n:2\r\n", "*3\r\n_\r\n:0\r\n:2\r\n"},
@@ -40,5 +45,33 @@ Test(merge, two_replies_become_one) {
         cr_assert(bytes_equal_text(buffer_view(&out), cases[i].merged), "case %zu", i);
         buffer_deinit(&out);
     }
+    mem_free(merge);
+}
+
+#define REPORT(port, clients, memory, human, hits, keyspace)                                       \
+    "# Server\r\ntcp_port:" port "\r\n\r\n# Clients\r\n" clients "paused_reason:none\r\n\r\n"      \
+    "# Memory\r\nused_memory:" memory "\r\nused_memory_human:" human "\r\n\r\n"                    \
+    "# Stats\r\nkeyspace_hits:" hits "\r\n\r\n# Modules\r\n\r\n# Keyspace\r\n" keyspace
+
+Test(merge, info_adds_the_data_of_primaries_and_the_clients_of_all_nodes) {
+    const struct bytes texts[] = {
+        BYTES_LITERAL(REPORT("1", "connected_clients:2\r\n", "9", "9B", "9", "db5:keys=9\r\n")),
+        BYTES_LITERAL(REPORT("2", "connected_clients:4\r\nforwarding_incoming_links:3\r\n", "1024",
+                             "1.00K", "1", "db0:keys=1,expires=1,avg_ttl=10\r\n")),
+        BYTES_LITERAL(
+            REPORT("3", "connected_clients:1\r\n", "1024", "1.00K", "2",
+                   "db0:keys=5,expires=3,avg_ttl=50\r\ndb1:keys=1,expires=0,avg_ttl=0\r\n")),
+    };
+    struct merge *merge = mem_alloc(sizeof(*merge) + 3 * sizeof(merge->parts[0]));
+    struct buffer out = {0};
+    *merge = (struct merge){.kind = MERGE_INFO, .part_count = 3, .missing_count = 1};
+    memcpy(merge->parts, (uint32_t[]){0, 1, 1}, 3 * sizeof(merge->parts[0]));
+    info_sum(merge, texts, &out);
+    buffer_append_u8(&out, 0);
+    cr_assert_str_eq((char *)out.data,
+                     REPORT("1", "connected_clients:4\r\n", "2048", "2.00K", "3",
+                            "db0:keys=6,expires=4,avg_ttl=40\r\ndb1:keys=1,expires=0,avg_ttl="
+                            "0\r\n\r\n# Forwarding\r\nforwarding_missing_nodes:1\r\n"));
+    buffer_deinit(&out);
     mem_free(merge);
 }

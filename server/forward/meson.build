@@ -1,11 +1,12 @@
-forward_deps = [acl_dep, cluster_dep, config_dep, dispatch_dep, net_dep, replication_dep, script_dep]
+forward_deps = [acl_dep, cluster_dep, config_dep, dispatch_dep, net_dep, pubsub_dep, replication_dep, script_dep]
 forward_lib = static_library(
-  'forward', 'forward_module.c', 'lanes.c', 'merge.c', 'mux.c', 'pipeline.c', 'policy.c', 'reply_end.c', 'route.c',
-  'scripts.c', 'stream_settings.c', 'streams.c', 'tunnel.c', dependencies: forward_deps)
+  'forward', 'departure.c', 'forward_metrics.c', 'forward_module.c', 'gather.c', 'info_sum.c', 'invalidations.c', 'lanes.c',
+  'listening.c', 'merge.c', 'mux.c', 'nodes.c', 'note.c', 'pipeline.c', 'policy.c', 'queue.c', 'reply_end.c', 'route.c', 'scripts.c',
+  'sequencer.c', 'split.c', 'spread.c', 'stream_notes.c', 'stream_settings.c', 'streams.c', 'tunnel.c', dependencies: forward_deps)
 forward_dep = declare_dependency(link_with: forward_lib, dependencies: forward_deps)
 
 # The decoders, which need no server.
-forward_codecs = files('merge.c', 'mux.c', 'reply_end.c', 'stream_settings.c')
+forward_codecs = files('info_sum.c', 'merge.c', 'mux.c', 'note.c', 'reply_end.c', 'stream_settings.c')
 if criterion_dep.found()
   foreach name : ['merge', 'mux', 'reply_end']
     unit = executable(name + '_test', name + '_test.c', forward_codecs, dependencies: [base_dep, resp_dep, criterion_dep])

@@ -3,9 +3,10 @@
 #include "server/base/check.h"
 #include "server/base/ledger.h"
 
-enum frame_type { SETTINGS = 1, DATA, CREDIT, CLOSE, PING, PONG };
+enum frame_type { SETTINGS = 1, DATA, CREDIT, CLOSE, PING, PONG, NOTE, NOTE_PART };
 enum {
     HEADER_BYTES = 8,
+    NOTE_MAX = 1 << 30,
     KEPT_OUTPUT = 1 << 16,
     SHORT_WRITE_MAX = 4096, /* It overtakes the streams that wait for their turn. */
 };
@@ -34,6 +35,7 @@ struct mux {
     struct buffer writers;  /* A queue of ids; those of closed streams are passed over. */
     size_t writers_done;    /* Bytes of it that a running mux_fill has dealt with. */
     struct buffer out;
+    struct buffer note; /* The parts that have come. */
 };
 
 static uint32_t read_u32(const uint8_t *at) {
@@ -63,6 +65,7 @@ struct mux *mux_create(const struct mux_events *events, void (*has_work)(void *a
     ledger_charge_buffer(LEDGER_CLIENTS, &mux->free_ids);
     ledger_charge_buffer(LEDGER_CLIENTS, &mux->writers);
     ledger_charge_buffer(LEDGER_CLIENTS, &mux->out);
+    ledger_charge_buffer(LEDGER_CLIENTS, &mux->note);
     return mux;
 }
 
@@ -94,6 +97,7 @@ void mux_destroy(struct mux *mux) {
     buffer_deinit(&mux->free_ids);
     buffer_deinit(&mux->writers);
     buffer_deinit(&mux->out);
+    buffer_deinit(&mux->note);
     ledger_free(LEDGER_CLIENTS, mux);
 }
 
@@ -118,6 +122,19 @@ void mux_adopt(struct mux_stream *stream, void *owner) {
 void mux_send_settings(struct mux_stream *stream, struct bytes settings) {
     put_header(stream->mux, SETTINGS, stream->id, settings.len);
     buffer_append_bytes(&stream->mux->out, settings);
+}
+
+void mux_send_note(struct mux_stream *stream, struct bytes note) {
+    for (; note.len > MUX_PAYLOAD_MAX; note = bytes_from(note, MUX_PAYLOAD_MAX)) {
+        put_header(stream->mux, NOTE_PART, stream->id, MUX_PAYLOAD_MAX);
+        buffer_append(&stream->mux->out, note.data, MUX_PAYLOAD_MAX);
+    }
+    put_header(stream->mux, NOTE, stream->id, note.len);
+    buffer_append_bytes(&stream->mux->out, note);
+}
+
+void *mux_arg_of(const struct mux_stream *stream) {
+    return stream->mux->arg;
 }
 
 void mux_want_write(struct mux_stream *stream) {
@@ -235,6 +252,14 @@ static bool take_frame(struct mux *mux, unsigned type, uint32_t id, struct bytes
         if (payload.len == 0 || payload.len > MUX_WINDOW - stream->received) return false;
         stream->received += (uint32_t)payload.len;
         if (stream->owner != NULL) mux->events->data(stream->owner, payload);
+        return true;
+    case NOTE_PART:
+        buffer_append_bytes(&mux->note, payload);
+        return mux->note.len < NOTE_MAX;
+    case NOTE:
+        buffer_append_bytes(&mux->note, payload);
+        if (stream->owner != NULL) mux->events->note(stream->owner, buffer_view(&mux->note));
+        buffer_deinit(&mux->note);
         return true;
     case CREDIT:
         return take_credit(stream, payload);

@@ -7,6 +7,8 @@
  *     CREDIT    4 bytes: so many more may be sent
  *     CLOSE     each side sends one; then the id is free
  *     PING      is answered with PONG
+ *     NOTE      a message beside the stream's bytes, which needs no credit; since version 2
+ *     NOTE_PART the start of a long one, whose next frame follows at once
  *
  * A stream whose receiver is slow runs out of credit, and the others go on.
  */
@@ -35,6 +37,7 @@ struct mux_events {
     void (*data)(void *owner, struct bytes data);
     void (*writable)(void *owner);
     void (*ended)(void *arg, void *owner); /* By the peer, or by mux_destroy. The stream is gone. */
+    void (*note)(void *owner, struct bytes note);
 };
 
 /* `has_work(arg)` is called when mux_fill or mux_take_output has something to do. */
@@ -58,6 +61,8 @@ void mux_ping(struct mux *mux);
 struct mux_stream *mux_open(struct mux *mux, struct bytes settings, void *owner);
 void mux_adopt(struct mux_stream *stream, void *owner);
 void mux_send_settings(struct mux_stream *stream, struct bytes settings);
+void mux_send_note(struct mux_stream *stream, struct bytes note);
+void *mux_arg_of(const struct mux_stream *stream);
 /* Returns how many bytes it has taken. After less than all, `writable` is called. */
 size_t mux_write(struct mux_stream *stream, struct bytes data);
 void mux_want_write(struct mux_stream *stream);

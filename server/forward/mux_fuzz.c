@@ -2,7 +2,7 @@
  * stream ends once. The first byte chooses the side. */
 #include "server/base/check.h"
 #include "server/base/mem.h"
-#include "server/forward/mux.h"
+#include "server/forward/note.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -39,6 +39,12 @@ static void on_writable(void *owner) {
     mux_write(((struct end *)owner)->stream, BYTES_LITERAL("more"));
 }
 
+static void on_note(void *owner, struct bytes bytes) {
+    struct note note;
+    (void)owner;
+    if (note_parse(bytes, &note)) ASSERT(note.text.len < bytes.len);
+}
+
 static void on_ended(void *arg, void *owner) {
     (void)arg;
     mem_free(owner);
@@ -50,8 +56,9 @@ static void ignore(void *arg) {
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     enum { STEP = 24, OPENED = 3 };
-    static const struct mux_events sides[] = {{NULL, on_data, on_writable, on_ended},
-                                              {on_settings, on_data, on_writable, on_ended}};
+    static const struct mux_events sides[] = {
+        {NULL, on_data, on_writable, on_ended, on_note},
+        {on_settings, on_data, on_writable, on_ended, on_note}};
     if (size == 0) return 0;
     struct mux *mux = mux_create(&sides[data[0] % 2], ignore, NULL);
     struct buffer wire = {0};

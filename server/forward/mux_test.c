@@ -9,6 +9,7 @@ struct end {
     struct mux_stream *stream;
     size_t to_write;
     size_t received;
+    size_t note_len;
     bool consumes;
     bool has_ended;
 };
@@ -45,12 +46,17 @@ static void on_ended(void *arg, void *owner) {
     ((struct end *)owner)->has_ended = true;
 }
 
+static void on_note(void *owner, struct bytes note) {
+    ((struct end *)owner)->note_len = note.len;
+}
+
 static void ignore(void *arg) {
     (void)arg;
 }
 
-static const struct mux_events opener_events = {NULL, on_data, on_writable, on_ended};
-static const struct mux_events acceptor_events = {on_settings, on_data, on_writable, on_ended};
+static const struct mux_events opener_events = {NULL, on_data, on_writable, on_ended, on_note};
+static const struct mux_events acceptor_events = {on_settings, on_data, on_writable, on_ended,
+                                                  on_note};
 
 static size_t carry(struct mux *from, struct mux *to) {
     struct buffer wire = {0};
@@ -163,4 +169,20 @@ Test(mux, frames_that_break_the_protocol_are_refused) {
         cr_assert_not(mux_receive(pair.acceptor, frames[i], &used), "frame %zu", i);
         pair_deinit(&pair);
     }
+}
+
+Test(mux, a_note_of_any_length_passes_a_stream_without_credit) {
+    static const uint8_t zeros[3 * MUX_PAYLOAD_MAX];
+    static const size_t lens[] = {1, MUX_PAYLOAD_MAX, MUX_PAYLOAD_MAX + 1, sizeof(zeros)};
+    struct pair pair;
+    pair_init(&pair);
+    pair.opened[0].consumes = false;
+    begin_writing(&pair.accepted[0], SIZE_MAX);
+    settle(&pair);
+    for (size_t i = 0; i < ARRAY_COUNT(lens); i++) {
+        mux_send_note(pair.accepted[0].stream, bytes_of(zeros, lens[i]));
+        settle(&pair);
+        cr_assert_eq(pair.opened[0].note_len, lens[i]);
+    }
+    pair_deinit(&pair);
 }

@@ -1,19 +1,16 @@
+/* Relays the replies of a pipeline, and sends again what has failed. */
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
-#include "server/base/log.h"
+#include "server/dispatch/session/tracking.h"
 #include "server/forward/pipeline_internal.h"
 #include "server/forward/stream_settings.h"
 #include "server/waiting/session_host.h"
 
 enum {
-    /* A client's next command waits behind so many, or so many bytes, without a reply. */
-    UNANSWERED_MAX = 1024,
-    UNANSWERED_BYTES_MAX = 1 << 20,
-    /* A shorter reply is passed on whole, so that it can still be replaced if its stream ends. */
-    HELD_MAX = MUX_CREDIT_STEP,
     DECLINE_MAX = 1024,    /* Bytes of the error after SESSION_DECLINED. */
     REDIRECTS_MAX = 4,     /* Are followed at once. */
     LOSSES_MAX = 3,        /* A read may itself be why its stream ends, by a limit of the owner. */
+    WHOLE_MS = 1000,       /* So long a command waits for a slot move before it is split. */
     WAS_BLOCKED_MS = 1000, /* A blocking command that fails after so long had been served. */
 };
 
@@ -27,114 +24,8 @@ enum {
     "-CLUSTERDOWN No node has served the command within cluster-forwarding-timeout. It has not "   \
     "run\r\n"
 
-/* -- life -- */
-
-struct pipeline *pipeline_of(struct forward_worker *worker, struct session *session) {
-    if (session->forwarding_state != NULL) return session->forwarding_state;
-    struct pipeline *pipeline = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*pipeline));
-    pipeline->worker = worker;
-    pipeline->session = session;
-    ledger_charge_buffer(LEDGER_CLIENTS, &pipeline->gathered);
-    ledger_charge_buffer(LEDGER_CLIENTS, &pipeline->watch_key);
-    return session->forwarding_state = pipeline;
-}
-
-static void remove_first(struct pipeline *pipeline) {
-    struct forwarded *command = pipeline_at(pipeline, 0);
-    if (UNLIKELY(command->kept != NULL)) {
-        ledger_free(LEDGER_CLIENTS, command->kept);
-        pipeline->kept_count--;
-    }
-    if (UNLIKELY(command->merge != NULL)) ledger_free(LEDGER_CLIENTS, command->merge);
-    if (UNLIKELY(command->slots != NULL)) ledger_free(LEDGER_CLIENTS, command->slots);
-    pipeline->request_bytes -= command->len;
-    pipeline->first++;
-    pipeline->count--;
-    pipeline->head = (struct pipeline_head){.gathered_len = pipeline->gathered.len};
-}
-
-static void drop_all(struct pipeline *pipeline) {
-    buffer_deinit(&pipeline->gathered);
-    while (pipeline->count > 0)
-        remove_first(pipeline);
-    for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next)
-        lane_reset(lane);
-}
-
-void pipeline_destroy(struct pipeline *pipeline) {
-    drop_all(pipeline);
-    pipeline_leave_list(pipeline);
-    while (pipeline->lanes != NULL) {
-        struct lane *lane = pipeline->lanes;
-        pipeline->lanes = lane->next;
-        ledger_free(LEDGER_CLIENTS, lane);
-    }
-    buffer_deinit(&pipeline->watch_key);
-    ledger_free(LEDGER_CLIENTS, pipeline->ring);
-    ledger_free(LEDGER_CLIENTS, pipeline);
-}
-
-/* -- taking commands -- */
-
 static const struct cluster *cluster_of(const struct pipeline *pipeline) {
-    return pipeline->worker->forward->modules->cluster;
-}
-
-bool pipeline_has_room(const struct pipeline *pipeline) {
-    return pipeline->count == 0 ||
-           (pipeline->count < UNANSWERED_MAX && pipeline->request_bytes < UNANSWERED_BYTES_MAX &&
-            pipeline->kept_count == 0 && !pipeline->head.is_retried && !pipeline->is_sealed &&
-            pipeline->owners_version == cluster_owners_version(cluster_of(pipeline)));
-}
-
-static void grow_ring(struct pipeline *pipeline) {
-    uint32_t cap = pipeline->cap == 0 ? 16 : pipeline->cap * 2;
-    struct forwarded *ring = ledger_alloc(LEDGER_CLIENTS, cap * sizeof(*ring));
-    for (uint32_t i = 0; i < pipeline->count; i++)
-        ring[i] = *pipeline_at(pipeline, i);
-    ledger_free(LEDGER_CLIENTS, pipeline->ring);
-    pipeline->ring = ring;
-    pipeline->cap = cap;
-    pipeline->first = 0;
-}
-
-static void keep(struct pipeline *pipeline, struct forwarded *command, const uint8_t *request) {
-    command->kept = memcpy(ledger_alloc(LEDGER_CLIENTS, command->len), request, command->len);
-    pipeline->kept_count++;
-    if (command->end_ms == 0)
-        command->end_ms = clock_monotonic_ms() + forward_timeout_ms(pipeline->worker->forward);
-}
-
-void pipeline_add(struct pipeline *pipeline, const struct forwarded *command,
-                  struct bytes request) {
-    if (pipeline->count == 0) {
-        pipeline->owners_version = cluster_owners_version(cluster_of(pipeline));
-        pipeline->session->awaits_owners = true;
-        pipeline_set_due(pipeline);
-    }
-    if (pipeline->count == pipeline->cap) grow_ring(pipeline);
-    struct forwarded *added = pipeline_at(pipeline, pipeline->count++);
-    *added = *command;
-    added->len = request.len;
-    pipeline->request_bytes += request.len;
-    if (added->lane == NULL) {
-        const struct node_id *owner = cluster_slot_owner(cluster_of(pipeline), added->slot);
-        if (UNLIKELY(owner == NULL)) {
-            keep(pipeline, added, request.data);
-            return;
-        }
-        added->lane = lane_to(pipeline, owner, false);
-    }
-    lane_send(added->lane, request);
-}
-
-void pipeline_follow_watches(struct pipeline *pipeline) {
-    if (!pipeline->has_watches || pipeline->session->watches_at_owner) return;
-    pipeline->has_watches = false;
-    for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
-        if (lane->is_watching && lane->stream != NULL) lane_tell(lane, STREAM_UNWATCH);
-        lane->is_watching = false;
-    }
+    return pipeline_modules(pipeline)->cluster;
 }
 
 /* -- replies -- */
@@ -154,19 +45,11 @@ static void pass_on(struct pipeline *pipeline, const struct forwarded *command,
 
 /* The first command's reply has been passed on. */
 static void finish(struct pipeline *pipeline) {
-    struct session *session = pipeline->session;
-    const struct forwarded *command = pipeline_at(pipeline, 0);
-    if (UNLIKELY(command->merge != NULL)) {
-        struct reply_writer out = {
-            .out = session->out, .resp = session->reply.resp, .is_muted = command->is_muted};
-        merge_replies(command->merge, buffer_view(&pipeline->gathered), &out);
+    if (is_part(pipeline_at(pipeline, 0))) {
+        gather_part(pipeline);
+    } else {
+        pipeline_answered(pipeline);
     }
-    if (!is_part(command) || command->merge != NULL) {
-        if (UNLIKELY(pipeline->gathered.cap > 0)) buffer_deinit(&pipeline->gathered);
-        session->commands_run++;
-        if (UNLIKELY(session->is_answering)) session_answered(session);
-    }
-    remove_first(pipeline);
 }
 
 static void finish_with(struct pipeline *pipeline, struct bytes reply) {
@@ -198,7 +81,9 @@ static bool confirms(struct bytes reply) {
 static void note_reply(struct pipeline *pipeline, const struct forwarded *command,
                        struct bytes piece) {
     struct lane *lane = command->lane;
-    if (!command->is_repeatable) lane->has_written = lane->is_unconfirmed = true;
+    if (!command->is_repeatable && command->kind != KIND_NODE &&
+        command->policy->way != WAY_PUBLISH)
+        lane->has_written = lane->is_unconfirmed = true;
     if (UNLIKELY(piece.data[0] == '-') && bytes_start_with(piece, "-NOSCRIPT"))
         memset(lane->scripts, 0, sizeof(lane->scripts));
     if (command->kind == KIND_WATCH && piece.data[0] == '+') note_watch(pipeline, command);
@@ -232,10 +117,13 @@ static void take_piece(struct pipeline *pipeline, const struct forwarded *comman
 
 /* -- failures -- */
 
+static const char *null_array(const struct pipeline *pipeline) {
+    return pipeline->session->reply.resp == 2 ? "*-1\r\n" : "_\r\n";
+}
+
 /* The reply to a command that has not run and can't be sent elsewhere. */
 static const char *unrun_reply(const struct pipeline *pipeline, const struct forwarded *command) {
-    if (command->kind != KIND_EXEC) return NOT_REPEATED;
-    return pipeline->session->reply.resp == 2 ? "*-1\r\n" : "_\r\n"; // Its watch is lost.
+    return command->kind == KIND_EXEC ? null_array(pipeline) : NOT_REPEATED; // Its watch is lost.
 }
 
 /* The end of the last write that the owner may have run, as a position in the lane's requests. */
@@ -264,13 +152,16 @@ static void clear_lane(struct pipeline *pipeline, struct lane *lane, size_t sent
         if (at <= sent) command->losses++;
         if (at <= writes_end || command->losses > LOSSES_MAX) {
             command->reply = command->is_repeatable ? NOT_REPEATED : UNCERTAIN;
+            command->is_lost = true;
             pipeline->worker->stats.uncertain += !command->is_repeatable;
         } else if (lane->refusal != NULL) {
             command->reply = lane->refusal;
         } else if (command->is_pinned) {
             command->reply = unrun_reply(pipeline, command);
+            command->is_lost = command->kind == KIND_WAIT;
         } else {
-            keep(pipeline, command, lane->requests.data + at - command->len);
+            pipeline_keep(pipeline, command, lane->requests.data + at - command->len,
+                          lane->silent_ms);
         }
     }
     lane_reset(lane);
@@ -292,6 +183,7 @@ static void restart_head(struct pipeline *pipeline, size_t sent) {
 
 static void time_out(struct pipeline *pipeline) {
     pipeline->worker->stats.timeouts++;
+    pipeline->has_late_part = true;
     finish_with(pipeline, BYTES_LITERAL(TIMED_OUT));
 }
 
@@ -303,23 +195,20 @@ static void pause_or_time_out(struct pipeline *pipeline) {
         time_out(pipeline);
     } else {
         pipeline->pauses = true;
+        pipeline->progress_ms = 0;
     }
 }
 
 /* The first command's stream has ended without its reply. */
 static void lose_head(struct pipeline *pipeline) {
-    struct session *session = pipeline->session;
     const struct forwarded *command = pipeline_at(pipeline, 0);
     struct lane *lane = command->lane;
     // Workers of job queues connect again after that, and some exit at an error that they don't know.
     bool may_have_popped = command->is_blocking && !command->is_repeatable &&
                            lane->answered + command->len <= lane->sent;
-    if (session->is_answering || may_have_popped) {
+    if ((pipeline->session->is_answering && !is_part(command)) || may_have_popped) {
         pipeline->worker->stats.uncertain += may_have_popped;
-        log_verbose("Client id=%llu addr=%s closed: a forwarded reply has broken off",
-                    (unsigned long long)session->id, session->peer);
-        drop_all(pipeline);
-        session_host_close(pipeline->worker->forward->modules->host, session, false);
+        pipeline_close(pipeline, "a forwarded reply has broken off");
         return;
     }
     lane_lose_writes(lane);
@@ -333,6 +222,17 @@ static bool parse_redirect(struct bytes line, const char *word, struct node_id *
            node_id_parse(bytes_of(line.data + len, NODE_ID_LENGTH), out);
 }
 
+static bool may_split(const struct forwarded *command) {
+    return command->policy->way == WAY_SPLIT && command->slot_count > 0 && command->kept != NULL;
+}
+
+/* An owner takes several slots only while none of them moves, and a move may take long. */
+static bool gives_up_staying_whole(const struct forwarded *command) {
+    uint64_t now_ms = clock_monotonic_ms();
+    return may_split(command) &&
+           (is_part(command) || now_ms > command->taken_ms + WHOLE_MS || now_ms >= command->end_ms);
+}
+
 /* The owner has run neither the first command nor later ones. `error` is a line of RESP. */
 static void take_decline(struct pipeline *pipeline, struct bytes error) {
     struct pipeline_head *head = &pipeline->head;
@@ -343,11 +243,16 @@ static void take_decline(struct pipeline *pipeline, struct bytes error) {
     bool is_redirect = head->is_asked || parse_redirect(error, "-MOVED ", &head->target);
     if (is_redirect && head->redirects++ < REDIRECTS_MAX) {
         head->has_target = true;
+    } else if (bytes_start_with(error, "-TRYAGAIN A slot") &&
+               gives_up_staying_whole(pipeline_at(pipeline, 0))) {
+        split_first(pipeline);
     } else if (is_redirect || bytes_start_with(error, "-TRYAGAIN") ||
                bytes_start_with(error, "-CLUSTERDOWN")) {
         head->is_asked = false;
         pause_or_time_out(pipeline);
     } else {
+        if (bytes_start_with(error, "-" PASSWORD_REMOVED))
+            pipeline->refused_tag = pipeline->session->password_tag;
         finish_with(pipeline, error);
     }
 }
@@ -370,7 +275,10 @@ static bool send_again(struct pipeline *pipeline, struct forwarded *command) {
     }
     const struct node_id *owner = cluster_slot_owner(cluster_of(pipeline), command->slot);
     const struct node_id *node = pipeline->head.has_target ? &pipeline->head.target : owner;
-    if (owner != NULL && !has_one_owner(pipeline, command, owner)) {
+    bool is_apart = owner != NULL && !has_one_owner(pipeline, command, owner);
+    if (is_apart && may_split(command)) {
+        split_first(pipeline);
+    } else if (is_apart) {
         finish_with(pipeline, BYTES_LITERAL("-" CROSS_SLOT "\r\n"));
     } else if (node == NULL || (clock_monotonic_ms() >= command->end_ms &&
                                 !tunnel_is_ready(pipeline->worker, node))) {
@@ -389,8 +297,22 @@ static bool send_again(struct pipeline *pipeline, struct forwarded *command) {
     return true;
 }
 
+/* Whether the whole request of the first command has left this node. */
+static bool is_sent(const struct forwarded *command) {
+    return command->lane != NULL && command->lane->answered + command->len <= command->lane->sent;
+}
+
 static bool await_bytes(struct pipeline *pipeline, const struct lane *lane) {
-    if (!lane->has_ended) return false;
+    const struct forwarded *command = pipeline_at(pipeline, 0);
+    // A new connection has a timeout of its own, which must not add to the command's.
+    bool is_dialling =
+        UNLIKELY(command->end_ms != 0) && !tunnel_is_ready(pipeline->worker, &lane->node);
+    bool gives_up = (is_dialling && clock_monotonic_ms() >= command->end_ms) ||
+                    (command->is_optional && lane_is_stalled(lane));
+    if (!lane->has_ended && !gives_up) {
+        if (is_dialling || command->is_optional) pipeline_set_waiting(pipeline);
+        return false;
+    }
     lose_head(pipeline);
     return true;
 }
@@ -410,16 +332,14 @@ static bool read_decline(struct pipeline *pipeline, const struct lane *lane, str
 static bool read_reply(struct pipeline *pipeline, const struct forwarded *command) {
     struct pipeline_head *head = &pipeline->head;
     struct lane *lane = command->lane;
-    const struct buffer *out = pipeline->session->out;
+    if (UNLIKELY(pipeline->listening.link != NULL) && !head->is_amid &&
+        !listening_take_pushes(lane))
+        return await_bytes(pipeline, lane);
     if (lane->read + head->held == lane->replies.len) return await_bytes(pipeline, lane);
     const struct bytes input = {lane->replies.data + lane->read, lane->replies.len - lane->read};
     if (UNLIKELY(input.data[0] == SESSION_DECLINED[0]) && !head->is_amid)
         return read_decline(pipeline, lane, input);
-    if ((out->cap == 0 || out->len >= HELD_MAX) && !lane->has_ended &&
-        !network_takes_replies(pipeline->session)) {
-        pipeline_set_waiting(pipeline);
-        return false;
-    }
+    if (!lane->has_ended && !pipeline_may_relay(pipeline)) return false;
     size_t len;
     enum reply_end_result result = reply_end_find(
         &head->reply_end, (struct bytes){input.data + head->held, input.len - head->held}, &len);
@@ -430,6 +350,8 @@ static bool read_reply(struct pipeline *pipeline, const struct forwarded *comman
     }
     bool is_last = result == REPLY_END_FOUND;
     if (!is_last && head->held < HELD_MAX) return await_bytes(pipeline, lane);
+    pipeline->has_progress = true;
+    if (UNLIKELY(!is_last) && !head->is_amid && gather_later(pipeline)) return true;
     take_piece(pipeline, command, (struct bytes){input.data, head->held}, is_last);
     lane->read += head->held;
     head->held = 0;
@@ -445,13 +367,53 @@ static bool read_reply(struct pipeline *pipeline, const struct forwarded *comman
 
 static bool advance_head(struct pipeline *pipeline) {
     struct forwarded *command = pipeline_at(pipeline, 0);
+    if (UNLIKELY(command->kind == KIND_MERGE)) return gather_reply(pipeline);
+    if (UNLIKELY(pipeline->is_abandoned) && !is_sent(command)) return false;
     if (LIKELY(command->lane != NULL)) return read_reply(pipeline, command);
     if (command->reply == NULL) return send_again(pipeline, command);
+    if (command->is_lost && command->kind != KIND_NODE && pipeline_close_if_uncertain(pipeline))
+        return true;
     finish_with(pipeline, bytes_of_text(command->reply));
     return true;
 }
 
+void pipeline_unblock(struct session *session, bool wants_error) {
+    struct pipeline *pipeline = session->forwarding_state;
+    if (pipeline->count == 0) return;
+    struct forwarded *command = pipeline_at(pipeline, 0);
+    if (!is_sent(command) && command->policy->way != WAY_WAIT) {
+        if (command->lane != NULL) restart_head(pipeline, 0);
+        command->reply = wants_error ? "-" UNBLOCKED_ERROR "\r\n" : null_array(pipeline);
+        pipeline_set_due(pipeline);
+    }
+    for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
+        if (lane->count > 0 && lane_takes_notes(lane))
+            note_send(lane->stream, &(struct note){.type = NOTE_UNBLOCK, .numbers = {wants_error}});
+    }
+}
+
 /* -- all commands -- */
+
+/* Ends the connection of a client that has left when the replies to all that was sent have come. */
+static void follow_departure(struct pipeline *pipeline) {
+    const struct forwarded *first = pipeline->count == 0 ? NULL : pipeline_at(pipeline, 0);
+    if (pipeline->is_abandoned &&
+        (first == NULL || (first->kind != KIND_MERGE && !is_sent(first)))) {
+        pipeline_close(pipeline, "it has left while its commands waited");
+    } else if (first != NULL) {
+        departure_tell_owners(pipeline);
+        if (!pipeline->is_abandoned) pipeline_set_waiting(pipeline);
+    }
+}
+
+/* CLIENT CACHING applies to one command, which runs alone. */
+static void end_caching(struct pipeline *pipeline) {
+    struct session *session = pipeline->session;
+    if (LIKELY(session->tracking == NULL) || session->tracking->caching == TRACKING_CACHING_DEFAULT)
+        return;
+    tracking_after_command(session);
+    pipeline->settings_version++;
+}
 
 static void tidy(struct pipeline *pipeline) {
     if (pipeline->count == 0) {
@@ -464,7 +426,12 @@ static void tidy(struct pipeline *pipeline) {
                    pipeline->gathered.cap + pipeline->watch_key.cap +
                    (pipeline->kept_count > 0 ? pipeline->request_bytes : 0);
     for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
-        if (lane->count == 0 && (lane->has_ended || lane->read < lane->replies.len)) {
+        bool is_amid = lane->array.is_open ||
+                       (pipeline->head.is_amid && pipeline_at(pipeline, 0)->lane == lane);
+        bool is_in_push =
+            UNLIKELY(pipeline->listening.link != NULL) && !is_amid && !listening_take_pushes(lane);
+        if (lane->count == 0 &&
+            (lane->has_ended || (lane->read < lane->replies.len && !is_in_push))) {
             lane_lose_writes(lane);
             lane_reset(lane);
         }
@@ -482,11 +449,20 @@ static void advance(struct pipeline *pipeline) {
     if (session->close_now) return;
     uint32_t count_before = pipeline->count;
     size_t len_before = session->out->len;
+    departure_check(pipeline);
     while (pipeline->count > 0 && advance_head(pipeline)) {
     }
+    if (pipeline->has_progress && pipeline->count > 0 && !pipeline->pauses)
+        pipeline->progress_ms = clock_monotonic_ms();
+    pipeline->has_progress = false;
+    if (UNLIKELY(pipeline->is_abandoned || network_is_input_over(session)))
+        follow_departure(pipeline);
+    if (count_before > 0 && pipeline->count == 0) end_caching(pipeline);
     tidy(pipeline);
+    if (UNLIKELY(pipeline->listening.link != NULL)) listening_follow(pipeline);
     session->awaits_owners = pipeline->count > 0;
-    if (session->out->len > len_before) session_host_pushed(host, session);
+    if (session->out->len > len_before || UNLIKELY(session->behind.len > 0))
+        session_host_pushed(host, session);
     if (pipeline->count > 0) network_note_gathered(session, pipeline->gathered.len);
     if (pipeline->count == count_before) return;
     if (pipeline->count == 0 && session->block == SESSION_BLOCKED_OWNER) {

@@ -9,17 +9,47 @@
  *   - commands are sent again one at a time, and no new one is taken meanwhile.
  *
  * A write is sent again only if it was declined, or if its last byte never left this node.
+ *
+ * Each section below is a file, and calls only earlier ones.
  */
 #pragma once
 
 #include "server/forward/forward_internal.h"
 #include "server/forward/reply_end.h"
+#include "server/pubsub/pubsub.h"
 
 #define CROSS_SLOT                                                                                 \
     "CROSSSLOT Keys in request don't hash to the same slot. Use hash tags, or name the database "  \
     "in cluster-unsharded-databases"
 
-enum { LANE_SCRIPTS = 64 };
+#define OLD_OWNER                                                                                  \
+    "-ERR The node that has the keys runs an older version, which sends no invalidations\r\n"
+
+enum {
+    LANE_SCRIPTS = 64,
+    UNANSWERED_MAX = 1024, /* A client's next command waits behind so many without a reply. */
+    /* A shorter reply is passed on whole, so that it can still be replaced if its stream ends. */
+    HELD_MAX = MUX_CREDIT_STEP,
+};
+
+/* What a lane's stream has been told beside commands. All zero for a new stream. */
+struct lane_notes {
+    bool are_due;       /* They follow its settings when the tunnel is ready. */
+    bool is_subscribed; /* It has all subscriptions, and is told of each change. */
+    bool is_tracking;
+    bool is_input_over;
+    bool has_gap; /* The client was listening before this stream was opened. */
+    bool wants_echo;
+    uint32_t echoes_owed;
+    uint64_t found_id; /* Its node has this client, to which invalidations are redirected. */
+};
+
+/* A long array that stays in a lane until the other parts of its command have replies. */
+struct lane_array {
+    bool is_open;
+    uint32_t part;
+    int64_t count;
+};
 
 struct lane {
     struct lane *next;
@@ -36,6 +66,12 @@ struct lane {
     size_t credited;     /* and that the mux knows of. */
     bool has_ended;      /* No more replies come. */
     const char *refusal; /* With has_ended: as tunnel_refusal. */
+    uint64_t silent_ms;  /* With has_ended: how long its node had been silent. */
+    bool is_listener;    /* It has the client's subscriptions, and no commands. */
+    struct lane_notes notes;
+    struct lane_array array;
+    struct buffer push;        /* The start of one that is incomplete, */
+    struct reply_end push_end; /* while this takes_push. */
     bool is_watching;
     bool has_written;               /* WAIT asks its node. */
     bool is_unconfirmed;            /* No WAIT has confirmed its last write. */
@@ -46,25 +82,36 @@ struct lane {
 enum command_kind {
     KIND_PLAIN,
     KIND_WATCH,
-    KIND_EXEC, /* With its MULTI and its commands. */
-    KIND_PART, /* Its reply is merged with those of the other parts. */
-    KIND_WAIT, /* Such a part of WAIT. */
+    KIND_EXEC,  /* With its MULTI and its commands. */
+    KIND_MERGE, /* It follows the parts of a command, and has no request. */
+    KIND_PART,  /* Its reply is merged with those of the other parts. */
+    KIND_WAIT,  /* Such a part of WAIT. */
+    KIND_NODE,  /* Such a part for a certain node, whatever its slots. */
 };
 
+/* A write for all shards is sent in up to three rounds (spread.c). */
+enum round { ROUND_LAST, ROUND_PROBE, ROUND_FIRST };
+
 struct forwarded {
+    const struct forward_policy *policy;
     struct lane *lane;   /* NULL: it waits to be sent, or has its `reply`. */
     uint8_t *kept;       /* Its request while it waits. */
     const char *reply;   /* A literal in RESP. */
     size_t len;          /* Of its request. */
+    uint64_t taken_ms;   /* Monotonic. */
     uint64_t end_ms;     /* Monotonic: when its retries end. 0: it has not failed yet. */
-    struct merge *merge; /* Of the last part. Owned. */
-    uint16_t *slots;     /* Its further slots, which must have the same owner. Owned. */
+    struct merge *merge; /* Of parts. Their KIND_MERGE owns it. */
+    uint16_t *slots;     /* Of its further keys, which must have the same owner. Owned. */
     uint32_t slot_count;
     uint32_t prelude; /* KIND_EXEC: replies that come before the one for the client, */
     uint32_t db;      /* and the database that is selected after it has run. */
     uint16_t slot;
-    uint8_t kind;   /* enum command_kind */
-    uint8_t losses; /* How often it was sent and its stream ended. */
+    uint8_t kind;     /* enum command_kind */
+    uint8_t losses;   /* How often it was sent and its stream ended. */
+    uint8_t round;    /* enum round */
+    bool is_lost;     /* Its `reply` says that its stream has ended. */
+    bool is_optional; /* KIND_NODE: the command succeeds without it. */
+    bool has_slots;   /* KIND_NODE: so has its node. */
     bool is_muted;
     bool is_repeatable;
     bool is_blocking;
@@ -86,6 +133,22 @@ struct pipeline_head {
     uint64_t failed_ms; /* Monotonic. */
 };
 
+/* Of a client that has subscribed or tracked (listening.c). */
+struct listening {
+    struct pipeline *next;  /* In the worker's list. */
+    struct pipeline **link; /* NULL: it never has. */
+    struct lane *listeners;
+    uint64_t nodes_version;  /* For which its lanes were opened. */
+    uint64_t owners_version; /* At which its cache was last dropped. */
+    uint64_t wanted_id;      /* The client of another node that is being looked for; 0: none. */
+    bool must_connect;
+    bool has_lost_lane;
+    bool was_subscriber;
+    bool was_broadcasting;
+    bool must_drop_cache;
+    bool has_old_reads; /* Their replies may come from former owners. */
+};
+
 struct pipeline {
     struct forward_worker *worker;
     struct session *session;
@@ -100,7 +163,15 @@ struct pipeline {
     uint32_t settings_version; /* Grows with each command that may have changed the session. */
     bool is_sealed;            /* Its command runs alone. */
     struct pipeline_head head;
-    struct buffer gathered; /* The replies to parts, or the first error within a transaction. */
+    struct buffer gathered;     /* The replies to parts, or the first error within a transaction. */
+    struct relay *relay;        /* See gather.c. Owned. */
+    struct buffer next_request; /* For its next round, or for the next owner of XREAD. */
+    struct listening listening;
+    uint64_t progress_ms; /* Monotonic: since then it has waited for other nodes. 0: for long. */
+    bool has_progress;    /* In this event-loop iteration. */
+    uint64_t refused_tag; /* A password_tag that an owner has refused. */
+    bool is_abandoned;    /* Its client has left, and nothing more is sent. */
+    bool has_late_part;   /* A part of the first command has timed out. */
 
     /* With the session's watches_at_owner. */
     struct lane *watch_lane; /* NULL: the watch is lost. */
@@ -121,6 +192,31 @@ static inline struct forwarded *pipeline_at(const struct pipeline *pipeline, uin
     return &pipeline->ring[(pipeline->first + index) & (pipeline->cap - 1)];
 }
 
+static inline const struct command_modules *pipeline_modules(const struct pipeline *pipeline) {
+    return pipeline->worker->forward->modules;
+}
+
+static inline struct bytes lane_unread(const struct lane *lane) {
+    return lane->read == lane->replies.len ? BYTES_LITERAL("")
+                                           : bytes_from(buffer_view(&lane->replies), lane->read);
+}
+
+static inline bool lane_takes_notes(const struct lane *lane) {
+    return lane->stream != NULL && tunnel_has_notes(mux_arg_of(lane->stream));
+}
+
+static inline bool lane_is_stalled(const struct lane *lane) {
+    return lane->stream != NULL && tunnel_is_stalled(mux_arg_of(lane->stream));
+}
+
+/* -- departure.c -- */
+
+bool departure_has_left(const struct pipeline *pipeline); /* Asks the kernel. */
+/* Before anything is sent. Returns is_abandoned, after bringing it up to date. */
+bool departure_check(struct pipeline *pipeline);
+/* Passes the end of the client's input on to the owners, once nothing more will be sent. */
+void departure_tell_owners(struct pipeline *pipeline);
+
 /* -- lanes.c -- */
 
 /* It is looked at when this event-loop iteration ends, or when the retry timer fires. */
@@ -130,6 +226,7 @@ void pipeline_leave_list(struct pipeline *pipeline);
 
 /* The client's first lane to the node. `is_idle`: one without unanswered commands. */
 struct lane *lane_to(struct pipeline *pipeline, const struct node_id *node, bool is_idle);
+struct lane *lane_listening_to(struct pipeline *pipeline, const struct node_id *node);
 /* Sends the session's settings, and opens a stream if there is none. `flags`: STREAM_*. */
 void lane_tell(struct lane *lane, uint8_t flags);
 void lane_send(struct lane *lane, struct bytes request);
@@ -137,6 +234,7 @@ void lane_send(struct lane *lane, struct bytes request);
 void lane_tidy(struct lane *lane);
 /* Closes its stream and forgets its commands. It can be used again. */
 void lane_reset(struct lane *lane);
+void lane_destroy(struct lane **link); /* Also takes it off its list. */
 /* WAIT can no longer ask its node. */
 void lane_lose_writes(struct lane *lane);
 
@@ -146,7 +244,7 @@ void lane_lose_writes(struct lane *lane);
 bool lane_prepare_script(struct lane *lane, const struct command_request *request,
                          struct buffer *out);
 
-/* -- pipeline.c -- */
+/* -- queue.c -- */
 
 /* The session's, which the first call creates. */
 struct pipeline *pipeline_of(struct forward_worker *worker, struct session *session);
@@ -158,8 +256,84 @@ bool pipeline_has_room(const struct pipeline *pipeline);
 /* Takes over what `command` owns. Without a lane it goes to the owner of its slot. */
 void pipeline_add(struct pipeline *pipeline, const struct forwarded *command, struct bytes request);
 
+/* Puts a command before all others. It is sent when it is the first. */
+void pipeline_add_first(struct pipeline *pipeline, const struct forwarded *command,
+                        struct bytes request);
+void pipeline_remove_first(struct pipeline *pipeline);
+/* The command waits to be sent again. Its owner has been silent for `silent_ms`. */
+void pipeline_keep(struct pipeline *pipeline, struct forwarded *command, const uint8_t *request,
+                   uint64_t silent_ms);
+/* The first command's reply is in the client's output. */
+void pipeline_answered(struct pipeline *pipeline);
+/* Drops all commands, and closes the connection after the replies that it has got. */
+void pipeline_close(struct pipeline *pipeline, const char *reason);
+/* For a write of unknown fate. False: the client wants an error instead. */
+bool pipeline_close_if_uncertain(struct pipeline *pipeline);
+/* False: replies should stay in their lanes, and the pipeline waits for its client. */
+bool pipeline_may_relay(struct pipeline *pipeline);
+
+/* For the parts of `command`, with `count` entries in its `parts`. */
+struct merge *pipeline_merge_create(struct pipeline *pipeline, const struct forwarded *command,
+                                    uint32_t count);
+/* The KIND_MERGE for such a part. */
+struct forwarded forwarded_merge_of(const struct forwarded *part);
+
 /* Ends the watches at owners if the session has ended them. The queue is empty then. */
 void pipeline_follow_watches(struct pipeline *pipeline);
+
+/* -- invalidations.c -- */
+
+bool invalidations_reach(const struct session *session, uint64_t id); /* For `reaches_client`. */
+/* Whether the client's invalidations are redirected through this listener. */
+bool invalidations_use(const struct lane *lane);
+/* Without keys: all may have changed. */
+void invalidations_pass_on(struct pipeline *pipeline, const struct bytes *keys, uint32_t count);
+
+/* -- listening.c -- */
+
+/* Before a command that may subscribe or begin to track. */
+void listening_begin(struct pipeline *pipeline);
+void listening_end(struct pipeline *pipeline);
+/* Before CLIENT TRACKING. False: it has to wait while other nodes look for the client of its REDIRECT. */
+bool listening_prepare_tracking(struct pipeline *pipeline, const struct command_request *request);
+void listening_note_subscription(struct session *session, enum subscription_kind kind,
+                                 struct bytes name, bool is_on);
+/* Passes on the pushes before the lane's next reply. False: one is incomplete. */
+bool listening_take_pushes(struct lane *lane);
+/* After replies were relayed. */
+void listening_follow(struct pipeline *pipeline);
+void listening_tick(void *worker);
+
+/* -- split.c -- */
+
+/* Adds a part of the command for each owner of its slots, and frees its `slots`. */
+void split_add(struct pipeline *pipeline, const struct forwarded *command, const struct bytes *argv,
+               uint32_t argc);
+/* Replaces the first command, which waits to be sent and has several slots, by smaller parts. */
+void split_first(struct pipeline *pipeline);
+
+/* -- spread.c -- */
+
+void spread_to_shards(struct pipeline *pipeline, const struct forwarded *command,
+                      struct bytes request);
+void spread_next_round(
+    struct pipeline *pipeline); /* In place of the first command, a KIND_MERGE. */
+/* False: this node knows no other. */
+bool spread_to_nodes(struct pipeline *pipeline, const struct forwarded *command,
+                     struct bytes request);
+
+/* -- gather.c -- */
+
+/* The first command is a part, and its reply has been appended to `gathered`. */
+void gather_part(struct pipeline *pipeline);
+/* Instead of that, leaves the long reply in its lane. False: it is not of such a kind. */
+bool gather_later(struct pipeline *pipeline);
+/* The first command is a KIND_MERGE. False: it has to wait. */
+bool gather_reply(struct pipeline *pipeline);
+
+/* -- pipeline.c -- */
+
+void pipeline_unblock(struct session *session, bool wants_error);
 
 /* Relays the replies that have come, and sends again what has failed. */
 void pipelines_advance(struct forward_worker *worker); /* Those that are due. */

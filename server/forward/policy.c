@@ -1,11 +1,43 @@
 #include "server/forward/policy.h"
 
 #include "server/base/mem.h"
+#include "server/forward/info_sum.h"
 
 #define NOT_HERE(what) "ERR " what " is not available on the forwarding port: "
-#define NO_SHARD_CHANNELS NOT_HERE("Subscribing to shard channels") "use SUBSCRIBE and PUBLISH"
-#define NO_REPLICATION NOT_HERE("Replication") "a node has only its own shard's data"
+#define NO_REPLICATION                                                                             \
+    NOT_HERE("Replication")                                                                        \
+    "a node has only its own shard's data. For a backup use dunlin-cli --cluster backup"
 #define NO_CLUSTER "ERR This instance has cluster support disabled"
+
+static const struct forward_policy here = {.way = WAY_HERE};
+
+static const struct forward_policy *refine_script_debug(const struct bytes *argv, uint32_t argc) {
+    (void)argc;
+    return bytes_equal_text_nocase(argv[2], "yes") || bytes_equal_text_nocase(argv[2], "sync")
+               ? NULL
+               : &here;
+}
+
+static const struct forward_policy *refine_info(const struct bytes *argv, uint32_t argc) {
+    static const struct forward_policy of_any_node = {.may_travel = true};
+    for (uint32_t i = 1; i < argc; i++) {
+        if (info_sum_covers(argv[i])) return NULL;
+    }
+    return argc == 1 ? NULL : &of_any_node;
+}
+
+/* Applications switch keyspace events on by themselves. Other options may have to differ among nodes. */
+static const struct forward_policy *refine_config_set(const struct bytes *argv, uint32_t argc) {
+    static const struct forward_policy mixed = {
+        .way = WAY_REFUSED,
+        .refusal = "ERR The forwarding port sets notify-keyspace-events on all nodes, and other "
+                   "options on one: use two commands"};
+    for (uint32_t i = 2; i < argc; i += 2) {
+        if (bytes_equal_text_nocase(argv[i], "notify-keyspace-events"))
+            return argc <= 4 ? NULL : &mixed;
+    }
+    return &here;
+}
 
 /* Commands that are not listed go to the owner of their keys. Those without keys stay here. */
 static const struct {
@@ -20,11 +52,11 @@ static const struct {
     {"touch", {.way = WAY_SPLIT, .merge = MERGE_SUM}},
 
     {"scan", {.way = WAY_SCAN}},
-    {"keys", {.way = WAY_SHARDS, .merge = MERGE_JOIN}},
-    {"dbsize", {.way = WAY_SHARDS, .merge = MERGE_SUM}},
-    {"randomkey", {.way = WAY_SHARDS, .merge = MERGE_ANY}},
-    {"flushall", {.way = WAY_SHARDS}},
-    {"flushdb", {.way = WAY_SHARDS}},
+    {"keys", {.way = WAY_SHARDS, .merge = MERGE_JOIN, .covers_keys = true}},
+    {"dbsize", {.way = WAY_SHARDS, .merge = MERGE_SUM, .covers_keys = true}},
+    {"randomkey", {.way = WAY_SHARDS, .merge = MERGE_ANY, .covers_keys = true}},
+    {"flushall", {.way = WAY_SHARDS, .covers_keys = true}},
+    {"flushdb", {.way = WAY_SHARDS, .covers_keys = true}},
     {"eval", {.way = WAY_OWNER, .has_script = true}},
     {"eval_ro", {.way = WAY_OWNER, .has_script = true}},
     {"evalsha", {.way = WAY_OWNER, .with_text = "eval"}},
@@ -50,8 +82,24 @@ static const struct {
     {"ping", {.may_travel = true}},
     {"echo", {.may_travel = true}},
     {"time", {.may_travel = true}},
-    {"info", {.may_travel = true}},
-    {"publish", {.may_travel = true}},
+
+    {"publish", {.way = WAY_PUBLISH}},
+    {"ssubscribe", {.way = WAY_HERE}},
+    {"sunsubscribe", {.way = WAY_HERE}},
+    {"client|tracking", {.sets_tracking = true}},
+
+    {"info", {.way = WAY_ALL, .merge = MERGE_INFO, .is_repeatable = true, .refine = refine_info}},
+    {"client|list", {.way = WAY_ALL, .merge = MERGE_LINES, .is_repeatable = true}},
+    {"client|kill", {.way = WAY_ALL, .merge = MERGE_FOUND}},
+    {"client|unblock", {.way = WAY_ALL, .merge = MERGE_MOST}},
+    {"client|pause", {.way = WAY_SHARDS, .is_repeatable = true}},
+    {"client|unpause", {.way = WAY_ALL}},
+    {"config|set", {.way = WAY_ALL, .refine = refine_config_set}},
+    {"config|resetstat", {.way = WAY_ALL}},
+    {"acl|setuser", {.way = WAY_ALL}},
+    {"acl|deluser", {.way = WAY_ALL, .merge = MERGE_MOST}},
+    {"acl|save", {.way = WAY_ALL}},
+    {"acl|load", {.way = WAY_ALL}},
 
     {"cluster|config", {.way = WAY_HERE}},
     {"readonly", {.way = WAY_HERE}},
@@ -60,17 +108,12 @@ static const struct {
     {"clusterscan", {.refusal = NO_CLUSTER}},
     {"forwardlink", {.refusal = NO_CLUSTER}},
     {"swapdb", {.refusal = "ERR SWAPDB is not allowed in cluster mode"}},
-    {"ssubscribe", {.refusal = NO_SHARD_CHANNELS}},
-    {"sunsubscribe", {.refusal = NO_SHARD_CHANNELS}},
     {"sync", {.refusal = NO_REPLICATION}},
     {"psync", {.refusal = NO_REPLICATION}},
     {"replconf", {.refusal = NO_REPLICATION}},
-    {"client|tracking",
-     {.refusal = NOT_HERE("CLIENT TRACKING") "other nodes would send no invalidations",
-      .only_with = {"on"}}},
     {"script|debug",
      {.refusal = NOT_HERE("SCRIPT DEBUG") "connect to the ordinary port of the keys' owner",
-      .only_with = {"yes", "sync"}}},
+      .refine = refine_script_debug}},
 };
 
 static struct forward_policy find_policy(const struct command_entry *entry) {

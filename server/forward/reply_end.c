@@ -25,7 +25,7 @@ static enum reply_end_result read_count(const uint8_t **at, const uint8_t *end, 
 /* Begins the value at `*at`. */
 static enum reply_end_result begin_value(struct reply_end *state, const uint8_t **at,
                                          const uint8_t *end) {
-    uint8_t type = **at;
+    uint8_t type = **at == '>' && state->takes_push ? '*' : **at;
     int64_t count = 0;
     enum reply_end_result result = REPLY_END_FOUND;
     switch (type) {
@@ -52,7 +52,7 @@ static enum reply_end_result begin_value(struct reply_end *state, const uint8_t 
         if (count > 0) state->values_left += (uint64_t)count * (type == '%' ? 2 : 1);
         if (state->values_left > VALUES_MAX) result = REPLY_END_INVALID;
         break;
-    default: // Also pushes and attributes: no forwarded command causes them.
+    default: // Also attributes: no forwarded command causes them.
         result = REPLY_END_INVALID;
     }
     if (result != REPLY_END_FOUND) return result;

@@ -9,6 +9,7 @@ struct reply_end {
     uint64_t bytes_left;  /* Of the current string, with its CRLF. */
     bool is_in_line;
     bool has_begun;
+    bool takes_push; /* Set by the caller: the reply may be a push. */
 };
 
 enum reply_end_result { REPLY_END_FOUND, REPLY_END_NEEDS_MORE, REPLY_END_INVALID };

@@ -1,8 +1,7 @@
 /* The entry's decision about each command of a client: where it runs, and in which parts. */
-#include <stdlib.h>
-
 #include "server/base/ledger.h"
 #include "server/base/number.h"
+#include "server/dispatch/session/tracking.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/forward/pipeline_internal.h"
 #include "server/forward/stream_settings.h"
@@ -26,8 +25,8 @@ static enum forward_verdict refuse(const struct routing *routing, const char *te
     return FORWARD_REFUSED;
 }
 
-/* A command without keys waits for all earlier ones. So PUBLISH follows the write before it, and
- * SELECT changes nothing for a command that is sent again. */
+/* A command without keys waits for all earlier ones. So SELECT changes nothing for a command
+ * that is sent again. */
 static enum forward_verdict run_here(const struct session *session) {
     struct pipeline *pipeline = session->forwarding_state;
     if (session->awaits_owners) return FORWARD_WAITS;
@@ -35,40 +34,23 @@ static enum forward_verdict run_here(const struct session *session) {
     return FORWARD_HERE;
 }
 
+static const struct forward_policy *policy_of(const struct forward_worker *worker,
+                                              const struct command_request *request) {
+    return forward_policy_refine(&worker->forward->policies[request->entry->id], request->argv,
+                                 request->argc);
+}
+
+/* As run_here, for a command that may subscribe or track. */
+static enum forward_verdict listen_here(const struct routing *routing, bool sets_tracking) {
+    if (routing->session->awaits_owners) return FORWARD_WAITS;
+    struct pipeline *pipeline = pipeline_of(routing->worker, routing->session);
+    listening_begin(pipeline);
+    if (sets_tracking && !listening_prepare_tracking(pipeline, routing->request))
+        return FORWARD_WAITS;
+    return run_here(routing->session);
+}
+
 /* -- owners -- */
-
-/* The first slot of each primary. A cluster without any gets slot 0, for which commands wait. */
-static uint32_t find_shards(struct forward_worker *worker, const uint16_t **out) {
-    const struct cluster *cluster = worker->forward->modules->cluster;
-    struct buffer *shards = &worker->shards;
-    if (worker->shards_version != cluster_owners_version(cluster) + 1) {
-        worker->shards_version = cluster_owners_version(cluster) + 1;
-        buffer_clear(shards);
-        const struct node_id *previous = NULL;
-        for (uint16_t slot = 0; slot < SLOT_COUNT; slot++) {
-            const struct node_id *owner = cluster_slot_owner(cluster, slot);
-            bool is_new = owner != NULL && owner != previous;
-            for (size_t i = 0; is_new && i < shards->len / sizeof(slot); i++)
-                is_new = cluster_slot_owner(cluster, ((const uint16_t *)shards->data)[i]) != owner;
-            if (is_new) buffer_append(shards, &slot, sizeof(slot));
-            previous = owner;
-        }
-        if (shards->len == 0) buffer_append(shards, &(uint16_t){0}, sizeof(uint16_t));
-    }
-    *out = (const uint16_t *)shards->data;
-    return (uint32_t)(shards->len / sizeof(uint16_t));
-}
-
-static bool is_primary(struct forward_worker *worker, const struct node_id *node) {
-    const uint16_t *shards;
-    uint32_t count = find_shards(worker, &shards);
-    for (uint32_t i = 0; i < count; i++) {
-        const struct node_id *owner =
-            cluster_slot_owner(worker->forward->modules->cluster, shards[i]);
-        if (owner != NULL && node_id_equal(owner, node)) return true;
-    }
-    return false;
-}
 
 static bool has_several_slots(const struct forward_request *offer) {
     for (uint32_t i = 1; i < offer->key_count; i++) {
@@ -87,6 +69,14 @@ static bool are_with(const struct routing *routing, uint16_t slot) {
     return true;
 }
 
+static void take_further_slots(struct routing *routing) {
+    const struct forward_request *offer = routing->offer;
+    struct forwarded *command = &routing->command;
+    command->slots = ledger_alloc(LEDGER_CLIENTS, offer->key_count * sizeof(*command->slots));
+    for (uint32_t i = 1; i < offer->key_count; i++)
+        command->slots[command->slot_count++] = offer->keys[i].slot;
+}
+
 /* Notes the command's slots; one without keys goes to the owner of slot 0. False: they have several
  * owners. */
 static bool take_slots(struct routing *routing) {
@@ -95,9 +85,7 @@ static bool take_slots(struct routing *routing) {
     if (offer->key_count > 0) command->slot = offer->keys[0].slot;
     if (LIKELY(offer->key_count < 2) || !has_several_slots(offer)) return true;
     if (!are_with(routing, command->slot)) return false;
-    command->slots = ledger_alloc(LEDGER_CLIENTS, offer->key_count * sizeof(*command->slots));
-    for (uint32_t i = 1; i < offer->key_count; i++)
-        command->slots[command->slot_count++] = offer->keys[i].slot;
+    take_further_slots(routing);
     return true;
 }
 
@@ -142,121 +130,54 @@ static enum forward_verdict send_scan(struct routing *routing) {
     return send_whole(routing);
 }
 
-/* -- parts -- */
-
-static struct merge *merge_create(const struct routing *routing, uint32_t key_count) {
-    struct merge *merge =
-        ledger_alloc(LEDGER_CLIENTS, sizeof(*merge) + key_count * sizeof(merge->parts[0]));
-    *merge = (struct merge){.kind = routing->policy->merge,
-                            .is_write = !routing->policy->is_repeatable,
-                            .random = (uint32_t)rng_next(&routing->worker->rng),
-                            .key_count = key_count};
-    return merge;
-}
-
-static void add_part(struct routing *routing, struct merge *merge, struct bytes request) {
-    if (routing->command.kind == KIND_PLAIN) routing->command.kind = KIND_PART;
-    pipeline_add(routing->pipeline, &routing->command, request);
-    merge->part_count++;
-}
-
-static enum forward_verdict end_parts(const struct routing *routing, struct merge *merge) {
-    pipeline_at(routing->pipeline, routing->pipeline->count - 1)->merge = merge;
+static enum forward_verdict send_publish(struct routing *routing) {
+    const uint16_t *shards;
+    nodes_find_shards(routing->worker, &shards);
+    routing->command.slot = shards[0];
+    pipeline_add(routing->pipeline, &routing->command, routing->request->wire);
     return FORWARD_SENT;
 }
 
-static int compare_numbers(const void *a, const void *b) {
-    uint64_t left = *(const uint64_t *)a;
-    uint64_t right = *(const uint64_t *)b;
-    return (left > right) - (left < right);
-}
+/* -- parts -- */
 
-/* By slot and not by node, so that each part stays whole when its slot moves. */
 static enum forward_verdict send_split(struct routing *routing) {
     const struct command_request *request = routing->request;
-    uint32_t count = routing->offer->key_count;
-    uint32_t step = (uint32_t)request->entry->row->keys[0].step;
     // No part of an MSET that lacks its last value may run.
-    if ((request->argc - 1) % step != 0)
+    if ((request->argc - 1) % (uint32_t)request->entry->row->keys[0].step != 0)
         return refuse(routing, "ERR wrong number of arguments for 'mset' command");
-    if (!has_several_slots(routing->offer)) return send_whole(routing);
-    uint64_t *order = ledger_alloc(LEDGER_CLIENTS, count * sizeof(*order)); // Slot, then index.
-    for (uint32_t i = 0; i < count; i++)
-        order[i] = (uint64_t)routing->offer->keys[i].slot << 32 | i;
-    qsort(order, count, sizeof(*order), compare_numbers);
-    struct merge *merge = merge_create(routing, count);
-    struct buffer part = {.account = LEDGER_CLIENTS};
-    for (uint32_t first = 0, end = 0; first < count; first = end) {
-        while (end < count && order[end] >> 32 == order[first] >> 32)
-            end++;
-        buffer_clear(&part);
-        buffer_append_u8(&part, '*');
-        buffer_append_i64(&part, 1 + (int64_t)(end - first) * step);
-        buffer_append_text(&part, "\r\n");
-        request_append_word(&part, request->argv[0]);
-        for (uint32_t i = first; i < end; i++) {
-            uint32_t key = (uint32_t)order[i];
-            merge->parts[key] = merge->part_count;
-            for (uint32_t word = 0; word < step; word++)
-                request_append_word(&part, request->argv[1 + key * step + word]);
-        }
-        routing->command.slot = (uint16_t)(order[first] >> 32);
-        add_part(routing, merge, buffer_view(&part));
-    }
-    buffer_deinit(&part);
-    ledger_free(LEDGER_CLIENTS, order);
-    return end_parts(routing, merge);
-}
-
-/* The script cache is not replicated, and a replica may take over. Their replies do not count. */
-static void send_to_others(const struct routing *routing) {
-    struct cluster *cluster = routing->worker->forward->modules->cluster;
-    struct cluster_peer peer;
-    for (size_t i = 0; cluster_peer_at(cluster, i, &peer); i++) {
-        if (!peer.is_reachable || is_primary(routing->worker, &peer.id)) continue;
-        const struct forwarded command = {.lane = lane_to(routing->pipeline, &peer.id, false),
-                                          .is_muted = true,
-                                          .is_repeatable = true,
-                                          .is_pinned = true};
-        pipeline_add(routing->pipeline, &command, routing->request->wire);
-    }
-}
-
-/* A part names its shard by a slot, so that it finds the successor of a primary that fails. */
-static enum forward_verdict send_to_shards(struct routing *routing) {
-    if (routing->policy->way == WAY_NODES) send_to_others(routing);
-    const uint16_t *shards;
-    uint32_t count = find_shards(routing->worker, &shards);
-    struct merge *merge = merge_create(routing, 0);
-    for (uint32_t i = 0; i < count; i++) {
-        routing->command.slot = shards[i];
-        add_part(routing, merge, routing->request->wire);
-    }
-    return end_parts(routing, merge);
+    routing->command.slot = routing->offer->keys[0].slot;
+    if (are_with(routing, routing->command.slot)) return send_whole(routing);
+    take_further_slots(routing);
+    split_add(routing->pipeline, &routing->command, request->argv, request->argc);
+    return FORWARD_SENT;
 }
 
 static enum forward_verdict send_wait(struct routing *routing) {
     struct pipeline *pipeline = routing->pipeline;
     bool has_written = false;
     for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
-        if (lane->has_written && (lane->has_ended || !is_primary(routing->worker, &lane->node)))
+        if (lane->has_written &&
+            (lane->has_ended || !nodes_has_slots(routing->worker, &lane->node)))
             lane_lose_writes(lane);
         has_written |= lane->has_written;
     }
     if (pipeline->has_lost_writes) {
         pipeline->has_lost_writes = false;
+        if (pipeline_close_if_uncertain(pipeline)) return FORWARD_SENT;
         return refuse(routing, "UNCERTAIN A node that has taken writes of this client was lost or "
                                "replaced since");
     }
     if (!has_written) return send_whole(routing);
-    struct merge *merge = merge_create(routing, 0);
+    routing->command.merge = pipeline_merge_create(pipeline, &routing->command, 0);
     routing->command.kind = KIND_WAIT;
     routing->command.is_pinned = true;
     for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
         routing->command.lane = lane;
-        if (lane->has_written) add_part(routing, merge, routing->request->wire);
+        if (lane->has_written) pipeline_add(pipeline, &routing->command, routing->request->wire);
     }
-    return end_parts(routing, merge);
+    const struct forwarded merge = forwarded_merge_of(&routing->command);
+    pipeline_add(pipeline, &merge, BYTES_LITERAL(""));
+    return FORWARD_SENT;
 }
 
 /* -- transactions -- */
@@ -298,9 +219,13 @@ static const char *check_queued(const struct routing *routing) {
     switch (routing->policy->way) {
     case WAY_SCAN:
         return "ERR SCAN is not allowed inside a transaction on the forwarding port";
+    case WAY_ALL:
+        return routing->policy->merge == MERGE_INFO
+                   ? NULL
+                   : "ERR The command needs all nodes, so it can't be in a transaction";
     case WAY_SHARDS:
     case WAY_NODES:
-        return find_shards(routing->worker, &shards) == 1
+        return nodes_find_shards(routing->worker, &shards) == 1
                    ? NULL
                    : "CROSSSLOT The command needs several shards, so it can't be in a transaction";
     default:
@@ -338,15 +263,20 @@ static enum forward_verdict send_exec(struct routing *routing) {
         return refuse(routing, "EXECABORT Transaction discarded because of previous errors.");
     bool needs_owner = session->watches_at_owner;
     bool may_travel = true;
+    bool may_stay = !needs_owner;
+    bool sets_tracking = false;
     routing->command.is_repeatable = true;
     for (uint32_t i = 0; i < view.count; i++) {
-        const struct command_entry *entry = transaction_command_at(session, i).entry;
-        const struct forward_policy *policy = &routing->worker->forward->policies[entry->id];
+        const struct command_request queued = transaction_command_at(session, i);
+        const struct forward_policy *policy = policy_of(routing->worker, &queued);
+        sets_tracking |= policy->sets_tracking;
+        may_stay &= policy->way == WAY_HERE || policy->way == WAY_PUBLISH || policy->way == WAY_ALL;
         needs_owner |= policy->may_travel && policy->way != WAY_HERE;
         may_travel &= policy->may_travel;
         routing->command.is_repeatable &= policy->is_repeatable;
     }
-    if (!needs_owner) return run_here(session);
+    if (!needs_owner || (may_stay && !may_travel))
+        return sets_tracking ? listen_here(routing, true) : run_here(session);
     if (!may_travel)
         return refuse(routing, "EXECABORT Transaction discarded because of: it has both keys and a "
                                "command that can't be forwarded");
@@ -372,7 +302,14 @@ static enum forward_verdict send_by_way(struct routing *routing) {
         return send_split(routing);
     case WAY_SHARDS:
     case WAY_NODES:
-        return send_to_shards(routing);
+        spread_to_shards(routing->pipeline, &routing->command, routing->request->wire);
+        return FORWARD_SENT;
+    case WAY_ALL:
+        return spread_to_nodes(routing->pipeline, &routing->command, routing->request->wire)
+                   ? FORWARD_SENT
+                   : run_here(routing->session);
+    case WAY_PUBLISH:
+        return send_publish(routing);
     case WAY_SCAN:
         return send_scan(routing);
     case WAY_WAIT:
@@ -386,6 +323,16 @@ static enum forward_verdict send_by_way(struct routing *routing) {
     }
 }
 
+/* A message follows the writes before it, but not the reply to the message before it. */
+static bool must_wait(const struct routing *routing, bool runs_alone) {
+    const struct pipeline *pipeline = routing->pipeline;
+    if (UNLIKELY(routing->session->holds_output)) return true;
+    if (pipeline->count == 0) return false;
+    bool is_series = (routing->request->entry->row->flags & COMMAND_PUBSUB) != 0 &&
+                     pipeline_at(pipeline, 0)->policy == routing->policy;
+    return ((runs_alone || pipeline->is_sealed) && !is_series) || !pipeline_has_room(pipeline);
+}
+
 static enum forward_verdict send_away(struct routing *routing) {
     struct session *session = routing->session;
     const struct command *row = routing->request->entry->row;
@@ -394,9 +341,14 @@ static enum forward_verdict send_away(struct routing *routing) {
     bool blocks = way == WAY_WAIT ||
                   (UNLIKELY((row->flags & COMMAND_BLOCKING) != 0) && may_block(routing->request));
     // The others depend on what comes before them, or on more than their own slots.
-    bool runs_alone =
-        blocks || (way != WAY_OWNER && way != WAY_SPLIT) || routing->offer->key_count == 0;
-    if (runs_alone ? pipeline->count > 0 : !pipeline_has_room(pipeline)) return FORWARD_WAITS;
+    bool runs_alone = blocks || (way != WAY_OWNER && way != WAY_SPLIT) ||
+                      routing->offer->key_count == 0 || (row->flags & COMMAND_PUBSUB) != 0 ||
+                      (UNLIKELY(session->tracking != NULL) &&
+                       session->tracking->caching != TRACKING_CACHING_DEFAULT);
+    if (must_wait(routing, runs_alone)) return FORWARD_WAITS;
+    if (UNLIKELY(pipeline->refused_tag != 0) && pipeline->refused_tag == session->password_tag)
+        return refuse(routing, PASSWORD_REMOVED);
+    routing->command.policy = routing->policy;
     if (UNLIKELY(pipeline->has_watches)) pipeline_follow_watches(pipeline);
     routing->command.is_muted = session->reply.is_muted;
     routing->command.is_repeatable = routing->policy->is_repeatable;
@@ -405,41 +357,35 @@ static enum forward_verdict send_away(struct routing *routing) {
     if (verdict != FORWARD_SENT) return verdict;
     routing->worker->stats.commands++;
     pipeline->is_sealed = runs_alone && pipeline->count > 0;
-    if (blocks) {
+    if (blocks && pipeline->count > 0) {
         session->block = SESSION_BLOCKED_OWNER;
         session->errors_when_blocked = session->reply.error_count;
     }
     return verdict;
 }
 
-static bool is_refused(const struct forward_policy *policy, const struct command_request *request) {
-    for (size_t i = 0; i < ARRAY_COUNT(policy->only_with) && policy->only_with[i] != NULL; i++) {
-        if (bytes_equal_text_nocase(request->argv[2], policy->only_with[i])) return true;
-    }
-    return policy->only_with[0] == NULL;
-}
-
-/* With cluster-shared-state, a change of libraries at this node reaches all. */
+/* With cluster-shared-state, a change of users or libraries at this node reaches all. */
 static bool is_shared(const struct routing *routing) {
     const struct command *row = routing->request->entry->row;
     struct dispatcher *dispatcher = routing->worker->forward->modules->dispatcher;
-    return routing->policy->way == WAY_SHARDS && row->container != NULL &&
-           dispatcher_hooks(dispatcher)->is_shared(routing->cluster, row);
+    return row->container != NULL && dispatcher_hooks(dispatcher)->is_shared(routing->cluster, row);
 }
 
 enum forward_verdict route_request(struct forward_worker *worker, struct session *session,
                                    struct forward_request *offer) {
     if (!offer->may_leave) return run_here(session);
     const struct command_request *request = offer->request;
-    const struct forward_policy *policy = &worker->forward->policies[request->entry->id];
+    const struct forward_policy *policy = policy_of(worker, request);
     struct routing routing = {.worker = worker,
                               .cluster = worker->forward->modules->cluster,
                               .session = session,
                               .offer = offer,
                               .request = request,
                               .policy = policy};
-    if (UNLIKELY(policy->way == WAY_REFUSED))
-        return is_refused(policy, request) ? refuse(&routing, policy->refusal) : run_here(session);
+    if (UNLIKELY(policy->way == WAY_REFUSED)) return refuse(&routing, policy->refusal);
+    if (policy->way == WAY_HERE &&
+        (policy->sets_tracking || (request->entry->row->flags & COMMAND_PUBSUB) != 0))
+        return listen_here(&routing, policy->sets_tracking);
     if (policy->way == WAY_HERE || is_shared(&routing)) return run_here(session);
     // The ordinary path tells a RESP2 subscriber what it may send.
     if (session_is_subscriber(session) && !reply_is_resp3(&session->reply))

@@ -1,7 +1,6 @@
 /* A client may send EVALSHA for any key once it has sent the script, but each owner has a cache of its
  * own. So the entry caches the script too, and sends its text the first time that a lane needs it. */
 #include "server/base/ledger.h"
-#include "server/dispatch/execution/access.h"
 #include "server/forward/pipeline_internal.h"
 #include "server/resp/request.h"
 #include "server/script/script_cache.h"
@@ -19,19 +18,6 @@ static bool has_script(const struct lane *lane, uint32_t name) {
         if (lane->scripts[i] == name) return true;
     }
     return false;
-}
-
-/* False: the command does not exist, or the user may not run it. */
-static bool append_if_allowed(const struct command_modules *modules, struct session *session,
-                              const struct bytes *argv, uint32_t argc, struct buffer *out) {
-    const struct command_entry *container = NULL;
-    const struct command_entry *entry =
-        command_table_resolve(modules->commands, argv, argc, &container);
-    if (entry == NULL || access_check(modules->dispatcher, session, session->db, entry, argv, argc,
-                                      ACCESS_AT_TOP, true) != ACCESS_GRANTED)
-        return false;
-    request_append(out, argv, argc);
-    return true;
 }
 
 bool lane_prepare_script(struct lane *lane, const struct command_request *request,
@@ -54,7 +40,8 @@ bool lane_prepare_script(struct lane *lane, const struct command_request *reques
     memcpy(argv, request->argv, request->argc * sizeof(*argv));
     argv[0] = command_table_name_now(modules->commands, bytes_of_text(policy->with_text));
     argv[1] = text;
-    bool is_appended = append_if_allowed(modules, session, argv, request->argc, out);
+    bool is_appended = forward_may_run(modules, session, argv, request->argc);
+    if (is_appended) request_append(out, argv, request->argc);
     ledger_free(LEDGER_CLIENTS, argv);
     return is_appended;
 }

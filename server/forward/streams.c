@@ -1,6 +1,6 @@
-/* The owner's side: each stream is a client without a socket. Its session's forwarding_state is the
- * mux's stream. */
+/* The owner's side: each stream is a client without a socket. */
 #include "server/acl/acl.h"
+#include "server/base/ledger.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/forward/forward_internal.h"
 #include "server/forward/stream_settings.h"
@@ -50,12 +50,31 @@ static struct session *open_session(struct tunnel *tunnel, struct mux_stream *st
     struct session *session =
         network_stream_open(modules->network, worker->index, tunnel_is_own(tunnel));
     if (session == NULL) return NULL;
-    session->forwarding_state = stream;
+    struct stream *state = session->forwarding_state = ledger_alloc(LEDGER_CLIENTS, sizeof(*state));
+    *state = (struct stream){.session = session, .mux_stream = stream, .tunnel = tunnel};
     mux_adopt(stream, session);
     // WAIT covers what the client has written through an earlier stream.
     session->write_offset = journal_offset(modules->journal);
     session->write_position = journal_log_position(modules->journal);
     return session;
+}
+
+static struct stream *stream_of(const struct session *session) {
+    return session->forwarding_state;
+}
+
+static void forget_stream(struct session *session) {
+    struct stream *stream = stream_of(session);
+    tunnel_worker(stream->tunnel)->counts.tracking_streams -= stream->is_tracking;
+    ledger_free(LEDGER_CLIENTS, stream);
+    session->forwarding_state = NULL;
+}
+
+static void decline_if(struct session *session, const char *error) {
+    if (error == NULL) return;
+    session_decline(session);
+    reply_error(&session->reply, error);
+    network_want_write(session);
 }
 
 static void on_settings(void *tunnel, struct mux_stream *stream, void *owner,
@@ -68,18 +87,22 @@ static void on_settings(void *tunnel, struct mux_stream *stream, void *owner,
         return;
     }
     if (session->close_now || session->close_after_reply) return;
-    const char *error = apply(tunnel_worker(tunnel), session, payload);
-    if (error == NULL) return;
-    session_decline(session);
-    reply_error(&session->reply, error);
-    network_want_write(session);
+    decline_if(session, apply(tunnel_worker(tunnel), session, payload));
+}
+
+static void on_note(void *owner, struct bytes bytes) {
+    struct session *session = owner;
+    struct note note;
+    if (!network_is_closing(session) && note_parse(bytes, &note))
+        decline_if(session, stream_take_note(session, &note));
 }
 
 /* The entry limits a client's unanswered commands, so their bytes need no second limit here. */
 static void on_data(void *owner, struct bytes data) {
     struct session *session = owner;
-    mux_consume(session->forwarding_state, data.len);
+    mux_consume(stream_of(session)->mux_stream, data.len);
     network_stream_input(session, data);
+    if (UNLIKELY(session->waiter != NULL)) stream_tell_blocked(session);
 }
 
 static void on_writable(void *owner) {
@@ -89,18 +112,19 @@ static void on_writable(void *owner) {
 static void on_ended(void *tunnel, void *owner) {
     struct session *session = owner;
     (void)tunnel;
-    session->forwarding_state = NULL;
+    forget_stream(session);
     network_stream_end(session);
 }
 
-const struct mux_events stream_events = {on_settings, on_data, on_writable, on_ended};
+const struct mux_events stream_events = {on_settings, on_data, on_writable, on_ended, on_note};
 
 size_t stream_write(struct session *session, struct bytes output) {
-    return mux_write(session->forwarding_state, output);
+    return mux_write(stream_of(session)->mux_stream, output);
 }
 
 void stream_closed(struct session *session) {
-    mux_close(session->forwarding_state);
+    mux_close(stream_of(session)->mux_stream);
+    forget_stream(session);
 }
 
 /* -- commands -- */
@@ -120,8 +144,9 @@ static const char *find_obstacle(const struct forward *forward, struct session *
                                  const struct command_request *request) {
     const struct dispatcher *dispatcher = forward->modules->dispatcher;
     const struct command_entry *entry = request->entry;
-    if (entry == NULL || !forward->policies[entry->id].may_travel)
-        return "ERR The node that has the keys does not take this command from another node";
+    if (entry == NULL || !forward->policies[entry->id].may_travel) return NOT_TAKEN;
+    if (stream_of(session) != NULL && tunnel_is_from_forgotten(stream_of(session)->tunnel))
+        return NO_MEMBER;
     if (entry->has_keys) return NULL;
     uint32_t flags = entry->row->flags;
     if ((flags & (COMMAND_READONLY | COMMAND_WRITE)) != 0 &&
@@ -139,6 +164,11 @@ static const char *find_obstacle(const struct forward *forward, struct session *
 
 enum forward_verdict stream_screen(struct forward *forward, struct session *session,
                                    struct forward_request *offer) {
+    // Otherwise a steady flow of messages would hold its replies for ever.
+    enum { HELD_MESSAGES_MAX = 64 };
+    if (UNLIKELY(session->holds_output) && stream_of(session) != NULL &&
+        stream_of(session)->held_messages >= HELD_MESSAGES_MAX)
+        return FORWARD_WAITS;
     offer->refusal = find_obstacle(forward, session, offer->request);
     if (LIKELY(offer->refusal == NULL)) return FORWARD_HERE;
     session_decline(session);

@@ -13,7 +13,6 @@
 #include "server/base/log.h"
 #include "server/cluster/io/node_client.h"
 #include "server/forward/forward_internal.h"
-#include "server/replication/replication.h"
 #include "server/waiting/session_host.h"
 
 enum {
@@ -27,7 +26,7 @@ enum {
 #define REFUSED_LOGIN                                                                              \
     "-ERR The owner of the slot refuses this node: forwarding needs masteruser and masterauth of " \
     "a user with all rights\r\n"
-#define REFUSED_KIND "-ERR The owner of the slot is a server that takes no forwarded commands\r\n"
+#define REFUSED_KIND "-" NO_TUNNELS "\r\n"
 
 struct tunnel {
     struct forward_worker *worker;
@@ -42,12 +41,16 @@ struct tunnel {
 
     bool is_entry; /* This end opens streams. */
     struct node_id node;
+    struct cluster_peer dialled;
+    bool is_old;               /* The owner knows only FORWARD_OLD_VERSION. */
     struct resp_client *login; /* Outgoing, until it is ready; */
     struct link *link;         /* from then on. */
     uint32_t silent_ticks;
     uint64_t redial_ms; /* Monotonic. */
     const char *refusal;
 
+    struct tunnel_entry entry;
+    bool is_forgotten;        /* The entry was no member any more when its last bytes came. */
     struct session *session;  /* Incoming; NULL: the connection has ended. */
     struct tunnel *other_end; /* Own. */
 };
@@ -72,7 +75,7 @@ static struct tunnel *tunnel_create(struct forward_worker *worker) {
 
 /* Ends its streams. The struct stays until a tick frees it. */
 static void go_down(struct tunnel *tunnel) {
-    if (tunnel->link != NULL) tunnel->worker->stats.tunnels--;
+    if (tunnel->link != NULL) tunnel->worker->counts.tunnels--;
     resp_client_close(tunnel->login);
     link_close(tunnel->link);
     tunnel->login = NULL;
@@ -93,6 +96,26 @@ bool tunnel_is_own(const struct tunnel *tunnel) {
 
 const char *tunnel_refusal(const struct tunnel *tunnel) {
     return tunnel->refusal;
+}
+
+bool tunnel_has_notes(const struct tunnel *tunnel) {
+    return tunnel->is_ready && !tunnel->is_old;
+}
+
+uint64_t tunnel_silent_ms(const struct tunnel *tunnel) {
+    return (uint64_t)tunnel->silent_ticks * TICK_MS;
+}
+
+bool tunnel_is_stalled(const struct tunnel *tunnel) {
+    return tunnel_silent_ms(tunnel) >= forward_patience_ms(tunnel->worker->forward);
+}
+
+bool tunnel_is_from_removed(const struct tunnel *tunnel) {
+    return tunnel->entry.kind == ENTRY_REMOVED;
+}
+
+bool tunnel_is_from_forgotten(const struct tunnel *tunnel) {
+    return tunnel->is_forgotten;
 }
 
 /* -- outgoing -- */
@@ -131,7 +154,8 @@ static void on_refused(struct tunnel *tunnel, const struct reply *reply, const c
         if (bytes_start_with(reply->text, passing[i])) refusal = NULL;
     }
     uint64_t now_ms = clock_monotonic_ms();
-    if (refusal != NULL && now_ms >= tunnel->worker->refusal_log_ms) {
+    if ((refusal != NULL || bytes_equal_text(reply->text, NO_MEMBER)) &&
+        now_ms >= tunnel->worker->refusal_log_ms) {
         tunnel->worker->refusal_log_ms = now_ms + REFUSAL_LOG_MS;
         log_warning("Forwarding: node %.*s refuses this node: %.*s", NODE_ID_LENGTH,
                     tunnel->node.text, BYTES_PRINTED(reply->text));
@@ -144,9 +168,29 @@ static void on_login(void *arg, const struct reply *reply) {
     if (node_client_is_refused(reply)) on_refused(arg, reply, REFUSED_LOGIN);
 }
 
+static void on_answer(void *arg, const struct reply *reply);
+
+static void send_forwardlink(struct tunnel *tunnel) {
+    const struct command_modules *modules = tunnel->worker->forward->modules;
+    struct cluster_peer me;
+    bool is_member =
+        !cluster_is_removed(modules->cluster) && cluster_peer_at(modules->cluster, 0, &me);
+    const struct bytes words[] = {
+        command_table_name_now(modules->commands, BYTES_LITERAL("forwardlink")),
+        bytes_of_text(tunnel->is_old ? FORWARD_OLD_VERSION : FORWARD_VERSION),
+        bytes_of(tunnel->node.text, NODE_ID_LENGTH),
+        is_member ? bytes_of(me.id.text, NODE_ID_LENGTH) : BYTES_LITERAL(FORWARD_REMOVED)};
+    resp_client_send(tunnel->login, words, tunnel->is_old ? 3 : 4, on_answer, tunnel);
+}
+
 static void on_answer(void *arg, const struct reply *reply) {
     static const struct link_events events = {.received = on_received, .closed = on_link_closed};
     struct tunnel *tunnel = arg;
+    if (!tunnel->is_old && bytes_start_with(reply->text, "ERR wrong number")) {
+        tunnel->is_old = true;
+        send_forwardlink(tunnel);
+        return;
+    }
     if (reply->kind != REPLY_SIMPLE) {
         on_refused(tunnel, reply,
                    bytes_start_with(reply->text, "ERR") ? REFUSED_KIND : REFUSED_LOGIN);
@@ -156,32 +200,17 @@ static void on_answer(void *arg, const struct reply *reply) {
     tunnel->login = NULL;
     tunnel->is_ready = true;
     tunnel->silent_ticks = 0;
-    tunnel->worker->stats.tunnels++;
+    tunnel->worker->counts.tunnels++;
     set_due(tunnel);
 }
 
 static bool dial(struct tunnel *tunnel, const struct cluster_peer *peer) {
     static const struct resp_client_events events = {.closed = on_login_closed};
-    const struct command_modules *modules = tunnel->worker->forward->modules;
-    const struct network_options *network = modules->settings.network;
-    const struct replication_options *replication = modules->settings.replication;
-    const struct resp_client_options options = {
-        .link = {.certificates = network->tls.encrypts_cluster ? network->tls.certificates : NULL,
-                 .bind_source = network->bind_source,
-                 .no_delay = true},
-    };
-    if (peer->ip[0] == '\0' || peer->port == 0) return false;
-    tunnel->login =
-        resp_client_connect(tunnel->worker->loop, peer->ip, peer->port, &options, &events, tunnel);
-    if (tunnel->login == NULL) return false;
-    const struct resp_login login = {.user = replication->primary_user,
-                                     .password = buffer_view(&replication->primary_auth)};
-    const struct bytes words[] = {
-        command_table_name_now(modules->commands, BYTES_LITERAL("forwardlink")),
-        BYTES_LITERAL(FORWARD_VERSION), bytes_of(peer->id.text, NODE_ID_LENGTH)};
-    resp_client_login(tunnel->login, &login, on_login, tunnel);
-    resp_client_send(tunnel->login, words, ARRAY_COUNT(words), on_answer, tunnel);
-    return true;
+    tunnel->dialled = *peer;
+    tunnel->is_old = false;
+    tunnel->login = nodes_dial(tunnel->worker, peer, &events, on_login, tunnel);
+    if (tunnel->login != NULL) send_forwardlink(tunnel);
+    return tunnel->login != NULL;
 }
 
 static void on_sent(void *arg) {
@@ -281,14 +310,18 @@ static void feed_closed(void *state) {
     struct tunnel *tunnel = state;
     tunnel->session->forwarding_state = NULL;
     tunnel->session = NULL;
+    tunnel->worker->counts.incoming_tunnels--;
     set_due(tunnel);
 }
 
-void tunnel_accept(struct forward_worker *worker, struct session *session) {
+void tunnel_accept(struct forward_worker *worker, struct session *session,
+                   const struct tunnel_entry *entry) {
     static const struct client_feed feed = {feed_peek, feed_advance, feed_closed, feed_unsent};
     struct tunnel *tunnel = tunnel_create(worker);
     tunnel->mux = mux_create(worker->forward->stream_events, set_due, tunnel);
     tunnel->session = session;
+    tunnel->entry = *entry;
+    worker->counts.incoming_tunnels++;
     tunnel->is_ready = true;
     session->forwarding = FORWARDING_TUNNEL;
     session->forwarding_state = tunnel;
@@ -296,10 +329,30 @@ void tunnel_accept(struct forward_worker *worker, struct session *session) {
     network_set_feed(worker->forward->modules->network, session, &feed, tunnel);
 }
 
+static bool is_forgotten(const struct tunnel *tunnel) {
+    return tunnel->entry.kind == ENTRY_MEMBER &&
+           !cluster_has_member(tunnel->worker->forward->modules->cluster, &tunnel->entry.node);
+}
+
+/* The streams of a node that is gone must not go on waiting, listening and being counted. */
+static void check_entry(struct tunnel *tunnel) {
+    const struct command_modules *modules = tunnel->worker->forward->modules;
+    struct cluster_peer peer;
+    bool has_failed =
+        ++tunnel->silent_ticks >= DEPOSED_TICKS && tunnel->entry.kind == ENTRY_MEMBER &&
+        cluster_find_peer(modules->cluster, &tunnel->entry.node, &peer) && !peer.is_reachable;
+    if (!has_failed && !is_forgotten(tunnel)) return;
+    log_notice("Forwarding: closing the connection from %s: its node %s", tunnel->session->peer,
+               has_failed ? "is silent" : "was forgotten");
+    session_host_close(modules->host, tunnel->session, true);
+}
+
 size_t tunnel_receive(struct session *session, struct bytes input) {
     struct tunnel *tunnel = session->forwarding_state;
     size_t used = 0;
     if (tunnel == NULL) return input.len;
+    tunnel->silent_ticks = 0;
+    tunnel->is_forgotten = is_forgotten(tunnel);
     bool has_rights = session->access == SESSION_ACCESS_ALL && !session->close_now;
     if (has_rights && mux_receive(tunnel->mux, input, &used)) return used;
     log_warning("Forwarding: closing the connection from %s: %s", session->peer,
@@ -346,11 +399,17 @@ static void check_silence(struct tunnel *tunnel) {
     struct cluster_peer peer;
     if (++tunnel->silent_ticks == PING_TICKS && tunnel->is_ready) mux_ping(tunnel->mux);
     if (tunnel->silent_ticks <= PING_TICKS) return;
-    if ((uint64_t)(tunnel->silent_ticks - PING_TICKS) * TICK_MS > forward_timeout_ms(forward)) {
+    bool is_known = cluster_find_peer(forward->modules->cluster, &tunnel->node, &peer);
+    bool is_silent = tunnel->silent_ticks >= DEPOSED_TICKS;
+    // A link that works may stay, since its commands are under way.
+    bool has_moved =
+        is_known && (peer.port != tunnel->dialled.port || strcmp(peer.ip, tunnel->dialled.ip) != 0);
+    if (has_moved && (!tunnel->is_ready || is_silent)) {
+        lose(tunnel, "it has another address");
+    } else if ((uint64_t)(tunnel->silent_ticks - PING_TICKS) * TICK_MS >
+               forward_timeout_ms(forward)) {
         lose(tunnel, "it is silent");
-    } else if (tunnel->silent_ticks >= DEPOSED_TICKS &&
-               !(cluster_find_peer(forward->modules->cluster, &tunnel->node, &peer) &&
-                 peer.has_slots)) {
+    } else if (is_silent && !(is_known && peer.has_slots)) {
         lose(tunnel, "it is silent, and has no slots");
     }
 }
@@ -371,6 +430,7 @@ void tunnels_tick(void *arg) {
             continue;
         }
         if (tunnel->link != NULL || tunnel->login != NULL) check_silence(tunnel);
+        if (tunnel->session != NULL) check_entry(tunnel);
         link = &tunnel->next;
     }
     if (worker->tunnels == NULL) loop_timer_stop(worker->tunnel_timer);

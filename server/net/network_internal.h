@@ -234,6 +234,8 @@ struct network {
     _Atomic uint64_t client_count;
     _Atomic uint64_t replica_count; /* Among those. */
     _Atomic uint64_t stream_count;  /* Also among those: FORWARDING_STREAM. */
+    _Atomic uint64_t blocked_stream_count;
+    uint64_t forwarding_id_base; /* Added to the ids of that port's clients. */
     const struct forwarding_calls *forwarding;
     uint16_t forwarding_port; /* 0: none. */
     /* Total size of the buffers of clients that have not authenticated. */

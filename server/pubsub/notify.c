@@ -87,23 +87,28 @@ const struct option pubsub_option_rows[] = {
 };
 const uint32_t pubsub_option_count = ARRAY_COUNT(pubsub_option_rows);
 
-static void publish_event(struct pubsub *pubsub, const char *kind, unsigned db, struct bytes about,
-                          struct bytes message) {
+static void publish_event(struct pubsub *pubsub, bool is_copy, const char *kind, unsigned db,
+                          struct bytes about, struct bytes message) {
     struct buffer channel = {0};
     buffer_append_format(&channel, "__%s@%u__:", kind, db);
     buffer_append_bytes(&channel, about);
-    pubsub_publish(pubsub, buffer_view(&channel), message, false);
+    struct push_batch batch = {.host = pubsub->host};
+    pubsub_enqueue(pubsub, &batch, buffer_view(&channel), message, false,
+                   is_copy ? MESSAGE_COPY : MESSAGE_ORIGINAL);
+    push_batch_finish(&batch);
     buffer_deinit(&channel);
 }
 
 void pubsub_notify(void *state, unsigned db, struct bytes key, unsigned event_class,
-                   const char *event) {
+                   const char *event, bool is_copy) {
     struct pubsub *pubsub = state;
     const struct pubsub_options *options = pubsub->options;
     if ((options->events & event_class) == 0) return;
     struct bytes name = bytes_of_text(event);
-    if ((options->events & EVENTS_KEYSPACE) != 0) publish_event(pubsub, "keyspace", db, key, name);
-    if ((options->events & EVENTS_KEYEVENT) != 0) publish_event(pubsub, "keyevent", db, name, key);
+    if ((options->events & EVENTS_KEYSPACE) != 0)
+        publish_event(pubsub, is_copy, "keyspace", db, key, name);
+    if ((options->events & EVENTS_KEYEVENT) != 0)
+        publish_event(pubsub, is_copy, "keyevent", db, name, key);
 }
 
 /* Appends "length:bytes". */
@@ -123,7 +128,7 @@ static struct bytes join(struct buffer *out, struct bytes first, char separator,
 }
 
 void pubsub_notify_subkeys(void *state, unsigned db, struct bytes key, const char *event,
-                           const struct bytes *subkeys, uint32_t count) {
+                           const struct bytes *subkeys, uint32_t count, bool is_copy) {
     struct pubsub *pubsub = state;
     uint32_t kinds = pubsub->options->events;
     struct bytes name = bytes_of_text(event);
@@ -134,22 +139,24 @@ void pubsub_notify_subkeys(void *state, unsigned db, struct bytes key, const cha
         append_counted(&list, subkeys[i]);
     }
     if ((kinds & SUBKEYS_BY_KEY) != 0)
-        publish_event(pubsub, "subkeyspace", db, key, join(&text, name, '|', buffer_view(&list)));
+        publish_event(pubsub, is_copy, "subkeyspace", db, key,
+                      join(&text, name, '|', buffer_view(&list)));
     if ((kinds & SUBKEYS_BY_EVENT) != 0) {
         buffer_clear(&text);
         append_counted(&text, key);
         buffer_append_u8(&text, '|');
         buffer_append_bytes(&text, buffer_view(&list));
-        publish_event(pubsub, "subkeyevent", db, name, buffer_view(&text));
+        publish_event(pubsub, is_copy, "subkeyevent", db, name, buffer_view(&text));
     }
     // A newline ends the key in these channels, so a key that has one would be ambiguous.
     if ((kinds & SUBKEYS_BY_ITEM) != 0 &&
         (key.len == 0 || memchr(key.data, '\n', key.len) == NULL)) {
         for (uint32_t i = 0; i < count; i++)
-            publish_event(pubsub, "subkeyspaceitem", db, join(&text, key, '\n', subkeys[i]), name);
+            publish_event(pubsub, is_copy, "subkeyspaceitem", db,
+                          join(&text, key, '\n', subkeys[i]), name);
     }
     if ((kinds & SUBKEYS_BY_EVENT_AND_KEY) != 0)
-        publish_event(pubsub, "subkeyspaceevent", db, join(&text, name, '|', key),
+        publish_event(pubsub, is_copy, "subkeyspaceevent", db, join(&text, name, '|', key),
                       buffer_view(&list));
     buffer_deinit(&list);
     buffer_deinit(&text);

@@ -74,6 +74,18 @@ void pubsub_on_publish(struct pubsub *pubsub,
     pubsub->tell_cluster = tell;
 }
 
+void pubsub_on_change(struct pubsub *pubsub,
+                      void (*changed)(struct session *session, enum subscription_kind kind,
+                                      struct bytes name, bool is_on)) {
+    pubsub->changed = changed;
+}
+
+void pubsub_on_forwarded(struct pubsub *pubsub,
+                         bool (*pass_on)(struct session *stream, struct bytes channel,
+                                         struct bytes message)) {
+    pubsub->pass_on = pass_on;
+}
+
 uint64_t pubsub_session_count(const struct pubsub *pubsub) {
     return atomic_load(&pubsub->listener_count);
 }
@@ -156,11 +168,13 @@ bool pubsub_subscribe(struct pubsub *pubsub, struct session *session, enum subsc
     struct record *record = record_create(
         &(struct record_spec){.type = RECORD_STRING, .key = name, .payload = BYTES_LITERAL("")});
     table_insert_take(own, record, order, &hasher);
-    if (!session_is_subscriber(session)) atomic_fetch_add(&pubsub->listener_count, 1);
+    if (!session_is_subscriber(session) && session->forwarding != FORWARDING_STREAM)
+        atomic_fetch_add(&pubsub->listener_count, 1);
     session->subscribed[kind]++;
     session->kept_bytes += mem_usable_size(record);
     add_listener(pubsub, kind, name, order, session->id);
     ledger_leave(previous);
+    if (session->forwarding == FORWARDING_CLIENT) pubsub->changed(session, kind, name, true);
     return true;
 }
 
@@ -173,12 +187,14 @@ bool pubsub_unsubscribe(struct pubsub *pubsub, struct session *session, enum sub
     struct table_entry entry = table_find_entry(own, name, order);
     if (entry.record == NULL) return false;
     remove_listener(pubsub, kind, name, order, session->id);
+    if (session->forwarding == FORWARDING_CLIENT) pubsub->changed(session, kind, name, false);
     session->kept_bytes -= mem_usable_size(entry.record);
     enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
     record_free(table_detach(own, &entry, &hasher)); // The name may lie in it.
     ledger_leave(previous);
     session->subscribed[kind]--;
-    if (!session_is_subscriber(session)) atomic_fetch_sub(&pubsub->listener_count, 1);
+    if (!session_is_subscriber(session) && session->forwarding != FORWARDING_STREAM)
+        atomic_fetch_sub(&pubsub->listener_count, 1);
     return true;
 }
 
@@ -243,16 +259,41 @@ void pubsub_forget(struct pubsub *pubsub, struct session *session) {
 /* The parts of a message's push. Its `number` is the kind of the subscription. */
 enum { PART_CHANNEL, PART_MESSAGE, PART_PATTERN };
 
+static const char *const message_words[KINDS] = {"message", "pmessage", "smessage"};
+
 static void deliver_message(struct session *session, const struct push_content *content) {
-    static const char *const words[] = {"message", "pmessage", "smessage"};
     if (session == NULL) return;
     struct reply_writer reply = session_push(session);
     bool is_pattern = content->number == SUBSCRIPTION_PATTERN;
     reply_push(&reply, is_pattern ? 4 : 3);
-    reply_bulk_text(&reply, words[content->number]);
+    reply_bulk_text(&reply, message_words[content->number]);
     if (is_pattern) reply_bulk(&reply, content->parts[PART_PATTERN]);
     reply_bulk(&reply, content->parts[PART_CHANNEL]);
     push_reply_part(&reply, content, PART_MESSAGE);
+}
+
+static void deliver_to_client(struct session *session, const struct push_content *content) {
+    if (session != NULL && session->forwarding != FORWARDING_STREAM)
+        deliver_message(session, content);
+}
+
+static void deliver_copy(struct session *session, const struct push_content *content) {
+    if (session != NULL && session->forwarding == FORWARDING_NONE)
+        deliver_message(session, content);
+}
+
+void pubsub_relay(struct pubsub *pubsub, struct session *session, const struct bytes *words,
+                  uint32_t count) {
+    for (int kind = 0; kind < KINDS && count > 2; kind++) {
+        if (!bytes_equal_text(words[0], message_words[kind]) || session->subscribed[kind] == 0 ||
+            table_find(&session->subscriptions->tables[kind], words[1],
+                       name_order(&pubsub->seed, words[1])) == NULL)
+            continue;
+        struct reply_writer reply = session_push(session);
+        reply_push(&reply, count);
+        for (uint32_t i = 0; i < count; i++)
+            reply_bulk(&reply, words[i]);
+    }
 }
 
 static void close_subscriber(struct session *session, void *owner) {
@@ -260,7 +301,11 @@ static void close_subscriber(struct session *session, void *owner) {
     session->reply.is_cut = true;
 }
 
-static const struct push_type message_push = {PUSH_MESSAGE, deliver_message, close_subscriber};
+static const struct push_type message_pushes[] = {
+    [MESSAGE_EVERYWHERE] = {PUSH_MESSAGE, deliver_to_client, close_subscriber},
+    [MESSAGE_ORIGINAL] = {PUSH_MESSAGE, deliver_message, close_subscriber},
+    [MESSAGE_COPY] = {PUSH_MESSAGE, deliver_copy, close_subscriber},
+};
 
 struct publication {
     struct push_batch *batch;
@@ -270,7 +315,9 @@ struct publication {
 
 static void add_receivers(struct publication *publication, const struct record *record) {
     const struct session_ids *listeners = record_pointer(record);
-    push_batch_add(publication->batch, &publication->content, listeners->items, listeners->count);
+    if (publication->batch != NULL)
+        push_batch_add(publication->batch, &publication->content, listeners->items,
+                       listeners->count);
     publication->receivers += listeners->count;
 }
 
@@ -283,7 +330,7 @@ static void try_pattern(void *arg, struct record *record) {
 }
 
 uint64_t pubsub_enqueue(struct pubsub *pubsub, struct push_batch *batch, struct bytes channel,
-                        struct bytes message, bool is_shard) {
+                        struct bytes message, bool is_shard, enum message_source source) {
     enum subscription_kind kind = is_shard ? SUBSCRIPTION_SHARD : SUBSCRIPTION_CHANNEL;
     bool has_channels = pubsub_name_count(pubsub, kind) > 0;
     bool has_patterns = !is_shard && pubsub_name_count(pubsub, SUBSCRIPTION_PATTERN) > 0;
@@ -292,7 +339,7 @@ uint64_t pubsub_enqueue(struct pubsub *pubsub, struct push_batch *batch, struct 
         .batch = batch,
         .content =
             {
-                .type = &message_push,
+                .type = &message_pushes[source],
                 .number = kind,
                 .parts = {[PART_CHANNEL] = channel, [PART_MESSAGE] = message},
                 // As much may wait for a worker as for one subscriber.
@@ -313,7 +360,7 @@ uint64_t pubsub_enqueue(struct pubsub *pubsub, struct push_batch *batch, struct 
         pthread_mutex_lock(&patterns->lock);
         table_walk(&patterns->table, 0, 0, &hasher, try_pattern, &publication);
     }
-    push_batch_enqueue(batch);
+    if (batch != NULL) push_batch_enqueue(batch);
     if (has_patterns) pthread_mutex_unlock(&patterns->lock);
     if (has_channels) pthread_mutex_unlock(&channels->lock);
     return publication.receivers;
@@ -322,9 +369,20 @@ uint64_t pubsub_enqueue(struct pubsub *pubsub, struct push_batch *batch, struct 
 uint64_t pubsub_publish(struct pubsub *pubsub, struct bytes channel, struct bytes message,
                         bool is_shard) {
     struct push_batch batch = {.host = pubsub->host};
-    uint64_t receivers = pubsub_enqueue(pubsub, &batch, channel, message, is_shard);
+    uint64_t receivers = pubsub_enqueue(pubsub, &batch, channel, message, is_shard,
+                                        is_shard ? MESSAGE_COPY : MESSAGE_EVERYWHERE);
     push_batch_finish(&batch);
     return receivers;
+}
+
+void pubsub_broadcast(struct pubsub *pubsub, struct cluster *cluster, struct bytes channel,
+                      struct bytes message) {
+    struct push_batch batch = {.host = pubsub->host};
+    pthread_mutex_lock(&pubsub->forward_lock);
+    pubsub_enqueue(pubsub, &batch, channel, message, false, MESSAGE_EVERYWHERE);
+    pubsub->tell_cluster(cluster, channel, message, false);
+    pthread_mutex_unlock(&pubsub->forward_lock);
+    push_batch_finish(&batch);
 }
 
 /* -- shard channels that go -- */
@@ -358,12 +416,24 @@ static void drop_channel(void *arg, struct record *record) {
     struct session_ids *listeners = record_pointer(record);
     const struct push_content content = {
         .type = &end_push, .owner = walk->pubsub, .parts = {[PART_CHANNEL] = channel}};
-    push_batch_add(&walk->batch, &content, listeners->items, listeners->count);
+    struct session_ids dropped = {0};
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < listeners->count; i++) {
+        const struct session *session = session_host_find(walk->pubsub->host, listeners->items[i]);
+        if (session != NULL && session->forwarding != FORWARDING_NONE) {
+            listeners->items[kept++] = session->id;
+        } else {
+            session_ids_add(&dropped, listeners->items[i]);
+        }
+    }
+    push_batch_add(&walk->batch, &content, dropped.items, dropped.count);
     push_batch_enqueue(&walk->batch);
-    listeners->count = 0; // No message may follow. The first delivery removes the empty entry.
+    session_ids_deinit(&dropped);
+    listeners->count = kept; // No message may follow. The first delivery removes an empty entry.
 }
 
 void pubsub_drop_slots(struct pubsub *pubsub, const uint8_t *slots) {
+    ASSERT_PARKED();
     struct drop_walk walk = {pubsub, slots, {.host = pubsub->host}};
     if (pubsub_name_count(pubsub, SUBSCRIPTION_SHARD) == 0) return;
     pubsub_walk_names(pubsub, SUBSCRIPTION_SHARD, drop_channel, &walk);

@@ -6,6 +6,9 @@
  *
  * A message is enqueued (push_queue.h) under the directory's lock. So a session gets exactly the
  * messages for which PUBLISH has counted it, and gets them before UNSUBSCRIBE is confirmed.
+ *
+ * A subscriber on the forwarding port has a stream with the same subscriptions on every other node
+ * (adr/0144). So each node counts it, and can send it the messages that the bus does not carry.
  */
 #pragma once
 
@@ -35,6 +38,29 @@ void pubsub_on_publish(struct pubsub *pubsub,
 uint64_t pubsub_publish(struct pubsub *pubsub, struct bytes channel, struct bytes message,
                         bool is_shard);
 
+/* On the session's worker. False when it was so already. */
+bool pubsub_subscribe(struct pubsub *pubsub, struct session *session, enum subscription_kind kind,
+                      struct bytes name);
+bool pubsub_unsubscribe(struct pubsub *pubsub, struct session *session, enum subscription_kind kind,
+                        struct bytes name);
+
+/* `changed` is called when a client of the forwarding port has subscribed or unsubscribed. */
+void pubsub_on_change(struct pubsub *pubsub,
+                      void (*changed)(struct session *session, enum subscription_kind kind,
+                                      struct bytes name, bool is_on));
+/* `pass_on` may take a forwarded PUBLISH, which is then published later or by another node. */
+void pubsub_on_forwarded(struct pubsub *pubsub,
+                         bool (*pass_on)(struct session *stream, struct bytes channel,
+                                         struct bytes message));
+/* Publishes such a message here and on all other nodes. */
+void pubsub_broadcast(struct pubsub *pubsub, struct cluster *cluster, struct bytes channel,
+                      struct bytes message);
+
+/* Gives a client of the forwarding port a message that another node has sent for it, unless it has
+ * unsubscribed. `words` are those of the push. On the session's worker. */
+void pubsub_relay(struct pubsub *pubsub, struct session *session, const struct bytes *words,
+                  uint32_t count);
+
 /* No further message is sent to the session. It stays a subscriber until pubsub_forget. On its
  * worker. */
 void pubsub_leave_all(struct pubsub *pubsub, const struct session *session);
@@ -48,7 +74,7 @@ bool pubsub_each_own(struct pubsub *pubsub, const struct session *session, unsig
                      bool (*visit)(void *arg, struct bytes name), void *arg);
 
 /* Ends the subscriptions to shard channels of these slots (bit s % 8 of byte s / 8) and tells the
- * subscribers. Any thread. */
+ * subscribers. Those of the forwarding port stay. Everything is parked. */
 void pubsub_drop_slots(struct pubsub *pubsub, const uint8_t *slots);
 
 /* How many names have a listener. Any thread. */
@@ -77,9 +103,9 @@ extern const uint32_t pubsub_option_count;
 /* Publishes an event of a key where the options ask for its class: for dispatch_hooks.notify,
  * `pubsub` being its state. */
 void pubsub_notify(void *pubsub, unsigned db, struct bytes key, unsigned event_class,
-                   const char *event);
+                   const char *event, bool is_copy);
 /* The same for the channels that name the fields of an event: for dispatch_hooks.notify_subkeys. */
 void pubsub_notify_subkeys(void *pubsub, unsigned db, struct bytes key, const char *event,
-                           const struct bytes *subkeys, uint32_t count);
+                           const struct bytes *subkeys, uint32_t count, bool is_copy);
 
 extern const struct module pubsub_module;

@@ -112,7 +112,8 @@ static void publish(struct command_context *context, bool is_shard) {
     bool is_forwarded = cluster != NULL ? !context->is_from_primary : context->is_journaled;
     struct push_batch batch = {.host = pubsub->host};
     if (is_forwarded) pthread_mutex_lock(&pubsub->forward_lock);
-    uint64_t receivers = pubsub_enqueue(pubsub, &batch, channel, message, is_shard);
+    uint64_t receivers = pubsub_enqueue(pubsub, &batch, channel, message, is_shard,
+                                        is_shard ? MESSAGE_ORIGINAL : MESSAGE_EVERYWHERE);
     if (cluster == NULL) {
         context_propagate_to_replicas(context, context->argv, context->argc);
         if (is_forwarded) context_commit(context);
@@ -125,8 +126,21 @@ static void publish(struct command_context *context, bool is_shard) {
     reply_integer(context->reply, (int64_t)receivers);
 }
 
+/* Every node counts the subscribers of the forwarding port. Without any, no order has to be kept. */
+static bool pass_on(struct command_context *context) {
+    struct pubsub *pubsub = context_modules(context)->pubsub;
+    if (context->session->forwarding != FORWARDING_STREAM || !context->in_transaction) return false;
+    uint64_t receivers =
+        pubsub_enqueue(pubsub, NULL, context->argv[1], context->argv[2], false, MESSAGE_EVERYWHERE);
+    if (receivers == 0) return false;
+    scripted_note_push(context_modules(context)->dispatcher);
+    if (!pubsub->pass_on(context->session, context->argv[1], context->argv[2])) return false;
+    reply_integer(context->reply, (int64_t)receivers);
+    return true;
+}
+
 void pubsub_command_publish(struct command_context *context) {
-    publish(context, false);
+    if (!pass_on(context)) publish(context, false);
 }
 
 void pubsub_command_spublish(struct command_context *context) {

@@ -21,6 +21,9 @@ struct pubsub {
     const struct pubsub_options *options;
     void (*tell_cluster)(struct cluster *cluster, struct bytes channel, struct bytes message,
                          bool is_shard); /* See pubsub_on_publish. */
+    void (*changed)(struct session *session, enum subscription_kind kind, struct bytes name,
+                    bool is_on); /* See pubsub_on_change. */
+    bool (*pass_on)(struct session *stream, struct bytes channel, struct bytes message);
     /* Held by a command from enqueueing a message here until it has passed it on to other nodes, so
      * that their subscribers see the same order. */
     pthread_mutex_t forward_lock;
@@ -40,11 +43,6 @@ struct name_list {
     size_t count;
 };
 
-/* On the session's worker. False when it was so already. */
-bool pubsub_subscribe(struct pubsub *pubsub, struct session *session, enum subscription_kind kind,
-                      struct bytes name);
-bool pubsub_unsubscribe(struct pubsub *pubsub, struct session *session, enum subscription_kind kind,
-                        struct bytes name);
 /* Takes the session off the directory, so that no further message is sent to it. Its own list stays. */
 void pubsub_leave(struct pubsub *pubsub, const struct session *session, enum subscription_kind kind,
                   struct bytes name);
@@ -53,9 +51,17 @@ void pubsub_leave_kind(struct pubsub *pubsub, const struct session *session,
 void pubsub_list_own(struct pubsub *pubsub, const struct session *session,
                      enum subscription_kind kind, struct name_list *out);
 
-/* pubsub_publish without push_batch_finish, which is left to the caller. */
+/* Where else a message appears. A client of the forwarding port must get it once. */
+enum message_source {
+    MESSAGE_EVERYWHERE, /* PUBLISH: it gets it from its own node. */
+    MESSAGE_ORIGINAL,   /* SPUBLISH or a keyspace event: it gets it from this node, */
+    MESSAGE_COPY,       /* and not from those that repeat it. */
+};
+
+/* pubsub_publish without push_batch_finish, which is left to the caller. Without a batch it only
+ * counts the receivers. */
 uint64_t pubsub_enqueue(struct pubsub *pubsub, struct push_batch *batch, struct bytes channel,
-                        struct bytes message, bool is_shard);
+                        struct bytes message, bool is_shard, enum message_source source);
 
 /* Calls `visit` for each name that has listeners, with its stripe locked. */
 void pubsub_walk_names(struct pubsub *pubsub, enum subscription_kind kind,

@@ -382,8 +382,9 @@ static void begin(struct script_run *run) {
     const struct script_rights rights = {
         .is_read_only = is_read_only || (call->flags & SCRIPT_NO_WRITES) != 0,
         .ignores_memory = (call->flags & SCRIPT_ALLOW_OOM) != 0,
-        .keeps_to_one_slot =
-            (call->flags & SCRIPT_HAS_LINE) != 0 && (call->flags & SCRIPT_ALLOW_CROSS_SLOT) == 0,
+        .keeps_to_one_slot = context->session->forwarding != FORWARDING_STREAM &&
+                             (call->flags & SCRIPT_HAS_LINE) != 0 &&
+                             (call->flags & SCRIPT_ALLOW_CROSS_SLOT) == 0,
     };
     scripted_begin(&run->scripted, context, &rights, gives_up, run);
     run->scripted.reply_limit = call->interpreter->scripts->options->memory_limit;

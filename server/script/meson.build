@@ -23,7 +23,7 @@ script_lib = static_library(
   'script', 'bits.c', 'bytecode.c', 'cache.c', 'conversions.c',
   'debugger.c', 'debugger_session.c', 'digest_map.c', 'engine.c', 'function_commands.c',
   'interpreter.c', 'json.c', 'json_decode.c', 'key_analysis.c', 'libraries.c',
-  'library.c', 'library_interpreter.c', 'library_sharing.c', 'lua_strings.c', 'lua_tables.c', 'memory.c', 'messagepack.c', 'packing.c', 'patterns.c', 'redis_library.c', 'sandbox.c', 'script_commands.c', 'script_module.c', 'values.c',
+  'library.c', 'library_interpreter.c', 'library_sharing.c', 'lua_strings.c', 'lua_tables.c', 'memory.c', 'messagepack.c', 'packing.c', 'patterns.c', 'redis_library.c', 'sandbox.c', 'script_commands.c', 'script_module.c', 'source_text.c', 'values.c',
   dependencies: [dispatch_dep, rdb_dep, lua_dep, crypto_dep, m_dep, xxhash_dep.partial_dependency(includes: true, compile_args: true)])
 script_dep = declare_dependency(
   link_with: script_lib, dependencies: [dispatch_dep, lua_dep])
@@ -31,7 +31,7 @@ script_dep = declare_dependency(
 if criterion_dep.found()
   unit = executable('hostile_test', 'hostile_test.c', dependencies: [script_dep, criterion_dep])
   test('hostile', unit, suite: ['unit', 'script'], timeout: 600)
-  foreach name : ['key_analysis', 'lua_strings']
+  foreach name : ['key_analysis', 'lua_strings', 'source_text']
     unit = executable(name + '_test', name + '_test.c', dependencies: [script_dep, criterion_dep])
     test(name, unit, suite: ['unit', 'script'])
   endforeach

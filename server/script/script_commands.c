@@ -4,6 +4,7 @@
 #include "server/dispatch/dispatch.h"
 #include "server/script/debugger.h"
 #include "server/script/script_cache.h"
+#include "server/script/source_text.h"
 
 /* -- EVAL, EVALSHA -- */
 
@@ -54,8 +55,33 @@ static const char *refusal(const struct command_context *context, uint32_t flags
     return NULL;
 }
 
+/* The lines of its library that define a function, or the whole text of a script. */
+static struct bytes text_of(const struct script_call *call) {
+    if (call->library == NULL) return call->source;
+    lua_Debug place;
+    lua_rawgeti(call->interpreter->lua, LUA_REGISTRYINDEX, call->function);
+    lua_getinfo(call->interpreter->lua, ">S", &place);
+    return source_lines(call->library->source, place.linedefined, place.lastlinedefined);
+}
+
+/* The call itself would be refused, but the script may have written by then. */
+static bool needs_other_shards(const struct command_context *context,
+                               const struct script_call *call) {
+    if (LIKELY(!scripted_sees_one_shard(context))) return false;
+    enum source_reach reach = source_find_reach(text_of(call));
+    if (reach != SOURCE_MATCHES_KEYS) return reach == SOURCE_USES_ALL_KEYS;
+    // A pattern with a hash tag needs one slot only.
+    for (uint32_t i = 3; i < context->argc; i++) {
+        if (context->argv[i].len > 0 &&
+            memchr(context->argv[i].data, '{', context->argv[i].len) != NULL)
+            return false;
+    }
+    return true;
+}
+
 void script_run_admitted(struct command_context *context, const struct script_call *call) {
     const char *refused = refusal(context, call->flags);
+    if (refused == NULL && needs_other_shards(context, call)) refused = SCRIPT_NEEDS_SHARDS;
     if (refused == NULL) {
         script_run(context, call);
         return;
@@ -64,28 +90,28 @@ void script_run_admitted(struct command_context *context, const struct script_ca
 }
 
 /* Whether a run with so many declared keys can touch no other slot. */
-static bool is_parallel(const struct command_modules *modules, const struct kept_script *kept,
-                        uint32_t key_count) {
+static bool is_parallel(const struct kept_script *kept, uint32_t key_count, bool has_slot_rule) {
     const struct key_analysis *analysis = &kept->analysis;
     if (analysis->keeps_to_keys && key_count >= analysis->min_key_count) return true;
     // In a cluster such a script gets an error for any key of another slot.
     bool keeps_to_one_slot =
         (kept->flags & (SCRIPT_HAS_LINE | SCRIPT_ALLOW_CROSS_SLOT)) == SCRIPT_HAS_LINE;
-    return analysis->has_known_commands && keeps_to_one_slot && key_count > 0 &&
-           modules->cluster != NULL;
+    return analysis->has_known_commands && keeps_to_one_slot && key_count > 0 && has_slot_rule;
 }
 
 void script_run_cached(struct command_context *context, struct script_worker *worker,
                        struct local_script *local, uint32_t key_count, struct debugger *debugger) {
+    bool has_slot_rule =
+        context_modules(context)->is_cluster && context->session->forwarding != FORWARDING_STREAM;
     // A new script was planned as serial, because it was not compiled yet.
-    if (is_parallel(context_modules(context), local->kept, key_count))
-        scripted_keep_to_keys(context);
+    if (is_parallel(local->kept, key_count, has_slot_rule)) scripted_keep_to_keys(context);
     if (!script_prepare(worker, context->reply, local)) return;
     script_run_admitted(context, &(struct script_call){
                                      .worker = worker,
                                      .interpreter = &worker->interpreter,
                                      .function = local->function,
                                      .name = local->entry.sha1,
+                                     .source = bytes_of(local->kept->text, local->kept->text_len),
                                      .flags = local->kept->flags,
                                      .key_count = key_count,
                                      .debugger = debugger,
@@ -188,10 +214,12 @@ static struct script_plan plan(const struct command_modules *modules, struct dis
         if (row->handler != eval || !script_parse_first_line(NULL, &text, &flags)) flags = 0;
         return (struct script_plan){.flags = admission_flags(row->flags, flags)};
     }
+    bool has_count = number_parse_i64(argv[2], &key_count) && key_count >= 0 && key_count < argc;
     return (struct script_plan){
         .flags = admission_flags(row->flags, local->kept->flags),
-        .is_parallel = number_parse_i64(argv[2], &key_count) && key_count >= 0 &&
-                       key_count < argc && is_parallel(modules, local->kept, (uint32_t)key_count),
+        .is_parallel =
+            has_count && is_parallel(local->kept, (uint32_t)key_count, modules->is_cluster),
+        .is_confined = !is_parallel(local->kept, (uint32_t)key_count, false),
     };
 }
 

@@ -89,6 +89,7 @@ struct script_call {
     struct script_worker *worker;
     struct interpreter *interpreter;
     struct library *library; /* NULL: it is a script. */
+    struct bytes source;     /* Of a script. */
     int function;            /* The Lua function, in the interpreter's registry. */
     const char *name;        /* For errors: the script's SHA1 or the function's name. */
     uint32_t flags;

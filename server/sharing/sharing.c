@@ -162,6 +162,10 @@ bool sharing_is_on(const struct sharing *sharing) {
     return sharing->state.is_on;
 }
 
+uint64_t sharing_version(const struct sharing *sharing) {
+    return sharing->state.is_on ? sharing->state.version : 0;
+}
+
 /* -- a run -- */
 
 /* It is new, or was reset. The lock is held. */

@@ -62,7 +62,8 @@ bool sharing_is_applied(const struct sharing *sharing); /* No committed state wa
 void sharing_run(struct sharing *sharing);
 void sharing_tend(struct sharing *sharing); /* From a task of the node. */
 
-bool sharing_is_on(const struct sharing *sharing); /* In a turn. */
+bool sharing_is_on(const struct sharing *sharing);       /* In a turn. */
+uint64_t sharing_version(const struct sharing *sharing); /* The same; 0 while it is off. */
 /* Whether the node refuses clients because it may lack a change. Any thread. */
 bool sharing_keeps_clients_out(const struct sharing *sharing);
 

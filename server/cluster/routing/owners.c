@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "server/cluster/node.h"
+#include "server/sharing/sharing.h"
 
 const struct node_id *cluster_slot_owner(const struct cluster *cluster, uint16_t slot) {
     const struct route *route = databases_slot(cluster->made_of.databases, slot)->route;
@@ -18,6 +19,33 @@ uint64_t cluster_owners_version(const struct cluster *cluster) {
     return cluster->owners_version;
 }
 
+bool cluster_has_all_keys(const struct cluster *cluster, uint32_t slot) {
+    if (slot < SLOT_COUNT) {
+        const struct route *route =
+            databases_slot(cluster->made_of.databases, (uint16_t)slot)->route;
+        return route != NULL && !route->is_open && route->owner->is_me;
+    }
+    for (const struct route_node *node = cluster->nodes; node != NULL; node = node->next) {
+        if (!node->is_me && node->refs > 0) return false;
+    }
+    return true;
+}
+
+bool cluster_has_member(const struct cluster *cluster, const struct node_id *id) {
+    const struct route_node *node = cluster->nodes;
+    while (node != NULL && !node_id_equal(&node->id, id))
+        node = node->next;
+    return node != NULL && node->is_known;
+}
+
+bool cluster_is_removed(const struct cluster *cluster) {
+    return cluster->former.node_count > 0;
+}
+
+uint64_t cluster_users_version(const struct cluster *cluster) {
+    return sharing_version(cluster->sharing);
+}
+
 /* The lock is held. */
 static void describe(const struct cluster *cluster, const struct bus_node_view *node,
                      struct cluster_peer *out) {
@@ -28,6 +56,7 @@ static void describe(const struct cluster *cluster, const struct bus_node_view *
         .is_me = (node->flags & BUS_NODE_MYSELF) != 0,
         .is_reachable = (node->flags & doubts) == 0,
         .has_slots = node->slot_count > 0,
+        .is_replica = node->has_primary,
         .port = cluster->made_of.network->tls.encrypts_cluster ? node->tls_port : node->tcp_port,
     };
     snprintf(out->ip, sizeof(out->ip), "%s", node->ip);

@@ -8,14 +8,23 @@
  * calling thread is parked. */
 const struct node_id *cluster_slot_owner(const struct cluster *cluster, uint16_t slot);
 bool cluster_owns_slot(const struct cluster *cluster, uint16_t slot);
+/* Whether no other node can have keys of the slot; with SLOT_COUNT, of any slot. */
+bool cluster_has_all_keys(const struct cluster *cluster, uint32_t slot);
 /* Changes whenever a slot gets another owner. */
 uint64_t cluster_owners_version(const struct cluster *cluster);
+
+bool cluster_has_member(const struct cluster *cluster, const struct node_id *id); /* O(nodes). */
+/* Whether this node has left its cluster by CLUSTER RESET ... REDIRECT. */
+bool cluster_is_removed(const struct cluster *cluster);
+/* The version of the shared state that this node's users come from; 0: they are its own. */
+uint64_t cluster_users_version(const struct cluster *cluster);
 
 struct cluster_peer {
     struct node_id id;
     bool is_me;
     bool is_reachable; /* Its address is known, and it is not suspected to have failed. */
     bool has_slots;
+    bool is_replica;
     char ip[BUS_IP_CAP];
     uint16_t port; /* For clients, encrypted with tls-cluster; 0: unknown. */
 };

@@ -114,8 +114,8 @@ static bool scan_goes_on_elsewhere(struct bytes text) {
     return cluster_cursor_parse(text, &cursor) && cursor.maker % 2 == 1;
 }
 
-/* Only a forwarded command may use several slots. All must be this node's and at rest, since a slot
- * that moves takes along only the commands on its own keys. */
+/* Only a forwarded command may use several slots. All must be this node's. A write needs them at rest,
+ * since a slot that moves takes along only the commands on its own keys. */
 static bool refuse_slots(const struct cluster *cluster, struct command_context *context,
                          uint32_t flags, const struct key *keys, uint32_t key_count, bool is_down) {
     if (context->session->forwarding != FORWARDING_STREAM ||
@@ -123,10 +123,12 @@ static bool refuse_slots(const struct cluster *cluster, struct command_context *
         reply_error(context->reply, "CROSSSLOT Keys in request don't hash to the same slot");
         return true;
     }
+    bool only_reads = (flags & COMMAND_READONLY) != 0 &&
+                      (flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE | COMMAND_BLOCKING)) == 0;
     for (uint32_t i = 0; i < key_count; i++) {
         const struct route *route = databases_slot(context->databases, keys[i].slot)->route;
         if (route == NULL || route->is_open || !route->owner->is_me ||
-            cluster->migration->is_exporting(cluster->moves, keys[i].slot))
+            (!only_reads && cluster->migration->is_exporting(cluster->moves, keys[i].slot)))
             return route_refuse(context, "TRYAGAIN A slot of the request is moving, or has moved");
     }
     return is_down && refuse_when_down(cluster, context, flags, false);

@@ -76,8 +76,9 @@ static uint32_t exemptions(const struct session *session, const struct command *
     uint32_t exempt = 0;
     if (UNLIKELY(session->transaction != NULL) && !command_is_exec(row))
         exempt = session->forwarding == FORWARDING_CLIENT ? ~(uint32_t)OF_QUEUE_ALONE : WAITS;
-    // Such a client reads no data of this node.
-    if (UNLIKELY(session->forwarding == FORWARDING_CLIENT)) exempt |= ADMISSION_STALE;
+    // Such a client reads no data of this node, and may subscribe to shard channels of any slot.
+    if (UNLIKELY(session->forwarding == FORWARDING_CLIENT))
+        exempt |= ADMISSION_STALE | ADMISSION_SLOTS_LEAVE | ADMISSION_CLUSTER;
     if (LIKELY(session->kind == SESSION_NORMAL) || session->kind == SESSION_IMPORTER) return exempt;
     if (session->kind == SESSION_REPLICA) return exempt | PAUSES;
     // History and the server's own commands are never refused. A primary's stream can wait.
@@ -232,7 +233,9 @@ static enum outcome check_holds(const struct command_context *context, const str
     const struct session *session = context->session;
     if (holds_block(holds, session->db, plan->keys, plan->key_count, session->hold))
         return OUTCOME_PUT_ASIDE;
-    bool reaches = reaches_other_keys(context->command);
+    // A forwarded flush must not end while a key is on its way to another node.
+    bool is_flush = session->forwarding == FORWARDING_STREAM && plan->key_count == 0;
+    bool reaches = is_flush || reaches_other_keys(context->command);
     for (uint32_t i = 0; !reaches && i < transaction_queued(session); i++)
         reaches = reaches_other_keys(session->transaction->commands[i].entry->row);
     uint32_t slot = databases_is_cluster(context->databases) ? plan->slot : SLOT_COUNT;

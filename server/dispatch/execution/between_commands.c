@@ -29,7 +29,7 @@ void dispatch_drop_key(struct dispatch_worker *worker, struct session *session,
         journal_unit_add(&worker->unit, session->db, effect, 2);
     }
     dispatch_touch(worker, context.keyspace, key, event_class);
-    dispatch_notify(worker, context.keyspace, key->name, event_class, event);
+    dispatch_notify(&context, key, event_class, event);
     keyspace_before_change(context.keyspace, key, entry->record);
     keyspace_delete(context.keyspace, key, entry, is_lazy);
     dispatch_commit(worker, session);

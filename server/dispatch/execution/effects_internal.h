@@ -19,13 +19,25 @@ static inline void dispatch_touch(struct dispatch_worker *worker, const struct k
         tracking_touch(worker, slot, key, event_class == EVENT_EXPIRED);
 }
 
+/* Whether a change only copies or moves data between nodes. */
+static inline bool dispatch_is_copy(const struct command_context *context, const struct key *key,
+                                    unsigned event_class) {
+    if ((admission_now(context->worker->dispatcher) & ADMISSION_REPLICA) != 0 ||
+        context->session->kind >= SESSION_IMPORTER ||
+        databases_is_hidden(context->databases, key->slot))
+        return true;
+    // The two halves of MIGRATE.
+    bool is_restore = context->command != NULL && (context->command->flags & COMMAND_ASKING) != 0;
+    return event_class != EVENT_EXPIRED && (is_restore || context->session->hold != NULL);
+}
+
 /* Publishes a keyspace event if its class is enabled. The slot is locked. */
-static inline void dispatch_notify(const struct dispatch_worker *worker,
-                                   const struct keyspace *keyspace, struct bytes key,
+static inline void dispatch_notify(const struct command_context *context, const struct key *key,
                                    unsigned event_class, const char *event) {
-    const struct dispatch_hooks *hooks = &worker->dispatcher->hooks;
+    const struct dispatch_hooks *hooks = &context->worker->dispatcher->hooks;
     if (LIKELY(hooks->notify_events == NULL || (*hooks->notify_events & event_class) == 0)) return;
-    hooks->notify(hooks->notify_state, keyspace_database(keyspace), key, event_class, event);
+    hooks->notify(hooks->notify_state, keyspace_database(context->keyspace), key->name, event_class,
+                  event, dispatch_is_copy(context, key, event_class));
 }
 
 /* False: neither dispatch_touch nor dispatch_notify would do anything. The slot is locked. */

@@ -114,12 +114,16 @@ NOINLINE void plan_other_keys(struct dispatch_worker *worker, const struct sessi
 
 /* -- scripts -- */
 
-static struct script_plan plan_of_script(struct dispatch_worker *worker, const struct command *row,
+static struct script_plan plan_of_script(struct dispatch_worker *worker,
+                                         const struct session *session, const struct command *row,
                                          const struct bytes *argv, uint32_t argc) {
     const struct dispatcher *dispatcher = worker->dispatcher;
     if (row->group != GROUP_SCRIPTING || dispatcher->hooks.plan_script == NULL)
         return (struct script_plan){.flags = row->flags};
-    return dispatcher->hooks.plan_script(dispatcher->modules, worker, row, argv, argc);
+    struct script_plan plan =
+        dispatcher->hooks.plan_script(dispatcher->modules, worker, row, argv, argc);
+    if (plan.is_confined && session->forwarding == FORWARDING_STREAM) plan.is_parallel = false;
+    return plan;
 }
 
 void plan_scripts(struct dispatch_worker *worker, const struct session *session,
@@ -128,7 +132,7 @@ void plan_scripts(struct dispatch_worker *worker, const struct session *session,
     if (!transaction_is_executed_by(session, entry->row)) {
         if (entry->row->class != COMMAND_CLASS_SCRIPT) return;
         struct script_plan script =
-            plan_of_script(worker, entry->row, request->argv, request->argc);
+            plan_of_script(worker, session, entry->row, request->argv, request->argc);
         plan->is_parallel = script.is_parallel;
         plan->flags = script.flags;
         plan->checks = script.flags == entry->row->flags ? worker->command_checks[entry->id]
@@ -142,7 +146,7 @@ void plan_scripts(struct dispatch_worker *worker, const struct session *session,
         const struct queued_command *queued = &transaction->commands[i];
         if (queued->entry->row->class != COMMAND_CLASS_SCRIPT) continue;
         struct script_plan script =
-            plan_of_script(worker, queued->entry->row, queued->argv, queued->argc);
+            plan_of_script(worker, session, queued->entry->row, queued->argv, queued->argc);
         plan->is_parallel &= script.is_parallel;
         plan->flags |= script.flags;
         plan->checks |= admit_checks_of(queued->entry, script.flags) & ~(uint32_t)ADMISSION_QUEUE;

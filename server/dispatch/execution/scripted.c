@@ -65,6 +65,7 @@ void scripted_begin(struct scripted *scripted, struct command_context *outer,
     scripted->session.is_asking = outer->session->is_asking;
     scripted->session.is_encrypted = outer->session->is_encrypted;
     scripted->session.forwarding = outer->session->forwarding;
+    scripted->session.forwarding_state = outer->session->forwarding_state;
     scripted->session.is_no_touch = outer->session->is_no_touch;
     scripted->session.is_import_source = outer->session->is_import_source;
     // The slow log names the client that sent the script.
@@ -208,6 +209,33 @@ static const char *refuse_keys(struct scripted *scripted, struct command_context
     return NULL;
 }
 
+static bool has_all_keys(const struct command_context *context, uint32_t slot) {
+    return context->worker->dispatcher->hooks.has_all_keys(context_modules(context)->cluster, slot);
+}
+
+bool scripted_sees_one_shard(const struct command_context *context) {
+    if (LIKELY(context->session->forwarding != FORWARDING_STREAM)) return false;
+    uint32_t db = context->session->db;
+    bool has_one_slot = unsharded_has(databases_unsharded(context->databases), db) &&
+                        context->command->databases != DATABASES_ALL;
+    return !has_all_keys(context, has_one_slot ? slot_of_database(db) : SLOT_COUNT);
+}
+
+/* KEYS, FLUSHDB and the like must not pass one shard off as the whole server. */
+static const char *refuse_keyless(struct scripted *scripted, struct command_context *context) {
+    const struct command *row = context->command;
+    if ((row->categories & CATEGORY_KEYSPACE) == 0 ||
+        (row->flags & (COMMAND_READONLY | COMMAND_WRITE)) == 0 ||
+        context->request->entry->has_keys || !scripted_sees_one_shard(context))
+        return NULL;
+    if (row->find_slots == NULL) return SCRIPT_NEEDS_SHARDS;
+    const struct slot_span span = row->find_slots(context);
+    buffer_clear(&scripted->out); // The handler reports a syntax error again.
+    bool is_here =
+        span.end == span.first || (span.end == span.first + 1 && has_all_keys(context, span.first));
+    return is_here ? NULL : SCRIPT_NEEDS_SHARDS;
+}
+
 /* Checks the ACL rules. ACL LOG shows the client that sent the script. */
 static enum access_verdict ask_access(const struct scripted *scripted,
                                       const struct command_entry *entry, const struct bytes *argv,
@@ -270,7 +298,7 @@ static const char *refusal(struct scripted *scripted, struct command_context *co
     if (UNLIKELY(refused != NULL)) return refused;
     if ((admission & ADMISSION_CLUSTER) == 0) return NULL;
     uint32_t count = context->key_count;
-    return count == 0 ? NULL : refuse_keys(scripted, context, count);
+    return count == 0 ? refuse_keyless(scripted, context) : refuse_keys(scripted, context, count);
 }
 
 /* An error that no command answered: `text` starts with its code. */

@@ -125,3 +125,9 @@ void scripted_end_busy(struct scripted *scripted);
 /* For work on a session that may need any slot. True: a long script runs, so the work should be tried
  * again later. The worker is woken when the script ends. */
 bool scripted_delays(struct dispatch_worker *worker, struct session *session);
+
+/* Whether the client takes this node for the whole server, while others have keys of its database. */
+bool scripted_sees_one_shard(const struct command_context *context);
+#define SCRIPT_NEEDS_SHARDS                                                                        \
+    "CROSSSLOT The script uses a command for all keys, and they are on several shards. See "       \
+    "cluster-unsharded-databases"

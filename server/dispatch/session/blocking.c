@@ -18,11 +18,22 @@
 #include "server/keyspace/key.h"
 #include "server/waiting/session_host.h"
 
+/* What is known about the client of a waiter. */
+enum presence {
+    PRESENCE_LOCAL, /* Its socket tells, or the command only reads. */
+    PRESENCE_UNKNOWN,
+    PRESENCE_ASKED,
+    PRESENCE_OVERDUE, /* Its node has not answered within ANSWER_MS. */
+};
+enum { ANSWER_MS = 250 };
+
 struct key_waiter {
-    _Atomic bool is_queued;  /* Written with all its slots locked, or with the first one. */
-    _Atomic bool has_gone;   /* Its client; it is about to be taken out of its queues. */
-    _Atomic bool is_held_up; /* It may go on, but would write a key that is held. */
+    _Atomic uint8_t presence; /* enum presence */
+    _Atomic bool is_queued;   /* Written with all its slots locked, or with the first one. */
+    _Atomic bool has_gone;    /* Its client; it is about to be taken out of its queues. */
+    _Atomic bool is_held_up;  /* It may go on, but would write a key that is held. */
     struct dispatch_worker *owner;
+    struct session_host *host;
     struct session *session; /* Lives while queued. Other threads read only its rights. */
     uint64_t session_id;
     uint64_t ticks;       /* The time that running it again has taken. */
@@ -52,9 +63,7 @@ static struct slot *slot_of(const struct dispatch_worker *worker, uint16_t slot)
     return databases_slot(worker->dispatcher->databases, slot);
 }
 
-static void waiter_free(struct key_waiter *waiter) {
-    if (waiter == NULL) return;
-    if (waiter->is_timed) atomic_fetch_sub(&waiter->owner->dispatcher->timed_clients, 1);
+static void waiter_destroy(struct key_waiter *waiter) {
     buffer_deinit(&waiter->out);
     ledger_free(LEDGER_CLIENTS, waiter->argv);
     ledger_free(LEDGER_CLIENTS, waiter->entries);
@@ -163,17 +172,41 @@ static void serve_keys_of(struct dispatch_worker *worker, const struct key_waite
     blocking_serve(worker);
 }
 
+static void serve_successors(void *arg) {
+    struct key_waiter *waiter = arg;
+    // Otherwise the server is ending.
+    if (session_host_is_worker(waiter->host,
+                               session_host_worker_of(waiter->host, waiter->session_id))) {
+        worker_read_clock(waiter->owner);
+        serve_keys_of(waiter->owner, waiter);
+    }
+    waiter_destroy(waiter);
+}
+
+/* It has left its queues. Others may have stayed behind it while its client was asked for. */
+static void waiter_free(struct key_waiter *waiter) {
+    if (waiter->is_timed) atomic_fetch_sub(&waiter->owner->dispatcher->timed_clients, 1);
+    if (atomic_load(&waiter->presence) == PRESENCE_ASKED) {
+        session_host_post_worker(waiter->host,
+                                 session_host_worker_of(waiter->host, waiter->session_id),
+                                 serve_successors, waiter);
+    } else {
+        waiter_destroy(waiter);
+    }
+}
+
+static uint64_t left_ms_of(const struct key_waiter *waiter) {
+    if (waiter->end_ms == UINT64_MAX) return UINT64_MAX;
+    uint64_t now_ms = clock_monotonic_ms();
+    return waiter->end_ms > now_ms ? waiter->end_ms - now_ms : 0;
+}
+
 static void retry_in_time(struct session *session, void *arg) {
     struct dispatcher *dispatcher = arg;
     const struct key_waiter *waiter = session->waiter;
     if (session->block != SESSION_BLOCKED_KEYS || waiter == NULL) return;
-    uint64_t end_ms = waiter->end_ms;
     // Set first: the session may be served, and run its next command, before this returns.
-    uint64_t now_ms = clock_monotonic_ms();
-    set_timer(dispatcher, session,
-              end_ms == UINT64_MAX ? end_ms
-              : end_ms > now_ms    ? end_ms - now_ms
-                                   : 0);
+    set_timer(dispatcher, session, left_ms_of(waiter));
     uint32_t forbidding = ADMISSION_REPLICA | ADMISSION_PAUSE_WRITES | ADMISSION_PAUSE_ALL;
     if ((admission_now(dispatcher) & forbidding) != 0) return;
     worker_read_clock(waiter->owner);
@@ -193,6 +226,9 @@ bool context_block(struct command_context *context, const struct block_request *
     ASSERT(session->waiter == NULL);
     struct key_waiter *waiter = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*waiter));
     waiter->owner = worker;
+    waiter->host = dispatcher->modules->host;
+    if (session->origin_id != 0 && (context->command->flags & COMMAND_WRITE) != 0)
+        atomic_store(&waiter->presence, PRESENCE_UNKNOWN);
     waiter->session = session;
     waiter->session_id = session->id;
     waiter->entry = context->request->entry;
@@ -354,7 +390,7 @@ static void run_again(struct dispatch_worker *worker, struct key_waiter *waiter)
 }
 
 /* Ends the wait, unless the command is allowed and still finds nothing. Its slots are locked. */
-static void attempt(struct dispatch_worker *worker, struct key_waiter *waiter) {
+static void serve(struct dispatch_worker *worker, struct key_waiter *waiter) {
     enum access_verdict verdict = check_access(waiter, true);
     if (LIKELY(verdict == ACCESS_GRANTED)) {
         run_again(worker, waiter);
@@ -368,6 +404,40 @@ static void attempt(struct dispatch_worker *worker, struct key_waiter *waiter) {
     }
     unqueue(worker->dispatcher, waiter);
     deliver(worker, waiter);
+}
+
+static void stop_awaiting_answer(struct session *session, void *dispatcher) {
+    struct key_waiter *waiter = session->waiter;
+    uint8_t asked = PRESENCE_ASKED;
+    if (session->block != SESSION_BLOCKED_KEYS || waiter == NULL) return;
+    set_timer(dispatcher, session, left_ms_of(waiter));
+    if (!atomic_compare_exchange_strong(&waiter->presence, &asked, PRESENCE_OVERDUE)) return;
+    worker_read_clock(waiter->owner);
+    serve_keys_of(waiter->owner, waiter);
+}
+
+static void ask_presence(struct session *session, const struct push_content *content) {
+    struct dispatcher *dispatcher = content->owner;
+    if (session == NULL || session->waiter == NULL ||
+        atomic_load(&session->waiter->presence) != PRESENCE_ASKED)
+        return;
+    if (left_ms_of(session->waiter) > ANSWER_MS)
+        session_host_block(dispatcher->modules->host, session, ANSWER_MS, stop_awaiting_answer,
+                           dispatcher);
+    dispatcher->hooks.ask_presence(session);
+}
+
+/* Its slots are locked. */
+static void attempt(struct dispatch_worker *worker, struct key_waiter *waiter) {
+    static const struct push_type question_push = {PUSH_UNLIMITED, ask_presence, NULL};
+    if (LIKELY(atomic_load(&waiter->presence) == PRESENCE_LOCAL)) {
+        serve(worker, waiter);
+        return;
+    }
+    atomic_store(&waiter->presence, PRESENCE_ASKED);
+    push_send(waiter->host,
+              &(struct push_content){.type = &question_push, .owner = worker->dispatcher},
+              waiter->session_id);
 }
 
 /* Whether the key's new value can satisfy the waiter. */
@@ -384,14 +454,26 @@ static bool has_left(const struct dispatcher *dispatcher, const struct key_waite
 
 /* A waiter that would write a held key goes on when the hold is over (blocking_retry): the key is
  * about to be deleted here with all that was written to it. The look that counts is the last one
- * before it runs, with all its slots locked. */
+ * before it runs, with all its slots locked.
+ *
+ * In a cluster a waiter may be served some time after the write that woke it. By then writes may be
+ * paused, or its slot about to leave. */
 static bool is_held_up(struct dispatcher *dispatcher, struct key_waiter *waiter) {
-    if (LIKELY((admission_now(dispatcher) & ADMISSION_HOLD) == 0) ||
+    const uint32_t pauses = PAUSE_BITS | ADMISSION_HOLD_ALL;
+    uint32_t reasons = ADMISSION_HOLD;
+    if ((admission_now(dispatcher) & ADMISSION_CLUSTER) != 0)
+        reasons |= pauses | ADMISSION_SLOTS_LEAVE;
+    if (LIKELY((admission_now(dispatcher) & reasons) == 0) ||
         (waiter->entry->row->flags & COMMAND_WRITE) == 0)
         return false;
     // Marked before the look: the hold may be released right after it.
     atomic_store(&waiter->is_held_up, true);
-    if (holds_block(&dispatcher->holds, waiter->proxy.db, waiter->keys, waiter->key_count, NULL))
+    reasons &= admission_now(dispatcher);
+    if ((reasons & pauses) != 0 ||
+        ((reasons & ADMISSION_SLOTS_LEAVE) != 0 &&
+         dispatcher->hooks.is_leaving(dispatcher->modules->cluster, waiter->keys, waiter->key_count,
+                                      false)) ||
+        holds_block(&dispatcher->holds, waiter->proxy.db, waiter->keys, waiter->key_count, NULL))
         return true;
     atomic_store(&waiter->is_held_up, false);
     return false;
@@ -408,8 +490,16 @@ static struct key_waiter *next_waiter(struct dispatch_worker *worker, const stru
     struct keyspace *keyspace = databases_keyspace(dispatcher->databases, noted->db, noted->slot);
     struct key key = {name, noted->order, noted->slot};
     const struct record *record = keyspace_find(keyspace, &key);
+    bool keeps_order = true;
     for (struct wait_entry *entry = queue->first; entry != NULL; entry = entry->next) {
         struct key_waiter *waiter = entry->waiter;
+        uint8_t presence = atomic_load(&waiter->presence);
+        if (UNLIKELY(presence >= PRESENCE_ASKED)) {
+            // A silent node may have many waiters. The readers of a stream may all have to be served.
+            keeps_order &= presence == PRESENCE_ASKED && !waiter->wants_loss;
+            if (keeps_order) return NULL;
+            continue;
+        }
         if (atomic_load(&waiter->is_queued) && waiter->attempt != round &&
             may_go_on(waiter, record) && !has_left(dispatcher, waiter) &&
             !is_held_up(dispatcher, waiter))
@@ -523,6 +613,46 @@ void blocking_retry(struct dispatch_worker *worker, struct session *session) {
     serve_keys_of(worker, waiter);
 }
 
+/* Its slots are locked. */
+static void serve_confirmed(struct dispatch_worker *worker, struct key_waiter *waiter) {
+    struct databases *databases = worker->dispatcher->databases;
+    bool is_ready = false;
+    atomic_store(&waiter->presence, PRESENCE_UNKNOWN);
+    for (uint32_t i = 0; i < waiter->entry_count; i++) {
+        const struct key *key = &waiter->keys[i];
+        struct keyspace *keyspace = databases_keyspace(databases, waiter->proxy.db, key->slot);
+        is_ready |= may_go_on(waiter, keyspace_find(keyspace, key));
+        // The waiters that stayed behind it come next.
+        if (!waiter->wants_loss) blocking_note(worker, slot_of(worker, key->slot), keyspace, key);
+    }
+    if (is_ready && atomic_load(&waiter->is_queued) && !atomic_load(&waiter->has_gone) &&
+        !is_held_up(worker->dispatcher, waiter))
+        serve(worker, waiter);
+}
+
+void blocking_confirm(struct dispatch_worker *worker, struct session *session) {
+    struct key_waiter *waiter = session->waiter;
+    if (waiter == NULL || atomic_load(&waiter->presence) < PRESENCE_ASKED) return;
+    set_timer(worker->dispatcher, session, left_ms_of(waiter));
+    // The wait may end, and the waiter be freed, while this thread waits for the slots.
+    uint16_t slots[LOCK_MAX];
+    bool is_exclusive = waiter->slot_count > LOCK_MAX;
+    if (is_exclusive) {
+        dispatch_exclusive_begin(worker);
+    } else {
+        memcpy(slots, waiter->slots, sizeof(slots));
+        dispatch_lock_slots(worker, slots, waiter->slot_count);
+    }
+    if (session->waiter != NULL) serve_confirmed(worker, session->waiter);
+    blocking_serve_locked(worker);
+    if (is_exclusive) {
+        dispatch_exclusive_end(worker);
+    } else {
+        dispatch_unlock_slots(worker);
+    }
+    blocking_serve(worker);
+}
+
 /* -- ending a wait -- */
 
 /* Takes the waiter out of its queues. False: it has been served, and the reply is on the way. */
@@ -584,6 +714,10 @@ bool blocking_interrupt(struct dispatch_worker *worker, struct session *session,
     if (error == NULL) reply_null_array(&waiter->proxy.reply);
     deliver(worker, waiter);
     return true;
+}
+
+struct command_request blocking_request(const struct session *session) {
+    return request_of(session->waiter);
 }
 
 size_t blocking_bytes(const struct session *session) {

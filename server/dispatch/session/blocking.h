@@ -6,6 +6,9 @@
  * it keeps its place. Its changes are an execution unit of their own in the journal, and its reply
  * goes to the client's worker.
  *
+ * A forwarded command that would take an element first asks its client's node whether the client is
+ * still there (adr/0143). Later waiters stay behind it meanwhile.
+ *
  * Words
  *   waiter  a command that waits. It is in the queue of each of its keys. Being removed from the
  *           queues is decided with one of its slots locked, so only one of these can happen: a
@@ -53,11 +56,17 @@ void blocking_serve(struct dispatch_worker *worker);
  * for. On its worker, with nothing locked. */
 void blocking_retry(struct dispatch_worker *worker, struct session *session);
 
+/* The answer to hooks.ask_presence: serves the session if it still can go on. As blocking_retry. */
+void blocking_confirm(struct dispatch_worker *worker, struct session *session);
+
 /* -- ending a wait -- */
 
 /* Everything is parked: ends the session's wait with an error, or for NULL as a timeout does. False:
  * it has been served, and that reply is on the way. `error` is static. */
 bool blocking_interrupt(struct dispatch_worker *worker, struct session *session, const char *error);
+
+/* Borrows the command that a waiting session will run again. */
+struct command_request blocking_request(const struct session *session);
 
 /* Memory for its wait: the command with its keys, and their queues. */
 size_t blocking_bytes(const struct session *session);

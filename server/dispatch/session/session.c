@@ -26,7 +26,8 @@ struct reply_writer session_push(struct session *session) {
     return (struct reply_writer){
         .out = is_amid ? &session->behind : session->out,
         .loans = session->reply.loans,
-        .resp = session->reply.resp,
+        // The node of a forwarded client must be able to tell pushes from replies.
+        .resp = session->forwarding == FORWARDING_STREAM ? 3 : session->reply.resp,
         // Its connection ends with its command, which may say much before that.
         .is_muted = session->close_now || session->reply.is_cut,
     };

@@ -139,6 +139,7 @@ struct session {
     uint32_t errors_when_blocked;  /* Its reply's error_count, when its command began to wait. */
     uint8_t forwarding;            /* enum session_forwarding */
     bool awaits_owners;            /* Some of its forwarded commands have no reply yet. */
+    bool holds_output;             /* Other nodes must first confirm what it has done. */
     bool watches_at_owner;         /* Its WATCH was forwarded, and still applies. */
     struct key_waiter *waiter;     /* SESSION_BLOCKED_KEYS, see blocking.h. */
     struct long_reply *long_reply; /* The unsent rest of its last reply, see long_reply.h. */
@@ -166,6 +167,8 @@ struct session {
     char peer[64]; /* "127.0.0.1:50000" or "/path:0" */
     char local[64];
     void *forwarding_state; /* Owned by server/forward; NULL: none. */
+    uint64_t origin_id;     /* FORWARDING_STREAM: its client's id at the other node; 0: unknown. */
+    uint64_t password_tag;  /* The start of the hash of the password it logged in with; 0: none. */
 };
 
 /* A zeroed session becomes a usable one: database 0, RESP2. `out` outlives it. */

@@ -21,6 +21,8 @@ enum {
 struct tracker {
     uint64_t session_id;
     struct tracking_mode mode;
+    bool is_relayed; /* See tracking_relay. */
+    bool is_stream;
 };
 
 /* The index at which the session is, or belongs. */
@@ -92,7 +94,9 @@ void tracking_start(struct dispatcher *dispatcher, struct session *session,
         memmove(&tracking->trackers[at + 1], &tracking->trackers[at],
                 (count - at) * sizeof(struct tracker));
     }
-    tracking->trackers[at] = (struct tracker){session->id, *mode};
+    tracking->trackers[at] =
+        (struct tracker){session->id, *mode, session->forwarding == FORWARDING_CLIENT,
+                         session->forwarding == FORWARDING_STREAM};
     for (uint32_t i = 0; mode->is_broadcast && i < prefix_count; i++) {
         if (has_prefix(own, prefixes[i])) continue;
         own->prefixes = ledger_realloc(LEDGER_CLIENTS, own->prefixes,
@@ -192,8 +196,12 @@ static struct bytes take_key(struct bytes *keys) {
 /* `keys` has each key after its length (uint32_t). Empty: all keys may have changed. */
 static void write_invalidation(struct session *session, bool is_redirected, struct bytes keys) {
     struct reply_writer reply = session_push(session);
+    size_t count = 0;
+    for (struct bytes rest = keys; rest.len > 0; count++)
+        take_key(&rest);
+    bool is_flat = session->forwarding == FORWARDING_STREAM; // Its node parses it like a request.
     if (reply_is_resp3(&reply)) {
-        reply_push(&reply, 2);
+        reply_push(&reply, is_flat ? 1 + count : 2);
         reply_bulk_text(&reply, "invalidate");
     } else if (is_redirected && session_is_subscriber(session)) {
         reply_array(&reply, 3);
@@ -202,14 +210,8 @@ static void write_invalidation(struct session *session, bool is_redirected, stru
     } else {
         return;
     }
-    if (keys.len == 0) {
-        reply_null(&reply);
-        return;
-    }
-    size_t count = 0;
-    for (struct bytes rest = keys; rest.len > 0; count++)
-        take_key(&rest);
-    reply_array(&reply, count);
+    if (!is_flat && count == 0) reply_null(&reply);
+    if (!is_flat && count > 0) reply_array(&reply, count);
     while (keys.len > 0)
         reply_bulk(&reply, take_key(&keys));
 }
@@ -266,9 +268,12 @@ struct change {
     struct bytes keys; /* As for write_invalidation. */
     bool is_broadcast;
     uint64_t actor_id; /* The session whose command made it; 0: none. */
+    bool is_relayed;
 };
 
-static bool concerns(const struct change *change, const struct tracker *tracker) {
+static bool concerns(const struct change *change, const struct tracker *tracker, bool is_replica) {
+    if (tracker->is_relayed || change->is_relayed) return change->is_relayed;
+    if (tracker->is_stream && is_replica) return false; // Its client hears from the primary.
     if (change->keys.len == 0) return true;
     return tracker->mode.is_broadcast == change->is_broadcast &&
            !(tracker->mode.is_no_loop && tracker->session_id == change->actor_id);
@@ -280,12 +285,13 @@ static void invalidate(struct dispatcher *dispatcher, const struct change *chang
     struct tracking *tracking = &dispatcher->tracking;
     struct push_batch batch = {.host = dispatcher->modules->host};
     struct session_ids direct = {0};
+    bool is_replica = (admission_now(dispatcher) & ADMISSION_REPLICA) != 0;
     pthread_rwlock_rdlock(&tracking->lock);
     uint32_t count = readers == NULL ? tracking->session_count : readers->count;
     for (uint32_t i = 0; i < count; i++) {
         const struct tracker *tracker =
             readers == NULL ? &tracking->trackers[i] : find_tracker(tracking, readers->items[i]);
-        if (tracker == NULL || !concerns(change, tracker)) continue;
+        if (tracker == NULL || !concerns(change, tracker, is_replica)) continue;
         if (tracker->mode.redirect == 0) {
             session_ids_add(&direct, tracker->session_id);
             continue;
@@ -315,6 +321,17 @@ static void append_key(struct buffer *keys, struct bytes key) {
     buffer_append_bytes(keys, key);
 }
 
+void tracking_relay(struct dispatcher *dispatcher, const struct session *session,
+                    const struct bytes *keys, uint32_t key_count) {
+    struct buffer list = {.account = LEDGER_CLIENTS};
+    uint64_t id = session->id;
+    for (uint32_t i = 0; i < key_count; i++)
+        append_key(&list, keys[i]);
+    invalidate(dispatcher, &(struct change){.keys = buffer_view(&list), .is_relayed = true},
+               &(struct session_ids){.items = &id, .count = 1});
+    buffer_deinit(&list);
+}
+
 /* Tells the sessions that have read the key, and takes it out of the table. Its slot is locked. */
 static void invalidate_key(struct dispatcher *dispatcher, struct slot *slot, const struct key *key,
                            uint64_t actor_id) {
@@ -323,7 +340,8 @@ static void invalidate_key(struct dispatcher *dispatcher, struct slot *slot, con
     if (readers == NULL) return;
     struct buffer keys = {.account = LEDGER_CLIENTS};
     append_key(&keys, key->name);
-    invalidate(dispatcher, &(struct change){buffer_view(&keys), false, actor_id}, readers);
+    invalidate(dispatcher, &(struct change){.keys = buffer_view(&keys), .actor_id = actor_id},
+               readers);
     buffer_deinit(&keys);
     tracked_keys_forget(&dispatcher->tracking.counts, slot, &entry,
                         databases_hasher(dispatcher->databases));
@@ -438,7 +456,9 @@ NOINLINE void tracking_send(struct dispatch_worker *worker) {
         join(&reader, &keys);
         buffer_append(&ids, reader.ids, reader.head.id_count * sizeof(uint64_t));
         invalidate(
-            worker->dispatcher, &(struct change){buffer_view(&keys), true, reader.head.actor_id},
+            worker->dispatcher,
+            &(struct change){
+                .keys = buffer_view(&keys), .is_broadcast = true, .actor_id = reader.head.actor_id},
             &(struct session_ids){.items = (uint64_t *)ids.data, .count = reader.head.id_count});
         buffer_clear(&keys);
         buffer_clear(&ids);

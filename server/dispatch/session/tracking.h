@@ -56,6 +56,11 @@ void tracking_start(struct dispatcher *dispatcher, struct session *session,
 /* Ends it; does nothing when it is off. On the session's worker. */
 void tracking_stop(struct dispatcher *dispatcher, struct session *session);
 
+/* A client of the forwarding port is told only what the owners of its keys report: that these keys
+ * have changed, or without any, that all may have. On the session's worker. */
+void tracking_relay(struct dispatcher *dispatcher, const struct session *session,
+                    const struct bytes *keys, uint32_t key_count);
+
 /* Everything is about to go (FLUSHALL, a full synchronisation). Everything parked. */
 void tracking_flush(struct dispatcher *dispatcher);
 

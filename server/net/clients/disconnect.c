@@ -24,7 +24,7 @@ static void close_after_replies(struct client *client) {
     client_want_write(client);
 }
 
-/* Forwarded commands may have to be sent again, and their replies are owed. */
+/* The replies of forwarded commands are owed. server/forward/departure.c drops those that wait. */
 static bool awaits_owners(const struct session *session) {
     return session->awaits_owners && session->block == SESSION_NOT_BLOCKED;
 }
@@ -34,6 +34,7 @@ void disconnect_close_if_done(struct client *client) {
     bool is_delayed =
         client->is_put_aside || session->block == SESSION_BLOCKED_SAVE || awaits_owners(session);
     if (is_delayed) client->has_left_in_delay = true;
+    if (awaits_owners(session)) client->worker->network->forwarding->drained(&client->session);
     if (is_delayed || client_has_input_behind_output(client)) return; // client_resume calls again.
     close_after_replies(client);
 }

@@ -1,14 +1,26 @@
 #include "server/net/forwarding.h"
 
+#include "server/base/rng.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/net/clients/client_internal.h"
 
 enum { OUTPUT_MAX = 1 << 18 }; /* Relayed bytes that wait for a client's socket. */
 
+#define ID_BASE_MIN ((uint64_t)1 << 48)
+
 void network_set_forwarding(struct network *network, const struct forwarding_calls *calls,
                             uint16_t port) {
     network->forwarding = calls;
     network->forwarding_port = port;
+    // An id names one client in the whole cluster. It fits a double, and the base keeps its worker.
+    struct rng rng;
+    rng_seed_from_os(&rng);
+    uint64_t base = ID_BASE_MIN + (rng_next(&rng) >> 12);
+    network->forwarding_id_base = base - base % network->host.worker_count;
+}
+
+bool network_is_closing(struct session *session) {
+    return client_of(session)->is_dying || session->close_now || session->close_after_reply;
 }
 
 void network_want_write(struct session *session) {
@@ -22,6 +34,10 @@ void network_flush(struct network *network, uint32_t worker) {
 }
 
 /* -- clients of the forwarding port -- */
+
+bool network_is_foreign_id(const struct network *network, uint64_t id) {
+    return id >= ID_BASE_MIN && id - network->forwarding_id_base > atomic_load(&network->last_id);
+}
 
 bool network_takes_replies(struct session *session) {
     struct client *client = client_of(session);
@@ -46,6 +62,14 @@ void network_continue(struct session *session) {
     struct client *client = client_of(session);
     if (client->is_put_aside || client->is_input_over)
         network_resume(client->worker->network, session);
+}
+
+bool network_is_input_over(struct session *session) {
+    return client_of(session)->is_input_over;
+}
+
+bool network_has_input(struct session *session) {
+    return client_of(session)->in.len > 0;
 }
 
 /* -- streams -- */
@@ -74,7 +98,7 @@ struct session *network_stream_open(struct network *network, uint32_t worker, bo
 
 void network_stream_input(struct session *session, struct bytes input) {
     struct client *client = client_of(session);
-    if (client->is_dying || session->close_now || session->close_after_reply) return;
+    if (network_is_closing(session)) return;
     client->is_in_work = true;
     if (client->in.len == 0 && client_may_run(client)) {
         size_t used = client_run_requests(client, input);
@@ -96,4 +120,12 @@ void network_stream_end(struct session *session) {
     if (client->is_dying) return;
     blocking_note_gone(session);
     disconnect_end_input(client, true);
+}
+
+void network_stream_end_input(struct session *session) {
+    if (!client_of(session)->is_dying) disconnect_end_input(client_of(session), false);
+}
+
+uint64_t network_blocked_streams(const struct network *network) {
+    return atomic_load(&network->blocked_stream_count);
 }

@@ -230,7 +230,7 @@ static void kill_session(struct session_host *host, struct session *session,
                          const struct session *me) {
     struct network *network = network_of(host);
     blocking_forget(network->dispatcher, session, true);
-    if (session == me) {
+    if (session == me || (me != NULL && session->id == me->origin_id)) {
         session->close_after_reply = true;
         return;
     }

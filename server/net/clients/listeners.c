@@ -108,7 +108,7 @@ static bool admit_connection(struct accept_socket *listener, const struct sockad
         atomic_fetch_add(&network->rejected_count, 1);
     }
     atomic_fetch_add(&network->client_count, 1);
-    newcomer->id = ++network->last_id;
+    newcomer->id = ++network->last_id + (newcomer->is_forwarding ? network->forwarding_id_base : 0);
     return true;
 }
 

@@ -64,6 +64,8 @@ void client_count_blocked(struct client *client) {
     if (client->is_counted_blocked == is_blocked || client->is_own_stream) return;
     client->is_counted_blocked = is_blocked;
     atomic_fetch_add(&client->worker->blocked_count, is_blocked ? 1 : -1);
+    if (client->session.forwarding == FORWARDING_STREAM)
+        atomic_fetch_add(&client->worker->network->blocked_stream_count, is_blocked ? 1 : -1);
 }
 
 void client_set_put_aside(struct client *client, bool is_put_aside) {

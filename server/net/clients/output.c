@@ -167,6 +167,10 @@ void client_flush(struct client *client) {
         discard_output(client);
         return;
     }
+    if (UNLIKELY(client->session.holds_output)) {
+        transport_watch_output(&client->transport, false);
+        return;
+    }
     enum flush_result result = flush_replies(client);
     if (LIKELY(result == FLUSHED)) result = flush_feed(client);
     if (client->is_dying || UNLIKELY(client->is_output_lost)) return;

@@ -98,7 +98,7 @@ static void list_one(void *arg, struct session *session) {
 }
 
 void client_list(struct command_context *context) {
-    struct client_filter filter = {0};
+    struct client_filter filter = {.asker = context->session};
     struct list_walk walk = {.network = context_modules(context)->network};
     if (client_filter_parse(context, 2, &filter)) {
         client_filter_each(&filter, walk.network, list_one, &walk);
@@ -123,7 +123,7 @@ static void kill_one(void *arg, struct session *session) {
 }
 
 void client_kill_command(struct command_context *context) {
-    struct client_filter filter = {.spared = context->session};
+    struct client_filter filter = {.asker = context->session, .spared = context->session};
     struct kill_walk walk = {context->session, context_modules(context)->network, 0};
     // The old form of the command returns an error if there is no such client.
     bool is_address = context->argc == 3;
@@ -273,23 +273,39 @@ void client_unpause(struct command_context *context) {
 
 /* -- CLIENT UNBLOCK -- */
 
-static const char unblocked_error[] = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
-
 static bool is_in_wait(const struct session *session) {
     return session != NULL && session->block == SESSION_BLOCKED_WAIT;
 }
 
+static void end_forwarded_wait(struct session *session, bool wants_error) {
+    if (session != NULL && session->block == SESSION_BLOCKED_OWNER)
+        client_of(session)->worker->network->forwarding->unblock(session, wants_error);
+}
+
 static void end_wait_with_timeout(struct session *session, void *arg) {
     (void)arg;
+    end_forwarded_wait(session, false);
     if (!is_in_wait(session)) return;
     struct client *client = client_of(session);
     if (client->on_block_timeout != NULL) client->on_block_timeout(session, client->block_arg);
 }
 
 static void end_wait_with_error(struct session *session, void *host) {
+    end_forwarded_wait(session, true);
     if (!is_in_wait(session)) return;
-    reply_error(&session->reply, unblocked_error);
+    reply_error(&session->reply, UNBLOCKED_ERROR);
     session_host_unblock(host, session);
+}
+
+bool network_unblock(struct network *network, struct dispatch_worker *worker,
+                     struct session *session, bool wants_error) {
+    ASSERT_PARKED();
+    if (session->block == SESSION_BLOCKED_KEYS)
+        return blocking_interrupt(worker, session, wants_error ? UNBLOCKED_ERROR : NULL);
+    if (!is_in_wait(session) && session->block != SESSION_BLOCKED_OWNER) return false;
+    session_host_post(&network->host, session->id,
+                      wants_error ? end_wait_with_error : end_wait_with_timeout, &network->host);
+    return true;
 }
 
 void client_unblock(struct command_context *context) {
@@ -309,16 +325,9 @@ void client_unblock(struct command_context *context) {
     if (!context_integer(context, 2, &id, NULL)) return;
     struct network *network = context_modules(context)->network;
     struct session *session = id > 0 ? session_host_find(&network->host, (uint64_t)id) : NULL;
-    bool is_waiting = is_in_wait(session);
-    if (is_waiting) {
-        session_host_post(&network->host, (uint64_t)id,
-                          wants_error ? end_wait_with_error : end_wait_with_timeout,
-                          &network->host);
-    } else if (session != NULL && session->block == SESSION_BLOCKED_KEYS) {
-        is_waiting =
-            blocking_interrupt(context->worker, session, wants_error ? unblocked_error : NULL);
-    }
-    reply_integer(context->reply, is_waiting);
+    reply_integer(context->reply,
+                  session != NULL && client_filter_reaches(context->session, session) &&
+                      network_unblock(network, context->worker, session, wants_error));
 }
 
 void client_help(struct command_context *context) {

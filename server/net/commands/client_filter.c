@@ -412,11 +412,26 @@ static bool is_within(uint64_t then_ms, int64_t last_s) {
     return last_s > 0 && (int64_t)((clock_monotonic_ms() - then_ms) / 1000) < last_s;
 }
 
+bool client_filter_reaches(struct session *asker, const struct session *session) {
+    if (asker->forwarding != FORWARDING_STREAM || session->forwarding == FORWARDING_CLIENT)
+        return true;
+    return session->forwarding == FORWARDING_NONE && client_of(asker)->is_own_stream;
+}
+
+/* A user is the same on all nodes and ports. */
+static bool is_found_by_user(const struct client_filter *filter, const struct session *session) {
+    return (filter->wanted_bits & (1u << CLIENT_USER | 1u << CLIENT_ID)) == 1u << CLIENT_USER &&
+           session->kind == SESSION_NORMAL && session->forwarding == FORWARDING_NONE;
+}
+
 static bool matches(const struct client_filter *filter, const struct network *network,
                     const struct session *session) {
     // A killed connection counts as closed, although its worker has not freed it yet.
     if (session == filter->spared || session->close_now) return false;
     if (session->forwarding == FORWARDING_STREAM) return false; // It is no connection.
+    if (filter->spared != NULL && session->id == filter->spared->origin_id) return false;
+    if (!client_filter_reaches(filter->asker, session) && !is_found_by_user(filter, session))
+        return false;
     if (is_within(session->created_ms, filter->min_age_s) ||
         is_within(session->active_ms, filter->min_idle_s))
         return false;

@@ -42,6 +42,7 @@ struct client_filter {
     unsigned unwanted_bits;
     int64_t min_age_s;
     int64_t min_idle_s;
+    struct session *asker;
     const struct session *spared; /* SKIPME; NULL: none. */
 };
 
@@ -50,6 +51,10 @@ struct client_filter {
 bool client_filter_parse(struct command_context *context, uint32_t argument,
                          struct client_filter *out);
 void client_filter_deinit(struct client_filter *filter); /* Must be called in both cases. */
+
+/* A command of the forwarding port runs on every node. It reaches the clients of that port everywhere,
+ * and other connections, whose ids are not unique, on its client's node only. */
+bool client_filter_reaches(struct session *asker, const struct session *session);
 
 /* Calls `visit` for each connection that matches. Everything is parked. */
 void client_filter_each(const struct client_filter *filter, struct network *network,

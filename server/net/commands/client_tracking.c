@@ -2,7 +2,7 @@
 #include "server/base/mem.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/net/commands/connection_internal.h"
-#include "server/net/network.h"
+#include "server/net/network_internal.h"
 #include "server/waiting/session_host.h"
 #include "server/waiting/tracked_keys.h"
 
@@ -22,6 +22,13 @@ enum command_class client_tracking_classify(const struct bytes *argv, uint32_t a
     return COMMAND_CLASS_CLIENT;
 }
 
+static bool reaches_client(const struct command_context *context, uint64_t id) {
+    const struct command_modules *modules = context_modules(context);
+    return session_host_find(modules->host, id) != NULL ||
+           (context->session->forwarding == FORWARDING_CLIENT &&
+            modules->network->forwarding->reaches_client(context->session, id));
+}
+
 static bool read_redirect(struct command_context *context, uint32_t argument, uint64_t *out) {
     int64_t id = 0;
     if (*out != 0) {
@@ -29,7 +36,7 @@ static bool read_redirect(struct command_context *context, uint32_t argument, ui
         return false;
     }
     if (!context_integer(context, argument, &id, NULL)) return false;
-    if (id <= 0 || session_host_find(context_modules(context)->host, (uint64_t)id) == NULL) {
+    if (id <= 0 || !reaches_client(context, (uint64_t)id)) {
         reply_error(context->reply, "ERR The client ID you want redirect to does not exist");
         return false;
     }

@@ -161,6 +161,7 @@ def test_only_a_user_with_all_rights_may_act_for_others(low, high):
     with high.connect() as connection:
         assert error_of(connection, 'FORWARDLINK', 1, low.id).startswith('TRYAGAIN')
         assert 'version' in error_of(connection, 'FORWARDLINK', 2, high.id)
+        assert 'not a member' in error_of(connection, 'FORWARDLINK', 2, high.id, 'a' * 40)
         assert connection.call('FORWARDLINK', 1, high.id) == b'OK'
         connection.send_raw(frame(1, b'\0\2\0\0\0\0\0\0default'))
         connection.send_raw(frame(2, encode('CONFIG', 'GET', 'dir') + encode('SET', B, 'x')))
@@ -171,7 +172,7 @@ def test_only_a_user_with_all_rights_may_act_for_others(low, high):
 
 
 def test_transactions_use_the_slots_of_one_node(client):
-    queued = [('MULTI',), ('SET', B, 1), ('RENAME', B, B2), ('PUBLISH', 'news', 1), ('INCR', B2)]
+    queued = [('MULTI',), ('SET', B, 1), ('RENAME', B, B2), ('PUBLISH', 'unheard', 1), ('INCR', B2)]
     assert pipeline(client, [*queued, ('EXEC',)])[-2:] == [b'QUEUED', [b'OK', b'OK', 0, 2]]
     assert pipeline(client, [*queued, ('SET', A, 1), ('EXEC',)])[-1].code == 'CROSSSLOT'
     assert [reply.code for reply in pipeline(client, [*queued, ('DBSIZE',), ('EXEC',)])[-2:]] == ['CROSSSLOT', 'EXECABORT']
@@ -204,7 +205,7 @@ def test_scripts_run_at_the_owner(client, nodes):
     assert [node.call('SCRIPT', 'EXISTS', digest) for node in nodes] == [[1]] * 3
     client.call('RPUSH', B, 'x')
     assert client.call('EVALSHA', digest, 2, B, B2) == b'x' and client.call('EVAL', 'return 7', 0) == 7
-    assert 'same slot' in error_of(client, 'EVAL', '#!lua\nreturn redis.call("MGET", KEYS[1], KEYS[2])', 2, B, B2)
+    assert client.call('EVAL', '#!lua\nreturn redis.call("EXISTS", KEYS[1], KEYS[2])', 2, B, B2) == 1
     nodes[1].call('SCRIPT', 'FLUSH')
     assert client.call('SCRIPT', 'EXISTS', digest) == [0]
     client.call('FUNCTION', 'LOAD', 'REPLACE', '#!lua name=l\nredis.register_function("f", function(keys) return keys[1] end)')
@@ -293,9 +294,9 @@ def test_messages_reach_subscribers_and_what_cannot_work_is_refused(client, entr
         high.call('PUBLISH', 'news', 'hello')
         assert subscriber.read() == [b'message', b'news', b'hello']
         assert 'only (P|S)SUBSCRIBE' in error_of(subscriber, 'GET', B)
-    for command in ('CLIENT', 'TRACKING', 'ON'), ('SSUBSCRIBE', 'news'), ('PSYNC', '?', -1), ('SCRIPT', 'DEBUG', 'YES'):
+    for command in ('PSYNC', '?', -1), ('SCRIPT', 'DEBUG', 'YES'):
         assert 'not available on the forwarding port' in error_of(client, *command)
-    assert client.call('CLIENT', 'TRACKING', 'OFF') == b'OK'
+    assert '--cluster backup' in error_of(client, 'SYNC') and client.call('SCRIPT', 'DEBUG', 'NO') == b'OK'
 
 
 def test_large_values_pass_and_a_client_that_does_not_read_holds_up_nobody(client, entry):
@@ -376,7 +377,7 @@ def test_a_replica_forwards_writes_and_the_port_needs_the_password(lab):
         replies = pipeline(client, [('MULTI',), ('SADD', 'queues', 'default'), ('LPUSH', 'queue:default', 'job'), ('DBSIZE',),
                                     ('EXEC',), ('RENAME', 'queues', 'others'), ('WAIT', 1, 0)])
         assert replies[-3:] == [[1, 1, 2], b'OK', 1] and worker.read() == [b'queue:default', b'job']
-        assert controls[1].call('KEYS', '*') == [b'others']
+        assert worker.call('WAIT', 1, 0) == 1 and controls[1].call('KEYS', '*') == [b'others']
         controls[1].call('CONFIG', 'SET', 'replica-serve-stale-data', 'no')
         primary.kill()
         wait_for(lambda: b'master_link_status:down' in controls[1].call('INFO', 'replication'), 'the link is down')

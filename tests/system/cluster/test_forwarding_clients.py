@@ -68,8 +68,8 @@ def benchmark(port, *words):
 
 @pytest.mark.deep
 def test_libraries_lose_and_double_nothing_through_a_reshard_and_a_crash(lab, tmp_path):
-    cluster = forwarding_cluster(lab, 3, 1, {'confirm-writes': 'yes', 'cluster-forwarding-timeout': 60000, **tls_mode.PLAIN},
-                                 workers=2)
+    cluster = forwarding_cluster(lab, 3, 1, {'confirm-writes': 'yes', 'cluster-forwarding-timeout': 60000, **tls_mode.PLAIN,
+                                             'cluster-forwarding-uncertain': 'error'}, workers=2)
     entry, source, victim = (cluster.owner_of(slot) for slot in (0, 5461, 16383))
     wait_for(lambda: victim.cluster_info()['cluster_shard_in_sync'] == '2', 'the replica is in sync')
     keys = keys_in((0, 5460), 2) + keys_in((5461, 5490), 3) + keys_in((5491, 5520), 3) + keys_in((11000, 16383), 2)
@@ -117,8 +117,6 @@ def test_libraries_lose_and_double_nothing_through_a_reshard_and_a_crash(lab, tm
 
 def needs_one_server(case):
     """It uses what no cluster has, or expects the node that the client talks to to have the keys."""
-    if case['name'] == 'bodies':  # Its functions use other slots without the flag allow-cross-slot-keys.
-        return True
     for step in case['steps']:
         line = ' '.join(str(word).upper() for word in step.get('cmd', []))
         if re.search(r'SWAPDB|NO-CLUSTER|"CLUSTER"|^CLUSTER |^CLIENT TRACKING|^FUNCTION STATS|^SORT.* (BY|GET) \S*\*', line):
@@ -133,7 +131,8 @@ def needs_one_server(case):
         'hash-ttl,hash-ex,msetex,string-newest,scan-newest,stream-newest,geo-polygon', 'stream-8,array,string-8')]])
 def test_recorded_replies_pass_through_a_node_without_slots(lab, families, tmp_path):
     """The owner has all slots, so the cases with several keys pass as well."""
-    owner, entry = (forwarding_node(lab, {'cluster-databases': 16, 'cluster-node-timeout': 60000}) for _ in range(2))
+    options = {'cluster-databases': 16, 'cluster-node-timeout': 60000, 'enable-debug-command': 'yes'}
+    owner, entry = (forwarding_node(lab, options) for _ in range(2))
     join([owner, entry], [(0, 16383)])
     corpus = str(tmp_path / 'corpus')
     write_corpus(owner, families.split(','), corpus)

@@ -14,7 +14,7 @@ from resp import Closed, ReplyError, encode, slot_of
 LOW, HIGH = (0, 8191), (8192, 16383)
 A, A2 = keys_in(LOW, 2)
 B, B2, C, D, D2 = keys_in(HIGH, 5)
-PATIENT = {'cluster-node-timeout': 60000}
+PATIENT = {'cluster-node-timeout': 60000, 'cluster-forwarding-uncertain': 'error'}
 
 
 def codes(replies):
@@ -144,12 +144,12 @@ def test_the_parts_of_a_split_reply_count_against_the_output_limit(empty_pair):
     try:
         with plain(low) as client:
             client.call('PING')
-            low.call('CONFIG', 'SET', 'client-output-buffer-limit', 'normal 4mb 0 0')
+            low.call('CONFIG', 'SET', 'client-output-buffer-limit', 'normal 4mb 0 0', 'cluster-forwarding-uncertain', 'close')
             client.send('MGET', *keys, B)
             pytest.raises(Closed, client.read)
     finally:
         high.resume()
-        low.call('CONFIG', 'SET', *before)
+        low.call('CONFIG', 'SET', *before, 'cluster-forwarding-uncertain', 'error')
 
 
 @pytest.mark.deep

@@ -414,3 +414,21 @@ def test_the_option_needs_an_authenticated_bus(lab):
     with pytest.raises(StartFailed, match='needs an authenticated bus'):
         lab.cluster_node({'cluster-shared-state': 'yes', **PLAIN})
     refused(lab.cluster_node(PLAIN), 'needs an authenticated bus', 'CONFIG', 'SET', 'cluster-shared-state', 'yes')
+
+
+@pytest.mark.deep
+def test_a_node_that_is_cut_off_forwards_nothing_for_a_removed_password(lab):
+    owner, _, apart = nodes = form(lab, 3, SHARED)
+    owner.call('ACL', 'SETUSER', 'app', '>old', '>kept', *ALL)
+    on_all(nodes, ['AUTH', 'app', 'old'], b'OK')
+    for name in 'nodes.conf.shared', 'nodes.conf.raft':
+        assert wait_for(pathlib.Path(owner.folder, name).stat, 'the file exists').st_mode & 0o077 == 0
+    apart.call('CONFIG', 'SET', 'cluster-secret', 'the-secret-of-another-cluster')
+    wait_for(lambda: b'disconnected' in apart.call('CLUSTER', 'NODES'), 'its links are closed')
+    wait_for(lambda: owner.call('ACL', 'SETUSER', 'app', 'resetpass', '>kept'), 'the password is removed', timeout=120)
+    with plain(apart) as client:
+        assert client.call('AUTH', 'app', 'old') == b'OK' and 'had been removed' in error_of(client, 'SET', 'key', 1)
+        apart.call('CONFIG', 'SET', 'cluster-secret', SECRET['cluster-secret'])
+        wait_for(lambda: apart.call('ACL', 'LIST') == owner.call('ACL', 'LIST'), 'it has caught up', timeout=60)
+        assert 'had been removed' in error_of(client, 'SET', 'key', 1)
+        assert client.call('AUTH', 'app', 'kept') == b'OK' and client.call('GET', 'key') is None

@@ -1,0 +1,37 @@
+/* What becomes of the commands of a client that has closed its connection (adr/0143).
+ *
+ * A client may send commands and close at once, or close only its sending side and read the replies. So
+ * its commands go on while they make progress. Once they wait, the client may have given up and written
+ * newer values on another connection, and nothing more is sent.
+ */
+#include "server/base/clock.h"
+#include "server/forward/pipeline_internal.h"
+#include "server/waiting/session_host.h"
+
+enum { STALL_MS = 250 };
+
+bool departure_has_left(const struct pipeline *pipeline) {
+    struct session *session = pipeline->session;
+    return session->close_now || network_is_input_over(session) ||
+           session_host_has_left(pipeline_modules(pipeline)->host, session);
+}
+
+bool departure_check(struct pipeline *pipeline) {
+    if (!pipeline->is_abandoned && pipeline->count > 0 && !pipeline->has_progress &&
+        UNLIKELY(clock_monotonic_ms() > pipeline->progress_ms + STALL_MS))
+        pipeline->is_abandoned = departure_has_left(pipeline);
+    return pipeline->is_abandoned;
+}
+
+/* An owner then drops a command that a pause holds, as it does for a client of its own. */
+void departure_tell_owners(struct pipeline *pipeline) {
+    if (!pipeline->is_abandoned && network_has_input(pipeline->session)) return;
+    for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
+        bool is_complete = pipeline->is_abandoned || lane->sent == lane->requests.len;
+        if (lane->count == 0 || !is_complete || lane->notes.is_input_over ||
+            !lane_takes_notes(lane))
+            continue;
+        lane->notes.is_input_over = true;
+        note_send(lane->stream, &(struct note){.type = NOTE_INPUT_END});
+    }
+}

@@ -1,0 +1,73 @@
+/* A worker's lists of shards and of nodes, and how it connects to one. */
+#include "server/forward/forward_internal.h"
+#include "server/replication/replication.h"
+
+uint32_t nodes_find_shards(struct forward_worker *worker, const uint16_t **out) {
+    const struct cluster *cluster = worker->forward->modules->cluster;
+    struct buffer *shards = &worker->shards;
+    if (worker->shards_version != cluster_owners_version(cluster) + 1) {
+        worker->shards_version = cluster_owners_version(cluster) + 1;
+        buffer_clear(shards);
+        const struct node_id *previous = NULL;
+        for (uint16_t slot = 0; slot < SLOT_COUNT; slot++) {
+            const struct node_id *owner = cluster_slot_owner(cluster, slot);
+            bool is_new = owner != NULL && owner != previous;
+            for (size_t i = 0; is_new && i < shards->len / sizeof(slot); i++)
+                is_new = cluster_slot_owner(cluster, ((const uint16_t *)shards->data)[i]) != owner;
+            if (is_new) buffer_append(shards, &slot, sizeof(slot));
+            previous = owner;
+        }
+        if (shards->len == 0) buffer_append(shards, &(uint16_t){0}, sizeof(uint16_t));
+    }
+    *out = (const uint16_t *)shards->data;
+    return (uint32_t)(shards->len / sizeof(uint16_t));
+}
+
+bool nodes_has_slots(struct forward_worker *worker, const struct node_id *node) {
+    const uint16_t *shards;
+    uint32_t count = nodes_find_shards(worker, &shards);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct node_id *owner =
+            cluster_slot_owner(worker->forward->modules->cluster, shards[i]);
+        if (owner != NULL && node_id_equal(owner, node)) return true;
+    }
+    return false;
+}
+
+uint32_t nodes_list(struct forward_worker *worker, const struct cluster_peer **out) {
+    struct buffer *nodes = &worker->nodes;
+    size_t old_len = nodes->len;
+    struct cluster_peer peer;
+    uint32_t count = 0;
+    for (nodes->len = 0; cluster_peer_at(worker->forward->modules->cluster, count, &peer);
+         count++) {
+        struct cluster_peer *place = (struct cluster_peer *)buffer_reserve(nodes, sizeof(peer));
+        if (nodes->len >= old_len || !node_id_equal(&place->id, &peer.id) ||
+            place->is_reachable != peer.is_reachable)
+            worker->nodes_version++;
+        *place = peer;
+        nodes->len += sizeof(peer);
+    }
+    *out = (const struct cluster_peer *)nodes->data;
+    return count;
+}
+
+struct resp_client *nodes_dial(struct forward_worker *worker, const struct cluster_peer *node,
+                               const struct resp_client_events *events,
+                               void (*on_login)(void *arg, const struct reply *reply), void *arg) {
+    const struct command_modules *modules = worker->forward->modules;
+    const struct network_options *network = modules->settings.network;
+    const struct replication_options *replication = modules->settings.replication;
+    const struct resp_client_options options = {
+        .link = {.certificates = network->tls.encrypts_cluster ? network->tls.certificates : NULL,
+                 .bind_source = network->bind_source,
+                 .no_delay = true},
+    };
+    const struct resp_login login = {.user = replication->primary_user,
+                                     .password = buffer_view(&replication->primary_auth)};
+    if (node->ip[0] == '\0' || node->port == 0) return NULL;
+    struct resp_client *client =
+        resp_client_connect(worker->loop, node->ip, node->port, &options, events, arg);
+    if (client != NULL) resp_client_login(client, &login, on_login, arg);
+    return client;
+}
