@@ -99,6 +99,13 @@ static void append_like(struct buffer *out, double number, struct bytes model) {
     buffer_append_format(out, "%.*f", has_fraction ? 2 : 0, number > 0 ? number : 0);
 }
 
+static void append_human(struct buffer *out, double bytes) {
+    const char *unit = "BKMGTP";
+    for (; bytes >= 1024 && unit[1] != '\0'; unit++)
+        bytes /= 1024;
+    buffer_append_format(out, "%.*f%c", *unit == 'B' ? 0 : 2, bytes, *unit);
+}
+
 static double sum_of(const struct summing *summing, enum scope scope, struct bytes name) {
     double sum = 0;
     for (uint32_t i = 0; i < summing->merge->part_count; i++)
@@ -125,8 +132,8 @@ static void append_fields(const struct summing *summing, enum scope scope) {
                       value.data[0] <= '9';
         buffer_append_bytes(summing->out, name);
         buffer_append_u8(summing->out, ':');
-        if (is_human && follows_sum && sum >= 0 && sum < 1e19) {
-            buffer_append_size(summing->out, (uint64_t)sum);
+        if (is_human && follows_sum) {
+            append_human(summing->out, sum);
         } else if (is_sum) {
             sum = sum_of(summing, field.scope, name);
             if (field.less != NULL) sum -= sum_of(summing, field.scope, bytes_of_text(field.less));
