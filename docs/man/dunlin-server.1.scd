@@ -81,6 +81,10 @@ systemd hears when the data is loaded, and waits as long as a load or a last sav
 *DUNLIN_DEFAULTS*
 	Lines of configuration that are read before the file and the command line. The container image sets it.
 
+*DUNLIN_NEEDS_PASSWORD*
+	If it is not empty, the server refuses to start while the user *default* needs no password. The container image
+	sets it when one of its variables has a password.
+
 # FILES
 
 _/etc/dunlin/dunlin.conf_

@@ -1,3 +1,5 @@
+#include <stdlib.h>
+
 #include "server/acl/acl.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/module.h"
@@ -11,6 +13,19 @@ static void release(struct command_modules *modules) {
     acl_destroy(modules->acl);
 }
 
+/* The image sets the variable. Only the server sees all its files when a shell starts it. */
+static bool expect_password(struct acl *acl, struct buffer *error) {
+    const char *wish = getenv("DUNLIN_NEEDS_PASSWORD");
+    if (wish == NULL || wish[0] == '\0' || !acl_default_has_no_password(acl) ||
+        !acl_user_is_on(acl, BYTES_LITERAL("default")))
+        return true;
+    buffer_append_text(error,
+                       "The environment asks for a password, but the configuration leaves the user "
+                       "'default' without one. Remove its 'nopass' or the empty 'requirepass', or "
+                       "write 'user default on >PASSWORD ~* &* +@all' into the ACL file.");
+    return false;
+}
+
 /* Creates the users from the configuration, or from the ACL file, which lies in `dir`. */
 static bool create(struct command_modules *modules, struct start_error *error) {
     struct dispatch_hooks *hooks = dispatcher_hooks(modules->dispatcher);
@@ -18,7 +33,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     hooks->user_name = acl_session_user_name;
     acl_serve(modules->acl, modules);
     struct buffer text = {0};
-    bool is_fine = acl_start(modules->acl, &text);
+    bool is_fine = acl_start(modules->acl, &text) && expect_password(modules->acl, &text);
     if (!is_fine) bytes_to_text(buffer_view(&text), error->text, sizeof(error->text));
     buffer_deinit(&text);
     return is_fine;

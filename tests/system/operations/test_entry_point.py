@@ -31,10 +31,11 @@ def test_a_password_of_the_environment_reaches_the_server(tmp_path, command, nam
 
 
 @pytest.mark.parametrize('line', ['requirepass ""', 'user default on nopass +@all', 'aclfile users'])
-def test_a_configuration_that_undoes_the_password_is_refused(tmp_path, line):
+@pytest.mark.parametrize('command', [['a.conf'], ['sh', '-c', 'dunlin-server a.conf']])
+def test_a_configuration_that_undoes_the_password_is_refused(tmp_path, line, command):
     (tmp_path / 'users').write_text('user default on nopass +@all\n')
-    (tmp_path / 'a.conf').write_text(f'port 0\n{line}\n')
-    done = enter(tmp_path, 'a.conf', REDIS_PASSWORD='word')
+    (tmp_path / 'a.conf').write_text(f'port 0\nunixsocket socket\n{line}\n')
+    done = enter(tmp_path, *command, REDIS_PASSWORD='word')
     assert done.returncode == 1 and 'asks for a password' in done.stderr
 
 
