@@ -228,6 +228,15 @@ which keys are evicted next. Ctrl-C ends them with what is known so far.
 	With *--cluster-exact* the cluster ends with just these nodes and that many shards: other shards are drained, and
 	other members removed.
 
+*--cluster prepare* _host:port_ ... --cluster-masters _count_ --cluster-config _file_
+	Check a new configuration and shape before the nodes restart. Then empty and remove the members that are not named.
+
+*--cluster reshape* _host:port_ ... --cluster-masters _count_ [--cluster-replicas _count_]
+	Wait until the nodes have formed a cluster, and give it exactly that shape. An older run ends first.
+
+*--cluster set-access* _host:port_ ... --cluster-config _file_ [--cluster-former-config _file_]
+	Give running nodes the passwords, users and cluster-secret of the file, and delete users that only the former has.
+
 *--cluster create* _host:port_ ... [--cluster-replicas _count_]
 	Make a cluster of empty nodes. Given again, it goes on where it was interrupted.
 

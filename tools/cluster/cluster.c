@@ -28,6 +28,10 @@ struct subcommand {
         "--cluster-legacy-slot-migration", "--cluster-plan-out <file>", "--cluster-apply <file>",  \
         "--cluster-resume"
 
+#define SHAPE_OPTIONS                                                                              \
+    "--cluster-masters <arg>", "--cluster-replicas <arg>", "--cluster-threshold <arg>",            \
+        "--cluster-wait <seconds>", "--cluster-ignore-memory"
+
 #define ANY_NODE "<host:port> or <host> <port> - separated by either colon or space"
 
 static const struct subcommand subcommands[] = {
@@ -91,14 +95,15 @@ static const struct subcommand subcommands[] = {
      2,
      executor_backup,
      "host:port backup_directory",
-     {"--cluster-pause <ms>", "--cluster-shared require|skip"}},
+     {"--cluster-pause <ms>", "--cluster-shared require|skip", "--cluster-local-users",
+      "--cluster-no-note"}},
     {"restore",
      -2,
      executor_restore,
      "host:port backup_directory, or fresh nodes instead of the one for the mode seed",
      {"--cluster-restore-mode load|seed", "--cluster-restore-on-conflict fail|skip|replace",
-      "--cluster-restore-partial", "--cluster-shared require|skip", "--cluster-from-db <arg>",
-      "--cluster-match <pattern>"}},
+      "--cluster-restore-partial", "--cluster-keep-users", "--cluster-shared require|skip",
+      "--cluster-from-db <arg>", "--cluster-match <pattern>"}},
     {"verify-backup",
      1,
      executor_verify_backup,
@@ -111,6 +116,18 @@ static const struct subcommand subcommands[] = {
      {"--cluster-masters <arg>", "--cluster-replicas <arg>", "--cluster-zone <host=zone,...>",
       "--cluster-threshold <arg>", "--cluster-wait <seconds>", "--cluster-allow-few-masters",
       "--cluster-exact", "--cluster-ignore-memory", "--cluster-fix-with-unreachable-masters"}},
+    {"prepare",
+     -1,
+     executor_prepare_change,
+     "host1:port1 ... hostN:portN",
+     {SHAPE_OPTIONS, "--cluster-config <file>", "--cluster-memory-limit <bytes>",
+      "--cluster-deployed <nodes>", "--cluster-revision <text>", "--cluster-force"}},
+    {"reshape", -1, executor_reshape, "host1:port1 ... hostN:portN", {SHAPE_OPTIONS}},
+    {"set-access",
+     -1,
+     executor_set_access,
+     "host1:port1 ... hostN:portN, or a name that has all their addresses",
+     {"--cluster-config <file>", "--cluster-former-config <file>"}},
     {"top", -1, executor_top, ANY_NODE, {"-i <seconds>", "--cluster-top-count <arg>"}},
     {"map",
      -1,
@@ -200,7 +217,8 @@ int executor_help(struct executor *executor, size_t count, const struct bytes *w
 
 /* Commands that can't predict what they would change. */
 static bool has_no_plan(const struct subcommand *subcommand) {
-    return subcommand->run == executor_call || subcommand->run == executor_config;
+    return subcommand->run == executor_call || subcommand->run == executor_config ||
+           subcommand->run == executor_set_access;
 }
 
 static bool has_arity(const struct subcommand *subcommand, size_t count,

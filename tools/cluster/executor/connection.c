@@ -22,6 +22,30 @@ struct reply *executor_ask(struct client *client, const char *format, ...) {
     return client_call_text(client, text, &reply) == STATUS_OK ? reply : NULL;
 }
 
+struct reply *executor_ask_with(struct client *client, size_t argc, const struct bytes *argv) {
+    struct reply *reply = NULL;
+    return client_is_connected(client) && client_call(client, argc, argv, &reply) == STATUS_OK
+               ? reply
+               : NULL;
+}
+
+bool executor_log_in(struct client *client, struct bytes user, struct bytes password) {
+    const struct bytes argv[] = {BYTES_LITERAL("AUTH"),
+                                 user.len > 0 ? user : BYTES_LITERAL("default"), password};
+    struct reply *reply = executor_ask_with(client, ARRAY_COUNT(argv), argv);
+    bool is_accepted = reply != NULL && reply->kind != REPLY_ERROR;
+    reply_destroy(reply);
+    return is_accepted;
+}
+
+void executor_read_options(struct client *client, struct buffer *out) {
+    struct reply *reply = executor_ask(client, "CONFIG GET *");
+    for (size_t i = 0; reply != NULL && i + 1 < reply->count; i += 2)
+        buffer_append_format(out, "%.*s:%.*s\r\n", BYTES_PRINTED(reply->items[i].text),
+                             BYTES_PRINTED(reply->items[i + 1].text));
+    reply_destroy(reply);
+}
+
 struct reply *executor_ask_when_loaded(struct client *client, const char *format, ...) {
     char text[COMMAND_TEXT_MAX];
     va_list args;

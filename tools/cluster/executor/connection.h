@@ -8,7 +8,17 @@
 MUST_USE struct reply *executor_ask(struct client *client, const char *format, ...)
     PRINTF_LIKE(2, 3);
 
-/* The same for a node that may just load its data, as one does that has become a replica: asks
+/* The same with arguments that may hold any bytes. */
+MUST_USE struct reply *executor_ask_with(struct client *client, size_t argc,
+                                         const struct bytes *argv);
+
+/* True when the server accepts the password. An empty user is `default`. */
+MUST_USE bool executor_log_in(struct client *client, struct bytes user, struct bytes password);
+
+/* Appends a line `name:value` for each option, or nothing if the server does not tell. */
+void executor_read_options(struct client *client, struct buffer *out);
+
+/* Like executor_ask, for a node that may just load its data, as one does that has become a replica: asks
  * again until it has, for half a minute at most. */
 MUST_USE struct reply *executor_ask_when_loaded(struct client *client, const char *format, ...)
     PRINTF_LIKE(2, 3);

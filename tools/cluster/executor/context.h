@@ -37,7 +37,7 @@ struct cluster_options {
     bool shows_extra_checks;     /* check: more findings than the reference has. */
     bool fixes_with_unreachable; /* fix: although primaries can't be reached. */
     bool fixes_coverage;         /* fix: --cluster-yes answers the questions about coverage, too. */
-    bool is_forced;              /* failover. */
+    bool is_forced;              /* failover, prepare. */
     bool copies;                 /* import: the source keeps its keys. */
     const char *from_user;       /* import: credentials of the source. */
     char *from_password;         /* Owned by the code that parsed the options. */
@@ -50,6 +50,16 @@ struct cluster_options {
     bool restores_partly;     /* restore: the good files of a backup that has bad ones. */
     const char *shared;       /* backup, restore: require or skip the shared users and options. */
     int64_t pause_ms;         /* backup: writes stand still so long at most; 0: they don't. */
+    bool saves_local_users;   /* backup: a node's users, if the cluster shares none. */
+    bool skips_note;          /* backup: the caller sends CLUSTER NOTEBACKUP. */
+    bool keeps_users;         /* restore: never changes a user that exists. */
+
+    /* A change of the deployment: prepare, set-access. */
+    const char *config_path; /* The nodes' new configuration. */
+    const char *former_path; /* Their earlier ones. */
+    const char *revision;    /* In the `pidfile` of nodes that have the change already. */
+    int64_t container_bytes; /* The new memory limit of each node; 0: none. */
+    int64_t deployed_count;  /* Nodes before the change. */
 
     /* Moving keys. */
     int64_t pipeline;          /* Keys in one MIGRATE; 0: as many as take a few milliseconds. */

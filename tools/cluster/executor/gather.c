@@ -62,7 +62,9 @@ static const char *explain_refusal(struct bytes error) {
         {"DENIED", "is in protected mode: give it a password"},
         {"max number of clients", "has reached maxclients"},
         {"LOADING", "is loading its data"},
-        {"SSL", "fails the TLS handshake: check --tls, --cacert, --cert and --key"},
+        {"certificate", "fails the TLS handshake: check --tls, --cacert, --cert and --key"},
+        {"TLS: the peer refuses",
+         "fails the TLS handshake: check --tls, --cacert, --cert and --key"},
         {"replied with error", "refuses the tool's commands. If it expects TLS, pass --tls"},
     };
     for (size_t i = 0; i < ARRAY_COUNT(causes) && error.len > 0; i++) {

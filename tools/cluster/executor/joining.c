@@ -99,6 +99,15 @@ static void meet_again(struct executor *executor, const struct node_view *views,
     }
 }
 
+/* A node that has restarted may have another address, so only a new start of the work finds it. */
+static bool has_lost_a_node(const struct executor *executor) {
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct client *client = executor->members[i].client;
+        if (client != NULL && !client_is_connected(client)) return true;
+    }
+    return false;
+}
+
 static bool wait_loop(struct executor *executor, struct node_view *views) {
     int64_t patience = executor->context->options.wait_seconds;
     uint64_t start = clock_monotonic_ms();
@@ -110,8 +119,8 @@ static bool wait_loop(struct executor *executor, struct node_view *views) {
         size_t view_count = 0;
         if (look_at_all(executor, views, &view_count)) return true;
         uint64_t now = clock_monotonic_ms();
-        bool is_over =
-            interrupt_is_requested() || (patience > 0 && now - start >= (uint64_t)patience * 1000);
+        bool is_over = interrupt_is_requested() || has_lost_a_node(executor) ||
+                       (patience > 0 && now - start >= (uint64_t)patience * 1000);
         if (now >= dot_at) {
             report_plain(&executor->report, ".");
             dot_at += JOIN_DOT_MS;

@@ -3,6 +3,7 @@ cluster_executor_lib = static_library(
   'backup_fetch.c',
   'backup_folder.c',
   'backup_set.c',
+  'config_lines.c',
   'connect.c',
   'connection.c',
   'copies.c',
@@ -21,10 +22,12 @@ cluster_executor_lib = static_library(
   'key_sender.c',
   'load.c',
   'move.c',
+  'preflight.c',
   'question.c',
   'reach.c',
   'readiness.c',
   'repair.c',
+  'reshape_lock.c',
   'room.c',
   'run_plan.c',
   'shared_backup.c',
@@ -37,6 +40,7 @@ cluster_executor_lib = static_library(
   'slot_stats.c',
   'spread.c',
   'transfer.c',
+  'trial_start.c',
   dependencies: [base_dep, client_dep, cluster_plan_dep, crypto_dep, payload_dep, resp_dep])
 cluster_executor_dep = declare_dependency(
   link_with: cluster_executor_lib, dependencies: [base_dep, client_dep, cluster_plan_dep, payload_dep, resp_dep])

@@ -159,6 +159,8 @@ bool executor_save_shared(struct executor *executor, const char *folder,
                                                 "whether the cluster has any"));
         } else if (mode == SHARED_ON || mode == SHARED_FROZEN) {
             is_done = save_part(executor, member, folder, kind, part);
+        } else if (kind == BACKUP_PART_USERS && executor->context->options.saves_local_users) {
+            is_done = save_part(executor, &executor->members[0], folder, kind, part);
         }
     }
     return is_done;

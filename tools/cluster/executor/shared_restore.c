@@ -115,6 +115,11 @@ static bool choose_lines(struct shared_restore *restore, enum backup_part_kind k
         struct bytes name = name_of(kind, line);
         struct bytes other = find_line(kind, present, name);
         if (bytes_equal(line, other)) continue;
+        if (kind == BACKUP_PART_USERS && other.len > 0 && executor->context->options.keeps_users) {
+            report_plain(&executor->report, "The user '%.*s' stays as the cluster has it.\n",
+                         BYTES_PRINTED(name));
+            continue;
+        }
         if (is_initial_user(line) && !executor_requires_shared(executor)) {
             report_warning(&executor->report, "*** The user 'default' has no password in the "
                                               "backup, so the cluster's stays as it is.\n");

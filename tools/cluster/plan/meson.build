@@ -28,6 +28,7 @@ cluster_plan_lib = static_library(
   'report.c',
   'reshape_plan.c',
   'reshard_plan.c',
+  'rollout_check.c',
   'slot_dispute.c',
   'slot_picture.c',
   'slot_set.c',
@@ -55,6 +56,7 @@ if criterion_dep.found()
     'plan_file',
     'rebalance_plan',
     'reshape',
+    'rollout_check',
     'spread_plan',
     'view',
   ]

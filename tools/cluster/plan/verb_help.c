@@ -26,6 +26,16 @@ static const struct entry verbs[] = {
      "with\n"
      "just the named nodes and --cluster-masters shards. Other shards are drained, other members\n"
      "removed, and replicas leave their master's host or zone where they can.\n"},
+    {"prepare",
+     "Checks a change before the named nodes restart with it, from the last to the first. Refuses\n"
+     "a configuration that does not start or can't roll, too little memory, and the restart of a\n"
+     "shard's last copy. Then it empties and removes the members that are not named.\n"},
+    {"reshape",
+     "Waits until the nodes have formed a cluster, then works as ensure --cluster-exact. An older\n"
+     "run of prepare or reshape ends first.\n"},
+    {"set-access",
+     "Gives the running nodes the requirepass, masterauth, users and cluster-secret of a file, in\n"
+     "an order that keeps them connected. Name all nodes. Given again, it completes the change.\n"},
     {"check",
      "Shows the nodes and says whether they agree, whether slots are on their way, and whether\n"
      "each slot has an owner.\n"},
@@ -84,14 +94,18 @@ static const struct entry options[] = {
     {"--cluster-apply", "runs exactly the plan of that file, if the cluster still fits it"},
     {"--cluster-batch-slots", "this many slots are handed over at one moment"},
     {"--cluster-check-extra", "more findings; they don't change the exit status"},
+    {"--cluster-config", "the nodes' new configuration file"},
     {"--cluster-copy", "the source keeps its keys"},
+    {"--cluster-deployed", "how many nodes there are before the change"},
     {"--cluster-drain", "moves the node's slots away first"},
     {"--cluster-exact", "drains further shards, and removes members that are not named"},
     {"--cluster-fix-coverage", "--cluster-yes answers the questions about uncovered slots, too"},
     {"--cluster-fix-with-unreachable-masters",
      "goes on although that may give up keys of dead masters"},
-    {"--cluster-force", "without the master, which may lose its last writes"},
+    {"--cluster-force",
+     "failover: without the master, which may lose its last writes; prepare: despite the checks"},
     {"--cluster-force-role", "a member may change its role"},
+    {"--cluster-former-config", "its passwords are tried, and its other users deleted"},
     {"--cluster-from",
      "where from: ids divided by commas, or all; for import an address or a file"},
     {"--cluster-from-askpass", "asks for the password of the source"},
@@ -102,6 +116,8 @@ static const struct entry options[] = {
     {"--cluster-grace", "how long what has begun may go on after an interrupt"},
     {"--cluster-ignore-memory", "moves slots also to a node that has no room for their keys"},
     {"--cluster-ignore-missing", "it is fine if the node is gone already"},
+    {"--cluster-keep-users", "only adds users, also with --cluster-replace"},
+    {"--cluster-local-users", "without shared state, saves the users of one node"},
     {"--cluster-legacy-slot-migration", "moves keys although the servers could hand slots over"},
     {"--cluster-map-by", "what the picture shades"},
     {"--cluster-map-rows", "lines of the picture"},
@@ -110,6 +126,8 @@ static const struct entry options[] = {
     {"--cluster-masters", "how many masters, at least; else as many as the nodes allow"},
     {"--cluster-match", "only keys of this pattern"},
     {"--cluster-max-lag", "waits while a replica is more bytes behind"},
+    {"--cluster-memory-limit", "the new limit of each node's container"},
+    {"--cluster-no-note", "leaves CLUSTER NOTEBACKUP to the caller"},
     {"--cluster-only-masters", "asks masters only"},
     {"--cluster-only-replicas", "asks replicas only"},
     {"--cluster-parallel", "this many pairs of nodes at a time"},
@@ -124,6 +142,7 @@ static const struct entry options[] = {
     {"--cluster-restore-on-conflict", "what happens to keys that exist already"},
     {"--cluster-restore-partial", "restores what is left of a backup that lacks slots"},
     {"--cluster-resume", "goes on with the newest interrupted run"},
+    {"--cluster-revision", "nodes with this text in their pidfile do not restart"},
     {"--cluster-search-multiple-owners", "also looks for slots that several nodes have keys of"},
     {"--cluster-shared", "shared users and options: fails without them, or leaves them out"},
     {"--cluster-simulate", "shows the moves, moves nothing"},
@@ -177,8 +196,8 @@ static const char *const keeping[] = {
 };
 
 const char *const *verb_help_moving(const char *verb) {
-    static const char *const verbs_that_do[] = {"reshard", "rebalance", "drain", "del-node",
-                                                "ensure"};
+    static const char *const verbs_that_do[] = {"reshard", "rebalance", "drain",  "del-node",
+                                                "ensure",  "prepare",   "reshape"};
     for (size_t i = 0; i < ARRAY_COUNT(verbs_that_do); i++) {
         if (strcmp(verbs_that_do[i], verb) == 0) return moving;
     }

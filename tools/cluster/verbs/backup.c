@@ -506,7 +506,7 @@ static bool run(struct backup *backup) {
     if (!executor_save_shared(executor, backup->folder, &backup->manifest) || !collect(backup) ||
         !has_slots(executor) || !check_shards(backup) || !finish(backup))
         return false;
-    note_backup(executor);
+    if (!executor->context->options.skips_note) note_backup(executor);
     executor_warn_of_unassigned(executor, &backup->manifest);
     if (!backup->is_clean) {
         report_warning(&executor->report,

@@ -1,5 +1,6 @@
 cluster_verbs_lib = static_library(
   'cluster_verbs',
+  'access.c',
   'backup.c',
   'call.c',
   'check.c',
@@ -13,6 +14,7 @@ cluster_verbs_lib = static_library(
   'rebalance.c',
   'reshard.c',
   'restore.c',
+  'rollout.c',
   'steer.c',
   'tables.c',
   'top.c',

@@ -14,6 +14,9 @@ int executor_call(struct executor *executor, size_t count, const struct bytes *w
 int executor_fix(struct executor *executor, size_t count, const struct bytes *words);
 int executor_rebalance(struct executor *executor, size_t count, const struct bytes *words);
 int executor_ensure(struct executor *executor, size_t count, const struct bytes *words);
+int executor_prepare_change(struct executor *executor, size_t count, const struct bytes *words);
+int executor_reshape(struct executor *executor, size_t count, const struct bytes *words);
+int executor_set_access(struct executor *executor, size_t count, const struct bytes *words);
 int executor_nodes(struct executor *executor, size_t count, const struct bytes *words);
 int executor_slots(struct executor *executor, size_t count, const struct bytes *words);
 int executor_slot(struct executor *executor, size_t count, const struct bytes *words);

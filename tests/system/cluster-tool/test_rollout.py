@@ -1,0 +1,118 @@
+"""prepare, reshape and set-access: what the chart's Jobs and pods run, without Kubernetes."""
+import contextlib
+import os
+import pathlib
+import signal
+import subprocess
+
+import pytest
+
+from harness import DUNLIN_CLI, DUNLIN_SERVER, run, wait_for
+from resp import ReplyError
+from test_cluster_secret import NEW, OLD
+from test_shared_state import CALM, SHARED, form
+
+ENV = {'PATH': os.path.dirname(os.path.abspath(DUNLIN_SERVER)) + ':' + os.environ['PATH'], 'TMPDIR': '/tmp'}
+
+
+def prepare(lab, nodes, options, *more, shards=1, status=0):
+    trial = lab.cluster_node({**CALM, **options}, start=False)
+    done = run(DUNLIN_CLI, '-t', 60, '--cluster', 'prepare', *(node.address for node in nodes), '--cluster-masters', shards,
+               '--cluster-replicas', len(nodes) // shards - 1, '--cluster-config', trial.conf_path, *more, env=ENV, check=False)
+    assert done.returncode == status, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+def test_a_change_is_checked_before_nodes_are_removed(lab):
+    first, second = nodes = form(lab, 2, CALM, primaries=2)
+    first.call('SETRANGE', 'b', 20 << 20, 'x')
+    second.call('SETRANGE', 'a', 20 << 20, 'x')
+    for options, reason in [({'maxmemory-polcy': 'noeviction'}, 'maxmemory-polcy'), ({'aclfile': 'missing'}, 'does not start'),
+                            ({'requirepass': 'a', 'masterauth': 'b'}, 'could not log in'),
+                            ({'appenddirname': 'other'}, 'one node at a time'), ({'maxmemory': '1%'}, 'memory limit leaves'),
+                            ({'maxmemory': '35mb'}, 'no room')]:
+        assert reason in prepare(lab, [first], options, '--cluster-memory-limit', 1 << 30, status=1)
+    prepare(lab, nodes, {'hz': 20}, shards=2)
+    prepare(lab, [first], {}, '--plan')
+    assert [node.call('DBSIZE') for node in nodes] == [1, 1]
+    second.call('SET', 'a', 'small')
+    prepare(lab, [first], {})
+    assert first.call('GET', 'a') == b'small' and first.cluster_info()['cluster_known_nodes'] == '1'
+
+
+def test_a_last_copy_is_not_restarted_but_repairs_pass(lab):
+    primary, replica = form(lab, 2, {**CALM, 'cluster-node-timeout': 3600000, 'pidfile': 'first.pid'}, replicas=1)
+    replica.kill()
+    assert 'last copy' in prepare(lab, [replica, primary], {}, '--cluster-revision', 'second', status=1)
+    prepare(lab, [replica, primary], {}, '--cluster-force')
+    prepare(lab, [replica, primary], {}, '--cluster-revision', 'first')
+    prepare(lab, [primary, replica], {})
+    primary.kill()
+    prepare(lab, [replica, primary], {}, '--cluster-deployed', 2)
+    assert "can't be emptied" in prepare(lab, [replica], {}, '--cluster-deployed', 2, status=1)
+
+
+@contextlib.contextmanager
+def reshaping(*nodes):
+    words = [DUNLIN_CLI, '-t', '60', '--cluster', 'reshape', *(node.address for node in nodes), '--cluster-masters', '1',
+             '--cluster-replicas', str(len(nodes) - 1), '--cluster-wait', '600']
+    with subprocess.Popen(words) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def test_a_reshape_outlasts_restarts_and_ends_for_a_newer_one_or_a_signal(lab):
+    node, absent = lab.cluster_node(CALM), lab.cluster_node(CALM, start=False)
+    with reshaping(node, absent) as older:
+        wait_for(lambda: node.call('PUBSUB', 'CHANNELS'), 'it holds the lock', 60)
+        node.restart()
+        wait_for(lambda: node.call('PUBSUB', 'CHANNELS'), 'it holds the lock again', 60)
+        with reshaping(node, absent) as newer:
+            assert older.wait(120) == 128 + signal.SIGTERM
+            newer.terminate()
+            assert newer.wait(120) == 128 + signal.SIGTERM
+    assert node.cluster_info()['cluster_slots_assigned'] == '0', 'forming a cluster is left to the nodes'
+    with reshaping(node) as last:
+        node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+        assert last.wait(120) == 0
+
+
+def accepts(node, user, password):
+    try:
+        return bool(node.call('AUTH', user, password))
+    except ReplyError as error:
+        if 'WRONGPASS' not in str(error):
+            raise
+        return False
+
+
+@pytest.mark.parametrize('options', [CALM, pytest.param(SHARED, marks=pytest.mark.deep)], ids=['local', 'shared'])
+def test_passwords_users_and_the_secret_follow_a_file(lab, options):
+    nodes = form(lab, 2, options, replicas=1)
+    for node in nodes:
+        node.call('ACL', 'SETUSER', 'manual', 'on', '>m')
+    first, second = pathlib.Path(lab.folder, 'first'), pathlib.Path(lab.folder, 'second')
+    first.write_text(f"# It's the first.\nrequirepass one\nmasterauth one\nuser old on >o\ncluster-secret {OLD}\n")
+    second.write_text(f'requirepass "t w o"\nmasterauth "t w o"\nuser fresh on >f\ncluster-secret {NEW}\n')
+
+    def set_access(wanted, former, *more):
+        return run(DUNLIN_CLI, '-t', 60, '--cluster', 'set-access', *(node.address for node in nodes), *more,
+                   '--cluster-config', wanted, '--cluster-former-config', former, check=False)
+
+    def option(node, name):
+        with node.connect() as connection:
+            connection.call('AUTH', 't w o')
+            return connection.call('CONFIG', 'GET', name)[1].decode()
+
+    assert set_access(first, os.devnull).returncode == 0
+    assert set_access(second, first, '127.0.0.1:%d' % lab.ports.take()).returncode == 1
+    for node in nodes:
+        assert accepts(node, 'fresh', 'f') and accepts(node, 'manual', 'm')
+        assert not accepts(node, 'old', 'o') and not accepts(node, 'default', 'one')
+        assert option(node, 'cluster-previous-secret') == OLD, 'the missing node may need it'
+    assert set_access(second, first).returncode == 0
+    assert 'outdated' in set_access(first, first, '-a', 't w o').stdout
+    for node in nodes:
+        assert [option(node, name) for name in ('masterauth', 'cluster-secret', 'cluster-previous-secret')] == ['t w o', NEW, '']

@@ -1,0 +1,129 @@
+#include <string.h>
+
+#include <criterion/criterion.h>
+
+#include "tools/cluster/plan/rollout_check.h"
+
+#define MEMORY                                                                                     \
+    "used_memory:60000\r\nused_memory_dataset:60000\r\nmaxmemory:75000\r\ncontainer_memory_limit:" \
+    "100000\r\n"
+#define OPTIONS "pidfile:/run/old.pid\r\ntls-cluster:no\r\ncluster-databases:4\r\n"
+
+/* Two shards: node 2 replicates node 1, and node 0 replicates node 3. */
+static struct cluster_node members[4];
+static struct rollout_node nodes[4];
+static struct rollout rollout;
+
+static void set_up(void) {
+    for (unsigned i = 0; i < 4; i++) {
+        members[i] = (struct cluster_node){.id = {(char)('0' + i)},
+                                           .is_reachable = true,
+                                           .is_replica = i % 2 == 0,
+                                           .facts.is_link_up = true};
+        if (members[i].is_replica) members[i].primary_id[0] = (char)('3' - i);
+        if (!members[i].is_replica) slot_set_add(&members[i].slots, i);
+        nodes[i] = (struct rollout_node){&members[i], i,
+                                         BYTES_LITERAL(MEMORY "db2:keys=1\r\ncluster_state:ok\r\n"),
+                                         BYTES_LITERAL(OPTIONS)};
+    }
+    rollout = (struct rollout){.nodes = nodes,
+                               .count = 4,
+                               .options = BYTES_LITERAL(OPTIONS),
+                               .revision = "new",
+                               .maxmemory_bytes = 75000,
+                               .container_bytes = 100000,
+                               .shard_count = 2,
+                               .replica_count = 1};
+}
+
+TestSuite(rollout_check, .init = set_up);
+
+static void stop(size_t i) {
+    members[i].is_reachable = false;
+    nodes[i].info = nodes[i].options = (struct bytes){0};
+}
+
+static bool is_refused(const char *reason) {
+    struct report report = {0};
+    bool has_reason = !rollout_check(&rollout, &report) &&
+                      memmem(report.text.data, report.text.len, reason, strlen(reason)) != NULL;
+    buffer_deinit(&report.text);
+    return has_reason;
+}
+
+static bool passes(void) {
+    return !is_refused("");
+}
+
+Test(rollout_check, a_last_copy_restarts_only_after_its_replica) {
+    stop(2);
+    cr_assert(passes());
+    members[0].facts.is_link_up = false;
+    cr_assert(is_refused("not in sync"));
+    stop(0);
+    cr_assert(is_refused("last copy"));
+    members[0] = (struct cluster_node){.id = "0"}; // It failed as the primary.
+    cr_assert(is_refused("last copy"));
+}
+
+Test(rollout_check, repairs_pass_while_a_replica_is_down) {
+    stop(0);
+    rollout.revision = "old";
+    cr_assert(passes(), "a rollback");
+    rollout.revision = "new";
+    rollout.container_bytes *= 2;
+    cr_assert(passes(), "more memory");
+    rollout.container_bytes /= 2;
+    for (size_t i = 1; i < 4; i++)
+        nodes[i].info = BYTES_LITERAL(MEMORY "cluster_state:fail\r\n");
+    cr_assert(passes(), "the cluster is down");
+}
+
+Test(rollout_check, a_switch_that_cannot_roll_can_be_taken_back) {
+    rollout.options = BYTES_LITERAL("tls-cluster:yes\r\n");
+    cr_assert(is_refused("tls-cluster"));
+    nodes[3].options = rollout.options;
+    rollout.options = BYTES_LITERAL(OPTIONS);
+    cr_assert(passes());
+}
+
+Test(rollout_check, only_empty_databases_may_go) {
+    rollout.options = BYTES_LITERAL("cluster-databases:3\r\n");
+    cr_assert(passes());
+    rollout.options = BYTES_LITERAL("cluster-databases:2\r\n");
+    cr_assert(is_refused("db2"));
+}
+
+Test(rollout_check, a_cache_must_still_load_its_data) {
+    rollout.maxmemory_bytes = 50000;
+    cr_assert(is_refused("memory limit"));
+    rollout.options = BYTES_LITERAL("maxmemory-policy:allkeys-lru\r\n");
+    cr_assert(passes());
+    rollout.container_bytes = 62000;
+    cr_assert(is_refused("memory limit"));
+}
+
+Test(rollout_check, a_full_node_may_keep_its_limit) {
+    nodes[1].info = BYTES_LITERAL("used_memory:80000\r\nmaxmemory:75000\r\n");
+    cr_assert(passes());
+}
+
+Test(rollout_check, fewer_shards_need_room) {
+    rollout.shard_count = 1;
+    cr_assert(is_refused("no room"));
+    rollout.maxmemory_bytes = rollout.container_bytes = 200000;
+    cr_assert(passes());
+}
+
+Test(rollout_check, a_silent_node_may_go_only_without_slots) {
+    rollout.has_fewer_nodes = true;
+    nodes[2].position = ROLLOUT_LEAVES;
+    cr_assert(passes() && rollout_removes_members(&rollout));
+    stop(2);
+    cr_assert(passes() && !rollout_removes_members(&rollout));
+    nodes[3].position = ROLLOUT_LEAVES;
+    stop(3);
+    cr_assert(is_refused("can't be emptied"));
+    rollout.count = 0;
+    cr_assert(is_refused("no node answers"));
+}

@@ -1,0 +1,122 @@
+/* prepare and reshape: the steps before and after a deployment tool changes the nodes. */
+#include <unistd.h>
+
+#include "server/base/clock.h"
+#include "server/base/mem.h"
+#include "tools/client/interrupt.h"
+#include "tools/cluster/executor/entry.h"
+#include "tools/cluster/executor/gather.h"
+#include "tools/cluster/executor/preflight.h"
+#include "tools/cluster/executor/reach.h"
+#include "tools/cluster/executor/reshape_lock.h"
+#include "tools/cluster/verbs/verbs.h"
+
+#define FORMED_POLL_US 500000u
+
+static bool has_all_slots(const struct node_list *nodes) {
+    struct slot_set slots = {0};
+    for (size_t i = 0; i < nodes->count; i++)
+        slot_set_add_all(&slots, &nodes->items[i]->slots);
+    return slot_set_count(&slots) == CLUSTER_SLOTS;
+}
+
+/* New nodes form their cluster themselves, and the planner must not form a second one. */
+static bool wait_until_formed(struct executor *executor, const struct address *addresses,
+                              size_t count) {
+    uint64_t patience_ms = (uint64_t)executor->context->options.wait_seconds * 1000;
+    uint64_t start_ms = clock_monotonic_ms();
+    struct gathering gathering = {0};
+    bool is_formed = false;
+    for (unsigned round = 0;
+         !interrupt_is_requested() && executor_gather(executor, addresses, count, &gathering);
+         round++) {
+        is_formed = has_all_slots(&executor->nodes);
+        if (is_formed) break;
+        if (patience_ms > 0 && clock_monotonic_ms() - start_ms >= patience_ms) {
+            report_error(
+                &executor->report,
+                "[ERR] The nodes have formed no cluster with all slots. Their logs say why.\n%.*s",
+                BYTES_PRINTED(buffer_view(&gathering.last_error)));
+            break;
+        }
+        if (round == 0)
+            report_info(&executor->report, ">>> Waiting: the nodes have yet to form a cluster\n");
+        executor_flush(executor);
+        usleep(FORMED_POLL_US);
+    }
+    gathering_deinit(&gathering);
+    return is_formed;
+}
+
+static int reshape(struct executor *executor, const struct address *addresses, size_t count) {
+    const struct cluster_options *options = &executor->context->options;
+    const struct ensure_wish wish = {
+        .primaries = (size_t)options->primaries,
+        .replicas = (size_t)options->replicas,
+        .threshold = options->threshold,
+        .allows_few = true,
+        .is_exact = true,
+    };
+    executor->marks_slots = true;
+    if (options->only_plans) return executor_reach(executor, addresses, count, true, &wish);
+    struct reshape_lock *lock = reshape_lock_create(executor, addresses, count);
+    int status = CLUSTER_FAILED;
+    if (wait_until_formed(executor, addresses, count) && reshape_lock_wait(lock, executor))
+        status = executor_reach(executor, addresses, count, true, &wish);
+    reshape_lock_destroy(lock);
+    return status;
+}
+
+static int prepare(struct executor *executor, const struct address *addresses, size_t count) {
+    const struct cluster_options *options = &executor->context->options;
+    struct report *report = &executor->report;
+    bool removes_members = false;
+    if (options->config_path == NULL) {
+        report_error(report,
+                     "[ERR] prepare needs --cluster-config: the nodes' new configuration.\n");
+        return CLUSTER_FAILED;
+    }
+    if (executor_preflight(executor, addresses, count, &removes_members)) {
+        report_ok(report, "[OK] The change has passed the checks.\n");
+    } else if (options->is_forced) {
+        report_warning(report, "*** The change is forced.\n");
+    } else {
+        return CLUSTER_FAILED;
+    }
+    executor_flush(executor);
+    if (removes_members) return reshape(executor, addresses, count);
+    if (options->only_plans) return CLUSTER_NOTHING_PLANNED;
+    // An older run would go on towards its own shape while the nodes change.
+    struct reshape_lock *lock = reshape_lock_create(executor, addresses, count);
+    bool is_alone = reshape_lock_wait(lock, executor);
+    reshape_lock_destroy(lock);
+    return is_alone ? CLUSTER_DONE : CLUSTER_FAILED;
+}
+
+static int run(struct executor *executor, size_t count, const struct bytes *words,
+               int (*step)(struct executor *executor, const struct address *addresses,
+                           size_t count)) {
+    const struct cluster_options *options = &executor->context->options;
+    if (options->primaries <= 0 ||
+        (size_t)options->primaries > count / ((size_t)options->replicas + 1)) {
+        report_error(
+            &executor->report,
+            "[ERR] %s needs --cluster-masters, and an address for each node of that shape.\n",
+            executor->op);
+        return CLUSTER_FAILED;
+    }
+    struct address *addresses = mem_alloc_zero(count * sizeof(*addresses));
+    int status = executor_parse_addresses(executor, count, words, addresses)
+                     ? step(executor, addresses, count)
+                     : CLUSTER_FAILED;
+    mem_free(addresses);
+    return status;
+}
+
+int executor_prepare_change(struct executor *executor, size_t count, const struct bytes *words) {
+    return run(executor, count, words, prepare);
+}
+
+int executor_reshape(struct executor *executor, size_t count, const struct bytes *words) {
+    return run(executor, count, words, reshape);
+}
