@@ -18,7 +18,6 @@ spec:
     matchLabels: {app: dunlin}
   policyTypes: [Ingress]
   ingress:
-    # The cluster bus has no password.
     - ports: [{port: 6379}, {port: 16379}]
       from:
         - podSelector:
@@ -47,6 +46,7 @@ metadata:
 spec:
   # A primary and its replica must not go together.
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {app: dunlin}
 
@@ -85,19 +85,59 @@ data:
   shape.conf: |
     cluster-bootstrap-expect 6
     cluster-bootstrap-replicas 1
-  users: ""
-  release: "3 1 1"
-  configure: |
+  access: |
     #!/bin/sh
-    # Writes the pod's dunlin.conf into memory: what only the pod knows, then the chart's lines, which include the user's.
+    # Prints the lines of dunlin.conf that come from the Secret: passwords, users and the cluster-secret.
     set -eu
+    cd /var/run/secrets/auth
+    # The kubelet replaces this link, so all keys are read from one version of the Secret.
+    [ ! -d ..data ] || cd -P ..data
 
-    # A file's text in quotes with every byte escaped, so that any password is one word.
+    # A key's text in quotes with every byte escaped, so that any password is one word.
     quoted() {
         text=$([ ! -f "$2" ] || tr -d '\r\n' <"$2")
-        [ -n "$text" ] || { echo "The Secret's key ${2##*/} is missing or empty. See auth in the chart's values." >&2; exit 1; }
+        [ -n "$text" ] || { echo "The Secret's key $2 is missing or empty. See auth in the chart's values." >&2; exit 1; }
         printf '"%s%s"' "$1" "$(printf %s "$text" | od -An -v -tx1 | tr -d '\n' | sed 's/ /\\x/g')"
     }
+
+    password=$(quoted '' password)
+    if [ -s previous-password ]; then
+        previous=$(quoted '' previous-password)
+        # The server takes the last requirepass. set-access logs in with any.
+        printf 'requirepass %s\n' "$previous"
+        grep -qi '^ *user  *default ' /etc/dunlin/dunlin.conf ||
+            printf 'user default on ">%s ">%s ~* &* +@all\n' "${previous#?}" "${password#?}"
+    fi
+    printf 'requirepass %s\nmasterauth %s\n' "$password" "$password"
+
+    while read -r name rules; do
+        [ -n "$name" ] || continue
+        own=$(quoted '>' "user-$name")
+        printf 'user %s on %s %s\n' "$name" "$own" "$rules"
+    done </etc/dunlin/users
+
+    [ "$(cat /etc/dunlin/has-cluster-secret)" = true ] || exit 0
+    if [ -s cluster-secret ]; then
+        secret=$(quoted '' cluster-secret)
+    else
+        # The password lets a client read the secret, so the two change together.
+        secret=$(printf 'cluster-secret %s' "$password" | sha256sum | cut -d ' ' -f 1)
+    fi
+    printf 'cluster-secret %s\n' "$secret"
+  cli: |
+    #!/bin/sh
+    # dunlin-cli with the release's password and certificates.
+    if [ -z "${DUNLIN_NO_LOGIN:-}" ]; then
+        DUNLINCLI_AUTH=$(tr -d '\r\n' <"/var/run/secrets/auth/${DUNLIN_PASSWORD_KEY:-password}")
+        export DUNLINCLI_AUTH
+    fi
+    tls=/var/run/secrets/tls
+    if [ -f $tls/tls.crt ]; then set -- --tls --cacert $tls/ca.crt --cert $tls/tls.crt --key $tls/tls.key "$@"; fi
+    exec dunlin-cli "$@"
+  configure: |
+    #!/bin/sh
+    # Writes the pod's dunlin.conf into memory: the Secret's lines, what only the pod knows, then the chart's and the user's lines.
+    set -eu
 
     # Pods can't read their node's labels, but the EndpointSlices of the service have the zone of each pod's node.
     find_zone() {
@@ -119,16 +159,11 @@ data:
         echo "The zone is not known, so this pod is paired by its machine only." >&2
     }
 
-    password=$(quoted '' /var/run/secrets/auth/password)
     zone=$(find_zone)
     umask 077
+    cd /run/dunlin/
+    sh /etc/dunlin/access >access.conf
     {
-        printf 'requirepass %s\nmasterauth %s\n' "$password" "$password"
-        while read -r name rules; do
-            [ -n "$name" ] || continue
-            password=$(quoted '>' "/var/run/secrets/auth/user-$name")
-            printf 'user %s on %s %s\n' "$name" "$password" "$rules"
-        done </etc/dunlin/users
         echo "cluster-announce-hostname $POD_NAME.$SERVICE.$POD_NAMESPACE.svc.$CLUSTER_DOMAIN"
         echo "cluster-announce-human-nodename $POD_NAME"
         [ -z "$zone" ] || echo "availability-zone $zone"
@@ -136,7 +171,8 @@ data:
             echo "cluster-announce-machine $NODE_NAME"
             echo "maxmemory $MAXMEMORY_PERCENT%"
         else
-            # Version 0.1.0, which a rollback may bring back, knows neither.
+            # Version 0.1.0, which a rollback may bring back, knows none of these.
+            sed -i '/^cluster-secret /d' access.conf
             echo "maxmemory $((MEMORY_LIMIT * MAXMEMORY_PERCENT / 100))"
         fi
         cat /etc/dunlin/shape.conf
@@ -146,15 +182,144 @@ data:
             echo "This version has no confirm-writes: its replication is asynchronous." >&2
             sed '/^confirm-writes /d' /etc/dunlin/dunlin.conf
         fi
-    } >/run/dunlin/dunlin.conf
-  cli: |
+    } >pod.conf
+    cat access.conf pod.conf >dunlin.conf
+  follow: |
     #!/bin/sh
-    # dunlin-cli with the release's password and certificates.
-    DUNLINCLI_AUTH=$(tr -d '\r\n' </var/run/secrets/auth/password)
-    export DUNLINCLI_AUTH
-    tls=/var/run/secrets/tls
-    if [ -f $tls/tls.crt ]; then set -- --tls --cacert $tls/ca.crt --cert $tls/tls.crt --key $tls/tls.key "$@"; fi
-    exec dunlin-cli "$@"
+    # Runs beside each server. At its start, and when the Secret or the users change, it applies them to all running nodes.
+    set -eu
+    trap 'exit 0' TERM
+    umask 077
+    cd /run/dunlin
+    kept=/data/access.conf
+
+    pause() {
+        sleep "$1" &
+        wait $!
+    }
+
+    # The next pod must know which users to delete. Shared state outlasts a restart, so there it also needs the old password.
+    keep_former() {
+        if [ -f /data/nodes.conf.shared ] || grep -qi '^ *cluster-shared-state.*yes' pod.conf; then
+            cat former.conf
+        else
+            awk 'tolower($1) == "user" { print $1, $2 }' former.conf
+        fi >$kept.new && sync $kept.new && mv $kept.new $kept
+    }
+
+    # Also writes dunlin.conf, for a restart of the server's container.
+    read_wanted() {
+        sh /etc/dunlin/access >access.new || return
+        cat access.new /etc/dunlin/dunlin.conf >wanted.conf
+        cat former.conf access.conf wanted.conf | awk '!seen[$0]++' >former.new
+        mv former.new former.conf
+        keep_former
+        if cmp -s access.new access.conf; then return; fi
+        cat access.new pod.conf >dunlin.new && mv dunlin.new dunlin.conf && mv access.new access.conf
+    }
+
+    # The service's name may lack this pod for some seconds.
+    apply() {
+        DUNLIN_NO_LOGIN=yes /etc/dunlin/cli -t 2 --cluster set-access "$SERVICE:6379" 127.0.0.1:6379 \
+            --cluster-config wanted.conf --cluster-former-config former.conf
+    }
+
+    if ! dunlin-cli --cluster help | grep -q set-access; then
+        echo "This image can't apply a changed Secret. Upgrade it before you change a password."
+        while :; do pause 3600; done
+    fi
+
+    [ -f former.conf ] || cat $kept >former.conf 2>/dev/null || true
+    applied=
+    told=
+    while :; do
+        version=$(readlink /var/run/secrets/auth/..data /etc/dunlin/..data)
+        if [ "$version" != "$applied" ]; then
+            if output=$({ read_wanted && apply; } 2>&1); then
+                applied=$version
+                cp wanted.conf former.conf
+                keep_former || true
+            fi
+            [ "$output" = "$told" ] && [ "$version" != "$applied" ] || printf '%s %s\n' "$(date -u +%FT%TZ)" "$output"
+            told=$output
+        fi
+        pause 3
+    done
+  job: |
+    # shellcheck shell=sh
+    # Functions for the scripts of all Jobs.
+    trap 'exit 143' TERM # Process 1 would ignore it.
+
+    fail() {
+        echo "$@" >&2
+        exit 1
+    }
+
+    # The image may be that of an earlier release.
+    cli_has() {
+        dunlin-cli --cluster help | grep -q -- "$1"
+    }
+
+    # The addresses of the pods in the wanted shape.
+    pods() {
+        seq 0 $((SHARDS * (REPLICAS + 1) - 1)) | sed "s/.*/$SERVICE-&.$SERVICE:6379/"
+    }
+
+    refuses_key() {
+        for address in $(getent ahosts "$SERVICE" | awk '$2 == "STREAM" { print $1 }'); do
+            if DUNLIN_PASSWORD_KEY=$1 timeout 3 /etc/dunlin/cli -h "$address" PING 2>&1 | grep -q WRONGPASS; then return; fi
+        done
+        return 1
+    }
+
+    # A new pod sees a changed Secret at once, and the running ones a minute or two later.
+    wait_for_password() {
+        for try in $(seq 90); do
+            refuses_key password || return 0
+            if [ -s /var/run/secrets/auth/previous-password ] && ! refuses_key previous-password; then
+                export DUNLIN_PASSWORD_KEY=previous-password
+                return
+            fi
+            [ "$try" != 1 ] || echo "Waiting until the pods have taken up the Secret's password."
+            sleep 2
+        done
+        echo "Pods refuse the Secret's password. Put the one that they have into its key previous-password." >&2
+    }
+  store: |
+    # shellcheck shell=sh
+    # The two places of backups: `.` is the volume, and $BUCKET the bucket. In both, a backup is a folder that is named after its time.
+    NAME_PATTERN='[0-9]\{8\}T[0-9]\{6\}Z'
+    if [ -f /var/run/secrets/s3/ca.crt ]; then export RCLONE_CA_CERT=/var/run/secrets/s3/ca.crt; fi
+
+    # The complete backups of a place, the newest first.
+    list_backups() {
+        if [ "$1" = . ]; then
+            files=$(printf '%s\n' */manifest.json)
+        else
+            files=$(rclone lsf --recursive --max-depth 2 --files-only "$1") || return
+        fi
+        printf '%s\n' "$files" | sed -n "s|^\($NAME_PATTERN\)/manifest.json$|\1|p" | sort -r
+    }
+
+    # Takes a manifest's text. Those of 0.2.0 don't count their keys.
+    has_keys() {
+        case $1 in *'"keys":'[1-9]*) ;; *'"keys":0'*) return 1 ;; esac
+    }
+
+    # The newest backup of a place that has keys, or nothing.
+    newest_with_keys() {
+        names=$(list_backups "$1") || return
+        for each in $names; do
+            manifest=$(if [ "$1" = . ]; then cat "$each/manifest.json"; else rclone cat "$1/$each/manifest.json"; fi) || return
+            if has_keys "$manifest"; then
+                echo "$each"
+                return
+            fi
+        done
+    }
+  users: ""
+  has-cluster-secret: "true"
+  persistence: "10737418240 "
 
 ---
 # Source: dunlin/templates/backup.yaml
@@ -253,7 +418,7 @@ spec:
         app: dunlin
       annotations:
         kubectl.kubernetes.io/default-container: dunlin
-        checksum/config: fc4cac26aa1730447775755f124f6700679f41962405f47ebad339a4f7e32b88
+        checksum/config: 4d3c34ce7ea482f9646066fa4d10a3c0da1d9075a49fd9fdf3159be47a86f168
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -321,7 +486,7 @@ spec:
               drop:
               - ALL
             readOnlyRootFilesystem: true
-          command: [dunlin-server, /run/dunlin/dunlin.conf]
+          command: [dunlin-server, /run/dunlin/dunlin.conf, --pidfile, /run/dunlin/8a668f31576e.pid]
           ports:
             - {name: clients, containerPort: 6379}
             - {name: bus, containerPort: 16379}
@@ -346,14 +511,31 @@ spec:
             - {name: auth, mountPath: /var/run/secrets/auth, readOnly: true}
             - {name: run, mountPath: /run/dunlin}
             - {name: data, mountPath: /data}
+        - name: access
+          image: localhost/dunlin:0.3.0
+          imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+          command: [sh, /etc/dunlin/follow]
+          env:
+            - {name: SERVICE, value: dunlin}
+          resources:
+            requests: {cpu: 10m}
+            limits: {memory: 64Mi}
+          volumeMounts:
+            - {name: chart, mountPath: /etc/dunlin, readOnly: true}
+            - {name: auth, mountPath: /var/run/secrets/auth, readOnly: true}
+            - {name: run, mountPath: /run/dunlin}
+            - {name: data, mountPath: /data}
       volumes:
         - name: chart
-          configMap: {name: dunlin, defaultMode: 0555, optional: false}
+          configMap: {name: dunlin, defaultMode: 0555}
         - name: auth
-          secret:
-            secretName: "dunlin"
-            defaultMode: 0440
-            optional: false
+          secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
         - name: run
           emptyDir: {medium: Memory, sizeLimit: 4Mi}
         - name: zone
@@ -373,7 +555,8 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: dunlin-backup-volume-1
+  # A Job can't be changed, so another content needs another name.
+  name: dunlin-backup-volume-cdc9dd2b
   labels:
     app.kubernetes.io/name: dunlin
     app.kubernetes.io/instance: "dunlin"
@@ -411,9 +594,12 @@ spec:
             - sh
             - -c
             - |
+              . /etc/dunlin/job
+              . /etc/dunlin/store
               test -w /backups
           env:
             - {name: SERVICE, value: dunlin}
+            - {name: BUCKET, value: ""}
           resources:
             limits:
               memory: 1Gi
@@ -427,12 +613,9 @@ spec:
             - {name: backups, mountPath: /backups}
       volumes:
         - name: chart
-          configMap: {name: dunlin, defaultMode: 0555, optional: false}
+          configMap: {name: dunlin, defaultMode: 0555}
         - name: auth
-          secret:
-            secretName: "dunlin"
-            defaultMode: 0440
-            optional: false
+          secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
         - name: backups
           persistentVolumeClaim: {claimName: "dunlin-backups"}
 
@@ -485,22 +668,60 @@ spec:
                 - sh
                 - -c
                 - |
-                  #!/bin/sh
-                  # Writes a backup into a folder named after the time, then deletes the oldest. Only a complete backup gets such a name.
+                  . /etc/dunlin/job
+                  . /etc/dunlin/store
+                  # Writes a backup to the volume and copies it to the bucket. Each place loses its oldest backups once it has the new one, verified.
                   set -eu
                   cd /backups
                   rm -rf ./*.partial
+                  wait_for_password
                   name=$(date -u +%Y%m%dT%H%M%SZ)
                   mkdir "$name.partial"
-                  /etc/dunlin/cli --cluster backup "$SERVICE:6379" "$name.partial" --cluster-pause "$PAUSE_MS"
+                  set -- --cluster-pause "$PAUSE_MS"
+                  [ -z "$BUCKET" ] || set -- "$@" --cluster-local-users
+                  if cli_has --cluster-no-note; then set -- "$@" --cluster-no-note; fi
+                  /etc/dunlin/cli --cluster backup "$SERVICE:6379" "$name.partial" "$@"
+
+                  if ! has_keys "$(cat "$name.partial/manifest.json")"; then
+                      for place in . ${BUCKET:+"$BUCKET"}; do
+                          older=$(newest_with_keys "$place")
+                          [ -n "$older" ] || continue
+                          rm -r "$name.partial"
+                          echo "The cluster has no keys, so this backup is not kept: $older stays the latest."
+                          exit 0
+                      done
+                  fi
                   mv "$name.partial" "$name"
                   sync .
-                  printf '%s\n' [0-9]*T*Z | sort -r | tail -n "+$((KEEP + 1))" | xargs -r rm -r
+                  list_backups . | grep -vx "$name" | tail -n "+$KEEP" | xargs -r rm -r
                   echo "Backups:" [0-9]*T*Z
+
+                  if [ -n "$BUCKET" ]; then
+                      # The Job is not repeated after this status. Each try would cost the volume an older backup.
+                      trap 'echo "The backup is on the volume, but the work in the bucket has failed." >&2; exit 3' EXIT
+                      for filter in --exclude --include; do
+                          rclone copy "$name" "$BUCKET/$name" $filter /manifest.json
+                          rclone check --download "$name" "$BUCKET/$name" $filter /manifest.json
+                      done
+                      complete=$(list_backups "$BUCKET")
+                      kept=$(echo "$complete" | grep -vx "$name" | head -n "$((KEEP - 1))")
+                      folders=$(rclone lsf --dirs-only --dir-slash=false "$BUCKET")
+                      # Also the remains of interrupted copies. The manifest goes first, so that half a backup never looks complete.
+                      for old in $(echo "$folders" | grep -x "$NAME_PATTERN" | grep -vxF "$kept" | awk -v name="$name" '$0 < name'); do
+                          rclone delete "$BUCKET/$old" --include /manifest.json
+                          rclone delete "$BUCKET/$old"
+                      done
+                      trap - EXIT
+                      echo "In the bucket: $(list_backups "$BUCKET" | sort | xargs)"
+                  fi
+
+                  # For the alert about old backups, which must also notice a copy that fails.
+                  /etc/dunlin/cli --cluster call "$SERVICE:6379" CLUSTER NOTEBACKUP --cluster-only-masters >/dev/null || true
               env:
                 - {name: SERVICE, value: dunlin}
                 - {name: KEEP, value: "4"}
                 - {name: PAUSE_MS, value: "0"}
+                - {name: BUCKET, value: ""}
               resources:
                 limits:
                   memory: 1Gi
@@ -514,12 +735,9 @@ spec:
                 - {name: backups, mountPath: /backups}
           volumes:
             - name: chart
-              configMap: {name: dunlin, defaultMode: 0555, optional: false}
+              configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
-              secret:
-                secretName: "dunlin"
-                defaultMode: 0440
-                optional: false
+              secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
             - name: backups
               persistentVolumeClaim: {claimName: "dunlin-backups"}
 ---
@@ -570,23 +788,50 @@ spec:
                 - sh
                 - -c
                 - |
-                  #!/bin/sh
-                  # Loads a backup into the running cluster, which may have another shape.
+                  . /etc/dunlin/job
+                  . /etc/dunlin/store
+                  # Loads a backup from the volume or the bucket into the running cluster, which may have another shape.
                   set -eu
                   cd /backups
-                  if [ "$BACKUP" = latest ]; then BACKUP=$(printf '%s\n' [0-9]*T*Z | sort | tail -n 1); fi
-                  [ -d "$BACKUP" ] || { echo "There is no such backup. The volume has: $(ls)" >&2; exit 1; }
+
+                  # Runs a function of store.sh for each place.
+                  in_all_places() {
+                      "$1" . && { [ -z "$BUCKET" ] || "$1" "$BUCKET"; }
+                  }
+
+                  if [ "$BACKUP" = latest ]; then
+                      found=$(in_all_places newest_with_keys)
+                      [ -n "$found" ] || found=$(in_all_places list_backups)
+                      BACKUP=$(echo "$found" | sort | tail -n 1)
+                      [ -n "$BACKUP" ] || fail "There is no backup."
+                  fi
+                  folder=$BACKUP
+                  if [ ! -d "$folder" ]; then
+                      found=$(in_all_places list_backups)
+                      echo "$found" | grep -qxF "$BACKUP" || fail "There is no such backup. These exist: $(echo "$found" | sort -u | xargs)"
+                      rm -rf ./*.download
+                      folder=$BACKUP.download
+                      trap 'rm -rf "$folder"' EXIT
+                      (umask 077 && rclone copy "$BUCKET/$BACKUP" "$folder")
+                  fi
+
                   set -- --cluster-restore-on-conflict "$ON_CONFLICT" --cluster-yes
                   if [ "$PLAN" = true ]; then set -- "$@" --plan; fi
                   if [ "$PARTIAL" = true ]; then set -- "$@" --cluster-restore-partial; fi
+                  # The backup's password for `default` would lock out the replicas and the Jobs.
+                  if cli_has --cluster-keep-users; then set -- "$@" --cluster-keep-users; fi
+                  wait_for_password
                   echo "Restoring $BACKUP"
-                  exec /etc/dunlin/cli --cluster restore "$SERVICE:6379" "$BACKUP" "$@"
+                  /etc/dunlin/cli --cluster restore "$SERVICE:6379" "$folder" "$@" &
+                  trap 'kill $!; wait; exit 143' TERM
+                  wait $!
               env:
                 - {name: SERVICE, value: dunlin}
                 - {name: BACKUP, value: "latest"}
                 - {name: ON_CONFLICT, value: "fail"}
                 - {name: PARTIAL, value: "false"}
                 - {name: PLAN, value: "false"}
+                - {name: BUCKET, value: ""}
               resources:
                 limits:
                   memory: 1Gi
@@ -600,12 +845,9 @@ spec:
                 - {name: backups, mountPath: /backups}
           volumes:
             - name: chart
-              configMap: {name: dunlin, defaultMode: 0555, optional: false}
+              configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
-              secret:
-                secretName: "dunlin"
-                defaultMode: 0440
-                optional: false
+              secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
             - name: backups
               persistentVolumeClaim: {claimName: "dunlin-backups"}
-# sha256 98ff16867c938bd45c6ca35adadfea8c3cb810d7e69f61796dfefc57c3decb97
+# sha256 bb479080321ae460d32b18ed7a4f27624a589c87722e63cea5b4b56f47fd939f

@@ -15,7 +15,7 @@ def lab():
     assert not missing, 'not in PATH: ' + ' '.join(missing)
     assert os.geteuid() == 0 and os.path.isdir('/sys/fs/cgroup/memory'), 'the node needs root and cgroup v1'
     assert 'DUNLIN_PREVIOUS' in os.environ, 'set DUNLIN_PREVIOUS to a folder with the programs of the previous release'
-    lab = Lab([images.pause(), images.dunlin('previous', os.environ['DUNLIN_PREVIOUS']),
+    lab = Lab([images.pause(), images.previous(os.environ['DUNLIN_PREVIOUS']),
                images.dunlin('new', os.environ.get('DUNLIN_IMAGE_PROGRAMS'))])
     try:
         lab.wait_ready()

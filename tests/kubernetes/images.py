@@ -1,11 +1,13 @@
 """Builds images with buildah, without a daemon, a registry or a network. Their base is a root made of Debian's packages."""
 import hashlib
 import pathlib
+import re
 import shutil
 import subprocess
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 FOLDER = ROOT / 'build-kubernetes'
+PREVIOUS = FOLDER / 'previous'
 SOURCES = [path for path in ('/etc/apt/sources.list.d/debian.sources', '/etc/apt/sources.list') if pathlib.Path(path).exists()]
 PROGRAMS = ('dunlin-server', 'dunlin-cli', 'dunlin-benchmark', 'dunlin-check-aof', 'dunlin-check-rdb')
 
@@ -72,15 +74,28 @@ def pause():
     return export(build_from_files('localhost/pause:1', lines, [shutil.which('catatonit')]))
 
 
-def dunlin(tag, folder=None):
+def find_program(folder, name):
+    return next(path for path in pathlib.Path(folder).rglob(name) if path.is_file())
+
+
+def previous(folder):
+    """The image of the programs under `folder`. The scripts of their commit, with its chart, stay in PREVIOUS."""
+    commit = re.search('sha=([0-9a-f]+)', run(find_program(folder, 'dunlin-server'), '--version'))[1]
+    shutil.rmtree(PREVIOUS, ignore_errors=True)
+    run('git', '-C', ROOT, 'archive', '--output', FOLDER / 'previous.tar', commit, 'scripts', 'LICENSE')
+    shutil.unpack_archive(FOLDER / 'previous.tar', PREVIOUS)
+    return dunlin('previous', folder, PREVIOUS)
+
+
+def dunlin(tag, folder=None, tree=ROOT):
     """The project's image: of the programs under `folder`, or compiled from the tree."""
-    text = (ROOT / 'scripts' / 'container' / 'Containerfile').read_text()
+    text = (tree / 'scripts' / 'container' / 'Containerfile').read_text()
     debian = base('image') if folder else base('image', 'image-build', 'build')
     if folder:
-        files = [next(path for path in pathlib.Path(folder).rglob(name) if path.is_file()) for name in PROGRAMS]
+        files = [find_program(folder, name) for name in PROGRAMS]
         programs = build_from_files('localhost/programs:1', 'COPY dunlin-* /usr/bin/\n', files)
         text = text[:text.index('\nFROM ')] + '\nFROM %s AS build' % programs + text[text.rindex('\nFROM '):]
     (FOLDER / 'Containerfile').write_text(text)
-    archive = export(build('localhost/dunlin:' + tag, FOLDER / 'Containerfile', ROOT, '--build-arg', 'BASE=' + debian))
+    archive = export(build('localhost/dunlin:' + tag, FOLDER / 'Containerfile', tree, '--build-arg', 'BASE=' + debian))
     shutil.rmtree(FOLDER / 'storage')
     return archive

@@ -1,10 +1,12 @@
 """Drives the Kubernetes of node.sh: commands inside its namespaces, volumes, Helm releases and a writer."""
 import base64
+import contextlib
 import json
 import os
 import pathlib
 import select
 import shutil
+import signal
 import subprocess
 import sys
 import time
@@ -14,7 +16,7 @@ from images import FOLDER, ROOT
 HERE = pathlib.Path(__file__).resolve().parent
 CHART = ROOT / 'scripts' / 'kubernetes' / 'chart'
 TOOLS = ('kube-apiserver', 'kube-controller-manager', 'kube-scheduler', 'kubelet', 'kubectl', 'etcd', 'helm', 'containerd', 'ctr',
-         'runc', 'buildah', 'mmdebstrap', 'catatonit', 'openssl', 'ip', 'nsenter')
+         'runc', 'buildah', 'mmdebstrap', 'catatonit', 'openssl', 'ip', 'nsenter', 'prometheus', 'rclone', 'weed')
 LIMIT_S = 600
 
 
@@ -65,6 +67,20 @@ class Lab:
         assert done.returncode == 0 or not check, '%s\n%s%s' % (words, done.stdout, done.stderr)
         return done.stdout if check else done.stdout + done.stderr
 
+    @contextlib.contextmanager
+    def server(self, program, *words):
+        """Runs a program in the node's network, which has no route to the outside."""
+        with open(self.state / (program + '.log'), 'w') as log:
+            process = subprocess.Popen(self.inside(program, *words), env=self.environment, stdin=subprocess.DEVNULL,
+                                       stdout=log, stderr=log, start_new_session=True)
+        try:
+            yield
+        finally:
+            # nsenter passes no signal on, and must live to collect its child.
+            for child in pathlib.Path('/proc/{0}/task/{0}/children'.format(process.pid)).read_text().split():
+                os.kill(int(child), signal.SIGKILL)
+            process.wait(60)
+
     def add_volumes(self, count):
         """Empty folders for claims to bind to."""
         volumes = []
@@ -103,14 +119,37 @@ class Namespace:
     def kubectl(self, *words, **options):
         return self.lab.run('kubectl', '-n', self.name, *words, **options)
 
-    def helm(self, *words, **options):
-        return self.lab.run('helm', '-n', self.name, *words, '--timeout', '%ds' % LIMIT_S, **options)
+    def helm(self, *words, limit_s=LIMIT_S, **options):
+        return self.lab.run('helm', '-n', self.name, *words, '--timeout', '%ds' % limit_s, **options)
 
-    def install(self, *settings):
-        self.helm('install', 'dunlin', CHART, '--wait', *('--set=' + one for one in ('image.pullPolicy=Never', *settings)))
+    def install(self, *settings, chart=CHART):
+        self.helm('install', 'dunlin', chart, '--wait', *('--set=' + one for one in ('image.pullPolicy=Never', *settings)))
 
     def upgrade(self, *settings, **options):
         return self.helm('upgrade', 'dunlin', CHART, '--wait', '--reuse-values', *('--set=' + one for one in settings), **options)
+
+    def refusal(self, *settings):
+        """The output of an upgrade that must fail before it touches a pod or their configuration."""
+        def state():
+            return self.identities(), self.get('statefulset', 'dunlin')['spec'], self.get('configmap', 'dunlin')['data']
+        before = state()
+        output = self.upgrade(*settings, check=False)
+        assert 'UPGRADE FAILED' in output and state() == before, output
+        return output
+
+    def identities(self):
+        return {pod['metadata']['name']: pod['metadata']['uid'] for pod in self.pods()}
+
+    def patch_secret(self, keys):
+        self.kubectl('patch', 'secret', 'dunlin', '-p', json.dumps({'stringData': keys}))
+
+    def wait_rollout(self):
+        self.kubectl('rollout', 'status', 'statefulset', 'dunlin', '--timeout=%ds' % LIMIT_S)
+
+    def logins(self, user, password):
+        """The first words of the pods' replies."""
+        return {self.kubectl('exec', name, '--', 'env', 'DUNLIN_NO_LOGIN=yes', '/etc/dunlin/cli', 'AUTH', user, password,
+                             check=False).split()[0] for name in self.identities()}
 
     def get(self, *words):
         return json.loads(self.kubectl('get', *words, '-o', 'json'))
@@ -143,13 +182,16 @@ class Namespace:
             return is_well and counts == [replicas] * shards and len(rows) == len(ready) == len(pods) == shards * (replicas + 1)
         wait_for(has_shape, '%d shards with %d replicas' % (shards, replicas), 180)
 
-    def run_job(self, name):
+    def run_job(self, name, succeeds=True):
         """Runs a CronJob now. Returns its output."""
         self.kubectl('delete', 'job', name, '--ignore-not-found', '--cascade=foreground')
         self.kubectl('create', 'job', name, '--from', 'cronjob/dunlin-' + name)
+        return self.wait_job(name, succeeds)
+
+    def wait_job(self, name, succeeds=True):
         conditions = wait_for(lambda: self.get('job', name)['status'].get('conditions'), 'the job has ended')
         output = self.kubectl('logs', 'job/' + name)
-        assert conditions[-1]['type'] in ('Complete', 'SuccessCriteriaMet'), output
+        assert (conditions[-1]['type'] in ('Complete', 'SuccessCriteriaMet')) == succeeds, output
         return output
 
     def start_writer(self, *ca_file):
@@ -167,7 +209,7 @@ class Namespace:
             print(time.strftime('%T'), step, report, file=table)
         return report
 
-    def expect_no_loss(self, step):
-        report = self.check_writes(step)
+    def expect_no_loss(self, step, line=''):
+        report = self.check_writes(step, line)
         assert report['written'] > 0 and report['lost'] == 0, (step, report)
         return report

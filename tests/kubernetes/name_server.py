@@ -14,7 +14,7 @@ import time
 import urllib.request
 
 SLICES = 'https://10.96.0.1/apis/discovery.k8s.io/v1/endpointslices'
-LIFETIME_S = 3600
+LIFETIME_S = 10800
 SHUFFLER = random.Random(1)
 
 

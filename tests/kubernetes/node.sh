@@ -1,7 +1,7 @@
 #!/bin/bash
 # usage: node.sh FOLDER IMAGE.tar...
 # A one-node Kubernetes in namespaces of its own (network, mounts, processes, cgroups). It has no route to the outside, changes no
-# setting of the machine, and ends after an hour or when this process is killed. As root, with cgroup v1. lab.py drives it.
+# setting of the machine, and ends after three hours or when this process is killed. As root, with cgroup v1. lab.py drives it.
 set -eu
 state=$1
 if [ $$ != 1 ]; then
@@ -111,6 +111,7 @@ clusterDNS: [10.244.0.1]
 clusterDomain: cluster.local
 resolvConf: ""
 failSwapOn: false
+syncFrequency: 20s
 oomScoreAdj: $(cat /proc/self/oom_score_adj)
 maxOpenFiles: $(ulimit -Hn)
 makeIPTablesUtilChains: false
@@ -122,5 +123,5 @@ kubelet --config kubelet.yaml --kubeconfig "$KUBECONFIG" --node-ip 10.244.0.1 --
     >kubelet.log 2>&1 &
 python3 "$here/name_server.py" "$token" cert.pem >names.log 2>&1 &
 touch up
-sleep 3600 &
+sleep 10800 &
 wait $!

@@ -13,17 +13,13 @@ LIBRARY = "#!lua name=lab\nredis.register_function('answer', function() return 4
 PASSWORD = 'a "b" \\c #d $e'
 
 
-def make_certificate(space, folder):
+def make_certificate(space, folder, name='certificate'):
     """Returns the CA's file."""
     run('openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-days', '2',
         '-subj', '/CN=lab', '-keyout', folder / 'tls.key', '-out', folder / 'tls.crt')
-    space.kubectl('create', 'secret', 'generic', 'certificate', *(
+    space.kubectl('create', 'secret', 'generic', name, *(
         '--from-file=%s=%s' % (key, folder / key.replace('ca.', 'tls.')) for key in ('tls.key', 'tls.crt', 'ca.crt')))
     return folder / 'tls.crt'
-
-
-def identities(space):
-    return {pod['metadata']['name']: pod['metadata']['uid'] for pod in space.pods()}
 
 
 def restarts(space):
@@ -48,7 +44,11 @@ def test_upgrade_and_reshape_with_tls(space, tmp_path):
     assert re.match(r'MOVED \d+ dunlin-\d\.dunlin\.%s\.svc\.cluster\.local:6379' % space.name,
                     space.cli('GET', 'key', pod=min(set(range(6)) - set(space.primaries()))))
     space.helm('test', 'dunlin')
-    before = identities(space)
+    before = space.identities()
+    assert "TLS can't be switched off" in space.refusal('tls.enabled=false', 'tls.existingSecret=')
+    (tmp_path / 'other').mkdir()
+    make_certificate(space, tmp_path / 'other', 'other')
+    assert 'TLS handshake' in space.refusal('tls.existingSecret=other')
 
     space.upgrade('shards=4')
     space.wait_shape(4, 1)
@@ -67,7 +67,7 @@ def test_upgrade_and_reshape_with_tls(space, tmp_path):
     space.upgrade('shards=2', 'replicasPerShard=2')
     space.wait_shape(2, 2)
     assert space.expect_no_loss('to 2 shards with 2 replicas')['seen_without_replica'] == 0
-    assert identities(space) == before and restarts(space) == 0, 'another shape restarts no pod'
+    assert space.identities() == before and restarts(space) == 0, 'another shape restarts no pod'
     space.helm('test', 'dunlin')
 
 
@@ -121,12 +121,12 @@ def test_the_password_outlives_the_release(space):
 
 def test_the_steps_to_larger_volumes(space):
     space.install('image.tag=new', 'shards=1', 'replicasPerShard=0', 'backup.enabled=false', 'persistence.size=1024Mi')
-    before = identities(space)
+    before = space.identities()
     space.upgrade()
     assert '--cascade=orphan' in space.upgrade('persistence.size=2Gi', check=False)
     space.kubectl('delete', 'statefulset', 'dunlin', '--cascade=orphan')
     space.upgrade('persistence.size=2Gi')
-    assert identities(space) == before
+    assert space.identities() == before
 
 
 def test_memory_limit_under_a_flood(space):
@@ -162,7 +162,7 @@ def test_manifest_without_helm(space):
     space.wait_shape(3, 1)
     assert space.cli('-a', PASSWORD, '-c', 'SET', 'key', 'value') == 'OK'
 
-    # The guide's steps to another password. The rollout ends only if old and new pods can replicate each other.
+    # The steps to another password that 0.2.0 needed. The rollout ends only if old and new pods can replicate each other.
     space.cli('--cluster', 'call', 'dunlin:6379', 'ACL', 'SETUSER', 'default', '>next')
     space.cli('--cluster', 'call', 'dunlin:6379', 'CONFIG', 'SET', 'masterauth', 'next')
     space.kubectl('patch', 'secret', 'dunlin', '-p', json.dumps({'stringData': {'password': 'next'}}))
@@ -256,6 +256,17 @@ def test_names_that_look_like_numbers_stay_text(tmp_path):
     assert pod['priorityClassName'] == '2' and spec['volumeClaimTemplates'][0]['spec']['storageClassName'] == '3'
 
 
+def test_the_pods_of_jobs_get_labels_and_annotations():
+    text = run('helm', 'template', CHART, '--set', 'podLabels.team=a,podAnnotations.mesh=in,jobAnnotations.mesh=out')
+    jobs = [part['spec'].get('jobTemplate', part) for part in yaml.safe_load_all(text) if part and part['kind'].endswith('Job')]
+    pods = [job['spec']['template']['metadata'] for job in jobs]
+    assert [(pod['labels']['team'], pod['annotations']['mesh']) for pod in pods] == [('a', 'out')] * 5
+
+
+def test_openshift_assigns_the_user():
+    assert 'runAsUser' not in run('helm', 'template', CHART, '--api-versions', 'security.openshift.io/v1')
+
+
 def test_the_memory_request_follows_the_limit(tmp_path):
     pod = stateful_set(tmp_path, {'resources': {'limits': {'memory': '256Mi'}}})['spec']['template']['spec']
     assert pod['containers'][0]['resources'] == {'requests': {'cpu': '100m'}, 'limits': {'memory': '256Mi'}}
@@ -281,6 +292,8 @@ def test_a_parent_chart_may_pass_its_condition(tmp_path):
     ('fullnameOverride=on', 'fullnameOverride'), ('persistence.storageClass=-', 'storageClass'), ('enabled=false', 'enabled'),
     ('backup.keep=1000000', 'keep'), ('resources.limits.memory=128m', 'Mi'), ('resources.limits.memory=512', 'Mi'),
     ('config=cluster-forwarding-port 7000', 'cluster-forwarding-port 0'), ('forwarding.serviceType=None', 'serviceType'),
+    ('config=cluster-secret 0123456789abcdef', 'auth.clusterSecret'), ('config=bind 127.0.0.1 -::1', 'networkPolicy'),
+    ('backup.s3.bucket=b', 'endpoint'), ('sharedState=true,auth.clusterSecret=false', 'sharedState'),
     ('config=hz 20\n PORT 7000', 'port 6379'), ('config=dir /tmp', 'dir /data'), ('config=requirepass x', 'existingSecret')])
 def test_wrong_values_are_refused(setting, reason):
     done = subprocess.run(['helm', 'template', CHART, '--set', setting], capture_output=True, text=True, timeout=60)

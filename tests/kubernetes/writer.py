@@ -1,7 +1,8 @@
 """usage: writer.py HOST PASSWORD [CA-FILE]
 
 Writes numbered keys to a cluster and remembers which writes were acknowledged. For each line on its standard input it reads all
-of them back and prints what happened since the last line, as JSON. The line `stop` ends the writing.
+of them back and prints what happened since the last line, as JSON. The line `stop` ends the writing, and
+`password TEXT` makes it log in anew.
 """
 import json
 import select
@@ -77,6 +78,7 @@ def main():
     number, is_writing = 0, True
     while time.monotonic() < end:
         before, pause_s, bare, served_at = len(acknowledged), 0, 0, [time.monotonic()] * 32
+        refusals = set()
         while not select.select([sys.stdin], [], [], 0.01 if is_writing else 1)[0] and time.monotonic() < end:
             number += 1
             try:
@@ -85,14 +87,19 @@ def main():
                     acknowledged.append(number)
                     pause_s, served_at[number % 32] = max(pause_s, time.monotonic() - served_at[number % 32]), time.monotonic()
                     bare += number % 32 == 0 and client.has_shard_without_replica()
+            except redis.ResponseError as error:
+                refusals.add(str(error))
             except redis.RedisError:
                 pass
         line = sys.stdin.readline()
         if not line:
             return
+        if line.startswith('password '):
+            client = Client(sys.argv[1], line.split()[1], *sys.argv[3:])
         is_writing &= line != 'stop\n'
         print(json.dumps({'written': len(acknowledged) - before, 'lost': count_lost(client, acknowledged),
-                          'longest_pause_s': round(pause_s, 1), 'seen_without_replica': bare}), flush=True)
+                          'longest_pause_s': round(pause_s, 1), 'seen_without_replica': bare,
+                          'refusals': sorted(refusals)}), flush=True)
 
 
 if __name__ == '__main__':

@@ -6,6 +6,9 @@ replicasPerShard: 1
 # Replies wait until the shard's in-sync replicas have the write, so a failover loses none. false: asynchronous replication.
 confirmWrites: true
 
+# Users, functions and options that are set at one node hold on all, outlast restarts, and return with a restore.
+sharedState: false
+
 forwarding:
   # Adds the Service NAME-forwarding for clients without cluster support: each pod forwards commands to the owners of their keys.
   enabled: false
@@ -29,11 +32,15 @@ image:
 auth:
   # A Secret with the password, and the key `user-NAME` for each of the users. Empty: the chart generates one, which upgrades,
   # rollbacks and `helm uninstall` leave in place. Tools that only render the chart can't read it, and need a Secret of your own.
+  # The pods follow changes of it. While its key `previous-password` exists, that password is valid too.
   existingSecret: ""
   # The password's key in the Secret.
   passwordKey: password
   # ACL users beside `default`, with their rules but without passwords. Example: {reader: "~news:* +@read +@connection"}
   users: {}
+  # Authenticates the cluster bus, by the Secret's key `cluster-secret` or else by a hash of the password. true, false, or auto:
+  # on, unless Helm finds the release running without it.
+  clusterSecret: auto
 
 tls:
   # Encrypts clients, replication and the cluster bus. It can't be switched on or off in a running cluster.
@@ -73,6 +80,19 @@ backup:
   existingClaim: ""
   size: 10Gi
   storageClass: ""
+  # Also copies each backup to an S3-compatible store.
+  s3:
+    # It must exist. Empty: no copies.
+    bucket: ""
+    # The folder in the bucket; each cluster needs its own. Empty: NAMESPACE/NAME.
+    path: ""
+    # Example: https://s3.eu-central-1.amazonaws.com
+    endpoint: ""
+    region: ""
+    # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and with ca.crt for a private CA.
+    existingSecret: ""
+    # More options of rclone. Example: {RCLONE_S3_PROVIDER: AWS, RCLONE_BWLIMIT: 50M}
+    env: {}
 
 restore:
   # The folder of the backup, such as 20270131T031700Z, or `latest`.
@@ -89,6 +109,8 @@ reshape:
   thresholdPercent: 2
   # The Job gives up when nothing has progressed for so long. A replica's full synchronisation must fit.
   waitSeconds: 600
+  # Applies a change that the checks refuse: the word from the refusal, which holds for that change only, or `always`.
+  force: ""
 
 networkPolicy:
   enabled: true
@@ -120,6 +142,9 @@ terminationGracePeriodSeconds: 60
 priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
+# The pods of Jobs get the two above, and these on top. Example: {sidecar.istio.io/inject: "false"}
+jobAnnotations: {}
+jobLabels: {}
 nodeSelector: {}
 tolerations: []
 # Empty: the pods prefer different machines and zones.
@@ -138,7 +163,9 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 
-# For the Jobs that reshape, back up, restore and test.
+# For the container beside each server that applies the Secret. Empty: 64Mi, and a limit of CPU only if the server has one.
+accessResources: {}
+# For the Jobs that check, reshape, back up, restore and test.
 jobResources:
   requests: {cpu: 10m, memory: 64Mi}
   limits: {memory: 1Gi}

@@ -1,7 +1,9 @@
 #!/bin/sh
 # dunlin-cli with the release's password and certificates.
-DUNLINCLI_AUTH=$(tr -d '\r\n' </var/run/secrets/auth/password)
-export DUNLINCLI_AUTH
+if [ -z "${DUNLIN_NO_LOGIN:-}" ]; then
+    DUNLINCLI_AUTH=$(tr -d '\r\n' <"/var/run/secrets/auth/${DUNLIN_PASSWORD_KEY:-password}")
+    export DUNLINCLI_AUTH
+fi
 tls=/var/run/secrets/tls
 if [ -f $tls/tls.crt ]; then set -- --tls --cacert $tls/ca.crt --cert $tls/tls.crt --key $tls/tls.key "$@"; fi
 exec dunlin-cli "$@"

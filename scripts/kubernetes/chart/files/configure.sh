@@ -1,13 +1,6 @@
 #!/bin/sh
-# Writes the pod's dunlin.conf into memory: what only the pod knows, then the chart's lines, which include the user's.
+# Writes the pod's dunlin.conf into memory: the Secret's lines, what only the pod knows, then the chart's and the user's lines.
 set -eu
-
-# A file's text in quotes with every byte escaped, so that any password is one word.
-quoted() {
-    text=$([ ! -f "$2" ] || tr -d '\r\n' <"$2")
-    [ -n "$text" ] || { echo "The Secret's key ${2##*/} is missing or empty. See auth in the chart's values." >&2; exit 1; }
-    printf '"%s%s"' "$1" "$(printf %s "$text" | od -An -v -tx1 | tr -d '\n' | sed 's/ /\\x/g')"
-}
 
 # Pods can't read their node's labels, but the EndpointSlices of the service have the zone of each pod's node.
 find_zone() {
@@ -29,16 +22,11 @@ find_zone() {
     echo "The zone is not known, so this pod is paired by its machine only." >&2
 }
 
-password=$(quoted '' /var/run/secrets/auth/password)
 zone=$(find_zone)
 umask 077
+cd /run/dunlin/
+sh /etc/dunlin/access >access.conf
 {
-    printf 'requirepass %s\nmasterauth %s\n' "$password" "$password"
-    while read -r name rules; do
-        [ -n "$name" ] || continue
-        password=$(quoted '>' "/var/run/secrets/auth/user-$name")
-        printf 'user %s on %s %s\n' "$name" "$password" "$rules"
-    done </etc/dunlin/users
     echo "cluster-announce-hostname $POD_NAME.$SERVICE.$POD_NAMESPACE.svc.$CLUSTER_DOMAIN"
     echo "cluster-announce-human-nodename $POD_NAME"
     [ -z "$zone" ] || echo "availability-zone $zone"
@@ -46,7 +34,8 @@ umask 077
         echo "cluster-announce-machine $NODE_NAME"
         echo "maxmemory $MAXMEMORY_PERCENT%"
     else
-        # Version 0.1.0, which a rollback may bring back, knows neither.
+        # Version 0.1.0, which a rollback may bring back, knows none of these.
+        sed -i '/^cluster-secret /d' access.conf
         echo "maxmemory $((MEMORY_LIMIT * MAXMEMORY_PERCENT / 100))"
     fi
     cat /etc/dunlin/shape.conf
@@ -56,4 +45,5 @@ umask 077
         echo "This version has no confirm-writes: its replication is asynchronous." >&2
         sed '/^confirm-writes /d' /etc/dunlin/dunlin.conf
     fi
-} >/run/dunlin/dunlin.conf
+} >pod.conf
+cat access.conf pod.conf >dunlin.conf

@@ -2,7 +2,7 @@
 # `helm test`: the cluster is whole, has its shape, takes a write and asks for the password.
 set -eu
 cli=/etc/dunlin/cli
-fail() { echo "$1" >&2; exit 1; }
+wait_for_password
 
 $cli --cluster check "$SERVICE:6379"
 nodes=$($cli -h "$SERVICE" CLUSTER NODES)

@@ -42,9 +42,36 @@ user-{{ $name }}: user-{{ $name }}
 {{- .Values.backup.existingClaim | default (printf "%s-backups" (include "dunlin.name" .)) -}}
 {{- end -}}
 
-{{/* The reshape Job compares this with the ConfigMap's copy to tell whether Helm has applied the release yet. */}}
-{{- define "dunlin.release" -}}
-{{- printf "%v %v %d" .Values.shards .Values.replicasPerShard .Release.Revision -}}
+{{/* `auto` leaves a release without a secret as it is, so that it can still be rolled back to a chart that sets none. */}}
+{{- define "dunlin.hasClusterSecret" -}}
+{{- $deployed := (lookup "v1" "ConfigMap" .Release.Namespace (include "dunlin.name" .)).data | default dict -}}
+{{- if kindIs "bool" .Values.auth.clusterSecret -}}
+{{ .Values.auth.clusterSecret }}
+{{- else if or (empty $deployed) (and .Values.sharedState (not .Values.tls.enabled))
+  (regexMatch "(?im)^\\s*cluster-secret\\s" (get $deployed "dunlin.conf")) -}}
+true
+{{- else -}}
+{{ get $deployed "has-cluster-secret" | default "false" }}
+{{- end -}}
+{{- end -}}
+
+{{/* The files of /etc/dunlin. */}}
+{{- define "dunlin.files" -}}
+dunlin.conf: | {{- include "dunlin.conf" . | nindent 2 }}
+shape.conf: |
+  cluster-bootstrap-expect {{ include "dunlin.podCount" . }}
+  cluster-bootstrap-replicas {{ .Values.replicasPerShard }}
+{{- range list "access" "cli" "configure" "follow" "job" "store" }}
+{{ . }}: | {{- $.Files.Get (printf "files/%s.sh" .) | trim | nindent 2 }}
+{{- end }}
+users: {{ include "dunlin.users" . | quote }}
+has-cluster-secret: {{ include "dunlin.hasClusterSecret" . | quote }}
+persistence: {{ printf "%s %s" (include "dunlin.bytes" .Values.persistence.size) .Values.persistence.storageClass | quote }}
+{{- end -}}
+
+{{/* Changes exactly when the pods restart. Each server has it in the name of its pid file, where the checks can read it. */}}
+{{- define "dunlin.revision" -}}
+{{- include "dunlin.serverPod" (dict "root" . "revision" "") | sha256sum | trunc 12 -}}
 {{- end -}}
 
 {{/* The shape is not in here, so that changing it restarts no pod. */}}
@@ -60,6 +87,9 @@ confirm-writes {{ ternary "yes" "no" .Values.confirmWrites }}
 masteruser default
 repl-diskless-sync-delay 0
 shutdown-on-sigterm failover
+{{- if .Values.sharedState }}
+cluster-shared-state yes
+{{- end }}
 {{- if (.Values.forwarding).enabled }}
 cluster-forwarding-port 6380
 {{- end }}
@@ -96,7 +126,14 @@ cluster-preferred-endpoint-type hostname
 {{- define "dunlin.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
-securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- $context := deepCopy .Values.podSecurityContext }}
+{{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}
+{{- /* OpenShift assigns the ids, and refuses the chart's default. */}}
+{{- range list "runAsUser" "runAsGroup" "fsGroup" }}
+{{- if eq (get $context . | toString) "999" }}{{ $_ := unset $context . }}{{ end }}
+{{- end }}
+{{- end }}
+securityContext: {{- toYaml $context | nindent 2 }}
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets: {{- toYaml . | nindent 2 }}
 {{- end }}
@@ -133,59 +170,33 @@ securityContext: {{- toYaml .Values.securityContext | nindent 2 }}
 {{- end -}}
 
 {{/* Takes a dict: root, and optional (the pod may run before the release's resources exist). */}}
-{{- define "dunlin.volumes" -}}
-- name: chart
-  configMap: {name: {{ include "dunlin.name" .root }}, defaultMode: 0555, optional: {{ .optional }}}
+{{- define "dunlin.secretVolumes" -}}
+{{- $secret := include "dunlin.authSecret" .root | quote -}}
 - name: auth
-  secret:
-    secretName: {{ include "dunlin.authSecret" .root | quote }}
+  {{- if eq .root.Values.auth.passwordKey "password" }}
+  secret: {secretName: {{ $secret }}, defaultMode: 0440, optional: {{ .optional }}}
+  {{- else }}
+  projected:
     defaultMode: 0440
-    optional: {{ .optional }}
-    {{- if ne .root.Values.auth.passwordKey "password" }}
-    items:
-      {{- range $key, $file := include "dunlin.authKeys" .root | fromYaml }}
-      - {key: {{ quote $key }}, path: {{ $file }}}
-      {{- end }}
-    {{- end }}
+    sources:
+      - secret:
+          name: {{ $secret }}
+          optional: true
+          items:
+            {{- range $key, $file := include "dunlin.authKeys" .root | fromYaml }}
+            - {key: {{ quote $key }}, path: {{ $file }}}
+            {{- end }}
+            - {key: previous-password, path: previous-password}
+            - {key: cluster-secret, path: cluster-secret}
+  {{- end }}
 {{- if .root.Values.tls.enabled }}
 - name: tls
   secret: {secretName: {{ include "dunlin.tlsSecret" .root | quote }}, defaultMode: 0440, optional: {{ .optional }}}
 {{- end }}
 {{- end -}}
 
-{{/* The labels of a pod that runs a script. They differ from the servers', so that no service or budget counts it. */}}
-{{- define "dunlin.jobLabels" -}}
-{{ include "dunlin.labels" . }}
-app: {{ include "dunlin.name" . }}-job
-{{- end -}}
-
-{{/* The spec of such a pod. Takes a dict: root, name, script, env, and the flags optional and backups. */}}
-{{- define "dunlin.jobSpec" -}}
-restartPolicy: Never
-{{ include "dunlin.pod" .root }}
-containers:
-  - name: {{ .name }}
-    {{- include "dunlin.container" .root | nindent 4 }}
-    command:
-      - sh
-      - -c
-      - | {{- .script | trim | nindent 8 }}
-    env:
-      - {name: SERVICE, value: {{ include "dunlin.name" .root }}}
-      {{- range $name, $value := .env }}
-      - {name: {{ $name }}, value: {{ $value | toString | quote }}}
-      {{- end }}
-    resources: {{- toYaml .root.Values.jobResources | nindent 6 }}
-    terminationMessagePolicy: FallbackToLogsOnError
-    volumeMounts:
-      {{- include "dunlin.mounts" .root | nindent 6 }}
-      {{- if .backups }}
-      - {name: backups, mountPath: /backups}
-      {{- end }}
-volumes:
-  {{- include "dunlin.volumes" (dict "root" .root "optional" (.optional | default false)) | nindent 2 }}
-  {{- if .backups }}
-  - name: backups
-    persistentVolumeClaim: {claimName: {{ include "dunlin.backupClaim" .root | quote }}}
-  {{- end }}
+{{- define "dunlin.volumes" -}}
+- name: chart
+  configMap: {name: {{ include "dunlin.name" . }}, defaultMode: 0555}
+{{ include "dunlin.secretVolumes" (dict "root" . "optional" false) }}
 {{- end -}}

@@ -11,11 +11,14 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 3
+      {{- if (.Values.backup.s3).bucket }}
+      podFailurePolicy:
+        rules: [{action: FailJob, onExitCodes: {containerName: backup, operator: In, values: [3]}}]
+      {{- end }}
       # A Job that can't start would hold back all later ones.
       activeDeadlineSeconds: 21600
       template:
-        metadata:
-          labels: {{- include "dunlin.jobLabels" . | nindent 12 }}
+        metadata: {{- include "dunlin.jobMetadata" (dict "root" .) | nindent 10 }}
         spec:
           {{- $env := dict "KEEP" .Values.backup.keep "PAUSE_MS" .Values.backup.pauseMs }}
           {{- include "dunlin.jobSpec" (dict "root" . "name" "backup" "script" (.Files.Get "files/backup.sh") "env" $env "backups" true)
@@ -34,8 +37,7 @@ spec:
     spec:
       backoffLimit: 0
       template:
-        metadata:
-          labels: {{- include "dunlin.jobLabels" . | nindent 12 }}
+        metadata: {{- include "dunlin.jobMetadata" (dict "root" .) | nindent 10 }}
         spec:
           {{- $env := dict "BACKUP" .Values.restore.backup "ON_CONFLICT" .Values.restore.onConflict }}
           {{- $_ := set $env "PLAN" (.Values.restore.plan | default false) }}
@@ -59,20 +61,21 @@ spec:
   resources:
     requests: {storage: {{ .Values.backup.size }}}
 {{- if ne (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (include "dunlin.backupClaim" .) | dig "status" "phase" "") "Bound" }}
+{{- $metadata := include "dunlin.jobMetadata" (dict "root" .) }}
+{{- $spec := include "dunlin.jobSpec" (dict "root" . "name" "check" "script" "test -w /backups" "backups" true) }}
 ---
 # Most storage classes bind a claim when a pod first uses it, and `helm install --wait` waits for that.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $name }}-backup-volume-{{ .Release.Revision }}
+  # A Job can't be changed, so another content needs another name.
+  name: {{ $name }}-backup-volume-{{ print $metadata $spec | sha256sum | trunc 8 }}
   labels: {{- include "dunlin.labels" . | nindent 4 }}
 spec:
   ttlSecondsAfterFinished: 600
   template:
-    metadata:
-      labels: {{- include "dunlin.jobLabels" . | nindent 8 }}
-    spec:
-      {{- include "dunlin.jobSpec" (dict "root" . "name" "check" "script" "test -w /backups" "backups" true) | nindent 6 }}
+    metadata: {{- $metadata | nindent 6 }}
+    spec: {{- $spec | nindent 6 }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -5,14 +5,31 @@
 {{- fail (printf "resources.limits.memory is %v. It must be at least 32Mi, with a unit such as Mi or Gi" .Values.resources.limits.memory) }}
 {{- end }}
 
+{{- with .Values.backup.s3 }}
+{{- if and (values . | compact) (not (and .bucket .endpoint .existingSecret $.Values.backup.enabled)) }}
+{{- fail "backup.s3 needs bucket, endpoint and existingSecret, and backup.enabled" }}
+{{- end }}
+{{- end }}
+
+{{- if and .Values.sharedState (not .Values.tls.enabled) (eq (include "dunlin.hasClusterSecret" .) "false") }}
+{{- fail "sharedState needs auth.clusterSecret or tls.enabled" }}
+{{- end }}
+
 {{- $fixed := dict "dir" "/data" "daemonize" "no" "cluster-enabled" "yes" "cluster-port" "16379" "metrics-port" "9121"
   "cluster-forwarding-port" (ternary "6380" "0" (not (empty (.Values.forwarding).enabled)))
   "port" (ternary "0" "6379" .Values.tls.enabled) "tls-port" (ternary "6379" "0" .Values.tls.enabled) }}
+{{- $deployed := lookup "v1" "ConfigMap" .Release.Namespace $name | dig "data" "dunlin.conf" "" }}
 {{- range $line := splitList "\n" .Values.config }}
 {{- $words := regexSplit "\\s+" (trim $line | lower) 2 }}
 {{- $option := first $words }}
 {{- if has $option (list "requirepass" "masterauth" "primaryauth") }}
 {{- fail (printf "config can't set %s. Put the password into a Secret, and name that in auth.existingSecret" $option) }}
+{{- end }}
+{{- if and (has $option (list "cluster-secret" "cluster-previous-secret")) (not (contains (trim $line) $deployed)) }}
+{{- fail (printf "config can't set %s, since a ConfigMap is no place for it. Set auth.clusterSecret=true" $option) }}
+{{- end }}
+{{- if and (has $option (list "bind" "metrics-bind")) (not (regexMatch "\\*|0\\.0\\.0\\.0|::($|[\\s\"])|\"\"" $line)) }}
+{{- fail (printf "config can't limit %s to fixed addresses: each pod must listen on its own. Use networkPolicy" $option) }}
 {{- end }}
 {{- if and (hasKey $fixed $option) (ne (last $words | trimAll "\"'") (get $fixed $option)) }}
 {{- fail (printf "config can't change %s: the chart depends on `%s %s`" $option $option (get $fixed $option)) }}

@@ -10,7 +10,6 @@ spec:
     matchLabels: {app: {{ $name }}}
   policyTypes: [Ingress]
   ingress:
-    # The cluster bus has no password.
     - ports: [{port: 6379}, {port: 16379}]
       from:
         - podSelector:

@@ -1,20 +1,32 @@
-# One Job for all hooks: Helm deletes a run that has outlasted its upgrade before it starts the next, so two shapes never compete.
+{{- $revision := include "dunlin.revision" . }}
+{{- $change := printf "%s-%vx%v" $revision .Values.shards .Values.replicasPerShard }}
+{{- $env := dict "SHARDS" .Values.shards "REPLICAS" .Values.replicasPerShard "THRESHOLD" .Values.reshape.thresholdPercent
+  "WAIT_SECONDS" .Values.reshape.waitSeconds "FORCE" (has .Values.reshape.force (list $change "always")) }}
+{{- $earlyEnv := dict "REVISION" $revision "CHANGE" $change "MEMORY_LIMIT" (include "dunlin.bytes" .Values.resources.limits.memory)
+  "MAXMEMORY_PERCENT" .Values.maxmemoryPercent "CLUSTER_DOMAIN" .Values.clusterDomain "POD_NAMESPACE" .Release.Namespace
+  "POD_NAME" "trial" "NODE_NAME" "trial" }}
+{{- $files := dict }}
+{{- range $file, $text := include "dunlin.files" . | fromYaml }}{{ $_ := set $files (print "dunlin/" $file) $text }}{{ end }}
+{{- range $job := list
+  (dict "name" "prepare" "hook" "pre-upgrade,pre-rollback" "env" (merge $earlyEnv $env) "early" true "annotations" $files)
+  (dict "name" "reshape" "hook" "post-install,post-upgrade,post-rollback" "env" $env) }}
+{{- $_ := set $job "root" $ }}
+{{- $_ := set $job "script" ($.Files.Get (printf "files/%s.sh" $job.name)) }}
+---
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "dunlin.name" . }}-reshape
-  labels: {{- include "dunlin.labels" . | nindent 4 }}
+  name: {{ include "dunlin.name" $ }}-{{ $job.name }}
+  labels: {{- include "dunlin.labels" $ | nindent 4 }}
   annotations:
-    helm.sh/hook: post-install,pre-upgrade,post-upgrade,pre-rollback,post-rollback
+    helm.sh/hook: {{ $job.hook }}
     helm.sh/hook-delete-policy: before-hook-creation
+    helm.sh/hook-output-log-policy: hook-failed
 spec:
-  backoffLimit: 2
+  # A run that has given way to a newer one must not start again.
+  backoffLimit: 0
   ttlSecondsAfterFinished: 86400
   template:
-    metadata:
-      labels: {{- include "dunlin.jobLabels" . | nindent 8 }}
-    spec:
-      {{- $env := dict "RELEASE" (include "dunlin.release" .) "SHARDS" .Values.shards "REPLICAS" .Values.replicasPerShard
-        "THRESHOLD" .Values.reshape.thresholdPercent "WAIT_SECONDS" .Values.reshape.waitSeconds }}
-      {{- include "dunlin.jobSpec" (dict "root" . "name" "reshape" "script" (.Files.Get "files/reshape.sh") "env" $env "optional" true)
-        | nindent 6 }}
+    metadata: {{- include "dunlin.jobMetadata" $job | nindent 6 }}
+    spec: {{- include "dunlin.jobSpec" $job | nindent 6 }}
+{{- end }}

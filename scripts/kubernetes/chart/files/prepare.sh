@@ -1,0 +1,36 @@
+#!/bin/sh
+# Runs before anything is applied: checks the change, and empties the pods that are about to go. A failure stops the change.
+# /etc/dunlin has the new files, and /etc/deployed the ConfigMap that is in the cluster.
+set -eu
+[ -f /etc/deployed/shape.conf ] || { echo "Nothing is deployed yet."; exit 0; }
+deployed=$(awk '$1 == "cluster-bootstrap-expect" { print $2 }' /etc/deployed/shape.conf)
+count=$((SHARDS * (REPLICAS + 1)))
+
+refuse() {
+    [ $# = 0 ] || echo "$@" >&2
+    [ "$FORCE" = true ] || fail "No pod was restarted or removed. To apply this very change anyway, set reshape.force=$CHANGE."
+}
+
+# A rollback is not rendered again, so it has passed no check of the templates.
+if [ "$count" -lt "$deployed" ] && [ -f /etc/deployed/persistence ] && ! cmp -s /etc/deployed/persistence /etc/dunlin/persistence; then
+    refuse "Kubernetes may refuse the other persistence after pods were emptied. Change the shape in an upgrade of its own."
+fi
+sh /etc/dunlin/configure || { refuse; exit 0; }
+wait_for_password
+
+# shellcheck disable=SC2046 # One argument for each pod.
+set -- $(pods) --cluster-masters "$SHARDS" --cluster-replicas "$REPLICAS" --cluster-threshold "$THRESHOLD" --cluster-wait "$WAIT_SECONDS"
+if ! cli_has set-access; then
+    echo "This image checks only the syntax of the configuration."
+    dunlin-server --print-config /run/dunlin/dunlin.conf >/dev/null || refuse
+    [ "$(cat /etc/deployed/has-cluster-secret 2>/dev/null || echo false)" = "$(cat /etc/dunlin/has-cluster-secret)" ] ||
+        refuse "This image can't switch auth.clusterSecret. Keep it as it is, or upgrade the image."
+    [ "$count" -lt "$deployed" ] || exit 0
+    exec /etc/dunlin/cli --cluster ensure "$@" --cluster-exact --cluster-allow-few-masters
+fi
+
+[ "$FORCE" != true ] || set -- "$@" --cluster-force --cluster-ignore-memory
+TMPDIR=/data /etc/dunlin/cli --cluster prepare "$@" --cluster-config /run/dunlin/dunlin.conf --cluster-memory-limit "$MEMORY_LIMIT" \
+    --cluster-deployed "$deployed" --cluster-revision "$REVISION" &
+trap 'kill $!; wait; exit 143' TERM
+wait $! || { refuse; exit 1; }

@@ -1,0 +1,147 @@
+"""Changes that once broke a running release: mistakes, sick pods, other tools. All under the checking writer."""
+import re
+
+import yaml
+
+from images import run
+from lab import CHART, wait_for
+from test_chart import make_certificate
+
+SMALL = 'image.tag=new', 'backup.enabled=false'
+TYPO = 'config=maxmemory-polcy allkeys-lru'
+
+
+def start(space, shards, replicas, *settings):
+    space.install(*SMALL, 'shards=%d' % shards, 'replicasPerShard=%d' % replicas, *settings)
+    space.wait_shape(shards, replicas)
+    space.start_writer()
+
+
+def force_of(refusal):
+    return re.search(r'reshape\.force=[0-9a-fx-]+', refusal)[0]
+
+
+def crashes(space, name):
+    return any(status['restartCount'] for pod in space.pods() if pod['metadata']['name'] == name
+               for status in pod['status'].get('containerStatuses', []))
+
+
+def test_the_last_copy_is_not_restarted(space):
+    start(space, 2, 1, 'forwarding.enabled=true')
+    rows = {int(row[1].split(',dunlin-')[1][0]): row for row in space.members()}
+    partner = next(pod for pod, row in rows.items() if row[3] == rows[3][0] or row[0] == rows[3][3])
+    space.kubectl('set', 'image', 'pod/dunlin-%d' % partner, 'dunlin=localhost/dunlin:absent')
+    wait_for(lambda: {'role:master', 'connected_slaves:0'} <= set(space.cli('INFO', 'replication', pod=3).split()), 'it is alone')
+    assert 'the last copy of its shard' in space.refusal('config=hz 40')
+    space.kubectl('delete', 'pod', 'dunlin-%d' % partner)
+    space.wait_shape(2, 1)
+    space.expect_no_loss('an upgrade while a replica is down')
+
+    space.helm('upgrade', 'dunlin', CHART, '--reuse-values', '--set', 'shards=3,config=hz 20')
+    space.wait_rollout()
+    space.wait_shape(3, 1)
+    space.expect_no_loss('growth with a new config, without --wait')
+    assert len(space.kubectl('logs', 'job/dunlin-reshape').splitlines()) < 1000, 'no line for each slot'
+
+    space.upgrade('shards=2')
+    space.wait_shape(2, 1)
+    assert space.expect_no_loss('removed pods redirect')['refusals'] == []
+    assert 'as wanted: 2' in space.kubectl('logs', 'job/dunlin-prepare')
+
+
+def test_mistakes_reach_no_pod(space, tmp_path):
+    start(space, 2, 0, 'resources.limits.memory=192Mi')
+    make_certificate(space, tmp_path)
+    for tag in 'a', 'b':
+        space.cli('-e', '-c', 'EVAL', "for i = 1, 9000 do redis.call('SETRANGE', KEYS[1] .. i, 9999, 'x') end", 1, '{%s}' % tag)
+    assert 'maxmemory-polcy' in space.refusal(TYPO)
+    assert 'does not start' in space.refusal('config=logfile /missing/log')
+    assert "TLS can't be switched on" in space.refusal('tls.enabled=true', 'tls.existingSecret=certificate')
+    assert 'auth.clusterSecret' in space.refusal('config=cluster-secret 0123456789abcdef')
+    assert 'memory limit leaves' in space.refusal('resources.limits.memory=80Mi', 'config=maxmemory-policy allkeys-lru')
+    assert space.expect_no_loss('wrong configurations')['refusals'] == []
+
+    assert 'no room' in space.refusal('shards=1')
+    assert space.expect_no_loss('a shrink without room')['refusals'] == []
+
+
+def test_a_rollback_to_smaller_volumes_empties_no_pod(space):
+    start(space, 1, 0, 'persistence.size=1Gi')
+    space.kubectl('delete', 'statefulset', 'dunlin', '--cascade=orphan')
+    space.upgrade('persistence.size=2Gi', 'replicasPerShard=1')
+    assert 'other persistence' in space.helm('rollback', 'dunlin', 1, check=False)
+    space.wait_shape(1, 1)
+    space.expect_no_loss('a rollback that Kubernetes would refuse')
+
+
+def sync(space, *settings, phases=('pre-upgrade', '', 'post-upgrade'), succeeds=True):
+    """As Argo CD does it: renders without the cluster, and applies hooks and resources in turn. Returns the last Job's log."""
+    common = 'image.tag=new,image.pullPolicy=Never,auth.existingSecret=dunlin,shards=1,replicasPerShard=2'
+    text = run('helm', 'template', 'dunlin', CHART, '-n', space.name, *('--set=' + one for one in (common, *settings)))
+    log = ''
+    for phase in phases:
+        parts = [part for part in yaml.safe_load_all(text)
+                 if part and phase in part['metadata'].get('annotations', {}).get('helm.sh/hook', '').split(',')]
+        if phase:
+            space.kubectl('delete', '--ignore-not-found', '--cascade=foreground', '-f', '-', stdin=yaml.safe_dump_all(parts))
+        space.kubectl('apply', '-f', '-', stdin=yaml.safe_dump_all(parts))
+        if phase:
+            log = space.wait_job(parts[0]['metadata']['name'], succeeds)
+    return log
+
+
+def test_a_tool_that_renders_the_chart(space):
+    space.kubectl('create', 'secret', 'generic', 'dunlin', '--from-literal=password=word')
+    sync(space)
+    space.wait_shape(1, 2)
+    space.start_writer()
+    assert len(space.cli('CONFIG', 'GET', 'cluster-secret').split()) == 2
+    refusal = sync(space, TYPO, phases=['pre-upgrade'], succeeds=False)
+    sync(space, TYPO, force_of(refusal), phases=['pre-upgrade', ''])
+    wait_for(lambda: crashes(space, 'dunlin-2'), 'the mistake has reached a pod')
+    sync(space, TYPO + 'x', force_of(refusal), phases=['pre-upgrade'], succeeds=False)
+
+    # The label also changes the Job that binds the backups' volume.
+    sync(space, 'config=maxmemory-policy allkeys-lru', 'podLabels.team=a')
+    space.wait_rollout()
+    space.wait_shape(1, 2)
+    assert 'allkeys-lru' in space.cli('CONFIG', 'GET', 'maxmemory-policy')
+    space.expect_no_loss('a repair by a tool that renders')
+
+
+def watch(space, folder):
+    """A Prometheus with the chart's rules, which scrapes the pods of the headless service."""
+    text = run('helm', 'template', 'dunlin', CHART, '-n', space.name, '--api-versions', 'monitoring.coreos.com/v1')
+    rules = next(part['spec'] for part in yaml.safe_load_all(text) if part and part['kind'] == 'PrometheusRule')
+    pods = {'names': ['dunlin.%s.svc.cluster.local' % space.name], 'type': 'A', 'port': 9121, 'refresh_interval': '2s'}
+    job = {'job_name': 'dunlin', 'dns_sd_configs': [pods],
+           'relabel_configs': [{'target_label': 'namespace', 'replacement': space.name}]}
+    config = {'global': {'scrape_interval': '2s', 'evaluation_interval': '2s'}, 'rule_files': ['rules'], 'scrape_configs': [job]}
+    (folder / 'rules').write_text(yaml.safe_dump(rules))
+    (folder / 'config').write_text(yaml.safe_dump(config))
+    return space.lab.server('prometheus', '--config.file', folder / 'config', '--storage.tsdb.path', folder / 'data',
+                            '--web.listen-address', '127.0.0.1:9090')
+
+
+def has_series(space, query):
+    return '=>' in space.lab.run('promtool', 'query', 'instant', 'http://127.0.0.1:9090', query, check=False)
+
+
+def test_a_cluster_without_pods(space, tmp_path):
+    start(space, 3, 0)
+    with watch(space, tmp_path):
+        wait_for(lambda: has_series(space, 'dunlin_ready'), 'the pods are scraped', 120)
+        space.expect_no_loss('before all pods go')
+        space.kubectl('scale', 'statefulset', 'dunlin', '--replicas=0')
+        wait_for(lambda: not space.pods(), 'all pods are gone')
+        assert "can't be emptied" in (refusal := space.refusal('shards=2'))
+        wait_for(lambda: has_series(space, 'ALERTS{alertname="DunlinClusterGone"}'), 'the alert is raised', 120)
+
+    # Helm gives up, and its Job goes on waiting for the third shard in order to drain it.
+    upgrade = 'upgrade', 'dunlin', CHART, '--reuse-values', '--force-conflicts'
+    space.helm(*upgrade, '--set', 'shards=2,' + force_of(refusal), limit_s=40, check=False)
+    wait_for(lambda: 'reshape' in space.cli('PUBSUB', 'CHANNELS', check=False), 'the Job holds the lock', 120)
+    space.helm(*upgrade, '--set', 'shards=3', '--wait')
+    space.wait_shape(3, 0)
+    assert 'nothing to do' in space.kubectl('logs', 'job/dunlin-reshape'), 'the older Job has moved no slot'
+    space.expect_no_loss('two reshapes')
