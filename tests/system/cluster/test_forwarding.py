@@ -206,6 +206,7 @@ def test_scripts_run_at_the_owner(client, nodes):
     client.call('RPUSH', B, 'x')
     assert client.call('EVALSHA', digest, 2, B, B2) == b'x' and client.call('EVAL', 'return 7', 0) == 7
     assert client.call('EVAL', '#!lua\nreturn redis.call("EXISTS", KEYS[1], KEYS[2])', 2, B, B2) == 1
+    assert client.call('EVAL', 'return redis.call("SELECT", 1)', 0) == b'OK'
     nodes[1].call('SCRIPT', 'FLUSH')
     assert client.call('SCRIPT', 'EXISTS', digest) == [0]
     client.call('FUNCTION', 'LOAD', 'REPLACE', '#!lua name=l\nredis.register_function("f", function(keys) return keys[1] end)')
