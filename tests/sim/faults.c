@@ -216,6 +216,7 @@ void sim_on_fault(struct sim *sim, const struct event *event) {
 }
 
 void sim_set_faults(struct sim *sim, bool are_on) {
+    sim->had_faults |= are_on;
     if (sim->has_faults == are_on) return;
     sim->has_faults = are_on;
     if (are_on) {

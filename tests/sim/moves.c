@@ -438,7 +438,6 @@ static void check_owners(struct sim *sim) {
 
 void sim_run_moves(struct sim *sim) {
     if (!sim->has_moving_keys) return;
-    sim->had_faults |= sim->has_faults;
     if (!sim->had_faults) check_owners(sim);
     for (uint32_t node = 0; node < sim->options.node_count; node++) {
         for (uint32_t key = 0; key < MOVING_KEYS && sim_is_awake(sim, node); key++) {

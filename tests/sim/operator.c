@@ -199,9 +199,9 @@ static uint64_t digest_weights(const struct sim *sim) {
 static void await_weights(struct sim *sim) {
     for (uint32_t tries = 0; tries < 60; tries++) {
         uint64_t before = digest_weights(sim);
-        if (!sim_run(sim, 500) || digest_weights(sim) == before) return;
+        if (!sim_run(sim, 500) || (digest_weights(sim) == before && sim_is_whole(sim))) return;
     }
-    sim_fail(sim, "the voters keep changing");
+    sim_fail(sim, "the voters or the in-sync sets keep changing");
 }
 
 /* Invariant 4 of the log. */
