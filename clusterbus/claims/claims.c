@@ -393,6 +393,8 @@ static void leave_sub_replica(struct bus *bus) {
     if (i_am_primary(bus) || primary == NULL || primary->primary == NULL) return;
     struct node *top = node_top_primary(primary);
     if (top == bus->myself || top == primary) return;
+    /* It has been replaced, and my primary is about to hear of that. */
+    if (node_is(top, BUS_NODE_FAILED | BUS_NODE_NOADDR) && node_slot_count(bus, top) == 0) return;
     struct replicate_options options = {.closes_slots = true,
                                         .full_resync = !node_same_shard(top, bus->myself)};
     bus_log(bus, LOG_LEVEL_NOTICE,
