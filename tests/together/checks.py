@@ -3,6 +3,7 @@ import collections
 import contextlib
 import os
 import pathlib
+import re
 import shutil
 import tempfile
 
@@ -13,6 +14,7 @@ from actions import back_up, has_whole_aof
 from commands import TAGS
 from deployment import COMMON, cli, option, quoted, wait_for
 from plan import PATIENCE_S, PEERS
+from resp import slot_of
 
 CHECK_RDB = harness.built('tools/check/dunlin-check-rdb')
 CHECK_AOF = harness.built('tools/check/dunlin-check-aof')
@@ -22,6 +24,13 @@ UNTOUCHED = '*untouched*'
 def rdb_version(path):
     with open(path, 'rb') as file:
         return int(file.read(9)[6:])
+
+
+def settled_tags(path):
+    """Without those of slots that the dump labels as importing: their keys are still arriving, and no client sees them."""
+    labels = ' '.join(re.findall(r"dunlin-slots = 'importing ([^']*)'", harness.run(CHECK_RDB, path).stdout))
+    ranges = [range(int(first), int(last) + 1) for first, last in re.findall(r'(\d+)-(\d+)', labels)]
+    return [tag for tag in TAGS if not any(slot_of(tag) in slots for slots in ranges)]
 
 
 def untouched_keys(tag):
@@ -83,9 +92,10 @@ class Checks:
         """A dump that was written under load shows one moment."""
         while self.unchecked:
             path = self.unchecked.pop()
+            tags = settled_tags(path)
             for reader in self.load_dump(path):
                 with reader.connect() as connection:
-                    for tag in TAGS:
+                    for tag in tags:
                         bank.count_transfers(contents.pipeline(connection, bank.audit(tag))[-1], f'{tag} in {path}')
 
     def check_saved(self, node, data):
