@@ -213,7 +213,8 @@ def test_a_replica_outside_the_set_does_not_take_over_when_the_log_ends(lab):
     replica.stop()
     seen = len(replica.log_text())
     replica.start()
-    replica.call('CONFIG', 'SET', 'cluster-node-timeout', 2000)  # It has not seen its primary die.
+    for node in cluster.running():  # A node that knew no candidate at the primary's death waits for the timeout.
+        node.call('CONFIG', 'SET', 'cluster-node-timeout', 2000)
     wait_for(lambda: 'not in sync when the metadata log ended' in replica.log_text()[seen:], 'the replica says why it waits')
     primary.start()
     # Once it has caught up, the replica may replace a primary that is still marked as failed.
