@@ -124,7 +124,9 @@ static uint32_t find_holder(const struct sim *sim, uint32_t winner, uint32_t sha
         const struct data_set *data =
             other->bus != NULL ? &other->server.memory : &other->disk.data.data;
         struct bus_node_view view;
-        if (other->bus == NULL && other->has_died_empty) continue;
+        /* The log may have elected the winner a lease's time ago, so that moment counts. */
+        bool is_back_late = bus_is_bound(bus) && other->started_term == other->standing.term;
+        if (other->has_died_empty && (other->bus == NULL || is_back_late)) continue;
         if (has_snapshot && !(sim_is_awake(sim, i) && sim_reaches(sim, winner, i))) continue;
         /* Without a log, a primary that restarts can only wait for the replicas that it knew. */
         if (!bus_is_bound(bus) && !sim->machines[winner].server.replicates &&

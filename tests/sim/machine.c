@@ -308,6 +308,7 @@ void sim_start(struct sim *sim, uint32_t node) {
         snprintf(options.config.availability_zone, BUS_NAME_CAP, "z%u",
                  (node + node / zones) % zones);
     machine->life++;
+    machine->started_term = machine->standing.term;
     machine->has_foreign_process = !machine->speaks_log;
     sim->may_end_log |= machine->has_foreign_process;
     if (machine->is_off) machine->booted_ms = sim->now_ms;
