@@ -843,6 +843,28 @@ Test(claims, a_replica_of_a_node_that_became_a_replica_follows_the_one_on_top) {
     fixture_end(&f);
 }
 
+Test(claims, a_sub_replica_does_not_follow_a_replaced_primary) {
+    static const char chain[] = FIXTURE_LINE(
+        "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa", "7000",
+        "myself,slave bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb 0 0 1 connected")
+        FIXTURE_LINE("bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb", "7001", "master - 0 0 1 connected")
+            FIXTURE_LINE("cccccccccccccccccccccccccccccccccccccccc", "7002",
+                         "master - 0 0 2 connected")
+                FIXTURE_LINE(
+                    "dddddddddddddddddddddddddddddddddddddddd", "7003",
+                    "master - 0 0 3 connected 0-16383") "vars currentEpoch 3 lastVoteEpoch 0\n";
+    struct fixture f;
+    fixture_start(&f, chain);
+    fixture_say_fail(&f, 'd', 'c');
+    struct wire_header header;
+    fixture_header(&f, 'b', WIRE_PONG, &header);
+    header.flags = BUS_NODE_REPLICA;
+    header.replica_of = fixture_id('c');
+    fixture_say(&f, BUS_LINK_NONE, &header, nothing);
+    cr_assert_null(fixture_effect(&f, BUS_EFFECT_BECOME_REPLICA));
+    fixture_end(&f);
+}
+
 Test(claims, an_empty_node_that_missed_its_election_waits_for_its_former_primary) {
     struct fixture f;
     fixture_start_with_log(&f, 'd');

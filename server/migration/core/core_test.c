@@ -1,3 +1,6 @@
+#include <stdio.h>
+#include <string.h>
+
 #include <criterion/criterion.h>
 
 #include "clusterbus/test_fixture.h"
@@ -17,8 +20,8 @@ static struct slot_facts host_slot(const void *host, unsigned slot) {
     return f.slots[slot];
 }
 
-static void setup(void) {
-    fixture_start(&f.bus, fixture_three_primaries);
+static void start_node(const char *nodes_conf) {
+    fixture_start(&f.bus, nodes_conf);
     const struct migration_facts facts = {.now_ms = f.bus.now.mono_ms,
                                           .bus = f.bus.bus,
                                           .is_applied = true,
@@ -28,6 +31,10 @@ static void setup(void) {
     migration_set_facts(&f.core, &facts);
     f.slots[MINE] = (struct slot_facts){.owner = SLOT_OWNER_ME, .has_keys = true};
     f.slots[THEIRS] = (struct slot_facts){.owner = SLOT_OWNER_OTHER, .owner_id = fixture_id('b')};
+}
+
+static void setup(void) {
+    start_node(fixture_three_primaries);
 }
 
 static void teardown(void) {
@@ -120,4 +127,20 @@ Test(migration, a_grant_outlives_its_process) {
     STEP(MINE, MOVE_INPUT_BUS_RESULT, .reply = MOVE_REPLY_OK);
     f.core.facts.now_ms += 3600000;
     cr_assert_eq(STEP(MINE, MOVE_INPUT_TICK).type, MOVE_EFFECT_WARN);
+}
+
+Test(migration, a_primary_with_the_same_shard_id_does_not_answer_for_the_target) {
+    // c gets the shard id of b, as after a failover during a move.
+    char conf[2048];
+    snprintf(conf, sizeof(conf), "%s", fixture_three_primaries);
+    memset(strstr(conf, "shard-id=c") + strlen("shard-id="), 'b', sizeof(fixture_id('b').text));
+    fixture_end(&f.bus);
+    start_node(conf);
+    grant();
+    fixture_say_fail(&f.bus, 'c', 'b');
+    fixture_live(&f.bus, FIXTURE_NT * 10, "b");
+    f.core.facts.now_ms = f.bus.now.mono_ms;
+    cr_assert_eq(STEP(MINE, MOVE_INPUT_TICK).type, MOVE_EFFECT_WARN);
+    fixture_live(&f.bus, FIXTURE_NT, "");
+    cr_assert_eq(STEP(MINE, MOVE_INPUT_TICK).command, BUS_COMMAND_TAKE_SLOTS);
 }
