@@ -22,11 +22,12 @@ enum {
     DUMP_TIME,
     AOF_DIGEST,
     STOP_TIME,
+    OWN_INODE,
     CHECKSUM,
     FIELD_COUNT
 };
 
-enum { SAMPLE_BYTES = 4096 };
+enum { SAMPLE_BYTES = 4096, WRITE_MAX_MS = 2000 };
 
 static void name_record(const struct stop_record_paths *paths, char out[PATH_MAX]) {
     snprintf(out, PATH_MAX, "%s.stopped", paths->nodes_conf);
@@ -70,14 +71,21 @@ static uint64_t digest_folder(const char *path) {
     return sum;
 }
 
-static struct timespec modified_at(const char *path) {
+static struct stat stat_or_zeros(const char *path) {
     struct stat about;
-    return stat(path, &about) == 0 ? about.st_mtim : (struct timespec){0};
+    return stat(path, &about) == 0 ? about : (struct stat){0};
 }
 
-static uint64_t modified_ns(const char *path) {
-    struct timespec time = modified_at(path);
+static uint64_t to_ns(struct timespec time) {
     return (uint64_t)time.tv_sec * 1000000000 + (uint64_t)time.tv_nsec;
+}
+
+/* False after a copy or a chown of the whole folder, which changes the dump's ctime too. */
+static bool is_untouched(const char *path, const uint64_t fields[FIELD_COUNT]) {
+    struct stat about = stat_or_zeros(path);
+    return about.st_ino == le64toh(fields[OWN_INODE]) &&
+           to_ns(about.st_ctim) == to_ns(about.st_mtim) &&
+           to_ns(about.st_ctim) / 1000000 <= le64toh(fields[STOP_TIME]) + WRITE_MAX_MS;
 }
 
 static uint64_t checksum_of(const uint64_t fields[FIELD_COUNT]) {
@@ -85,25 +93,23 @@ static uint64_t checksum_of(const uint64_t fields[FIELD_COUNT]) {
 }
 
 bool stop_record_write(const struct stop_record_paths *paths, const struct stop_record *record) {
+    char path[PATH_MAX];
+    name_record(paths, path);
+    int file = disk_open(AT_FDCWD, path, O_WRONLY | O_CREAT | O_TRUNC);
+    if (file < 0) return false;
     uint64_t fields[FIELD_COUNT] = {
         [TERM_ID] = htole64(record->term_id),
         [OFFSET] = htole64(record->offset),
         [IS_DUMP_FINAL] = htole64(record->is_dump_final),
         [DUMP_DIGEST] = htole64(digest_file(AT_FDCWD, paths->dump)),
-        [DUMP_TIME] = htole64(modified_ns(paths->dump)),
+        [DUMP_TIME] = htole64(to_ns(stat_or_zeros(paths->dump).st_ctim)),
         [AOF_DIGEST] = htole64(digest_folder(paths->aof_folder)),
         [STOP_TIME] = htole64((uint64_t)clock_wall_ms()),
+        [OWN_INODE] = htole64(stat_or_zeros(path).st_ino),
     };
     fields[CHECKSUM] = checksum_of(fields);
-    char path[PATH_MAX];
-    name_record(paths, path);
-    int file = disk_open(AT_FDCWD, path, O_WRONLY | O_CREAT | O_TRUNC);
-    if (file < 0) return false;
-    bool is_written = disk_write(file, bytes_of(fields, sizeof(fields)), NULL);
-    // The record gets the dump's time. If that fails, only the contents are compared.
-    if (is_written && fields[DUMP_TIME] != 0)
-        futimens(file, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, modified_at(paths->dump)});
-    is_written = is_written && disk_sync(file) && disk_sync_folder_of(path);
+    bool is_written = disk_write(file, bytes_of(fields, sizeof(fields)), NULL) && disk_sync(file) &&
+                      disk_sync_folder_of(path);
     int error = errno;
     close(file);
     errno = error;
@@ -119,9 +125,9 @@ struct stop_record stop_record_read(const struct stop_record_paths *paths) {
     bool is_whole = read(file, fields, sizeof(fields)) == (ssize_t)sizeof(fields);
     close(file);
     if (!is_whole || fields[CHECKSUM] != checksum_of(fields)) return (struct stop_record){0};
-    // A backup may equal the dump that it replaces. A copy of the whole folder changes both times.
-    uint64_t dump_ns = le64toh(fields[DUMP_TIME]);
-    bool is_rewritten = modified_ns(path) == dump_ns && modified_ns(paths->dump) != dump_ns;
+    // A backup may equal the dump that it replaces, and cp -p or mv keep its mtime.
+    bool is_rewritten = is_untouched(path, fields) &&
+                        to_ns(stat_or_zeros(paths->dump).st_ctim) != le64toh(fields[DUMP_TIME]);
     return (struct stop_record){
         .term_id = le64toh(fields[TERM_ID]),
         .offset = le64toh(fields[OFFSET]),

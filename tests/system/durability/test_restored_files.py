@@ -73,6 +73,27 @@ def test_a_dump_wins_each_time_that_it_is_put_back(lab, mode):
         assert primary.info('replication')['role'] == 'master'
 
 
+@pytest.mark.parametrize('action, winner', [('cp -p', b'old'), ('cp -a folder', b'new'), ('chmod -R', b'new')])
+def test_an_equal_dump_is_a_restore_unless_the_whole_folder_was_touched(lab, action, winner):
+    _, primary, replica = start_shard(lab, GOSSIP)
+    write(primary, replica, 'old')
+    back_up(primary)
+    backup = shutil.copy2(dump_of(primary), primary.folder + '.rdb')
+    write(primary, replica, 'new')
+    shut_down(replica)
+    shut_down(primary, how='NOSAVE')
+    replica.start()
+    if action == 'cp -p':
+        shutil.copy2(backup, dump_of(primary))
+    elif action == 'cp -a folder':
+        shutil.copytree(shutil.move(primary.folder, primary.folder + '.old'), primary.folder)
+    else:
+        for path in Path(primary.folder).iterdir():
+            path.chmod(0o770)
+    wait_value(primary.start(), winner)
+    wait_value(replica, winner)
+
+
 @all_modes
 @pytest.mark.parametrize('files', ['dump', pytest.param('dump-for-aof', marks=pytest.mark.deep), 'aof'])
 def test_files_of_another_server_outlast_a_crash_before_the_replica_is_back(lab, mode, files):
