@@ -330,9 +330,8 @@ void message_send_update(struct bus *bus, struct link *link, const struct node *
 }
 
 uint32_t message_send_log(struct bus *bus, const struct node *to, uint8_t kind, struct bytes body) {
-    /* The message names no sender, so it needs a link on which the node has recognised this one. */
-    bool is_outbound = node_is_reachable(to) && (to->out_link->has_spoken || to->in_link == NULL);
-    const struct link *link = is_outbound ? to->out_link : to->in_link;
+    /* A node that can't dial, as when no name resolves, still has the links that others opened. */
+    const struct link *link = node_is_reachable(to) ? to->out_link : to->in_link;
     if (to->kind != NODE_SPEAKS_LOG || link == NULL) return 0;
     uint32_t len = (uint32_t)(WIRE_LIGHT_HEADER_SIZE + 1 + body.len);
     struct bus_packet *packet = packet_create(len);

@@ -209,6 +209,12 @@ static void on_packet_or_close(struct sim *sim, const struct event *event) {
         if (!sim_passes(sim, conn->ends[1 - end], conn->ends[end])) return;
         input.type = BUS_INPUT_PACKET;
         input.packet = bytes_of(event->packet->data, event->packet->len);
+        /* The ping that names the sender is missing. TCP would have delivered it, or broken. */
+        if (!conn->has_delivered && sim_type_of(input.packet) == WIRE_LOG) {
+            tell_closed(sim, event->index / 2, 0);
+            tell_closed(sim, event->index / 2, 1);
+        }
+        conn->has_delivered = true;
     }
     sim_step(sim, event->node, &input);
 }

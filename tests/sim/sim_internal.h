@@ -72,6 +72,7 @@ struct conn {
     uint64_t links[2];
     bool is_open[2];
     bool is_accepted;
+    bool has_delivered;
     uint64_t busy_until_ms[2]; /* Messages from this end arrive in order. */
 };
 
