@@ -204,7 +204,7 @@ static bool show_view(struct bus *bus) {
     projection_run(bus);
     in_sync_list_mates(bus);
     if (!agreement->is_current) become_current(bus);
-    if (!slot_set_is_empty(&agreement->moving) || agreement->had_moves)
+    if (!slot_set_is_empty(&bus->slot_state->moving) || agreement->had_moves)
         effects_add(bus->out, BUS_EFFECT_MOVE_ENDED);
     agreement->had_moves = agreement->log.view->move_count > 0;
     position_update(bus);

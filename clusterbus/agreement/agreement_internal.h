@@ -169,7 +169,6 @@ struct agreement {
     uint64_t candidate_ms;  /* Since when its shard needs a primary; 0: it does not. */
     uint64_t blocked_ms;    /* When no election could last have committed. */
     bool needs_pause;       /* Its last ELECT counted on a primary that had paused its writes. */
-    struct slot_set moving; /* Between BUS_COMMAND_BEGIN_MOVE and END_MOVE. */
     uint64_t started_ms, started_epoch;
     uint64_t awake_ms; /* When the process last went on after a standstill. */
     uint64_t ticked_ms;

@@ -15,7 +15,7 @@ static uint64_t mix(uint64_t digest, uint64_t value) {
 
 static bool has_moving_slots(const struct bus *bus) {
     return slot_map_next_open(bus->slots, 0) < BUS_SLOT_COUNT ||
-           !slot_set_is_empty(&bus->agreement->moving);
+           !slot_set_is_empty(&bus->slot_state->moving);
 }
 
 const char *founding_lasting_obstacle(const struct bus *bus) {

@@ -33,7 +33,7 @@ void request_abort_stray_moves(struct bus *bus) {
     for (const struct topology_move *move = view->moves; move < view->moves + view->move_count;
          move++) {
         if (move->kind != TOPOLOGY_WHOLE || move->source != my_shard_number(bus) ||
-            slot_set_contains(&bus->agreement->moving, &move->slots))
+            slot_set_contains(&bus->slot_state->moving, &move->slots))
             continue;
         struct topology_entry entry = entry_of(bus, TOPOLOGY_ABORT_MOVE);
         entry.move_id = move->id;
@@ -276,7 +276,7 @@ static enum bus_result set_slot_stable(struct bus *bus, struct request *request)
 
 static enum bus_result begin_move(struct bus *bus, struct request *request) {
     const struct topology *view = bus->agreement->log.view;
-    if (!slot_set_contains(&bus->agreement->moving, &request->slots))
+    if (!slot_set_contains(&bus->slot_state->moving, &request->slots))
         return refuse(bus, TOPOLOGY_UNKNOWN_MOVE);
     if (!i_lead(bus)) return refuse(bus, TOPOLOGY_NOT_PRIMARY);
     /* Another move as a whole ends soon. A mark may stay, and later requests would wait too. */

@@ -138,10 +138,10 @@ enum bus_result requests_submit(struct bus *bus, const struct bus_command *comma
     if (command->type == BUS_COMMAND_BEGIN_MOVE || command->type == BUS_COMMAND_END_MOVE) {
         struct slot_set slots = slots_of(command);
         if (command->type == BUS_COMMAND_BEGIN_MOVE)
-            slot_set_add_all(&agreement->moving, &slots);
+            slot_set_add_all(&bus->slot_state->moving, &slots);
         else
-            slot_set_remove_all(&agreement->moving, &slots);
-        bus->gossip->hands_slots_over = !slot_set_is_empty(&agreement->moving);
+            slot_set_remove_all(&bus->slot_state->moving, &slots);
+        bus->gossip->hands_slots_over = !slot_set_is_empty(&bus->slot_state->moving);
     }
     if (!is_for_log(command->type) || command->only_checks ||
         (requests->first == NULL && !requests_use_log(bus)))

@@ -62,7 +62,8 @@ static bool crosses_import(const struct bus *bus, const struct claim *claim, uin
     const struct slot_state *state = bus->slot_state;
     return state->came_from[slot] == claim->node->member &&
            bus->now_ms - state->completed_ms <= bus->config.node_timeout_ms &&
-           slot_map_migrating(bus->slots, slot) == MEMBER_NONE && !bus->gossip->hands_slots_over;
+           slot_map_migrating(bus->slots, slot) == MEMBER_NONE &&
+           !slot_set_has(&state->moving, slot);
 }
 
 /* Applies a claim for a slot that the node does not have yet (5.4 step 2). */
@@ -122,6 +123,8 @@ static void follow_open_slot(struct bus *bus, struct claim *claim, uint16_t slot
     if (owner != MEMBER_NONE && owner != node->member && owner != bus->myself->member) return;
     /* My mark may be from a move that was aborted, and the slot may have moved elsewhere since. */
     if (owner != bus->myself->member && !nobody_else_claims(bus, node)) return;
+    /* A new epoch would outrank the claim for the slots that I am handing over. */
+    if (owner != bus->myself->member && bus->gossip->hands_slots_over) return;
     slot_set_importing(bus, slot, NULL);
     bus_save_durably(bus);
     if (owner == bus->myself->member) return;

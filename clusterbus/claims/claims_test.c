@@ -439,6 +439,31 @@ Test(claims, a_claim_of_the_source_that_crosses_mine_opens_the_import_again) {
     fixture_end(&f);
 }
 
+Test(claims, a_crossed_import_ends_after_the_hand_over_of_another_slot) {
+    struct fixture f;
+    struct node_id target = fixture_id('c');
+    struct bus_command move = {.type = BUS_COMMAND_BEGIN_MOVE,
+                               .node = bytes_of(target.text, NODE_ID_LENGTH),
+                               .ranges = &(struct slot_range){0, 0},
+                               .range_count = 1};
+    fixture_start(&f, fixture_three_primaries);
+    receive_slot(&f, 10922);
+    cr_assert_eq(fixture_command(&f, move), BUS_OK);
+    claim_range(&f, 'b', 5461, 10922, 20);
+    for (int round = 0; round < 8; round++) {
+        if (round == 4) {
+            cr_assert_eq(fixture_owner(&f, 10922), 'b');
+            move.type = BUS_COMMAND_END_MOVE;
+            cr_assert_eq(fixture_command(&f, move), BUS_OK);
+        }
+        fixture_advance(&f, FIXTURE_NT * 2 / 3);
+        fixture_pong(&f, 'c');
+        claim_range(&f, 'b', 5461, 10921, 20);
+    }
+    cr_assert_eq(fixture_owner(&f, 10922), 'a');
+    fixture_end(&f);
+}
+
 /* These may be the only copy of the keys. */
 Test(claims, keys_of_others_that_are_found_at_the_start_are_kept_and_shown_as_imported) {
     struct fixture f;

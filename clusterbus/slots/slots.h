@@ -18,6 +18,7 @@ struct slot_state {
     uint64_t given_up_ms;           /* When a source was last seen to stop claiming such a slot. */
     uint64_t completed_ms;          /* When SETSLOT NODE last completed an import, */
     uint16_t came_from[BUS_SLOT_COUNT]; /* and each such slot's source. */
+    struct slot_set moving;             /* Between BUS_COMMAND_BEGIN_MOVE and END_MOVE. */
 };
 
 /* The node that a slot is imported from, either by command or because its keys were found here. */
