@@ -161,6 +161,13 @@ static void note_orphan(struct keyspace_pin *pin, size_t bytes) {
     image->store->options.grown(image->store->options.arg);
 }
 
+static void count_leaves(struct cow_owner *owner, int64_t bytes) {
+    struct image *image = (struct image *)owner;
+    image->store->orphan_bytes += (size_t)bytes;
+    if (bytes > 0 && databases_pass_count(image->pin.databases) > 0)
+        image->store->options.grown(image->store->options.arg);
+}
+
 /* -- describing -- */
 
 static struct cow_reader *add_section(struct image *image, struct image_encoder encoder) {
@@ -198,6 +205,8 @@ struct image *image_create(struct image_store *store, struct keyspace *keyspace,
     image->key_len = key.len;
     memcpy(image->key, key.data, key.len);
     image->pin.owner = (struct cow_owner){.keep = keep, .account = store->options.account};
+    // A slot move can spill copies, but not what it keeps alive.
+    if (store->options.account != LEDGER_SLOT_MOVES) image->pin.owner.count_leaves = count_leaves;
     image->pin.orphaned = note_orphan;
     keyspace_pin(&image->pin, keyspace, slot);
     struct image_output head;

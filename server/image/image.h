@@ -62,7 +62,7 @@ struct image_store_options {
 struct image_store {
     struct image_store_options options;
     struct stash *stash;
-    _Atomic size_t orphan_bytes; /* Deleted values that the images keep alive. */
+    _Atomic size_t orphan_bytes; /* Deleted values and leaves that the images keep alive. */
     _Atomic bool is_cancelled;   /* Set by the reader: writers keep nothing any more. */
     pthread_mutex_t lock;        /* For: */
     struct stash_tail tail;

@@ -152,6 +152,8 @@ static bool is_ahead(const struct snapshot_pass *pass, size_t limit) {
  * preempts it, which takes milliseconds. By sleeping it frees the core at once. */
 static void rest(struct snapshot_pass *pass) {
     if (clock_monotonic_us() - pass->rested_us < WORK_US) return;
+    // Under a memory limit, new values may need the room of the deleted ones.
+    if (atomic_load(&pass->is_hurried) && ledger_bound(LEDGER_SNAPSHOT) != 0) return;
     const struct timespec nap = {.tv_nsec = REST_US * 1000};
     turn_end(pass->turn);
     nanosleep(&nap, NULL);

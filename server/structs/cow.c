@@ -12,6 +12,7 @@ struct cow_item {
     struct cow_item *next;
     struct leaf_tree_child child; /* Unchanged with all below it, unless there is a copy: */
     void *kept;
+    size_t taken_bytes; /* Not 0: the leaf has left the tree, and the reader owns it. */
 };
 
 /* -- the index: a table, since that grows without a pause -- */
@@ -98,6 +99,7 @@ static void next_numbered(struct cow_reader *reader, struct cow_part *out_part, 
     while (*out_kept == NULL && out_part->end < reader->total &&
            out_part->end - out_part->first < RUN_PARTS && !index_has(reader, out_part->end))
         out_part->end++;
+    ASSERT(*out_kept != NULL || reader->list != NULL);
     reader->cursor = out_part->end;
 }
 
@@ -176,6 +178,38 @@ NOINLINE void cow_keep_address(struct cow_reader *readers, const void *address) 
         keep_address(readers, address);
 }
 
+bool cow_offer_leaf(struct cow_reader *readers, const void *leaf, size_t bytes,
+                    void (*free_leaf)(void *leaf)) {
+    struct cow_item *item = NULL;
+    for (struct cow_reader *reader = readers; reader != NULL; reader = reader->next) {
+        if (item != NULL || reader->owner->count_leaves == NULL) {
+            keep_address(reader, leaf);
+            continue;
+        }
+        item = index_remove(reader, (uintptr_t)leaf);
+        if (item == NULL) continue;
+        item->taken_bytes = bytes;
+        reader->free_leaf = free_leaf;
+        ledger_move(LEDGER_DATA, reader->owner->account, bytes);
+        reader->owner->count_leaves(reader->owner, (int64_t)bytes);
+    }
+    return item != NULL;
+}
+
+static bool is_in_tree(const struct cow_item *item) {
+    return item->kept == NULL && item->taken_bytes == 0;
+}
+
+static void free_item(const struct cow_reader *reader, struct cow_item *item) {
+    if (item != NULL && item->taken_bytes > 0) {
+        enum ledger_account previous = ledger_enter(reader->owner->account);
+        reader->free_leaf((void *)item->child.address);
+        ledger_leave(previous);
+        reader->owner->count_leaves(reader->owner, -(int64_t)item->taken_bytes);
+    }
+    ledger_free(reader->owner->account, item);
+}
+
 bool cow_needs_address(const struct cow_reader *readers, const void *address) {
     while (readers != NULL && !index_has(readers, (uintptr_t)address))
         readers = readers->next;
@@ -186,11 +220,13 @@ static void next_leaf(struct cow_reader *reader, struct cow_part *out_part, void
     struct cow_item *item = reader->items;
     while (!item->child.is_leaf)
         keep_address(reader, item->child.address);
-    if (item->kept == NULL) (void)index_remove(reader, (uintptr_t)item->child.address);
+    ASSERT(!is_in_tree(item) || reader->list != NULL);
+    if (is_in_tree(item)) (void)index_remove(reader, (uintptr_t)item->child.address);
     *out_part = leaf_part(item);
     *out_kept = item->kept;
     reader->items = item->next;
-    ledger_free(reader->owner->account, item);
+    free_item(reader, reader->last_read);
+    reader->last_read = item;
 }
 
 /* -- both -- */
@@ -203,7 +239,6 @@ bool cow_next(struct cow_reader *reader, struct cow_part *out_part, void **out_k
     } else {
         return false;
     }
-    ASSERT(*out_kept != NULL || reader->list != NULL);
     return true;
 }
 
@@ -211,7 +246,7 @@ NOINLINE void cow_keep_rest(struct cow_reader *reader) {
     for (uint64_t number = reader->cursor; number < reader->total; number++)
         keep_number(reader, number);
     for (const struct cow_item *item = reader->items; item != NULL; item = item->next) {
-        while (item->kept == NULL)
+        while (is_in_tree(item))
             keep_address(reader, item->child.address);
     }
     cow_detach(reader);
@@ -243,6 +278,7 @@ void cow_deinit(struct cow_reader *reader) {
         struct cow_item *item = reader->items;
         reader->items = item->next;
         ledger_free(account, item->kept);
-        ledger_free(account, item);
+        free_item(reader, item);
     }
+    free_item(reader, reader->last_read);
 }

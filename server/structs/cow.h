@@ -28,6 +28,8 @@ struct cow_part {
 struct cow_owner {
     /* Returns a copy of the part in any form, as one block of `account`. Never NULL. */
     void *(*keep)(struct cow_reader *reader, const struct cow_part *part);
+    /* Its readers hold so many more, or fewer, bytes of removed leaves. NULL: they take no leaves. */
+    void (*count_leaves)(struct cow_owner *owner, int64_t bytes);
     enum ledger_account account;
     struct cow_reader *first;
 };
@@ -44,7 +46,9 @@ struct cow_reader {
     uint64_t cursor;
     uint64_t total;
 
-    struct cow_item *items; /* What is left of a tree, in order: subtrees, leaves and copies. */
+    struct cow_item *items;     /* What is left of a tree, in order: subtrees, leaves and copies. */
+    struct cow_item *last_read; /* Its leaf may still be in use. */
+    void (*free_leaf)(void *leaf);
     bool is_reversed;
 };
 
@@ -55,7 +59,7 @@ void cow_begin_numbered(struct cow_reader *reader, struct cow_reader **list, con
 void cow_begin_tree(struct cow_reader *reader, struct leaf_tree *tree, bool is_reversed);
 
 /* Takes what comes next: a copy, which the caller then owns, or else (*out_kept is NULL) parts of the
- * structure, which are valid until it changes. False at the end. */
+ * structure, which are valid until it changes or the next call. False at the end. */
 bool cow_next(struct cow_reader *reader, struct cow_part *out_part, void **out_kept);
 
 /* Keeps all that is left, and detaches the reader. O(parts) */
@@ -96,5 +100,8 @@ void cow_moved(struct cow_reader **list, const void *source);
 
 /* For the tree: before a node or a leaf changes, after the same call for the nodes above it. */
 void cow_keep_address(struct cow_reader *readers, const void *address);
+/* Instead of that, before a leaf of `bytes` is removed. True: a reader has taken it, and will free it. */
+bool cow_offer_leaf(struct cow_reader *readers, const void *leaf, size_t bytes,
+                    void (*free_leaf)(void *leaf));
 /* For assertions: whether a reader relies on this leaf. */
 bool cow_needs_address(const struct cow_reader *readers, const void *address);

@@ -290,12 +290,26 @@ NOINLINE void leaf_place_keep(const struct leaf_place *place) {
     cow_keep_address(place->readers, leaf_place_leaf(place));
 }
 
-/* False if leaf_place_before_change was forgotten. */
-static inline bool may_change(const struct leaf_place *place) {
-    for (uint32_t d = 0; place->readers != NULL && d < place->depth; d++) {
+void leaf_place_free_leaf(const struct leaf_place *place, const void *memory,
+                          void (*free_leaf)(void *leaf)) {
+    void *leaf = leaf_place_leaf(place);
+    if (UNLIKELY(place->readers != NULL)) {
+        keep_nodes(place);
+        if (cow_offer_leaf(place->readers, leaf, mem_usable_size(memory), free_leaf)) return;
+    }
+    free_leaf(leaf);
+}
+
+static COLD bool is_kept(const struct leaf_place *place) {
+    for (uint32_t d = 0; d < place->depth; d++) {
         if (cow_needs_address(place->readers, place->nodes[d])) return false;
     }
     return !cow_needs_address(place->readers, leaf_place_leaf(place));
+}
+
+/* False if leaf_place_before_change was forgotten. */
+static inline bool may_change(const struct leaf_place *place) {
+    return LIKELY(place->readers == NULL) || is_kept(place);
 }
 
 /* -- changing -- */
@@ -305,13 +319,13 @@ void leaf_tree_set_leaf(struct leaf_place *place, void *leaf) {
 }
 
 void leaf_tree_set_count(struct leaf_tree *tree, struct leaf_place *place, uint32_t count) {
-    DEBUG_ASSERT(may_change(place));
     ASSERT(count > 0);
     // Unsigned arithmetic wraps when the node shrinks.
     uint64_t change = (uint64_t)count - leaf_place_count(place);
     for (uint32_t d = 0; d < place->depth; d++)
         counts_of(place->nodes[d])[place->indexes[d]] += change;
     tree->count += change;
+    DEBUG_ASSERT(may_change(place)); // Here it needs no saved registers.
 }
 
 void leaf_tree_set_key(struct leaf_place *place, struct leaf_key key) {

@@ -95,6 +95,11 @@ static inline void leaf_place_before_change(const struct leaf_place *place) {
     if (UNLIKELY(place->readers != NULL)) leaf_place_keep(place);
 }
 
+/* Instead of that and of freeing the leaf, before leaf_tree_remove. A snapshot that needs the leaf takes it
+ * without a copy. The leaf must be the single block `memory`, and point to nothing. */
+void leaf_place_free_leaf(const struct leaf_place *place, const void *memory,
+                          void (*free_leaf)(void *leaf));
+
 /* Records that the leaf at the place has another address, another number of elements (not 0), or
  * another first key. Keys must stay in order. */
 void leaf_tree_set_leaf(struct leaf_place *place, void *leaf); /* O(1) */

@@ -837,8 +837,7 @@ static void delete_in_tree(struct leaf_tree *tree, uint64_t index, uint64_t coun
         uint64_t part = held - offset < count ? held - offset : count;
         count -= part;
         if (part == held) {
-            leaf_place_before_change(&place);
-            free_leaf(leaf_place_leaf(&place));
+            leaf_place_free_leaf(&place, memory_of(leaf_place_leaf(&place)), free_leaf);
             has_leaf = leaf_tree_remove(tree, &place);
             continue;
         }

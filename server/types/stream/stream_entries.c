@@ -357,8 +357,7 @@ static ptrdiff_t mark_deleted(uint8_t **block, size_t at) {
 }
 
 static void remove_node(struct stream *stream, struct leaf_place *place) {
-    leaf_place_before_change(place);
-    stream_node_free(leaf_place_leaf(place));
+    leaf_place_free_leaf(place, compressed_block_memory(leaf_place_leaf(place)), stream_node_free);
     leaf_tree_remove(stream->nodes, place);
 }
 
