@@ -1,7 +1,7 @@
 waiting_lib = static_library(
   'waiting', 'ack_gate.c', 'holds.c', 'push_queue.c', 'session_ids.c', 'slot_index.c', 'tracked_keys.c', 'wait_queues.c', 'watches.c',
-  dependencies: [base_dep, keyspace_dep, resp_dep])
-waiting_dep = declare_dependency(link_with: waiting_lib, dependencies: [base_dep, keyspace_dep, resp_dep])
+  dependencies: [base_dep, blob_dep, keyspace_dep, resp_dep])
+waiting_dep = declare_dependency(link_with: waiting_lib, dependencies: [base_dep, blob_dep, keyspace_dep, resp_dep])
 
 if criterion_dep.found()
   foreach name : ['ack_gate', 'holds', 'slot_index', 'tracked_keys', 'wait_queues', 'watches']

@@ -7,13 +7,16 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/resp/reply.h"
+#include "server/structs/blob.h"
 #include "server/waiting/session_host.h"
 
-/* One allocation: the bytes of the content's parts follow the ids. */
+enum { SHARED_MIN_BYTES = 256, SHARED_PART = 1 };
+
+/* The bytes of the content's parts follow the ids, except for a shared one. */
 struct push {
     struct push_content content; /* The first member. */
     struct push *next;
-    _Atomic size_t refs; /* The queue's, and one for each loan. */
+    struct blob *shared; /* SHARED_PART, which each worker and each loan borrows; or NULL. */
     size_t bytes;
     uint32_t worker;
     uint32_t count;
@@ -78,18 +81,23 @@ struct push_queue *push_queue_of(const struct session_host *host, uint64_t sessi
 
 /* -- receiving -- */
 
-static void release(void *owner) {
-    struct push *push = owner;
-    if (atomic_fetch_sub_explicit(&push->refs, 1, memory_order_acq_rel) == 1)
-        ledger_free(LEDGER_CLIENTS, push);
+static inline void release(struct push *push) {
+    if (UNLIKELY(push->shared != NULL)) blob_give_back(push->shared);
+    ledger_free(LEDGER_CLIENTS, push);
 }
 
+static void give_back(void *blob) {
+    blob_give_back(blob);
+}
+
+/* A copy of a short part is faster, but those of a flood would fill the memory. */
 void push_reply_part(struct reply_writer *reply, const struct push_content *content, size_t index) {
     struct bytes part = content->parts[index];
-    if (LIKELY(part.len < LOAN_MIN_BYTES)) return reply_bulk(reply, part);
-    struct push *push = (struct push *)content;
-    atomic_fetch_add_explicit(&push->refs, 1, memory_order_relaxed);
-    reply_bulk_take(reply, part, release, push);
+    struct blob *shared = ((const struct push *)content)->shared;
+    if (LIKELY(shared == NULL) || index != SHARED_PART ||
+        reply->out->len + part.len < LOAN_MIN_BYTES)
+        return reply_bulk(reply, part);
+    reply_bulk_take(reply, part, give_back, blob_borrow(shared));
 }
 
 static void deliver(struct session_host *host, const struct push *push) {
@@ -136,16 +144,31 @@ static void append(struct push **first, struct push **last, struct push *push) {
     *last = push;
 }
 
-static struct push *push_create(const struct push_content *content, uint32_t worker,
-                                uint32_t id_cap) {
+static inline bool is_shared(struct bytes part) {
+    return UNLIKELY(part.len >= SHARED_MIN_BYTES) &&
+           (part.len >= LOAN_MIN_BYTES || ledger_bound(LEDGER_CLIENTS) != 0);
+}
+
+/* `sibling` is NULL, or has the same content for another worker. */
+static struct push *push_create(const struct push_content *content, const struct push *sibling,
+                                uint32_t worker, uint32_t id_cap) {
+    struct bytes message = content->parts[SHARED_PART];
+    bool shares = is_shared(message);
     size_t bytes = sizeof(struct push) + id_cap * sizeof(uint64_t);
     for (size_t i = 0; i < ARRAY_COUNT(content->parts); i++)
         bytes += content->parts[i].len;
-    struct push *push = ledger_alloc(LEDGER_CLIENTS, bytes);
-    *push = (struct push){.content = *content, .refs = 1, .bytes = bytes, .worker = worker};
+    struct push *push = ledger_alloc(LEDGER_CLIENTS, shares ? bytes - message.len : bytes);
+    *push = (struct push){.content = *content, .bytes = bytes, .worker = worker};
+    if (shares) {
+        push->shared = sibling != NULL && sibling->shared != NULL
+                           ? blob_borrow(sibling->shared)
+                           : blob_borrow_bytes(NULL, message);
+        push->content.parts[SHARED_PART] = blob_view(push->shared);
+    }
     uint8_t *at = (uint8_t *)(push->ids + id_cap);
     for (size_t i = 0; i < ARRAY_COUNT(content->parts); i++) {
         struct bytes part = content->parts[i];
+        if (shares && i == SHARED_PART) continue;
         if (part.len > 0) memcpy(at, part.data, part.len);
         push->content.parts[i].data = at;
         at += part.len;
@@ -155,14 +178,17 @@ static struct push *push_create(const struct push_content *content, uint32_t wor
 
 void push_batch_add(struct push_batch *batch, const struct push_content *content,
                     const uint64_t *session_ids, uint32_t count) {
-    uint32_t counts[SESSION_WORKERS_MAX] = {0};
-    struct push *pushes[SESSION_WORKERS_MAX] = {0};
+    uint32_t counts[SESSION_WORKERS_MAX];
+    struct push *pushes[SESSION_WORKERS_MAX];
+    memset(counts, 0, batch->host->worker_count * sizeof(uint32_t));
+    memset(pushes, 0, batch->host->worker_count * sizeof(struct push *));
     for (uint32_t i = 0; i < count; i++)
         counts[session_host_worker_of(batch->host, session_ids[i])]++;
     for (uint32_t i = 0; i < count; i++) {
         uint32_t worker = session_host_worker_of(batch->host, session_ids[i]);
         if (pushes[worker] == NULL) {
-            pushes[worker] = push_create(content, worker, counts[worker]);
+            pushes[worker] =
+                push_create(content, i > 0 ? batch->last : NULL, worker, counts[worker]);
             append(&batch->first, &batch->last, pushes[worker]);
         }
         pushes[worker]->ids[pushes[worker]->count++] = session_ids[i];
@@ -208,7 +234,7 @@ static void enqueue_take(struct backlog *backlog, struct push *push) {
     }
     for (uint32_t i = 0; i < push->count; i++)
         note_drop(backlog, (struct drop){push->ids[i], content->type, content->owner});
-    ledger_free(LEDGER_CLIENTS, push);
+    release(push);
 }
 
 void push_batch_enqueue(struct push_batch *batch) {

@@ -58,7 +58,7 @@ struct push_content {
     size_t queue_limit;    /* Bytes; it counts if it is above PUSH_QUEUE_BYTES_MAX. */
 };
 
-/* For `deliver`: writes a part as a bulk string. All receivers send a long one from the same memory. */
+/* For `deliver`: writes a part as a bulk string. All receivers send a long second part from one copy. */
 struct reply_writer;
 void push_reply_part(struct reply_writer *reply, const struct push_content *content, size_t index);
 
@@ -84,7 +84,7 @@ struct push_batch {
     uint64_t touched;
 };
 
-/* Copies the content once for each worker that has receivers. */
+/* Copies the content once for each worker that has receivers, and a long second part once for all. */
 void push_batch_add(struct push_batch *batch, const struct push_content *content,
                     const uint64_t *session_ids, uint32_t count);
 /* Moves what was added into the queues. The queues' mutex is a leaf. */

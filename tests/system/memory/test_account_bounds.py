@@ -47,10 +47,11 @@ def send_half_requests(node, clients):
 
 
 def hear_much_in_one_command(node, clients):
-    """Each subscriber gets a copy of a short message."""
-    for client in clients:
-        client.call('SUBSCRIBE', 'news')
-    node.call('EVAL', "for i = 1, 400 do redis.call('PUBLISH', 'news', ARGV[1]) end", 0, 'x' * 16000)
+    """Each subscriber gets short messages of its own."""
+    for channel, client in enumerate(clients):
+        client.call('SUBSCRIBE', channel)
+    script = "for i = 1, 400 * ARGV[2] do redis.call('PUBLISH', i % ARGV[2], ARGV[1]) end"
+    node.call('EVAL', script, 0, 'x' * 16000, len(clients))
 
 
 def hear_different_long_messages(node, clients):
@@ -136,6 +137,17 @@ def test_a_script_evicts_for_itself(lab):
         script = "redis.call('SET', KEYS[1], 1) local t = {} for i = 1, 300 do t[i] = i .. ARGV[1] end return #t"
         assert connection.call('EVAL', script, 1, 'k', 'x' * 100000) == 300
         assert 50 < connection.call('DBSIZE') < 350
+
+
+def test_subscribers_share_a_flood_of_messages(lab):
+    node = start(lab, workers=2)
+    with contextlib.ExitStack() as stack:
+        subscribers = [stack.enter_context(node.connect()) for _ in range(20)]
+        for subscriber in subscribers:
+            subscriber.call('SUBSCRIBE', 'news')
+        node.call('EVAL', "for i = 0, 399 do redis.call('PUBLISH', 'news', i .. ARGV[1]) end", 0, 'x' * 10000)
+        for number in range(400):
+            assert all(subscriber.read()[2] == b'%d' % number + b'x' * 10000 for subscriber in subscribers)
 
 
 def test_a_full_cache_serves_requests_above_the_bound(lab):
