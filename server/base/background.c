@@ -1,12 +1,14 @@
 #include "server/base/background.h"
 
 #include <pthread.h>
+#include <semaphore.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 
 #include "server/base/compiler.h"
 #include "server/base/cpus.h"
 #include "server/base/fault_stack.h"
+#include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/thread.h"
 
@@ -92,6 +94,29 @@ void background_defer(struct background *background, void (*job_run)(void *arg),
     background->last = &job->next;
     pthread_cond_signal(&background->filled);
     pthread_mutex_unlock(&background->lock);
+}
+
+struct call {
+    void (*run)(void *arg);
+    void *arg;
+    sem_t done;
+};
+
+static void run_call(void *arg) {
+    struct call *call = arg;
+    call->run(call->arg);
+    sem_post(&call->done);
+}
+
+void background_call(struct background *background, void (*job_run)(void *arg), void *arg) {
+    struct call call = {.run = job_run, .arg = arg};
+    sem_init(&call.done, 0, 0);
+    enum ledger_account previous = ledger_enter(LEDGER_DATA); // The thread frees the job there.
+    background_defer(background, run_call, &call);
+    ledger_leave(previous);
+    while (sem_wait(&call.done) != 0) { // A signal has interrupted it.
+    }
+    sem_destroy(&call.done);
 }
 
 uint64_t background_pending(const struct background *background) {

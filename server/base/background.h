@@ -1,4 +1,4 @@
-/* A thread for work that no client waits for, such as freeing big values and closing files. Jobs
+/* A thread for work beside the workers, such as freeing big values and closing files. Jobs
  * run in the order in which they were queued.
  */
 #pragma once
@@ -20,6 +20,9 @@ void background_destroy(struct background *background);
 /* Queues job(arg). When BACKGROUND_WAITING_MAX jobs are queued already, the caller runs it itself.
  * Any thread. */
 void background_defer(struct background *background, void (*job)(void *arg), void *arg);
+
+/* Queues job(arg), and sleeps until it has run. Any thread but the background's own. */
+void background_call(struct background *background, void (*job)(void *arg), void *arg);
 
 /* Around a fork, so that the copy of the process finds the queue in order. Jobs that are queued there
  * never run. */

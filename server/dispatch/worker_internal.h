@@ -87,6 +87,8 @@ struct worker_room {
     bool has_asked;                  /* It has queued up for the headroom, */
     bool is_first;                   /* and has set dispatcher_room.is_taken. */
     const struct session *repeating; /* Its read runs again; or NULL. */
+    uint64_t script_read_bytes;      /* The replies that the last script has got. */
+    const uint8_t *spared_slots; /* For the evictor's worker: a bit for each slot to leave alone. */
 };
 
 struct command_need;
@@ -94,8 +96,10 @@ struct command_need;
 struct dispatcher_room {
     void (*evict)(void *state, struct dispatch_worker *worker, const struct command_need *need);
     void *evict_state;
-    _Atomic bool is_taken; /* A running command counts on the headroom. */
-    _Atomic bool is_evicting;
+    struct background *evictor; /* The thread for `evict`; NULL: commands evict nothing. */
+    pthread_mutex_t lock;       /* A leaf, for the next two. */
+    pthread_cond_t is_free;
+    bool is_taken; /* A running command counts on the headroom. */
 };
 
 /* One for each thread that runs commands; its thread alone writes it. */

@@ -71,7 +71,8 @@ struct client_room {
     size_t wanted_bytes;
     size_t reply_bytes;       /* What the reply of its next command has lacked. */
     size_t queue_bytes;       /* Its transaction may grow to this size without asking. */
-    struct request_skip skip; /* Of a request that was refused before it was complete. */
+    struct request_skip skip; /* Of an incomplete request that is not kept in memory. */
+    struct spill_file *spill; /* Gets that request. NULL: it is refused. */
     uint32_t progress;        /* At the timer's last look. */
     uint32_t stalled_ms;
     uint32_t unsent_bytes; /* These two were in its socket at the last look, */
@@ -98,6 +99,7 @@ struct network_room {
     _Atomic bool has_large_script_reply; /* Scripts must look. */
     _Atomic bool is_overdrawn;           /* A client has the overdraft, */
     _Atomic uint64_t overdraft_bytes;    /* and so much memory. */
+    _Atomic uint32_t spill_count;
     _Atomic uint32_t waiting_count;
 };
 

@@ -492,8 +492,8 @@ enum status rdb_pairs_init(struct rdb_pairs *pairs, struct rdb_reader *reader, u
 
 void rdb_pairs_deinit(struct rdb_pairs *pairs) {
     rdb_blob_deinit(&pairs->blob);
-    buffer_deinit(&pairs->field);
-    buffer_deinit(&pairs->value);
+    rdb_element_deinit(&pairs->field);
+    rdb_element_deinit(&pairs->value);
 }
 
 /* Redis: the distance from the earliest deadline, counted from 1. Dunlin 0.2.0 could name a later
@@ -525,15 +525,15 @@ static enum status next_from_reader(struct rdb_pairs *pairs, struct bytes *out_f
     struct rdb_reader *reader = pairs->reader;
     enum status status = STATUS_OK;
     if (pairs->type == RDB_TYPE_HASH_TIMED_REDIS) status = read_distance(pairs);
-    if (status == STATUS_OK) status = rdb_read_string(reader, &pairs->field);
+    if (status == STATUS_OK) status = rdb_read_element(reader, &pairs->field);
     if (pairs->type == RDB_TYPE_HASH_TIMED_VALKEY) {
-        if (status == STATUS_OK) status = rdb_read_string(reader, &pairs->value);
+        if (status == STATUS_OK) status = rdb_read_element(reader, &pairs->value);
         if (status == STATUS_OK) status = read_time(pairs);
-        *out_value = buffer_view(&pairs->value);
+        *out_value = pairs->value.view;
     } else if (status == STATUS_OK) {
         status = rdb_read_view(reader, out_value);
     }
-    if (status == STATUS_OK) *out_field = buffer_view(&pairs->field);
+    if (status == STATUS_OK) *out_field = pairs->field.view;
     return status;
 }
 

@@ -72,8 +72,8 @@ struct rdb_pairs {
     int64_t deadline_ms;  /* Deadline of the pair that was returned last; 0: none. */
     struct rdb_blob blob; /* `data` is NULL when pairs come straight from the reader. */
     struct rdb_blob_cursor cursor;
-    struct buffer field;
-    struct buffer value; /* For type 22, which has the deadline after it. */
+    struct rdb_element field;
+    struct rdb_element value; /* For type 22, which has the deadline after it. */
     char field_text[NUMBER_TEXT_MAX];
     char value_text[NUMBER_TEXT_MAX];
 };

@@ -2,19 +2,14 @@
 
 #include <errno.h>
 #include <limits.h>
-#include <linux/magic.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/mman.h>
-#include <sys/vfs.h>
-#include <unistd.h>
 
 #include "server/base/check.h"
 #include "server/base/crc.h"
-#include "server/base/disk.h"
 #include "server/base/mem.h"
 #include "server/base/memory_limit.h"
-#include "server/base/temp_file.h"
+#include "server/base/spill_file.h"
 #include "server/rdb/rdb_format.h"
 #include "server/rdb/rdb_lzf.h"
 
@@ -163,9 +158,9 @@ enum status rdb_reader_expect_memory(struct rdb_reader *reader, size_t bytes) {
 
 void rdb_reader_trim(struct rdb_reader *reader) {
     if (UNLIKELY(reader->spill.cap >= LONG_STRING_BYTES)) buffer_deinit(&reader->spill);
-    if (LIKELY(reader->mapped.len == 0)) return;
-    munmap((void *)(uintptr_t)reader->mapped.data, reader->mapped.len);
-    reader->mapped = (struct bytes){0};
+    if (LIKELY(reader->mapped == NULL)) return;
+    spill_file_destroy(reader->mapped);
+    reader->mapped = NULL;
 }
 
 /* Pulls 1 .. cap bytes. */
@@ -590,22 +585,21 @@ static inline enum status read_view(struct rdb_reader *reader, struct bytes *out
     return read_string(reader, &reader->spill, out);
 }
 
-/* The kernel can drop the pages of a file while the caller copies them, except on a tmpfs. On any failure
- * the string stays where it is. */
-static COLD void move_spill_to_file(struct rdb_reader *reader, struct bytes *inout_view) {
-    char name[TEMP_FILE_NAME_SIZE];
-    struct statfs disk;
-    int file = temp_file_create(AT_FDCWD, name);
-    if (file < 0) return;
-    disk_clean_up(AT_FDCWD, name);
-    void *pages = MAP_FAILED;
-    if (fstatfs(file, &disk) == 0 && disk.f_type != TMPFS_MAGIC &&
-        disk_write(file, *inout_view, NULL) && disk_sync_data(file))
-        pages = mmap(NULL, inout_view->len, PROT_READ, MAP_SHARED, file, 0);
-    close(file);
-    if (pages == MAP_FAILED) return;
-    buffer_deinit(&reader->spill);
-    *inout_view = reader->mapped = bytes_of(pages, inout_view->len);
+/* Moves a long string to a file if its copy would not fit beside it. NULL: it stays in the buffer. */
+static COLD struct spill_file *make_way_for_copy(const struct rdb_reader *reader,
+                                                 struct buffer *buffer, struct bytes *inout_view) {
+    uint64_t max = reader->memory_max_bytes;
+    if (max == 0 || inout_view->data != buffer->data ||
+        memory_limit_usage_with(inout_view->len + LONG_STRING_BYTES, max) <= max)
+        return NULL;
+    struct spill_file *file = spill_file_create(inout_view->len, NULL);
+    if (file == NULL || !spill_file_append(file, *inout_view) || !spill_file_sync(file)) {
+        spill_file_destroy(file);
+        return NULL;
+    }
+    buffer_deinit(buffer);
+    *inout_view = spill_file_view(file);
+    return file;
 }
 
 enum status rdb_read_view(struct rdb_reader *reader, struct bytes *out) {
@@ -613,10 +607,7 @@ enum status rdb_read_view(struct rdb_reader *reader, struct bytes *out) {
     if (max != 0) rdb_reader_trim(reader);
     enum status status = read_view(reader, out);
     if (status != STATUS_OK || LIKELY(out->len < LONG_STRING_BYTES)) return status;
-    // The caller will copy it.
-    if (max != 0 && out->data == reader->spill.data &&
-        memory_limit_usage_with(out->len + LONG_STRING_BYTES, max) > max)
-        move_spill_to_file(reader, out);
+    reader->mapped = make_way_for_copy(reader, &reader->spill, out);
     return rdb_reader_expect_memory(reader, out->len);
 }
 
@@ -640,6 +631,21 @@ enum status rdb_read_string(struct rdb_reader *reader, struct buffer *out) {
     status = set_cap(reader, out, view.len);
     if (status == STATUS_OK) buffer_append_bytes(out, view);
     return status;
+}
+
+void rdb_element_deinit(struct rdb_element *element) {
+    buffer_deinit(&element->buffer);
+    spill_file_destroy(element->file);
+    *element = (struct rdb_element){0};
+}
+
+enum status rdb_read_element(struct rdb_reader *reader, struct rdb_element *element) {
+    if (UNLIKELY(element->view.len >= LONG_STRING_BYTES)) rdb_element_deinit(element);
+    enum status status = rdb_read_string(reader, &element->buffer);
+    element->view = buffer_view(&element->buffer);
+    if (status != STATUS_OK || LIKELY(element->view.len < LONG_STRING_BYTES)) return status;
+    element->file = make_way_for_copy(reader, &element->buffer, &element->view);
+    return rdb_reader_expect_memory(reader, element->view.len);
 }
 
 enum status rdb_read_block(struct rdb_reader *reader, uint8_t **out, size_t *out_len) {

@@ -66,11 +66,11 @@ struct rdb_reader {
     size_t chunk_bytes; /* Size of a new chunk. */
     /* Chunks are given to the caller, not overwritten: rdb_reader_retire_chunks. */
     bool is_retiring;
-    uint8_t *retired;     /* A finished chunk that the caller has not taken yet, or NULL. */
-    const uint8_t *held;  /* Consumed bytes from here on are kept; NULL: none are. */
-    struct buffer spill;  /* The last string, when it is not in the chunk. */
-    struct buffer packed; /* Its compressed form, when that is not in the chunk. */
-    struct bytes mapped;  /* Instead of `spill`, if that and its copy don't fit into memory. */
+    uint8_t *retired;          /* A finished chunk that the caller has not taken yet, or NULL. */
+    const uint8_t *held;       /* Consumed bytes from here on are kept; NULL: none are. */
+    struct buffer spill;       /* The last string, when it is not in the chunk. */
+    struct buffer packed;      /* Its compressed form, when that is not in the chunk. */
+    struct spill_file *mapped; /* Instead of `spill`, if that and its copy don't fit into memory. */
     char number_text[NUMBER_TEXT_MAX];
     uint64_t misdated_fields; /* Hash fields that expire before their hash's "earliest" time. */
     struct rdb_error error;
@@ -181,7 +181,18 @@ MUST_USE enum status rdb_read_view(struct rdb_reader *reader, struct bytes *out)
 /* The same; replaces the content of `out`. */
 MUST_USE enum status rdb_read_string(struct rdb_reader *reader, struct buffer *out);
 
-/* The same, into memory of the exact size that the caller frees with mem_free. Not NULL even when
+/* A string that the caller will copy after further reads. All-zero at first. */
+struct rdb_element {
+    struct bytes view;
+    struct buffer buffer;
+    struct spill_file *file; /* Instead of `buffer`, if that and its copy don't fit into memory. */
+};
+
+/* As rdb_read_string. */
+MUST_USE enum status rdb_read_element(struct rdb_reader *reader, struct rdb_element *element);
+void rdb_element_deinit(struct rdb_element *element); /* It may be used again. */
+
+/* As rdb_read_view, into memory of the exact size that the caller frees with mem_free. Not NULL even when
  * the string is empty. */
 MUST_USE enum status rdb_read_block(struct rdb_reader *reader, uint8_t **out, size_t *out_len);
 

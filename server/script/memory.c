@@ -53,7 +53,7 @@ static uint64_t fitting_bytes(const struct interpreter *interpreter, size_t extr
     if (room == UINT64_MAX) return UINT64_MAX;
     uint64_t used = interpreter->used;
     if (interpreter->run != NULL && used + extra > interpreter->ceiling_min + room / 2) {
-        (void)command_room_make(extra + used / 8);
+        command_room_make_for_heap(extra + used / 8);
         uint64_t headroom = ledger_headroom(extra + used / 4);
         if (headroom == SIZE_MAX) return UINT64_MAX;
         if (headroom > room) room = headroom;

@@ -28,6 +28,8 @@ enum {
     ASSIST_MAX_US = 100 * 1000, /* For one write. */
     KERNEL_US = 10 * 1000,      /* Between two readings of the kernel's memory. */
     CACHES_US = 200 * 1000,
+    PACE_BYTES_PER_US = 8, /* Slower than a snapshot that hurries. */
+    PACE_MAX_US = 30 * 1000,
     TIMER_MIN_MS = 10,
     DEFRAG_REST_MS = 3, /* After each round in the background. */
 };
@@ -39,6 +41,7 @@ struct budget {
     _Atomic bool is_loading;
     _Atomic bool is_wasteful;
     _Atomic bool is_full;
+    _Atomic bool paces_growth;
     _Atomic bool wants_defrag;
     _Atomic bool needs_defrag; /* Writers must help. */
     _Atomic bool is_reviewing;
@@ -177,7 +180,11 @@ static void review(struct budget *budget, uint64_t now_us) {
     }
     uint64_t resident = measure(&facts);
     struct budget_plan plan = budget_plan(&facts);
-    if (plan.is_wasteful || plan.is_full) {
+    uint64_t margin = margin_of(facts.whole_bytes);
+    // Other accounts may have the room that the plan leaves to a request.
+    bool request_lacks_room =
+        facts.claimed_bytes > 0 && resident + facts.request_bytes + margin > facts.whole_bytes;
+    if (plan.is_wasteful || plan.is_full || request_lacks_room) {
         examine_waste(budget, &facts, plan.is_full);
         plan = budget_plan(&facts);
     }
@@ -187,8 +194,11 @@ static void review(struct budget *budget, uint64_t now_us) {
     budget->reviewed_us = now_us;
     for (int account = 0; account < LEDGER_ACCOUNT_COUNT; account++)
         ledger_set_bound((enum ledger_account)account, plan.bounds[account]);
-    ledger_set_process_bound(
-        higher(less(facts.whole_bytes, margin_of(facts.whole_bytes)), BOUND_MIN_BYTES));
+    ledger_set_process_bound(higher(less(facts.whole_bytes, margin), BOUND_MIN_BYTES));
+    uint64_t kept = facts.totals.bytes[LEDGER_SNAPSHOT];
+    bool is_near_limit = resident + 3 * margin > facts.whole_bytes;
+    atomic_store(&budget->paces_growth,
+                 is_near_limit && kept > higher(plan.bounds[LEDGER_SNAPSHOT], 2 * margin));
     atomic_store(&budget->is_full, plan.is_full);
     atomic_store(&budget->is_wasteful, plan.is_wasteful);
     atomic_store(&budget->wants_defrag, facts.fragmented_bytes > 0);
@@ -234,6 +244,7 @@ void budget_apply_limits(struct budget *budget) {
     ledger_set_bound(LEDGER_DATA, max_bytes);
     ledger_set_bound(LEDGER_FREEING, freeing_bound(max_bytes));
     atomic_store(&budget->needs_defrag, false);
+    atomic_store(&budget->paces_growth, false);
 }
 
 void budget_before_write(struct budget *budget, struct dispatch_worker *worker) {
@@ -243,6 +254,14 @@ void budget_before_write(struct budget *budget, struct dispatch_worker *worker) 
         if (!defrag_force_round(budget->defrag, worker)) turn_nap(dispatch_worker_turn(worker));
         if (!memory_is_confined(budget->limits) || review_if_due(budget) >= end_us) break;
     }
+}
+
+void budget_pace_growth(const struct budget *budget, struct dispatch_worker *worker,
+                        uint64_t bytes) {
+    if (LIKELY(!atomic_load(&budget->paces_growth))) return;
+    uint64_t end_us = clock_monotonic_us() + lower(bytes / PACE_BYTES_PER_US, PACE_MAX_US);
+    while (clock_monotonic_us() < end_us)
+        turn_nap(dispatch_worker_turn(worker));
 }
 
 static void set_request(struct budget *budget, uint64_t request_bytes, uint64_t claimed_bytes) {

@@ -1,7 +1,5 @@
 #include "server/upkeep/eviction.h"
 
-#include <sched.h>
-
 #include "server/base/background.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
@@ -268,6 +266,8 @@ bool eviction_make_room(void *state, struct dispatch_worker *worker, uint64_t wr
     if (expected <= limit) {
         follow_level(&eviction->data_level, expected);
         grant_room(eviction, worker, limit - expected);
+        if (demand.is_write && limit - expected > limit / SLACK_SHARE)
+            budget_pace_growth(eviction->budget, worker, ROOM_MAX + demand.incoming_bytes);
         return true;
     }
     dispatch_end_room(worker);
@@ -323,9 +323,11 @@ static uint64_t least_data_beside(const struct memory_options *limits,
 /* False: no key has gone. */
 static bool evict_down_to(struct eviction *eviction, struct dispatch_worker *worker, uint64_t bytes,
                           uint64_t end_us) {
+    struct memory_options limits = *limits_of(eviction);
+    limits.is_lazy = false; // This is a background thread, and the command needs the memory now.
     uint64_t count = 0;
     while (ledger_bytes(LEDGER_DATA) > bytes && clock_monotonic_us() < end_us &&
-           victims_evict_one(worker, limits_of(eviction), false) == VICTIMS_EVICTED)
+           victims_evict_one(worker, &limits, false) == VICTIMS_EVICTED)
         count++;
     atomic_fetch_add(&eviction->evicted_keys, count);
     dispatch_end_changes(worker);
@@ -350,8 +352,6 @@ void eviction_run_for_command(void *state, struct dispatch_worker *worker,
         if (!evict_down_to(eviction, worker, missing < spare ? data - missing : least, end_us) &&
             round == 0)
             return;
-        while (ledger_bytes(LEDGER_FREEING) > COMMAND_ROOM_STEP && clock_monotonic_us() < end_us)
-            sched_yield();
         // A walk empties only the pages that are less full than the average.
         for (unsigned i = 0; i < 3 && eviction->options.defrag != NULL; i++)
             defrag_walk_for_headroom(eviction->options.defrag, worker, wanted, end_us);

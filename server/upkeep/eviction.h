@@ -45,7 +45,7 @@ enum room_verdict eviction_claim_room(void *eviction, struct dispatch_worker *wo
                                       const struct room_claim *claim);
 void eviction_release_room(void *eviction);
 
-/* For command_room_set_evictor. Evicts and defragments until the process has the headroom. */
+/* For command_room_start_evictor. Evicts and defragments until the process has the headroom. */
 void eviction_run_for_command(void *eviction, struct dispatch_worker *worker,
                               const struct command_need *need);
 

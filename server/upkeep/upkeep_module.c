@@ -75,12 +75,13 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     hooks->claim_room = eviction_claim_room;
     hooks->release_room = eviction_release_room;
     hooks->make_room_state = modules->eviction;
-    command_room_set_evictor(modules->dispatcher, eviction_run_for_command, modules->eviction);
+    command_room_start_evictor(modules->dispatcher, eviction_run_for_command, modules->eviction);
     eviction_apply_limits(modules->eviction);
     return true;
 }
 
 static void destroy(struct command_modules *modules) {
+    if (modules->eviction != NULL) command_room_stop_evictor(modules->dispatcher);
     defrag_destroy(modules->defrag);
     eviction_destroy(modules->eviction);
     expiry_destroy(modules->expiry);

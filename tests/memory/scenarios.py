@@ -151,6 +151,35 @@ def large_requests(run):
 
 
 @scenario
+def requests_of_unknown_size(run):
+    run.start_full()
+    client = run.client
+    client.send('EVAL', 'local t = {} for i = 1, 1e9 do t[i] = i .. ARGV[1] end', 0, PAGE[:1000])
+    assert 'not enough memory' in str(client.read())
+    for commands in ([['RPUSH', 'many', *[PAGE[:1000]] * 150000]], [['RPUSH', 'many', *[PAGE] * 92]],
+                     [['MULTI'], *[['RPUSH', 'many', PAGE[:100000]]] * 1500, ['EXEC']]):
+        for words in commands:
+            client.send(*words)
+        replies = [client.read() for _ in commands]
+        assert isinstance(replies[-1], ReplyError) and 'OOM' in str(replies) and run.evicted_mb() < 2, run.evicted_mb()
+    parts = [PAGE[n:n + 1 + n * 7 % 20000] for n in range(1500)]
+    for commands in ([['RPUSH', 'many', *parts]], [['MULTI'], *[['RPUSH', 'many', part] for part in parts * 2], ['EXEC']]):
+        client.call_all([['DEL', 'many'], *commands, *commands, ['PING']])
+        assert run.client.call('LRANGE', 'many', -len(parts), -1) == parts
+
+
+@scenario
+def transaction_that_stops_the_world_evicts(run):
+    run.start_full({'repl-diskless-sync-delay': 0, 'enable-debug-command': 'yes'})
+    replica = run.lab.node({'enable-debug-command': 'yes'})
+    replica.follow(run.node, PATIENCE_S)
+    writes = [words for n in range(400) for words in (['SETRANGE', f'new{n}', 100000, 'x'], ['EXPIRE', f'new{n}', 1000])]
+    run.client.call('CONFIG', 'SET', 'maxmemory-policy', 'volatile-ttl')  # It would take the new keys first.
+    assert run.client.call_all([['MULTI'], *writes, ['EXISTS', 'new0', 'new1'], ['EXEC']])[-1][-1] == 2
+    wait_for(lambda: replica.call('DEBUG', 'DIGEST') == run.client.call('DEBUG', 'DIGEST'), 'both have the same', PATIENCE_S)
+
+
+@scenario
 def large_write_with_copies(run):
     run.start_full({'appendonly': 'yes', 'auto-aof-rewrite-percentage': 0, 'repl-diskless-sync-delay': 0})
     replica = run.lab.node()
@@ -233,9 +262,11 @@ def long_string_grows(run):
 
 @scenario
 def huge_elements_are_saved_and_loaded(run):
-    for words in (['HSET', 'k', 'field'], ['RPUSH', 'k'], ['SADD', 'k']):
+    huge = PAGE * 39
+    for words in (['HSET', 'k', 'field', huge], ['HSET', 'k', huge, 1], ['RPUSH', 'k', huge], ['SADD', 'k', huge],
+                  ['ZADD', 'k', 1, huge]):
         run.start()
-        run.client.call_all([['SELECT', 1], [*words, PAGE * 39], ['SELECT', 0]])  # So it is loaded last.
+        run.client.call_all([['SELECT', 1], words, ['SELECT', 0]])  # So it is loaded last.
         repeat(run.client, "'SET', n, ARGV[2], 'EX', 9999", 30000, PAGE[:2000])
         assert run.client.call('SAVE') == b'OK'
         run.node.kill()

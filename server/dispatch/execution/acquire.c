@@ -100,8 +100,10 @@ static NOINLINE enum outcome make_room(struct dispatch_worker *worker, struct se
 NOINLINE enum outcome acquire_memory(struct dispatch_worker *worker, struct session *session,
                                      const struct command_request *request, struct plan *plan) {
     worker->is_out_of_memory = false;
-    if (UNLIKELY(ledger_thread_bytes(LEDGER_DATA) + (int64_t)write_bytes_of(request) >=
-                 worker->room_until)) {
+    enum { FREED_MAX = 1 << 20 };
+    int64_t bytes = ledger_thread_bytes(LEDGER_DATA) + (int64_t)write_bytes_of(request);
+    // What the worker has deleted is not its own to fill: others may do that, or a snapshot may keep it.
+    if (UNLIKELY(bytes >= worker->room_until || bytes + FREED_MAX < worker->room_until)) {
         enum outcome outcome = make_room(worker, session, request, plan);
         if (UNLIKELY(outcome != OUTCOME_RUN)) return outcome;
     }

@@ -1,99 +1,140 @@
 #include "server/dispatch/execution/command_room.h"
 
-#include <time.h>
-
+#include "server/base/background.h"
 #include "server/base/clock.h"
-#include "server/base/fault_stack.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/base/slot_set.h"
 #include "server/base/thread.h"
 #include "server/dispatch/execution/clock_internal.h"
+#include "server/dispatch/execution/keys_internal.h"
 #include "server/dispatch/execution/running.h"
+#include "server/dispatch/session/queue_internal.h"
 #include "server/keyspace/candidates.h"
 
 enum {
     QUEUE_MAX_MS = 500, /* The command ahead may be a script that waits for a slot of this one. */
-    QUEUE_POLL_NS = 100 * 1000,
+    LUA_GROWTH = 16,    /* Short elements take so many times their size in a Lua table. */
 };
 
-/* -- the evicting thread -- */
+/* -- a command that has stopped the world, and so has no locks that protect its keys -- */
 
-void command_room_set_evictor(struct dispatcher *dispatcher,
-                              void (*evict)(void *state, struct dispatch_worker *worker,
-                                            const struct command_need *need),
-                              void *state) {
+/* Whether it has stopped the world only for the number of its slots. */
+static bool names_all_its_keys(const struct command_context *context) {
+    const struct transaction *transaction = context->worker->executed;
+    if (context->in_script || context->waiter != NULL || context->worker->guard.nesting > 0)
+        return false;
+    if (transaction != NULL) return !transaction->is_exclusive && !transaction->has_scripts;
+    return context->command->class == COMMAND_CLASS_KEYS && context->command->classify == NULL &&
+           !command_is_exec(context->command) && context->key_count > LOCK_MAX;
+}
+
+static void add_slots(uint8_t *slots, const struct key *keys, uint32_t count) {
+    for (uint32_t i = 0; i < count; i++)
+        slot_bits_add(slots, keys[i].slot);
+}
+
+static void find_slots(struct dispatch_worker *evictor, const struct command_context *context,
+                       uint8_t *slots) {
+    const struct transaction *transaction = context->worker->executed;
+    if (transaction == NULL) return add_slots(slots, context->keys, context->key_count);
+    for (uint32_t i = 0; i < transaction->count; i++) {
+        const struct queued_command *queued = &transaction->commands[i];
+        uint32_t count =
+            keys_append(evictor, queued->db, queued->entry, queued->argv, queued->argc, 0);
+        add_slots(slots, evictor->keys, count);
+    }
+    keys_free(evictor);
+}
+
+/* -- the evictor --
+ *
+ * On the command's own thread, an eviction would take the command's slots for its own, and overwrite
+ * the decompressed values that it reads. */
+
+void command_room_start_evictor(struct dispatcher *dispatcher,
+                                void (*evict)(void *state, struct dispatch_worker *worker,
+                                              const struct command_need *need),
+                                void *state) {
     dispatcher->room.evict = evict;
     dispatcher->room.evict_state = state;
+    dispatcher->room.evictor = background_create("evictor", "");
+    pthread_mutex_init(&dispatcher->room.lock, NULL);
+    pthread_cond_init(&dispatcher->room.is_free, NULL);
+}
+
+void command_room_stop_evictor(struct dispatcher *dispatcher) {
+    background_destroy(dispatcher->room.evictor);
+    dispatcher->room.evictor = NULL;
+    pthread_mutex_destroy(&dispatcher->room.lock);
+    pthread_cond_destroy(&dispatcher->room.is_free);
 }
 
 struct job {
-    struct dispatcher *dispatcher;
+    const struct command_context *context;
     struct command_need need;
 };
 
-/* The command's thread holds its turn meanwhile, so the world is not stopped. */
-static void *run_job(void *arg) {
+/* The command sleeps with its turn, so no other thread stops the world. The job waits for no slot. */
+static void run_job(void *arg) {
     const struct job *job = arg;
-    mem_count_thread();
-    fault_stack_use();
+    struct dispatcher *dispatcher = job->context->worker->dispatcher;
+    uint8_t spared_slots[SLOT_COUNT / 8] = {0};
     struct dispatch_worker *worker = mem_alloc_aligned_zero(sizeof(*worker), CACHE_LINE);
-    worker->dispatcher = job->dispatcher;
+    worker->dispatcher = dispatcher;
+    worker->room.spared_slots = spared_slots;
     rng_seed_from_os(&worker->rng);
     worker->clock.ticks = clock_ticks();
     worker_read_system_clocks(&worker->clock);
-    job->dispatcher->room.evict(job->dispatcher->room.evict_state, worker, &job->need);
+    if (job->context->worker->guard.kind == GUARD_WORLD)
+        find_slots(worker, job->context, spared_slots);
+    dispatcher->room.evict(dispatcher->room.evict_state, worker, &job->need);
     journal_unit_deinit(&worker->unit);
     buffer_deinit(&worker->invalidations);
     if (worker->candidates != NULL) candidates_deinit(worker->candidates);
     mem_free(worker->candidates);
     mem_free(worker);
-    return NULL;
-}
-
-static void pause_briefly(void) {
-    nanosleep(&(struct timespec){.tv_nsec = QUEUE_POLL_NS}, NULL);
-}
-
-/* On the command's own thread, an eviction would take the command's slots for its own, and overwrite
- * the decompressed values that it reads. */
-static void evict_for(struct dispatcher *dispatcher, struct command_need need) {
-    struct job job = {dispatcher, need};
-    pthread_t thread;
-    while (atomic_exchange(&dispatcher->room.is_evicting, true))
-        pause_briefly(); // That thread waits for no slot.
-    if (thread_start(&thread, "evict", run_job, &job)) pthread_join(thread, NULL);
-    atomic_store(&dispatcher->room.is_evicting, false);
+    mem_give_back_cache();
 }
 
 /* -- one command at a time -- */
 
-/* Otherwise several would count on the same headroom. */
+/* Otherwise several would count on the same headroom. A command waits only once. */
 static void queue_up(struct dispatch_worker *worker) {
-    uint64_t end_ms = clock_monotonic_ms() + (worker->room.has_asked ? 0 : QUEUE_MAX_MS);
-    worker->room.has_asked = true;
-    while (!worker->room.is_first) {
-        worker->room.is_first = !atomic_exchange(&worker->dispatcher->room.is_taken, true);
-        if (worker->room.is_first || clock_monotonic_ms() >= end_ms) return;
-        pause_briefly();
-    }
+    struct dispatcher_room *shared = &worker->dispatcher->room;
+    if (worker->room.is_first) return;
+    uint64_t end_us = clock_monotonic_us() + (uint64_t)QUEUE_MAX_MS * 1000;
+    pthread_mutex_lock(&shared->lock);
+    for (bool may_wait = !worker->room.has_asked; shared->is_taken && may_wait;)
+        may_wait = thread_wait_until(&shared->is_free, &shared->lock, end_us);
+    worker->room.is_first = !shared->is_taken;
+    worker->room.has_asked = shared->is_taken = true;
+    pthread_mutex_unlock(&shared->lock);
 }
 
 NOINLINE void command_room_end(struct dispatch_worker *worker) {
-    if (worker->room.is_first) atomic_store(&worker->dispatcher->room.is_taken, false);
+    struct dispatcher_room *shared = &worker->dispatcher->room;
+    if (worker->room.is_first) {
+        pthread_mutex_lock(&shared->lock);
+        shared->is_taken = false;
+        pthread_cond_signal(&shared->is_free);
+        pthread_mutex_unlock(&shared->lock);
+    }
     worker->room.has_asked = worker->room.is_first = false;
 }
 
 /* -- asking -- */
 
-/* A stopped world has no locks that would protect the command's keys. Pub/sub and commands of other
- * classes may hold a leaf lock. */
+/* Pub/sub and commands of other classes may hold a leaf lock. */
 static bool may_evict_beside(const struct command_context *context) {
     const struct dispatch_worker *worker = context->worker;
     enum command_class class = context->command->class;
     if ((context->command->flags & COMMAND_PUBSUB) != 0) return false;
-    return worker->room.is_metered && worker->dispatcher->room.evict != NULL &&
+    if (exclusive_is_mine() && (worker->guard.kind != GUARD_WORLD || !names_all_its_keys(context)))
+        return false;
+    return worker->room.is_metered && worker->dispatcher->room.evictor != NULL &&
            !context->is_from_primary && worker->guard.kind != GUARD_SHARED &&
-           !exclusive_is_mine() && (class == COMMAND_CLASS_KEYS || class == COMMAND_CLASS_SCRIPT);
+           (class == COMMAND_CLASS_KEYS || class == COMMAND_CLASS_SCRIPT);
 }
 
 static bool make_room(const struct command_context *context, size_t bytes) {
@@ -103,13 +144,29 @@ static bool make_room(const struct command_context *context, size_t bytes) {
     queue_up(worker);
     if (ledger_headroom(bytes) >= bytes) return true;
     int64_t taken = mem_thread_bytes() - worker->room.began_at;
-    evict_for(worker->dispatcher,
-              (struct command_need){
-                  .taken_bytes = taken > 0 ? (uint64_t)taken : 0,
-                  .extra_bytes = bytes,
-                  .may_be_endless = worker->guard.runs_script && !context->session->has_written,
-              });
+    const struct command_need need = {
+        .taken_bytes = taken > 0 ? (uint64_t)taken : 0,
+        .extra_bytes = bytes,
+        .may_be_endless = worker->guard.runs_script && !context->session->has_written,
+    };
+    background_call(worker->dispatcher->room.evictor, run_job, &(struct job){context, need});
     return ledger_headroom(bytes) >= bytes;
+}
+
+void command_room_make_for_heap(size_t bytes) {
+    const struct command_context *context = running_command();
+    if (context == NULL || !may_evict_beside(context)) return;
+    const struct worker_room *room = &context->worker->room;
+    uint64_t input_bytes = room->script_read_bytes;
+    for (uint32_t i = 0; i < context->argc; i++)
+        input_bytes += context->argv[i].len;
+    int64_t wanted = mem_thread_bytes() - room->began_at + (int64_t)bytes;
+    if (context->session->has_written ||
+        wanted <= (int64_t)(input_bytes * LUA_GROWTH + COMMAND_ROOM_STEP)) {
+        (void)make_room(context, bytes);
+    } else if (ledger_headroom(bytes) / context->worker->dispatcher->worker_count < bytes) {
+        queue_up(context->worker);
+    }
 }
 
 bool command_room_make(size_t bytes) {

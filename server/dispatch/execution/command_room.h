@@ -19,6 +19,10 @@ MUST_USE bool command_room_require(const struct command_context *context, size_t
 /* For one of an unknown number of allocations. False: `bytes` don't fit. Some microseconds. */
 bool command_room_make(size_t bytes);
 
+/* The same for a script's heap. Until its first write, keys are evicted only while its memory is in
+ * proportion to its arguments and to what it has read: a script that just grows will fail anyway. */
+void command_room_make_for_heap(size_t bytes);
+
 /* For a loop that allocates a little in each round: keeps a step of room ahead of it, if possible.
  * Some nanoseconds, except once in a step. */
 void command_room_keep_ahead(void);
@@ -43,10 +47,11 @@ struct command_need {
 };
 
 /* `evict` runs on a thread of its own, one at a time. Its worker has no turn, and gets only idle slots. */
-void command_room_set_evictor(struct dispatcher *dispatcher,
-                              void (*evict)(void *state, struct dispatch_worker *worker,
-                                            const struct command_need *need),
-                              void *state);
+void command_room_start_evictor(struct dispatcher *dispatcher,
+                                void (*evict)(void *state, struct dispatch_worker *worker,
+                                              const struct command_need *need),
+                                void *state);
+void command_room_stop_evictor(struct dispatcher *dispatcher); /* No command runs. */
 
 /* -- for dispatch -- */
 

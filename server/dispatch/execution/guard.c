@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "server/base/check.h"
+#include "server/base/slot_set.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/dispatch/execution/serial_order_internal.h"
 
@@ -125,7 +126,9 @@ bool dispatch_try_lock_slot(struct dispatch_worker *worker, uint16_t slot) {
 
 /* Serving a blocked client may need other slots, and copying the rest of a long reply needs memory. */
 static bool lock_idle_slot(struct dispatch_worker *worker, uint16_t number) {
-    if (!guard_try_slot(worker, number)) return false;
+    const uint8_t *spared = worker->room.spared_slots;
+    if ((spared != NULL && slot_bits_has(spared, number)) || !guard_try_slot(worker, number))
+        return false;
     struct slot *slot = databases_slot(worker->dispatcher->databases, number);
     if (slot_listeners(slot).waiters == NULL && slot->long_replies == NULL) return true;
     guard_unlock_slots(worker, false);

@@ -61,12 +61,13 @@ NOINLINE const struct command_request *request_follow_select(const struct dispat
 
 /* As keys_append. A script without keys gets one without a name if its database is unsharded, so that
  * it runs where all keys are that it can use. */
-static uint32_t append_for_routing(struct dispatch_worker *worker, uint32_t db,
-                                   const struct command_entry *entry, const struct bytes *argv,
-                                   uint32_t argc, uint32_t count) {
+static inline uint32_t append_for_routing(struct dispatch_worker *worker, uint32_t db,
+                                          const struct command_entry *entry,
+                                          const struct bytes *argv, uint32_t argc, uint32_t count) {
+    if (!entry->has_keys) return count;
     const struct databases *databases = worker->dispatcher->databases;
     uint32_t end = keys_append(worker, db, entry, argv, argc, count);
-    if (end > count || !entry->has_keys || entry->row->class != COMMAND_CLASS_SCRIPT ||
+    if (end > count || entry->row->class != COMMAND_CLASS_SCRIPT ||
         !unsharded_has(databases_unsharded(databases), db))
         return end;
     key_init(&worker->keys[count], databases, db, BYTES_LITERAL(""));

@@ -54,6 +54,7 @@ void scripted_begin(struct scripted *scripted, struct command_context *outer,
                                   .gives_up = gives_up,
                                   .gives_up_arg = arg,
                                   .targets = JOURNAL_FOR_ALL};
+    outer->worker->room.script_read_bytes = 0;
     session_init(&scripted->session, 0, &scripted->out);
     scripted->session.reply.uses_headroom = true;
     scripted->session.reply.reserve = reserve_reply;
@@ -345,6 +346,7 @@ const char *scripted_call(struct scripted *scripted, const struct bytes *argv, u
     worker->script_client_id = outer->session->id;
     invoke_inner(&context);
     worker->script_client_id = 0;
+    worker->room.script_read_bytes += scripted->out.len;
     dispatch_note_inner_need(&context, outer->session);
     if (UNLIKELY(outer->session->tracking != NULL))
         tracking_note_read(worker, &context, outer->session);

@@ -23,6 +23,17 @@ uint32_t transaction_queued(const struct session *session);  /* Commands; 0 outs
 uint32_t transaction_watched(const struct session *session); /* Keys; 0 after EXEC. */
 /* Bytes that its queue holds. */
 size_t transaction_bytes(const struct session *session);
+/* The size of the arguments that EXEC may store. Only inside MULTI. */
+size_t transaction_write_bytes(const struct session *session);
+
+/* Inside MULTI, the arguments that are queued so far can move to a file. What the file does not take
+ * stays in memory. A NULL file is fine. */
+struct spill_file;
+bool transaction_has_file(const struct session *session);
+void transaction_take_file(struct session *session, struct spill_file *file);
+void transaction_spill(struct session *session);
+/* Not a part of transaction_bytes. 0 outside MULTI. */
+size_t transaction_spilled_bytes(const struct session *session);
 
 /* Whether a command with this handler may follow in the running transaction. A script may run any.
  * O(queued commands). */

@@ -42,7 +42,9 @@ static void serve_client(struct client *client, struct request *request) {
         return;
     }
     // Memory for a long request can't be made in the middle of a script.
-    if (request_is_skipping(&client->room.skip) || client->room.link != NULL) return;
+    if (request_is_skipping(&client->room.skip) || client->room.spill != NULL ||
+        client->room.link != NULL)
+        return;
     if (client->is_put_aside && session_waits_for_script(&client->session))
         client_set_put_aside(client, false);
     bool has_input = client->in.len > 0;

@@ -130,8 +130,26 @@ enum room_verdict room_for_command(struct client *client, const struct command_r
 void room_note_lack(struct client *client);
 /* For reply_writer.reserve. */
 bool room_for_reply(const struct reply_writer *reply, size_t len);
-/* Before a read into the client's own buffer, which it makes larger if that is full. */
+/* Before a read into the client's own buffer, which it makes larger if that is full. With ROOM_REFUSED
+ * the request must be skipped, and may have got a file. */
 enum room_verdict room_for_input(struct client *client);
+
+/* Whether its input is the beginning of one long request in array form, and nothing else. */
+static inline bool client_has_long_request(const struct client *client) {
+    return client_may_run(client) && client->in_need > client->in.len &&
+           client->in_need > READ_BUFFER && client->in.len > ROOM_FREE_BYTES &&
+           client->in.data[0] == '*';
+}
+
+/* -- room_spill.c -- */
+
+/* Moves the queued commands to a file, if possible. */
+void room_spill_transaction(struct client *client);
+/* Opens `room.spill` for the client's long request. False: there is no file. */
+bool room_spill_request(struct client *client);
+/* For the bytes of a skipped request. Ends the spill if the file does not take them. */
+void room_spill_input(struct client *client, struct bytes input);
+void room_end_spill(struct client *client);
 
 /* -- client_memory.c -- */
 

@@ -1,4 +1,5 @@
 /* Closing a client, and freeing it. */
+#include "server/base/spill_file.h"
 #include "server/dispatch/execution/scripted.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/long_reply.h"
@@ -63,6 +64,7 @@ static void client_free(struct client *client) {
     transaction_unwatch(dispatcher_databases(worker->network->dispatcher), &client->session, false);
     long_reply_forget(&client->session);
     session_deinit(&client->session);
+    spill_file_destroy(client->room.spill);
     buffer_deinit(&client->in);
     buffer_deinit(&client->out);
     loans_truncate(&client->loans, 0);

@@ -6,6 +6,8 @@
 
 enum { OUTPUT_MAX = 1 << 18 }; /* Relayed bytes that wait for a client's socket. */
 
+enum { SPILL_MIN = 1 << 19 }; /* A shorter request is not worth a file. */
+
 #define ID_BASE_MIN ((uint64_t)1 << 48)
 
 void network_set_forwarding(struct network *network, const struct forwarding_calls *calls,
@@ -96,6 +98,16 @@ struct session *network_stream_open(struct network *network, uint32_t worker, bo
     return &client->session;
 }
 
+/* A stream can't wait for memory. So a long request goes to a file, or is refused when memory runs out. */
+static bool must_skip_request(struct client *client, size_t input_bytes) {
+    if (!room_applies(client) || !client_has_long_request(client)) return false;
+    size_t len = client->in.len + input_bytes;
+    if (len > client->worker->network->options->query_buffer_limit) return false;
+    bool lacks_room = client->in_need > SPILL_MIN &&
+                      !room_fits(room_account_bytes(), client->in_need - client->in.len);
+    return (lacks_room && room_spill_request(client)) || len > client_input_limit(client);
+}
+
 void network_stream_input(struct session *session, struct bytes input) {
     struct client *client = client_of(session);
     if (network_is_closing(session)) return;
@@ -104,6 +116,10 @@ void network_stream_input(struct session *session, struct bytes input) {
         size_t used = client_run_requests(client, input);
         if (!client->is_dying && used < input.len)
             client_keep_input(client, bytes_from(input, used));
+    } else if (must_skip_request(client, input.len)) {
+        client->room.skip.arguments_left = REQUEST_SKIP_ALL;
+        client_keep_input(client, input);
+        client_resume(client);
     } else if (client->in.len + input.len > client_input_limit(client)) {
         client_close_over_query_limit(client);
     } else {

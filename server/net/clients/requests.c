@@ -1,7 +1,9 @@
 /* Parses the requests in a client's input and hands them to dispatch. */
 #include "server/base/clock.h"
 #include "server/base/log.h"
+#include "server/base/spill_file.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/dispatch/session/transaction.h"
 #include "server/net/clients/client_internal.h"
 #include "server/structs/blob.h"
 
@@ -46,9 +48,10 @@ static bool is_result(const struct client *client, size_t from) {
     return type != '+' && type != ':' && type != '-';
 }
 
-static inline enum dispatch_result execute(struct client *client,
-                                           const struct command_request *request) {
+static NOINLINE enum dispatch_result execute_with_room(struct client *client,
+                                                       const struct command_request *request) {
     struct session *session = &client->session;
+    size_t reply_from = client->out.len;
     bool has_run = client->room.reply_bytes > 0;
     enum room_verdict verdict =
         room_applies(client) ? room_for_command(client, request) : ROOM_GRANTED;
@@ -65,16 +68,22 @@ static inline enum dispatch_result execute(struct client *client,
         result = DISPATCH_DONE;
     }
     session->reply.may_repeat = false;
+    if (result != DISPATCH_PAUSED &&
+        (session->reply.uses_headroom || is_result(client, reply_from)))
+        client_keep_results(client);
     return result;
 }
 
-/* Drops a request that does not fit into memory, and answers at its end. Returns the length dropped. */
+/* Takes a request out of the input, and returns the length taken. If no file has got it, it is refused at
+ * its end. Otherwise its last byte stays, so that the client has input until the request has run. */
 static COLD size_t skip_request(struct client *client, struct bytes input) {
     size_t len = 0;
     client->in_need = 0;
     enum request_result result = request_skip(&client->room.skip, input, &len);
     if (result == REQUEST_INVALID) reject_protocol(client, "invalid bulk length");
-    if (result != REQUEST_COMPLETE) return len;
+    room_spill_input(client, bytes_of(input.data, len));
+    if (result != REQUEST_COMPLETE || client->is_dying) return len;
+    if (client->room.spill != NULL) return len - 1;
     before_command(&client->session);
     dispatch_refuse_for_memory(client->worker->dispatch, &client->session, NULL);
     after_command(&client->session);
@@ -91,8 +100,12 @@ static bool run_request(struct client *client, const struct command_request *req
     }
     before_command(session);
     client->is_in_command = true;
-    size_t reply_from = client->out.len;
-    enum dispatch_result result = execute(client, request);
+    // A client may still be waiting when the limit is taken away.
+    bool needs_room =
+        (ledger_bound(LEDGER_CLIENTS) | client->room.reply_bytes) != 0 || client->room.link != NULL;
+    enum dispatch_result result =
+        needs_room ? execute_with_room(client, request)
+                   : dispatch_execute(client->worker->dispatch, session, request);
     client->is_retrying = UNLIKELY(result == DISPATCH_PAUSED) && !session->close_now;
     if (UNLIKELY(client->is_retrying)) {
         client->is_in_command = false;
@@ -100,7 +113,6 @@ static bool run_request(struct client *client, const struct command_request *req
         return false;
     }
     after_command(session);
-    if (session->reply.uses_headroom || is_result(client, reply_from)) client_keep_results(client);
     if (UNLIKELY(session->kind == SESSION_REPLICA) && client->out.len > 0)
         close_talking_replica(client);
     if (UNLIKELY(result == DISPATCH_BLOCKED)) client_count_blocked(client);
@@ -171,12 +183,19 @@ size_t client_run_requests(struct client *client, struct bytes input) {
         const struct request_limits limits = limits_of(client);
         session->reply.max_len = client->out_sent + client_hard_output_limit(client);
         client->in_need = 0;
-        enum request_result result =
-            command_batch_read(&worker->batch, worker->dispatch, session, bytes_from(input, at),
-                               &limits, &client->in_need);
+        bool is_spilled = UNLIKELY(client->room.spill != NULL);
+        struct bytes next =
+            is_spilled ? spill_file_view(client->room.spill) : bytes_from(input, at);
+        enum request_result result = command_batch_read(&worker->batch, worker->dispatch, session,
+                                                        next, &limits, &client->in_need);
         if (result == REQUEST_INCOMPLETE) break;
         if (result == REQUEST_COMPLETE) {
-            at += run_batch(client, input.data + input.len);
+            size_t len = run_batch(client, next.data + next.len);
+            if (is_spilled && len > 0) {
+                room_end_spill(client);
+                len = 1; // See skip_request.
+            }
+            at += len;
         } else if (session->awaits_owners) {
             client_set_put_aside(client, true); // The error follows the replies.
         } else {
@@ -190,7 +209,8 @@ size_t client_run_requests(struct client *client, struct bytes input) {
         session->kept_bytes > 0 || session->transaction != NULL || session->waiter != NULL;
     // Forwarded commands and their replies have limits of their own.
     if (UNLIKELY(has_kept) && !session->awaits_owners &&
-        session_kept_bytes(session) > options->query_buffer_limit) {
+        session_kept_bytes(session) + transaction_spilled_bytes(session) >
+            options->query_buffer_limit) {
         client_close_over_query_limit(client);
         return input.len;
     }

@@ -38,17 +38,32 @@ static bool is_adopted(struct bytes request) {
  * replication stream and the append-only buffer. */
 static size_t copy_count(const struct client *client, struct bytes request) {
     const struct journal *journal = client->worker->network->modules->journal;
-    size_t count = is_adopted(request) ? 0 : 1;
+    // A forwarded request is kept until it is answered. Some are split or rewritten first.
+    if (client->session.forwarding == FORWARDING_CLIENT) return is_adopted(request) ? 1 : 2;
+    size_t count = is_adopted(request) && client->room.spill == NULL ? 0 : 1;
     if (journal == NULL || !journal_is_wanted(journal)) return count;
     return count + 1 + journal_has_backlog(journal) + journal_is_logged(journal);
 }
 
 /* -- input -- */
 
+/* Whether a request may still announce long arguments. O(arguments) */
+static bool has_unknown_size(struct bytes request) {
+    struct request_skip skip = {.arguments_left = REQUEST_SKIP_ALL};
+    size_t len = 0;
+    return !is_adopted(request) && request_skip(&skip, request, &len) == REQUEST_INCOMPLETE &&
+           skip.arguments_left > 0;
+}
+
 /* An announced size can't be trusted, so keys are evicted only for what has arrived. */
 enum room_verdict room_for_input(struct client *client) {
     struct buffer *in = &client->in;
     if (in->len < in->cap) return ROOM_GRANTED;
+    if (client_has_long_request(client) && !room_fits(0, client->in_need) &&
+        has_unknown_size(buffer_view(in)) && room_spill_request(client)) {
+        room_end_wait(client);
+        return ROOM_REFUSED;
+    }
     bool is_one_request =
         client_may_run(client) && client->in_need > in->len && in->len > 0 && in->data[0] == '*';
     size_t cap = in->len + in->len / GROWTH_SHARE +
@@ -169,30 +184,25 @@ static bool transaction_only_reads(const struct session *session) {
     return true;
 }
 
-static size_t queued_write_bytes(const struct session *session) {
-    size_t bytes = 0;
-    if (transaction_bytes(session) < LARGE_BYTES || transaction_view(session).is_failed) return 0;
-    for (uint32_t i = 0; i < transaction_queued(session); i++) {
-        struct command_request queued = transaction_command_at(session, i);
-        for (uint32_t k = 0; k < queued.argc && !only_reads(queued.entry->row); k++)
-            bytes += queued.argv[k].len + sizeof(void *);
-    }
-    return bytes;
-}
-
-static enum room_verdict claim_queue(struct client *client, const struct command *row,
-                                     struct bytes request) {
+static enum room_verdict claim_queue(struct client *client, struct bytes request) {
     size_t queued = transaction_bytes(&client->session);
     if (transaction_queued(&client->session) == 0) client->room.queue_bytes = ROOM_FREE_BYTES;
     if (queued + request.len <= client->room.queue_bytes ||
         transaction_view(&client->session).is_failed)
         return ROOM_GRANTED;
+    if (!room_fits(0, queued + request.len)) {
+        room_spill_transaction(client);
+        queued = transaction_bytes(&client->session);
+        client->room.queue_bytes = 0;
+    }
     size_t step = request.len + queued / GROWTH_SHARE + ROOM_FREE_BYTES;
-    struct room_claim claim = {.extra_bytes = step, .may_evict = true};
-    // No more keys are evicted once it is clear that EXEC would find no room for the copies.
-    if ((row->flags & COMMAND_WRITE) != 0 && client->room.has_overdraft)
-        claim.later_bytes =
-            queued_write_bytes(&client->session) * copy_count(client, (struct bytes){0});
+    struct room_claim claim = {.extra_bytes = step,
+                               .later_bytes = transaction_spilled_bytes(&client->session),
+                               .may_evict = true};
+    // It is refused once it is clear that EXEC would find no room for the copies.
+    size_t copies =
+        transaction_write_bytes(&client->session) * copy_count(client, (struct bytes){0});
+    if (client->room.has_overdraft && copies > claim.later_bytes) claim.later_bytes = copies;
     enum room_verdict verdict = room_claim(client, claim);
     if (verdict == ROOM_GRANTED) client->room.queue_bytes = queued + step;
     return verdict;
@@ -224,8 +234,9 @@ static bool must_let_others_read(struct client *client, const struct command_req
     bool adds = (row->flags & (COMMAND_DENY_OOM | COMMAND_MAY_REPLICATE)) != 0 ||
                 row->class == COMMAND_CLASS_SCRIPT || session->kept_bytes > LARGE_BYTES;
     if (session->transaction != NULL) adds = command_is_exec(row);
-    bool frees = client->room.has_overdraft ||
-                 request->wire.len + transaction_bytes(session) > ROOM_FREE_BYTES;
+    bool frees = client->room.has_overdraft || request->wire.len + transaction_bytes(session) +
+                                                       transaction_spilled_bytes(session) >
+                                                   ROOM_FREE_BYTES;
     return adds && !frees && room_is_short(client->worker->network) &&
            room_wait(client, 0) < 2 * (uint64_t)ROOM_STALLED_MS;
 }
@@ -279,16 +290,20 @@ enum room_verdict room_for_command(struct client *client, const struct command_r
                            : command_is_exec(row) && !transaction_only_reads(session);
     if (is_compound && must_wait_early(client, &shared->has_large_script_reply)) return ROOM_LATER;
     size_t bytes = request->wire.len;
+    bool is_forwarded = session->forwarding == FORWARDING_CLIENT;
     if (LIKELY(session->transaction == NULL)) {
         session->reply.may_repeat = only_reads(row);
         if (UNLIKELY(client->out.len > READ_BUFFER) && only_reads(row) && must_keep_request(client))
             return ROOM_LATER;
     } else if (command_is_exec(row)) {
         session->reply.may_repeat = transaction_only_reads(session);
-        bytes = queued_write_bytes(session);
+        bytes = transaction_write_bytes(session);
+        if (is_forwarded && !transaction_view(session).is_failed)
+            bytes = transaction_bytes(session) + transaction_spilled_bytes(session);
     } else if ((row->flags & COMMAND_TRANSACTION) == 0) {
-        return claim_queue(client, row, request->wire);
+        return claim_queue(client, request->wire);
     }
     if (UNLIKELY(client->room.reply_bytes > 0)) return claim_reply(client);
-    return session->reply.may_repeat ? ROOM_GRANTED : claim_copies(client, request, bytes);
+    return session->reply.may_repeat && !is_forwarded ? ROOM_GRANTED
+                                                      : claim_copies(client, request, bytes);
 }

@@ -119,11 +119,11 @@ static enum status load_members(struct rdb_reader *reader, uint8_t type, struct 
     enum status status = rdb_read_count(reader, &count);
     struct zset_builder builder;
     zset_builder_init(&builder, key, policy->seed, status == STATUS_OK ? count : 0);
-    bool has_negative_zero = false; // A listpack has none.
-    struct buffer member = {0};     // Reading the score ends the view of the member.
+    bool has_negative_zero = false;  // A listpack has none.
+    struct rdb_element member = {0}; // Reading the score ends the view of the member.
     for (uint64_t i = 0; status == STATUS_OK && i < count; i++) {
         double score = 0;
-        status = rdb_read_string(reader, &member);
+        status = rdb_read_element(reader, &member);
         if (status != STATUS_OK) break;
         status = type == RDB_TYPE_ZSET ? rdb_read_double(reader, &score)
                                        : rdb_read_text_double(reader, &score);
@@ -131,11 +131,11 @@ static enum status load_members(struct rdb_reader *reader, uint8_t type, struct 
         has_negative_zero = has_negative_zero || (score == 0 && signbit(score));
         if (isnan(score)) {
             status = rdb_reader_fail(reader, STATUS_BAD_FORMAT, "Zset with NAN score detected");
-        } else if (zset_builder_add(&builder, buffer_view(&member), score) != NULL) {
+        } else if (zset_builder_add(&builder, member.view, score) != NULL) {
             status = rdb_reader_fail(reader, STATUS_BAD_FORMAT, "Duplicate zset fields detected");
         }
     }
-    buffer_deinit(&member);
+    rdb_element_deinit(&member);
     *out_record = zset_builder_finish(&builder);
     if (!has_negative_zero) zset_settle(*out_record, policy->options);
     return status;
