@@ -15,7 +15,8 @@ import tempfile
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 KERNEL = ROOT / 'build-vm'
 MODULES = ('virtio_ring', 'virtio', 'virtio_pci_legacy_dev', 'virtio_pci_modern_dev', 'virtio_pci', 'netfs', 'fscache', '9pnet',
-           '9pnet_virtio', '9p')  # In the order of their dependencies.
+           '9pnet_virtio', '9p', 'virtio_blk', 'crc16', 'crc32c_generic', 'mbcache', 'jbd2', 'ext4')  # Dependencies come first.
+DISK_BYTES = 4 << 30
 PATIENCE_S = 3600
 SUCCESS = 'the command has succeeded'
 INIT = '''#!/busybox sh
@@ -28,7 +29,8 @@ mount -t sysfs sys /host/sys
 mount -t cgroup2 cgroup /host/sys/fs/cgroup
 mount -t devtmpfs dev /host/dev
 mkdir /host/dev/shm
-mount -t 9p -o trans=virtio,msize=512000 scratch /host/dev/shm
+mke2fs -i 1048576 /host/dev/vda > /host/dev/null
+mount -t ext4 /host/dev/vda /host/dev/shm
 echo +memory > /host/sys/fs/cgroup/cgroup.subtree_control
 ip link set lo up
 chroot /host {command} && echo {success}
@@ -63,15 +65,17 @@ def main() -> int:
         sys.exit(__doc__)
     kernel = unpack_kernel()
     has_succeeded = False
-    # The guest's files are on this machine, because a tmpfs would count for the limit.
+    # The guest's files are on a disk: a tmpfs would count for the limit, and 9p has no shared mappings.
     with tempfile.TemporaryDirectory() as scratch:
         initrd = pathlib.Path(scratch, 'initrd')
         initrd.write_bytes(pack_initrd(initrd.parent, sys.argv[1:]))
+        with open(f'{scratch}/disk', 'wb') as disk:
+            disk.truncate(DISK_BYTES)
         qemu = ['timeout', '--foreground', str(PATIENCE_S), 'qemu-system-x86_64', '-accel', 'kvm', '-accel', 'tcg', '-cpu', 'max',
                 '-m', '2G', '-nodefaults', '-display', 'none', '-serial', 'stdio', '-no-reboot',
                 '-kernel', str(kernel), '-initrd', str(initrd), '-append', 'console=ttyS0 quiet panic=-1 mitigations=off',
                 '-virtfs', 'local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap',
-                '-virtfs', f'local,path={scratch},mount_tag=scratch,security_model=none']
+                '-drive', f'file={scratch}/disk,format=raw,if=virtio,cache=unsafe']
         with subprocess.Popen(qemu, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, errors='replace') as guest:
             for line in guest.stdout or ():
                 print(line, end='', flush=True)
