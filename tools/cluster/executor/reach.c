@@ -8,6 +8,7 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "tools/client/interrupt.h"
+#include "tools/cluster/executor/databases.h"
 #include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/gather.h"
 #include "tools/cluster/executor/joining.h"
@@ -33,8 +34,8 @@ struct course {
     uint64_t changed_ms;   /* When that was last different. */
     uint64_t quiet_ms;     /* So long it must be the same before we move slots. */
     bool has_changed_something;
-    bool has_measured_memory;
-    bool keeps_balance; /* Slots move only to a new shard, or from one that goes. */
+    uint64_t *slot_bytes; /* NULL: the memory has not been measured. */
+    bool keeps_balance;   /* Slots move only to a new shard, or from one that goes. */
 };
 
 static void clear_round(struct course *course) {
@@ -43,6 +44,7 @@ static void clear_round(struct course *course) {
 }
 
 static void course_deinit(struct course *course) {
+    mem_free(course->slot_bytes);
     clear_round(course);
     gathering_deinit(&course->gathering);
     buffer_deinit(&course->why);
@@ -182,17 +184,18 @@ static enum ensure_verdict plan_round(const struct executor *executor, struct co
 }
 
 /* Unequal numbers of slots come from `rebalance --by memory`, or from a growth that was interrupted.
- * The effect of the planned moves tells which. A run measures once, since that delays clients. */
-static bool would_undo_balance(struct executor *executor, struct course *course) {
+ * The effect of the planned moves tells which. A run measures once, since that delays clients.
+ * Returns whether the plan must be made again. */
+static bool weigh_memory(struct executor *executor, struct course *course) {
     const struct plan *plan = &course->plan;
     bool moves = plan->count > 0 && plan->items[plan->count - 1].kind == STEP_MOVE_SLOTS;
-    if (!moves || course->has_measured_memory) return false;
-    course->has_measured_memory = true;
-    uint64_t *bytes = mem_alloc(CLUSTER_SLOTS * sizeof(*bytes));
-    bool would_undo = executor_try_read_memory(executor, bytes) &&
-                      memory_is_better_without(plan, &executor->nodes, bytes);
-    mem_free(bytes);
-    return would_undo;
+    if (!moves || course->slot_bytes != NULL) return false;
+    course->slot_bytes = mem_alloc(CLUSTER_SLOTS * sizeof(*course->slot_bytes));
+    if (!executor_try_read_memory(executor, course->slot_bytes)) return false;
+    course->wish.unsharded = executor_unsharded(executor);
+    course->wish.slot_bytes = course->slot_bytes;
+    course->keeps_balance = memory_is_better_without(plan, &executor->nodes, course->slot_bytes);
+    return true;
 }
 
 /* One look and what follows from it. Returns the exit status, or -1 to go on. */
@@ -201,10 +204,7 @@ static int take_turn(struct executor *executor, struct course *course) {
     uint64_t idle_ms = clock_monotonic_ms() - course->changed_ms;
     course->wish.finishes_moves = idle_ms > LEFT_OVER_MS;
     enum ensure_verdict verdict = plan_round(executor, course);
-    if (would_undo_balance(executor, course)) {
-        course->keeps_balance = true;
-        verdict = plan_round(executor, course);
-    }
+    if (weigh_memory(executor, course)) verdict = plan_round(executor, course);
     if (verdict == ENSURE_REFUSED) return give_up(executor, course, "Nothing was changed");
     if (verdict == ENSURE_DONE && !executor->context->options.only_plans) {
         return finish(executor, course);

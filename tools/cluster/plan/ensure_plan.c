@@ -352,7 +352,7 @@ static void balance(struct planner *planner) {
         nodes.items[i] = planner->seats[i].node;
         has_share[i] = planner->seats[i].is_primary;
     }
-    rebalance_plan_equally(&nodes, has_share, planner->wish->threshold, planner->plan);
+    rebalance_plan_equally(&nodes, has_share, planner->wish, planner->plan);
     mem_free(nodes.items);
     mem_free(has_share);
 }

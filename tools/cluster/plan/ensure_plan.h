@@ -15,6 +15,7 @@
 
 #include "server/base/buffer.h"
 #include "server/base/compiler.h"
+#include "server/base/unsharded.h"
 #include "tools/cluster/plan/node_model.h"
 #include "tools/cluster/plan/plan.h"
 
@@ -36,6 +37,8 @@ struct ensure_wish {
     bool finishes_moves; /* Open slots were left by a run that has ended. */
     /* Slots of a dead primary without replicas go to other primaries, empty. */
     bool gives_up_the_lost;
+    struct unsharded unsharded; /* These two as in struct rebalance_request. */
+    const uint64_t *slot_bytes;
 };
 
 enum ensure_verdict {

@@ -6,6 +6,7 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "tools/cluster/plan/database_balance.h"
+#include "tools/cluster/plan/ensure_plan.h"
 
 #define NOBODY UINT16_MAX
 #define REMAINDER_UNIT 1e-6 /* Remainders that differ by less are equal: rounding of doubles. */
@@ -402,15 +403,17 @@ void rebalance_plan_deinit(struct rebalance_plan *plan) {
     *plan = (struct rebalance_plan){0};
 }
 
-void rebalance_plan_equally(const struct node_list *nodes, const bool *has_share, double threshold,
-                            struct plan *plan) {
+void rebalance_plan_equally(const struct node_list *nodes, const bool *has_share,
+                            const struct ensure_wish *wish, struct plan *plan) {
     double *weights = mem_alloc((nodes->count + 1) * sizeof(*weights));
     for (size_t i = 0; i < nodes->count; i++)
         weights[i] = has_share[i] ? 1 : 0;
     struct rebalance_request request = {
         .nodes = nodes,
         .weights = weights,
-        .threshold = threshold,
+        .threshold = wish->threshold,
+        .unsharded = wish->unsharded,
+        .slot_bytes = wish->slot_bytes,
         .uses_empty_primaries = true,
     };
     struct rebalance_plan balanced;

@@ -20,6 +20,8 @@
 #include "tools/cluster/plan/plan.h"
 #include "tools/cluster/plan/report.h"
 
+struct ensure_wish;
+
 struct rebalance_request {
     const struct node_list *nodes;
     const double *weights;     /* One for each node, finite and not negative; 0 empties the node. */
@@ -63,10 +65,10 @@ struct rebalance_plan {
 void rebalance_plan_compute(const struct rebalance_request *request, struct rebalance_plan *out);
 void rebalance_plan_deinit(struct rebalance_plan *plan);
 
-/* Appends to `plan` the moves that give equal numbers of slots to the nodes with `has_share`, and
+/* Appends to `plan` the moves that give equal shares to the nodes with `has_share`, and
  * none to the others. */
-void rebalance_plan_equally(const struct node_list *nodes, const bool *has_share, double threshold,
-                            struct plan *plan);
+void rebalance_plan_equally(const struct node_list *nodes, const bool *has_share,
+                            const struct ensure_wish *wish, struct plan *plan);
 
 /* Reads "node=weight" words into `weights`, which has room for all nodes; others get 1. Nodes are
  * named as for node_list_resolve. False after an invalid word, which was reported. */

@@ -86,7 +86,7 @@ static bool balance(struct planner *planner) {
     nodes.items = mem_alloc(planner->count * sizeof(struct cluster_node *));
     for (size_t i = 0; i < planner->count; i++)
         nodes.items[i] = node_at(planner, i);
-    rebalance_plan_equally(&nodes, planner->is_kept, planner->wish->threshold, planner->plan);
+    rebalance_plan_equally(&nodes, planner->is_kept, planner->wish, planner->plan);
     mem_free(nodes.items);
     return planner->plan->count > 0;
 }
