@@ -79,6 +79,7 @@ SAME_FLOOR = {
     ('server/keyspace', 'server/journal'): 'a change is journaled while its slot is locked',
     ('server/replication', 'server/aof'): 'a replica whose data set is replaced begins its log anew',
     ('server/snapshot', 'server/script'): 'a snapshot holds the libraries of functions',
+    ('server/script', 'server/types'): 'a write that is undone is propagated as RESTORE',
     ('server/types', 'server/pubsub'): 'keyspace notifications are published',
     ('server/acl', 'server/types'): 'its unit test asks about real commands',
     ('server/acl', 'server/pubsub'): 'whoever may not hear a channel any more is closed',

@@ -375,6 +375,25 @@ void script_kill(struct command_context *context, bool is_function) {
     }
 }
 
+static void save_keys(void *run, struct command_context *context) {
+    script_undo_save(&((struct script_run *)run)->undo, context);
+}
+
+/* One server would have run the whole script. So whatever it has made of the error, it fails. */
+static COLD void refuse_for_shard(struct script_run *run) {
+    const struct scripted *scripted = &run->scripted;
+    bool is_undone = !scripted->has_written || (scripted->before_write != NULL &&
+                                                script_undo_apply(&run->undo, run->context));
+    struct reply_writer *reply = run->context->reply;
+    const char *advice = strstr(scripted->shard_error, "non local") == NULL
+                             ? ""
+                             : ". Use hash tags, or cluster-unsharded-databases";
+    reply_error_format(reply, "%s%s%s script: %s",
+                       is_undone ? "" : "UNCERTAIN The script has run in part: ",
+                       scripted->shard_error, advice, run->call->name);
+    reply->has_new_error = false; // The refused call was counted.
+}
+
 static void begin(struct script_run *run) {
     const struct script_call *call = run->call;
     struct command_context *context = run->context;
@@ -388,6 +407,8 @@ static void begin(struct script_run *run) {
     };
     scripted_begin(&run->scripted, context, &rights, gives_up, run);
     run->scripted.reply_limit = call->interpreter->scripts->options->memory_limit;
+    if (!call->keeps_to_keys && UNLIKELY(scripted_sees_one_shard(context)))
+        run->scripted.before_write = save_keys;
     run->began_ms = clock_monotonic_ms();
     call->interpreter->run = run;
     call->worker->run = run;
@@ -405,6 +426,7 @@ static void end(struct script_run *run) {
     _Atomic uint64_t *runs = &worker->runs[scripted_has(&run->scripted)];
     atomic_store_explicit(runs, atomic_load_explicit(runs, memory_order_relaxed) + 1,
                           memory_order_relaxed);
+    script_undo_deinit(&run->undo, run->context->databases);
     scripted_end(&run->scripted);
 }
 
@@ -426,7 +448,8 @@ static int run_protected(lua_State *lua) {
     push_kept(lua, REF_NOTE_PLACE);
     lua_rawgeti(lua, LUA_REGISTRYINDEX, run->call->function);
     int parameters = hand_over_words(lua, run->context, run->call);
-    if (lua_pcall(lua, parameters, 1, 1) != 0) return lua_error(lua);
+    if (lua_pcall(lua, parameters, 1, 1) != 0 || run->scripted.shard_error != NULL)
+        return lua_error(lua);
     run->is_answering = true;
     run->answered = reply->out->len;
     value_reply(lua, reply, run->scripted.session.reply.resp);
@@ -444,7 +467,11 @@ void script_run(struct command_context *context, const struct script_call *call)
         if (run.is_answering)
             // Drops a reply that is only half written.
             context->reply->out->len = run.answered;
-        reply_failure(&run);
+        if (run.scripted.shard_error != NULL) {
+            refuse_for_shard(&run);
+        } else {
+            reply_failure(&run);
+        }
         lua_pop(interpreter->lua, 1);
     }
     if (call->is_function) library_leave(call->library);

@@ -86,8 +86,8 @@ static int redis_call(lua_State *lua) {
 }
 
 static int redis_pcall(lua_State *lua) {
-    call(lua);
-    return 1;
+    bool is_fatal = call(lua) && interpreter_of(lua)->run->scripted.shard_error != NULL;
+    return is_fatal ? lua_error(lua) : 1;
 }
 
 /* True when the user who runs the script may run that command. Raises an error when there is no

@@ -114,6 +114,7 @@ void script_run_cached(struct command_context *context, struct script_worker *wo
                                      .source = bytes_of(local->kept->text, local->kept->text_len),
                                      .flags = local->kept->flags,
                                      .key_count = key_count,
+                                     .keeps_to_keys = is_parallel(local->kept, key_count, false),
                                      .debugger = debugger,
                                  });
 }

@@ -14,6 +14,7 @@
 #include "server/script/key_analysis.h"
 #include "server/script/libraries.h"
 #include "server/script/script.h"
+#include "server/script/undo.h"
 
 /* The flags in a script's first line; SCRIPT_HAS_LINE: it has such a line. */
 enum {
@@ -94,6 +95,7 @@ struct script_call {
     const char *name;        /* For errors: the script's SHA1 or the function's name. */
     uint32_t flags;
     uint32_t key_count;        /* Index of the first key is 3. */
+    bool keeps_to_keys;        /* It is known to use its declared keys only. */
     bool is_function;          /* Pass keys and arguments as parameters. */
     struct debugger *debugger; /* NULL: nobody steps through it. */
 };
@@ -103,6 +105,7 @@ enum { PLACE_TEXT = 128 };
 /* A script or function that is running. */
 struct script_run {
     struct scripted scripted;
+    struct script_undo undo;
     struct command_context *context;
     const struct script_call *call;
     struct debugger *debugger;

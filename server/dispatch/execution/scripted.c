@@ -271,6 +271,7 @@ static const char *refusal(struct scripted *scripted, struct command_context *co
     const struct command *row = entry->row;
     uint32_t admission = dispatcher_admission(dispatcher);
     bool is_write = (row->flags & COMMAND_WRITE) != 0;
+    if (UNLIKELY(scripted->shard_error != NULL)) return scripted->shard_error;
     if ((row->flags & COMMAND_NO_SCRIPT) != 0)
         return "ERR This Redis command is not allowed from script";
     // The change has happened, so nothing is checked any more.
@@ -299,7 +300,10 @@ static const char *refusal(struct scripted *scripted, struct command_context *co
     if (UNLIKELY(refused != NULL)) return refused;
     if ((admission & ADMISSION_CLUSTER) == 0) return NULL;
     uint32_t count = context->key_count;
-    return count == 0 ? refuse_keyless(scripted, context) : refuse_keys(scripted, context, count);
+    refused =
+        count == 0 ? refuse_keyless(scripted, context) : refuse_keys(scripted, context, count);
+    if (scripted->session.forwarding == FORWARDING_STREAM) scripted->shard_error = refused;
+    return refused;
 }
 
 /* An error that no command answered: `text` starts with its code. */
@@ -335,6 +339,8 @@ const char *scripted_call(struct scripted *scripted, const struct bytes *argv, u
     const char *refused = refusal(scripted, &context, entry);
     if (refused != NULL) return refuse(worker, entry, refused);
     if ((entry->row->flags & COMMAND_WRITE) != 0) {
+        if (UNLIKELY(scripted->before_write != NULL))
+            scripted->before_write(scripted->gives_up_arg, &context);
         scripted->has_written = true;
         session_note_write(outer->session);
     }
