@@ -204,7 +204,9 @@ struct cluster {
     _Atomic uint64_t last_backup_s; /* Unix time of the last CLUSTER NOTEBACKUP. */
     _Atomic bool is_full;           /* Publishing clients have to wait. */
     _Atomic uint64_t link_bytes;
-    _Atomic uint64_t mark_promise; /* The last slot that SETSLOT opened. */
+    _Atomic uint64_t key_moves;              /* Counts MIGRATE and RESTORE-ASKING. */
+    _Atomic uint64_t moves_delayed_until_ms; /* Monotonic. See cluster_delay_key_moves. */
+    _Atomic uint64_t mark_promise;           /* The last slot that SETSLOT opened. */
     _Atomic bool is_taking_over;   /* bus_is_taking_over, until the promotion has been applied. */
     _Atomic bool awaits_sync;      /* A replica that could not take over yet. */
     _Atomic bool awaits_successor; /* Until a replica has taken over, or none can. */

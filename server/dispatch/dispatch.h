@@ -145,6 +145,8 @@ struct dispatch_hooks {
                                     struct forward_request *request);
     /* Asks the node of a stream whether its client is still there. blocking_confirm is the answer. */
     void (*ask_presence)(struct session *stream);
+    /* For a stream's command on all keys, under its locks: an error if keys have moved, or NULL. */
+    const char *(*refuse_moved)(struct session *stream);
     /* Whether all keys of the slot are on this node; with SLOT_COUNT, those of all slots. */
     bool (*has_all_keys)(const struct cluster *cluster, uint32_t slot);
     /* With ADMISSION_ACCESS as a state of the node: its users may be outdated, so no client's

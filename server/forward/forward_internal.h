@@ -48,6 +48,8 @@ struct forward_worker {
     struct loop_timer *retry_timer;
     struct buffer shards;    /* For each primary its first slot, a uint16_t; */
     uint64_t shards_version; /* by this cluster_owners_version, plus 1. */
+    int64_t all_slots_sum;   /* With `shards`: a checksum of the slots that have owners, */
+    int64_t own_slots_sum;   /* and this node's part of it. */
     struct buffer nodes;     /* Of struct cluster_peer, */
     uint64_t nodes_version;  /* and how often they have changed. */
     uint64_t refusal_log_ms; /* Monotonic: before it, no refused tunnel is logged. */
@@ -102,6 +104,7 @@ static inline bool forward_may_run(const struct command_modules *modules, struct
 /* An owner's answers that the entry looks for. */
 #define NOT_TAKEN "ERR The node that has the keys does not take this command from another node"
 #define NO_TUNNELS "ERR The owner of the slot is a server that takes no forwarded commands"
+#define KEYS_MOVE "TRYAGAIN Keys are moving between nodes"
 #define PASSWORD_REMOVED                                                                           \
     "NOPERM The password of this connection had been removed on other nodes when it logged in"
 
@@ -137,6 +140,7 @@ struct tunnel_entry {
 struct mux *tunnel_to(struct forward_worker *worker, const struct node_id *node,
                       const struct mux_events *events);
 bool tunnel_is_ready(const struct forward_worker *worker, const struct node_id *node);
+bool tunnels_reach_old_version(const struct forward_worker *worker);
 bool tunnel_has_notes(const struct tunnel *tunnel);
 uint64_t tunnel_silent_ms(const struct tunnel *tunnel);
 /* It has been silent for forward_patience_ms. */
@@ -164,6 +168,7 @@ struct stream {
     struct session *session;
     struct mux_stream *mux_stream;
     struct tunnel *tunnel;
+    uint64_t moves_version;      /* At its last PROBE_SLOTS; 0: none. */
     bool is_tracking;            /* It is in forward_counts. */
     uint32_t held_messages;      /* Its output waits for so many of its messages, */
     uint32_t published_messages; /* and so many of those have been published. */
@@ -173,6 +178,17 @@ struct stream {
 const char *stream_take_note(struct session *session, const struct note *note);
 void stream_tell_blocked(struct session *session);
 void stream_ask_presence(struct session *session);
+
+/* -- stream_probes.c: at the owner -- */
+
+/* Requests that only a stream takes. They change nothing. Version 1 declines them with NOT_TAKEN. */
+#define PROBE_WRITE "probe-write" /* A command follows. The reply is its refusal, or QUEUED. */
+#define PROBE_SLOTS "probe-slots" /* The reply is own_slots_sum, or KEYS_MOVE. */
+
+/* For a request that is no command. FORWARD_HERE: it is no probe either. */
+enum forward_verdict stream_take_probe(struct session *session,
+                                       const struct command_request *request);
+const char *stream_refuse_moved(struct session *session); /* For hooks.refuse_moved. */
 
 /* -- sequencer.c: at the owner -- */
 

@@ -173,6 +173,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     struct dispatch_hooks *hooks = dispatcher_hooks(modules->dispatcher);
     hooks->forward = on_request;
     hooks->ask_presence = stream_ask_presence;
+    hooks->refuse_moved = stream_refuse_moved;
     hooks->has_all_keys = cluster_has_all_keys;
     forward->sequencer = sequencer_create(&forward->workers[0]);
     pubsub_on_forwarded(modules->pubsub, sequencer_pass_on);

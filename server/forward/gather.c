@@ -3,6 +3,7 @@
  * Short replies are collected and merged. A long array stays in its lane, where flow control bounds it,
  * and its elements are passed on as the client reads.
  */
+#include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/forward/pipeline_internal.h"
 
@@ -33,8 +34,14 @@ static bool is_left_out(const struct forwarded *part, struct bytes reply) {
 void gather_part(struct pipeline *pipeline) {
     const struct forwarded *part = pipeline_at(pipeline, 0);
     struct merge *merge = part->merge;
-    if (is_left_out(part,
-                    bytes_from(buffer_view(&pipeline->gathered), pipeline->head.gathered_len))) {
+    struct bytes reply = bytes_from(buffer_view(&pipeline->gathered), pipeline->head.gathered_len);
+    pipeline->has_moved_keys |= bytes_start_with(reply, "-" KEYS_MOVE);
+    if (part->round == ROUND_PROBE && bytes_start_with(reply, "-" NOT_TAKEN)) {
+        // An owner of version 1 neither refuses a write nor counts its slots.
+        pipeline->gathered.len = pipeline->head.gathered_len;
+        buffer_append_text(&pipeline->gathered, ":0\r\n");
+        merge->part_count++;
+    } else if (is_left_out(part, reply)) {
         pipeline->gathered.len = pipeline->head.gathered_len;
         merge->missing_count++;
     } else {
@@ -42,7 +49,7 @@ void gather_part(struct pipeline *pipeline) {
         merge->part_count++;
     }
     // An invalidation of a key that this part has read must follow the merged reply.
-    if (part->policy->way == WAY_SPLIT && part->is_repeatable)
+    if (part->policy->way == WAY_SPLIT && part->policy->is_repeatable)
         pipeline->session->is_answering = true;
     pipeline_remove_first(pipeline);
 }
@@ -147,6 +154,34 @@ static bool relay_elements(struct pipeline *pipeline, const struct merge *merge)
 
 /* -- the whole -- */
 
+/* Whether the reply to PROBE_SLOTS shows that the nodes which were asked have each slot once. */
+static bool covers_slots(const struct pipeline *pipeline, struct bytes reply) {
+    const uint16_t *shards;
+    int64_t sum;
+    nodes_find_shards(pipeline->worker, &shards);
+    return pipeline->owners_version ==
+               cluster_owners_version(pipeline_modules(pipeline)->cluster) &&
+           merge_take_number(&reply, ':', &sum) && sum == pipeline->worker->all_slots_sum;
+}
+
+static void read_again_later(struct pipeline *pipeline) {
+    struct forwarded *command = pipeline_at(pipeline, 0);
+    pipeline->has_moved_keys = false;
+    for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
+        if (lane->array.is_open) lane_reset(lane);
+    }
+    if (clock_monotonic_ms() < pipeline->rounds_end_ms) {
+        pipeline->worker->stats.retries++;
+        command->round = ROUND_PAUSE;
+        pipeline->pauses = true;
+        pipeline->progress_ms = 0;
+        return;
+    }
+    pipeline->worker->stats.timeouts++;
+    if (!command->is_muted) buffer_append_text(pipeline->session->out, TIMED_OUT);
+    pipeline_answered(pipeline);
+}
+
 static void merge_gathered(struct pipeline *pipeline, const struct forwarded *command) {
     struct buffer *out = pipeline->session->out;
     size_t begin = out->len;
@@ -154,8 +189,10 @@ static void merge_gathered(struct pipeline *pipeline, const struct forwarded *co
                   &(struct reply_writer){.out = out, .resp = pipeline->session->reply.resp});
     struct bytes reply = bytes_from(buffer_view(out), begin);
     if (command->round != ROUND_LAST && reply.data[0] != '-') {
+        pipeline->has_moved_keys =
+            spread_reads_all_keys(command->policy) && !covers_slots(pipeline, reply);
         out->len = begin;
-        spread_next_round(pipeline);
+        if (!pipeline->has_moved_keys) spread_next_round(pipeline);
     } else if (pipeline->has_late_part && bytes_start_with(reply, "-UNCERTAIN") &&
                pipeline_close_if_uncertain(pipeline)) {
         out->len = begin;
@@ -168,6 +205,18 @@ static void merge_gathered(struct pipeline *pipeline, const struct forwarded *co
 bool gather_reply(struct pipeline *pipeline) {
     const struct forwarded *command = pipeline_at(pipeline, 0);
     const struct session *session = pipeline->session;
+    if (pipeline->has_moved_keys) {
+        read_again_later(pipeline);
+        return true;
+    }
+    if (command->round == ROUND_PAUSE && pipeline->pauses) {
+        pipeline_set_waiting(pipeline);
+        return false;
+    }
+    if (command->round == ROUND_PAUSE) {
+        spread_next_round(pipeline);
+        return true;
+    }
     if (!has_open_array(pipeline)) {
         merge_gathered(pipeline, command);
         return true;

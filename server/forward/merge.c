@@ -1,5 +1,7 @@
 #include "server/forward/merge.h"
 
+#include <stdlib.h>
+
 #include "server/base/ledger.h"
 #include "server/base/number.h"
 #include "server/forward/info_sum.h"
@@ -66,6 +68,51 @@ static bool merge_join(struct bytes *parts, uint32_t count, struct reply_writer 
     reply_array(out, total);
     for (uint32_t i = 0; i < count; i++)
         reply_raw(out, parts[i]);
+    return true;
+}
+
+static int compare_elements(const void *a, const void *b) {
+    return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b);
+}
+
+static bool merge_union(const struct merge *merge, struct bytes *parts, struct reply_writer *out) {
+    uint64_t total;
+    if (!open_arrays(parts, merge->part_count, &total)) return false;
+    struct bytes *elements = ledger_alloc(LEDGER_CLIENTS, (total + 1) * sizeof(*elements));
+    size_t count = 0;
+    for (uint32_t i = 0; i < merge->part_count; i++) {
+        while (count < total && merge_take_reply(&parts[i], &elements[count]))
+            count++;
+    }
+    qsort(elements, count, sizeof(*elements), compare_elements);
+    size_t kept = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (kept == 0 || !bytes_equal(elements[kept - 1], elements[i]))
+            elements[kept++] = elements[i];
+    }
+    if (merge->kind == MERGE_UNION_SIZE) {
+        reply_integer(out, (int64_t)kept);
+    } else {
+        reply_array(out, kept);
+        for (size_t i = 0; i < kept; i++)
+            reply_raw(out, elements[i]);
+    }
+    ledger_free(LEDGER_CLIENTS, elements);
+    return true;
+}
+
+static bool merge_counts(struct bytes *parts, uint32_t count, struct reply_writer *out) {
+    uint64_t total;
+    if (!open_arrays(parts, count, &total) || total % (2 * (uint64_t)count) != 0) return false;
+    reply_array(out, total / count);
+    for (uint64_t done = 0; done < total / count; done += 2) {
+        struct bytes name = {0};
+        for (uint32_t i = 0; i < count; i++) {
+            if (!merge_take_reply(&parts[i], &name)) return false;
+        }
+        reply_raw(out, name);
+        if (!merge_integer(parts, count, MERGE_SUM, out)) return false;
+    }
     return true;
 }
 
@@ -154,6 +201,11 @@ static bool merge_parts(const struct merge *merge, struct bytes *parts, struct r
         return merge_least(parts, count, out);
     case MERGE_JOIN:
         return merge_join(parts, count, out);
+    case MERGE_UNION:
+    case MERGE_UNION_SIZE:
+        return merge_union(merge, parts, out);
+    case MERGE_COUNTS:
+        return merge_counts(parts, count, out);
     case MERGE_ANY:
         merge_any(parts, count, merge->random, out);
         return true;

@@ -10,7 +10,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     enum { CHOICES = 3, COUNT_MAX = 4 };
     if (size < CHOICES) return 0;
     struct merge *merge = mem_alloc(sizeof(*merge) + COUNT_MAX * sizeof(merge->parts[0]));
-    *merge = (struct merge){.kind = data[0] % (MERGE_INFO + 1),
+    *merge = (struct merge){.kind = data[0] % (MERGE_COUNTS + 1),
                             .is_write = data[0] >= 128,
                             .part_count = data[1] % COUNT_MAX + 1u,
                             .random = data[2],

@@ -1,6 +1,7 @@
 /* Relays the replies of a pipeline, and sends again what has failed. */
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/number.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/forward/pipeline_internal.h"
 #include "server/forward/stream_settings.h"
@@ -10,7 +11,7 @@ enum {
     DECLINE_MAX = 1024,    /* Bytes of the error after SESSION_DECLINED. */
     REDIRECTS_MAX = 4,     /* Are followed at once. */
     LOSSES_MAX = 3,        /* A read may itself be why its stream ends, by a limit of the owner. */
-    WHOLE_MS = 1000,       /* So long a command waits for a slot move before it is split. */
+    WHOLE_MS = 1000,       /* So long this node may take to learn where slots have gone. */
     WAS_BLOCKED_MS = 1000, /* A blocking command that fails after so long had been served. */
 };
 
@@ -20,9 +21,6 @@ enum {
 #define NOT_REPEATED                                                                               \
     "-TRYAGAIN The connection to the node that has the keys ended. The command has changed "       \
     "nothing\r\n"
-#define TIMED_OUT                                                                                  \
-    "-CLUSTERDOWN No node has served the command within cluster-forwarding-timeout. It has not "   \
-    "run\r\n"
 
 static const struct cluster *cluster_of(const struct pipeline *pipeline) {
     return pipeline_modules(pipeline)->cluster;
@@ -226,11 +224,23 @@ static bool may_split(const struct forwarded *command) {
     return command->policy->way == WAY_SPLIT && command->slot_count > 0 && command->kept != NULL;
 }
 
-/* An owner takes several slots only while none of them moves, and a move may take long. */
-static bool gives_up_staying_whole(const struct forwarded *command) {
+/* An owner of version 1 declines several slots for as long as one of them moves. */
+static bool gives_up_staying_whole(const struct pipeline *pipeline) {
+    const struct forwarded *command = pipeline_at(pipeline, 0);
     uint64_t now_ms = clock_monotonic_ms();
-    return may_split(command) &&
-           (is_part(command) || now_ms > command->taken_ms + WHOLE_MS || now_ms >= command->end_ms);
+    return now_ms > command->taken_ms + WHOLE_MS || now_ms >= command->end_ms ||
+           tunnels_reach_old_version(pipeline->worker);
+}
+
+/* SLOT_COUNT: the line names none. */
+static unsigned parse_open_slot(struct bytes line) {
+    size_t len = strlen("-" SLOT_IS_OPEN);
+    uint64_t slot;
+    return line.len > len + 2 && bytes_start_with(line, "-" SLOT_IS_OPEN) &&
+                   number_parse_u64(bytes_of(line.data + len, line.len - len - 2), &slot) &&
+                   slot < SLOT_COUNT
+               ? (unsigned)slot
+               : SLOT_COUNT;
 }
 
 /* The owner has run neither the first command nor later ones. `error` is a line of RESP. */
@@ -243,9 +253,9 @@ static void take_decline(struct pipeline *pipeline, struct bytes error) {
     bool is_redirect = head->is_asked || parse_redirect(error, "-MOVED ", &head->target);
     if (is_redirect && head->redirects++ < REDIRECTS_MAX) {
         head->has_target = true;
-    } else if (bytes_start_with(error, "-TRYAGAIN A slot") &&
-               gives_up_staying_whole(pipeline_at(pipeline, 0))) {
-        split_first(pipeline);
+    } else if (bytes_start_with(error, "-" SLOT_IS_MOVING) && may_split(pipeline_at(pipeline, 0)) &&
+               (parse_open_slot(error) < SLOT_COUNT || gives_up_staying_whole(pipeline))) {
+        split_first(pipeline, parse_open_slot(error));
     } else if (is_redirect || bytes_start_with(error, "-TRYAGAIN") ||
                bytes_start_with(error, "-CLUSTERDOWN")) {
         head->is_asked = false;
@@ -277,7 +287,7 @@ static bool send_again(struct pipeline *pipeline, struct forwarded *command) {
     const struct node_id *node = pipeline->head.has_target ? &pipeline->head.target : owner;
     bool is_apart = owner != NULL && !has_one_owner(pipeline, command, owner);
     if (is_apart && may_split(command)) {
-        split_first(pipeline);
+        split_first(pipeline, SLOT_COUNT);
     } else if (is_apart) {
         finish_with(pipeline, BYTES_LITERAL("-" CROSS_SLOT "\r\n"));
     } else if (node == NULL || (clock_monotonic_ms() >= command->end_ms &&
@@ -423,7 +433,8 @@ static void tidy(struct pipeline *pipeline) {
         pipeline->is_sealed = pipeline->pauses = false;
     }
     size_t bytes = sizeof(*pipeline) + pipeline->cap * sizeof(struct forwarded) +
-                   pipeline->gathered.cap + pipeline->watch_key.cap +
+                   pipeline->gathered.cap + pipeline->watch_key.cap + pipeline->next_request.cap +
+                   pipeline->steps.requests.cap +
                    (pipeline->kept_count > 0 ? pipeline->request_bytes : 0);
     for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
         bool is_amid = lane->array.is_open ||
@@ -448,6 +459,7 @@ static void advance(struct pipeline *pipeline) {
     // It is about to be closed, and may have lost its user: nothing may be sent again in its name.
     if (session->close_now) return;
     uint32_t count_before = pipeline->count;
+    bool was_sealed = pipeline->is_sealed;
     size_t len_before = session->out->len;
     departure_check(pipeline);
     while (pipeline->count > 0 && advance_head(pipeline)) {
@@ -464,7 +476,7 @@ static void advance(struct pipeline *pipeline) {
     if (session->out->len > len_before || UNLIKELY(session->behind.len > 0))
         session_host_pushed(host, session);
     if (pipeline->count > 0) network_note_gathered(session, pipeline->gathered.len);
-    if (pipeline->count == count_before) return;
+    if (pipeline->count == count_before && pipeline->is_sealed == was_sealed) return;
     if (pipeline->count == 0 && session->block == SESSION_BLOCKED_OWNER) {
         session_host_unblock(host, session);
     } else if (pipeline->count == 0 ||

@@ -22,6 +22,10 @@
     "CROSSSLOT Keys in request don't hash to the same slot. Use hash tags, or name the database "  \
     "in cluster-unsharded-databases"
 
+#define TIMED_OUT                                                                                  \
+    "-CLUSTERDOWN No node has served the command within cluster-forwarding-timeout. It has not "   \
+    "run\r\n"
+
 #define OLD_OWNER                                                                                  \
     "-ERR The node that has the keys runs an older version, which sends no invalidations\r\n"
 
@@ -89,8 +93,8 @@ enum command_kind {
     KIND_NODE,  /* Such a part for a certain node, whatever its slots. */
 };
 
-/* A write for all shards is sent in up to three rounds (spread.c). */
-enum round { ROUND_LAST, ROUND_PROBE, ROUND_FIRST };
+/* A command for several nodes is sent in rounds (spread.c). */
+enum round { ROUND_LAST, ROUND_PROBE, ROUND_FIRST, ROUND_PAUSE };
 
 struct forwarded {
     const struct forward_policy *policy;
@@ -149,6 +153,13 @@ struct listening {
     bool has_old_reads; /* Their replies may come from former owners. */
 };
 
+/* With the session's is_in_steps (steps.c). */
+struct steps {
+    struct buffer requests;
+    size_t done;     /* Bytes of them. */
+    bool is_running; /* One is being dispatched. */
+};
+
 struct pipeline {
     struct forward_worker *worker;
     struct session *session;
@@ -166,6 +177,9 @@ struct pipeline {
     struct buffer gathered;     /* The replies to parts, or the first error within a transaction. */
     struct relay *relay;        /* See gather.c. Owned. */
     struct buffer next_request; /* For its next round, or for the next owner of XREAD. */
+    uint64_t rounds_end_ms;     /* Monotonic: until then a read of all keys is repeated. */
+    bool has_moved_keys;        /* A part of the first command has answered KEYS_MOVE. */
+    struct steps steps;
     struct listening listening;
     uint64_t progress_ms; /* Monotonic: since then it has waited for other nodes. 0: for long. */
     bool has_progress;    /* In this event-loop iteration. */
@@ -306,21 +320,26 @@ void listening_tick(void *worker);
 
 /* -- split.c -- */
 
-/* Adds a part of the command for each owner of its slots, and frees its `slots`. */
+/* Adds a part of the command for each owner of its slots, and takes over its `slots`. */
 void split_add(struct pipeline *pipeline, const struct forwarded *command, const struct bytes *argv,
                uint32_t argc);
-/* Replaces the first command, which waits to be sent and has several slots, by smaller parts. */
-void split_first(struct pipeline *pipeline);
+/* Replaces the first command, which waits to be sent and has several slots, by smaller parts. The keys of
+ * `open_slot` get a part of their own; SLOT_COUNT: none. */
+void split_first(struct pipeline *pipeline, unsigned open_slot);
 
 /* -- spread.c -- */
 
+static inline bool spread_reads_all_keys(const struct forward_policy *policy) {
+    return policy->covers_keys && policy->is_repeatable;
+}
+
 void spread_to_shards(struct pipeline *pipeline, const struct forwarded *command,
-                      struct bytes request);
-void spread_next_round(
-    struct pipeline *pipeline); /* In place of the first command, a KIND_MERGE. */
+                      const struct command_request *request);
 /* False: this node knows no other. */
 bool spread_to_nodes(struct pipeline *pipeline, const struct forwarded *command,
-                     struct bytes request);
+                     const struct command_request *request);
+/* In place of the first command, a KIND_MERGE. */
+void spread_next_round(struct pipeline *pipeline);
 
 /* -- gather.c -- */
 
@@ -330,6 +349,13 @@ void gather_part(struct pipeline *pipeline);
 bool gather_later(struct pipeline *pipeline);
 /* The first command is a KIND_MERGE. False: it has to wait. */
 bool gather_reply(struct pipeline *pipeline);
+
+/* -- steps.c -- */
+
+/* For EXEC: ends the session's transaction, whose commands steps_run then runs. */
+void steps_begin(struct pipeline *pipeline);
+/* The verdict for that EXEC, which is offered until all have their replies. */
+enum forward_verdict steps_run(struct pipeline *pipeline);
 
 /* -- pipeline.c -- */
 

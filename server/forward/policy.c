@@ -28,13 +28,9 @@ static const struct forward_policy *refine_info(const struct bytes *argv, uint32
 
 /* Applications switch keyspace events on by themselves. Other options may have to differ among nodes. */
 static const struct forward_policy *refine_config_set(const struct bytes *argv, uint32_t argc) {
-    static const struct forward_policy mixed = {
-        .way = WAY_REFUSED,
-        .refusal = "ERR The forwarding port sets notify-keyspace-events on all nodes, and other "
-                   "options on one: use two commands"};
+    static const struct forward_policy mixed = {.way = WAY_ALL, .sets_own_options = true};
     for (uint32_t i = 2; i < argc; i += 2) {
-        if (bytes_equal_text_nocase(argv[i], "notify-keyspace-events"))
-            return argc <= 4 ? NULL : &mixed;
+        if (bytes_equal_text_nocase(argv[i], EVENTS_OPTION)) return argc <= 4 ? NULL : &mixed;
     }
     return &here;
 }
@@ -84,6 +80,11 @@ static const struct {
     {"time", {.may_travel = true}},
 
     {"publish", {.way = WAY_PUBLISH}},
+    {"pubsub|channels", {.way = WAY_ALL, .merge = MERGE_UNION, .is_repeatable = true}},
+    {"pubsub|shardchannels", {.way = WAY_ALL, .merge = MERGE_UNION, .is_repeatable = true}},
+    {"pubsub|numpat", {.way = WAY_ALL, .merge = MERGE_UNION_SIZE, .is_repeatable = true}},
+    {"pubsub|numsub", {.way = WAY_ALL, .merge = MERGE_COUNTS, .is_repeatable = true}},
+    {"pubsub|shardnumsub", {.way = WAY_ALL, .merge = MERGE_COUNTS, .is_repeatable = true}},
     {"ssubscribe", {.way = WAY_HERE}},
     {"sunsubscribe", {.way = WAY_HERE}},
     {"client|tracking", {.sets_tracking = true}},

@@ -4,6 +4,8 @@
 #include "server/command/entry.h"
 #include "server/forward/merge.h"
 
+#define EVENTS_OPTION "notify-keyspace-events"
+
 enum forward_way {
     WAY_HERE,    /* It concerns the connection or this node. */
     WAY_REFUSED, /* With `refusal`. */
@@ -29,6 +31,7 @@ struct forward_policy {
     const char *refusal;
     bool covers_keys; /* WAY_SHARDS: it is about all keys, also those that move. */
     bool sets_tracking;
+    bool sets_own_options; /* WAY_ALL: a CONFIG SET of which only EVENTS_OPTION is for all nodes. */
     /* For a command whose arguments decide: returns another policy, or NULL for this one. */
     const struct forward_policy *(*refine)(const struct bytes *argv, uint32_t argc);
 };

@@ -18,6 +18,7 @@ struct pipeline *pipeline_of(struct forward_worker *worker, struct session *sess
     ledger_charge_buffer(LEDGER_CLIENTS, &pipeline->gathered);
     ledger_charge_buffer(LEDGER_CLIENTS, &pipeline->watch_key);
     ledger_charge_buffer(LEDGER_CLIENTS, &pipeline->next_request);
+    ledger_charge_buffer(LEDGER_CLIENTS, &pipeline->steps.requests);
     return session->forwarding_state = pipeline;
 }
 
@@ -32,7 +33,7 @@ void pipeline_remove_first(struct pipeline *pipeline) {
         ledger_free(LEDGER_CLIENTS, pipeline->relay);
         pipeline->relay = NULL;
     }
-    if (UNLIKELY(command->kind == KIND_MERGE || command->is_blocking))
+    if (UNLIKELY((command->kind == KIND_MERGE && pipeline->count == 1) || command->is_blocking))
         buffer_deinit(&pipeline->next_request);
     if (UNLIKELY(command->slots != NULL)) ledger_free(LEDGER_CLIENTS, command->slots);
     pipeline->request_bytes -= command->len;
@@ -55,6 +56,7 @@ void pipeline_destroy(struct pipeline *pipeline) {
     while (pipeline->lanes != NULL)
         lane_destroy(&pipeline->lanes);
     buffer_deinit(&pipeline->watch_key);
+    buffer_deinit(&pipeline->steps.requests);
     ledger_free(LEDGER_CLIENTS, pipeline->ring);
     ledger_free(LEDGER_CLIENTS, pipeline);
 }
@@ -186,7 +188,7 @@ struct merge *pipeline_merge_create(struct pipeline *pipeline, const struct forw
                                     uint32_t count) {
     struct merge *merge =
         ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*merge) + count * sizeof(merge->parts[0]));
-    merge->kind = command->policy->merge;
+    merge->kind = command->round == ROUND_PROBE ? MERGE_FIRST : command->policy->merge;
     merge->is_write = !command->is_repeatable;
     merge->random = (uint32_t)rng_next(&pipeline->worker->rng);
     merge->key_count = count;

@@ -148,6 +148,11 @@ static enum forward_verdict send_split(struct routing *routing) {
     routing->command.slot = routing->offer->keys[0].slot;
     if (are_with(routing, routing->command.slot)) return send_whole(routing);
     take_further_slots(routing);
+    if (!routing->policy->is_repeatable && !tunnels_reach_old_version(routing->worker)) {
+        routing->command.round = ROUND_PROBE;
+        routing->command.is_repeatable = true;
+        buffer_append_bytes(&routing->pipeline->next_request, request->wire);
+    }
     split_add(routing->pipeline, &routing->command, request->argv, request->argc);
     return FORWARD_SENT;
 }
@@ -213,26 +218,34 @@ static enum forward_verdict send_watch(struct routing *routing) {
     return join_watches(routing) ? send_whole(routing) : refuse(routing, CROSS_SLOT);
 }
 
+/* Whether the command is for several nodes, and not about their data. */
+static bool administers_nodes(const struct forward_policy *policy) {
+    return policy->way == WAY_ALL || ((policy->way == WAY_SHARDS || policy->way == WAY_NODES) &&
+                                      policy->is_repeatable && !policy->covers_keys);
+}
+
+static bool has_one_shard(const struct routing *routing) {
+    const uint16_t *shards;
+    return nodes_find_shards(routing->worker, &shards) == 1;
+}
+
 /* The transaction is queued here and sent with its EXEC. Returns why the command can't be in it. */
 static const char *check_queued(const struct routing *routing) {
-    const uint16_t *shards;
-    switch (routing->policy->way) {
-    case WAY_SCAN:
+    const struct forward_policy *policy = routing->policy;
+    if (routing->offer->key_count > 0)
+        return are_with(routing, routing->offer->keys[0].slot) ? NULL : CROSS_SLOT;
+    if (policy->way == WAY_SCAN)
         return "ERR SCAN is not allowed inside a transaction on the forwarding port";
-    case WAY_ALL:
-        return routing->policy->merge == MERGE_INFO
-                   ? NULL
-                   : "ERR The command needs all nodes, so it can't be in a transaction";
-    case WAY_SHARDS:
-    case WAY_NODES:
-        return nodes_find_shards(routing->worker, &shards) == 1
-                   ? NULL
-                   : "CROSSSLOT The command needs several shards, so it can't be in a transaction";
-    default:
-        return routing->offer->key_count == 0 || are_with(routing, routing->offer->keys[0].slot)
-                   ? NULL
-                   : CROSS_SLOT;
-    }
+    if (policy->way == WAY_SHARDS && !administers_nodes(policy) && !has_one_shard(routing))
+        return "CROSSSLOT The command needs several shards, so it can't be in a transaction. See "
+               "cluster-unsharded-databases";
+    return NULL;
+}
+
+/* Whether one owner can run the command in a transaction with keys. */
+static bool may_go_along(const struct routing *routing, const struct forward_policy *policy) {
+    if (!administers_nodes(policy)) return policy->may_travel;
+    return policy->way == WAY_ALL ? policy->merge == MERGE_INFO : has_one_shard(routing);
 }
 
 static void send_transaction(struct routing *routing, const struct transaction_view *view) {
@@ -265,15 +278,22 @@ static enum forward_verdict send_exec(struct routing *routing) {
     bool may_travel = true;
     bool may_stay = !needs_owner;
     bool sets_tracking = false;
+    bool needs_nodes = false;
     routing->command.is_repeatable = true;
     for (uint32_t i = 0; i < view.count; i++) {
         const struct command_request queued = transaction_command_at(session, i);
         const struct forward_policy *policy = policy_of(routing->worker, &queued);
         sets_tracking |= policy->sets_tracking;
-        may_stay &= policy->way == WAY_HERE || policy->way == WAY_PUBLISH || policy->way == WAY_ALL;
-        needs_owner |= policy->may_travel && policy->way != WAY_HERE;
-        may_travel &= policy->may_travel;
+        may_stay &=
+            policy->way == WAY_HERE || policy->way == WAY_PUBLISH || administers_nodes(policy);
+        needs_nodes |= administers_nodes(policy);
+        needs_owner |= policy->way != WAY_HERE;
+        may_travel &= may_go_along(routing, policy);
         routing->command.is_repeatable &= policy->is_repeatable;
+    }
+    if (may_stay && needs_nodes) {
+        steps_begin(routing->pipeline);
+        return steps_run(routing->pipeline);
     }
     if (!needs_owner || (may_stay && !may_travel))
         return sets_tracking ? listen_here(routing, true) : run_here(session);
@@ -302,10 +322,11 @@ static enum forward_verdict send_by_way(struct routing *routing) {
         return send_split(routing);
     case WAY_SHARDS:
     case WAY_NODES:
-        spread_to_shards(routing->pipeline, &routing->command, routing->request->wire);
+        if (routing->offer->key_count > 0) return send_whole(routing); // An unsharded database.
+        spread_to_shards(routing->pipeline, &routing->command, routing->request);
         return FORWARD_SENT;
     case WAY_ALL:
-        return spread_to_nodes(routing->pipeline, &routing->command, routing->request->wire)
+        return spread_to_nodes(routing->pipeline, &routing->command, routing->request)
                    ? FORWARD_SENT
                    : run_here(routing->session);
     case WAY_PUBLISH:
@@ -356,7 +377,8 @@ static enum forward_verdict send_away(struct routing *routing) {
     enum forward_verdict verdict = send_by_way(routing);
     if (verdict != FORWARD_SENT) return verdict;
     routing->worker->stats.commands++;
-    pipeline->is_sealed = runs_alone && pipeline->count > 0;
+    pipeline->is_sealed =
+        (runs_alone || routing->command.round == ROUND_PROBE) && pipeline->count > 0;
     if (blocks && pipeline->count > 0) {
         session->block = SESSION_BLOCKED_OWNER;
         session->errors_when_blocked = session->reply.error_count;
@@ -373,6 +395,11 @@ static bool is_shared(const struct routing *routing) {
 
 enum forward_verdict route_request(struct forward_worker *worker, struct session *session,
                                    struct forward_request *offer) {
+    struct pipeline *pipeline = session->forwarding_state;
+    if (UNLIKELY(session->is_in_steps) && !pipeline->steps.is_running) {
+        if (offer->may_leave) return steps_run(pipeline);
+        session->close_after_reply = true; // The reply to EXEC can't be completed.
+    }
     if (!offer->may_leave) return run_here(session);
     const struct command_request *request = offer->request;
     const struct forward_policy *policy = policy_of(worker, request);

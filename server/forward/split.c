@@ -1,5 +1,5 @@
 /* Splits MGET, MSET, DEL and the like. The keys of one node stay together, so that they are read or
- * written at one moment. Only a part that its owner declines during a slot move is divided further. */
+ * written at one moment. A part is divided further only when a slot move has parted its keys. */
 #include <stdlib.h>
 
 #include "server/base/check.h"
@@ -28,8 +28,9 @@ static int compare_keys(const void *a, const void *b) {
     return (left->index > right->index) - (left->index < right->index);
 }
 
-/* By owner. The slots of a single owner are halved, which soon sets a moving one apart. */
-static void group_keys(struct split *split, struct forward_worker *worker) {
+/* By owner. If a single owner has declined them, the open slot is set apart. Without one, this node's
+ * view is outdated, and halving the slots finds those that have left. */
+static void group_keys(struct split *split, struct forward_worker *worker, unsigned open_slot) {
     const struct cluster *cluster = worker->forward->modules->cluster;
     const uint16_t *shards;
     uint32_t shard_count = nodes_find_shards(worker, &shards);
@@ -37,17 +38,21 @@ static void group_keys(struct split *split, struct forward_worker *worker) {
     unsigned lowest = SLOT_COUNT;
     unsigned highest = 0;
     bool has_one_owner = true;
+    bool has_open_slot = false;
     for (uint32_t i = 0; i < split->key_count; i++) {
         const struct node_id *owner = cluster_slot_owner(cluster, keys[i].slot);
         while (keys[i].group < shard_count &&
                cluster_slot_owner(cluster, shards[keys[i].group]) != owner)
             keys[i].group++;
         has_one_owner &= keys[i].group == keys[0].group;
+        has_open_slot |= keys[i].slot == open_slot;
         if (keys[i].slot < lowest) lowest = keys[i].slot;
         if (keys[i].slot > highest) highest = keys[i].slot;
     }
-    for (uint32_t i = 0; has_one_owner && i < split->key_count; i++)
-        keys[i].group = keys[i].slot > (lowest + highest) / 2;
+    bool is_declined = split->part.kept != NULL;
+    for (uint32_t i = 0; is_declined && has_one_owner && i < split->key_count; i++)
+        keys[i].group =
+            has_open_slot ? keys[i].slot != open_slot : keys[i].slot > (lowest + highest) / 2;
     qsort(keys, split->key_count, sizeof(*keys), compare_keys);
 }
 
@@ -71,7 +76,7 @@ static void renumber(const struct split *split, struct merge *merge) {
 
 /* The caller frees the keys. */
 static struct split plan(struct pipeline *pipeline, const struct forwarded *command,
-                         const struct bytes *argv, uint32_t argc) {
+                         const struct bytes *argv, uint32_t argc, unsigned open_slot) {
     uint32_t count = 1 + command->slot_count;
     struct split split = {*command, argv, (argc - 1) / count,
                           ledger_alloc(LEDGER_CLIENTS, count * sizeof(struct split_key)), count};
@@ -83,7 +88,7 @@ static struct split plan(struct pipeline *pipeline, const struct forwarded *comm
         split.keys[i] = (struct split_key){
             .index = i, .place = place, .slot = i == 0 ? command->slot : command->slots[i - 1]};
     }
-    group_keys(&split, pipeline->worker);
+    group_keys(&split, pipeline->worker, open_slot);
     renumber(&split, merge);
     split.part.kind = KIND_PART;
     split.part.merge = merge;
@@ -100,7 +105,9 @@ static struct forwarded make_part(const struct split *split, uint32_t first, uin
     bool has_one_slot = true;
     part.slot = split->keys[first].slot;
     buffer_clear(out);
-    buffer_append_format(out, "*%u\r\n", 1 + (end - first) * split->step);
+    bool is_probe = part.round == ROUND_PROBE;
+    buffer_append_format(out, "*%u\r\n", (is_probe ? 2 : 1) + (end - first) * split->step);
+    if (is_probe) request_append_word(out, BYTES_LITERAL(PROBE_WRITE));
     request_append_word(out, split->argv[0]);
     for (uint32_t i = first; i < end; i++) {
         has_one_slot &= split->keys[i].slot == part.slot;
@@ -116,8 +123,11 @@ static struct forwarded make_part(const struct split *split, uint32_t first, uin
 
 void split_add(struct pipeline *pipeline, const struct forwarded *command, const struct bytes *argv,
                uint32_t argc) {
-    const struct split split = plan(pipeline, command, argv, argc);
-    const struct forwarded merge = forwarded_merge_of(&split.part);
+    const struct split split = plan(pipeline, command, argv, argc, SLOT_COUNT);
+    struct forwarded merge = forwarded_merge_of(&split.part);
+    merge.slot = command->slot; // For the round after a probe.
+    merge.slots = command->slots;
+    merge.slot_count = command->slot_count;
     struct buffer request = {.account = LEDGER_CLIENTS};
     for (uint32_t first = 0, end = 1; end <= split.key_count; end++) {
         if (!begins_part(&split, end)) continue;
@@ -128,15 +138,16 @@ void split_add(struct pipeline *pipeline, const struct forwarded *command, const
     pipeline_add(pipeline, &merge, BYTES_LITERAL(""));
     buffer_deinit(&request);
     ledger_free(LEDGER_CLIENTS, split.keys);
-    ledger_free(LEDGER_CLIENTS, command->slots);
 }
 
-void split_first(struct pipeline *pipeline) {
+void split_first(struct pipeline *pipeline, unsigned open_slot) {
     const struct forwarded command = *pipeline_at(pipeline, 0);
     struct request whole = {0};
     bool is_parsed = forward_parse(bytes_of(command.kept, command.len), &whole);
     ASSERT(is_parsed);
-    const struct split split = plan(pipeline, &command, whole.argv, whole.argc);
+    uint32_t skipped = command.round == ROUND_PROBE;
+    const struct split split =
+        plan(pipeline, &command, whole.argv + skipped, whole.argc - skipped, open_slot);
     const struct forwarded merge = forwarded_merge_of(&split.part);
     pipeline_at(pipeline, 0)->kept = NULL; // The arguments lie in it.
     pipeline->kept_count--;

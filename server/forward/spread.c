@@ -1,9 +1,15 @@
-/* Commands for all shards, or for all nodes. A write for several shards takes rounds:
+/* Commands for all shards or all nodes, and the rounds of any command for several (adr/0149).
  *
- *     ROUND_PROBE  a PING, so that a shard that is down fails the command before it has any effect
- *     ROUND_FIRST  for a flush only: a key may move to a shard that has been flushed from one that has not
+ *     ROUND_PROBE  before a write: a node that is down or would refuse fails it before it has any effect
+ *                  before a read of all keys: the nodes must have each slot once
+ *     ROUND_FIRST  of a flush: a key may move to a shard that has been flushed from one that has not
+ *                  of CONFIG SET: this node's options
  *     ROUND_LAST
+ *     ROUND_PAUSE  keys have moved under a read of all keys, which begins again
+ *
+ * Until its last round has been added, a command is the last in the queue.
  */
+#include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/forward/pipeline_internal.h"
 
@@ -41,13 +47,15 @@ static void add_round(struct pipeline *pipeline, const struct forwarded *command
                              .is_repeatable =
                                  command->policy->is_repeatable || round == ROUND_PROBE};
     part.merge = pipeline_merge_create(pipeline, &part, 0);
+    bool reads = spread_reads_all_keys(part.policy);
+    if (reads && round == ROUND_PROBE) part.merge->kind = MERGE_SUM;
     const uint16_t *shards;
     uint32_t count = nodes_find_shards(pipeline->worker, &shards);
     for (uint32_t i = 0; i < count; i++) {
         part.slot = shards[i];
         pipeline_add(pipeline, &part, request);
     }
-    if (round == ROUND_LAST) add_for_others(pipeline, part, request);
+    if (round == ROUND_LAST || reads) add_for_others(pipeline, part, request);
     const struct forwarded merge = forwarded_merge_of(&part);
     pipeline_add(pipeline, &merge, BYTES_LITERAL(""));
 }
@@ -68,42 +76,48 @@ static void add_writes(struct pipeline *pipeline, const struct forwarded *comman
     add_round(pipeline, command, is_repeated ? ROUND_FIRST : ROUND_LAST, request);
 }
 
-void spread_to_shards(struct pipeline *pipeline, const struct forwarded *command,
+static void add_reads(struct pipeline *pipeline, const struct forwarded *command,
                       struct bytes request) {
-    const struct command_modules *modules = pipeline_modules(pipeline);
-    const struct bytes ping = command_table_name_now(modules->commands, BYTES_LITERAL("ping"));
-    const uint16_t *shards;
-    if (command->is_repeatable) {
+    buffer_append_bytes(&pipeline->next_request, request);
+    if (command->round == ROUND_PROBE || !has_several_primaries(pipeline->worker) ||
+        tunnels_reach_old_version(pipeline->worker)) {
         add_round(pipeline, command, ROUND_LAST, request);
-    } else if (nodes_find_shards(pipeline->worker, &shards) > 1 &&
-               forward_may_run(modules, pipeline->session, &ping, 1)) {
-        struct buffer probe = {.account = LEDGER_CLIENTS};
-        request_append(&probe, &ping, 1);
-        buffer_append_bytes(&pipeline->next_request, request);
-        add_round(pipeline, command, ROUND_PROBE, buffer_view(&probe));
-        buffer_deinit(&probe);
     } else {
-        add_writes(pipeline, command, request);
+        add_round(pipeline, command, ROUND_PROBE, BYTES_LITERAL(PROBE_SLOTS "\r\n"));
     }
 }
 
-void spread_next_round(struct pipeline *pipeline) {
-    const struct forwarded command = *pipeline_at(pipeline, 0);
-    struct buffer request = pipeline->next_request;
-    pipeline->next_request = (struct buffer){.account = LEDGER_CLIENTS};
-    buffer_deinit(&pipeline->gathered);
-    pipeline_remove_first(pipeline);
-    add_writes(pipeline, &command, buffer_view(&request));
-    buffer_deinit(&request);
+void spread_to_shards(struct pipeline *pipeline, const struct forwarded *command,
+                      const struct command_request *request) {
+    const uint16_t *shards;
+    if (spread_reads_all_keys(command->policy)) {
+        pipeline->rounds_end_ms =
+            clock_monotonic_ms() + forward_timeout_ms(pipeline->worker->forward);
+        add_reads(pipeline, command, request->wire);
+    } else if (command->is_repeatable) {
+        add_round(pipeline, command, ROUND_LAST, request->wire);
+    } else if (nodes_find_shards(pipeline->worker, &shards) > 1 &&
+               !tunnels_reach_old_version(pipeline->worker)) {
+        struct buffer probe = {.account = LEDGER_CLIENTS};
+        buffer_append_format(&probe, "*%u\r\n", 1 + request->argc);
+        request_append_word(&probe, BYTES_LITERAL(PROBE_WRITE));
+        for (uint32_t i = 0; i < request->argc; i++)
+            request_append_word(&probe, request->argv[i]);
+        buffer_append_bytes(&pipeline->next_request, request->wire);
+        add_round(pipeline, command, ROUND_PROBE, buffer_view(&probe));
+        buffer_deinit(&probe);
+    } else {
+        add_writes(pipeline, command, request->wire);
+    }
 }
 
 /* A question does without the nodes that do not answer. A change fails without them, unless the bus
  * misses them too. It is still tried there, since only the bus may be cut. */
-bool spread_to_nodes(struct pipeline *pipeline, const struct forwarded *command,
-                     struct bytes request) {
+static void add_for_nodes(struct pipeline *pipeline, const struct forwarded *command,
+                          struct bytes request) {
     const struct cluster_peer *nodes;
     uint32_t count = nodes_list(pipeline->worker, &nodes);
-    if (count < 2) return false;
+    if (command->round == ROUND_FIRST) count = 1;
     struct forwarded part = *command;
     part.merge = pipeline_merge_create(pipeline, command, count);
     for (uint32_t i = 0; i < count; i++) {
@@ -116,5 +130,55 @@ bool spread_to_nodes(struct pipeline *pipeline, const struct forwarded *command,
     }
     const struct forwarded merge = forwarded_merge_of(&part);
     pipeline_add(pipeline, &merge, BYTES_LITERAL(""));
+}
+
+bool spread_to_nodes(struct pipeline *pipeline, const struct forwarded *command,
+                     const struct command_request *request) {
+    const struct cluster_peer *nodes;
+    if (nodes_list(pipeline->worker, &nodes) < 2) return false;
+    const struct bytes *argv = request->argv;
+    struct forwarded first = *command;
+    for (uint32_t i = 2; command->policy->sets_own_options && i + 1 < request->argc; i += 2) {
+        if (!bytes_equal_text_nocase(argv[i], EVENTS_OPTION)) continue;
+        request_append(&pipeline->next_request,
+                       (struct bytes[]){argv[0], argv[1], argv[i], argv[i + 1]}, 4);
+        first.round = ROUND_FIRST;
+        break;
+    }
+    add_for_nodes(pipeline, &first, request->wire);
     return true;
+}
+
+static void add_split(struct pipeline *pipeline, const struct forwarded *command,
+                      struct bytes request) {
+    struct request words = {0};
+    bool is_parsed = forward_parse(request, &words);
+    ASSERT(is_parsed);
+    split_add(pipeline, command, words.argv, words.argc);
+    request_deinit(&words);
+    pipeline->is_sealed = pipeline->session->tracking != NULL; // For CLIENT CACHING.
+}
+
+void spread_next_round(struct pipeline *pipeline) {
+    const struct forwarded done = *pipeline_at(pipeline, 0);
+    const struct forwarded next = {.policy = done.policy,
+                                   .slots = done.slots,
+                                   .slot_count = done.slot_count,
+                                   .slot = done.slot,
+                                   .is_muted = done.is_muted};
+    struct buffer request = pipeline->next_request;
+    pipeline->next_request = (struct buffer){.account = LEDGER_CLIENTS};
+    pipeline_at(pipeline, 0)->slots = NULL;
+    buffer_deinit(&pipeline->gathered);
+    pipeline_remove_first(pipeline);
+    if (done.policy->way == WAY_SPLIT) {
+        add_split(pipeline, &next, buffer_view(&request));
+    } else if (done.policy->way == WAY_ALL) {
+        add_for_nodes(pipeline, &next, buffer_view(&request));
+    } else if (spread_reads_all_keys(done.policy)) {
+        add_reads(pipeline, &done, buffer_view(&request));
+    } else {
+        add_writes(pipeline, &done, buffer_view(&request));
+    }
+    buffer_deinit(&request);
 }

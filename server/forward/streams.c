@@ -169,6 +169,10 @@ enum forward_verdict stream_screen(struct forward *forward, struct session *sess
     if (UNLIKELY(session->holds_output) && stream_of(session) != NULL &&
         stream_of(session)->held_messages >= HELD_MESSAGES_MAX)
         return FORWARD_WAITS;
+    if (UNLIKELY(offer->request->entry == NULL)) {
+        enum forward_verdict verdict = stream_take_probe(session, offer->request);
+        if (verdict != FORWARD_HERE) return verdict;
+    }
     offer->refusal = find_obstacle(forward, session, offer->request);
     if (LIKELY(offer->refusal == NULL)) return FORWARD_HERE;
     session_decline(session);

@@ -284,6 +284,13 @@ bool tunnel_is_ready(const struct forward_worker *worker, const struct node_id *
     return tunnel != NULL && tunnel->is_ready;
 }
 
+bool tunnels_reach_old_version(const struct forward_worker *worker) {
+    const struct tunnel *tunnel = worker->tunnels;
+    while (tunnel != NULL && !(tunnel->is_ready && tunnel->is_old))
+        tunnel = tunnel->next;
+    return tunnel != NULL;
+}
+
 /* -- incoming -- */
 
 static struct bytes feed_peek(void *state) {

@@ -71,12 +71,35 @@ static bool is_flush(const struct command *row) {
     return false;
 }
 
-/* In a cluster all keys of a command are in one slot. */
+static uint16_t slot_at(const struct slot_moves *moves, const struct effect *effect,
+                        uint32_t index) {
+    return databases_key_slot(moves->cluster->made_of.databases,
+                              command_key_database(effect->row, effect->db),
+                              effect->request.argv[index]);
+}
+
+static void pass_on_by_key(struct slot_moves *moves, const struct effect *effect) {
+    const struct bytes *argv = effect->request.argv;
+    uint32_t step = (uint32_t)effect->row->keys[0].step;
+    struct buffer one = {0};
+    for (uint32_t i = 1; i + step <= effect->request.argc; i += step) {
+        uint16_t slot = slot_at(moves, effect, i);
+        if (moves->streams[slot] == NULL) continue;
+        buffer_clear(&one);
+        request_append(&one, (struct bytes[]){argv[0], argv[i], argv[i + step - 1]}, 1 + step);
+        slot_stream_add_effect(moves->streams[slot], slot, effect->db, buffer_view(&one));
+    }
+    buffer_deinit(&one);
+}
+
+/* Only a forwarded MSET, DEL or UNLINK can have keys of a moving slot beside others. */
 static void pass_on(struct slot_moves *moves, const struct effect *effect) {
     if (!effect->has_key) return;
-    uint16_t slot = databases_key_slot(moves->cluster->made_of.databases,
-                                       command_key_database(effect->row, effect->db),
-                                       effect->request.argv[effect->first_key]);
+    if (command_can_be_split(effect->row)) {
+        pass_on_by_key(moves, effect);
+        return;
+    }
+    uint16_t slot = slot_at(moves, effect, effect->first_key);
     if (moves->streams[slot] != NULL)
         slot_stream_add_effect(moves->streams[slot], slot, effect->db, effect->bytes);
 }

@@ -45,8 +45,8 @@ struct pubsub *pubsub_create(struct session_host *host, const struct pubsub_opti
 
 static void free_listeners(void *arg, struct record *record) {
     (void)arg;
-    struct session_ids *listeners = record_pointer(record);
-    session_ids_deinit(listeners);
+    struct listeners *listeners = record_pointer(record);
+    session_ids_deinit(&listeners->ids);
     mem_free(listeners);
     record_free(record);
 }
@@ -97,32 +97,35 @@ uint64_t pubsub_name_count(const struct pubsub *pubsub, enum subscription_kind k
 /* -- the directory -- */
 
 static void add_listener(struct pubsub *pubsub, enum subscription_kind kind, struct bytes name,
-                         uint64_t order, uint64_t session_id) {
+                         uint64_t order, const struct session *session) {
     struct stripe *stripe = stripe_of(pubsub, kind, order);
     struct table_hasher hasher = hasher_of(pubsub);
     pthread_mutex_lock(&stripe->lock);
     struct record *record = table_find(&stripe->table, name, order);
     if (record == NULL) {
         record = record_create_pointer(&(struct record_spec){.type = RECORD_STRING, .key = name},
-                                       mem_alloc_zero(sizeof(struct session_ids)));
+                                       mem_alloc_zero(sizeof(struct listeners)));
         table_insert_take(&stripe->table, record, order, &hasher);
         atomic_fetch_add(&pubsub->name_counts[kind], 1);
     }
-    session_ids_add(record_pointer(record), session_id);
+    struct listeners *listeners = record_pointer(record);
+    session_ids_add(&listeners->ids, session->id);
+    listeners->stream_count += session->forwarding == FORWARDING_STREAM;
     pthread_mutex_unlock(&stripe->lock);
 }
 
 static void remove_listener(struct pubsub *pubsub, enum subscription_kind kind, struct bytes name,
-                            uint64_t order, uint64_t session_id) {
+                            uint64_t order, const struct session *session) {
     struct stripe *stripe = stripe_of(pubsub, kind, order);
     struct table_hasher hasher = hasher_of(pubsub);
     pthread_mutex_lock(&stripe->lock);
     struct table_entry entry = table_find_entry(&stripe->table, name, order);
     enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
     if (entry.record != NULL) {
-        struct session_ids *listeners = record_pointer(entry.record);
-        session_ids_remove(listeners, session_id);
-        if (listeners->count == 0) {
+        struct listeners *listeners = record_pointer(entry.record);
+        if (session_ids_remove(&listeners->ids, session->id))
+            listeners->stream_count -= session->forwarding == FORWARDING_STREAM;
+        if (listeners->ids.count == 0) {
             free_listeners(NULL, table_detach(&stripe->table, &entry, &hasher));
             atomic_fetch_sub(&pubsub->name_counts[kind], 1);
         }
@@ -133,12 +136,17 @@ static void remove_listener(struct pubsub *pubsub, enum subscription_kind kind, 
 
 uint64_t pubsub_listener_count(struct pubsub *pubsub, enum subscription_kind kind,
                                struct bytes name) {
+    return pubsub_count(pubsub, kind, name, true);
+}
+
+uint64_t pubsub_count(struct pubsub *pubsub, enum subscription_kind kind, struct bytes name,
+                      bool with_streams) {
     uint64_t order = name_order(&pubsub->seed, name);
     struct stripe *stripe = stripe_of(pubsub, kind, order);
     pthread_mutex_lock(&stripe->lock);
     const struct record *record = table_find(&stripe->table, name, order);
     uint64_t count = 0;
-    if (record != NULL) count = ((const struct session_ids *)record_pointer(record))->count;
+    if (record != NULL) count = listeners_count(record, with_streams);
     pthread_mutex_unlock(&stripe->lock);
     return count;
 }
@@ -172,7 +180,7 @@ bool pubsub_subscribe(struct pubsub *pubsub, struct session *session, enum subsc
         atomic_fetch_add(&pubsub->listener_count, 1);
     session->subscribed[kind]++;
     session->kept_bytes += mem_usable_size(record);
-    add_listener(pubsub, kind, name, order, session->id);
+    add_listener(pubsub, kind, name, order, session);
     ledger_leave(previous);
     if (session->forwarding == FORWARDING_CLIENT) pubsub->changed(session, kind, name, true);
     return true;
@@ -186,7 +194,7 @@ bool pubsub_unsubscribe(struct pubsub *pubsub, struct session *session, enum sub
     struct table *own = &session->subscriptions->tables[kind];
     struct table_entry entry = table_find_entry(own, name, order);
     if (entry.record == NULL) return false;
-    remove_listener(pubsub, kind, name, order, session->id);
+    remove_listener(pubsub, kind, name, order, session);
     if (session->forwarding == FORWARDING_CLIENT) pubsub->changed(session, kind, name, false);
     session->kept_bytes -= mem_usable_size(entry.record);
     enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
@@ -200,7 +208,7 @@ bool pubsub_unsubscribe(struct pubsub *pubsub, struct session *session, enum sub
 
 void pubsub_leave(struct pubsub *pubsub, const struct session *session, enum subscription_kind kind,
                   struct bytes name) {
-    remove_listener(pubsub, kind, name, name_order(&pubsub->seed, name), session->id);
+    remove_listener(pubsub, kind, name, name_order(&pubsub->seed, name), session);
 }
 
 void pubsub_list_own(struct pubsub *pubsub, const struct session *session,
@@ -314,7 +322,7 @@ struct publication {
 };
 
 static void add_receivers(struct publication *publication, const struct record *record) {
-    const struct session_ids *listeners = record_pointer(record);
+    const struct session_ids *listeners = &((struct listeners *)record_pointer(record))->ids;
     if (publication->batch != NULL)
         push_batch_add(publication->batch, &publication->content, listeners->items,
                        listeners->count);
@@ -413,15 +421,17 @@ static void drop_channel(void *arg, struct record *record) {
     struct bytes channel = record_key(record);
     uint16_t slot = slot_of_name(channel);
     if (!slot_bits_has(walk->slots, slot)) return;
-    struct session_ids *listeners = record_pointer(record);
+    struct session_ids *listeners = &((struct listeners *)record_pointer(record))->ids;
     const struct push_content content = {
         .type = &end_push, .owner = walk->pubsub, .parts = {[PART_CHANNEL] = channel}};
     struct session_ids dropped = {0};
     uint32_t kept = 0;
+    uint32_t streams = 0;
     for (uint32_t i = 0; i < listeners->count; i++) {
         const struct session *session = session_host_find(walk->pubsub->host, listeners->items[i]);
         if (session != NULL && session->forwarding != FORWARDING_NONE) {
             listeners->items[kept++] = session->id;
+            streams += session->forwarding == FORWARDING_STREAM;
         } else {
             session_ids_add(&dropped, listeners->items[i]);
         }
@@ -429,6 +439,7 @@ static void drop_channel(void *arg, struct record *record) {
     push_batch_add(&walk->batch, &content, dropped.items, dropped.count);
     push_batch_enqueue(&walk->batch);
     session_ids_deinit(&dropped);
+    ((struct listeners *)record_pointer(record))->stream_count = streams;
     listeners->count = kept; // No message may follow. The first delivery removes an empty entry.
 }
 

@@ -149,8 +149,14 @@ void pubsub_command_spublish(struct command_context *context) {
 
 /* -- PUBSUB -- */
 
+/* The forwarding port adds up the clients of all nodes. A script can't ask those, so it counts streams. */
+static bool counts_streams(const struct command_context *context) {
+    return context->session->forwarding != FORWARDING_NONE && context->in_transaction;
+}
+
 struct name_walk {
-    struct reply_writer *reply;
+    struct reply_writer *reply; /* NULL: the names are only counted. */
+    bool with_streams;
     struct bytes pattern; /* Without data: all. */
     size_t count;
 };
@@ -159,12 +165,13 @@ static void reply_name(void *arg, struct record *record) {
     struct name_walk *walk = arg;
     struct bytes name = record_key(record);
     if (walk->pattern.data != NULL && !glob_matches(walk->pattern, name, false)) return;
-    reply_bulk(walk->reply, name);
+    if (listeners_count(record, walk->with_streams) == 0) return;
+    if (walk->reply != NULL) reply_bulk(walk->reply, name);
     walk->count++;
 }
 
 static void list_names(struct command_context *context, enum subscription_kind kind) {
-    struct name_walk walk = {.reply = context->reply};
+    struct name_walk walk = {.reply = context->reply, .with_streams = counts_streams(context)};
     if (context->argc > 3) {
         context_misuse_error(context);
         return;
@@ -180,8 +187,8 @@ static void count_listeners(struct command_context *context, enum subscription_k
     for (uint32_t i = 2; i < context->argc; i++) {
         reply_bulk(context->reply, context->argv[i]);
         reply_integer(context->reply,
-                      (int64_t)pubsub_listener_count(context_modules(context)->pubsub, kind,
-                                                     context->argv[i]));
+                      (int64_t)pubsub_count(context_modules(context)->pubsub, kind,
+                                            context->argv[i], counts_streams(context)));
     }
 }
 
@@ -202,8 +209,18 @@ void pubsub_command_pubsub_shardnumsub(struct command_context *context) {
 }
 
 void pubsub_command_pubsub_numpat(struct command_context *context) {
-    reply_integer(context->reply, (int64_t)pubsub_name_count(context_modules(context)->pubsub,
-                                                             SUBSCRIPTION_PATTERN));
+    struct pubsub *pubsub = context_modules(context)->pubsub;
+    struct name_walk walk = {.with_streams = counts_streams(context)};
+    if (context->session->forwarding == FORWARDING_STREAM && !context->in_transaction) {
+        list_names(context, SUBSCRIPTION_PATTERN); // A pattern of several nodes must count once.
+        return;
+    }
+    if (context_modules(context)->cluster == NULL) {
+        walk.count = pubsub_name_count(pubsub, SUBSCRIPTION_PATTERN);
+    } else {
+        pubsub_walk_names(pubsub, SUBSCRIPTION_PATTERN, reply_name, &walk);
+    }
+    reply_integer(context->reply, (int64_t)walk.count);
 }
 
 void pubsub_command_pubsub_help(struct command_context *context) {

@@ -10,6 +10,17 @@
 
 enum { STRIPES = 16, KINDS = 3 };
 
+/* The value of a name in the directory. */
+struct listeners {
+    struct session_ids ids;
+    uint32_t stream_count; /* So many of them stand for clients of other nodes. */
+};
+
+static inline uint32_t listeners_count(const struct record *record, bool with_streams) {
+    const struct listeners *listeners = record_pointer(record);
+    return listeners->ids.count - (with_streams ? 0 : listeners->stream_count);
+}
+
 struct stripe {
     pthread_mutex_t lock; /* A channel's is taken before that of the patterns. */
     struct table table;   /* Names with their listeners. */
@@ -62,6 +73,9 @@ enum message_source {
  * counts the receivers. */
 uint64_t pubsub_enqueue(struct pubsub *pubsub, struct push_batch *batch, struct bytes channel,
                         struct bytes message, bool is_shard, enum message_source source);
+
+uint64_t pubsub_count(struct pubsub *pubsub, enum subscription_kind kind, struct bytes name,
+                      bool with_streams);
 
 /* Calls `visit` for each name that has listeners, with its stripe locked. */
 void pubsub_walk_names(struct pubsub *pubsub, enum subscription_kind kind,

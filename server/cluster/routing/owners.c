@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "server/base/clock.h"
 #include "server/cluster/node.h"
 #include "server/sharing/sharing.h"
 
@@ -17,6 +18,18 @@ bool cluster_owns_slot(const struct cluster *cluster, uint16_t slot) {
 
 uint64_t cluster_owners_version(const struct cluster *cluster) {
     return cluster->owners_version;
+}
+
+uint64_t cluster_moves_version(const struct cluster *cluster) {
+    return 1 + cluster->owners_version + atomic_load(&cluster->key_moves);
+}
+
+/* The delays of several sources must overlap, so they follow the wall clock. */
+void cluster_delay_key_moves(struct cluster *cluster) {
+    enum { PERIOD_MS = 300, DELAY_MS = 100 };
+    uint64_t phase_ms = (uint64_t)clock_wall_ms() % PERIOD_MS;
+    if (phase_ms < DELAY_MS)
+        atomic_store(&cluster->moves_delayed_until_ms, clock_monotonic_ms() + DELAY_MS - phase_ms);
 }
 
 bool cluster_has_all_keys(const struct cluster *cluster, uint32_t slot) {

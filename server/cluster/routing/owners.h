@@ -12,6 +12,16 @@ bool cluster_owns_slot(const struct cluster *cluster, uint16_t slot);
 bool cluster_has_all_keys(const struct cluster *cluster, uint32_t slot);
 /* Changes whenever a slot gets another owner. */
 uint64_t cluster_owners_version(const struct cluster *cluster);
+/* Also changes when a single key begins to leave this node, or arrives. Never 0. */
+uint64_t cluster_moves_version(const struct cluster *cluster);
+/* Delays the replies to MIGRATE for a moment, in which the keys of all nodes can be counted. However often
+ * this is called, a move keeps two thirds of its time. */
+void cluster_delay_key_moves(struct cluster *cluster);
+
+/* An owner's answer to a forwarded command on several slots. SLOT_IS_OPEN is followed by the number of a
+ * slot whose keys may be on another node. */
+#define SLOT_IS_MOVING "TRYAGAIN A slot of the request is moving, or has moved"
+#define SLOT_IS_OPEN SLOT_IS_MOVING ": "
 
 bool cluster_has_member(const struct cluster *cluster, const struct node_id *id); /* O(nodes). */
 /* Whether this node has left its cluster by CLUSTER RESET ... REDIRECT. */

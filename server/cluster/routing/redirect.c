@@ -2,6 +2,7 @@
  * table of specification 8.3. The slots of the keys are locked, and a slot changes its owner only
  * while everything is parked, so the decision stays valid until the command has run.
  */
+#include <stdio.h>
 #include <string.h>
 
 #include "server/base/check.h"
@@ -9,6 +10,8 @@
 #include "server/base/number.h"
 #include "server/cluster/node.h"
 #include "server/cluster/routing/cluster_cursor.h"
+#include "server/cluster/routing/owners.h"
+#include "server/command/entry.h"
 #include "server/dispatch/session/transaction.h"
 
 static bool is_ipv6(const struct session *session) {
@@ -114,8 +117,25 @@ static bool scan_goes_on_elsewhere(struct bytes text) {
     return cluster_cursor_parse(text, &cursor) && cursor.maker % 2 == 1;
 }
 
-/* Only a forwarded command may use several slots. All must be this node's. A write needs them at rest,
- * since a slot that moves takes along only the commands on its own keys. */
+static bool have_one_route(const struct command_context *context, const struct key *keys,
+                           uint32_t key_count) {
+    const struct route *route = databases_slot(context->databases, keys[0].slot)->route;
+    for (uint32_t i = 1; i < key_count; i++) {
+        if (databases_slot(context->databases, keys[i].slot)->route != route) return false;
+    }
+    return true;
+}
+
+/* The slots of a queued command may not be locked, so its keys are not looked up. */
+static bool refuse_if_gone(struct command_context *context, const struct key *key) {
+    if (context->session->transaction == NULL && count_missing(context, key, 1) == 0) return false;
+    char text[sizeof(SLOT_IS_OPEN) + NUMBER_TEXT_MAX];
+    snprintf(text, sizeof(text), SLOT_IS_OPEN "%u", key->slot);
+    return route_refuse(context, text);
+}
+
+/* Only a forwarded command may use several slots. All must be this node's. A slot that moves takes along
+ * only the writes to its own keys, so a write that can't be split needs them at rest. */
 static bool refuse_slots(const struct cluster *cluster, struct command_context *context,
                          uint32_t flags, const struct key *keys, uint32_t key_count, bool is_down) {
     if (context->session->forwarding != FORWARDING_STREAM ||
@@ -125,11 +145,20 @@ static bool refuse_slots(const struct cluster *cluster, struct command_context *
     }
     bool only_reads = (flags & COMMAND_READONLY) != 0 &&
                       (flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE | COMMAND_BLOCKING)) == 0;
+    bool can_be_split = command_can_be_split(context->command);
     for (uint32_t i = 0; i < key_count; i++) {
         const struct route *route = databases_slot(context->databases, keys[i].slot)->route;
-        if (route == NULL || route->is_open || !route->owner->is_me ||
-            (!only_reads && cluster->migration->is_exporting(cluster->moves, keys[i].slot)))
-            return route_refuse(context, "TRYAGAIN A slot of the request is moving, or has moved");
+        if (route == NULL || route->owner == NULL) return route_refuse(context, SLOT_IS_MOVING);
+        if (!route->owner->is_me)
+            return have_one_route(context, keys, key_count)
+                       ? route_send_to(cluster, context, "MOVED", keys[i].slot, route->owner)
+                       : route_refuse(context, SLOT_IS_MOVING);
+        if (can_be_split) {
+            if (route->is_open && refuse_if_gone(context, &keys[i])) return true;
+        } else if (route->is_open || (!only_reads && cluster->migration->is_exporting(
+                                                         cluster->moves, keys[i].slot))) {
+            return route_refuse(context, SLOT_IS_MOVING);
+        }
     }
     return is_down && refuse_when_down(cluster, context, flags, false);
 }
@@ -211,9 +240,10 @@ bool cluster_redirect(struct cluster *cluster, struct command_context *context, 
                       const struct key *keys, uint32_t key_count) {
     bool is_down = !cluster_is_ok_at(cluster, dispatch_batch_now_ms(context->worker));
     if (is_sent_away(cluster, context, flags, keys, key_count, is_down)) return true;
+    if (LIKELY((flags & COMMAND_ASKING) == 0)) return false;
+    atomic_fetch_add(&cluster->key_moves, 1);
     // RESTORE-ASKING: a key that had left may be coming back.
-    if (UNLIKELY((flags & COMMAND_ASKING) != 0) &&
-        moved_keys_has_slot(cluster->moved_keys, keys[0].slot)) {
+    if (moved_keys_has_slot(cluster->moved_keys, keys[0].slot)) {
         const struct moved_key key = {context->session->db, keys[0].name};
         departed_note(cluster, &key, 1, true);
     }

@@ -55,7 +55,8 @@ uint32_t admit_checks_of(const struct command_entry *entry, uint32_t flags) {
     if ((flags & COMMAND_NO_MULTI) != 0) checks |= ADMISSION_IN_MULTI;
     if ((flags & COMMAND_ALLOW_BUSY) == 0) checks |= ADMISSION_BUSY;
     if (reads || writes) checks |= ADMISSION_REDIRECT;
-    if (entry->has_keys) checks |= ADMISSION_SLOTS_LEAVE | ADMISSION_CLUSTER;
+    if (entry->has_keys || command_covers_database(row))
+        checks |= ADMISSION_SLOTS_LEAVE | ADMISSION_CLUSTER;
     if ((flags & COMMAND_DENY_OOM) != 0) checks |= ADMISSION_MEMORY;
     if (writes || is_named(row, "ping")) checks |= ADMISSION_DISK_ERROR | ADMISSION_LOG_ERROR;
     if (writes) checks |= ADMISSION_FEW_REPLICAS | ADMISSION_ACKS | ADMISSION_READ_ONLY;
@@ -190,17 +191,11 @@ static inline bool is_at_home(const struct dispatch_worker *worker, const struct
                atomic_load_explicit(dispatcher->home_until_ms, memory_order_relaxed);
 }
 
-/* MSETNX has the tip, but its condition is about all keys. */
-static bool can_be_split(const struct command *row) {
-    return row->tips != NULL && strcmp(row->tips[0], "request_policy:multi_shard") == 0 &&
-           strcmp(row->name, "msetnx") != 0;
-}
-
 /* Whether the command works only while one node has all its slots. */
 static bool needs_slots_together(const struct command_context *context, const struct plan *plan) {
     const struct command *row = context->command;
     if (context->session->forwarding != FORWARDING_STREAM ||
-        transaction_would_queue(context->session, row) || can_be_split(row))
+        transaction_would_queue(context->session, row) || command_can_be_split(row))
         return false;
     for (uint32_t i = 1; i < plan->lock_count; i++) {
         if (plan->keys[i].slot != plan->keys[0].slot) return true;
@@ -208,8 +203,20 @@ static bool needs_slots_together(const struct command_context *context, const st
     return false;
 }
 
+static COLD enum outcome check_moved_keys(const struct command_context *context) {
+    struct session *session = context->session;
+    if (session->transaction != NULL || !command_covers_database(context->command) ||
+        (context->command->flags & COMMAND_WRITE) != 0)
+        return OUTCOME_RUN;
+    const char *text = context->worker->dispatcher->hooks.refuse_moved(session);
+    return text == NULL ? OUTCOME_RUN : refuse(context, text);
+}
+
 static enum outcome check_cluster(struct command_context *context, const struct plan *plan) {
-    if (plan->key_count == 0 || LIKELY(is_at_home(context->worker, plan))) return OUTCOME_RUN;
+    if (plan->key_count == 0)
+        return context->session->forwarding == FORWARDING_STREAM ? check_moved_keys(context)
+                                                                 : OUTCOME_RUN;
+    if (LIKELY(is_at_home(context->worker, plan))) return OUTCOME_RUN;
     const struct dispatcher *dispatcher = context->worker->dispatcher;
     if (dispatcher->hooks.is_arriving(dispatcher->modules->cluster, context, plan->flags,
                                       plan->keys[0].slot))

@@ -59,17 +59,23 @@ NOINLINE const struct command_request *request_follow_select(const struct dispat
     return copy;
 }
 
-/* As keys_append. A script without keys gets one without a name if its database is unsharded, so that
- * it runs where all keys are that it can use. */
-static inline uint32_t append_for_routing(struct dispatch_worker *worker, uint32_t db,
-                                          const struct command_entry *entry,
-                                          const struct bytes *argv, uint32_t argc, uint32_t count) {
-    if (!entry->has_keys) return count;
+/* Whether a command without keys must run where the keys of its database are. */
+static bool follows_database(const struct session *session, const struct command_entry *entry) {
+    if (entry->has_keys) return entry->row->class == COMMAND_CLASS_SCRIPT;
+    return session->forwarding != FORWARDING_NONE && command_covers_database(entry->row);
+}
+
+/* As keys_append. In an unsharded database such a command gets a key without a name. */
+static inline uint32_t append_for_routing(struct dispatch_worker *worker,
+                                          const struct session *session, uint32_t db,
+                                          const struct command_request *request, uint32_t count) {
     const struct databases *databases = worker->dispatcher->databases;
-    uint32_t end = keys_append(worker, db, entry, argv, argc, count);
-    if (end > count || entry->row->class != COMMAND_CLASS_SCRIPT ||
-        !unsharded_has(databases_unsharded(databases), db))
+    uint32_t end = keys_append(worker, db, request->entry, request->argv, request->argc, count);
+    if (end > count || LIKELY(!worker->dispatcher->has_unsharded) ||
+        !unsharded_has(databases_unsharded(databases), db) ||
+        !follows_database(session, request->entry))
         return end;
+    reserve(worker, count + 1);
     key_init(&worker->keys[count], databases, db, BYTES_LITERAL(""));
     return count + 1;
 }
@@ -81,8 +87,9 @@ static void plan_transaction(struct dispatch_worker *worker, const struct sessio
     uint32_t count = 0;
     for (uint32_t i = 0; !transaction->is_failed && i < transaction->count; i++) {
         const struct queued_command *queued = &transaction->commands[i];
-        count = append_for_routing(worker, queued->db, queued->entry, queued->argv, queued->argc,
-                                   count);
+        const struct command_request request = {
+            .entry = queued->entry, .argv = queued->argv, .argc = queued->argc};
+        count = append_for_routing(worker, session, queued->db, &request, count);
     }
     plan->key_count = count;
     struct key key;
@@ -105,8 +112,7 @@ NOINLINE void plan_other_keys(struct dispatch_worker *worker, const struct sessi
     if (transaction_is_executed_by(session, row)) {
         plan_transaction(worker, session, plan);
     } else {
-        plan->key_count = append_for_routing(worker, next_database(session), request->entry,
-                                             request->argv, request->argc, 0);
+        plan->key_count = append_for_routing(worker, session, next_database(session), request, 0);
         plan->lock_count = plan->key_count;
     }
     plan->keys = worker->keys;

@@ -8,6 +8,11 @@ static inline void free_words(const struct queued_command *queued) {
     ledger_free(LEDGER_CLIENTS, queued->argv);
 }
 
+void transaction_begin(struct session *session) {
+    session->transaction = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(struct transaction));
+    session->transaction->db = session->db;
+}
+
 void transaction_discard(struct session *session) {
     struct transaction *transaction = session->transaction;
     if (transaction == NULL) return;

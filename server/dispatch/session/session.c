@@ -22,7 +22,7 @@ void session_trust(struct session *session) {
 }
 
 struct reply_writer session_push(struct session *session) {
-    bool is_amid = session->is_answering || session->long_reply != NULL;
+    bool is_amid = session->is_answering || session->is_in_steps || session->long_reply != NULL;
     return (struct reply_writer){
         .out = is_amid ? &session->behind : session->out,
         .loans = session->reply.loans,
@@ -34,7 +34,7 @@ struct reply_writer session_push(struct session *session) {
 }
 
 NOINLINE void session_append_pushed(struct session *session) {
-    if (session->long_reply != NULL) return;
+    if (session->long_reply != NULL || session->is_in_steps) return;
     buffer_append_bytes(session->out, buffer_view(&session->behind));
     buffer_deinit(&session->behind);
 }

@@ -116,6 +116,7 @@ struct session {
     bool is_unix_socket;
     bool is_encrypted; /* Came over TLS. */
     bool is_answering; /* Its command runs: a reply may be half written. */
+    bool is_in_steps;  /* Several commands write one reply (forward/steps.c). */
     bool has_written;  /* Its current transaction or script has called a write command. */
     bool close_after_reply;
     bool close_now;

@@ -1,6 +1,5 @@
 #include "server/dispatch/session/transaction.h"
 
-#include "server/base/ledger.h"
 #include "server/command/arguments.h"
 #include "server/dispatch/execution/access.h"
 #include "server/dispatch/execution/command_room.h"
@@ -62,8 +61,7 @@ static void multi(struct command_context *context) {
         transaction_fail(context->session);
         return;
     }
-    context->session->transaction = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(struct transaction));
-    context->session->transaction->db = context->session->db;
+    transaction_begin(context->session);
     reply_ok(context->reply);
 }
 

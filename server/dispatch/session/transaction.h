@@ -13,6 +13,9 @@ extern const struct command transaction_commands[];
 /* Forgets all watches of a session; locks their slots one at a time unless they are locked. */
 void transaction_unwatch(struct databases *databases, struct session *session, bool is_locked);
 
+/* As MULTI, without a reply. The session has no transaction. */
+void transaction_begin(struct session *session);
+
 /* Drops queued commands (DISCARD, RESET, end of the connection). */
 void transaction_discard(struct session *session);
 

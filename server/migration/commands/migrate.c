@@ -387,13 +387,21 @@ static void set_error(struct migrate_job *job, const char *text) {
 /* Releases the keys and answers. */
 static void finish(struct migrate_job *job) {
     struct command_modules *modules = job->worker->migrator->modules;
+    if (hold_release(dispatcher_holds(modules->dispatcher), job->hold))
+        session_host_retry_paused(modules->host);
+    job->hold = NULL;
+    uint64_t now_ms = clock_monotonic_ms();
+    uint64_t due_ms =
+        modules->cluster == NULL ? 0 : atomic_load(&modules->cluster->moves_delayed_until_ms);
+    if (now_ms < due_ms) {
+        loop_timer_start(job->timer, due_ms - now_ms, 0);
+        return;
+    }
     struct answer *answer = mem_alloc_zero(sizeof(*answer));
     answer->host = modules->host;
     answer->error = job->error;
     answer->needs = job->needs;
     job->error = (struct buffer){0};
-    if (hold_release(dispatcher_holds(modules->dispatcher), job->hold))
-        session_host_retry_paused(modules->host);
     session_host_post(modules->host, job->client_id, answer_posted, answer);
     job_free(job);
 }
@@ -471,7 +479,7 @@ static void conclude(struct migrate_job *job) {
     struct dispatcher *dispatcher = job->worker->migrator->modules->dispatcher;
     job->is_deleting = true;
     loop_timer_stop(job->timer);
-    if (!job->is_copy) {
+    if (!job->is_copy && job->hold != NULL) {
         if ((dispatcher_admission(dispatcher) & ADMISSION_REPLICA) != 0) {
             set_error(job, "ERR This node became a replica during the MIGRATE: its keys are left "
                            "to its primary.");
@@ -725,6 +733,8 @@ static void migrate(struct command_context *context) {
         worker->jobs = job;
         job->hold = hold_create(dispatcher_holds(context_modules(context)->dispatcher), job->db,
                                 job->keys, job->count);
+        struct cluster *cluster = context_modules(context)->cluster;
+        if (cluster != NULL) atomic_fetch_add(&cluster->key_moves, 1);
         context->session->block = SESSION_BLOCKED_SAVE;
         loop_timer_start(job->timer, 0, 0); // Sends the values when nothing is locked any more.
     }

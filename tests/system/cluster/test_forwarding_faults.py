@@ -164,7 +164,7 @@ def test_a_dead_owner_holds_up_only_its_own_commands_and_those_within_the_limit(
         assert client.read().code == 'UNCERTAIN'
         high.kill()
         assert codes(pipeline(client, [('INCR', B), ('INCR', A)] * 3)) == ['CLUSTERDOWN', 4, 'CLUSTERDOWN', 5, 'CLUSTERDOWN', 6]
-        assert 'may have run in part' in error_of(client, 'MSET', A, 1, B, 1)
+        assert error_of(client, 'MSET', A, 1, B, 1).startswith('CLUSTERDOWN') and client.call('GET', A) == b'6'
         assert error_of(client, 'DBSIZE').startswith('CLUSTERDOWN')
         low.call('CONFIG', 'SET', 'cluster-forwarding-timeout', 60000)
         client.send('INCR', B2)

@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from forwarding import error_of, forwarding_node, join, keys_in, move_slots, pipeline, plain, wait_blocked
-from harness import Lab, Ports, wait_for
+from harness import DUNLIN_CLI, Lab, Ports, run, wait_for
 from resp import Closed, encode, slot_of
 
 RANGES = (0, 5000), (5001, 11000), (11001, 16383)
@@ -61,6 +61,15 @@ def cut_links(node):
     for line in node.call('CLIENT', 'LIST').splitlines():
         if b'cmd=forwardlink' in line:
             node.call('CLIENT', 'KILL', 'ID', line.split()[0][3:])
+
+
+@contextlib.contextmanager
+def open_slot(key, source, target):
+    target.call('CLUSTER', 'SETSLOT', slot_of(key), 'IMPORTING', source.id)
+    source.call('CLUSTER', 'SETSLOT', slot_of(key), 'MIGRATING', target.id)
+    yield
+    for node in source, target:
+        node.call('CLUSTER', 'SETSLOT', slot_of(key), 'STABLE')
 
 
 def own_pair(lab):
@@ -195,6 +204,36 @@ def test_a_part_is_divided_around_a_moving_slot(client, nodes):
         node.call('CLUSTER', 'SETSLOT', slot_of(B2), 'STABLE')
 
 
+def test_keys_that_have_not_left_their_node_stay_together(client, nodes):
+    client.call('SET', B2, 0)
+    with open_slot(B2, nodes[1], nodes[2]):
+        assert pipeline(client, [('MSET', B, 1, B2, 1, B3, 1), ('UNLINK', B2), ('DEL', B, B2, B3)]) == [b'OK', 1, 2]
+    stats = info(client, 'commandstats')
+    assert stats['cmdstat_mset'].startswith('calls=1,') and stats['cmdstat_del'].startswith('calls=2,')
+
+
+@pytest.mark.parametrize('option, code, commands', [
+    ('maxmemory', 'OOM', []), ('min-replicas-to-write', 'NOREPLICAS', [('DEL', *KEYS), ('FLUSHALL',)])])
+def test_a_write_that_one_node_would_refuse_runs_on_none(client, nodes, option, code, commands):
+    client.call('MSET', A, 1, B, 1, C, 1)
+    nodes[2].call('CONFIG', 'SET', option, 1)
+    *refusals, values = pipeline(client, [('MSET', A, 2, B, 2, C, 2), *commands, ('MGET', *KEYS)])
+    nodes[2].call('CONFIG', 'SET', option, 0)
+    assert {refusal.code for refusal in refusals} == {code} and values == [b'1'] * 3
+
+
+@pytest.mark.parametrize('last', ['redis.call("GET", ARGV[3])', 'pcall(redis.pcall, "SET", ARGV[3], 1)', 'redis.call(ARGV[4])'])
+def test_a_script_that_needs_another_node_is_undone(client, last):
+    script = """redis.call("HSET", KEYS[1], "f", 2) redis.call("PERSIST", KEYS[1]) redis.call("RENAME", ARGV[1], ARGV[2])
+                redis.call("SELECT", 2) redis.call("SET", KEYS[1], 1) """ + last
+    client.call_all([('HSET', B, 'f', 1), ('EXPIREAT', B, 2 ** 33), ('RPUSH', B2, 'x')])
+    refusal = error_of(client, 'EVAL', script, 1, B, B2, B3, C, 'DBSIZE')
+    assert 'cluster-unsharded-databases' in refusal and 'UNCERTAIN' not in refusal and 'db2' not in info(client)
+    assert client.call_all([('HGET', B, 'f'), ('EXPIRETIME', B), ('LPOP', B2), ('DBSIZE',)]) == [b'1', 2 ** 33, b'x', 1]
+    client.call('SETRANGE', B2, 1 << 20, 'too large to be copied')
+    assert error_of(client, 'EVAL', script, 1, B, B2, B3, C, 'DBSIZE').startswith('UNCERTAIN')
+
+
 def test_a_script_for_all_keys_is_refused_before_it_writes(client):
     for call in '"KEYS", "*"', '"SCAN", 0', '"DBSIZE"', '"FLUSHALL"':
         assert 'several shards' in error_of(client, 'EVAL', 'redis.call("INCR", KEYS[1]) redis.call(%s)' % call, 1, B)
@@ -226,6 +265,26 @@ def test_a_flush_covers_a_new_primary_and_needs_every_shard(lab, connect):
     assert info(client)['forwarding_missing_nodes'] == '1'
 
 
+@pytest.mark.deep
+@pytest.mark.parametrize('way', [(), ('--cluster-legacy-slot-migration',)], ids=['atomic', 'key-by-key'])
+def test_counts_and_split_writes_stay_right_through_reshards(lab, connect, way):
+    low, high = join([forwarding_node(lab, OPTIONS, workers=2) for _ in range(2)], [(0, 5000), (5001, 16383)]).nodes
+    client = connect(high)
+    keys = sorted(key.encode() for key in keys_in((0, 150), 100))
+    client.call('MSET', *[word for key in keys for word in (key, 0)])
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        for source, target in [(low, high), (high, low)] * 2:
+            move = pool.submit(run, DUNLIN_CLI, '--cluster', 'reshard', low.address, '--cluster-from', source.id,
+                               '--cluster-to', target.id, '--cluster-slots', 100, '--cluster-yes', *way)
+            for number in range(1000000):
+                client.call('MSET', *[word for key in keys for word in (key, number)])
+                assert client.call('DBSIZE') == 100 and sorted(client.call('KEYS', '*')) == keys
+                assert client.call('MGET', *keys) == [b'%d' % number] * 100
+                if move.done():
+                    break
+            move.result()
+
+
 # -- whole answers --
 
 def test_info_and_config_describe_the_whole(client, nodes):
@@ -234,7 +293,50 @@ def test_info_and_config_describe_the_whole(client, nodes):
     assert figures['db0'].startswith('keys=3,') and figures['keyspace_hits'] == '3'
     assert list(figures) == list(nodes[0].info('default'))
     assert client.call('CONFIG', 'GET', 'databases') == [b'databases', b'4']
-    assert 'two commands' in error_of(client, 'CONFIG', 'SET', 'notify-keyspace-events', 'KA', 'timeout', 0)
+    assert client.call('CONFIG', 'SET', 'slowlog-max-len', 7, 'notify-keyspace-events', 'AK') == b'OK'
+    assert error_of(client, 'CONFIG', 'SET', 'notify-keyspace-events', 'AE', 'timeout', 'x').startswith('ERR')
+    assert [node.call('CONFIG', 'GET', 'notify-keyspace-events')[1] for node in nodes] == [b'AK'] * 3
+    assert [node.call('CONFIG', 'GET', 'slowlog-max-len')[1] for node in nodes] == [b'7', b'128', b'128']
+
+
+def test_a_transaction_without_keys_reaches_all_nodes(client, nodes):
+    def transaction(*commands):
+        return pipeline(client, [command.split() for command in ('MULTI', *commands, 'EXEC')])[-1]
+    client.call('MSET', A, 1, B, 1)
+    client.call_all([('HELLO', 3), ('SUBSCRIBE', 'own')])
+    replies = transaction('CLIENT SETNAME first', 'PUBLISH own 1', 'CLIENT LIST', 'ACL SETUSER queued', 'INFO keyspace',
+                          'CONFIG REWRITE', 'CLIENT PAUSE 1 WRITE', 'CLIENT UNPAUSE', 'ECHO last')
+    assert b'name=first' in replies[2] and b'keys=2' in replies[4] and replies[5:] == [b'OK', b'OK', b'OK', b'last']
+    assert client.read() == [b'message', b'own', b'1']
+    assert transaction('ACL DELUSER queued', 'GET key').code == 'EXECABORT'
+    assert [node.call('ACL', 'DELUSER', 'queued') for node in nodes] == [1, 1, 1]
+
+
+def test_pubsub_counts_the_subscribers_of_all_ports_once(client, nodes, connect):
+    wait_for(lambda: client.call('PUBSUB', 'NUMPAT') == 0, 'earlier subscribers are gone')
+    connect(nodes[1], 'SUBSCRIBE c1', 'PSUBSCRIBE p*')
+    with nodes[2].connect() as ordinary:
+        ordinary.call_all([('SUBSCRIBE', 'c1'), ('SUBSCRIBE', 'c2'), ('PSUBSCRIBE', 'p*'), ('PSUBSCRIBE', 'q*')])
+        assert client.call('PUBSUB', 'NUMSUB', 'c1', 'c2', 'c3') == [b'c1', 2, b'c2', 1, b'c3', 0]
+        assert client.call('PUBSUB', 'CHANNELS', 'c?') == [b'c1', b'c2'] and client.call('PUBSUB', 'NUMPAT') == 2
+        assert [node.call('PUBSUB', 'NUMSUB', 'c1')[1] for node in nodes] == [0, 1, 1]
+
+
+def test_keys_are_not_counted_while_one_is_on_two_nodes(client, nodes):
+    """The source is paused between the arrival of the key and its deletion."""
+    _, source, target = nodes
+    client.call('SET', B, 1)
+    with open_slot(B, source, target), source.connect() as mover:
+        target.call('CLIENT', 'PAUSE', 600000, 'WRITE')
+        mover.send('MIGRATE', '127.0.0.1', target.port, B, 0, 600000)
+        wait_blocked(target, 1)
+        source.call('CLIENT', 'PAUSE', 600000, 'WRITE')
+        target.call('CLIENT', 'UNPAUSE')
+        wait_for(lambda: target.call('DBSIZE') == 1, 'the key has arrived')
+        client.send_raw(encode('DBSIZE') + encode('KEYS', '*') + encode('DEL', B))
+        wait_for(lambda: nodes[0].info()['forwarded_retries'] != '0', 'the keys are counted again')
+        source.call('CLIENT', 'UNPAUSE')
+        assert [mover.read(), client.read(), client.read(), client.read()] == [b'OK', 1, [B], 1]
 
 
 def test_subscribers_are_counted_and_see_one_order(nodes, connect):

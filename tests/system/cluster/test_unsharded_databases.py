@@ -100,6 +100,7 @@ def test_unrelated_keys_work_together_through_another_node(nodes):
         assert client.call('SORT', 'a', 'BY', 'weight*', 'GET', '{w}*') == [b'one']
         assert client.call('KEYS', '{w}*') == [b'{w}1']
         assert run(DUNLIN_CLI, '-p', nodes[0].forwarding_port, '-n', 1, '--scan', '--pattern', '{w}*').stdout == '{w}1\n'
+        assert pipeline(client, [('MULTI',), ('DBSIZE',), ('FLUSHDB',), ('RANDOMKEY',), ('EXEC',)])[-1] == [2, b'OK', None]
         assert OPTION in error_of(select(client, 0), 'RENAME', 'a', 'b')
 
 
@@ -237,3 +238,15 @@ def test_rebalance_gives_the_owner_of_a_large_database_fewer_slots(lab):
     cluster.wait_ok()
     assert [cluster.owner_of(slot) for slot in (8500, 10000, SLOTS[1])] == [first, second, second]
     assert 'No rebalancing needed' in tool('rebalance', first)
+
+
+@pytest.mark.deep
+def test_ensure_weighs_a_database_when_it_adds_a_shard(lab):
+    cluster = cluster_of(lab, HALVES, spare=1)
+    first, second, third = cluster.nodes
+    call(second, 1, 'SET', 'b', random.randbytes(200000))
+    words = second.address, third.address, '--cluster-replicas', 0
+    tool('ensure', first, *words)
+    cluster.wait_ok()
+    assert cluster.owner_of(SLOTS[1]) is second and 'No rebalancing needed' in tool('rebalance', first)
+    assert 'nothing to do' in tool('ensure', first, *words)

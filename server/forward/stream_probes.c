@@ -1,0 +1,55 @@
+/* What an entry asks the owners before it sends a command to several of them (adr/0149). */
+#include "server/dispatch/session/transaction.h"
+#include "server/forward/forward_internal.h"
+
+/* A command that is queued passes the checks of one that runs, and has no effect. */
+static enum forward_verdict probe_write(const struct forward_worker *worker,
+                                        struct session *session,
+                                        const struct command_request *request) {
+    const struct command_modules *modules = worker->forward->modules;
+    if (dispatcher_writes_paused(modules->dispatcher)) return FORWARD_WAITS;
+    transaction_begin(session);
+    enum dispatch_result result =
+        dispatch_run(network_dispatch_worker(modules->network, worker->index), session,
+                     request->argv + 1, request->argc - 1);
+    transaction_discard(session);
+    if (result == DISPATCH_PAUSED) return FORWARD_WAITS;
+    session->is_asking = false;
+    return FORWARD_SENT;
+}
+
+static void probe_slots(struct forward_worker *worker, struct stream *stream) {
+    const struct command_modules *modules = worker->forward->modules;
+    const uint16_t *shards;
+    nodes_find_shards(worker, &shards);
+    // In this order: MIGRATE holds its keys before it changes the version.
+    stream->moves_version = cluster_moves_version(modules->cluster);
+    if ((dispatcher_admission(modules->dispatcher) & ADMISSION_HOLD) != 0) {
+        cluster_delay_key_moves(modules->cluster);
+        reply_raw(&stream->session->reply, BYTES_LITERAL("-" KEYS_MOVE "\r\n"));
+    } else {
+        reply_integer(&stream->session->reply, worker->own_slots_sum);
+    }
+}
+
+enum forward_verdict stream_take_probe(struct session *session,
+                                       const struct command_request *request) {
+    struct stream *stream = session->forwarding_state;
+    if (stream == NULL || session->transaction != NULL) return FORWARD_HERE;
+    struct forward_worker *worker = tunnel_worker(stream->tunnel);
+    if (request->argc > 1 && bytes_equal_text(request->argv[0], PROBE_WRITE))
+        return probe_write(worker, session, request);
+    if (!bytes_equal_text(request->argv[0], PROBE_SLOTS)) return FORWARD_HERE;
+    probe_slots(worker, stream);
+    return FORWARD_SENT;
+}
+
+const char *stream_refuse_moved(struct session *session) {
+    struct stream *stream = session->forwarding_state;
+    if (stream == NULL || stream->moves_version == 0) return NULL;
+    struct cluster *cluster = tunnel_worker(stream->tunnel)->forward->modules->cluster;
+    if (stream->moves_version == cluster_moves_version(cluster)) return NULL;
+    stream->moves_version = 0;
+    cluster_delay_key_moves(cluster);
+    return KEYS_MOVE;
+}
