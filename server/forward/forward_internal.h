@@ -65,6 +65,7 @@ struct forward {
     struct forward_worker *workers;
     struct sequencer *sequencer;
     const struct mux_events *stream_events; /* Of streams.c. */
+    const struct mux_events *lane_events;   /* Of lanes.c. */
 };
 
 /* How long a command waits for a slot to be served, and a tunnel for a sign of life. */
@@ -135,10 +136,9 @@ struct tunnel_entry {
     struct node_id node; /* Of a member. */
 };
 
-/* The mux to this node, which is connected if it was not. `events` are for its streams, and their
- * `arg` is the tunnel. NULL: the last attempt has failed a moment ago. */
-struct mux *tunnel_to(struct forward_worker *worker, const struct node_id *node,
-                      const struct mux_events *events);
+/* The mux to this node, which is connected if it was not. The `arg` of its events is the tunnel.
+ * NULL: the last attempt has failed a moment ago. */
+struct mux *tunnel_to(struct forward_worker *worker, const struct node_id *node);
 bool tunnel_is_ready(const struct forward_worker *worker, const struct node_id *node);
 bool tunnels_reach_old_version(const struct forward_worker *worker);
 bool tunnel_has_notes(const struct tunnel *tunnel);

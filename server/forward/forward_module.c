@@ -164,6 +164,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
         .policies = forward_policies_create(modules->commands),
         .workers = mem_alloc_aligned_zero(count * sizeof(struct forward_worker), CACHE_LINE),
         .stream_events = &stream_events,
+        .lane_events = &lane_events,
     };
     for (uint32_t i = 0; i < count; i++) {
         forward->workers[i].forward = forward;

@@ -156,7 +156,7 @@ static void on_ended(void *tunnel, void *owner) {
     end(owner, tunnel_refusal(tunnel));
 }
 
-static const struct mux_events events = {NULL, on_data, on_writable, on_ended, on_note};
+const struct mux_events lane_events = {NULL, on_data, on_writable, on_ended, on_note};
 
 /* -- lanes -- */
 
@@ -211,7 +211,7 @@ void lane_tell(struct lane *lane, uint8_t flags) {
         lane->notes.has_gap =
             lane->is_listener ? listening->was_subscriber : listening->was_broadcasting;
         lane->notes.wants_echo |= lane->notes.has_gap;
-        struct mux *mux = tunnel_to(lane->pipeline->worker, &lane->node, &events);
+        struct mux *mux = tunnel_to(lane->pipeline->worker, &lane->node);
         if (mux != NULL) lane->stream = mux_open(mux, buffer_view(&payload), lane);
         if (mux == NULL) end(lane, NULL);
     }

@@ -233,6 +233,8 @@ void departure_tell_owners(struct pipeline *pipeline);
 
 /* -- lanes.c -- */
 
+extern const struct mux_events lane_events;
+
 /* It is looked at when this event-loop iteration ends, or when the retry timer fires. */
 void pipeline_set_due(struct pipeline *pipeline);
 void pipeline_set_waiting(struct pipeline *pipeline);

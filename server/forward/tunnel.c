@@ -19,6 +19,7 @@ enum {
     TICK_MS = 250,
     PING_TICKS = 2,    /* Of silence. */
     DEPOSED_TICKS = 8, /* So long a silent node is waited for that has no slots any more. */
+    ASKING_TICKS = 8,  /* So long the members may take to tell their versions. */
     REDIAL_MS = 50,
     REFUSAL_LOG_MS = 10000,
 };
@@ -50,6 +51,8 @@ struct tunnel {
     const char *refusal;
 
     struct tunnel_entry entry;
+    uint64_t age_ticks;
+    bool is_vouched_for;      /* may_be_old_member has held since the last tick. */
     bool is_forgotten;        /* The entry was no member any more when its last bytes came. */
     struct session *session;  /* Incoming; NULL: the connection has ended. */
     struct tunnel *other_end; /* Own. */
@@ -258,8 +261,7 @@ static struct tunnel *find(const struct forward_worker *worker, const struct nod
     return tunnel;
 }
 
-struct mux *tunnel_to(struct forward_worker *worker, const struct node_id *node,
-                      const struct mux_events *events) {
+struct mux *tunnel_to(struct forward_worker *worker, const struct node_id *node) {
     struct tunnel *tunnel = find(worker, node);
     if (tunnel == NULL) {
         tunnel = tunnel_create(worker);
@@ -276,7 +278,7 @@ struct mux *tunnel_to(struct forward_worker *worker, const struct node_id *node,
         return NULL;
     }
     if (peer.is_me) connect_own(tunnel);
-    return tunnel->mux = mux_create(events, set_due, tunnel);
+    return tunnel->mux = mux_create(worker->forward->lane_events, set_due, tunnel);
 }
 
 bool tunnel_is_ready(const struct forward_worker *worker, const struct node_id *node) {
@@ -286,7 +288,9 @@ bool tunnel_is_ready(const struct forward_worker *worker, const struct node_id *
 
 bool tunnels_reach_old_version(const struct forward_worker *worker) {
     const struct tunnel *tunnel = worker->tunnels;
-    while (tunnel != NULL && !(tunnel->is_ready && tunnel->is_old))
+    while (tunnel != NULL &&
+           !(tunnel->is_ready && tunnel->is_old &&
+             cluster_has_member(worker->forward->modules->cluster, &tunnel->node)))
         tunnel = tunnel->next;
     return tunnel != NULL;
 }
@@ -341,10 +345,30 @@ static bool is_forgotten(const struct tunnel *tunnel) {
            !cluster_has_member(tunnel->worker->forward->modules->cluster, &tunnel->entry.node);
 }
 
+/* An entry of version 1 tells neither its name nor the version of its users. It can't be a member if all
+ * members speak version 2. One that the bus misses may have outdated shared users, and does not count. */
+static bool may_be_old_member(const struct tunnel *tunnel) {
+    struct forward_worker *worker = tunnel->worker;
+    struct cluster *cluster = worker->forward->modules->cluster;
+    struct cluster_peer peer;
+    bool is_in_doubt = false;
+    for (size_t i = 1; cluster_peer_at(cluster, i, &peer); i++) {
+        if (!peer.is_reachable && cluster_users_version(cluster) != 0) continue;
+        tunnel_to(worker, &peer.id);
+        const struct tunnel *outgoing = find(worker, &peer.id);
+        if (outgoing->is_ready && outgoing->is_old) return true;
+        is_in_doubt |= !outgoing->is_ready && peer.is_reachable;
+    }
+    // An owner without masterauth can't ask.
+    return is_in_doubt && tunnel->age_ticks >= ASKING_TICKS;
+}
+
 /* The streams of a node that is gone must not go on waiting, listening and being counted. */
 static void check_entry(struct tunnel *tunnel) {
     const struct command_modules *modules = tunnel->worker->forward->modules;
     struct cluster_peer peer;
+    tunnel->age_ticks++;
+    tunnel->is_vouched_for = false;
     bool has_failed =
         ++tunnel->silent_ticks >= DEPOSED_TICKS && tunnel->entry.kind == ENTRY_MEMBER &&
         cluster_find_peer(modules->cluster, &tunnel->entry.node, &peer) && !peer.is_reachable;
@@ -359,7 +383,9 @@ size_t tunnel_receive(struct session *session, struct bytes input) {
     size_t used = 0;
     if (tunnel == NULL) return input.len;
     tunnel->silent_ticks = 0;
-    tunnel->is_forgotten = is_forgotten(tunnel);
+    bool is_unnamed = tunnel->entry.kind == ENTRY_UNNAMED;
+    if (is_unnamed && !tunnel->is_vouched_for) tunnel->is_vouched_for = may_be_old_member(tunnel);
+    tunnel->is_forgotten = is_unnamed ? !tunnel->is_vouched_for : is_forgotten(tunnel);
     bool has_rights = session->access == SESSION_ACCESS_ALL && !session->close_now;
     if (has_rights && mux_receive(tunnel->mux, input, &used)) return used;
     log_warning("Forwarding: closing the connection from %s: %s", session->peer,

@@ -375,6 +375,13 @@ void script_kill(struct command_context *context, bool is_function) {
     }
 }
 
+/* While slots leave, a write to several of them is refused even if this node has all. */
+static bool may_need_other_node(const struct command_context *context) {
+    if (LIKELY(context->session->forwarding != FORWARDING_STREAM)) return false;
+    return scripted_sees_one_shard(context) ||
+           (dispatcher_admission(context_modules(context)->dispatcher) & ADMISSION_SLOTS_MOVE) != 0;
+}
+
 static void save_keys(void *run, struct command_context *context) {
     script_undo_save(&((struct script_run *)run)->undo, context);
 }
@@ -407,7 +414,7 @@ static void begin(struct script_run *run) {
     };
     scripted_begin(&run->scripted, context, &rights, gives_up, run);
     run->scripted.reply_limit = call->interpreter->scripts->options->memory_limit;
-    if (!call->keeps_to_keys && UNLIKELY(scripted_sees_one_shard(context)))
+    if (!call->keeps_to_keys && may_need_other_node(context))
         run->scripted.before_write = save_keys;
     run->began_ms = clock_monotonic_ms();
     call->interpreter->run = run;

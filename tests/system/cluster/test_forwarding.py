@@ -171,6 +171,14 @@ def test_only_a_user_with_all_rights_may_act_for_others(low, high):
     assert high.call('GET', B) != b'x'
 
 
+def test_a_link_without_a_name_is_not_served_when_no_member_is_of_that_version(lab):
+    [node] = join([lab.cluster_node()], [(0, 16383)]).nodes
+    with node.connect() as connection:
+        connection.call('FORWARDLINK', 1, node.id)
+        connection.send_raw(frame(1, b'\0\2\0\0\0\0\0\0default') + frame(2, encode('SET', B, 'x')))
+        assert b'not a member' in connection._line() and node.call('GET', B) is None
+
+
 def test_transactions_use_the_slots_of_one_node(client):
     queued = [('MULTI',), ('SET', B, 1), ('RENAME', B, B2), ('PUBLISH', 'unheard', 1), ('INCR', B2)]
     assert pipeline(client, [*queued, ('EXEC',)])[-2:] == [b'QUEUED', [b'OK', b'OK', 0, 2]]
