@@ -15,7 +15,7 @@ WAYS = {
     'file': (['/conf/redis.conf'], ['-p', '7000'], 'PONG'),
     'named': (['redis-server', '/conf/redis.conf', '--requirepass', 'x'], ['-p', '7000', '-a', 'x'], 'PONG'),
     'shell': (['sh', '-c', 'valkey-server --port 7001 --appendonly yes & wait'], ['-p', '7001'], 'PONG'),
-    'entry-point': (['sh', '-c', 'exec docker-entrypoint.sh --port 7004'], ['-p', '7004'], 'PONG'),
+    'entry-point': (['ash', '-c', 'exec docker-entrypoint.sh --port 7004'], ['-p', '7004'], 'PONG'),
     'protected': (['redis-server', '--protected-mode', 'yes'], [], 'DENIED'),
     'extra-flags': (['valkey-server'], ['-p', '7002'], 'PONG'),
     'tls': (TLS, ['-p', '6380', '--tls', '--insecure', '--cert', '/conf/tls.crt', '--key', '/conf/tls.key'], 'PONG'),

@@ -39,6 +39,17 @@ def test_a_configuration_that_undoes_the_password_is_refused(tmp_path, line, com
     assert done.returncode == 1 and 'asks for a password' in done.stderr
 
 
+def test_other_ways_to_ask_for_a_password(tmp_path):
+    for variables in {'VALKEY_ACLFILE': 'users'}, {'REDIS_ARGS': '--aclfile users'}:
+        assert 'aclfile "users"' in enter(tmp_path, 'sh', '-c', 'dunlin-server --print-config', **variables).stdout.splitlines()
+    done = enter(tmp_path, '--port', '0', '--unixsocket', 'socket', ALLOW_EMPTY_PASSWORD='no', REDIS_PASSWORD='')
+    assert done.returncode == 1 and 'asks for a password' in done.stderr
+
+
+def test_a_variable_that_is_not_read_names_its_option(tmp_path):
+    assert '--replicaof' in enter(tmp_path, '--version', REDIS_MASTER_HOST='primary').stderr
+
+
 def test_a_missing_password_file_is_refused(tmp_path):
     done = enter(tmp_path, '--version', REDIS_PASSWORD_FILE='missing')
     assert done.returncode == 1 and 'REDIS_PASSWORD_FILE' in done.stderr
