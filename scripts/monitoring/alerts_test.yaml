@@ -90,7 +90,7 @@ tests:
           - exp_labels: {severity: critical, job: bad}
             exp_annotations:
               summary: "The nodes of bad belong to more than one cluster."
-              runbook: docs/operations/runbooks.md#split-brain
+              runbook: docs/operations/alerts.md#several-clusters
   - interval: 1m
     input_series:
       - {series: 'dunlin_cluster_takeovers_total{job="bad",instance="a"}', values: 0x10 1x10}

@@ -60,7 +60,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The nodes of {{ $labels.job }} belong to more than one cluster."
-          runbook: docs/operations/runbooks.md#split-brain
+          runbook: docs/operations/alerts.md#several-clusters
       - alert: DunlinNoLogLeader
         expr: |
           dunlin_cluster_log_has_leader == 0
