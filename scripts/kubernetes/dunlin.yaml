@@ -198,13 +198,11 @@ data:
         wait $!
     }
 
-    # The next pod must know which users to delete. Shared state outlasts a restart, so there it also needs the old password.
+    # The next pod must know which users to delete, but not their passwords. Shared state outlasts a restart, so there it needs
+    # the old password of `default` and the old cluster-secret to put new ones in their place.
     keep_former() {
-        if [ -f /data/nodes.conf.shared ] || grep -qi '^ *cluster-shared-state.*yes' pod.conf; then
-            cat former.conf
-        else
-            awk 'tolower($1) == "user" { print $1, $2 }' former.conf
-        fi >$kept.new && sync $kept.new && mv $kept.new $kept
+        awk -v is_shared="$is_shared" 'tolower($1) == "user" { print $1, $2 } is_shared && /^(requirepass|cluster-secret) /' \
+            former.conf >$kept.new && sync $kept.new && mv $kept.new $kept
     }
 
     # Also writes dunlin.conf, for a restart of the server's container.
@@ -232,7 +230,12 @@ data:
     [ -f former.conf ] || cat $kept >former.conf 2>/dev/null || true
     applied=
     told=
+    is_shared=$(grep -qi '^ *cluster-shared-state.*yes' pod.conf && echo yes || true)
     while :; do
+        if [ -z "$is_shared" ] && [ -f /data/nodes.conf.shared ]; then
+            is_shared=yes
+            keep_former || true
+        fi
         version=$(readlink /var/run/secrets/auth/..data /etc/dunlin/..data)
         if [ "$version" != "$applied" ]; then
             if output=$({ read_wanted && apply; } 2>&1); then
@@ -418,7 +421,7 @@ spec:
         app: dunlin
       annotations:
         kubectl.kubernetes.io/default-container: dunlin
-        checksum/config: 4d3c34ce7ea482f9646066fa4d10a3c0da1d9075a49fd9fdf3159be47a86f168
+        checksum/config: de06811b0f184a4b463e9f30bd1525ca380401fe22f92245f1f8bd1a2e85e822
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -486,7 +489,7 @@ spec:
               drop:
               - ALL
             readOnlyRootFilesystem: true
-          command: [dunlin-server, /run/dunlin/dunlin.conf, --pidfile, /run/dunlin/8a668f31576e.pid]
+          command: [dunlin-server, /run/dunlin/dunlin.conf, --pidfile, /run/dunlin/7a8ef4b4c4b8-75b2a0de-668d94ec.pid]
           ports:
             - {name: clients, containerPort: 6379}
             - {name: bus, containerPort: 16379}
@@ -561,7 +564,7 @@ metadata:
     app.kubernetes.io/name: dunlin
     app.kubernetes.io/instance: "dunlin"
 spec:
-  ttlSecondsAfterFinished: 600
+  # No ttlSecondsAfterFinished: a tool that keeps the release in sync would run the Job again and again.
   template:
     metadata:
       labels:
@@ -799,6 +802,17 @@ spec:
                       "$1" . && { [ -z "$BUCKET" ] || "$1" "$BUCKET"; }
                   }
 
+                  # Only shared state keeps restored users through a restart.
+                  can_share() {
+                      ! grep -qi '^ *cluster-shared-state.*no' /etc/dunlin/dunlin.conf && cli_has --cluster-start-sharing &&
+                          { [ "$(cat /etc/dunlin/has-cluster-secret)" = true ] || [ -f /var/run/secrets/tls/tls.crt ]; }
+                  }
+
+                  # If the cluster's own backup has further users, they were removed on purpose.
+                  is_of_another_cluster() {
+                      ! /etc/dunlin/cli -t 10 -h "$SERVICE" CLUSTER NODES | grep -o '^[0-9a-f]\{40\}' | grep -qFf - "$folder/manifest.json"
+                  }
+
                   if [ "$BACKUP" = latest ]; then
                       found=$(in_all_places newest_with_keys)
                       [ -n "$found" ] || found=$(in_all_places list_backups)
@@ -821,6 +835,7 @@ spec:
                   # The backup's password for `default` would lock out the replicas and the Jobs.
                   if cli_has --cluster-keep-users; then set -- "$@" --cluster-keep-users; fi
                   wait_for_password
+                  if can_share && is_of_another_cluster; then set -- "$@" --cluster-start-sharing; fi
                   echo "Restoring $BACKUP"
                   /etc/dunlin/cli --cluster restore "$SERVICE:6379" "$folder" "$@" &
                   trap 'kill $!; wait; exit 143' TERM
@@ -850,4 +865,4 @@ spec:
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
             - name: backups
               persistentVolumeClaim: {claimName: "dunlin-backups"}
-# sha256 bb479080321ae460d32b18ed7a4f27624a589c87722e63cea5b4b56f47fd939f
+# sha256 56f1fdb2662f370135170ab1252743e4afd98f6161c3137dfc791c491bc734b7

@@ -44,6 +44,7 @@ def test_shared_state_revokes_access(space):
     space.helm('upgrade', 'dunlin', CHART, '--wait', '--values', '-', stdin=json.dumps(values))
     assert space.logins('old', space.secret('user-old')) == {'WRONGPASS'}
     assert space.logins('fresh', space.secret('user-fresh')) == space.logins('manual', 'word') == {'OK'}
+    assert 'user fresh' in space.kubectl('exec', 'dunlin-0', '--', 'cat', '/data/access.conf').splitlines(), 'without a password'
     space.expect_no_loss('other users with shared state')
     assert 'CONFIG SET cluster-shared-state no' in space.refusal('sharedState=false')
 

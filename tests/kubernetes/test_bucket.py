@@ -66,7 +66,7 @@ def test_a_restore_from_the_bucket(space, rclone):
     space.helm('uninstall', 'dunlin', '--wait')
     space.kubectl('delete', 'jobs,pvc,secrets', '--all')
     use_key(space, 'writer')
-    space.install(*S3, 'shards=2', 'sharedState=true', 'restore.onConflict=replace')
+    space.install(*S3, 'shards=2', 'restore.onConflict=replace')
     assert space.check_writes('all is lost but the bucket', 'password ' + space.secret())['lost'] > 0
     assert 'not kept' in space.run_job('backup') and files() == before
     rclone('rcat', FOLDER + '/29990101T000000Z/interrupted.rdb', stdin='text')
@@ -74,3 +74,10 @@ def test_a_restore_from_the_bucket(space, rclone):
     assert space.check_writes('restored from the bucket')['lost'] == 0
     assert space.logins('app', password) == space.logins('default', space.secret()) == {'OK'}
     assert space.cli('-c', 'FCALL', 'answer', 1, 'key') == '42'
+
+    # The restore has switched the shared state on, which the values do not name.
+    space.upgrade('replicasPerShard=2')
+    space.patch_secret({'password': 'second'})
+    space.kubectl('delete', 'pods', '-l', 'app=dunlin')
+    space.wait_shape(2, 2)
+    assert space.logins('app', password) == space.logins('default', 'second') == {'OK'}

@@ -49,6 +49,28 @@ def test_the_last_copy_is_not_restarted(space):
     assert 'as wanted: 2' in space.kubectl('logs', 'job/dunlin-prepare')
 
 
+def test_repairs_of_pending_pods(space):
+    # The last pod gets no volume, so no cluster forms.
+    spec = {'accessModes': ['ReadWriteOnce'], 'storageClassName': 'absent', 'resources': {'requests': {'storage': '1Gi'}}}
+    claim = {'apiVersion': 'v1', 'kind': 'PersistentVolumeClaim', 'metadata': {'name': 'data-dunlin-5'}, 'spec': spec}
+    space.kubectl('create', '-f', '-', stdin=yaml.safe_dump(claim))
+    space.kubectl('label', 'node', 'node1', 'pool=old', '--overwrite')
+    settings = ','.join((*SMALL, 'image.pullPolicy=Never', 'nodeSelector.pool=old'))
+    space.helm('install', 'dunlin', CHART, '--wait', '--set', settings, limit_s=20, check=False)
+    wait_for(lambda: len(space.members()) == 5, 'five pods wait for the sixth')
+    space.upgrade('shards=2')
+    space.wait_shape(2, 1)
+    space.start_writer()
+
+    # The machine has moved to another pool, so a pod that is deleted does not return.
+    space.kubectl('label', 'node', 'node1', 'pool=new', '--overwrite')
+    space.kubectl('delete', 'pod', 'dunlin-0')
+    space.upgrade('nodeSelector.pool=new')
+    assert 'repaired by the new placement' in space.kubectl('logs', 'job/dunlin-prepare')
+    space.wait_shape(2, 1)
+    space.expect_no_loss('another nodeSelector for a pending pod')
+
+
 def test_mistakes_reach_no_pod(space, tmp_path):
     start(space, 2, 0, 'resources.limits.memory=192Mi')
     make_certificate(space, tmp_path)

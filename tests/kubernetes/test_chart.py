@@ -293,6 +293,7 @@ def test_a_parent_chart_may_pass_its_condition(tmp_path):
     ('backup.keep=1000000', 'keep'), ('resources.limits.memory=128m', 'Mi'), ('resources.limits.memory=512', 'Mi'),
     ('config=cluster-forwarding-port 7000', 'cluster-forwarding-port 0'), ('forwarding.serviceType=None', 'serviceType'),
     ('config=cluster-secret 0123456789abcdef', 'auth.clusterSecret'), ('config=bind 127.0.0.1 -::1', 'networkPolicy'),
+    ('config=cluster-announce-ip 10.0.0.1', 'one address'), ('config=rename-command CLUSTER x', 'auth.users'),
     ('backup.s3.bucket=b', 'endpoint'), ('sharedState=true,auth.clusterSecret=false', 'sharedState'),
     ('config=hz 20\n PORT 7000', 'port 6379'), ('config=dir /tmp', 'dir /data'), ('config=requirepass x', 'existingSecret')])
 def test_wrong_values_are_refused(setting, reason):

@@ -7,7 +7,8 @@ replicasPerShard: 1
 confirmWrites: true
 
 # Users, functions and options that are set at one node hold on all, outlast restarts, and return with a restore.
-sharedState: false
+# true, false, or auto: off until a restore from another cluster brings users or options, or CONFIG SET switches it on.
+sharedState: auto
 
 forwarding:
   # Adds the Service NAME-forwarding for clients without cluster support: each pod forwards commands to the owners of their keys.

@@ -236,3 +236,16 @@ def test_shared_users_and_options(lab: Lab) -> None:
     assert '*** The backup lacks the shared users' in verb('verify-backup', path)
     assert not list(path.glob('shared-*'))
     assert "not 'maybe'" in verb(*backup, '--cluster-shared', 'maybe', status=1)
+
+
+def test_a_restore_starts_the_shared_state_only_for_missing_users(lab: Lab) -> None:
+    first, second = form(lab, 2, {**SHARED, 'cluster-shared-state': 'no'}, primaries=2)
+    path = folder(lab)
+    first.call('ACL', 'SETUSER', 'app', 'on', '>word')
+    verb('backup', first.address, path, '--cluster-local-users')
+    verb('restore', first.address, path, '--cluster-start-sharing')
+    first.call('ACL', 'DELUSER', 'app')
+    verb('restore', first.address, path, '--cluster-start-sharing', '--plan')
+    assert 'cluster_shared_state' not in first.cluster_info()
+    verb('restore', first.address, path, '--cluster-start-sharing')
+    wait_for(lambda: b'app' in second.call('ACL', 'USERS'), 'the user is shared', 60)

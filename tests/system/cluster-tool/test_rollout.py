@@ -46,10 +46,24 @@ def test_a_last_copy_is_not_restarted_but_repairs_pass(lab):
     assert 'last copy' in prepare(lab, [replica, primary], {}, '--cluster-revision', 'second', status=1)
     prepare(lab, [replica, primary], {}, '--cluster-force')
     prepare(lab, [replica, primary], {}, '--cluster-revision', 'first')
+    prepare(lab, [replica, primary], {'aof-load-corrupt-tail-max-size': 100})
+    prepare(lab, [replica, primary], {}, '--cluster-runtime', 'second')
+    assert 'could not synchronise' in prepare(lab, [primary, replica], {'user': 'default on nopass +@all -psync'}, status=1)
     prepare(lab, [primary, replica], {})
     primary.kill()
     prepare(lab, [replica, primary], {}, '--cluster-deployed', 2)
     assert "can't be emptied" in prepare(lab, [replica], {}, '--cluster-deployed', 2, status=1)
+
+
+def test_nodes_that_wait_for_too_many_get_the_new_shape(lab):
+    options = {**CALM, 'cluster-bootstrap-expect': 6}
+    first, second, leaving = nodes = [lab.cluster_node(options) for _ in range(3)]
+    for node in second, leaving:
+        node.call('CLUSTER', 'MEET', '127.0.0.1', first.port)
+    wait_for(lambda: all(node.call('CLUSTER', 'NODES').count(b'master') == 3 for node in nodes), 'they know each other', 60)
+    prepare(lab, [first, second], {}, '--cluster-deployed', 6, shards=2)
+    wait_for(lambda: first.cluster_info()['cluster_size'] == '2', 'they form a cluster', 60)
+    assert leaving.id.encode() not in first.call('CLUSTER', 'NODES')
 
 
 @contextlib.contextmanager

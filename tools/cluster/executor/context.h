@@ -53,11 +53,15 @@ struct cluster_options {
     bool saves_local_users;   /* backup: a node's users, if the cluster shares none. */
     bool skips_note;          /* backup: the caller sends CLUSTER NOTEBACKUP. */
     bool keeps_users;         /* restore: never changes a user that exists. */
+    bool starts_sharing; /* restore: switches the shared state on if users or options need it. */
 
     /* A change of the deployment: prepare, set-access. */
     const char *config_path; /* The nodes' new configuration. */
     const char *former_path; /* Their earlier ones. */
     const char *revision;    /* In the `pidfile` of nodes that have the change already. */
+    const char *placement;   /* Likewise, for the part that decides where a node may run. */
+    const char
+        *runtime; /* Likewise, for where its program comes from and with which rights it runs. */
     int64_t container_bytes; /* The new memory limit of each node; 0: none. */
     int64_t deployed_count;  /* Nodes before the change. */
 

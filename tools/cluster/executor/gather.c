@@ -290,6 +290,13 @@ static struct addrinfo *look_up(const struct executor *executor, const char *hos
     return found;
 }
 
+bool executor_can_resolve(const struct executor *executor, const char *host) {
+    struct addrinfo *found = look_up(executor, host);
+    if (found == NULL) return false;
+    freeaddrinfo(found);
+    return true;
+}
+
 static void add_address(struct address_list *list, const struct address *address) {
     list->items = mem_realloc(list->items, (list->count + 1) * sizeof(*list->items));
     list->items[list->count++] = *address;

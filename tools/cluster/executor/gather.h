@@ -15,6 +15,8 @@ struct address_list {
 void executor_resolve_all(const struct executor *executor, const struct address *names,
                           size_t count, struct address_list *out);
 
+bool executor_can_resolve(const struct executor *executor, const char *host);
+
 /* The loaded nodes as a planner wants them. */
 struct gathering {
     struct ensure_node *nodes; /* One for each of executor.nodes. */

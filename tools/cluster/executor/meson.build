@@ -3,6 +3,7 @@ cluster_executor_lib = static_library(
   'backup_fetch.c',
   'backup_folder.c',
   'backup_set.c',
+  'bootstrap_size.c',
   'config_lines.c',
   'connect.c',
   'connection.c',

@@ -5,6 +5,7 @@
 
 #include "server/base/mem.h"
 #include "tools/client/parallel.h"
+#include "tools/cluster/executor/bootstrap_size.h"
 #include "tools/cluster/executor/connect.h"
 #include "tools/cluster/executor/connection.h"
 #include "tools/cluster/executor/gather.h"
@@ -122,6 +123,8 @@ static size_t place_nodes(const struct executor *executor, const struct address 
         for (size_t i = 0; i < executor->nodes.count; i++) {
             if (!is_named(nodes[i].node, &addresses[position], &resolved)) continue;
             nodes[i].position = position;
+            nodes[i].lacks_address = !nodes[i].node->is_reachable &&
+                                     !executor_can_resolve(executor, addresses[position].host);
             has_member[position] |= nodes[i].node->id[0] != '\0';
         }
     }
@@ -170,6 +173,8 @@ static bool check_nodes(struct executor *executor, struct rollout rollout,
     rollout.count = place_nodes(executor, addresses, count, nodes);
     is_fine &= rollout_check(&rollout, &executor->report);
     *out_removes_members = rollout_removes_members(&rollout);
+    if (is_fine && rollout_is_before_bootstrap(&rollout) && !executor->context->options.only_plans)
+        is_fine = executor_resize_bootstrap(executor, &rollout, count);
     for (size_t i = 0; i < executor->nodes.count; i++)
         buffer_deinit(&texts[i]);
     mem_free(texts);
@@ -190,7 +195,11 @@ bool executor_preflight(struct executor *executor, const struct address *address
         executor_try_config(executor, given->config_path, &lines, &options);
     struct rollout rollout = {
         .options = buffer_view(&options),
+        .denies_sharing =
+            bytes_equal_text_nocase(config_lines_view(&lines, "cluster-shared-state"), "no"),
         .revision = given->revision,
+        .placement = given->placement,
+        .runtime = given->runtime,
         .container_bytes = (uint64_t)given->container_bytes,
         .shard_count = (size_t)given->primaries,
         .replica_count = (size_t)given->replicas,

@@ -3,7 +3,8 @@
 
 #include "tools/cluster/executor/executor.h"
 
-/* Checks the change that the options describe, and changes nothing. The addresses are those of the
- * nodes that stay. `out_removes_members` is also set when the change is refused. */
+/* Checks the change that the options describe. The addresses are those of the nodes that stay.
+ * `out_removes_members` is also set when the change is refused. Only nodes that have yet to form a
+ * cluster are changed: see bootstrap_size.h. */
 MUST_USE bool executor_preflight(struct executor *executor, const struct address *addresses,
                                  size_t count, bool *out_removes_members);

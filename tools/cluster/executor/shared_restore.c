@@ -3,6 +3,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "server/base/clock.h"
 #include "server/base/words.h"
 #include "server/resp/request.h"
 #include "tools/client/interrupt.h"
@@ -13,6 +14,7 @@
 
 #define WAITING_POLL_US 100000u /* A new cluster needs a moment to switch its shared state on. */
 #define WAITING_TRIES 100u
+#define SWITCH_LIMIT_MS 30000u
 
 void shared_restore_deinit(struct shared_restore *restore) {
     for (size_t i = 0; i < BACKUP_PART_COUNT; i++)
@@ -94,6 +96,11 @@ static const char *find_member(struct shared_restore *restore) {
         if (mode == SHARED_ON || (mode == SHARED_WAITING && executor->nodes.count == 1))
             return NULL;
         if (mode == SHARED_UNKNOWN) return "this user may not run CLUSTER INFO.";
+        if (mode == SHARED_OFF && options->starts_sharing) {
+            restore->member = &executor->members[0];
+            restore->is_off = true;
+            return NULL;
+        }
         if (mode == SHARED_OFF)
             return "the cluster has no shared state. Switch cluster-shared-state on and restore "
                    "again, or put the file's lines into the configuration of each node.";
@@ -146,7 +153,9 @@ static bool plan_part(struct shared_restore *restore, enum backup_part_kind kind
     struct executor *executor = restore->executor;
     struct buffer present = {0};
     struct buffer error = {0};
-    enum status status = executor_read_shared_part(restore->member, kind, &present, &error);
+    enum status status = restore->is_off && kind == BACKUP_PART_OPTIONS
+                             ? STATUS_OK
+                             : executor_read_shared_part(restore->member, kind, &present, &error);
     bool is_fine = false;
     if (status == STATUS_OK) {
         is_fine = choose_lines(restore, kind, saved, buffer_view(&present));
@@ -301,7 +310,31 @@ static bool set_users(struct shared_restore *restore) {
     return status != STATUS_IO_ERROR;
 }
 
+/* The switch is refused until the replicas have the restored libraries, too. */
+static bool start_sharing(struct shared_restore *restore) {
+    struct executor *executor = restore->executor;
+    struct member *member = restore->member;
+    struct reply *reply = NULL;
+    if (restore->lines[BACKUP_PART_USERS].len + restore->lines[BACKUP_PART_OPTIONS].len == 0)
+        return true;
+    report_info(
+        &executor->report,
+        ">>> The keys are restored. Switching cluster-shared-state on for the users and options\n");
+    uint64_t end_ms = clock_monotonic_ms() + SWITCH_LIMIT_MS;
+    while (executor_keep_connected(executor, member)) {
+        reply_destroy(reply);
+        reply = executor_ask(member->client, "CONFIG SET cluster-shared-state yes");
+        if (!executor_is_error(reply, "can't be switched on") || interrupt_is_requested() ||
+            clock_monotonic_ms() >= end_ms)
+            break;
+        usleep(WAITING_POLL_US);
+    }
+    return executor_expect_ok(executor, member->node, member->client, reply) &&
+           set_options(restore, true);
+}
+
 bool shared_restore_changes_size_limits(const struct shared_restore *restore) {
+    if (restore->is_off) return false;
     struct bytes lines = buffer_view(&restore->lines[BACKUP_PART_OPTIONS]);
     return find_line(BACKUP_PART_OPTIONS, lines, BYTES_LITERAL("proto-max-bulk-len")).len > 0 ||
            find_line(BACKUP_PART_OPTIONS, lines, BYTES_LITERAL("client-query-buffer-limit")).len >
@@ -309,10 +342,11 @@ bool shared_restore_changes_size_limits(const struct shared_restore *restore) {
 }
 
 bool shared_restore_before_keys(struct shared_restore *restore) {
-    return set_options(restore, true);
+    return restore->is_off || set_options(restore, true);
 }
 
 bool shared_restore_after_keys(struct shared_restore *restore) {
+    if (restore->is_off && !start_sharing(restore)) return false;
     if (!set_options(restore, false) || !set_users(restore)) return false;
     for (int kind = 0; kind < BACKUP_PART_COUNT; kind++) {
         size_t count = count_lines(buffer_view(&restore->lines[kind]));

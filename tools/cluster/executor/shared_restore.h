@@ -17,6 +17,7 @@ struct shared_restore {
     struct executor *executor;
     struct member *member;                  /* Takes the changes. */
     struct buffer lines[BACKUP_PART_COUNT]; /* Of the users and options that are to be set. */
+    bool is_off; /* The shared state is switched on after the keys, if there are any lines. */
 };
 
 /* Warns about all that will not be restored. With --cluster-shared require that is a failure. */

@@ -66,8 +66,16 @@ static bool wait_for_start(pid_t pid, const char *folder, struct client *client)
     return false;
 }
 
-static bool examine(struct report *report, pid_t pid, const char *folder,
+static bool may_run(struct client *client, const char *command) {
+    struct reply *reply = executor_ask(client, "%s", command);
+    bool may = !executor_is_error(reply, "unknown command") && !executor_is_error(reply, "NOPERM");
+    reply_destroy(reply);
+    return may;
+}
+
+static bool examine(struct executor *executor, pid_t pid, const char *folder,
                     const struct config_lines *lines, struct buffer *out_options) {
+    struct report *report = &executor->report;
     struct client *client = client_create();
     bool is_fine = false;
     if (!wait_for_start(pid, folder, client)) {
@@ -77,6 +85,10 @@ static bool examine(struct report *report, pid_t pid, const char *folder,
                                 config_lines_view(lines, "masterauth"))) {
         report_error(report, "[ERR] Replicas could not log in with the new configuration. Make "
                              "masteruser and masterauth match one of its users.\n");
+    } else if (executor->context->options.replicas > 0 &&
+               !(may_run(client, "REPLCONF") && may_run(client, "PSYNC ? no-offset"))) {
+        report_error(report, "[ERR] Replicas could not synchronise with the new configuration. Let "
+                             "masteruser run PSYNC and REPLCONF, under these names.\n");
     } else {
         // The replicas' user may lack the right to read options.
         is_fine = true;
@@ -106,7 +118,7 @@ bool executor_try_config(struct executor *executor, const char *path,
     }
     pid_t pid = 0;
     int error = spawn_server(path, folder, &pid);
-    bool is_fine = error == 0 && examine(report, pid, folder, lines, out_options);
+    bool is_fine = error == 0 && examine(executor, pid, folder, lines, out_options);
     if (error == 0) {
         kill(pid, SIGKILL);
         waitpid(pid, NULL, 0);

@@ -11,21 +11,42 @@
 
 static const struct fixed_option {
     const char *name;
-    const char *to; /* Only the change to this value can't roll. NULL: none can. */
     const char *advice;
 } fixed_options[] = {
-    {"tls-cluster", NULL, "plain and encrypted nodes can't talk to each other. " REINSTALL},
-    {"tls-replication", NULL, "replicas would not reach their primaries. " REINSTALL},
-    {"cluster-enabled", NULL, "each node would leave the cluster. " REINSTALL},
-    {"cluster-config-file", NULL, "each node would lose its identity. " REINSTALL},
-    {"cluster-unsharded-databases", NULL,
+    {"tls-cluster", "plain and encrypted nodes can't talk to each other. " REINSTALL},
+    {"tls-replication", "replicas would not reach their primaries. " REINSTALL},
+    {"cluster-enabled", "each node would leave the cluster. " REINSTALL},
+    {"cluster-config-file", "each node would lose its identity. " REINSTALL},
+    {"cluster-unsharded-databases",
      "the nodes would disagree about the slots of keys. Empty those databases, force the change, "
      "and restart all nodes together"},
-    {"appenddirname", NULL, "no node would find its data. " REINSTALL},
-    {"appendfilename", NULL, "no node would find its data. " REINSTALL},
-    {"cluster-shared-state", "no",
-     "the others would switch it on again. Run CONFIG SET cluster-shared-state no at one node "
-     "first"},
+    {"appenddirname", "no node would find its data. " REINSTALL},
+    {"appendfilename", "no node would find its data. " REINSTALL},
+};
+
+/* Fixed only where there is no append-only file. */
+static const struct fixed_option dump_name = {"dbfilename",
+                                              "no node would find its data. " REINSTALL};
+
+/* Another value of these may help a node that ends while it loads or replicates, or never catches up. */
+static const char *const repairing_options[] = {
+    "aof-load-corrupt-tail-max-size",
+    "aof-load-truncated",
+    "client-output-buffer-limit",
+    "client-query-buffer-limit",
+    "dual-channel-replication-enabled",
+    "propagation-error-behavior",
+    "proto-max-bulk-len",
+    "rdb-version-check",
+    "repl-backlog-size",
+    "repl-diskless-load",
+    "repl-diskless-sync",
+    "repl-rdb-channel",
+    "repl-timeout",
+    "replica-full-sync-buffer-limit",
+    "replica-ignore-disk-write-errors",
+    "skip-module-data",
+    "snapshot-buffer-limit",
 };
 
 static bool says(struct bytes lines, const char *name, const char *wanted) {
@@ -48,11 +69,18 @@ static bool is_up(const struct rollout *rollout) {
     return false;
 }
 
+static struct bytes option_of(const struct rollout_node *at, const char *name) {
+    struct bytes value;
+    return info_find(at->options, name, &value) ? value : BYTES_LITERAL("");
+}
+
+static bool has_in_pidfile(const struct rollout_node *at, const char *text) {
+    struct bytes path = option_of(at, "pidfile");
+    return text != NULL && memmem(path.data, path.len, text, strlen(text)) != NULL;
+}
+
 static bool is_restarted(const struct rollout *rollout, const struct rollout_node *at) {
-    struct bytes path;
-    if (at->position == ROLLOUT_LEAVES) return false;
-    return rollout->revision == NULL || !info_find(at->options, "pidfile", &path) ||
-           memmem(path.data, path.len, rollout->revision, strlen(rollout->revision)) == NULL;
+    return at->position != ROLLOUT_LEAVES && !has_in_pidfile(at, rollout->revision);
 }
 
 /* ---- options ---- */
@@ -63,19 +91,59 @@ static bool check_option(const struct rollout *rollout, const struct fixed_optio
     struct bytes wanted;
     bool differs = false;
     if (!info_find(rollout->options, option->name, &wanted)) return true;
-    if (option->to != NULL && !bytes_equal_text(wanted, option->to)) return true;
     for (size_t i = 0; i < rollout->count; i++) {
-        struct bytes options = rollout->nodes[i].options;
-        struct bytes value = BYTES_LITERAL(""); // In a version without the option.
-        if (!info_find(options, option->name, &value) && (options.len == 0 || option->to != NULL))
-            continue;
-        if (bytes_equal(value, wanted)) return true;
+        if (rollout->nodes[i].options.len == 0) continue;
+        if (bytes_equal(option_of(&rollout->nodes[i], option->name), wanted)) return true;
         differs = true;
     }
     if (differs)
         report_error(report, "[ERR] %s can't become '%.*s' one node at a time: %s.\n", option->name,
                      BYTES_PRINTED(wanted), option->advice);
     return !differs;
+}
+
+/* The shared state outlasts a restart, also with a file that does not ask for it. */
+static bool check_sharing(const struct rollout *rollout, struct report *report) {
+    struct bytes options = rollout->options;
+    bool is_on = false;
+    if (!rollout->denies_sharing && !says(options, "cluster-metadata-log", "no") &&
+        !(says(options, "cluster-secret", "") && says(options, "tls-cluster", "no")))
+        return true;
+    for (size_t i = 0; i < rollout->count; i++) {
+        if (says(rollout->nodes[i].options, "cluster-shared-state", "no")) return true;
+        is_on |= says(rollout->nodes[i].options, "cluster-shared-state", "yes");
+    }
+    if (is_on)
+        report_error(
+            report,
+            "[ERR] The new configuration rules the shared state out, which can't end one node at a "
+            "time. Run CONFIG SET cluster-shared-state no at one node first.\n");
+    return !is_on;
+}
+
+static uint64_t needed_replicas(struct bytes options) {
+    uint64_t to_write = says(options, "min-replicas-max-lag", "0")
+                            ? 0
+                            : info_number(options, "min-replicas-to-write");
+    uint64_t to_ack = info_number(options, "min-replicas-to-ack");
+    return to_write > to_ack ? to_write : to_ack;
+}
+
+static bool check_replica_count(const struct rollout *rollout, struct report *report) {
+    uint64_t needed = needed_replicas(rollout->options);
+    for (size_t i = 0; i < rollout->count && needed > rollout->replica_count; i++) {
+        const struct rollout_node *at = &rollout->nodes[i];
+        if (!has_slots(at) || !at->node->is_reachable ||
+            needed_replicas(at->options) > info_number(at->info, "connected_slaves"))
+            continue;
+        report_error(
+            report,
+            "[ERR] Every write would fail: it needs %llu replicas, and a shard has %zu. Lower "
+            "min-replicas-to-write or min-replicas-to-ack, or choose more replicas.\n",
+            (unsigned long long)needed, rollout->replica_count);
+        return false;
+    }
+    return true;
 }
 
 static bool check_databases(const struct rollout *rollout, struct report *report) {
@@ -187,6 +255,31 @@ static const struct rollout_node *find_missing_copy(const struct rollout *rollou
     return rollout->replica_count > 0 ? missing : NULL;
 }
 
+/* A node without a pid file does not tell what it has. */
+static bool changes_part(const struct rollout_node *at, const char *text) {
+    return text != NULL && option_of(at, "pidfile").len > 0 && !has_in_pidfile(at, text);
+}
+
+/* What the change has that fits the symptom of the missing copy, or NULL. That node can't be asked
+ * for its settings, so those of its primary stand in. */
+static const char *find_repair(const struct rollout *rollout, const struct rollout_node *primary,
+                               const struct rollout_node *missing) {
+    uint64_t limit = info_number(primary->info, "container_memory_limit");
+    if (missing->lacks_address)
+        return changes_part(primary, rollout->placement) ? "placement" : NULL;
+    if (limit > 0 && rollout->container_bytes > limit + limit / 1000) return "memory limit";
+    if (!missing->node->is_reachable && changes_part(primary, rollout->runtime)) return "runtime";
+    for (size_t i = 0; i < ARRAY_COUNT(repairing_options); i++) {
+        struct bytes before;
+        struct bytes after;
+        if (info_find(primary->options, repairing_options[i], &before) &&
+            info_find(rollout->options, repairing_options[i], &after) &&
+            !bytes_equal(before, after))
+            return repairing_options[i];
+    }
+    return NULL;
+}
+
 static bool check_copies(const struct rollout *rollout, struct report *report) {
     bool is_fine = true;
     for (size_t i = 0; i < rollout->count; i++) {
@@ -194,23 +287,32 @@ static bool check_copies(const struct rollout *rollout, struct report *report) {
         if (!has_slots(at) || !at->node->is_reachable || !is_restarted(rollout, at)) continue;
         const struct rollout_node *missing = find_missing_copy(rollout, at);
         if (missing == NULL) continue;
-        // More memory is the repair for a replica that is killed while it loads.
-        uint64_t limit = info_number(at->info, "container_memory_limit");
-        bool is_repair = limit > 0 && rollout->container_bytes > limit + limit / 1000;
-        (is_repair ? report_warning : report_error)(
-            report, "%s The change restarts %s:%d, the last copy of its shard: %s:%d %s. %s.\n",
-            is_repair ? "***" : "[ERR]", host_of(at), at->node->port, host_of(missing),
+        const char *repair = find_repair(rollout, at, missing);
+        (repair != NULL ? report_warning : report_error)(
+            report, "%s The change restarts %s:%d, the last copy of its shard: %s:%d %s. %s%s.\n",
+            repair != NULL ? "***" : "[ERR]", host_of(at), at->node->port, host_of(missing),
             missing->node->port, missing->node->is_reachable ? "is not in sync" : "does not answer",
-            is_repair ? "More memory may repair that node, so restart it first"
-                      : "Bring that node back first");
-        is_fine &= is_repair;
+            repair != NULL ? "Restart that node first: it may be repaired by the new "
+                           : "Bring that node back first",
+            repair != NULL ? repair : "");
+        is_fine &= repair != NULL;
     }
     return is_fine;
 }
 
 /* ---- nodes that leave ---- */
 
+bool rollout_is_before_bootstrap(const struct rollout *rollout) {
+    bool is_waiting = false;
+    for (size_t i = 0; i < rollout->count; i++) {
+        if (has_slots(&rollout->nodes[i])) return false;
+        is_waiting |= info_number(rollout->nodes[i].options, "cluster-bootstrap-expect") > 0;
+    }
+    return is_waiting;
+}
+
 bool rollout_removes_members(const struct rollout *rollout) {
+    if (rollout_is_before_bootstrap(rollout)) return false;
     for (size_t i = 0; i < rollout->count; i++) {
         const struct rollout_node *at = &rollout->nodes[i];
         if (at->position == ROLLOUT_LEAVES && at->node->is_reachable) return true;
@@ -247,5 +349,9 @@ bool rollout_check(const struct rollout *rollout, struct report *report) {
     if (!is_up(rollout)) return is_fine; // The other rules only prevent an outage.
     for (size_t i = 0; i < ARRAY_COUNT(fixed_options); i++)
         is_fine &= check_option(rollout, &fixed_options[i], report);
+    if (says(rollout->options, "appendonly", "no"))
+        is_fine &= check_option(rollout, &dump_name, report);
+    is_fine &= check_sharing(rollout, report);
+    is_fine &= check_replica_count(rollout, report);
     return check_copies(rollout, report) && is_fine;
 }

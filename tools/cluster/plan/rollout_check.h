@@ -15,6 +15,7 @@
 struct rollout_node {
     const struct cluster_node *node; /* Uses `is_reachable` and `facts.is_link_up`. */
     size_t position;                 /* Among the nodes that stay, or ROLLOUT_LEAVES. */
+    bool lacks_address;              /* Its name does not resolve, like that of a pending pod. */
     /* Replies as lines of `name:value`. Empty where the node has not told. */
     struct bytes info; /* INFO and CLUSTER INFO. */
     struct bytes options;
@@ -24,8 +25,11 @@ struct rollout {
     const struct rollout_node *nodes;
     size_t count;
     struct bytes options; /* The new ones, in the same form. */
-    const char
-        *revision; /* A node with this text in its `pidfile` is not restarted. May be NULL. */
+    bool denies_sharing;  /* The new file says `cluster-shared-state no`, and not just nothing. */
+    /* Texts that a node has in its `pidfile` once it has the change, or that part. Each may be NULL. */
+    const char *revision;
+    const char *placement;    /* Where a node may run. */
+    const char *runtime;      /* Where its program comes from, and with which rights it runs. */
     uint64_t maxmemory_bytes; /* The new limits; 0: none. */
     uint64_t container_bytes;
     size_t shard_count;
@@ -38,3 +42,6 @@ MUST_USE bool rollout_check(const struct rollout *rollout, struct report *report
 
 /* True when a member that leaves still answers. It must be removed before the rollout. */
 bool rollout_removes_members(const struct rollout *rollout);
+
+/* True when nodes still wait for cluster-bootstrap-expect others, so that none has to be emptied. */
+bool rollout_is_before_bootstrap(const struct rollout *rollout);

@@ -22,9 +22,11 @@ static void set_up(void) {
                                            .facts.is_link_up = true};
         if (members[i].is_replica) members[i].primary_id[0] = (char)('3' - i);
         if (!members[i].is_replica) slot_set_add(&members[i].slots, i);
-        nodes[i] = (struct rollout_node){&members[i], i,
-                                         BYTES_LITERAL(MEMORY "db2:keys=1\r\ncluster_state:ok\r\n"),
-                                         BYTES_LITERAL(OPTIONS)};
+        nodes[i] = (struct rollout_node){
+            .node = &members[i],
+            .position = i,
+            .info = BYTES_LITERAL(MEMORY "db2:keys=1\r\ncluster_state:ok\r\n"),
+            .options = BYTES_LITERAL(OPTIONS)};
     }
     rollout = (struct rollout){.nodes = nodes,
                                .count = 4,
@@ -77,6 +79,50 @@ Test(rollout_check, repairs_pass_while_a_replica_is_down) {
     for (size_t i = 1; i < 4; i++)
         nodes[i].info = BYTES_LITERAL(MEMORY "cluster_state:fail\r\n");
     cr_assert(passes(), "the cluster is down");
+}
+
+Test(rollout_check, a_repair_must_fit_the_symptom) {
+    stop(0);
+    rollout.placement = "new";
+    rollout.runtime = "old";
+    cr_assert(is_refused("last copy"), "it has a machine");
+    nodes[0].lacks_address = true;
+    cr_assert(passes());
+    rollout.placement = "old";
+    rollout.runtime = "new";
+    cr_assert(is_refused("last copy"), "it has no machine");
+    nodes[0].lacks_address = false;
+    cr_assert(passes());
+    nodes[3].options = BYTES_LITERAL("pidfile:\r\n");
+    cr_assert(is_refused("last copy"), "nothing is known to change");
+}
+
+Test(rollout_check, options_may_repair_a_replica) {
+    members[0].facts.is_link_up = false;
+    nodes[3].options = BYTES_LITERAL("hz:10\r\nrepl-timeout:60\r\n");
+    rollout.options = BYTES_LITERAL("hz:20\r\nrepl-timeout:60\r\n");
+    cr_assert(is_refused("last copy"));
+    rollout.options = BYTES_LITERAL("hz:10\r\nrepl-timeout:600\r\n");
+    cr_assert(passes());
+}
+
+Test(rollout_check, writes_must_find_their_replicas) {
+    rollout.options = BYTES_LITERAL("min-replicas-to-write:1\r\n");
+    cr_assert(passes());
+    rollout.replica_count = 0;
+    cr_assert(is_refused("Every write"));
+    nodes[1].options = nodes[3].options = rollout.options;
+    cr_assert(passes(), "they fail already");
+}
+
+Test(rollout_check, shared_state_needs_no_line_but_its_secret) {
+    nodes[1].options = BYTES_LITERAL("cluster-shared-state:yes\r\n");
+    rollout.options = BYTES_LITERAL(OPTIONS "cluster-secret:\r\n");
+    cr_assert(is_refused("shared state"));
+    rollout.options = BYTES_LITERAL(OPTIONS "cluster-secret:x\r\ncluster-shared-state:no\r\n");
+    cr_assert(passes());
+    rollout.denies_sharing = true;
+    cr_assert(is_refused("shared state"));
 }
 
 Test(rollout_check, a_switch_that_cannot_roll_can_be_taken_back) {

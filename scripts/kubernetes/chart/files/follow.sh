@@ -11,13 +11,11 @@ pause() {
     wait $!
 }
 
-# The next pod must know which users to delete. Shared state outlasts a restart, so there it also needs the old password.
+# The next pod must know which users to delete, but not their passwords. Shared state outlasts a restart, so there it needs
+# the old password of `default` and the old cluster-secret to put new ones in their place.
 keep_former() {
-    if [ -f /data/nodes.conf.shared ] || grep -qi '^ *cluster-shared-state.*yes' pod.conf; then
-        cat former.conf
-    else
-        awk 'tolower($1) == "user" { print $1, $2 }' former.conf
-    fi >$kept.new && sync $kept.new && mv $kept.new $kept
+    awk -v is_shared="$is_shared" 'tolower($1) == "user" { print $1, $2 } is_shared && /^(requirepass|cluster-secret) /' \
+        former.conf >$kept.new && sync $kept.new && mv $kept.new $kept
 }
 
 # Also writes dunlin.conf, for a restart of the server's container.
@@ -45,7 +43,12 @@ fi
 [ -f former.conf ] || cat $kept >former.conf 2>/dev/null || true
 applied=
 told=
+is_shared=$(grep -qi '^ *cluster-shared-state.*yes' pod.conf && echo yes || true)
 while :; do
+    if [ -z "$is_shared" ] && [ -f /data/nodes.conf.shared ]; then
+        is_shared=yes
+        keep_former || true
+    fi
     version=$(readlink /var/run/secrets/auth/..data /etc/dunlin/..data)
     if [ "$version" != "$applied" ]; then
         if output=$({ read_wanted && apply; } 2>&1); then

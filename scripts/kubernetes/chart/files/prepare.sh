@@ -31,6 +31,6 @@ fi
 
 [ "$FORCE" != true ] || set -- "$@" --cluster-force --cluster-ignore-memory
 TMPDIR=/data /etc/dunlin/cli --cluster prepare "$@" --cluster-config /run/dunlin/dunlin.conf --cluster-memory-limit "$MEMORY_LIMIT" \
-    --cluster-deployed "$deployed" --cluster-revision "$REVISION" &
+    --cluster-deployed "$deployed" --cluster-revision "$REVISION" --cluster-placement "$PLACEMENT" --cluster-runtime "$RUNTIME" &
 trap 'kill $!; wait; exit 143' TERM
 wait $! || { refuse; exit 1; }

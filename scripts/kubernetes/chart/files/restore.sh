@@ -8,6 +8,17 @@ in_all_places() {
     "$1" . && { [ -z "$BUCKET" ] || "$1" "$BUCKET"; }
 }
 
+# Only shared state keeps restored users through a restart.
+can_share() {
+    ! grep -qi '^ *cluster-shared-state.*no' /etc/dunlin/dunlin.conf && cli_has --cluster-start-sharing &&
+        { [ "$(cat /etc/dunlin/has-cluster-secret)" = true ] || [ -f /var/run/secrets/tls/tls.crt ]; }
+}
+
+# If the cluster's own backup has further users, they were removed on purpose.
+is_of_another_cluster() {
+    ! /etc/dunlin/cli -t 10 -h "$SERVICE" CLUSTER NODES | grep -o '^[0-9a-f]\{40\}' | grep -qFf - "$folder/manifest.json"
+}
+
 if [ "$BACKUP" = latest ]; then
     found=$(in_all_places newest_with_keys)
     [ -n "$found" ] || found=$(in_all_places list_backups)
@@ -30,6 +41,7 @@ if [ "$PARTIAL" = true ]; then set -- "$@" --cluster-restore-partial; fi
 # The backup's password for `default` would lock out the replicas and the Jobs.
 if cli_has --cluster-keep-users; then set -- "$@" --cluster-keep-users; fi
 wait_for_password
+if can_share && is_of_another_cluster; then set -- "$@" --cluster-start-sharing; fi
 echo "Restoring $BACKUP"
 /etc/dunlin/cli --cluster restore "$SERVICE:6379" "$folder" "$@" &
 trap 'kill $!; wait; exit 143' TERM

@@ -47,7 +47,7 @@ user-{{ $name }}: user-{{ $name }}
 {{- $deployed := (lookup "v1" "ConfigMap" .Release.Namespace (include "dunlin.name" .)).data | default dict -}}
 {{- if kindIs "bool" .Values.auth.clusterSecret -}}
 {{ .Values.auth.clusterSecret }}
-{{- else if or (empty $deployed) (and .Values.sharedState (not .Values.tls.enabled))
+{{- else if or (empty $deployed) (and (eq (toString .Values.sharedState) "true") (not .Values.tls.enabled))
   (regexMatch "(?im)^\\s*cluster-secret\\s" (get $deployed "dunlin.conf")) -}}
 true
 {{- else -}}
@@ -74,6 +74,16 @@ persistence: {{ printf "%s %s" (include "dunlin.bytes" .Values.persistence.size)
 {{- include "dunlin.serverPod" (dict "root" . "revision" "") | sha256sum | trunc 12 -}}
 {{- end -}}
 
+{{/* Two parts of the revision, by which the checks recognise the repair of a pod that is pending, or can't start. */}}
+{{- define "dunlin.placement" -}}
+{{- pick .Values "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" "priorityClassName" "resources" "accessResources"
+  "podLabels" "podAnnotations" "podSecurityContext" "securityContext" | toJson | sha256sum | trunc 8 -}}
+{{- end -}}
+
+{{- define "dunlin.runtime" -}}
+{{- list (omit .Values.image "tag") .Values.podSecurityContext .Values.securityContext | toJson | sha256sum | trunc 8 -}}
+{{- end -}}
+
 {{/* The shape is not in here, so that changing it restarts no pod. */}}
 {{- define "dunlin.conf" -}}
 dir /data
@@ -87,8 +97,8 @@ confirm-writes {{ ternary "yes" "no" .Values.confirmWrites }}
 masteruser default
 repl-diskless-sync-delay 0
 shutdown-on-sigterm failover
-{{- if .Values.sharedState }}
-cluster-shared-state yes
+{{- if kindIs "bool" .Values.sharedState }}
+cluster-shared-state {{ ternary "yes" "no" .Values.sharedState }}
 {{- end }}
 {{- if (.Values.forwarding).enabled }}
 cluster-forwarding-port 6380

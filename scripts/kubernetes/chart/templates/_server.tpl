@@ -4,6 +4,7 @@
 {{- with .root -}}
 {{- $name := include "dunlin.name" . -}}
 {{- $files := pick (include "dunlin.files" . | fromYaml) "dunlin.conf" "users" "has-cluster-secret" "access" "configure" "follow" -}}
+{{- $parts := printf "%s-%s" (include "dunlin.placement" .) (include "dunlin.runtime" .) -}}
 metadata:
   labels:
     {{- include "dunlin.labels" . | nindent 4 }}
@@ -58,7 +59,7 @@ spec:
   containers:
     - name: dunlin
       {{- include "dunlin.container" . | nindent 6 }}
-      command: [dunlin-server, /run/dunlin/dunlin.conf, --pidfile, /run/dunlin/{{ $revision }}.pid]
+      command: [dunlin-server, /run/dunlin/dunlin.conf, --pidfile, /run/dunlin/{{ $revision }}-{{ $parts }}.pid]
       ports:
         - {name: clients, containerPort: 6379}
         - {name: bus, containerPort: 16379}

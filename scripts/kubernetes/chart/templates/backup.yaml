@@ -72,7 +72,7 @@ metadata:
   name: {{ $name }}-backup-volume-{{ print $metadata $spec | sha256sum | trunc 8 }}
   labels: {{- include "dunlin.labels" . | nindent 4 }}
 spec:
-  ttlSecondsAfterFinished: 600
+  # No ttlSecondsAfterFinished: a tool that keeps the release in sync would run the Job again and again.
   template:
     metadata: {{- $metadata | nindent 6 }}
     spec: {{- $spec | nindent 6 }}

@@ -11,7 +11,7 @@
 {{- end }}
 {{- end }}
 
-{{- if and .Values.sharedState (not .Values.tls.enabled) (eq (include "dunlin.hasClusterSecret" .) "false") }}
+{{- if and (eq (toString .Values.sharedState) "true") (not .Values.tls.enabled) (eq (include "dunlin.hasClusterSecret" .) "false") }}
 {{- fail "sharedState needs auth.clusterSecret or tls.enabled" }}
 {{- end }}
 
@@ -30,6 +30,12 @@
 {{- end }}
 {{- if and (has $option (list "bind" "metrics-bind")) (not (regexMatch "\\*|0\\.0\\.0\\.0|::($|[\\s\"])|\"\"" $line)) }}
 {{- fail (printf "config can't limit %s to fixed addresses: each pod must listen on its own. Use networkPolicy" $option) }}
+{{- end }}
+{{- if and (eq $option "cluster-announce-ip") (last $words | trimAll "\"'") (ne (include "dunlin.podCount" $) "1") }}
+{{- fail "config can't set cluster-announce-ip: all pods would claim one address. For clients outside, set forwarding.enabled" }}
+{{- end }}
+{{- if and (eq $option "rename-command") (regexMatch "^[\"']?(auth|cluster|info)\\b" (last $words)) }}
+{{- fail "config can't rename AUTH, CLUSTER or INFO: the chart's Jobs need them. Give your clients a user in auth.users" }}
 {{- end }}
 {{- if and (hasKey $fixed $option) (ne (last $words | trimAll "\"'") (get $fixed $option)) }}
 {{- fail (printf "config can't change %s: the chart depends on `%s %s`" $option $option (get $fixed $option)) }}

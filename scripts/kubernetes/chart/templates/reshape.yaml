@@ -4,7 +4,7 @@
   "WAIT_SECONDS" .Values.reshape.waitSeconds "FORCE" (has .Values.reshape.force (list $change "always")) }}
 {{- $earlyEnv := dict "REVISION" $revision "CHANGE" $change "MEMORY_LIMIT" (include "dunlin.bytes" .Values.resources.limits.memory)
   "MAXMEMORY_PERCENT" .Values.maxmemoryPercent "CLUSTER_DOMAIN" .Values.clusterDomain "POD_NAMESPACE" .Release.Namespace
-  "POD_NAME" "trial" "NODE_NAME" "trial" }}
+  "POD_NAME" "trial" "NODE_NAME" "trial" "PLACEMENT" (include "dunlin.placement" .) "RUNTIME" (include "dunlin.runtime" .) }}
 {{- $files := dict }}
 {{- range $file, $text := include "dunlin.files" . | fromYaml }}{{ $_ := set $files (print "dunlin/" $file) $text }}{{ end }}
 {{- range $job := list
