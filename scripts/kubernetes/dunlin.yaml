@@ -160,6 +160,7 @@ data:
     }
 
     zone=$(find_zone)
+    sh /etc/dunlin/rejoin
     umask 077
     cd /run/dunlin/
     sh /etc/dunlin/access >access.conf
@@ -230,7 +231,8 @@ data:
     [ -f former.conf ] || cat $kept >former.conf 2>/dev/null || true
     applied=
     told=
-    is_shared=$(grep -qi '^ *cluster-shared-state.*yes' pod.conf && echo yes || true)
+    is_shared=
+    if grep -qi '^ *cluster-shared-state.*yes' pod.conf; then is_shared=yes; fi
     while :; do
         if [ -z "$is_shared" ] && [ -f /data/nodes.conf.shared ]; then
             is_shared=yes
@@ -288,6 +290,33 @@ data:
         done
         echo "Pods refuse the Secret's password. Put the one that they have into its key previous-password." >&2
     }
+  rejoin: |
+    #!/bin/sh
+    # Runs in the data folder, before the server. A pod that was down when a shrink removed it could not be emptied. With its old
+    # files it would stay outside the cluster, or bring deleted keys back. So they are put aside, and it joins as a new node.
+    # In any doubt they stay.
+    set -eu
+    first=$SERVICE-0.$SERVICE
+    id=$(awk '$3 ~ /myself/ { print $1 }' nodes.conf 2>/dev/null) || exit 0
+    members=$(timeout 3 /etc/dunlin/cli -h "$first" CLUSTER NODES 2>/dev/null | grep -o '^[0-9a-f]\{40\}') || exit 0
+    case $members in *"$id"*) exit 0 ;; esac
+
+    # True when every member's reply to CLUSTER $1 has the text $2.
+    all_say() {
+        replies=$(timeout 30 /etc/dunlin/cli --cluster call "$first:6379" CLUSTER "$1") &&
+            [ "$(echo "$replies" | grep -c "$2")" = "$(echo "$members" | wc -l)" ]
+    }
+
+    # It is the same cluster, it serves all slots, and none of its members knows this node.
+    { grep -qF "$members" nodes.conf && all_say INFO cluster_slots_ok:16384 && all_say NODES myself; } || exit 0
+    case $replies in *"$id"*) exit 0 ;; esac
+
+    aside=removed-$id
+    mkdir -p "$aside"
+    rm -f access.conf
+    find . -mindepth 1 -maxdepth 1 ! -name nodes.conf ! -name 'removed-*' ! -name lost+found -exec mv -t "$aside" {} +
+    mv nodes.conf "$aside" # Last, so that an interrupted run is repeated.
+    echo "The cluster has removed this node. Its old files are in /data/$aside, which you may delete."
   store: |
     # shellcheck shell=sh
     # The two places of backups: `.` is the volume, and $BUCKET the bucket. In both, a backup is a folder that is named after its time.
@@ -421,7 +450,7 @@ spec:
         app: dunlin
       annotations:
         kubectl.kubernetes.io/default-container: dunlin
-        checksum/config: de06811b0f184a4b463e9f30bd1525ca380401fe22f92245f1f8bd1a2e85e822
+        checksum/config: 54218c3091dffa265e5051d1d518ae9c62645f15b2d94b4e221d8e0b8d383a10
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -460,6 +489,7 @@ spec:
               - ALL
             readOnlyRootFilesystem: true
           command: [sh, /etc/dunlin/configure]
+          workingDir: /data
           env:
             - {name: SERVICE, value: dunlin}
             - {name: CLUSTER_DOMAIN, value: cluster.local}
@@ -478,6 +508,7 @@ spec:
             - {name: chart, mountPath: /etc/dunlin, readOnly: true}
             - {name: auth, mountPath: /var/run/secrets/auth, readOnly: true}
             - {name: run, mountPath: /run/dunlin}
+            - {name: data, mountPath: /data}
             - {name: zone, mountPath: /var/run/secrets/zone, readOnly: true}
       containers:
         - name: dunlin
@@ -489,7 +520,7 @@ spec:
               drop:
               - ALL
             readOnlyRootFilesystem: true
-          command: [dunlin-server, /run/dunlin/dunlin.conf, --pidfile, /run/dunlin/7a8ef4b4c4b8-75b2a0de-668d94ec.pid]
+          command: [dunlin-server, /run/dunlin/dunlin.conf, --pidfile, /run/dunlin/4a4fdfb25f6b-75b2a0de-668d94ec.pid]
           ports:
             - {name: clients, containerPort: 6379}
             - {name: bus, containerPort: 16379}
@@ -865,4 +896,4 @@ spec:
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
             - name: backups
               persistentVolumeClaim: {claimName: "dunlin-backups"}
-# sha256 56f1fdb2662f370135170ab1252743e4afd98f6161c3137dfc791c491bc734b7
+# sha256 d5b8f7db7c538c66dc9ce072cd5aadd6aed792ee766757ea9e1f0409e1affc16

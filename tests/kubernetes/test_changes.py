@@ -71,6 +71,19 @@ def test_repairs_of_pending_pods(space):
     space.expect_no_loss('another nodeSelector for a pending pod')
 
 
+def test_a_pod_that_was_removed_while_down_returns(space):
+    start(space, 1, 2)
+    old_id = space.cli('CLUSTER', 'MYID', pod=2)
+    space.kubectl('set', 'image', 'pod/dunlin-2', 'dunlin=localhost/dunlin:absent')
+    wait_for(lambda: any('fail' in row[2].split(',') for row in space.members()), 'it is down')
+    space.upgrade('replicasPerShard=1')
+    space.wait_shape(1, 1)
+    space.upgrade('replicasPerShard=2')
+    space.wait_shape(1, 2)
+    assert 'appendonlydir' in space.kubectl('exec', 'dunlin-2', '--', 'ls', '/data/removed-' + old_id)
+    space.expect_no_loss('a pod that was removed while down returns')
+
+
 def test_mistakes_reach_no_pod(space, tmp_path):
     start(space, 2, 0, 'resources.limits.memory=192Mi')
     make_certificate(space, tmp_path)

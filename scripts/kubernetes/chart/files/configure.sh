@@ -23,6 +23,7 @@ find_zone() {
 }
 
 zone=$(find_zone)
+sh /etc/dunlin/rejoin
 umask 077
 cd /run/dunlin/
 sh /etc/dunlin/access >access.conf

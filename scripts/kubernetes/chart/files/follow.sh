@@ -43,7 +43,8 @@ fi
 [ -f former.conf ] || cat $kept >former.conf 2>/dev/null || true
 applied=
 told=
-is_shared=$(grep -qi '^ *cluster-shared-state.*yes' pod.conf && echo yes || true)
+is_shared=
+if grep -qi '^ *cluster-shared-state.*yes' pod.conf; then is_shared=yes; fi
 while :; do
     if [ -z "$is_shared" ] && [ -f /data/nodes.conf.shared ]; then
         is_shared=yes

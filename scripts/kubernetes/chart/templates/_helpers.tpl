@@ -61,7 +61,7 @@ dunlin.conf: | {{- include "dunlin.conf" . | nindent 2 }}
 shape.conf: |
   cluster-bootstrap-expect {{ include "dunlin.podCount" . }}
   cluster-bootstrap-replicas {{ .Values.replicasPerShard }}
-{{- range list "access" "cli" "configure" "follow" "job" "store" }}
+{{- range list "access" "cli" "configure" "follow" "job" "rejoin" "store" }}
 {{ . }}: | {{- $.Files.Get (printf "files/%s.sh" .) | trim | nindent 2 }}
 {{- end }}
 users: {{ include "dunlin.users" . | quote }}

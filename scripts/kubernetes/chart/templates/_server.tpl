@@ -40,6 +40,7 @@ spec:
     - name: configure
       {{- include "dunlin.container" . | nindent 6 }}
       command: [sh, /etc/dunlin/configure]
+      workingDir: /data
       env:
         - {name: SERVICE, value: {{ $name }}}
         - {name: CLUSTER_DOMAIN, value: {{ .Values.clusterDomain }}}
@@ -53,6 +54,7 @@ spec:
       volumeMounts:
         {{- include "dunlin.mounts" . | nindent 8 }}
         - {name: run, mountPath: /run/dunlin}
+        - {name: data, mountPath: /data}
         {{- if .Values.zoneLookup }}
         - {name: zone, mountPath: /var/run/secrets/zone, readOnly: true}
         {{- end }}
