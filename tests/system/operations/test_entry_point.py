@@ -42,8 +42,9 @@ def test_a_configuration_that_undoes_the_password_is_refused(tmp_path, line, com
 def test_other_ways_to_ask_for_a_password(tmp_path):
     for variables in {'VALKEY_ACLFILE': 'users'}, {'REDIS_ARGS': '--aclfile users'}:
         assert 'aclfile "users"' in enter(tmp_path, 'sh', '-c', 'dunlin-server --print-config', **variables).stdout.splitlines()
-    done = enter(tmp_path, '--port', '0', '--unixsocket', 'socket', ALLOW_EMPTY_PASSWORD='no', REDIS_PASSWORD='')
-    assert done.returncode == 1 and 'asks for a password' in done.stderr
+    for variables in {'ALLOW_EMPTY_PASSWORD': 'no', 'REDIS_PASSWORD': ''}, {'REDIS_ARGS': '--user default on >word'}:
+        done = enter(tmp_path, 'sh', '-c', 'dunlin-server --port 0 --unixsocket socket', **variables)
+        assert done.returncode == 1 and 'asks for a password' in done.stderr
 
 
 def test_a_variable_that_is_not_read_names_its_option(tmp_path):
@@ -59,12 +60,16 @@ def test_a_shell_keeps_its_status(tmp_path):
     assert enter(tmp_path, 'sh', '-c', 'exit 7').returncode == 7
 
 
-@pytest.mark.parametrize('script', ['%s', 'cd . && %s; true', '%s & wait', 'exec %s'])
-def test_a_stop_reaches_a_server_under_a_shell(tmp_path, script):
+@pytest.mark.parametrize('command, script', [
+    ('sh -c', '%s'), ('sh -c', 'cd . && %s; true'), ('sh -c', '%s & wait'), ('sh -c', 'exec %s'), ('env A=1 sh -c', '%s'),
+    ('./start', '%s')])
+def test_a_stop_reaches_a_server_under_a_shell(tmp_path, command, script):
+    (tmp_path / 'start').write_text('#!/bin/sh\n$1\n')
+    (tmp_path / 'start').chmod(0o755)
     log = tmp_path / 'log'
     log.touch()
     server = 'dunlin-server --port 0 --unixsocket socket --logfile log'
-    entry = subprocess.Popen([ENTRY, 'sh', '-c', script % server], cwd=tmp_path, env=ENV, preexec_fn=adopt_orphans)
+    entry = subprocess.Popen([ENTRY, *command.split(), script % server], cwd=tmp_path, env=ENV, preexec_fn=adopt_orphans)
     try:
         wait_for(lambda: 'Ready' in log.read_text(), 'the server is ready', 60)
     finally:
