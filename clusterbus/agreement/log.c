@@ -354,12 +354,17 @@ void log_watch_leader(struct bus *bus) {
     }
 }
 
+void log_hide_weights(struct bus *bus, const struct node *node) {
+    if (node->log.told.flags & WIRE_LOG_KNOWS_WEIGHTS || !log_is_leader(bus)) return;
+    const struct raft_entries *entries = &raft_stored_view(bus->agreement->log.raft)->entries;
+    if (later_of(node->log.told.applied_index, entries->snapshot.index) < entries->voters_index)
+        compact(bus);
+}
+
 void log_serve(struct bus *bus, const struct node *node) {
     const struct log_driver *log = &bus->agreement->log;
     const struct wire_log_status *told = &node->log.told;
     if (log_is_leader(bus)) {
-        /* After a downgrade it can't read past sets of voters. A snapshot has only the last. */
-        if (!(told->flags & WIRE_LOG_KNOWS_WEIGHTS)) compact(bus);
         log_step(bus, (struct raft_input){.type = RAFT_INPUT_LINK_UP, .node = node->id});
     } else if (bus->agreement->is_current && !node_id_is_zero(&log->leader) &&
                told->flags & WIRE_LOG_NEEDS_RELAY && node->log.is_member &&
