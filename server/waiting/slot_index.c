@@ -22,6 +22,8 @@ static uint32_t bucket_of(const struct slot_index *index, uint64_t order) {
 static void put(struct slot_index *index, struct slot_index_node *node) {
     struct slot_index_node **bucket = &index->buckets[bucket_of(index, node->order)];
     node->next = *bucket;
+    node->link = bucket;
+    if (node->next != NULL) node->next->link = &node->next;
     *bucket = node;
     index->count++;
 }
@@ -54,10 +56,8 @@ void slot_index_add(struct slot_index **index, struct slot_index_node *node) {
 }
 
 void slot_index_remove(struct slot_index **index, struct slot_index_node *node) {
-    struct slot_index_node **link = &(*index)->buckets[bucket_of(*index, node->order)];
-    while (*link != node)
-        link = &(*link)->next;
-    *link = node->next;
+    *node->link = node->next;
+    if (node->next != NULL) node->next->link = node->link;
     if (--(*index)->count > 0) return;
     ledger_free(LEDGER_CLIENTS, *index);
     *index = NULL;

@@ -13,7 +13,8 @@ struct slot_index;
 /* The first member of whatever is in an index. */
 struct slot_index_node {
     struct slot_index_node *next;
-    uint64_t order; /* The key's; several keys may share one. */
+    struct slot_index_node **link; /* Points to this node. Thousands may share a key. */
+    uint64_t order;                /* The key's; several keys may share one. */
 };
 
 void slot_index_add(struct slot_index **index, struct slot_index_node *node);

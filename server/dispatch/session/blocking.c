@@ -307,15 +307,6 @@ bool context_timeout_ms(struct command_context *context, uint32_t argument, int6
 
 /* -- serving -- */
 
-static bool has_its_slots(const struct dispatch_worker *worker, const struct key_waiter *waiter) {
-    if (worker->guard.kind == GUARD_WORLD) return true;
-    if (waiter->slot_count > LOCK_MAX) return false;
-    for (uint32_t i = 0; i < waiter->slot_count; i++) {
-        if (!guard_covers(worker, waiter->slots[i])) return false;
-    }
-    return true;
-}
-
 /* Out of all queues. All its slots are locked. */
 static void unqueue(struct dispatcher *dispatcher, struct key_waiter *waiter) {
     for (uint32_t i = 0; i < waiter->entry_count; i++)
@@ -479,9 +470,15 @@ static bool is_held_up(struct dispatcher *dispatcher, struct key_waiter *waiter)
     return false;
 }
 
-/* Returns the first waiter of a noted key that was not tried in this round and may continue. */
+/* How far a queue has been searched. Valid while its slot stays locked. */
+struct queue_cursor {
+    struct wait_entry *passed; /* The last entry that stays in the queue; NULL: none yet. */
+    bool keeps_order;
+};
+
+/* Returns the next waiter of a noted key that was not tried in this round and may continue. */
 static struct key_waiter *next_waiter(struct dispatch_worker *worker, const struct noted_key *noted,
-                                      uint64_t round) {
+                                      uint64_t round, struct queue_cursor *cursor) {
     struct dispatcher *dispatcher = worker->dispatcher;
     struct bytes name = bytes_of(noted->name, noted->name_len);
     struct wait_queue *queue =
@@ -490,14 +487,14 @@ static struct key_waiter *next_waiter(struct dispatch_worker *worker, const stru
     struct keyspace *keyspace = databases_keyspace(dispatcher->databases, noted->db, noted->slot);
     struct key key = {name, noted->order, noted->slot};
     const struct record *record = keyspace_find(keyspace, &key);
-    bool keeps_order = true;
-    for (struct wait_entry *entry = queue->first; entry != NULL; entry = entry->next) {
+    struct wait_entry *entry = cursor->passed == NULL ? queue->first : cursor->passed->next;
+    for (; entry != NULL; cursor->passed = entry, entry = entry->next) {
         struct key_waiter *waiter = entry->waiter;
         uint8_t presence = atomic_load(&waiter->presence);
         if (UNLIKELY(presence >= PRESENCE_ASKED)) {
             // A silent node may have many waiters. The readers of a stream may all have to be served.
-            keeps_order &= presence == PRESENCE_ASKED && !waiter->wants_loss;
-            if (keeps_order) return NULL;
+            cursor->keeps_order &= presence == PRESENCE_ASKED && !waiter->wants_loss;
+            if (cursor->keeps_order) return NULL;
             continue;
         }
         if (atomic_load(&waiter->is_queued) && waiter->attempt != round &&
@@ -525,14 +522,14 @@ static bool try_its_slots(struct dispatch_worker *worker, const struct key_waite
     return true;
 }
 
-/* Serves the waiters of one key whose slot is locked. False: one of them needs a slot that another
- * thread has. */
-static bool serve_key(struct dispatch_worker *worker, const struct noted_key *noted,
-                      uint64_t round) {
+/* Serves the waiters of one key whose slot is locked. Returns NULL, or the first one that needs a slot
+ * that another thread has. */
+static struct key_waiter *serve_key(struct dispatch_worker *worker, const struct noted_key *noted,
+                                    uint64_t round) {
+    struct queue_cursor cursor = {.keeps_order = true};
     for (;;) {
-        struct key_waiter *waiter = next_waiter(worker, noted, round);
-        if (waiter == NULL) return true;
-        if (!try_its_slots(worker, waiter)) return false;
+        struct key_waiter *waiter = next_waiter(worker, noted, round, &cursor);
+        if (waiter == NULL || !try_its_slots(worker, waiter)) return waiter;
         waiter->attempt = round;
         attempt(worker, waiter);
     }
@@ -549,7 +546,7 @@ void blocking_serve_locked(struct dispatch_worker *worker) {
         bool is_done = false;
         if (guard_covers(worker, noted.slot)) {
             forget_note(worker, &noted);
-            is_done = serve_key(worker, &noted, next_round(worker));
+            is_done = serve_key(worker, &noted, next_round(worker)) == NULL;
         }
         if (is_done) {
             mem_free(noted.name);
@@ -573,12 +570,7 @@ static void serve_key_unlocked(struct dispatch_worker *worker, const struct note
             dispatch_lock_slots(worker, slots, slot_count);
         }
         forget_note(worker, noted);
-        struct key_waiter *waiter = next_waiter(worker, noted, round);
-        while (waiter != NULL && has_its_slots(worker, waiter)) {
-            waiter->attempt = round;
-            attempt(worker, waiter);
-            waiter = next_waiter(worker, noted, round);
-        }
+        const struct key_waiter *waiter = serve_key(worker, noted, round);
         if (waiter != NULL) {
             memcpy(slots, waiter->slots, sizeof(slots));
             slot_count = waiter->slot_count;
