@@ -479,3 +479,27 @@ Test(acl, users_have_no_more_rules_than_a_file_can_keep) {
     acl_destroy(acl);
     teardown(&fixture);
 }
+
+Test(acl, many_rules_that_are_given_twice_count_once) {
+    struct fixture once;
+    struct fixture twice;
+    setup(&once);
+    setup(&twice);
+    for (int i = 0; i < 200; i++) {
+        char line[100];
+        int n = i % 100;
+        snprintf(line, sizeof(line), "%%%c~k%d &c%d >p%d +get|k%d", i < 100 ? 'R' : 'W', n, n, n,
+                 n);
+        cr_assert_str_eq(apply(&twice, line), "");
+        snprintf(line, sizeof(line), "~k%d &c%d >p%d +get|k%d", n, n, n, n);
+        if (i < 100) cr_assert_str_eq(apply(&once, line), "");
+    }
+    cr_assert_str_eq(described(&twice), described(&once));
+    cr_assert_eq(twice.user->root.key_count, 100u);
+    cr_assert_str_eq(apply(&twice, "<p0 >p99 >p0 >p1 &[x]"), "");
+    cr_assert_eq(twice.user->passwords.count, 100u);
+    cr_assert(user_allows_channel(twice.user, BYTES_LITERAL("c77"), false));
+    cr_assert_not(user_allows_channel(twice.user, BYTES_LITERAL("[x]"), false));
+    teardown(&once);
+    teardown(&twice);
+}

@@ -11,10 +11,14 @@
 struct text_list {
     char **items; /* Each followed by a NUL. */
     uint32_t count;
+    uint32_t
+        bucket_count;  /* A power of two. 0: the list is short, or a text has just been removed. */
+    uint32_t *buckets; /* A hash table of indexes plus 1, with linear probing. */
 };
 void text_list_add(struct text_list *list, struct bytes text);
 void text_list_remove(struct text_list *list, uint32_t index);
 void text_list_clear(struct text_list *list);
+uint32_t text_list_find(const struct text_list *list, struct bytes text); /* Its index, or count. */
 bool text_list_has(const struct text_list *list, struct bytes text);
 void text_list_copy(struct text_list *out, const struct text_list *list);
 
@@ -22,8 +26,8 @@ void text_list_copy(struct text_list *out, const struct text_list *list);
 enum { KEYS_READABLE = 1 << 0, KEYS_WRITABLE = 1 << 1 };
 
 struct key_pattern {
-    char *pattern;
-    uint32_t rights; /* KEYS_* */
+    const char *pattern; /* In the selector's key_texts, at the same index. */
+    uint32_t rights;     /* KEYS_* */
 };
 
 /* "+select|0": of this command, only with this first argument. */
@@ -43,6 +47,7 @@ struct selector {
     uint32_t first_argument_count;
     struct key_pattern *keys;
     uint32_t key_count;
+    struct text_list key_texts;
     struct text_list channels;
     bool has_all_databases;
     uint32_t *databases; /* In ascending order. */

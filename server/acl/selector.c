@@ -34,8 +34,7 @@ static void forget_first_arguments(struct selector *selector) {
 }
 
 static void forget_keys(struct selector *selector) {
-    for (uint32_t i = 0; i < selector->key_count; i++)
-        mem_free(selector->keys[i].pattern);
+    text_list_clear(&selector->key_texts);
     mem_free(selector->keys);
     selector->keys = NULL;
     selector->key_count = 0;
@@ -73,15 +72,16 @@ static void add_first_argument(struct selector *selector, uint32_t id, struct by
 }
 
 static void add_key_pattern(struct selector *selector, struct bytes pattern, uint32_t rights) {
-    for (uint32_t i = 0; i < selector->key_count; i++) {
-        struct key_pattern *known = &selector->keys[i];
-        if (!bytes_equal_text(pattern, known->pattern)) continue;
-        known->rights |= rights;
+    uint32_t at = text_list_find(&selector->key_texts, pattern);
+    if (at < selector->key_count) {
+        selector->keys[at].rights |= rights;
         return;
     }
+    text_list_add(&selector->key_texts, pattern);
     selector->keys =
         mem_realloc(selector->keys, (selector->key_count + 1) * sizeof(*selector->keys));
-    selector->keys[selector->key_count++] = (struct key_pattern){bytes_copy_text(pattern), rights};
+    selector->keys[selector->key_count++] =
+        (struct key_pattern){selector->key_texts.items[at], rights};
 }
 
 /* The KEY_* flags that these rights do not cover. Variable flags may need both rights. */
@@ -94,12 +94,14 @@ static uint32_t flags_beyond(uint32_t rights) {
 }
 
 static struct access_grants derive_grants(const struct selector *selector) {
+    enum { SEARCHED_MAX = 64 }; /* This runs after each rule. */
     struct access_grants grants = {.commands = selector->commands};
     if (!selector->has_all_databases) return grants;
     if (selector->has_all_keys)
         grants.prefixes[grants.prefix_count++] =
             (struct access_prefix){BYTES_LITERAL(""), KEY_NOT_KEY};
-    for (uint32_t i = 0; i < selector->key_count && grants.prefix_count < ACCESS_PREFIXES_MAX;
+    for (uint32_t i = 0;
+         i < selector->key_count && i < SEARCHED_MAX && grants.prefix_count < ACCESS_PREFIXES_MAX;
          i++) {
         const char *pattern = selector->keys[i].pattern;
         size_t len = strcspn(pattern, "*?[\\");
@@ -249,7 +251,13 @@ static const char *apply_part(struct selector *selector, const struct rule_set *
             add_first_argument(selector, id, bytes_of(rule.data + start, part.len));
     }
     buffer_append_u8(&rule, '\0');
-    keep_rule(selector, (const char *)rule.data);
+    // A first argument overrides only itself, and there may be thousands.
+    struct bytes text = bytes_of(rule.data, rule.len - 1);
+    if (sub == NULL && !text_list_has(&selector->rules, text)) {
+        text_list_add(&selector->rules, text);
+    } else {
+        keep_rule(selector, (const char *)rule.data);
+    }
     buffer_deinit(&rule);
     return NULL;
 }
@@ -355,10 +363,22 @@ static bool apply_word(struct selector *selector, const struct rule_set *rules, 
 
 /* -- rules about databases -- */
 
+/* Where the database is in the list, or would be. */
+static uint32_t place_of_database(const struct selector *selector, uint32_t db) {
+    uint32_t low = 0;
+    for (uint32_t high = selector->database_count; low < high;) {
+        uint32_t middle = low + (high - low) / 2;
+        if (selector->databases[middle] < db) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
 static void add_database(struct selector *selector, uint32_t db) {
-    uint32_t place = 0;
-    while (place < selector->database_count && selector->databases[place] < db)
-        place++;
+    uint32_t place = place_of_database(selector, db);
     if (place < selector->database_count && selector->databases[place] == db) return;
     selector->databases = mem_realloc(selector->databases, (selector->database_count + 1) *
                                                                sizeof(*selector->databases));
@@ -506,11 +526,12 @@ static bool allows_keys(const struct selector *selector, const struct access_req
 
 bool selector_allows_channel(const struct selector *selector, struct bytes name, bool is_pattern) {
     if (selector->has_all_channels) return true;
+    bool is_listed = text_list_has(&selector->channels, name);
+    // Whether one pattern covers another can't be decided in general.
+    if (is_pattern) return is_listed;
+    if (is_listed && glob_matches(name, name, false)) return true;
     for (uint32_t i = 0; i < selector->channels.count; i++) {
-        struct bytes allowed = bytes_of_text(selector->channels.items[i]);
-        // Whether one pattern covers another can't be decided in general.
-        if (is_pattern ? bytes_equal(allowed, name) : glob_matches(allowed, name, false))
-            return true;
+        if (glob_matches(bytes_of_text(selector->channels.items[i]), name, false)) return true;
     }
     return false;
 }
@@ -530,9 +551,8 @@ static bool allows_channels(const struct selector *selector, const struct access
 }
 
 static bool allows_database(const struct selector *selector, uint32_t db) {
-    for (uint32_t i = 0; i < selector->database_count; i++)
-        if (selector->databases[i] == db) return true;
-    return false;
+    uint32_t place = place_of_database(selector, db);
+    return place < selector->database_count && selector->databases[place] == db;
 }
 
 /* One that is named by an argument. What names none is the handler's to refuse. */
