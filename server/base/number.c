@@ -1,6 +1,7 @@
 #include "server/base/number.h"
 
 #include <errno.h>
+#include <float.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -54,16 +55,6 @@ static bool is_number(size_t read_len, size_t len, int class) {
     return errno != ERANGE || (class != FP_INFINITE && class != FP_ZERO);
 }
 
-bool number_parse_long_double(struct bytes text, long double *out) {
-    char buffer[NUMBER_DOUBLE_TEXT_MAX];
-    char *end = NULL;
-    if (!copy_text(text, buffer)) return false;
-    long double value = strtold(buffer, &end);
-    if (!is_number((size_t)(end - buffer), text.len, fpclassify(value))) return false;
-    *out = value;
-    return true;
-}
-
 enum { POWER_MAX = 19 }; /* Of ten, in 64 bits. */
 
 static const uint64_t powers_of_ten[POWER_MAX + 1] = {1u,
@@ -100,8 +91,14 @@ static double divide(uint64_t digits, uint64_t divisor) {
            (double)((uint64_t)1 << left);
 }
 
+struct decimal {
+    bool is_negative;
+    uint64_t digits;
+    uint64_t divisor;
+};
+
 /* Up to 19 digits, perhaps with a minus before and a point between them. */
-static bool parse_short_decimal(struct bytes text, double *out) {
+static inline bool split_short_decimal(struct bytes text, struct decimal *out) {
     bool is_negative = text.len > 0 && text.data[0] == '-';
     if (is_negative) text = bytes_from(text, 1);
     if (text.len == 0 || text.len > POWER_MAX + 1) return false;
@@ -117,9 +114,36 @@ static bool parse_short_decimal(struct bytes text, double *out) {
         }
     }
     if (point == 0 && text.len > POWER_MAX) return false;
+    *out =
+        (struct decimal){is_negative, digits, powers_of_ten[point == 0 ? 0 : text.len - 1 - point]};
+    return true;
+}
+
+static bool parse_short_decimal(struct bytes text, double *out) {
+    struct decimal decimal;
+    if (!split_short_decimal(text, &decimal)) return false;
     double value =
-        point == 0 ? (double)digits : divide(digits, powers_of_ten[text.len - 1 - point]);
-    *out = is_negative ? -value : value;
+        decimal.divisor == 1 ? (double)decimal.digits : divide(decimal.digits, decimal.divisor);
+    *out = decimal.is_negative ? -value : value;
+    return true;
+}
+
+bool number_parse_long_double(struct bytes text, long double *out) {
+    struct decimal decimal;
+    // Both numbers are exact, so the quotient is rounded once.
+    if (LDBL_MANT_DIG >= 64 && split_short_decimal(text, &decimal)) {
+        long double size = (long double)decimal.digits / (long double)decimal.divisor;
+        *out = decimal.is_negative ? -size : size;
+        return true;
+    }
+    // The only word that is a number is "inf".
+    if (text.len > 0 && text.data[0] > '9' && ascii_lower((char)text.data[0]) != 'i') return false;
+    char buffer[NUMBER_DOUBLE_TEXT_MAX];
+    char *end = NULL;
+    if (!copy_text(text, buffer)) return false;
+    long double value = strtold(buffer, &end);
+    if (!is_number((size_t)(end - buffer), text.len, fpclassify(value))) return false;
+    *out = value;
     return true;
 }
 

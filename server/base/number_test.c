@@ -115,6 +115,10 @@ Test(number, decimals_are_read_as_by_strtod) {
         if (!number_parse_double(bytes_of_text(text), &got) || got != wanted ||
             signbit(got) != signbit(wanted))
             cr_assert_fail("%s", text);
+        long double precise = 1;
+        if (!number_parse_long_double(bytes_of_text(text), &precise) ||
+            precise != strtold(text, NULL))
+            cr_assert_fail("%s as a long double", text);
     }
 }
 

@@ -47,11 +47,10 @@ static bool read_number(struct bytes value, long double *out) {
     double real;
     if (number_parse_i64(value, &integer)) {
         *out = (long double)integer;
-    } else if (rdb_array_parse_double(value, &real)) {
-        *out = real;
-    } else {
-        return number_parse_long_double(value, out);
+        return true;
     }
+    if (!number_parse_long_double(value, out)) return false;
+    if ((double)*out != *out && rdb_array_parse_double(value, &real)) *out = real;
     return true;
 }
 
