@@ -127,6 +127,7 @@ static uint32_t find_holder(const struct sim *sim, uint32_t winner, uint32_t sha
         /* The log may have elected the winner a lease's time ago, so that moment counts. */
         bool is_back_late = bus_is_bound(bus) && other->started_term == other->standing.term;
         if (other->has_died_empty && (other->bus == NULL || is_back_late)) continue;
+        if (other->has_deleted_shard && !bus_is_bound(bus)) continue;
         if (has_snapshot && !(sim_is_awake(sim, i) && sim_reaches(sim, winner, i))) continue;
         /* Without a log, a primary that restarts can only wait for the replicas that it knew. */
         if (!bus_is_bound(bus) && !sim->machines[winner].server.replicates &&

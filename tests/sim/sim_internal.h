@@ -251,9 +251,10 @@ struct machine {
     uint64_t ordered_ms;   /* When its operator last ordered it to take over. */
     bool is_forced;        /* By such an order with FORCE or TAKEOVER, which may commit late. */
     bool is_forgotten;
-    bool has_died_empty;   /* A synchronisation had deleted its data, and it may have said so. */
-    uint64_t started_term; /* Of its shard, when its process began. */
-    bool is_new;           /* It has lost its folder, and has no job yet. */
+    bool has_died_empty;    /* A synchronisation had deleted its data, and it may have said so. */
+    bool has_deleted_shard; /* It gave the keys up with their slots, and has got no data since. */
+    uint64_t started_term;  /* Of its shard, when its process began. */
+    bool is_new;            /* It has lost its folder, and has no job yet. */
     /* What it has told other nodes. */
     struct bus_epochs shown;
     bool had_replica[SIM_NODES_MAX]; /* By its own view, when it last led. */
