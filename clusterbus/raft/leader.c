@@ -88,6 +88,11 @@ static bool keeps_up(const struct raft *raft, const struct raft_id *id) {
            index + VOTER_LAG_MAX >= raft->commit_index;
 }
 
+/* A server that died before the entry which calls for other voters still seems to answer. */
+static bool has_all_commits(const struct raft *raft, const struct raft_id *id) {
+    return answers(raft, id) && durable_index_of(raft, id) >= raft->commit_index;
+}
+
 static bool has_majority(const struct raft *raft, const struct raft_voters *voters,
                          bool (*counts)(const struct raft *, const struct raft_id *)) {
     uint32_t subset = 0;
@@ -112,7 +117,7 @@ enum status raft_leader_change_voter(struct raft *raft, const struct raft_id *se
         return STATUS_BUSY;
     if (!raft_voters_has(&raft->stored.entries.voters, server) && !keeps_up(raft, server))
         return STATUS_BUSY;
-    if (!has_majority(raft, &voters, keeps_up)) return STATUS_BUSY;
+    if (!has_majority(raft, &voters, has_all_commits)) return STATUS_BUSY;
 
     struct buffer data = {0};
     raft_voters_encode(&voters, &data);

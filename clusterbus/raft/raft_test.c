@@ -207,6 +207,16 @@ Test(raft, voters_change_one_at_a_time_and_only_to_a_working_set) {
     cr_assert_eq(test_toggle(cluster, 0, test_id(cluster, 1)), STATUS_BUSY);
 }
 
+Test(raft, voters_that_have_just_died_are_no_part_of_the_next_majority) {
+    start(5, 5);
+    test_crash(cluster, 3);
+    test_crash(cluster, 4);
+    cr_assert_eq(test_propose(cluster, 0), STATUS_OK);
+    test_run(cluster, TEST_ELECTION_MS);
+    cr_assert_eq(test_toggle(cluster, 0, test_id(cluster, 2)), STATUS_BUSY);
+    cr_assert_eq(test_toggle(cluster, 0, test_id(cluster, 4)), STATUS_OK);
+}
+
 Test(raft, a_leader_changes_no_voters_before_it_has_committed) {
     start(4, 4);
     test_crash(cluster, 0);
