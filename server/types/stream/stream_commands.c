@@ -128,7 +128,8 @@ static bool settle_limit(struct command_context *context, bool is_add, struct ad
                                "trimming strategy");
     if (!is_add && out->trim.strategy == TRIM_NONE)
         return refuse(context, "ERR syntax error, XTRIM must be called with a trimming strategy");
-    if (context->is_from_primary) {
+    // The effect of an approximate trim has "=" and keeps its LIMIT.
+    if (context->is_from_primary || context->session->kind == SESSION_IMPORTER) {
         out->trim.limit = 0;
         return true;
     }

@@ -128,6 +128,19 @@ def test_writes_are_served_and_sent_as_writes_while_the_target_stalls(lab):
     assert received(target) - before < size * 1.2
 
 
+def test_trims_with_a_limit_follow_their_stream(lab):
+    source, target = filled(lab)
+    keys = ['{b}stream%d' % i for i in range(100)]
+    source.call('CONFIG', 'SET', 'stream-node-max-entries', 2)
+    pipe(source, [('XADD', key, '*', 'f', i) for key in keys for i in range(10)])
+    begin_and_stall(source, target, SLOT, SLOT)
+    pipe(source, [('XADD', key, 'MAXLEN', '~', 1, 'LIMIT', 2, '*', 'f', 'v') for key in keys])
+    pipe(source, [('XTRIM', key, 'MAXLEN', '~', 1, 'LIMIT', 2) for key in keys])
+    target.call('CLIENT', 'UNPAUSE')
+    wait_for_end(source)
+    assert {target.call('XLEN', key) for key in keys} == {7}
+
+
 def test_a_cancelled_move_leaves_nothing_behind(lab):
     """Its marks on keys would make the next snapshot or move skip them."""
     source, target = filled(lab)
