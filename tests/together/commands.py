@@ -53,6 +53,8 @@ def feature_of(command, words):
         return 'field persist' if command.name == 'hpersist' or b'PERSIST' in words else 'field expiry'
     if command.name in ('xnack', 'xcfgset', 'xidmprecord') or command.name == 'xadd' and {b'IDMP', b'IDMPAUTO'} & set(words):
         return 'newer streams'
+    if command.name in ('xadd', 'xtrim') and b'ACKED' in words:  # With gaps it is logged with that option.
+        return 'newer streams'
     return {'array': 'arrays', 'module': 'vector sets'}.get(command.group)
 
 
