@@ -207,7 +207,12 @@ def restart_empty(switch, shards, random):
 
 def restart_no_log(switch, shards, random):
     """Without the file of the metadata log, and half of the time without data."""
-    return restart(shards, random, lambda node: node.lose('nodes.conf.raft', *random.choice([(), ('appendonlydir', 'dump.rdb')])))
+    def lose(node):
+        # All primaries together hold the majority, and a log ends when the majority has lost it.
+        log = () if node is shards[-1][0] else ('nodes.conf.raft',)
+        node.lose(*log, *random.choice([(), ('appendonlydir', 'dump.rdb')]))
+
+    return restart(shards, random, lose)
 
 
 FAULTS = {fault.__name__.replace('_', '-'): fault
