@@ -2,6 +2,7 @@
 
 #include "server/base/mem.h"
 #include "server/dispatch/execution/admit_internal.h"
+#include "server/dispatch/execution/between_commands.h"
 #include "server/dispatch/execution/clock_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
 #include "server/dispatch/execution/serial_order_internal.h"
@@ -103,8 +104,8 @@ void dispatch_worker_destroy(struct dispatch_worker *worker) {
     key_usage_end(worker);
     mem_free(worker->noted);
     buffer_deinit(&worker->invalidations);
-    if (worker->candidates != NULL) candidates_deinit(worker->candidates);
-    mem_free(worker->candidates);
+    if (worker->eviction != NULL) candidates_deinit(&worker->eviction->candidates);
+    mem_free(worker->eviction);
     mem_free(worker);
 }
 

@@ -9,7 +9,6 @@
 #include "server/base/rng.h"
 #include "server/command/entry.h"
 #include "server/dispatch/dispatch.h"
-#include "server/keyspace/candidates.h"
 #include "server/waiting/ack_gate.h"
 #include "server/waiting/holds.h"
 #include "server/waiting/session_ids.h"
@@ -133,9 +132,13 @@ struct dispatch_worker {
     bool is_out_of_memory;         /* For the command in work: no key can make room. */
     int64_t room_until;            /* Up to there, as mem_thread_bytes, it need not ask for room. */
     struct room_wait *room_wait;   /* Of the command that asks for room; else NULL. */
-    struct candidates *candidates; /* For eviction; NULL: never looked for any. */
-    struct buffer invalidations;   /* Changes for broadcasting sessions (tracking.c). */
-    struct plan *waiting_plan;     /* Of the command that may be parked before its handler. */
+    bool has_found_no_room;        /* When it last asked. */
+    int64_t data_before_bytes;     /* Its ledger_thread_bytes of data before the command. */
+    int64_t
+        released_bytes; /* Data that its commands have freed since it last raised release_count. */
+    struct worker_eviction *eviction;   /* NULL: it has never asked for room. */
+    struct buffer invalidations;        /* Changes for broadcasting sessions (tracking.c). */
+    struct plan *waiting_plan;          /* Of the command that may be parked before its handler. */
     const struct transaction *executed; /* Inside EXEC: its queue, */
     uint32_t executed_index;            /* and the command that runs. */
     struct worker_room room;
@@ -197,6 +200,8 @@ struct dispatcher {
     _Atomic uint64_t progress_count;       /* See progress.h. */
     _Atomic bool is_reloading;
     struct pause pauses[PAUSE_REASON_COUNT];
+
+    _Atomic uint64_t release_count CACHE_ALIGNED; /* See dispatcher_room_epoch. */
 
     /* Commands of some kinds write these, so they begin a cache line. */
     struct watch_counts watches CACHE_ALIGNED;

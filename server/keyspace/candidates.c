@@ -22,11 +22,9 @@ static bool is_known(const struct candidates *candidates, uint32_t db, struct by
 void candidates_offer(struct candidates *candidates, uint32_t db, struct bytes name,
                       uint64_t score) {
     struct candidate *items = candidates->items;
-    if (is_known(candidates, db, name)) return;
-    if (candidates->count == CANDIDATES_MAX) {
-        if (score <= items[0].score) return;
-        drop(candidates, 0);
-    }
+    bool is_full = candidates->count == CANDIDATES_MAX;
+    if ((is_full && score <= items[0].score) || is_known(candidates, db, name)) return;
+    if (is_full) drop(candidates, 0);
     uint32_t at = candidates->count;
     struct buffer text = items[at].name;
     while (at > 0 && items[at - 1].score > score) {

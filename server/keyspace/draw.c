@@ -154,6 +154,23 @@ uint32_t draw_slots(const struct databases *databases, bool has_deadline, struct
     return draws.found;
 }
 
+uint32_t draw_slots_from_stock(struct draw_stock *stock, const struct databases *databases,
+                               bool has_deadline, struct rng *rng, struct drawn_slot *out,
+                               uint32_t count) {
+    enum { CALLS_AHEAD = 8 };
+    if (stock->count < count) {
+        uint32_t calls = DRAWS_MAX / count < CALLS_AHEAD ? DRAWS_MAX / count : CALLS_AHEAD;
+        stock->count = draw_slots(databases, has_deadline, rng, stock->slots, calls * count);
+    }
+    uint32_t taken = 0;
+    for (; taken < count && stock->count > 0; taken++) {
+        struct drawn_slot *drawn = &stock->slots[rng_below(rng, stock->count)]; // They come sorted.
+        out[taken] = *drawn;
+        *drawn = stock->slots[--stock->count];
+    }
+    return taken;
+}
+
 unsigned keyspace_random_slot(const struct keyspace *keyspace, struct rng *rng) {
     struct population of = {keyspace, false};
     struct drawn_slot drawn;

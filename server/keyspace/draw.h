@@ -24,6 +24,18 @@ uint64_t draw_population(const struct databases *databases, bool has_deadline);
 uint32_t draw_slots(const struct databases *databases, bool has_deadline, struct rng *rng,
                     struct drawn_slot *out, uint32_t count);
 
+/* Draws that were made ahead, since each call of draw_slots reads counters that all writers change.
+ * Zeroed: empty. */
+struct draw_stock {
+    uint32_t count;
+    struct drawn_slot slots[DRAWS_MAX];
+};
+
+/* As draw_slots. The caller empties the stock when the keys may have changed much. */
+uint32_t draw_slots_from_stock(struct draw_stock *stock, const struct databases *databases,
+                               bool has_deadline, struct rng *rng, struct drawn_slot *out,
+                               uint32_t count);
+
 /* A random key of the slot, or NULL if it has none by now. The slot is locked. */
 struct record *draw_record(const struct keyspace *keyspace, uint16_t slot, bool has_deadline,
                            struct rng *rng);

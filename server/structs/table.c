@@ -698,6 +698,15 @@ struct record *table_random(const struct table *table, struct rng *rng) {
     }
 }
 
+void table_prefetch_random(const struct table *table, struct rng rng) {
+    enum { TRIES = 3 };
+    if (table->count == 0 || table->growth != NULL) return;
+    for (uint32_t i = 0; i < TRIES && i < table->bucket_count; i++) {
+        PREFETCH(&table->buckets[rng_below(&rng, table->bucket_count)]);
+        (void)rng_next(&rng); // It decides whether the bucket is accepted.
+    }
+}
+
 /* Adds the records of a bucket and its chain. */
 static uint32_t sample_bucket(const struct table_bucket *bucket, bool has_deadline,
                               struct record **out, uint32_t found, uint32_t cap) {

@@ -140,6 +140,8 @@ uint64_t table_place_after(const struct table *table, uint64_t place, uint32_t b
 
 /* A random record, each with the same chance. NULL when there is none. */
 struct record *table_random(const struct table *table, struct rng *rng);
+/* Prefetches the first buckets that table_random will try with a generator in this state. */
+void table_prefetch_random(const struct table *table, struct rng rng);
 
 /* Up to `cap` different records from neighbouring buckets, starting at a random bucket. With
  * `has_deadline` only records that have one. Returns how many; fewer than `cap` only when the table

@@ -16,6 +16,7 @@ enum {
     LOOKS_AT_CLOCK = 16,  /* Keys evicted between two looks at the clock. */
     TENACITY_DEFAULT_US = 500,
     WAIT_MAX_US = 1000 * 1000, /* For the reclaimer, by one write. */
+    FULL_MS = 10,              /* For so long a worker assumes that a full cache stays full. */
     BACKLOG_REST_MS = 1,
     CLAIM_STEP_US = 4000,
     COMMAND_ROUNDS = 6, /* Of evicting and defragmenting, while a command stands still. */
@@ -31,14 +32,14 @@ struct eviction {
     struct budget *budget;
     _Atomic uint64_t data_level; /* Of data, since the limit could last not be enforced. */
     _Atomic uint64_t held_level; /* Of data plus "freeing", since the reclaimer was last idle. */
-    _Atomic uint64_t compressed_bytes; /* Data after the last compress_on_replica. */
-    _Atomic uint64_t evicted_keys;
+    _Atomic uint64_t compressed_bytes;           /* Data after the last compress_on_replica. */
+    _Atomic uint64_t evicted_keys CACHE_ALIGNED; /* Apart from what every write reads. */
     _Atomic uint64_t exceeded_us;
     _Atomic uint64_t exceeded_since_us; /* 0: it is not. */
 };
 
 struct eviction *eviction_create(const struct eviction_options *options) {
-    struct eviction *eviction = mem_alloc_zero(sizeof(*eviction));
+    struct eviction *eviction = mem_alloc_aligned_zero(sizeof(*eviction), CACHE_LINE);
     eviction->options = *options;
     eviction->budget = budget_create(options->limits, options->defrag);
     return eviction;
@@ -245,6 +246,48 @@ static void compress_on_replica(struct eviction *eviction, struct dispatch_worke
     if (bytes > 0) atomic_store(&eviction->compressed_bytes, bytes);
 }
 
+/* In a full cache each worker evicts as much as it has added, and needs no sum over all threads.
+ * False: it needs the sum, because the last one is outdated or a few keys were not enough. */
+static bool evict_own_growth(struct eviction *eviction, struct dispatch_worker *worker) {
+    const struct full_cache *full = &dispatch_worker_eviction(worker)->full;
+    if (dispatch_batch_now_ms(worker) >= full->until_ms ||
+        full->limit_bytes != ledger_bound(LEDGER_DATA))
+        return false;
+    for (uint32_t i = 0; i < LOOKS_AT_CLOCK; i++) {
+        int64_t growth = ledger_thread_bytes(LEDGER_DATA) - full->own_bytes;
+        if (full->room_epoch != dispatcher_room_epoch(eviction->options.dispatcher) ||
+            growth > ROOM_MAX || growth < -ROOM_MAX || pending_frees(eviction) > 0)
+            return false;
+        if (growth <= 0) return true;
+        if (victims_evict_one(worker, limits_of(eviction), false) != VICTIMS_EVICTED) return false;
+        atomic_fetch_add_explicit(&eviction->evicted_keys, 1, memory_order_relaxed);
+    }
+    return false;
+}
+
+/* Other workers may be about to evict for their last writes, so a small excess is no backlog. */
+static void note_if_full(struct eviction *eviction, struct dispatch_worker *worker) {
+    uint64_t epoch = dispatcher_room_epoch(eviction->options.dispatcher);
+    uint64_t limit = ledger_bound(LEDGER_DATA);
+    uint64_t bytes = ledger_bytes(LEDGER_DATA);
+    if (bytes <= limit) note_exceeded(eviction, false);
+    int64_t left = (int64_t)(limit - bytes);
+    if (left > ROOM_MAX || left < -ROOM_MAX) return;
+    dispatch_worker_eviction(worker)->full = (struct full_cache){
+        .own_bytes = ledger_thread_bytes(LEDGER_DATA) +
+                     left / dispatcher_worker_count(eviction->options.dispatcher),
+        .limit_bytes = limit,
+        .room_epoch = epoch,
+        .until_ms = dispatch_batch_now_ms(worker) + FULL_MS,
+    };
+}
+
+static void forget_full(struct dispatch_worker *worker) {
+    struct worker_eviction *own = dispatch_worker_eviction(worker);
+    own->full.until_ms = 0;
+    own->draws.count = 0;
+}
+
 bool eviction_make_room(void *state, struct dispatch_worker *worker, uint64_t write_bytes) {
     struct eviction *eviction = state;
     if (dispatch_has_everything(worker)) return true;
@@ -254,6 +297,9 @@ bool eviction_make_room(void *state, struct dispatch_worker *worker, uint64_t wr
         keep_behind_reclaimer(eviction, worker, demand.incoming_bytes);
         budget_before_write(eviction->budget, worker);
     }
+    if (demand.incoming_bytes == 0 && may_evict(eviction) && evict_own_growth(eviction, worker))
+        return true;
+    forget_full(worker);
     if (!may_evict(eviction)) {
         if (demand.is_write) compress_on_replica(eviction, worker);
         forget_level(&eviction->data_level);
@@ -272,7 +318,7 @@ bool eviction_make_room(void *state, struct dispatch_worker *worker, uint64_t wr
     }
     dispatch_end_room(worker);
     if (!make_up_for_excess(eviction, worker, demand, expected)) return false;
-    if (ledger_bytes(LEDGER_DATA) <= limit) note_exceeded(eviction, false);
+    note_if_full(eviction, worker);
     return true;
 }
 
@@ -282,6 +328,7 @@ bool eviction_make_room(void *state, struct dispatch_worker *worker, uint64_t wr
 static bool free_some_pages(struct eviction *eviction, struct dispatch_worker *worker) {
     if (may_evict(eviction) && ledger_bytes(LEDGER_DATA) > ledger_bound(LEDGER_DATA)) {
         uint64_t before = atomic_load(&eviction->evicted_keys);
+        forget_full(worker);
         bool goes_on = eviction_make_room(eviction, worker, 0);
         if (atomic_load(&eviction->evicted_keys) != before && eviction->options.defrag != NULL)
             defrag_expect_gaps(eviction->options.defrag);
@@ -367,6 +414,7 @@ uint64_t eviction_continue(struct eviction *eviction, struct dispatch_worker *wo
         return rest_ms;
     }
     uint64_t began_us = clock_monotonic_us();
+    forget_full(worker);
     bool can_go_on = eviction_make_room(eviction, worker, 0) && may_evict(eviction);
     dispatcher_note_event(dispatcher, "eviction-cycle", clock_monotonic_us() - began_us);
     return can_go_on ? BACKLOG_REST_MS : rest_ms;

@@ -12,6 +12,7 @@ enum { ROUNDS = 16 }; /* Of sampling, before all slots are searched. */
 
 struct search {
     struct dispatch_worker *worker;
+    struct worker_eviction *own;
     struct dispatcher *dispatcher;
     struct databases *databases;
     const struct memory_options *limits;
@@ -78,39 +79,93 @@ static struct record *lock_and_draw(struct search *search, const struct drawn_sl
                        dispatch_worker_rng(search->worker));
 }
 
+static uint32_t draw(const struct search *search, struct drawn_slot *out, uint32_t count) {
+    return draw_slots_from_stock(&search->own->draws, search->databases, search->has_deadline,
+                                 dispatch_worker_rng(search->worker), out, count);
+}
+
 static bool evict_random(struct search *search) {
     struct drawn_slot drawn;
     struct keyspace *keyspace;
-    if (draw_slots(search->databases, search->has_deadline, dispatch_worker_rng(search->worker),
-                   &drawn, 1) == 0)
-        return false;
+    if (draw(search, &drawn, 1) == 0) return false;
     struct record *record = lock_and_draw(search, &drawn, &keyspace);
     bool is_evicted = record != NULL && evict_record(search, keyspace, record);
     dispatch_unlock_and_serve(search->worker);
     return is_evicted;
 }
 
-static void offer_samples(struct search *search) {
-    struct drawn_slot drawn[DRAWS_MAX];
-    uint64_t samples = search->limits->samples;
-    uint32_t count =
-        draw_slots(search->databases, search->has_deadline, dispatch_worker_rng(search->worker),
-                   drawn, samples < DRAWS_MAX ? (uint32_t)samples : DRAWS_MAX);
+static void offer(const struct search *search, unsigned db, const struct record *record) {
+    if (record != NULL)
+        candidates_offer(&search->own->candidates, db, record_key(record),
+                         score_of(search, record));
+}
+
+struct sample {
+    struct drawn_slot at;
+    const struct keyspace *keyspace;
+    struct rng rng; /* Its own, so that the prefetch knows the buckets. */
+    const struct record *record;
+};
+
+/* Never waits. False: nothing is locked. */
+static bool begin_sample(const struct search *search, struct drawn_slot at, struct sample *out) {
+    struct slot_lock *lock = &databases_slot(search->databases, at.slot)->lock;
+    if (!slot_lock_try(lock)) return false;
+    out->at = at;
+    out->keyspace = databases_keyspace_if_any(search->databases, at.db, at.slot);
+    if (out->keyspace == NULL || databases_is_hidden(search->databases, at.slot)) {
+        slot_lock_release(lock);
+        return false;
+    }
+    rng_seed(&out->rng, rng_next(dispatch_worker_rng(search->worker)));
+    table_prefetch_random(keyspace_table(out->keyspace, at.slot), out->rng);
+    return true;
+}
+
+/* Samples the free slots side by side, so that their cache misses overlap. Moves the other slots to the
+ * front, and returns their number. */
+static uint32_t offer_from_free_slots(struct search *search, struct drawn_slot *drawn,
+                                      uint32_t count) {
+    struct sample samples[DRAWS_MAX];
+    struct sample *end = samples;
+    uint32_t left = 0;
     for (uint32_t i = 0; i < count; i++)
         databases_prefetch_slot(search->databases, drawn[i].db, drawn[i].slot, false);
     for (uint32_t i = 0; i < count; i++) {
+        if (begin_sample(search, drawn[i], end)) {
+            end++;
+        } else {
+            drawn[left++] = drawn[i];
+        }
+    }
+    for (struct sample *sample = samples; sample < end; sample++) {
+        sample->record =
+            draw_record(sample->keyspace, sample->at.slot, search->has_deadline, &sample->rng);
+        PREFETCH(sample->record);
+    }
+    search->now_ms = (int64_t)clock_wall_ms();
+    for (const struct sample *sample = samples; sample < end; sample++) {
+        offer(search, sample->at.db, sample->record);
+        slot_lock_release(&databases_slot(search->databases, sample->at.slot)->lock);
+    }
+    return left;
+}
+
+static void offer_samples(struct search *search) {
+    struct drawn_slot drawn[DRAWS_MAX];
+    uint64_t samples = search->limits->samples;
+    uint32_t count = draw(search, drawn, samples < DRAWS_MAX ? (uint32_t)samples : DRAWS_MAX);
+    count = offer_from_free_slots(search, drawn, count);
+    for (uint32_t i = 0; i < count; i++) {
         struct keyspace *keyspace;
-        const struct record *record = lock_and_draw(search, &drawn[i], &keyspace);
-        if (record != NULL)
-            candidates_offer(dispatch_candidates(search->worker), drawn[i].db, record_key(record),
-                             score_of(search, record));
+        offer(search, drawn[i].db, lock_and_draw(search, &drawn[i], &keyspace));
         dispatch_unlock_slots(search->worker);
     }
 }
 
 /* Evicts the best candidate that has not been used since it was sampled. False: none is left. */
 static bool evict_best(struct search *search) {
-    struct candidates *candidates = dispatch_candidates(search->worker);
+    struct candidates *candidates = &search->own->candidates;
     const struct candidate *best;
     bool is_evicted = false;
     offer_samples(search);
@@ -178,6 +233,7 @@ enum victims_result victims_evict_one(struct dispatch_worker *worker,
     struct dispatcher *dispatcher = dispatch_worker_dispatcher(worker);
     struct search search = {
         .worker = worker,
+        .own = dispatch_worker_eviction(worker),
         .dispatcher = dispatcher,
         .databases = dispatcher_databases(dispatcher),
         .limits = limits,
@@ -187,6 +243,7 @@ enum victims_result victims_evict_one(struct dispatch_worker *worker,
     for (int i = 0; i < ROUNDS; i++) {
         if ((limits->policy & EVICT_RANDOM) != 0 ? evict_random(&search) : evict_best(&search))
             return VICTIMS_EVICTED;
+        search.own->draws.count = 0;
         if (!victims_exist(worker, limits)) return VICTIMS_NONE;
         if (awaits_scripts && search.has_met_script) return VICTIMS_IN_SCRIPT;
     }

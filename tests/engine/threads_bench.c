@@ -5,6 +5,7 @@
  * The data path without sockets: each thread is a worker, and in each turn it serves 25 clients that
  * have sent 16 commands on random keys. From the second table on the first worker follows the journal
  * as it would for a replica. For the third they also write an append-only file in the current folder.
+ * The load "full cache" runs only when it is named.
  *
  * The tables show nanoseconds of the clock for one command of a thread, so waiting counts. One thread
  * and several take turns every few milliseconds, since a shared host changes its speed. Each figure is
@@ -18,6 +19,7 @@
 
 #include "server/aof/aof.h"
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "tests/engine/engine.h"
@@ -220,7 +222,7 @@ static void print_row(struct bench *bench, const struct kind *kind) {
     struct rng rng;
     rng_seed(&rng, 1);
     for (uint32_t i = 0; i < ENGINE_WORKERS_MAX; i++) {
-        works[i] = (struct work){.bench = bench, .worker = i};
+        works[i] = (struct work){.bench = bench, .worker = i, .input.account = LEDGER_CLIENTS};
         for (uint32_t k = 0; i < bench->threads && k < COMMANDS * PARTS; k++)
             add_request(&works[i].input, kind, kind->is_hot ? 0 : rng_below(&rng, bench->keys));
     }
@@ -244,6 +246,17 @@ static void print_table(struct bench *bench, const char *title) {
     for (size_t i = 0; i < ARRAY_COUNT(kinds); i++) {
         if (is_wanted(bench, &kinds[i])) print_row(bench, &kinds[i]);
     }
+}
+
+/* Memory for a quarter of the keys, so that most writes evict one. */
+static void print_full_cache(struct bench *bench) {
+    struct engine *engine = bench->engine;
+    engine->types.memory.policy = EVICT_ALL_KEYS | EVICT_LRU;
+    engine->types.memory.tenacity = 100;
+    engine->types.memory.max_bytes = ledger_bytes(LEDGER_DATA) / 4 + (4 << 20);
+    eviction_apply_limits(engine->modules.eviction);
+    bench->load = "SET";
+    print_table(bench, "in a full cache");
 }
 
 static int remove_file(const char *path, const struct stat *status, int type, struct FTW *walk) {
@@ -292,7 +305,13 @@ int main(int argc, char **argv) {
     log_set_level(LOG_LEVEL_WARNING);
     bench.engine =
         engine_create(&(struct engine_options){.hash_seed = 1, .worker_count = bench.threads});
+    mem_count_thread();
     fill(&bench);
+    if (bench.load != NULL && strcmp(bench.load, "full cache") == 0) {
+        print_full_cache(&bench);
+        engine_destroy(bench.engine);
+        return 0;
+    }
     print_table(&bench, "without a journal");
     struct journal *journal = bench.engine->modules.journal;
     journal_open_backlog(journal);

@@ -82,12 +82,17 @@ static NOINLINE enum outcome make_room(struct dispatch_worker *worker, struct se
                                        const struct command_request *request, struct plan *plan) {
     const struct dispatch_hooks *hooks = &worker->dispatcher->hooks;
     if (will_be_denied(worker, session, request)) return OUTCOME_RUN;
+    // A plain read is never refused, and would only search for victims in vain.
+    if (worker->has_found_no_room && (plan->flags & COMMAND_READONLY) != 0 &&
+        plan->class == COMMAND_CLASS_KEYS && session->transaction == NULL)
+        return OUTCOME_RUN;
     for (;;) {
         struct room_wait wait = {session, LOCKS_TAKEN};
         worker->waiting_plan = plan;
         worker->room_wait = &wait;
         worker->is_out_of_memory =
             !hooks->make_room(hooks->make_room_state, worker, write_bytes_of(request));
+        worker->has_found_no_room = worker->is_out_of_memory;
         worker->room_wait = NULL;
         worker->waiting_plan = NULL;
         if (UNLIKELY(wait.result == LOCKS_PUT_ASIDE || plan->is_cancelled))
@@ -101,11 +106,13 @@ NOINLINE enum outcome acquire_memory(struct dispatch_worker *worker, struct sess
                                      const struct command_request *request, struct plan *plan) {
     worker->is_out_of_memory = false;
     enum { FREED_MAX = 1 << 20 };
-    int64_t bytes = ledger_thread_bytes(LEDGER_DATA) + (int64_t)write_bytes_of(request);
+    worker->data_before_bytes = ledger_thread_bytes(LEDGER_DATA);
+    int64_t bytes = worker->data_before_bytes + (int64_t)write_bytes_of(request);
     // What the worker has deleted is not its own to fill: others may do that, or a snapshot may keep it.
     if (UNLIKELY(bytes >= worker->room_until || bytes + FREED_MAX < worker->room_until)) {
         enum outcome outcome = make_room(worker, session, request, plan);
         if (UNLIKELY(outcome != OUTCOME_RUN)) return outcome;
+        worker->data_before_bytes = ledger_thread_bytes(LEDGER_DATA);
     }
     ledger_begin_command();
     worker->room.is_metered = true;

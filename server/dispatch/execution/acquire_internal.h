@@ -84,6 +84,15 @@ static inline enum outcome acquire_guard(struct dispatch_worker *worker, struct 
     return acquire_by_waiting(worker, session, request, plan);
 }
 
+/* Tells other workers that the cache may no longer be full. */
+static inline void note_released_data(struct dispatch_worker *worker) {
+    enum { TOLD_BYTES = 16 << 10 };
+    int64_t released = worker->data_before_bytes - ledger_thread_bytes(LEDGER_DATA);
+    if (LIKELY(released <= 0) || (worker->released_bytes += released) < TOLD_BYTES) return;
+    worker->released_bytes = 0;
+    atomic_fetch_add_explicit(&worker->dispatcher->release_count, 1, memory_order_relaxed);
+}
+
 /* Gives back what acquire_guard took. */
 static inline void release_guard(struct dispatch_worker *worker, const struct plan *plan) {
     struct guard *guard = &worker->guard;
@@ -100,6 +109,7 @@ static inline void release_guard(struct dispatch_worker *worker, const struct pl
     }
     if (UNLIKELY(guard->runs_script) && !is_nested) guard_end_script(worker);
     if (!plan->is_metered) return;
+    if ((plan->flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) != 0) note_released_data(worker);
     ledger_end_command();
     worker->room.is_metered = false;
     if (UNLIKELY(worker->room.has_asked)) command_room_end(worker);

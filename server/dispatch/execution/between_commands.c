@@ -100,12 +100,19 @@ void dispatch_end_room(struct dispatch_worker *worker) {
 void dispatcher_end_rooms(struct dispatcher *dispatcher) {
     ASSERT_PARKED();
     for (struct dispatch_worker *worker = dispatcher->workers; worker != NULL;
-         worker = worker->next)
+         worker = worker->next) {
         dispatch_end_room(worker);
+        worker->has_found_no_room = false;
+    }
 }
 
-struct candidates *dispatch_candidates(struct dispatch_worker *worker) {
-    if (worker->candidates == NULL)
-        worker->candidates = mem_alloc_zero(sizeof(*worker->candidates));
-    return worker->candidates;
+uint64_t dispatcher_room_epoch(const struct dispatcher *dispatcher) {
+    struct exclusive_stats sections;
+    exclusive_stats_read(dispatcher->exclusive, &sections);
+    return sections.count + atomic_load_explicit(&dispatcher->release_count, memory_order_relaxed);
+}
+
+struct worker_eviction *dispatch_worker_eviction(struct dispatch_worker *worker) {
+    if (worker->eviction == NULL) worker->eviction = mem_alloc_zero(sizeof(*worker->eviction));
+    return worker->eviction;
 }

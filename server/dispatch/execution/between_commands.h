@@ -11,6 +11,7 @@
 
 #include "server/dispatch/dispatch.h"
 #include "server/keyspace/candidates.h"
+#include "server/keyspace/draw.h"
 
 /* Locks slots that are ascending and different, at most 64; unlocks all that are locked. To wait
  * for them may end the turn, so nothing that was had with a lock is good after it. */
@@ -58,5 +59,22 @@ void dispatch_end_room(struct dispatch_worker *worker);
  * the command will be put aside or get BUSY, whatever the hook returns. */
 bool dispatch_lock_slot_for_room(struct dispatch_worker *worker, uint16_t slot);
 void dispatcher_end_rooms(struct dispatcher *dispatcher); /* All workers'. Everything parked. */
-/* The worker's eviction candidates; created with the first call. */
-struct candidates *dispatch_candidates(struct dispatch_worker *worker);
+
+/* Rises when commands have freed some kilobytes of data, and when the world has been stopped. */
+uint64_t dispatcher_room_epoch(const struct dispatcher *dispatcher);
+
+/* What eviction keeps for each worker. */
+struct worker_eviction {
+    struct candidates candidates;
+    struct draw_stock draws;
+    /* From the last time that the worker evicted down to the limit (upkeep/eviction.c). */
+    struct full_cache {
+        int64_t own_bytes; /* Its ledger_thread_bytes of data. */
+        uint64_t limit_bytes;
+        uint64_t room_epoch;
+        uint64_t until_ms; /* Monotonic. */
+    } full;
+};
+
+/* Created with the first call. */
+struct worker_eviction *dispatch_worker_eviction(struct dispatch_worker *worker);

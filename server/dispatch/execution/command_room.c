@@ -6,11 +6,11 @@
 #include "server/base/mem.h"
 #include "server/base/slot_set.h"
 #include "server/base/thread.h"
+#include "server/dispatch/execution/between_commands.h"
 #include "server/dispatch/execution/clock_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
 #include "server/dispatch/execution/running.h"
 #include "server/dispatch/session/queue_internal.h"
-#include "server/keyspace/candidates.h"
 
 enum {
     QUEUE_MAX_MS = 500, /* The command ahead may be a script that waits for a slot of this one. */
@@ -91,8 +91,8 @@ static void run_job(void *arg) {
     dispatcher->room.evict(dispatcher->room.evict_state, worker, &job->need);
     journal_unit_deinit(&worker->unit);
     buffer_deinit(&worker->invalidations);
-    if (worker->candidates != NULL) candidates_deinit(worker->candidates);
-    mem_free(worker->candidates);
+    if (worker->eviction != NULL) candidates_deinit(&worker->eviction->candidates);
+    mem_free(worker->eviction);
     mem_free(worker);
     mem_give_back_cache();
 }

@@ -1,5 +1,6 @@
 """In a full cache, large replies, scripts on one slot and large units of the stream cost no more memory than they must."""
 import pathlib
+import random
 
 import pytest
 
@@ -139,3 +140,17 @@ def test_a_large_spop_keeps_no_copy_of_its_members(lab: Lab) -> None:
     popped = node.call('SPOP', 'replicated', 2049)
     node.wait_replicated(replica)
     assert set(replica.call('SMEMBERS', 'replicated')) == members - set(popped) and len(set(popped)) == 2049
+
+
+@pytest.mark.parametrize('command', [['DEL', 'big'], ['FLUSHALL', 'SYNC']])
+def test_room_that_another_worker_has_made_is_used_at_once(lab: Lab, command: list[str]) -> None:
+    node = lab.node({'maxmemory-policy': 'volatile-lru', 'lazyfree-lazy-user-del': 'no'}, workers=4)
+    node.call('SET', 'big', random.randbytes(2 * MB))
+    node.call('CONFIG', 'SET', 'maxmemory', node.used_memory() + MB)
+    with node.connect() as writer, node.connect() as other:
+        writer.call_all([['SET', i, 'v' * 500, 'EX', 3600] for i in range(10000)])
+        other.call(*command)
+        before = other.call('INFO', 'stats')
+        writer.call_all([['SET', f'new{i}', 'v' * 500, 'EX', 3600] for i in range(100)])
+    # The node's thread may have been about to evict one.
+    assert 0 < counter(node, 'evicted_keys') <= int(before.split(b'evicted_keys:')[1].split()[0]) + 1
