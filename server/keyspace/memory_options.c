@@ -198,7 +198,8 @@ const struct option memory_option_rows[] = {
         .range = {.initial = 1, .min = 1, .max = 10},
         .live = true,
         .doc = "How many expired keys may be deleted at once, in steps of 2000. A higher value "
-               "frees their memory sooner, but can delay clients slightly more.",
+               "frees their memory sooner, but can delay clients slightly more. While many more "
+               "are due, the number of workers counts if it is higher, up to 8.",
     },
 };
 const uint32_t memory_option_count = ARRAY_COUNT(memory_option_rows);

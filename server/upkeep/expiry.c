@@ -18,6 +18,8 @@ struct expiry {
     uint32_t db; /* Where the next round continues. */
     uint32_t slot;
     uint32_t cursor;         /* In the slot's table. */
+    bool has_found;          /* Since the cursor was 0. */
+    bool is_behind;          /* See expiry_is_behind. */
     uint32_t step;           /* The last round began in this step of table_coarse_deadline, */
     uint32_t vain_visits;    /* in which so many visits of slots have found nothing due. */
     uint64_t cycle_us;       /* Time that the rounds of a cycle have taken so far, */
@@ -127,9 +129,10 @@ static uint32_t expire_slot(const struct cycle *cycle, struct session *session, 
         if (count == DATA_TYPE_EXPIRE_MAX) has_parts_left = true;
         deleted += count;
     }
-    // A table that shrank under the cursor is looked at again from its beginning.
-    *out_more = expiry->cursor != 0 || found == DUE_AT_ONCE || has_parts_left;
-    if (found > 0) expiry->cursor = 0;
+    // Deletions may shrink the table under the cursor, so a walk in several steps is repeated.
+    bool is_long_walk = expiry->has_found;
+    *out_more = expiry->cursor != 0 || found == DUE_AT_ONCE || has_parts_left || is_long_walk;
+    expiry->has_found = expiry->cursor != 0 && (found > 0 || is_long_walk);
     dispatch_unlock_and_serve(cycle->worker);
     dispatch_end_changes(cycle->worker);
     return deleted;
@@ -235,7 +238,13 @@ uint32_t expiry_continue(struct expiry *expiry, struct dispatch_worker *worker, 
 
 uint64_t expiry_run_round(struct expiry *expiry, struct dispatch_worker *worker, uint32_t budget) {
     uint64_t began_us = clock_monotonic_us();
-    expire_timed(expiry, worker, budget, true);
+    const uint64_t *pauses = &dispatch_worker_stats(worker)->expiry_pauses;
+    uint64_t pauses_before = *pauses;
+    uint32_t deleted = expire_timed(expiry, worker, budget, true);
+    // Rounds that mostly search are not worth hurrying, unless a command has cut them short.
+    expiry->is_behind =
+        *pauses != pauses_before &&
+        (deleted >= budget / 2 || (deleted > 0 && turn_should_yield(dispatch_worker_turn(worker))));
     uint64_t now_us = clock_monotonic_us();
     expiry->cycle_us += now_us - began_us;
     if (now_us - expiry->cycle_began_us < CYCLE_US) return 0;
@@ -243,4 +252,8 @@ uint64_t expiry_run_round(struct expiry *expiry, struct dispatch_worker *worker,
     expiry->cycle_began_us = now_us;
     expiry->cycle_us = 0;
     return cycle_us;
+}
+
+bool expiry_is_behind(const struct expiry *expiry) {
+    return expiry->is_behind;
 }

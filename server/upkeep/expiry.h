@@ -24,5 +24,8 @@ uint32_t expiry_continue(struct expiry *expiry, struct dispatch_worker *worker, 
  * expire, it may leave a key for up to 256 ms, to save visits of slots where none is due yet. */
 uint64_t expiry_run_round(struct expiry *expiry, struct dispatch_worker *worker, uint32_t budget);
 
+/* Whether the last round had to stop while it was finding many due keys. */
+bool expiry_is_behind(const struct expiry *expiry);
+
 /* DEBUG SET-ACTIVE-EXPIRE. Everything parked. */
 void expiry_set_active(struct expiry *expiry, bool is_on);

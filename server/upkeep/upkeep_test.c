@@ -99,6 +99,19 @@ Test(upkeep, expiry_deletes_what_is_due_and_goes_on_where_it_stopped) {
     node_destroy(node);
 }
 
+Test(upkeep, expiry_is_behind_only_while_rounds_are_full) {
+    struct node *node = node_create();
+    struct expiry *expiry = expiry_create(node->dispatcher, &node->types);
+    for (unsigned i = 0; i < KEYS; i++)
+        put(node, i, (int64_t)clock_wall_ms() - HOUR_MS);
+    expiry_run_round(expiry, node->worker, KEYS / 4);
+    cr_assert(expiry_is_behind(expiry));
+    expiry_run_round(expiry, node->worker, 2 * KEYS);
+    cr_assert_not(expiry_is_behind(expiry));
+    expiry_destroy(expiry);
+    node_destroy(node);
+}
+
 Test(upkeep, rounds_delete_many_keys_that_they_first_visit_in_vain, .timeout = 60) {
     struct node *node = node_create();
     struct expiry *expiry = expiry_create(node->dispatcher, &node->types);
