@@ -201,6 +201,8 @@ static enum status commit(struct config *config, struct staged *staged, size_t c
             apply_section(config, &change);
         }
     }
+    for (size_t i = 0; i < count && status == STATUS_OK; i++)
+        staged[i].entry->is_set = true;
     if (status == STATUS_OK && config->changed != NULL)
         config->changed(config->changed_context, &change);
     buffer_deinit(&change.reason);
@@ -220,8 +222,6 @@ enum status config_set(struct config *config, const struct bytes *pairs, size_t 
         parse_values(config, pairs, pair_count, staged, error)) {
         status = commit(config, staged, pair_count, error);
     }
-    for (size_t i = 0; i < pair_count && status == STATUS_OK; i++)
-        staged[i].entry->is_set = true;
     for (size_t i = 0; i < pair_count; i++) {
         if (staged[i].is_parsed) value_deinit(staged[i].entry->row, staged[i].kept);
         mem_free(staged[i].kept);

@@ -1,6 +1,7 @@
 /* Limits and rules that follow from the options of other modules. */
 #include "server/aof/aof.h"
 #include "server/base/ledger.h"
+#include "server/dispatch/sizing.h"
 #include "server/replication/replication_internal.h"
 
 bool replication_removes_sync_files(const struct replication *replication) {
@@ -9,8 +10,26 @@ bool replication_removes_sync_files(const struct replication *replication) {
            !snapshot_wants_save(modules->snapshotter);
 }
 
-const struct output_limit *replication_output_limit(const struct replication *replication) {
-    return &replication->modules->settings.network->output_limits[1];
+void replication_measure_server(struct replication *replication) {
+    const struct command_modules *modules = replication->modules;
+    atomic_store(&replication->size_for_backlog, sizing_server_bytes(modules, "repl-backlog-size"));
+    atomic_store(&replication->size_for_output,
+                 sizing_server_bytes(modules, "client-output-buffer-limit"));
+}
+
+uint64_t replication_backlog_size(const struct replication *replication) {
+    enum { SHARE = 128 };
+    return sizing_grow(replication->options->backlog_size,
+                       atomic_load(&replication->size_for_backlog), SHARE);
+}
+
+struct output_limit replication_output_limit(const struct replication *replication) {
+    enum { HARD_SHARE = 32, SOFT_SHARE = 128 };
+    struct output_limit limit = replication->modules->settings.network->output_limits[1];
+    uint64_t server_bytes = atomic_load(&replication->size_for_output);
+    limit.hard_bytes = sizing_grow(limit.hard_bytes, server_bytes, HARD_SHARE);
+    limit.soft_bytes = sizing_grow(limit.soft_bytes, server_bytes, SOFT_SHARE);
+    return limit;
 }
 
 uint64_t replication_memory_limit(const struct replication *replication) {
@@ -19,10 +38,11 @@ uint64_t replication_memory_limit(const struct replication *replication) {
 }
 
 uint64_t replicas_configured_lag_max(const struct replication *replication) {
-    uint64_t max = replication_output_limit(replication)->hard_bytes;
+    uint64_t max = replication_output_limit(replication).hard_bytes;
     if (max == 0) max = UINT64_MAX;
     // Blocks that the backlog keeps anyway do not count.
-    return max < replication->options->backlog_size ? replication->options->backlog_size : max;
+    uint64_t backlog = replication_backlog_size(replication);
+    return max < backlog ? backlog : max;
 }
 
 uint64_t replicas_lag_max(const struct replication *replication) {

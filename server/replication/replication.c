@@ -49,7 +49,8 @@ static void free_idle_backlog(struct replication *replication, uint64_t now_ms) 
 
 /* Under a bound of the ledger the backlog gets half of it, so that replicas have room to lag. */
 static void size_backlog(struct replication *replication) {
-    uint64_t size = replication->options->backlog_size;
+    replication_measure_server(replication);
+    uint64_t size = replication_backlog_size(replication);
     uint64_t share = ledger_bound(LEDGER_REPLICATION) / 2;
     journal_set_backlog_size(replication->journal, share > 0 && share < size ? share : size);
 }
@@ -127,6 +128,11 @@ bool replication_apply_options(void *context, struct config_change *change) {
         return config_change_refuse(change, "confirm-writes", NO_IN_SYNC_SET_TEXT);
     apply_options(modules->replication);
     return true;
+}
+
+/* The sizes depend on options of other modules, and on whether they are set at all. */
+static void follow(struct command_modules *modules, const struct config_change *change UNUSED) {
+    size_backlog(modules->replication);
 }
 
 /* -- life -- */
@@ -263,6 +269,7 @@ const struct module replication_module = {
     .start = start,
     .stop = stop,
     .destroy = destroy,
+    .follow = follow,
     .reset_statistics = reset_statistics,
     .unready = unready,
 };

@@ -246,7 +246,9 @@ struct replication {
     _Atomic bool is_quiet;   /* `tick_timer` is off, so an idle worker sleeps for a second. */
     _Atomic bool is_stopped; /* The process is ending. */
     struct rng rng;
-    uint64_t machine_bytes; /* Its physical memory. */
+    uint64_t machine_bytes;            /* Its physical memory. */
+    _Atomic uint64_t size_for_backlog; /* These two are from sizing_server_bytes. */
+    _Atomic uint64_t size_for_output;
 
     /* The history; changed while everything is parked. */
     char node_id[CLUSTER_NODE_ID_LEN + 1]; /* In a cluster; else "". */
@@ -315,8 +317,11 @@ static inline bool own_writes_are_unsaved(const struct replication *replication)
 /* Whether dump files that replication made may stay: an option, and not where there are save points
  * or an append-only log. The caller's turn is held, or everything is parked. */
 bool replication_removes_sync_files(const struct replication *replication);
+/* The next two grow with the server, as it was at the last call of this one (dispatch/sizing.h). */
+void replication_measure_server(struct replication *replication);
+uint64_t replication_backlog_size(const struct replication *replication);
 /* client-output-buffer-limit of the class replica. */
-const struct output_limit *replication_output_limit(const struct replication *replication);
+struct output_limit replication_output_limit(const struct replication *replication);
 /* The memory that the process may use: the container's limit, or the machine's memory. */
 uint64_t replication_memory_limit(const struct replication *replication);
 /* How far a replica may be behind before it is dropped at once; UINT64_MAX: any distance. */

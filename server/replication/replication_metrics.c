@@ -283,7 +283,7 @@ static void read_history(void *state, struct metric_samples *out) {
     sample->offset = journal_offset(replication->journal);
     sample->second_offset = replication->second_offset;
     journal_backlog_read(replication->journal, &sample->backlog);
-    sample->backlog_size = replication->options->backlog_size;
+    sample->backlog_size = replication_backlog_size(replication);
 }
 
 #define OF(member) METRIC_VALUE(struct history_sample, member)
@@ -309,7 +309,7 @@ static const struct metric history_rows[] = {
     {.name = "repl_backlog_size",
      .value = OF(backlog_size),
      .unit = UNIT_BYTES,
-     .help = "The option `repl-backlog-size`."},
+     .help = "The option `repl-backlog-size`, or what its default has grown to."},
     {.name = "repl_backlog_first_byte_offset",
      .value = OF(backlog.first_byte_offset),
      .unit = UNIT_BYTES,

@@ -233,7 +233,8 @@ const struct option replication_option_rows[] = {
         .live = true,
         .doc = "How many bytes of earlier changes a primary keeps. A replica that reconnects and "
                "lacks no more than these continues where it was; otherwise it needs a full "
-               "synchronisation. At least 16 KB.",
+               "synchronisation. At least 16 KB. Unless it is set, it grows to 1/128 of maxmemory, "
+               "or of the data if there is no maxmemory.",
     },
     {
         .name = "repl-backlog-ttl",

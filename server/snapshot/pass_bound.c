@@ -7,6 +7,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/log.h"
+#include "server/dispatch/sizing.h"
 #include "server/snapshot/snapshot_internal.h"
 
 enum {
@@ -15,7 +16,9 @@ enum {
 };
 
 size_t pass_limit_bytes(const struct snapshot_pass *pass) {
-    size_t limit = pass->snapshotter->options.options->buffer_limit;
+    enum { SERVER_SHARE = 32 };
+    size_t limit = sizing_grow(pass->snapshotter->options.options->buffer_limit,
+                               atomic_load(&pass->snapshotter->size_for_buffer), SERVER_SHARE);
     uint32_t count = atomic_load_explicit(&pass->snapshotter->pass_count, memory_order_relaxed);
     size_t share = ledger_bound(LEDGER_SNAPSHOT) / (count > 0 ? count : 1);
     if (limit == 0 || (share != 0 && share < limit)) limit = share;

@@ -486,7 +486,9 @@ const struct option snapshot_option_rows[] = {
             "How many bytes of old values a snapshot may keep in memory while its disk or replica "
             "is slow. From half of that on they spill to a file in `dir`; a snapshot that stays "
             "above it for 3 seconds fails. Less than 1 MB counts as 1 MB. 0: no limit. With "
-            "maxmemory as a percentage, the snapshots' share of the memory applies if it is less.",
+            "maxmemory as a percentage, the snapshots' share of the memory applies if it is less. "
+            "Unless it is set, it grows to 1/32 of maxmemory, or of the data if there is no "
+            "maxmemory.",
     },
 };
 const uint32_t snapshot_option_count = ARRAY_COUNT(snapshot_option_rows);

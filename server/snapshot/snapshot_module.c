@@ -1,5 +1,7 @@
 #include "server/dispatch/module.h"
+#include "server/dispatch/sizing.h"
 #include "server/snapshot/snapshot.h"
+#include "server/snapshot/snapshot_internal.h"
 
 static void flushed(void *snapshotter) {
     snapshot_note_flushed(snapshotter);
@@ -21,6 +23,8 @@ static bool create(struct command_modules *modules, struct start_error *error) {
 }
 
 static void tick(struct command_modules *modules, uint64_t monotonic_ms) {
+    atomic_store(&modules->snapshotter->size_for_buffer,
+                 sizing_server_bytes(modules, "snapshot-buffer-limit"));
     (void)monotonic_ms;
     snapshot_tick(modules->snapshotter);
 }

@@ -257,14 +257,14 @@ static bool is_over_hard_limit(const struct replica *replica, uint64_t lag) {
 }
 
 static bool is_over_soft_limit(struct replica *replica, uint64_t lag) {
-    const struct output_limit *limit = replication_output_limit(replica->replication);
-    if (limit->soft_bytes == 0 || lag <= limit->soft_bytes) {
+    const struct output_limit limit = replication_output_limit(replica->replication);
+    if (limit.soft_bytes == 0 || lag <= limit.soft_bytes) {
         replica->soft_since_ms = 0;
         return false;
     }
     uint64_t now_ms = clock_monotonic_ms();
     if (replica->soft_since_ms == 0) replica->soft_since_ms = now_ms;
-    return now_ms - replica->soft_since_ms > limit->soft_seconds * SECOND_MS;
+    return now_ms - replica->soft_since_ms > limit.soft_seconds * SECOND_MS;
 }
 
 /* Drops a replica that is too far behind, and feeds any other. Own worker. */

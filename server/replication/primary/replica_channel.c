@@ -124,7 +124,7 @@ bool replica_channel_yields(const struct replica *channel) {
     struct replication *replication = channel->replication;
     if (!replica_can(channel, CAPA_SNAPSHOT_CHANNEL)) return false;
     uint64_t max = replicas_lag_max(replication);
-    uint64_t soft = replication_output_limit(replication)->soft_bytes;
+    uint64_t soft = replication_output_limit(replication).soft_bytes;
     if (soft > 0 && soft < max) max = soft;
     pthread_mutex_lock(&replication->lock);
     const struct replica *main_link = replica_partner(channel);

@@ -21,7 +21,7 @@ static uint64_t lower_limit(uint64_t limit, uint64_t other) {
 
 static uint64_t memory_max(const struct replication *replication) {
     uint64_t max = replication->options->sync_buffer_limit;
-    if (max == 0) max = replication_output_limit(replication)->hard_bytes;
+    if (max == 0) max = replication_output_limit(replication).hard_bytes;
     if (max == 0) max = MEMORY_DEFAULT_BYTES;
     max = lower_limit(max, replication_memory_limit(replication) / SHARES_OF_MEMORY_LIMIT);
     // The account's other half is for the backlog.

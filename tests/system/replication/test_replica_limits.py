@@ -175,3 +175,11 @@ def test_a_snapshot_that_is_loaded_slowly_stays_with_its_primary(lab, workers):
     assert held < 40 * MB
     wait_for(lambda: replica.info('replication')['master_link_status'] == 'up', 'it has loaded')
     assert replica.call('DBSIZE') == 100
+
+
+def test_the_backlog_follows_maxmemory_until_it_is_set(lab):
+    node = lab.node({'maxmemory': '64gb'})
+    assert int(node.info('replication')['repl_backlog_size']) == 512 * MB
+    for name, value, size in ('maxmemory', '1gb', 10), ('maxmemory', '8gb', 64), ('repl-backlog-size', '10mb', 10):
+        node.call('CONFIG', 'SET', name, value)
+        assert int(node.info('replication')['repl_backlog_size']) == size * MB
