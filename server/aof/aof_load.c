@@ -14,9 +14,11 @@
 #include "server/base/memory_limit.h"
 #include "server/base/number.h"
 #include "server/base/words.h"
+#include "server/dispatch/replay/replay.h"
 #include "server/keyspace/labels.h"
 #include "server/rdb/rdb_dialect.h"
 #include "server/snapshot/module_data.h"
+#include "server/waiting/session_host.h"
 
 enum { PIECE_BYTES = 256 * 1024, GROWTH_SHARE = 16 };
 
@@ -33,7 +35,10 @@ struct load {
     uint8_t *piece;
     struct session session;
     struct buffer out;
-    struct buffer error; /* Errors of the last command, a line each. */
+    struct buffer error;    /* Errors of the last command, a line each. */
+    struct replay *replay;  /* NULL with is_parked. */
+    uint64_t replay_offset; /* Of its input in the file. */
+    enum status replay_status;
     uint64_t commands;
     size_t compressed_bytes;       /* The data's size after its last compression. */
     int64_t checked_bytes;         /* mem_thread_bytes when the process was last measured. */
@@ -181,10 +186,12 @@ static struct bytes worst_error(struct bytes errors, const struct command *row) 
     }
 }
 
-static enum status judge_failure(struct load *load, const struct aof_event *event,
-                                 const char *name) {
-    const struct command *row = dispatch_last_failure(load->worker)->row;
-    struct bytes error = worst_error(buffer_view(&load->error), row);
+/* The failure's offset is that in the file. */
+static enum status judge_failure(struct load *load, const struct replay_failure *failure) {
+    char name[128];
+    bytes_to_text(failure->name, name, sizeof(name));
+    const struct command *row = failure->row;
+    struct bytes error = worst_error(failure->error, row);
     struct bytes text = log_error_text(error);
     log_warning("== CRITICAL == This server is sending an error to its AOF-loading-client: '%.*s' "
                 "after processing the command '%s'",
@@ -196,7 +203,7 @@ static enum status judge_failure(struct load *load, const struct aof_event *even
         "Can't carry out the command '%s' at offset %" PRIu64 " of the append only file %s, so "
         "the data would be wrong. To start without its effect, set propagation-error-behavior "
         "to ignore",
-        name, event->offset, load->name);
+        name, (uint64_t)failure->offset, load->name);
     return STATUS_BAD_FORMAT;
 }
 
@@ -233,6 +240,13 @@ static void delete_target(struct load *load, const struct aof_event *event) {
     dispatch_run(load->worker, &load->session, deletion, ARRAY_COUNT(deletion));
 }
 
+static void note_commands(struct load *load, uint64_t count) {
+    load->commands += count;
+    load->aof->has_loaded_changes |= !load->is_base;
+    load->aof->loaded.term_id = 0;
+    load->aof->history.has_offset = false;
+}
+
 static enum status run_command(struct load *load, const struct aof_event *event) {
     char name[128];
     bytes_to_text(event->argv[0], name, sizeof(name));
@@ -247,15 +261,14 @@ static enum status run_command(struct load *load, const struct aof_event *event)
     buffer_clear(&load->error);
     dispatch_run(load->worker, &load->session, event->argv, (uint32_t)event->argc);
     load->session.block = SESSION_NOT_BLOCKED;
-    load->commands++;
-    load->aof->has_loaded_changes |= !load->is_base;
-    load->aof->loaded.term_id = 0;
-    load->aof->history.has_offset = false;
+    note_commands(load, 1);
     struct turn *turn = dispatch_worker_turn(load->worker);
     snapshot_delay_load(load->aof->made_of.modules->snapshotter, load->is_parked ? NULL : turn);
     if (!load->is_parked && turn_should_yield(turn)) turn_yield(turn);
     if (LIKELY(dispatch_last_failure(load->worker)->count == failures)) return STATUS_OK;
-    return judge_failure(load, event, name);
+    return judge_failure(load, &(struct replay_failure){dispatch_last_failure(load->worker)->row,
+                                                        event->argv[0], buffer_view(&load->error),
+                                                        event->offset});
 }
 
 /* Other annotations, and damaged ones, change nothing. */
@@ -291,6 +304,14 @@ static enum status read_annotation(struct load *load, struct bytes text) {
     return STATUS_OK;
 }
 
+static enum status refuse_size(const struct load *load, uint64_t needed) {
+    log_warning(
+        "The data of the append only file %s does not fit into memory: it needs at least %" PRIu64
+        " bytes. The memory limit is %" PRIu64 " bytes",
+        load->name, needed, load->aof->made_of.modules->settings.types->memory.container_bytes);
+    return STATUS_NO_MEMORY;
+}
+
 /* Refuses the file before the kernel would end the process. */
 static enum status check_memory(struct load *load) {
     enum { STEP_BYTES = 256 << 10 };
@@ -299,12 +320,28 @@ static enum status check_memory(struct load *load) {
     if (max == 0 || mem_thread_bytes() < load->checked_bytes + STEP_BYTES) return STATUS_OK;
     load->checked_bytes = mem_thread_bytes();
     uint64_t needed = memory_limit_usage_with(0, max);
-    if (needed <= max) return STATUS_OK;
-    log_warning(
-        "The data of the append only file %s does not fit into memory: it needs at least %" PRIu64
-        " bytes. The memory limit is %" PRIu64 " bytes",
-        load->name, needed, memory->container_bytes);
-    return STATUS_NO_MEMORY;
+    return needed <= max ? STATUS_OK : refuse_size(load, needed);
+}
+
+static void note_failure(void *arg, const struct replay_failure *failure) {
+    struct load *load = arg;
+    struct replay_failure in_file = *failure;
+    in_file.offset += load->replay_offset;
+    if (load->replay_status == STATUS_OK) load->replay_status = judge_failure(load, &in_file);
+}
+
+/* Runs the next commands on several threads, as far as they allow it. */
+static enum status run_many(struct load *load, struct aof_reader *reader) {
+    if (load->replay == NULL || load->aof->has_skipped ||
+        load->aof->made_of.modules->settings.snapshot->load_delay_us != 0)
+        return STATUS_OK;
+    load->replay_offset = aof_reader_valid_bytes(reader);
+    struct replay_result result = replay_run(load->replay, aof_reader_rest_view(reader));
+    if (result.used_bytes == 0) return STATUS_OK;
+    read_position(load, result.position);
+    note_commands(load, result.command_count);
+    aof_reader_skip(reader, result.used_bytes);
+    return result.needed_bytes > 0 ? refuse_size(load, result.needed_bytes) : load->replay_status;
 }
 
 static enum status run_events(struct load *load, struct aof_reader *reader,
@@ -315,6 +352,7 @@ static enum status run_events(struct load *load, struct aof_reader *reader,
         *out_kind = aof_reader_next(reader, &event);
         if (*out_kind == AOF_EVENT_ANNOTATION) status = read_annotation(load, event.text);
         if (*out_kind == AOF_EVENT_COMMAND) status = run_command(load, &event);
+        if (*out_kind == AOF_EVENT_COMMAND && status == STATUS_OK) status = run_many(load, reader);
         if (status == STATUS_OK) status = check_memory(load);
     } while (*out_kind > AOF_EVENT_BROKEN && status == STATUS_OK);
     return status;
@@ -330,19 +368,31 @@ static void compress_if_grown(struct load *load, size_t growth_bytes) {
     if (bytes > 0) load->compressed_bytes = bytes;
 }
 
+/* Reads one piece, or as many as keep all threads busy. */
+static enum status feed_reader(struct load *load, struct aof_reader *reader, uint64_t *inout_left) {
+    size_t wanted = load->replay == NULL ? 0 : replay_wanted_bytes(load->replay);
+    size_t fed = 0;
+    do {
+        size_t len = 0;
+        enum status status = read_some(
+            load, load->piece, *inout_left < PIECE_BYTES ? (size_t)*inout_left : PIECE_BYTES, &len);
+        if (status != STATUS_OK) return status;
+        aof_reader_feed(reader, bytes_of(load->piece, len));
+        *inout_left = len == 0 ? 0 : *inout_left - len;
+        fed += len;
+    } while (*inout_left > 0 && fed < wanted);
+    return STATUS_OK;
+}
+
 /* Feeds the file to the reader until its end, or until something that is no command. */
 static enum status run_file(struct load *load, struct aof_reader *reader) {
     enum aof_event_kind kind = AOF_EVENT_MORE;
     off_t at = lseek(load->file, 0, SEEK_CUR);
     uint64_t left = at >= 0 && (uint64_t)at < load->end ? load->end - (uint64_t)at : 0;
     while (kind != AOF_EVENT_BROKEN && left > 0) {
-        size_t len = 0;
-        enum status status =
-            read_some(load, load->piece, left < PIECE_BYTES ? (size_t)left : PIECE_BYTES, &len);
-        if (status != STATUS_OK || len == 0) return status;
-        left -= len;
+        enum status status = feed_reader(load, reader, &left);
+        if (status != STATUS_OK) return status;
         snapshot_share_arenas(load->aof->made_of.modules->snapshotter, load->end - left);
-        aof_reader_feed(reader, bytes_of(load->piece, len));
         dispatch_batch_begin(load->worker);
         status = run_events(load, reader, &kind);
         if (status != STATUS_OK) return status;
@@ -525,6 +575,24 @@ static enum status load_all(struct load *load) {
     return status == STATUS_OK ? set_unsharded(load, &configured, NULL) : status;
 }
 
+static enum status load_all_with_threads(struct load *load) {
+    struct exclusive *exclusive = load->aof->made_of.exclusive;
+    exclusive_begin(exclusive, NULL);
+    load->replay = replay_create(&(struct replay_options){
+        .worker = load->worker,
+        .session = &load->session,
+        .thread_count = load->aof->made_of.modules->host->worker_count,
+        .failed = note_failure,
+        .arg = load,
+    });
+    exclusive_end(exclusive, NULL);
+    enum status status = load_all(load);
+    exclusive_begin(exclusive, NULL);
+    replay_destroy(load->replay);
+    exclusive_end(exclusive, NULL);
+    return status;
+}
+
 /* No other thread uses the worker, or it owns an exclusive section. */
 static enum status load_through(struct aof *aof, struct dispatch_worker *worker, bool is_parked) {
     struct load *load = mem_alloc_zero(sizeof(*load));
@@ -534,7 +602,7 @@ static enum status load_through(struct aof *aof, struct dispatch_worker *worker,
     load->piece = mem_alloc(PIECE_BYTES);
     session_init(&load->session, 0, &load->out);
     uint64_t began_ms = clock_monotonic_ms();
-    enum status status = load_all(load);
+    enum status status = is_parked ? load_all(load) : load_all_with_threads(load);
     if (status == STATUS_OK)
         log_notice("DB loaded from append only file: %.3f seconds, %" PRIu64 " commands",
                    (double)(clock_monotonic_ms() - began_ms) / 1000, load->commands);

@@ -104,6 +104,17 @@ void aof_reader_feed(struct aof_reader *reader, struct bytes piece) {
     buffer_append_bytes(&reader->held, piece);
 }
 
+struct bytes aof_reader_rest_view(const struct aof_reader *reader) {
+    bool is_between = reader->stage == STAGE_RECORD && !reader->is_in_transaction;
+    return bytes_of(here(reader), is_between ? available(reader) : 0);
+}
+
+void aof_reader_skip(struct aof_reader *reader, size_t len) {
+    ASSERT(len <= aof_reader_rest_view(reader).len);
+    reader->at += len;
+    reader->valid_bytes += len;
+}
+
 /* -- faults -- */
 
 static enum aof_event_kind set_broken(struct aof_reader *reader, struct aof_verdict verdict) {

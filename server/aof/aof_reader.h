@@ -114,6 +114,11 @@ void aof_reader_feed(struct aof_reader *reader, struct bytes piece);
 /* Takes out the next command or annotation. `out` is set for kinds after AOF_EVENT_BROKEN. */
 MUST_USE enum aof_event_kind aof_reader_next(struct aof_reader *reader, struct aof_event *out);
 
+/* The bytes that were fed after the last complete unit; empty if a part of them has been read. */
+struct bytes aof_reader_rest_view(const struct aof_reader *reader);
+/* Passes over whole units of these, which the caller has checked. They are not in line_count. */
+void aof_reader_skip(struct aof_reader *reader, size_t len);
+
 /* Judges the file as if it ended here. Take everything out first: the last call of aof_reader_next
  * must have returned AOF_EVENT_MORE or AOF_EVENT_BROKEN. */
 void aof_reader_end(const struct aof_reader *reader, struct aof_verdict *out);

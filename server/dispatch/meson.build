@@ -13,6 +13,9 @@ dispatch_lib = static_library(
   'session/blocking.c', 'session/kept_bytes.c', 'session/long_reply.c', 'session/monitor.c', 'session/noted_keys.c',
   'session/queue.c', 'session/session.c', 'session/tracking.c', 'session/transaction.c',
 
+  # A primary's stream or a file, on several threads.
+  'replay/helpers.c', 'replay/lane.c', 'replay/plan.c', 'replay/replay.c',
+
   # Statistics.
   'stats/account.c', 'stats/errors.c', 'stats/hot_keys.c', 'stats/key_usage.c', 'stats/latency.c', 'stats/slot_costs.c', 'stats/stats.c',
   dependencies: dispatch_deps)

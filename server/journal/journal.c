@@ -147,6 +147,16 @@ bool journal_unit_add_request(struct journal_unit *unit, uint32_t db, struct byt
     return true;
 }
 
+void journal_unit_add_effects(struct journal_unit *unit, const struct journal_unit *from,
+                              uint32_t first, uint32_t end) {
+    for (uint32_t i = first; i < end; i++) {
+        size_t at = i == 0 ? 0 : from->effects[i - 1].end;
+        buffer_append(bytes_of_unit(unit), from->bytes.data + at, from->effects[i].end - at);
+        end_effect(unit, from->effects[i].db);
+        unit->effects[unit->count - 1].targets = from->effects[i].targets;
+    }
+}
+
 void journal_unit_restrict(struct journal_unit *unit, uint32_t count, unsigned targets) {
     for (uint32_t i = count; i < unit->count; i++) {
         if (!unit->effects[i].is_servers_own) unit->effects[i].targets &= (uint8_t)targets;
@@ -680,6 +690,16 @@ void journal_append_stream(struct journal *journal, struct bytes stream,
     lock(journal);
     append_stream(journal, stream);
     if (journal_is_logged(journal)) append_to_log(journal, unit);
+    unlock(journal);
+    wake_readers(journal);
+}
+
+void journal_append_streams(struct journal *journal, struct bytes stream,
+                            const struct journal_unit *(*next)(void *arg), void *arg) {
+    lock(journal);
+    append_stream(journal, stream);
+    for (const struct journal_unit *unit; journal_is_logged(journal) && (unit = next(arg)) != NULL;)
+        append_to_log(journal, unit);
     unlock(journal);
     wake_readers(journal);
 }

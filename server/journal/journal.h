@@ -60,6 +60,9 @@ void journal_unit_add(struct journal_unit *unit, uint32_t db, const struct bytes
 enum { JOURNAL_REQUEST_MAX = 4096 };
 bool journal_unit_add_request(struct journal_unit *unit, uint32_t db, struct bytes request,
                               const struct bytes *argv, uint32_t argc);
+/* Adds copies of the effects of another unit, from index `first` up to `end`. */
+void journal_unit_add_effects(struct journal_unit *unit, const struct journal_unit *from,
+                              uint32_t first, uint32_t end);
 /* Effects after the first `count` are for these targets only; there may be none. */
 void journal_unit_restrict(struct journal_unit *unit, uint32_t count, unsigned targets);
 /* The server's own decision (a key expired): limits on a command's targets do not apply. */
@@ -100,6 +103,11 @@ uint64_t journal_append_raw(struct journal *journal, struct bytes stream);
  * the log their effects. */
 void journal_append_stream(struct journal *journal, struct bytes stream,
                            const struct journal_unit *unit);
+
+/* The same for several units at once. If the log is open, `next` is called with the journal locked
+ * until it returns NULL. */
+void journal_append_streams(struct journal *journal, struct bytes stream,
+                            const struct journal_unit *(*next)(void *arg), void *arg);
 
 /* Sets the function that wakes the readers' workers. It is called on the appending thread, without
  * locks, when there are bytes after all readers were up to date, and then not again until

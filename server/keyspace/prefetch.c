@@ -27,6 +27,8 @@ static inline void prefetch_record(struct slot *slots, const struct slot_tables 
     if (slot_lock_try_share(lock)) {
         table_prefetch_record(table, key->order);
         slot_lock_unshare();
+    } else if (slot_lock_is_mine(lock)) {
+        table_prefetch_record(table, key->order);
     } else if (LIKELY(slot_lock_try(lock))) {
         table_prefetch_record(table, key->order);
         slot_lock_release(lock);

@@ -123,6 +123,7 @@ struct primary_link {
     struct session session;
     struct buffer out;
     struct request request;
+    struct replay *replay;    /* NULL before the first stream. */
     struct bytes batch;       /* The command that is being applied, */
     size_t unit_at;           /* where its unit in work begins (a command, or MULTI to EXEC), */
     size_t apply_at;          /* and where the next command of that does. */

@@ -30,6 +30,14 @@ image_exe = executable(
   dependencies: [types_dep, snapshot_dep, script_dep, upkeep_dep, net_dep])
 test('engine_image', image_exe, suite: 'sim', timeout: 600)
 
+replay_exe = executable(
+  'engine_replay_test', 'engine.c', 'follower.c', 'pipeline.c', 'points.c', 'replay_test.c', 'schedule.c', 'talk.c',
+  link_args: schedule_wraps, dependencies: [types_dep, snapshot_dep, script_dep, upkeep_dep, net_dep])
+test('engine_replay', replay_exe, suite: 'sim', timeout: 600)
+
+executable('replay_bench', 'engine.c', 'follower.c', 'replay_bench.c',
+           dependencies: [types_dep, snapshot_dep, script_dep, upkeep_dep, net_dep])
+
 memory_exe = executable('engine_memory_test', 'engine.c', 'memory_test.c', 'talk.c',
                         dependencies: [types_dep, snapshot_dep, script_dep, upkeep_dep, net_dep])
 test('engine_memory', memory_exe, suite: 'sim', timeout: 120)

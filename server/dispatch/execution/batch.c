@@ -35,13 +35,6 @@ static const struct bytes *guess_first_key(const struct command_request *request
                                                                           : NULL;
 }
 
-static const struct bytes *element_of(const struct command_request *request) {
-    static const struct bytes any = {0};
-    uint32_t at = request->entry->row->element;
-    if (at == 0) return NULL;
-    return at != ELEMENT_ANY && at < request->argc ? &request->argv[at] : &any;
-}
-
 /* Prefetches the records of the keys, and the members or fields that the requests name. */
 static void prefetch(const struct command_batch *batch, const struct dispatch_worker *worker,
                      const struct session *session) {
@@ -60,7 +53,7 @@ static void prefetch(const struct command_batch *batch, const struct dispatch_wo
             keys[count++] = (struct key_ahead){&guesses[i], NULL};
             continue;
         }
-        keys[count++] = (struct key_ahead){&request->key, element_of(request)};
+        keys[count++] = (struct key_ahead){&request->key, request_element(request)};
     }
     if (count > 0) databases_prefetch(databases, session->db, keys, count);
 }

@@ -28,6 +28,14 @@ static inline void request_find_key(const struct dispatch_worker *worker,
                  request->argv[entry->locked_key]);
 }
 
+/* The member or field that the request names, for struct key_ahead. */
+static inline const struct bytes *request_element(const struct command_request *request) {
+    static const struct bytes any = {0};
+    uint32_t at = request->entry->row->element;
+    if (at == 0) return NULL;
+    return at != ELEMENT_ANY && at < request->argc ? &request->argv[at] : &any;
+}
+
 /* With unsharded databases, a SELECT since request_find_key may have changed the key's slot. Returns
  * `request`, or `copy` with the right slot. */
 const struct command_request *request_follow_select(const struct dispatch_worker *worker,

@@ -57,6 +57,7 @@ struct link {
     size_t current_sent;
     struct piece_queue urgent;
     struct piece_queue others;
+    size_t read_bytes; /* See link_set_read_size. */
     _Atomic size_t queued_bytes;
     _Atomic size_t urgent_bytes; /* Of pieces that are not completely written. */
     _Atomic size_t queue_overhead;
@@ -309,7 +310,8 @@ static bool deliver(struct link *link) {
         fail(link, EMSGSIZE);
         return false;
     }
-    if (link->in.len == 0 && link->in.cap > KEEP_BUFFER) buffer_deinit(&link->in);
+    if (link->in.len == 0 && link->in.cap > KEEP_BUFFER + 2 * link->read_bytes)
+        buffer_deinit(&link->in);
     return true;
 }
 
@@ -328,6 +330,19 @@ void link_detach_received(struct link *link, struct buffer *out) {
     link->in = (struct buffer){.account = out->account};
 }
 
+/* Adds up to `chunk` bytes to the input, and returns the result of the last read. TLS gives only a few
+ * records at a time. */
+static ssize_t read_chunk(struct link *link, size_t chunk) {
+    bool gathers = link->read_bytes > 0 && transport_tls(&link->transport) != NULL;
+    for (;;) {
+        ssize_t got = transport_read(&link->transport, buffer_reserve(&link->in, chunk), chunk);
+        if (got <= 0) return got;
+        link->in.len += (size_t)got;
+        chunk -= (size_t)got;
+        if (!gathers || chunk == 0) return got;
+    }
+}
+
 static void on_readable(struct ev_loop *ev, ev_io *watcher, int events) {
     (void)ev;
     (void)events;
@@ -336,19 +351,22 @@ static void on_readable(struct ev_loop *ev, ev_io *watcher, int events) {
     for (int i = 0; i < READS_A_TURN && total < READ_MAX_A_TURN && !link->is_paused; i++) {
         // Long messages are read with larger reads.
         size_t chunk = link->in.len > READ_CHUNK ? link->in.len : READ_CHUNK;
+        if (chunk < link->read_bytes) chunk = link->read_bytes;
         if (chunk > READ_CHUNK_MAX) chunk = READ_CHUNK_MAX;
-        uint8_t *at = buffer_reserve(&link->in, chunk);
-        ssize_t got = transport_read(&link->transport, at, chunk);
-        if (got < 0 && (errno == EAGAIN || errno == EINTR)) return;
-        if (got <= 0) {
-            fail(link, got == 0 ? 0 : errno);
+        size_t before = link->in.len;
+        ssize_t last = read_chunk(link, chunk);
+        int error = last < 0 ? errno : 0;
+        size_t got = link->in.len - before;
+        total += got;
+        if (got > 0) {
+            link->received_ms = clock_monotonic_ms();
+            if (!deliver(link)) return;
+        }
+        if (last <= 0 && error != EAGAIN && error != EINTR) {
+            fail(link, error);
             return;
         }
-        link->in.len += (size_t)got;
-        total += (size_t)got;
-        link->received_ms = clock_monotonic_ms();
-        if (!deliver(link)) return;
-        if ((size_t)got < chunk) return;
+        if (got < chunk || link->read_bytes > 0) return;
     }
 }
 
@@ -598,6 +616,10 @@ struct link *link_connect(struct loop *loop, const char *host, uint16_t port,
     link_free(link);
     errno = saved;
     return NULL;
+}
+
+void link_set_read_size(struct link *link, size_t bytes) {
+    link->read_bytes = bytes;
 }
 
 void link_pause_reading(struct link *link, bool is_paused) {

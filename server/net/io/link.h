@@ -79,6 +79,9 @@ struct link_loan {
 };
 void link_send_lent(struct link *link, const struct link_loan *loan);
 
+/* From now on one read of up to so many bytes in an iteration of the loop. 0: several small ones. */
+void link_set_read_size(struct link *link, size_t bytes);
+
 /* Pauses and resumes reading (back-pressure). */
 void link_pause_reading(struct link *link, bool is_paused);
 

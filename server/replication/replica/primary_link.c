@@ -37,6 +37,7 @@ void primary_link_deinit(struct replication *replication) {
     primary_channel_close(primary);
     catch_up_deinit(replication);
     request_deinit(&primary->request);
+    replay_destroy(primary->replay);
 }
 
 static void look_after(void *arg) {
@@ -78,6 +79,7 @@ static bool is_silent(const struct replication *replication) {
 }
 
 void primary_link_tick(struct replication *replication) {
+    if (replication->primary.replay != NULL) replay_trim(replication->primary.replay);
     struct primary_link *primary = &replication->primary;
     uint64_t now_ms = clock_monotonic_ms();
     if (is_in_use(primary) && primary_link_is_stale(primary))

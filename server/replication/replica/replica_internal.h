@@ -1,6 +1,7 @@
 /* The replica's side of replication. Each file calls only those above it here. */
 #pragma once
 
+#include "server/dispatch/replay/replay.h"
 #include "server/replication/replication_internal.h"
 
 struct loader {
@@ -92,9 +93,9 @@ void primary_link_tell_changed(const struct replication *replication);
 
 /* -- stream_errors.c -- */
 
-/* The stream's command with this name has failed: logs it and acts according to the options. Sets
- * errors.has_diverged if the connection is to be closed. Worker 0. */
-void stream_errors_note(struct replication *replication, struct bytes name);
+/* A command of the stream has failed: logs it and acts according to the options. Sets
+ * errors.has_diverged if the connection is to be closed. `arg` is the replication. Worker 0. */
+void stream_errors_note(void *arg, const struct replay_failure *failure);
 /* Called when the stream has brought commands. If the disk accepts no writes the process ends, or
  * it logs that it continues, depending on replica-ignore-disk-write-errors. */
 void stream_errors_check_disk(struct replication *replication);

@@ -8,6 +8,7 @@
 #include "server/base/number.h"
 #include "server/replication/replica/replica_internal.h"
 #include "server/snapshot/module_data.h"
+#include "server/waiting/session_host.h"
 
 enum {
     /* Limit for applied commands that are not yet in the append-only file because the disk accepts
@@ -100,6 +101,14 @@ void primary_link_begin_stream(struct replication *replication, int database) {
     session->reply.is_muted = true;
     session->reply.muted_error = &primary->errors.text;
     session->db = database < 0 ? 0 : (uint32_t)database;
+    if (primary->replay == NULL)
+        primary->replay = replay_create(&(struct replay_options){
+            .worker = replication->worker,
+            .session = session,
+            .thread_count = replication->host->worker_count,
+            .failed = stream_errors_note,
+            .arg = replication,
+        });
     // Otherwise the primary has disconnected while its snapshot was being loaded.
     bool is_there = primary->link != NULL;
     uint64_t heard_ms = clock_monotonic_ms();
@@ -189,7 +198,11 @@ static void end_command(struct replication *replication, const struct request *r
     struct session *session = &primary->session;
     session->block = SESSION_NOT_BLOCKED; // Nothing would ever wake it.
     if (UNLIKELY(dispatch_last_failure(replication->worker)->count != primary->failures_before))
-        stream_errors_note(replication, request->argv[0]);
+        stream_errors_note(replication, &(struct replay_failure){
+                                            .row = dispatch_last_failure(replication->worker)->row,
+                                            .name = request->argv[0],
+                                            .error = buffer_view(&primary->errors.text),
+                                        });
     if (UNLIKELY(!has_run)) {
         primary->apply_at -= primary->running_bytes;
     } else if (session->transaction == NULL) {
@@ -258,6 +271,20 @@ void primary_link_finish_batch(struct replication *replication) {
     stream_errors_end_history(replication);
 }
 
+static bool may_apply(const struct primary_link *primary) {
+    return !primary_link_is_stale(primary) && !primary->session.close_now &&
+           !primary->errors.has_diverged;
+}
+
+/* Runs the next commands on several threads, as far as they allow it. Returns their length. */
+static size_t apply_many(struct primary_link *primary) {
+    size_t used =
+        replay_run(primary->replay, bytes_from(primary->batch, primary->apply_at)).used_bytes;
+    primary->apply_at += used;
+    primary->unit_at += used;
+    return used;
+}
+
 static size_t apply(struct replication *replication, struct bytes bytes) {
     struct primary_link *primary = &replication->primary;
     struct turn *turn = dispatch_worker_turn(replication->worker);
@@ -275,10 +302,13 @@ static size_t apply(struct replication *replication, struct bytes bytes) {
     primary->is_applying = true;
     primary->has_getack = false;
     dispatch_batch_begin(replication->worker);
+    size_t replayed = 0;
+    // A single command comes first: under maxmemory it makes room.
     while (!primary_link_is_stale(primary) &&
            apply_one(replication, &primary->request, &is_broken)) {
         if (turn_should_yield(turn)) turn_yield(turn);
-        if (primary->session.close_now || primary->errors.has_diverged) break;
+        if (may_apply(primary)) replayed += apply_many(primary);
+        if (!may_apply(primary)) break;
     }
     primary->is_applying = false;
     primary->batch = bytes_of(NULL, 0);
@@ -287,6 +317,9 @@ static size_t apply(struct replication *replication, struct bytes bytes) {
         stream_errors_end_link(replication);
         return bytes.len;
     }
+    if (primary->link != NULL)
+        link_set_read_size(primary->link,
+                           replayed > bytes.len / 2 ? replay_wanted_bytes(primary->replay) : 0);
     if (primary->has_getack) acknowledge(replication, primary->getack_offset);
     if (is_broken) {
         primary_link_drop(replication, true);

@@ -65,13 +65,16 @@ static bool may_fail(const struct replication *replication, const struct command
            (row->flags & COMMAND_PUBSUB) != 0;
 }
 
-void stream_errors_note(struct replication *replication, struct bytes name) {
+void stream_errors_note(void *arg, const struct replay_failure *failure) {
+    struct replication *replication = arg;
     struct primary_link *primary = &replication->primary;
     struct stream_errors *errors = &primary->errors;
-    const struct command *row = dispatch_last_failure(replication->worker)->row;
+    const struct command *row = failure->row;
+    if (errors->has_diverged) return; // An earlier command of the batch has failed.
     char command[STREAM_ERRORS_NAME_MAX];
-    copy_printable(row == NULL ? name : bytes_of_text(row->name), command, sizeof(command));
-    struct bytes text = log_error_text(buffer_view(&errors->text));
+    copy_printable(row == NULL ? failure->name : bytes_of_text(row->name), command,
+                   sizeof(command));
+    struct bytes text = log_error_text(failure->error);
     log_warning("== CRITICAL == This replica is sending an error to its master: '%.*s' after "
                 "processing the command '%s'",
                 (int)text.len, (const char *)text.data, command);
