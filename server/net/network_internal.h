@@ -207,6 +207,8 @@ struct worker {
     struct buffer spares[SPARE_BUFFERS];
     uint32_t spare_count;
     struct loop_timer *cron;
+    struct loop_timer *throttle_timer; /* Resumes the writes that wait for the throttle. */
+    bool awaits_throttle;              /* That timer runs. */
     struct worker_stats stats;
     struct client_sums sums;
     struct room_queue waiting;
@@ -220,6 +222,8 @@ struct network {
     const struct command_modules *modules;
     const struct data_type_options *types;
     struct worker *workers;
+    _Atomic uint64_t
+        throttle; /* Its end times NETWORK_THROTTLE_PERIOD_MS, plus its wait; 0: none. */
     uint64_t client_memory_limit; /* 0: none. Changed while everything is parked. */
     _Atomic uint64_t gate;        /* Replies that need a position up to here may be sent. */
     struct ack_gate *acks;        /* The dispatcher's. */
@@ -299,6 +303,13 @@ static inline bool worker_is_at_hand(const struct worker *worker) {
 /* -- host.c -- */
 
 extern const struct session_host_calls network_host_calls;
+/* Tries the commands that the worker has put aside again. `arg` is the worker. */
+void worker_retry_paused(void *arg);
+
+/* -- throttle.c -- */
+
+/* Whether the request must be put aside. It is then tried again in time. */
+bool throttle_delays(struct client *client, const struct command_request *request);
 
 /* -- describe.c -- */
 

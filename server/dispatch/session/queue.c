@@ -183,3 +183,7 @@ void transaction_spill(struct session *session) {
     }
     transaction->argument_bytes = 0;
 }
+
+uint32_t transaction_flags(const struct session *session) {
+    return session->transaction->flags;
+}

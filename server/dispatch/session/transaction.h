@@ -57,3 +57,6 @@ struct command_request transaction_command_at(const struct session *session, uin
  * not the session's after a queued SELECT; the keys of EXEC are those of its queue. */
 void transaction_key_databases(const struct command_context *context, uint32_t *out,
                                uint32_t count);
+
+/* The COMMAND_* flags of all queued commands together. The session has a transaction. */
+uint32_t transaction_flags(const struct session *session);

@@ -52,9 +52,10 @@ static void post(struct session_host *host, uint64_t session_id,
     loop_post(worker_of(host, session_id)->loop, run_post, post);
 }
 
-static void retry_on_worker(void *arg) {
+void worker_retry_paused(void *arg) {
     struct worker *worker = arg;
     struct client *next = NULL;
+    worker->awaits_throttle = false;
     for (struct client *client = worker->clients; client != NULL; client = next) {
         next = client->next;
         blocking_retry(worker->dispatch, &client->session);
@@ -67,7 +68,7 @@ static void retry_on_worker(void *arg) {
 static void retry_paused(struct session_host *host) {
     struct network *network = network_of(host);
     for (uint32_t i = 0; i < host->worker_count; i++)
-        loop_post(network->workers[i].loop, retry_on_worker, &network->workers[i]);
+        loop_post(network->workers[i].loop, worker_retry_paused, &network->workers[i]);
 }
 
 /* -- one session -- */

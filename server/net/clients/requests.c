@@ -103,9 +103,13 @@ static bool run_request(struct client *client, const struct command_request *req
     // A client may still be waiting when the limit is taken away.
     bool needs_room =
         (ledger_bound(LEDGER_CLIENTS) | client->room.reply_bytes) != 0 || client->room.link != NULL;
+    bool is_delayed = UNLIKELY(atomic_load_explicit(&client->worker->network->throttle,
+                                                    memory_order_relaxed) != 0) &&
+                      throttle_delays(client, request);
     enum dispatch_result result =
-        needs_room ? execute_with_room(client, request)
-                   : dispatch_execute(client->worker->dispatch, session, request);
+        is_delayed   ? DISPATCH_PAUSED
+        : needs_room ? execute_with_room(client, request)
+                     : dispatch_execute(client->worker->dispatch, session, request);
     client->is_retrying = UNLIKELY(result == DISPATCH_PAUSED) && !session->close_now;
     if (UNLIKELY(client->is_retrying)) {
         client->is_in_command = false;

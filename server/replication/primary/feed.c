@@ -15,6 +15,9 @@
 #include "server/replication/primary/primary_internal.h"
 #include "server/waiting/session_host.h"
 
+/* For how long a replica counts as working. It acknowledges once a second. */
+enum { WORKS_AFTER_READ_MS = 200, WORKS_AFTER_ACK_MS = 1200 };
+
 static const struct client_feed replica_feed;
 
 /* -- making -- */
@@ -198,6 +201,9 @@ static void feed_advance(void *state, size_t count) {
         break;
     case FEED_JOURNAL:
         journal_reader_advance(replica->reader, count);
+        // The kernel may take some bytes for a stalled replica, too.
+        if (clock_monotonic_ms() < replica->advanced_ms + WORKS_AFTER_ACK_MS)
+            back_pressure_note_progress(replica, WORKS_AFTER_READ_MS);
         if (LIKELY(replica->state == REPLICA_ONLINE)) break;
         atomic_store(&replica->pair.sent_offset, journal_reader_offset(replica->reader));
         atomic_store(&replica->pair.sent_ms, clock_monotonic_ms());
@@ -381,7 +387,8 @@ void replica_acknowledge(struct replica *replica, uint64_t offset, int64_t durab
     bool is_news = is_first || incarnation != replica->ack.incarnation;
     replica->ack.incarnation = incarnation;
     replica->ack.heard_ms = clock_monotonic_ms();
-    if (is_first || offset > replica->ack.offset) replica->ack.offset = offset;
+    bool has_advanced = offset > replica->ack.offset;
+    if (is_first || has_advanced) replica->ack.offset = offset;
     replica->ack.durable_offset = durable_offset;
     replica->ack.has_come = replication->has_confirmed = true;
     if (replica->ack.offset > replication->confirmed_offset)
@@ -390,6 +397,10 @@ void replica_acknowledge(struct replica *replica, uint64_t offset, int64_t durab
     if (replica->state == REPLICA_ONLINE && replica->stream == STREAM_AWAITS_ACK) {
         replica->stream = STREAM_FLOWS;
         replica_feed_more(replica);
+    }
+    if (has_advanced) {
+        replica->advanced_ms = clock_monotonic_ms();
+        back_pressure_note_progress(replica, WORKS_AFTER_ACK_MS);
     }
     count_acknowledgement(replica, is_first);
     if (is_news || atomic_load(&replication->confirmation.reports_acks))

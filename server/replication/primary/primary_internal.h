@@ -109,6 +109,8 @@ struct replica {
     struct screen screen;
     uint64_t screened_offset; /* The screen has read the stream up to here. */
     uint64_t soft_since_ms;
+    uint64_t advanced_ms;     /* When its acknowledged offset last rose. */
+    uint64_t next_warning_ms; /* That it slows the writers. */
 };
 
 static inline bool replica_can(const struct replica *replica, unsigned capabilities) {
@@ -299,3 +301,9 @@ void replicas_tick(struct replication *replication); /* Once a second, worker 0.
 void replicas_wake(void *replication);               /* The journal's wake. */
 /* Answers Valkey's second PSYNC; without a reader it is refused. Everything is parked. */
 void replica_channel_continue(struct replica *main_link, struct journal_reader *reader);
+
+/* -- back_pressure.c -- */
+
+/* The replica has taken or applied more of the stream. If it is far behind, writers are slowed for
+ * `lasting_ms`. Own worker. */
+void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms);

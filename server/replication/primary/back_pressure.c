@@ -1,0 +1,39 @@
+/* Slows the writers before a replica that works is dropped for its lag. Only its progress
+ * begins or prolongs this, so a stalled replica slows nobody. */
+#include "server/base/clock.h"
+#include "server/base/log.h"
+#include "server/replication/primary/primary_internal.h"
+
+enum {
+    WAIT_MAX_MS = NETWORK_THROTTLE_PERIOD_MS * 3 / 4,
+    LOG_PERIOD_MS = 60 * SECOND_MS,
+};
+
+/* How near the replica is to being dropped, from 0 to 1: by the hard limit, or by the soft one's time. */
+static double nearness(const struct replica *replica) {
+    double by_size = (double)journal_reader_lag(replica->reader) /
+                     (double)replicas_lag_max(replica->replication);
+    if (LIKELY(replica->soft_since_ms == 0)) return by_size;
+    uint64_t allowed_ms = replication_output_limit(replica->replication).soft_seconds * SECOND_MS;
+    double by_time =
+        (double)(clock_monotonic_ms() - replica->soft_since_ms) / (double)(allowed_ms + 1);
+    return by_size > by_time ? by_size : by_time;
+}
+
+void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms) {
+    struct replication *replication = replica->replication;
+    if (replica->state != REPLICA_ONLINE || replica->reader == NULL ||
+        atomic_load(&replication->is_replica))
+        return;
+    double strength = (nearness(replica) - 0.5) * 4; // Full at three quarters.
+    if (LIKELY(strength <= 0)) return;
+    uint64_t now_ms = clock_monotonic_ms();
+    uint32_t wait_ms = strength >= 1 ? WAIT_MAX_MS : 1 + (uint32_t)(strength * WAIT_MAX_MS);
+    network_throttle_writes(replication->network, wait_ms, now_ms + lasting_ms);
+    if (now_ms < replica->next_warning_ms) return;
+    replica->next_warning_ms = now_ms + LOG_PERIOD_MS;
+    log_warning("Slowing writes: replica %s lacks %llu bytes of the stream, and would soon be "
+                "disconnected.",
+                replica_name(replica).text,
+                (unsigned long long)journal_reader_lag(replica->reader));
+}

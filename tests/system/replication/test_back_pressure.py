@@ -1,0 +1,49 @@
+"""A primary slows its writers for a replica that works but is far behind, and not for a stalled one."""
+import socket
+
+import pytest
+
+from harness import wait_for
+
+MB = 1 << 20
+
+
+@pytest.fixture
+def lagging(lab):
+    """A primary, and the link of a replica that has stopped reading and lacks over half of what it may."""
+    primary = lab.node({'client-output-buffer-limit': 'replica 64mb 0 0', 'repl-diskless-sync': 'no', 'repl-timeout': 3600},
+                       workers=2)
+    with primary.connect() as link:
+        link.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
+        link.send('PSYNC', '?', -1)
+        wait_for(lambda: 'state=online' in primary.info('replication').get('slave0', ''), 'the replica is online')
+        for _ in range(56):
+            primary.call('SET', 'big', bytes(MB))
+        yield primary, link
+
+
+def test_writers_wait_in_turns_while_the_replica_advances(lagging):
+    primary, link = lagging
+    with primary.connect() as writer, primary.connect() as reader:
+        count = 0
+
+        def is_write_delayed():
+            nonlocal count
+            count += 1
+            link.send('REPLCONF', 'ACK', count)
+            writer.send('INCR', 'n')
+            has_waited = b'\nblocked_clients:1' in reader.call('INFO', 'clients')
+            assert writer.read() == count
+            return has_waited
+
+        wait_for(is_write_delayed, 'a write waits', timeout=60, every=0.003)
+    assert 'Slowing writes' in primary.log_text() and primary.info('replication')['connected_slaves'] == '1'
+
+
+def test_a_stalled_replica_slows_nobody(lagging):
+    primary, link = lagging
+    link.send('REPLCONF', 'ACK', 0)
+    for _ in range(40):
+        primary.call('SET', 'big', bytes(MB))
+    wait_for(lambda: primary.info('replication')['connected_slaves'] == '0', 'it is dropped')
+    assert 'Slowing writes' not in primary.log_text()
