@@ -63,13 +63,13 @@ void compressor_unlock(struct compressor *compressor, uint16_t slot) {
 }
 
 struct encoder *compressor_take_encoder(struct compressor *compressor) {
-    pthread_mutex_lock(&compressor->encoder_lock);
+    pthread_rwlock_wrlock(&compressor->encoder_lock);
     if (compressor->encoder == NULL) compressor->encoder = encoder_create();
     return compressor->encoder;
 }
 
 void compressor_release_encoder(struct compressor *compressor) {
-    pthread_mutex_unlock(&compressor->encoder_lock);
+    pthread_rwlock_unlock(&compressor->encoder_lock);
 }
 
 /* -- choosing; the slot is locked -- */

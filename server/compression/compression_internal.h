@@ -55,7 +55,8 @@ struct compressor {
     bool has_new_options;
     struct hint *hints; /* NULL, or HINTS_MAX by a hash of the key, so that a key is there once. */
 
-    pthread_mutex_t encoder_lock; /* Nobody waits for a turn or a slot with it. */
+    pthread_mutex_t loaders_lock;  /* Among the loading threads, which share the next one. */
+    pthread_rwlock_t encoder_lock; /* Nobody waits for a turn or a slot with it. */
     struct encoder *encoder;
     _Atomic uint32_t next_reviewed;
     _Atomic bool is_on; /* The option, for loaders. */

@@ -1,5 +1,7 @@
 #include "server/compression/encoder.h"
 
+#include <sched.h>
+#include <stdatomic.h>
 #include <zdict.h>
 #include <zstd.h>
 
@@ -30,12 +32,19 @@ struct samples {
     struct buffer lengths; /* Of type size_t. */
 };
 
-struct encoder {
-    unsigned dictionary;
-    struct buffer content; /* Of the dictionary. */
-    ZSTD_CDict *prepared;  /* These two are made when they are needed. */
+/* What one thread needs to compress. */
+struct workspace {
     ZSTD_CCtx *context;
     struct buffer frame;
+    struct workspace *next;
+};
+
+struct encoder {
+    unsigned dictionary;
+    struct buffer content;           /* Of the dictionary. */
+    ZSTD_CDict *prepared;            /* These two are made when they are needed. */
+    struct workspace *spare;         /* A list of those that are not in use. */
+    _Atomic uint32_t unlocked_count; /* Threads that use `prepared` outside of their lock. */
     struct samples training;
     struct samples held_out;
     uint64_t sample_count;
@@ -94,38 +103,63 @@ static ZSTD_CDict *prepare(struct bytes content) {
 
 /* False: there is no memory. */
 static bool get_ready(struct encoder *encoder) {
-    if (encoder->context == NULL) {
-        encoder->context = ZSTD_createCCtx();
-        if (encoder->context == NULL) return false;
-        ZSTD_CCtx_setParameter(encoder->context, ZSTD_c_compressionLevel, ENCODER_LEVEL);
-        ZSTD_CCtx_setParameter(encoder->context, ZSTD_c_dictIDFlag, 0);
+    if (encoder->spare == NULL) {
+        ZSTD_CCtx *context = ZSTD_createCCtx();
+        if (context == NULL) return false;
+        ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, ENCODER_LEVEL);
+        ZSTD_CCtx_setParameter(context, ZSTD_c_dictIDFlag, 0);
+        encoder->spare = mem_alloc_zero(sizeof(*encoder->spare));
+        encoder->spare->context = context;
     }
     if (encoder->prepared == NULL) encoder->prepared = prepare(buffer_view(&encoder->content));
     return encoder->prepared != NULL || encoder->content.len == 0;
 }
 
 /* Empty when zstd fails. */
-static struct bytes make_frame(struct encoder *encoder, const ZSTD_CDict *dictionary,
+static struct bytes make_frame(struct workspace *space, const ZSTD_CDict *dictionary,
                                struct bytes original) {
     size_t cap = ZSTD_compressBound(original.len);
-    uint8_t *frame = buffer_reserve(&encoder->frame, cap);
-    ZSTD_CCtx_reset(encoder->context, ZSTD_reset_session_only);
-    size_t len = ZSTD_CCtx_refCDict(encoder->context, dictionary);
+    uint8_t *frame = buffer_reserve(&space->frame, cap);
+    ZSTD_CCtx_reset(space->context, ZSTD_reset_session_only);
+    size_t len = ZSTD_CCtx_refCDict(space->context, dictionary);
     if (!ZSTD_isError(len))
-        len = ZSTD_compress2(encoder->context, frame, cap, original.data, original.len);
+        len = ZSTD_compress2(space->context, frame, cap, original.data, original.len);
     return bytes_of(frame, ZSTD_isError(len) ? 0 : len);
+}
+
+static struct bytes make_frame_unlocked(struct encoder *encoder, pthread_mutex_t *lock,
+                                        struct bytes original) {
+    const ZSTD_CDict *prepared = encoder->prepared;
+    struct workspace *space = encoder->spare;
+    encoder->spare = space->next;
+    atomic_fetch_add(&encoder->unlocked_count, 1);
+    pthread_mutex_unlock(lock);
+    struct bytes frame = make_frame(space, prepared, original);
+    atomic_fetch_sub(&encoder->unlocked_count, 1);
+    pthread_mutex_lock(lock);
+    space->next = encoder->spare;
+    encoder->spare = space;
+    return frame;
+}
+
+/* `lock` may be NULL. */
+static bool compress(struct encoder *encoder, pthread_mutex_t *lock, struct bytes original,
+                     size_t max_len, struct buffer *out) {
+    if (!get_ready(encoder)) return false;
+    unsigned dictionary = encoder->dictionary;
+    struct bytes frame = lock == NULL ? make_frame(encoder->spare, encoder->prepared, original)
+                                      : make_frame_unlocked(encoder, lock, original);
+    if (frame.len == 0) return false;
+    size_t begin = out->len;
+    compressed_append_frame(out, dictionary, frame);
+    if (out->len - begin <= max_len) return true;
+    out->len = begin;
+    return false;
 }
 
 bool encoder_compress(struct encoder *encoder, struct bytes original, size_t max_len,
                       struct buffer *out) {
-    if (!get_ready(encoder)) return false;
-    struct bytes frame = make_frame(encoder, encoder->prepared, original);
-    if (frame.len == 0) return false;
-    size_t begin = out->len;
-    compressed_append_frame(out, encoder->dictionary, frame);
-    if (out->len - begin <= max_len) return true;
-    out->len = begin;
-    return false;
+    return compress(encoder, NULL, original, max_len, out);
 }
 
 /* -- samples -- */
@@ -161,10 +195,15 @@ static void drop_window(struct encoder *encoder) {
 }
 
 bool encoder_try(struct encoder *encoder, struct bytes original, struct buffer *out) {
+    return encoder_try_shared(encoder, NULL, original, out);
+}
+
+bool encoder_try_shared(struct encoder *encoder, pthread_mutex_t *lock, struct bytes original,
+                        struct buffer *out) {
     add_sample(encoder, original);
     uint8_t *failures = &encoder->failures[31 - __builtin_clz((unsigned)original.len)];
     if (*failures == FAILURES_MAX && rng_below(&encoder->rng, FAILURES_MAX) != 0) return false;
-    if (encoder_compress(encoder, original, encoder_worthwhile_len(original.len), out)) {
+    if (compress(encoder, lock, original, encoder_worthwhile_len(original.len), out)) {
         *failures = 0;
         encoder->has_served = encoder->has_gained = true;
         return true;
@@ -182,7 +221,7 @@ static double measure(struct encoder *encoder, const ZSTD_CDict *dictionary) {
     size_t sum = 0;
     for (unsigned i = 0; i < count_of(samples); i++) {
         size_t len = lengths_of(samples)[i];
-        size_t frame_len = make_frame(encoder, dictionary, bytes_of(at, len)).len;
+        size_t frame_len = make_frame(encoder->spare, dictionary, bytes_of(at, len)).len;
         sum += frame_len > 0 && frame_len < len ? frame_len : len;
         at += len;
     }
@@ -190,6 +229,8 @@ static double measure(struct encoder *encoder, const ZSTD_CDict *dictionary) {
 }
 
 static void forget_dictionary(struct encoder *encoder) {
+    while (atomic_load(&encoder->unlocked_count) > 0)
+        sched_yield(); // Each has one piece to finish.
     ZSTD_freeCDict(encoder->prepared);
     encoder->prepared = NULL;
     buffer_deinit(&encoder->content);
@@ -287,11 +328,13 @@ void encoder_tidy(struct encoder *encoder, bool is_idle) {
         compressed_drop_dictionary(number);
     }
     if (!is_idle) return;
-    ZSTD_freeCCtx(encoder->context);
+    for (struct workspace *space; (space = encoder->spare) != NULL; mem_free(space)) {
+        encoder->spare = space->next;
+        ZSTD_freeCCtx(space->context);
+        buffer_deinit(&space->frame);
+    }
     ZSTD_freeCDict(encoder->prepared);
-    encoder->context = NULL;
     encoder->prepared = NULL;
-    buffer_deinit(&encoder->frame);
     // Values may trickle in, and fill a window over many rounds.
     if (!encoder->has_gained || compressed_usage(encoder->dictionary).values == 0)
         drop_window(encoder);

@@ -10,6 +10,8 @@
  */
 #pragma once
 
+#include <pthread.h>
+
 #include "server/base/buffer.h"
 
 enum { ENCODER_LEVEL = 3, ENCODER_LEN_MIN = 64 };
@@ -32,6 +34,11 @@ bool encoder_compress(struct encoder *encoder, struct bytes original, size_t max
 /* The same for a plain piece, which becomes a sample. After many failures in a row with pieces of
  * about this length, most are not tried. */
 bool encoder_try(struct encoder *encoder, struct bytes original, struct buffer *out);
+
+/* The same for threads that share the encoder under `lock`, which is released while zstd works. Meanwhile
+ * the others may call only this function, encoder_is_due, encoder_adapt and encoder_dictionary. */
+bool encoder_try_shared(struct encoder *encoder, pthread_mutex_t *lock, struct bytes original,
+                        struct buffer *out);
 
 /* The window is full, or with `is_last` has enough samples, and the pause after a training is over. */
 bool encoder_is_due(const struct encoder *encoder, bool is_last, uint64_t monotonic_ms);

@@ -5,7 +5,7 @@
 struct loading {
     struct recoder recoder; /* Must be first. */
     struct compressor *compressor;
-    struct encoder *encoder; /* NULL: not taken yet. */
+    bool shares_encoder;
     struct buffer stored;
 };
 
@@ -14,10 +14,16 @@ static bool compress_piece(struct recoder *recoder, struct piece_form piece,
     struct loading *loading = (struct loading *)recoder;
     if (piece.is_compressed || !encoder_may_gain(piece.bytes)) return false;
     enum ledger_account previous = ledger_enter(LEDGER_COMPRESSION);
-    if (loading->encoder == NULL) loading->encoder = compressor_take_encoder(loading->compressor);
-    compressor_adapt(loading->compressor, false);
+    struct compressor *compressor = loading->compressor;
+    if (!loading->shares_encoder) pthread_rwlock_rdlock(&compressor->encoder_lock);
+    loading->shares_encoder = true;
     buffer_clear(&loading->stored);
-    bool is_smaller = encoder_try(loading->encoder, piece.bytes, &loading->stored);
+    pthread_mutex_lock(&compressor->loaders_lock);
+    if (compressor->encoder == NULL) compressor->encoder = encoder_create();
+    compressor_adapt(compressor, false);
+    bool is_smaller = encoder_try_shared(compressor->encoder, &compressor->loaders_lock,
+                                         piece.bytes, &loading->stored);
+    pthread_mutex_unlock(&compressor->loaders_lock);
     ledger_leave(previous);
     *out = (struct piece_form){buffer_view(&loading->stored), true};
     return is_smaller;
@@ -37,7 +43,7 @@ struct record *loading_compress(struct compressor *compressor, const struct data
         mem_mover_begin_step(&budget);
     } while (!type->recode(&record, &walk, &loading.recoder));
     // Not earlier: the dictionary might be dropped before the type has counted its value.
-    if (loading.encoder != NULL) compressor_release_encoder(compressor);
+    if (loading.shares_encoder) compressor_release_encoder(compressor);
     buffer_deinit(&loading.stored);
     return record;
 }
@@ -58,8 +64,8 @@ static void compress_slot(struct loading *loading, struct turn *turn, unsigned d
     struct keyspace *keyspace = databases_keyspace_if_any(databases, db, slot);
     for (bool is_done = keyspace == NULL; !is_done;)
         is_done = compaction_step(&walk, databases, keyspace, slot);
-    if (loading->encoder != NULL) compressor_release_encoder(loading->compressor);
-    loading->encoder = NULL;
+    if (loading->shares_encoder) compressor_release_encoder(loading->compressor);
+    loading->shares_encoder = false;
     if (turn == NULL) return;
     slot_lock_release(lock);
     if (turn_should_yield(turn)) turn_yield(turn);
