@@ -47,6 +47,7 @@ struct accept_socket {
     struct network *network;
     struct accept_socket *next;
     struct endpoint endpoint;
+    uint64_t keepalive_s; /* What its connections inherit. */
 };
 
 struct worker;

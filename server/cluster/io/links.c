@@ -570,7 +570,8 @@ static bool listen_on(struct cluster *cluster, const char *word, uint16_t port, 
     bool is_optional = word[0] == '-';
     if (is_optional) word++;
     const struct network_options *network = cluster->made_of.network;
-    const struct listen_options options = {(int)network->backlog, (uint32_t)network->socket_mark};
+    const struct listen_options options = {.backlog = (int)network->backlog,
+                                           .mark = (uint32_t)network->socket_mark};
     struct listener *listener =
         listener_create(cluster->loop, word, port, &options, on_accepted, cluster);
     if (listener != NULL) {

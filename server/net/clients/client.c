@@ -92,8 +92,6 @@ struct client *client_create_take(struct worker *worker, const struct newcomer *
     struct client *client = client_create(worker, newcomer->id);
     transport_open_take(&client->transport, newcomer->fd);
     if (newcomer->tls != NULL) transport_secure_take(&client->transport, newcomer->tls);
-    socket_prepare(newcomer->fd, !is_unix,
-                   is_unix ? 0 : (int)worker->network->options->keepalive_s);
     socket_memory_limit(client);
     name_peers(client, is_unix);
     if (newcomer->is_forwarding) client->session.forwarding = FORWARDING_CLIENT;

@@ -154,6 +154,8 @@ static bool accept_next(struct accept_socket *listener, struct newcomer *out, in
     *out_error = out->fd < 0 ? errno : 0;
     bool is_admitted = out->fd >= 0 && admit_connection(listener, &peer, out);
     pthread_mutex_unlock(&network->accept_lock);
+    if (is_admitted && !listener->is_unix && listener->keepalive_s != network->options->keepalive_s)
+        socket_set_keepalive(out->fd, (int)network->options->keepalive_s);
     return is_admitted;
 }
 
@@ -197,6 +199,7 @@ static void add_listener(struct network *network, int fd, bool is_unix,
     listener->fd = fd;
     listener->is_unix = is_unix;
     listener->network = network;
+    listener->keepalive_s = network->options->keepalive_s;
     if (endpoint != NULL) {
         listener->endpoint = *endpoint;
         listener->is_encrypted = endpoint->is_encrypted;
@@ -242,7 +245,10 @@ static bool listens_on(const struct network *network, const struct endpoint *end
 static bool listen_on(struct network *network, const struct endpoint *endpoint, char *error,
                       size_t cap) {
     const struct network_options *options = network->options;
-    const struct listen_options how = {(int)options->backlog, (uint32_t)options->socket_mark};
+    const struct listen_options how = {.backlog = (int)options->backlog,
+                                       .mark = (uint32_t)options->socket_mark,
+                                       .no_delay = true,
+                                       .keepalive_s = (int)options->keepalive_s};
     if (endpoint->is_encrypted && network->greeter == NULL)
         network->greeter = greeter_create(&options->tls, certificates_for);
     if (endpoint->is_encrypted && !greeter_start(network->greeter)) {

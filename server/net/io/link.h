@@ -120,6 +120,8 @@ struct listen_options {
     /* The mark by which firewall rules recognise the packets of its connections (socket-mark-id);
      * 0: none. If the process may not set it, the server continues without it and logs that. */
     uint32_t mark;
+    bool no_delay; /* Its connections inherit these two, which saves system calls for each. */
+    int keepalive_s;
 };
 struct listener;
 struct listener *listener_create(struct loop *loop, const char *address, uint16_t port,

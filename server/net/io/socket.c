@@ -27,8 +27,12 @@ void socket_prepare(int fd, bool no_delay, int keepalive_s) {
     fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK);
     fcntl(fd, F_SETFD, FD_CLOEXEC);
     if (no_delay) set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1);
+    if (keepalive_s > 0) socket_set_keepalive(fd, keepalive_s);
+}
+
+void socket_set_keepalive(int fd, int keepalive_s) {
+    set_option(fd, SOL_SOCKET, SO_KEEPALIVE, keepalive_s > 0);
     if (keepalive_s <= 0) return;
-    set_option(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
     set_option(fd, IPPROTO_TCP, TCP_KEEPIDLE, keepalive_s);
     set_option(fd, IPPROTO_TCP, TCP_KEEPINTVL, keepalive_s / 3 > 0 ? keepalive_s / 3 : 1);
     set_option(fd, IPPROTO_TCP, TCP_KEEPCNT, 3);
@@ -138,6 +142,7 @@ int socket_listen(const char *address, uint16_t port, const struct listen_option
     int fd = socket(found->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd >= 0) {
         set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1);
+        socket_prepare(fd, options->no_delay, options->keepalive_s);
         if (found->ai_family == AF_INET6) set_option(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1);
         if (bind(fd, found->ai_addr, found->ai_addrlen) != 0 || listen(fd, options->backlog) != 0) {
             int saved = errno;

@@ -10,6 +10,7 @@ struct listen_options;
 
 /* Non-blocking and closed on exec; the options that are wanted. */
 void socket_prepare(int fd, bool no_delay, int keepalive_s);
+void socket_set_keepalive(int fd, int keepalive_s); /* 0: none. */
 /* Reverts `no_delay`. */
 void socket_allow_delay(int fd);
 /* The kernel accepts no more while so many bytes are unsent. 0: the kernel's own limit. */
