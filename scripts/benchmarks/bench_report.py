@@ -9,6 +9,14 @@ def figure_text(figure: float) -> str:
     return f'{figure:,.0f}' if abs(figure) >= 100 or figure == int(figure) else f'{figure:.2f}'
 
 
+def spread_text(figures: list[float]) -> str:
+    """The quartiles, if there are enough figures."""
+    if len(figures) < 5:
+        return ''
+    low, _, high = statistics.quantiles(figures)
+    return f' [{figure_text(low)} to {figure_text(high)}]'
+
+
 def variant_text(figures: dict[int, list[float]], theirs: float) -> str:
     if not figures:
         return ''
@@ -24,7 +32,7 @@ def print_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
 
 
 class Tables:
-    """Figures by what they measure, row, product and number of threads: one for each repeat."""
+    """Figures by what they measure, row, product and number of threads: one for each repeat or quiet turn."""
 
     def __init__(self, products: Sequence[str]) -> None:
         self.products = products  # Dunlin is the last one.
@@ -36,7 +44,7 @@ class Tables:
     def print(self) -> None:
         """Each product has the median of its best number of threads. The ratio is Dunlin's to the better peer's.
 
-        Other names than the products' are set-ups of Dunlin. Each gets a last column, with its ratio in brackets."""
+        Other names than the products' are set-ups of Dunlin, or the bare loop. Each gets a last column, with its ratio."""
         for title, rows in self.figures.items():
             best = max if title.startswith(HIGHER_IS_BETTER) else min
             lines, ratios = [], []
@@ -50,9 +58,10 @@ class Tables:
                         continue
                     threads = best(medians, key=medians.__getitem__)
                     figures[name] = medians[threads]
-                    cells.append(figure_text(figures[name]) + (f' ({threads} threads)' if len(medians) > 1 else ''))
+                    cells.append(figure_text(figures[name]) + spread_text(products[name][threads]) +
+                                 (f' ({threads} threads)' if len(medians) > 1 else ''))
                 ours = figures.pop(self.products[-1], None)
-                theirs = best(figures.values(), default=0)
+                theirs = best(figures.values(), default=0) if len(figures) == len(self.products) - 1 else 0
                 ratio = ours / theirs if ours is not None and theirs > 0 else None
                 ratios += [ratio] if ratio and ratio > 0 else []
                 lines.append([row, *cells, '' if ratio is None else f'{ratio:.2f}',

@@ -16,6 +16,7 @@ from typing import Any, BinaryIO
 Word = bytes | str | int
 USER, PASSWORD = 'app', 'bench'
 WAIT_MAX_S = 300
+PORTS_A_PRODUCT = 20
 END = b'+PONG\r\n$14\r\nend-of-request\r\n'
 BATCH_BYTES = 1 << 20
 
@@ -133,9 +134,12 @@ class Server:
         if dump:
             shutil.copy(dump, self.folder)
         (self.folder / 'bench.conf').write_text(''.join(line + '\n' for line in (*lines, *product.lines)))
+        self.words = pinned(cpus, [product.binary, str(self.folder / 'bench.conf')])
+        self.spawn()
+
+    def spawn(self, *more: str) -> None:
         with open(self.folder / 'log', 'wb') as log:
-            self.process = subprocess.Popen(pinned(cpus, [product.binary, str(self.folder / 'bench.conf')]), stdout=log,
-                                            stderr=log, start_new_session=True)
+            self.process = subprocess.Popen([*self.words, *more], stdout=log, stderr=log, start_new_session=True)
         self.clock = ctypes.c_int()
         ctypes.CDLL(None).clock_getcpuclockid(self.process.pid, ctypes.byref(self.clock))
 
@@ -249,7 +253,7 @@ class Deployment(contextlib.ExitStack):
         self.lines += ['cluster-enabled yes'] if setup.is_cluster else []
         self.lines += ['appendonly yes', 'appendfsync everysec'] if setup.has_aof else []
         self.lines += [f'user {USER} on >{PASSWORD} ~other:* ~report:*:daily ~app:* +@all -@admin +cluster|nodes +config|get']
-        self.port = bench.port
+        self.port = bench.port + PORTS_A_PRODUCT * bench.products.index(product)
         self.primaries: list[Server] = []
         self.replicas: list[Server] = []
 

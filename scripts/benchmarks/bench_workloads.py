@@ -6,17 +6,16 @@ import dataclasses
 import hashlib
 import io
 import json
-import os
-import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from typing import Any
 
 import bench_profile
 from bench_report import Tables, print_table
 from bench_servers import WAIT_MAX_S, Bench, Deployment, Failure, Product, Setup, encode, exchange, pinned, read_reply, wait_for
+from bench_turns import Figures, Steps, alternate, take_turns, turn_count
 
 RATE = 20000  # Requests a second without pipelining.
 DEPTH = 16
@@ -45,12 +44,6 @@ def prefix_for(key_bytes: int) -> str:
     return 'app:' + 'x' * (key_bytes - KEY_DIGITS - 4)
 
 
-def steal_ms() -> float:
-    """How long the host of a virtual machine has kept its processors waiting, in sum."""
-    with open('/proc/stat') as stat:
-        return int(stat.readline().split()[8]) * 1000 / os.sysconf('SC_CLK_TCK')
-
-
 class Run:
     """One workload on one product with one number of threads."""
 
@@ -71,7 +64,8 @@ class Run:
     def describe(self, keys: int, prefix: str, sizes: str, popularity: str, check: str, clients: int = 50) -> None:
         self.keys = self.plan.keys or keys // (QUICK_DIVISOR if self.bench.is_quick else 1)
         self.words = ['--keys', str(self.keys), '--key-prefix', prefix, '--data-size', sizes, '--key-dist', popularity, check,
-                      '--data', 'distinct', '-c', str(clients), '--threads', str(len(self.bench.load_cpus))]
+                      '--data', 'distinct', '-c', str(max(clients, 8 * len(self.bench.server_cpus))),
+                      '--threads', str(len(self.bench.load_cpus))]
 
     def note(self, title: str, figure: float, row: str = '') -> None:
         self.tables.add(title, row or self.name, self.product.name, figure, self.threads)
@@ -112,8 +106,10 @@ class Run:
         report = self.load(mix, *more)
         return report, (self.servers.cpu_seconds() - before - (before - began)) * 1e6 / report['requests']
 
-    def measure(self, mix: str, row: str = '', least_s: float = 0) -> list[Report]:
-        """At the fixed rate without pipelining, then as fast as the server answers pipelines."""
+    def measure(self, mix: str, row: str = '', least_s: float = 0) -> Generator[None, None, list[Report]]:
+        """At the fixed rate without pipelining, then as fast as the server answers pipelines.
+
+        With `least_s`, the CPU time at the fixed rate is that of one run of this length."""
         self.settle()
         pipelined = ['-P', str(DEPTH), '--duration', str(self.plan.seconds / 2)]
         if self.plan.profiles is not None:
@@ -122,20 +118,34 @@ class Run:
                 report = self.load(mix, *pipelined)
             self.plan.profiles.append(cells)
             return [report]
-        rewrites = self.rewrites()
-        stolen_ms = steal_ms()
-        paced, cpu_us = self.timed(mix, *self.pace(max(self.plan.seconds, least_s)))
-        self.note('steal time at the fixed rate, ms', steal_ms() - stolen_ms, row)
-        self.note('AOF rewrites at the fixed rate', self.rewrites() - rewrites, row)
-        self.note(CPU, cpu_us, row)
-        self.note('p99 ms', paced['latency_us']['p99'] / 1000, row)
-        # One stall of a shared host decides the p99 of a whole run.
-        self.note('p99 ms, median of the intervals', statistics.median(point['p99'] for point in paced['series']) / 1000, row)
-        self.note('p99.9 ms', paced['latency_us']['p999'] / 1000, row)
-        deep, cpu_us = self.timed(mix, *pipelined)
-        self.note(f'{CPU}, depth {DEPTH}', cpu_us, row)
-        self.note(f'requests a second, depth {DEPTH}', deep['rps'], row)
-        return [paced, deep]
+        reports = []
+        turn_s = self.plan.seconds / turn_count(self.bench)
+        if least_s:
+            rewrites = self.rewrites()
+            self.note(CPU, self.timed(mix, *self.pace(max(self.plan.seconds, least_s)))[1], row)
+            self.note('AOF rewrites at the fixed rate', self.rewrites() - rewrites, row)
+            self.settle()
+
+        def turn(*words: str) -> tuple[Report, float]:
+            report, cpu_us = self.timed(mix, *words)
+            reports.append(report)
+            self.settle()  # A rewrite must not run into the next server's turn.
+            return report, cpu_us
+
+        def paced() -> Figures:
+            report, cpu_us = turn(*self.pace(turn_s))
+            return {**({} if least_s else {CPU: cpu_us}), 'p99 ms': report['latency_us']['p99'] / 1000,
+                    'p99.9 ms': report['latency_us']['p999'] / 1000}
+
+        def deep() -> Figures:
+            report, cpu_us = turn('-P', str(DEPTH), '--duration', str(turn_s))
+            return {f'{CPU}, depth {DEPTH}': cpu_us, f'requests a second, depth {DEPTH}': report['rps']}
+
+        for kind in paced, deep:
+            yield from take_turns(self.bench, f'{self.name} on {self.product.name}', kind,
+                                  lambda title, figure: self.note(title, figure, row))
+        yield  # What follows may disturb the last turns of the others.
+        return reports
 
     def disturbed(self, mix: str, disturb: Callable[[], None], seconds: float) -> Report:
         """A load at the fixed rate that lasts until `disturb` is done, and `seconds` at least."""
@@ -167,7 +177,7 @@ def shares(percent: float, command: str, ttls: dict[int, int]) -> str:
     return ', '.join(f'{round(percent * share)}%{command} EX {ttl}' for ttl, share in ttls.items())
 
 
-def read_cache(run: Run) -> None:
+def read_cache(run: Run) -> Steps:
     ttls = {86400: 66, 14 * 86400: 27, 43200: 7}
     run.describe(5_000_000, prefix_for(20), '64-482', 'zipf:1.21', '--verify')
     with run.deploy() as servers:
@@ -175,13 +185,13 @@ def read_cache(run: Run) -> None:
         # A peer without IFEQ gets the nearest command that it has, which is less work.
         condition = 'IFEQ __reply__' if servers.primaries[0].knows('SET', 'app:probe', 1, 'IFEQ', 1) else 'XX'
         run.write_each_key(shares(100, 'SET __key__ __data__', ttls))
-        run.measure(', '.join(['9100%GET __key__', shares(4, 'SET __key__ __data__ NX', ttls),
-                               shares(2, f'GET __key__ __then__ SET __key__ __data__ {condition}', ttls)]))
+        yield from run.measure(', '.join(['9100%GET __key__', shares(4, 'SET __key__ __data__ NX', ttls),
+                                          shares(2, f'GET __key__ __then__ SET __key__ __data__ {condition}', ttls)]))
         if run.plan.profiles is None:  # What the kernel takes at this rate, whatever the command.
             run.note('CPU µs a PING', run.timed('PING', *run.pace(run.plan.seconds))[1])
 
 
-def write_churn(run: Run) -> None:
+def write_churn(run: Run) -> Steps:
     key_bytes, value_bytes, ttl_s = 44, 1030, 1 if run.bench.is_quick else 30
     run.describe(2_500_000, prefix_for(key_bytes), f'{value_bytes // 2}-{value_bytes * 3 // 2}', 'zipf:0.3', '--verify')
     mix = f'80%SET __key__ __data__ EX {ttl_s}, 20%GET __key__'
@@ -194,7 +204,7 @@ def write_churn(run: Run) -> None:
         # SCAN leaves out the expired keys that DBSIZE would count.
         live = len(primary.call('SCAN', 0, 'COUNT', 10 * run.keys)[1])
         run.note('resident over live bytes', resident_bytes / max(1, live * (key_bytes + value_bytes)))
-        run.measure(mix, least_s=ttl_s)  # In a shorter time only some products would rewrite their append-only file.
+        yield from run.measure(mix, least_s=ttl_s)  # In a shorter time only some products would rewrite their file.
 
 
 def reshard_and_kill(run: Run) -> None:
@@ -222,14 +232,14 @@ def sum_of_counters(run: Run) -> int:
     return total
 
 
-def counters(run: Run) -> None:
+def counters(run: Run) -> Steps:
     ttls = {120: 92, 2700: 5, 5: 3}
     run.describe(1_000_000, prefix_for(35 - len('{tag}:')), '64-384', 'zipf:0.27', '--verify-contents')
     mix = ', '.join(['3000%INCR app:n__key__', '3600%GET __key__', '200%DEL __key__', shares(31, 'SET __key__ __data__', ttls)])
     with run.deploy(*AMPLE_MEMORY, 'cluster-node-timeout 1000', is_cluster=True, has_replica=True, shards=3) as servers:
         servers.start()
         run.write_each_key(shares(100, 'SET __key__ __data__', ttls))
-        run.measure(mix)
+        yield from run.measure(mix)
         if run.plan.profiles is not None:
             return
         before = sum_of_counters(run)
@@ -243,7 +253,7 @@ def counters(run: Run) -> None:
         run.note('lost increments, at least', max(0, confirmed - (sum_of_counters(run) - before)), row)
 
 
-def cache_at_its_limit(run: Run) -> None:
+def cache_at_its_limit(run: Run) -> Steps:
     families = {16: 50, 48: 35, 120: 12, 255: 3}  # Shares of the lengths of keys.
     sizes = '32-159:500,160-480:400,481-959:90,960-12991:9,12992-65536:1'
     mean_bytes = 335 + sum(size * share for size, share in families.items()) // 100
@@ -266,13 +276,13 @@ def cache_at_its_limit(run: Run) -> None:
             primary.call('CONFIG', 'SET', 'maxmemory', idle_used + limit)
             run.load(mix, *warm_up)
             limit += max(0, budget - (primary.rss_bytes() - idle_rss)) * 3 // 4
-        reports = run.measure(mix)
+        reports = yield from run.measure(mix)
         reads = [command for report in reports for command in report['commands'][:-1:2]]
         run.note('misses of stored keys, %', 100 * sum(one['nulls'] for one in reads) / sum(one['requests'] for one in reads))
         run.note('growth of the resident memory, MB', (primary.rss_bytes() - idle_rss) / 1e6)
 
 
-def application(run: Run) -> None:
+def application(run: Run) -> Steps:
     run.describe(100_000, 'app:', '200-300', 'uniform', '--verify-contents', clients=200)
     fields = ' '.join(f'{name} {name[0]}__rand_int__' for name in 'user name token created seen visits page role address'.split())
     mix = ('50%HGETALL __key__, 18%SMEMBERS __key__:tags, 10%ZRANGE __key__:recent 0 9, 5%HSET __key__ cart __data__, '
@@ -284,7 +294,7 @@ def application(run: Run) -> None:
         run.write_each_key(f'HSET __key__ {fields} cart __data__')
         run.write_each_key('SADD __key__:tags' + ' t__rand_int__' * 5)
         run.write_each_key('ZADD __key__:recent 1__rand_int__ last' + ' 1__rand_int__ p__rand_int__' * 9)
-        run.require_hits(run.measure(mix))
+        run.require_hits((yield from run.measure(mix)))
 
 
 def save_and_synchronise(run: Run) -> None:
@@ -317,7 +327,7 @@ def note_unpipelined(run: Run, mix: str, row: str, is_confirmed: bool) -> float:
     return float(report['rps'])
 
 
-def durable_store(run: Run) -> None:
+def durable_store(run: Run) -> Steps:
     def mix_of(reads: str, after_write: str) -> str:
         return reads + ', '.join(f'5%HSET __key__ field{i} __data__{after_write}' for i in range(10))
 
@@ -333,38 +343,40 @@ def durable_store(run: Run) -> None:
             confirmed = note_unpipelined(run, mix_of(reads, confirmation), row, True)
             run.note('requests a second, confirmed over unconfirmed', confirmed / unconfirmed, row)
         confirm_writes(run, True)
-        run.require_hits(run.measure(mix))
+        run.require_hits((yield from run.measure(mix)))
         if run.plan.profiles is None:
             report = run.disturbed(mix, lambda: save_and_synchronise(run), run.plan.seconds)
             run.require_hits([report])
             run.note('p99.9 ms, disturbed', report['latency_us']['p999'] / 1000, 'durable store, through a snapshot and a sync')
 
 
-WORKLOADS: dict[str, Callable[[Run], None]] = {
+WORKLOADS: dict[str, Callable[[Run], Steps]] = {
     'read cache': read_cache, 'write churn': write_churn, 'counters': counters, 'cache at its limit': cache_at_its_limit,
     'application': application, 'durable store': durable_store}
 
 
-def note_gain_of_second_thread(tables: Tables) -> None:
-    for product, rates in tables.figures.get(f'requests a second, depth {DEPTH}', {}).get('application', {}).items():
-        for one, two in zip(rates.get(1, []), rates.get(2, [])):
-            tables.add('gain of a second thread', 'application', product, two / one)
+def note_scaling(tables: Tables) -> None:
+    for row, products in tables.figures.get(f'requests a second, depth {DEPTH}', {}).items():
+        for product, rates in products.items():
+            for threads, figures in rates.items():
+                for figure in figures:
+                    tables.add('requests a second, by threads', f'{row}, {threads}', product, figure)
+            for one, two in zip(rates.get(1, []), rates.get(2, [])):
+                tables.add('gain of a second thread', row, product, two / one)
 
 
 def measure(bench: Bench, plan: Plan, tables: Tables) -> list[str]:
-    """Returns what has failed. Servers are fresh for each measurement, and only one product runs at a time."""
+    """Returns what has failed. Servers are fresh for each repeat."""
     failures = []
     for name in plan.names:
         for repeat in range(bench.repeats):
-            for product in bench.in_turn(repeat):
-                for threads in bench.thread_counts:
-                    began = time.monotonic()
-                    try:
-                        WORKLOADS[name](Run(bench, plan, tables, name, product, threads, repeat))
-                    except (Failure, OSError) as failure:
-                        failures.append(f'{name}, {product.name}: {failure}')
-                    print(f'{name}: {product.name}, {threads} threads, {time.monotonic() - began:.0f} s', file=sys.stderr)
-    note_gain_of_second_thread(tables)
+            for threads in bench.thread_counts:
+                began = time.monotonic()
+                runs = [Run(bench, plan, tables, name, product, threads, repeat) for product in bench.in_turn(repeat)]
+                failures += alternate({f'{name}, {run.product.name}': WORKLOADS[name](run) for run in runs})
+                print(f'{name}: {threads} threads, {time.monotonic() - began:.0f} s', file=sys.stderr)
+    if len(bench.thread_counts) > 1:
+        note_scaling(tables)
     if plan.profiles:
         print_table([f'profile, depth {DEPTH}', 'server', 'kernel, %', 'heaviest functions, %'], plan.profiles)
     return failures

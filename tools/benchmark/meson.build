@@ -13,6 +13,7 @@ benchmark_dep = declare_dependency(
   link_with: benchmark_lib, dependencies: [benchmark_core_dep, client_dep, resp_dep, jsonc_dep])
 
 executable('dunlin-benchmark', 'main.c', dependencies: benchmark_dep, link_whole: processor_check_lib, install: true)
+executable('bare-loop', 'bare_loop.c')
 
 if criterion_dep.found()
   foreach name : ['key_picker', 'reply_scanner', 'template', 'value']

@@ -1,8 +1,10 @@
 """scripts/bench runs from end to end, and notices a server that fails. No figure is judged."""
+import importlib
 import json
 import os
 import runpy
 import sys
+import types
 from xml.etree import ElementTree
 
 import pytest
@@ -31,6 +33,30 @@ def test_the_sweep_leaves_out_a_peer_that_lacks_a_command():
     rows = json.loads(bench('--only', 'sweep', '--command', 'incr', '--command', 'script show').stdout)['sweep']
     servers = {row['request'].split()[0]: len(row['costs_us']['1000']) for row in rows}
     assert (servers['INCR'], servers['SCRIPT']) == (2, 1)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize('part, title, rows', [('floor', 'wake-ups a request', 4), ('large', 'seconds for 1,000 keys', 6)])
+def test_further_parts_give_their_figures(part, title, rows):
+    assert len(json.loads(bench('--only', part, '--keys', 1000, '--seconds', 0.6).stdout)['figures'][title]) == rows
+
+
+def test_servers_alternate_and_only_quiet_turns_count(monkeypatch):
+    monkeypatch.syspath_prepend(os.path.join(ROOT, 'scripts', 'benchmarks'))
+    turns = importlib.import_module('bench_turns')
+    order, stolen, noted = [], [], []
+    monkeypatch.setattr(turns, 'steal_ms', lambda: sum(stolen))
+
+    def steps(name, quiet_count):
+        def measure():
+            order.append(name)
+            stolen.append(0 if order.count(name) <= quiet_count else 10 ** 9)
+            return {name: order.count(name)}
+        return turns.take_turns(types.SimpleNamespace(is_quick=False), name, measure, lambda *pair: noted.append(pair))
+
+    assert turns.alternate({'a': steps('a', 5), 'b': steps('b', 4)}) == []
+    assert [pair for pair in noted if pair[0] in ('a', 'b')] == [('a', i) for i in range(1, 6)]
+    assert ''.join(order[:6]) == 'baabba'
 
 
 def test_only_a_quiet_run_is_drawn(tmp_path, monkeypatch):
