@@ -29,6 +29,10 @@ static void set_busy_for_all(struct scripted *scripted, bool is_for_all) {
                      is_for_all ? 1 : (uint32_t)-1);
 }
 
+void scripted_update_busy(struct scripted *scripted) {
+    set_busy_for_all(scripted, scripted->outer->worker->guard.slot_count == 0);
+}
+
 /* Everything is parked. */
 static void begin_busy(struct scripted *scripted) {
     struct dispatch_worker *worker = scripted->outer->worker;
@@ -54,7 +58,7 @@ void scripted_serve_busy(struct scripted *scripted, const char *text) {
     if (!scripted->is_killed) {
         dispatcher->scripts.busy_text = text;
         if (!scripted->is_busy) begin_busy(scripted);
-        set_busy_for_all(scripted, worker->guard.slot_count == 0);
+        scripted_update_busy(scripted);
         dispatcher_note_progress(dispatcher);
         session_host_serve_busy(dispatcher->modules->host, has_world);
     }

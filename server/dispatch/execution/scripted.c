@@ -145,7 +145,7 @@ static const char *lock_keys(const struct scripted *scripted,
 }
 
 /* Takes what the command needs beyond the script's guard. Returns NULL, or an error. */
-static const char *grow_guard(const struct scripted *scripted, struct command_context *context) {
+static const char *grow_guard(struct scripted *scripted, struct command_context *context) {
     struct dispatch_worker *worker = context->worker;
     const struct command *row = context->command;
     if (worker->guard.kind == GUARD_WORLD) return NULL;
@@ -155,6 +155,7 @@ static const char *grow_guard(const struct scripted *scripted, struct command_co
     if (need != SCRIPT_NEEDS_KEYS && !lock_serial(scripted)) return KILLED;
     if (need == SCRIPT_NEEDS_WORLD && !stop_world(scripted, context)) return KILLED;
     const char *refused = lock_keys(scripted, context);
+    if (UNLIKELY(scripted->is_busy)) scripted_update_busy(scripted);
     context->keyspace = guarded_keyspace(worker, scripted->session.db);
     context->is_exclusive = worker->guard.kind == GUARD_WORLD;
     if (refused == NULL && worker->guard.has_serial)

@@ -123,6 +123,9 @@ void scripted_feed_replicas(const struct scripted *scripted);
  * clients of all stalled workers once. */
 void scripted_serve_busy(struct scripted *scripted, const char *text);
 
+/* A script that is over its time refuses everybody only until it has locked a slot. */
+void scripted_update_busy(struct scripted *scripted);
+
 /* Commands wait for the script again. On its thread, or with everything parked. */
 void scripted_end_busy(struct scripted *scripted);
 

@@ -282,6 +282,15 @@ def test_times_of_scripts_follow_their_order(lab):
     assert times == sorted(times)
 
 
+def test_other_slots_are_served_as_soon_as_a_slow_script_has_its_first(lab):
+    node = lab.node({**OPTIONS, 'busy-reply-threshold': 100}, workers=WORKERS)
+    with apart(node, 2) as (script, other):
+        script.send('EVAL', PAUSE + "redis.call('GET', ARGV[1]) redis.log(redis.LOG_WARNING, 'has a slot') " + SPIN, 0, 'first')
+        wait_for(lambda: 'has a slot' in node.log_text(), 'the script has read', every=0)
+        assert other.call('SET', 'free', 1) == b'OK'
+        assert other.call('SCRIPT', 'KILL') == b'OK' and 'Script killed' in str(script.read())
+
+
 def test_commands_that_need_no_time_pass_a_script_that_has_one(lab):
     node = lab.node({**OPTIONS, 'busy-reply-threshold': 100}, workers=WORKERS)
     node.call('SET', 'cached', 1, 'EX', 1000)
