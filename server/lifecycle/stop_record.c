@@ -27,7 +27,7 @@ enum {
     FIELD_COUNT
 };
 
-enum { SAMPLE_BYTES = 4096, WRITE_MAX_MS = 2000 };
+enum { VERSION = 2, SAMPLE_BYTES = 4096, WRITE_MAX_MS = 2000 };
 
 static void name_record(const struct stop_record_paths *paths, char out[PATH_MAX]) {
     snprintf(out, PATH_MAX, "%s.stopped", paths->nodes_conf);
@@ -80,7 +80,22 @@ static uint64_t to_ns(struct timespec time) {
     return (uint64_t)time.tv_sec * 1000000000 + (uint64_t)time.tv_nsec;
 }
 
-/* False after a copy or a chown of the whole folder, which changes the dump's ctime too. */
+/* A backup may equal the dump that it replaces, and cp -p keeps its mtime. So the dump gets an mtime
+ * that no earlier copy has. Returns it. */
+static uint64_t stamp_dump(const char *path) {
+    uint64_t ns = to_ns(stat_or_zeros(path).st_mtim) + 1000;
+    const struct timespec times[] = {{.tv_nsec = UTIME_OMIT},
+                                     {(time_t)(ns / 1000000000), (long)(ns % 1000000000)}};
+    int file = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    if (file >= 0) {
+        // Without the fsync a loss of power would look like a restore.
+        if (futimens(file, times) == 0) (void)fsync(file);
+        close(file);
+    }
+    return to_ns(stat_or_zeros(path).st_mtim);
+}
+
+/* False after a copy of the whole folder, which may change the dump's mtime too. */
 static bool is_untouched(const char *path, const uint64_t fields[FIELD_COUNT]) {
     struct stat about = stat_or_zeros(path);
     return about.st_ino == le64toh(fields[OWN_INODE]) &&
@@ -89,7 +104,7 @@ static bool is_untouched(const char *path, const uint64_t fields[FIELD_COUNT]) {
 }
 
 static uint64_t checksum_of(const uint64_t fields[FIELD_COUNT]) {
-    return htole64(crc64(1, bytes_of(fields, CHECKSUM * sizeof(*fields))));
+    return htole64(crc64(VERSION, bytes_of(fields, CHECKSUM * sizeof(*fields))));
 }
 
 bool stop_record_write(const struct stop_record_paths *paths, const struct stop_record *record) {
@@ -102,7 +117,7 @@ bool stop_record_write(const struct stop_record_paths *paths, const struct stop_
         [OFFSET] = htole64(record->offset),
         [IS_DUMP_FINAL] = htole64(record->is_dump_final),
         [DUMP_DIGEST] = htole64(digest_file(AT_FDCWD, paths->dump)),
-        [DUMP_TIME] = htole64(to_ns(stat_or_zeros(paths->dump).st_ctim)),
+        [DUMP_TIME] = htole64(stamp_dump(paths->dump)),
         [AOF_DIGEST] = htole64(digest_folder(paths->aof_folder)),
         [STOP_TIME] = htole64((uint64_t)clock_wall_ms()),
         [OWN_INODE] = htole64(stat_or_zeros(path).st_ino),
@@ -125,9 +140,8 @@ struct stop_record stop_record_read(const struct stop_record_paths *paths) {
     bool is_whole = read(file, fields, sizeof(fields)) == (ssize_t)sizeof(fields);
     close(file);
     if (!is_whole || fields[CHECKSUM] != checksum_of(fields)) return (struct stop_record){0};
-    // A backup may equal the dump that it replaces, and cp -p or mv keep its mtime.
     bool is_rewritten = is_untouched(path, fields) &&
-                        to_ns(stat_or_zeros(paths->dump).st_ctim) != le64toh(fields[DUMP_TIME]);
+                        to_ns(stat_or_zeros(paths->dump).st_mtim) != le64toh(fields[DUMP_TIME]);
     return (struct stop_record){
         .term_id = le64toh(fields[TERM_ID]),
         .offset = le64toh(fields[OFFSET]),

@@ -73,8 +73,9 @@ def test_a_dump_wins_each_time_that_it_is_put_back(lab, mode):
         assert primary.info('replication')['role'] == 'master'
 
 
-@pytest.mark.parametrize('action, winner', [('cp -p', b'old'), ('cp -a folder', b'new'), ('chmod -R', b'new')])
-def test_an_equal_dump_is_a_restore_unless_the_whole_folder_was_touched(lab, action, winner):
+@pytest.mark.parametrize('action, winner', [('cp -p', b'old'), ('cp -a folder', b'new'), ('chmod -R', b'new'),
+                                            ('chmod and ln', b'new')])
+def test_an_equal_dump_is_a_restore_only_if_it_alone_was_put_back(lab, action, winner):
     _, primary, replica = start_shard(lab, GOSSIP)
     write(primary, replica, 'old')
     back_up(primary)
@@ -85,6 +86,9 @@ def test_an_equal_dump_is_a_restore_unless_the_whole_folder_was_touched(lab, act
     replica.start()
     if action == 'cp -p':
         shutil.copy2(backup, dump_of(primary))
+    elif action == 'chmod and ln':
+        Path(dump_of(primary)).chmod(0o660)
+        Path(primary.folder + '.link').hardlink_to(dump_of(primary))
     elif action == 'cp -a folder':
         shutil.copytree(shutil.move(primary.folder, primary.folder + '.old'), primary.folder)
     else:
