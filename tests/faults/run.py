@@ -201,6 +201,7 @@ def parse_arguments():
     parser.add_argument('--seed', type=int, default=random.randrange(1 << 20))
     parser.add_argument('--replicas', type=int, default=2, help='of each of the three primaries (2)')
     parser.add_argument('--confirm', choices=('yes', 'no'), help='confirm-writes (yes with an odd seed)')
+    parser.add_argument('--workers', type=int, default=2, help='worker-threads of each node (2)')
     parser.add_argument('--acks', type=int, default=0, help='min-replicas-to-ack (0); other servers get a WAIT after each write')
     parser.add_argument('--moves', choices=WAYS_TO_MOVE, default='both', help='whole by MIGRATESLOTS, keys by MIGRATE (both)')
     parser.add_argument('--faults', nargs='+', choices=FAULTS, default=list(FAULTS))
@@ -216,7 +217,7 @@ def main():
     if not options.inside:
         os.execvp('unshare', ['unshare', '--net', '--mount', sys.executable, *sys.argv, '--inside'])
     is_dunlin = not harness.is_stand_in(shutil.which(options.server))
-    own_options = {'worker-threads': 2, 'confirm-writes': options.confirm, 'min-replicas-to-ack': options.acks}
+    own_options = {'worker-threads': options.workers, 'confirm-writes': options.confirm, 'min-replicas-to-ack': options.acks}
     lines = {**OPTIONS, **own_options} if is_dunlin else OPTIONS
     folder = tempfile.mkdtemp(prefix='dunlin-faults-')
     random.seed(options.seed)
