@@ -10,16 +10,16 @@ dunlin-check-aof - find damage in an append-only file and cut it off
 
 # DESCRIPTION
 
-_FILE_ is the manifest of an append-only log (_appendonlydir/appendonly.aof.manifest_), whose files are then all checked, or
+_FILE_ is the manifest of an append-only file (_appendonlydir/appendonly.aof.manifest_), whose parts are then all checked, or
 one file of commands. What is checked is the form: lengths, line ends, transactions that are complete, and the checksum of the
-snapshot that an append-only file begins with. Not whether a server knows the commands.
+snapshot that an append-only file begins with. It does not check whether a server knows the commands.
 
 Stop the server before a file is changed, and keep a copy.
 
 # OPTIONS
 
 *--fix*
-	Cuts off what follows the last valid command of the last file, after a question. Damage in an earlier file is not mended.
+	Cuts off what follows the last valid command of the last file, after a question. Damage in an earlier file is not repaired.
 
 *--yes*
 	Does not ask.
@@ -32,7 +32,7 @@ Stop the server before a file is changed, and keep a copy.
 	Prints one JSON object instead of text.
 
 *-v*, *--version*
-	Says the version.
+	Prints the version.
 
 # EXIT STATUS
 

@@ -31,10 +31,10 @@ may come from Dunlin, from Redis up to 8.8 or from Valkey up to 9.1.
 	Writes them to a file, too.
 
 *-v*, *--version*
-	Says the version.
+	Prints the version.
 
 *-h*, *--help*
-	Says how to call the program.
+	Prints the usage.
 
 # EXIT STATUS
 

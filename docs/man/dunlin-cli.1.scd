@@ -14,7 +14,7 @@ dunlin-cli - talk to a Dunlin, Redis or Valkey server
 Sends one command and prints the reply. Without a command it reads commands: at a terminal with a prompt, hints, history and
 completion, otherwise line by line from standard input.
 
-Options stand before the command; what follows its first word belongs to it.
+Options come before the command; what follows its first word belongs to it.
 
 # CONNECTION
 
@@ -126,7 +126,7 @@ Options stand before the command; what follows its first word belongs to it.
 	Print the hint for a typed line, or check a file of lines and their hints.
 
 *--help*, *--version*
-	Say how to call the program, or its version.
+	Print the usage, or the version.
 
 # ALL KEYS
 
@@ -223,7 +223,7 @@ which keys are evicted next. Ctrl-C ends them with what is known so far.
 
 *--cluster ensure* _host:port_ ... [--cluster-masters _count_] [--cluster-replicas _count_]
 	Bring nodes into the wanted cluster, from whatever there is: wait for those that do not answer yet, create, add,
-	replicate, replace dead replicas, balance. Given again, it has nothing to do. A name that has all addresses, as
+	replicate, replace dead replicas, balance. Run again, it has nothing to do. A name that has all addresses, as
 	that of a headless service of Kubernetes, is enough. For start scripts; any number of them may run at a time.
 	With *--cluster-exact* the cluster ends with just these nodes and that many shards: other shards are drained, and
 	other members removed.
@@ -238,7 +238,7 @@ which keys are evicted next. Ctrl-C ends them with what is known so far.
 	Give running nodes the passwords, users and cluster-secret of the file, and delete users that only the former has.
 
 *--cluster create* _host:port_ ... [--cluster-replicas _count_]
-	Make a cluster of empty nodes. Given again, it goes on where it was interrupted.
+	Make a cluster of empty nodes. Run again, it goes on where it was interrupted.
 
 *--cluster check* _host:port_, *--cluster info* _host:port_, *--cluster wait* _host:port_
 	Say whether every slot has an owner and all nodes agree; list primaries, their slots, keys and replicas; wait
@@ -251,25 +251,25 @@ which keys are evicted next. Ctrl-C ends them with what is known so far.
 	Move slots, with their keys, while clients are served. With *--cluster-resume* alone, go on with a run that was
 	interrupted.
 
-*--cluster rebalance* _host:port_ [--cluster-use-empty-masters] [--cluster-weight _id_=_weight_ ...]
+*--cluster rebalance* _host:port_ [--by _slots_|_keys_|_memory_|_bytes_|_ops_] [--cluster-use-empty-masters] [--cluster-weight _id_=_weight_ ...]
 	Move as few slots as it takes to give each primary its share. With *--cluster-spread-replicas* also let replicas
 	change their primary, so that copies of the same data are on different hosts and in different zones. *--cluster-zone*
 	_host_=_zone_,... names the zones if the nodes don't.
 
-*--cluster rebalance* _host:port_, *--cluster drain* _host:port_ _id_ ...
-	Give each primary its share of the slots, or take all slots away from some.
+*--cluster drain* _host:port_ _id_ ...
+	Move all slots away from these primaries.
 
 *--cluster add-node* _new-host:port_ ... _host:port_ [--cluster-slave]
-	Take nodes in, as primaries without slots or as replicas.
+	Add nodes, as primaries without slots or as replicas.
 
 *--cluster del-node* _host:port_ _id_ [--cluster-drain]
-	Take a node out, also a dead one.
+	Remove a node, also a dead one.
 
 *--cluster failover* _host:port_ _id_
 	Let a replica take over from its primary, without losing a write.
 
 *--cluster nodes* _host:port_, *--cluster slots* _host:port_, *--cluster diff* _host:port_, *--cluster slot* _key_ ...
-	List who is who and who has what, who sees it otherwise, and in which slots keys lie.
+	List the nodes, the slot ranges, the differences between the nodes' views, or the slots of keys.
 
 *--cluster config* _host:port_ get _pattern_ | set _name_ _value_
 	Show an option of all nodes, or change it.
@@ -281,12 +281,12 @@ which keys are evicted next. Ctrl-C ends them with what is known so far.
 	Set the cluster-node-timeout of every node, and save it in its configuration file.
 
 *--cluster backup* _host:port_ _folder_ [--cluster-pause _ms_] [--cluster-shared _require_|_skip_]
-	Write an RDB file of each primary into the folder, as one set. An interrupted backup goes on when it is given again.
+	Write an RDB file of each primary into the folder, as one set. An interrupted backup goes on when it is run again.
 	With a pause all files show one moment: writes wait that long at most. Every file is read back. The shared users and
 	options are saved, too; if the user may not read them, that is a warning, or with _require_ a failure.
 
 *--cluster restore* _host:port_ _folder_ [--cluster-restore-on-conflict _fail_|_skip_|_replace_] [--cluster-restore-partial] [--cluster-shared _require_|_skip_]
-	Put such a set into a cluster of any size. Given again after an interrupt, it restores what is missing.
+	Put such a set into a cluster of any size. Run again after an interrupt, it restores what is missing.
 	If the backup lacks slots, name them and write nothing; *--cluster-restore-partial* restores the rest. Shared users
 	and options are added after the keys; those that differ are only overwritten with _replace_.
 

@@ -17,17 +17,17 @@ default one for each processor, at most 8. It can
 be a single server, a primary or a replica, and a node of a cluster, beside servers of Redis and Valkey too.
 
 _FILE_ is a configuration file as *dunlin.conf*(5) describes it; those of redis-server and valkey-server have the same
-form. With - it is read from standard input. Without a file every option has its initial value, and the server listens on
+form. With - it is read from standard input. Without a file every option has its default, and the server listens on
 port 6379.
 
 # OPTIONS
 
 *--*_option_ _value_ ...
-	Any option of the configuration file. What stands here wins over the file: *--port 7000 --dir /srv/data*.
+	Any option of the configuration file. It overrides the file: *--port 7000 --dir /srv/data*.
 
 *--print-config*
 	Writes a configuration file in which every option is explained, and ends. What _FILE_ and the command line set is set in
-	it; the other options stand behind a '#' with their initial values.
+	it; the other options are commented out, with their defaults.
 
 *--sentinel*
 	Runs as a sentinel, which keeps its state in _FILE_.
@@ -36,19 +36,23 @@ port 6379.
 	Reports kernel settings that should be changed, and ends.
 
 *--print-metrics*
-	Writes a table of all that INFO tells, with the names in OpenMetrics, and ends.
+	Writes a table of all fields of INFO, with the names in OpenMetrics, and ends.
 
 *-v*, *--version*
 	Prints the version and the commit.
 
 *-h*, *--help*
-	Says how to call the program.
+	Prints the usage.
 
 # SIGNALS
 
 *SIGTERM*, *SIGINT*
 	End the server: it waits for its replicas (*shutdown-timeout*), saves if there are save points, and exits.
-	*shutdown-on-sigterm* and *shutdown-on-sigint* say otherwise. A second SIGINT ends it at once.
+	At SIGTERM, a primary of a cluster first hands its slots to a replica.
+	*shutdown-on-sigterm* and *shutdown-on-sigint* change this. A second SIGINT ends it at once.
+
+*SIGHUP*
+	Reloads the TLS certificates.
 
 # EXIT STATUS
 
@@ -74,7 +78,7 @@ port 7001
 cluster-enabled yes
 ```
 
-systemd hears when the data is loaded, and waits as long as a load or a last save makes progress.
+systemd is notified when the data is loaded, and waits as long as a load or a last save makes progress.
 
 # ENVIRONMENT
 
