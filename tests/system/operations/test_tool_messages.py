@@ -72,6 +72,7 @@ def test_rebalance(lab):
     first.call('SET', '{3560}x', random.randbytes(50000))
     said = verb('rebalance', entry, '--cluster-weight', cluster.replica_of(first).id + '=2', status=1)
     assert f'is a replica. Give the weight to its master, {first.id}' in said
+    assert 'No rebalancing needed' in verb('rebalance', entry, '--cluster-weight', cluster.replica_of(first).id + '=0')
     emptying = 'rebalance', entry, '--cluster-weight', first.id + '=0'
     sizes = [(int(keys), int(size)) for keys, size in re.findall(r'move-slots .* (\d+) +(\d+)  low', verb(*emptying, '--plan'))]
     assert len(sizes) == 2 and min(sizes) == (0, 0) and max(sizes)[0] == 1 and max(sizes)[1] >= 50000
@@ -146,3 +147,9 @@ def test_a_read_that_waited_in_vain_is_not_told_that_it_wrote(lab):
     for words in ('SET', 'key', 1), ('GET', 'key'):
         with pytest.raises(ReplyError, match='Repeat a read; check a write'), primary.connect() as connection:
             connection.call(*words)
+
+
+def test_a_backup_that_the_metrics_will_not_show(lab, tmp_path):
+    node = lab.cluster(3, 0).nodes[0]
+    node.call('ACL', 'SETUSER', 'default', '-cluster|notebackup')
+    assert 'lacks +cluster|notebackup' in verb('backup', node.address, tmp_path)

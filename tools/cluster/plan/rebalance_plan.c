@@ -436,6 +436,9 @@ static bool read_weight(const struct node_list *nodes, struct bytes word, double
         return false;
     }
     const struct cluster_node *node = node_list_resolve(nodes, bytes_of(word.data, name_len));
+    // An emptied primary becomes a replica, and the same command may be run again.
+    if (node != NULL && node->is_replica && weight == 0 && profile_is_own(report->profile))
+        return true;
     for (size_t i = 0; i < nodes->count && node != NULL && !node->is_replica; i++) {
         if (nodes->items[i] != node) continue;
         weights[i] = weight;

@@ -473,13 +473,19 @@ static bool finish(struct backup *backup) {
     return is_done;
 }
 
-/* For the alert about old backups. Errors don't matter: other servers lack the command. */
+/* For the alert about old backups. Other servers lack the command. */
 static void note_backup(struct executor *executor) {
+    bool is_denied = false;
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct member *member = &executor->members[i];
-        if (is_saved(member->node) && member->node->is_reachable)
-            reply_destroy(executor_ask(member->client, "CLUSTER NOTEBACKUP"));
+        if (!is_saved(member->node) || !member->node->is_reachable) continue;
+        struct reply *reply = executor_ask(member->client, "CLUSTER NOTEBACKUP");
+        is_denied |= executor_is_error(reply, "NOPERM");
+        reply_destroy(reply);
     }
+    if (is_denied)
+        fprintf(executor->context->err,
+                "The metrics won't show this backup: the user lacks +cluster|notebackup.\n");
 }
 
 /* For tests: what happens when the run ends at a given moment. */
