@@ -30,6 +30,17 @@ def test_a_mistake_in_the_defaults_names_the_variable():
     assert done.returncode == 1 and 'DUNLIN_DEFAULTS' in done.stderr
 
 
+@pytest.mark.parametrize('is_readable', [True, False])
+def test_as_root_the_entry_point_hands_over_an_unreadable_configuration(tmp_path, is_readable):
+    setpriv = f'case "$*" in *"test -r"*) exit {int(not is_readable)} ;; esac'
+    for name, script in ('id', 'echo 0'), ('find', ''), ('chown', 'echo "$@"'), ('setpriv', setpriv), ('a.conf', ''):
+        (tmp_path / name).write_text(f'#!/bin/sh\n{script}\n')
+        (tmp_path / name).chmod(0o755)
+    done = subprocess.run([SCRIPTS / 'container' / 'entrypoint', 'a.conf'], cwd=tmp_path, timeout=30, check=True,
+                          env={'PATH': f'{tmp_path}:{os.environ["PATH"]}'}, capture_output=True, text=True)
+    assert done.stdout == ('' if is_readable else '999 a.conf\n')
+
+
 @pytest.mark.parametrize('given, expected', [(0o022, '0077'), (0o007, '0007')])
 def test_the_entry_point_makes_data_files_private(tmp_path, given, expected):
     # The programs that it calls: an unprivileged user's `id`, and a server that reports its umask.
