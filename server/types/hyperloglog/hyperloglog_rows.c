@@ -52,7 +52,7 @@ const struct command hyperloglog_commands[] = {
         .handler = hyperloglog_pfcount,
         .since = "2.8.9",
         .summary = "Estimated distinct count of one or the union of several.",
-        .complexity = "O(1); O(N)",
+        .complexity = "O(N) for N keys.",
         .arguments = keys_arguments,
     },
     {

@@ -216,7 +216,7 @@ const struct command list_commands[] = {
         .handler = list_lindex,
         .since = "1.0.0",
         .summary = "Element at a list index.",
-        .complexity = "O(N); O(1)",
+        .complexity = "At most O(N) for N elements; O(1) at either end.",
         .arguments = lindex_arguments,
     },
     {
@@ -230,7 +230,7 @@ const struct command list_commands[] = {
         .handler = list_linsert,
         .since = "2.2.0",
         .summary = "Put an element next to a pivot.",
-        .complexity = "O(N); O(1)",
+        .complexity = "O(N) for the N elements before the pivot.",
         .arguments = linsert_arguments,
     },
     {
@@ -327,7 +327,7 @@ const struct command list_commands[] = {
         .handler = list_lpush,
         .since = "1.0.0",
         .summary = "Add elements at the head.",
-        .complexity = "O(1); O(N)",
+        .complexity = "O(1) for each element.",
         .arguments = lpush_arguments,
     },
     {
@@ -341,7 +341,7 @@ const struct command list_commands[] = {
         .handler = list_lpushx,
         .since = "2.2.0",
         .summary = "Add elements at the head of an existing list only.",
-        .complexity = "O(1); O(N)",
+        .complexity = "O(1) for each element.",
         .arguments = lpush_arguments,
     },
     {
@@ -383,7 +383,7 @@ const struct command list_commands[] = {
         .handler = list_lset,
         .since = "1.0.0",
         .summary = "Overwrite the element at an index.",
-        .complexity = "O(N); O(1)",
+        .complexity = "At most O(N) for N elements; O(1) at either end.",
         .arguments = lset_arguments,
     },
     {
@@ -448,7 +448,7 @@ const struct command list_commands[] = {
         .handler = list_rpush,
         .since = "1.0.0",
         .summary = "Add elements at the tail.",
-        .complexity = "O(1); O(N)",
+        .complexity = "O(1) for each element.",
         .arguments = lpush_arguments,
     },
     {
@@ -462,7 +462,7 @@ const struct command list_commands[] = {
         .handler = list_rpushx,
         .since = "2.2.0",
         .summary = "Add elements at the tail of an existing list only.",
-        .complexity = "O(1); O(N)",
+        .complexity = "O(1) for each element.",
         .arguments = lpush_arguments,
     },
     COMMAND_END,

@@ -72,7 +72,7 @@ const struct command sort_commands[] = {
         .key_flags = sort_key_flags,
         .since = "1.0.0",
         .summary = "Sort a list, set or zset, may store.",
-        .complexity = "O(N+M*log(M)); O(N)",
+        .complexity = "At most O(N*log(N)) for N elements.",
         .arguments = sort_arguments,
     },
     {
@@ -93,7 +93,7 @@ const struct command sort_commands[] = {
         .find_keys = sort_find_keys,
         .since = "7.0.0",
         .summary = "SORT without storing.",
-        .complexity = "O(N+M*log(M)); O(N)",
+        .complexity = "At most O(N*log(N)) for N elements.",
         .arguments = sort_ro_arguments,
     },
     COMMAND_END,

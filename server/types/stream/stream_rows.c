@@ -550,7 +550,7 @@ const struct command stream_commands[] = {
         .handler = stream_xadd,
         .since = "5.0.0",
         .summary = "Append an entry, may trim.",
-        .complexity = "O(1); O(N)",
+        .complexity = "O(1), plus O(N) for N entries trimmed.",
         .arguments = xadd_arguments,
         .tips = varying_tips,
     },
@@ -699,7 +699,7 @@ const struct command stream_commands[] = {
         .handler = stream_xpending,
         .since = "5.0.0",
         .summary = "Pending entries summary or listing.",
-        .complexity = "O(N); O(1); O(M)",
+        .complexity = "O(N) for N entries examined, or for N consumers in the summary.",
         .arguments = xpending_arguments,
         .tips = varying_tips,
     },
@@ -714,7 +714,7 @@ const struct command stream_commands[] = {
         .handler = stream_xrange,
         .since = "5.0.0",
         .summary = "Entries between two ids, ascending.",
-        .complexity = "O(N); O(1)",
+        .complexity = "O(N) for N entries returned.",
         .arguments = xrange_arguments,
     },
     {
@@ -735,7 +735,7 @@ const struct command stream_commands[] = {
         .handler = stream_xread,
         .since = "5.0.0",
         .summary = "Entries newer than given ids, may wait.",
-        .complexity = "O(N); O(1); O(M)",
+        .complexity = "O(N) for N entries returned.",
         .arguments = xread_arguments,
     },
     {
@@ -756,7 +756,7 @@ const struct command stream_commands[] = {
         .handler = stream_xreadgroup,
         .since = "5.0.0",
         .summary = "Entries for a group's consumer, may wait.",
-        .complexity = "O(M); O(1); O(N)",
+        .complexity = "O(N) for N entries returned.",
         .arguments = xreadgroup_arguments,
     },
     {
@@ -770,7 +770,7 @@ const struct command stream_commands[] = {
         .handler = stream_xrevrange,
         .since = "5.0.0",
         .summary = "Entries between two ids, descending.",
-        .complexity = "O(N); O(1)",
+        .complexity = "O(N) for N entries returned.",
         .arguments = xrevrange_arguments,
     },
     {
