@@ -65,17 +65,10 @@ static void append_limits(const struct option *row, struct buffer *out) {
     buffer_deinit(&limits);
 }
 
-/* Some options show the default of other servers in CONFIG GET, but obey it only once it is set.
- * Such a boolean or enum names, as its `initial_text`, the value that applies until then. */
-static bool is_unset_at_first(const struct option *row) {
-    return row->initial_text != NULL &&
-           (row->field.kind == OPTION_KIND_BOOL || row->field.kind == OPTION_KIND_ENUM);
-}
-
 static void append_explanation(const struct option *row, struct buffer *out) {
     struct buffer text = {0};
     buffer_append_text(&text, row->doc);
-    if (is_unset_at_first(row))
+    if (row->acts_once_set && row->initial_text != NULL && row->field.kind != OPTION_KIND_SPECIAL)
         buffer_append_format(&text, " While it is unset it acts as %s, whatever CONFIG GET shows.",
                              row->initial_text);
     append_limits(row, &text);
@@ -102,7 +95,7 @@ static void append_lines(const struct config *config, const struct config_entry 
         return;
     }
     // No line is harmless for these: even that of the default user overrides requirepass.
-    if (!entry->is_loaded && (row->file_only || is_unset_at_first(row))) {
+    if (!entry->is_loaded && (row->file_only || row->acts_once_set)) {
         buffer_append_format(out, "#%s ...\n", row->name);
         return;
     }

@@ -152,7 +152,9 @@ struct option {
     const char *refusal; /* Of OPTION_IS_REFUSED: why, as a sentence without a full stop. */
     struct option_field field;
     struct option_range range;
-    const char *initial_text; /* Of strings (NULL is "") and specials (NULL: stays all zero). */
+    /* Of strings (NULL is "") and specials (NULL: stays all zero). Of booleans and enums with
+     * `acts_once_set`: the value that applies until then. */
+    const char *initial_text;
     const struct option_choice *choices; /* Of enums. */
     const struct option_ops *ops;        /* Of specials. */
     option_check *check;                 /* Of strings; may be NULL. */
@@ -171,4 +173,6 @@ struct option {
     bool file_only;   /* A directive and no value (user, sentinel): CONFIG GET and SET do not know
                         it. Special, several lines. */
     bool secret;      /* Its value is not shown in error reports and logs. */
+    /* CONFIG GET shows the default of other servers, but that value is obeyed only once it is set. */
+    bool acts_once_set;
 };

@@ -123,7 +123,8 @@ static void update_entry(const struct config *config, struct document *doc, size
     const struct option *row = entry->row;
     const void *field = config_field(config, entry);
     size_t at = find_line(doc, entry, 0, old_count);
-    if (at == old_count && value_is_initial(row, field)) return;
+    bool needs_line = row->acts_once_set && config_is_given(config, row->name);
+    if (at == old_count && !needs_line && value_is_initial(row, field)) return;
     struct buffer text = {0};
     for (size_t i = 0;; i++) {
         buffer_clear(&text);

@@ -199,7 +199,7 @@ const struct option memory_option_rows[] = {
         .live = true,
         .doc = "How many expired keys may be deleted at once, in steps of 2000. A higher value "
                "frees their memory sooner, but can delay clients slightly more. While many more "
-               "are due, the number of workers counts if it is higher, up to 8.",
+               "are due, it is raised to the number of workers, but not beyond 8.",
     },
 };
 const uint32_t memory_option_count = ARRAY_COUNT(memory_option_rows);

@@ -240,7 +240,7 @@ const struct option lifecycle_option_rows[] = {
         .range = {.initial = 10, .min = 0, .max = INT32_MAX, .least = 1, .most = 500},
         .live = true,
         .doc = "How many times per second the server does periodic work, such as checking save "
-               "points and idle clients. Higher values are rarely useful.",
+               "points and idle clients. 0 counts as 1, and more than 500 as 500.",
     },
     {
         .name = "disable-thp",

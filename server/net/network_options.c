@@ -303,12 +303,16 @@ const struct option network_option_rows[] = {
         .field = OPTION_SPECIAL(struct network_options, output_limits),
         .initial_text = "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60",
         .ops = &limit_ops,
+        .acts_once_set = true,
         .live = true,
         .multi_word = true,
         .may_be_bare = true,
         .doc = "How many bytes may wait for a client that reads too slowly. For each class of "
                "clients (normal, replica, pubsub) the size at which it is disconnected at once, a "
-               "smaller size, and the seconds for which it may be above that one; 0: no limit.",
+               "smaller size, and the seconds for which it may be above that one; 0: no limit. "
+               "While it is unset: normal 0 0 0, pubsub 32mb 8mb 60, and replica 256mb 64mb 60, "
+               "or 1/32 and 1/128 of maxmemory (without one, of the data) if that is more. "
+               "Writers are slowed before a replica is disconnected.",
     },
 };
 const uint32_t network_option_count = ARRAY_COUNT(network_option_rows);

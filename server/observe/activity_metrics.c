@@ -131,7 +131,7 @@ static const struct metric activity_rows[] = {
             "Values from RESTORE that were checked."),
     COUNTER("evicted_keys", eviction.evicted_keys, "Keys evicted because of `maxmemory`."),
     COUNTER("evicted_clients", network.evicted_clients,
-            "Clients closed because of `maxmemory-clients`."),
+            "Clients closed because of `maxmemory-clients` or `mem_bound_clients`."),
     COUNTER("script_runs_parallel", scripts.parallel_runs,
             "Scripts that ran beside other scripts."),
     COUNTER("script_runs_serial", scripts.serial_runs,

@@ -71,7 +71,7 @@ static const struct metric client_rows[] = {
     {.name = "clients_awaiting_durability",
      .value = OF(network.gated_clients),
      .help = "Clients whose replies wait for the disk (`appendfsync always`) or for replicas "
-             "(`min-replicas-to-ack`)."},
+             "(`confirm-writes`, `min-replicas-to-ack`)."},
     {.name = "tracking_clients",
      .value = OF(tracking.clients),
      .help = "Clients with CLIENT TRACKING on."},

@@ -181,6 +181,7 @@ const struct option replication_option_rows[] = {
         .field = OPTION_ENUM(struct replication_options, error_behavior),
         .choices = error_behavior_choices,
         .initial_text = "resync",
+        .acts_once_set = true,
         .live = true,
         .doc =
             "What a replica does when a command of its primary fails. resync: it starts a full "
@@ -192,6 +193,7 @@ const struct option replication_option_rows[] = {
         .name = "replica-ignore-disk-write-errors",
         .field = OPTION_BOOL(struct replication_options, ignores_disk_errors),
         .initial_text = "yes",
+        .acts_once_set = true,
         .live = true,
         .doc = "What a replica does when it can't write to its disk. yes: it logs the error and "
                "continues. no: it exits.",
@@ -230,11 +232,13 @@ const struct option replication_option_rows[] = {
         .name = "repl-backlog-size",
         .field = OPTION_MEMORY(struct replication_options, backlog_size),
         .range = {.initial = 10 << 20, .min = 1, .max = INT64_MAX, .least = 16 << 10},
+        .acts_once_set = true,
         .live = true,
         .doc = "How many bytes of earlier changes a primary keeps. A replica that reconnects and "
                "lacks no more than these continues where it was; otherwise it needs a full "
-               "synchronisation. At least 16 KB. Unless it is set, it grows to 1/128 of maxmemory, "
-               "or of the data if there is no maxmemory.",
+               "synchronisation. At least 16 KB. While it is unset: 10 MB, or 1/128 of maxmemory "
+               "(without "
+               "one, of the data) if that is more.",
     },
     {
         .name = "repl-backlog-ttl",

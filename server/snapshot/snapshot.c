@@ -481,14 +481,15 @@ const struct option snapshot_option_rows[] = {
         .name = "snapshot-buffer-limit",
         .field = OPTION_MEMORY(struct snapshot_options, buffer_limit),
         .range = {.initial = 268435456, .min = 0, .max = INT64_MAX},
+        .acts_once_set = true,
         .live = true,
         .doc =
             "How many bytes of old values a snapshot may keep in memory while its disk or replica "
             "is slow. From half of that on they spill to a file in `dir`; a snapshot that stays "
             "above it for 3 seconds fails. Less than 1 MB counts as 1 MB. 0: no limit. With "
             "maxmemory as a percentage, the snapshots' share of the memory applies if it is less. "
-            "Unless it is set, it grows to 1/32 of maxmemory, or of the data if there is no "
-            "maxmemory.",
+            "While it is unset: 256 MB, or 1/32 of maxmemory (without one, of the data) if that is "
+            "more.",
     },
 };
 const uint32_t snapshot_option_count = ARRAY_COUNT(snapshot_option_rows);

@@ -733,6 +733,7 @@ const struct option generic_option_rows[] = {
         .choices = version_check_choices,
         .range = {.initial = RDB_VERSION_CHECK_UNSET},
         .initial_text = "relaxed",
+        .acts_once_set = true,
         .live = true,
         .doc = "What happens to a dump or a RESTORE payload of an RDB version that is newer than "
                "this release. strict: it is refused. relaxed: it is read, and refused only at an "

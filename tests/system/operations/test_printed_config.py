@@ -64,9 +64,19 @@ def test_writing_down_the_listed_defaults_changes_nothing(lab):
 
 def test_an_option_that_acts_by_being_set_lists_no_default():
     sources = [path for path in pathlib.Path(ROOT, 'server').rglob('*.c') if not path.name.endswith('_test.c')]
-    names = {name for path in sources for name in re.findall(r'config_is_given\([^;"]*,\s*"([\w-]+)"', path.read_text())}
+    call = r'(?:config_is_given|sizing_server_bytes)\([^;"]*,\s*"([\w-]+)"'
+    names = {name for path in sources for name in re.findall(call, path.read_text())}
     defaults = listed_defaults()
     assert names and not [name for name in names if defaults[name]]
+
+
+def test_a_rewrite_keeps_an_option_that_acts_by_being_set(lab):
+    node = lab.node(PLAIN)
+    node.call('CONFIG', 'SET', 'repl-backlog-size', '10mb', 'replica-ignore-disk-write-errors', 'no')
+    node.call('CONFIG', 'REWRITE')
+    text = pathlib.Path(node.conf_path).read_text()
+    assert 'repl-backlog-size 10mb' in text and 'replica-ignore-disk-write-errors no' in text
+    assert 'snapshot-buffer-limit' not in text
 
 
 def test_a_printed_config_sets_what_was_given(lab):
