@@ -15,14 +15,31 @@ enum {
     GRACE_MS = 3000,           /* A burst of writes may outrun the disk for this long. */
 };
 
+/* 0: the process has no memory limit. */
+static size_t share_bytes(const struct snapshot_pass *pass) {
+    uint32_t count = atomic_load_explicit(&pass->snapshotter->pass_count, memory_order_relaxed);
+    return ledger_bound(LEDGER_SNAPSHOT) / (count > 0 ? count : 1);
+}
+
 size_t pass_limit_bytes(const struct snapshot_pass *pass) {
     enum { SERVER_SHARE = 32 };
     size_t limit = sizing_grow(pass->snapshotter->options.options->buffer_limit,
                                atomic_load(&pass->snapshotter->size_for_buffer), SERVER_SHARE);
-    uint32_t count = atomic_load_explicit(&pass->snapshotter->pass_count, memory_order_relaxed);
-    size_t share = ledger_bound(LEDGER_SNAPSHOT) / (count > 0 ? count : 1);
+    size_t share = share_bytes(pass);
     if (limit == 0 || (share != 0 && share < limit)) limit = share;
     return limit != 0 && limit < LIMIT_MIN_BYTES ? LIMIT_MIN_BYTES : limit;
+}
+
+/* Deleted values take their part of the share first. Otherwise their encoded copies would fill the
+ * process before they spill. */
+static size_t stash_limit_bytes(const struct snapshot_pass *pass, size_t limit,
+                                size_t orphan_bytes) {
+    enum { LEAST_SHARE = 32 };
+    size_t share = share_bytes(pass);
+    if (share == 0 || stash_state(pass->store.stash).error != 0) return limit;
+    size_t least = LIMIT_MIN_BYTES + share / LEAST_SHARE;
+    size_t left = share > orphan_bytes + least ? share - orphan_bytes : least;
+    return left < limit ? left : limit;
 }
 
 static void set_hurried(struct snapshot_pass *pass, bool is_hurried) {
@@ -45,9 +62,9 @@ static const char *reason_to_fail(struct snapshot_pass *pass, const struct stash
 
 void pass_enforce_limit(struct snapshot_pass *pass) {
     size_t limit = pass_limit_bytes(pass);
-    stash_set_limit(pass->store.stash, limit);
-    struct stash_state stash = stash_state(pass->store.stash);
     size_t orphan_bytes = atomic_load(&pass->store.orphan_bytes);
+    stash_set_limit(pass->store.stash, stash_limit_bytes(pass, limit, orphan_bytes));
+    struct stash_state stash = stash_state(pass->store.stash);
     size_t held = stash.memory_bytes + orphan_bytes;
     snapshot_note_longest(&pass->snapshotter->held_bytes_max, held);
     set_hurried(pass, limit != 0 && orphan_bytes > limit / 4);

@@ -28,8 +28,9 @@ enum {
     ASSIST_MAX_US = 100 * 1000, /* For one write. */
     KERNEL_US = 10 * 1000,      /* Between two readings of the kernel's memory. */
     CACHES_US = 200 * 1000,
-    PACE_BYTES_PER_US = 8, /* Slower than a snapshot that hurries. */
-    PACE_MAX_US = 30 * 1000,
+    PACE_BYTES_PER_US = 8,          /* Slower than a snapshot that hurries. */
+    PACE_FILL_US = 3 * 1000 * 1000, /* Slower still, if the headroom would not last this long. */
+    PACE_MAX_US = 1000 * 1000,
     TIMER_MIN_MS = 10,
     DEFRAG_REST_MS = 3, /* After each round in the background. */
 };
@@ -38,6 +39,7 @@ struct budget {
     const struct memory_options *limits;
     struct defrag *defrag;
     _Atomic uint64_t review_at_us;
+    _Atomic uint64_t paced_until_us; /* The end of the last pause. */
     _Atomic bool is_loading;
     _Atomic bool is_wasteful;
     _Atomic bool is_full;
@@ -256,11 +258,18 @@ void budget_before_write(struct budget *budget, struct dispatch_worker *worker) 
     }
 }
 
-void budget_pace_growth(const struct budget *budget, struct dispatch_worker *worker,
-                        uint64_t bytes) {
+void budget_pace_growth(struct budget *budget, struct dispatch_worker *worker, uint64_t bytes) {
     if (LIKELY(!atomic_load(&budget->paces_growth))) return;
-    uint64_t end_us = clock_monotonic_us() + lower(bytes / PACE_BYTES_PER_US, PACE_MAX_US);
-    while (clock_monotonic_us() < end_us)
+    uint64_t pause_us =
+        higher(bytes / PACE_BYTES_PER_US, bytes * PACE_FILL_US / higher(ledger_headroom(0), 1));
+    // The pauses of all workers follow each other, so the pace does not rise with their number.
+    uint64_t now_us = clock_monotonic_us();
+    uint64_t last_us = atomic_load(&budget->paced_until_us);
+    uint64_t end_us;
+    do {
+        end_us = lower(higher(last_us, now_us) + pause_us, now_us + PACE_MAX_US);
+    } while (!atomic_compare_exchange_weak(&budget->paced_until_us, &last_us, end_us));
+    while (atomic_load(&budget->paces_growth) && clock_monotonic_us() < end_us)
         turn_nap(dispatch_worker_turn(worker));
 }
 

@@ -42,10 +42,9 @@ void budget_before_write(struct budget *budget, struct dispatch_worker *worker);
 /* The same for a timer. Returns after how many milliseconds to call again; 0: with the next tick. */
 uint64_t budget_continue(struct budget *budget, struct dispatch_worker *worker);
 
-/* Before data grows by `bytes`. Pauses for up to 30 ms if the process is near its limit while a snapshot is
+/* Before data grows by `bytes`. Pauses for up to a second if the process is near its limit while a snapshot is
  * above its bound, as when deleted values are replaced before they are saved. The worker is as for budget_before_write. */
-void budget_pace_growth(const struct budget *budget, struct dispatch_worker *worker,
-                        uint64_t bytes);
+void budget_pace_growth(struct budget *budget, struct dispatch_worker *worker, uint64_t bytes);
 
 /* Sets the bounds so that they leave room for one request, in place of the last one. False, with no
  * change: it can't fit, with `has_victims` not even after evictions. A claim for no extra bytes says that
