@@ -25,16 +25,18 @@ static bool disk_has_room(uint64_t bytes) {
            disk.f_bavail / 2 * (uint64_t)disk.f_bsize >= bytes;
 }
 
-struct spill_file *spill_file_create(size_t max_bytes, _Atomic uint32_t *open_count) {
+struct spill_file *spill_file_create(size_t max_bytes, _Atomic uint32_t *open_count,
+                                     uint64_t fd_ceiling) {
     char name[TEMP_FILE_NAME_SIZE];
     struct spill_file *file = ledger_alloc(LEDGER_CLIENTS, sizeof(*file));
     *file = (struct spill_file){
         .fd = -1, .pages = MAP_FAILED, .max_bytes = max_bytes, .open_count = open_count};
     uint32_t count = open_count == NULL ? 1 : atomic_fetch_add(open_count, 1) + 1;
-    if (count > SPILL_FILES_MAX || !disk_has_room(count * max_bytes)) goto fail;
+    if (!disk_has_room(count * max_bytes)) goto fail;
     file->fd = temp_file_create(AT_FDCWD, name);
     if (file->fd < 0) goto fail;
     disk_clean_up(AT_FDCWD, name);
+    if ((uint64_t)file->fd >= fd_ceiling) goto fail;
     file->pages = mmap(NULL, max_bytes, PROT_READ, MAP_SHARED, file->fd, 0);
     if (file->pages == MAP_FAILED) goto fail;
     return file;

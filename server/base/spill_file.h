@@ -10,13 +10,13 @@
 #include "server/base/bytes.h"
 #include "server/base/compiler.h"
 
-enum { SPILL_FILES_MAX = 4 }; /* Of those that share a counter. */
-
 struct spill_file;
 
-/* `open_count` (may be NULL) counts the file until it is destroyed. Returns NULL if there are too many,
- * if they could take half of the free space, or if the folder is read-only or a tmpfs. */
-struct spill_file *spill_file_create(size_t max_bytes, _Atomic uint32_t *open_count);
+/* `open_count` (may be NULL) counts the file until it is destroyed. Returns NULL if the counted
+ * files could take half of the free space, if no descriptor below `fd_ceiling` is free, or if the folder
+ * is read-only or a tmpfs. */
+struct spill_file *spill_file_create(size_t max_bytes, _Atomic uint32_t *open_count,
+                                     uint64_t fd_ceiling);
 void spill_file_destroy(struct spill_file *file); /* NULL is fine. */
 
 /* False: the bytes would pass `max_bytes`, or the disk fails. The view is then unchanged, and so it stays. */

@@ -592,7 +592,7 @@ static COLD struct spill_file *make_way_for_copy(const struct rdb_reader *reader
     if (max == 0 || inout_view->data != buffer->data ||
         memory_limit_usage_with(inout_view->len + LONG_STRING_BYTES, max) <= max)
         return NULL;
-    struct spill_file *file = spill_file_create(inout_view->len, NULL);
+    struct spill_file *file = spill_file_create(inout_view->len, NULL, UINT64_MAX);
     if (file == NULL || !spill_file_append(file, *inout_view) || !spill_file_sync(file)) {
         spill_file_destroy(file);
         return NULL;

@@ -5,6 +5,7 @@
  * process has no room for its request. So some request can always finish and free its memory.
  */
 #include "server/base/clock.h"
+#include "server/dispatch/session/transaction.h"
 #include "server/net/clients/client_internal.h"
 
 enum {
@@ -162,9 +163,17 @@ static enum room_verdict overdraw(struct client *client, const struct room_claim
 
 /* -- a claim -- */
 
+/* A request in a file holds no memory until it runs, so several would count on the same room. */
+static bool runs_from_file(const struct client *client, const struct room_claim *claim) {
+    return client->is_in_command && claim->may_evict && claim->later_bytes == 0 &&
+           (client->room.spill != NULL || transaction_spilled_bytes(&client->session) > 0);
+}
+
 static enum room_verdict judge(struct client *client, const struct room_claim *claim) {
     const struct client_room *room = &client->room;
     size_t bytes = claim->extra_bytes;
+    if (runs_from_file(client, claim))
+        return take_overdraft(client) ? overdraw(client, claim) : ROOM_LATER;
     if (!room->has_overdraft &&
         room_fits(room_bounded_bytes(client->worker->network), bytes + claim->later_bytes))
         return ROOM_GRANTED;

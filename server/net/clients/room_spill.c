@@ -9,7 +9,8 @@
 static struct spill_file *create_file(struct network *network) {
     uint64_t max_bytes = network->types->memory.max_bytes;
     uint64_t limit = network->options->query_buffer_limit;
-    return spill_file_create(limit < max_bytes ? limit : max_bytes, &network->room.spill_count);
+    return spill_file_create(limit < max_bytes ? limit : max_bytes, &network->room.spill_count,
+                             network->descriptors.client_ceiling);
 }
 
 void room_spill_transaction(struct client *client) {
