@@ -85,9 +85,10 @@ struct worker_room {
     bool is_metered;                 /* A request runs under maxmemory, so those two are valid. */
     bool has_asked;                  /* It has queued up for the headroom, */
     bool is_first;                   /* and has set dispatcher_room.is_taken. */
+    bool spares_all;                 /* It has used more than `spared_slots` can tell. */
     const struct session *repeating; /* Its read runs again; or NULL. */
     uint64_t script_read_bytes;      /* The replies that the last script has got. */
-    const uint8_t *spared_slots; /* For the evictor's worker: a bit for each slot to leave alone. */
+    uint8_t *spared_slots; /* NULL, or a bit for each slot that the evictor leaves alone. */
 };
 
 struct command_need;

@@ -155,7 +155,9 @@ static void offer_samples(struct search *search) {
     struct drawn_slot drawn[DRAWS_MAX];
     uint64_t samples = search->limits->samples;
     uint32_t count = draw(search, drawn, samples < DRAWS_MAX ? (uint32_t)samples : DRAWS_MAX);
-    count = offer_from_free_slots(search, drawn, count);
+    // For the evictor a free lock is not enough: a command that has stopped the world holds none.
+    if (dispatch_worker_turn(search->worker) != NULL)
+        count = offer_from_free_slots(search, drawn, count);
     for (uint32_t i = 0; i < count; i++) {
         struct keyspace *keyspace;
         offer(search, drawn[i].db, lock_and_draw(search, &drawn[i], &keyspace));

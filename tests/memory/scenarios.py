@@ -169,6 +169,13 @@ def requests_of_unknown_size(run):
 
 
 @scenario
+def many_requests_in_files(run):
+    run.start_full()
+    run.together(*[expect(b'PONG', ['HSET', 'large', *[word for n in range(12) for word in (n, PAGE)]], ['DEL', 'large'],
+                          ['PING'], times=1)] * 12)
+
+
+@scenario
 def transaction_that_stops_the_world_evicts(run):
     run.start_full({'repl-diskless-sync-delay': 0, 'enable-debug-command': 'yes'})
     replica = run.lab.node({'enable-debug-command': 'yes'})
@@ -177,6 +184,26 @@ def transaction_that_stops_the_world_evicts(run):
     run.client.call('CONFIG', 'SET', 'maxmemory-policy', 'volatile-ttl')  # It would take the new keys first.
     assert run.client.call_all([['MULTI'], *writes, ['EXISTS', 'new0', 'new1'], ['EXEC']])[-1][-1] == 2
     wait_for(lambda: replica.call('DEBUG', 'DIGEST') == run.client.call('DEBUG', 'DIGEST'), 'both have the same', PATIENCE_S)
+
+
+@scenario
+def keys_that_a_script_has_seen_are_not_evicted(run):
+    grow = "for n = 1, 400 do redis.call('SETRANGE', 'new' .. n, 100000, 'x') end "
+    script = ("redis.call('INCR', 'before') local listed = redis.call('KEYS', 'listed*') redis.call('INCR', 'after') " + grow +
+              "return redis.call('EXISTS', KEYS[1], 'before', 'after', unpack(listed))")
+    words = ['EVAL', script, 1, 'declared']
+    for reply, *commands in ((5, words), ([[], 5, 1], ['MULTI'], ['KEYS', 'none'], words, ['EXISTS', 'queued'], ['EXEC'])):
+        run.start_full({'repl-diskless-sync-delay': 0, 'enable-debug-command': 'yes', 'maxmemory-policy': 'volatile-ttl'})
+        replica = run.lab.node({'enable-debug-command': 'yes'})
+        replica.follow(run.node, PATIENCE_S)
+        repeat(run.client, "'DEL', n", 1000, '', 51000)
+        # The policy would take these first.
+        run.client.call_all(['SET', key, 1, 'EX', 1000] for key in 'before after declared queued listed1 listed2'.split())
+        expect(reply, *commands, times=1)(run.client)
+        wait_for(lambda replica=replica: replica.call('DEBUG', 'DIGEST') == run.client.call('DEBUG', 'DIGEST'),
+                 'both have the same', PATIENCE_S)
+        run.node.kill()
+        replica.kill()
 
 
 @scenario

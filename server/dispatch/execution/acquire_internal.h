@@ -112,5 +112,6 @@ static inline void release_guard(struct dispatch_worker *worker, const struct pl
     if ((plan->flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) != 0) note_released_data(worker);
     ledger_end_command();
     worker->room.is_metered = false;
-    if (UNLIKELY(worker->room.has_asked)) command_room_end(worker);
+    if (UNLIKELY(worker->room.has_asked || worker->room.spared_slots != NULL))
+        command_room_end(worker);
 }

@@ -19,12 +19,11 @@ enum {
 
 /* -- a command that has stopped the world, and so has no locks that protect its keys -- */
 
-/* Whether it has stopped the world only for the number of its slots. */
-static bool names_all_its_keys(const struct command_context *context) {
-    const struct transaction *transaction = context->worker->executed;
-    if (context->in_script || context->waiter != NULL || context->worker->guard.nesting > 0)
-        return false;
-    if (transaction != NULL) return !transaction->is_exclusive && !transaction->has_scripts;
+/* Whether find_slots gives all slots that it has used so far. */
+static bool has_known_slots(const struct command_context *context) {
+    const struct dispatch_worker *worker = context->worker;
+    if (context->waiter != NULL || worker->guard.nesting > 0) return false;
+    if (worker->room.spared_slots != NULL) return !worker->room.spares_all;
     return context->command->class == COMMAND_CLASS_KEYS && context->command->classify == NULL &&
            !command_is_exec(context->command) && context->key_count > LOCK_MAX;
 }
@@ -34,11 +33,58 @@ static void add_slots(uint8_t *slots, const struct key *keys, uint32_t count) {
         slot_bits_add(slots, keys[i].slot);
 }
 
+static bool records_slots(const struct dispatch_worker *worker) {
+    return worker->room.is_metered && worker->guard.kind == GUARD_WORLD;
+}
+
+static uint8_t *spared_slots_of(struct dispatch_worker *worker) {
+    struct worker_room *room = &worker->room;
+    if (room->spared_slots == NULL)
+        room->spared_slots = ledger_alloc_zero(LEDGER_CLIENTS, SLOT_COUNT / 8);
+    return room->spared_slots;
+}
+
+/* A later eviction reaches the journal before this command does, so their order must not matter. */
+static bool allows_eviction(const struct command_context *context) {
+    const struct command *row = context->command;
+    const uint32_t subscribes = COMMAND_PUBSUB | COMMAND_NO_SCRIPT;
+    const uint32_t changes =
+        COMMAND_WRITE | COMMAND_MAY_REPLICATE | COMMAND_ADMIN | COMMAND_NO_SCRIPT;
+    // A debugger may run in a copy of the process, which has no evictor.
+    if (context->session->debugging != SESSION_DEBUGS_NOTHING ||
+        (row->flags & subscribes) == subscribes)
+        return false;
+    enum command_class class =
+        row->classify != NULL ? row->classify(context->argv, context->argc) : row->class;
+    if (class == COMMAND_CLASS_KEYS || class == COMMAND_CLASS_SCRIPT) return true;
+    if (class == COMMAND_CLASS_CLIENT) return context->key_count == 0;
+    return context->key_count == 0 && (row->flags & changes) == 0 && row->group != GROUP_CLUSTER;
+}
+
+void command_room_spare_keys(const struct command_context *context) {
+    if (!records_slots(context->worker)) return;
+    add_slots(spared_slots_of(context->worker), context->keys, context->key_count);
+    context->worker->room.spares_all |= !allows_eviction(context);
+}
+
+void command_room_spare_slot(const struct command_context *context, uint16_t slot) {
+    if (context->in_transaction && records_slots(context->worker))
+        slot_bits_add(spared_slots_of(context->worker), slot);
+}
+
+void command_room_spare_guard(struct dispatch_worker *worker) {
+    if (!worker->room.is_metered) return;
+    for (uint32_t i = 0; i < worker->guard.slot_count; i++)
+        slot_bits_add(spared_slots_of(worker), worker->guard.slots[i]);
+}
+
 static void find_slots(struct dispatch_worker *evictor, const struct command_context *context,
                        uint8_t *slots) {
     const struct transaction *transaction = context->worker->executed;
-    if (transaction == NULL) return add_slots(slots, context->keys, context->key_count);
-    for (uint32_t i = 0; i < transaction->count; i++) {
+    const uint8_t *used = context->worker->room.spared_slots;
+    if (used == NULL) return add_slots(slots, context->keys, context->key_count);
+    memcpy(slots, used, SLOT_COUNT / 8);
+    for (uint32_t i = 0; transaction != NULL && i < transaction->count; i++) {
         const struct queued_command *queued = &transaction->commands[i];
         uint32_t count =
             keys_append(evictor, queued->db, queued->entry, queued->argv, queued->argc, 0);
@@ -120,7 +166,9 @@ NOINLINE void command_room_end(struct dispatch_worker *worker) {
         pthread_cond_signal(&shared->is_free);
         pthread_mutex_unlock(&shared->lock);
     }
-    worker->room.has_asked = worker->room.is_first = false;
+    ledger_free(LEDGER_CLIENTS, worker->room.spared_slots);
+    worker->room.spared_slots = NULL;
+    worker->room.has_asked = worker->room.is_first = worker->room.spares_all = false;
 }
 
 /* -- asking -- */
@@ -130,7 +178,7 @@ static bool may_evict_beside(const struct command_context *context) {
     const struct dispatch_worker *worker = context->worker;
     enum command_class class = context->command->class;
     if ((context->command->flags & COMMAND_PUBSUB) != 0) return false;
-    if (exclusive_is_mine() && (worker->guard.kind != GUARD_WORLD || !names_all_its_keys(context)))
+    if (exclusive_is_mine() && (worker->guard.kind != GUARD_WORLD || !has_known_slots(context)))
         return false;
     return worker->room.is_metered && worker->dispatcher->room.evictor != NULL &&
            !context->is_from_primary && worker->guard.kind != GUARD_SHARED &&

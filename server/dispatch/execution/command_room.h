@@ -32,6 +32,9 @@ static inline void command_room_note_element(uint64_t count) {
     if (count % 16 == 0) command_room_keep_ahead();
 }
 
+/* For a command that names keys in its reply: they must stay until its script or transaction ends. */
+void command_room_spare_slot(const struct command_context *context, uint16_t slot);
+
 /* -- for the owner of a session -- */
 
 /* Around the second run of a read whose reply was taken back for lack of memory; NULL afterwards. MONITOR,
@@ -55,5 +58,10 @@ void command_room_stop_evictor(struct dispatcher *dispatcher); /* No command run
 
 /* -- for dispatch -- */
 
-/* At the end of a command, if the worker's `room.has_asked` is set. */
+/* A script or transaction that has stopped the world holds no locks, so its slots are recorded for the
+ * evictor: before a script and each inner command, and before a script gives up its locks. */
+void command_room_spare_keys(const struct command_context *context);
+void command_room_spare_guard(struct dispatch_worker *worker);
+
+/* At the end of a command, if the worker's `room.has_asked` or `room.spared_slots` is set. */
 void command_room_end(struct dispatch_worker *worker);

@@ -42,7 +42,10 @@ void context_init_inner(struct command_context *context, const struct command_co
 uint64_t invoke_inner(struct command_context *context) {
     struct dispatch_worker *worker = context->worker;
     context->session->command = context->command;
-    if (worker->room.is_metered) command_room_keep_ahead();
+    if (worker->room.is_metered) {
+        command_room_spare_keys(context);
+        command_room_keep_ahead();
+    }
     worker_read_clock(worker);
     uint64_t ticks = invoke_handler(context);
     if (UNLIKELY(worker->room.repeating == context->session)) return ticks;

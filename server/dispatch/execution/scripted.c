@@ -55,6 +55,7 @@ void scripted_begin(struct scripted *scripted, struct command_context *outer,
                                   .gives_up_arg = arg,
                                   .targets = JOURNAL_FOR_ALL};
     outer->worker->room.script_read_bytes = 0;
+    command_room_spare_keys(outer);
     session_init(&scripted->session, 0, &scripted->out);
     scripted->session.reply.uses_headroom = true;
     scripted->session.reply.reserve = reserve_reply;
@@ -122,6 +123,7 @@ static bool stop_world(const struct scripted *scripted, struct command_context *
                             scripted->gives_up_arg))
         return false;
     serial_order_settle(context, scripted->outer);
+    command_room_spare_guard(worker);
     // From here on it is a command like others that have stopped the world.
     guard_unlock_slots(worker, false);
     guard_unlock_serial(worker);

@@ -2,6 +2,7 @@
 #include "server/base/buffer.h"
 #include "server/base/glob.h"
 #include "server/base/number.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/modules.h"
 #include "server/rdb/rdb_module.h"
 #include "server/types/generic/generic_internal.h"
@@ -65,7 +66,9 @@ static struct scan_position walk_step(struct key_walk *walk, struct scan_positio
         const struct table *table = context_slot_table(context, position.slot);
         if (position.place == 0 && table->count > 1) prefetch_after(context, position.slot);
         uint64_t end = end_of_step(walk, table, position.place, wanted);
+        uint64_t found = walk->found;
         table_walk(table, position.place, end, databases_hasher(context->databases), visit, walk);
+        if (walk->found > found) command_room_spare_slot(context, (uint16_t)position.slot);
         if (end != 0) return (struct scan_position){position.slot, end};
     }
     return (struct scan_position){next_slot(context, position.slot + 1), 0};
@@ -231,9 +234,10 @@ void generic_scan(struct command_context *context) {
 /* Replies with a random key of one slot. False when that key is hidden. */
 static bool try_random_key(struct command_context *context, unsigned slot) {
     const struct record *record = table_random(context_slot_table(context, slot), context->rng);
-    bool is_good = record && !generic_is_hidden(context, record);
-    if (is_good) reply_bulk(context->reply, record_key(record));
-    return is_good;
+    if (record == NULL || generic_is_hidden(context, record)) return false;
+    reply_bulk(context->reply, record_key(record));
+    command_room_spare_slot(context, (uint16_t)slot);
+    return true;
 }
 
 /* When nearly all keys have expired, random tries may never succeed, so the first key that is left
