@@ -1,4 +1,5 @@
 #include "server/base/ledger.h"
+#include "server/base/mem.h"
 #include "server/base/spill_file.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/session/queue_internal.h"
@@ -16,11 +17,18 @@ void transaction_begin(struct session *session) {
 void transaction_discard(struct session *session) {
     struct transaction *transaction = session->transaction;
     if (transaction == NULL) return;
-    for (uint32_t i = transaction->spilled_count; i < transaction->count; i++)
-        free_words(&transaction->commands[i]);
+    for (uint32_t i = transaction->spilled_count; i < transaction->count; i++) {
+        struct blob *long_word = transaction->commands[i].long_word;
+        if (long_word != NULL) blob_give_back(long_word);
+    }
     if (UNLIKELY(transaction->file != NULL)) spill_file_destroy(transaction->file);
-    ledger_free(LEDGER_CLIENTS, transaction->commands);
-    ledger_free(LEDGER_CLIENTS, transaction);
+    // A change of account costs more than a free, so there is one for all blocks.
+    enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
+    for (uint32_t i = transaction->spilled_count; i < transaction->count; i++)
+        mem_free(transaction->commands[i].argv);
+    mem_free(transaction->commands);
+    mem_free(transaction);
+    ledger_leave(previous);
     session->transaction = NULL;
 }
 

@@ -48,8 +48,8 @@ static bool is_result(const struct client *client, size_t from) {
     return type != '+' && type != ':' && type != '-';
 }
 
-static NOINLINE enum dispatch_result execute_with_room(struct client *client,
-                                                       const struct command_request *request) {
+static enum dispatch_result execute_with_room(struct client *client,
+                                              const struct command_request *request) {
     struct session *session = &client->session;
     size_t reply_from = client->out.len;
     bool has_run = client->room.reply_bytes > 0;
@@ -90,8 +90,26 @@ static COLD size_t skip_request(struct client *client, struct bytes input) {
     return len;
 }
 
+/* A client may still be waiting when the limit is taken away. */
+static bool waits_for_room(const struct client *client) {
+    return client->room.reply_bytes != 0 || client->room.link != NULL;
+}
+
+static bool is_throttled(const struct client *client) {
+    return atomic_load_explicit(&client->worker->network->throttle, memory_order_relaxed) != 0;
+}
+
+static NOINLINE enum dispatch_result execute_or_delay(struct client *client,
+                                                      const struct command_request *request) {
+    if (UNLIKELY(is_throttled(client)) && throttle_delays(client, request)) return DISPATCH_PAUSED;
+    return ledger_bound(LEDGER_CLIENTS) != 0 || waits_for_room(client)
+               ? execute_with_room(client, request)
+               : dispatch_execute(client->worker->dispatch, &client->session, request);
+}
+
 /* False: the request was put aside, to be run again. */
-static bool run_request(struct client *client, const struct command_request *request) {
+static bool run_request(struct client *client, const struct command_request *request,
+                        bool may_wait) {
     struct session *session = &client->session;
     if (request->argc == 0) return true;
     if (UNLIKELY(client->has_left_in_delay) && disconnect_forbids(client, request)) {
@@ -100,16 +118,10 @@ static bool run_request(struct client *client, const struct command_request *req
     }
     before_command(session);
     client->is_in_command = true;
-    // A client may still be waiting when the limit is taken away.
-    bool needs_room =
-        (ledger_bound(LEDGER_CLIENTS) | client->room.reply_bytes) != 0 || client->room.link != NULL;
-    bool is_delayed = UNLIKELY(atomic_load_explicit(&client->worker->network->throttle,
-                                                    memory_order_relaxed) != 0) &&
-                      throttle_delays(client, request);
     enum dispatch_result result =
-        is_delayed   ? DISPATCH_PAUSED
-        : needs_room ? execute_with_room(client, request)
-                     : dispatch_execute(client->worker->dispatch, session, request);
+        UNLIKELY(may_wait || ledger_bound(LEDGER_CLIENTS) != 0)
+            ? execute_or_delay(client, request)
+            : dispatch_execute(client->worker->dispatch, session, request);
     client->is_retrying = UNLIKELY(result == DISPATCH_PAUSED) && !session->close_now;
     if (UNLIKELY(client->is_retrying)) {
         client->is_in_command = false;
@@ -147,8 +159,10 @@ static size_t run_batch(struct client *client, const uint8_t *input_end) {
     const uint8_t *begin = batch->commands[0].wire.data;
     const uint8_t *end = begin;
     const struct command_request *last = &batch->commands[batch->count - 1];
+    // Once is enough: a new wait ends the batch, and a new throttle may begin with the next one.
+    bool may_wait = waits_for_room(client) || is_throttled(client);
     for (const struct command_request *request = batch->commands; request <= last; request++) {
-        if (!client_may_run(client) || !run_request(client, request)) break;
+        if (!client_may_run(client) || !run_request(client, request, may_wait)) break;
         end += request->wire.len;
         // The replies to a pipeline count before its last command has run.
         bool has_much = UNLIKELY(client_unsent_bytes(client) > UNAUTHENTICATED_OUTPUT_MAX);
