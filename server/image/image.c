@@ -2,8 +2,6 @@
 
 #include <time.h>
 
-#include "server/keyspace/passes.h"
-
 enum {
     STEP_BYTES = 1 << 14, /* Encoding these many bytes takes some fifty microseconds. */
     STEP_PARTS = 64,      /* Parts may be empty, or compress to almost nothing. */
@@ -142,7 +140,7 @@ static void *keep(struct cow_reader *reader, const struct cow_part *part) {
     struct image_store *store = image->store;
     struct kept *kept = ledger_alloc_zero(store->options.account, sizeof(*kept));
     // A copy of the process has no passes, and may have copied the store's locks while held.
-    if (store->is_cancelled || databases_pass_count(image->pin.databases) == 0) return kept;
+    if (store->is_cancelled || keyspace_pin_is_forgotten(&image->pin)) return kept;
     struct image_output out;
     output_init(&out, store);
     out.rdb.options.is_compressing = false; // One command may remove thousands of parts.
@@ -164,7 +162,7 @@ static void note_orphan(struct keyspace_pin *pin, size_t bytes) {
 static void count_leaves(struct cow_owner *owner, int64_t bytes) {
     struct image *image = (struct image *)owner;
     image->store->orphan_bytes += (size_t)bytes;
-    if (bytes > 0 && databases_pass_count(image->pin.databases) > 0)
+    if (bytes > 0 && !keyspace_pin_is_forgotten(&image->pin))
         image->store->options.grown(image->store->options.arg);
 }
 

@@ -213,7 +213,7 @@ struct record *keyspace_detach(struct keyspace *keyspace, const struct key *key,
 
 static void part_with(struct keyspace *keyspace, struct record *record, bool is_lazy) {
     struct databases *databases = keyspace->databases;
-    if (LIKELY(databases->pass_count == 0) || !pins_adopt(databases, record))
+    if (LIKELY(!has_pins(databases)) || !pins_adopt(databases, record))
         keyspace_destroy_record(databases, record, is_lazy);
 }
 

@@ -65,8 +65,13 @@ struct databases {
     _Atomic uint8_t labels[SLOT_COUNT]; /* enum slot_label */
     /* Slots that may have listeners. Only slot_listeners_next clears a bit, so workers rarely write here. */
     _Atomic uint64_t listened[SLOT_COUNT / 64] CACHE_ALIGNED;
-    _Atomic bool is_listened; /* Some bit may be set. */
+    _Atomic bool is_listened;                 /* Some bit may be set. */
+    _Atomic uint32_t pin_count CACHE_ALIGNED; /* A pin is counted under its slot's lock. */
 };
+
+static inline bool has_pins(const struct databases *databases) {
+    return atomic_load_explicit(&databases->pin_count, memory_order_relaxed) > 0;
+}
 
 _Static_assert(offsetof(struct databases, slots) == 0, "databases_slot relies on it");
 

@@ -32,6 +32,7 @@ unsigned databases_pass_count(const struct databases *databases) {
 
 void databases_forget_passes(struct databases *databases) {
     ASSERT_PARKED();
+    databases->pin_count = 0;
     for (unsigned i = 0; i < PASS_MAX; i++) {
         if (databases->passes[i] != NULL) databases_detach_pass(databases, databases->passes[i]);
     }
@@ -82,8 +83,8 @@ void keyspace_before_change(struct keyspace *keyspace, const struct key *key,
 
 void passes_mark_newborn(struct keyspace *keyspace, const struct key *key, struct record *record) {
     unsigned marks = 0;
+    if (UNLIKELY(has_pins(keyspace->databases))) pins_follow(keyspace, key->slot, record);
     if (UNLIKELY(keyspace->databases->pass_count > 0)) {
-        pins_follow(keyspace, key->slot, record);
         for (unsigned i = 0; i < PASS_MAX; i++) {
             struct keyspace_pass *pass = keyspace->databases->passes[i];
             if (pass != NULL && !pass->is_behind(pass, keyspace, key->slot, key->order))

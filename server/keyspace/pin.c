@@ -10,12 +10,21 @@ struct keyspace_orphan {
     size_t bytes;
 };
 
-void keyspace_pin(struct keyspace_pin *pin, struct keyspace *keyspace, uint16_t slot) {
-    ASSERT(keyspace->databases->pass_count > 0 && is_ours(keyspace->databases, slot));
+static void place(struct keyspace_pin *pin, struct keyspace *keyspace, uint16_t slot) {
+    ASSERT(is_ours(keyspace->databases, slot));
     keyspace_ref(keyspace);
     pin->databases = keyspace->databases;
     pin->keyspace = keyspace;
     pin->slot = slot;
+}
+
+void keyspace_pin(struct keyspace_pin *pin, struct keyspace *keyspace, uint16_t slot) {
+    place(pin, keyspace, slot);
+    pin->databases->pin_count++;
+}
+
+bool keyspace_pin_is_forgotten(const struct keyspace_pin *pin) {
+    return !has_pins(pin->databases);
 }
 
 static void each_reader(const struct keyspace_pin *pin, void (*visit)(struct cow_reader *reader)) {
@@ -26,6 +35,7 @@ static void each_reader(const struct keyspace_pin *pin, void (*visit)(struct cow
 
 void keyspace_unpin(struct keyspace_pin *pin) {
     each_reader(pin, cow_detach);
+    pin->databases->pin_count--;
     keyspace_unref_lazily(pin->keyspace);
     struct keyspace_orphan *orphan = pin->orphan;
     if (orphan == NULL || --orphan->pin_count > 0) return;
@@ -45,7 +55,7 @@ NOINLINE void pins_follow(struct keyspace *keyspace, uint16_t slot, const struct
         if (pin->databases->is_cluster && slot != pin->slot) {
             each_reader(pin, cow_keep_rest); // A slot move locks only its own slot.
         } else {
-            keyspace_pin(pin, keyspace, slot);
+            place(pin, keyspace, slot);
             keyspace_unref_lazily(old);
         }
     }

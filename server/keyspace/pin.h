@@ -1,4 +1,4 @@
-/* Keeps a value readable for a pass, whatever happens to its key.
+/* Keeps a value readable for a pass or a script, whatever happens to its key.
  *
  *     renamed or moved       the pin follows it to the new slot and keyspace
  *     deleted or replaced    it becomes an orphan, which the last of its pins frees
@@ -23,7 +23,8 @@ struct keyspace_pin {
     struct keyspace_orphan *orphan;
 };
 
-/* Only while a pass is attached. */
 void keyspace_pin(struct keyspace_pin *pin, struct keyspace *keyspace, uint16_t slot);
+/* True in a copy of the process, after databases_forget_passes. */
+bool keyspace_pin_is_forgotten(const struct keyspace_pin *pin);
 /* Also detaches the pin's readers. */
 void keyspace_unpin(struct keyspace_pin *pin);
