@@ -127,6 +127,8 @@ struct dispatch_worker {
     uint64_t **latencies; /* By id: counts of durations in ticks, made with the first one. */
     struct error_count error_counts[ERROR_CODE_MAX];
     uint32_t error_code_count;
+    /* Of the running script; usually NULL. */
+    struct held_messages *held_messages;
     struct script_worker *scripts; /* The script module's. */
     uint64_t actor_id;             /* The session whose command changes keys; 0: none. */
     uint64_t script_client_id;     /* The session whose script calls that command; 0: none. */

@@ -2,6 +2,8 @@
 #include <stdio.h>
 
 #include "server/base/mem.h"
+#include "server/dispatch/execution/held_messages.h"
+#include "server/dispatch/execution/running.h"
 #include "server/pubsub/pubsub_internal.h"
 
 /* The channels that name subkeys. */
@@ -87,15 +89,38 @@ const struct option pubsub_option_rows[] = {
 };
 const uint32_t pubsub_option_count = ARRAY_COUNT(pubsub_option_rows);
 
+static void send_event(struct pubsub *pubsub, struct bytes channel, struct bytes message,
+                       enum message_source source) {
+    struct push_batch batch = {.host = pubsub->host};
+    pubsub_enqueue(pubsub, &batch, channel, message, false, source);
+    push_batch_finish(&batch);
+}
+
+static void send_held(struct command_context *context, const struct held_message *message) {
+    send_event(context_modules(context)->pubsub, message->channel, message->text,
+               (enum message_source)message->kind);
+}
+
 static void publish_event(struct pubsub *pubsub, bool is_copy, const char *kind, unsigned db,
                           struct bytes about, struct bytes message) {
     struct buffer channel = {0};
     buffer_append_format(&channel, "__%s@%u__:", kind, db);
     buffer_append_bytes(&channel, about);
-    struct push_batch batch = {.host = pubsub->host};
-    pubsub_enqueue(pubsub, &batch, buffer_view(&channel), message, false,
-                   is_copy ? MESSAGE_COPY : MESSAGE_ORIGINAL);
-    push_batch_finish(&batch);
+    enum message_source source = is_copy ? MESSAGE_COPY : MESSAGE_ORIGINAL;
+    const struct command_context *context = running_command();
+    struct held_messages *held = held_messages_of(context);
+    if (held == NULL) {
+        send_event(pubsub, buffer_view(&channel), message, source);
+    } else if (pubsub_enqueue(pubsub, NULL, buffer_view(&channel), message, false, source) > 0) {
+        // The keys of a write expire before it runs, when the undo looks them up.
+        held_messages_add(held, &(struct held_message){
+                                    .send = send_held,
+                                    .kind = source,
+                                    .survives_undo = (context->command->flags & COMMAND_WRITE) == 0,
+                                    .channel = buffer_view(&channel),
+                                    .text = message,
+                                });
+    }
     buffer_deinit(&channel);
 }
 

@@ -1,5 +1,6 @@
 #include "server/base/glob.h"
 #include "server/base/mem.h"
+#include "server/dispatch/execution/held_messages.h"
 #include "server/dispatch/execution/scripted.h"
 #include "server/pubsub/pubsub_internal.h"
 
@@ -104,10 +105,9 @@ void pubsub_command_sunsubscribe(struct command_context *context) {
 /* -- publishing -- */
 
 /* In a cluster the bus carries it to the other nodes, else the stream carries it to replicas. */
-static void publish(struct command_context *context, bool is_shard) {
+static uint64_t send_from_here(struct command_context *context, struct bytes channel,
+                               struct bytes message, bool is_shard) {
     struct pubsub *pubsub = context_modules(context)->pubsub;
-    struct bytes channel = context->argv[1];
-    struct bytes message = context->argv[2];
     struct cluster *cluster = context_modules(context)->cluster;
     bool is_forwarded = cluster != NULL ? !context->is_from_primary : context->is_journaled;
     struct push_batch batch = {.host = pubsub->host};
@@ -123,24 +123,49 @@ static void publish(struct command_context *context, bool is_shard) {
     }
     if (is_forwarded) pthread_mutex_unlock(&pubsub->forward_lock);
     push_batch_finish(&batch);
-    reply_integer(context->reply, (int64_t)receivers);
+    return receivers;
 }
 
-/* Every node counts the subscribers of the forwarding port. Without any, no order has to be kept. */
-static bool pass_on(struct command_context *context) {
+/* Returns the number of receivers. Every node counts the subscribers of the forwarding port. Without
+ * any, no order has to be kept. */
+static uint64_t send_message(struct command_context *context, struct bytes channel,
+                             struct bytes message, bool is_shard) {
     struct pubsub *pubsub = context_modules(context)->pubsub;
-    if (context->session->forwarding != FORWARDING_STREAM || !context->in_transaction) return false;
-    uint64_t receivers =
-        pubsub_enqueue(pubsub, NULL, context->argv[1], context->argv[2], false, MESSAGE_EVERYWHERE);
-    if (receivers == 0) return false;
-    scripted_note_push(context_modules(context)->dispatcher);
-    if (!pubsub->pass_on(context->session, context->argv[1], context->argv[2])) return false;
+    if (!is_shard && context->session->forwarding == FORWARDING_STREAM && context->in_transaction) {
+        uint64_t receivers =
+            pubsub_enqueue(pubsub, NULL, channel, message, false, MESSAGE_EVERYWHERE);
+        scripted_note_push(context_modules(context)->dispatcher);
+        if (receivers > 0 && pubsub->pass_on(context->session, channel, message)) return receivers;
+    }
+    return send_from_here(context, channel, message, is_shard);
+}
+
+static void send_held(struct command_context *context, const struct held_message *message) {
+    send_message(context, message->channel, message->text, message->kind == SUBSCRIPTION_SHARD);
+}
+
+static void publish(struct command_context *context, bool is_shard) {
+    struct bytes channel = context->argv[1];
+    struct bytes message = context->argv[2];
+    struct held_messages *held = held_messages_of(context);
+    uint64_t receivers;
+    if (held == NULL) {
+        receivers = send_message(context, channel, message, is_shard);
+    } else {
+        receivers = pubsub_enqueue(context_modules(context)->pubsub, NULL, channel, message,
+                                   is_shard, MESSAGE_EVERYWHERE);
+        held_messages_add(held, &(struct held_message){
+                                    .send = send_held,
+                                    .kind = is_shard ? SUBSCRIPTION_SHARD : SUBSCRIPTION_CHANNEL,
+                                    .channel = channel,
+                                    .text = message,
+                                });
+    }
     reply_integer(context->reply, (int64_t)receivers);
-    return true;
 }
 
 void pubsub_command_publish(struct command_context *context) {
-    if (!pass_on(context)) publish(context, false);
+    publish(context, false);
 }
 
 void pubsub_command_spublish(struct command_context *context) {

@@ -375,22 +375,15 @@ void script_kill(struct command_context *context, bool is_function) {
     }
 }
 
-/* While slots leave, a write to several of them is refused even if this node has all. */
-static bool may_need_other_node(const struct command_context *context) {
-    if (LIKELY(context->session->forwarding != FORWARDING_STREAM)) return false;
-    return scripted_sees_one_shard(context) ||
-           (dispatcher_admission(context_modules(context)->dispatcher) & ADMISSION_SLOTS_MOVE) != 0;
-}
-
-static void save_keys(void *run, struct command_context *context) {
-    script_undo_save(&((struct script_run *)run)->undo, context);
+static void prepare_undo(void *run, struct command_context *context) {
+    script_undo_prepare(&((struct script_run *)run)->undo, context);
 }
 
 /* One server would have run the whole script. So whatever it has made of the error, it fails. */
 static COLD void refuse_for_shard(struct script_run *run) {
     const struct scripted *scripted = &run->scripted;
-    bool is_undone = !scripted->has_written || (scripted->before_write != NULL &&
-                                                script_undo_apply(&run->undo, run->context));
+    bool is_undone =
+        scripted->before_call != NULL ? script_undo_apply(&run->undo) : !scripted->has_written;
     struct reply_writer *reply = run->context->reply;
     const char *advice = strstr(scripted->shard_error, "non local") == NULL
                              ? ""
@@ -414,8 +407,10 @@ static void begin(struct script_run *run) {
     };
     scripted_begin(&run->scripted, context, &rights, gives_up, run);
     run->scripted.reply_limit = call->interpreter->scripts->options->memory_limit;
-    if (!call->keeps_to_keys && may_need_other_node(context))
-        run->scripted.before_write = save_keys;
+    if (scripted_may_need_other_node(context, call->keeps_to_keys)) {
+        script_undo_begin(&run->undo, context);
+        run->scripted.before_call = prepare_undo;
+    }
     run->began_ms = clock_monotonic_ms();
     call->interpreter->run = run;
     call->worker->run = run;
@@ -433,7 +428,7 @@ static void end(struct script_run *run) {
     _Atomic uint64_t *runs = &worker->runs[scripted_has(&run->scripted)];
     atomic_store_explicit(runs, atomic_load_explicit(runs, memory_order_relaxed) + 1,
                           memory_order_relaxed);
-    script_undo_deinit(&run->undo, run->context->databases);
+    script_undo_end(&run->undo);
     scripted_end(&run->scripted);
 }
 

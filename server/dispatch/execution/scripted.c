@@ -225,6 +225,15 @@ bool scripted_sees_one_shard(const struct command_context *context) {
     return !has_all_keys(context, has_one_slot ? slot_of_database(db) : SLOT_COUNT);
 }
 
+bool scripted_may_need_other_node(const struct command_context *outer, bool keeps_to_keys) {
+    if (LIKELY(outer->session->forwarding != FORWARDING_STREAM)) return false;
+    // In a slot that moves key by key, a key that the script deletes belongs to the target.
+    if (keeps_to_keys) return outer->key_count > 0 && !has_all_keys(outer, outer->keys[0].slot);
+    // While slots leave, a write to several of them is refused even if this node has all.
+    return !has_all_keys(outer, SLOT_COUNT) ||
+           (admission_now(outer->worker->dispatcher) & ADMISSION_SLOTS_MOVE) != 0;
+}
+
 /* KEYS, FLUSHDB and the like must not pass one shard off as the whole server. */
 static const char *refuse_keyless(struct scripted *scripted, struct command_context *context) {
     const struct command *row = context->command;
@@ -341,9 +350,9 @@ const char *scripted_call(struct scripted *scripted, const struct bytes *argv, u
     context.in_script = true;
     const char *refused = refusal(scripted, &context, entry);
     if (refused != NULL) return refuse(worker, entry, refused);
+    if (UNLIKELY(scripted->before_call != NULL))
+        scripted->before_call(scripted->gives_up_arg, &context);
     if ((entry->row->flags & COMMAND_WRITE) != 0) {
-        if (UNLIKELY(scripted->before_write != NULL))
-            scripted->before_write(scripted->gives_up_arg, &context);
         scripted->has_written = true;
         session_note_write(outer->session);
     }

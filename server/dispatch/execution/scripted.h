@@ -65,8 +65,8 @@ struct scripted {
     struct script_limit reply_limit; /* For each reply in `out`; at first none. */
     bool (*gives_up)(void *arg);
     void *gives_up_arg;
-    /* NULL, or called with gives_up_arg before each write, whose slots are locked. */
-    void (*before_write)(void *arg, struct command_context *context);
+    /* NULL, or called with gives_up_arg before each command, whose slots are locked. */
+    void (*before_call)(void *arg, struct command_context *context);
     /* A forwarded script has needed keys that this node can't serve. Each later call gets this error. */
     const char *shard_error;
     /* Readers of the journal that get its writes (JOURNAL_FOR_*): at first all. */
@@ -135,6 +135,8 @@ bool scripted_delays(struct dispatch_worker *worker, struct session *session);
 
 /* Whether the client takes this node for the whole server, while others have keys of its database. */
 bool scripted_sees_one_shard(const struct command_context *context);
+/* Whether a script of `outer` may get a shard_error. `keeps_to_keys`: it uses its declared keys only. */
+bool scripted_may_need_other_node(const struct command_context *outer, bool keeps_to_keys);
 #define SCRIPT_NEEDS_SHARDS                                                                        \
     "CROSSSLOT The script uses a command for all keys, and they are on several shards. See "       \
     "cluster-unsharded-databases"

@@ -13,7 +13,7 @@ RANGES = (0, 5000), (5001, 11000), (11001, 16383)
 KEYS = A, B, C = [keys_in(slots, 1)[0].encode() for slots in RANGES]
 B2, B3, B4, B5 = [key.encode() for key in keys_in(RANGES[1], 5)[1:]]
 OPTIONS = {'cluster-node-timeout': 600000, 'cluster-ping-interval': 200, 'cluster-databases': 4, 'cluster-unsharded-databases': 1,
-           'repl-diskless-sync-delay': 0}
+           'repl-diskless-sync-delay': 0, 'enable-debug-command': 'yes'}
 EVERYTHING = [b'invalidate', None]
 
 
@@ -230,8 +230,111 @@ def test_a_script_that_needs_another_node_is_undone(client, last):
     refusal = error_of(client, 'EVAL', script, 1, B, B2, B3, C, 'DBSIZE')
     assert 'cluster-unsharded-databases' in refusal and 'UNCERTAIN' not in refusal and 'db2' not in info(client)
     assert client.call_all([('HGET', B, 'f'), ('EXPIRETIME', B), ('LPOP', B2), ('DBSIZE',)]) == [b'1', 2 ** 33, b'x', 1]
-    client.call('SETRANGE', B2, 1 << 20, 'too large to be copied')
-    assert error_of(client, 'EVAL', script, 1, B, B2, B3, C, 'DBSIZE').startswith('UNCERTAIN')
+
+
+# Runs each argument as a command. A number before it repeats it, with # as the counter.
+RUN_ALL = """for _, line in ipairs(ARGV) do
+                 local count, command = line:match('^(%d*)(.*)')
+                 for i = 1, tonumber(count) or 1 do
+                     local words = {}
+                     for word in command:gsub('#', i):gmatch('%S+') do words[#words + 1] = word end
+                     redis.call(unpack(words))
+                 end
+             end"""
+# Commands that fill the key @, and commands that change it.
+VALUES = {
+    'string': (['900 SETRANGE @ #00 text#'], ['SETBIT @ 77777 1', 'SETRANGE @ 300000 x']),
+    'hyperloglog': (['5000 PFADD @ e#'], ['500 PFADD @ x#', 'PFCOUNT @', 'PFADD {@}3 a b', 'PFMERGE @ {@}3']),
+    'list': (['9000 RPUSH @ element#'], ['LPUSH @ x', 'LSET @ 5000 x', 'LTRIM @ 2000 -2000']),
+    'hash': (['3000 HSET @ f# #', 'HEXPIRE @ 900000 FIELDS 1 f1'],
+             ['HPERSIST @ FIELDS 1 f1', '50 HDEL @ f#0', '2000 HSET @ g# 1']),
+    'set': (['3000 SADD @ m#'], ['SPOP @ 2900', 'SADD @ x']),
+    'zset': (['3000 ZADD @ #.1 m#'], ['ZINCRBY @ 900 m1', 'ZREMRANGEBYRANK @ 5 -5']),
+    'stream': (['3000 XADD @ # f value#', 'XGROUP CREATE @ g 0', 'XREADGROUP GROUP g c COUNT 900 STREAMS @ >'],
+               ['XADD @ MAXLEN 2000 * f v', 'XACK @ g 7', 'XCLAIM @ g d 0 8', 'XGROUP DESTROY @ g']),
+    'array': (['3000 ARSET @ #0 element#'], ['ARDELRANGE @ 100 9000', 'ARINSERT @ x']),
+    'vectorset': (['200 VADD @ VALUES 3 1 # 7 e# M 4 EF 8'], ['VREM @ e9', 'VADD @ VALUES 3 3 2 1 x M 4 EF 8']),
+}
+
+
+def script_of(*lines):
+    return 'EVAL', RUN_ALL, 1, B, *[line.replace('@', B.decode()) for line in lines]
+
+
+def run_undone(client, *lines, stray=C):
+    refusal = error_of(client, *script_of(*lines, 'SELECT 0', 'GET ' + stray.decode()))
+    assert refusal.startswith('ERR Script attempted to access a non local key'), lines
+
+
+@pytest.mark.parametrize('kind', VALUES)
+def test_a_large_value_is_put_back_whatever_happened_to_its_key(client, nodes, kind):
+    fill, changes = VALUES[kind]
+    client.call(*script_of(*fill, 'EXPIRE @ 900000'))
+    details = {'stream': ('XINFO', 'STREAM', B, 'FULL'), 'hash': ('HPEXPIRETIME', B, 'FIELDS', 1, 'f1')}.get(kind, ('TYPE', B))
+
+    def state():
+        return nodes[1].call('DEBUG', 'DIGEST'), client.call('PEXPIRETIME', B), client.call(*details)
+    before = state()
+    for last in 'PERSIST @', 'UNLINK @', 'SET @ x', 'RENAME @ {@}2', 'RENAME @ ' + B2.decode(), 'MOVE @ 2', 'COPY @ {@}2 DB 3':
+        run_undone(client, *changes, last)
+        assert state() == before, last
+
+
+@pytest.mark.deep
+def test_an_undo_during_a_full_sync_reaches_the_replica_and_the_file(lab, connect):
+    options = {**OPTIONS, 'appendonly': 'yes', 'proto-max-bulk-len': '1mb'}
+    owner, _, replica = join([forwarding_node(lab, options, workers=2) for _ in range(3)], [(0, 11000), (11001, 16383)]).nodes
+    client = connect(owner)
+    values = {**VALUES, 'huge': (['200000 SADD @ member#'], ['SPOP @ 9'])}
+    for kind, (fill, _) in values.items():
+        client.call(*script_of(*fill, 'RENAME @ {@}' + kind))
+    before = owner.call('DEBUG', 'DIGEST')
+    owner.call('CONFIG', 'SET', 'rdb-key-save-delay', 200000)
+    replica.call('CLUSTER', 'REPLICATE', owner.id)
+    wait_for(lambda: int(owner.info('stats')['sync_full']) > 0, 'the replica has asked')
+    for last in 'UNLINK @', 'MOVE @ 2':
+        for kind, (_, changes) in values.items():
+            run_undone(client, 'RENAME {@}%s @' % kind, *changes, last)
+    owner.wait_replicated(replica, timeout=60)
+    assert replica.call('DEBUG', 'DIGEST') == before
+    owner.call('DEBUG', 'LOADAOF')
+    assert owner.call('DEBUG', 'DIGEST') == before
+
+
+@pytest.mark.deep
+def test_a_script_with_too_many_messages_says_that_it_has_run_in_part(client):
+    script = 'for i = 1, 70 do redis.call("SPUBLISH", KEYS[1], ARGV[2]) end return redis.call("INCR", ARGV[1])'
+    assert client.call('EVAL', script, 1, B, B, bytes(1 << 20)) == 1
+    assert error_of(client, 'EVAL', script, 1, B, C, bytes(1 << 20)).startswith('UNCERTAIN')
+
+
+def test_a_script_that_leaves_an_unsharded_database_is_undone(client, nodes):
+    client.call('SELECT', 1)
+    client.call(*script_of('9000 RPUSH @ element#', '2000 SET key# #'))
+    before = [node.call('DEBUG', 'DIGEST') for node in nodes]
+    stray = next(key for key, digest in zip(KEYS, before) if int(digest, 16) == 0)
+    for last in '3000 INCR key#', 'FLUSHDB SYNC', 'FLUSHDB ASYNC':
+        run_undone(client, 'LPOP @', last, 'SET key1 x', 'SET new x', stray=stray)
+        assert [node.call('DEBUG', 'DIGEST') for node in nodes] == before, last
+
+
+def test_a_script_that_loses_its_declared_key_to_a_move_is_undone(client, nodes):
+    client.call('SET', B, 1)
+    with open_slot(B, nodes[1], nodes[2]):
+        assert error_of(client, 'EVAL', 'redis.call("DEL", KEYS[1]) redis.call("SET", KEYS[1], 2)', 1, B).startswith('ERR')
+    assert client.call('GET', B) == b'1'
+
+
+def test_an_undone_script_publishes_nothing(client, nodes, connect):
+    key = B.decode()
+    commands = 'SUBSCRIBE news', 'SSUBSCRIBE ' + key, 'SUBSCRIBE __keyspace@0__:' + key
+    subscribers = [connect(nodes[2], command) for command in commands]
+    client.call('SET', B, 1)
+    client.call('CONFIG', 'SET', 'notify-keyspace-events', 'KAn')
+    run_undone(client, 'PUBLISH news undone', 'SPUBLISH @ undone', 'DEL @')
+    client.call(*script_of('2 PUBLISH news #', '2 SPUBLISH @ #', 'INCR @', 'DEL @'))
+    client.call('CONFIG', 'SET', 'notify-keyspace-events', '')
+    assert [subscriber.read()[2] for subscriber in subscribers for _ in range(2)] == b'1 2 1 2 incrby del'.split()
 
 
 def test_a_script_for_all_keys_is_refused_before_it_writes(client):
