@@ -19,8 +19,21 @@ static uint32_t find(const struct session_ids *ids, uint64_t id) {
     return at;
 }
 
-bool session_ids_has(const struct session_ids *ids, uint64_t id) {
-    return find(ids, id) < ids->count;
+bool session_ids_insert(struct session_ids *ids, uint64_t id) {
+    uint32_t at = 0;
+    for (uint32_t end = ids->count; at < end;) {
+        uint32_t middle = at + (end - at) / 2;
+        if (ids->items[middle] == id) return false;
+        if (ids->items[middle] < id) {
+            at = middle + 1;
+        } else {
+            end = middle;
+        }
+    }
+    session_ids_add(ids, id);
+    memmove(&ids->items[at + 1], &ids->items[at], (ids->count - 1 - at) * sizeof(*ids->items));
+    ids->items[at] = id;
+    return true;
 }
 
 bool session_ids_remove(struct session_ids *ids, uint64_t id) {

@@ -1,7 +1,5 @@
 #include "server/waiting/tracked_keys.h"
 
-#include <string.h>
-
 #include "server/base/check.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
@@ -40,10 +38,8 @@ void tracked_keys_add(struct tracked_counts *counts, struct databases *databases
         atomic_fetch_add_explicit(&counts->keys, 1, memory_order_relaxed);
     }
     struct session_ids *ids = record_pointer(record);
-    if (!session_ids_has(ids, session_id)) {
-        session_ids_add(ids, session_id);
+    if (session_ids_insert(ids, session_id))
         atomic_fetch_add_explicit(&counts->items, 1, memory_order_relaxed);
-    }
     end_change(counts, change);
 }
 
@@ -90,51 +86,4 @@ void tracked_keys_forget_slot(struct tracked_counts *counts, struct slot *slot,
     free_table(slot);
     end_change(counts, change);
     slot_listeners_trim(slot);
-}
-
-/* -- prefixes -- */
-
-bool tracking_overlaps(struct bytes a, struct bytes b) {
-    size_t len = a.len < b.len ? a.len : b.len;
-    return len == 0 || memcmp(a.data, b.data, len) == 0;
-}
-
-static struct tracked_prefix *find_prefix(struct tracked_prefixes *prefixes, struct bytes text) {
-    for (uint32_t i = 0; i < prefixes->count; i++) {
-        if (bytes_equal(prefixes->items[i].text, text)) return &prefixes->items[i];
-    }
-    return NULL;
-}
-
-void tracked_prefixes_add(struct tracked_prefixes *prefixes, struct bytes text,
-                          uint64_t session_id) {
-    struct tracked_prefix *prefix = find_prefix(prefixes, text);
-    if (prefix == NULL) {
-        uint32_t count = atomic_load(&prefixes->count);
-        prefixes->items =
-            ledger_realloc(LEDGER_CLIENTS, prefixes->items, (count + 1) * sizeof(*prefixes->items));
-        prefix = &prefixes->items[count];
-        *prefix = (struct tracked_prefix){
-            .text = bytes_of(ledger_copy_text(LEDGER_CLIENTS, text), text.len)};
-        atomic_store(&prefixes->count, count + 1);
-    }
-    session_ids_add(&prefix->sessions, session_id);
-}
-
-void tracked_prefixes_remove(struct tracked_prefixes *prefixes, struct bytes text,
-                             uint64_t session_id) {
-    struct tracked_prefix *prefix = find_prefix(prefixes, text);
-    if (prefix == NULL) return;
-    session_ids_remove(&prefix->sessions, session_id);
-    if (prefix->sessions.count > 0) return;
-    ledger_free(LEDGER_CLIENTS, (void *)prefix->text.data);
-    session_ids_deinit(&prefix->sessions);
-    uint32_t last = atomic_load(&prefixes->count) - 1;
-    *prefix = prefixes->items[last];
-    atomic_store(&prefixes->count, last);
-}
-
-void tracked_prefixes_deinit(struct tracked_prefixes *prefixes) {
-    ASSERT(prefixes->count == 0);
-    ledger_free(LEDGER_CLIENTS, prefixes->items);
 }

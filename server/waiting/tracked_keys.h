@@ -13,6 +13,7 @@
 
 #include "server/keyspace/keyspace.h"
 #include "server/waiting/session_ids.h"
+#include "server/waiting/slot_index.h"
 
 /* -- keys that were read; their slot is locked -- */
 
@@ -39,24 +40,27 @@ void tracked_keys_forget_slot(struct tracked_counts *counts, struct slot *slot,
 
 /* -- prefixes; their owner has a lock for them -- */
 
-/* A prefix that broadcasting sessions have named. */
-struct tracked_prefix {
-    struct bytes text;
-    struct session_ids sessions;
-};
-
 /* Zeroed: none. */
 struct tracked_prefixes {
     _Atomic uint32_t count; /* Read without the lock, too: whether there are any. */
-    struct tracked_prefix *items;
+    uint32_t length_count;
+    struct prefix_length *lengths; /* Those that occur, ascending. */
+    struct slot_index *index;      /* By the hash of the text. */
 };
 
 /* Whether a key may begin with both. */
 bool tracking_overlaps(struct bytes a, struct bytes b);
+/* The index of the first prefix that overlaps with another one, or `count`. O(n log n) */
+uint32_t tracking_first_overlap(const struct bytes *prefixes, uint32_t count);
 
-void tracked_prefixes_add(struct tracked_prefixes *prefixes, struct bytes text,
+/* False: the session has it already. */
+bool tracked_prefixes_add(struct tracked_prefixes *prefixes, struct bytes text,
                           uint64_t session_id);
 /* The prefix goes with its last session. */
 void tracked_prefixes_remove(struct tracked_prefixes *prefixes, struct bytes text,
                              uint64_t session_id);
+/* Returns the sessions of the next prefix that the key begins with, or NULL. The cursor starts at 0.
+ * Cost: one look-up for each length of prefixes. */
+const struct session_ids *tracked_prefixes_next(const struct tracked_prefixes *prefixes,
+                                                struct bytes key, uint32_t *inout_cursor);
 void tracked_prefixes_deinit(struct tracked_prefixes *prefixes); /* The table is empty now. */

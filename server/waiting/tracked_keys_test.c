@@ -41,9 +41,64 @@ Test(tracked_keys, a_prefix_goes_with_its_last_session) {
     cr_assert_eq(prefixes.count, 2u);
     tracked_prefixes_remove(&prefixes, BYTES_LITERAL("user:"), 2);
     cr_assert_eq(prefixes.count, 1u);
-    cr_assert_eq(prefixes.items[0].text.len, 0u);
+    cr_assert_not_null(tracked_prefixes_next(&prefixes, BYTES_LITERAL(""), &(uint32_t){0}));
     tracked_prefixes_remove(&prefixes, BYTES_LITERAL(""), 2);
     tracked_prefixes_deinit(&prefixes);
     cr_assert(tracking_overlaps(BYTES_LITERAL("user"), BYTES_LITERAL("user:1")));
     cr_assert(!tracking_overlaps(BYTES_LITERAL("user"), BYTES_LITERAL("use:r")));
+}
+
+/* One text of the letters a and b for each number above 0. */
+static struct bytes text_of(unsigned number, uint8_t *out) {
+    size_t len = 0;
+    for (; number > 1; number /= 2)
+        out[len++] = number % 2 == 0 ? 'a' : 'b';
+    return bytes_of(out, len);
+}
+
+Test(tracked_keys, a_key_finds_exactly_its_prefixes) {
+    enum { COUNT = 64, STRIDE = 37 };
+    struct tracked_prefixes prefixes = {0};
+    uint8_t text[8];
+    uint8_t name[8];
+    uint64_t present = 0;
+    for (unsigned step = 0; step < 2 * COUNT; step++) {
+        unsigned id = step * STRIDE % COUNT;
+        present ^= UINT64_C(1) << id;
+        cr_assert_eq(tracked_prefixes_add(&prefixes, text_of(id + 1, text), id), step < COUNT);
+        if (step >= COUNT) tracked_prefixes_remove(&prefixes, text_of(id + 1, text), id);
+        for (unsigned number = 1; number < 2 * COUNT; number++) {
+            struct bytes key = text_of(number, name);
+            uint64_t fitting = 0;
+            for (unsigned i = 0; i < COUNT; i++) {
+                struct bytes prefix = text_of(i + 1, text);
+                if (prefix.len <= key.len && tracking_overlaps(prefix, key))
+                    fitting |= UINT64_C(1) << i;
+            }
+            uint64_t found = 0;
+            uint32_t cursor = 0;
+            for (const struct session_ids *ids;
+                 (ids = tracked_prefixes_next(&prefixes, key, &cursor)) != NULL;)
+                found += UINT64_C(1) << ids->items[0];
+            cr_assert_eq(found, fitting & present);
+        }
+    }
+    cr_assert_eq(prefixes.length_count, 0u);
+    tracked_prefixes_deinit(&prefixes);
+}
+
+Test(tracked_keys, the_first_overlap_is_that_of_comparing_all_pairs) {
+    enum { COUNT = 4 };
+    for (unsigned choice = 0; choice < 1u << (3 * COUNT); choice++) {
+        uint8_t texts[COUNT][8];
+        struct bytes prefixes[COUNT];
+        uint32_t first = COUNT;
+        for (uint32_t i = COUNT; i-- > 0;) {
+            prefixes[i] = text_of(1 + (choice >> (3 * i)) % 8, texts[i]);
+            for (uint32_t k = i + 1; k < COUNT; k++) {
+                if (tracking_overlaps(prefixes[i], prefixes[k])) first = i;
+            }
+        }
+        cr_assert_eq(tracking_first_overlap(prefixes, COUNT), first);
+    }
 }

@@ -51,11 +51,47 @@ static int compare_prefixes(const void *a, const void *b) {
     return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b);
 }
 
-static bool has_prefix(const struct session_tracking *own, struct bytes text) {
-    for (uint32_t i = 0; i < own->prefix_count; i++) {
-        if (bytes_equal(own->prefixes[i], text)) return true;
+/* The index at which the text is, or belongs. */
+static uint32_t prefix_index(const struct bytes *sorted, uint32_t count, struct bytes text) {
+    uint32_t at = 0;
+    for (uint32_t end = count; at < end;) {
+        uint32_t middle = at + (end - at) / 2;
+        if (bytes_compare(sorted[middle], text) < 0) {
+            at = middle + 1;
+        } else {
+            end = middle;
+        }
     }
-    return false;
+    return at;
+}
+
+const struct bytes *tracking_find_overlap(const struct session_tracking *own, struct bytes text) {
+    if (own == NULL || own->prefix_count == 0) return NULL;
+    // Only the empty prefix can overlap with others of its session.
+    if (own->prefixes[0].len == 0) return &own->prefixes[0];
+    uint32_t at = prefix_index(own->prefixes, own->prefix_count, text);
+    for (uint32_t i = at > 0 ? at - 1 : 0; i <= at && i < own->prefix_count; i++) {
+        if (tracking_overlaps(own->prefixes[i], text)) return &own->prefixes[i];
+    }
+    return NULL;
+}
+
+/* Merges copies into the session's list, from its end, so that each old prefix moves once. */
+static void keep_prefixes(struct session *session, struct bytes *added, uint32_t count) {
+    if (count == 0) return;
+    struct session_tracking *own = session->tracking;
+    uint32_t end = own->prefix_count;
+    own->prefix_count += count;
+    own->prefixes =
+        ledger_realloc(LEDGER_CLIENTS, own->prefixes, own->prefix_count * sizeof(*added));
+    qsort(added, count, sizeof(*added), compare_prefixes);
+    for (uint32_t i = count; i-- > 0;) {
+        uint32_t at = prefix_index(own->prefixes, end, added[i]);
+        memmove(&own->prefixes[at + i + 1], &own->prefixes[at], (end - at) * sizeof(*added));
+        own->prefixes[at + i] = bytes_of(ledger_copy_text(LEDGER_CLIENTS, added[i]), added[i].len);
+        session->kept_bytes += sizeof(*added) + added[i].len;
+        end = at;
+    }
 }
 
 /* -- on and off -- */
@@ -97,18 +133,15 @@ void tracking_start(struct dispatcher *dispatcher, struct session *session,
     tracking->trackers[at] =
         (struct tracker){session->id, *mode, session->forwarding == FORWARDING_CLIENT,
                          session->forwarding == FORWARDING_STREAM};
+    struct bytes *added = ledger_alloc(LEDGER_CLIENTS, (prefix_count + 1) * sizeof(*added));
+    uint32_t added_count = 0;
     for (uint32_t i = 0; mode->is_broadcast && i < prefix_count; i++) {
-        if (has_prefix(own, prefixes[i])) continue;
-        own->prefixes = ledger_realloc(LEDGER_CLIENTS, own->prefixes,
-                                       (own->prefix_count + 1) * sizeof(*own->prefixes));
-        own->prefixes[own->prefix_count++] =
-            bytes_of(ledger_copy_text(LEDGER_CLIENTS, prefixes[i]), prefixes[i].len);
-        session->kept_bytes += sizeof(*own->prefixes) + prefixes[i].len;
-        tracked_prefixes_add(&tracking->prefixes, prefixes[i], session->id);
+        if (tracked_prefixes_add(&tracking->prefixes, prefixes[i], session->id))
+            added[added_count++] = prefixes[i];
     }
     pthread_rwlock_unlock(&tracking->lock);
-    if (own->prefix_count > 1)
-        qsort(own->prefixes, own->prefix_count, sizeof(*own->prefixes), compare_prefixes);
+    keep_prefixes(session, added, added_count);
+    ledger_free(LEDGER_CLIENTS, added);
 }
 
 void tracking_stop(struct dispatcher *dispatcher, struct session *session) {
@@ -354,7 +387,8 @@ struct invalidation {
     uint64_t actor_id;
     uint32_t id_count;
     uint32_t key_len;
-    bool is_told;
+    uint32_t next_at;   /* The offset of the next entry of its message; 0: none. */
+    bool is_joined;     /* To the message of an earlier entry. */
     bool is_everything; /* It replaces several keys that did not fit. */
 };
 
@@ -389,11 +423,10 @@ void tracking_touch(struct dispatch_worker *worker, struct slot *slot, const str
                    is_of_script ? worker->script_client_id : actor_id);
     if (atomic_load_explicit(&tracking->prefixes.count, memory_order_relaxed) == 0) return;
     pthread_rwlock_rdlock(&tracking->lock);
-    for (uint32_t i = 0; i < tracking->prefixes.count; i++) {
-        const struct tracked_prefix *prefix = &tracking->prefixes.items[i];
-        if (key->name.len >= prefix->text.len && tracking_overlaps(key->name, prefix->text))
-            gather(worker, &prefix->sessions, key->name, actor_id);
-    }
+    uint32_t cursor = 0;
+    const struct session_ids *ids = NULL;
+    while ((ids = tracked_prefixes_next(&tracking->prefixes, key->name, &cursor)) != NULL)
+        gather(worker, ids, key->name, actor_id);
     pthread_rwlock_unlock(&tracking->lock);
 }
 
@@ -418,27 +451,57 @@ static bool read_next(struct gathered_reader *reader) {
     return true;
 }
 
-static void mark_told(struct gathered_reader *reader) {
-    reader->head.is_told = true;
-    memcpy(reader->buffer->data + reader->head_at, &reader->head, sizeof(reader->head));
+static struct invalidation head_of(const uint8_t *entry) {
+    struct invalidation head;
+    memcpy(&head, entry, sizeof(head));
+    return head;
 }
 
-/* Whether the same sessions get both keys: then one message can contain both. */
-static bool joins(const struct gathered_reader *a, const struct gathered_reader *b) {
-    return !b->head.is_told && a->head.actor_id == b->head.actor_id &&
-           a->head.id_count == b->head.id_count &&
-           memcmp(a->ids, b->ids, a->head.id_count * sizeof(uint64_t)) == 0;
+/* 0: the same sessions get both keys, so one message can contain both. */
+static int compare_receivers(const uint8_t *left, const uint8_t *right) {
+    struct invalidation a = head_of(left);
+    struct invalidation b = head_of(right);
+    if (a.actor_id != b.actor_id) return a.actor_id < b.actor_id ? -1 : 1;
+    if (a.id_count != b.id_count) return a.id_count < b.id_count ? -1 : 1;
+    return memcmp(left + sizeof(a), right + sizeof(b), a.id_count * sizeof(uint64_t));
 }
 
-/* Adds the keys of this entry and of all further ones that have the same receivers. */
-static void join(const struct gathered_reader *first, struct buffer *keys) {
-    struct gathered_reader other = *first;
-    append_key(keys, bytes_of(first->key, first->head.key_len));
-    while (read_next(&other)) {
-        if (!joins(first, &other)) continue;
-        append_key(keys, bytes_of(other.key, other.head.key_len));
-        mark_told(&other);
+static int compare_entries(const void *a, const void *b) {
+    const uint8_t *left = *(uint8_t *const *)a;
+    const uint8_t *right = *(uint8_t *const *)b;
+    int order = compare_receivers(left, right);
+    return order != 0 ? order : (left > right) - (left < right);
+}
+
+/* Links the entries that have the same receivers, in their order. */
+static void link_entries(struct buffer *gathered) {
+    size_t count = 0;
+    for (struct gathered_reader reader = {.buffer = gathered}; read_next(&reader);)
+        count++;
+    if (count < 2) return;
+    uint8_t **entries = ledger_alloc(LEDGER_CLIENTS, count * sizeof(*entries));
+    struct gathered_reader reader = {.buffer = gathered};
+    for (size_t i = 0; read_next(&reader); i++)
+        entries[i] = gathered->data + reader.head_at;
+    qsort(entries, count, sizeof(*entries), compare_entries);
+    bool is_joined = false;
+    for (size_t i = 0; i < count; i++) {
+        struct invalidation head = head_of(entries[i]);
+        head.is_joined = is_joined;
+        is_joined = i + 1 < count && compare_receivers(entries[i], entries[i + 1]) == 0;
+        if (is_joined) head.next_at = (uint32_t)(entries[i + 1] - gathered->data);
+        memcpy(entries[i], &head, sizeof(head));
     }
+    ledger_free(LEDGER_CLIENTS, entries);
+}
+
+/* Adds the keys of this entry and of those that are linked to it. */
+static void join(const struct gathered_reader *first, struct buffer *keys) {
+    struct gathered_reader reader = *first;
+    do {
+        append_key(keys, bytes_of(reader.key, reader.head.key_len));
+        reader.at = reader.head.next_at;
+    } while (reader.at != 0 && read_next(&reader));
 }
 
 NOINLINE void tracking_send(struct dispatch_worker *worker) {
@@ -447,8 +510,9 @@ NOINLINE void tracking_send(struct dispatch_worker *worker) {
     struct gathered_reader reader = {.buffer = &gathered};
     struct buffer keys = {.account = LEDGER_CLIENTS};
     struct buffer ids = {.account = LEDGER_CLIENTS};
+    link_entries(&gathered);
     while (read_next(&reader)) {
-        if (reader.head.is_told) continue;
+        if (reader.head.is_joined) continue;
         if (UNLIKELY(reader.head.is_everything)) {
             invalidate_everything(worker->dispatcher);
             continue;

@@ -47,6 +47,9 @@ struct session_tracking {
  * do. */
 void tracking_tell_now(struct dispatch_worker *worker);
 
+/* The session's first prefix that overlaps with the text, or NULL. `own` may be NULL. */
+const struct bytes *tracking_find_overlap(const struct session_tracking *own, struct bytes text);
+
 /* Starts, or changes a mode that is on already. Prefixes are added to those that it has; with none
  * of either, all keys are meant. They do not overlap (tracking_overlaps). */
 void tracking_start(struct dispatcher *dispatcher, struct session *session,

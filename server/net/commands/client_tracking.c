@@ -107,12 +107,14 @@ static void reply_overlap(struct reply_writer *reply, struct bytes prefix, const
 
 static bool prefixes_fit(struct command_context *context, const struct tracking_request *request) {
     const struct session_tracking *own = context->session->tracking;
+    uint32_t first_overlap = tracking_first_overlap(request->prefixes, request->prefix_count);
     for (uint32_t i = 0; i < request->prefix_count; i++) {
-        for (uint32_t k = 0; own != NULL && k < own->prefix_count; k++) {
-            if (!tracking_overlaps(request->prefixes[i], own->prefixes[k])) continue;
-            reply_overlap(context->reply, request->prefixes[i], "an existing", own->prefixes[k]);
+        const struct bytes *existing = tracking_find_overlap(own, request->prefixes[i]);
+        if (existing != NULL) {
+            reply_overlap(context->reply, request->prefixes[i], "an existing", *existing);
             return false;
         }
+        if (i != first_overlap) continue;
         for (uint32_t k = i + 1; k < request->prefix_count; k++) {
             if (!tracking_overlaps(request->prefixes[i], request->prefixes[k])) continue;
             reply_overlap(context->reply, request->prefixes[i], "another provided",

@@ -4,7 +4,7 @@ import time
 import pytest
 
 from harness import wait_for
-from resp import encode
+from resp import ReplyError, encode
 
 INVALIDATE = b'invalidate'
 CHANNEL = b'__redis__:invalidate'
@@ -294,3 +294,19 @@ def test_what_a_script_changes_has_a_bound(lab, workers):
     assert int(node.info('memory')['used_memory_peak']) < 300 * MB
     told = heard(reader)
     assert told[0] == INVALIDATE and 0 < len(told[1]) < 70
+
+
+def test_many_prefixes_in_several_steps(lab):
+    node = lab.node(workers=2)
+    prefixes = [b'p%d:' % (i * 7 % 300) for i in range(300)]
+    with tracker(node, 'BCAST', 'PREFIX', prefixes[0]) as many, tracker(node, 'BCAST', 'PREFIX', 'p1') as one:
+        for part in prefixes[1:100], prefixes[100:101], prefixes[101:]:
+            many.call('CLIENT', 'TRACKING', 'ON', 'BCAST', *(word for prefix in part for word in ('PREFIX', prefix)))
+        assert many.call('CLIENT', 'TRACKINGINFO')[b'prefixes'] == sorted(prefixes)
+        for prefix, existing in ('', 'p0:'), ('p2', 'p200:'), ('p5:', 'p5:'), ('p9:x', 'p9:'):
+            with pytest.raises(ReplyError, match=f"'{prefix}' overlaps with an existing prefix '{existing}'"):
+                many.call('CLIENT', 'TRACKING', 'ON', 'BCAST', 'PREFIX', prefix)
+        node.call('MSET', *(word for key in ['p', *prefixes, 'p300:'] for word in (key, 'v')))
+        assert heard(many) == [INVALIDATE, prefixes]
+        assert heard(one) == [INVALIDATE, [key for key in prefixes if key.startswith(b'p1')]]
+        assert nothing_comes(many) and nothing_comes(one)
