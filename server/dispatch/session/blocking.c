@@ -487,6 +487,7 @@ static struct key_waiter *next_waiter(struct dispatch_worker *worker, const stru
     struct keyspace *keyspace = databases_keyspace(dispatcher->databases, noted->db, noted->slot);
     struct key key = {name, noted->order, noted->slot};
     const struct record *record = keyspace_find(keyspace, &key);
+    if (record == NULL && queue->loss_count == 0) return NULL; // Nobody can go on.
     struct wait_entry *entry = cursor->passed == NULL ? queue->first : cursor->passed->next;
     for (; entry != NULL; cursor->passed = entry, entry = entry->next) {
         struct key_waiter *waiter = entry->waiter;
