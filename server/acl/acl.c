@@ -266,17 +266,36 @@ static bool close_one(void *arg, struct session *session) {
     return true;
 }
 
-void acl_delete(struct acl *acl, struct acl_user *user, const struct session *me) {
+static bool is_gone(struct acl *acl, const struct acl_user *user) {
+    return acl_find(acl, bytes_of(user->name, user->name_len)) == NULL;
+}
+
+static bool close_if_gone(void *arg, struct session *session) {
+    struct session_walk walk = *(const struct session_walk *)arg;
+    walk.user = session->user;
+    return walk.user == NULL || !is_gone(walk.acl, walk.user) || close_one(&walk, session);
+}
+
+uint32_t acl_delete(struct acl *acl, const struct bytes *names, uint32_t count,
+                    const struct session *me) {
     ASSERT_PARKED();
-    struct session_walk walk = {acl, user, me};
-    each_session(acl, close_one, &walk);
-    bool is_there = false;
-    uint32_t place = place_of(acl, bytes_of(user->name, user->name_len), &is_there);
-    acl->user_count--;
-    acl->rules_len -= user->rules_len;
-    memmove(acl->users + place, acl->users + place + 1,
-            (acl->user_count - place) * sizeof(struct acl_user *));
-    user_destroy(user);
+    struct acl_user **gone = mem_alloc(count * sizeof(struct acl_user *));
+    uint32_t gone_count = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        bool is_there = false;
+        uint32_t place = place_of(acl, names[i], &is_there);
+        if (!is_there) continue;
+        gone[gone_count++] = acl->users[place];
+        acl->user_count--;
+        acl->rules_len -= acl->users[place]->rules_len;
+        memmove(acl->users + place, acl->users + place + 1,
+                (acl->user_count - place) * sizeof(struct acl_user *));
+    }
+    each_session(acl, close_if_gone, &(struct session_walk){acl, NULL, me});
+    for (uint32_t i = 0; i < gone_count; i++)
+        user_destroy(gone[i]);
+    mem_free(gone);
+    return gone_count;
 }
 
 struct listening {
@@ -314,8 +333,7 @@ static bool close_if_gone_or_deaf(void *arg, struct session *session) {
     struct session_walk walk = *(const struct session_walk *)arg;
     walk.user = session->user;
     if (walk.user == NULL) return true;
-    bool is_gone = acl_find(walk.acl, bytes_of(walk.user->name, walk.user->name_len)) == NULL;
-    return is_gone ? close_one(&walk, session) : close_if_deaf(&walk, session);
+    return is_gone(walk.acl, walk.user) ? close_one(&walk, session) : close_if_deaf(&walk, session);
 }
 
 void acl_replace_take(struct acl *acl, struct acl_user **users, uint32_t count,
@@ -337,8 +355,7 @@ void acl_replace_take(struct acl *acl, struct acl_user **users, uint32_t count,
     struct session_walk walk = {acl, NULL, me};
     each_session(acl, close_if_gone_or_deaf, &walk);
     for (uint32_t i = 0; i < before_count; i++) {
-        if (acl_find(acl, bytes_of(before[i]->name, before[i]->name_len)) == NULL)
-            user_destroy(before[i]);
+        if (is_gone(acl, before[i])) user_destroy(before[i]);
     }
     mem_free(before);
     acl_refresh_sessions(acl);

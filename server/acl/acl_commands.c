@@ -56,13 +56,7 @@ void acl_command_deluser(struct command_context *context) {
         reply_error(context->reply, "ERR The 'default' user cannot be removed");
         return;
     }
-    int64_t deleted = 0;
-    for (uint32_t i = 2; i < context->argc; i++) {
-        struct acl_user *user = acl_find(acl, context->argv[i]);
-        if (user == NULL) continue;
-        acl_delete(acl, user, context->session);
-        deleted++;
-    }
+    uint32_t deleted = acl_delete(acl, context->argv + 2, context->argc - 2, context->session);
     acl_refresh_sessions(acl);
     reply_integer(context->reply, deleted);
 }

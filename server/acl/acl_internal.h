@@ -66,9 +66,10 @@ bool acl_has_room(const struct acl *acl, const struct acl_user *user, const stru
                   const char **out_problem);
 /* Puts it among the users; there is none of its name. */
 void acl_add_take(struct acl *acl, struct acl_user *user);
-/* Everything parked, for what follows. Closes the user's sessions, `me` after its reply, and
- * forgets it. Never the default user. */
-void acl_delete(struct acl *acl, struct acl_user *user, const struct session *me);
+/* Everything parked, for what follows. Closes the users' sessions, `me` after its reply, and
+ * forgets them. Never the default user. Returns how many existed. */
+uint32_t acl_delete(struct acl *acl, const struct bytes *names, uint32_t count,
+                    const struct session *me);
 /* Replaces the users by the new contents. Closes subscribers that have lost the right to a
  * channel. */
 void acl_change_take(struct acl *acl, struct acl_user *user, struct acl_user *fresh,

@@ -471,7 +471,9 @@ Test(acl, users_have_no_more_rules_than_a_file_can_keep) {
     cr_assert_not(acl_has_room(acl, NULL, users[2], &problem));
     cr_assert_not_null(problem);
     cr_assert(acl_has_room(acl, users[1], users[2], &problem), "in the place of another");
-    acl_delete(acl, users[1], NULL);
+    struct bytes name = bytes_of(users[1]->name, users[1]->name_len);
+    const struct bytes doomed[] = {name, BYTES_LITERAL("unknown"), name};
+    cr_assert_eq(acl_delete(acl, doomed, ARRAY_COUNT(doomed), NULL), 1u);
     cr_assert(acl_has_room(acl, NULL, users[2], &problem));
     users[2]->rules_count = 70000;
     cr_assert_not(acl_has_room(acl, NULL, users[2], &problem));
