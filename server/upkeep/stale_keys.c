@@ -2,9 +2,9 @@
 
 #include "server/base/clock.h"
 #include "server/dispatch/execution/between_commands.h"
-#include "server/keyspace/keyspace.h"
+#include "server/keyspace/draw.h"
 
-enum { SLOTS = 4, KEYS_OF_SLOT = 8 };
+enum { SLOTS = 8, KEYS_OF_SLOT = 8 };
 
 struct sample {
     uint32_t keys;
@@ -33,19 +33,13 @@ static void look_at_slot(struct dispatch_worker *worker, unsigned db, uint16_t s
 
 double stale_keys_share(struct dispatch_worker *worker) {
     const struct databases *databases = databases_of(worker);
-    double share = 0;
-    uint64_t total = 0;
-    DATABASES_EACH (databases, db) {
-        uint64_t count = databases_deadline_count(databases, db);
+    struct drawn_slot slots[SLOTS];
+    uint32_t count = draw_slots(databases, true, dispatch_worker_rng(worker), slots, SLOTS);
+    double sum = 0;
+    for (uint32_t i = 0; i < count; i++) {
         struct sample sample = {0};
-        if (count == 0) continue;
-        for (int i = 0; i < SLOTS; i++) {
-            unsigned from = (unsigned)rng_below(dispatch_worker_rng(worker), SLOT_COUNT);
-            unsigned slot = databases_next_due(databases, db, from, TABLE_NO_DEADLINE - 1, false);
-            if (slot < SLOT_COUNT) look_at_slot(worker, db, (uint16_t)slot, &sample);
-        }
-        if (sample.keys > 0) share += (double)count * sample.stale / sample.keys;
-        total += count;
+        look_at_slot(worker, slots[i].db, slots[i].slot, &sample);
+        if (sample.keys > 0) sum += (double)sample.stale / sample.keys;
     }
-    return total == 0 ? 0 : share / (double)total;
+    return count == 0 ? 0 : sum / count;
 }

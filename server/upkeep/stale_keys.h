@@ -5,5 +5,5 @@
 
 /* The share of them among the keys with a deadline, from a sample of some slots: 0 .. 1. Where keys
  * expire by themselves it is 0 but for a flood of them; a replica keeps them until its primary says
- * so. The worker's turn is held, no slot locked. Cost: some microseconds. */
+ * so. The worker's turn is held, no slot locked. Cost: that of draw_slots. */
 double stale_keys_share(struct dispatch_worker *worker);
