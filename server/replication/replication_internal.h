@@ -250,6 +250,7 @@ struct replication {
     uint64_t machine_bytes;            /* Its physical memory. */
     _Atomic uint64_t size_for_backlog; /* These two are from sizing_server_bytes. */
     _Atomic uint64_t size_for_output;
+    _Atomic uint64_t slows_from_ms; /* Monotonic. Until then no replica slows the writers. */
 
     /* The history; changed while everything is parked. */
     char node_id[CLUSTER_NODE_ID_LEN + 1]; /* In a cluster; else "". */

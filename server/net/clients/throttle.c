@@ -16,10 +16,14 @@ void network_throttle_writes(struct network *network, uint32_t wait_ms, uint64_t
     if (!adds_nothing) atomic_store(&network->throttle, until_ms * PERIOD_MS + wait_ms);
 }
 
-static bool may_replicate(const struct session *session, const struct command *row) {
+static bool may_delay(const struct session *session, const struct command *row) {
     if (session->forwarding == FORWARDING_CLIENT) return false; // Its writes run in other sessions.
     uint32_t flags = row->flags;
-    if (session->transaction != NULL) flags = command_is_exec(row) ? transaction_flags(session) : 0;
+    if (session->transaction != NULL) {
+        flags = command_is_exec(row) ? transaction_flags(session) : 0;
+    } else if ((flags & COMMAND_BLOCKING) != 0) {
+        return false; // Its client may leave meanwhile, and an element pushed later would be lost.
+    }
     return (flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) != 0;
 }
 
@@ -27,7 +31,7 @@ bool throttle_delays(struct client *client, const struct command_request *reques
     struct worker *worker = client->worker;
     // A request that waits for memory keeps its place in that queue.
     if (request->entry == NULL || client->session.kind != SESSION_NORMAL ||
-        client->room.link != NULL || !may_replicate(&client->session, request->entry->row) ||
+        client->room.link != NULL || !may_delay(&client->session, request->entry->row) ||
         exclusive_is_mine())
         return false;
     uint64_t throttle = atomic_load(&worker->network->throttle);

@@ -6,6 +6,7 @@
 
 enum {
     WAIT_MAX_MS = NETWORK_THROTTLE_PERIOD_MS * 3 / 4,
+    GIVE_UP_MS = 10 * 60 * SECOND_MS,
     LOG_PERIOD_MS = 60 * SECOND_MS,
 };
 
@@ -26,8 +27,11 @@ void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms) {
         atomic_load(&replication->is_replica))
         return;
     double strength = (nearness(replica) - 0.5) * 4; // Full at three quarters.
+    replica->slows_writers = false;
     if (LIKELY(strength <= 0)) return;
     uint64_t now_ms = clock_monotonic_ms();
+    if (now_ms < atomic_load(&replication->slows_from_ms)) return;
+    replica->slows_writers = true;
     uint32_t wait_ms = strength >= 1 ? WAIT_MAX_MS : 1 + (uint32_t)(strength * WAIT_MAX_MS);
     network_throttle_writes(replication->network, wait_ms, now_ms + lasting_ms);
     if (now_ms < replica->next_warning_ms) return;
@@ -36,4 +40,13 @@ void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms) {
                 "disconnected.",
                 replica_name(replica).text,
                 (unsigned long long)journal_reader_lag(replica->reader));
+}
+
+/* Otherwise a link that is much too slow would cost both the delays and the full synchronisations. */
+void back_pressure_note_drop(const struct replica *replica) {
+    if (!replica->slows_writers) return;
+    atomic_store(&replica->replication->slows_from_ms, clock_monotonic_ms() + GIVE_UP_MS);
+    log_warning("Replica %s did not catch up while writes were slowed. They are not slowed again "
+                "for %d seconds.",
+                replica_name(replica).text, GIVE_UP_MS / SECOND_MS);
 }

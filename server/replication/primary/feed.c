@@ -283,6 +283,7 @@ static void feed_or_drop(struct replica *replica) {
     log_warning("Client %s scheduled to be closed ASAP for overcoming of output buffer limits: the "
                 "replica lacks %llu bytes of the stream.",
                 replica_name(replica).text, (unsigned long long)lag);
+    back_pressure_note_drop(replica);
     replica_set_state(replica, REPLICA_DROPPED);
     replica_release(replica);
     network_drop_lagging(replica->session);

@@ -111,6 +111,7 @@ struct replica {
     uint64_t soft_since_ms;
     uint64_t advanced_ms;     /* When its acknowledged offset last rose. */
     uint64_t next_warning_ms; /* That it slows the writers. */
+    bool slows_writers;       /* Its last progress did. */
 };
 
 static inline bool replica_can(const struct replica *replica, unsigned capabilities) {
@@ -307,3 +308,5 @@ void replica_channel_continue(struct replica *main_link, struct journal_reader *
 /* The replica has taken or applied more of the stream. If it is far behind, writers are slowed for
  * `lasting_ms`. Own worker. */
 void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms);
+/* It is dropped for its lag. Own worker. */
+void back_pressure_note_drop(const struct replica *replica);

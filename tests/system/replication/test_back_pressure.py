@@ -8,17 +8,26 @@ from harness import wait_for
 MB = 1 << 20
 
 
+def fall_behind(primary, link):
+    link.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
+    link.send('PSYNC', '?', -1)
+    wait_for(lambda: 'state=online' in primary.info('replication').get('slave0', ''), 'the replica is online')
+    for _ in range(56):
+        primary.call('SET', 'big', bytes(MB))
+
+
+def acknowledge(primary, link, offset):
+    link.send('REPLCONF', 'ACK', offset)
+    wait_for(lambda: f'offset={offset},' in primary.info('replication')['slave0'], 'the offset has arrived', every=0.001)
+
+
 @pytest.fixture
 def lagging(lab):
     """A primary, and the link of a replica that has stopped reading and lacks over half of what it may."""
     primary = lab.node({'client-output-buffer-limit': 'replica 64mb 0 0', 'repl-diskless-sync': 'no', 'repl-timeout': 3600},
                        workers=2)
     with primary.connect() as link:
-        link.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
-        link.send('PSYNC', '?', -1)
-        wait_for(lambda: 'state=online' in primary.info('replication').get('slave0', ''), 'the replica is online')
-        for _ in range(56):
-            primary.call('SET', 'big', bytes(MB))
+        fall_behind(primary, link)
         yield primary, link
 
 
@@ -47,3 +56,29 @@ def test_a_stalled_replica_slows_nobody(lagging):
         primary.call('SET', 'big', bytes(MB))
     wait_for(lambda: primary.info('replication')['connected_slaves'] == '0', 'it is dropped')
     assert 'Slowing writes' not in primary.log_text()
+
+
+def test_slowing_that_was_in_vain_is_not_repeated(lagging):
+    primary, link = lagging
+    acknowledge(primary, link, 1)
+    for _ in range(40):
+        primary.call('SET', 'big', bytes(MB))
+    wait_for(lambda: primary.info('replication')['connected_slaves'] == '0', 'it is dropped')
+    primary.call('DEL', 'big')
+    with primary.connect() as second:
+        fall_behind(primary, second)
+        acknowledge(primary, second, 1)
+        acknowledge(primary, second, 2)
+    assert primary.log_text().count('Slowing writes') == 1
+
+
+def test_a_blocking_pop_is_not_delayed(lagging):
+    primary, link = lagging
+    for count in range(1, 21):
+        acknowledge(primary, link, count)
+        with primary.connect() as consumer:
+            consumer.send('BLPOP', f'jobs{count}', 0)
+            wait_for(lambda: primary.info('clients')['blocked_clients'] == '1', 'the consumer waits', every=0)
+            # A pop that is put aside instead would run even after its client has left.
+            assert primary.info('clients')['total_blocking_keys'] != '0'
+        wait_for(lambda: primary.info('clients')['blocked_clients'] == '0', 'the consumer has left', every=0.001)
