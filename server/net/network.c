@@ -9,18 +9,30 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/mem_arenas.h"
+#include "server/dispatch/execution/between_commands.h"
 #include "server/dispatch/execution/scripted.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/net/clients/client_internal.h"
 #include "server/net/io/socket.h"
+#include "server/upkeep/expiry.h"
 
 enum { CRON_MS = 1000 };
 
 /* -- workers -- */
 
+static void help_expiry(struct worker *worker) {
+    struct expiry *expiry = worker->network->modules->expiry;
+    const uint64_t *changes = &dispatch_worker_stats(worker->dispatch)->changes;
+    if (*changes > worker->seen_changes && UNLIKELY(expiry_needs_help(expiry)))
+        expiry_help(expiry, worker->dispatch, worker->index, *changes - worker->seen_changes);
+    worker->seen_changes = *changes;
+}
+
 static void before_sleep(void *arg) {
     struct worker *worker = arg;
+    // First, since it may leave output for clients and for the append-only file.
+    help_expiry(worker);
     network_prepare_replies(worker->network);
     client_flush_pending(worker);
     // While no client is pending. Eviction may wait for a long script, which serves clients.

@@ -210,6 +210,7 @@ struct worker {
     struct loop_timer *cron;
     struct loop_timer *throttle_timer; /* Resumes the writes that wait for the throttle. */
     bool awaits_throttle;              /* That timer runs. */
+    uint64_t seen_changes;             /* Its count of changes after the last iteration. */
     struct worker_stats stats;
     struct client_sums sums;
     struct room_queue waiting;

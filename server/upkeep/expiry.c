@@ -6,20 +6,30 @@
 #include "server/base/mem.h"
 #include "server/dispatch/execution/between_commands.h"
 #include "server/keyspace/key.h"
+#include "server/waiting/session_host.h"
 
 enum { DUE_AT_ONCE = 16, BUCKETS_AT_ONCE = 64, DATABASES_AT_ONCE = 1024, CYCLE_US = 100000 };
 enum { VAIN_VISITS_MAX = 512 }; /* In one step of table_coarse_deadline. */
 
+/* Where a thread continues. */
+struct walk {
+    uint32_t db;
+    uint32_t slot;
+    uint32_t cursor; /* In the slot's table. */
+    bool has_found;  /* Since the cursor was 0. */
+} CACHE_ALIGNED;
+
 struct expiry {
+    struct walk walk; /* The node's. */
+    struct walk worker_walks[SESSION_WORKERS_MAX];
     struct dispatcher *dispatcher;
     struct databases *databases;
     const struct data_type_options *types;
     _Atomic bool is_off;
-    uint32_t db; /* Where the next round continues. */
-    uint32_t slot;
-    uint32_t cursor;         /* In the slot's table. */
-    bool has_found;          /* Since the cursor was 0. */
+    _Atomic bool needs_help;
+    /* The rest is the node's. */
     bool is_behind;          /* See expiry_is_behind. */
+    uint64_t fewest_keys;    /* With an expiry time, since it has been behind. */
     uint32_t step;           /* The last round began in this step of table_coarse_deadline, */
     uint32_t vain_visits;    /* in which so many visits of slots have found nothing due. */
     uint64_t cycle_us;       /* Time that the rounds of a cycle have taken so far, */
@@ -27,7 +37,7 @@ struct expiry {
 };
 
 struct expiry *expiry_create(struct dispatcher *dispatcher, const struct data_type_options *types) {
-    struct expiry *expiry = mem_alloc_zero(sizeof(*expiry));
+    struct expiry *expiry = mem_alloc_aligned_zero(sizeof(*expiry), CACHE_LINE);
     expiry->dispatcher = dispatcher;
     expiry->databases = dispatcher_databases(dispatcher);
     expiry->types = types;
@@ -46,10 +56,12 @@ void expiry_set_active(struct expiry *expiry, bool is_on) {
 /* One round of the cycle. */
 struct cycle {
     struct expiry *expiry;
+    struct walk *walk;
     struct dispatch_worker *worker;
     uint32_t budget; /* How many keys may go, and how many slots may be looked at. */
     uint32_t deleted;
     uint32_t looked_at;
+    uint32_t vain_visits;
     uint32_t databases; /* Looked at, too. */
     uint32_t until;     /* Upper limit of the deadlines that are due, as table_coarse_deadline. */
     uint32_t role;      /* ADMISSION_REPLICA: only the replica's own go. */
@@ -88,14 +100,23 @@ static uint32_t expire_own(const struct cycle *cycle, struct session *session,
     return dispatch_expire_parts(cycle->worker, session, key, entry, now_ms);
 }
 
+/* It keeps the turn, since the node could otherwise become a replica meanwhile. */
+static bool lock_slot(const struct cycle *cycle, uint16_t slot) {
+    if (!dispatch_try_lock_slot(cycle->worker, slot)) return false;
+    if (LIKELY(!databases_is_hidden(cycle->expiry->databases, slot))) return true;
+    dispatch_unlock_slots(cycle->worker);
+    return false;
+}
+
 /* Deletes the due keys of one slot, or on a replica only those that it may delete. Returns how
  * many; *out_more is set if it had to stop early. */
 static uint32_t expire_slot(const struct cycle *cycle, struct session *session, uint16_t slot,
                             bool is_own, bool *out_more) {
     struct expiry *expiry = cycle->expiry;
+    struct walk *walk = cycle->walk;
     struct databases *databases = expiry->databases;
-    if (!dispatch_lock_slot_unless_scripted(cycle->worker, slot)) {
-        expiry->cursor = 0;
+    if (!lock_slot(cycle, slot)) {
+        walk->cursor = 0;
         *out_more = false;
         return 0;
     }
@@ -109,13 +130,13 @@ static uint32_t expire_slot(const struct cycle *cycle, struct session *session, 
     uint32_t deleted = 0;
     bool has_parts_left = false;
     if (LIKELY(table != NULL)) {
-        found = table_collect_due(table, now_ms, BUCKETS_AT_ONCE, &expiry->cursor, due, DUE_AT_ONCE,
+        found = table_collect_due(table, now_ms, BUCKETS_AT_ONCE, &walk->cursor, due, DUE_AT_ONCE,
                                   &earliest);
         // Before anything is deleted: a value that keeps parts with deadlines lowers it again.
-        if (expiry->cursor == 0 && found < DUE_AT_ONCE)
+        if (walk->cursor == 0 && found < DUE_AT_ONCE)
             keyspace_set_earliest(deadlines, slot, earliest);
     } else {
-        expiry->cursor = 0; // FLUSHALL came in between.
+        walk->cursor = 0; // FLUSHALL came in between.
     }
     for (uint32_t i = 0; i < found; i++) {
         struct bytes name = record_key(due[i]);
@@ -130,9 +151,9 @@ static uint32_t expire_slot(const struct cycle *cycle, struct session *session, 
         deleted += count;
     }
     // Deletions may shrink the table under the cursor, so a walk in several steps is repeated.
-    bool is_long_walk = expiry->has_found;
-    *out_more = expiry->cursor != 0 || found == DUE_AT_ONCE || has_parts_left || is_long_walk;
-    expiry->has_found = expiry->cursor != 0 && (found > 0 || is_long_walk);
+    bool is_long_walk = walk->has_found;
+    *out_more = walk->cursor != 0 || found == DUE_AT_ONCE || has_parts_left || is_long_walk;
+    walk->has_found = walk->cursor != 0 && (found > 0 || is_long_walk);
     dispatch_unlock_and_serve(cycle->worker);
     dispatch_end_changes(cycle->worker);
     return deleted;
@@ -170,7 +191,7 @@ static unsigned expire_database(struct cycle *cycle, unsigned db, unsigned slot)
             cycle->looked_at++;
             uint32_t deleted = expire_slot(cycle, &session, (uint16_t)slot, is_own, &has_more);
             cycle->deleted += deleted;
-            cycle->expiry->vain_visits += deleted == 0;
+            cycle->vain_visits += deleted == 0;
             yield_processor(cycle);
         }
         slot++;
@@ -180,15 +201,15 @@ static unsigned expire_database(struct cycle *cycle, unsigned db, unsigned slot)
 
 /* The databases from `db` up to `end`. False: it had to stop, and it is noted where. */
 static bool expire_databases(struct cycle *cycle, unsigned db, unsigned end) {
-    struct expiry *expiry = cycle->expiry;
-    const struct databases *databases = expiry->databases;
+    struct walk *walk = cycle->walk;
+    const struct databases *databases = cycle->expiry->databases;
     for (db = databases_next(databases, db); db < end; db = databases_next(databases, db + 1)) {
-        unsigned first = db == expiry->db ? expiry->slot : 0;
+        unsigned first = db == walk->db ? walk->slot : 0;
         unsigned slot = expire_database(cycle, db, first);
         dispatch_worker_stats(cycle->worker)->expiry_pauses += slot < SLOT_COUNT;
         if (slot == SLOT_COUNT && ++cycle->databases < DATABASES_AT_ONCE) continue;
-        expiry->db = slot < SLOT_COUNT ? db : db + 1;
-        expiry->slot = slot % SLOT_COUNT;
+        walk->db = slot < SLOT_COUNT ? db : db + 1;
+        walk->slot = slot % SLOT_COUNT;
         return false;
     }
     return true;
@@ -203,48 +224,59 @@ static uint32_t last_step_to_visit(struct expiry *expiry, int64_t now_ms, bool m
     return may_defer && expiry->vain_visits >= VAIN_VISITS_MAX && step > 0 ? step - 1 : step;
 }
 
+static void run_cycle(struct cycle *cycle) {
+    struct walk *walk = cycle->walk;
+    uint32_t admission = dispatcher_admission(cycle->expiry->dispatcher);
+    if (atomic_load(&cycle->expiry->is_off) || (admission & ADMISSION_IMPORT) != 0) return;
+    cycle->role = admission & ADMISSION_REPLICA;
+    uint64_t began = clock_ticks();
+    // From where it stopped to the end, then from the beginning to there.
+    unsigned first = walk->db;
+    if (expire_databases(cycle, first, DATABASE_MAX) && expire_databases(cycle, 0, first))
+        walk->db = walk->slot = 0;
+    dispatch_worker_stats(cycle->worker)->expiry_ticks += clock_ticks() - began;
+}
+
 static uint32_t expire_some(struct expiry *expiry, struct dispatch_worker *worker, uint32_t budget,
                             bool may_defer) {
-    const struct dispatcher *dispatcher = expiry->dispatcher;
-    if (atomic_load(&expiry->is_off) || (dispatcher_admission(dispatcher) & ADMISSION_IMPORT) != 0)
-        return 0;
     struct cycle cycle = {
         .expiry = expiry,
+        .walk = &expiry->walk,
         .worker = worker,
         .budget = budget,
         .until = last_step_to_visit(expiry, dispatch_expiry_clock(worker), may_defer),
-        .role = dispatcher_admission(dispatcher) & ADMISSION_REPLICA,
     };
-    // From where it stopped to the end, then from the beginning to there.
-    unsigned first = expiry->db;
-    if (!expire_databases(&cycle, first, DATABASE_MAX)) return cycle.deleted;
-    if (!expire_databases(&cycle, 0, first)) return cycle.deleted;
-    expiry->db = 0;
-    expiry->slot = 0;
+    run_cycle(&cycle);
+    expiry->vain_visits += cycle.vain_visits;
     return cycle.deleted;
 }
 
-static uint32_t expire_timed(struct expiry *expiry, struct dispatch_worker *worker, uint32_t budget,
-                             bool may_defer) {
-    uint64_t began = clock_ticks();
-    uint32_t deleted = expire_some(expiry, worker, budget, may_defer);
-    dispatch_worker_stats(worker)->expiry_ticks += clock_ticks() - began;
-    return deleted;
+uint32_t expiry_continue(struct expiry *expiry, struct dispatch_worker *worker, uint32_t budget) {
+    return expire_some(expiry, worker, budget, false);
 }
 
-uint32_t expiry_continue(struct expiry *expiry, struct dispatch_worker *worker, uint32_t budget) {
-    return expire_timed(expiry, worker, budget, false);
+/* Many keys that expire at once are no reason to delay clients, as long as their number falls. */
+static void decide_on_help(struct expiry *expiry, bool was_behind, uint32_t budget) {
+    if (!expiry->is_behind) atomic_store(&expiry->needs_help, false);
+    if (!expiry->is_behind || expiry_needs_help(expiry)) return;
+    uint64_t keys = 0;
+    DATABASES_EACH (expiry->databases, db)
+        keys += databases_deadline_count(expiry->databases, db);
+    if (!was_behind || keys < expiry->fewest_keys) expiry->fewest_keys = keys;
+    if (keys > expiry->fewest_keys + budget) atomic_store(&expiry->needs_help, true);
 }
 
 uint64_t expiry_run_round(struct expiry *expiry, struct dispatch_worker *worker, uint32_t budget) {
     uint64_t began_us = clock_monotonic_us();
     const uint64_t *pauses = &dispatch_worker_stats(worker)->expiry_pauses;
     uint64_t pauses_before = *pauses;
-    uint32_t deleted = expire_timed(expiry, worker, budget, true);
+    uint32_t deleted = expire_some(expiry, worker, budget, true);
+    bool was_behind = expiry->is_behind;
     // Rounds that mostly search are not worth hurrying, unless a command has cut them short.
     expiry->is_behind =
         *pauses != pauses_before &&
         (deleted >= budget / 2 || (deleted > 0 && turn_should_yield(dispatch_worker_turn(worker))));
+    decide_on_help(expiry, was_behind, budget);
     uint64_t now_us = clock_monotonic_us();
     expiry->cycle_us += now_us - began_us;
     if (now_us - expiry->cycle_began_us < CYCLE_US) return 0;
@@ -256,4 +288,27 @@ uint64_t expiry_run_round(struct expiry *expiry, struct dispatch_worker *worker,
 
 bool expiry_is_behind(const struct expiry *expiry) {
     return expiry->is_behind;
+}
+
+bool expiry_needs_help(const struct expiry *expiry) {
+    return atomic_load_explicit(&expiry->needs_help, memory_order_relaxed);
+}
+
+void expiry_help(struct expiry *expiry, struct dispatch_worker *worker, uint32_t worker_index,
+                 uint64_t change_count) {
+    enum { KEYS_A_CHANGE = 2, CHANGES_MAX = 16384 };
+    uint32_t step = table_coarse_deadline(dispatch_expiry_clock(worker));
+    struct cycle cycle = {
+        .expiry = expiry,
+        .walk = &expiry->worker_walks[worker_index],
+        .worker = worker,
+        .budget =
+            KEYS_A_CHANGE * (uint32_t)(change_count < CHANGES_MAX ? change_count : CHANGES_MAX),
+        .until = step > 0 ? step - 1 : 0,
+        .is_processor_saturated = true,
+    };
+    // Threads that walk in order catch up with each other, and then want the same slots.
+    if (cycle.walk->cursor == 0 && cycle.walk->slot != 0)
+        cycle.walk->slot = (uint32_t)(rng_next(dispatch_worker_rng(worker)) % SLOT_COUNT);
+    run_cycle(&cycle);
 }

@@ -27,5 +27,13 @@ uint64_t expiry_run_round(struct expiry *expiry, struct dispatch_worker *worker,
 /* Whether the last round had to stop while it was finding many due keys. */
 bool expiry_is_behind(const struct expiry *expiry);
 
+/* Any thread: whether the rounds are behind, and keys have come faster than they went. */
+bool expiry_needs_help(const struct expiry *expiry);
+
+/* A worker deletes due keys in proportion to the changes that it has made, so expiry grows with the
+ * writers. Between commands, with its turn held and no slot locked. */
+void expiry_help(struct expiry *expiry, struct dispatch_worker *worker, uint32_t worker_index,
+                 uint64_t change_count);
+
 /* DEBUG SET-ACTIVE-EXPIRE. Everything parked. */
 void expiry_set_active(struct expiry *expiry, bool is_on);

@@ -112,6 +112,31 @@ Test(upkeep, expiry_is_behind_only_while_rounds_are_full) {
     node_destroy(node);
 }
 
+Test(upkeep, workers_help_only_when_expired_keys_pile_up) {
+    struct node *node = node_create();
+    struct expiry *expiry = expiry_create(node->dispatcher, &node->types);
+    for (unsigned i = 0; i < MANY_KEYS; i++) {
+        put(node, i, (int64_t)clock_wall_ms() - HOUR_MS);
+        for (int round = 0; i == MANY_KEYS / 2 && round < 3; round++) {
+            expiry_run_round(expiry, node->worker, KEYS);
+            cr_assert(expiry_is_behind(expiry) && !expiry_needs_help(expiry));
+        }
+    }
+    expiry_run_round(expiry, node->worker, KEYS);
+    cr_assert(expiry_needs_help(expiry));
+    uint64_t before = databases_key_count(node->databases, 0);
+    expiry_help(expiry, node->worker, 0, KEYS);
+    uint64_t deleted = before - databases_key_count(node->databases, 0);
+    cr_assert(deleted > KEYS && deleted / KEYS < 3);
+    for (uint32_t i = 0; i < MANY_KEYS; i++)
+        expiry_help(expiry, node->worker, i % 4, KEYS);
+    cr_assert_eq(databases_key_count(node->databases, 0), 0u);
+    expiry_run_round(expiry, node->worker, KEYS);
+    cr_assert_not(expiry_needs_help(expiry));
+    expiry_destroy(expiry);
+    node_destroy(node);
+}
+
 Test(upkeep, rounds_delete_many_keys_that_they_first_visit_in_vain, .timeout = 60) {
     struct node *node = node_create();
     struct expiry *expiry = expiry_create(node->dispatcher, &node->types);
