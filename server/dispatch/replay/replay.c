@@ -188,8 +188,10 @@ static void account(struct replay *replay, const struct replay_batch *batch,
             count--;
         }
     }
-    session->db = batch->commands[batch->count - 1].db;
-    session->command = batch->commands[batch->count - 1].request.entry->row;
+    const struct replay_command *last = &batch->commands[batch->count - 1];
+    ASSERT(last->request.entry != NULL); // An annotation ends no unit.
+    session->db = last->db;
+    session->command = last->request.entry->row;
     session->commands_run += count;
     result->command_count += count;
     result->used_bytes += wire_of(batch).len;
