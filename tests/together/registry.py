@@ -25,7 +25,7 @@ NOT_DRAWN = {
         'replica-read-only replica-ignore-maxmemory import-mode script-*-limit shutdown-on-* cluster-allow-data-loss '
         'aof-load-corrupt-tail-max-size',
 }
-# For options with a free text, with values that are refused, or with values that only make the test wait.
+# For options with a free text, without a listed default, with values that are refused, or that only make the test wait.
 VALUES = {
     'availability-zone': ['east'],
     'redis-version': ['7.4.0', '8.8.0'],
@@ -46,6 +46,8 @@ VALUES = {
     'key-load-delay': [0, 50],
     'repl-diskless-sync-delay': [0],
     'tcp-backlog': [128, 4096],
+    'repl-backlog-size': [1, 2, 5, 10485, '640kb', '10mb', '80mb'],
+    'snapshot-buffer-limit': [0, 1, 4, 268435, '16mb', '256mb', '2gb'],
     'busy-reply-threshold': [0, 60000],
     'io-uring': ['auto', 'no'] + ['yes'] * harness.has_io_uring(),
 }
