@@ -34,7 +34,7 @@ def bar(x: float, y: float, width: float, colour: str) -> str:
 def draw(panels: dict[str, Panel], products: list[str]) -> str:
     """Dunlin is the last product. Each panel has its own scale, which starts at zero."""
     colours = {products[-1]: OWN_COLOUR, **dict(zip(products[:-1], itertools.cycle(PEER_COLOURS)))}
-    rows = list(next(iter(panels.values())))
+    rows = list(dict.fromkeys(row for panel in panels.values() for row in panel))
     row_height = BAR_HEIGHT * (len(products) + 1)
     width, height = LEFT + PANEL_WIDTH * len(panels), TOP + row_height * len(rows)
     parts = [f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" viewBox="0 0 {width} {height}" '
@@ -48,7 +48,7 @@ def draw(panels: dict[str, Panel], products: list[str]) -> str:
         largest = max(figure for figures in panel.values() for figure in figures.values()) or 1
         parts.append(label(x, TOP - 12, title))
         for (index, row), (place, product) in itertools.product(enumerate(rows), enumerate(colours)):
-            if (figure := panel[row].get(product)) is not None:
+            if (figure := panel.get(row, {}).get(product)) is not None:
                 y, length = TOP + row_height * index + BAR_HEIGHT * place, BAR_WIDTH * figure / largest
                 text = f'{figure:.1f}' if 10 <= figure < 100 else figure_text(figure)
                 parts += [bar(x, y, length, colours[product]), label(x + length + 4, y + 10, text)]
