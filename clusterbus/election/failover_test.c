@@ -164,7 +164,7 @@ Test(failover, of_shards_that_fail_together_one_asks_after_the_other) {
 /* Its links still stand, but it has said nothing for the node timeout. */
 Test(failover, nobody_waits_for_news_of_a_silence_that_all_have_heard) {
     struct fixture f;
-    fixture_start_fast(&f, fixture_replica);
+    fixture_start(&f, fixture_replica);
     fixture_hear_primary(&f);
     fixture_live(&f, FIXTURE_NT, "b");
     fixture_say_fail(&f, 'c', 'b');

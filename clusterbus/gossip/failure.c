@@ -140,8 +140,7 @@ bool failure_may_be_told(const struct bus *bus, const struct node *node) {
 bool failure_is_evident(const struct bus *bus, const struct node *node) {
     if (!node_is(node, BUS_NODE_FAILED)) return false;
     if (failure_may_be_told(bus, node)) return true;
-    return bus->config.fast_failover &&
-           bus->now_ms - node->data_received_ms > bus->config.node_timeout_ms / 2;
+    return bus->now_ms - node->data_received_ms > bus->config.node_timeout_ms / 2;
 }
 
 /* A primary that still has slots is given time in which a replica may take them. It is given less
