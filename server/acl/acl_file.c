@@ -153,7 +153,11 @@ bool acl_start(struct acl *acl, struct buffer *error) {
     }
     if (!take_declared(acl, &has_default, error)) return false;
     acl_clear_declared(acl);
-    if (!has_default && acl->options->password.len > 0) acl_set_default_password(acl);
+    if (acl->options->password.len == 0) return true;
+    if (!has_default) acl_set_default_password(acl);
+    if (acl_default_has_no_password(acl))
+        log_warning("The line 'user default ... nopass' overrides 'requirepass': that user has no "
+                    "password. Remove the line, or give it the password");
     return true;
 }
 
