@@ -99,8 +99,11 @@ def exchange(connection: socket.socket, requests: bytes) -> bytes:
     left = memoryview(requests + b'PING\r\nECHO end-of-request\r\n')
     replies = bytearray()
     connection.setblocking(False)
+    poll = select.poll()  # select() takes no descriptor above 1023.
     while not replies.endswith(END):
-        readable, writable, _ = select.select([connection], [connection] if left else [], [], WAIT_MAX_S)
+        poll.register(connection, select.POLLIN | (select.POLLOUT if left else 0))
+        events = sum(event for _, event in poll.poll(WAIT_MAX_S * 1000))
+        readable, writable = events & ~select.POLLOUT, events & select.POLLOUT
         if writable:
             left = left[connection.send(left):]
         if readable and (got := connection.recv(1 << 20)):

@@ -53,6 +53,7 @@ static const struct kind {
     {"GET, one key", "GET s", "", true},
     {"HSET", "HSET h", "field value", false},
     {"ZADD", "ZADD z", "INCR 1 member", false}, // Only a new score goes into the journal.
+    {"PUBLISH", "PUBLISH c", "message", false},
     {"limiter", "EVAL \"" RATE_LIMITER "\" 1 r", "100 3600000", false},
     {"bucket", "EVAL \"" TOKEN_BUCKET "\" 1 b", "1000000 10 1700000000", false},
 };
