@@ -172,7 +172,7 @@ ROWS = [
 def report(found, count):
     """`found`: lists of measurements by kind of server."""
     print('\na save of %d keys of %d bytes while they are overwritten at random; medians' % (count, VALUE_BYTES))
-    print('%-28s %12s %12s' % ('', 'redis', 'dunlin'))
+    print('%-28s %12s %12s' % ('', 'first peer', 'Dunlin'))
     for name, pick, form in ROWS:
         print('%-28s %12s %12s' % (name, *(form % statistics.median(pick(one) for one in found[kind])
                                            for kind in ('redis', 'dunlin'))))
