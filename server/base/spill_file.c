@@ -65,6 +65,13 @@ bool spill_file_sync(struct spill_file *file) {
     return disk_sync_data(file->fd);
 }
 
+void spill_file_load(const struct spill_file *file, size_t max_bytes) {
+    const volatile uint8_t *pages = file->pages;
+    size_t page_bytes = (size_t)sysconf(_SC_PAGESIZE);
+    for (size_t at = 0; at < file->len && at < max_bytes; at += page_bytes)
+        (void)pages[at]; // Unlike MADV_WILLNEED, a read waits for the page.
+}
+
 struct bytes spill_file_view(const struct spill_file *file) {
     return bytes_of(file->pages, file->len);
 }

@@ -25,5 +25,8 @@ MUST_USE bool spill_file_append(struct spill_file *file, struct bytes bytes);
 /* Writes the pages out, so that the kernel can drop them without delay. */
 MUST_USE bool spill_file_sync(struct spill_file *file);
 
+/* Reads up to `max_bytes` from the start into memory. They stay there until the kernel needs the pages. */
+void spill_file_load(const struct spill_file *file, size_t max_bytes);
+
 /* All that was appended. It begins at a page, and is valid until the file is destroyed. */
 struct bytes spill_file_view(const struct spill_file *file);

@@ -100,6 +100,8 @@ struct dispatcher_room {
     pthread_mutex_t lock;       /* A leaf, for the next two. */
     pthread_cond_t is_free;
     bool is_taken; /* A running command counts on the headroom. */
+
+    _Atomic uint64_t paused_until_us; /* See growth_pause.h. */
 };
 
 /* One for each thread that runs commands; its thread alone writes it. */

@@ -310,6 +310,8 @@ void worker_retry_paused(void *arg);
 
 /* -- throttle.c -- */
 
+/* Whether a command, or the transaction that it runs, has one of the flags `kinds` and can be put aside. */
+bool throttle_may_delay(const struct session *session, const struct command *row, uint32_t kinds);
 /* Whether the request must be put aside. It is then tried again in time. */
 bool throttle_delays(struct client *client, const struct command_request *request);
 

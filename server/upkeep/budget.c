@@ -7,6 +7,7 @@
 #include "server/base/mem_reuse.h"
 #include "server/base/memory_limit.h"
 #include "server/dispatch/execution/between_commands.h"
+#include "server/dispatch/execution/growth_pause.h"
 #include "server/upkeep/defrag.h"
 
 enum {
@@ -39,7 +40,6 @@ struct budget {
     const struct memory_options *limits;
     struct defrag *defrag;
     _Atomic uint64_t review_at_us;
-    _Atomic uint64_t paced_until_us; /* The end of the last pause. */
     _Atomic bool is_loading;
     _Atomic bool is_wasteful;
     _Atomic bool is_full;
@@ -262,15 +262,7 @@ void budget_pace_growth(struct budget *budget, struct dispatch_worker *worker, u
     if (LIKELY(!atomic_load(&budget->paces_growth))) return;
     uint64_t pause_us =
         higher(bytes / PACE_BYTES_PER_US, bytes * PACE_FILL_US / higher(ledger_headroom(0), 1));
-    // The pauses of all workers follow each other, so the pace does not rise with their number.
-    uint64_t now_us = clock_monotonic_us();
-    uint64_t last_us = atomic_load(&budget->paced_until_us);
-    uint64_t end_us;
-    do {
-        end_us = lower(higher(last_us, now_us) + pause_us, now_us + PACE_MAX_US);
-    } while (!atomic_compare_exchange_weak(&budget->paced_until_us, &last_us, end_us));
-    while (atomic_load(&budget->paces_growth) && clock_monotonic_us() < end_us)
-        turn_nap(dispatch_worker_turn(worker));
+    growth_pause_extend(dispatch_worker_dispatcher(worker), pause_us, PACE_MAX_US);
 }
 
 static void set_request(struct budget *budget, uint64_t request_bytes, uint64_t claimed_bytes) {
@@ -291,8 +283,11 @@ bool budget_reserve(struct budget *budget, const struct room_claim *claim, bool 
     uint64_t data = facts.totals.bytes[LEDGER_DATA];
     uint64_t claimed = facts.totals.used_bytes - data - facts.totals.bytes[LEDGER_FREEING] +
                        facts.kernel_bytes + claim->extra_bytes;
-    uint64_t staying = (has_victims ? lower(data, whole / DATA_MIN_SHARE) : data) +
-                       lower(facts.waste_bytes, margin);
+    // Evictions will leave gaps. Less is set aside for them as a request arrives, so that a small
+    // change elsewhere does not refuse it halfway.
+    uint64_t gaps = less(margin, claim->held_bytes / MARGIN_SHARE);
+    uint64_t staying = data + lower(facts.waste_bytes, margin);
+    if (has_victims) staying = lower(staying, whole / DATA_MIN_SHARE + gaps);
     if (claim->extra_bytes == 0) {
         claimed = higher(less(claimed, claim->held_bytes), 1);
     } else if (staying + claimed + claim->later_bytes + margin > whole) {
@@ -322,6 +317,7 @@ uint64_t budget_continue(struct budget *budget, struct dispatch_worker *worker) 
     atomic_store(&budget->is_loading,
                  (admission & (ADMISSION_LOADING | ADMISSION_ASYNC_LOADING)) != 0);
     uint64_t now_us = review_if_due(budget);
+    if (!atomic_load(&budget->paces_growth)) growth_pause_end(dispatch_worker_dispatcher(worker));
     if (atomic_load(&budget->is_wasteful) && budget->defrag != NULL &&
         now_us >= budget->caches_at_us) {
         defrag_give_back_caches(budget->defrag);

@@ -42,8 +42,8 @@ void budget_before_write(struct budget *budget, struct dispatch_worker *worker);
 /* The same for a timer. Returns after how many milliseconds to call again; 0: with the next tick. */
 uint64_t budget_continue(struct budget *budget, struct dispatch_worker *worker);
 
-/* Before data grows by `bytes`. Pauses for up to a second if the process is near its limit while a snapshot is
- * above its bound, as when deleted values are replaced before they are saved. The worker is as for budget_before_write. */
+/* Before data grows by `bytes`. The next writes pause for up to a second (growth_pause.h) if the process is
+ * near its limit while a snapshot is above its bound, as when deleted values are replaced before they are saved. */
 void budget_pace_growth(struct budget *budget, struct dispatch_worker *worker, uint64_t bytes);
 
 /* Sets the bounds so that they leave room for one request, in place of the last one. False, with no

@@ -5,6 +5,7 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/dispatch/execution/between_commands.h"
+#include "server/dispatch/execution/growth_pause.h"
 #include "server/keyspace/key.h"
 #include "server/upkeep/budget.h"
 #include "server/upkeep/eviction.h"
@@ -264,4 +265,16 @@ Test(budget, free_memory_is_kept_in_proportion_to_the_limits) {
     cr_expect_eq(budget_reuse_limit(MB(1000), 0), MB(10));
     cr_expect_eq(budget_reuse_limit(MB(1000), MB(4000)), MB(10));
     cr_expect_eq(budget_reuse_limit(MB(65536), 0), MB(64));
+}
+
+Test(upkeep, pauses_of_growth_add_up_to_a_bound) {
+    const uint64_t hour_us = (uint64_t)HOUR_MS * 1000;
+    struct node *node = node_create();
+    for (uint64_t i = 0; i < 4; i++) {
+        growth_pause_extend(node->dispatcher, hour_us, 3 * hour_us);
+        cr_assert_eq((growth_pause_left_us(node->dispatcher) - 1) / hour_us, i < 2 ? i : 2);
+    }
+    growth_pause_end(node->dispatcher);
+    cr_assert_eq(growth_pause_left_us(node->dispatcher), 0);
+    node_destroy(node);
 }

@@ -54,6 +54,7 @@ def pack_initrd(folder: pathlib.Path, command: list[str]) -> bytes:
     for path in [pathlib.Path('/bin/busybox'), *modules]:
         shutil.copy(path, folder)
     variables = [f'{name}={value}' for name, value in os.environ.items() if name.startswith('DUNLIN_') or name == 'PATH']
+    variables.append(f'DUNLIN_MEMORY_PATIENCE_S={PATIENCE_S // 3}')  # Emulated sockets carry about 2 MB a second.
     line = shlex.join(['/usr/bin/env', '-C', os.getcwd(), 'TMPDIR=/dev/shm', *variables, *command])
     (folder / 'init').write_text(INIT.format(modules=' '.join(path.name for path in modules), command=line, success=SUCCESS))
     (folder / 'init').chmod(0o755)

@@ -21,7 +21,7 @@ from resp import ReplyError, encode  # noqa: E402
 
 MB = 1 << 20
 LIMIT = 128 * MB
-PATIENCE_S = 120
+PATIENCE_S = int(os.environ.get('DUNLIN_MEMORY_PATIENCE_S', 120))
 PAGE = os.urandom(MB)
 EVENT = ''.join('{"item":%d,"state":"shipped","active":true,"note":"left at the door"},' % i for i in range(28))
 COMPRESSING = {'compress-values': 'yes', 'compress-values-idle-seconds': 1}
@@ -109,6 +109,20 @@ def pipeline_that_is_sent_before_it_is_read(run):
 
 
 @scenario
+def pipeline_that_is_read_with_pauses(run):
+    run.start_full()
+    run.client.call('SET', 'k', PAGE[:500])
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        sent = pool.submit(run.client.send_raw, encode('GET', 'k') * 1000000)
+        for n in range(1000000):
+            if n % 200000 == 0:
+                time.sleep(0.5)
+            assert run.client.read() == PAGE[:500]
+        sent.result()
+    assert run.evicted_mb() < 2
+
+
+@scenario
 def readers_beside_a_writer(run):
     run.start_full()
     run.together(*[expect([PAGE[:3000]] * 1000, ['LRANGE', 'list', 0, -1])] * 20,
@@ -148,6 +162,19 @@ def large_requests(run):
     assert run.client.call('SET', 'large', PAGE * 39) == b'OK' and run.evicted_mb() < 42
     assert run.client.call('DEL', 'large') == 1
     assert run.client.call('RPUSH', 'many', *[PAGE[:1000]] * 20000) == 20000
+
+
+@scenario
+def requests_that_almost_fit(run):
+    for words, sizes in ((['SET', 'large'], range(84, 60, -1)), (['HSET', 'large', 'field'], range(44, 30, -1))):
+        run.start_full()
+        for size in sizes:
+            run.client.send(*words, PAGE * size)
+            if not isinstance(run.client.read(), ReplyError):
+                break
+            assert run.evicted_mb() < 2, size
+        assert run.client.call('EXISTS', 'large') == 1
+        run.node.kill()
 
 
 @scenario
@@ -283,6 +310,18 @@ def long_string_grows(run):
     run.start()
     run.client.call('SET', 'k', PAGE * 63)
     assert run.client.call('APPEND', 'k', PAGE * 3) == 66 * MB
+
+
+@scenario
+def only_writers_wait_while_a_deleted_value_is_saved(run):
+    def read(client):
+        wait_for(lambda: b'flags=b' in client.call('CLIENT', 'LIST'), 'a writer is put aside', PATIENCE_S)
+    run.start()
+    repeat(run.client, "'RPUSH', 'old', ARGV[2]", 80000, PAGE[:1000])
+    run.client.call_all([['BGSAVE'], ['UNLINK', 'old']])
+    run.together(read, *[expect(b'PONG', ['RPUSH', 'new', *[PAGE[:10000]] * 10], ['PING'], times=50)] * 16)
+    wait_for(lambda: run.node.info('persistence')['rdb_bgsave_in_progress'] == '0', 'the save ends', PATIENCE_S)
+    assert run.node.info('persistence')['rdb_last_bgsave_status'] == 'ok'
 
 
 # -- loading --

@@ -119,8 +119,8 @@ void transaction_queue(struct session *session, const struct command_entry *entr
 
 enum { SPILL_WRITE_BYTES = 1 << 16 };
 
-bool transaction_has_file(const struct session *session) {
-    return session->transaction->file != NULL;
+const struct spill_file *transaction_file(const struct session *session) {
+    return session->transaction->file;
 }
 
 void transaction_take_file(struct session *session, struct spill_file *file) {

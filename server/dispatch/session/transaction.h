@@ -32,7 +32,7 @@ size_t transaction_write_bytes(const struct session *session);
 /* Inside MULTI, the arguments that are queued so far can move to a file. What the file does not take
  * stays in memory. A NULL file is fine. */
 struct spill_file;
-bool transaction_has_file(const struct session *session);
+const struct spill_file *transaction_file(const struct session *session);
 void transaction_take_file(struct session *session, struct spill_file *file);
 void transaction_spill(struct session *session);
 /* Not a part of transaction_bytes. 0 outside MULTI. */

@@ -149,6 +149,8 @@ void room_spill_transaction(struct client *client);
 bool room_spill_request(struct client *client);
 /* For the bytes of a skipped request. Ends the spill if the file does not take them. */
 void room_spill_input(struct client *client, struct bytes input);
+/* Reads the files of a request into memory before it takes its locks, as far as they fit. */
+void room_load_spilled(const struct client *client, const struct command_request *request);
 void room_end_spill(struct client *client);
 
 /* -- client_memory.c -- */

@@ -58,6 +58,8 @@ static enum dispatch_result execute_with_room(struct client *client,
     enum dispatch_result result = DISPATCH_PAUSED;
     if (LIKELY(verdict == ROOM_GRANTED)) {
         if (UNLIKELY(client->room.link != NULL)) room_end_wait(client);
+        if (UNLIKELY(client->room.spill != NULL || session->transaction != NULL))
+            room_load_spilled(client, request);
         if (UNLIKELY(has_run)) command_room_set_repeating(client->worker->dispatch, session);
         result = dispatch_execute(client->worker->dispatch, session, request);
         if (UNLIKELY(has_run)) command_room_set_repeating(client->worker->dispatch, NULL);
@@ -119,9 +121,8 @@ static bool run_request(struct client *client, const struct command_request *req
     before_command(session);
     client->is_in_command = true;
     enum dispatch_result result =
-        UNLIKELY(may_wait || ledger_bound(LEDGER_CLIENTS) != 0)
-            ? execute_or_delay(client, request)
-            : dispatch_execute(client->worker->dispatch, session, request);
+        UNLIKELY(may_wait) ? execute_or_delay(client, request)
+                           : dispatch_execute(client->worker->dispatch, session, request);
     client->is_retrying = UNLIKELY(result == DISPATCH_PAUSED) && !session->close_now;
     if (UNLIKELY(client->is_retrying)) {
         client->is_in_command = false;
@@ -159,8 +160,9 @@ static size_t run_batch(struct client *client, const uint8_t *input_end) {
     const uint8_t *begin = batch->commands[0].wire.data;
     const uint8_t *end = begin;
     const struct command_request *last = &batch->commands[batch->count - 1];
-    // Once is enough: a new wait ends the batch, and a new throttle may begin with the next one.
-    bool may_wait = waits_for_room(client) || is_throttled(client);
+    // Once is enough: a new wait ends the batch, and a new limit or throttle may begin with the next one.
+    bool may_wait =
+        ledger_bound(LEDGER_CLIENTS) != 0 || waits_for_room(client) || is_throttled(client);
     for (const struct command_request *request = batch->commands; request <= last; request++) {
         if (!client_may_run(client) || !run_request(client, request, may_wait)) break;
         end += request->wire.len;

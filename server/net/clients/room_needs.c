@@ -3,6 +3,7 @@
 #include "server/base/mem.h"
 #include "server/command/entry.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/dispatch/execution/growth_pause.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/journal/journal.h"
 #include "server/net/clients/client_internal.h"
@@ -79,10 +80,14 @@ enum room_verdict room_for_input(struct client *client) {
         } else if (whole - in->len >= in->len / GROWTH_SHARE) {
             cap = whole;
         }
-        claim.later_bytes = (whole > cap ? whole - cap : 0);
+        // The ledger counts a block by its size class. Unless each step does so, too, a request
+        // that seemed to fit is refused halfway.
+        if (cap < whole) cap = mem_good_size(cap) < whole ? mem_good_size(cap) : whole;
+        if (mem_good_size(whole) > mem_good_size(cap))
+            claim.later_bytes = mem_good_size(whole) - mem_good_size(cap);
         if (whole > LARGE_BYTES) claim.later_bytes += whole * copy_count(client, buffer_view(in));
     }
-    claim.extra_bytes = cap - in->cap;
+    claim.extra_bytes = (is_one_request ? mem_good_size(cap) : cap) - in->cap;
     if (cap > 2 * (size_t)ROOM_FREE_BYTES) {
         // More input does not help a client whose commands wait, unless it sends all before it reads.
         bool is_needed = client_may_run(client) || has_backlog(client);
@@ -147,6 +152,8 @@ bool room_for_reply(const struct reply_writer *reply, size_t len) {
     if (bytes > ledger_bound(LEDGER_CLIENTS) / 4 && !has_room(client, growth) && may_fail)
         return false;
     buffer_grow(&client->out, len);
+    // The short replies of one pipeline can fill the process before its worker looks again.
+    if (bytes > LARGE_BYTES) room_is_short(client->worker->network);
     return true;
 }
 
@@ -264,13 +271,24 @@ static bool must_wait_early(struct client *client, _Atomic bool *has_cause) {
 }
 
 /* A client may send a whole pipeline before it reads. Its reads are then cheaper to keep than their
- * replies, as long as there is room for them. */
+ * replies, until it is stuck because there is no room for more of them. */
 static bool must_keep_request(struct client *client) {
     size_t bound = ledger_bound(LEDGER_CLIENTS);
-    bool can_keep = client->transport.wants_input || client->is_input_over;
-    if (!can_keep || client->in.len < bound / 8 || client->out.len < bound / 8) return false;
+    bool can_keep =
+        client->transport.wants_input || client->is_input_over || client->room.stalled_ms == 0;
+    if (client->in.len < bound / 8 || client->out.len < bound / 8) return false;
+    // Its input may have taken the overdraft, so the bound of clients would stop it too late.
+    if (!can_keep && ledger_headroom(0) > client->out.cap / GROWTH_SHARE) return false;
     room_wait(client, 0);
     return true;
+}
+
+/* Few writes run between two pauses. The queue gives each writer of a worker its turn. */
+static bool must_wait_for_pause(struct client *client, const struct command *row) {
+    return UNLIKELY(growth_pause_left_us(client->worker->network->dispatcher) > 0) &&
+           (row->flags & COMMAND_PUBSUB) == 0 &&
+           throttle_may_delay(&client->session, row, COMMAND_DENY_OOM | COMMAND_MAY_REPLICATE) &&
+           room_wait(client, 0) < 2 * (uint64_t)ROOM_STALLED_MS;
 }
 
 enum room_verdict room_for_command(struct client *client, const struct command_request *request) {
@@ -281,6 +299,7 @@ enum room_verdict room_for_command(struct client *client, const struct command_r
     if (UNLIKELY(atomic_load_explicit(&shared->is_short, memory_order_relaxed)) &&
         must_let_others_read(client, request))
         return ROOM_LATER;
+    if (must_wait_for_pause(client, row)) return ROOM_LATER;
     const uint32_t publishes = COMMAND_PUBSUB | COMMAND_MAY_REPLICATE;
     if (UNLIKELY((row->flags & publishes) == publishes) && session->transaction == NULL &&
         must_wait_early(client, &shared->has_lagging_subscriber))

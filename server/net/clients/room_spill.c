@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "server/base/spill_file.h"
+#include "server/command/entry.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/net/clients/client_internal.h"
 
@@ -15,7 +16,7 @@ static struct spill_file *create_file(struct network *network) {
 
 void room_spill_transaction(struct client *client) {
     struct session *session = &client->session;
-    if (!transaction_has_file(session))
+    if (transaction_file(session) == NULL)
         transaction_take_file(session, create_file(client->worker->network));
     transaction_spill(session);
 }
@@ -37,6 +38,15 @@ void room_spill_input(struct client *client, struct bytes input) {
         client->worker->network->options->query_buffer_limit)
         client_close_over_query_limit(client);
     room_end_spill(client);
+}
+
+void room_load_spilled(const struct client *client, const struct command_request *request) {
+    const struct session *session = &client->session;
+    const struct spill_file *file = client->room.spill;
+    if (session->transaction != NULL && request->entry != NULL &&
+        command_is_exec(request->entry->row) && !transaction_view(session).is_failed)
+        file = transaction_file(session);
+    if (file != NULL) spill_file_load(file, ledger_headroom(0));
 }
 
 void room_end_spill(struct client *client) {

@@ -16,7 +16,8 @@ void network_throttle_writes(struct network *network, uint32_t wait_ms, uint64_t
     if (!adds_nothing) atomic_store(&network->throttle, until_ms * PERIOD_MS + wait_ms);
 }
 
-static bool may_delay(const struct session *session, const struct command *row) {
+bool throttle_may_delay(const struct session *session, const struct command *row, uint32_t kinds) {
+    if (exclusive_is_mine()) return false;
     if (session->forwarding == FORWARDING_CLIENT) return false; // Its writes run in other sessions.
     uint32_t flags = row->flags;
     if (session->transaction != NULL) {
@@ -24,15 +25,16 @@ static bool may_delay(const struct session *session, const struct command *row) 
     } else if ((flags & COMMAND_BLOCKING) != 0) {
         return false; // Its client may leave meanwhile, and an element pushed later would be lost.
     }
-    return (flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) != 0;
+    return (flags & kinds) != 0;
 }
 
 bool throttle_delays(struct client *client, const struct command_request *request) {
     struct worker *worker = client->worker;
     // A request that waits for memory keeps its place in that queue.
     if (request->entry == NULL || client->session.kind != SESSION_NORMAL ||
-        client->room.link != NULL || !may_delay(&client->session, request->entry->row) ||
-        exclusive_is_mine())
+        client->room.link != NULL ||
+        !throttle_may_delay(&client->session, request->entry->row,
+                            COMMAND_WRITE | COMMAND_MAY_REPLICATE))
         return false;
     uint64_t throttle = atomic_load(&worker->network->throttle);
     uint64_t now_ms = clock_monotonic_ms();
