@@ -37,7 +37,7 @@ struct image {
 /* -- output -- */
 
 /* The owner cancels a store that stays above its limit. */
-static void await_spill(struct image_store *store) {
+void image_store_await_spill(struct image_store *store) {
     const size_t wanted = 3 * (size_t)APPEND_BYTES;
     for (;;) {
         store->options.grown(store->options.arg);
@@ -56,7 +56,7 @@ struct stash_range image_store_append(struct image_store *store, struct stash_ta
         size_t len = bytes.len < APPEND_BYTES ? bytes.len : APPEND_BYTES;
         stash_range_extend(&range, stash_append(store->stash, tail, bytes_of(bytes.data, len)));
         bytes = bytes_from(bytes, len);
-        if (bytes.len > 0) await_spill(store);
+        if (bytes.len > 0) image_store_await_spill(store);
     }
     return range;
 }

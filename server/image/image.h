@@ -76,6 +76,9 @@ struct image_store {
 void image_store_init(struct image_store *store, const struct image_store_options *options);
 void image_store_deinit(struct image_store *store); /* It has no images. May wait for the disk. */
 
+/* Waits for the stash's file while the stash is above its limit and the process is short of memory. */
+void image_store_await_spill(struct image_store *store);
+
 /* stash_append for bytes of any length. If one element of a value is larger than the memory that the
  * process has left, this waits for the stash's file. The range is incomplete once the store is cancelled. */
 struct stash_range image_store_append(struct image_store *store, struct stash_tail *tail,

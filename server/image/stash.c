@@ -116,8 +116,8 @@ static bool open_file(struct stash *stash) {
     if (fstatfs(stash->file, &disk) != 0) return false;
     if (disk.f_type == TMPFS_MAGIC && ledger_headroom(0) != SIZE_MAX) return true;
     stash->file_bytes_max = disk.f_bavail / 2 * (uint64_t)disk.f_bsize;
-    log_notice(
-        "A snapshot spills to a temporary file: it is written more slowly than its keys change");
+    log_notice("A snapshot or a script spills to a temporary file: the old values of its keys take "
+               "too much memory");
     return true;
 }
 

@@ -375,15 +375,15 @@ void script_kill(struct command_context *context, bool is_function) {
     }
 }
 
-static void prepare_undo(void *run, struct command_context *context) {
-    script_undo_prepare(&((struct script_run *)run)->undo, context);
+static const char *prepare_undo(void *run, struct command_context *context) {
+    return script_undo_prepare(&((struct script_run *)run)->undo, context);
 }
 
 /* One server would have run the whole script. So whatever it has made of the error, it fails. */
 static COLD void refuse_for_shard(struct script_run *run) {
     const struct scripted *scripted = &run->scripted;
-    bool is_undone =
-        scripted->before_call != NULL ? script_undo_apply(&run->undo) : !scripted->has_written;
+    if (scripted->before_call != NULL) script_undo_apply(&run->undo);
+    bool is_undone = scripted->before_call != NULL || !scripted->has_written;
     struct reply_writer *reply = run->context->reply;
     const char *advice = strstr(scripted->shard_error, "non local") == NULL
                              ? ""
@@ -408,7 +408,7 @@ static void begin(struct script_run *run) {
     scripted_begin(&run->scripted, context, &rights, gives_up, run);
     run->scripted.reply_limit = call->interpreter->scripts->options->memory_limit;
     if (scripted_may_need_other_node(context, call->keeps_to_keys)) {
-        script_undo_begin(&run->undo, context);
+        script_undo_begin(&run->undo, context, run->scripted.reply_limit.bytes);
         run->scripted.before_call = prepare_undo;
     }
     run->began_ms = clock_monotonic_ms();

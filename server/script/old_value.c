@@ -1,16 +1,22 @@
 #include "server/script/old_value.h"
 
+#include "server/dispatch/execution/command_room.h"
 #include "server/image/image.h"
 #include "server/rdb/rdb_reader.h"
 
-enum { COPY_BYTES_MAX = 4096 };
+enum { COPY_BYTES_MAX = 4096, STASH_BYTES_MIN = 1 << 20 };
 
 /* The newest dialect holds every value. */
 static const enum rdb_dialect dialect = (enum rdb_dialect)(RDB_DIALECT_COUNT - 1);
 
-/* The memory is checked between the script's commands instead. */
-static void ignore_growth(void *arg) {
-    (void)arg;
+/* The stash moves to its file once it has taken about half of the process's headroom. */
+static void limit_stash(void *arg) {
+    struct old_values *all = arg;
+    size_t bytes = stash_state(all->store->stash).memory_bytes;
+    if (bytes < all->checked_bytes + STASH_BYTES_MIN) return;
+    all->checked_bytes = bytes;
+    size_t wanted = bytes + 4 * (size_t)STASH_BYTES_MIN;
+    if (ledger_headroom(wanted) < wanted) stash_set_limit(all->store->stash, STASH_BYTES_MIN);
 }
 
 static struct image_store *store_of(struct old_values *all) {
@@ -19,7 +25,8 @@ static struct image_store *store_of(struct old_values *all) {
     image_store_init(all->store, &(struct image_store_options){
                                      .account = LEDGER_SCRIPTS,
                                      .dialect = dialect,
-                                     .grown = ignore_growth,
+                                     .grown = limit_stash,
+                                     .arg = all,
                                  });
     return all->store;
 }
@@ -38,9 +45,7 @@ void old_value_init(struct old_value *value, struct old_values *all,
     const struct data_type *type = databases_type(context->databases, record);
     *value = (struct old_value){
         .type = type, .deadline_ms = record_deadline_ms(record), .access = record_access(record)};
-    size_t bytes = data_type_save_effort(type, record);
-    all->whole_bytes += record_memory_used(record) + bytes;
-    if (bytes > COPY_BYTES_MAX) {
+    if (data_type_save_effort(type, record) > COPY_BYTES_MAX) {
         value->rdb_type = (uint8_t)rdb_dialect_type(dialect, (enum rdb_type)type->rdb_type(record));
         value->image = image_create(store_of(all), context->keyspace, slot, record);
         return;
@@ -50,43 +55,75 @@ void old_value_init(struct old_value *value, struct old_values *all,
     charge(value, all, before);
 }
 
-static bool read_image(struct image *image, struct image_store *store, struct rdb_writer *out) {
-    if (image_string_len(image) > 0) rdb_write_length(out, image_string_len(image));
-    uint32_t command_count = 0;
-    for (bool is_done = false; !is_done;) {
-        is_done = image_step(image);
-        if (!image_collect(store, &out->buffer, &command_count)) return false;
-    }
-    return true;
-}
-
 static void drop_image(struct old_value *value) {
     image_close(value->image);
     image_destroy(value->image);
     value->image = NULL;
 }
 
-bool old_value_build(struct old_value *value, struct old_values *all,
-                     const struct command_context *context) {
-    if (value->image == NULL) return true;
+static void add_string_length(struct old_value *value, struct image_store *store) {
     struct rdb_writer writer;
     rdb_writer_init(&writer, &(struct rdb_writer_options){0});
-    ledger_charge_buffer(LEDGER_SCRIPTS, &writer.buffer);
-    bool is_built = read_image(value->image, all->store, &writer);
-    if (is_built) {
-        const struct data_type_load_context load = {
-            .options = context->types, .hash_seed = databases_seed(context->databases)};
-        struct rdb_reader reader;
-        rdb_reader_init_memory(&reader, buffer_view(&writer.buffer));
-        int64_t before = ledger_thread_bytes(LEDGER_DATA);
-        is_built = value->type->load(value->rdb_type, &reader, image_key(value->image), &load,
-                                     &value->record) == STATUS_OK;
-        rdb_reader_deinit(&reader);
-        charge(value, all, before);
-    }
+    rdb_write_length(&writer, image_string_len(value->image));
+    struct stash_range piece =
+        image_store_append(store, &store->step_tail, buffer_view(&writer.buffer));
+    buffer_append(&value->pieces, &piece, sizeof(piece));
     rdb_writer_deinit(&writer);
+}
+
+void old_value_encode(struct old_value *value, struct old_values *all) {
+    if (value->image == NULL) return;
+    ledger_charge_buffer(LEDGER_SCRIPTS, &value->pieces);
+    if (image_string_len(value->image) > 0) add_string_length(value, all->store);
+    uint32_t command_count = 0;
+    for (bool is_done = false; !is_done;) {
+        is_done = image_step(value->image);
+        for (struct stash_range piece; image_take_piece(all->store, &piece, &command_count);)
+            buffer_append(&value->pieces, &piece, sizeof(piece));
+        image_store_await_spill(all->store);
+        if (stash_state(all->store->stash).error != 0) command_room_keep_ahead();
+    }
     drop_image(value);
-    return is_built;
+}
+
+struct piece_source {
+    struct stash *stash;
+    struct stash_range *next;
+    size_t count;
+    struct buffer bytes;
+};
+
+static enum status read_pieces(void *arg, uint8_t *out, size_t cap, size_t *out_len) {
+    struct piece_source *source = arg;
+    *out_len = 0;
+    if (source->count == 0) return STATUS_OK;
+    buffer_clear(&source->bytes);
+    if (!stash_read(source->stash, source->next, cap, &source->bytes)) return STATUS_IO_ERROR;
+    bytes_put(out, buffer_view(&source->bytes));
+    *out_len = source->bytes.len;
+    if (source->next->len == 0) {
+        source->next++;
+        source->count--;
+    }
+    return STATUS_OK;
+}
+
+static void load(struct old_value *value, struct old_values *all,
+                 const struct command_context *context, struct bytes key) {
+    const struct data_type_load_context options = {.options = context->types,
+                                                   .hash_seed = databases_seed(context->databases)};
+    struct piece_source source = {.stash = all->store->stash,
+                                  .next = (struct stash_range *)value->pieces.data,
+                                  .count = value->pieces.len / sizeof(struct stash_range),
+                                  .bytes.account = LEDGER_SCRIPTS};
+    struct rdb_reader reader;
+    rdb_reader_init(&reader, (struct rdb_source){read_pieces, &source});
+    enum status status = value->type->load(value->rdb_type, &reader, key, &options, &value->record);
+    // If the disk has lost the value, the server must not go on without it. Its replicas still have it.
+    ASSERT(status == STATUS_OK);
+    rdb_reader_deinit(&reader);
+    buffer_deinit(&source.bytes);
+    buffer_deinit(&value->pieces);
 }
 
 static struct record *detach_record(struct old_value *value) {
@@ -97,8 +134,10 @@ static struct record *detach_record(struct old_value *value) {
     return record;
 }
 
-struct record *old_value_detach(struct old_value *value) {
+struct record *old_value_detach(struct old_value *value, struct old_values *all,
+                                const struct command_context *context, struct bytes key) {
     ASSERT(value->image == NULL);
+    if (value->pieces.len > 0) load(value, all, context, key);
     struct record *record = detach_record(value);
     if (record == NULL) return NULL;
     if (value->deadline_ms != 0) record = record_with_deadline(record, true, value->deadline_ms);

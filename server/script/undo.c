@@ -1,17 +1,22 @@
 #include "server/script/undo.h"
 
+#include <stdlib.h>
+
 #include "server/base/ledger.h"
+#include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/command/entry.h"
 #include "server/dispatch/dispatch.h"
-#include "server/types/generic/generic.h"
+#include "server/dispatch/execution/command_room.h"
+#include "server/keyspace/key.h"
+#include "server/resp/request.h"
 #include "server/waiting/slot_index.h"
 
-enum {
-    CHECK_STEP_BYTES = 1 << 20,
-    MESSAGE_BYTES_MAX = 64 << 20, /* A script may publish without end. */
-    RESTORE_COPIES = 4, /* The value, its payload, the effect, and that again in the journal. */
-};
+#define NO_ROOM(what)                                                                              \
+    "OOM The script was undone: " what " until it ends, in case it needs another shard."
+#define NO_ROOM_FOR_VALUES NO_ROOM("the memory limit leaves no room to keep what it overwrites")
+#define NO_ROOM_FOR_MESSAGES                                                                       \
+    NO_ROOM("script-memory-limit or the memory limit leaves no room to keep its messages")
 
 struct saved_key {
     struct slot_index_node node; /* Must be first. */
@@ -22,8 +27,11 @@ struct saved_key {
     uint8_t name[];
 };
 
-void script_undo_begin(struct script_undo *undo, struct command_context *outer) {
+void script_undo_begin(struct script_undo *undo, struct command_context *outer,
+                       uint64_t message_bytes_max) {
     undo->outer = outer;
+    undo->message_bytes_max = message_bytes_max;
+    undo->first_effect = undo->next_effect = outer->unit->count;
     held_messages_begin(&undo->messages, outer);
 }
 
@@ -37,27 +45,31 @@ void script_undo_end(struct script_undo *undo) {
         ledger_free(LEDGER_SCRIPTS, saved);
     }
     old_values_deinit(&undo->values);
+    journal_unit_deinit(&undo->lasting);
     held_messages_end(&undo->messages, false);
     undo->outer = NULL;
 }
 
-static bool has_room(size_t bytes) {
-    return bytes < CHECK_STEP_BYTES || ledger_headroom(bytes) >= bytes;
-}
-
-/* Nearly all scripts stay on their node, so they must not fail for the memory of their undo. */
-static bool can_go_on(struct script_undo *undo) {
-    if (undo->outer == NULL) return false;
-    size_t message_bytes = undo->messages.queue.len;
-    size_t bytes = undo->key_bytes + old_values_memory_used(&undo->values) + message_bytes;
-    if (bytes < undo->checked_bytes + CHECK_STEP_BYTES) return true;
+/* A script that keeps little is never refused, however full the server is. */
+static const char *check_room(struct script_undo *undo) {
+    const struct buffer *messages = &undo->messages.queue;
+    if (undo->key_bytes + old_values_memory_used(&undo->values) + messages->len < COMMAND_ROOM_STEP)
+        return NULL;
+    if (undo->message_bytes_max != 0 && messages->len > undo->message_bytes_max)
+        return NO_ROOM_FOR_MESSAGES;
+    int64_t bytes = mem_thread_bytes() + (int64_t)messages->len;
+    if (llabs(bytes - undo->checked_bytes) < COMMAND_ROOM_STEP) return NULL;
     undo->checked_bytes = bytes;
-    if (message_bytes <= MESSAGE_BYTES_MAX && has_room(bytes)) return true;
-    script_undo_end(undo);
-    return false;
+    // Sending copies them. No key is evicted for that, since a script may publish without end.
+    if (messages->len >= COMMAND_ROOM_STEP && ledger_headroom(messages->len) < messages->len)
+        return NO_ROOM_FOR_MESSAGES;
+    return command_room_make(COMMAND_ROOM_STEP) ? NULL : NO_ROOM_FOR_VALUES;
 }
 
-/* -- saving -- */
+static bool can_go_on(struct script_undo *undo) {
+    if (undo->refusal == NULL) undo->refusal = check_room(undo);
+    return undo->refusal == NULL;
+}
 
 static bool is_saved(const struct script_undo *undo, uint32_t db, const struct key *key) {
     for (const struct slot_index_node *node = slot_index_find(undo->index, key->order);
@@ -68,10 +80,55 @@ static bool is_saved(const struct script_undo *undo, uint32_t db, const struct k
     return false;
 }
 
+/* -- effects -- */
+
+static size_t start_of_effect(const struct journal_unit *unit, uint32_t index) {
+    return index == 0 ? 0 : unit->effects[index - 1].end;
+}
+
+/* For the effect of an expiry or a read, which names its key first. */
+static bool is_on_saved_key(const struct script_undo *undo, uint32_t index) {
+    const struct journal_unit *unit = undo->outer->unit;
+    const struct request_limits limits = {.bulk_max = UINT64_MAX, .is_authenticated = true};
+    struct bytes wire = bytes_from(buffer_view(&unit->bytes), start_of_effect(unit, index));
+    struct request words = {0};
+    size_t need;
+    enum request_result parsed = request_parse(&words, wire, &limits, &wire.len, &need);
+    ASSERT(parsed == REQUEST_COMPLETE && words.argc > 1);
+    struct key key;
+    key_init(&key, undo->outer->databases, unit->effects[index].db, words.argv[1]);
+    bool is_found = is_saved(undo, unit->effects[index].db, &key);
+    request_deinit(&words);
+    return is_found;
+}
+
+/* A key gets the value that it had when it was saved. Replicas need what happened to it before. */
+static void note_effects(struct script_undo *undo) {
+    const struct journal_unit *unit = undo->outer->unit;
+    for (; undo->next_effect < unit->count; undo->next_effect++) {
+        uint32_t index = undo->next_effect;
+        if ((!undo->is_writing || unit->effects[index].is_servers_own) &&
+            !is_on_saved_key(undo, index))
+            journal_unit_add_effects(&undo->lasting, unit, index, index + 1);
+    }
+}
+
+static void drop_effects(struct script_undo *undo) {
+    struct journal_unit *unit = undo->outer->unit;
+    note_effects(undo);
+    unit->count = undo->first_effect;
+    unit->bytes.len = start_of_effect(unit, unit->count);
+    journal_unit_add_effects(unit, &undo->lasting, 0, undo->lasting.count);
+    context_propagate_nothing(undo->outer);
+}
+
+/* -- saving -- */
+
 /* A key of context->keyspace. `record` is NULL if it does not exist. */
 static void save(struct script_undo *undo, const struct command_context *context,
                  const struct key *key, const struct record *record) {
     uint32_t db = context_database(context);
+    note_effects(undo);
     if (!can_go_on(undo) || is_saved(undo, db, key)) return;
     struct saved_key *saved = ledger_alloc(LEDGER_SCRIPTS, sizeof(*saved) + key->name.len);
     *saved =
@@ -125,6 +182,7 @@ static void save_before_flush(struct script_undo *undo, struct command_context *
         for (unsigned slot = keyspace_next_slot(context->keyspace, 0); slot < SLOT_COUNT;
              slot = keyspace_next_slot(context->keyspace, slot + 1)) {
             if (databases_is_hidden(context->databases, (uint16_t)slot)) continue;
+            command_room_spare_slot(context, (uint16_t)slot);
             table_walk(context_slot_table(context, slot), 0, 0,
                        databases_hasher(context->databases), save_record,
                        &(struct database_walk){undo, context});
@@ -132,8 +190,10 @@ static void save_before_flush(struct script_undo *undo, struct command_context *
     }
 }
 
-void script_undo_prepare(struct script_undo *undo, struct command_context *context) {
-    if (!can_go_on(undo) || (context->command->flags & COMMAND_WRITE) == 0) return;
+const char *script_undo_prepare(struct script_undo *undo, struct command_context *context) {
+    note_effects(undo);
+    undo->is_writing = (context->command->flags & COMMAND_WRITE) != 0;
+    if (!can_go_on(undo) || !undo->is_writing) return undo->refusal;
     struct keyspace *own = context->keyspace;
     uint32_t db;
     if (context->request->entry->has_keys) {
@@ -145,58 +205,45 @@ void script_undo_prepare(struct script_undo *undo, struct command_context *conte
     } else if (context->is_exclusive) {
         save_before_flush(undo, context);
     } else {
-        script_undo_end(undo);
+        undo->refusal = "ERR This command is not allowed from a script that may need another shard";
     }
     context->keyspace = own;
+    return undo->refusal;
 }
 
 /* -- putting back -- */
 
-static void propagate(struct command_context *context, struct bytes name,
-                      const struct record *record) {
-    if (record == NULL) {
-        context_propagate(context, (struct bytes[]){BYTES_LITERAL("DEL"), name}, 2);
-        return;
-    }
-    struct buffer payload = {0};
-    char digits[NUMBER_TEXT_MAX];
-    generic_write_payload(databases_type(context->databases, record), record, context->types,
-                          &payload);
-    const struct bytes words[] = {
-        BYTES_LITERAL("RESTORE"),
-        name,
-        bytes_of(digits, number_format_i64(record_deadline_ms(record), digits)),
-        buffer_view(&payload),
-        BYTES_LITERAL("REPLACE"),
-        BYTES_LITERAL("ABSTTL")};
-    context_propagate(context, words, ARRAY_COUNT(words));
-    buffer_deinit(&payload);
-}
-
-/* Without keyspace events, since those of the script were dropped. */
-static void put_back(struct command_context *context, struct saved_key *saved) {
+/* Without keyspace events, since those of the script are dropped. */
+static void remove_new_value(struct command_context *context, const struct saved_key *saved) {
     struct table_entry entry;
-    bool exists = context_find_for_write(context, &saved->key, &entry);
-    if (exists) context_unlink(context, &saved->key, &entry);
-    struct record *record = old_value_detach(&saved->value);
-    if (!exists && record == NULL) return;
-    if (context->is_journaled) propagate(context, saved->key.name, record);
-    if (record != NULL) keyspace_insert_take(context->keyspace, &saved->key, record);
+    context->keyspace = context_keyspace(context, saved->db, &saved->key);
+    if (keyspace_look_up(context->keyspace, &saved->key, &entry) == NULL) return;
+    keyspace_before_change(context->keyspace, &saved->key, entry.record);
+    keyspace_delete(context->keyspace, &saved->key, &entry, false);
     context_changed(context, &saved->key, EVENT_GENERIC, NULL);
 }
 
-bool script_undo_apply(struct script_undo *undo) {
+static void put_back(struct script_undo *undo, struct saved_key *saved) {
+    struct command_context *context = undo->outer;
+    context->keyspace = context_keyspace(context, saved->db, &saved->key);
+    struct record *record =
+        old_value_detach(&saved->value, &undo->values, context, saved->key.name);
+    if (record == NULL) return;
+    keyspace_insert_take(context->keyspace, &saved->key, record);
+    context_changed(context, &saved->key, EVENT_GENERIC, NULL);
+}
+
+/* All new values go before any old one is loaded, so that these find room. */
+void script_undo_apply(struct script_undo *undo) {
     struct command_context *outer = undo->outer;
-    if (outer == NULL || !has_room(RESTORE_COPIES * undo->values.whole_bytes)) return false;
-    for (struct saved_key *saved = undo->keys; saved != NULL; saved = saved->next) {
-        if (!old_value_build(&saved->value, &undo->values, outer)) return false;
-    }
-    held_messages_end(&undo->messages, true);
     struct keyspace *own = outer->keyspace;
-    for (struct saved_key *saved = undo->keys; saved != NULL; saved = saved->next) {
-        outer->keyspace = context_keyspace(outer, saved->db, &saved->key);
-        put_back(outer, saved);
-    }
+    drop_effects(undo);
+    held_messages_end(&undo->messages, true);
+    for (struct saved_key *saved = undo->keys; saved != NULL; saved = saved->next)
+        old_value_encode(&saved->value, &undo->values);
+    for (struct saved_key *saved = undo->keys; saved != NULL; saved = saved->next)
+        remove_new_value(outer, saved);
+    for (struct saved_key *saved = undo->keys; saved != NULL; saved = saved->next)
+        put_back(undo, saved);
     outer->keyspace = own;
-    return true;
 }

@@ -1,11 +1,12 @@
 /* Takes back a forwarded script that meets a key of another node (adr/0152).
  *
  * Each key's old value is kept from its first write on, and messages wait for the script's end. If that
- * needs more memory than there is, the script goes on and can no longer be undone.
+ * needs more memory than there is, the script is stopped and taken back, too.
  */
 #pragma once
 
 #include "server/dispatch/execution/held_messages.h"
+#include "server/journal/journal.h"
 #include "server/script/old_value.h"
 
 /* An all-zero struct undoes nothing. */
@@ -15,15 +16,23 @@ struct script_undo {
     struct slot_index *index; /* Of `keys`. */
     struct old_values values;
     struct held_messages messages;
+    uint64_t message_bytes_max; /* 0: no limit. */
     size_t key_bytes;
-    size_t checked_bytes; /* The memory used when the headroom was last checked. */
+    int64_t checked_bytes; /* The thread's memory when the headroom was last checked. */
+    const char *refusal;
+    struct journal_unit lasting; /* The script's effects that an undo leaves, such as expiries. */
+    uint32_t first_effect;       /* The script's first one in the unit of `outer`. */
+    uint32_t next_effect;        /* The first that was not considered for `lasting`. */
+    bool is_writing;             /* The script's latest command is a write. */
 };
 
-void script_undo_begin(struct script_undo *undo, struct command_context *outer);
-/* Before each command of the script, with its slots locked. */
-void script_undo_prepare(struct script_undo *undo, struct command_context *context);
-/* Drops the messages, and puts the keys back by further writes of the script's own command, which still
- * has their slots. O(size of their values). False: it can't, and nothing has changed. */
-MUST_USE bool script_undo_apply(struct script_undo *undo);
+void script_undo_begin(struct script_undo *undo, struct command_context *outer,
+                       uint64_t message_bytes_max);
+/* Before each command of the script, with its slots locked. Returns NULL, or an error: the command
+ * could not be undone, and must not run. */
+MUST_USE const char *script_undo_prepare(struct script_undo *undo, struct command_context *context);
+/* Drops the messages and the effects, and puts the keys back. The script still has their slots.
+ * O(size of their values), and may wait for the disk. */
+void script_undo_apply(struct script_undo *undo);
 /* Sends the messages that are left, and frees the old values. May be repeated. */
 void script_undo_end(struct script_undo *undo);

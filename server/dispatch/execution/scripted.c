@@ -349,9 +349,9 @@ const char *scripted_call(struct scripted *scripted, const struct bytes *argv, u
     context_init_inner(&context, outer, &scripted->session, &request);
     context.in_script = true;
     const char *refused = refusal(scripted, &context, entry);
+    if (UNLIKELY(scripted->before_call != NULL) && refused == NULL)
+        refused = scripted->shard_error = scripted->before_call(scripted->gives_up_arg, &context);
     if (refused != NULL) return refuse(worker, entry, refused);
-    if (UNLIKELY(scripted->before_call != NULL))
-        scripted->before_call(scripted->gives_up_arg, &context);
     if ((entry->row->flags & COMMAND_WRITE) != 0) {
         scripted->has_written = true;
         session_note_write(outer->session);

@@ -65,8 +65,9 @@ struct scripted {
     struct script_limit reply_limit; /* For each reply in `out`; at first none. */
     bool (*gives_up)(void *arg);
     void *gives_up_arg;
-    /* NULL, or called with gives_up_arg before each command, whose slots are locked. */
-    void (*before_call)(void *arg, struct command_context *context);
+    /* NULL, or called with gives_up_arg before each command, whose slots are locked. Returns NULL, or
+     * a shard_error. */
+    const char *(*before_call)(void *arg, struct command_context *context);
     /* A forwarded script has needed keys that this node can't serve. Each later call gets this error. */
     const char *shard_error;
     /* Readers of the journal that get its writes (JOURNAL_FOR_*): at first all. */

@@ -295,6 +295,7 @@ def test_an_undo_during_a_full_sync_reaches_the_replica_and_the_file(lab, connec
     for last in 'UNLINK @', 'MOVE @ 2':
         for kind, (_, changes) in values.items():
             run_undone(client, 'RENAME {@}%s @' % kind, *changes, last)
+    client.call_all([('SET', A, 1), ('DEL', A)])  # An undone script leaves no offset to wait for.
     owner.wait_replicated(replica, timeout=60)
     assert replica.call('DEBUG', 'DIGEST') == before
     owner.call('DEBUG', 'LOADAOF')
@@ -302,10 +303,41 @@ def test_an_undo_during_a_full_sync_reaches_the_replica_and_the_file(lab, connec
 
 
 @pytest.mark.deep
-def test_a_script_with_too_many_messages_says_that_it_has_run_in_part(client):
+def test_a_script_with_many_messages_runs_whole_or_not_at_all(client):
     script = 'for i = 1, 70 do redis.call("SPUBLISH", KEYS[1], ARGV[2]) end return redis.call("INCR", ARGV[1])'
     assert client.call('EVAL', script, 1, B, B, bytes(1 << 20)) == 1
-    assert error_of(client, 'EVAL', script, 1, B, C, bytes(1 << 20)).startswith('UNCERTAIN')
+    assert error_of(client, 'EVAL', script, 1, B, C, bytes(1 << 20)).startswith('ERR Script attempted')
+
+
+def test_a_script_whose_messages_cannot_be_held_has_no_effect(lab, connect):
+    cluster = own_pair(lab)
+    owner, entry = cluster.nodes
+    owner.call('CONFIG', 'SET', 'script-memory-limit', '4mb')
+    client = connect(entry)
+    script = 'redis.call("INCR", ARGV[1]) for i = 1, 50 do pcall(redis.pcall, "SPUBLISH", KEYS[1], ARGV[2]) end return 1'
+    assert client.call('EVAL', script, 1, B, B, bytes(100000)) == 1
+    move_slots(cluster, owner, entry, 16383, 16383)
+    subscriber = connect(entry, 'SSUBSCRIBE ' + B.decode())
+    refusal = error_of(client, 'EVAL', script, 1, B, B, bytes(100000))
+    assert refusal.startswith('OOM The script was undone: script-memory-limit') and client.call('GET', B) == b'1'
+    client.call('SPUBLISH', B, 'first')
+    assert subscriber.read()[2] == b'first'
+
+
+def test_a_replica_gets_only_the_expiries_of_an_undone_script(lab, connect):
+    owner, _, replica = join([forwarding_node(lab, OPTIONS) for _ in range(3)], [(0, 11000), (11001, 16383)]).nodes
+    wait_for(lambda: replica.call('CLUSTER', 'REPLICATE', owner.id), 'it is a replica')
+    client = connect(owner, 'DEBUG SET-ACTIVE-EXPIRE 0', 'SET {%s}kept 1' % B.decode(), 'WAIT 1 0')
+    client.call(*script_of('2 SET {@}# x PX 1', '2 HSET {@}h# a 1 b 1', '2 HPEXPIRE {@}h# 1 FIELDS 1 a'))
+    second, microsecond = map(int, client.call('TIME'))
+    wait_for(lambda: tuple(map(int, client.call('TIME'))) > divmod(second * 10 ** 6 + microsecond + 2000, 10 ** 6), 'they have expired')
+    script = script_of('GET {@}1', 'APPEND {@}2 y', 'HGET {@}h1 a', 'HSET {@}h2 c 1', 'HGET {@}h2 a', 'SET {@}kept 2 PXAT 1',
+                       'GET {@}kept', 'GET ' + C.decode())
+    first, refusal, last = pipeline(client, [('MULTI',), ('INCR', B), script, ('INCR', B), ('EXEC',)])[-1]
+    assert (first, refusal.code, last) == (1, 'ERR', 2)
+    owner.wait_replicated(replica)
+    assert replica.call('DBSIZE') == owner.call('DBSIZE') and replica.call('DEBUG', 'DIGEST') == owner.call('DEBUG', 'DIGEST')
+    assert not {'cmdstat_append', 'cmdstat_restore'} & set(replica.info('commandstats'))
 
 
 def test_a_script_that_leaves_an_unsharded_database_is_undone(client, nodes):
