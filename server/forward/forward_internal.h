@@ -184,6 +184,7 @@ void stream_ask_presence(struct session *session);
 /* Requests that only a stream takes. They change nothing. Version 1 declines them with NOT_TAKEN. */
 #define PROBE_WRITE "probe-write" /* A command follows. The reply is its refusal, or QUEUED. */
 #define PROBE_SLOTS "probe-slots" /* The reply is own_slots_sum, or KEYS_MOVE. */
+#define PROBE_SLOTS_DELAYING PROBE_SLOTS " delay" /* It also calls cluster_delay_key_moves. */
 
 /* For a request that is no command. FORWARD_HERE: it is no probe either. */
 enum forward_verdict stream_take_probe(struct session *session,

@@ -170,7 +170,8 @@ static void read_again_later(struct pipeline *pipeline) {
     for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
         if (lane->array.is_open) lane_reset(lane);
     }
-    if (clock_monotonic_ms() < pipeline->rounds_end_ms) {
+    if (clock_monotonic_ms() <
+        pipeline->rounds_began_ms + forward_timeout_ms(pipeline->worker->forward)) {
         pipeline->worker->stats.retries++;
         command->round = ROUND_PAUSE;
         pipeline->pauses = true;

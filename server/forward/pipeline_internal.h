@@ -177,8 +177,9 @@ struct pipeline {
     struct buffer gathered;     /* The replies to parts, or the first error within a transaction. */
     struct relay *relay;        /* See gather.c. Owned. */
     struct buffer next_request; /* For its next round, or for the next owner of XREAD. */
-    uint64_t rounds_end_ms;     /* Monotonic: until then a read of all keys is repeated. */
+    uint64_t rounds_began_ms;   /* Monotonic: the first attempt at a read of all keys. */
     bool has_moved_keys;        /* A part of the first command has answered KEYS_MOVE. */
+    struct node_id publisher;   /* The node that has answered the latest PUBLISH or SPUBLISH. */
     struct steps steps;
     struct listening listening;
     uint64_t progress_ms; /* Monotonic: since then it has waited for other nodes. 0: for long. */

@@ -76,6 +76,15 @@ static void add_writes(struct pipeline *pipeline, const struct forwarded *comman
     add_round(pipeline, command, is_repeated ? ROUND_FIRST : ROUND_LAST, request);
 }
 
+/* A read that has failed for a while asks all sources at once to wait, so their delays overlap. Until
+ * then the moves go on, also if a client repeats the read without a pause. */
+static struct bytes probe_of_read(const struct pipeline *pipeline) {
+    enum { PATIENCE_MS = 200 };
+    return clock_monotonic_ms() < pipeline->rounds_began_ms + PATIENCE_MS
+               ? BYTES_LITERAL(PROBE_SLOTS "\r\n")
+               : BYTES_LITERAL(PROBE_SLOTS_DELAYING "\r\n");
+}
+
 static void add_reads(struct pipeline *pipeline, const struct forwarded *command,
                       struct bytes request) {
     buffer_append_bytes(&pipeline->next_request, request);
@@ -83,7 +92,7 @@ static void add_reads(struct pipeline *pipeline, const struct forwarded *command
         tunnels_reach_old_version(pipeline->worker)) {
         add_round(pipeline, command, ROUND_LAST, request);
     } else {
-        add_round(pipeline, command, ROUND_PROBE, BYTES_LITERAL(PROBE_SLOTS "\r\n"));
+        add_round(pipeline, command, ROUND_PROBE, probe_of_read(pipeline));
     }
 }
 
@@ -91,8 +100,7 @@ void spread_to_shards(struct pipeline *pipeline, const struct forwarded *command
                       const struct command_request *request) {
     const uint16_t *shards;
     if (spread_reads_all_keys(command->policy)) {
-        pipeline->rounds_end_ms =
-            clock_monotonic_ms() + forward_timeout_ms(pipeline->worker->forward);
+        pipeline->rounds_began_ms = clock_monotonic_ms();
         add_reads(pipeline, command, request->wire);
     } else if (command->is_repeatable) {
         add_round(pipeline, command, ROUND_LAST, request->wire);

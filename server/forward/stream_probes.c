@@ -25,7 +25,6 @@ static void probe_slots(struct forward_worker *worker, struct stream *stream) {
     // In this order: MIGRATE holds its keys before it changes the version.
     stream->moves_version = cluster_moves_version(modules->cluster);
     if ((dispatcher_admission(modules->dispatcher) & ADMISSION_HOLD) != 0) {
-        cluster_delay_key_moves(modules->cluster);
         reply_raw(&stream->session->reply, BYTES_LITERAL("-" KEYS_MOVE "\r\n"));
     } else {
         reply_integer(&stream->session->reply, worker->own_slots_sum);
@@ -40,6 +39,7 @@ enum forward_verdict stream_take_probe(struct session *session,
     if (request->argc > 1 && bytes_equal_text(request->argv[0], PROBE_WRITE))
         return probe_write(worker, session, request);
     if (!bytes_equal_text(request->argv[0], PROBE_SLOTS)) return FORWARD_HERE;
+    if (request->argc > 1) cluster_delay_key_moves(worker->forward->modules->cluster);
     probe_slots(worker, stream);
     return FORWARD_SENT;
 }
@@ -50,6 +50,5 @@ const char *stream_refuse_moved(struct session *session) {
     struct cluster *cluster = tunnel_worker(stream->tunnel)->forward->modules->cluster;
     if (stream->moves_version == cluster_moves_version(cluster)) return NULL;
     stream->moves_version = 0;
-    cluster_delay_key_moves(cluster);
     return KEYS_MOVE;
 }

@@ -314,6 +314,10 @@ static void info(struct command_context *context) {
         sentinel_node_info(context_modules(context)->sentinel, &text);
     }
     if (context->session->forwarding != FORWARDING_NONE) show_as_standalone(&text);
+    // A transaction or a script can't wait for the figures of other nodes.
+    if (context->session->forwarding == FORWARDING_STREAM && context->in_transaction &&
+        text.len > 0)
+        buffer_append_text(&text, "\r\n# Forwarding\r\nforwarding_scope:node\r\n");
     ledger_leave(previous);
     if (context_modules(context)->sentinel != NULL)
         reply_bulk(context->reply, buffer_view(&text)); // As other sentinels answer, in RESP3, too.

@@ -24,12 +24,9 @@ uint64_t cluster_moves_version(const struct cluster *cluster) {
     return 1 + cluster->owners_version + atomic_load(&cluster->key_moves);
 }
 
-/* The delays of several sources must overlap, so they follow the wall clock. */
 void cluster_delay_key_moves(struct cluster *cluster) {
-    enum { PERIOD_MS = 300, DELAY_MS = 100 };
-    uint64_t phase_ms = (uint64_t)clock_wall_ms() % PERIOD_MS;
-    if (phase_ms < DELAY_MS)
-        atomic_store(&cluster->moves_delayed_until_ms, clock_monotonic_ms() + DELAY_MS - phase_ms);
+    enum { DELAY_MS = 100 };
+    atomic_store(&cluster->moves_delayed_until_ms, clock_monotonic_ms() + DELAY_MS);
 }
 
 bool cluster_has_all_keys(const struct cluster *cluster, uint32_t slot) {

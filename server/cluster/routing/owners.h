@@ -15,7 +15,7 @@ uint64_t cluster_owners_version(const struct cluster *cluster);
 /* Also changes when a single key begins to leave this node, or arrives. Never 0. */
 uint64_t cluster_moves_version(const struct cluster *cluster);
 /* Delays the replies to MIGRATE for a moment, in which the keys of all nodes can be counted. However often
- * this is called, a move keeps two thirds of its time. */
+ * this is called, a reply waits for about a second at most. */
 void cluster_delay_key_moves(struct cluster *cluster);
 
 /* An owner's answer to a forwarded command on several slots. SLOT_IS_OPEN is followed by the number of a

@@ -82,6 +82,7 @@ struct migrate_job {
     struct migrate_worker *worker;
     struct target *target;
     struct loop_timer *timer;
+    uint64_t delayed_ms; /* How long its reply has waited for cluster_delay_key_moves. */
     uint64_t client_id;
     uint64_t timeout_ms;
     char host[256];
@@ -386,6 +387,7 @@ static void set_error(struct migrate_job *job, const char *text) {
 
 /* Releases the keys and answers. */
 static void finish(struct migrate_job *job) {
+    enum { DELAYED_MS_MAX = 1000 };
     struct command_modules *modules = job->worker->migrator->modules;
     if (hold_release(dispatcher_holds(modules->dispatcher), job->hold))
         session_host_retry_paused(modules->host);
@@ -393,7 +395,8 @@ static void finish(struct migrate_job *job) {
     uint64_t now_ms = clock_monotonic_ms();
     uint64_t due_ms =
         modules->cluster == NULL ? 0 : atomic_load(&modules->cluster->moves_delayed_until_ms);
-    if (now_ms < due_ms) {
+    if (now_ms < due_ms && job->delayed_ms < DELAYED_MS_MAX) {
+        job->delayed_ms += due_ms - now_ms;
         loop_timer_start(job->timer, due_ms - now_ms, 0);
         return;
     }

@@ -2,6 +2,7 @@
 import concurrent.futures
 import contextlib
 import socket
+import threading
 
 import pytest
 
@@ -455,6 +456,34 @@ def test_pubsub_counts_the_subscribers_of_all_ports_once(client, nodes, connect)
         assert client.call('PUBSUB', 'NUMSUB', 'c1', 'c2', 'c3') == [b'c1', 2, b'c2', 1, b'c3', 0]
         assert client.call('PUBSUB', 'CHANNELS', 'c?') == [b'c1', b'c2'] and client.call('PUBSUB', 'NUMPAT') == 2
         assert [node.call('PUBSUB', 'NUMSUB', 'c1')[1] for node in nodes] == [0, 1, 1]
+
+
+def test_info_of_one_node_says_so(client):
+    beside_keys = pipeline(client, [('MULTI',), ('GET', B), ('INFO',), ('EXEC',)])[-1][1]
+    for text in beside_keys, client.call('EVAL', 'return redis.call("INFO", "keyspace")', 0):
+        assert text.endswith(b'\r\n# Forwarding\r\nforwarding_scope:node\r\n')
+    assert b'forwarding_scope' not in pipeline(client, [('MULTI',), ('INFO',), ('EXEC',)])[-1][0]
+
+
+@pytest.mark.deep
+def test_keys_are_counted_while_all_nodes_migrate_without_a_pause(lab, client, nodes):
+    target, is_over = lab.node(), threading.Event()
+    client.call('MSET', A, 1, B, 1, C, 1)
+
+    def migrate(node, key):
+        with node.connect() as mover:
+            while not is_over.is_set():
+                mover.call_all([('MIGRATE', '127.0.0.1', target.port, key, 0, 600000, 'COPY', 'REPLACE')] * 200)
+    with concurrent.futures.ThreadPoolExecutor(3) as pool:
+        moves = pool.map(migrate, nodes, KEYS)
+        try:
+            for _ in range(5):
+                target.call('FLUSHALL')
+                wait_for(lambda: client.call('DBSIZE') and target.call('DBSIZE') == 3, 'all moves go on')
+                assert client.call('DBSIZE') == 3
+        finally:
+            is_over.set()
+        list(moves)
 
 
 def test_keys_are_not_counted_while_one_is_on_two_nodes(client, nodes):
