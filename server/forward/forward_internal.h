@@ -46,13 +46,14 @@ struct forward_worker {
     uint32_t listening_ticks;
     struct loop_timer *tunnel_timer;
     struct loop_timer *retry_timer;
-    struct buffer shards;    /* For each primary its first slot, a uint16_t; */
-    uint64_t shards_version; /* by this cluster_owners_version, plus 1. */
-    int64_t all_slots_sum;   /* With `shards`: a checksum of the slots that have owners, */
-    int64_t own_slots_sum;   /* and this node's part of it. */
-    struct buffer nodes;     /* Of struct cluster_peer, */
-    uint64_t nodes_version;  /* and how often they have changed. */
-    uint64_t refusal_log_ms; /* Monotonic: before it, no refused tunnel is logged. */
+    struct buffer shards;     /* For each primary its first slot, a uint16_t; */
+    uint64_t shards_version;  /* by this cluster_owners_version, plus 1. */
+    int64_t all_slots_sum;    /* With `shards`: a checksum of the slots that have owners, */
+    int64_t own_slots_sum;    /* and this node's part of it. */
+    struct buffer nodes;      /* Of struct cluster_peer, */
+    uint64_t nodes_listed_ms; /* Monotonic: when a message last brought `nodes` up to date. */
+    uint64_t nodes_version;   /* and how often they have changed. */
+    uint64_t refusal_log_ms;  /* Monotonic: before it, no refused tunnel is logged. */
     struct rng rng;
     struct forward_stats stats;
     struct forward_counts counts;
@@ -140,6 +141,8 @@ struct tunnel_entry {
  * NULL: the last attempt has failed a moment ago. */
 struct mux *tunnel_to(struct forward_worker *worker, const struct node_id *node);
 bool tunnel_is_ready(const struct forward_worker *worker, const struct node_id *node);
+/* False: the node is known to be silent, or of version 1. */
+bool tunnel_takes_probes(const struct forward_worker *worker, const struct node_id *node);
 bool tunnels_reach_old_version(const struct forward_worker *worker);
 bool tunnel_has_notes(const struct tunnel *tunnel);
 uint64_t tunnel_silent_ms(const struct tunnel *tunnel);
@@ -185,6 +188,9 @@ void stream_ask_presence(struct session *session);
 #define PROBE_WRITE "probe-write" /* A command follows. The reply is its refusal, or QUEUED. */
 #define PROBE_SLOTS "probe-slots" /* The reply is own_slots_sum, or KEYS_MOVE. */
 #define PROBE_SLOTS_DELAYING PROBE_SLOTS " delay" /* It also calls cluster_delay_key_moves. */
+/* A channel follows. The reply is pubsub_count_ordinary. */
+#define PROBE_CHANNEL "probe-channel"
+#define PROBE_SHARD_CHANNEL "probe-shard-channel"
 
 /* For a request that is no command. FORWARD_HERE: it is no probe either. */
 enum forward_verdict stream_take_probe(struct session *session,

@@ -31,17 +31,25 @@ static bool is_left_out(const struct forwarded *part, struct bytes reply) {
             bytes_start_with(reply, "-" NO_TUNNELS));
 }
 
+/* A message that was sent again may have gone to a node that is also asked for its receivers. */
+static bool is_counted_twice(const struct pipeline *pipeline, const struct forwarded *part) {
+    return part->policy->counts_receivers && part->kind == KIND_NODE && part->lane != NULL &&
+           node_id_equal(&part->lane->node, &pipeline->publisher);
+}
+
 void gather_part(struct pipeline *pipeline) {
     const struct forwarded *part = pipeline_at(pipeline, 0);
     struct merge *merge = part->merge;
     struct bytes reply = bytes_from(buffer_view(&pipeline->gathered), pipeline->head.gathered_len);
     pipeline->has_moved_keys |= bytes_start_with(reply, "-" KEYS_MOVE);
+    if (part->policy->counts_receivers && part->kind == KIND_PART && part->lane != NULL)
+        pipeline->publisher = part->lane->node;
     if (part->round == ROUND_PROBE && bytes_start_with(reply, "-" NOT_TAKEN)) {
         // An owner of version 1 neither refuses a write nor counts its slots.
         pipeline->gathered.len = pipeline->head.gathered_len;
         buffer_append_text(&pipeline->gathered, ":0\r\n");
         merge->part_count++;
-    } else if (is_left_out(part, reply)) {
+    } else if (is_left_out(part, reply) || is_counted_twice(pipeline, part)) {
         pipeline->gathered.len = pipeline->head.gathered_len;
         merge->missing_count++;
     } else {

@@ -341,6 +341,9 @@ void spread_to_shards(struct pipeline *pipeline, const struct forwarded *command
 /* False: this node knows no other. */
 bool spread_to_nodes(struct pipeline *pipeline, const struct forwarded *command,
                      const struct command_request *request);
+/* PUBLISH or SPUBLISH, for the owner of the command's slot. */
+void spread_message(struct pipeline *pipeline, const struct forwarded *command,
+                    const struct command_request *request);
 /* In place of the first command, a KIND_MERGE. */
 void spread_next_round(struct pipeline *pipeline);
 

@@ -79,7 +79,8 @@ static const struct {
     {"echo", {.may_travel = true}},
     {"time", {.may_travel = true}},
 
-    {"publish", {.way = WAY_PUBLISH}},
+    {"publish", {.way = WAY_PUBLISH, .merge = MERGE_SUM, .counts_receivers = true}},
+    {"spublish", {.way = WAY_OWNER, .merge = MERGE_SUM, .counts_receivers = true}},
     {"pubsub|channels", {.way = WAY_ALL, .merge = MERGE_UNION, .is_repeatable = true}},
     {"pubsub|shardchannels", {.way = WAY_ALL, .merge = MERGE_UNION, .is_repeatable = true}},
     {"pubsub|numpat", {.way = WAY_ALL, .merge = MERGE_UNION_SIZE, .is_repeatable = true}},

@@ -30,6 +30,7 @@ struct forward_policy {
     const char *with_text; /* For EVALSHA: the command that takes the text instead. */
     const char *refusal;
     bool covers_keys; /* WAY_SHARDS: it is about all keys, also those that move. */
+    bool counts_receivers;
     bool sets_tracking;
     bool sets_own_options; /* WAY_ALL: a CONFIG SET of which only EVENTS_OPTION is for all nodes. */
     /* For a command whose arguments decide: returns another policy, or NULL for this one. */

@@ -133,8 +133,9 @@ static enum forward_verdict send_scan(struct routing *routing) {
 static enum forward_verdict send_publish(struct routing *routing) {
     const uint16_t *shards;
     nodes_find_shards(routing->worker, &shards);
-    routing->command.slot = shards[0];
-    pipeline_add(routing->pipeline, &routing->command, routing->request->wire);
+    routing->command.slot =
+        routing->offer->key_count > 0 ? routing->offer->keys[0].slot : shards[0];
+    spread_message(routing->pipeline, &routing->command, routing->request);
     return FORWARD_SENT;
 }
 
@@ -329,8 +330,6 @@ static enum forward_verdict send_by_way(struct routing *routing) {
         return spread_to_nodes(routing->pipeline, &routing->command, routing->request)
                    ? FORWARD_SENT
                    : run_here(routing->session);
-    case WAY_PUBLISH:
-        return send_publish(routing);
     case WAY_SCAN:
         return send_scan(routing);
     case WAY_WAIT:
@@ -340,7 +339,7 @@ static enum forward_verdict send_by_way(struct routing *routing) {
     case WAY_EXEC:
         return send_exec(routing);
     default:
-        return send_whole(routing);
+        return routing->policy->counts_receivers ? send_publish(routing) : send_whole(routing);
     }
 }
 

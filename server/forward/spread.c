@@ -157,6 +157,46 @@ bool spread_to_nodes(struct pipeline *pipeline, const struct forwarded *command,
     return true;
 }
 
+/* Listing the nodes takes the lock of the bus, so the messages of one millisecond share a list. */
+static size_t list_nodes_for_message(struct pipeline *pipeline, const struct cluster_peer **out) {
+    struct forward_worker *worker = pipeline->worker;
+    if (worker->nodes_listed_ms != pipeline->session->active_ms) nodes_list(worker, out);
+    worker->nodes_listed_ms = pipeline->session->active_ms;
+    *out = (const struct cluster_peer *)worker->nodes.data;
+    return worker->nodes.len / sizeof(**out);
+}
+
+/* The publishing node counts its own receivers, and those of all forwarding ports. The other nodes that
+ * get the message are asked for those of their ordinary ports. The message does not wait for them. */
+void spread_message(struct pipeline *pipeline, const struct forwarded *command,
+                    const struct command_request *request) {
+    const struct node_id *owner =
+        cluster_slot_owner(pipeline_modules(pipeline)->cluster, command->slot);
+    bool is_shard = command->policy->way != WAY_PUBLISH;
+    struct forwarded question = *command;
+    question.is_repeatable = question.is_optional = true;
+    question.merge = pipeline_merge_create(pipeline, &question, 0);
+    struct forwarded message = *command;
+    message.kind = KIND_PART;
+    message.merge = question.merge;
+    pipeline_add(pipeline, &message, request->wire);
+    struct buffer probe = {.account = LEDGER_CLIENTS};
+    const struct bytes name = bytes_of_text(is_shard ? PROBE_SHARD_CHANNEL : PROBE_CHANNEL);
+    request_append(&probe, (struct bytes[]){name, request->argv[1]}, 2);
+    const struct cluster_peer *nodes;
+    for (size_t i = 0, count = list_nodes_for_message(pipeline, &nodes); i < count; i++) {
+        const struct cluster_peer *node = &nodes[i];
+        bool gets_copy =
+            owner == NULL || (is_shard ? node->is_replica && node_id_equal(&node->primary, owner)
+                                       : !node_id_equal(&node->id, owner));
+        if (gets_copy && node->is_reachable && tunnel_takes_probes(pipeline->worker, &node->id))
+            add_for_node(pipeline, question, &node->id, buffer_view(&probe));
+    }
+    buffer_deinit(&probe);
+    const struct forwarded merge = forwarded_merge_of(&message);
+    pipeline_add(pipeline, &merge, BYTES_LITERAL(""));
+}
+
 static void add_split(struct pipeline *pipeline, const struct forwarded *command,
                       struct bytes request) {
     struct request words = {0};

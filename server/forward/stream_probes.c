@@ -1,6 +1,7 @@
 /* What an entry asks the owners before it sends a command to several of them (adr/0149). */
 #include "server/dispatch/session/transaction.h"
 #include "server/forward/forward_internal.h"
+#include "server/pubsub/pubsub.h"
 
 /* A command that is queued passes the checks of one that runs, and has no effect. */
 static enum forward_verdict probe_write(const struct forward_worker *worker,
@@ -38,8 +39,15 @@ enum forward_verdict stream_take_probe(struct session *session,
     struct forward_worker *worker = tunnel_worker(stream->tunnel);
     if (request->argc > 1 && bytes_equal_text(request->argv[0], PROBE_WRITE))
         return probe_write(worker, session, request);
+    const struct command_modules *modules = worker->forward->modules;
+    bool is_shard = bytes_equal_text(request->argv[0], PROBE_SHARD_CHANNEL);
+    if (request->argc == 2 && (is_shard || bytes_equal_text(request->argv[0], PROBE_CHANNEL))) {
+        reply_integer(&session->reply,
+                      (int64_t)pubsub_count_ordinary(modules->pubsub, request->argv[1], is_shard));
+        return FORWARD_SENT;
+    }
     if (!bytes_equal_text(request->argv[0], PROBE_SLOTS)) return FORWARD_HERE;
-    if (request->argc > 1) cluster_delay_key_moves(worker->forward->modules->cluster);
+    if (request->argc > 1) cluster_delay_key_moves(modules->cluster);
     probe_slots(worker, stream);
     return FORWARD_SENT;
 }

@@ -286,6 +286,11 @@ bool tunnel_is_ready(const struct forward_worker *worker, const struct node_id *
     return tunnel != NULL && tunnel->is_ready;
 }
 
+bool tunnel_takes_probes(const struct forward_worker *worker, const struct node_id *node) {
+    const struct tunnel *tunnel = find(worker, node);
+    return tunnel == NULL || !(tunnel->is_ready && (tunnel->is_old || tunnel_is_stalled(tunnel)));
+}
+
 bool tunnels_reach_old_version(const struct forward_worker *worker) {
     const struct tunnel *tunnel = worker->tunnels;
     while (tunnel != NULL &&

@@ -110,6 +110,7 @@ static void add_listener(struct pubsub *pubsub, enum subscription_kind kind, str
     }
     struct listeners *listeners = record_pointer(record);
     session_ids_add(&listeners->ids, session->id);
+    listeners->ordinary_count += session->forwarding == FORWARDING_NONE;
     listeners->stream_count += session->forwarding == FORWARDING_STREAM;
     pthread_mutex_unlock(&stripe->lock);
 }
@@ -123,8 +124,10 @@ static void remove_listener(struct pubsub *pubsub, enum subscription_kind kind, 
     enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
     if (entry.record != NULL) {
         struct listeners *listeners = record_pointer(entry.record);
-        if (session_ids_remove(&listeners->ids, session->id))
+        if (session_ids_remove(&listeners->ids, session->id)) {
+            listeners->ordinary_count -= session->forwarding == FORWARDING_NONE;
             listeners->stream_count -= session->forwarding == FORWARDING_STREAM;
+        }
         if (listeners->ids.count == 0) {
             free_listeners(NULL, table_detach(&stripe->table, &entry, &hasher));
             atomic_fetch_sub(&pubsub->name_counts[kind], 1);
@@ -315,18 +318,24 @@ static const struct push_type message_pushes[] = {
     [MESSAGE_COPY] = {PUSH_MESSAGE, deliver_copy, close_subscriber},
 };
 
+struct receivers {
+    uint64_t all;
+    uint64_t ordinary;
+};
+
 struct publication {
     struct push_batch *batch;
     struct push_content content;
-    uint64_t receivers;
+    struct receivers receivers;
 };
 
 static void add_receivers(struct publication *publication, const struct record *record) {
-    const struct session_ids *listeners = &((struct listeners *)record_pointer(record))->ids;
+    const struct listeners *listeners = record_pointer(record);
     if (publication->batch != NULL)
-        push_batch_add(publication->batch, &publication->content, listeners->items,
-                       listeners->count);
-    publication->receivers += listeners->count;
+        push_batch_add(publication->batch, &publication->content, listeners->ids.items,
+                       listeners->ids.count);
+    publication->receivers.all += listeners->ids.count;
+    publication->receivers.ordinary += listeners->ordinary_count;
 }
 
 static void try_pattern(void *arg, struct record *record) {
@@ -337,12 +346,13 @@ static void try_pattern(void *arg, struct record *record) {
         add_receivers(publication, record);
 }
 
-uint64_t pubsub_enqueue(struct pubsub *pubsub, struct push_batch *batch, struct bytes channel,
-                        struct bytes message, bool is_shard, enum message_source source) {
+static struct receivers enqueue(struct pubsub *pubsub, struct push_batch *batch,
+                                struct bytes channel, struct bytes message, bool is_shard,
+                                enum message_source source) {
     enum subscription_kind kind = is_shard ? SUBSCRIPTION_SHARD : SUBSCRIPTION_CHANNEL;
     bool has_channels = pubsub_name_count(pubsub, kind) > 0;
     bool has_patterns = !is_shard && pubsub_name_count(pubsub, SUBSCRIPTION_PATTERN) > 0;
-    if (!has_channels && !has_patterns) return 0;
+    if (!has_channels && !has_patterns) return (struct receivers){0};
     struct publication publication = {
         .batch = batch,
         .content =
@@ -372,6 +382,15 @@ uint64_t pubsub_enqueue(struct pubsub *pubsub, struct push_batch *batch, struct 
     if (has_patterns) pthread_mutex_unlock(&patterns->lock);
     if (has_channels) pthread_mutex_unlock(&channels->lock);
     return publication.receivers;
+}
+
+uint64_t pubsub_enqueue(struct pubsub *pubsub, struct push_batch *batch, struct bytes channel,
+                        struct bytes message, bool is_shard, enum message_source source) {
+    return enqueue(pubsub, batch, channel, message, is_shard, source).all;
+}
+
+uint64_t pubsub_count_ordinary(struct pubsub *pubsub, struct bytes channel, bool is_shard) {
+    return enqueue(pubsub, NULL, channel, BYTES_LITERAL(""), is_shard, MESSAGE_COPY).ordinary;
 }
 
 uint64_t pubsub_publish(struct pubsub *pubsub, struct bytes channel, struct bytes message,
@@ -440,6 +459,7 @@ static void drop_channel(void *arg, struct record *record) {
     push_batch_enqueue(&walk->batch);
     session_ids_deinit(&dropped);
     ((struct listeners *)record_pointer(record))->stream_count = streams;
+    ((struct listeners *)record_pointer(record))->ordinary_count = 0;
     listeners->count = kept; // No message may follow. The first delivery removes an empty entry.
 }
 

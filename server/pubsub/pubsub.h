@@ -56,6 +56,9 @@ void pubsub_on_forwarded(struct pubsub *pubsub,
 void pubsub_broadcast(struct pubsub *pubsub, struct cluster *cluster, struct bytes channel,
                       struct bytes message);
 
+/* The receivers that a message would have on this node's ordinary port. */
+uint64_t pubsub_count_ordinary(struct pubsub *pubsub, struct bytes channel, bool is_shard);
+
 /* Gives a client of the forwarding port a message that another node has sent for it, unless it has
  * unsubscribed. `words` are those of the push. On the session's worker. */
 void pubsub_relay(struct pubsub *pubsub, struct session *session, const struct bytes *words,

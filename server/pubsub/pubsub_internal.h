@@ -13,7 +13,8 @@ enum { STRIPES = 16, KINDS = 3 };
 /* The value of a name in the directory. */
 struct listeners {
     struct session_ids ids;
-    uint32_t stream_count; /* So many of them stand for clients of other nodes. */
+    uint32_t stream_count;   /* So many of them stand for clients of other nodes. */
+    uint32_t ordinary_count; /* So many are clients of the ordinary port. */
 };
 
 static inline uint32_t listeners_count(const struct record *record, bool with_streams) {

@@ -67,6 +67,7 @@ static void describe(const struct cluster *cluster, const struct bus_node_view *
         .is_reachable = (node->flags & doubts) == 0,
         .has_slots = node->slot_count > 0,
         .is_replica = node->has_primary,
+        .primary = node->primary_id,
         .port = cluster->made_of.network->tls.encrypts_cluster ? node->tls_port : node->tcp_port,
     };
     snprintf(out->ip, sizeof(out->ip), "%s", node->ip);

@@ -35,6 +35,7 @@ struct cluster_peer {
     bool is_reachable; /* Its address is known, and it is not suspected to have failed. */
     bool has_slots;
     bool is_replica;
+    struct node_id primary; /* Of a replica. */
     char ip[BUS_IP_CAP];
     uint16_t port; /* For clients, encrypted with tls-cluster; 0: unknown. */
 };

@@ -456,6 +456,21 @@ def test_pubsub_counts_the_subscribers_of_all_ports_once(client, nodes, connect)
         assert client.call('PUBSUB', 'NUMSUB', 'c1', 'c2', 'c3') == [b'c1', 2, b'c2', 1, b'c3', 0]
         assert client.call('PUBSUB', 'CHANNELS', 'c?') == [b'c1', b'c2'] and client.call('PUBSUB', 'NUMPAT') == 2
         assert [node.call('PUBSUB', 'NUMSUB', 'c1')[1] for node in nodes] == [0, 1, 1]
+        assert pipeline(client, [('PUBLISH', channel, 1) for channel in ('c1', 'c2', 'c3', 'p', 'q')]) == [2, 1, 0, 2, 1]
+
+
+def test_a_shard_message_counts_the_subscribers_of_a_replica(lab, connect):
+    primary, replica = own_pair(lab).nodes
+    wait_for(lambda: replica.call('CLUSTER', 'REPLICATE', primary.id), 'it is a replica')
+    client = connect(replica)
+    connect(replica, 'SSUBSCRIBE news')
+    with primary.connect() as first, replica.connect() as second:
+        for ordinary in first, second:
+            wait_for(lambda: ordinary.call('SSUBSCRIBE', 'news'), 'the node serves the slot')
+        assert client.call('SPUBLISH', 'news', 1) == client.call('PUBSUB', 'SHARDNUMSUB', 'news')[1] == 3
+        assert second.read()[0] == b'smessage'
+        second.call('SUNSUBSCRIBE')
+        assert client.call('SPUBLISH', 'news', 1) == 2
 
 
 def test_info_of_one_node_says_so(client):
