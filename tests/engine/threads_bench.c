@@ -22,6 +22,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/pubsub/pubsub.h"
 #include "tests/engine/engine.h"
 #include "tests/engine/pipeline.h"
 
@@ -281,6 +282,7 @@ static void print_table_with_file(struct bench *bench) {
                                   .sync = AOF_SYNC_EVERY_SECOND};
     struct command_modules modules = engine->modules;
     modules.network = (struct network *)bench;
+    modules.databases = engine->databases;
     struct aof *aof = aof_create(&(struct aof_create_options){&options, &modules, engine->databases,
                                                               engine->exclusive, cpus});
     exclusive_begin(engine->exclusive, NULL);
@@ -304,12 +306,15 @@ int main(int argc, char **argv) {
         return 2;
     }
     log_set_level(LOG_LEVEL_WARNING);
-    bench.engine =
-        engine_create(&(struct engine_options){.hash_seed = 1, .worker_count = bench.threads});
+    bench.engine = engine_create(&(struct engine_options){
+        .hash_seed = 1, .worker_count = bench.threads, .test_commands = pubsub_commands});
+    static const struct pubsub_options no_events;
+    bench.engine->modules.pubsub = pubsub_create(NULL, &no_events);
     mem_count_thread();
     fill(&bench);
     if (bench.load != NULL && strcmp(bench.load, "full cache") == 0) {
         print_full_cache(&bench);
+        pubsub_destroy(bench.engine->modules.pubsub);
         engine_destroy(bench.engine);
         return 0;
     }
@@ -321,6 +326,7 @@ int main(int argc, char **argv) {
     print_table(&bench, "with a replica's journal");
     print_table_with_file(&bench);
     journal_reader_close(bench.replica);
+    pubsub_destroy(bench.engine->modules.pubsub);
     engine_destroy(bench.engine);
     return 0;
 }
