@@ -1,5 +1,6 @@
 #include "server/base/glob.h"
 #include "server/base/mem.h"
+#include "server/base/processor.h"
 #include "server/dispatch/execution/held_messages.h"
 #include "server/dispatch/execution/scripted.h"
 #include "server/pubsub/pubsub_internal.h"
@@ -104,6 +105,17 @@ void pubsub_command_sunsubscribe(struct command_context *context) {
 
 /* -- publishing -- */
 
+/* The lock is usually held for less time than it takes to sleep and wake. */
+static void lock_order(struct pubsub *pubsub) {
+    enum { TRIES = 10, PAUSES = 32 };
+    for (int i = 0; i < TRIES; i++) {
+        if (pthread_mutex_trylock(&pubsub->forward_lock) == 0) return;
+        for (int k = 0; k < PAUSES; k++)
+            processor_pause();
+    }
+    pthread_mutex_lock(&pubsub->forward_lock);
+}
+
 /* In a cluster the bus carries it to the other nodes, else the stream carries it to replicas. */
 static uint64_t send_from_here(struct command_context *context, struct bytes channel,
                                struct bytes message, bool is_shard) {
@@ -111,7 +123,7 @@ static uint64_t send_from_here(struct command_context *context, struct bytes cha
     struct cluster *cluster = context_modules(context)->cluster;
     bool is_forwarded = cluster != NULL ? !context->is_from_primary : context->is_journaled;
     struct push_batch batch = {.host = pubsub->host};
-    if (is_forwarded) pthread_mutex_lock(&pubsub->forward_lock);
+    if (is_forwarded) lock_order(pubsub);
     uint64_t receivers = pubsub_enqueue(pubsub, &batch, channel, message, is_shard,
                                         is_shard ? MESSAGE_ORIGINAL : MESSAGE_EVERYWHERE);
     if (cluster == NULL) {
