@@ -2,13 +2,15 @@
 
 #include <stdlib.h>
 
+#define XXH_INLINE_ALL
+#include <xxhash.h>
+
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/command/entry.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/execution/command_room.h"
-#include "server/keyspace/key.h"
 #include "server/resp/request.h"
 #include "server/waiting/slot_index.h"
 
@@ -71,11 +73,15 @@ static bool can_go_on(struct script_undo *undo) {
     return undo->refusal == NULL;
 }
 
-static bool is_saved(const struct script_undo *undo, uint32_t db, const struct key *key) {
-    for (const struct slot_index_node *node = slot_index_find(undo->index, key->order);
+static uint64_t order_of(const struct script_undo *undo, struct bytes name) {
+    return XXH3_64bits_withSeed(name.data, name.len, databases_seed(undo->outer->databases));
+}
+
+static bool is_saved(const struct script_undo *undo, uint32_t db, struct bytes name) {
+    for (const struct slot_index_node *node = slot_index_find(undo->index, order_of(undo, name));
          node != NULL; node = slot_index_find_next(node)) {
         const struct saved_key *saved = (const struct saved_key *)node;
-        if (saved->db == db && bytes_equal(saved->key.name, key->name)) return true;
+        if (saved->db == db && bytes_equal(saved->key.name, name)) return true;
     }
     return false;
 }
@@ -95,9 +101,7 @@ static bool is_on_saved_key(const struct script_undo *undo, uint32_t index) {
     size_t need;
     enum request_result parsed = request_parse(&words, wire, &limits, &wire.len, &need);
     ASSERT(parsed == REQUEST_COMPLETE && words.argc > 1);
-    struct key key;
-    key_init(&key, undo->outer->databases, unit->effects[index].db, words.argv[1]);
-    bool is_found = is_saved(undo, unit->effects[index].db, &key);
+    bool is_found = is_saved(undo, unit->effects[index].db, words.argv[1]);
     request_deinit(&words);
     return is_found;
 }
@@ -129,10 +133,10 @@ static void save(struct script_undo *undo, const struct command_context *context
                  const struct key *key, const struct record *record) {
     uint32_t db = context_database(context);
     note_effects(undo);
-    if (!can_go_on(undo) || is_saved(undo, db, key)) return;
+    if (!can_go_on(undo) || is_saved(undo, db, key->name)) return;
     struct saved_key *saved = ledger_alloc(LEDGER_SCRIPTS, sizeof(*saved) + key->name.len);
-    *saved =
-        (struct saved_key){.node.order = key->order, .next = undo->keys, .key = *key, .db = db};
+    *saved = (struct saved_key){
+        .node.order = order_of(undo, key->name), .next = undo->keys, .key = *key, .db = db};
     bytes_put(saved->name, key->name);
     saved->key.name.data = saved->name;
     undo->keys = saved;

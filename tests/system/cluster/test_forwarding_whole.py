@@ -331,7 +331,8 @@ def test_a_replica_gets_only_the_expiries_of_an_undone_script(lab, connect):
     client = connect(owner, 'DEBUG SET-ACTIVE-EXPIRE 0', 'SET {%s}kept 1' % B.decode(), 'WAIT 1 0')
     client.call(*script_of('2 SET {@}# x PX 1', '2 HSET {@}h# a 1 b 1', '2 HPEXPIRE {@}h# 1 FIELDS 1 a'))
     second, microsecond = map(int, client.call('TIME'))
-    wait_for(lambda: tuple(map(int, client.call('TIME'))) > divmod(second * 10 ** 6 + microsecond + 2000, 10 ** 6), 'they have expired')
+    later = divmod(second * 10 ** 6 + microsecond + 2000, 10 ** 6)
+    wait_for(lambda: tuple(map(int, client.call('TIME'))) > later, 'they have expired')
     script = script_of('GET {@}1', 'APPEND {@}2 y', 'HGET {@}h1 a', 'HSET {@}h2 c 1', 'HGET {@}h2 a', 'SET {@}kept 2 PXAT 1',
                        'GET {@}kept', 'GET ' + C.decode())
     first, refusal, last = pipeline(client, [('MULTI',), ('INCR', B), script, ('INCR', B), ('EXEC',)])[-1]
