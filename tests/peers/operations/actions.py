@@ -136,7 +136,11 @@ def fail_over(cluster, number, *kind):
     def is_primary():
         # A new FAILOVER restarts the one that is under way, so it is repeated rarely.
         if node.role() != 'master' and next(polls) % 24 == 0:
-            node.call('CLUSTER', 'FAILOVER', *kind)
+            try:
+                node.call('CLUSTER', 'FAILOVER', *kind)
+            except ReplyError:
+                if node.role() != 'master':  # An election may have come first.
+                    raise
         return node.role() == 'master'
     cluster.wait(is_primary, '%s has taken over' % node.name)
     # Otherwise the next takeover could use the same epoch, and the nodes' ids would decide.

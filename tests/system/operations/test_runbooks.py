@@ -160,6 +160,7 @@ def test_clusterdown_without_a_majority(lab, terminal):
     terminal.watch(symptom + look)
     terminal.run(remedy)
     terminal.watch(verify)
+    assert [nodes[number].call('ROLE')[0] for number in (4, 5)] == [b'master', b'master']
     assert_keys_kept(nodes[3])
 
 
