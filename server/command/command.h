@@ -59,7 +59,8 @@ enum {
      * need no flag. */
     COMMAND_USES_CLOCK = 1 << 26,
     COMMAND_OPTIONS_USE_CLOCK =
-        1 << 27, /* The same, unless it has the fewest possible arguments. */
+        1 << 27,              /* The same, unless it has the fewest possible arguments. */
+    COMMAND_MODULE = 1 << 28, /* Redis has it in a module, and COMMAND says so. */
 };
 
 /* ACL categories beyond those that follow from the flags (@read, @write, @fast, @slow, @admin,
@@ -81,6 +82,12 @@ enum {
     CATEGORY_TRANSACTION = 1 << 13,
     CATEGORY_SCRIPTING = 1 << 14,
     CATEGORY_ARRAY = 1 << 15,
+    CATEGORY_JSON = 1 << 16,
+    CATEGORY_BLOOM = 1 << 17,
+    CATEGORY_CUCKOO = 1 << 18,
+    CATEGORY_CMS = 1 << 19,
+    CATEGORY_TOPK = 1 << 20,
+    CATEGORY_TDIGEST = 1 << 21,
 };
 
 enum {

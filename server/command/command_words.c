@@ -4,6 +4,7 @@ const struct command_word command_flag_words[] = {
     {COMMAND_WRITE, "write"},
     {COMMAND_READONLY, "readonly"},
     {COMMAND_DENY_OOM, "denyoom"},
+    {COMMAND_MODULE, "module"},
     {COMMAND_ADMIN, "admin"},
     {COMMAND_PUBSUB, "pubsub"},
     {COMMAND_NO_SCRIPT, "noscript"},
@@ -61,6 +62,12 @@ const struct command_word command_category_words[] = {
     {CATEGORY_CONNECTION, "connection"},
     {CATEGORY_TRANSACTION, "transaction"},
     {CATEGORY_SCRIPTING, "scripting"},
+    {CATEGORY_JSON, "json"},
+    {CATEGORY_BLOOM, "bloom"},
+    {CATEGORY_CUCKOO, "cuckoo"},
+    {CATEGORY_CMS, "cms"},
+    {CATEGORY_TOPK, "topk"},
+    {CATEGORY_TDIGEST, "tdigest"},
     {0, NULL},
 };
 

@@ -69,6 +69,14 @@ struct data_type_options {
     uint64_t hll_sparse_max_bytes;
     uint64_t array_slice_size; /* A power of two. Both only shape the figures of ARINFO. */
     uint64_t array_sparse_max;
+    double bf_error_rate;
+    uint64_t bf_initial_size;
+    uint64_t bf_expansion_factor;
+    uint64_t cf_initial_size;
+    uint64_t cf_bucket_size;
+    uint64_t cf_max_iterations;
+    uint64_t cf_expansion_factor;
+    uint64_t cf_max_expansions;
     uint64_t proto_max_bulk_len; /* Longest string that APPEND or SETRANGE may produce. */
     /* enum rdb_dialect: how to write values that not all servers can read. */
     int rdb_dialect;
@@ -111,10 +119,13 @@ struct digest {
     uint8_t double_format; /* Of the scores that are mixed in: enum double_format. */
 };
 
-enum { DATA_TYPE_PREFETCH_STEPS = 3, DATA_TYPE_EXPIRE_MAX = 64, DATA_TYPE_FEATURE_BITS = 4 };
+enum { DATA_TYPE_PREFETCH_STEPS = 3, DATA_TYPE_EXPIRE_MAX = 64, DATA_TYPE_FEATURE_BITS = 6 };
 
 struct data_type {
-    const char *name; /* The reply of TYPE. */
+    const char *name; /* The reply of TYPE. For RDB_TYPE_MODULE also the name in a value's id. */
+    /* The module that has this type in Redis, for clients that look for it; NULL: none is listed. */
+    const char *module;
+    uint32_t module_version;
     enum record_type code;
 
     /* The reply of OBJECT ENCODING. */

@@ -38,6 +38,16 @@ void rdb_write_module_string(struct rdb_writer *writer, struct bytes text) {
     rdb_write_string(writer, text);
 }
 
+void rdb_write_module_double(struct rdb_writer *writer, double number) {
+    rdb_write_length(writer, WORD_DOUBLE);
+    rdb_write_double(writer, number);
+}
+
+void rdb_write_module_string_head(struct rdb_writer *writer, uint64_t len) {
+    rdb_write_length(writer, WORD_STRING);
+    rdb_write_length(writer, len);
+}
+
 void rdb_write_module_end(struct rdb_writer *writer) {
     rdb_write_length(writer, WORD_END);
 }
@@ -79,6 +89,15 @@ enum status rdb_read_module_number(struct rdb_reader *reader, uint64_t *out) {
 enum status rdb_read_module_string(struct rdb_reader *reader, struct bytes *out) {
     enum status status = read_word(reader, WORD_STRING);
     return status == STATUS_OK ? rdb_read_view(reader, out) : status;
+}
+
+enum status rdb_read_module_double(struct rdb_reader *reader, double *out) {
+    enum status status = read_word(reader, WORD_DOUBLE);
+    return status == STATUS_OK ? rdb_read_double(reader, out) : status;
+}
+
+enum status rdb_read_module_string_head(struct rdb_reader *reader) {
+    return read_word(reader, WORD_STRING);
 }
 
 enum status rdb_read_module_end(struct rdb_reader *reader) {
@@ -144,7 +163,12 @@ enum status rdb_peek_module_type(struct rdb_reader *reader, bool has_key_name,
 }
 
 bool rdb_module_type_is_foreign(const char *type) {
-    return strcmp(type, "vectorset") != 0;
+    static const char *const own[] = {"vectorset", "ReJSON-RL", "MBbloom--", "MBbloomCF",
+                                      "CMSk-TYPE", "TopK-TYPE", "TDIS-TYPE"};
+    for (size_t i = 0; i < ARRAY_COUNT(own); i++) {
+        if (strcmp(type, own[i]) == 0) return false;
+    }
+    return true;
 }
 
 const char *rdb_module_of_type(struct bytes type) {

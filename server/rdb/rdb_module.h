@@ -17,12 +17,18 @@
 void rdb_write_module_begin(struct rdb_writer *writer, const char *name, unsigned version);
 void rdb_write_module_number(struct rdb_writer *writer, uint64_t number);
 void rdb_write_module_string(struct rdb_writer *writer, struct bytes text);
+void rdb_write_module_double(struct rdb_writer *writer, double number);
+/* Begins a string that is not compressed. Its `len` bytes follow by rdb_write_raw. */
+void rdb_write_module_string_head(struct rdb_writer *writer, uint64_t len);
 void rdb_write_module_end(struct rdb_writer *writer);
 
 /* STATUS_UNSUPPORTED for the value of another module, or of a later version than `newest`. */
 MUST_USE enum status rdb_read_module_begin(struct rdb_reader *reader, const char *name,
                                            unsigned newest, unsigned *out_version);
 MUST_USE enum status rdb_read_module_number(struct rdb_reader *reader, uint64_t *out);
+MUST_USE enum status rdb_read_module_double(struct rdb_reader *reader, double *out);
+/* An ordinary RDB string follows. */
+MUST_USE enum status rdb_read_module_string_head(struct rdb_reader *reader);
 /* The view ends with the next call on this reader. */
 MUST_USE enum status rdb_read_module_string(struct rdb_reader *reader, struct bytes *out);
 MUST_USE enum status rdb_read_module_end(struct rdb_reader *reader);
@@ -41,7 +47,7 @@ MUST_USE enum status rdb_copy_module_value(struct rdb_reader *reader, struct rdb
 MUST_USE enum status rdb_peek_module_type(struct rdb_reader *reader, bool has_key_name,
                                           char out[RDB_MODULE_NAME_SIZE]);
 
-/* False for vector sets, which Redis stores as a module's values. */
+/* False for the types that are built in. */
 bool rdb_module_type_is_foreign(const char *type);
 
 /* The module that a well-known type belongs to, or NULL. Case does not matter. */

@@ -14,6 +14,7 @@
 #include "server/base/mem.h"
 #include "server/base/mem_arenas.h"
 #include "server/base/number.h"
+#include "server/image/loader.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/key.h"
 #include "server/keyspace/labels.h"
@@ -289,19 +290,9 @@ static enum status load_items(struct load *load) {
     return status;
 }
 
-/* The type that loads values of this RDB type, or NULL. */
-static const struct data_type *type_that_loads(const struct databases *databases,
-                                               uint8_t rdb_type) {
-    for (unsigned code = 0; code < RECORD_TYPE_COUNT; code++) {
-        const struct data_type *type = databases_type_of(databases, code);
-        if (type != NULL && type->loads(rdb_type)) return type;
-    }
-    return NULL;
-}
-
 static void find_types(struct load_context *context) {
     for (unsigned rdb_type = 0; rdb_type < 256; rdb_type++)
-        context->types[rdb_type] = type_that_loads(context->into, (uint8_t)rdb_type);
+        context->types[rdb_type] = loader_of_rdb_type(context->into, (uint8_t)rdb_type);
 }
 
 void snapshot_share_arenas(const struct snapshotter *snapshotter, uint64_t loaded_bytes) {
@@ -424,8 +415,9 @@ static enum status examine_value(const struct snapshotter *snapshotter, struct r
     const struct data_type_load_context context = {.options = snapshotter->options.types,
                                                    .hash_seed = databases_seed(databases)};
     struct record *record = NULL;
-    enum status status = type_that_loads(databases, RDB_TYPE_MODULE)
-                             ->load(RDB_TYPE_MODULE, reader, item->name, &context, &record);
+    const struct data_type *type = loader_of_value(databases, RDB_TYPE_MODULE, reader);
+    if (type == NULL) return reader->error.status;
+    enum status status = type->load(RDB_TYPE_MODULE, reader, item->name, &context, &record);
     if (record != NULL) keyspace_destroy_record(databases, record, false);
     return status;
 }

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "server/base/mem.h"
+#include "server/image/loader.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/key.h"
 #include "server/snapshot/load_internal.h"
@@ -62,10 +63,10 @@ static bool compress_if_grown(void *arg, struct record *record) {
     return true;
 }
 
-static enum status decode_value(const struct load_context *context, uint8_t rdb_type,
-                                struct bytes name, struct rdb_reader *reader,
+static enum status decode_value(const struct load_context *context, const struct data_type *type,
+                                uint8_t rdb_type, struct bytes name, struct rdb_reader *reader,
                                 struct record **out_record) {
-    const struct data_type *type = context->types[rdb_type];
+    if (type == NULL) return STATUS_UNSUPPORTED;
     if (context->growth_step_bytes == 0)
         return type->load(rdb_type, reader, name, &context->values, out_record);
     int64_t before = mem_thread_bytes();
@@ -85,9 +86,12 @@ static enum status decode_value(const struct load_context *context, uint8_t rdb_
 bool load_value(const struct load_context *context, const struct load_attributes *attributes,
                 const struct key *key, struct rdb_reader *reader, uint64_t offset,
                 struct load_tally *tally) {
-    const struct data_type *type = context->types[attributes->rdb_type];
+    const struct data_type *type = attributes->rdb_type == RDB_TYPE_MODULE
+                                       ? loader_of_value(context->into, RDB_TYPE_MODULE, reader)
+                                       : context->types[attributes->rdb_type];
     struct record *record = NULL;
-    enum status status = decode_value(context, attributes->rdb_type, key->name, reader, &record);
+    enum status status =
+        decode_value(context, type, attributes->rdb_type, key->name, reader, &record);
     if (status != STATUS_OK) {
         // A type's loader may fail without an error of the reader.
         rdb_reader_fail(reader, status, "%s", status_text(status));

@@ -52,7 +52,7 @@ enum status module_data_take(struct module_data *data, struct rdb_reader *reader
     }
     if (item->type != RDB_TYPE_MODULE) return STATUS_OK;
     enum status status = rdb_peek_module_type(reader, item->is_name_left, type);
-    // The name is too long to look past it. The loader of vector sets takes the value or refuses it.
+    // The name is too long to look past it. The value is loaded or refused.
     if (status == STATUS_TOO_BIG && reader->error.status == STATUS_OK) return STATUS_OK;
     if (status != STATUS_OK || !rdb_module_type_is_foreign(type)) return status;
     *out_is_taken = true;

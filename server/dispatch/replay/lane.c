@@ -74,6 +74,7 @@ static void adopt_session(struct session *own, const struct session *stream) {
     own->id = stream->id;
     own->kind = stream->kind;
     own->is_aof_base = stream->is_aof_base;
+    own->is_of_valkey = stream->is_of_valkey;
     memcpy(own->peer, stream->peer, sizeof(own->peer));
 }
 

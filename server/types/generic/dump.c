@@ -2,6 +2,7 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/image/loader.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/labels.h"
 #include "server/rdb/rdb_blob.h"
@@ -101,23 +102,11 @@ static bool parse_restore_options(struct command_context *context, struct restor
     return true;
 }
 
-/* The type that loads values of this RDB type, or NULL. */
-static const struct data_type *type_that_loads(const struct command_context *context,
-                                               uint8_t rdb_type) {
-    for (unsigned code = 0; code < RECORD_TYPE_COUNT; code++) {
-        const struct data_type *type = databases_type_of(context->databases, code);
-        if (type && type->loads(rdb_type)) return type;
-    }
-    return NULL;
-}
-
 /* Reads the value in the payload. NULL when it is invalid; an empty collection is invalid, too. */
 static struct record *load_value(struct command_context *context, const struct rdb_dump *dump,
                                  struct bytes name) {
     struct bytes content = dump->content;
     if (content.len == 0 || !rdb_dialect_has_type(dump->dialect, content.data[0])) return NULL;
-    const struct data_type *type = type_that_loads(context, content.data[0]);
-    if (!type) return NULL;
     const struct data_type_load_context load_context = {
         .options = context->types,
         .hash_seed = databases_seed(context->databases),
@@ -126,7 +115,10 @@ static struct record *load_value(struct command_context *context, const struct r
     struct rdb_reader reader;
     struct record *record = NULL;
     rdb_reader_init_memory(&reader, bytes_from(content, 1));
-    enum status status = type->load(content.data[0], &reader, name, &load_context, &record);
+    const struct data_type *type = loader_of_value(context->databases, content.data[0], &reader);
+    enum status status = type == NULL
+                             ? STATUS_UNSUPPORTED
+                             : type->load(content.data[0], &reader, name, &load_context, &record);
     rdb_reader_deinit(&reader);
     return status == STATUS_OK ? record : NULL;
 }
