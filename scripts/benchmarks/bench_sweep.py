@@ -72,7 +72,7 @@ def unswept(commands: list[str], rows: list[Row]) -> list[str]:
     excused = {name.lower() for row in rows if row.data not in FIXTURES for name in row.request.split()}
     containers = {name.split('|')[0] for name in commands if '|' in name}
     return sorted(name for name in commands if name not in swept | excused | containers and
-                  name.split('|')[0] not in excused and not name.endswith('|help'))
+                  name.split('|')[0].split('.')[0] not in excused and not name.endswith('|help'))
 
 
 class Sweep:

@@ -5,6 +5,8 @@ that commands do something; now and then they do not, options come twice or in a
 """
 import time
 
+import module_types
+
 KEYWORDS = [b'STREAMS', b'STORE', b'STOREDIST', b'GET', b'BY', b'LIMIT', b'COUNT', b'KEYS', b'GROUP', b'WEIGHTS',
             b'AGGREGATE', b'REPLACE', b'WITHSCORES', b'BLOCK', b'NOACK', b'MATCH', b'DB', b'AUTH', b'IDLE', b'ALPHA']
 MEMBERS = [b'a', b'b', b'c', b'0', b'1', b'2', b'17', b'-3', b'1.5', b'x' * 70, b'y' * 300, b'']
@@ -81,7 +83,7 @@ class Command:
     def __init__(self, words, fields):
         self.words = [word.encode() for word in words]
         self.name = ' '.join(words)
-        self.group = fields['group'].decode()
+        self.group = self.name.split('.')[0] if '.' in self.name else fields['group'].decode()
         self.arguments = [Argument(reply) for reply in fields.get('arguments', [])]
         self.has_movable_keys = any(argument.has_movable_key() for argument in self.arguments)
 
@@ -108,7 +110,7 @@ class Maker:
 
     def line(self, command):
         self.kind = KINDS.get(command.group, '')
-        self.values = {**VALUES, **LEXICAL} if 'lex' in command.name else VALUES
+        self.values = {**VALUES, **LEXICAL} if 'lex' in command.name else {**VALUES, **module_types.VALUES.get(command.group, {})}
         self.count = self.repetitions(command)
         arguments = list(command.arguments)
         if self.happens():

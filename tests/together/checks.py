@@ -68,8 +68,8 @@ class Checks:
                         self.unchecked.append(link)
 
     def peers_for(self, version):
-        return [peer for peer in PEERS
-                if version in peer.rdb_versions and ('vector sets' not in self.plan.features or 'vector sets' in peer.features)]
+        of_modules = {'vector sets', 'JSON and sketches'} & set(self.plan.features)  # Any version can hold them.
+        return [peer for peer in PEERS if version in peer.rdb_versions and of_modules <= set(peer.features)]
 
     def load_dump(self, path):
         """Yields servers that have loaded the file: ours, and each peer that knows its format."""

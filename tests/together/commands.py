@@ -8,6 +8,7 @@ import struct
 import time
 
 import grammar
+import module_types
 
 TAGS = [b'{%c}' % letter for letter in b'abcdef']
 DAY_MS = 86400 * 1000
@@ -55,6 +56,8 @@ def feature_of(command, words):
         return 'newer streams'
     if command.name in ('xadd', 'xtrim') and b'ACKED' in words:  # With gaps it is logged with that option.
         return 'newer streams'
+    if command.group in module_types.VALUES:
+        return 'JSON and sketches'
     return {'array': 'arrays', 'module': 'vector sets'}.get(command.group)
 
 
@@ -104,6 +107,8 @@ class Batches(grammar.Maker):
                     ['XREADGROUP', 'GROUP', 'g', 'c', 'COUNT', 4, 'STREAMS', key, '>']]
         if self.group == 'hash' and 'field expiry' in self.plan.features and rng.random() < 0.3:
             return [['HSETEX', key, 'PX', rng.randrange(1, 400), 'FIELDS', 1, field, self.element()] for field in range(40)]
+        if self.group in module_types.VALUES and 'JSON and sketches' in self.plan.features and rng.random() < 0.4:
+            return module_types.opening(self.group, key, rng.random() < 0.3)
         return []
 
     def wrapped(self, lines):
@@ -128,6 +133,7 @@ class Batches(grammar.Maker):
         is_bulk = command.name in self.table.writes and not command.has_movable_keys and self.rng.random() < 0.02
         if command.group == 'module':
             return 3  # The dimensions of a vector.
+        is_bulk &= command.group != 'json'  # Each value may go to a thousand matches.
         return self.rng.choice([20, 140, 140, 600, 600, 4000]) if is_bulk else super().repetitions(command)
 
     def milliseconds(self):

@@ -15,6 +15,7 @@ READS = {
     b'stream': [['XINFO', 'STREAM', 'KEY', 'FULL', 'COUNT', 0]],
     b'array': [['ARSCAN', 'KEY', 0, 2 ** 64 - 2], ['ARNEXT', 'KEY']],
     b'vectorset': [['VRANGE', 'KEY', '-', '+']],
+    b'ReJSON-RL': [['JSON.GET', 'KEY']],
 }
 ANY_TYPE = [['DEBUG', 'DIGEST-VALUE', 'KEY']]
 # What a peer computes from the same commands in a way of its own: counters of streams, and the last bits of vectors.

@@ -41,6 +41,9 @@ VALUES = {
     'list-max-listpack-size': [-5, -1, 1, 2, 8, 128],
     'cluster-slot-stats-enabled': ['yes', 'no', 'cpu net'],
     'cluster-fast-failover': ['auto', 'no'],  # With yes a restart may lose writes.
+    'bf-error-rate': [0.1, 0.0001],
+    'cf-initial-size': [64, 1024],
+    'cf-expansion-factor': [0, 1],
     'array-slice-size': [256, 65536],
     'rdb-key-save-delay': [0, 50, 300],
     'key-load-delay': [0, 50],

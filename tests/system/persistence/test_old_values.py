@@ -18,6 +18,7 @@ from resp import ReplyError
 sys.path.append(os.path.join(ROOT, 'tests', 'random'))
 
 import grammar  # noqa: E402
+import module_types  # noqa: E402
 
 pytestmark = pytest.mark.skipif(is_stand_in(), reason='asks for options of Dunlin')
 
@@ -154,7 +155,12 @@ def test_every_command_on_keys_leaves_the_snapshot_its_old_values(lab, entries_m
               'stream-node-max-entries')
     node = lab.node({'enable-debug-command': 'yes', 'databases': DATABASES + 2, **dict.fromkeys(limits, entries_max)})
     reader = lab.node({'enable-debug-command': 'yes', **NO_EXPIRY})
-    maker = grammar.Maker(rng, lambda kind: (kind or rng.choice('sezhlxprv')).encode() + rng.choice([b'0', b'1']), disorder=0)
+
+    def key(kind):
+        prefix = command.group if command.group in module_types.VALUES else kind or rng.choice('sezhlxprv')
+        return prefix.encode() + rng.choice([b'0', b'1'])
+
+    maker = grammar.Maker(rng, key, disorder=0)
     with node.connect() as connection:
         commands = [command for name, command in sorted(grammar.read_commands(connection).items())
                     if command.group not in ('server', 'connection', 'cluster', 'pubsub', 'transactions', 'scripting', 'sentinel')
@@ -163,9 +169,11 @@ def test_every_command_on_keys_leaves_the_snapshot_its_old_values(lab, entries_m
         for first in range(0, len(commands), DATABASES):
             batch = list(enumerate(commands[first:first + DATABASES], 1))
             connection.call('FLUSHALL')
-            for db, _ in batch:
+            for db, command in batch:
                 connection.call('SELECT', db)
                 connection.call('EVAL', FILL, 0)
+                for n in (0, 1) if command.group in module_types.VALUES else ():
+                    connection.call_all(module_types.opening(command.group, f'{command.group}{n}', entries_max == 2))
             digest = begin_held_save(node)
             for db, command in batch:
                 connection.call('SELECT', db)
