@@ -10,6 +10,9 @@ collections_lib = static_library(
 collections_dep = declare_dependency(
   link_with: collections_lib, dependencies: [dispatch_dep, image_dep, scan_cursor_dep])
 
+sketch_bytes_lib = static_library('sketch_bytes', 'sketch_bytes.c', dependencies: [dispatch_dep, image_dep, rdb_dep])
+sketch_bytes_dep = declare_dependency(link_with: sketch_bytes_lib, dependencies: [dispatch_dep, image_dep, rdb_dep])
+
 # A new type is its folder and its name here: `name.h` declares name_type and name_commands, and its code is RECORD_NAME.
 types = ['hash', 'list', 'set', 'zset', 'stream', 'vectorset', 'array']
 # Folders that bring commands alone.

@@ -2,6 +2,7 @@
 
 #include <math.h>
 
+#include "server/base/murmur.h"
 #include "server/types/hyperloglog/dense.h"
 
 enum {
@@ -18,33 +19,9 @@ enum {
 
 /* -- hashing -- */
 
-/* MurmurHash64A with the seed that this format prescribes. */
-static uint64_t hash_element(struct bytes element) {
-    const uint64_t factor = 0xc6a4a7935bd1e995u;
-    const uint8_t *data = element.data;
-    size_t left = element.len;
-    uint64_t hash = 0xadc83b19u ^ (element.len * factor);
-    for (; left >= 8; data += 8, left -= 8) {
-        uint64_t word;
-        memcpy(&word, data, sizeof(word));
-        word *= factor;
-        word ^= word >> 47;
-        word *= factor;
-        hash = (hash ^ word) * factor;
-    }
-    if (left > 0) {
-        uint64_t word = 0;
-        memcpy(&word, data, left);
-        hash = (hash ^ word) * factor;
-    }
-    hash ^= hash >> 47;
-    hash *= factor;
-    return hash ^ hash >> 47;
-}
-
 /* The register of an element, and the length of its run of zeros plus one. */
 static unsigned run_of(struct bytes element, unsigned *out_index) {
-    uint64_t hash = hash_element(element);
+    uint64_t hash = murmur_hash64(element, 0xadc83b19u); // The format prescribes the seed.
     *out_index = (unsigned)hash & (HLL_REGISTERS - 1);
     // A bit after the last one ends the longest run.
     uint64_t rest = hash >> INDEX_BITS | (uint64_t)1 << HASH_BITS;
