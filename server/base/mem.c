@@ -14,6 +14,7 @@
 #include "server/base/check.h"
 #include "server/base/mem_internal.h"
 #include "server/base/mem_reuse.h"
+#include "server/base/mem_zero.h"
 #include "server/base/memory_limit.h"
 
 #ifdef DUNLIN_JEMALLOC
@@ -95,6 +96,12 @@ void *mem_alloc_aligned(size_t size, size_t alignment) {
 
 void *mem_try_alloc(size_t size) {
     void *block = malloc(size);
+    COUNT(allocated, block);
+    return block;
+}
+
+void *mem_try_alloc_zero(size_t size) {
+    void *block = calloc(1, size);
     COUNT(allocated, block);
     return block;
 }

@@ -1,7 +1,9 @@
 #include "server/types/sketch_bytes.h"
 
 #include "server/base/mem.h"
+#include "server/base/mem_zero.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/dispatch/execution/running.h"
 #include "server/keyspace/digest.h"
 #include "server/rdb/rdb_module.h"
 
@@ -17,14 +19,17 @@ static bool fits_process(const struct memory_options *memory, uint64_t bytes) {
 static bool fits_maxmemory(const struct memory_options *memory, uint64_t bytes) {
     uint64_t limit = memory->max_bytes;
     if (bytes < COMMAND_ROOM_STEP || limit == 0) return true;
-    return bytes <= limit && (memory->policy != EVICT_NOTHING || mem_used_bytes() <= limit - bytes);
+    if (bytes > limit) return false;
+    if (memory->policy != EVICT_NOTHING) return true;
+    struct ledger_totals totals;
+    ledger_read(&totals);
+    return totals.bytes[LEDGER_DATA] + totals.command_bytes <= limit - bytes;
 }
 
 const char *sketch_bytes_make_room(const struct command_context *context, uint64_t bytes) {
     const struct memory_options *memory = &context->types->memory;
     if (bytes >= COMMAND_ROOM_STEP && !context->is_from_primary) {
-        if (!fits_maxmemory(memory, bytes))
-            return "OOM the requested size does not fit into 'maxmemory'.";
+        if (!fits_maxmemory(memory, bytes)) return SKETCH_MAXMEMORY_ERROR;
         if (!command_room_make(bytes)) return NO_ROOM_ERROR;
     }
     return fits_process(memory, bytes) ? NULL : NO_ROOM_ERROR;
@@ -41,10 +46,12 @@ bool sketch_bytes_require(const struct command_context *context, uint64_t len) {
 
 bool sketch_bytes_init(struct sketch_bytes *array, size_t len) {
     ASSERT(len > 0 && len <= SKETCH_BYTES_MAX);
-    uint8_t *data = mem_try_alloc(len);
+    // Untouched pages cost neither time nor memory. But under a bound they must be taken now, while
+    // there is room for them.
+    bool is_lazy = len >= COMMAND_ROOM_STEP && ledger_headroom(0) == SIZE_MAX;
+    uint8_t *data = is_lazy ? mem_try_alloc_zero(len) : mem_try_alloc(len);
     if (data == NULL) return false;
-    // The pages become resident now, while there is room for them.
-    memset(data, 0, len);
+    if (!is_lazy) memset(data, 0, len);
     *array = (struct sketch_bytes){.data = data, .len = len};
     return true;
 }
@@ -95,6 +102,19 @@ bool sketch_bytes_save_step(const struct sketch_bytes *array, uint64_t *inout_of
     return is_last;
 }
 
+/* RESTORE asks for room like any command that creates a sketch. Files have the limit of their reader,
+ * and the undoing of a script must not fail. */
+static bool may_load(uint64_t len, const struct rdb_reader *reader,
+                     const struct data_type_load_context *context) {
+    enum { LZF_RATIO_MAX = 264 };
+    const struct command_context *command = running_command();
+    if (command == NULL) return fits_process(&context->options->memory, len);
+    if (!context->is_deep_check || (command->command->flags & COMMAND_DENY_OOM) == 0) return true;
+    // No keys are evicted for a payload that is too short: reading it will fail.
+    return len / LZF_RATIO_MAX > rdb_reader_rest_view(reader).len ||
+           sketch_bytes_make_room(command, len) == NULL;
+}
+
 enum status sketch_bytes_load(struct sketch_bytes *array, uint64_t len, struct rdb_reader *reader,
                               const struct data_type_load_context *context) {
     enum status status = rdb_read_module_string_head(reader);
@@ -102,7 +122,7 @@ enum status sketch_bytes_load(struct sketch_bytes *array, uint64_t len, struct r
     if (len == 0 || len > SKETCH_BYTES_MAX)
         return rdb_reader_fail(reader, STATUS_BAD_FORMAT,
                                "Filter or sketch of 0 bytes, or above the limit of 4 GB");
-    if (!fits_process(&context->options->memory, len))
+    if (!may_load(len, reader, context))
         return rdb_reader_fail(reader, STATUS_NO_MEMORY,
                                "the data does not fit into memory: a value needs %llu bytes",
                                (unsigned long long)len);

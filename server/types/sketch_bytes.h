@@ -12,6 +12,7 @@
 /* The longest string of an RDB file. */
 #define SKETCH_BYTES_MAX RDB_STRING_MAX_BYTES
 #define SKETCH_TOO_BIG_ERROR "ERR the requested size is above the limit of 4 GB"
+#define SKETCH_MAXMEMORY_ERROR "OOM the requested size does not fit into 'maxmemory'."
 
 enum { SKETCH_PAGE_BYTES = 2048 };
 
