@@ -12,9 +12,12 @@ collections_dep = declare_dependency(
 
 sketch_bytes_lib = static_library('sketch_bytes', 'sketch_bytes.c', dependencies: [dispatch_dep, image_dep, rdb_dep])
 sketch_bytes_dep = declare_dependency(link_with: sketch_bytes_lib, dependencies: [dispatch_dep, image_dep, rdb_dep])
+filters_lib = static_library('filters', 'filter_chain.c', 'filter_commands.c', dependencies: sketch_bytes_dep)
+filters_dep = declare_dependency(link_with: filters_lib, dependencies: sketch_bytes_dep)
 
 # A new type is its folder and its name here: `name.h` declares name_type and name_commands, and its code is RECORD_NAME.
 types = ['hash', 'list', 'set', 'zset', 'stream', 'vectorset', 'array']
+types += ['bloom', 'cuckoo']
 # Folders that bring commands alone.
 families = ['sort', 'bitmap', 'hyperloglog', 'geo']
 
