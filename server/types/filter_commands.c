@@ -105,6 +105,11 @@ void filter_insert_take(struct command_context *context, enum record_type type, 
     context_propagate(context, effect, ARRAY_COUNT(effect));
 }
 
+void filter_reply_full(const struct command_context *context, const char *error) {
+    if (context->is_from_primary) return reply_bool(context->reply, false);
+    reply_error(context->reply, error);
+}
+
 void filter_items_added(struct command_context *context, uint32_t first, uint32_t end) {
     enum { AFTER_ITEMS = 3 }; // INSERT key ITEMS
     filter_changed(context);

@@ -78,6 +78,10 @@ const char *filter_make_room(const struct command_context *context,
 void filter_insert_take(struct command_context *context, enum record_type type, void *filter,
                         const char *command, struct bytes header);
 
+/* Answers for an item that a filter without expansion has no place for. RedisBloom propagates such
+ * commands, too, so from a primary this is no error: that would start a full synchronisation. */
+void filter_reply_full(const struct command_context *context, const char *error);
+
 /* Reports a change by the items in the arguments first .. end - 1. The effect has no other items, and
  * no settings. */
 void filter_items_added(struct command_context *context, uint32_t first, uint32_t end);

@@ -117,15 +117,17 @@ static uint32_t add_items(struct command_context *context, struct bloom *filter,
     for (; end < context->argc; end++) {
         struct bloom_hash hash = bloom_hash_item(filter, context->argv[end]);
         bool is_new = !bloom_contains(filter, hash);
-        if (is_new) {
-            if (bloom_is_full(filter)) error = grow(context, filter);
-            if (error != NULL) break;
-            bloom_add(filter, hash);
-            has_changed = true;
-        }
+        if (is_new && bloom_is_full(filter)) error = grow(context, filter);
+        if (error != NULL) break;
+        if (is_new) bloom_add(filter, hash);
+        has_changed |= is_new;
         reply_bool(context->reply, is_new);
     }
-    if (error != NULL) reply_error(context->reply, error);
+    if (error != NULL && (filter->flags & BLOOM_NONSCALING) != 0) {
+        filter_reply_full(context, error);
+    } else if (error != NULL) {
+        reply_error(context->reply, error);
+    }
     if (has_changed) filter_items_added(context, first, end);
     return end - first + (error != NULL);
 }

@@ -158,8 +158,8 @@ static void add(struct command_context *context, struct adding adding) {
     adding.filter = find_or_create(context, default_settings(context));
     if (adding.filter == NULL) return;
     enum outcome outcome = add_item(context, &adding, context->argv[2]);
-    if (outcome == NO_PLACE)
-        return reply_error(context->reply, adding.error != NULL ? adding.error : "Filter is full");
+    if (adding.error != NULL) return reply_error(context->reply, adding.error);
+    if (outcome == NO_PLACE) return filter_reply_full(context, "Filter is full");
     if (outcome == ADDED) filter_items_added(context, 2, 3);
     reply_bool(context->reply, outcome == ADDED);
 }
