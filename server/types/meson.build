@@ -54,3 +54,9 @@ if criterion_dep.found()
     'waiting_clients_test', 'waiting_clients_test.c', dependencies: [types_dep, test_host_dep, criterion_dep])
   test('waiting_clients', unit, suite: ['unit', 'types'])
 endif
+
+if get_option('fuzzers')
+  executable(
+    'filter_values_fuzz', 'filter_values_fuzz.c', bloom_sources, cuckoo_sources, dependencies: filters_dep,
+    c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
+endif
