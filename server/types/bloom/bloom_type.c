@@ -120,17 +120,19 @@ static enum status corrupt(struct rdb_reader *reader) {
 
 static enum status load_layer(struct bloom *filter, struct rdb_reader *reader,
                               const struct data_type_load_context *context) {
-    struct bloom_layer *layer = &filter->layers[filter->chain.count];
-    enum status status = rdb_read_module_number(reader, &layer->capacity);
-    if (status == STATUS_OK) status = rdb_read_module_double(reader, &layer->error_rate);
-    if (status == STATUS_OK) status = rdb_read_module_number(reader, &layer->probe_count);
-    if (status == STATUS_OK) status = rdb_read_module_double(reader, &layer->bits_per_item);
-    if (status == STATUS_OK) status = rdb_read_module_number(reader, &layer->bit_count);
-    if (status == STATUS_OK) status = rdb_read_module_number(reader, &layer->exponent);
+    struct bloom_layer layer = {0};
+    enum status status = rdb_read_module_number(reader, &layer.capacity);
+    if (status == STATUS_OK) status = rdb_read_module_double(reader, &layer.error_rate);
+    if (status == STATUS_OK) status = rdb_read_module_number(reader, &layer.probe_count);
+    if (status == STATUS_OK) status = rdb_read_module_double(reader, &layer.bits_per_item);
+    if (status == STATUS_OK) status = rdb_read_module_number(reader, &layer.bit_count);
+    if (status == STATUS_OK) status = rdb_read_module_number(reader, &layer.exponent);
     if (status != STATUS_OK) return status;
-    if (!bloom_layer_is_valid(layer)) return corrupt(reader);
-    status = filter_chain_load(&filter->chain, layer->bit_count / 8, reader, context);
-    return status == STATUS_OK ? rdb_read_module_number(reader, &layer->item_count) : status;
+    if (!bloom_layer_is_valid(&layer)) return corrupt(reader);
+    status = filter_chain_load(&filter->chain, layer.bit_count / 8, reader, context);
+    if (status == STATUS_OK) status = rdb_read_module_number(reader, &layer.item_count);
+    if (status == STATUS_OK) bloom_set_last_layer(filter, &layer);
+    return status;
 }
 
 static enum status load(uint8_t type, struct rdb_reader *reader, struct bytes key,
@@ -154,7 +156,6 @@ static enum status load(uint8_t type, struct rdb_reader *reader, struct bytes ke
     if (!bloom_head_is_valid(layer_count, flags, expansion)) return corrupt(reader);
 
     struct bloom *filter = bloom_create((uint32_t)flags, (uint32_t)expansion);
-    filter->layers = mem_alloc(layer_count * sizeof(*filter->layers));
     while (status == STATUS_OK && filter->chain.count < layer_count)
         status = load_layer(filter, reader, context);
     if (status == STATUS_OK && bloom_item_count(filter) != item_count) status = corrupt(reader);

@@ -77,10 +77,19 @@ bool bloom_layer_is_valid(const struct bloom_layer *layer) {
            layer->error_rate < 1;
 }
 
-bool bloom_append_layer(struct bloom *filter, const struct bloom_layer *layer) {
-    if (!filter_chain_append(&filter->chain, layer->bit_count / 8)) return false;
+static inline uint64_t modulus_of(const struct bloom_layer *layer) {
+    return layer->exponent == 0 ? layer->bit_count : UINT64_C(1) << layer->exponent;
+}
+
+void bloom_set_last_layer(struct bloom *filter, const struct bloom_layer *layer) {
     filter->layers = mem_realloc(filter->layers, filter->chain.count * sizeof(*layer));
     *bloom_last_layer(filter) = *layer;
+    bloom_last_layer(filter)->reciprocal = UINT64_MAX / modulus_of(layer);
+}
+
+bool bloom_append_layer(struct bloom *filter, const struct bloom_layer *layer) {
+    if (!filter_chain_append(&filter->chain, layer->bit_count / 8)) return false;
+    bloom_set_last_layer(filter, layer);
     return true;
 }
 
@@ -104,8 +113,11 @@ struct bloom_hash bloom_hash_item(const struct bloom *filter, struct bytes item)
 
 static inline uint64_t probed_bit(const struct bloom_layer *layer, struct bloom_hash hash,
                                   uint64_t probe) {
-    uint64_t modulus = layer->exponent == 0 ? layer->bit_count : UINT64_C(1) << layer->exponent;
-    return (hash.first + probe * hash.step) % modulus;
+    // The remainder by Barrett's reduction: on many processors divisions would take most of the time.
+    uint64_t modulus = modulus_of(layer);
+    uint64_t sum = hash.first + probe * hash.step;
+    uint64_t rest = sum - (uint64_t)((__uint128_t)sum * layer->reciprocal >> 64) * modulus;
+    return rest >= modulus ? rest - modulus : rest;
 }
 
 /* Half of the bits of a full layer are set, so a branch after each probe would be mispredicted half
@@ -142,15 +154,10 @@ void bloom_add(struct bloom *filter, struct bloom_hash hash) {
 }
 
 void bloom_prefetch(const struct bloom *filter, struct bytes item) {
-    enum { LINES_MAX = 12, CACHED_BYTES_MAX = 1 << 20 };
-    const struct sketch_bytes *bits = &filter->chain.arrays[filter->chain.count - 1];
-    if (bits->len <= (size_t)LINES_MAX * CACHE_LINE) {
-        for (size_t at = 0; at < bits->len; at += CACHE_LINE)
-            PREFETCH(bits->data + at);
-    } else if (bits->len > CACHED_BYTES_MAX) { // Only then is it worth hashing twice.
-        const struct bloom_layer *layer = bloom_last_layer(filter);
-        struct bloom_hash hash = bloom_hash_item(filter, item);
-        for (uint64_t probe = 0; probe < layer->probe_count && probe < LINES_MAX; probe++)
-            PREFETCH(bits->data + probed_bit(layer, hash, probe) / 8);
-    }
+    enum { PROBES_MAX = 12 };
+    const uint8_t *bits = filter->chain.arrays[filter->chain.count - 1].data;
+    const struct bloom_layer *layer = bloom_last_layer(filter);
+    struct bloom_hash hash = bloom_hash_item(filter, item);
+    for (uint64_t probe = 0; probe < layer->probe_count && probe < PROBES_MAX; probe++)
+        PREFETCH(bits + probed_bit(layer, hash, probe) / 8);
 }

@@ -22,6 +22,7 @@ struct bloom_layer {
     uint64_t capacity;
     double error_rate;
     double bits_per_item;
+    uint64_t reciprocal; /* Of the bits in use, times 2^64. Set when the layer joins a filter. */
 };
 
 struct bloom {
@@ -52,6 +53,8 @@ bool bloom_layer_is_valid(const struct bloom_layer *layer);
 
 /* Appends a valid layer without any bit set. False: there is no memory. */
 MUST_USE bool bloom_append_layer(struct bloom *filter, const struct bloom_layer *layer);
+/* For a caller that has appended the layer's bits to the chain itself. */
+void bloom_set_last_layer(struct bloom *filter, const struct bloom_layer *layer);
 
 uint64_t bloom_item_count(const struct bloom *filter); /* O(layers) */
 
