@@ -102,25 +102,25 @@ static bool parse_restore_options(struct command_context *context, struct restor
     return true;
 }
 
-/* Reads the value in the payload. NULL when it is invalid; an empty collection is invalid, too. */
-static struct record *load_value(struct command_context *context, const struct rdb_dump *dump,
-                                 struct bytes name) {
+/* Reads the value in the payload. An empty collection gives no record. */
+static enum status load_value(struct command_context *context, const struct rdb_dump *dump,
+                              struct bytes name, struct record **out_record) {
     struct bytes content = dump->content;
-    if (content.len == 0 || !rdb_dialect_has_type(dump->dialect, content.data[0])) return NULL;
+    if (content.len == 0 || !rdb_dialect_has_type(dump->dialect, content.data[0]))
+        return STATUS_BAD_FORMAT;
     const struct data_type_load_context load_context = {
         .options = context->types,
         .hash_seed = databases_seed(context->databases),
         .is_deep_check = true,
     };
     struct rdb_reader reader;
-    struct record *record = NULL;
     rdb_reader_init_memory(&reader, bytes_from(content, 1));
     const struct data_type *type = loader_of_value(context->databases, content.data[0], &reader);
-    enum status status = type == NULL
-                             ? STATUS_UNSUPPORTED
-                             : type->load(content.data[0], &reader, name, &load_context, &record);
+    enum status status =
+        type == NULL ? STATUS_UNSUPPORTED
+                     : type->load(content.data[0], &reader, name, &load_context, out_record);
     rdb_reader_deinit(&reader);
-    return status == STATUS_OK ? record : NULL;
+    return status;
 }
 
 /* The payload's value, with the key's name. NULL after an error reply. */
@@ -148,9 +148,11 @@ static struct record *restore_value(struct command_context *context, struct byte
                            dump->metadata.required_class);
         return NULL;
     }
-    struct record *record = load_value(context, dump, name);
-    if (!record) reply_error(context->reply, "ERR Bad data format");
-    return record;
+    struct record *record = NULL;
+    enum status status = load_value(context, dump, name, &record);
+    if (status == STATUS_OK && record != NULL) return record;
+    reply_error(context->reply, status == STATUS_NO_MEMORY ? NO_ROOM_ERROR : "ERR Bad data format");
+    return NULL;
 }
 
 /* Effects as commands: not all servers can read a payload with deadlines inside. */

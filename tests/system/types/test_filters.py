@@ -152,9 +152,9 @@ def test_impossible_headers_are_refused(node):
                    {'probes': 5}, {'probes': 693147181, 'per_item': 1e9}, {'capacity': 0}, {'exponent': 7}, {'exponent': 64},
                    {'layers': 0}, {'layers': 2000}, {'flags': 21}]:
         refused(node, 'bad data', 'BF.LOADCHUNK', 'b', 1, bloom_header(**fields))
-    for fields in [{'buckets': 0}, {'buckets': 3}, {'buckets': 2 ** 63}, {'tables': 0}, {'tables': 2 ** 32 + 1}, {'iterations': 0},
+    for fields in [{'buckets': 0}, {'buckets': 3}, {'buckets': 2 ** 63}, {'tables': 0}, {'tables': 2 ** 32 + 1},
                    {'bucket_size': 0}, {'bucket_size': 256}, {'expansion': 3}, {'tables': 2, 'expansion': 0},
-                   {'tables': 70, 'expansion': 2}]:
+                   {'iterations': 0}, {'tables': 70, 'expansion': 2}]:
         refused(node, 'Invalid header', 'CF.LOADCHUNK', 'c', 1, cuckoo_header(**fields))
     refused(node, 'OOM', 'CF.LOADCHUNK', 'c', 1, cuckoo_header(buckets=2 ** 30, tables=60000))
     node.call('BF.LOADCHUNK', 'b', 1, bloom_header())
@@ -240,6 +240,21 @@ def test_what_exceeds_maxmemory_is_refused_and_not_propagated(lab, policy):
     primary.wait_replicated(replica)
     assert replica.call('DBSIZE') == 2 and digest(replica) == digest(primary)
     assert 'OOM' in str(primary.call('CF.INSERT', 'small tables', 'CAPACITY', 500000, 'ITEMS', *['same'] * 1000)[-1])
+
+
+def test_a_payload_is_checked_against_maxmemory(lab):
+    node = lab.node({'maxmemory': '64mb'})
+    node.call('CF.RESERVE', 'c', 2 ** 25)
+    refused(node, 'OOM', 'RESTORE', 'second', 0, node.call('DUMP', 'c'))
+
+
+def test_the_log_has_copies_that_are_longer_than_an_argument_may_be(lab):
+    node = lab.node({**OPTIONS, 'appendonly': 'yes', 'proto-max-bulk-len': '1mb'})
+    fill(node)
+    node.call('COPY', '{f}CF', 'copy')
+    before = digest(node)
+    node.restart()
+    assert digest(node) == before
 
 
 def test_the_initial_size_must_hold_two_buckets(lab, node):
