@@ -18,6 +18,7 @@ filters_dep = declare_dependency(link_with: filters_lib, dependencies: sketch_by
 # A new type is its folder and its name here: `name.h` declares name_type and name_commands, and its code is RECORD_NAME.
 types = ['hash', 'list', 'set', 'zset', 'stream', 'vectorset', 'array']
 types += ['bloom', 'cuckoo']
+types += ['cms', 'topk', 'tdigest']
 # Folders that bring commands alone.
 families = ['sort', 'bitmap', 'hyperloglog', 'geo']
 
