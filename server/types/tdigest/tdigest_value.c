@@ -9,8 +9,7 @@
 enum {
     /* Compressing fills centroids to this fraction of their limit, so that new values find room. */
     HEADROOM = 6,
-    /* A centroid so much lighter than its neighbour would distort the interpolation. */
-    LIGHT_RATIO = 16,
+    LIGHT_RATIO = 16,           /* See may_overlap. */
     BATCH_CENTROIDS = 1 << 16,  /* Beyond the capacity, before a batch is sorted. */
     INSERT_STEPS_MAX = 1 << 24, /* Values times capacity; above it they are added in batches. */
 };
@@ -109,15 +108,24 @@ static struct centroid join(struct centroid low, struct centroid high) {
     return (struct centroid){tdigest_interpolate(low.mean, high.mean, share), weight};
 }
 
-static void join_neighbours(struct tdigest *tdigest, double scale) {
+/* Interpolation assumes that neighbours don't overlap. But a much lighter centroid probably lies within
+ * the other one, and so do two heavy ones that come from different digests. */
+static bool may_overlap(const struct tdigest *tdigest, double scale, uint64_t below,
+                        uint64_t low_weight, uint64_t high_weight) {
+    uint64_t lighter = low_weight < high_weight ? low_weight : high_weight;
+    return lighter * LIGHT_RATIO < low_weight + high_weight ||
+           !fits(tdigest, scale / HEADROOM, below + low_weight, lighter / 2);
+}
+
+enum pairs { PAIRS_ALL, PAIRS_OVERLAPPING };
+
+static void join_neighbours(struct tdigest *tdigest, double scale, enum pairs pairs) {
     struct centroid *last = tdigest->centroids;
     uint64_t below = 0;
     for (size_t i = 1; i < tdigest->count; i++) {
         struct centroid next = tdigest->centroids[i];
-        bool is_uneven =
-            next.weight * LIGHT_RATIO < last->weight || last->weight * LIGHT_RATIO < next.weight;
-        if (fits(tdigest, is_uneven ? scale : scale / HEADROOM, below,
-                 last->weight + next.weight)) {
+        if (fits(tdigest, scale, below, last->weight + next.weight) &&
+            (pairs == PAIRS_ALL || may_overlap(tdigest, scale, below, last->weight, next.weight))) {
             *last = join(*last, next);
         } else {
             below += last->weight;
@@ -132,7 +140,8 @@ static void compress(struct tdigest *tdigest) {
     before_change(tdigest, 0, tdigest->count);
     double scale = scale_of(tdigest);
     do {
-        join_neighbours(tdigest, scale);
+        join_neighbours(tdigest, scale / HEADROOM, PAIRS_ALL);
+        join_neighbours(tdigest, scale, PAIRS_OVERLAPPING);
         scale *= 2;
     } while (tdigest->count > count_limit(tdigest) * 3 / 4);
     tdigest->summary.compress_count++;
