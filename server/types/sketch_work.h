@@ -16,7 +16,7 @@ static inline bool sketch_work_require(const struct command_context *context, __
 /* The steps to hash the items once for each row. The items are every `stride`-th argument after the key. */
 static inline __uint128_t sketch_work_of_items(const struct command_context *context,
                                                uint32_t stride, uint32_t depth) {
-    enum { ROW_STEPS = 16, BYTES_PER_STEP = 2 };
+    enum { ROW_STEPS = 64, BYTES_PER_STEP = 2 };
     uint64_t steps = 0;
     for (uint32_t i = 2; i < context->argc; i += stride)
         steps += ROW_STEPS + context->argv[i].len / BYTES_PER_STEP;

@@ -8,6 +8,7 @@
 #include "server/base/rng.h"
 #include "server/types/tdigest/tdigest_estimate.h"
 
+enum { COARSE = 17 }; /* Gives centroids as heavy as those of Redis at 100. */
 enum shape { UNIFORM, EXPONENTIAL, LONG_TAIL, ASCENDING, DESCENDING, DRIFTING, SHAPE_COUNT };
 
 static double *create_values(enum shape shape, size_t count) {
@@ -27,14 +28,14 @@ static int compare(const void *left, const void *right) {
            (*(const double *)left < *(const double *)right);
 }
 
-/* `step` divides `count`. */
+/* `step` divides `count`. With a `part_compression` each step is a digest of its own that is merged. */
 static struct tdigest *create_digest(const double *values, size_t count, size_t step,
-                                     bool is_merging) {
+                                     uint32_t part_compression) {
     struct tdigest *tdigest = tdigest_create(100);
     for (size_t at = 0; at < count; at += step) {
-        struct tdigest *part = is_merging ? tdigest_create(100) : tdigest;
+        struct tdigest *part = part_compression > 0 ? tdigest_create(part_compression) : tdigest;
         tdigest_add(part, values + at, step);
-        if (!is_merging) continue;
+        if (part == tdigest) continue;
         struct tdigest *merged =
             tdigest_create_merged(100, (const struct tdigest *[]){tdigest, part}, 2);
         tdigest_destroy(part);
@@ -44,9 +45,9 @@ static struct tdigest *create_digest(const double *values, size_t count, size_t 
     return tdigest;
 }
 
-static void check_errors(enum shape shape, size_t count, size_t step, bool is_merging) {
+static void check_errors(enum shape shape, size_t count, size_t step, uint32_t part_compression) {
     double *values = create_values(shape, count);
-    struct tdigest *tdigest = create_digest(values, count, step, is_merging);
+    struct tdigest *tdigest = create_digest(values, count, step, part_compression);
     struct tdigest_ranks ranks;
     tdigest_ranks_init(&ranks, tdigest);
     qsort(values, count, sizeof(double), compare);
@@ -60,9 +61,9 @@ static void check_errors(enum shape shape, size_t count, size_t step, bool is_me
             worst_in_tails = fmax(worst_in_tails, error);
         cr_assert_leq(fabs(tdigest_rank_of(&ranks, tdigest_value_at(&ranks, rank)) - rank), 1);
     }
-    cr_log_info("shape %d, %zu by %zu, merging %d: %zu centroids, errors %.4f %.4f", shape, count,
-                step, is_merging, tdigest->count, worst, worst_in_tails);
-    cr_expect_leq(worst, 0.01);
+    cr_log_info("shape %d, %zu by %zu, parts %u: %zu centroids, errors %.4f %.4f", shape, count,
+                step, part_compression, tdigest->count, worst, worst_in_tails);
+    cr_expect_leq(worst, part_compression == COARSE ? 0.02 : 0.01);
     cr_expect_leq(worst_in_tails, 0.002);
     tdigest_ranks_deinit(&ranks);
     tdigest_destroy(tdigest);
@@ -71,13 +72,14 @@ static void check_errors(enum shape shape, size_t count, size_t step, bool is_me
 
 Test(tdigest, ranks_are_within_one_percent_and_a_fifth_of_that_in_the_tails) {
     for (enum shape shape = 0; shape < SHAPE_COUNT; shape++) {
-        check_errors(shape, 2000, 1, false);
-        check_errors(shape, 2000, 1000, true);
-        check_errors(shape, 100000, 1, false);
-        check_errors(shape, 100000, 100000, false);
-        check_errors(shape, 100000, 50, true);
-        check_errors(shape, 100000, 5000, true);
-        check_errors(shape, 100000, 50000, true);
+        check_errors(shape, 2000, 1, 0);
+        check_errors(shape, 2000, 1000, 100);
+        check_errors(shape, 100000, 1, 0);
+        check_errors(shape, 100000, 100000, 0);
+        check_errors(shape, 100000, 50, 100);
+        check_errors(shape, 100000, 5000, 100);
+        check_errors(shape, 100000, 50000, 100);
+        if (shape != LONG_TAIL) check_errors(shape, 100000, 50000, COARSE);
     }
 }
 

@@ -9,7 +9,8 @@
 enum {
     /* Compressing fills centroids to this fraction of their limit, so that new values find room. */
     HEADROOM = 6,
-    LIGHT_RATIO = 16,           /* See may_overlap. */
+    LIGHT_RATIO = 16, /* See may_overlap. */
+    SPLIT_PIECES = 8,
     BATCH_CENTROIDS = 1 << 16,  /* Beyond the capacity, before a batch is sorted. */
     INSERT_STEPS_MAX = 1 << 24, /* Values times capacity; above it they are added in batches. */
 };
@@ -108,13 +109,9 @@ static struct centroid join(struct centroid low, struct centroid high) {
     return (struct centroid){tdigest_interpolate(low.mean, high.mean, share), weight};
 }
 
-/* Interpolation assumes that neighbours don't overlap. But a much lighter centroid probably lies within
- * the other one, and so do two heavy ones that come from different digests. */
-static bool may_overlap(const struct tdigest *tdigest, double scale, uint64_t below,
-                        uint64_t low_weight, uint64_t high_weight) {
-    uint64_t lighter = low_weight < high_weight ? low_weight : high_weight;
-    return lighter * LIGHT_RATIO < low_weight + high_weight ||
-           !fits(tdigest, scale / HEADROOM, below + low_weight, lighter / 2);
+/* Interpolation assumes that neighbours don't overlap, but a much lighter one probably lies within the other. */
+static bool may_overlap(struct centroid a, struct centroid b) {
+    return a.weight * LIGHT_RATIO < b.weight || b.weight * LIGHT_RATIO < a.weight;
 }
 
 enum pairs { PAIRS_ALL, PAIRS_OVERLAPPING };
@@ -125,7 +122,7 @@ static void join_neighbours(struct tdigest *tdigest, double scale, enum pairs pa
     for (size_t i = 1; i < tdigest->count; i++) {
         struct centroid next = tdigest->centroids[i];
         if (fits(tdigest, scale, below, last->weight + next.weight) &&
-            (pairs == PAIRS_ALL || may_overlap(tdigest, scale, below, last->weight, next.weight))) {
+            (pairs == PAIRS_ALL || may_overlap(*last, next))) {
             *last = join(*last, next);
         } else {
             below += last->weight;
@@ -218,14 +215,54 @@ void tdigest_add(struct tdigest *tdigest, const double *values, size_t count) {
     if (is_batch) end_batch(tdigest);
 }
 
+/* -- merging -- */
+
+/* How far a centroid's values reach towards a neighbour. */
+static double reach_of(struct centroid centroid, struct centroid neighbour) {
+    double share = (double)centroid.weight / (double)(centroid.weight + neighbour.weight);
+    return fabs(centroid.mean - neighbour.mean) * share;
+}
+
+/* Spreads a centroid evenly around its mean. It has a neighbour on each side. */
+static void add_split(struct tdigest *merged, const struct centroid *centroid) {
+    double reach = fmin(reach_of(*centroid, centroid[-1]), reach_of(*centroid, centroid[1]));
+    for (uint64_t i = 0; i < SPLIT_PIECES; i++) {
+        uint64_t first = centroid->weight * i / SPLIT_PIECES;
+        uint64_t end = centroid->weight * (i + 1) / SPLIT_PIECES;
+        double offset = (double)(first + end) / (double)centroid->weight - 1;
+        add_to_batch(merged, (struct centroid){centroid->mean + reach * offset, end - first});
+    }
+}
+
+/* Centroids of different sources overlap, which shifts ranks by up to half their weight. So those that are
+ * heavy even for the result are split, such as the ones that Redis makes. */
+static void add_source(struct tdigest *merged, const struct tdigest *source,
+                       uint64_t total_weight) {
+    if (source->count == 0) return;
+    extend_range(&merged->summary, source->summary.min, source->summary.max);
+    double growth = (double)total_weight / (double)source->weight;
+    double scale = scale_of(source) / HEADROOM * growth * source->compression / merged->compression;
+    uint64_t below = 0;
+    for (size_t at = 0; at < source->count; at++) {
+        const struct centroid *centroid = &source->centroids[at];
+        bool can_split = at > 0 && at + 1 < source->count && centroid->weight >= SPLIT_PIECES;
+        if (can_split && !fits(source, scale, below, centroid->weight)) {
+            add_split(merged, centroid);
+        } else {
+            add_to_batch(merged, *centroid);
+        }
+        below += centroid->weight;
+    }
+}
+
 struct tdigest *tdigest_create_merged(uint32_t compression, const struct tdigest *const *sources,
                                       size_t count) {
     struct tdigest *merged = tdigest_create(compression);
-    for (size_t i = 0; i < count; i++) {
-        extend_range(&merged->summary, sources[i]->summary.min, sources[i]->summary.max);
-        for (size_t at = 0; at < sources[i]->count; at++)
-            add_to_batch(merged, sources[i]->centroids[at]);
-    }
+    uint64_t total_weight = 0;
+    for (size_t i = 0; i < count; i++)
+        total_weight += sources[i]->weight;
+    for (size_t i = 0; i < count; i++)
+        add_source(merged, sources[i], total_weight);
     end_batch(merged);
     return merged;
 }
