@@ -45,6 +45,12 @@ configure_file(
 types_lib = static_library('types', 'registry.c', 'types_module.c', dependencies: folder_deps)
 types_dep = declare_dependency(link_with: types_lib, dependencies: folder_deps)
 
+if get_option('fuzzers')
+  executable(
+    'sketch_values_fuzz', 'sketch_values_fuzz.c', cms_sources, topk_sources, tdigest_sources,
+    dependencies: [sketch_bytes_dep, m_dep], c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
+endif
+
 if criterion_dep.found()
   unit = executable(
     'propagation_test', 'propagation_test.c',

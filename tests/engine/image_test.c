@@ -20,6 +20,11 @@
 
 enum { SEED_COUNT = 48, ROUNDS = 2, WORDS_MAX = 32, COMMANDS_A_STEP = 24, COMMANDS_MAX = 4000 };
 
+/* Before a command that needs the key to exist. */
+#define CREATING(command, arguments)                                                               \
+    "EVAL 'redis.pcall([[" command "]], ARGV[2], " arguments ") return redis.call(unpack(ARGV))' " \
+    "0 "
+
 /* In a command, # is a random number up to `count`, = the last such number, + a little more than
  * that, @ the number of the element being filled in, and $ a random text. K is the key. */
 static const struct kind {
@@ -148,6 +153,19 @@ static const struct kind {
          "VREM K element-#",
          "VSETATTR K element-# '{\"b\":#}'",
      }},
+    {300,
+     CREATING("CMS.INITBYDIM", "9000, 3") "CMS.INCRBY K item-@ @ $ 1",
+     {0},
+     {"CMS.INCRBY K $ #", "CMS.INCRBY K item-# 1", "CMS.MERGE K 1 K WEIGHTS 2"}},
+    {500,
+     CREATING("TOPK.RESERVE", "900, 2000, 2, 0.9") "TOPK.INCRBY K item-@ # $$ 2",
+     {0},
+     {"TOPK.ADD K $ item-#", "TOPK.INCRBY K $ # item-# #"}},
+    {599,
+     CREATING("TDIGEST.CREATE",
+              "[[COMPRESSION]], 1000") "TDIGEST.ADD K # # # # # #.# #.# #.# #.# #.#",
+     {0},
+     {"TDIGEST.ADD K #.#", "TDIGEST.ADD K 59#", "TDIGEST.ADD K 590.# 580.#"}},
     {600,
      "SETRANGE K @000 $$$$",
      {0},
@@ -162,10 +180,15 @@ static const struct kind {
 
 /* What may happen to the value as a whole. */
 static const char *const upheavals[] = {
-    "RENAME big other", "RENAME other big", "RENAME big other", "RENAME other big",
-    "EXPIRE K 900000",  "MOVE K 1",         "SWAPDB 0 1",       "DEL K",
-    "UNLINK K",         "SET K $",          "FLUSHALL ASYNC",   "LTRIM K 0 0",
-    "SPOP K 3000",      "XTRIM K MAXLEN 1", "ARRING K 900 x",   "ZREMRANGEBYRANK K 5 -5",
+    "RENAME big other", "RENAME other big",
+    "RENAME big other", "RENAME other big",
+    "EXPIRE K 900000",  "MOVE K 1",
+    "SWAPDB 0 1",       "DEL K",
+    "UNLINK K",         "SET K $",
+    "FLUSHALL ASYNC",   "LTRIM K 0 0",
+    "SPOP K 3000",      "XTRIM K MAXLEN 1",
+    "ARRING K 900 x",   "ZREMRANGEBYRANK K 5 -5",
+    "TDIGEST.RESET K",  "TDIGEST.MERGE K 1 K",
 };
 
 struct saving {
