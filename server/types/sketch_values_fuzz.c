@@ -6,10 +6,13 @@
 
 #include "server/base/check.h"
 #include "server/base/mem.h"
-#include "server/types/cms/cms_internal.h"
+#include "server/types/cms/cms.h"
+#include "server/types/cms/cms_value.h"
+#include "server/types/tdigest/tdigest.h"
 #include "server/types/tdigest/tdigest_estimate.h"
-#include "server/types/tdigest/tdigest_internal.h"
-#include "server/types/topk/topk_internal.h"
+#include "server/types/tdigest/tdigest_value.h"
+#include "server/types/topk/topk.h"
+#include "server/types/topk/topk_value.h"
 
 static void use_cms(void *cms, int position, struct bytes chunk) {
     if (cms_load_chunk(cms, position, chunk)) return;
