@@ -30,6 +30,9 @@ struct image {
     struct image_output *head; /* While the type describes. */
     size_t string_len;
     size_t orphan_bytes;
+    void *shared; /* See image_hold. */
+    void (*release)(void *shared);
+    size_t held_bytes;
     size_t key_len;
     uint8_t key[];
 };
@@ -166,6 +169,12 @@ static void count_leaves(struct cow_owner *owner, int64_t bytes) {
         image->store->options.grown(image->store->options.arg);
 }
 
+void image_note_held(struct cow_reader *reader, size_t bytes) {
+    ((struct image *)reader->owner)->held_bytes += bytes;
+    ledger_move(LEDGER_DATA, reader->owner->account, bytes);
+    count_leaves(reader->owner, (int64_t)bytes);
+}
+
 /* -- describing -- */
 
 static struct cow_reader *add_section(struct image *image, struct image_encoder encoder) {
@@ -189,6 +198,11 @@ void image_add_tree(struct image *image, struct leaf_tree *tree, struct image_en
 void image_add_numbered(struct image *image, struct cow_reader **readers, const void *source,
                         uint64_t total, struct image_encoder encoder) {
     cow_begin_numbered(add_section(image, encoder), readers, source, total);
+}
+
+void image_hold(struct image *image, void *shared, void (*release)(void *shared)) {
+    image->shared = shared;
+    image->release = release;
 }
 
 void image_set_string_len(struct image *image, size_t len) {
@@ -303,8 +317,14 @@ bool image_collect(struct image_store *store, struct buffer *out, uint32_t *inou
 }
 
 void image_close(struct image *image) {
+    if (image->shared != NULL) {
+        enum ledger_account previous = ledger_enter(LEDGER_DATA);
+        image->release(image->shared);
+        ledger_leave(previous);
+        ledger_move(image->pin.owner.account, LEDGER_DATA, image->held_bytes);
+    }
     keyspace_unpin(&image->pin);
-    image->store->orphan_bytes -= image->orphan_bytes;
+    image->store->orphan_bytes -= image->orphan_bytes + image->held_bytes;
 }
 
 void image_destroy(struct image *image) {

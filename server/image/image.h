@@ -43,6 +43,12 @@ void image_add_tree(struct image *image, struct leaf_tree *tree, struct image_en
 void image_add_numbered(struct image *image, struct cow_reader **readers, const void *source,
                         uint64_t total, struct image_encoder encoder);
 
+/* For a type whose writers copy what they share with an image, instead of telling its reader. Gives the
+ * image one reference, which image_close releases. */
+void image_hold(struct image *image, void *shared, void (*release)(void *shared));
+/* So many bytes have left the value, and only images have them. They no longer count as data. */
+void image_note_held(struct cow_reader *reader, size_t bytes);
+
 /* Says that the image is the bare bytes of an RDB string. The reader adds the length, and compresses. */
 void image_set_string_len(struct image *image, size_t len);
 

@@ -19,6 +19,7 @@ filters_dep = declare_dependency(link_with: filters_lib, dependencies: sketch_by
 types = ['hash', 'list', 'set', 'zset', 'stream', 'vectorset', 'array']
 types += ['bloom', 'cuckoo']
 types += ['cms', 'topk', 'tdigest']
+types += ['json']
 # Folders that bring commands alone.
 families = ['sort', 'bitmap', 'hyperloglog', 'geo']
 

@@ -1,0 +1,173 @@
+#include "server/types/json/json_call.h"
+
+#include <stdio.h>
+
+#include "server/dispatch/execution/command_room.h"
+#include "server/types/json/json_parse.h"
+
+#define UNLIMITED (INT64_MAX / 1024) /* Sums and small multiples of it don't overflow. */
+
+const char *json_call_require_room(struct json_call *call, size_t bytes) {
+    struct json_budget *budget = &call->budget;
+    if (bytes >= COMMAND_ROOM_STEP && budget->require_room != NULL && budget->error == NULL &&
+        !command_room_require(call->context, bytes))
+        json_budget_fail(budget, JSON_ANSWERED);
+    return budget->error;
+}
+
+static const char *require_room(void *call, size_t bytes) {
+    return json_call_require_room(call, bytes);
+}
+
+void json_call_lift_limits(struct json_call *call) {
+    call->budget = (struct json_budget){.steps = UNLIMITED, .matches_max = SIZE_MAX};
+    call->reply_bytes_left = UNLIMITED;
+}
+
+void json_call_begin(struct json_call *call, struct command_context *context) {
+    bool is_write = (context->command->flags & COMMAND_WRITE) != 0;
+    call->context = context;
+    call->reply = context->reply;
+    call->is_replayed = context->is_from_primary || context->session->kind >= SESSION_IMPORTER;
+    call->is_of_valkey = is_write && context->session->is_of_valkey;
+    call->reply_bytes_left = JSON_REPLY_BYTES;
+    call->budget = (struct json_budget){.steps = JSON_STEPS,
+                                        .matches_max = JSON_MATCHES_MAX,
+                                        .require_room = require_room,
+                                        .arg = call};
+    if (call->is_replayed) json_call_lift_limits(call);
+    json_path_init(&call->path);
+    json_matches_init(&call->matches, is_write, call->is_of_valkey);
+    json_builder_init(&call->input, databases_seed(context->databases),
+                      call->is_replayed ? JSON_STORED_DEPTH_MAX : JSON_DEPTH_MAX);
+    scratch_init(&call->text);
+}
+
+void json_call_end(struct json_call *call, const char *error) {
+    if (error != NULL && error[0] != '\0') {
+        if (call->is_of_valkey) {
+            reply_error_format(call->reply, "ERR valkey-json: can't repeat its '%s': %s",
+                               call->context->command->name, error);
+        } else {
+            reply_error(call->reply, error);
+        }
+    }
+    json_path_deinit(&call->path);
+    json_matches_deinit(&call->matches);
+    json_builder_deinit(&call->input);
+    scratch_deinit(&call->text);
+}
+
+void json_call_allow_for(struct json_call *call, const struct json *root) {
+    // Measuring a packed value would cost more than the command.
+    uint64_t len = json_tree(root) != NULL ? json_tree(root)->text_len : json_size(root);
+    call->budget.steps += (int64_t)len * JSON_STEPS_PER_BYTE;
+    call->reply_bytes_left += len * JSON_REPLY_BYTES_PER_BYTE;
+}
+
+const char *json_call_spend_reply(struct json_call *call, uint64_t bytes) {
+    if (bytes > call->reply_bytes_left) return "ERR the JSON reply would be too large";
+    call->reply_bytes_left -= bytes;
+    return NULL;
+}
+
+/* -- arguments -- */
+
+/* Redis ignores further arguments, and sends them to its replicas. */
+const char *json_call_limit_arguments(struct json_call *call, uint32_t argc_max) {
+    if (call->context->argc <= argc_max || call->is_replayed) return NULL;
+    context_arity_error(call->context);
+    return JSON_ANSWERED;
+}
+
+static const char *error_at(struct json_call *call, const char *error, size_t offset) {
+    return snprintf(call->error, sizeof(call->error), "%s at offset %zu", error, offset) > 0
+               ? call->error
+               : error;
+}
+
+const char *json_call_parse_path(struct json_call *call, uint32_t argument) {
+    struct bytes text =
+        argument < call->context->argc ? call->context->argv[argument] : BYTES_LITERAL(".");
+    size_t offset;
+    if (text.len > JSON_PATH_BYTES_MAX && !call->is_replayed)
+        return "ERR the JSON path is too long";
+    if (json_path_parse(&call->path, text, call->is_of_valkey, &offset)) return NULL;
+    return error_at(call, "ERR invalid JSON path", offset);
+}
+
+const char *json_call_parse_value(struct json_call *call, uint32_t argument) {
+    struct bytes text = call->context->argv[argument];
+    if (text.len > (call->is_replayed ? INT32_MAX : JSON_DOCUMENT_BYTES_MAX)) return JSON_TOO_LARGE;
+    // The builder has a container's entries twice while it closes it.
+    const char *error = json_call_require_room(call, 2 * text.len);
+    if (error != NULL) return error;
+    enum json_syntax syntax = call->is_of_valkey  ? JSON_SYNTAX_VALKEY
+                              : call->is_replayed ? JSON_SYNTAX_STORED
+                                                  : JSON_SYNTAX_STRICT;
+    size_t offset;
+    if (json_parse(&call->input, text, syntax, &offset)) return NULL;
+    return call->input.error != NULL ? call->input.error
+                                     : error_at(call, "ERR invalid JSON", offset);
+}
+
+/* -- replies -- */
+
+const char *json_call_parse_format(struct json_call *call, uint32_t argument,
+                                   enum json_format *out) {
+    const struct command_context *context = call->context;
+    if (argument >= context->argc) return JSON_SYNTAX_ERROR;
+    *out = JSON_FORMAT_STRING;
+    if (context_argument_is(context, argument, "string") ||
+        context_argument_is(context, argument, "strings"))
+        return NULL;
+    if (context_argument_is(context, argument, "expand1")) *out = JSON_FORMAT_EXPAND1;
+    if (context_argument_is(context, argument, "expand")) *out = JSON_FORMAT_EXPAND;
+    if (*out == JSON_FORMAT_STRING) return "ERR wrong reply format";
+    return reply_is_resp3(call->reply) || call->is_replayed
+               ? NULL
+               : "ERR FORMAT argument is not supported on RESP2";
+}
+
+static void reply_container(struct json_call *call, const struct json *value,
+                            enum json_format format) {
+    struct json_cursor cursor = json_cursor_at(value, 0);
+    size_t count = json_count(value);
+    if (format == JSON_FORMAT_RESP) {
+        reply_array(call->reply, 1 + (cursor.has_names ? 2 * count : count));
+        reply_simple(call->reply, cursor.has_names ? "{" : "[");
+    } else if (cursor.has_names) {
+        reply_map(call->reply, count);
+    } else {
+        reply_array(call->reply, count);
+    }
+    for (struct json_entry entry; json_next(&cursor, &entry);) {
+        if (cursor.has_names) reply_bulk(call->reply, entry.name);
+        json_call_reply_value(call, entry.value, format, NULL);
+    }
+}
+
+void json_call_reply_value(struct json_call *call, const struct json *value,
+                           enum json_format format, const struct json_layout *layout) {
+    enum json_kind kind = json_kind(value);
+    int64_t integer;
+    if (format == JSON_FORMAT_STRING || (format == JSON_FORMAT_EXPAND1 && kind >= JSON_STRING)) {
+        call->text.len = 0;
+        json_print(&call->text, value, layout, 0);
+        reply_bulk(call->reply, scratch_view(&call->text));
+    } else if (kind == JSON_NULL) {
+        reply_null(call->reply);
+    } else if (kind == JSON_BOOLEAN && format == JSON_FORMAT_RESP) {
+        reply_simple(call->reply, value->tag == JSON_TAG_TRUE ? "true" : "false");
+    } else if (kind == JSON_BOOLEAN) {
+        reply_bool(call->reply, value->tag == JSON_TAG_TRUE);
+    } else if (kind == JSON_STRING) {
+        reply_bulk(call->reply, json_string_view(value, &call->text));
+    } else if (kind > JSON_STRING) {
+        reply_container(call, value, format);
+    } else if (json_number_to_i64(json_number_of(value), &integer)) {
+        reply_integer(call->reply, integer);
+    } else {
+        reply_double(call->reply, json_number_to_double(json_number_of(value)));
+    }
+}

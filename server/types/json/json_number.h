@@ -1,0 +1,34 @@
+/* The numbers of a document. A double is kept as the fewest decimal digits that identify it: most are
+ * shorter that way, and printing them needs no conversion. */
+#pragma once
+
+#include "server/base/bytes.h"
+
+/* digits * 10^exponent. An integer has the exponent 0; the digits of a double don't end in 0. */
+struct json_number {
+    uint64_t digits;
+    int16_t exponent;
+    bool is_negative;
+    bool is_double;
+};
+
+enum json_float { JSON_FLOAT_NONE, JSON_F16, JSON_BF16, JSON_F32, JSON_F64 };
+enum { JSON_NUMBER_TEXT_MAX = 32 };
+
+static inline struct json_number json_number_of_i64(int64_t value) {
+    return (struct json_number){.digits = value < 0 ? 0 - (uint64_t)value : (uint64_t)value,
+                                .is_negative = value < 0};
+}
+
+/* Rounds to the format, and takes the fewest digits that identify the result in it. False: not finite. */
+MUST_USE bool json_number_of_double(double value, enum json_float format, struct json_number *out);
+
+/* The text has the syntax of a JSON number. False: it is too large for a double. */
+MUST_USE bool json_number_parse(struct bytes text, struct json_number *out);
+
+double json_number_to_double(struct json_number number);
+bool json_number_to_i64(struct json_number number, int64_t *out);    /* False for any double. */
+int json_number_compare(struct json_number a, struct json_number b); /* By value, as strcmp does. */
+
+/* Returns the length; `out` gets no NUL. */
+size_t json_number_format(struct json_number number, char out[static JSON_NUMBER_TEXT_MAX]);

@@ -1,0 +1,453 @@
+#include "server/types/json/json_regex.h"
+
+#include <ctype.h>
+#include <stdlib.h>
+
+#include "server/base/buffer.h"
+#include "server/base/utf8.h"
+#include "server/types/array/regex.h"
+
+enum { END = -1, CODE_MAX = 0x10ffff, CACHED_MAX = 16, TRANSLATED_MAX = 1 << 20, REPEAT_MAX = 255 };
+enum { IGNORES_CASE = 1, HAS_LINES = 2, DOT_IS_ALL = 4, IS_VERBOSE = 8 }; /* i, m, s, x */
+
+struct range {
+    int low;
+    int high;
+};
+
+struct translator {
+    struct bytes rest;
+    unsigned flags;
+    unsigned depth;
+    struct buffer set; /* Ranges of characters. */
+    struct buffer out;
+    struct json_budget *budget;
+    bool is_wrong;
+};
+
+/* -- input -- */
+
+/* Also drops the rest of the pattern, which ends every loop. */
+static void fail(struct translator *state) {
+    state->is_wrong = true;
+    state->rest.len = 0;
+}
+
+static void refuse(struct translator *state) {
+    json_budget_fail(state->budget,
+                     "ERR the regular expression is too large or has unsupported syntax");
+    fail(state);
+}
+
+static int peek(const struct translator *state) {
+    return state->rest.len == 0 ? END : state->rest.data[0];
+}
+
+static bool is_one_of(int code, const char *letters) {
+    return code > 0 && code < 0x80 && strchr(letters, code) != NULL;
+}
+
+static bool skip(struct translator *state, const char *text) {
+    if (!bytes_start_with(state->rest, text)) return false;
+    state->rest = bytes_from(state->rest, strlen(text));
+    return true;
+}
+
+/* The next character; fails if there is none. */
+static int take(struct translator *state) {
+    size_t len = state->rest.len == 0 ? 0 : utf8_character_length(state->rest);
+    if (len == 0 || !json_budget_spend(state->budget, 16)) {
+        fail(state);
+        return 0;
+    }
+    int code = len == 1 ? peek(state) : peek(state) & 0x7f >> len;
+    for (size_t i = 1; i < len; i++)
+        code = code << 6 | (state->rest.data[i] & 0x3f);
+    state->rest = bytes_from(state->rest, len);
+    return code;
+}
+
+static void skip_comments(struct translator *state) {
+    while ((state->flags & IS_VERBOSE) != 0 && is_one_of(peek(state), " \t\r\n#")) {
+        if (take(state) != '#') continue;
+        while (peek(state) != END && take(state) != '\n')
+            continue;
+    }
+}
+
+/* -- sets of characters: the ranges from `start` on -- */
+
+static size_t range_count(const struct translator *state) {
+    return state->set.len / sizeof(struct range);
+}
+
+static struct range *ranges(const struct translator *state) {
+    return (struct range *)state->set.data;
+}
+
+static void add_range(struct translator *state, int low, int high) {
+    if (low <= high) buffer_append(&state->set, &(struct range){low, high}, sizeof(struct range));
+}
+
+static int compare_ranges(const void *a, const void *b) {
+    return ((const struct range *)a)->low - ((const struct range *)b)->low;
+}
+
+static void negate(struct translator *state, size_t start) {
+    size_t end = range_count(state);
+    json_budget_spend(state->budget, 8 * (end - start));
+    if (end > start)
+        qsort(ranges(state) + start, end - start, sizeof(struct range), compare_ranges);
+    state->set.len = start * sizeof(struct range);
+    int next = 0;
+    for (size_t i = start; i < end; i++) {
+        struct range range = ranges(state)[i];
+        add_range(state, next, range.low - 1);
+        if (range.high >= next) next = range.high + 1;
+    }
+    add_range(state, next, CODE_MAX);
+}
+
+/* Adds the range, and with (?i) the other case of its Latin, Greek and Cyrillic letters. */
+static void add_letters(struct translator *state, int low, int high) {
+    static const struct {
+        int first, last, distance;
+    } capitals[] = {
+        {'A', 'Z', 32},      {0xc0, 0xd6, 32},   {0xd8, 0xde, 32},   {0x100, 0x12e, 1},
+        {0x132, 0x136, 1},   {0x139, 0x147, 1},  {0x14a, 0x176, 1},  {0x178, 0x178, -121},
+        {0x179, 0x17d, 1},   {0x1f8, 0x21e, 1},  {0x386, 0x386, 38}, {0x388, 0x38a, 37},
+        {0x38c, 0x38c, 64},  {0x38e, 0x38f, 63}, {0x391, 0x3ab, 32}, {0x3a3, 0x3a3, 31},
+        {0x3c2, 0x3c2, 1},   {0x400, 0x40f, 80}, {0x410, 0x42f, 32}, {0x48a, 0x4be, 1},
+        {0x1ea0, 0x1efe, 1},
+    };
+    add_range(state, low, high);
+    if ((state->flags & IGNORES_CASE) == 0 || !json_budget_spend(state->budget, 64)) return;
+    for (size_t i = 0; i < ARRAY_COUNT(capitals); i++) {
+        int distance = capitals[i].distance;
+        for (int upper = capitals[i].first; upper <= capitals[i].last;
+             upper += distance == 1 ? 2 : 1) {
+            bool has_upper = upper >= low && upper <= high;
+            bool has_lower = upper + distance >= low && upper + distance <= high;
+            int other = has_upper ? upper + distance : upper;
+            if (has_upper != has_lower) add_range(state, other, other);
+        }
+    }
+}
+
+/* \d, \s, \w and their negations. Beyond Latin-1, \w has whole blocks of scripts. */
+static void add_shorthand(struct translator *state, int letter) {
+    static const struct range spaces[] = {
+        {9, 13},          {' ', ' '},       {0x85, 0x85},     {0xa0, 0xa0},     {0x1680, 0x1680},
+        {0x2000, 0x200a}, {0x2028, 0x2029}, {0x202f, 0x202f}, {0x205f, 0x205f}, {0x3000, 0x3000}};
+    static const struct range words[] = {
+        {'0', '9'},   {'A', 'Z'},   {'_', '_'},   {'a', 'z'},     {0xaa, 0xaa},    {0xb5, 0xb5},
+        {0xba, 0xba}, {0xc0, 0xd6}, {0xd8, 0xf6}, {0xf8, 0x1fff}, {0x3040, 0xd7ff}};
+    size_t start = range_count(state);
+    if (tolower(letter) == 'd') add_range(state, '0', '9');
+    if (tolower(letter) == 's') buffer_append(&state->set, spaces, sizeof(spaces));
+    if (tolower(letter) == 'w') buffer_append(&state->set, words, sizeof(words));
+    if (isupper(letter)) negate(state, start);
+}
+
+/* -- output -- */
+
+static int utf8_byte(int code, int len, int index) {
+    int bits = code >> 6 * (len - 1 - index);
+    return len == 1 ? code : index == 0 ? (0xff00 >> len & 0xff) | bits : 0x80 | (bits & 0x3f);
+}
+
+/* Splits a range beyond ASCII until each byte of its UTF-8 is a range of its own. */
+static void emit_range(struct translator *state, int low, int high) {
+    int len = low < 0x800 ? 2 : low < 0x10000 ? 3 : 4;
+    int split = len == 2 ? 0x7ff : len == 3 ? 0xffff : CODE_MAX;
+    for (int i = 1; split >= high && i < len; i++) {
+        int tail = (1 << 6 * i) - 1;
+        if ((low | tail) >= high) break;
+        if ((high & tail) != tail) split = (high & ~tail) - 1;
+        if ((low & tail) != 0) split = low | tail;
+    }
+    if (split < high) {
+        emit_range(state, low, split);
+        emit_range(state, split + 1, high);
+        return;
+    }
+    buffer_append_u8(&state->out, '|');
+    for (int i = 0; i < len; i++)
+        buffer_append_format(&state->out, "[%c-%c]", utf8_byte(low, len, i),
+                             utf8_byte(high, len, i));
+}
+
+/* A bracket expression has no escapes: ']' must come first and '-' last. 0xff is in no UTF-8; it keeps
+ * the expression from being empty or beginning with '^'. */
+static void emit_ascii(struct translator *state) {
+    bool has[0x80] = {0};
+    for (size_t i = 0; i < range_count(state); i++)
+        for (int code = ranges(state)[i].low; code <= ranges(state)[i].high && code < 0x80; code++)
+            has[code] = true;
+    buffer_append_text(&state->out, has[']'] ? "[]" : "[\xff");
+    for (uint8_t code = 0; code < 0x80; code++)
+        if (has[code] && code != ']' && code != '-') buffer_append_u8(&state->out, code);
+    buffer_append_text(&state->out, has['-'] ? "-]" : "]");
+}
+
+static void emit_set(struct translator *state) {
+    negate(state, 0); // Twice, which sorts and joins the ranges.
+    negate(state, 0);
+    emit_ascii(state);
+    for (size_t i = 0; i < range_count(state); i++) {
+        struct range range = ranges(state)[i];
+        if (range.high >= 0x80) emit_range(state, range.low < 0x80 ? 0x80 : range.low, range.high);
+    }
+    state->set.len = 0;
+}
+
+/* -- syntax -- */
+
+static int parse_hex(struct translator *state, int digit_count) {
+    bool has_braces = skip(state, "{");
+    int code = 0;
+    do {
+        if (!isxdigit(peek(state))) fail(state);
+        int digit = tolower(take(state));
+        code = code * 16 + (isdigit(digit) ? digit - '0' : digit - 'a' + 10);
+        if (code > CODE_MAX) fail(state);
+    } while (!state->is_wrong && (has_braces ? !skip(state, "}") : --digit_count > 0));
+    return state->is_wrong ? 0 : code;
+}
+
+/* A character, plain or escaped. END: it was a shorthand, and is in the set. */
+static int parse_character(struct translator *state) {
+    static const char controls[] = "abtnvfr"; // From '\a' on.
+    if (!skip(state, "\\")) return take(state);
+    int code = take(state);
+    if (is_one_of(code, "atnvfr")) return '\a' + (int)(strchr(controls, code) - controls);
+    if (is_one_of(code, "xuU")) return parse_hex(state, code == 'x' ? 2 : code == 'u' ? 4 : 8);
+    if (is_one_of(code, "dDsSwW")) {
+        add_shorthand(state, code);
+        return END;
+    }
+    if (is_one_of(code, "pP")) refuse(state);
+    if (code >= 0x80 || isalnum(code)) fail(state);
+    return code;
+}
+
+/* After "[:". */
+static void parse_named_class(struct translator *state) {
+    static const char *const classes[][2] = {
+        {"alnum:]", "09AZaz"}, {"alpha:]", "AZaz"}, {"blank:]", "\t\t  "},  {"digit:]", "09"},
+        {"graph:]", "!~"},     {"lower:]", "az"},   {"print:]", " ~"},      {"punct:]", "!/:@[`{~"},
+        {"space:]", "\t\r  "}, {"upper:]", "AZ"},   {"word:]", "09AZ__az"}, {"xdigit:]", "09AFaf"},
+    };
+    for (size_t i = 0; i < ARRAY_COUNT(classes); i++) {
+        if (!skip(state, classes[i][0])) continue;
+        for (const char *pair = classes[i][1]; *pair != '\0'; pair += 2)
+            add_letters(state, pair[0], pair[1]);
+        return;
+    }
+    refuse(state);
+}
+
+static void parse_class_item(struct translator *state) {
+    if (skip(state, "[:")) {
+        parse_named_class(state);
+        return;
+    }
+    if (skip(state, "[") || skip(state, "&&") || skip(state, "--") || skip(state, "~~")) {
+        if (memchr(state->rest.data, ']', state->rest.len) != NULL) refuse(state);
+        return;
+    }
+    int low = parse_character(state);
+    bool is_range = !bytes_start_with(state->rest, "-]") && !bytes_start_with(state->rest, "--") &&
+                    skip(state, "-");
+    int high = is_range ? parse_character(state) : low;
+    if (is_range && (low == END || high < low)) fail(state);
+    if (low != END) add_letters(state, low, high);
+}
+
+static void parse_set(struct translator *state) {
+    if (skip(state, ".")) {
+        if ((state->flags & DOT_IS_ALL) == 0) add_range(state, '\n', '\n');
+        negate(state, 0);
+    } else if (skip(state, "[")) {
+        bool is_negated = skip(state, "^");
+        skip_comments(state);
+        do {
+            parse_class_item(state);
+            skip_comments(state);
+        } while (!state->is_wrong && !skip(state, "]"));
+        if (is_negated) negate(state, 0);
+    } else {
+        int code = parse_character(state);
+        if (code != END) add_letters(state, code, code);
+    }
+    emit_set(state);
+}
+
+static void parse_alternatives(struct translator *state);
+
+/* After "(?". True when a group follows; otherwise the flags hold until the enclosing group ends. */
+static bool parse_flags(struct translator *state) {
+    static const char letters[] = "imsxUu"; // U only chooses among matches.
+    if (skip(state, "P<") || skip(state, "<")) {
+        while (isalnum(peek(state)) || peek(state) == '_')
+            take(state);
+        if (!skip(state, ">")) fail(state);
+        return true;
+    }
+    bool is_on = true;
+    int code = take(state);
+    for (; code == '-' || is_one_of(code, letters); code = take(state)) {
+        unsigned flag = code == '-' ? 0 : 1u << (strchr(letters, code) - letters);
+        is_on = is_on && code != '-';
+        state->flags = is_on ? state->flags | flag : state->flags & ~flag;
+        if (code == 'u' && !is_on) refuse(state);
+    }
+    if (code == 'R') refuse(state);
+    if (code != ':' && code != ')') fail(state);
+    return code == ':';
+}
+
+/* After '('. */
+static void parse_group(struct translator *state) {
+    unsigned outer = state->flags;
+    if (skip(state, "?") && !parse_flags(state)) return;
+    if (++state->depth > JSON_PATH_NESTING_MAX) refuse(state);
+    parse_alternatives(state);
+    if (!skip(state, ")")) fail(state);
+    state->depth--;
+    state->flags = outer;
+}
+
+static void parse_atom(struct translator *state) {
+    static const char *const assertions[][2] = {
+        {"^", "^"},         {"$", "$"},     {"\\A", "^"},   {"\\z", "$"},
+        {"\\b", "\\<|\\>"}, {"\\B", "\\B"}, {"\\<", "\\<"}, {"\\>", "\\>"},
+    };
+    if (is_one_of(peek(state), "*+?{")) fail(state);
+    if (is_one_of(peek(state), "^$") && (state->flags & HAS_LINES) != 0)
+        buffer_append_text(&state->out, "(?n)");
+    for (size_t i = 0; i < ARRAY_COUNT(assertions); i++) {
+        if (!skip(state, assertions[i][0])) continue;
+        buffer_append_text(&state->out, assertions[i][1]);
+        return;
+    }
+    if (skip(state, "(")) {
+        parse_group(state);
+    } else {
+        parse_set(state);
+    }
+}
+
+static int parse_count(struct translator *state) {
+    int count = 0;
+    if (!isdigit(peek(state))) fail(state);
+    while (isdigit(peek(state))) {
+        count = count * 10 + take(state) - '0';
+        if (count > REPEAT_MAX) refuse(state);
+    }
+    return count;
+}
+
+/* Always as bounds, since those may follow each other. A lazy operator matches the same texts. */
+static void parse_repetition(struct translator *state) {
+    int symbol = take(state);
+    int min = symbol == '{' ? parse_count(state) : symbol == '+';
+    int max = symbol == '?' ? 1 : END;
+    if (symbol == '{') {
+        max = !skip(state, ",") ? min : peek(state) == '}' ? END : parse_count(state);
+        if (!skip(state, "}") || (max != END && max < min)) fail(state);
+    }
+    skip(state, "?");
+    buffer_append_format(&state->out, "{%d,", min);
+    if (max != END) buffer_append_i64(&state->out, max);
+    buffer_append_u8(&state->out, '}');
+}
+
+static void parse_alternatives(struct translator *state) {
+    for (skip_comments(state); peek(state) != END && peek(state) != ')'; skip_comments(state)) {
+        if (skip(state, "|")) {
+            buffer_append_u8(&state->out, '|');
+            continue;
+        }
+        buffer_append_u8(&state->out, '(');
+        parse_atom(state);
+        buffer_append_u8(&state->out, ')');
+        for (skip_comments(state); is_one_of(peek(state), "*+?{"); skip_comments(state))
+            parse_repetition(state);
+        if (state->out.len > TRANSLATED_MAX) refuse(state);
+    }
+}
+
+/* NULL: it is wrong, or the budget has failed. */
+static struct regex *compile(struct bytes pattern, struct json_budget *budget) {
+    struct translator state = {.rest = pattern, .budget = budget};
+    if (pattern.len > JSON_PATH_BYTES_MAX) refuse(&state);
+    buffer_append_text(&state.out, "()"); // The empty pattern is valid.
+    parse_alternatives(&state);
+    struct regex *regex = NULL;
+    struct regex_budget work = regex_budget_full();
+    if (!state.is_wrong && state.rest.len == 0) {
+        const char *error;
+        regex = regex_create(buffer_view(&state.out), false, &work, &error);
+        if (regex == NULL) refuse(&state);
+    }
+    json_budget_spend(budget, state.out.len + (uint64_t)(REGEX_STATES_MAX - work.states));
+    buffer_deinit(&state.set);
+    buffer_deinit(&state.out);
+    return regex;
+}
+
+/* -- searching -- */
+
+struct json_regexes {
+    const struct json *patterns[CACHED_MAX];
+    struct regex *compiled[CACHED_MAX]; /* The last one is replaced when all are taken. */
+    struct scratch spare;
+};
+
+/* False: the budget has failed. */
+static bool view_string(struct json_regexes *regexes, const struct json *string,
+                        struct json_budget *budget, struct bytes *out) {
+    const char *error =
+        budget->require_room == NULL ? NULL : budget->require_room(budget->arg, json_count(string));
+    if (error != NULL) json_budget_fail(budget, error);
+    if (!json_budget_spend(budget, json_count(string) / 8)) return false;
+    *out = json_string_view(string, &regexes->spare);
+    return true;
+}
+
+bool json_regex_search(struct json_regexes **inout_regexes, const struct json *pattern,
+                       const struct json *text, struct json_budget *budget) {
+    enum { STATES_PER_STEP = 8 };
+    if (*inout_regexes == NULL) {
+        *inout_regexes = mem_alloc_zero(sizeof(**inout_regexes));
+        scratch_init(&(*inout_regexes)->spare);
+    }
+    struct json_regexes *regexes = *inout_regexes;
+    struct bytes bytes;
+    size_t at = 0;
+    while (at < CACHED_MAX - 1 && regexes->patterns[at] != NULL && regexes->patterns[at] != pattern)
+        at++;
+    if (regexes->patterns[at] != pattern) {
+        if (!view_string(regexes, pattern, budget, &bytes)) return false;
+        regex_destroy(regexes->compiled[at]);
+        regexes->compiled[at] = compile(bytes, budget);
+        regexes->patterns[at] = pattern;
+    }
+    if (regexes->compiled[at] == NULL || !view_string(regexes, text, budget, &bytes)) return false;
+    // The search adds an allowance for its text, which the path's budget has already.
+    int64_t allowance = REGEX_STEPS_PER_BYTE * ((int64_t)bytes.len + 1);
+    int64_t granted = budget->steps * STATES_PER_STEP;
+    if (granted < allowance) granted = allowance;
+    struct regex_budget work = {.steps = granted - allowance};
+    bool is_match = regex_matches(regexes->compiled[at], bytes, &work);
+    return json_budget_spend(budget, (uint64_t)(granted - work.steps) / STATES_PER_STEP + 1) &&
+           is_match;
+}
+
+void json_regexes_destroy(struct json_regexes *regexes) {
+    for (size_t i = 0; i < CACHED_MAX; i++)
+        regex_destroy(regexes->compiled[i]);
+    scratch_deinit(&regexes->spare);
+    mem_free(regexes);
+}

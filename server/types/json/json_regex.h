@@ -1,0 +1,17 @@
+/* The operator =~ of filters.
+ *
+ * Redis takes patterns in the syntax of Rust's regex crate, which match characters. They are translated
+ * to the syntax of array/regex.h, which matches bytes.
+ */
+#pragma once
+
+#include "server/types/json/json_select.h"
+
+/* The compiled patterns of one search, by their address. */
+struct json_regexes;
+
+/* Whether any part of the text matches; both values are strings. A wrong pattern matches nothing. One
+ * that is valid but not supported fails the budget. *inout_regexes is NULL at first. */
+bool json_regex_search(struct json_regexes **inout_regexes, const struct json *pattern,
+                       const struct json *text, struct json_budget *budget);
+void json_regexes_destroy(struct json_regexes *regexes);

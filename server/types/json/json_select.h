@@ -1,0 +1,83 @@
+/* Finds the values that a path matches, with bounded work and memory. */
+#pragma once
+
+#include "server/types/json/json_path.h"
+
+enum {
+    JSON_STEPS = 5000000,    /* The work of one command; a step is about one value visited, */
+    JSON_STEPS_PER_BYTE = 8, /* and more for each byte of its documents' text. */
+    JSON_MATCHES_MAX = 10000000,
+};
+
+#define JSON_TOO_MUCH_WORK "ERR the JSON path takes too much work"
+
+/* What is left to all paths of one command. */
+struct json_budget {
+    int64_t steps;
+    size_t matches_max;
+    /* Returns an error if so much more memory is not to be had. May be NULL. */
+    const char *(*require_room)(void *arg, size_t bytes);
+    void *arg;
+    const char *error; /* The first one. All results since then are meaningless. */
+};
+
+static inline void json_budget_fail(struct json_budget *budget, const char *error) {
+    if (budget->error == NULL) budget->error = error;
+    budget->steps = -1;
+}
+
+/* False once there is an error. */
+static inline bool json_budget_spend(struct json_budget *budget, uint64_t steps) {
+    budget->steps -= (int64_t)steps;
+    if (UNLIKELY(budget->steps < 0)) json_budget_fail(budget, JSON_TOO_MUCH_WORK);
+    return budget->steps >= 0;
+}
+
+struct json_match {
+    const struct json *value;
+    uint64_t first_position : 55; /* Its address in `positions`. */
+    uint64_t depth : 8;
+    uint64_t is_covered : 1; /* For the caller: it lies inside another match, or repeats one. */
+};
+
+struct json_matches {
+    bool wants_addresses;
+    bool is_of_valkey; /* Fails where valkey-json may match other values. */
+    bool lacks_member; /* The last step is a name that one of its objects does not have. */
+    struct scratch list;
+    struct scratch positions;
+};
+
+static inline void json_matches_init(struct json_matches *matches, bool wants_addresses,
+                                     bool is_of_valkey) {
+    matches->wants_addresses = wants_addresses;
+    matches->is_of_valkey = is_of_valkey;
+    scratch_init(&matches->list);
+    scratch_init(&matches->positions);
+}
+
+static inline void json_matches_deinit(struct json_matches *matches) {
+    scratch_deinit(&matches->list);
+    scratch_deinit(&matches->positions);
+}
+
+static inline size_t json_match_count(const struct json_matches *matches) {
+    return matches->list.len / sizeof(struct json_match);
+}
+
+static inline struct json_match *json_match_at(const struct json_matches *matches, size_t index) {
+    return (struct json_match *)matches->list.data + index;
+}
+
+static inline struct json_address json_match_address(const struct json_matches *matches,
+                                                     const struct json_match *match) {
+    return (struct json_address){(const uint32_t *)matches->positions.data + match->first_position,
+                                 match->depth};
+}
+
+/* Replaces the matches by those of the path's steps before `end` (0: all). False: the budget has an error. */
+MUST_USE bool json_select(const struct json *root, const struct json_path *path, uint32_t end,
+                          struct json_budget *budget, struct json_matches *out);
+
+/* Ignores the order of members, and tells 1 from 1.0. */
+bool json_equal(const struct json *a, const struct json *b, struct json_budget *budget);

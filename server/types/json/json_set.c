@@ -1,0 +1,376 @@
+/* JSON.SET, JSON.MSET and JSON.MERGE: commands that put a value at a path. */
+#include "server/types/json/json_internal.h"
+#include "server/types/json/json_write.h"
+
+enum condition { ALWAYS, IF_MISSING, IF_EXISTS };
+
+/* Where the input goes. */
+enum target {
+    NOWHERE,
+    NEW_KEY,
+    MATCHES,
+    NEW_MEMBER, /* Of the call's only match. The path's last step has the name. */
+};
+
+static const struct json *input(const struct json_write *write) {
+    return json_builder_first(&write->call.input);
+}
+
+static const struct json_term *last_step(const struct json_write *write) {
+    return json_path_term(&write->call.path, write->call.path.last);
+}
+
+static const char *find_parent(struct json_write *write, enum target *out) {
+    struct json_call *call = &write->call;
+    if (!call->path.is_static) return call->is_of_valkey ? NULL : "Err wrong static path";
+    if (json_match_count(&call->matches) > 0) return NULL;
+    if (last_step(write)->kind == JSON_STEP_INDEX) return "ERR array index out of range";
+    if (!json_select(write->editor.root, &call->path, call->path.last, &call->budget,
+                     &call->matches))
+        return call->budget.error;
+    if (json_match_count(&call->matches) == 0) return NULL;
+    const struct json_match *parent = json_match_at(&call->matches, 0);
+    if (json_kind(parent->value) == JSON_OBJECT && json_write_fits_depth(write, parent->depth + 1u))
+        *out = NEW_MEMBER;
+    return NULL;
+}
+
+static const char *find_target(struct json_write *write, enum condition condition,
+                               enum target *out) {
+    const struct json_call *call = &write->call;
+    *out = NOWHERE;
+    if (write->editor.root == NULL) {
+        if (condition == IF_EXISTS) return NULL;
+        if (call->path.first != 0) return "ERR new objects must be created at the root";
+        *out = NEW_KEY;
+        return NULL;
+    }
+    const char *error = json_write_select(write);
+    if (error != NULL) return error;
+    json_write_drop_covered(write);
+    size_t count = json_write_count(write);
+    if (call->is_of_valkey && !call->path.is_static &&
+        (call->matches.lacks_member || count < json_match_count(&call->matches)))
+        return "it also sets missing members, and matches inside each other";
+    if (count == 0 || condition == IF_MISSING)
+        return condition == IF_EXISTS ? NULL : find_parent(write, out);
+    for (size_t i = 0; i < count; i++)
+        if (!json_write_fits_depth(write, json_write_match(write, i)->depth)) return NULL;
+    *out = MATCHES;
+    return NULL;
+}
+
+static uint64_t member_text_len(const struct json_write *write) {
+    return json_entries_text_len(JSON_STRING, last_step(write)->name) + strlen(",\"\":");
+}
+
+static uint64_t added_text_len(const struct json_write *write, enum target target) {
+    if (target == NOWHERE) return 0;
+    uint64_t len = json_text_len(input(write));
+    return target == MATCHES      ? len * json_write_count(write)
+           : target == NEW_MEMBER ? len + member_text_len(write)
+                                  : len;
+}
+
+static const char *admit(struct json_write *write, enum target target) {
+    uint64_t added = added_text_len(write, target);
+    uint64_t removed = 0;
+    for (size_t i = 0;
+         target == MATCHES && json_write_is_near_limit(write, added) && i < json_write_count(write);
+         i++)
+        removed += json_text_len(json_write_match(write, i)->value);
+    return json_write_admit(write, added, removed);
+}
+
+static void put(struct json_write *write, enum target target) {
+    const struct json_call *call = &write->call;
+    if (target == NEW_KEY) json_write_replace(write, (struct json_address){0}, input(write));
+    if (target == NEW_MEMBER)
+        json_write_add_member(write,
+                              json_match_address(&call->matches, json_match_at(&call->matches, 0)),
+                              last_step(write)->name, input(write));
+    for (size_t i = 0; target == MATCHES && i < json_write_count(write); i++)
+        json_write_replace(write, json_write_address(write, i), input(write));
+}
+
+/* The path and the value that follow the command's index-th key. */
+static const char *parse_triple(struct json_write *write, uint32_t index) {
+    json_builder_clear(&write->call.input);
+    const char *error = json_call_parse_path(&write->call, 3 * index + 2);
+    return error != NULL ? error : json_call_parse_value(&write->call, 3 * index + 3);
+}
+
+static const char *begin_triple(struct json_write *write, uint32_t index, enum condition condition,
+                                enum target *out) {
+    *out = NOWHERE;
+    const char *error = json_write_open(write, index);
+    if (error == NULL) error = parse_triple(write, index);
+    return error != NULL ? error : find_target(write, condition, out);
+}
+
+static const char *finish(struct json_write *write, enum target target) {
+    write->is_changed = target != NOWHERE;
+    json_write_commit(write, write->call.context->command->name);
+    if (target != NOWHERE) {
+        reply_ok(write->call.reply);
+    } else if (write->call.is_of_valkey && write->call.path.is_static) {
+        return "the value has no place here";
+    } else {
+        reply_null(write->call.reply);
+    }
+    return NULL;
+}
+
+/* -- SET -- */
+
+static enum json_float parse_float_format(const struct command_context *context,
+                                          uint32_t argument) {
+    static const char *const names[] = {
+        [JSON_F16] = "fp16", [JSON_BF16] = "bf16", [JSON_F32] = "fp32", [JSON_F64] = "fp64"};
+    for (enum json_float format = JSON_F16; argument < context->argc && format <= JSON_F64;
+         format++)
+        if (context_argument_is(context, argument, names[format])) return format;
+    return JSON_FLOAT_NONE;
+}
+
+static const char *set(struct json_write *write) {
+    struct json_call *call = &write->call;
+    const struct command_context *context = call->context;
+    enum condition condition = ALWAYS;
+    for (uint32_t i = 4; i < context->argc; i++) {
+        if (condition == ALWAYS && context_argument_is(context, i, "nx")) {
+            condition = IF_MISSING;
+        } else if (condition == ALWAYS && context_argument_is(context, i, "xx")) {
+            condition = IF_EXISTS;
+        } else if (context_argument_is(context, i, "fpha")) {
+            call->input.array_format = parse_float_format(context, ++i);
+            if (call->input.array_format == JSON_FLOAT_NONE) return JSON_SYNTAX_ERROR;
+        } else {
+            return JSON_SYNTAX_ERROR;
+        }
+    }
+    enum target target;
+    const char *error = begin_triple(write, 0, condition, &target);
+    if (error == NULL) error = admit(write, target);
+    if (error != NULL) return error;
+    put(write, target);
+    if (call->is_of_valkey && call->path.first == 0) write->deadline_ms = 0;
+    return finish(write, target);
+}
+
+void json_set(struct command_context *context) {
+    json_write_run(context, set);
+}
+
+/* -- MSET. An item's element is one of the context's keys. -- */
+
+static uint32_t triple_of(const struct json_write *write, struct sort_item item) {
+    return (uint32_t)((const struct key *)item.element - write->call.context->keys);
+}
+
+static int compare_keys(const void *left, const void *right, void *arg) {
+    (void)arg;
+    return bytes_compare(((const struct key *)left)->name, ((const struct key *)right)->name);
+}
+
+/* Applies the triples of one key to a copy of its document, to see whether they keep the limits. */
+static const char *try_on_copy(struct json_write *write, const struct sort_item *items,
+                               size_t count, uint64_t *out_added) {
+    struct json_call *call = &write->call;
+    struct json_editor *editor = &write->editor;
+    static const uint8_t nothing[JSON_TREE_SIZE] = {JSON_TAG_NULL};
+    const struct json *root = editor->root != NULL ? editor->root : json_at(nothing);
+    const char *error = json_call_require_room(call, json_trees_memory(json_bytes(root)));
+    if (error != NULL) return error;
+    json_editor_take_root(editor, root);
+    json_copy_trees(editor->moved_root, json_size(root));
+    write->has_effects = false;
+    *out_added = 0;
+    for (size_t i = 0; error == NULL && i < count; i++) {
+        enum target target;
+        error = parse_triple(write, triple_of(write, items[i]));
+        if (error != NULL) break;
+        error = find_target(write, ALWAYS, &target);
+        // A triple is skipped if an earlier one has removed its place.
+        if (error != NULL && !call->is_of_valkey) error = call->budget.error;
+        if (error == NULL) error = admit(write, target);
+        *out_added += added_text_len(write, target);
+        if (error == NULL && *out_added > INT32_MAX) error = JSON_TOO_LARGE;
+        if (error == NULL) put(write, target);
+    }
+    json_release(json_bytes(editor->root));
+    return error;
+}
+
+/* Checks the triples of one key against its document as it is. */
+static const char *check_key(struct json_write *write, const struct sort_item *items, size_t count,
+                             uint64_t *out_added) {
+    struct json_call *call = &write->call;
+    bool needs_copy = false;
+    const char *error = json_write_open(write, triple_of(write, items[0]));
+    *out_added = 0;
+    for (size_t i = 0; i < count; i++) {
+        enum target target;
+        if (error == NULL) error = parse_triple(write, triple_of(write, items[i]));
+        if (error == NULL) error = find_target(write, ALWAYS, &target);
+        if (error == NULL) error = admit(write, target);
+        if (error != NULL) return error;
+        if (call->is_of_valkey && call->path.first == 0 && write->deadline_ms != 0)
+            return "it may have removed the expiry time";
+        // Earlier triples may give this one other matches. A static path has one at most.
+        needs_copy = needs_copy || (i > 0 && (!call->path.is_static || call->is_of_valkey));
+        bool may_add = call->path.is_static && call->path.last != 0 &&
+                       last_step(write)->kind == JSON_STEP_NAME;
+        *out_added += added_text_len(write, may_add ? NEW_MEMBER : target);
+    }
+    needs_copy = needs_copy || (count > 1 && json_write_is_near_limit(write, *out_added));
+    return needs_copy ? try_on_copy(write, items, count, out_added) : NULL;
+}
+
+static const char *check_triples(struct json_write *write) {
+    const struct command_context *context = write->call.context;
+    size_t count = context->key_count;
+    struct sort_item *items = scratch_extend(&write->results, count * sizeof(*items));
+    for (size_t i = 0; i < count; i++)
+        items[i] = (struct sort_item){context->keys[i].slot, (void *)&context->keys[i]};
+    merge_sort(items, count, compare_keys, NULL);
+    uint64_t total = 0;
+    for (size_t first = 0, end = 0; first < count; first = end) {
+        while (end < count && compare_keys(items[first].element, items[end].element, NULL) == 0)
+            end++;
+        uint64_t added;
+        const char *error = check_key(write, items + first, end - first, &added);
+        if (error != NULL) return error;
+        total += added;
+        if (total > INT32_MAX && !write->call.is_replayed) return JSON_TOO_LARGE;
+    }
+    return json_call_require_room(&write->call, context->is_journaled ? 2 * total : total);
+}
+
+static const char *set_many(struct json_write *write) {
+    struct json_call *call = &write->call;
+    if (call->context->argc % 3 != 1) {
+        context_arity_error(call->context);
+        return JSON_ANSWERED;
+    }
+    // Redis replicates also a triple that it has skipped as too deep.
+    if (!call->is_of_valkey) call->input.depth_max = JSON_DEPTH_MAX;
+    const char *error = check_triples(write);
+    if (error != NULL) return error;
+    json_call_lift_limits(call);
+    for (uint32_t i = 0; i < call->context->key_count; i++) {
+        enum target target;
+        if (begin_triple(write, i, ALWAYS, &target) == NULL) put(write, target);
+        write->is_changed = true;
+        json_write_commit(write, "json.mset");
+    }
+    reply_ok(call->reply);
+    return NULL;
+}
+
+void json_mset(struct command_context *context) {
+    json_write_run(context, set_many);
+}
+
+/* -- MERGE, by RFC 7396 -- */
+
+struct merge {
+    struct json_write *write;
+    struct json_builder builder;
+    uint32_t positions[JSON_STORED_DEPTH_MAX];
+};
+
+static void add_without_nulls(struct json_builder *builder, const struct json *patch) {
+    if (json_kind(patch) != JSON_OBJECT) {
+        size_t size = json_size(patch);
+        json_claim_trees(memcpy(scratch_extend(&builder->values, size), patch, size), size);
+        return;
+    }
+    bool is_built = json_builder_open(builder);
+    struct json_cursor cursor = json_cursor_at(patch, 0);
+    for (struct json_entry member; json_next(&cursor, &member);) {
+        if (member.value->tag == JSON_TAG_NULL) continue;
+        json_builder_add_name(builder, member.name);
+        add_without_nulls(builder, member.value);
+    }
+    is_built = is_built && json_builder_close(builder, JSON_OBJECT);
+    ASSERT(is_built);
+}
+
+/* What the patch makes of a value that is no object. Valid until the next call. */
+static const struct json *patch_alone(struct merge *merge, const struct json *patch) {
+    if (json_kind(patch) != JSON_OBJECT) return patch;
+    json_builder_clear(&merge->builder);
+    add_without_nulls(&merge->builder, patch);
+    return json_builder_first(&merge->builder);
+}
+
+static void apply_patch(struct merge *merge, uint32_t depth, const struct json *patch) {
+    struct json_write *write = merge->write;
+    struct json_address address = {merge->positions, depth};
+    if (json_kind(patch) != JSON_OBJECT ||
+        json_kind(json_resolve(write->editor.root, address)) != JSON_OBJECT) {
+        json_write_replace(write, address, patch_alone(merge, patch));
+        return;
+    }
+    struct json_cursor cursor = json_cursor_at(patch, 0);
+    for (struct json_entry member; json_next(&cursor, &member);) {
+        struct json_entry old;
+        bool exists =
+            json_find_member(json_resolve(write->editor.root, address), member.name, &old);
+        if (member.value->tag == JSON_TAG_NULL) {
+            if (exists) json_write_remove(write, address, old.position);
+        } else if (exists) {
+            merge->positions[depth] = old.position;
+            apply_patch(merge, depth + 1, member.value);
+        } else {
+            json_write_add_member(write, address, member.name, patch_alone(merge, member.value));
+        }
+    }
+}
+
+/* Each member of a patch is a change of its own, which begins at the root. */
+static uint64_t count_changes(const struct json *patch) {
+    if (json_kind(patch) != JSON_OBJECT) return 0;
+    uint64_t count = 0;
+    struct json_cursor cursor = json_cursor_at(patch, 0);
+    for (struct json_entry member; json_next(&cursor, &member);)
+        count += 1 + count_changes(member.value);
+    return count;
+}
+
+static const char *patch_matches(struct json_write *write) {
+    struct json_call *call = &write->call;
+    uint64_t change_count = count_changes(input(write));
+    json_call_allow_for(call, input(write));
+    for (size_t i = 0; i < json_write_count(write); i++)
+        if (!json_budget_spend(&call->budget, change_count * (json_write_match(write, i)->depth +
+                                                              call->input.deepest)))
+            return call->budget.error;
+    const char *error = json_write_admit(write, added_text_len(write, MATCHES), 0);
+    if (error != NULL) return error;
+    struct merge merge;
+    merge.write = write;
+    json_builder_init(&merge.builder, call->input.seed, JSON_STORED_DEPTH_MAX);
+    for (size_t i = 0; i < json_write_count(write); i++) {
+        struct json_address address = json_write_address(write, i);
+        memcpy(merge.positions, address.positions, address.depth * sizeof(uint32_t));
+        apply_patch(&merge, address.depth, input(write));
+    }
+    json_builder_deinit(&merge.builder);
+    return NULL;
+}
+
+static const char *merge_value(struct json_write *write) {
+    if (write->call.context->argc > 4) return JSON_SYNTAX_ERROR;
+    enum target target;
+    const char *error = begin_triple(write, 0, ALWAYS, &target);
+    if (error == NULL) error = target == MATCHES ? patch_matches(write) : admit(write, target);
+    if (error != NULL) return error;
+    if (target != MATCHES) put(write, target);
+    return finish(write, target);
+}
+
+void json_merge(struct command_context *context) {
+    json_write_run(context, merge_value);
+}

@@ -1,0 +1,403 @@
+/* Commands that change the matches of one kind, and have a result for each: numbers, booleans, strings
+ * and arrays. */
+#include <math.h>
+
+#include "server/base/number.h"
+#include "server/types/json/json_internal.h"
+#include "server/types/json/json_write.h"
+
+#define NO_ARRAY JSON_NO_PATH " or not an array"
+
+/* The write's `results` begin with an offset for each match: where in them its result is, or 0. */
+static size_t *result_offset(const struct json_write *write, const struct json_match *match) {
+    return (size_t *)write->results.data + (match - json_match_at(&write->call.matches, 0));
+}
+
+static const struct json *result_of(const struct json_write *write,
+                                    const struct json_match *match) {
+    size_t offset = *result_offset(write, match);
+    return offset == 0 ? NULL : json_at(write->results.data + offset);
+}
+
+/* The caller appends the result of the order's index-th match. */
+static struct scratch *begin_result(struct json_write *write, size_t index) {
+    *result_offset(write, json_write_match(write, index)) = write->results.len;
+    return &write->results;
+}
+
+static void add_number_result(struct json_write *write, size_t index, struct json_number number) {
+    struct scratch *results = begin_result(write, index);
+    results->len += json_put_number(scratch_reserve(results, JSON_NUMBER_MAX), number);
+}
+
+/* The match as it is now. Only the one that is changed first has surely not moved. */
+static const struct json *value_now(const struct json_write *write, size_t index) {
+    return write->is_changed ? json_resolve(write->editor.root, json_write_address(write, index))
+                             : json_write_match(write, index)->value;
+}
+
+/* Leaves the matches of this kind in the order; JSON_INTEGER stands for all numbers. `no_match` is the
+ * error of a legacy path without one; NULL: every path is taken as a JSONPath. */
+static const char *begin(struct json_write *write, uint32_t path_argument, enum json_kind kind,
+                         const char *no_match) {
+    struct json_call *call = &write->call;
+    const char *error = json_call_parse_path(call, path_argument);
+    if (error == NULL) error = json_write_open(write, 0);
+    if (error == NULL) error = write->editor.root == NULL ? JSON_NO_KEY : json_write_select(write);
+    if (error != NULL) return error;
+    size_t count = 0;
+    for (size_t i = 0; i < json_write_count(write); i++) {
+        const struct json *value = json_write_match(write, i)->value;
+        if (kind == JSON_INTEGER ? json_is_number(value) : json_kind(value) == kind)
+            json_write_items(write)[count++] = json_write_items(write)[i];
+    }
+    write->order.len = count * sizeof(struct sort_item);
+    size_t len = json_match_count(&call->matches) * sizeof(size_t);
+    memset(scratch_extend(&write->results, len), 0, len);
+    if (no_match == NULL) call->path.is_legacy = false;
+    return call->path.is_legacy && count == 0 ? no_match : NULL;
+}
+
+static void reply_result(struct json_write *write, const struct json_match *match,
+                         enum json_format format) {
+    const struct json *result = result_of(write, match);
+    if (result == NULL) {
+        reply_null(write->call.reply);
+    } else {
+        json_call_reply_value(&write->call, result, format, NULL);
+    }
+}
+
+static void reply_results(struct json_write *write, enum json_format format) {
+    const struct json_matches *matches = &write->call.matches;
+    if (write->call.path.is_legacy) {
+        const struct json_match *last = json_write_match(write, 0);
+        for (size_t i = 1; i < json_write_count(write); i++)
+            if (json_write_match(write, i) > last) last = json_write_match(write, i);
+        reply_result(write, last, format);
+        return;
+    }
+    reply_array(write->call.reply, json_match_count(matches));
+    for (size_t i = 0; i < json_match_count(matches); i++)
+        reply_result(write, json_match_at(matches, i), format);
+}
+
+static const char *finish(struct json_write *write, enum json_format format) {
+    json_write_commit(write, write->call.context->command->name);
+    reply_results(write, format);
+    return NULL;
+}
+
+/* -- numbers -- */
+
+enum operation { ADD, MULTIPLY, POWER };
+
+static bool compute_integer(enum operation operation, int64_t a, int64_t b, int64_t *out) {
+    if (operation == ADD) return !__builtin_add_overflow(a, b, out);
+    if (operation == MULTIPLY) return !__builtin_mul_overflow(a, b, out);
+    for (*out = 1; b > 0; b /= 2) {
+        if (b % 2 != 0 && __builtin_mul_overflow(*out, a, out)) return false;
+        if (b > 1 && __builtin_mul_overflow(a, a, &a)) return false;
+    }
+    return b == 0;
+}
+
+/* valkey-json computes all but a sum of integers that fits as doubles, and makes a whole result an integer. */
+static const char *compute(const struct json_call *call, enum operation operation,
+                           struct json_number *inout) {
+    struct json_number operand = json_number_of(json_builder_first(&call->input));
+    int64_t a;
+    int64_t b;
+    int64_t integer;
+    if (json_number_to_i64(*inout, &a) && json_number_to_i64(operand, &b) &&
+        (!call->is_of_valkey || operation == ADD)) {
+        if (compute_integer(operation, a, b, &integer)) {
+            *inout = json_number_of_i64(integer);
+            return NULL;
+        }
+        if (!call->is_of_valkey) return "ERR numeric overflow";
+    }
+    double x = json_number_to_double(*inout);
+    double y = json_number_to_double(operand);
+    double result = operation == ADD ? x + y : operation == MULTIPLY ? x * y : pow(x, y);
+    if (call->is_of_valkey && result == floor(result) && fabs(result) < 0x1p63) {
+        *inout = json_number_of_i64((int64_t)result);
+        return NULL;
+    }
+    return json_number_of_double(result, JSON_F64, inout) ? NULL : "ERR result is not a number";
+}
+
+static const char *compute_results(struct json_write *write, enum operation operation) {
+    const struct json *previous = NULL;
+    struct json_number number = {0};
+    for (size_t i = json_write_count(write); i-- > 0;) {
+        const struct json *value = json_write_match(write, i)->value;
+        if (value != previous) number = json_number_of(value); // A repeated match changes again.
+        previous = value;
+        const char *error = compute(&write->call, operation, &number);
+        if (error != NULL) return error;
+        add_number_result(write, i, number);
+    }
+    return json_write_admit(write, json_write_count(write) * JSON_NUMBER_TEXT_MAX, 0);
+}
+
+static void reply_as_one_text(struct json_write *write) {
+    struct json_call *call = &write->call;
+    call->text.len = 0;
+    scratch_append_u8(&call->text, '[');
+    for (size_t i = 0; i < json_match_count(&call->matches); i++) {
+        const struct json *result = result_of(write, json_match_at(&call->matches, i));
+        if (i > 0) scratch_append_u8(&call->text, ',');
+        json_print(&call->text, result != NULL ? result : &(struct json){JSON_TAG_NULL}, NULL, 0);
+    }
+    scratch_append_u8(&call->text, ']');
+    reply_bulk(call->reply, scratch_view(&call->text));
+}
+
+static const char *change_numbers(struct json_write *write, enum operation operation) {
+    struct json_call *call = &write->call;
+    bool is_resp3 = reply_is_resp3(call->reply);
+    const char *error = begin(write, 2, JSON_INTEGER,
+                              is_resp3 ? NULL : JSON_NO_PATH " or does not contains a number");
+    if (error != NULL) return error;
+    if (json_call_parse_value(call, 3) != NULL || !json_is_number(json_builder_first(&call->input)))
+        return call->budget.error != NULL ? call->budget.error : "bad input number";
+    error = compute_results(write, operation);
+    if (error != NULL) return error;
+    for (size_t i = json_write_count(write); i-- > 0;)
+        json_write_replace(write, json_write_address(write, i),
+                           result_of(write, json_write_match(write, i)));
+    if (is_resp3 || call->path.is_legacy)
+        return finish(write, is_resp3 ? JSON_FORMAT_EXPAND : JSON_FORMAT_STRING);
+    json_write_commit(write, call->context->command->name);
+    reply_as_one_text(write);
+    return NULL;
+}
+
+static const char *add(struct json_write *write) {
+    return change_numbers(write, ADD);
+}
+
+static const char *multiply(struct json_write *write) {
+    return change_numbers(write, MULTIPLY);
+}
+
+static const char *raise_to_power(struct json_write *write) {
+    return change_numbers(write, POWER);
+}
+
+void json_numincrby(struct command_context *context) {
+    json_write_run(context, add);
+}
+
+void json_nummultby(struct command_context *context) {
+    json_write_run(context, multiply);
+}
+
+void json_numpowby(struct command_context *context) {
+    json_write_run(context, raise_to_power);
+}
+
+/* -- booleans and strings -- */
+
+static const char *toggle(struct json_write *write) {
+    const char *error = begin(write, 2, JSON_BOOLEAN, JSON_NO_PATH " or not a bool");
+    if (error == NULL) error = json_write_admit(write, json_write_count(write), 0);
+    if (error != NULL) return error;
+    bool is_legacy = write->call.path.is_legacy;
+    for (size_t i = json_write_count(write); i-- > 0;) {
+        bool is_true = value_now(write, i)->tag == JSON_TAG_FALSE;
+        const struct json value = {is_true ? JSON_TAG_TRUE : JSON_TAG_FALSE};
+        json_write_replace(write, json_write_address(write, i), &value);
+        scratch_append_u8(begin_result(write, i),
+                          is_legacy ? value.tag : (uint8_t)(JSON_TAG_SMALL + is_true));
+    }
+    return finish(write, is_legacy ? JSON_FORMAT_STRING : JSON_FORMAT_EXPAND);
+}
+
+void json_toggle(struct command_context *context) {
+    json_write_run(context, toggle);
+}
+
+static const char *append_to_strings(struct json_write *write) {
+    struct json_call *call = &write->call;
+    bool has_path = call->context->argc > 3;
+    const char *error = json_call_limit_arguments(call, 4);
+    if (error == NULL)
+        error =
+            begin(write, has_path ? 2 : UINT32_MAX, JSON_STRING, JSON_NO_PATH " or not a string");
+    if (error == NULL) error = json_call_parse_value(call, has_path ? 3 : 2);
+    if (error != NULL) return error;
+    const struct json *suffix = json_builder_first(&call->input);
+    if (json_kind(suffix) != JSON_STRING) return JSON_EXPECTED "string";
+    error = json_write_admit(write, json_write_count(write) * (json_text_len(suffix) - 2), 0);
+    if (error != NULL) return error;
+    for (size_t i = json_write_count(write); i-- > 0;) {
+        add_number_result(
+            write, i,
+            json_number_of_i64((int64_t)json_count(value_now(write, i)) + json_count(suffix)));
+        json_write_append_string(write, json_write_address(write, i), suffix);
+    }
+    return finish(write, JSON_FORMAT_EXPAND);
+}
+
+void json_strappend(struct command_context *context) {
+    json_write_run(context, append_to_strings);
+}
+
+/* -- arrays -- */
+
+/* valkey-json may change an outer array first, and then find other elements at the inner matches. */
+static const char *begin_moving_elements(struct json_write *write, uint32_t path_argument) {
+    const char *error = begin(write, path_argument, JSON_ARRAY, NO_ARRAY);
+    for (size_t i = 0; error == NULL && write->call.is_of_valkey && i < json_write_count(write);
+         i++)
+        if (json_write_match(write, i)->is_covered) error = "its matches lie inside each other";
+    return error;
+}
+
+/* `index` NULL: at the end. Negative: it is out of bounds. */
+static int64_t insert_position(const struct json_call *call, const int64_t *index, uint32_t count) {
+    if (index == NULL || (call->is_of_valkey && count == 0)) return count;
+    return *index > count ? -1 : *index < 0 ? *index + count : *index;
+}
+
+static const char *insert_values(struct json_write *write, uint32_t first_argument,
+                                 const int64_t *index) {
+    struct json_call *call = &write->call;
+    const char *error = NULL;
+    for (uint32_t i = first_argument; error == NULL && i < call->context->argc; i++)
+        error = json_call_parse_value(call, i);
+    if (error == NULL)
+        error =
+            index == NULL ? begin(write, 2, JSON_ARRAY, NO_ARRAY) : begin_moving_elements(write, 2);
+    if (error != NULL) return error;
+    for (size_t i = 0; i < json_write_count(write); i++) {
+        const struct json_match *match = json_write_match(write, i);
+        if (insert_position(call, index, json_count(match->value)) < 0)
+            return "ERR index out of bounds";
+        if (!json_write_fits_depth(write, match->depth + 1u)) return JSON_TOO_DEEP;
+    }
+    struct bytes values = scratch_view(&call->input.values);
+    error = json_write_admit(
+        write, json_write_count(write) * json_entries_text_len(JSON_ARRAY, values), 0);
+    if (error != NULL) return error;
+    for (size_t i = json_write_count(write); i-- > 0;) {
+        uint32_t count = json_count(value_now(write, i));
+        json_write_insert(write, json_write_address(write, i),
+                          (uint32_t)insert_position(call, index, count), values);
+        add_number_result(
+            write, i, json_number_of_i64((int64_t)count + call->context->argc - first_argument));
+    }
+    return finish(write, JSON_FORMAT_EXPAND);
+}
+
+static const char *append_to_arrays(struct json_write *write) {
+    if (write->call.context->argc > 3) return insert_values(write, 3, NULL);
+    context_arity_error(write->call.context);
+    return JSON_ANSWERED;
+}
+
+static const char *insert_into_arrays(struct json_write *write) {
+    int64_t index;
+    return context_integer(write->call.context, 3, &index, NULL) ? insert_values(write, 4, &index)
+                                                                 : JSON_ANSWERED;
+}
+
+void json_arrappend(struct command_context *context) {
+    json_write_run(context, append_to_arrays);
+}
+
+void json_arrinsert(struct command_context *context) {
+    json_write_run(context, insert_into_arrays);
+}
+
+/* Redis takes a plus and leading zeros, and replicates also an index that is no number, as -1. */
+static bool parse_pop_index(const struct json_call *call, struct bytes text, int64_t *out) {
+    bool is_negative = bytes_start_with(text, "-");
+    struct bytes digits = bytes_from(text, is_negative || bytes_start_with(text, "+"));
+    while (digits.len > 1 && digits.data[0] == '0')
+        digits = bytes_from(digits, 1);
+    uint64_t value;
+    if (!number_parse_u64(digits, &value) || value > (uint64_t)INT64_MAX + is_negative)
+        return call->is_replayed;
+    *out = (int64_t)(is_negative ? 0 - value : value);
+    return true;
+}
+
+/* The text of the longest element that will be popped: each is printed before it is answered. */
+static size_t longest_popped(const struct json_write *write, int64_t index) {
+    size_t longest = 0;
+    for (size_t i = 0; i < json_write_count(write); i++) {
+        const struct json *array = json_write_match(write, i)->value;
+        if (json_tree(array) == NULL) continue;
+        const struct json_node *tree =
+            json_tree(json_entry_at(array, json_clamp(index, json_count(array))).value);
+        if (tree != NULL && tree->text_len > longest) longest = tree->text_len;
+    }
+    return longest;
+}
+
+static const char *pop_from_arrays(struct json_write *write) {
+    struct json_call *call = &write->call;
+    const struct command_context *context = call->context;
+    bool has_format =
+        context->argc > 3 && !call->is_of_valkey && context_argument_is(context, 2, "format");
+    uint32_t path_argument = has_format ? 4 : 2;
+    enum json_format format = JSON_FORMAT_STRING;
+    int64_t index = -1;
+    const char *error = json_call_limit_arguments(call, path_argument + 2);
+    if (error == NULL && has_format) error = json_call_parse_format(call, 3, &format);
+    if (error == NULL && path_argument + 1 < context->argc &&
+        !parse_pop_index(call, context->argv[path_argument + 1], &index))
+        error = "ERR value is not an integer or out of range";
+    if (error == NULL) error = begin_moving_elements(write, path_argument);
+    if (error == NULL) error = json_call_require_room(call, 2 * longest_popped(write, index));
+    if (error != NULL) return error;
+    size_t offsets_len = write->results.len;
+    for (size_t i = json_write_count(write); i-- > 0;) {
+        uint32_t count = json_count(value_now(write, i));
+        if (count > 0)
+            json_write_pop(write, json_write_address(write, i), json_clamp(index, count),
+                           begin_result(write, i));
+    }
+    reply_results(write, format);
+    write->editor.held_bytes +=
+        json_release(bytes_from(scratch_view(&write->results), offsets_len));
+    json_write_commit(write, "json.arrpop");
+    return NULL;
+}
+
+void json_arrpop(struct command_context *context) {
+    json_write_run(context, pop_from_arrays);
+}
+
+static const char *trim_arrays(struct json_write *write) {
+    struct json_call *call = &write->call;
+    int64_t start;
+    int64_t stop;
+    if (!context_integer(call->context, 3, &start, NULL) ||
+        !context_integer(call->context, 4, &stop, NULL))
+        return JSON_ANSWERED;
+    const char *error = begin_moving_elements(write, 2);
+    if (error != NULL) return error;
+    // valkey-json does not count from the end.
+    if (call->is_of_valkey) start = stop < 0 ? INT64_MAX : start < 0 ? 0 : start;
+    for (size_t i = json_write_count(write); i-- > 0;) {
+        uint32_t count = json_count(value_now(write, i));
+        uint32_t first = json_clamp(start, count);
+        uint32_t last = json_clamp(stop, count);
+        bool keeps_some = count > 0 && start < count && first <= last;
+        if (keeps_some) {
+            json_write_trim(write, json_write_address(write, i), first, last);
+        } else {
+            json_write_empty(write, json_write_address(write, i), JSON_ARRAY);
+        }
+        add_number_result(write, i, json_number_of_i64(keeps_some ? last - first + 1 : 0));
+    }
+    return finish(write, JSON_FORMAT_EXPAND);
+}
+
+void json_arrtrim(struct command_context *context) {
+    json_write_run(context, trim_arrays);
+}

@@ -1,0 +1,90 @@
+/* What all writes share: the key, the order of the matches, changes with their effects.
+ *
+ * No write is propagated as it was sent, since many mean something else in valkey-json. Each change is
+ * an effect of its own, at a path of names and indexes (docs/internals/spec/json.md).
+ */
+#pragma once
+
+#include "server/base/merge_sort.h"
+#include "server/types/json/json_call.h"
+#include "server/types/json/json_edit.h"
+
+struct json_write {
+    struct json_call call;
+    struct scratch
+        order; /* Of struct sort_item: the matches, to be changed from the last item on. */
+    struct scratch entries; /* On their way into the document. */
+    struct scratch results; /* For the command. */
+
+    /* From json_write_open to json_write_commit: */
+    struct key key;
+    struct table_entry entry;
+    int64_t deadline_ms;
+    bool is_changed;
+    bool is_replaced; /* The record still owns the old root. */
+    bool is_deleted;  /* The key goes. */
+    bool
+        has_effects; /* Changes are propagated one by one. If not, the commit sends the document. */
+    size_t effect_bytes;
+    struct json_editor editor; /* Its root is NULL for a missing key. */
+};
+
+void json_write_run(struct command_context *context,
+                    const char *(*change)(struct json_write *write));
+
+const char *json_write_open(struct json_write *write, uint32_t key_index);
+/* Stores the document and publishes the event, if anything has changed. */
+void json_write_commit(struct json_write *write, const char *event);
+
+/* -- checks -- */
+
+/* Finds the path's matches and sorts them by address. No change then moves a match of an earlier item. */
+const char *json_write_select(struct json_write *write);
+
+static inline size_t json_write_count(const struct json_write *write) {
+    return write->order.len / sizeof(struct sort_item);
+}
+
+static inline struct sort_item *json_write_items(const struct json_write *write) {
+    return (struct sort_item *)write->order.data;
+}
+
+static inline struct json_match *json_write_match(const struct json_write *write, size_t index) {
+    return json_write_items(write)[index].element;
+}
+
+static inline struct json_address json_write_address(const struct json_write *write, size_t index) {
+    return json_match_address(&write->call.matches, json_write_match(write, index));
+}
+
+/* Takes the matches out of the order that lie inside another, or repeat one. */
+void json_write_drop_covered(struct json_write *write);
+
+/* Whether the input fits inside so many containers. */
+static inline bool json_write_fits_depth(const struct json_write *write, uint32_t depth) {
+    const struct json_builder *input = &write->call.input;
+    return input->deepest == 0 || depth + input->deepest <= input->depth_max;
+}
+
+/* False if the text can surely grow by so much. O(1) */
+bool json_write_is_near_limit(const struct json_write *write, uint64_t added);
+
+/* Checks size and memory before the text grows by up to `added` bytes, and loses `removed`. */
+const char *json_write_admit(struct json_write *write, uint64_t added, uint64_t removed);
+
+/* -- changes, as in json_edit.h. The values are borrowed: see json_claim_trees. -- */
+
+void json_write_replace(struct json_write *write, struct json_address address,
+                        const struct json *value);
+void json_write_add_member(struct json_write *write, struct json_address object, struct bytes name,
+                           const struct json *value);
+void json_write_remove(struct json_write *write, struct json_address container, uint32_t position);
+void json_write_insert(struct json_write *write, struct json_address array, uint32_t position,
+                       struct bytes values);
+void json_write_pop(struct json_write *write, struct json_address array, uint32_t position,
+                    struct scratch *out);
+void json_write_trim(struct json_write *write, struct json_address array, uint32_t first,
+                     uint32_t last);
+void json_write_append_string(struct json_write *write, struct json_address string,
+                              const struct json *suffix);
+void json_write_empty(struct json_write *write, struct json_address address, enum json_kind kind);
