@@ -3,7 +3,7 @@
 #include "server/types/json/json_node.h"
 
 void json_builder_init(struct json_builder *builder, uint64_t seed, uint32_t depth_max) {
-    scratch_init(&builder->values);
+    json_buffer_init(&builder->values);
     builder->seed = seed;
     builder->array_format = JSON_FLOAT_NONE;
     builder->depth_max = depth_max;
@@ -11,7 +11,7 @@ void json_builder_init(struct json_builder *builder, uint64_t seed, uint32_t dep
 }
 
 void json_builder_clear(struct json_builder *builder) {
-    if (builder->values.len > 0) json_release(scratch_view(&builder->values));
+    if (builder->values.len > 0) json_release(json_buffer_view(&builder->values));
     builder->values.len = 0;
     builder->depth = 0;
     builder->deepest = 0;
@@ -20,16 +20,16 @@ void json_builder_clear(struct json_builder *builder) {
 
 void json_builder_deinit(struct json_builder *builder) {
     json_builder_clear(builder);
-    scratch_deinit(&builder->values);
+    json_buffer_deinit(&builder->values);
 }
 
 void json_builder_add_tag(struct json_builder *builder, uint8_t tag) {
-    scratch_append_u8(&builder->values, tag);
+    json_buffer_append_u8(&builder->values, tag);
 }
 
 void json_builder_add_number(struct json_builder *builder, struct json_number number) {
     builder->values.len +=
-        json_put_number(scratch_reserve(&builder->values, JSON_NUMBER_MAX), number);
+        json_put_number(json_buffer_reserve(&builder->values, JSON_NUMBER_MAX), number);
 }
 
 bool json_builder_add_double(struct json_builder *builder, double value, enum json_float format) {
@@ -56,7 +56,7 @@ void json_builder_add_string(struct json_builder *builder, struct bytes string) 
     if (string.len <= JSON_PACKED_BYTES_MAX) {
         json_append_name(&builder->values, string);
     } else {
-        json_put_tree(scratch_extend(&builder->values, JSON_TREE_SIZE),
+        json_put_tree(json_buffer_extend(&builder->values, JSON_TREE_SIZE),
                       json_tree_create(JSON_STRING, string, builder->seed));
     }
 }
@@ -72,7 +72,7 @@ bool json_builder_open(struct json_builder *builder) {
 }
 
 static struct bytes entries_from(const struct json_builder *builder, size_t start) {
-    return bytes_from(scratch_view(&builder->values), start);
+    return bytes_from(json_buffer_view(&builder->values), start);
 }
 
 /* The members of an object by name, with open addressing. */
@@ -97,29 +97,29 @@ static struct bytes member_bytes(const struct json *name) {
 /* The table has the last member of each name. Once that is written, it gets the first one instead. */
 static void rewrite_members(struct json_builder *builder, size_t start,
                             const struct name_table *table) {
-    struct scratch kept;
-    scratch_init(&kept);
+    struct json_buffer kept;
+    json_buffer_init(&kept);
     for (struct json_cursor cursor = json_cursor_over(JSON_OBJECT, entries_from(builder, start));
          cursor.rest.len > 0;) {
         const struct json *name = json_at(cursor.rest.data);
         const struct json **last = find_name(table, json_cursor_take(&cursor).name);
         if (*last < name) continue;
-        scratch_append(&kept, member_bytes(*last));
+        json_buffer_append(&kept, member_bytes(*last));
         *last = name;
     }
     builder->values.len = start;
-    scratch_append(&builder->values, scratch_view(&kept));
-    scratch_deinit(&kept);
+    json_buffer_append(&builder->values, json_buffer_view(&kept));
+    json_buffer_deinit(&kept);
 }
 
 static void drop_repeated_names(struct json_builder *builder, size_t start) {
     struct bytes entries = entries_from(builder, start);
     size_t count = json_count_entries(JSON_OBJECT, entries);
     if (count < 2) return;
-    struct scratch memory;
-    scratch_init(&memory);
+    struct json_buffer memory;
+    json_buffer_init(&memory);
     struct name_table table = {.size = count * 3 / 2, .seed = builder->seed};
-    table.names = scratch_extend(&memory, table.size * sizeof(void *));
+    table.names = json_buffer_extend(&memory, table.size * sizeof(void *));
     memset(memory.data, 0, memory.len);
     bool has_repeats = false;
     for (struct json_cursor cursor = json_cursor_over(JSON_OBJECT, entries); cursor.rest.len > 0;) {
@@ -132,11 +132,11 @@ static void drop_repeated_names(struct json_builder *builder, size_t start) {
         *last = name;
     }
     if (has_repeats) rewrite_members(builder, start, &table);
-    scratch_deinit(&memory);
+    json_buffer_deinit(&memory);
 }
 
 static bool round_numbers(struct json_builder *builder, size_t start) {
-    struct scratch *values = &builder->values;
+    struct json_buffer *values = &builder->values;
     size_t end = values->len;
     for (size_t at = start; at < end; at += json_size(json_at(values->data + at)))
         if (!json_is_number(json_at(values->data + at))) return true;
@@ -155,7 +155,7 @@ bool json_builder_close(struct json_builder *builder, enum json_kind kind) {
     if (kind == JSON_ARRAY && builder->array_format != JSON_FLOAT_NONE &&
         !round_numbers(builder, start))
         return false;
-    scratch_reserve(&builder->values, JSON_TREE_SIZE);
+    json_buffer_reserve(&builder->values, JSON_TREE_SIZE);
     struct bytes entries = entries_from(builder, start);
     uint8_t *value = builder->values.data + start;
     if (!json_can_pack(kind, entries)) {

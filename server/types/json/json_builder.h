@@ -7,7 +7,7 @@
 
 struct json_builder {
     /* The finished values, then the entries of the open containers. The builder owns their trees. */
-    struct scratch values;
+    struct json_buffer values;
     uint64_t seed;
     enum json_float array_format; /* FPHA: arrays of only numbers are rounded to it. */
     uint32_t depth_max;

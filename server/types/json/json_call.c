@@ -40,7 +40,7 @@ void json_call_begin(struct json_call *call, struct command_context *context) {
     json_matches_init(&call->matches, is_write, call->is_of_valkey);
     json_builder_init(&call->input, databases_seed(context->databases),
                       call->is_replayed ? JSON_STORED_DEPTH_MAX : JSON_DEPTH_MAX);
-    scratch_init(&call->text);
+    json_buffer_init(&call->text);
 }
 
 void json_call_end(struct json_call *call, const char *error) {
@@ -55,7 +55,7 @@ void json_call_end(struct json_call *call, const char *error) {
     json_path_deinit(&call->path);
     json_matches_deinit(&call->matches);
     json_builder_deinit(&call->input);
-    scratch_deinit(&call->text);
+    json_buffer_deinit(&call->text);
 }
 
 void json_call_allow_for(struct json_call *call, const struct json *root) {
@@ -154,7 +154,7 @@ void json_call_reply_value(struct json_call *call, const struct json *value,
     if (format == JSON_FORMAT_STRING || (format == JSON_FORMAT_EXPAND1 && kind >= JSON_STRING)) {
         call->text.len = 0;
         json_print(&call->text, value, layout, 0);
-        reply_bulk(call->reply, scratch_view(&call->text));
+        reply_bulk(call->reply, json_buffer_view(&call->text));
     } else if (kind == JSON_NULL) {
         reply_null(call->reply);
     } else if (kind == JSON_BOOLEAN && format == JSON_FORMAT_RESP) {

@@ -35,7 +35,7 @@ struct json_call {
     struct json_path path;
     struct json_matches matches;
     struct json_builder input; /* The values among the arguments. */
-    struct scratch text;       /* For one reply or effect at a time. */
+    struct json_buffer text;   /* For one reply or effect at a time. */
     char error[96];
 };
 

@@ -54,7 +54,7 @@ static bool read_head(struct bytes *rest, struct head *out) {
 struct reader {
     struct json_builder *builder;
     struct bytes rest;
-    struct scratch chunks; /* The last string of indefinite length. */
+    struct json_buffer chunks; /* The last string of indefinite length. */
 };
 
 static bool skip_break(struct reader *reader) {
@@ -70,9 +70,9 @@ static bool read_content(struct reader *reader, struct head head, struct bytes *
         if (!read_head(&reader->rest, &chunk) || chunk.major != head.major ||
             chunk.minor == INDEFINITE || !take(&reader->rest, chunk.argument, out))
             return false;
-        scratch_append(&reader->chunks, *out);
+        json_buffer_append(&reader->chunks, *out);
     }
-    *out = scratch_view(&reader->chunks);
+    *out = json_buffer_view(&reader->chunks);
     return true;
 }
 
@@ -182,8 +182,8 @@ static bool read_value(struct reader *reader) {
 
 bool json_parse_cbor(struct json_builder *builder, struct bytes cbor) {
     struct reader reader = {.builder = builder, .rest = cbor};
-    scratch_init(&reader.chunks);
+    json_buffer_init(&reader.chunks);
     bool is_valid = read_value(&reader) && reader.rest.len == 0;
-    scratch_deinit(&reader.chunks);
+    json_buffer_deinit(&reader.chunks);
     return is_valid;
 }

@@ -50,7 +50,7 @@ static void remove_matches(struct json_write *write) {
                                                         parent.positions[parent.depth])
                                               .name);
     }
-    struct json_cursor names = json_cursor_over(JSON_ARRAY, scratch_view(&write->results));
+    struct json_cursor names = json_cursor_over(JSON_ARRAY, json_buffer_view(&write->results));
     for (size_t i = 0; i < count; i++) {
         struct json_address parent = parent_of(write, i);
         struct json_entry entry = {.position = parent.positions[parent.depth]};

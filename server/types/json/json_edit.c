@@ -10,7 +10,7 @@ struct edit {
     uint32_t position;
     uint32_t removed_count; /* Counts down. */
     struct bytes added;
-    struct scratch *detached; /* Gets the removed entries. NULL: they are released. */
+    struct json_buffer *detached; /* Gets the removed entries. NULL: they are released. */
 
     bool is_in_tree;     /* Only nodes know their text's length, and need: */
     uint64_t text_delta; /* Modulo 2^64. */
@@ -33,7 +33,7 @@ static struct bytes entries_at(enum json_kind kind, const uint8_t *entries, uint
 
 static void dispose(struct edit *edit, struct bytes removed) {
     if (edit->detached != NULL) {
-        scratch_append(edit->detached, removed);
+        json_buffer_append(edit->detached, removed);
     } else {
         edit->editor->held_bytes += json_release(removed);
     }
@@ -287,7 +287,7 @@ void json_edit_remove_elements(struct json_editor *editor, struct json_address a
 }
 
 void json_edit_detach(struct json_editor *editor, struct json_address address, uint32_t position,
-                      struct scratch *out) {
+                      struct json_buffer *out) {
     apply(editor,
           (struct edit){
               .address = address, .position = position, .removed_count = 1, .detached = out});
@@ -296,12 +296,12 @@ void json_edit_detach(struct json_editor *editor, struct json_address address, u
 void json_edit_remove_member(struct json_editor *editor, struct json_address address,
                              uint32_t position) {
     uint32_t last = json_count(json_resolve(editor->root, address)) - 1;
-    struct scratch moved;
-    scratch_init(&moved);
+    struct json_buffer moved;
+    json_buffer_init(&moved);
     if (position != last) json_edit_detach(editor, address, last, &moved);
     apply(editor, (struct edit){.address = address,
                                 .position = position,
                                 .removed_count = 1,
-                                .added = scratch_view(&moved)});
-    scratch_deinit(&moved);
+                                .added = json_buffer_view(&moved)});
+    json_buffer_deinit(&moved);
 }

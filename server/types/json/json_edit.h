@@ -47,4 +47,4 @@ void json_edit_remove_member(struct json_editor *editor, struct json_address add
 
 /* Moves an element, or the last member, to the end of `out`. The caller releases it. */
 void json_edit_detach(struct json_editor *editor, struct json_address address, uint32_t position,
-                      struct scratch *out);
+                      struct json_buffer *out);

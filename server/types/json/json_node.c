@@ -97,17 +97,17 @@ static size_t first_node_len(enum json_kind kind, unsigned height, struct bytes 
 
 /* Puts the data into nodes of this height, and returns their parent, which may be overfull. */
 static struct json_node *create_level(enum json_kind kind, unsigned height, struct bytes data) {
-    struct scratch children;
-    scratch_init(&children);
+    struct json_buffer children;
+    json_buffer_init(&children);
     while (data.len > 0) {
         struct json_node *node =
             create(kind, height, bytes_of(data.data, first_node_len(kind, height, data)));
-        struct json_child *child = scratch_extend(&children, sizeof(*child));
+        struct json_child *child = json_buffer_extend(&children, sizeof(*child));
         *child = (struct json_child){node, node->count};
         data = bytes_from(data, node->len);
     }
-    struct json_node *parent = create(kind, height + 1, scratch_view(&children));
-    scratch_deinit(&children);
+    struct json_node *parent = create(kind, height + 1, json_buffer_view(&children));
+    json_buffer_deinit(&children);
     return parent;
 }
 

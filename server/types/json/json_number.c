@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "server/base/number.h"
-#include "server/types/json/scratch.h"
+#include "server/types/json/json_buffer.h"
 
 static const struct float_format {
     int bits;           /* Of the significand. */
@@ -104,12 +104,12 @@ bool json_number_of_double(double value, enum json_float format, struct json_num
 }
 
 static bool parse_double(struct bytes text, struct json_number *out) {
-    struct scratch copy;
-    scratch_init(&copy);
-    scratch_append(&copy, text);
-    scratch_append_u8(&copy, 0);
+    struct json_buffer copy;
+    json_buffer_init(&copy);
+    json_buffer_append(&copy, text);
+    json_buffer_append_u8(&copy, 0);
     double value = strtod((const char *)copy.data, NULL);
-    scratch_deinit(&copy);
+    json_buffer_deinit(&copy);
     return json_number_of_double(value, JSON_F64, out);
 }
 

@@ -54,8 +54,8 @@ static bool is_quote(int byte) {
 /* -- output -- */
 
 static inline uint32_t add(struct parser *parser, struct json_term term) {
-    struct scratch *terms = &parser->path->terms;
-    *(struct json_term *)scratch_extend(terms, sizeof(term)) = term;
+    struct json_buffer *terms = &parser->path->terms;
+    *(struct json_term *)json_buffer_extend(terms, sizeof(term)) = term;
     if (term.kind > JSON_STEP_INDEX) parser->path->is_static = false;
     return (uint32_t)(terms->len / sizeof(term));
 }

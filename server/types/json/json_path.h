@@ -55,17 +55,17 @@ struct json_path {
     bool is_legacy;
     bool is_static;    /* Each step is one name or one index. */
     uint8_t *literals; /* With the names that had escapes. */
-    struct scratch terms;
+    struct json_buffer terms;
 };
 
 static inline void json_path_init(struct json_path *path) {
     path->literals = NULL;
-    scratch_init(&path->terms);
+    json_buffer_init(&path->terms);
 }
 
 static inline void json_path_deinit(struct json_path *path) {
     if (path->literals != NULL) mem_free(path->literals);
-    scratch_deinit(&path->terms);
+    json_buffer_deinit(&path->terms);
 }
 
 static inline bool json_path_is_legacy(struct bytes text) {

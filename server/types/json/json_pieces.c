@@ -8,9 +8,9 @@ enum { REPEATED_PATH_MAX = 4096 };
 struct walk {
     uint64_t from;
     uint64_t to;
-    struct scratch *text;
+    struct json_buffer *text;
     struct command_writer *commands; /* NULL: the output is `text`. */
-    struct scratch path;             /* Of the value that is being visited; only for commands. */
+    struct json_buffer path;         /* Of the value that is being visited; only for commands. */
     size_t appending_len;            /* That of the path of the open JSON.ARRAPPEND, or 0. */
 };
 
@@ -30,15 +30,15 @@ static void begin_command(struct walk *walk, const char *name, size_t path_len) 
 }
 
 static void add_text_argument(struct walk *walk) {
-    command_writer_add(walk->commands, scratch_view(walk->text));
+    command_writer_add(walk->commands, json_buffer_view(walk->text));
     walk->text->len = 0;
 }
 
 static void write_string_leaf(struct walk *walk, struct bytes bytes) {
-    if (walk->commands != NULL) scratch_append_u8(walk->text, '"');
+    if (walk->commands != NULL) json_buffer_append_u8(walk->text, '"');
     json_print_escaped(walk->text, bytes);
     if (walk->commands == NULL) return;
-    scratch_append_u8(walk->text, '"');
+    json_buffer_append_u8(walk->text, '"');
     begin_command(walk, "JSON.STRAPPEND", walk->path.len);
     add_text_argument(walk);
 }
@@ -47,7 +47,7 @@ static void write_string_leaf(struct walk *walk, struct bytes bytes) {
 static void write_entry(struct walk *walk, struct json_entry entry, size_t parent_len,
                         bool is_whole) {
     if (walk->commands == NULL) {
-        if (entry.position > 0) scratch_append_u8(walk->text, ',');
+        if (entry.position > 0) json_buffer_append_u8(walk->text, ',');
         if (entry.name.data != NULL) json_print_name(walk->text, entry.name, NULL);
     } else if (entry.name.data != NULL || parent_len == 0) {
         begin_command(walk, "JSON.SET", walk->path.len);
@@ -58,8 +58,8 @@ static void write_entry(struct walk *walk, struct json_entry entry, size_t paren
     if (is_whole) {
         json_print(walk->text, entry.value, NULL, 0);
     } else {
-        scratch_append(walk->text,
-                       bytes_of(empty_text(entry.value).data, walk->commands == NULL ? 1 : 2));
+        json_buffer_append(walk->text,
+                           bytes_of(empty_text(entry.value).data, walk->commands == NULL ? 1 : 2));
     }
     if (walk->commands != NULL) add_text_argument(walk);
 }
@@ -77,13 +77,13 @@ static uint64_t visit_entry(struct walk *walk, struct json_entry entry, uint64_t
     bool is_whole = tree == NULL || (offset >= walk->from && end < walk->to) ||
                     (walk->commands != NULL && parent_len + entry.name.len > REPEATED_PATH_MAX);
     if (is_whole && offset < walk->from) return end;
-    if (walk->commands != NULL && parent_len == 0) scratch_append_u8(&walk->path, '$');
+    if (walk->commands != NULL && parent_len == 0) json_buffer_append_u8(&walk->path, '$');
     if (walk->commands != NULL && parent_len > 0) json_print_step(&walk->path, entry);
     if (offset >= walk->from) write_entry(walk, entry, parent_len, is_whole);
     if (!is_whole) {
         visit_node(walk, tree, offset, 0);
         if (walk->commands == NULL && end < walk->to)
-            scratch_append(walk->text, bytes_from(empty_text(entry.value), 1));
+            json_buffer_append(walk->text, bytes_from(empty_text(entry.value), 1));
     }
     walk->path.len = parent_len;
     return end;
@@ -108,18 +108,19 @@ static void visit_node(struct walk *walk, const struct json_node *node, uint64_t
     }
 }
 
-void json_pieces_print(const struct json *root, uint64_t from, uint64_t to, struct scratch *out) {
+void json_pieces_print(const struct json *root, uint64_t from, uint64_t to,
+                       struct json_buffer *out) {
     struct walk walk = {.from = from, .to = to, .text = out};
     visit_entry(&walk, (struct json_entry){.value = root}, 0);
 }
 
 void json_pieces_rebuild(const struct json *root, uint64_t from, uint64_t to,
                          struct command_writer *out) {
-    struct scratch text;
+    struct json_buffer text;
     struct walk walk = {.from = from, .to = to, .text = &text, .commands = out};
-    scratch_init(&text);
-    scratch_init(&walk.path);
+    json_buffer_init(&text);
+    json_buffer_init(&walk.path);
     visit_entry(&walk, (struct json_entry){.value = root}, 0);
-    scratch_deinit(&walk.path);
-    scratch_deinit(&text);
+    json_buffer_deinit(&walk.path);
+    json_buffer_deinit(&text);
 }

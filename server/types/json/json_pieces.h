@@ -8,6 +8,7 @@
 #include "server/command/command_writer.h"
 #include "server/types/json/json_value.h"
 
-void json_pieces_print(const struct json *root, uint64_t from, uint64_t to, struct scratch *out);
+void json_pieces_print(const struct json *root, uint64_t from, uint64_t to,
+                       struct json_buffer *out);
 void json_pieces_rebuild(const struct json *root, uint64_t from, uint64_t to,
                          struct command_writer *out);

@@ -30,16 +30,16 @@ static uint64_t escaped_len(struct bytes string) {
     return len;
 }
 
-void json_print_escaped(struct scratch *out, struct bytes string) {
+void json_print_escaped(struct json_buffer *out, struct bytes string) {
     for (;;) {
         size_t len = json_plain_len(string);
-        scratch_append(out, bytes_of(string.data, len));
+        json_buffer_append(out, bytes_of(string.data, len));
         if (len == string.len) return;
         uint8_t byte = string.data[len];
         const uint8_t escape[] = {
             '\\', escape_letter(byte),        '0',
             '0',  (uint8_t)('0' + byte / 16), (uint8_t) "0123456789abcdef"[byte % 16]};
-        scratch_append(out, bytes_of(escape, escape[1] == 'u' ? 6 : 2));
+        json_buffer_append(out, bytes_of(escape, escape[1] == 'u' ? 6 : 2));
         string = bytes_from(string, len + 1);
     }
 }
@@ -80,56 +80,57 @@ uint64_t json_layout_len(const struct json *value, const struct json_layout *lay
     return cursor.position > 0 ? len + line_len : len;
 }
 
-void json_print_line_break(struct scratch *out, const struct json_layout *layout, unsigned level) {
+void json_print_line_break(struct json_buffer *out, const struct json_layout *layout,
+                           unsigned level) {
     if (layout == NULL) return;
-    scratch_append(out, layout->newline);
+    json_buffer_append(out, layout->newline);
     for (unsigned i = 0; layout->indent.len > 0 && i < level; i++)
-        scratch_append(out, layout->indent);
+        json_buffer_append(out, layout->indent);
 }
 
-void json_print_name(struct scratch *out, struct bytes name, const struct json_layout *layout) {
-    scratch_append_u8(out, '"');
+void json_print_name(struct json_buffer *out, struct bytes name, const struct json_layout *layout) {
+    json_buffer_append_u8(out, '"');
     json_print_escaped(out, name);
-    scratch_append(out, BYTES_LITERAL("\":"));
-    if (layout != NULL) scratch_append(out, layout->space);
+    json_buffer_append(out, BYTES_LITERAL("\":"));
+    if (layout != NULL) json_buffer_append(out, layout->space);
 }
 
-static void print_string(struct scratch *out, const struct json *value) {
+static void print_string(struct json_buffer *out, const struct json *value) {
     const struct json_node *root = json_tree(value);
-    scratch_append_u8(out, '"');
+    json_buffer_append_u8(out, '"');
     if (root == NULL) json_print_escaped(out, json_entries(value));
     for (uint32_t position = 0; root != NULL && position < root->count;) {
         struct bytes leaf = json_leaf_view(root, position);
         json_print_escaped(out, leaf);
         position += (uint32_t)leaf.len;
     }
-    scratch_append_u8(out, '"');
+    json_buffer_append_u8(out, '"');
 }
 
-static void print_container(struct scratch *out, const struct json *value,
+static void print_container(struct json_buffer *out, const struct json *value,
                             const struct json_layout *layout, unsigned level) {
     struct json_cursor cursor = json_cursor_at(value, 0);
-    scratch_append_u8(out, cursor.has_names ? '{' : '[');
+    json_buffer_append_u8(out, cursor.has_names ? '{' : '[');
     for (struct json_entry entry; json_next(&cursor, &entry);) {
-        if (entry.position > 0) scratch_append_u8(out, ',');
+        if (entry.position > 0) json_buffer_append_u8(out, ',');
         json_print_line_break(out, layout, level + 1);
         if (cursor.has_names) json_print_name(out, entry.name, layout);
         json_print(out, entry.value, layout, level + 1);
     }
     if (cursor.position > 0) json_print_line_break(out, layout, level);
-    scratch_append_u8(out, cursor.has_names ? '}' : ']');
+    json_buffer_append_u8(out, cursor.has_names ? '}' : ']');
 }
 
-static void print_number(struct scratch *out, struct json_number number) {
-    out->len += json_number_format(number, scratch_reserve(out, JSON_NUMBER_TEXT_MAX));
+static void print_number(struct json_buffer *out, struct json_number number) {
+    out->len += json_number_format(number, json_buffer_reserve(out, JSON_NUMBER_TEXT_MAX));
 }
 
-void json_print(struct scratch *out, const struct json *value, const struct json_layout *layout,
+void json_print(struct json_buffer *out, const struct json *value, const struct json_layout *layout,
                 unsigned level) {
     switch (json_kind(value)) {
     case JSON_NULL:
     case JSON_BOOLEAN:
-        scratch_append(out, literal_text(value));
+        json_buffer_append(out, literal_text(value));
         break;
     case JSON_INTEGER:
     case JSON_DOUBLE:
@@ -145,21 +146,21 @@ void json_print(struct scratch *out, const struct json *value, const struct json
     }
 }
 
-bool json_print_step(struct scratch *out, struct json_entry entry) {
-    scratch_append_u8(out, '[');
+bool json_print_step(struct json_buffer *out, struct json_entry entry) {
+    json_buffer_append_u8(out, '[');
     if (entry.name.data == NULL) {
         print_number(out, json_number_of_i64(entry.position));
-        scratch_append_u8(out, ']');
+        json_buffer_append_u8(out, ']');
         return true;
     }
     bool is_portable = true;
-    scratch_append_u8(out, '"');
+    json_buffer_append_u8(out, '"');
     for (size_t i = 0; i < entry.name.len; i++) {
         uint8_t byte = entry.name.data[i];
-        if (byte == '"' || byte == '\\') scratch_append_u8(out, '\\');
-        scratch_append_u8(out, byte);
+        if (byte == '"' || byte == '\\') json_buffer_append_u8(out, '\\');
+        json_buffer_append_u8(out, byte);
         is_portable = is_portable && byte >= ' ';
     }
-    scratch_append(out, BYTES_LITERAL("\"]"));
+    json_buffer_append(out, BYTES_LITERAL("\"]"));
     return is_portable;
 }

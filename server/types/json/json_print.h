@@ -19,16 +19,17 @@ uint64_t json_layout_len(const struct json *value, const struct json_layout *lay
                          uint64_t max);
 
 /* All of these append. */
-void json_print(struct scratch *out, const struct json *value, const struct json_layout *layout,
+void json_print(struct json_buffer *out, const struct json *value, const struct json_layout *layout,
                 unsigned level);
-void json_print_line_break(struct scratch *out, const struct json_layout *layout, unsigned level);
-void json_print_name(struct scratch *out, struct bytes name,
-                     const struct json_layout *layout);            /* With its colon. */
-void json_print_escaped(struct scratch *out, struct bytes string); /* Without quotes. */
+void json_print_line_break(struct json_buffer *out, const struct json_layout *layout,
+                           unsigned level);
+void json_print_name(struct json_buffer *out, struct bytes name,
+                     const struct json_layout *layout);                /* With its colon. */
+void json_print_escaped(struct json_buffer *out, struct bytes string); /* Without quotes. */
 
 /* Appends the step of a JSONPath that leads to the entry. False: the name has a control
  * character, and valkey-json may read the step in another way. */
-bool json_print_step(struct scratch *out, struct json_entry entry);
+bool json_print_step(struct json_buffer *out, struct json_entry entry);
 
 /* How many bytes at the start need no escape. */
 size_t json_plain_len(struct bytes string);

@@ -51,7 +51,7 @@ static const char *admit_matches(struct json_call *call, const struct json_layou
     size_t len = before - call->reply_bytes_left;
     if (len <= call->text.cap - call->text.len) return NULL;
     const char *error = json_call_require_room(call, call->text.len + len);
-    if (error == NULL) scratch_reserve(&call->text, len);
+    if (error == NULL) json_buffer_reserve(&call->text, len);
     return error;
 }
 
@@ -62,8 +62,8 @@ struct get {
     struct json_layout texts;
     const struct json_layout *layout; /* NULL, or `texts`. */
     enum json_format format;
-    bool is_legacy;       /* All paths are. */
-    struct scratch paths; /* Their arguments, as uint32_t. */
+    bool is_legacy;           /* All paths are. */
+    struct json_buffer paths; /* Their arguments, as uint32_t. */
 };
 
 static size_t path_count(const struct get *get) {
@@ -92,12 +92,12 @@ static const char *parse_get(struct json_call *call, struct get *get) {
             const char *error = json_call_parse_format(call, ++i, &get->format);
             if (error != NULL) return error;
         } else if (!may_be_option || !bytes_equal_text_nocase(word, "noescape")) {
-            scratch_append(&get->paths, bytes_of(&i, sizeof(i)));
+            json_buffer_append(&get->paths, bytes_of(&i, sizeof(i)));
             get->is_legacy = get->is_legacy && json_path_is_legacy(word);
         }
     }
     if (path_count(get) == 0)
-        scratch_append(&get->paths, bytes_of(&context->argc, sizeof(uint32_t)));
+        json_buffer_append(&get->paths, bytes_of(&context->argc, sizeof(uint32_t)));
     return NULL;
 }
 
@@ -112,14 +112,14 @@ static const char *print_matches(struct json_call *call, bool is_legacy,
         return NULL;
     }
     size_t count = json_match_count(&call->matches);
-    scratch_append_u8(&call->text, '[');
+    json_buffer_append_u8(&call->text, '[');
     for (size_t i = 0; i < count; i++) {
-        if (i > 0) scratch_append_u8(&call->text, ',');
+        if (i > 0) json_buffer_append_u8(&call->text, ',');
         if (layout != NULL) json_print_line_break(&call->text, layout, level + 1);
         json_print(&call->text, match_value(call, i), layout, level + 1);
     }
     if (layout != NULL && count > 0) json_print_line_break(&call->text, layout, level);
-    scratch_append_u8(&call->text, ']');
+    json_buffer_append_u8(&call->text, ']');
     return NULL;
 }
 
@@ -141,7 +141,7 @@ static void drop_repeated_paths(struct json_call *call, struct get *get) {
     get->paths.len = 0;
     struct json_cursor cursor = json_cursor_at(json_builder_first(names), 0);
     for (struct json_entry entry; json_next(&cursor, &entry);)
-        *(uint32_t *)scratch_extend(&get->paths, sizeof(uint32_t)) =
+        *(uint32_t *)json_buffer_extend(&get->paths, sizeof(uint32_t)) =
             (uint32_t)json_number_of(entry.value).digits;
 }
 
@@ -157,14 +157,14 @@ static const char *print_paths(struct json_call *call, struct get *get) {
             error = json_call_spend_reply(
                 call, 2 * (get->texts.newline.len + get->texts.indent.len) + get->texts.space.len);
         if (error != NULL) return error;
-        scratch_append_u8(&call->text, i == 0 ? '{' : ',');
+        json_buffer_append_u8(&call->text, i == 0 ? '{' : ',');
         json_print_line_break(&call->text, get->layout, 1);
         json_print_name(&call->text, call->context->argv[path_argument(get, i)], get->layout);
         error = print_matches(call, get->is_legacy, get->layout, 1);
         if (error != NULL) return error;
     }
     json_print_line_break(&call->text, get->layout, 0);
-    scratch_append_u8(&call->text, '}');
+    json_buffer_append_u8(&call->text, '}');
     return NULL;
 }
 
@@ -196,19 +196,19 @@ static const char *reply_get(struct json_call *call, struct get *get) {
     }
     if (get->format != JSON_FORMAT_STRING) return reply_expanded(call, get);
     error = print_paths(call, get);
-    if (error == NULL) reply_bulk(call->reply, scratch_view(&call->text));
+    if (error == NULL) reply_bulk(call->reply, json_buffer_view(&call->text));
     return error;
 }
 
 static const char *read_one_key(struct json_call *call) {
-    struct get get; // Without an initialiser, which would clear the scratch.
+    struct get get; // Without an initialiser, which would clear the buffer.
     get.texts = (struct json_layout){0};
     get.layout = NULL;
     get.format = JSON_FORMAT_STRING;
     get.is_legacy = true;
-    scratch_init(&get.paths);
+    json_buffer_init(&get.paths);
     const char *error = reply_get(call, &get);
-    scratch_deinit(&get.paths);
+    json_buffer_deinit(&get.paths);
     return error;
 }
 
@@ -405,7 +405,7 @@ static const char *search_arrays(struct json_call *call) {
     if (!has_key || (call->path.is_legacy && count == 0)) return JSON_NO_PATH;
     if (call->path.is_legacy && json_kind(match_value(call, 0)) != JSON_ARRAY)
         return JSON_EXPECTED "array";
-    int64_t *indexes = scratch_extend(&call->text, count * sizeof(*indexes));
+    int64_t *indexes = json_buffer_extend(&call->text, count * sizeof(*indexes));
     for (size_t i = 0; i < count; i++) {
         const struct json *value = match_value(call, i);
         indexes[i] = json_kind(value) == JSON_ARRAY ? index_in(call, value, bounds[0], bounds[1])

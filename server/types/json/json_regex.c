@@ -402,7 +402,7 @@ static struct regex *compile(struct bytes pattern, struct json_budget *budget) {
 struct json_regexes {
     const struct json *patterns[CACHED_MAX];
     struct regex *compiled[CACHED_MAX]; /* The last one is replaced when all are taken. */
-    struct scratch spare;
+    struct json_buffer spare;
 };
 
 /* False: the budget has failed. */
@@ -421,7 +421,7 @@ bool json_regex_search(struct json_regexes **inout_regexes, const struct json *p
     enum { STATES_PER_STEP = 8 };
     if (*inout_regexes == NULL) {
         *inout_regexes = mem_alloc_zero(sizeof(**inout_regexes));
-        scratch_init(&(*inout_regexes)->spare);
+        json_buffer_init(&(*inout_regexes)->spare);
     }
     struct json_regexes *regexes = *inout_regexes;
     struct bytes bytes;
@@ -448,6 +448,6 @@ bool json_regex_search(struct json_regexes **inout_regexes, const struct json *p
 void json_regexes_destroy(struct json_regexes *regexes) {
     for (size_t i = 0; i < CACHED_MAX; i++)
         regex_destroy(regexes->compiled[i]);
-    scratch_deinit(&regexes->spare);
+    json_buffer_deinit(&regexes->spare);
     mem_free(regexes);
 }

@@ -124,12 +124,13 @@ static void add_match(struct search *search, const struct json *value) {
         const char *error = budget->require_room(budget->arg, search->room_bytes);
         if (error != NULL) json_budget_fail(budget, error);
     }
-    struct json_match *match = scratch_extend(&out->list, sizeof(*match));
+    struct json_match *match = json_buffer_extend(&out->list, sizeof(*match));
     *match = (struct json_match){.value = value};
     if (!out->wants_addresses || search->operand_depth > 0) return;
     match->first_position = out->positions.len / sizeof(uint32_t) & UINT64_MAX >> 9;
     match->depth = (uint8_t)search->depth;
-    scratch_append(&out->positions, bytes_of(search->positions, search->depth * sizeof(uint32_t)));
+    json_buffer_append(&out->positions,
+                       bytes_of(search->positions, search->depth * sizeof(uint32_t)));
     json_budget_spend(budget, search->depth); // A write goes down the address again.
 }
 

@@ -44,21 +44,21 @@ struct json_matches {
     bool wants_addresses;
     bool is_of_valkey; /* Fails where valkey-json may match other values. */
     bool lacks_member; /* The last step is a name that one of its objects does not have. */
-    struct scratch list;
-    struct scratch positions;
+    struct json_buffer list;
+    struct json_buffer positions;
 };
 
 static inline void json_matches_init(struct json_matches *matches, bool wants_addresses,
                                      bool is_of_valkey) {
     matches->wants_addresses = wants_addresses;
     matches->is_of_valkey = is_of_valkey;
-    scratch_init(&matches->list);
-    scratch_init(&matches->positions);
+    json_buffer_init(&matches->list);
+    json_buffer_init(&matches->positions);
 }
 
 static inline void json_matches_deinit(struct json_matches *matches) {
-    scratch_deinit(&matches->list);
-    scratch_deinit(&matches->positions);
+    json_buffer_deinit(&matches->list);
+    json_buffer_deinit(&matches->positions);
 }
 
 static inline size_t json_match_count(const struct json_matches *matches) {

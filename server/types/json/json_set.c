@@ -230,7 +230,7 @@ static const char *check_key(struct json_write *write, const struct sort_item *i
 static const char *check_triples(struct json_write *write) {
     const struct command_context *context = write->call.context;
     size_t count = context->key_count;
-    struct sort_item *items = scratch_extend(&write->results, count * sizeof(*items));
+    struct sort_item *items = json_buffer_extend(&write->results, count * sizeof(*items));
     for (size_t i = 0; i < count; i++)
         items[i] = (struct sort_item){context->keys[i].slot, (void *)&context->keys[i]};
     merge_sort(items, count, compare_keys, NULL);
@@ -283,7 +283,7 @@ struct merge {
 static void add_without_nulls(struct json_builder *builder, const struct json *patch) {
     if (json_kind(patch) != JSON_OBJECT) {
         size_t size = json_size(patch);
-        json_claim_trees(memcpy(scratch_extend(&builder->values, size), patch, size), size);
+        json_claim_trees(memcpy(json_buffer_extend(&builder->values, size), patch, size), size);
         return;
     }
     bool is_built = json_builder_open(builder);

@@ -96,18 +96,18 @@ static bool is_small(const struct json *root) {
 /* Writes the pieces of a range, with what comes before the first and after the last. True at the end. */
 static bool save_range(const struct json *root, uint64_t from, uint64_t to,
                        struct rdb_writer *writer) {
-    struct scratch text;
-    scratch_init(&text);
+    struct json_buffer text;
+    json_buffer_init(&text);
     if (from == 0) rdb_write_module_begin(writer, JSON_TYPE_NAME, JSON_RDB_TEXT);
     if (is_small(root)) {
         json_print(&text, root, NULL, 0);
-        rdb_write_module_string(writer, scratch_view(&text));
+        rdb_write_module_string(writer, json_buffer_view(&text));
     } else {
         if (from == 0) rdb_write_module_string_head(writer, json_text_len(root));
         json_pieces_print(root, from, to, &text);
-        rdb_write_raw(writer, scratch_view(&text));
+        rdb_write_raw(writer, json_buffer_view(&text));
     }
-    scratch_deinit(&text);
+    json_buffer_deinit(&text);
     bool is_done = is_small(root) || to >= json_text_len(root);
     if (is_done) rdb_write_module_end(writer);
     return is_done;
@@ -189,18 +189,18 @@ static struct cow_reader *readers(const struct record *record) {
 static void digest(const struct record *record, struct digest *digest) {
     const struct json *root = json_record_root(record);
     uint64_t len = json_text_len(root);
-    struct scratch text;
-    scratch_init(&text);
+    struct json_buffer text;
+    json_buffer_init(&text);
     for (uint64_t from = 0; from < len; from += WHOLE_BYTES) {
         json_pieces_print(root, from, from + WHOLE_BYTES, &text);
-        struct bytes rest = scratch_view(&text);
+        struct bytes rest = json_buffer_view(&text);
         for (; rest.len >= WHOLE_BYTES; rest = bytes_from(rest, WHOLE_BYTES))
             digest_mix(digest, bytes_of(rest.data, WHOLE_BYTES));
         memmove(text.data, rest.data, rest.len);
         text.len = rest.len;
     }
-    digest_mix(digest, scratch_view(&text));
-    scratch_deinit(&text);
+    digest_mix(digest, json_buffer_view(&text));
+    json_buffer_deinit(&text);
 }
 
 const struct data_type json_type = {

@@ -20,14 +20,14 @@ static const struct json *result_of(const struct json_write *write,
 }
 
 /* The caller appends the result of the order's index-th match. */
-static struct scratch *begin_result(struct json_write *write, size_t index) {
+static struct json_buffer *begin_result(struct json_write *write, size_t index) {
     *result_offset(write, json_write_match(write, index)) = write->results.len;
     return &write->results;
 }
 
 static void add_number_result(struct json_write *write, size_t index, struct json_number number) {
-    struct scratch *results = begin_result(write, index);
-    results->len += json_put_number(scratch_reserve(results, JSON_NUMBER_MAX), number);
+    struct json_buffer *results = begin_result(write, index);
+    results->len += json_put_number(json_buffer_reserve(results, JSON_NUMBER_MAX), number);
 }
 
 /* The match as it is now. Only the one that is changed first has surely not moved. */
@@ -53,7 +53,7 @@ static const char *begin(struct json_write *write, uint32_t path_argument, enum 
     }
     write->order.len = count * sizeof(struct sort_item);
     size_t len = json_match_count(&call->matches) * sizeof(size_t);
-    memset(scratch_extend(&write->results, len), 0, len);
+    memset(json_buffer_extend(&write->results, len), 0, len);
     if (no_match == NULL) call->path.is_legacy = false;
     return call->path.is_legacy && count == 0 ? no_match : NULL;
 }
@@ -144,14 +144,14 @@ static const char *compute_results(struct json_write *write, enum operation oper
 static void reply_as_one_text(struct json_write *write) {
     struct json_call *call = &write->call;
     call->text.len = 0;
-    scratch_append_u8(&call->text, '[');
+    json_buffer_append_u8(&call->text, '[');
     for (size_t i = 0; i < json_match_count(&call->matches); i++) {
         const struct json *result = result_of(write, json_match_at(&call->matches, i));
-        if (i > 0) scratch_append_u8(&call->text, ',');
+        if (i > 0) json_buffer_append_u8(&call->text, ',');
         json_print(&call->text, result != NULL ? result : &(struct json){JSON_TAG_NULL}, NULL, 0);
     }
-    scratch_append_u8(&call->text, ']');
-    reply_bulk(call->reply, scratch_view(&call->text));
+    json_buffer_append_u8(&call->text, ']');
+    reply_bulk(call->reply, json_buffer_view(&call->text));
 }
 
 static const char *change_numbers(struct json_write *write, enum operation operation) {
@@ -209,8 +209,8 @@ static const char *toggle(struct json_write *write) {
         bool is_true = value_now(write, i)->tag == JSON_TAG_FALSE;
         const struct json value = {is_true ? JSON_TAG_TRUE : JSON_TAG_FALSE};
         json_write_replace(write, json_write_address(write, i), &value);
-        scratch_append_u8(begin_result(write, i),
-                          is_legacy ? value.tag : (uint8_t)(JSON_TAG_SMALL + is_true));
+        json_buffer_append_u8(begin_result(write, i),
+                              is_legacy ? value.tag : (uint8_t)(JSON_TAG_SMALL + is_true));
     }
     return finish(write, is_legacy ? JSON_FORMAT_STRING : JSON_FORMAT_EXPAND);
 }
@@ -278,7 +278,7 @@ static const char *insert_values(struct json_write *write, uint32_t first_argume
             return "ERR index out of bounds";
         if (!json_write_fits_depth(write, match->depth + 1u)) return JSON_TOO_DEEP;
     }
-    struct bytes values = scratch_view(&call->input.values);
+    struct bytes values = json_buffer_view(&call->input.values);
     error = json_write_admit(
         write, json_write_count(write) * json_entries_text_len(JSON_ARRAY, values), 0);
     if (error != NULL) return error;
@@ -363,7 +363,7 @@ static const char *pop_from_arrays(struct json_write *write) {
     }
     reply_results(write, format);
     write->editor.held_bytes +=
-        json_release(bytes_from(scratch_view(&write->results), offsets_len));
+        json_release(bytes_from(json_buffer_view(&write->results), offsets_len));
     json_write_commit(write, "json.arrpop");
     return NULL;
 }

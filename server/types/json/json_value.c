@@ -96,14 +96,14 @@ struct bytes json_leaf_view(const struct json_node *root, uint32_t position) {
     return entries_from(node->kind, bytes_of(node->data, node->len), position);
 }
 
-struct bytes json_string_view(const struct json *value, struct scratch *spare) {
+struct bytes json_string_view(const struct json *value, struct json_buffer *spare) {
     const struct json_node *root = json_tree(value);
     if (root == NULL) return json_entries(value);
     spare->len = 0;
-    scratch_reserve(spare, root->count);
+    json_buffer_reserve(spare, root->count);
     while (spare->len < root->count)
-        scratch_append(spare, json_leaf_view(root, (uint32_t)spare->len));
-    return scratch_view(spare);
+        json_buffer_append(spare, json_leaf_view(root, (uint32_t)spare->len));
+    return json_buffer_view(spare);
 }
 
 struct json_cursor json_cursor_at(const struct json *container, uint32_t position) {

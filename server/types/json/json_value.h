@@ -12,8 +12,8 @@
  */
 #pragma once
 
+#include "server/types/json/json_buffer.h"
 #include "server/types/json/json_number.h"
-#include "server/types/json/scratch.h"
 
 enum json_kind {
     JSON_NULL,
@@ -133,7 +133,7 @@ uint32_t json_count_entries(enum json_kind kind, struct bytes entries);
 const uint8_t *json_skip_entries(enum json_kind kind, const uint8_t *at, size_t count);
 
 /* The bytes of a string. Those of a tree are copied, and replace the content of `spare`. */
-struct bytes json_string_view(const struct json *value, struct scratch *spare);
+struct bytes json_string_view(const struct json *value, struct json_buffer *spare);
 
 /* The entries from `position` to the end of their leaf. O(log n) */
 struct bytes json_leaf_view(const struct json_node *root, uint32_t position);
@@ -199,7 +199,7 @@ size_t json_put_number(uint8_t out[static JSON_NUMBER_MAX], struct json_number n
 size_t json_put_head(uint8_t out[static JSON_HEAD_MAX], enum json_kind kind, size_t entries_len);
 size_t json_put_tree(uint8_t *out, const struct json_node *root);
 
-static inline void json_append_name(struct scratch *out, struct bytes name) {
-    out->len += json_put_head(scratch_reserve(out, JSON_HEAD_MAX), JSON_STRING, name.len);
-    scratch_append(out, name);
+static inline void json_append_name(struct json_buffer *out, struct bytes name) {
+    out->len += json_put_head(json_buffer_reserve(out, JSON_HEAD_MAX), JSON_STRING, name.len);
+    json_buffer_append(out, name);
 }

@@ -8,16 +8,16 @@ void json_write_run(struct command_context *context,
                     const char *(*change)(struct json_write *write)) {
     struct json_write write;
     json_call_begin(&write.call, context);
-    scratch_init(&write.order);
-    scratch_init(&write.entries);
-    scratch_init(&write.results);
+    json_buffer_init(&write.order);
+    json_buffer_init(&write.entries);
+    json_buffer_init(&write.results);
     // Our append-only file will be read with Redis's meaning.
     if (write.call.is_of_valkey && context_log_own_effects(context))
         context_propagate_nothing(context);
     json_call_end(&write.call, change(&write));
-    scratch_deinit(&write.order);
-    scratch_deinit(&write.entries);
-    scratch_deinit(&write.results);
+    json_buffer_deinit(&write.order);
+    json_buffer_deinit(&write.entries);
+    json_buffer_deinit(&write.results);
 }
 
 /* -- effects -- */
@@ -34,10 +34,10 @@ struct effect {
 
 /* False: valkey-json may not understand it. */
 static bool print_path(struct json_write *write, const struct effect *effect) {
-    struct scratch *text = &write->call.text;
+    struct json_buffer *text = &write->call.text;
     const struct json *value = write->editor.root;
     text->len = 0;
-    scratch_append_u8(text, '$');
+    json_buffer_append_u8(text, '$');
     for (uint32_t i = 0; i < effect->address.depth; i++) {
         struct json_entry entry = json_entry_at(value, effect->address.positions[i]);
         if (!json_print_step(text, entry)) return false;
@@ -47,9 +47,9 @@ static bool print_path(struct json_write *write, const struct effect *effect) {
            text->len < JSON_PATH_BYTES_MAX;
 }
 
-static size_t print_argument(struct scratch *text, const struct json *value) {
+static size_t print_argument(struct json_buffer *text, const struct json *value) {
     size_t start = text->len;
-    if (json_tree(value) != NULL) scratch_reserve(text, json_text_len(value));
+    if (json_tree(value) != NULL) json_buffer_reserve(text, json_text_len(value));
     json_print(text, value, NULL, 0);
     return text->len - start;
 }
@@ -57,10 +57,10 @@ static size_t print_argument(struct scratch *text, const struct json *value) {
 static bool send_effect(struct json_write *write, const struct effect *effect) {
     enum { FRAME_BYTES = 48 }; // The command's name, and RESP.
     if (!print_path(write, effect)) return false;
-    struct scratch *text = &write->call.text;
-    struct scratch memory;
-    scratch_init(&memory);
-    struct bytes *argv = scratch_reserve(
+    struct json_buffer *text = &write->call.text;
+    struct json_buffer memory;
+    json_buffer_init(&memory);
+    struct bytes *argv = json_buffer_reserve(
         &memory, (5 + (size_t)json_count_entries(JSON_ARRAY, effect->values)) * sizeof(*argv));
     uint32_t argc = 0;
     argv[argc++] = bytes_of_text(effect->command);
@@ -77,7 +77,7 @@ static bool send_effect(struct json_write *write, const struct effect *effect) {
     for (uint32_t i = 2; i < argc; i++)
         argv[i].data = i == 2 ? text->data : argv[i - 1].data + argv[i - 1].len;
     context_propagate(write->call.context, argv, argc);
-    scratch_deinit(&memory);
+    json_buffer_deinit(&memory);
     write->effect_bytes += FRAME_BYTES + write->key.name.len + text->len;
     return true;
 }
@@ -199,7 +199,7 @@ const char *json_write_select(struct json_write *write) {
     }
     if (error != NULL) return error;
     write->order.len = 0;
-    struct sort_item *items = scratch_extend(&write->order, count * sizeof(*items));
+    struct sort_item *items = json_buffer_extend(&write->order, count * sizeof(*items));
     bool is_sorted = true;
     for (size_t i = 0; i < count; i++) {
         items[i] = (struct sort_item){.element = json_match_at(matches, i)};
@@ -248,9 +248,9 @@ const char *json_write_admit(struct json_write *write, uint64_t added, uint64_t 
 static struct bytes claim(struct json_write *write, struct bytes name, struct bytes values) {
     write->entries.len = 0;
     if (name.data != NULL) json_append_name(&write->entries, name);
-    scratch_append(&write->entries, values);
+    json_buffer_append(&write->entries, values);
     json_claim_trees(write->entries.data, write->entries.len);
-    return scratch_view(&write->entries);
+    return json_buffer_view(&write->entries);
 }
 
 static const struct json *value_at(const struct json_write *write, struct json_address address) {
@@ -307,7 +307,7 @@ void json_write_insert(struct json_write *write, struct json_address array, uint
 }
 
 void json_write_pop(struct json_write *write, struct json_address array, uint32_t position,
-                    struct scratch *out) {
+                    struct json_buffer *out) {
     note_change(write,
                 (struct effect){"JSON.ARRPOP", array, .numbers = {position}, .number_count = 1});
     json_edit_detach(&write->editor, array, position, out);

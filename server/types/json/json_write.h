@@ -11,10 +11,10 @@
 
 struct json_write {
     struct json_call call;
-    struct scratch
+    struct json_buffer
         order; /* Of struct sort_item: the matches, to be changed from the last item on. */
-    struct scratch entries; /* On their way into the document. */
-    struct scratch results; /* For the command. */
+    struct json_buffer entries; /* On their way into the document. */
+    struct json_buffer results; /* For the command. */
 
     /* From json_write_open to json_write_commit: */
     struct key key;
@@ -82,7 +82,7 @@ void json_write_remove(struct json_write *write, struct json_address container, 
 void json_write_insert(struct json_write *write, struct json_address array, uint32_t position,
                        struct bytes values);
 void json_write_pop(struct json_write *write, struct json_address array, uint32_t position,
-                    struct scratch *out);
+                    struct json_buffer *out);
 void json_write_trim(struct json_write *write, struct json_address array, uint32_t first,
                      uint32_t last);
 void json_write_append_string(struct json_write *write, struct json_address string,
