@@ -18,7 +18,7 @@
 #include "tests/engine/host.h"
 #include "tests/engine/schedule.h"
 
-enum { SEED_COUNT = 48, ROUNDS = 2, WORDS_MAX = 32, COMMANDS_A_STEP = 24, COMMANDS_MAX = 4000 };
+enum { SEED_COUNT = 84, ROUNDS = 2, WORDS_MAX = 32, COMMANDS_A_STEP = 24, COMMANDS_MAX = 4000 };
 
 /* Before a command that needs the key to exist. */
 #define CREATING(command, arguments)                                                               \
@@ -166,6 +166,24 @@ static const struct kind {
               "[[COMPRESSION]], 1000") "TDIGEST.ADD K # # # # # #.# #.# #.# #.# #.#",
      {0},
      {"TDIGEST.ADD K #.#", "TDIGEST.ADD K 59#", "TDIGEST.ADD K 590.# 580.#"}},
+    {700,
+     "JSON.MERGE K . '{\"o\":{\"m@\":[#,\"$$\",{\"n\":null}],\"n@\":\"$\"}}'",
+     {"JSON.SET K s '\"\"'", "JSON.SET K l [[]]",
+      "JSON.STRAPPEND K '[\"s\",\"s\",\"s\",\"s\",\"s\",\"s\"]' "
+      "'\"$$$$$$$$$$$$$$$$é\\n$$$$$$$$$$$$$$$$\"'",
+      "JSON.ARRAPPEND K '[\"l\",\"l\",\"l\",\"l\"][0,0,0,0,0,0,0,0,0,0,0,0]' # # # '\"$$$$$$$$\"' "
+      "[#] {}"},
+     {
+         "JSON.SET K o.m# '[\"$\"]'",
+         "JSON.SET K o.$ #",
+         "JSON.DEL K o.n#",
+         "JSON.NUMINCRBY K o.m#[0] 0.5",
+         "JSON.STRAPPEND K s '\"$$$$\"'",
+         "JSON.ARRINSERT K l[0] 3 # #",
+         "JSON.ARRPOP K l[0] #",
+         "JSON.ARRTRIM K l[0] 1 #0",
+         "JSON.MERGE K o '{\"m#\":null}'",
+     }},
     {600,
      "SETRANGE K @000 $$$$",
      {0},

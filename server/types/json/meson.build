@@ -7,3 +7,18 @@ json_lib = static_library(
   'json', json_core_sources, 'json_call.c', 'json_delete.c', 'json_pieces.c', 'json_read.c', 'json_rows.c', 'json_set.c',
   'json_type.c', 'json_update.c', 'json_write.c', dependencies: json_deps)
 json_dep = declare_dependency(link_with: json_lib, dependencies: json_deps)
+
+if criterion_dep.found()
+  unit = executable('json_type_test', 'json_edit_test.c', 'json_select_test.c', dependencies: [json_dep, criterion_dep])
+  test('json_type', unit, suite: ['unit', 'types'])
+endif
+
+# The parsers are compiled again, so that the fuzzers see their branches.
+if get_option('fuzzers')
+  json_fuzz_lib = static_library('json_fuzz', json_core_sources, dependencies: json_deps, c_args: '-fsanitize=fuzzer-no-link')
+  foreach target : ['json_cbor_fuzz', 'json_load_fuzz', 'json_path_fuzz', 'json_text_fuzz']
+    executable(
+      target, target + '.c', link_with: json_fuzz_lib, dependencies: json_deps, c_args: '-fsanitize=fuzzer',
+      link_args: '-fsanitize=fuzzer')
+  endforeach
+endif
