@@ -26,6 +26,7 @@ struct builder {
     struct tls_context *context;
     char *error;
     size_t error_cap;
+    bool has_used_passphrase;
 };
 
 static bool is_given(const char *text) {
@@ -58,11 +59,14 @@ static bool fail_at_file(struct builder *builder, const char *what, const char *
 }
 
 /* OpenSSL would ask on the terminal if there were no such function. -1: there is none. */
-static int give_passphrase(char *out, int cap, int is_for_writing, void *passphrase) {
+static int give_passphrase(char *out, int cap, int is_for_writing, void *state) {
     (void)is_for_writing;
+    struct builder *builder = state;
+    const char *passphrase = builder == NULL ? NULL : builder->settings->key_passphrase;
     size_t len = passphrase == NULL ? 0 : strlen(passphrase);
     if (len == 0 || len > (size_t)cap) return -1;
     memcpy(out, passphrase, len);
+    builder->has_used_passphrase = true;
     return (int)len;
 }
 
@@ -78,9 +82,13 @@ static bool use_certificate(struct builder *builder) {
     const char *key_file =
         is_given(settings->key_file) ? settings->key_file : settings->certificate_file;
     SSL_CTX_set_default_passwd_cb(ssl, give_passphrase);
-    SSL_CTX_set_default_passwd_cb_userdata(ssl, (void *)settings->key_passphrase);
+    SSL_CTX_set_default_passwd_cb_userdata(ssl, builder);
     int is_loaded = SSL_CTX_use_PrivateKey_file(ssl, key_file, SSL_FILETYPE_PEM);
-    SSL_CTX_set_default_passwd_cb_userdata(ssl, NULL); /* The text is the caller's. */
+    SSL_CTX_set_default_passwd_cb_userdata(ssl, NULL);
+    // One wrong passphrase in 256 gives valid padding, and OpenSSL then blames the file's format.
+    if (is_loaded != 1 && builder->has_used_passphrase &&
+        ERR_GET_LIB(ERR_peek_error()) != ERR_LIB_X509)
+        return fail(builder, "key file '%s': bad decrypt: is the passphrase right?", key_file);
     if (is_loaded != 1) return fail_at_file(builder, "key file", key_file);
     /* Loading a key compares it only with a certificate of the same kind, such as RSA. */
     if (SSL_CTX_check_private_key(ssl) == 1) return true;

@@ -703,8 +703,12 @@ Test(tls, names_the_setting_that_is_wrong) {
     expect_bad_settings(&bad, "key file", "key values mismatch");
     bad.key_file = file("locked.key");
     expect_bad_settings(&bad, "key file", "it needs a passphrase");
-    bad.key_passphrase = "wrong";
-    expect_bad_settings(&bad, "key file", "bad decrypt");
+    for (int i = 0; i < 500; i++) { // Probably one of them decrypts to valid padding.
+        char passphrase[32];
+        snprintf(passphrase, sizeof(passphrase), "wrong %d", i);
+        bad.key_passphrase = passphrase;
+        expect_bad_settings(&bad, "key file", "bad decrypt");
+    }
     bad = good;
     bad.ca_file = "/nowhere.crt";
     expect_bad_settings(&bad, "CA file '/nowhere.crt'", "No such file or directory");
