@@ -81,6 +81,8 @@ uint32_t command_acl_categories(const struct command *command) {
     if (flags & COMMAND_ADMIN) categories |= CATEGORY_ADMIN | CATEGORY_DANGEROUS;
     if (flags & COMMAND_PUBSUB) categories |= CATEGORY_PUBSUB;
     if (flags & COMMAND_BLOCKING) categories |= CATEGORY_BLOCKING;
+    // In Redis a module's commands are never @slow, and name @fast themselves. ACL rules rely on it.
+    if (flags & COMMAND_MODULE) return categories;
     return categories | (uint32_t)((flags & COMMAND_FAST) ? CATEGORY_FAST : CATEGORY_SLOW);
 }
 

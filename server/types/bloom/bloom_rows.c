@@ -1,5 +1,6 @@
 /* The commands of Bloom filters as rows: see command/command.h. */
 #include "server/command/arguments.h"
+#include "server/command/command_words.h"
 #include "server/types/bloom/bloom_internal.h"
 
 static const struct argument field_arguments[] = {
@@ -60,7 +61,7 @@ const struct command bloom_commands[] = {
         .group = GROUP_MODULE,
         .class = COMMAND_CLASS_KEYS,
         .flags = COMMAND_READONLY | COMMAND_FAST | COMMAND_SHARES | COMMAND_MODULE,
-        .categories = CATEGORY_BLOOM,
+        .categories = CATEGORY_BLOOM | CATEGORY_FAST,
         .keys = KEYS_AT(1, KEY_RO),
         .handler = bloom_card_command,
         .since = "8.0.0",
@@ -104,7 +105,7 @@ const struct command bloom_commands[] = {
         .group = GROUP_MODULE,
         .class = COMMAND_CLASS_KEYS,
         .flags = COMMAND_READONLY | COMMAND_FAST | COMMAND_MODULE,
-        .categories = CATEGORY_BLOOM,
+        .categories = CATEGORY_BLOOM | CATEGORY_FAST,
         .keys = KEYS_AT(1, KEY_RO),
         .handler = bloom_info_command,
         .since = "8.0.0",
@@ -176,7 +177,7 @@ const struct command bloom_commands[] = {
         .group = GROUP_MODULE,
         .class = COMMAND_CLASS_KEYS,
         .flags = COMMAND_WRITE | COMMAND_DENY_OOM | COMMAND_MODULE,
-        .categories = CATEGORY_BLOOM,
+        .categories = CATEGORY_BLOOM | CATEGORY_FAST,
         .keys = KEYS_AT(1, KEY_RW | KEY_INSERT),
         .handler = bloom_reserve_command,
         .since = "8.0.0",

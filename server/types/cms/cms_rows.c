@@ -1,5 +1,6 @@
 /* The commands of count-min sketches as rows: see command/command.h. */
 #include "server/command/arguments.h"
+#include "server/command/command_words.h"
 #include "server/types/cms/cms_internal.h"
 
 static const struct argument items_arguments[] = {
@@ -73,8 +74,8 @@ const struct command cms_commands[] = {
         .arity = 2,
         .group = GROUP_MODULE,
         .class = COMMAND_CLASS_KEYS,
-        .flags = COMMAND_FAST | COMMAND_MODULE | COMMAND_READONLY,
-        .categories = CATEGORY_CMS,
+        .flags = COMMAND_MODULE | COMMAND_READONLY,
+        .categories = CATEGORY_CMS | CATEGORY_FAST,
         .keys = KEYS_AT(1, KEY_RO | KEY_ACCESS),
         .handler = cms_info_command,
         .since = "8.0.0",
@@ -87,8 +88,8 @@ const struct command cms_commands[] = {
         .arity = 4,
         .group = GROUP_MODULE,
         .class = COMMAND_CLASS_KEYS,
-        .flags = COMMAND_DENY_OOM | COMMAND_FAST | COMMAND_MODULE | COMMAND_WRITE,
-        .categories = CATEGORY_CMS,
+        .flags = COMMAND_DENY_OOM | COMMAND_MODULE | COMMAND_WRITE,
+        .categories = CATEGORY_CMS | CATEGORY_FAST,
         .keys = KEYS_AT(1, KEY_RW | KEY_ACCESS | KEY_UPDATE),
         .handler = cms_initbydim_command,
         .since = "8.0.0",
@@ -101,8 +102,8 @@ const struct command cms_commands[] = {
         .arity = 4,
         .group = GROUP_MODULE,
         .class = COMMAND_CLASS_KEYS,
-        .flags = COMMAND_DENY_OOM | COMMAND_FAST | COMMAND_MODULE | COMMAND_WRITE,
-        .categories = CATEGORY_CMS,
+        .flags = COMMAND_DENY_OOM | COMMAND_MODULE | COMMAND_WRITE,
+        .categories = CATEGORY_CMS | CATEGORY_FAST,
         .keys = KEYS_AT(1, KEY_RW | KEY_ACCESS | KEY_UPDATE),
         .handler = cms_initbyprob_command,
         .since = "8.0.0",

@@ -1,5 +1,6 @@
 /* The commands of cuckoo filters as rows: see command/command.h. */
 #include "server/command/arguments.h"
+#include "server/command/command_words.h"
 #include "server/types/cuckoo/cuckoo_internal.h"
 
 static const struct argument insert_arguments[] = {
@@ -130,7 +131,7 @@ const struct command cuckoo_commands[] = {
         .group = GROUP_MODULE,
         .class = COMMAND_CLASS_KEYS,
         .flags = COMMAND_READONLY | COMMAND_FAST | COMMAND_MODULE,
-        .categories = CATEGORY_CUCKOO,
+        .categories = CATEGORY_CUCKOO | CATEGORY_FAST,
         .keys = KEYS_AT(1, KEY_RO),
         .handler = cuckoo_info_command,
         .since = "8.0.0",
@@ -200,7 +201,7 @@ const struct command cuckoo_commands[] = {
         .group = GROUP_MODULE,
         .class = COMMAND_CLASS_KEYS,
         .flags = COMMAND_WRITE | COMMAND_DENY_OOM | COMMAND_MODULE,
-        .categories = CATEGORY_CUCKOO,
+        .categories = CATEGORY_CUCKOO | CATEGORY_FAST,
         .keys = KEYS_AT(1, KEY_RW | KEY_INSERT),
         .handler = cuckoo_reserve_command,
         .since = "8.0.0",

@@ -1,5 +1,6 @@
 /* The commands of top-k sketches as rows: see command/command.h. */
 #include "server/command/arguments.h"
+#include "server/command/command_words.h"
 #include "server/types/topk/topk_internal.h"
 
 static const struct argument items_arguments[] = {
@@ -96,8 +97,8 @@ const struct command topk_commands[] = {
         .arity = 2,
         .group = GROUP_MODULE,
         .class = COMMAND_CLASS_KEYS,
-        .flags = COMMAND_FAST | COMMAND_MODULE | COMMAND_READONLY,
-        .categories = CATEGORY_TOPK,
+        .flags = COMMAND_MODULE | COMMAND_READONLY,
+        .categories = CATEGORY_TOPK | CATEGORY_FAST,
         .keys = KEYS_AT(1, KEY_RO | KEY_ACCESS),
         .handler = topk_info_command,
         .since = "8.0.0",
@@ -152,8 +153,8 @@ const struct command topk_commands[] = {
         .arity = -3,
         .group = GROUP_MODULE,
         .class = COMMAND_CLASS_KEYS,
-        .flags = COMMAND_DENY_OOM | COMMAND_FAST | COMMAND_MODULE | COMMAND_WRITE,
-        .categories = CATEGORY_TOPK,
+        .flags = COMMAND_DENY_OOM | COMMAND_MODULE | COMMAND_WRITE,
+        .categories = CATEGORY_TOPK | CATEGORY_FAST,
         .keys = KEYS_AT(1, KEY_RW | KEY_ACCESS | KEY_UPDATE),
         .handler = topk_reserve_command,
         .since = "8.0.0",
