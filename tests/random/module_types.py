@@ -8,12 +8,12 @@ PATHS = ['$', '.', '$.a', '$.a', '.b', '$.b.a', '$.b.m7', '$.c', 'd', '$.e', '$.
 TEXTS = ['1', '-2.5', '1e300', 'null', 'true', '"é\\n"', '[]', '{}', '[1,[2]]', '{"a":null,"e":{"a":1}}', json.dumps(DOCUMENT)]
 SHARES = ['0.01', '0.1', '0.5']
 VALUES = {prefix: {name: [str(value).encode() for value in values] for name, values in named.items()} for prefix, named in {
-    'json': {'path': PATHS, 'value': TEXTS, 'json': TEXTS, 'number': TEXTS[:3]},
+    'json': {'path': PATHS, 'value': TEXTS, 'number': TEXTS[:3]},
     'bf': {'error': SHARES, 'expansion': [1, 2], 'capacity': [2, 100, 50000]},
     'cf': {'expansion': [0, 1], 'capacity': [8, 100, 50000]},
     'cms': {'error': SHARES, 'probability': SHARES, 'width': [20, 9000], 'depth': [3]},
     'topk': {'decay': ['0.9', '1'], 'width': [4, 9000], 'depth': [3]},
-    'tdigest': {'quantile': SHARES},
+    'tdigest': {'quantile': SHARES, 'low': [0, 0.1], 'high': [0.9, 1]},
 }.items()}
 
 
