@@ -61,6 +61,9 @@ enum {
     COMMAND_OPTIONS_USE_CLOCK =
         1 << 27,              /* The same, unless it has the fewest possible arguments. */
     COMMAND_MODULE = 1 << 28, /* Redis has it in a module, and COMMAND says so. */
+    /* The forwarding port may split it by key, though its tips don't tell clients so. A read answers
+     * an array with an element for each key. A write answers OK, and obeys session.is_dry_run. */
+    COMMAND_SPLITS = 1 << 29,
 };
 
 /* ACL categories beyond those that follow from the flags (@read, @write, @fast, @slow, @admin,

@@ -56,6 +56,7 @@ static inline uint32_t command_key_database(const struct command *row, uint32_t 
 /* Whether it does the same as one command for each key, like MSET. MSETNX has the tip too, but its
  * condition is about all keys. */
 static inline bool command_can_be_split(const struct command *row) {
+    if ((row->flags & COMMAND_SPLITS) != 0) return true;
     return row->tips != NULL && strcmp(row->tips[0], "request_policy:multi_shard") == 0 &&
            strcmp(row->name, "msetnx") != 0;
 }

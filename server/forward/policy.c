@@ -124,6 +124,12 @@ static struct forward_policy find_policy(const struct command_entry *entry) {
     for (size_t i = 0; i < ARRAY_COUNT(listed); i++) {
         if (strcmp(listed[i].name, name) == 0) return listed[i].policy;
     }
+    uint32_t flags = entry->row->flags;
+    if ((flags & COMMAND_SPLITS) != 0)
+        return (struct forward_policy){.way = WAY_SPLIT,
+                                       .merge = (flags & COMMAND_WRITE) != 0 ? MERGE_FIRST
+                                                                             : MERGE_BY_KEY,
+                                       .shared_words = (uint8_t)(-1 - entry->row->keys[0].last)};
     if (entry->row->group == GROUP_CLUSTER) return (struct forward_policy){.refusal = NO_CLUSTER};
     return (struct forward_policy){.way = entry->has_keys ? WAY_OWNER : WAY_HERE};
 }

@@ -78,7 +78,7 @@ static void renumber(const struct split *split, struct merge *merge) {
 static struct split plan(struct pipeline *pipeline, const struct forwarded *command,
                          const struct bytes *argv, uint32_t argc, unsigned open_slot) {
     uint32_t count = 1 + command->slot_count;
-    struct split split = {*command, argv, (argc - 1) / count,
+    struct split split = {*command, argv, (argc - 1 - command->policy->shared_words) / count,
                           ledger_alloc(LEDGER_CLIENTS, count * sizeof(struct split_key)), count};
     struct merge *merge =
         command->merge != NULL ? command->merge : pipeline_merge_create(pipeline, command, count);
@@ -106,7 +106,8 @@ static struct forwarded make_part(const struct split *split, uint32_t first, uin
     part.slot = split->keys[first].slot;
     buffer_clear(out);
     bool is_probe = part.round == ROUND_PROBE;
-    buffer_append_format(out, "*%u\r\n", (is_probe ? 2 : 1) + (end - first) * split->step);
+    uint32_t shared = part.policy->shared_words;
+    buffer_append_format(out, "*%u\r\n", (is_probe ? 2 : 1) + (end - first) * split->step + shared);
     if (is_probe) request_append_word(out, BYTES_LITERAL(PROBE_WRITE));
     request_append_word(out, split->argv[0]);
     for (uint32_t i = first; i < end; i++) {
@@ -114,6 +115,8 @@ static struct forwarded make_part(const struct split *split, uint32_t first, uin
         for (uint32_t word = 0; word < split->step; word++)
             request_append_word(out, split->argv[1 + split->keys[i].index * split->step + word]);
     }
+    for (uint32_t word = 0; word < shared; word++)
+        request_append_word(out, split->argv[1 + split->key_count * split->step + word]);
     if (has_one_slot) return part;
     part.slots = ledger_alloc(LEDGER_CLIENTS, (end - first) * sizeof(*part.slots));
     for (uint32_t i = first + 1; i < end; i++)

@@ -3,17 +3,21 @@
 #include "server/forward/forward_internal.h"
 #include "server/pubsub/pubsub.h"
 
-/* A command that is queued passes the checks of one that runs, and has no effect. */
+/* A command that is queued passes the checks of one that runs, and has no effect. One that
+ * may also fail because of its values gets a dry run. */
 static enum forward_verdict probe_write(const struct forward_worker *worker,
                                         struct session *session,
                                         const struct command_request *request) {
     const struct command_modules *modules = worker->forward->modules;
     if (dispatcher_writes_paused(modules->dispatcher)) return FORWARD_WAITS;
-    transaction_begin(session);
+    const struct command *row = command_table_find(modules->commands, request->argv[1]);
+    session->is_dry_run = row != NULL && (row->flags & COMMAND_SPLITS) != 0;
+    if (!session->is_dry_run) transaction_begin(session);
     enum dispatch_result result =
         dispatch_run(network_dispatch_worker(modules->network, worker->index), session,
                      request->argv + 1, request->argc - 1);
-    transaction_discard(session);
+    if (!session->is_dry_run) transaction_discard(session);
+    session->is_dry_run = false;
     if (result == DISPATCH_PAUSED) return FORWARD_WAITS;
     session->is_asking = false;
     return FORWARD_SENT;

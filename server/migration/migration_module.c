@@ -86,13 +86,16 @@ static void pass_on_by_key(struct slot_moves *moves, const struct effect *effect
         uint16_t slot = slot_at(moves, effect, i);
         if (moves->streams[slot] == NULL) continue;
         buffer_clear(&one);
-        request_append(&one, (struct bytes[]){argv[0], argv[i], argv[i + step - 1]}, 1 + step);
+        buffer_append_format(&one, "*%u\r\n", 1 + step);
+        request_append_word(&one, argv[0]);
+        for (uint32_t word = 0; word < step; word++)
+            request_append_word(&one, argv[i + word]);
         slot_stream_add_effect(moves->streams[slot], slot, effect->db, buffer_view(&one));
     }
     buffer_deinit(&one);
 }
 
-/* Only a forwarded MSET, DEL or UNLINK can have keys of a moving slot beside others. */
+/* Only a forwarded command that can be split may have keys of a moving slot beside others. */
 static void pass_on(struct slot_moves *moves, const struct effect *effect) {
     if (!effect->has_key) return;
     if (command_can_be_split(effect->row)) {

@@ -107,8 +107,8 @@ struct session {
     bool is_readonly;      /* READONLY */
     bool is_asking;        /* ASKING: for the next command */
     bool is_aof_base;      /* Its commands describe the state at a rewrite, not changes. */
-    bool
-        is_of_valkey; /* Valkey may have written this stream or file, and meant its own commands. */
+    bool is_of_valkey;     /* Valkey wrote this stream or file, and meant its own modules. */
+    bool is_dry_run;       /* A write with COMMAND_SPLITS only checks its arguments and keys. */
     bool is_no_evict;
     bool is_no_touch;
     bool takes_redirects;  /* CLIENT CAPA redirect: a replica may send it to the primary. */
