@@ -323,7 +323,7 @@ static const struct command module_subcommands[] = {
         .flags = COMMAND_ADMIN | COMMAND_NO_SCRIPT,
         .handler = admin_module_list,
         .since = "4.0.0",
-        .summary = "Loaded modules.",
+        .summary = "The modules of Redis whose commands are built in.",
         .complexity = "O(1)",
         .tips = unordered_tips,
     },

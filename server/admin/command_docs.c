@@ -2,6 +2,7 @@
 #include "server/admin/admin_internal.h"
 #include "server/command/command_words.h"
 #include "server/dispatch/modules.h"
+#include "server/types/registry.h"
 
 /* Replies the pair when there is a text; returns how many pairs that were. */
 static size_t reply_text(struct reply_writer *reply, const char *name, const char *text) {
@@ -116,6 +117,7 @@ static void reply_docs(struct reply_writer *reply, const struct command *command
     pairs += reply_text(reply, "since", command->since);
     pairs += reply_text(reply, "group", command_group_name(command->group));
     pairs += reply_text(reply, "complexity", command->complexity);
+    pairs += reply_text(reply, "module", registry_module_of(command));
     pairs += reply_doc_flags(reply, command);
     pairs += reply_text(reply, "deprecated_since", command->deprecated_since);
     pairs += reply_text(reply, "replaced_by", command->replaced_by);

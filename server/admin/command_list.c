@@ -4,6 +4,7 @@
 #include "server/base/mem.h"
 #include "server/command/command_words.h"
 #include "server/dispatch/modules.h"
+#include "server/types/registry.h"
 
 const struct command *admin_find_command(const struct command_context *context, struct bytes name) {
     const struct command_table *table = context_modules(context)->commands;
@@ -38,14 +39,17 @@ void admin_command_count(struct command_context *context) {
 struct list_filter {
     bool by_category;
     bool by_pattern;
-    bool by_module; /* No command comes from a module. */
+    bool by_module;
     uint32_t category;
-    struct bytes pattern;
+    struct bytes pattern; /* Or the name of the module. */
 };
 
 static bool filter_matches(const struct list_filter *filter, const struct command *command,
                            const char *name) {
-    if (filter->by_module) return false;
+    if (filter->by_module) {
+        const char *module = registry_module_of(command);
+        return module != NULL && bytes_equal_text_nocase(filter->pattern, module);
+    }
     if (filter->by_category) return command_acl_categories(command) & filter->category;
     if (filter->by_pattern) return glob_matches(filter->pattern, bytes_of_text(name), true);
     return true;

@@ -1,9 +1,10 @@
-/* MODULE: there are none, and a library of code can't be loaded into the process. */
+/* MODULE: some are built in, but a library of code can't be loaded into the process. */
 #include "server/admin/admin_internal.h"
+#include "server/dispatch/built_in_modules.h"
 #include "server/dispatch/modules.h"
 
 void admin_module_list(struct command_context *context) {
-    reply_empty_array(context->reply);
+    built_in_modules_reply(context);
 }
 
 /* LOAD, LOADEX and UNLOAD. */
@@ -22,7 +23,7 @@ void admin_module_change(struct command_context *context) {
 void admin_module_help(struct command_context *context) {
     static const char *const lines[] = {
         "LIST",
-        "    The modules that are loaded: none.",
+        "    The modules of Redis whose commands are built in.",
         "LOAD <path> [<arg> ...]",
         "    Refused: this server does not load modules.",
         "LOADEX <path> [CONFIG <name> <value> ...] [ARGS <arg> ...]",

@@ -96,6 +96,27 @@ static const struct option_ops line_ops = {.parse = parse_line};
 #define KEPT_LINE(name_, doc_)                                                                     \
     KEPT(name_, OPTION_KIND_SPECIAL, doc_, .ops = &line_ops, .file_only = true, .multi_word = true)
 
+/* Only the files of Redis 8 whose commands are built in. */
+static bool parse_module(void *out, const struct option_input *input, struct buffer *error) {
+    (void)out;
+    struct bytes path = input->words[0];
+    size_t start = path.len;
+    while (start > 0 && path.data[start - 1] != '/')
+        start--;
+    struct bytes file = bytes_from(path, start);
+    if (bytes_start_with(file, "lib")) file = bytes_from(file, 3);
+    if (!bytes_equal_text(file, "rejson.so") && !bytes_equal_text(file, "redisbloom.so")) {
+        buffer_append_text(error, "Dunlin loads no modules: their commands would be missing");
+        return false;
+    }
+    if (input->word_count == 1) return true;
+    buffer_append_text(
+        error, "This module is built in and takes no arguments: use the options bf-* and cf-*");
+    return false;
+}
+
+static const struct option_ops module_ops = {.parse = parse_module};
+
 /* -- refused -- */
 
 #define REFUSED(name_, kind_, refusal_, doc_, ...)                                                 \
@@ -214,7 +235,9 @@ const struct option foreign_option_rows[] = {
     REFUSED("lua-enable-insecure-api", OPTION_KIND_BOOL,
             "Scripts never get getfenv, setfenv and newproxy: only no is possible",
             "Functions of Lua that can break the sandbox.", .live = true, .hidden = true),
-    REFUSED_LINE("loadmodule", "Dunlin loads no modules: their commands would be missing",
-                 "A module to load."),
+    KEPT("loadmodule", OPTION_KIND_SPECIAL,
+         "The commands of rejson.so and redisbloom.so are built in. Arguments and other modules "
+         "are refused.",
+         .ops = &module_ops, .file_only = true, .multi_word = true),
 };
 const uint32_t foreign_option_count = ARRAY_COUNT(foreign_option_rows);

@@ -1,7 +1,7 @@
 dispatch_deps = [base_dep, blob_dep, command_dep, config_dep, metrics_dep, resp_dep, keyspace_dep, journal_dep, waiting_dep]
 dispatch_lib = static_library(
   'dispatch',
-  'context.c', 'dispatch.c', 'dispatch_module.c', 'dispatcher.c', 'progress.c', 'sizing.c',
+  'built_in_modules.c', 'context.c', 'dispatch.c', 'dispatch_module.c', 'dispatcher.c', 'progress.c', 'sizing.c',
 
   # From a parsed request to its reply.
   'execution/access.c', 'execution/acquire.c', 'execution/admit.c', 'execution/batch.c', 'execution/between_commands.c',

@@ -10,6 +10,7 @@
 #include "server/base/turn.h"
 #include "server/base/version.h"
 #include "server/base/words.h"
+#include "server/dispatch/built_in_modules.h"
 #include "server/dispatch/execution/running.h"
 #include "server/observe/observe_internal.h"
 
@@ -347,16 +348,48 @@ const struct metric_group cpu_group = {
 
 /* -- modules -- */
 
+struct module_sample {
+    const char *name;
+    uint32_t version;
+    uint32_t api;
+    uint32_t filters;
+    const char *none;
+};
+
 static void read_modules(void *state, struct metric_samples *out) {
-    (void)state;
-    (void)out;
+    const struct data_type *type;
+    for (unsigned i = 0; (type = built_in_module_at(observer_options(state)->modules, i)) != NULL;
+         i++) {
+        struct module_sample *sample = metric_samples_add(out, type->module);
+        *sample = (struct module_sample){
+            .name = type->module, .version = type->module_version, .api = 1, .none = "[]"};
+    }
 }
 
-static const struct metric no_rows[] = {METRIC_END};
+#define OF_MODULE(member) METRIC_VALUE(struct module_sample, member)
 
-/* There are no modules, so this is only the heading. */
+/* Exporters expect all seven fields, in this order. */
+static const struct metric module_rows[] = {
+    {.name = "name",
+     .value = OF_MODULE(name),
+     .help = "A module of Redis whose commands are built in."},
+    {.name = "ver",
+     .value = OF_MODULE(version),
+     .help = "The version of the module that Dunlin follows."},
+    {.name = "api", .value = OF_MODULE(api), .help = "Version of the interface for modules: 1."},
+    {.name = "filters", .value = OF_MODULE(filters), .help = "Command filters of the module: 0."},
+    {.name = "usedby", .value = OF_MODULE(none), .help = "Modules that use this one: none."},
+    {.name = "using", .value = OF_MODULE(none), .help = "Modules that this one uses: none."},
+    {.name = "options", .value = OF_MODULE(none), .help = "Flags of the module: none."},
+    METRIC_END,
+};
+
 const struct metric_group module_group = {
     .section = METRIC_SECTION_MODULES,
-    .rows = no_rows,
+    .rows = module_rows,
+    .sample_size = sizeof(struct module_sample),
+    .line = "module",
+    .label = "module",
+    .family = "module",
     .read = read_modules,
 };

@@ -24,6 +24,7 @@ types += ['json']
 families = ['sort', 'bitmap', 'hyperloglog', 'geo']
 
 type_rows = ['[RECORD_STRING] = &string_type']
+type_commands = []
 folder_includes = []
 folder_commands = []
 folder_deps = [generic_dep, string_dep]
@@ -33,6 +34,7 @@ foreach name : types + families
 endforeach
 foreach name : types
   type_rows += '[RECORD_@0@] = &@1@_type'.format(name.to_upper(), name)
+  type_commands += '[RECORD_@0@] = @1@_commands'.format(name.to_upper(), name)
 endforeach
 foreach name : ['generic', 'string'] + types + families
   folder_includes += '#include "server/types/@0@/@0@.h"'.format(name)
@@ -41,7 +43,8 @@ endforeach
 configure_file(
   input: 'folders.h.in', output: 'folders.h',
   configuration: {
-    'INCLUDES': '\n'.join(folder_includes), 'TYPES': ', '.join(type_rows), 'COMMANDS': ', '.join(folder_commands)})
+    'INCLUDES': '\n'.join(folder_includes), 'TYPES': ', '.join(type_rows), 'COMMANDS': ', '.join(folder_commands),
+    'TYPE_COMMANDS': ', '.join(type_commands)})
 
 types_lib = static_library('types', 'registry.c', 'types_module.c', dependencies: folder_deps)
 types_dep = declare_dependency(link_with: types_lib, dependencies: folder_deps)

@@ -10,3 +10,22 @@ void registry_add_commands(struct command_table *table) {
     for (const struct command *const *rows = registry_commands; *rows != NULL; rows++)
         command_table_add(table, *rows);
 }
+
+struct module_command registry_find_module_command(struct bytes name) {
+    static const struct command *const rows[RECORD_TYPE_COUNT] = {FOLDER_TYPE_COMMANDS};
+    for (unsigned code = 0; code < RECORD_TYPE_COUNT; code++) {
+        if (rows[code] == NULL || registry_types[code]->module == NULL) continue;
+        for (const struct command *row = rows[code]; row->name != NULL; row++) {
+            if (bytes_equal_text_nocase(name, row->name))
+                return (struct module_command){registry_types[code], row};
+        }
+    }
+    return (struct module_command){0};
+}
+
+const char *registry_module_of(const struct command *row) {
+    if ((row->flags & COMMAND_MODULE) == 0) return NULL;
+    const char *name = row->container != NULL ? row->container : row->name;
+    const struct data_type *type = registry_find_module_command(bytes_of_text(name)).type;
+    return type != NULL ? type->module : NULL;
+}

@@ -11,3 +11,14 @@ extern const struct data_type *const registry_types[RECORD_TYPE_COUNT];
 extern const struct command *const registry_commands[];
 /* Adds them. */
 void registry_add_commands(struct command_table *table);
+
+/* A command of a type that Redis has in a module. */
+struct module_command {
+    const struct data_type *type; /* NULL: there is no such command. */
+    const struct command *row;
+};
+/* By the declared name, in any case. O(number of such commands) */
+struct module_command registry_find_module_command(struct bytes name);
+
+/* The name of the module that has this command or subcommand in Redis, or NULL. */
+const char *registry_module_of(const struct command *row);

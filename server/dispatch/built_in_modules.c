@@ -1,0 +1,43 @@
+#include "server/dispatch/built_in_modules.h"
+
+#include <string.h>
+
+#include "server/dispatch/modules.h"
+#include "server/keyspace/data_type.h"
+
+static const char *module_of(const struct data_type *type) {
+    return type != NULL && type->module != NULL ? type->module : "";
+}
+
+static bool is_first_of_module(const struct data_type *const *types, unsigned code) {
+    unsigned first = 0;
+    while (strcmp(module_of(types[first]), module_of(types[code])) != 0)
+        first++;
+    return first == code && module_of(types[code])[0] != '\0';
+}
+
+const struct data_type *built_in_module_at(const struct command_modules *modules, unsigned index) {
+    for (unsigned code = 0; modules->types != NULL && code < RECORD_TYPE_COUNT; code++) {
+        if (is_first_of_module(modules->types, code) && index-- == 0) return modules->types[code];
+    }
+    return NULL;
+}
+
+void built_in_modules_reply(struct command_context *context) {
+    struct reply_writer *reply = context->reply;
+    const struct data_type *type;
+    size_t mark = reply_begin(reply);
+    unsigned count = 0;
+    for (; (type = built_in_module_at(context_modules(context), count)) != NULL; count++) {
+        reply_map(reply, 4);
+        reply_bulk_text(reply, "name");
+        reply_bulk_text(reply, type->module);
+        reply_bulk_text(reply, "ver");
+        reply_integer(reply, type->module_version);
+        reply_bulk_text(reply, "path");
+        reply_bulk_text(reply, "");
+        reply_bulk_text(reply, "args");
+        reply_empty_array(reply);
+    }
+    reply_end_array(reply, mark, count);
+}
