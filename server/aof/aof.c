@@ -160,6 +160,7 @@ bool aof_start(struct aof *aof) {
     aof_drop_temporary_base(aof);
     journal_stamp_log(aof->journal, aof->options->has_timestamps);
     journal_open_log(aof->journal);
+    if (aof->is_of_valkey) journal_annotate(aof->journal, AOF_WRITER_ANNOTATION, BYTES_LITERAL(""));
     const struct unsharded *unsharded = databases_unsharded(aof->made_of.modules->databases);
     if (!unsharded_equal(unsharded, &aof->loaded_unsharded))
         journal_annotate(aof->journal, UNSHARDED_ANNOTATION,

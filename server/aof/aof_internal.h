@@ -12,6 +12,9 @@
 #include "server/rdb/rdb_writer.h"
 #include "server/snapshot/snapshot.h"
 
+/* Dunlin has written the commands that follow, in files that Valkey has begun. */
+#define AOF_WRITER_ANNOTATION "#WRITER:dunlin"
+
 enum {
     RETIRED_MAX = 16, /* Files to fsync and close; each rewrite retires one. */
     NAME_MAX_BYTES = 512,
@@ -38,6 +41,7 @@ struct aof {
     _Atomic int sync;  /* enum aof_sync; the policy in force. */
     bool has_stamps;
     struct unsharded loaded_unsharded; /* The list at the end of the loaded files. */
+    bool is_of_valkey;                 /* Valkey wrote the commands that were loaded last. */
     bool has_skipped;                  /* The load left out data of modules. */
     struct aof_position loaded;
     bool has_loaded_changes;     /* An increment had a command, not only annotations. */

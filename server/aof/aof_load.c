@@ -31,6 +31,7 @@ struct load {
     bool is_last;   /* No later file has data, so this one may lack its tail. */
     uint64_t end;   /* Offset of the last byte that was written, */
     bool has_zeros; /* and the end of the file, after it. */
+    bool knows_writer;
     bool is_parked; /* Everybody else is parked. */
     uint8_t *piece;
     struct session session;
@@ -80,6 +81,30 @@ static enum status set_unsharded(struct load *load, const struct unsharded *list
     return STATUS_UNSUPPORTED;
 }
 
+/* -- which server wrote the commands (adr/0157) -- */
+
+static void note_writer(struct load *load, bool is_valkey) {
+    load->knows_writer = true;
+    load->aof->is_of_valkey = load->session.is_of_valkey = is_valkey;
+}
+
+/* Only valkey-json rewrites a document as a command; Dunlin writes a RESTORE. An old-style file has
+ * the commands of clients, too. */
+static bool is_rewrite_of_valkey(const struct load *load, const struct aof_event *event) {
+    return load->is_base && !load->knows_writer && event->argc == 4 &&
+           bytes_equal_text(event->argv[2], ".") && bytes_equal_text(event->argv[0], "JSON.SET") &&
+           strcmp(load->name, load->aof->options->file_prefix) != 0;
+}
+
+static void warn_of_unknown_writer(const struct load *load) {
+    unsigned features = databases_rdb_features(load->aof->made_of.modules->databases);
+    if (load->knows_writer || (features & RDB_FEATURES_OF_MODULES) == 0) return;
+    log_warning(
+        "The append-only file has no RDB preamble that names its server, so commands of modules "
+        "were run as Redis and Dunlin mean them. If valkey-json or valkey-bloom wrote them, "
+        "the data may differ: load a dump of that server instead");
+}
+
 /* -- the base as an RDB -- */
 
 static bool starts_with_rdb(const struct load *load) {
@@ -110,6 +135,7 @@ static enum status load_rdb(struct load *load, uint64_t *out_end) {
     if (!load->is_parked) exclusive_end(exclusive, NULL);
     *out_end = loaded.bytes;
     load->aof->has_skipped |= loaded.has_skipped;
+    note_writer(load, loaded.is_of_valkey);
     if (lseek(load->file, (off_t)loaded.bytes, SEEK_SET) >= 0) return STATUS_OK;
     log_warning("Can't go on reading the append only file %s: %s", load->name, strerror(errno));
     return STATUS_IO_ERROR;
@@ -120,7 +146,7 @@ static enum status load_rdb(struct load *load, uint64_t *out_end) {
 static bool is_known(const struct load *load, const struct aof_event *event) {
     const struct command *row =
         command_table_find_logged(load->aof->made_of.modules->commands, event->argv[0]);
-    if (row == NULL) return false;
+    if (row == NULL || module_data_is_namesake(&load->session, row)) return false;
     if (row->subcommands == NULL || event->argc < 2) return true;
     return command_find_subcommand(row, event->argv[1]) != NULL;
 }
@@ -196,8 +222,11 @@ static enum status judge_failure(struct load *load, const struct replay_failure 
     log_warning("== CRITICAL == This server is sending an error to its AOF-loading-client: '%.*s' "
                 "after processing the command '%s'",
                 (int)text.len, (const char *)text.data, name);
+    // Modules log only what has succeeded, and Valkey's may accept what fails here.
+    bool has_succeeded =
+        load->session.is_of_valkey && row != NULL && (row->flags & COMMAND_MODULE) != 0;
     if (is_behavior(load, "ignore") ||
-        (fails_everywhere(error, row) && !is_behavior(load, "panic")))
+        (!has_succeeded && fails_everywhere(error, row) && !is_behavior(load, "panic")))
         return STATUS_OK;
     log_warning(
         "Can't carry out the command '%s' at offset %" PRIu64 " of the append only file %s, so "
@@ -250,8 +279,12 @@ static void note_commands(struct load *load, uint64_t count) {
 static enum status run_command(struct load *load, const struct aof_event *event) {
     char name[128];
     bytes_to_text(event->argv[0], name, sizeof(name));
+    if (UNLIKELY(is_rewrite_of_valkey(load, event))) note_writer(load, true);
     if (!is_known(load, event)) {
         if (skip_module_command(load, event, name)) return STATUS_OK;
+        if (command_table_find_line(load->aof->made_of.modules->commands, event->argv,
+                                    (uint32_t)event->argc) != NULL)
+            log_warning("Valkey has written this file, and " MODULE_DATA_NAMESAKE_TEXT);
         log_warning("Unknown command '%s' reading the append only file %s at offset %" PRIu64, name,
                     load->name, event->offset);
         return STATUS_BAD_FORMAT;
@@ -299,6 +332,8 @@ static enum status read_annotation(struct load *load, struct bytes text) {
     if (bytes_start_with(text, SLOT_LABEL_ANNOTATION))
         databases_read_labels(load->aof->made_of.modules->databases,
                               bytes_from(text, strlen(SLOT_LABEL_ANNOTATION)));
+    else if (bytes_equal_text(text, AOF_WRITER_ANNOTATION))
+        note_writer(load, false);
     else if (!aof_read_history(load->aof, text))
         read_position(load, text);
     return STATUS_OK;
@@ -485,6 +520,7 @@ static void begin_session(struct load *load) {
     session_init(&load->session, 0, &load->out);
     load->session.kind = SESSION_LOADER;
     load->session.is_aof_base = load->is_base;
+    load->session.is_of_valkey = load->aof->is_of_valkey;
     session_trust(&load->session);
     load->session.reply.is_muted = true;
     load->session.reply.muted_error = &load->error;
@@ -597,6 +633,7 @@ static enum status load_all_with_threads(struct load *load) {
 static enum status load_through(struct aof *aof, struct dispatch_worker *worker, bool is_parked) {
     struct load *load = mem_alloc_zero(sizeof(*load));
     load->aof = aof;
+    aof->is_of_valkey = false;
     load->worker = worker;
     load->is_parked = is_parked;
     load->piece = mem_alloc(PIECE_BYTES);
@@ -606,6 +643,7 @@ static enum status load_through(struct aof *aof, struct dispatch_worker *worker,
     if (status == STATUS_OK)
         log_notice("DB loaded from append only file: %.3f seconds, %" PRIu64 " commands",
                    (double)(clock_monotonic_ms() - began_ms) / 1000, load->commands);
+    if (status == STATUS_OK) warn_of_unknown_writer(load);
     if (load->module_commands > 0)
         log_warning("skip-module-data left out %" PRIu64 " commands of modules.",
                     load->module_commands);

@@ -162,34 +162,39 @@ enum status rdb_peek_module_type(struct rdb_reader *reader, bool has_key_name,
     return status;
 }
 
-bool rdb_module_type_is_foreign(const char *type) {
-    static const char *const own[] = {"vectorset", "ReJSON-RL", "MBbloom--", "MBbloomCF",
-                                      "CMSk-TYPE", "TopK-TYPE", "TDIS-TYPE"};
-    for (size_t i = 0; i < ARRAY_COUNT(own); i++) {
-        if (strcmp(type, own[i]) == 0) return false;
+static const struct {
+    const char *type;
+    const char *module;
+    unsigned feature; /* 0: it is not built in. */
+} known[] = {
+    {"vectorset", "vectorset", RDB_FEATURE_VECTOR_SETS},
+    {"ReJSON-RL", "RedisJSON or valkey-json", RDB_FEATURE_JSON},
+    {"MBbloom--", "RedisBloom", RDB_FEATURE_SKETCHES},
+    {"MBbloomCF", "RedisBloom", RDB_FEATURE_SKETCHES},
+    {"CMSk-TYPE", "RedisBloom", RDB_FEATURE_SKETCHES},
+    {"TopK-TYPE", "RedisBloom", RDB_FEATURE_SKETCHES},
+    {"TDIS-TYPE", "RedisBloom", RDB_FEATURE_SKETCHES},
+    {"bloomfltr", "valkey-bloom", 0},
+    {"TSDB-TYPE", "RedisTimeSeries", 0},
+    {"ft_index0", "RediSearch", 0},
+    {"scdtype00", "RediSearch", 0},
+    {"trietype0", "RediSearch", 0},
+    {"Vk-Search", "valkey-search", 0},
+    {"graphdata", "RedisGraph", 0},
+};
+
+unsigned rdb_module_feature(struct bytes type) {
+    for (size_t i = 0; i < ARRAY_COUNT(known); i++) {
+        if (bytes_equal_text(type, known[i].type)) return known[i].feature;
     }
-    return true;
+    return 0;
+}
+
+bool rdb_module_type_is_foreign(const char *type) {
+    return rdb_module_feature(bytes_of_text(type)) == 0;
 }
 
 const char *rdb_module_of_type(struct bytes type) {
-    static const struct {
-        const char *type;
-        const char *module;
-    } known[] = {
-        {"ReJSON-RL", "RedisJSON or valkey-json"},
-        {"MBbloom--", "RedisBloom"},
-        {"MBbloomCF", "RedisBloom"},
-        {"CMSk-TYPE", "RedisBloom"},
-        {"TopK-TYPE", "RedisBloom"},
-        {"TDIS-TYPE", "RedisBloom"},
-        {"bloomfltr", "valkey-bloom"},
-        {"TSDB-TYPE", "RedisTimeSeries"},
-        {"ft_index0", "RediSearch"},
-        {"scdtype00", "RediSearch"},
-        {"trietype0", "RediSearch"},
-        {"Vk-Search", "valkey-search"},
-        {"graphdata", "RedisGraph"},
-    };
     for (size_t i = 0; i < ARRAY_COUNT(known); i++) {
         if (bytes_equal_text_nocase(type, known[i].type)) return known[i].module;
     }

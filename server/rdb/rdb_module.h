@@ -47,6 +47,12 @@ MUST_USE enum status rdb_copy_module_value(struct rdb_reader *reader, struct rdb
 MUST_USE enum status rdb_peek_module_type(struct rdb_reader *reader, bool has_key_name,
                                           char out[RDB_MODULE_NAME_SIZE]);
 
+/* Redis 8 has these only if it has loaded their modules. */
+enum { RDB_FEATURES_OF_MODULES = RDB_FEATURE_JSON | RDB_FEATURE_SKETCHES };
+
+/* The enum rdb_feature bit of a type that is built in, or 0. */
+unsigned rdb_module_feature(struct bytes type);
+
 /* False for the types that are built in. */
 bool rdb_module_type_is_foreign(const char *type);
 
@@ -86,5 +92,5 @@ void rdb_module_tally_add_metadata(struct rdb_module_tally *tally,
 /* Counts a key of the type, or else its auxiliary data. */
 void rdb_module_tally_add(struct rdb_module_tally *tally, const char *type, bool is_key);
 
-/* Appends a list such as "2 keys of type 'MBbloom--' (module RedisBloom)". */
+/* Appends a list such as "2 keys of type 'TSDB-TYPE' (module RedisTimeSeries)". */
 void rdb_module_tally_describe(const struct rdb_module_tally *tally, struct buffer *out);

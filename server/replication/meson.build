@@ -9,9 +9,9 @@ replication_lib = static_library(
   'replica/primary_channel.c', 'replica/primary_link.c', 'replica/snapshot_input.c', 'replica/spool.c', 'replica/stream.c',
   'replica/stream_buffer.c', 'replica/stream_errors.c', 'replica/sync_line.c',
   'lost_found/lost_found.c', 'lost_found/lost_snapshot.c', 'lost_found/lost_writes.c', 'lost_found/own_writes.c',
-  dependencies: [aof_log_dep, dispatch_dep, config_dep, net_dep, pubsub_dep, snapshot_dep])
+  dependencies: [aof_log_dep, dispatch_dep, config_dep, net_dep, pubsub_dep, snapshot_dep, types_dep])
 replication_dep = declare_dependency(
-  link_with: replication_lib, dependencies: [aof_log_dep, dispatch_dep, config_dep, net_dep, pubsub_dep, snapshot_dep])
+  link_with: replication_lib, dependencies: [aof_log_dep, dispatch_dep, config_dep, net_dep, pubsub_dep, snapshot_dep, types_dep])
 
 if criterion_dep.found()
   unit = executable('lost_writes_test', 'lost_found/lost_writes_test.c', dependencies: [replication_dep, criterion_dep])

@@ -170,6 +170,7 @@ static void replication_command_psync(struct command_context *context) {
     }
     log_notice("Replica %s asks for synchronization", replica_name(replica).text);
     if (replication->options->gathers_writes) network_gather_writes(session);
+    replica_recall_modules(replica);
     text = replica_refusal(replica);
     if (text != NULL) {
         log_warning("Replica %s is not synchronised: %s", replica_name(replica).text, text);
@@ -245,6 +246,13 @@ static bool set_version(struct command_context *context, uint32_t i) {
     return true;
 }
 
+static const char *answer_version(struct replica *replica) {
+    if (replica->peer.kind != REPLICA_KIND_DUNLIN || replica->purpose != PURPOSE_STREAM)
+        return "OK";
+    replica->peer.expects_valkey = replica->replication->primary.is_of_valkey;
+    return replica->peer.expects_valkey ? STREAM_OF_VALKEY : STREAM_OF_REDIS;
+}
+
 /* A channel stays one, whatever it says about rdb-only. */
 static bool set_purpose(struct command_context *context, uint32_t i, enum link_purpose purpose) {
     int64_t flag = 0;
@@ -289,10 +297,11 @@ static void set_capability(struct command_context *context, uint32_t i) {
     } known[] = {
         {"eof", CAPA_EOF, REPLICA_KIND_OLD},
         {"psync2", CAPA_PSYNC2, REPLICA_KIND_OLD},
-        {"slot-labels", CAPA_SLOT_LABELS, REPLICA_KIND_DUNLIN},
+        {"slot-labels", CAPA_SLOT_LABELS, REPLICA_KIND_DUNLIN_0_2},
         {"slot-moves", CAPA_SLOT_MOVES, REPLICA_KIND_DUNLIN_0_1},
         {"vrestore", CAPA_VRESTORE, REPLICA_KIND_OLD},
-        {"rdb-14", 0, REPLICA_KIND_DUNLIN},
+        {"rdb-14", 0, REPLICA_KIND_DUNLIN_0_2},
+        {"module-types", 0, REPLICA_KIND_DUNLIN},
         {"dual-channel", CAPA_DUAL_CHANNEL, REPLICA_KIND_OLD},
         {"snapshot-channel", CAPA_SNAPSHOT_CHANNEL, REPLICA_KIND_OLD},
         // Redis says this from 8.0 on, and nothing about its version.
@@ -358,6 +367,7 @@ static void replication_command_replconf(struct command_context *context) {
         reply_syntax_error(context->reply);
         return;
     }
+    const char *answer = "OK";
     for (uint32_t i = 1; i + 1 < context->argc; i += 2) {
         if (context_argument_is(context, i, "ack")) {
             take_acknowledgement(context, i + 1);
@@ -392,6 +402,7 @@ static void replication_command_replconf(struct command_context *context) {
             if (!set_unsharded(context, i + 1)) return;
         } else if (context_argument_is(context, i, "version")) {
             if (!set_version(context, i + 1)) return;
+            answer = answer_version(replica_of(context));
         } else if (context_argument_is(context, i, "rdb-filter-only")) {
             if (!set_filter(context, i + 1)) return;
         } else {
@@ -401,7 +412,7 @@ static void replication_command_replconf(struct command_context *context) {
             return;
         }
     }
-    reply_ok(context->reply);
+    reply_simple(context->reply, answer);
 }
 
 /* -- rows -- */

@@ -31,6 +31,18 @@ enum {
 /* The version of Valkey whose snapshots and commands this server supports. */
 #define READS_AS_VALKEY "9.1.0"
 
+/* Dunlin's answers to REPLCONF version, for a replica of its own kind: whose modules the
+ * commands of its stream mean (adr/0157). */
+#define STREAM_OF_VALKEY "OK valkey"
+#define STREAM_OF_REDIS "OK redis"
+
+enum version_answer {
+    VERSION_REFUSED,  /* Redis. */
+    VERSION_ACCEPTED, /* Valkey, or a Dunlin that writes no commands of modules. */
+    VERSION_STREAM_OF_VALKEY,
+    VERSION_STREAM_OF_REDIS,
+};
+
 /* The handshake of a snapshot channel: a second connection, which carries the snapshot while the
  * main link carries the stream. */
 enum channel_protocol {
@@ -120,6 +132,9 @@ struct primary_link {
     bool waits_for_log; /* The link is not read: too much of the append-only file is unwritten. */
 
     /* The stream. */
+    enum version_answer version_answer;
+    bool is_of_valkey;      /* Outlasts the link. Changes while everything is parked. */
+    uint64_t valkey_offset; /* No command of Valkey's modules begins here or later. */
     struct session session;
     struct buffer out;
     struct request request;
@@ -295,6 +310,12 @@ struct replication {
     /* Fingerprints of the Redis replicas that got RDB 13 or 14 and have not acknowledged it. */
     _Atomic uint64_t trials[16];
     size_t trial_count;
+    /* Redis replicas, and the RDB_FEATURES_OF_MODULES of the last snapshot that each has loaded. */
+    struct loaded_features {
+        uint64_t fingerprint;
+        unsigned features;
+    } loaded_features[64];
+    size_t loaded_features_count;
     _Atomic uint32_t served_count;   /* Entries between PSYNC and their end. */
     _Atomic uint32_t expected_count; /* See replication_expect_replicas; UINT32_MAX: unknown. */
     _Atomic uint64_t arrivals;

@@ -97,6 +97,7 @@ void replication_promote(struct replication *replication) {
     replication->failback = (struct failback_plan){0};
     replication->log_history.can_continue = false;
     replication_branch_history(replication, NULL);
+    replication->primary.is_of_valkey = false;
     journal_forget_database(replication->journal);
     replicas_drop_all(replication, "this node was promoted and has a new replication id");
     replication_set_role(replication, false);

@@ -93,6 +93,8 @@ static void take_aux(struct load *load, const struct rdb_item *item) {
                number_parse_i64(item->value, &number) && number >= 0) {
         atomic_store(&load->snapshotter->loading_used_memory, (uint64_t)number);
         load->loaded->used_memory = (uint64_t)number;
+    } else if (bytes_equal_text_nocase(item->name, "valkey-ver")) {
+        load->loaded->is_of_valkey = true;
     } else if (bytes_equal_text(item->name, SLOT_LABEL_RDB_FIELD)) {
         databases_read_labels(load->context.into, item->value);
     } else if (bytes_equal_text(item->name, "dunlin-moves") &&

@@ -90,6 +90,10 @@ bool module_data_is_command(struct bytes name) {
     return name.len > 0 && memchr(name.data, '.', name.len) != NULL;
 }
 
+bool module_data_is_namesake(const struct session *session, const struct command *row) {
+    return session->is_of_valkey && (row->categories & CATEGORY_BLOOM) != 0;
+}
+
 bool module_data_may_skip(const struct snapshotter *snapshotter) {
     return snapshotter->options.options->skips_module_data;
 }

@@ -12,6 +12,8 @@
 
 #define MODULE_DATA_LISTED_MAX 1000u /* Keys of one file that the log names. */
 
+struct command;
+struct session;
 struct snapshot_loaded;
 struct snapshotter;
 
@@ -33,8 +35,12 @@ MUST_USE enum status module_data_take(struct module_data *data, struct rdb_reade
 MUST_USE enum status module_data_conclude(const struct module_data *data, bool may_skip,
                                           struct snapshot_loaded *out);
 
-/* Whether a command that this server does not know looks like a module's, as JSON.SET does. */
+/* Whether a command that this server does not know looks like a module's, as TS.ADD does. */
 bool module_data_is_command(struct bytes name);
+/* Whether the writer of the session's stream or file meant a module that Dunlin lacks, whose command has
+ * the same name as `row`. */
+bool module_data_is_namesake(const struct session *session, const struct command *row);
+#define MODULE_DATA_NAMESAKE_TEXT "the filters of valkey-bloom have another hash and layout"
 bool module_data_may_skip(const struct snapshotter *snapshotter);
 
 /* Makes the file `name` of the folder `from` durable as `kept` in the folder `to`: as a hard link,

@@ -214,6 +214,7 @@ struct snapshot_loaded {
     uint64_t moves;       /* The number that the saving server gave to snapshot_set_moves. */
     uint64_t used_memory; /* Of the saving server, from the header; 0: not known (yet). */
     uint64_t bytes;       /* Length of the RDB. The file may continue after it. */
+    bool is_of_valkey;    /* Valkey has written it. */
     bool has_skipped;     /* Data of modules was left out (module_data.h). */
     char error[1024];     /* The error text for the log. */
 };

@@ -119,6 +119,10 @@ static bool parse_command(struct parser *parser, struct replay_command *out) {
     bool was_in_transaction = parser->is_in_transaction;
     uint32_t flags = out->request.entry->row->flags;
     if (was_in_transaction && (flags & COMMAND_NO_MULTI) != 0) return false;
+    // The caller decides which module is meant.
+    const struct session *session = parser->replay->options.session;
+    if ((flags & COMMAND_MODULE) != 0 && (session->is_of_valkey || session->is_aof_base))
+        return false;
     out->key_count = 0;
     bool fits = (flags & COMMAND_WRITE) != 0 ? find_keys(parser, out)
                                              : follow_session(parser, &out->request);

@@ -50,6 +50,7 @@ struct replica_peer {
     enum replica_kind kind;
     unsigned capabilities;
     enum snapshot_filter filter;
+    bool expects_valkey; /* It was answered STREAM_OF_VALKEY. */
 };
 
 struct replica_ack {
@@ -200,8 +201,7 @@ void replica_set_state(struct replica *replica, enum replica_state state);
 
 /* -- replica_kinds.c -- */
 
-/* The error for a replica that does not support fields with deadlines, if there are any: it would
- * lose them silently. NULL: it may have the data. */
+/* The error for a replica that would lose or misread a part of the data. NULL: it may have it. */
 const char *replica_refusal(const struct replica *replica);
 /* The RDB dialects that the replica does not know: see rdb_dialect_choose. */
 unsigned replica_unreadable(const struct replica *replica);
@@ -209,6 +209,10 @@ unsigned replica_unreadable(const struct replica *replica);
  * the last one by an acknowledgement, gets an older dialect this once. Everything is parked. */
 void replica_guess_version(struct replica *replica);
 void replica_confirm_version(const struct replica *replica);
+/* Nor does it tell its modules. Only a snapshot with their values, which it can't load without them,
+ * lets their commands pass (adr/0157). At PSYNC and when its snapshot begins; everything is parked. */
+void replica_recall_modules(struct replica *replica);
+void replica_expect_modules(struct replica *replica);
 /* False when the next bytes of its reader have a command that it lacks: close the link. */
 bool replica_can_run(struct replica *replica, struct bytes next);
 /* False when the stream after `offset` may have such a command. */

@@ -4,7 +4,9 @@
 #include "server/base/crc.h"
 #include "server/base/log.h"
 #include "server/rdb/rdb_dialect.h"
+#include "server/rdb/rdb_module.h"
 #include "server/replication/primary/primary_internal.h"
+#include "server/types/registry.h"
 
 static unsigned features_of(const struct replica *replica) {
     return snapshot_features(replica->replication->modules->snapshotter);
@@ -17,6 +19,7 @@ unsigned replica_unreadable(const struct replica *replica) {
         [REPLICA_KIND_REDIS] = ~(1u << RDB_DIALECT_VALKEY),
         [REPLICA_KIND_VALKEY] = 1u << RDB_DIALECT_VALKEY,
         [REPLICA_KIND_DUNLIN_0_1] = 1u << RDB_DIALECT_VALKEY | 1u << RDB_DIALECT_REDIS,
+        [REPLICA_KIND_DUNLIN_0_2] = ~0u,
         [REPLICA_KIND_DUNLIN] = ~0u,
     };
     // A client that only asks for a file, and says nothing of itself, gets all the data.
@@ -24,9 +27,40 @@ unsigned replica_unreadable(const struct replica *replica) {
     return ~readable[replica->peer.kind];
 }
 
+static bool is_redis_8(const struct replica *replica) {
+    return replica->peer.kind == REPLICA_KIND_REDIS || replica->peer.kind == REPLICA_KIND_REDIS_8_0;
+}
+
+/* Whether the commands of modules in the stream mean the same to it, if it has them. */
+static bool may_have_modules(const struct replica *replica) {
+    return is_redis_8(replica) && !replica->replication->primary.is_of_valkey;
+}
+
+static const char *refuse_modules(const struct replica *replica) {
+    if (replica->purpose == PURPOSE_SNAPSHOT || !replica_can(replica, CAPA_PSYNC)) return NULL;
+    if (replica->peer.kind == REPLICA_KIND_DUNLIN)
+        return replica->purpose == PURPOSE_STREAM &&
+                       replica->peer.expects_valkey != replica->replication->primary.is_of_valkey
+                   ? "NOMASTERLINK Can't SYNC: my primary has changed during the handshake"
+                   : NULL;
+    unsigned features = features_of(replica) & RDB_FEATURES_OF_MODULES;
+    if (features == 0 || may_have_modules(replica)) return NULL;
+    if (is_redis_8(replica))
+        return "NOMASTERLINK Can't SYNC: I pass on the stream of Valkey, whose JSON and Bloom "
+               "commands differ from those of Redis";
+    if ((features & RDB_FEATURE_JSON) != 0)
+        return "NOMASTERLINK Can't SYNC: there are JSON documents here, whose commands this "
+               "replica lacks or "
+               "runs differently (it takes Redis 8.0 with RedisJSON, Dunlin 0.3 or newer)";
+    return "NOMASTERLINK Can't SYNC: there are Bloom filters or other sketches here, which this "
+           "replica "
+           "does not know (it takes Redis 8.0 with RedisBloom, Dunlin 0.3 or newer)";
+}
+
 const char *replica_refusal(const struct replica *replica) {
     unsigned unreadable = replica_unreadable(replica);
-    if (replica->peer.filter != FILTER_NONE || unreadable == 0) return NULL;
+    if (replica->peer.filter != FILTER_NONE) return NULL;
+    if (unreadable == 0) return refuse_modules(replica);
     unsigned features = features_of(replica);
     unsigned lost = features & ~rdb_dialect_features(
                                    rdb_dialect_choose(features, RDB_DIALECT_COMMON, unreadable));
@@ -43,7 +77,7 @@ const char *replica_refusal(const struct replica *replica) {
     if (lacks_vectors && (features & RDB_FEATURE_VECTOR_SETS) != 0)
         return "NOMASTERLINK Can't SYNC: there are vector sets here, which this replica does not "
                "know (it takes Redis 8.0 or newer, or Dunlin)";
-    return NULL;
+    return refuse_modules(replica);
 }
 
 /* -- which Redis it is -- */
@@ -83,11 +117,59 @@ void replica_guess_version(struct replica *replica) {
     replica->peer.kind = REPLICA_KIND_REDIS_8_0;
 }
 
+/* The lock is held, or everything is parked. */
+static struct loaded_features *find_loaded(struct replication *replication, uint64_t fingerprint) {
+    for (size_t i = 0; i < ARRAY_COUNT(replication->loaded_features); i++) {
+        if (replication->loaded_features[i].fingerprint == fingerprint)
+            return &replication->loaded_features[i];
+    }
+    return NULL;
+}
+
+static void remember_modules(const struct replica *replica) {
+    struct replication *replication = replica->replication;
+    uint64_t fingerprint = fingerprint_of(replica);
+    pthread_mutex_lock(&replication->lock);
+    struct loaded_features *loaded = find_loaded(replication, fingerprint);
+    if (loaded == NULL)
+        loaded = &replication->loaded_features[replication->loaded_features_count++ %
+                                               ARRAY_COUNT(replication->loaded_features)];
+    *loaded = (struct loaded_features){fingerprint, replica->screen.features};
+    pthread_mutex_unlock(&replication->lock);
+}
+
+void replica_recall_modules(struct replica *replica) {
+    ASSERT_PARKED();
+    const struct loaded_features *loaded =
+        find_loaded(replica->replication, fingerprint_of(replica));
+    replica->screen.features = loaded != NULL && may_have_modules(replica) ? loaded->features : 0;
+}
+
+void replica_expect_modules(struct replica *replica) {
+    ASSERT_PARKED();
+    if (!may_have_modules(replica)) return;
+    replica->screen.features = features_of(replica) & RDB_FEATURES_OF_MODULES;
+    if (replica->screen.features != 0)
+        log_notice("Replica %s can load its snapshot only with these modules:%s%s",
+                   replica_name(replica).text,
+                   (replica->screen.features & RDB_FEATURE_JSON) != 0 ? " RedisJSON" : "",
+                   (replica->screen.features & RDB_FEATURE_SKETCHES) != 0 ? " RedisBloom" : "");
+}
+
 void replica_confirm_version(const struct replica *replica) {
+    if (is_redis_8(replica)) remember_modules(replica);
     if (replica->peer.kind == REPLICA_KIND_REDIS) end_trial(replica);
 }
 
 /* -- the stream -- */
+
+/* A type's commands without COMMAND_MODULE are Dunlin's own. */
+static const char *find_lacking(struct bytes name, unsigned features) {
+    struct module_command found = registry_find_module_command(name);
+    if (found.type == NULL) return NULL;
+    bool has_module = (rdb_module_feature(bytes_of_text(found.type->name)) & features) != 0;
+    return has_module && (found.row->flags & COMMAND_MODULE) != 0 ? NULL : found.row->name;
+}
 
 bool replica_can_run(struct replica *replica, struct bytes next) {
     if (!replica_can(replica, CAPA_PSYNC)) return true; // A tool, which runs nothing.
@@ -96,6 +178,7 @@ bool replica_can_run(struct replica *replica, struct bytes next) {
     uint64_t known = replica->screened_offset - offset;
     if (known >= next.len) return true;
     replica->screened_offset = offset + next.len;
+    replica->screen.find_lacking = find_lacking;
     if (screen_feed(&replica->screen, replica->peer.kind, bytes_from(next, known))) return true;
     const char *refusal = replica_refusal(replica);
     log_warning("Closing the link of replica %s, which can't run the next command (%s): %s",
@@ -107,6 +190,9 @@ bool replica_can_run(struct replica *replica, struct bytes next) {
 }
 
 bool replica_may_continue(const struct replica *replica, uint64_t offset) {
+    // The replica would not know where the commands of Valkey end.
+    const struct primary_link *primary = &replica->replication->primary;
+    if (!primary->is_of_valkey && offset < primary->valkey_offset) return false;
     uint64_t screened_out = atomic_load(&replica->replication->screened_out_offset);
     // A mark beyond the stream's end is from before this server's last full synchronisation.
     return replica->peer.kind == REPLICA_KIND_DUNLIN || offset >= screened_out ||

@@ -5,6 +5,7 @@
 #include "server/base/compiler.h"
 #include "server/base/number.h"
 #include "server/rdb/rdb_dialect.h"
+#include "server/rdb/rdb_module.h"
 
 /* Sets of kinds. */
 enum {
@@ -144,6 +145,7 @@ static bool is_among_fields(struct screen *screen) {
     return screen->index <= screen->fields_end;
 }
 
+/* Dunlin 0.2 has all that the rules name. */
 static bool allows_word(struct screen *screen, enum replica_kind kind) {
     if (screen->index == 0) {
         screen->fields_end = 0;
@@ -151,8 +153,10 @@ static bool allows_word(struct screen *screen, enum replica_kind kind) {
         for (size_t i = 0; screen->rule == NULL && i < ARRAY_COUNT(rules); i++) {
             if (is(&screen->word, rules[i].name)) screen->rule = &rules[i];
         }
-        return screen->rule == NULL || (screen->rule->kinds >> kind & 1) != 0;
+        return screen->rule == NULL || kind == REPLICA_KIND_DUNLIN_0_2 ||
+               (screen->rule->kinds >> kind & 1) != 0;
     }
+    if (kind == REPLICA_KIND_DUNLIN_0_2) return true;
     const struct screen_rule *rule = screen->rule;
     if (rule == NULL || (rule->lead != NULL && !is(&screen->previous, rule->lead))) return true;
     if (screen->index == rule->payload) return can_read_payload(&screen->word, kind);
@@ -181,8 +185,35 @@ static void keep_ends(struct screen *screen, struct bytes part) {
     memcpy(word->tail + SCREEN_TAIL_BYTES - kept, part.data + part.len - kept, kept);
 }
 
+/* A payload begins with its RDB type, and a module's with an id of 64 bits behind a length byte. */
+static unsigned features_of_payload(const struct screen_word *payload) {
+    enum { ID_BEGIN = 2, ID_END = 10 };
+    if (payload->len < ID_END || payload->head[0] != RDB_TYPE_MODULE) return 0;
+    uint64_t id = 0;
+    for (size_t i = ID_BEGIN; i < ID_END; i++)
+        id = id << 8 | payload->head[i];
+    char type[RDB_MODULE_NAME_SIZE];
+    rdb_module_name(id, type);
+    return rdb_module_feature(bytes_of_text(type)) & RDB_FEATURES_OF_MODULES;
+}
+
+/* The command's name, if this word shows that it needs a module that the replica may lack. */
+static const char *refuse_for_module(const struct screen *screen) {
+    const struct screen_word *word = &screen->word;
+    if (screen->index > 0) {
+        bool is_payload = screen->rule != NULL && screen->index == screen->rule->payload;
+        return is_payload && (features_of_payload(word) & ~screen->features) != 0
+                   ? screen->rule->name
+                   : NULL;
+    }
+    if (screen->find_lacking == NULL || word->len > SCREEN_HEAD_BYTES ||
+        memchr(word->head, '.', word->len) == NULL)
+        return NULL;
+    return screen->find_lacking(bytes_of(word->head, word->len), screen->features);
+}
+
 static void end_word(struct screen *screen, enum replica_kind kind) {
-    if (!allows_word(screen, kind)) screen->refused = screen->rule->name;
+    screen->refused = allows_word(screen, kind) ? refuse_for_module(screen) : screen->rule->name;
     screen->previous = screen->word;
     screen->index++;
     screen->state = SCREEN_AT_LINE; // The line end after the word is read as an empty line.

@@ -19,10 +19,11 @@ enum replica_kind {
     REPLICA_KIND_REDIS,     /* From 8.0 on. It does not tell its version, and is taken for 8.8. */
     REPLICA_KIND_VALKEY,    /* From 9.0 on. */
     REPLICA_KIND_DUNLIN_0_1,
+    REPLICA_KIND_DUNLIN_0_2,
     REPLICA_KIND_DUNLIN,
 };
 
-enum { SCREEN_HEAD_BYTES = 16, SCREEN_TAIL_BYTES = 10 };
+enum { SCREEN_HEAD_BYTES = 24, SCREEN_TAIL_BYTES = 10 };
 
 struct screen_word {
     uint64_t len;
@@ -32,6 +33,11 @@ struct screen_word {
 
 /* All-zero: at the start of a command. */
 struct screen {
+    unsigned features; /* The RDB_FEATURES_OF_MODULES that the replica is known to have. */
+    /* Judges the commands with a dot in their name: returns the name if it needs more than `features`,
+     * or else NULL. Without this function they pass. */
+    const char *(*find_lacking)(struct bytes name, unsigned features);
+
     enum { SCREEN_AT_LINE, SCREEN_IN_LINE, SCREEN_IN_WORD } state;
     uint8_t line_type;
     uint64_t number;                /* Of the line. */

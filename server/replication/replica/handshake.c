@@ -89,12 +89,22 @@ static void on_info(void *arg, const struct reply *reply) {
         on_informed(replication, reply);
 }
 
+static void on_version(void *arg, const struct reply *reply) {
+    struct replication *replication = arg;
+    replication->primary.version_answer =
+        reply->kind != REPLY_SIMPLE                       ? VERSION_REFUSED
+        : bytes_equal_text(reply->text, STREAM_OF_VALKEY) ? VERSION_STREAM_OF_VALKEY
+        : bytes_equal_text(reply->text, STREAM_OF_REDIS)  ? VERSION_STREAM_OF_REDIS
+                                                          : VERSION_ACCEPTED;
+    on_informed(replication, reply);
+}
+
 static void inform(struct replication *replication, const char *const *words) {
     resp_client_send_words(replication->primary.greeter, words, on_informed, replication);
 }
 
 static void name_capabilities(struct replication *replication) {
-    enum { WORDS_MAX = 20 };
+    enum { WORDS_MAX = 22 };
     const struct replication_options *options = replication->options;
     bool has_channel = primary_channel_is_offered(&replication->primary);
     const char *const names[] = {
@@ -104,6 +114,7 @@ static void name_capabilities(struct replication *replication) {
         "slot-labels",
         "vrestore",
         "rdb-14",
+        "module-types",
         has_channel ? "snapshot-channel" : NULL,
         has_channel && options->uses_rdb_channel ? "rdb-channel-repl" : NULL,
         has_channel && options->uses_dual_channel ? "dual-channel" : NULL,
@@ -150,7 +161,9 @@ static void introduce(struct replication *replication) {
     name_unsharded(replication);
     name_capabilities(replication);
     // Valkey requires it before it sends a snapshot that older servers can't read.
-    inform(replication, (const char *const[]){"REPLCONF", "version", READS_AS_VALKEY, NULL});
+    resp_client_send_words(replication->primary.greeter,
+                           (const char *const[]){"REPLCONF", "version", READS_AS_VALKEY, NULL},
+                           on_version, replication);
     if (replication->node_id[0] != '\0')
         inform(replication, (const char *const[]){"REPLCONF", "set-cluster-node-id",
                                                   replication->node_id, NULL});
@@ -256,6 +269,16 @@ static void adopt_loaded_history(struct replication *replication) {
     replication->stream_database = loaded->database;
 }
 
+/* One server writes a history. Its snapshot has told more surely than the handshake which it is. */
+static bool continues_valkey(const struct replication *replication, struct bytes id) {
+    const struct primary_link *primary = &replication->primary;
+    if (primary->version_answer >= VERSION_STREAM_OF_VALKEY)
+        return primary->version_answer == VERSION_STREAM_OF_VALKEY;
+    bool is_known = atomic_load(&primary->stream_number) > 0 &&
+                    (id.len == 0 || bytes_equal_text(id, replication->id));
+    return is_known ? primary->is_of_valkey : primary->version_answer == VERSION_ACCEPTED;
+}
+
 static void begin_partial(struct replication *replication, struct bytes words) {
     log_notice("Successful partial resynchronization with master.");
     while (words.len > 0 && words.data[0] == ' ')
@@ -264,6 +287,10 @@ static void begin_partial(struct replication *replication, struct bytes words) {
     dispatch_exclusive_begin(replication->worker);
     if (!primary_link_is_stale(&replication->primary)) {
         own_writes_forget(replication);
+        bool is_of_valkey = continues_valkey(replication, words);
+        if (is_of_valkey != replication->primary.is_of_valkey)
+            replicas_drop_all(replication, "the primary is of another kind");
+        replication->primary.is_of_valkey = is_of_valkey;
         if (replication->log_history.can_continue) adopt_loaded_history(replication);
         if (words.len == REPLICATION_ID_LEN &&
             memcmp(words.data, replication->id, REPLICATION_ID_LEN) != 0) {

@@ -45,6 +45,9 @@ static void put_in_place(struct loader *loader) {
     journal_open_backlog(replication->journal);
     int database = loader->loaded.replication.database;
     journal_set_database(replication->journal, database);
+    primary->is_of_valkey =
+        loader->loaded.is_of_valkey || primary->version_answer == VERSION_STREAM_OF_VALKEY;
+    primary->valkey_offset = 0;
     primary_link_begin_stream(replication, database);
     aof_begin_anew(replication->modules->aof, loader->is_through_file && !loader->removes_file);
     log_history_note(replication);

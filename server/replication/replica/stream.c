@@ -97,6 +97,7 @@ void primary_link_begin_stream(struct replication *replication, int database) {
     session_deinit(session);
     session_init(session, 0, &primary->out);
     session->kind = SESSION_PRIMARY;
+    session->is_of_valkey = primary->is_of_valkey;
     session_trust(session);
     session->reply.is_muted = true;
     session->reply.muted_error = &primary->errors.text;
@@ -133,10 +134,8 @@ void primary_link_begin_stream(struct replication *replication, int database) {
 
 /* Commands that a stream may contain: effects of writes, and those of the replication protocol.
  * Others would act on a connection that belongs to no client. */
-static bool is_expected(const struct replication *replication, const struct bytes *argv,
-                        uint32_t argc) {
+static bool is_expected(const struct command *row, const struct bytes *argv, uint32_t argc) {
     static const char *const words[] = {"select", "ping", "replconf", "cluster"};
-    const struct command *row = command_table_find_logged(replication->modules->commands, argv[0]);
     if (row == NULL) return true; // Dispatch refuses these, as it does unknown subcommands.
     if (row->subcommands != NULL && argc > 1) {
         const struct command *inner = command_find_subcommand(row, argv[1]);
@@ -153,9 +152,7 @@ static bool is_expected(const struct replication *replication, const struct byte
 /* With skip-module-data the keys of a module are not here, so its commands are left out, too. */
 static bool skip_module_command(struct replication *replication, struct bytes name) {
     const struct command_modules *modules = replication->modules;
-    if (!module_data_may_skip(modules->snapshotter) || !module_data_is_command(name) ||
-        command_table_find_logged(modules->commands, name) != NULL)
-        return false;
+    if (!module_data_may_skip(modules->snapshotter) || !module_data_is_command(name)) return false;
     uint64_t count = ++replication->primary.module_commands;
     char text[64];
     if ((count & (count - 1)) == 0) // At each power of two.
@@ -182,8 +179,19 @@ static bool run_command(struct replication *replication, const struct request *r
     uint32_t argc = request->argc - skipped;
     struct bytes name = argv[0];
     session->active_ms = dispatch_batch_now_ms(replication->worker);
-    if (UNLIKELY(skip_module_command(replication, name))) return true;
-    if (is_expected(replication, argv, argc))
+    const struct command *row = command_table_find_logged(replication->modules->commands, name);
+    if (session->is_of_valkey && row != NULL && (row->flags & COMMAND_MODULE) != 0)
+        replication->primary.valkey_offset = journal_offset(replication->journal) + 1;
+    bool is_namesake = row != NULL && module_data_is_namesake(session, row);
+    if (UNLIKELY(row == NULL || is_namesake) && skip_module_command(replication, name)) return true;
+    if (UNLIKELY(is_namesake)) {
+        stream_errors_note(
+            replication,
+            &(struct replay_failure){.name = name,
+                                     .error = BYTES_LITERAL("ERR " MODULE_DATA_NAMESAKE_TEXT)});
+        return true;
+    }
+    if (is_expected(row, argv, argc))
         return dispatch_run(replication->worker, session, argv, argc) != DISPATCH_PAUSED;
     log_warning("A command that is no part of a stream came from the primary and was left out: "
                 "'%.*s'",

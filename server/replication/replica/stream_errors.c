@@ -58,9 +58,11 @@ void stream_errors_forget(struct replication *replication) {
 
 /* A failure may come from data that local clients have written. Such a replica differs anyway, and
  * a synchronisation would delete their data. Failed messages change no data, nor do commands about
- * the cluster's state (Valkey sends some, and the replica may not know the nodes yet). */
+ * the cluster's state (Valkey sends some, and the replica may not know the nodes yet). A command of
+ * Valkey's modules may fail because it means something else there. */
 static bool may_fail(const struct replication *replication, const struct command *row) {
     if (row == NULL) return false;
+    if (replication->primary.is_of_valkey && (row->flags & COMMAND_MODULE) != 0) return false;
     return !replication->options->is_read_only || row->group == GROUP_CLUSTER ||
            (row->flags & COMMAND_PUBSUB) != 0;
 }
