@@ -10,6 +10,7 @@
 #include "server/rdb/rdb_commands.h"
 #include "server/rdb/rdb_dump.h"
 #include "server/rdb/rdb_format.h"
+#include "server/rdb/rdb_module.h"
 #include "server/resp/reply_reader.h"
 #include "server/resp/request.h"
 
@@ -178,9 +179,34 @@ static struct bytes without_footer(struct bytes payload) {
                     payload.len < RDB_DUMP_FOOTER_BYTES ? 0 : payload.len - RDB_DUMP_FOOTER_BYTES);
 }
 
+/* Writes a module's value again, without compression. False: the payload has no such value. */
+static bool copy_module_value(struct bytes payload, struct rdb_writer *out) {
+    struct rdb_dump dump;
+    struct rdb_reader reader;
+    if (rdb_dump_open(payload, &dump) != STATUS_OK || dump.content.len == 0 ||
+        dump.content.data[0] != RDB_TYPE_MODULE)
+        return false;
+    rdb_reader_init_memory(&reader, bytes_from(dump.content, 1));
+    enum status status = rdb_copy_module_value(&reader, out);
+    rdb_reader_deinit(&reader);
+    return status == STATUS_OK;
+}
+
+static bool is_same_module_value(struct bytes a, struct bytes b) {
+    struct rdb_writer copies[2];
+    rdb_writer_init(&copies[0], &(struct rdb_writer_options){0});
+    rdb_writer_init(&copies[1], &(struct rdb_writer_options){0});
+    bool is_same = copy_module_value(a, &copies[0]) && copy_module_value(b, &copies[1]) &&
+                   bytes_equal(buffer_view(&copies[0].buffer), buffer_view(&copies[1].buffer));
+    rdb_writer_deinit(&copies[0]);
+    rdb_writer_deinit(&copies[1]);
+    return is_same;
+}
+
 bool payload_is_same(struct bytes a, struct bytes b) {
     uint64_t digests[2];
-    if (bytes_equal(without_footer(a), without_footer(b))) return true;
+    if (bytes_equal(without_footer(a), without_footer(b)) || is_same_module_value(a, b))
+        return true;
     int64_t now_ms = (int64_t)clock_wall_ms();
     return payload_digest(a, now_ms, &digests[0]) == STATUS_OK &&
            payload_digest(b, now_ms, &digests[1]) == STATUS_OK && digests[0] == digests[1];

@@ -7,7 +7,7 @@
 
 struct key_type {
     const char *name;           /* As TYPE answers. */
-    const char *length_command; /* "LLEN" */
+    const char *length_command; /* One or two words: "LLEN". */
     const char *unit;           /* The unit of its length: "items". */
 };
 
@@ -16,5 +16,5 @@ struct key_type {
 /* In the order of reports. */
 extern const struct key_type key_types[KEY_TYPE_COUNT];
 
-/* NULL for a module's type: nothing is known of its length. */
+/* NULL for the types of most modules: nothing is known of their length. */
 const struct key_type *key_type_find(struct bytes name);

@@ -129,8 +129,13 @@ static void append_lengths(struct scan *scan, struct scan_node *node) {
     for (size_t i = 0; i < node->key_count; i++) {
         const struct key_type *type = key_type_find(node->keys[i].type);
         if (type == NULL) continue;
-        struct bytes argv[] = {bytes_of_text(type->length_command), node->keys[i].name};
-        append_words(scan, 2, argv);
+        const char *command = type->length_command;
+        size_t len = strcspn(command, " ");
+        struct bytes argv[3] = {bytes_of(command, len)};
+        size_t argc = 1;
+        if (command[len] != '\0') argv[argc++] = bytes_of_text(command + len + 1);
+        argv[argc++] = node->keys[i].name;
+        append_words(scan, argc, argv);
         append_due(node, i, SCAN_LENGTH);
     }
 }
