@@ -13,7 +13,7 @@ from resp import ReplyError, encode
 
 CHECK_RDB = built('tools/check/dunlin-check-rdb')
 LETTERS = string.ascii_uppercase + string.ascii_lowercase + string.digits + '-_'
-FOUND = ["2 keys of type 'ReJSON-RL' (module RedisJSON or valkey-json)", "1 key of type 'MBbloom--' (module RedisBloom)",
+FOUND = ["2 keys of type 'TSDB-TYPE' (module RedisTimeSeries)", "1 key of type 'bloomfltr' (module valkey-bloom)",
          "0 keys and auxiliary data of type 'home-made'"]
 SKIP = {'skip-module-data': 'yes'}
 
@@ -39,10 +39,10 @@ def plain_key(key):
 
 # The expiry time belongs to the module's key. The large value spans several of the loader's batches.
 DUMP = (b'REDIS0011' + b'\xf7' + module_id('home-made') + b'\x02\x01' + b'\x02\x00\x00' + b'\xfe\x00' + plain_key(b'first')
-        + b'\xfc' + (1).to_bytes(8, 'little') + module_key(b'doc', 'ReJSON-RL') + plain_key(b'second')
-        + module_key(b'large', 'ReJSON-RL', b'x' * 700_000) + plain_key(b'third')
-        + b'\xfe\x02' + module_key(b'seen\n', 'MBbloom--') + b'\xff' + bytes(8))
-COMMANDS = b''.join(encode(*command.split()) for command in ('SELECT 0', 'MULTI', 'JSON.SET late $ 1', 'SET fourth 1', 'EXEC'))
+        + b'\xfc' + (1).to_bytes(8, 'little') + module_key(b'doc', 'TSDB-TYPE') + plain_key(b'second')
+        + module_key(b'large', 'TSDB-TYPE', b'x' * 700_000) + plain_key(b'third')
+        + b'\xfe\x02' + module_key(b'seen\n', 'bloomfltr') + b'\xff' + bytes(8))
+COMMANDS = b''.join(encode(*command.split()) for command in ('SELECT 0', 'MULTI', 'TS.ADD late 1 1', 'SET fourth 1', 'EXEC'))
 
 
 def prepare(lab, files, options):
@@ -67,7 +67,7 @@ def assert_refused(node):
 def assert_loaded(node, *more):
     assert sorted(node.keys()) == sorted([b'first', b'second', b'third', *more])
     assert node.call('TTL', 'second') == -1
-    for part in (*FOUND, '"doc" of type \'ReJSON-RL\' in database 0', '"seen\\n" of type \'MBbloom--\' in database 2'):
+    for part in (*FOUND, '"doc" of type \'TSDB-TYPE\' in database 0', '"seen\\n" of type \'bloomfltr\' in database 2'):
         assert part in node.log_text()
 
 
@@ -101,7 +101,7 @@ def test_the_append_only_files_outlast_writes_and_rewrites(lab):
     files = log_files(DUMP, COMMANDS + replaced)
     node = prepare(lab, files, {**SKIP, 'appendonly': 'yes'}).start()
     assert_loaded(node, b'fourth')
-    assert 'JSON.SET "late"' in node.log_text()
+    assert 'TS.ADD "late"' in node.log_text()
     node.call('SET', 'fifth', 1)
     assert node.stop() == 0
     assert kept(node, 'appendonlydir.with-modules-*/*') == sorted(files.values())
@@ -121,7 +121,7 @@ def test_a_replica_follows_a_primary_with_modules(lab, load):
     node.call('REPLICAOF', '127.0.0.1', primary.port)
     wait_for(lambda: node.info('keyspace').get('db0', '').startswith('keys=4,'), 'the stream is applied')
     assert_loaded(node, b'fourth')
-    assert 'JSON.SET' in node.log_text() and primary.tries == 1
+    assert 'TS.ADD' in node.log_text() and primary.tries == 1
     primary.close()
 
 
@@ -129,8 +129,8 @@ def test_the_checker_counts_and_lists_them(tmp_path):
     path = tmp_path / 'dump.rdb'
     path.write_bytes(DUMP)
     shown = run(CHECK_RDB, path, '--module-keys').stdout
-    assert all(part in shown for part in (*FOUND, 'skip-module-data', "MODULE KEY of type ReJSON-RL in DB 0: 'large'"))
-    assert json.loads(run(CHECK_RDB, '--json', path).stdout)['module_keys'] == {'home-made': 0, 'ReJSON-RL': 2, 'MBbloom--': 1}
+    assert all(part in shown for part in (*FOUND, 'skip-module-data', "MODULE KEY of type TSDB-TYPE in DB 0: 'large'"))
+    assert json.loads(run(CHECK_RDB, '--json', path).stdout)['module_keys'] == {'home-made': 0, 'TSDB-TYPE': 2, 'bloomfltr': 1}
 
     shown = run(CHECK_RDB, path, '--stats', '--format', 'info').stdout.splitlines()
     assert {'[info] db.0.type.string.keys.size:16', '[info] db.2.type.module.keys.total:1'} <= set(shown)

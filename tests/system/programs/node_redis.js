@@ -1,4 +1,4 @@
-// node-redis: types, transactions, blocking, streams, pub/sub, a pool; in a cluster routing and sharded pub/sub.
+// node-redis: types, JSON, sketches, transactions, blocking, streams, pub/sub, a pool; in a cluster routing and sharded pub/sub.
 // Left out: what needs scripts.
 'use strict';
 
@@ -28,6 +28,40 @@ async function types(client) {
   assert.strictEqual(await client.bitCount('nr:bits'), 1);
 }
 
+async function documents({ json }) {
+  assert.strictEqual(await json.set('{nr}doc', '$', { name: 'Zoë', tags: ['a'], age: 30 }), 'OK');
+  assert.strictEqual(await json.set('{nr}doc', '$', {}, { NX: true }), null);
+  assert.deepStrictEqual(await json.arrAppend('{nr}doc', '$.tags', 'b', 'c'), [3]);
+  assert.deepStrictEqual(await json.arrPop('{nr}doc', { path: '$.tags' }), ['c']);
+  assert.deepStrictEqual(await json.numIncrBy('{nr}doc', '$.age', 0.5), [30.5]);
+  assert.deepStrictEqual(await json.type('{nr}doc', { path: '$.age' }), ['number']);
+  await json.merge('{nr}doc', '$', { age: null, on: true });
+  assert.deepStrictEqual(await json.get('{nr}doc'), { name: 'Zoë', tags: ['a', 'b'], on: true });
+  await json.mSet([{ key: '{nr}doc', path: '$.on', value: 1 }, { key: '{nr}other', path: '$', value: { on: 2 } }]);
+  assert.deepStrictEqual(await json.mGet(['{nr}doc', '{nr}other', '{nr}none'], '$.on'), [[1], [2], null]);
+  assert.strictEqual(await json.del('{nr}other'), 1);
+}
+
+async function sketches({ bf, cf, cms, topK, tDigest }) {
+  await bf.reserve('nr:bloom', 0.001, 1000);
+  assert.deepStrictEqual(await bf.mAdd('nr:bloom', ['x', 'x']), [true, false]);
+  assert.strictEqual(await bf.exists('nr:bloom', 'x'), true);
+  assert.strictEqual((await bf.info('nr:bloom')).Capacity, 1000);
+  assert.strictEqual(await cf.add('nr:cuckoo', 'x'), true);
+  assert.strictEqual(await cf.del('nr:cuckoo', 'x'), true);
+  assert.strictEqual((await cf.info('nr:cuckoo'))['Number of items deleted'], 1);
+  await cms.initByDim('nr:cms', 100, 3);
+  assert.deepStrictEqual(await cms.incrBy('nr:cms', { item: 'x', incrementBy: 4 }), [4]);
+  assert.deepStrictEqual({ ...(await cms.info('nr:cms')) }, { width: 100, depth: 3, count: 4 });
+  await topK.reserve('nr:top', 2);
+  await topK.add('nr:top', ['x', 'x']);
+  assert.deepStrictEqual(await topK.listWithCount('nr:top'), [{ item: 'x', count: 2 }]);
+  await tDigest.create('{nr}digest');
+  await tDigest.add('{nr}digest', [1, 2, 3]);
+  await tDigest.merge('{nr}merged', ['{nr}digest']);
+  assert.deepStrictEqual(await tDigest.quantile('{nr}merged', [0, 0.5, 1]), [1, 2, 3]);
+}
+
 async function transactions(client) {
   const replies = await client.multi().set('{nr}a', '1').incr('{nr}a').get('{nr}a').exec();
   assert.deepStrictEqual(replies, ['OK', 2, '2']);
@@ -55,6 +89,8 @@ async function onOneNode(port) {
   const client = createClient({ url: `redis://127.0.0.1:${port}` });
   await client.connect();
   await types(client);
+  await documents(client);
+  await sketches(client);
   await transactions(client);
   await streams(client);
   await many(client);
@@ -81,6 +117,8 @@ async function onCluster(ports) {
   const cluster = createCluster({ rootNodes: ports.map((port) => ({ url: `redis://127.0.0.1:${port}` })) });
   await cluster.connect();
   await types(cluster);
+  await documents(cluster);
+  await sketches(cluster);
   await transactions(cluster);
   await streams(cluster);
   await many(cluster);

@@ -1,0 +1,238 @@
+"""Streams and append-only files with JSON and sketches give equal data, or are refused by name. Peers with modules are
+simulated."""
+import pathlib
+
+import pytest
+
+from fake_primary import FakePrimary
+from harness import StartFailed, wait_for
+from module_types import changes, creations, fill, payloads
+from resp import Closed, ReplyError, encode
+
+OPTIONS = {'repl-diskless-sync-delay': 0, 'repl-timeout': 3600}
+LOGGED = {**OPTIONS, 'appendonly': 'yes'}
+SKIP = {'skip-module-data': 'yes'}
+NO_EQUAL = [('JSON.SET', 'd', '$', '[{"a":1},{}]'), ('JSON.SET', 'd', '$[*].a', 2)]
+
+
+def snapshot(server):
+    name = server.encode() + b'-ver'
+    return b'REDIS0011\xfa' + bytes([len(name)]) + name + b'\x058.1.0\xff' + bytes(8)
+
+
+def stream(*commands):
+    return b''.join(encode(*words) for words in (('SELECT', 0), *commands))
+
+
+def telling(key):
+    """Valkey keeps the empty document, and Redis deletes it."""
+    return [('JSON.SET', key, '.', '{"a":1}'), ('JSON.DEL', key, '$.a'), ('SET', key + ':done', 1)]
+
+
+def meaning(node, key):
+    wait_for(lambda: node.call('EXISTS', key + ':done'), 'the commands have run')
+    return {b'{}': 'valkey', None: 'redis'}[node.call('JSON.GET', key)]
+
+
+class Primary(FakePrimary):
+    """Answers the handshake as that server does, and lets every history continue."""
+
+    def __init__(self, server, *streams):
+        self.server = server
+        super().__init__(snapshot(server), *streams, timeout=3600)
+
+    def say(self, connection, stage, right):
+        if stage == 'replconf' and self.server == 'redis':
+            right = right[:-len(b'+OK\r\n')] + b'-ERR Unrecognized REPLCONF option: version\r\n'
+        if stage in ('psync', 'header', 'snapshot') and self.asked[-1] == b'a' * 40:
+            right = b'+CONTINUE\r\n' if stage == 'psync' else b''
+        return super().say(connection, stage, right)
+
+
+@pytest.fixture
+def primary_of():
+    made = []
+    yield lambda *args: made.append(Primary(*args)) or made[-1]
+    for primary in made:
+        primary.close()
+
+
+def replica_of(lab, primary, options=OPTIONS, **kwargs):
+    node = lab.node({**options, 'replicaof': '127.0.0.1 %d' % primary.port}, **kwargs)
+    wait_for(lambda: 'Finished with success' in node.log_text(), 'the snapshot is loaded')
+    return node
+
+
+def wait_logged(node, text):
+    wait_for(lambda: text in node.log_text(), 'the log says: ' + text)
+
+
+# -- from a primary --
+
+def test_a_stream_of_redis_gives_the_same_data(lab, primary_of):
+    # Redis also passes on the writes that have an error among their results.
+    commands = [*creations(), *changes(), ('BF.RESERVE', 'full', '0.001', 1, 'NONSCALING'), ('BF.MADD', 'full', 'a', 'b'),
+                ('CMS.INCRBY', 'cms', 'a', 2 ** 32), *NO_EQUAL, *telling('k')]
+    primary, model = primary_of('redis', stream(*commands)), lab.node()
+    with model.connect() as connection:
+        connection.call_all(commands)
+    node = replica_of(lab, primary, workers=2)
+    assert meaning(node, 'k') == 'redis'
+    assert payloads(node) == payloads(model) and node.info('stats')['unexpected_error_replies'] == '0'
+
+
+@pytest.mark.parametrize('server', ['redis', 'valkey'])
+def test_the_meaning_outlasts_a_restart(lab, primary_of, server):
+    primary = primary_of(server, stream(*telling('first')), stream(*telling('second')))
+    node = replica_of(lab, primary)
+    assert meaning(node, 'first') == server
+    node.call('SAVE')
+    node.restart()
+    assert meaning(node, 'second') == server and primary.asked[-1] == b'a' * 40
+
+
+def test_replicas_and_files_of_a_replica_of_valkey_stay_equal(lab, primary_of):
+    primary = primary_of('valkey', stream())
+    node = replica_of(lab, primary, LOGGED)
+    near, late = replica_of(lab, node), replica_of(lab, node)
+    late.call('SAVE')
+    late.kill()
+    for words in telling('old'):
+        primary.send(*words)
+    assert meaning(near, 'old') == 'valkey'
+    node.call('REPLICAOF', 'NO', 'ONE')
+    for words in telling('new'):
+        node.call(*words)
+    late.start()
+    node.wait_replicated(near, late)
+    wait_for(lambda: node.info('persistence')['aof_rewrite_in_progress'] == node.info('persistence')['aof_rewrite_scheduled'] == '0',
+             'the append-only file is complete')
+    node.call('DEBUG', 'LOADAOF')
+    for each in (node, near, late):
+        assert (meaning(each, 'old'), meaning(each, 'new')) == ('valkey', 'redis')
+    assert node.info('stats')['sync_partial_ok'] == '1'
+
+
+@pytest.mark.parametrize('commands, options, name', [
+    (NO_EQUAL, {}, 'valkey-json'),
+    ([('MULTI',), *NO_EQUAL, ('EXEC',)], {**SKIP, 'replica-read-only': 'no'}, 'valkey-json'),
+    ([('BF.ADD', 'b', 'x')], {}, 'valkey-bloom')])
+def test_a_stream_of_valkey_stops_where_it_would_differ(lab, primary_of, commands, options, name):
+    node = replica_of(lab, primary_of('valkey', stream(*commands)), {**OPTIONS, **options}, workers=2)
+    wait_logged(node, 'Closing the link to the primary')
+    assert name in node.log_text()
+
+
+def test_the_filters_of_valkey_can_be_left_out(lab, primary_of):
+    primary = primary_of('valkey', stream(*[('BF.ADD', 'b%d' % i, 'x') for i in range(500)], *telling('k')))
+    node = replica_of(lab, primary, {**OPTIONS, **SKIP}, workers=2)
+    assert meaning(node, 'k') == 'valkey' and node.call('DBSIZE') == 2 and 'BF.ADD' in node.log_text()
+
+
+# -- from an append-only file --
+
+def with_files(lab, base, commands, options=None):
+    node = lab.node({**LOGGED, **(options or {})}, start=False, workers=2)
+    folder = pathlib.Path(node.folder, 'appendonlydir')
+    folder.mkdir()
+    name = 'appendonly.aof.1.base.' + ('rdb' if base.startswith(b'REDIS') else 'aof')
+    (folder / name).write_bytes(base)
+    (folder / 'appendonly.aof.1.incr.aof').write_bytes(stream(*commands))
+    (folder / 'appendonly.aof.manifest').write_text('file %s seq 1 type b\nfile appendonly.aof.1.incr.aof seq 1 type i\n' % name)
+    return node
+
+
+@pytest.mark.parametrize('base, server', [(snapshot('redis'), 'redis'), (snapshot('valkey'), 'valkey'),
+                                          (stream(('JSON.SET', 'j', '.', 1)), 'valkey')], ids=['redis', 'valkey', 'commands'])
+def test_each_part_of_a_file_keeps_the_meaning_of_its_writer(lab, base, server):
+    node = with_files(lab, base, telling('old')).start()
+    for words in telling('new'):
+        node.call(*words)
+    fill(node)
+    before = payloads(node)
+    node.restart()
+    assert (meaning(node, 'old'), meaning(node, 'new'), payloads(node)) == (server, 'redis', before)
+
+
+def test_a_file_of_valkey_is_refused_where_it_would_differ(lab):
+    bloom = [('BF.ADD', 'b', 'x')]
+    for commands, options, name in ((NO_EQUAL, SKIP, 'valkey-json'), (bloom, {}, 'valkey-bloom')):
+        node = with_files(lab, snapshot('valkey'), commands, options)
+        with pytest.raises(StartFailed):
+            node.start()
+        assert name in node.log_text()
+    assert with_files(lab, snapshot('valkey'), bloom, SKIP).start().call('DBSIZE') == 0
+
+
+def test_a_file_of_an_unknown_server_gets_a_warning(lab):
+    assert 'valkey-json' in with_files(lab, b'', NO_EQUAL).start().log_text()
+
+
+# -- to a replica --
+
+KINDS = {'redis 7': (), 'redis 8': ('capa', 'rdb-channel-repl'), 'valkey': ('version', '9.1.0'),
+         'dunlin 0.2': ('capa', 'slot-moves', 'capa', 'rdb-14', 'version', '9.1.0')}
+ONE_LINK = {**OPTIONS, 'repl-rdb-channel': 'no', 'repl-ping-replica-period': 3600}
+
+
+def attach(node, kind, history=('?', -1)):
+    """A connection from which the stream can be read."""
+    link = node.connect()
+    link.call('REPLCONF', 'listening-port', 1, 'capa', 'psync2', *KINDS[kind])
+    link.send('PSYNC', *history)
+    answer = link._line().strip()
+    if answer.startswith(b'-'):
+        link.close()
+        raise ReplyError(answer[1:].decode())
+    if history[0] == '?':
+        link._take(int(link._line().strip()[1:]))
+        link.send('REPLCONF', 'ACK', answer.split()[2])
+    return link
+
+
+def next_write(link):
+    name = link.read()[0].upper()
+    return next_write(link) if name in (b'SELECT', b'PING', b'MULTI', b'EXEC', b'REPLCONF') else name
+
+
+@pytest.mark.parametrize('kind', ['redis 7', 'valkey', 'dunlin 0.2'])
+def test_a_replica_without_these_commands_is_refused(lab, kind):
+    node = lab.node(ONE_LINK)
+    fill(node)
+    restore = ('RESTORE', 'k', 0, node.call('DUMP', 'doc'))
+    for words, name in ((restore, 'JSON'), (creations()[0], 'JSON'), (creations()[1], 'Bloom'), (creations()[5], 'sketches')):
+        node.call('FLUSHALL', 'SYNC')
+        with attach(node, kind) as link, pytest.raises((Closed, ConnectionResetError)):
+            node.call(*words)
+            next_write(link)
+        with pytest.raises(ReplyError, match=name):
+            attach(node, kind)
+
+
+def test_redis_gets_the_commands_of_the_modules_that_its_snapshot_needed(lab):
+    node = lab.node(ONE_LINK)
+    node.call(*creations()[0])
+    with attach(node, 'redis 8') as link:
+        node.call(*changes()[0])
+        assert next_write(link).startswith(b'JSON.')
+        node.call('BF.ADD', 'first', 'x')
+        with pytest.raises((Closed, ConnectionResetError)):
+            next_write(link)
+    with attach(node, 'redis 8') as link:
+        fill(node)
+        node.call('SET', 'last', 1)
+        while next_write(link) != b'SET':
+            pass
+        position = node.info('replication')
+        link.send('REPLCONF', 'ACK', position['master_repl_offset'])
+        wait_for(lambda: ',offset=%s,' % position['master_repl_offset'] in node.info('replication')['slave0'], 'it has counted')
+    with attach(node, 'redis 8', (position['master_replid'], int(position['master_repl_offset']) + 1)) as link:
+        node.call('BF.ADD', 'bloom', 'again')
+        assert next_write(link).startswith(b'BF.')
+
+
+def test_redis_does_not_get_the_commands_of_valkey(lab, primary_of):
+    node = replica_of(lab, primary_of('valkey', stream(*telling('k'))), ONE_LINK)
+    assert meaning(node, 'k') == 'valkey'
+    with pytest.raises(ReplyError, match='stream of Valkey'):
+        attach(node, 'redis 8')

@@ -1,0 +1,83 @@
+"""JSON and the sketches in the parts of one server that know no type."""
+import json
+import os
+
+import pytest
+
+from harness import DUNLIN_CLI, StartFailed, built, run, wait_for
+from module_types import TYPES, changes, fill, payloads
+from resp import ReplyError
+
+
+@pytest.fixture(scope='module')
+def node(module_lab):
+    node = module_lab.node()
+    fill(node)
+    return node
+
+
+def test_clients_find_the_modules(node):
+    listed = [[b'name', name, b'ver', 80800, b'path', b'', b'args', []] for name in (b'ReJSON', b'bf')]
+    assert node.call('MODULE', 'LIST') == node.call('HELLO')[-1] == listed
+    assert b'\nmodule:name=bf,ver=80800,api=1,filters=0,usedby=[],using=[],options=[]\r' in node.call('INFO', 'modules')
+    assert [module['name'] for module in node.client().info()['modules']] == ['ReJSON', 'bf']
+    for module, prefixes in (('ReJSON', {b'json'}), ('bf', {b'bf', b'cf', b'cms', b'topk', b'tdigest'}), ('search', set())):
+        assert {name.split(b'.')[0] for name in node.call('COMMAND', 'LIST', 'FILTERBY', 'MODULE', module)} == prefixes
+    assert b'ReJSON' in node.call('COMMAND', 'DOCS', 'JSON.GET')[1]
+
+
+def test_a_configuration_may_ask_for_them(lab):
+    for line in ('/usr/lib/redis/modules/rejson.so', './redisbloom.so'):
+        assert lab.node({'loadmodule': line}).call('PING') == b'PONG'
+    for line, reason in (('redisbloom.so ERROR_RATE 0.1', 'takes no arguments'), ('/usr/lib/libjson.so', 'loads no modules')):
+        with pytest.raises(StartFailed, match=reason):
+            lab.node({'loadmodule': line})
+
+
+def test_scans_find_them(node):
+    reports = [run(DUNLIN_CLI, '-p', node.port, option).stdout for option in ('--bigkeys', '--memkeys', '--keystats')]
+    for key, name in TYPES.items():
+        assert node.call('SCAN', 0, 'TYPE', name, 'COUNT', 100_000)[1] == [key.encode()]
+        for report in reports:
+            assert any(name in line and key in line.replace(name, '') for line in report.splitlines()), report
+
+
+def test_tracking_and_watch_see_each_change(node):
+    for words in changes(number=77):
+        with node.connect() as reader:
+            reader.call('HELLO', 3)
+            reader.call('CLIENT', 'TRACKING', 'ON')
+            reader.call('TYPE', words[1])
+            reader.call('WATCH', words[1])
+            node.call(*words)
+            assert list(reader.read()) == [b'invalidate', [words[1].encode()]]
+            reader.call('MULTI')
+            assert reader.call('EXEC') is None
+
+
+def test_rules_of_users_cover_the_commands_and_all_their_keys(node):
+    node.call('ACL', 'SETUSER', 'limited', 'on', 'nopass', '~doc', '~cms', '~cuckoo', '+@read', '+@cms', '+@string')
+    with node.connect() as client:
+        client.call('AUTH', 'limited', 'x')
+        assert client.call('JSON.TYPE', 'doc') == b'object'
+        for words in (('JSON.DEL', 'doc'), ('CF.COMPACT', 'cuckoo'), ('JSON.MGET', 'doc', 'other', '$'),
+                      ('JSON.DEBUG', 'MEMORY', 'other'), ('CMS.MERGE', 'cms', 1, 'other')):
+            with pytest.raises(ReplyError, match='NOPERM'):
+                client.call(*words)
+
+
+@pytest.mark.parametrize('preamble', ['yes', 'no'])
+def test_the_checkers_accept_their_files(lab, preamble):
+    node = lab.node({'appendonly': 'yes', 'aof-use-rdb-preamble': preamble})
+    fill(node)
+    node.call('SAVE')
+    node.call('BGREWRITEAOF')
+    wait_for(lambda: node.info('persistence')['aof_rewrite_in_progress'] == '0', 'it is rewritten')
+    fill(node, 'later:')
+    before = payloads(node), payloads(node, 'later:')
+    assert node.stop() == 0
+    report = run(built('tools/check/dunlin-check-rdb'), '--json', os.path.join(node.folder, 'dump.rdb')).stdout
+    assert json.loads(report)['module_keys'] == {}
+    run(built('tools/check/dunlin-check-aof'), os.path.join(node.folder, 'appendonlydir', 'appendonly.aof.manifest'))
+    node.start()
+    assert (payloads(node), payloads(node, 'later:')) == before
