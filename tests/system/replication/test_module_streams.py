@@ -185,7 +185,10 @@ def attach(node, kind, history=('?', -1)):
         link.close()
         raise ReplyError(answer[1:].decode())
     if history[0] == '?':
-        link._take(int(link._line().strip()[1:]))
+        size = int(link._line().strip()[1:])
+        while len(link.buffer) < size:
+            link._fill()
+        del link.buffer[:size]
         link.send('REPLCONF', 'ACK', answer.split()[2])
     return link
 
