@@ -186,6 +186,11 @@ static const struct command debug_subcommands[] = {
     COMMAND_END,
 };
 
+static bool has_triples(const struct bytes *argv, uint32_t argc) {
+    (void)argv;
+    return argc % 3 == 1;
+}
+
 const struct command json_commands[] = {
     {
         .name = "json.arrappend",
@@ -358,7 +363,7 @@ const struct command json_commands[] = {
         .arity = -3,
         .group = GROUP_MODULE,
         .class = COMMAND_CLASS_KEYS,
-        .flags = COMMAND_READONLY | COMMAND_MODULE,
+        .flags = COMMAND_READONLY | COMMAND_MODULE | COMMAND_SPLITS,
         .categories = CATEGORY_JSON,
         .keys = KEYS_RANGE(1, -2, 1, KEY_RO | KEY_ACCESS),
         .handler = json_mget,
@@ -372,10 +377,11 @@ const struct command json_commands[] = {
         .arity = -4,
         .group = GROUP_MODULE,
         .class = COMMAND_CLASS_KEYS,
-        .flags = COMMAND_WRITE | COMMAND_DENY_OOM | COMMAND_MODULE,
+        .flags = COMMAND_WRITE | COMMAND_DENY_OOM | COMMAND_MODULE | COMMAND_SPLITS,
         .categories = CATEGORY_JSON,
         .keys = KEYS_RANGE(1, -1, 3, KEY_RW | KEY_ACCESS | KEY_UPDATE),
         .handler = json_mset,
+        .fits = has_triples,
         .since = "8.0.0",
         .summary = "Sets JSON values in one or more keys at once.",
         .complexity = "O(log N) for each match, plus the size of the values",

@@ -249,16 +249,13 @@ static const char *check_triples(struct json_write *write) {
 
 static const char *set_many(struct json_write *write) {
     struct json_call *call = &write->call;
-    if (call->context->argc % 3 != 1) {
-        context_arity_error(call->context);
-        return JSON_ANSWERED;
-    }
     // Redis replicates also a triple that it has skipped as too deep.
     if (!call->is_of_valkey) call->input.depth_max = JSON_DEPTH_MAX;
     const char *error = check_triples(write);
     if (error != NULL) return error;
     json_call_lift_limits(call);
-    for (uint32_t i = 0; i < call->context->key_count; i++) {
+    uint32_t count = call->context->session->is_dry_run ? 0 : call->context->key_count;
+    for (uint32_t i = 0; i < count; i++) {
         enum target target;
         if (begin_triple(write, i, ALWAYS, &target) == NULL) put(write, target);
         write->is_changed = true;
