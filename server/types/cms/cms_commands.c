@@ -94,7 +94,8 @@ void cms_incrby_command(struct command_context *context) {
     for (uint32_t i = 2; i < context->argc; i += 2) {
         number_parse_i64(context->argv[i + 1], &increment);
         uint32_t count = cms_add(cms, context->argv[i], (uint64_t)increment);
-        if (count == UINT32_MAX) {
+        // The write has happened, so an error must not stop a stream or a file.
+        if (count == UINT32_MAX && context->session->kind < SESSION_IMPORTER) {
             reply_error(context->reply, "CMS: INCRBY overflow");
         } else {
             reply_integer(context->reply, count);
