@@ -139,5 +139,6 @@ def test_the_bloom_interfaces_of_redis_py(library):
     assert counts.merge('{s}2', 1, ['{s}1'], [2]) and counts.query('{s}2', 'x') == [8] and counts.info('{s}2').count == 8
     assert top.reserve('t', 2, 100, 3, 0.9) and top.incrby('t', ['x', 'y'], [1, 5]) == [None, None]
     assert top.list('t') == ['y', 'x'] and top.info('t').k == 2
-    assert digest.create('d', 100) and library.execute_command('TDIGEST.ADD', 'd', 1, 2, 3)
+    # Debian's redis-py sends these two in a form from before the release of t-digests.
+    assert library.execute_command('TDIGEST.CREATE', 'd') and library.execute_command('TDIGEST.ADD', 'd', 1, 2, 3)
     assert (digest.min('d'), digest.max('d')) == (1, 3)

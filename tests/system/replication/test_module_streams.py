@@ -10,7 +10,7 @@ from module_types import changes, creations, fill, payloads
 from resp import Closed, ReplyError, encode
 
 OPTIONS = {'repl-diskless-sync-delay': 0, 'repl-timeout': 3600}
-LOGGED = {**OPTIONS, 'appendonly': 'yes'}
+LOGGED = {**OPTIONS, 'appendonly': 'yes', 'enable-debug-command': 'yes'}
 SKIP = {'skip-module-data': 'yes'}
 NO_EQUAL = [('JSON.SET', 'd', '$', '[{"a":1},{}]'), ('JSON.SET', 'd', '$[*].a', 2)]
 
@@ -41,9 +41,16 @@ class Primary(FakePrimary):
         self.server = server
         super().__init__(snapshot(server), *streams, timeout=3600)
 
+    def hear(self, connection, end):
+        heard = super().hear(connection, end)
+        self.asks_info = b'INFO' in heard  # After a restart, in the same write as REPLCONF.
+        return heard
+
     def say(self, connection, stage, right):
         if stage == 'replconf' and self.server == 'redis':
             right = right[:-len(b'+OK\r\n')] + b'-ERR Unrecognized REPLCONF option: version\r\n'
+        if stage == 'replconf' and self.asks_info:
+            right += b'$0\r\n\r\n'
         if stage in ('psync', 'header', 'snapshot') and self.asked[-1] == b'a' * 40:
             right = b'+CONTINUE\r\n' if stage == 'psync' else b''
         return super().say(connection, stage, right)
@@ -149,6 +156,7 @@ def test_each_part_of_a_file_keeps_the_meaning_of_its_writer(lab, base, server):
     for words in telling('new'):
         node.call(*words)
     fill(node)
+    node.call('CMS.INCRBY', 'cms', 'overflows', 2 ** 32)
     before = payloads(node)
     node.restart()
     assert (meaning(node, 'old'), meaning(node, 'new'), payloads(node)) == (server, 'redis', before)

@@ -23,6 +23,7 @@ def test_clients_find_the_modules(node):
     assert [module['name'] for module in node.client().info()['modules']] == ['ReJSON', 'bf']
     for module, prefixes in (('ReJSON', {b'json'}), ('bf', {b'bf', b'cf', b'cms', b'topk', b'tdigest'}), ('search', set())):
         assert {name.split(b'.')[0] for name in node.call('COMMAND', 'LIST', 'FILTERBY', 'MODULE', module)} == prefixes
+    assert b'cms.loadchunk' not in node.call('COMMAND', 'LIST', 'FILTERBY', 'MODULE', 'bf'), 'Redis lacks it'
     assert b'ReJSON' in node.call('COMMAND', 'DOCS', 'JSON.GET')[1]
 
 
