@@ -44,7 +44,8 @@ void gather_part(struct pipeline *pipeline) {
     pipeline->has_moved_keys |= bytes_start_with(reply, "-" KEYS_MOVE);
     if (part->policy->counts_receivers && part->kind == KIND_PART && part->lane != NULL)
         pipeline->publisher = part->lane->node;
-    if (part->round == ROUND_PROBE && bytes_start_with(reply, "-" NOT_TAKEN)) {
+    if (part->round == ROUND_PROBE && !part->policy->needs_probe &&
+        bytes_start_with(reply, "-" NOT_TAKEN)) {
         // An owner of version 1 neither refuses a write nor counts its slots.
         pipeline->gathered.len = pipeline->head.gathered_len;
         buffer_append_text(&pipeline->gathered, ":0\r\n");

@@ -129,6 +129,7 @@ static struct forward_policy find_policy(const struct command_entry *entry) {
         return (struct forward_policy){.way = WAY_SPLIT,
                                        .merge = (flags & COMMAND_WRITE) != 0 ? MERGE_FIRST
                                                                              : MERGE_BY_KEY,
+                                       .needs_probe = true,
                                        .shared_words = (uint8_t)(-1 - entry->row->keys[0].last)};
     if (entry->row->group == GROUP_CLUSTER) return (struct forward_policy){.refusal = NO_CLUSTER};
     return (struct forward_policy){.way = entry->has_keys ? WAY_OWNER : WAY_HERE};

@@ -26,6 +26,7 @@ struct forward_policy {
     enum merge_kind merge;
     bool may_travel;       /* An owner runs it, if only within a transaction. */
     uint8_t shared_words;  /* WAY_SPLIT: how many follow the keys, and go to every part. */
+    bool needs_probe;      /* WAY_SPLIT: an owner that knows no probes lacks the command, too. */
     bool is_repeatable;    /* Running it twice does no harm. */
     bool has_script;       /* Its first argument is the text of a script. */
     const char *with_text; /* For EVALSHA: the command that takes the text instead. */
