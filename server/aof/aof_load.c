@@ -222,11 +222,8 @@ static enum status judge_failure(struct load *load, const struct replay_failure 
     log_warning("== CRITICAL == This server is sending an error to its AOF-loading-client: '%.*s' "
                 "after processing the command '%s'",
                 (int)text.len, (const char *)text.data, name);
-    // Modules log only what has succeeded, and Valkey's may accept what fails here.
-    bool has_succeeded =
-        load->session.is_of_valkey && row != NULL && (row->flags & COMMAND_MODULE) != 0;
     if (is_behavior(load, "ignore") ||
-        (!has_succeeded && fails_everywhere(error, row) && !is_behavior(load, "panic")))
+        (fails_everywhere(error, row) && !is_behavior(load, "panic")))
         return STATUS_OK;
     log_warning(
         "Can't carry out the command '%s' at offset %" PRIu64 " of the append only file %s, so "
