@@ -112,7 +112,7 @@ def test_replicas_and_files_of_a_replica_of_valkey_stay_equal(lab, primary_of):
         node.call(*words)
     late.start()
     node.wait_replicated(near, late)
-    wait_for(lambda: node.info('persistence')['aof_rewrite_in_progress'] == node.info('persistence')['aof_rewrite_scheduled'] == '0',
+    wait_for(lambda: {'aof_rewrite_in_progress': '0', 'aof_rewrite_scheduled': '0'}.items() <= node.info().items(),
              'the append-only file is complete')
     node.call('DEBUG', 'LOADAOF')
     for each in (node, near, late):
