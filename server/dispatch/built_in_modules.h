@@ -9,5 +9,5 @@ struct data_type;
 /* The first type of the index-th module, or NULL after the last. A sentinel has none. */
 const struct data_type *built_in_module_at(const struct command_modules *modules, unsigned index);
 
-/* The list as MODULE LIST and HELLO have it. */
+/* The list as MODULE LIST has it. */
 void built_in_modules_reply(struct command_context *context);

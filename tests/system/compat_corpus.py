@@ -9,7 +9,6 @@ import os
 
 from recorded import data_path, open_text
 
-MODULES_IN_HELLO = 13  # The recorded server had none; types/test_built_in_modules.py checks this element.
 EXCEPTIONS = os.path.join(os.path.dirname(os.path.abspath(__file__)), 'compat_exceptions.tsv')
 RECORDINGS = ['redis-7.0.15', 'valkey-9.1.2', 'redis-8.8.0']  # Folders of tests/data/replies; a family is in one of them.
 # The sleeps of these cases wait for work in the background. For each sleep: commands, and the replies that show its end.
@@ -104,8 +103,6 @@ def with_free_steps(family, case, exceptions):
         if (family, name) in exceptions:
             free.append((family, name, exceptions[family, name]))
             step = {**step, 'match': 'exact', 'mask': [[]]}
-        elif [str(word).upper() for word in step.get('cmd', ())[:1]] == ['HELLO']:
-            step = {**step, 'mask': [*step.get('mask', ()), [MODULES_IN_HELLO]]}
         steps.append(step)
     return {**case, 'steps': steps}, free
 

@@ -4,7 +4,6 @@
 #include "server/acl/acl.h"
 #include "server/base/ledger.h"
 #include "server/base/number.h"
-#include "server/dispatch/built_in_modules.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/session/monitor.h"
 #include "server/dispatch/session/tracking.h"
@@ -162,7 +161,7 @@ static void reply_hello(struct command_context *context) {
                         (admission & ADMISSION_REPLICA) != 0 && !is_alone ? "replica" : "master");
     }
     reply_bulk_text(context->reply, "modules");
-    built_in_modules_reply(context);
+    reply_empty_array(context->reply);
     if (zone[0] == '\0') return;
     reply_bulk_text(context->reply, "availability_zone");
     reply_bulk_text(context->reply, zone);

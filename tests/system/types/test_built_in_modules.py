@@ -18,7 +18,7 @@ def node(module_lab):
 
 def test_clients_find_the_modules(node):
     listed = [[b'name', name, b'ver', 80800, b'path', b'', b'args', []] for name in (b'ReJSON', b'bf')]
-    assert node.call('MODULE', 'LIST') == node.call('HELLO')[-1] == listed
+    assert node.call('MODULE', 'LIST') == listed
     assert b'\nmodule:name=bf,ver=80800,api=1,filters=0,usedby=[],using=[],options=[]\r' in node.call('INFO', 'modules')
     assert [module['name'] for module in node.client().info()['modules']] == ['ReJSON', 'bf']
     for module, prefixes in (('ReJSON', {b'json'}), ('bf', {b'bf', b'cf', b'cms', b'topk', b'tdigest'}), ('search', set())):
