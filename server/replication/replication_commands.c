@@ -170,7 +170,6 @@ static void replication_command_psync(struct command_context *context) {
     }
     log_notice("Replica %s asks for synchronization", replica_name(replica).text);
     if (replication->options->gathers_writes) network_gather_writes(session);
-    replica_recall_modules(replica);
     text = replica_refusal(replica);
     if (text != NULL) {
         log_warning("Replica %s is not synchronised: %s", replica_name(replica).text, text);

@@ -310,12 +310,6 @@ struct replication {
     /* Fingerprints of the Redis replicas that got RDB 13 or 14 and have not acknowledged it. */
     _Atomic uint64_t trials[16];
     size_t trial_count;
-    /* Redis replicas, and the RDB_FEATURES_OF_MODULES of the last snapshot that each has loaded. */
-    struct loaded_features {
-        uint64_t fingerprint;
-        unsigned features;
-    } loaded_features[64];
-    size_t loaded_features_count;
     _Atomic uint32_t served_count;   /* Entries between PSYNC and their end. */
     _Atomic uint32_t expected_count; /* See replication_expect_replicas; UINT32_MAX: unknown. */
     _Atomic uint64_t arrivals;

@@ -159,6 +159,16 @@ const struct option replication_option_rows[] = {
                "setting. Nodes of Dunlin always do this with each other.",
     },
     {
+        .name = "redis-replicas-have-modules",
+        .field = OPTION_BOOL(struct replication_options, redis_has_modules),
+        .live = true,
+        .doc =
+            "Whether the replicas that are Redis have RedisJSON and RedisBloom; their MODULE LIST "
+            "tells. With no they are refused while there are JSON documents, filters or sketches. "
+            "With yes a replica that lacks the module misses those writes, and exits at its next "
+            "full synchronisation.",
+    },
+    {
         .name = "repl-rdb-channel",
         .field = OPTION_BOOL(struct replication_options, uses_rdb_channel),
         .range = {.initial = 1},

@@ -265,7 +265,6 @@ static bool start_at_now(struct replica *replica) {
                           ? NULL
                           : journal_reader_open(replication->journal, offset);
     if (replica->reader == NULL && replica->purpose == PURPOSE_STREAM) return false;
-    replica_expect_modules(replica);
     if (replica_can(replica, CAPA_PSYNC))
         buffer_append_format(&replica->head, "+FULLRESYNC %s %llu\r\n", replication->id,
                              (unsigned long long)offset);

@@ -209,10 +209,6 @@ unsigned replica_unreadable(const struct replica *replica);
  * the last one by an acknowledgement, gets an older dialect this once. Everything is parked. */
 void replica_guess_version(struct replica *replica);
 void replica_confirm_version(const struct replica *replica);
-/* Nor does it tell its modules. Only a snapshot with their values, which it can't load without them,
- * lets their commands pass (adr/0157). At PSYNC and when its snapshot begins; everything is parked. */
-void replica_recall_modules(struct replica *replica);
-void replica_expect_modules(struct replica *replica);
 /* False when the next bytes of its reader have a command that it lacks: close the link. */
 bool replica_can_run(struct replica *replica, struct bytes next);
 /* False when the stream after `offset` may have such a command. */

@@ -97,7 +97,6 @@ bool replica_channel_begin(struct replica *channel) {
     if (main_link->reader == NULL)
         main_link->reader = journal_reader_open(replication->journal, offset);
     if (main_link->reader == NULL) return false;
-    replica_expect_modules(main_link);
     atomic_store(&main_link->pair.sent_offset, offset);
     if (channel->pair.protocol == CHANNEL_RDB) {
         main_link->stream = STREAM_FLOWS;

@@ -27,14 +27,21 @@ unsigned replica_unreadable(const struct replica *replica) {
     return ~readable[replica->peer.kind];
 }
 
-static bool is_redis_8(const struct replica *replica) {
-    return replica->peer.kind == REPLICA_KIND_REDIS || replica->peer.kind == REPLICA_KIND_REDIS_8_0;
+/* Valkey 8 is an old kind too, but it names its version. */
+static bool is_redis(const struct replica *replica) {
+    return replica->peer.kind <= REPLICA_KIND_REDIS && !replica_can(replica, CAPA_SETSLOT);
 }
 
-/* Whether the commands of modules in the stream mean the same to it, if it has them. */
-static bool may_have_modules(const struct replica *replica) {
-    return is_redis_8(replica) && !replica->replication->primary.is_of_valkey;
+/* No handshake names modules, and Redis exits on a snapshot that needs one it lacks (adr/0157). */
+static bool runs_modules(const struct replica *replica) {
+    return is_redis(replica) && replica->replication->options->redis_has_modules &&
+           !replica->replication->primary.is_of_valkey;
 }
+
+#define MODULES_REFUSAL(values, module)                                                            \
+    "NOMASTERLINK Can't SYNC: there are " values " here, whose commands this replica may lack or " \
+    "run differently (it takes Dunlin 0.3 or newer, or Redis with " module                         \
+    " and 'redis-replicas-have-modules yes' on this server)"
 
 static const char *refuse_modules(const struct replica *replica) {
     if (replica->purpose == PURPOSE_SNAPSHOT || !replica_can(replica, CAPA_PSYNC)) return NULL;
@@ -44,17 +51,13 @@ static const char *refuse_modules(const struct replica *replica) {
                    ? "NOMASTERLINK Can't SYNC: my primary has changed during the handshake"
                    : NULL;
     unsigned features = features_of(replica) & RDB_FEATURES_OF_MODULES;
-    if (features == 0 || may_have_modules(replica)) return NULL;
-    if (is_redis_8(replica))
+    if (features == 0 || runs_modules(replica)) return NULL;
+    if (is_redis(replica) && replica->replication->primary.is_of_valkey)
         return "NOMASTERLINK Can't SYNC: I pass on the stream of Valkey, whose JSON and Bloom "
                "commands differ from those of Redis";
-    if ((features & RDB_FEATURE_JSON) != 0)
-        return "NOMASTERLINK Can't SYNC: there are JSON documents here, whose commands this "
-               "replica lacks or "
-               "runs differently (it takes Redis 8.0 with RedisJSON, Dunlin 0.3 or newer)";
-    return "NOMASTERLINK Can't SYNC: there are Bloom filters or other sketches here, which this "
-           "replica "
-           "does not know (it takes Redis 8.0 with RedisBloom, Dunlin 0.3 or newer)";
+    return (features & RDB_FEATURE_JSON) != 0
+               ? MODULES_REFUSAL("JSON documents", "RedisJSON")
+               : MODULES_REFUSAL("Bloom filters or other sketches", "RedisBloom");
 }
 
 const char *replica_refusal(const struct replica *replica) {
@@ -117,47 +120,7 @@ void replica_guess_version(struct replica *replica) {
     replica->peer.kind = REPLICA_KIND_REDIS_8_0;
 }
 
-/* The lock is held, or everything is parked. */
-static struct loaded_features *find_loaded(struct replication *replication, uint64_t fingerprint) {
-    for (size_t i = 0; i < ARRAY_COUNT(replication->loaded_features); i++) {
-        if (replication->loaded_features[i].fingerprint == fingerprint)
-            return &replication->loaded_features[i];
-    }
-    return NULL;
-}
-
-static void remember_modules(const struct replica *replica) {
-    struct replication *replication = replica->replication;
-    uint64_t fingerprint = fingerprint_of(replica);
-    pthread_mutex_lock(&replication->lock);
-    struct loaded_features *loaded = find_loaded(replication, fingerprint);
-    if (loaded == NULL)
-        loaded = &replication->loaded_features[replication->loaded_features_count++ %
-                                               ARRAY_COUNT(replication->loaded_features)];
-    *loaded = (struct loaded_features){fingerprint, replica->screen.features};
-    pthread_mutex_unlock(&replication->lock);
-}
-
-void replica_recall_modules(struct replica *replica) {
-    ASSERT_PARKED();
-    const struct loaded_features *loaded =
-        find_loaded(replica->replication, fingerprint_of(replica));
-    replica->screen.features = loaded != NULL && may_have_modules(replica) ? loaded->features : 0;
-}
-
-void replica_expect_modules(struct replica *replica) {
-    ASSERT_PARKED();
-    if (!may_have_modules(replica)) return;
-    replica->screen.features = features_of(replica) & RDB_FEATURES_OF_MODULES;
-    if (replica->screen.features != 0)
-        log_notice("Replica %s can load its snapshot only with these modules:%s%s",
-                   replica_name(replica).text,
-                   (replica->screen.features & RDB_FEATURE_JSON) != 0 ? " RedisJSON" : "",
-                   (replica->screen.features & RDB_FEATURE_SKETCHES) != 0 ? " RedisBloom" : "");
-}
-
 void replica_confirm_version(const struct replica *replica) {
-    if (is_redis_8(replica)) remember_modules(replica);
     if (replica->peer.kind == REPLICA_KIND_REDIS) end_trial(replica);
 }
 
@@ -178,6 +141,7 @@ bool replica_can_run(struct replica *replica, struct bytes next) {
     uint64_t known = replica->screened_offset - offset;
     if (known >= next.len) return true;
     replica->screened_offset = offset + next.len;
+    replica->screen.features = runs_modules(replica) ? RDB_FEATURES_OF_MODULES : 0;
     replica->screen.find_lacking = find_lacking;
     if (screen_feed(&replica->screen, replica->peer.kind, bytes_from(next, known))) return true;
     const char *refusal = replica_refusal(replica);

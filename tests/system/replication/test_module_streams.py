@@ -179,8 +179,10 @@ def test_a_file_of_an_unknown_server_gets_a_warning(lab):
 # -- to a replica --
 
 KINDS = {'redis 7': (), 'redis 8': ('capa', 'rdb-channel-repl'), 'valkey': ('version', '9.1.0'),
+         'valkey 8': ('version', '8.1.0'),
          'dunlin 0.2': ('capa', 'slot-moves', 'capa', 'rdb-14', 'version', '9.1.0')}
 ONE_LINK = {**OPTIONS, 'repl-rdb-channel': 'no', 'repl-ping-replica-period': 3600}
+MODULES = {**ONE_LINK, 'redis-replicas-have-modules': 'yes'}
 
 
 def attach(node, kind, history=('?', -1)):
@@ -206,9 +208,9 @@ def next_write(link):
     return next_write(link) if name in (b'SELECT', b'PING', b'MULTI', b'EXEC', b'REPLCONF') else name
 
 
-@pytest.mark.parametrize('kind', ['redis 7', 'valkey', 'dunlin 0.2'])
+@pytest.mark.parametrize('kind', KINDS)
 def test_a_replica_without_these_commands_is_refused(lab, kind):
-    node = lab.node(ONE_LINK)
+    node = lab.node(ONE_LINK if kind.startswith('redis') else MODULES)
     fill(node)
     restore = ('RESTORE', 'k', 0, node.call('DUMP', 'doc'))
     for words, name in ((restore, 'JSON'), (creations()[0], 'JSON'), (creations()[1], 'Bloom'), (creations()[5], 'sketches')):
@@ -220,16 +222,13 @@ def test_a_replica_without_these_commands_is_refused(lab, kind):
             attach(node, kind)
 
 
-def test_redis_gets_the_commands_of_the_modules_that_its_snapshot_needed(lab):
-    node = lab.node(ONE_LINK)
+@pytest.mark.parametrize('kind', ['redis 7', 'redis 8'])
+def test_redis_with_the_modules_gets_their_commands(lab, kind):
+    node = lab.node(MODULES)
     node.call(*creations()[0])
-    with attach(node, 'redis 8') as link:
+    with attach(node, kind) as link:
         node.call(*changes()[0])
         assert next_write(link).startswith(b'JSON.')
-        node.call('BF.ADD', 'first', 'x')
-        with pytest.raises((Closed, ConnectionResetError)):
-            next_write(link)
-    with attach(node, 'redis 8') as link:
         fill(node)
         node.call('SET', 'last', 1)
         while next_write(link) != b'SET':
@@ -237,13 +236,13 @@ def test_redis_gets_the_commands_of_the_modules_that_its_snapshot_needed(lab):
         position = node.info('replication')
         link.send('REPLCONF', 'ACK', position['master_repl_offset'])
         wait_for(lambda: ',offset=%s,' % position['master_repl_offset'] in node.info('replication')['slave0'], 'it has counted')
-    with attach(node, 'redis 8', (position['master_replid'], int(position['master_repl_offset']) + 1)) as link:
+    with attach(node, kind, (position['master_replid'], int(position['master_repl_offset']) + 1)) as link:
         node.call('BF.ADD', 'bloom', 'again')
         assert next_write(link).startswith(b'BF.')
 
 
 def test_redis_does_not_get_the_commands_of_valkey(lab, primary_of):
-    node = replica_of(lab, primary_of('valkey', stream(*telling('k'))), ONE_LINK)
+    node = replica_of(lab, primary_of('valkey', stream(*telling('k'))), MODULES)
     assert meaning(node, 'k') == 'valkey'
     with pytest.raises(ReplyError, match='stream of Valkey'):
         attach(node, 'redis 8')
