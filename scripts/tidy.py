@@ -65,6 +65,7 @@ TOOL_EXTRA = {
     ('tools/check', 'server/rdb'): 'the checker reads dump files with the decoder that loads them',
     ('tools/check', 'server/aof'): 'the checker reads logs with the decoder that loads them',
     ('tools/check', 'server/structs'): 'the decoder hands out listpacks',
+    ('tools/check', 'server/types'): 'only its type can decode the value of a module',
     ('tools/scan', 'server/rdb'): 'it has the list of the types of modules',
     ('tools/payload', 'server/rdb'): 'keys are restored from dump files, and values compared, with the decoder that loads them',
 }

@@ -1,5 +1,6 @@
 #include "server/types/registry.h"
 
+#include "server/rdb/rdb_format.h"
 #include "server/types/folders.h" // Written by meson.build.
 
 const struct data_type *const registry_types[RECORD_TYPE_COUNT] = {FOLDER_TYPES};
@@ -28,4 +29,20 @@ const char *registry_module_of(const struct command *row) {
     const char *name = row->container != NULL ? row->container : row->name;
     const struct data_type *type = registry_find_module_command(bytes_of_text(name)).type;
     return type != NULL ? type->module : NULL;
+}
+
+enum status registry_check_module_value(const char *name, struct rdb_reader *reader) {
+    static const struct data_type_options options;
+    const struct data_type *const *type = registry_types;
+    while (*type == NULL || strcmp((*type)->name, name) != 0)
+        type++;
+    struct record *record = NULL;
+    enum status status =
+        (*type)->load(RDB_TYPE_MODULE, reader, BYTES_LITERAL(""),
+                      &(struct data_type_load_context){.options = &options}, &record);
+    if (status == STATUS_OK && record != NULL) {
+        (*type)->destroy(record);
+        record_free(record);
+    }
+    return status;
 }

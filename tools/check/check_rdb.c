@@ -8,6 +8,7 @@
 #include "server/base/mem.h"
 #include "server/rdb/rdb_check.h"
 #include "server/rdb/rdb_format.h"
+#include "server/types/registry.h"
 #include "tools/check/check_guard.h"
 #include "tools/check/check_text.h"
 
@@ -267,12 +268,7 @@ static void take_module_aux(struct check *check, const struct rdb_item *item) {
     end_line(check);
 }
 
-/* A failure stays in the reader, and the check of the value reports it. */
-static void note_module_key(struct check *check) {
-    char type[RDB_MODULE_NAME_SIZE];
-    if (rdb_peek_module_type(&check->reader, false, type) != STATUS_OK ||
-        !rdb_module_type_is_foreign(type))
-        return;
+static void note_foreign_key(struct check *check, const char *type) {
     rdb_module_tally_add(&check->report->modules, type, true);
     if (!check->report->lists_module_keys) return;
     begin_line(check, check->item_offset);
@@ -281,13 +277,25 @@ static void note_module_key(struct check *check) {
     end_line(check);
 }
 
+static enum status check_value(struct check *check, unsigned rdb_type,
+                               struct rdb_value_facts *facts) {
+    char type[RDB_MODULE_NAME_SIZE];
+    // A failure stays in the reader, and rdb_check_value reports it.
+    if (rdb_type == RDB_TYPE_MODULE &&
+        rdb_peek_module_type(&check->reader, false, type) == STATUS_OK) {
+        if ((rdb_module_feature(bytes_of_text(type)) & RDB_FEATURES_OF_MODULES) != 0)
+            return registry_check_module_value(type, &check->reader);
+        if (rdb_module_type_is_foreign(type)) note_foreign_key(check, type);
+    }
+    return rdb_check_value(&check->reader, rdb_type, facts);
+}
+
 static enum status take_key(struct check *check, const struct rdb_item *item) {
     check_append_readable(&check->key, item->name, SHOWN_MAX);
     check->report->keys++;
-    if (item->type == RDB_TYPE_MODULE) note_module_key(check);
     rdb_module_tally_add_metadata(&check->report->modules, &item->metadata);
     struct rdb_value_facts facts = {0};
-    enum status status = rdb_check_value(&check->reader, item->type, &facts);
+    enum status status = check_value(check, item->type, &facts);
     if (status != STATUS_OK) return status;
     if (facts.is_empty) {
         check->is_empty_collection = true;

@@ -1,6 +1,7 @@
 """JSON and the sketches in the parts of one server that know no type."""
 import json
 import os
+import pathlib
 
 import pytest
 
@@ -82,3 +83,22 @@ def test_the_checkers_accept_their_files(lab, preamble):
     run(built('tools/check/dunlin-check-aof'), os.path.join(node.folder, 'appendonlydir', 'appendonly.aof.manifest'))
     node.start()
     assert (payloads(node), payloads(node, 'later:')) == before
+
+
+def test_the_checker_refuses_a_document_that_the_server_refuses(lab):
+    node = lab.node({'rdbchecksum': 'no'})
+    node.call('JSON.SET', 'spoilt', '$', '[true]')
+    node.call('SAVE')
+    node.kill()
+    dump = pathlib.Path(node.folder, 'dump.rdb')
+    dump.write_bytes(dump.read_bytes().replace(b'[true]', b'[true}'))
+    checked = run(built('tools/check/dunlin-check-rdb'), dump, check=False)
+    assert checked.returncode == 1 and 'spoilt' in checked.stdout and 'JSON' in checked.stdout
+    with pytest.raises(StartFailed):
+        node.start()
+
+
+def test_their_commands_are_not_slow_for_users(node):
+    assert not [name for name in node.call('ACL', 'CAT', 'slow') if name.startswith((b'json.', b'bf.', b'cms.q'))]
+    fast = node.call('ACL', 'CAT', 'fast')
+    assert b'bf.reserve' in fast and b'bf.exists' not in fast
