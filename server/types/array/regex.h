@@ -44,3 +44,5 @@ void regex_destroy(struct regex *regex); /* NULL is fine. */
 
 /* True when any part of the text matches. Uses scratch memory in `regex`: one thread at a time. */
 bool regex_matches(struct regex *regex, struct bytes text, struct regex_budget *budget);
+/* The same without more steps for the text's bytes. */
+bool regex_matches_within(struct regex *regex, struct bytes text, struct regex_budget *budget);

@@ -90,6 +90,10 @@ static unsigned describe_position(struct bytes text, size_t at) {
 bool regex_matches(struct regex *regex, struct bytes text, struct regex_budget *budget) {
     if (regex_budget_is_spent(budget)) return false;
     budget->steps += REGEX_STEPS_PER_BYTE * ((int64_t)text.len + 1);
+    return regex_matches_within(regex, text, budget);
+}
+
+bool regex_matches_within(struct regex *regex, struct bytes text, struct regex_budget *budget) {
     struct search search = {.regex = regex};
     bool is_match = false;
     regex->generation++;

@@ -7,16 +7,14 @@
 
 #define UNLIMITED (INT64_MAX / 1024) /* Sums and small multiples of it don't overflow. */
 
-const char *json_call_require_room(struct json_call *call, size_t bytes) {
-    struct json_budget *budget = &call->budget;
-    if (bytes >= COMMAND_ROOM_STEP && budget->require_room != NULL && budget->error == NULL &&
-        !command_room_require(call->context, bytes))
-        json_budget_fail(budget, JSON_ANSWERED);
-    return budget->error;
+static void require_room(void *arg, size_t bytes) {
+    struct json_call *call = arg;
+    if (!command_room_require(call->context, bytes)) json_budget_fail(&call->budget, JSON_ANSWERED);
 }
 
-static const char *require_room(void *call, size_t bytes) {
-    return json_call_require_room(call, bytes);
+const char *json_call_require_room(struct json_call *call, size_t bytes) {
+    if (bytes >= COMMAND_ROOM_STEP) json_budget_require_room(&call->budget, bytes);
+    return call->budget.error;
 }
 
 void json_call_lift_limits(struct json_call *call) {
@@ -30,6 +28,7 @@ void json_call_begin(struct json_call *call, struct command_context *context) {
     call->reply = context->reply;
     call->is_replayed = context->is_from_primary || context->session->kind >= SESSION_IMPORTER;
     call->is_of_valkey = is_write && context->session->is_of_valkey;
+    call->document_bytes = 0;
     call->reply_bytes_left = JSON_REPLY_BYTES;
     call->budget = (struct json_budget){.steps = JSON_STEPS,
                                         .matches_max = JSON_MATCHES_MAX,
@@ -58,11 +57,21 @@ void json_call_end(struct json_call *call, const char *error) {
     json_buffer_deinit(&call->text);
 }
 
+/* What so many more bytes add to a limit that may grow by `most` in all. */
+static uint64_t allowance(const struct json_call *call, uint64_t bytes, uint64_t per_byte,
+                          uint64_t most) {
+    uint64_t given = call->document_bytes * per_byte;
+    return given >= most ? 0 : bytes * per_byte < most - given ? bytes * per_byte : most - given;
+}
+
 void json_call_allow_for(struct json_call *call, const struct json *root) {
     // Measuring a packed value would cost more than the command.
     uint64_t len = json_tree(root) != NULL ? json_tree(root)->text_len : json_size(root);
-    call->budget.steps += (int64_t)len * JSON_STEPS_PER_BYTE;
-    call->reply_bytes_left += len * JSON_REPLY_BYTES_PER_BYTE;
+    call->budget.steps +=
+        (int64_t)allowance(call, len, JSON_STEPS_PER_BYTE, JSON_STEPS_MAX - JSON_STEPS);
+    call->reply_bytes_left +=
+        allowance(call, len, JSON_REPLY_BYTES_PER_BYTE, JSON_REPLY_BYTES_MAX - JSON_REPLY_BYTES);
+    call->document_bytes += len;
 }
 
 const char *json_call_spend_reply(struct json_call *call, uint64_t bytes) {

@@ -13,8 +13,9 @@
 /* Bytes of text. */
 enum {
     JSON_DOCUMENT_BYTES_MAX = 512 << 20,
-    JSON_REPLY_BYTES = 16 << 20,    /* Of one reply, */
-    JSON_REPLY_BYTES_PER_BYTE = 16, /* and more for each byte of its documents. */
+    JSON_REPLY_BYTES = 16 << 20,      /* Of one reply, */
+    JSON_REPLY_BYTES_PER_BYTE = 16,   /* and more for each byte of its documents, */
+    JSON_REPLY_BYTES_MAX = INT32_MAX, /* up to this. */
 };
 
 #define JSON_ANSWERED "" /* The error is in the reply already. */
@@ -30,6 +31,7 @@ struct json_call {
     struct reply_writer *reply;
     bool is_replayed;  /* Another server has accepted it, so no limit of size or work applies. */
     bool is_of_valkey; /* It means what it does in valkey-json. */
+    uint64_t document_bytes; /* That the limits allow for. */
     uint64_t reply_bytes_left;
     struct json_budget budget;
     struct json_path path;

@@ -71,8 +71,20 @@ static struct json_index *create_empty(size_t bucket_count, uint64_t seed) {
 struct json_index *json_index_create(const struct json_node *root, uint64_t seed) {
     struct json_index *index = create_empty(root->count / LOAD_MAX + 1, seed);
     struct json_cursor cursor = {.root = root, .has_names = true};
-    for (struct json_entry member; json_next(&cursor, &member);)
-        add(index, member);
+    // Counts first, so that each bucket is allocated once.
+    uint64_t *hashes = mem_alloc(root->count * sizeof(*hashes));
+    for (struct json_entry member; json_next(&cursor, &member);) {
+        hashes[member.position] = json_name_hash(member.name, seed);
+        bucket_of(index, hashes[member.position])->count++;
+    }
+    for (size_t i = 0; i < index->bucket_count; i++)
+        index->buckets[i] = (struct bucket){
+            .items = resize(index, NULL, 0, index->buckets[i].count * sizeof(struct item))};
+    for (uint32_t position = 0; position < cursor.position; position++) {
+        struct bucket *bucket = bucket_of(index, hashes[position]);
+        bucket->items[bucket->count++] = (struct item){(uint8_t)(hashes[position] >> 56), position};
+    }
+    mem_free(hashes);
     return index;
 }
 

@@ -1,4 +1,4 @@
-/* Finds the members of a large object by name, in about six bytes for each.
+/* Finds the members of a large object by name, in about 6 bytes for each.
  *
  * It stores positions: they are stable, since a removal moves only the last member. The table grows and
  * shrinks by one bucket at a time (linear hashing), so no change takes long.

@@ -87,9 +87,13 @@ static size_t first_node_len(enum json_kind kind, unsigned height, struct bytes 
         return len;
     }
     size_t len = 0;
+    size_t room = LEAF_BYTES;
     for (size_t count = 0; count < full_count(kind, 0) && len < data.len; count++) {
+        // The last entries only fill up the allocator's size class.
+        if (count == full_count(kind, 0) * 3 / 4)
+            room = mem_good_size(sizeof(struct json_node) + len) - sizeof(struct json_node);
         size_t end = (size_t)(json_skip_entries(kind, data.data + len, 1) - data.data);
-        if (end > LEAF_BYTES && count > 0) break;
+        if (end > room && count > 0) break;
         len = end;
     }
     return len;
@@ -119,7 +123,9 @@ struct json_node *json_node_split(struct json_node *node) {
 }
 
 struct json_node *json_tree_create(enum json_kind kind, struct bytes entries, uint64_t seed) {
-    if (first_node_len(kind, 0, entries) == entries.len) return create(kind, 0, entries);
+    size_t count = entries.len <= LEAF_BYTES ? json_count_entries(kind, entries) : SIZE_MAX;
+    if (count <= full_count(kind, 0) || first_node_len(kind, 0, entries) == entries.len)
+        return create(kind, 0, entries);
     struct json_node *root = create_level(kind, 0, entries);
     while (json_node_is_overfull(root))
         root = json_node_split(root);

@@ -41,8 +41,9 @@ static double round_to(double value, const struct float_format *format) {
 /* Tries each number of digits. Above a power of two the gap is wider than below it, so the next higher
  * digits may identify the value where the nearest don't. */
 static struct json_number shortest_by_trial(double value, const struct float_format *format) {
-    for (int decimals = format->bits == DBL_MANT_DIG && isnormal(value) ? DBL_DIG - 1 : 0;;
-         decimals++) {
+    // So many digits survive the rounding, so a shorter result shows in them with zeros after it.
+    int safe_count = (ilogb(value) - last_bit(value, format)) * 3 / 10;
+    for (int decimals = safe_count > 0 ? safe_count - 1 : 0;; decimals++) {
         char text[JSON_NUMBER_TEXT_MAX];
         if (snprintf(text, sizeof(text), "%.*e", decimals, value) < 0) continue;
         uint64_t nearest = 0;
@@ -162,7 +163,20 @@ static long double exact_value(struct json_number number) {
     return number.is_negative ? -(long double)number.digits : (long double)number.digits;
 }
 
+/* The digits at a lower exponent. They stop growing once they are above any others. */
+static __int128_t scaled_digits(struct json_number number, int exponent) {
+    __int128_t digits = number.digits;
+    for (; exponent < number.exponent && digits != 0 && digits <= UINT64_MAX; exponent++)
+        digits *= 10;
+    return number.is_negative ? -digits : digits;
+}
+
 int json_number_compare(struct json_number a, struct json_number b) {
+    // The digits have the order of the values, unless an integer lies between a double and its digits.
+    if (a.is_double == b.is_double || (a.is_double ? b : a).digits >> DBL_MANT_DIG == 0) {
+        __int128_t difference = scaled_digits(a, b.exponent) - scaled_digits(b, a.exponent);
+        return (difference > 0) - (difference < 0);
+    }
     long double left = exact_value(a);
     long double right = exact_value(b);
     return (left > right) - (left < right);

@@ -41,9 +41,10 @@ static const char *admit_matches(struct json_call *call, const struct json_layou
     uint64_t before = call->reply_bytes_left;
     for (size_t i = 0; i < count; i++) {
         const struct json *value = match_value(call, i);
-        // A single packed value is too short to be worth measuring.
-        uint64_t len =
-            count == 1 && json_tree(value) == NULL ? json_size(value) : json_text_len(value);
+        // The reply's first packed value is too short to be worth measuring.
+        uint64_t len = i == 0 && call->text.len == 0 && json_tree(value) == NULL
+                           ? json_size(value)
+                           : json_text_len(value);
         if (layout != NULL) len += json_layout_len(value, layout, level, call->reply_bytes_left);
         const char *error = json_call_spend_reply(call, len + 1);
         if (error != NULL) return error;
@@ -222,7 +223,6 @@ static const char *print_key(struct json_call *call, uint32_t index) {
     if (find_root(call, index, &root) != NULL || root == NULL) return NULL;
     const char *error = json_call_select(call, root);
     if (error != NULL || (call->path.is_legacy && !keep_first_match(call))) return error;
-    if (call->text.len > INT32_MAX) return json_call_spend_reply(call, UINT64_MAX);
     return print_matches(call, call->path.is_legacy, NULL, 0);
 }
 

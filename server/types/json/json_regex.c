@@ -10,6 +10,8 @@
 enum { END = -1, CODE_MAX = 0x10ffff, CACHED_MAX = 16, TRANSLATED_MAX = 1 << 20, REPEAT_MAX = 255 };
 enum { IGNORES_CASE = 1, HAS_LINES = 2, DOT_IS_ALL = 4, IS_VERBOSE = 8 }; /* i, m, s, x */
 
+#define UNSUPPORTED "ERR the regular expression is too large or has unsupported syntax"
+
 struct range {
     int low;
     int high;
@@ -22,6 +24,7 @@ struct translator {
     struct buffer set; /* Ranges of characters. */
     struct buffer out;
     struct json_budget *budget;
+    bool is_for_ascii; /* Such texts need far fewer states. */
     bool is_wrong;
 };
 
@@ -34,8 +37,7 @@ static void fail(struct translator *state) {
 }
 
 static void refuse(struct translator *state) {
-    json_budget_fail(state->budget,
-                     "ERR the regular expression is too large or has unsupported syntax");
+    json_budget_fail(state->budget, UNSUPPORTED);
     fail(state);
 }
 
@@ -194,7 +196,7 @@ static void emit_set(struct translator *state) {
     negate(state, 0); // Twice, which sorts and joins the ranges.
     negate(state, 0);
     emit_ascii(state);
-    for (size_t i = 0; i < range_count(state); i++) {
+    for (size_t i = 0; !state->is_for_ascii && i < range_count(state); i++) {
         struct range range = ranges(state)[i];
         if (range.high >= 0x80) emit_range(state, range.low < 0x80 ? 0x80 : range.low, range.high);
     }
@@ -379,9 +381,8 @@ static void parse_alternatives(struct translator *state) {
 }
 
 /* NULL: it is wrong, or the budget has failed. */
-static struct regex *compile(struct bytes pattern, struct json_budget *budget) {
-    struct translator state = {.rest = pattern, .budget = budget};
-    if (pattern.len > JSON_PATH_BYTES_MAX) refuse(&state);
+static struct regex *compile(struct bytes pattern, bool is_for_ascii, struct json_budget *budget) {
+    struct translator state = {.rest = pattern, .budget = budget, .is_for_ascii = is_for_ascii};
     buffer_append_text(&state.out, "()"); // The empty pattern is valid.
     parse_alternatives(&state);
     struct regex *regex = NULL;
@@ -399,55 +400,64 @@ static struct regex *compile(struct bytes pattern, struct json_budget *budget) {
 
 /* -- searching -- */
 
-struct json_regexes {
-    const struct json *patterns[CACHED_MAX];
-    struct regex *compiled[CACHED_MAX]; /* The last one is replaced when all are taken. */
-    struct json_buffer spare;
+struct compiled {
+    const struct json *pattern;
+    bool is_for_ascii;
+    struct regex *regex;
 };
 
-/* False: the budget has failed. */
-static bool view_string(struct json_regexes *regexes, const struct json *string,
-                        struct json_budget *budget, struct bytes *out) {
-    const char *error =
-        budget->require_room == NULL ? NULL : budget->require_room(budget->arg, json_count(string));
-    if (error != NULL) json_budget_fail(budget, error);
-    if (!json_budget_spend(budget, json_count(string) / 8)) return false;
-    *out = json_string_view(string, &regexes->spare);
+struct json_regexes {
+    struct compiled cache[CACHED_MAX]; /* The last one is replaced when all are taken. */
+    struct json_buffer pattern;
+    struct json_buffer text;
+};
+
+static struct regex *find_compiled(struct json_regexes *regexes, const struct json *pattern,
+                                   bool is_for_ascii, struct json_budget *budget) {
+    struct compiled *entry = regexes->cache;
+    for (; entry->pattern != NULL; entry++) {
+        if (entry->pattern == pattern && entry->is_for_ascii == is_for_ascii) return entry->regex;
+        if (entry == &regexes->cache[CACHED_MAX - 1]) break;
+    }
+    if (json_count(pattern) > JSON_PATH_BYTES_MAX) json_budget_fail(budget, UNSUPPORTED);
+    if (!json_budget_spend(budget, json_count(pattern))) return NULL;
+    regex_destroy(entry->regex);
+    *entry = (struct compiled){
+        pattern, is_for_ascii,
+        compile(json_string_view(pattern, &regexes->pattern), is_for_ascii, budget)};
+    return entry->regex;
+}
+
+static bool is_ascii(struct bytes text) {
+    for (size_t i = 0; i < text.len; i++)
+        if (text.data[i] >= 0x80) return false;
     return true;
 }
 
 bool json_regex_search(struct json_regexes **inout_regexes, const struct json *pattern,
                        const struct json *text, struct json_budget *budget) {
-    enum { STATES_PER_STEP = 8 };
+    enum { STATES_PER_STEP = 4, BYTES_PER_STEP = 16 };
+    json_budget_require_room(budget, json_count(text));
+    if (!json_budget_spend(budget, json_count(text) / BYTES_PER_STEP)) return false;
     if (*inout_regexes == NULL) {
         *inout_regexes = mem_alloc_zero(sizeof(**inout_regexes));
-        json_buffer_init(&(*inout_regexes)->spare);
+        json_buffer_init(&(*inout_regexes)->pattern);
+        json_buffer_init(&(*inout_regexes)->text);
     }
-    struct json_regexes *regexes = *inout_regexes;
-    struct bytes bytes;
-    size_t at = 0;
-    while (at < CACHED_MAX - 1 && regexes->patterns[at] != NULL && regexes->patterns[at] != pattern)
-        at++;
-    if (regexes->patterns[at] != pattern) {
-        if (!view_string(regexes, pattern, budget, &bytes)) return false;
-        regex_destroy(regexes->compiled[at]);
-        regexes->compiled[at] = compile(bytes, budget);
-        regexes->patterns[at] = pattern;
-    }
-    if (regexes->compiled[at] == NULL || !view_string(regexes, text, budget, &bytes)) return false;
-    // The search adds an allowance for its text, which the path's budget has already.
-    int64_t allowance = REGEX_STEPS_PER_BYTE * ((int64_t)bytes.len + 1);
+    struct bytes bytes = json_string_view(text, &(*inout_regexes)->text);
+    struct regex *regex = find_compiled(*inout_regexes, pattern, is_ascii(bytes), budget);
+    if (regex == NULL) return false;
     int64_t granted = budget->steps * STATES_PER_STEP;
-    if (granted < allowance) granted = allowance;
-    struct regex_budget work = {.steps = granted - allowance};
-    bool is_match = regex_matches(regexes->compiled[at], bytes, &work);
+    struct regex_budget work = {.steps = granted};
+    bool is_match = regex_matches_within(regex, bytes, &work);
     return json_budget_spend(budget, (uint64_t)(granted - work.steps) / STATES_PER_STEP + 1) &&
            is_match;
 }
 
 void json_regexes_destroy(struct json_regexes *regexes) {
     for (size_t i = 0; i < CACHED_MAX; i++)
-        regex_destroy(regexes->compiled[i]);
-    json_buffer_deinit(&regexes->spare);
+        regex_destroy(regexes->cache[i].regex);
+    json_buffer_deinit(&regexes->pattern);
+    json_buffer_deinit(&regexes->text);
     mem_free(regexes);
 }

@@ -5,8 +5,9 @@
 enum {
     RECURSION_MAX =
         1024,            /* Filters start again at the root, so the document's depth is no bound. */
-    BYTES_PER_STEP = 64, /* Of strings that are compared, and of entries that are skipped. */
-    TREE_STEPS = 8,      /* For finding an entry in a tree. */
+    BYTES_PER_STEP = 64, /* Of strings that are compared. */
+    PACKED_BYTES_PER_STEP = 16, /* Of entries that are scanned. */
+    TREE_STEPS = 8,             /* For finding an entry in a tree. */
     ROOM_BYTES = 1 << 20,
 };
 
@@ -35,7 +36,7 @@ static void refuse_for_valkey(struct search *search) {
 static bool spend_on_lookup(struct json_budget *budget, const struct json *container,
                             size_t name_len) {
     size_t steps =
-        json_tree(container) != NULL ? TREE_STEPS : json_size(container) / BYTES_PER_STEP;
+        json_tree(container) != NULL ? TREE_STEPS : json_size(container) / PACKED_BYTES_PER_STEP;
     return json_budget_spend(budget, 1 + steps + name_len / BYTES_PER_STEP);
 }
 
@@ -119,10 +120,9 @@ static void add_match(struct search *search, const struct json *value) {
     struct json_budget *budget = search->budget;
     if (json_match_count(out) >= budget->matches_max)
         json_budget_fail(budget, "ERR the JSON path has too many matches");
-    if (out->list.len + out->positions.len > search->room_bytes && budget->require_room != NULL) {
+    if (out->list.len + out->positions.len > search->room_bytes) {
         search->room_bytes += search->room_bytes / 2;
-        const char *error = budget->require_room(budget->arg, search->room_bytes);
-        if (error != NULL) json_budget_fail(budget, error);
+        json_budget_require_room(budget, search->room_bytes);
     }
     struct json_match *match = json_buffer_extend(&out->list, sizeof(*match));
     *match = (struct json_match){.value = value};

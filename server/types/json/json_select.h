@@ -4,8 +4,9 @@
 #include "server/types/json/json_path.h"
 
 enum {
-    JSON_STEPS = 5000000,    /* The work of one command; a step is about one value visited, */
-    JSON_STEPS_PER_BYTE = 8, /* and more for each byte of its documents' text. */
+    JSON_STEPS = 5000000,      /* The work of one command; a step is about one value visited, */
+    JSON_STEPS_PER_BYTE = 8,   /* and more for each byte of its documents' text, */
+    JSON_STEPS_MAX = 50000000, /* up to this. */
     JSON_MATCHES_MAX = 10000000,
 };
 
@@ -15,8 +16,8 @@ enum {
 struct json_budget {
     int64_t steps;
     size_t matches_max;
-    /* Returns an error if so much more memory is not to be had. May be NULL. */
-    const char *(*require_room)(void *arg, size_t bytes);
+    /* Fails the budget if so much more memory is not to be had. May be NULL. */
+    void (*require_room)(void *arg, size_t bytes);
     void *arg;
     const char *error; /* The first one. All results since then are meaningless. */
 };
@@ -31,6 +32,11 @@ static inline bool json_budget_spend(struct json_budget *budget, uint64_t steps)
     budget->steps -= (int64_t)steps;
     if (UNLIKELY(budget->steps < 0)) json_budget_fail(budget, JSON_TOO_MUCH_WORK);
     return budget->steps >= 0;
+}
+
+static inline void json_budget_require_room(struct json_budget *budget, size_t bytes) {
+    if (budget->require_room != NULL && budget->error == NULL)
+        budget->require_room(budget->arg, bytes);
 }
 
 struct json_match {
