@@ -165,7 +165,7 @@ static struct json_node *edit_node(struct edit *edit, struct json_node *node, ui
          index < last && position >= children[index].count; index++)
         position -= children[index].count;
     struct json_node *child = children[index].node;
-    uint32_t old_len = child->len;
+    uint32_t old_bytes = child->own_bytes;
     node->count -= child->count;
     node->text_len -= child->text_len;
     node->below_bytes -= json_node_memory(child);
@@ -183,7 +183,7 @@ static struct json_node *edit_node(struct edit *edit, struct json_node *node, ui
     }
     node->count += child->count;
     node->text_len += child->text_len;
-    if (child->len != old_len && json_node_is_overfull(child)) {
+    if (json_node_is_overfull(child)) {
         struct json_node *parts = json_node_split(child);
         node->below_bytes += parts->below_bytes;
         node = replace_child(node, index, bytes_of(parts->data, parts->len));
@@ -192,7 +192,8 @@ static struct json_node *edit_node(struct edit *edit, struct json_node *node, ui
     }
     node->below_bytes += json_node_memory(child);
     children[index] = (struct json_child){child, child->count};
-    if (child->len >= old_len) return node;
+    // A value that is a few bytes shorter is no reason to load the neighbours.
+    if (child->own_bytes >= old_bytes) return node;
     node = join_children(edit, node, index);
     return index == 0 ? node : join_children(edit, node, index - 1);
 }

@@ -77,6 +77,15 @@ static bool compact(struct record *record, struct save_walk *walk, struct mem_mo
     return json_tree_compact(json_record_root(record), &walk->place[0], mover);
 }
 
+static void prefetch(const struct record *record, struct bytes element, unsigned step) {
+    (void)element;
+    const struct json_document *document = json_record_document(record);
+    if (step == 0 && document == NULL)
+        json_prefetch(bytes_of(record_payload(record), record_payload_len(record)));
+    if (step == 0 && document != NULL) PREFETCH(document);
+    if (step == 1 && document != NULL) PREFETCH(json_tree(json_at(document->root)));
+}
+
 /* -- RDB -- */
 
 static uint8_t rdb_type(const struct record *record) {
@@ -222,6 +231,7 @@ const struct data_type json_type = {
     .readers = readers,
     .loads = loads,
     .load = load,
+    .prefetch = prefetch,
     .compact = compact,
     .digest = digest,
 };

@@ -93,6 +93,10 @@ struct bytes json_leaf_view(const struct json_node *root, uint32_t position) {
             position -= child->count;
         node = child->node;
     }
+    // Each step of the scan needs the one before, so it would wait for one cache line after the other.
+    size_t scanned =
+        node->kind == JSON_STRING ? 0 : (size_t)(node->len / node->count) * (position + 1);
+    json_prefetch(bytes_of(node->data, scanned));
     return entries_from(node->kind, bytes_of(node->data, node->len), position);
 }
 

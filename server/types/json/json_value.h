@@ -135,6 +135,12 @@ const uint8_t *json_skip_entries(enum json_kind kind, const uint8_t *at, size_t 
 /* The bytes of a string. Those of a tree are copied, and replace the content of `spare`. */
 struct bytes json_string_view(const struct json *value, struct json_buffer *spare);
 
+static inline void json_prefetch(struct bytes bytes) {
+    enum { LINE_BYTES = 64, MOST_BYTES = 4096 };
+    for (size_t at = 0; at < bytes.len + LINE_BYTES && at < MOST_BYTES; at += LINE_BYTES)
+        PREFETCH(bytes.data + at);
+}
+
 /* The entries from `position` to the end of their leaf. O(log n) */
 struct bytes json_leaf_view(const struct json_node *root, uint32_t position);
 
