@@ -1,19 +1,23 @@
 #include "server/types/json/json_builder.h"
 
-#include "server/types/json/json_node.h"
+#include "server/types/json/json_edit.h"
 
 void json_builder_init(struct json_builder *builder, uint64_t seed, uint32_t depth_max) {
     json_buffer_init(&builder->values);
     builder->seed = seed;
     builder->array_format = JSON_FLOAT_NONE;
     builder->depth_max = depth_max;
+    builder->depth = 0;
     json_builder_clear(builder);
 }
 
 void json_builder_clear(struct json_builder *builder) {
     if (builder->values.len > 0) json_release(json_buffer_view(&builder->values));
     builder->values.len = 0;
-    builder->depth = 0;
+    while (builder->depth > 0) {
+        struct json_node *tree = builder->open[--builder->depth].tree;
+        if (tree != NULL) json_node_unref(tree);
+    }
     builder->deepest = 0;
     builder->error = NULL;
 }
@@ -23,11 +27,24 @@ void json_builder_deinit(struct json_builder *builder) {
     json_buffer_deinit(&builder->values);
 }
 
+static void move_to_tree(struct json_builder *builder, struct json_open_container *open);
+
+/* Before a name (JSON_OBJECT) or a value (JSON_ARRAY). FPHA needs all elements at once. */
+static inline void begin_entry(struct json_builder *builder, enum json_kind kind) {
+    if (LIKELY(builder->values.len <= JSON_BUILDER_PENDING_BYTES) || builder->depth == 0) return;
+    struct json_open_container *open = &builder->open[builder->depth - 1];
+    if (open->kind == kind && builder->values.len - open->start > JSON_BUILDER_PENDING_BYTES &&
+        builder->array_format == JSON_FLOAT_NONE)
+        move_to_tree(builder, open);
+}
+
 void json_builder_add_tag(struct json_builder *builder, uint8_t tag) {
+    begin_entry(builder, JSON_ARRAY);
     json_buffer_append_u8(&builder->values, tag);
 }
 
 void json_builder_add_number(struct json_builder *builder, struct json_number number) {
+    begin_entry(builder, JSON_ARRAY);
     builder->values.len +=
         json_put_number(json_buffer_reserve(&builder->values, JSON_NUMBER_MAX), number);
 }
@@ -49,10 +66,12 @@ bool json_builder_add_double(struct json_builder *builder, double value, enum js
 }
 
 void json_builder_add_name(struct json_builder *builder, struct bytes name) {
+    begin_entry(builder, JSON_OBJECT);
     json_append_name(&builder->values, name);
 }
 
 void json_builder_add_string(struct json_builder *builder, struct bytes string) {
+    begin_entry(builder, JSON_ARRAY);
     if (string.len <= JSON_PACKED_BYTES_MAX) {
         json_append_name(&builder->values, string);
     } else {
@@ -61,12 +80,13 @@ void json_builder_add_string(struct json_builder *builder, struct bytes string) 
     }
 }
 
-bool json_builder_open(struct json_builder *builder) {
+bool json_builder_open(struct json_builder *builder, enum json_kind kind) {
     if (builder->depth == builder->depth_max) {
         builder->error = JSON_TOO_DEEP;
         return false;
     }
-    builder->starts[builder->depth++] = builder->values.len;
+    begin_entry(builder, JSON_ARRAY);
+    builder->open[builder->depth++] = (struct json_open_container){kind, builder->values.len, NULL};
     if (builder->depth > builder->deepest) builder->deepest = builder->depth;
     return true;
 }
@@ -135,6 +155,42 @@ static void drop_repeated_names(struct json_builder *builder, size_t start) {
     json_buffer_deinit(&memory);
 }
 
+/* Gives the object the values of the names that it has. The other members stay in the builder. */
+static void replace_known_members(struct json_builder *builder, size_t start,
+                                  struct json_editor *object) {
+    struct json_cursor cursor = json_cursor_over(JSON_OBJECT, entries_from(builder, start));
+    for (builder->values.len = start; cursor.rest.len > 0;) {
+        struct bytes bytes = member_bytes(json_at(cursor.rest.data));
+        struct json_entry member = json_cursor_take(&cursor);
+        struct json_entry old;
+        if (json_find_member(object->root, member.name, &old)) {
+            json_edit_replace(object, (struct json_address){&old.position, 1}, member.value);
+        } else {
+            memmove(json_buffer_extend(&builder->values, bytes.len), bytes.data, bytes.len);
+        }
+    }
+}
+
+static void move_to_tree(struct json_builder *builder, struct json_open_container *open) {
+    if (open->kind == JSON_OBJECT) drop_repeated_names(builder, open->start);
+    if (open->tree == NULL) {
+        // With so many bytes it stays a tree, whichever values are replaced.
+        if (builder->values.len - open->start < JSON_BUILDER_PENDING_BYTES / 2) return;
+        open->tree =
+            json_tree_create(open->kind, entries_from(builder, open->start), builder->seed);
+    } else {
+        uint8_t root[JSON_TREE_SIZE];
+        struct json_editor editor;
+        json_put_tree(root, open->tree);
+        json_editor_init(&editor, (struct json *)root, builder->seed);
+        if (open->kind == JSON_OBJECT) replace_known_members(builder, open->start, &editor);
+        json_edit_insert(&editor, (struct json_address){0}, json_count(editor.root),
+                         entries_from(builder, open->start));
+        open->tree = json_tree(editor.root);
+    }
+    builder->values.len = open->start;
+}
+
 static bool round_numbers(struct json_builder *builder, size_t start) {
     struct json_buffer *values = &builder->values;
     size_t end = values->len;
@@ -149,8 +205,15 @@ static bool round_numbers(struct json_builder *builder, size_t start) {
     return true;
 }
 
-bool json_builder_close(struct json_builder *builder, enum json_kind kind) {
-    size_t start = builder->starts[--builder->depth];
+bool json_builder_close(struct json_builder *builder) {
+    struct json_open_container *open = &builder->open[--builder->depth];
+    if (open->tree != NULL) {
+        move_to_tree(builder, open);
+        json_put_tree(json_buffer_extend(&builder->values, JSON_TREE_SIZE), open->tree);
+        return true;
+    }
+    enum json_kind kind = open->kind;
+    size_t start = open->start;
     if (kind == JSON_OBJECT) drop_repeated_names(builder, start);
     if (kind == JSON_ARRAY && builder->array_format != JSON_FLOAT_NONE &&
         !round_numbers(builder, start))

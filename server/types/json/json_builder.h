@@ -5,6 +5,15 @@
 
 #define JSON_TOO_DEEP "ERR recursion limit exceeded"
 
+/* An open container moves its entries to its tree when they have so many bytes. So little exists twice. */
+enum { JSON_BUILDER_PENDING_BYTES = 2 << 20 };
+
+struct json_open_container {
+    enum json_kind kind;
+    size_t start;           /* Of its entries in `values`, */
+    struct json_node *tree; /* which follow those in here. May be NULL. */
+};
+
 struct json_builder {
     /* The finished values, then the entries of the open containers. The builder owns their trees. */
     struct json_buffer values;
@@ -12,10 +21,15 @@ struct json_builder {
     enum json_float array_format; /* FPHA: arrays of only numbers are rounded to it. */
     uint32_t depth_max;
     uint32_t depth;
-    uint32_t deepest;                     /* The greatest depth so far. */
-    const char *error;                    /* Why a function has returned false. */
-    size_t starts[JSON_STORED_DEPTH_MAX]; /* Of the open containers in `values`. */
+    uint32_t deepest;  /* The greatest depth so far. */
+    const char *error; /* Why a function has returned false. */
+    struct json_open_container open[JSON_STORED_DEPTH_MAX];
 };
+
+/* About the most memory that building takes, for a text of this length. */
+static inline size_t json_builder_peak_bytes(size_t len) {
+    return len + (len < JSON_BUILDER_PENDING_BYTES ? len : JSON_BUILDER_PENDING_BYTES);
+}
 
 void json_builder_init(struct json_builder *builder, uint64_t seed, uint32_t depth_max);
 void json_builder_deinit(struct json_builder *builder);
@@ -29,8 +43,8 @@ void json_builder_add_string(struct json_builder *builder, struct bytes string);
 void json_builder_add_name(struct json_builder *builder, struct bytes name);
 
 /* A repeated name keeps its first position and takes its last value. */
-MUST_USE bool json_builder_open(struct json_builder *builder);
-MUST_USE bool json_builder_close(struct json_builder *builder, enum json_kind kind);
+MUST_USE bool json_builder_open(struct json_builder *builder, enum json_kind kind);
+MUST_USE bool json_builder_close(struct json_builder *builder);
 
 static inline const struct json *json_builder_first(const struct json_builder *builder) {
     return json_at(builder->values.data);

@@ -108,8 +108,10 @@ const char *json_call_parse_path(struct json_call *call, uint32_t argument) {
 const char *json_call_parse_value(struct json_call *call, uint32_t argument) {
     struct bytes text = call->context->argv[argument];
     if (text.len > (call->is_replayed ? INT32_MAX : JSON_DOCUMENT_BYTES_MAX)) return JSON_TOO_LARGE;
-    // The builder has a container's entries twice while it closes it.
-    const char *error = json_call_require_room(call, 2 * text.len);
+    enum { ROUNDING_FACTOR = 4 }; // FPHA keeps an array's numbers in both forms.
+    const char *error = json_call_require_room(call, call->input.array_format == JSON_FLOAT_NONE
+                                                         ? json_builder_peak_bytes(text.len)
+                                                         : ROUNDING_FACTOR * text.len);
     if (error != NULL) return error;
     enum json_syntax syntax = call->is_of_valkey  ? JSON_SYNTAX_VALKEY
                               : call->is_replayed ? JSON_SYNTAX_STORED

@@ -103,7 +103,7 @@ static bool read_typed_array(struct reader *reader, const struct array_type *typ
     struct json_builder *builder = reader->builder;
     struct bytes bytes;
     if (!read_string(reader, BYTE_STRING, &bytes) || bytes.len % type->width != 0 ||
-        !json_builder_open(builder))
+        !json_builder_open(builder, JSON_ARRAY))
         return false;
     unsigned unused_bits = 64 - 8u * type->width;
     for (size_t at = 0; at < bytes.len; at += type->width) {
@@ -118,7 +118,7 @@ static bool read_typed_array(struct reader *reader, const struct array_type *typ
             return false;
         }
     }
-    return json_builder_close(builder, JSON_ARRAY);
+    return json_builder_close(builder);
 }
 
 static bool add_simple(struct json_builder *builder, struct head head) {
@@ -135,7 +135,8 @@ static bool add_simple(struct json_builder *builder, struct head head) {
 static bool read_value(struct reader *reader);
 
 static bool read_container(struct reader *reader, struct head head) {
-    if (!json_builder_open(reader->builder)) return false;
+    if (!json_builder_open(reader->builder, head.major == MAP ? JSON_OBJECT : JSON_ARRAY))
+        return false;
     for (uint64_t i = 0; head.minor == INDEFINITE ? !skip_break(reader) : i < head.argument; i++) {
         if (head.major == MAP) {
             struct bytes name;
@@ -144,7 +145,7 @@ static bool read_container(struct reader *reader, struct head head) {
         }
         if (!read_value(reader)) return false;
     }
-    return json_builder_close(reader->builder, head.major == MAP ? JSON_OBJECT : JSON_ARRAY);
+    return json_builder_close(reader->builder);
 }
 
 static bool read_value(struct reader *reader) {

@@ -223,7 +223,9 @@ static struct json_node *splice_tree(struct edit *edit, struct json_node *root) 
     do {
         root = edit_node(edit, root, edit->position, edit->address.depth);
     } while (edit->removed_count > 0);
-    if (root->index != NULL && edit->added.len > 0) json_index_add(root, edit->position);
+    uint32_t member_count = root->index == NULL ? 0 : json_count_entries(JSON_OBJECT, edit->added);
+    for (uint32_t i = 0; i < member_count; i++)
+        json_index_add(root, edit->position + i);
     edit->text_delta = root->text_len + (root->count == 0) - old_text_len;
     return root;
 }

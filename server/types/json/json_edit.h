@@ -34,7 +34,7 @@ static inline void json_editor_take_root(struct json_editor *editor, const struc
 void json_edit_replace(struct json_editor *editor, struct json_address address,
                        const struct json *value);
 
-/* Inserts entries before a position. An object takes one member with a new name, at its end. */
+/* Inserts entries before a position. An object takes members with new names, at its end. */
 void json_edit_insert(struct json_editor *editor, struct json_address address, uint32_t position,
                       struct bytes entries);
 

@@ -36,12 +36,12 @@ static void add_value(struct run *run, uint32_t size);
 
 static void add_container(struct run *run, enum json_kind kind, uint32_t count,
                           uint32_t inner_size) {
-    ASSERT(json_builder_open(&run->builder));
+    ASSERT(json_builder_open(&run->builder, kind));
     for (uint32_t i = 0; i < count; i++) {
         if (kind == JSON_OBJECT) add_name(run);
         add_value(run, inner_size);
     }
-    ASSERT(json_builder_close(&run->builder, kind));
+    ASSERT(json_builder_close(&run->builder));
 }
 
 static void add_value(struct run *run, uint32_t size) {

@@ -19,10 +19,9 @@ static bool read_number(struct rdb_reader *reader, uint64_t *out) {
     return rdb_read_module_number(reader, out) == STATUS_OK;
 }
 
-/* The builder has a container's entries twice while it closes it. */
 static bool read_string(struct rdb_reader *reader, struct bytes *out) {
     return rdb_read_module_string(reader, out) == STATUS_OK && out->len <= INT32_MAX &&
-           rdb_reader_expect_memory(reader, 2 * out->len) == STATUS_OK;
+           rdb_reader_expect_memory(reader, json_builder_peak_bytes(out->len)) == STATUS_OK;
 }
 
 static bool read_node(struct json_builder *builder, struct rdb_reader *reader);
@@ -30,7 +29,7 @@ static bool read_node(struct json_builder *builder, struct rdb_reader *reader);
 static bool read_container(struct json_builder *builder, struct rdb_reader *reader,
                            enum json_kind kind) {
     uint64_t count;
-    if (!read_number(reader, &count) || count > INT32_MAX || !json_builder_open(builder))
+    if (!read_number(reader, &count) || count > INT32_MAX || !json_builder_open(builder, kind))
         return false;
     for (; count > 0; count--) {
         if (kind == JSON_OBJECT) {
@@ -44,7 +43,7 @@ static bool read_container(struct json_builder *builder, struct rdb_reader *read
             !read_node(builder, reader))
             return false;
     }
-    return json_builder_close(builder, kind);
+    return json_builder_close(builder);
 }
 
 static bool read_node(struct json_builder *builder, struct rdb_reader *reader) {

@@ -88,16 +88,16 @@ static int on_name(void *builder, const unsigned char *text, size_t len) {
     return 1;
 }
 
-static int on_open(void *builder) {
-    return json_builder_open(builder);
+static int on_close(void *builder) {
+    return json_builder_close(builder);
 }
 
-static int on_object_end(void *builder) {
-    return json_builder_close(builder, JSON_OBJECT);
+static int on_object(void *builder) {
+    return json_builder_open(builder, JSON_OBJECT);
 }
 
-static int on_array_end(void *builder) {
-    return json_builder_close(builder, JSON_ARRAY);
+static int on_array(void *builder) {
+    return json_builder_open(builder, JSON_ARRAY);
 }
 
 static void *on_malloc(void *arg, size_t size) {
@@ -122,11 +122,11 @@ static bool run_yajl(struct json_builder *builder, struct bytes text, enum json_
         .yajl_boolean = on_boolean,
         .yajl_number = syntax == JSON_SYNTAX_VALKEY ? on_valkey_number : on_number,
         .yajl_string = on_string,
-        .yajl_start_map = on_open,
+        .yajl_start_map = on_object,
         .yajl_map_key = on_name,
-        .yajl_end_map = on_object_end,
-        .yajl_start_array = on_open,
-        .yajl_end_array = on_array_end,
+        .yajl_end_map = on_close,
+        .yajl_start_array = on_array,
+        .yajl_end_array = on_close,
     };
     yajl_alloc_funcs memory = {.malloc = on_malloc, .realloc = on_realloc, .free = on_free};
     yajl_handle parser = yajl_alloc(&callbacks, &memory, builder);

@@ -132,12 +132,12 @@ static const char *select_path(struct json_call *call, const struct get *get, si
 /* Leaves the first of equal paths, since they become names. */
 static void drop_repeated_paths(struct json_call *call, struct get *get) {
     struct json_builder *names = &call->input;
-    bool is_built = json_builder_open(names);
+    bool is_built = json_builder_open(names, JSON_OBJECT);
     for (size_t i = 0; i < path_count(get); i++) {
         json_builder_add_name(names, call->context->argv[path_argument(get, i)]);
         json_builder_add_number(names, json_number_of_i64(path_argument(get, i)));
     }
-    is_built = is_built && json_builder_close(names, JSON_OBJECT);
+    is_built = is_built && json_builder_close(names);
     ASSERT(is_built);
     get->paths.len = 0;
     struct json_cursor cursor = json_cursor_at(json_builder_first(names), 0);
@@ -259,9 +259,9 @@ void json_mget(struct command_context *context) {
 struct query {
     void (*answer)(struct json_call *call, const struct json *value);
     enum json_kind kind; /* Of the matches that have a result; JSON_NULL: all have one. */
-    bool is_long;        /* A result may be as long as its value. */
-    bool is_wrapped;     /* RESP3 has one more array around the reply. */
-    const char *no_key;  /* With a JSONPath. The others are for a legacy path. */
+    const char *(*admit)(struct json_call *call); /* For results that may be long. */
+    bool is_wrapped;                              /* RESP3 has one more array around the reply. */
+    const char *no_key; /* With a JSONPath. The others are for a legacy path. */
     const char *no_match;
     const char *wrong_kind;
 };
@@ -293,7 +293,7 @@ static const char *answer_query(struct json_call *call, const struct query *quer
     if (has_key && is_legacy && count == 0) error = query->no_match;
     if (is_legacy && count > 0 && !has_result(query, match_value(call, 0)))
         error = query->wrong_kind;
-    if (error == NULL && query->is_long) error = admit_matches(call, NULL, 0);
+    if (error == NULL && query->admit != NULL) error = query->admit(call);
     if (error != NULL) return error;
     if (query->is_wrapped && reply_is_resp3(call->reply)) reply_array(call->reply, 1);
     if (has_key && !is_legacy) {
@@ -323,12 +323,27 @@ static void answer_kind(struct json_call *call, const struct json *value) {
     reply_bulk_text(call->reply, names[json_kind(value)]);
 }
 
+static const char *admit_values(struct json_call *call) {
+    return admit_matches(call, NULL, 0);
+}
+
 static void answer_resp(struct json_call *call, const struct json *value) {
     json_call_reply_value(call, value, JSON_FORMAT_RESP, NULL);
 }
 
 static void answer_count(struct json_call *call, const struct json *value) {
     reply_integer(call->reply, json_count(value));
+}
+
+static const char *admit_names(struct json_call *call) {
+    const char *error = NULL;
+    for (size_t i = 0; i < json_match_count(&call->matches); i++) {
+        if (json_kind(match_value(call, i)) != JSON_OBJECT) continue;
+        struct json_cursor cursor = json_cursor_at(match_value(call, i), 0);
+        for (struct json_entry entry; error == NULL && json_next(&cursor, &entry);)
+            error = json_call_spend_reply(call, entry.name.len + strlen("\"\","));
+    }
+    return error;
 }
 
 static void answer_names(struct json_call *call, const struct json *value) {
@@ -343,8 +358,8 @@ void json_type_of(struct command_context *context) {
 }
 
 void json_resp(struct command_context *context) {
-    run_query(context,
-              (struct query){.answer = answer_resp, .is_long = true, .no_match = JSON_NO_PATH});
+    run_query(context, (struct query){
+                           .answer = answer_resp, .admit = admit_values, .no_match = JSON_NO_PATH});
 }
 
 void json_strlen(struct command_context *context) {
@@ -373,7 +388,7 @@ void json_objlen(struct command_context *context) {
 void json_objkeys(struct command_context *context) {
     run_query(context, (struct query){.answer = answer_names,
                                       .kind = JSON_OBJECT,
-                                      .is_long = true,
+                                      .admit = admit_names,
                                       .no_key = JSON_NO_KEY,
                                       .wrong_kind = JSON_NO_PATH " or not an object"});
 }

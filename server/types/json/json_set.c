@@ -55,7 +55,8 @@ static const char *find_target(struct json_write *write, enum condition conditio
     if (count == 0 || condition == IF_MISSING)
         return condition == IF_EXISTS ? NULL : find_parent(write, out);
     for (size_t i = 0; i < count; i++)
-        if (!json_write_fits_depth(write, json_write_match(write, i)->depth)) return NULL;
+        if (!json_write_fits_depth(write, json_write_match(write, i)->depth))
+            return call->is_of_valkey ? JSON_TOO_DEEP : NULL;
     *out = MATCHES;
     return NULL;
 }
@@ -283,14 +284,14 @@ static void add_without_nulls(struct json_builder *builder, const struct json *p
         json_claim_trees(memcpy(json_buffer_extend(&builder->values, size), patch, size), size);
         return;
     }
-    bool is_built = json_builder_open(builder);
+    bool is_built = json_builder_open(builder, JSON_OBJECT);
     struct json_cursor cursor = json_cursor_at(patch, 0);
     for (struct json_entry member; json_next(&cursor, &member);) {
         if (member.value->tag == JSON_TAG_NULL) continue;
         json_builder_add_name(builder, member.name);
         add_without_nulls(builder, member.value);
     }
-    is_built = is_built && json_builder_close(builder, JSON_OBJECT);
+    is_built = is_built && json_builder_close(builder);
     ASSERT(is_built);
 }
 

@@ -231,6 +231,9 @@ static const char *append_to_strings(struct json_write *write) {
     const struct json *suffix = json_builder_first(&call->input);
     if (json_kind(suffix) != JSON_STRING) return JSON_EXPECTED "string";
     error = json_write_admit(write, json_write_count(write) * (json_text_len(suffix) - 2), 0);
+    if (error == NULL)
+        error = json_call_require_room(
+            call, 3 * (size_t)json_count(suffix)); // It is joined, appended and split.
     if (error != NULL) return error;
     for (size_t i = json_write_count(write); i-- > 0;) {
         add_number_result(

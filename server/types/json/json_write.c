@@ -239,7 +239,11 @@ const char *json_write_admit(struct json_write *write, uint64_t added, uint64_t 
         uint64_t max = write->call.is_replayed ? INT32_MAX : JSON_DOCUMENT_BYTES_MAX;
         if ((root == NULL ? 0 : json_text_len(root)) + added - removed > max) return JSON_TOO_LARGE;
     }
-    return json_call_require_room(&write->call, write->has_effects ? 2 * added : added);
+    if (added < JSON_VALUE_MAX) return NULL;
+    // The first copy shares the input's trees. An effect is printed, and then copied.
+    uint64_t shared = json_trees_memory(json_buffer_view(&write->call.input.values));
+    return json_call_require_room(&write->call, (added > shared ? added - shared : 0) +
+                                                    (write->has_effects ? 2 * added : 0));
 }
 
 /* -- changes -- */

@@ -166,6 +166,15 @@ def test_a_large_document_survives_files_and_copies(lab, preamble):
     assert json.loads(node.call('JSON.GET', 'copy')) == document
 
 
+def test_long_containers_with_repeated_names(call):
+    members = ','.join(f'"{i * i % 5003}":["{i:0900}"]' for i in range(7000))
+    text = '[{%s},%s]' % (members, members.replace(':', ','))
+    call('JSON.SET', 'k', '$', text)
+    assert call('JSON.GET', 'k').decode().split(',') == json.dumps(json.loads(text), separators=',:').split(',')
+    assert call('JSON.DEL', 'k', '$[0].*') == 2502
+    check_refused(call, 'invalid JSON', 'JSON.SET', 'k', '$', text[:-1])
+
+
 def test_documents_are_smaller_than_their_text(call):
     for count in [1, 30, 3000]:
         users = {f'user{i}': {'id': i * 977, 'name': f'name {i}', 'paid': 9.95, 'new': False} for i in range(count)}
