@@ -14,7 +14,6 @@
 #include "server/base/check.h"
 #include "server/base/mem_internal.h"
 #include "server/base/mem_reuse.h"
-#include "server/base/mem_zero.h"
 #include "server/base/memory_limit.h"
 
 #ifdef DUNLIN_JEMALLOC

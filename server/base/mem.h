@@ -26,6 +26,7 @@ MUST_USE void *mem_alloc_dense(size_t size, size_t alignment);
 
 /* NULL when there is no such memory. */
 MUST_USE void *mem_try_alloc(size_t size);
+MUST_USE void *mem_try_alloc_zero(size_t size); /* Fresh pages take no memory until written. */
 MUST_USE void *mem_try_realloc(void *block, size_t size); /* On NULL the old block stays. */
 
 /* Like realloc: the old block is gone, NULL starts a new one. */

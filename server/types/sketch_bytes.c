@@ -1,7 +1,6 @@
 #include "server/types/sketch_bytes.h"
 
 #include "server/base/mem.h"
-#include "server/base/mem_zero.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/running.h"
 #include "server/keyspace/digest.h"
