@@ -273,3 +273,11 @@ def test_filters_move_with_their_slot(lab):
     before = digest(source)
     source.call('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', slot, slot, 'NODE', target.id)
     wait_for(lambda: source.call('DBSIZE') == 0 and digest(target) == before, 'the filters have moved')
+
+
+def test_the_tables_of_a_cuckoo_filter_have_a_limit(lab):
+    node = lab.node({'cf-max-expansions': 3})
+    with pytest.raises(ReplyError, match='Maximum expansions'):
+        for _ in range(100):
+            node.call('CF.ADD', 'f', 'the same')
+    assert node.call('CF.INFO', 'f')[4:6] == [b'Number of filters', 3]
