@@ -102,3 +102,12 @@ def test_their_commands_are_not_slow_for_users(node):
     assert not [name for name in node.call('ACL', 'CAT', 'slow') if name.startswith((b'json.', b'bf.', b'cms.q'))]
     fast = node.call('ACL', 'CAT', 'fast')
     assert b'bf.reserve' in fast and b'bf.exists' not in fast
+
+
+def test_a_dump_with_a_filter_is_never_in_the_format_of_valkey(lab):
+    node = lab.node()
+    for words, header in (('HSETEX h EX 9999 FIELDS 1 f 1', b'VALKEY080'), ('JSON.SET d $ 1', b'VALKEY080'),
+                          ('CF.ADD c a', b'REDIS0012')):
+        node.call(*words.split())
+        node.call('SAVE')
+        assert pathlib.Path(node.folder, 'dump.rdb').read_bytes().startswith(header)
