@@ -42,6 +42,10 @@ MUST_USE struct regex *regex_create(struct bytes pattern, bool ignores_case,
                                     struct regex_budget *budget, const char **out_error);
 void regex_destroy(struct regex *regex); /* NULL is fine. */
 
+/* For word boundaries beyond ASCII: whether the byte at `at`, 0x80 or above, is part of a letter. */
+typedef bool regex_letter_test(struct bytes text, size_t at);
+void regex_set_letter_test(struct regex *regex, regex_letter_test *test);
+
 /* True when any part of the text matches. Uses scratch memory in `regex`: one thread at a time. */
 bool regex_matches(struct regex *regex, struct bytes text, struct regex_budget *budget);
 /* The same without more steps for the text's bytes. */

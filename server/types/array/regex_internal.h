@@ -47,8 +47,9 @@ struct regex {
     struct regex_state *states; /* The first one is the start. */
     uint32_t count;
     struct byte_set *sets;
-    struct byte_set first_bytes; /* A match starts with one of these, */
-    bool may_be_empty;           /* unless it may be empty. */
+    struct byte_set first_bytes;  /* A match starts with one of these, */
+    bool may_be_empty;            /* unless it may be empty. */
+    regex_letter_test *is_letter; /* May be NULL. */
 
     /* For searching; `count` items each. */
     uint64_t *seen; /* The generation in which a state was last reached. */

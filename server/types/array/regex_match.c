@@ -72,15 +72,25 @@ void regex_destroy(struct regex *regex) {
     mem_free(regex);
 }
 
+void regex_set_letter_test(struct regex *regex, regex_letter_test *test) {
+    regex->is_letter = test;
+}
+
+static bool is_in_word(const struct regex *regex, struct bytes text, size_t at) {
+    return text.data[at] >= 0x80 && regex->is_letter != NULL ? regex->is_letter(text, at)
+                                                             : regex_is_word_byte(text.data[at]);
+}
+
 /* The AT_* bits that hold before the byte at `at`. */
-static unsigned describe_position(struct bytes text, size_t at) {
+static unsigned describe_position(const struct regex *regex, struct bytes text, size_t at) {
     unsigned position = 0;
     if (at == 0) position |= AT_TEXT_START;
     if (at == text.len) position |= AT_TEXT_END;
     unsigned before = at == 0 ? '\n' : text.data[at - 1];
     unsigned after = at == text.len ? '\n' : text.data[at];
-    if (regex_is_word_byte(before) != regex_is_word_byte(after))
-        position |= regex_is_word_byte(after) ? AT_WORD_START : AT_WORD_END;
+    bool is_word_next = at < text.len && is_in_word(regex, text, at);
+    if (is_word_next != (at > 0 && is_in_word(regex, text, at - 1)))
+        position |= is_word_next ? AT_WORD_START : AT_WORD_END;
     if (position == 0) position = AT_NO_BOUNDARY;
     if (before == '\n') position |= AT_LINE_START;
     if (after == '\n') position |= AT_LINE_END;
@@ -104,7 +114,7 @@ bool regex_matches_within(struct regex *regex, struct bytes text, struct regex_b
             if (at == text.len) break;
         }
         reach(&search, 0); // A match may start anywhere.
-        is_match = follow(&search, describe_position(text, at));
+        is_match = follow(&search, describe_position(regex, text, at));
         if (is_match || at == text.len) break;
         regex->generation++;
         for (uint32_t i = 0; i < search.waiting_count; i++)

@@ -55,6 +55,13 @@ static bool skip(struct translator *state, const char *text) {
     return true;
 }
 
+static int decode(const uint8_t *character, size_t len) {
+    int code = len == 1 ? character[0] : character[0] & 0x7f >> len;
+    for (size_t i = 1; i < len; i++)
+        code = code << 6 | (character[i] & 0x3f);
+    return code;
+}
+
 /* The next character; fails if there is none. */
 static int take(struct translator *state) {
     size_t len = state->rest.len == 0 ? 0 : utf8_character_length(state->rest);
@@ -62,9 +69,7 @@ static int take(struct translator *state) {
         fail(state);
         return 0;
     }
-    int code = len == 1 ? peek(state) : peek(state) & 0x7f >> len;
-    for (size_t i = 1; i < len; i++)
-        code = code << 6 | (state->rest.data[i] & 0x3f);
+    int code = decode(state->rest.data, len);
     state->rest = bytes_from(state->rest, len);
     return code;
 }
@@ -136,14 +141,26 @@ static void add_letters(struct translator *state, int low, int high) {
     }
 }
 
-/* \d, \s, \w and their negations. Beyond Latin-1, \w has whole blocks of scripts. */
+/* Beyond Latin-1 these are whole blocks of scripts. */
+static const struct range words[] = {{'0', '9'},   {'A', 'Z'},     {'_', '_'},      {'a', 'z'},
+                                     {0xaa, 0xaa}, {0xb5, 0xb5},   {0xba, 0xba},    {0xc0, 0xd6},
+                                     {0xd8, 0xf6}, {0xf8, 0x1fff}, {0x3040, 0xd7ff}};
+
+static bool is_in_letter(struct bytes text, size_t at) {
+    for (int back = 0; back < 3 && at > 0 && (text.data[at] & 0xc0) == 0x80; back++)
+        at--;
+    size_t len = utf8_character_length(bytes_from(text, at));
+    int code = len == 0 ? 0 : decode(text.data + at, len);
+    for (size_t i = 0; i < ARRAY_COUNT(words); i++)
+        if (code >= words[i].low && code <= words[i].high) return true;
+    return false;
+}
+
+/* \d, \s, \w and their negations. */
 static void add_shorthand(struct translator *state, int letter) {
     static const struct range spaces[] = {
         {9, 13},          {' ', ' '},       {0x85, 0x85},     {0xa0, 0xa0},     {0x1680, 0x1680},
         {0x2000, 0x200a}, {0x2028, 0x2029}, {0x202f, 0x202f}, {0x205f, 0x205f}, {0x3000, 0x3000}};
-    static const struct range words[] = {
-        {'0', '9'},   {'A', 'Z'},   {'_', '_'},   {'a', 'z'},     {0xaa, 0xaa},    {0xb5, 0xb5},
-        {0xba, 0xba}, {0xc0, 0xd6}, {0xd8, 0xf6}, {0xf8, 0x1fff}, {0x3040, 0xd7ff}};
     size_t start = range_count(state);
     if (tolower(letter) == 'd') add_range(state, '0', '9');
     if (tolower(letter) == 's') buffer_append(&state->set, spaces, sizeof(spaces));
@@ -392,6 +409,7 @@ static struct regex *compile(struct bytes pattern, bool is_for_ascii, struct jso
         regex = regex_create(buffer_view(&state.out), false, &work, &error);
         if (regex == NULL) refuse(&state);
     }
+    if (regex != NULL) regex_set_letter_test(regex, is_in_letter);
     json_budget_spend(budget, state.out.len + (uint64_t)(REGEX_STATES_MAX - work.states));
     buffer_deinit(&state.set);
     buffer_deinit(&state.out);

@@ -208,6 +208,11 @@ def test_paths_and_their_replies_have_limits(call):
         check_refused(call, 'reply would be too large', command, 'k', f'${[0] * 1000}')
 
 
+def test_word_boundaries_know_letters_beyond_ascii(call):
+    call('JSON.SET', 'k', '$', '["Été","l’Été","Étés","àÉté"]')
+    assert json.loads(call('JSON.GET', 'k', r'$[?@ =~ "\\bÉté\\b"]')) == ['Été', 'l’Été']
+
+
 def test_replayed_commands_have_no_limit_of_work(lab):
     node = lab.node({'appendonly': 'yes'}, start=False)
     words = ['JSON.SET', 'k', '$[?$[?@ < 0] || @ == 0]', '"first"']
