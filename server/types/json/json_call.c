@@ -45,7 +45,8 @@ void json_call_begin(struct json_call *call, struct command_context *context) {
 void json_call_end(struct json_call *call, const char *error) {
     if (error != NULL && error[0] != '\0') {
         if (call->is_of_valkey) {
-            reply_error_format(call->reply, "ERR valkey-json: can't repeat its '%s': %s",
+            // The log hides what follows a quote.
+            reply_error_format(call->reply, "ERR valkey-json: cannot repeat its %s: %s",
                                call->context->command->name, error);
         } else {
             reply_error(call->reply, error);

@@ -34,11 +34,9 @@ static bool keep_first_match(struct json_call *call) {
     return true;
 }
 
-/* Checks the text of the matches against the limits, before any of it is written. */
-static const char *admit_matches(struct json_call *call, const struct json_layout *layout,
-                                 unsigned level) {
+static const char *spend_on_matches(struct json_call *call, const struct json_layout *layout,
+                                    unsigned level) {
     size_t count = json_match_count(&call->matches);
-    uint64_t before = call->reply_bytes_left;
     for (size_t i = 0; i < count; i++) {
         const struct json *value = match_value(call, i);
         // The reply's first packed value is too short to be worth measuring.
@@ -49,9 +47,17 @@ static const char *admit_matches(struct json_call *call, const struct json_layou
         const char *error = json_call_spend_reply(call, len + 1);
         if (error != NULL) return error;
     }
+    return NULL;
+}
+
+/* Checks the text of the matches against the limits, before any of it is written. */
+static const char *admit_matches(struct json_call *call, const struct json_layout *layout,
+                                 unsigned level) {
+    uint64_t before = call->reply_bytes_left;
+    const char *error = spend_on_matches(call, layout, level);
     size_t len = before - call->reply_bytes_left;
-    if (len <= call->text.cap - call->text.len) return NULL;
-    const char *error = json_call_require_room(call, call->text.len + len);
+    if (error != NULL || len <= call->text.cap - call->text.len) return error;
+    error = json_call_require_room(call, call->text.len + len);
     if (error == NULL) json_buffer_reserve(&call->text, len);
     return error;
 }
@@ -146,12 +152,29 @@ static void drop_repeated_paths(struct json_call *call, struct get *get) {
             (uint32_t)json_number_of(entry.value).digits;
 }
 
+/* Finds a reply too large before its first paths are printed. The budgets stay as they were. */
+static const char *measure_paths(struct json_call *call, const struct get *get) {
+    int64_t steps = call->budget.steps;
+    uint64_t reply_bytes = call->reply_bytes_left;
+    for (size_t i = 0; i < path_count(get); i++) {
+        const char *error = select_path(call, get, i);
+        if (error == NULL && get->is_legacy && !keep_first_match(call)) error = JSON_NO_PATH;
+        if (error == NULL) error = spend_on_matches(call, get->layout, 1);
+        if (error != NULL) return error;
+    }
+    call->budget.steps = steps;
+    call->reply_bytes_left = reply_bytes;
+    return NULL;
+}
+
 static const char *print_paths(struct json_call *call, struct get *get) {
     if (path_count(get) == 1) {
         const char *error = select_path(call, get, 0);
         return error != NULL ? error : print_matches(call, get->is_legacy, get->layout, 0);
     }
     drop_repeated_paths(call, get);
+    const char *refusal = json_tree(get->root) != NULL ? measure_paths(call, get) : NULL;
+    if (refusal != NULL) return refusal;
     for (size_t i = 0; i < path_count(get); i++) {
         const char *error = select_path(call, get, i);
         if (error == NULL)

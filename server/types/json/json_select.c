@@ -33,11 +33,18 @@ static void refuse_for_valkey(struct search *search) {
     if (search->out->is_of_valkey) json_budget_fail(search->budget, VALKEY_DIFFERS);
 }
 
-static bool spend_on_lookup(struct json_budget *budget, const struct json *container,
-                            size_t name_len) {
-    size_t steps =
-        json_tree(container) != NULL ? TREE_STEPS : json_size(container) / PACKED_BYTES_PER_STEP;
+/* A packed container is scanned up to `found`; NULL: to its end. */
+static bool spend_on_scan(struct json_budget *budget, const struct json *container,
+                          const struct json *found, size_t name_len) {
+    size_t steps = TREE_STEPS;
+    if (json_tree(container) == NULL)
+        steps = (found != NULL ? (size_t)(&found->tag - &container->tag) : json_size(container)) /
+                PACKED_BYTES_PER_STEP;
     return json_budget_spend(budget, 1 + steps + name_len / BYTES_PER_STEP);
+}
+
+static bool spend_on_lookup(struct json_budget *budget, const struct json *container) {
+    return spend_on_scan(budget, container, NULL, 0);
 }
 
 /* -- comparing -- */
@@ -69,7 +76,7 @@ static int compare_scalars(const struct json *a, const struct json *b, struct js
 bool json_equal(const struct json *a, const struct json *b, struct json_budget *budget) {
     if (!json_budget_spend(budget, 1) || json_kind(a) != json_kind(b)) return false;
     if (!json_is_container(a)) return compare_scalars(a, b, budget) == 0;
-    if (!spend_on_lookup(budget, a, 0) || !spend_on_lookup(budget, b, 0) ||
+    if (!spend_on_lookup(budget, a) || !spend_on_lookup(budget, b) ||
         json_count(a) != json_count(b))
         return false;
     struct json_cursor lefts = json_cursor_at(a, 0);
@@ -79,7 +86,7 @@ bool json_equal(const struct json *a, const struct json *b, struct json_budget *
     while (json_next(&lefts, &left) && json_next(&rights, &right)) {
         if (!json_budget_spend(budget, left.name.len / BYTES_PER_STEP)) return false;
         if (!bytes_equal(left.name, right.name) &&
-            !(spend_on_lookup(budget, b, 0) && json_find_member(b, left.name, &right)))
+            !(spend_on_lookup(budget, b) && json_find_member(b, left.name, &right)))
             return false;
         if (!json_equal(left.value, right.value, budget)) return false;
     }
@@ -203,31 +210,35 @@ static void follow_one(struct search *search, const struct json_term *step, uint
                        const struct json *value) {
     struct json_entry entry;
     bool is_name = step->kind == JSON_STEP_NAME;
-    if (!spend_on_lookup(search->budget, value, is_name ? step->name.len : 0) ||
-        json_kind(value) != (is_name ? JSON_OBJECT : JSON_ARRAY))
+    if (json_kind(value) != (is_name ? JSON_OBJECT : JSON_ARRAY)) {
+        json_budget_spend(search->budget, 1);
         return;
-    if (!is_name) {
+    }
+    if (search->budget->error != NULL) return;
+    if (is_name) {
+        bool is_found = json_find_member(value, step->name, &entry);
+        spend_on_scan(search->budget, value, is_found ? entry.value : NULL, step->name.len);
+        if (!is_found && next == 0 && search->operand_depth == 0) search->out->lacks_member = true;
+        if (!is_found) return;
+    } else {
         uint32_t count = json_count(value);
         int64_t position = from_start(search, step->index, count);
-        if (position >= count) return;
+        if (!spend_on_lookup(search->budget, value) || position >= count) return;
         entry = json_entry_at(value, (uint32_t)position);
-    } else if (!json_find_member(value, step->name, &entry)) {
-        if (next == 0 && search->operand_depth == 0) search->out->lacks_member = true;
-        return;
     }
     enter(search, next, &entry);
 }
 
 static void follow_slice(struct search *search, const struct json_term *step,
                          const struct json *value) {
-    if (json_kind(value) != JSON_ARRAY || !spend_on_lookup(search->budget, value, 0)) return;
+    if (json_kind(value) != JSON_ARRAY || !spend_on_lookup(search->budget, value)) return;
     uint32_t count = json_count(value);
     int64_t to = from_start(search, step->slice.to, count);
     struct json_cursor cursor = json_cursor_at(value, 0);
     for (int64_t at = from_start(search, step->slice.from, count);
          at < to && at < count && search->budget->error == NULL; at += step->slice.stride) {
         struct json_entry entry;
-        if (at != cursor.position && spend_on_lookup(search->budget, value, 0))
+        if (at != cursor.position && spend_on_lookup(search->budget, value))
             cursor = json_cursor_at(value, (uint32_t)at);
         if (json_next(&cursor, &entry)) enter(search, step->next, &entry);
     }

@@ -208,6 +208,13 @@ def test_paths_and_their_replies_have_limits(call):
         check_refused(call, 'reply would be too large', command, 'k', f'${[0] * 1000}')
 
 
+def test_a_filter_may_list_many_ids(call):
+    call('JSON.SET', 'k', '$', json.dumps([{'id': number, 'text': 'x' * 300} for number in range(4000)]))
+    wanted = '||'.join(f'@.id=={number}' for number in range(400))
+    assert json.loads(call('JSON.GET', 'k', f'$[?({wanted})].id')) == [*range(400)]
+    check_refused(call, 'reply would be too large', 'JSON.GET', 'k', *('$.*' + ' ' * count for count in range(40)))
+
+
 def test_word_boundaries_know_letters_beyond_ascii(call):
     call('JSON.SET', 'k', '$', '["Été","l’Été","Étés","àÉté"]')
     assert json.loads(call('JSON.GET', 'k', r'$[?@ =~ "\\bÉté\\b"]')) == ['Été', 'l’Été']
