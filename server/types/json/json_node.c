@@ -68,7 +68,7 @@ static struct json_node *create(enum json_kind kind, unsigned height, struct byt
         return node;
     }
     for (size_t i = 0; i < json_child_count(node); i++) {
-        const struct json_node *child = json_children(node)[i].node;
+        const struct json_node *child = ((const struct json_child *)data.data)[i].node;
         node->count += child->count;
         node->text_len += child->text_len;
         node->below_bytes += json_node_memory(child);

@@ -119,8 +119,12 @@ struct json_cursor json_cursor_at(const struct json *container, uint32_t positio
 }
 
 struct json_entry json_entry_at(const struct json *container, uint32_t position) {
-    struct json_cursor cursor = json_cursor_at(container, position);
-    if (cursor.root != NULL) cursor.rest = json_leaf_view(cursor.root, position);
+    enum json_kind kind = json_kind(container);
+    const struct json_node *root = json_tree(container);
+    struct json_cursor cursor = json_cursor_over(
+        kind, root != NULL ? json_leaf_view(root, position)
+                           : entries_from(kind, json_entries(container), position));
+    cursor.position = position;
     return json_cursor_take(&cursor);
 }
 

@@ -221,9 +221,13 @@ const char *json_write_select(struct json_write *write) {
 
 void json_write_drop_covered(struct json_write *write) {
     size_t count = 0;
-    for (size_t i = 0; i < json_write_count(write); i++)
-        if (!json_write_match(write, i)->is_covered)
-            json_write_items(write)[count++] = json_write_items(write)[i];
+    for (size_t i = 0; i < json_write_count(write); i++) {
+        struct json_match *match = json_write_match(write, i);
+        if (!match->is_covered) count++;
+        // Of equal matches the first one stays, which is their last item.
+        if (!match->is_covered || match->value == json_write_match(write, count - 1)->value)
+            json_write_items(write)[count - 1].element = match;
+    }
     write->order.len = count * sizeof(struct sort_item);
 }
 

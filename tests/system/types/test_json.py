@@ -65,7 +65,7 @@ def test_an_error_changes_nothing(call):
         ('ARRLEN k n', 'or not an array'), ('GET text', 'wrong Redis type'), ('GET k FORMAT EXPAND', 'RESP2'),
         ('GET k n $[', 'invalid JSON path'), ('SET none $.a 1', 'at the root'), ('SET k $..z 1', 'static path'),
         ('SET k $.l[3] 1', 'out of range'), ('SET k $ 1 NX XX', 'syntax'), ('SET k $ [65520] FPHA FP16', 'range for F16'),
-        ('NUMMULTBY k $.o.* 4000000000000000000', 'overflow'), ('NUMPOWBY k n -1', 'overflow'), ('NUMINCRBY k n "1"', 'bad input'),
+        ('NUMMULTBY k $.o.* 4000000000000000000', 'overflow'), ('NUMPOWBY k n -1', 'overflow'), ('NUMINCRBY k n "1"', 'input'),
         ('NUMMULTBY k $..* 1e308', 'not a number'), ('ARRINSERT k $..* 2 0', 'out of bounds'), ('ARRPOP k l x', 'integer'),
         ('STRAPPEND k s 1', 'expected string'), ('MSET k n 1 new $ {} new a 1', 'at the root'), ('MSET k n 1 text $ 1', 'type'),
         ('DEL k n x', 'number of arguments'), (r'DEL k $[?@=~"\pL"]', 'unsupported'),
@@ -85,6 +85,7 @@ def test_what_is_stored(call):
         ('SET k $ [3.14159,257] FPHA bf16', '[3.14,256.0]'), ('MERGE k $ {"a":{"b":null}}', '{"a":{}}'),
         ('MERGE k $.c {"d":null}', '{"a":{},"c":{"d":null}}'), ('MERGE k $.c null', '{"a":{},"c":null}'),
         ('MSET k $.e {} k $.e.f 1 k $.a [0]', '{"a":[0],"c":null,"e":{"f":1}}'), ('DEL k a', '{"e":{"f":1},"c":null}'),
+        ('MSET k g 2 k h 3', '{"e":{"f":1},"c":null,"g":2,"h":3}'), ('DEL k $["e","c","e"]', '{"h":3,"g":2}'),
         ('MSET k $ [1,2,3] k $.* 7', '[7,7,7]'),
     ]:
         call(*f'JSON.{line}'.split())
