@@ -55,7 +55,7 @@ endif
 if criterion_dep.found()
   unit = executable(
     'propagation_test', 'propagation_test.c',
-    link_args: ['-Wl,--wrap=journal_is_wanted', '-Wl,--wrap=journal_unit_add'],
+    link_args: ['-Wl,--wrap=journal_is_wanted', '-Wl,--wrap=journal_is_logged', '-Wl,--wrap=journal_unit_add'],
     dependencies: [types_dep, dispatch_dep, criterion_dep])
   test('propagation', unit, suite: ['unit', 'types'])
   unit = executable(

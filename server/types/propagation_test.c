@@ -21,12 +21,18 @@ static const struct data_type_options type_options = {
 static struct buffer effects;
 
 bool __wrap_journal_is_wanted(const struct journal *journal);
+// NOLINTNEXTLINE(bugprone-reserved-identifier,readability-identifier-naming): the name is given.
+bool __wrap_journal_is_logged(const struct journal *journal);
 void __wrap_journal_unit_add(struct journal_unit *unit, uint32_t db, const struct bytes *argv,
                              uint32_t argc);
 
 bool __wrap_journal_is_wanted(const struct journal *journal) {
     (void)journal;
     return true;
+}
+
+bool __wrap_journal_is_logged(const struct journal *journal) {
+    return __wrap_journal_is_wanted(journal);
 }
 
 /* Times are shown as <ms>, except those in the far future that the tests set themselves. */
@@ -116,8 +122,7 @@ struct step {
     const char *effects;
 };
 
-static void check(const struct step *steps, size_t count) {
-    struct node *node = node_create();
+static void check_on(struct node *node, const struct step *steps, size_t count) {
     for (size_t i = 0; i < count; i++) {
         buffer_clear(&effects);
         run(node, steps[i].command);
@@ -125,6 +130,10 @@ static void check(const struct step *steps, size_t count) {
         cr_expect_str_eq((const char *)effects.data, steps[i].effects, "%s", steps[i].command);
     }
     node_destroy(node);
+}
+
+static void check(const struct step *steps, size_t count) {
+    check_on(node_create(), steps, count);
 }
 
 Test(propagation, of_strings_is_deterministic) {
@@ -206,4 +215,29 @@ Test(propagation, of_transactions_is_that_of_their_commands) {
         {"EXEC", "SET t v PXAT <ms> | DEL t"},
     };
     check(steps, ARRAY_COUNT(steps));
+}
+
+Test(propagation, of_json_from_valkey_has_its_meaning_or_no_effect) {
+    const struct step steps[] = {
+        {"JSON.SET k . 1", "JSON.SET k $ 1"},
+        {"PEXPIREAT k 4102444800000", "PEXPIREAT k 4102444800000"},
+        {"JSON.MSET k . 2", ""},
+        {"JSON.SET k . [[5,6,7],1.5,true,-0,{}]", "JSON.SET k $ [[5,6,7],1.5,true,0,{}]"},
+        {"JSON.ARRTRIM k [0] -1 1", "JSON.ARRTRIM k $[0] 0 1"},
+        {"JSON.ARRTRIM k [0] 0 -1", "JSON.SET k $[0] []"},
+        {"JSON.ARRINSERT k [0] -1 0.5", "JSON.ARRAPPEND k $[0] 0.5"},
+        {"JSON.NUMMULTBY k [1] 2", "JSON.SET k $[1] 3"},
+        {"JSON.NUMINCRBY k [1] 9223372036854775807", "JSON.SET k $[1] 9.223372036854776e18"},
+        {"JSON.CLEAR k $[1,2]", "JSON.SET k $[1] 0.0 | JSON.SET k $[2] false"},
+        {"JSON.NUMINCRBY k $[3,3] 1", ""},
+        {"JSON.SET k $..* 1", ""},
+        {"JSON.SET k . '[{\"n\":1},{}]'", "JSON.SET k $ [{\"n\":1},{}]"},
+        {"JSON.SET k $[*].n 2", ""},
+        {"JSON.SET k $..n 2", "JSON.SET k $[0][\"n\"] 2"},
+        {"JSON.DEL k $[?(@.n!=1)]", "JSON.DEL k $[0]"},
+        {"JSON.DEL k [0]", "JSON.SET k $ []"},
+    };
+    struct node *node = node_create();
+    node->session.is_of_valkey = true;
+    check_on(node, steps, ARRAY_COUNT(steps));
 }
