@@ -5,7 +5,7 @@ that commands do something; now and then they do not, options come twice or in a
 """
 import time
 
-import module_types
+import module_arguments
 
 KEYWORDS = [b'STREAMS', b'STORE', b'STOREDIST', b'GET', b'BY', b'LIMIT', b'COUNT', b'KEYS', b'GROUP', b'WEIGHTS',
             b'AGGREGATE', b'REPLACE', b'WITHSCORES', b'BLOCK', b'NOACK', b'MATCH', b'DB', b'AUTH', b'IDLE', b'ALPHA']
@@ -110,7 +110,7 @@ class Maker:
 
     def line(self, command):
         self.kind = KINDS.get(command.group, '')
-        self.values = {**VALUES, **LEXICAL} if 'lex' in command.name else {**VALUES, **module_types.VALUES.get(command.group, {})}
+        self.values = {**VALUES, **LEXICAL} if 'lex' in command.name else {**VALUES, **module_arguments.VALUES.get(command.group, {})}
         self.count = self.repetitions(command)
         arguments = list(command.arguments)
         if self.happens():

@@ -8,7 +8,7 @@ import struct
 import time
 
 import grammar
-import module_types
+import module_arguments
 
 TAGS = [b'{%c}' % letter for letter in b'abcdef']
 DAY_MS = 86400 * 1000
@@ -56,7 +56,7 @@ def feature_of(command, words):
         return 'newer streams'
     if command.name in ('xadd', 'xtrim') and b'ACKED' in words:  # With gaps it is logged with that option.
         return 'newer streams'
-    if command.group in module_types.VALUES:
+    if command.group in module_arguments.VALUES:
         return 'JSON and sketches'
     return {'array': 'arrays', 'module': 'vector sets'}.get(command.group)
 
@@ -107,8 +107,8 @@ class Batches(grammar.Maker):
                     ['XREADGROUP', 'GROUP', 'g', 'c', 'COUNT', 4, 'STREAMS', key, '>']]
         if self.group == 'hash' and 'field expiry' in self.plan.features and rng.random() < 0.3:
             return [['HSETEX', key, 'PX', rng.randrange(1, 400), 'FIELDS', 1, field, self.element()] for field in range(40)]
-        if self.group in module_types.VALUES and 'JSON and sketches' in self.plan.features and rng.random() < 0.4:
-            return module_types.opening(self.group, key, rng.random() < 0.3)
+        if self.group in module_arguments.VALUES and 'JSON and sketches' in self.plan.features and rng.random() < 0.4:
+            return module_arguments.opening(self.group, key, rng.random() < 0.3)
         return []
 
     def wrapped(self, lines):

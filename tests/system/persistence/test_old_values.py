@@ -18,7 +18,7 @@ from resp import ReplyError
 sys.path.append(os.path.join(ROOT, 'tests', 'random'))
 
 import grammar  # noqa: E402
-import module_types  # noqa: E402
+import module_arguments  # noqa: E402
 
 pytestmark = pytest.mark.skipif(is_stand_in(), reason='asks for options of Dunlin')
 
@@ -157,7 +157,7 @@ def test_every_command_on_keys_leaves_the_snapshot_its_old_values(lab, entries_m
     reader = lab.node({'enable-debug-command': 'yes', **NO_EXPIRY})
 
     def key(kind):
-        prefix = command.group if command.group in module_types.VALUES else kind or rng.choice('sezhlxprv')
+        prefix = command.group if command.group in module_arguments.VALUES else kind or rng.choice('sezhlxprv')
         return prefix.encode() + rng.choice([b'0', b'1'])
 
     maker = grammar.Maker(rng, key, disorder=0)
@@ -172,8 +172,8 @@ def test_every_command_on_keys_leaves_the_snapshot_its_old_values(lab, entries_m
             for db, command in batch:
                 connection.call('SELECT', db)
                 connection.call('EVAL', FILL, 0)
-                for n in (0, 1) if command.group in module_types.VALUES else ():
-                    connection.call_all(module_types.opening(command.group, f'{command.group}{n}', entries_max == 2))
+                for n in (0, 1) if command.group in module_arguments.VALUES else ():
+                    connection.call_all(module_arguments.opening(command.group, f'{command.group}{n}', entries_max == 2))
             digest = begin_held_save(node)
             for db, command in batch:
                 connection.call('SELECT', db)
