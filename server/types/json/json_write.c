@@ -244,6 +244,11 @@ const char *json_write_admit(struct json_write *write, uint64_t added, uint64_t 
         if ((root == NULL ? 0 : json_text_len(root)) + added - removed > max) return JSON_TOO_LARGE;
     }
     if (added < JSON_VALUE_MAX) return NULL;
+    // A short request can ask for a copy at each of many matches.
+    uint64_t maxmemory = write->call.context->types->memory.max_bytes;
+    if (json_write_count(write) > 1 && maxmemory != 0 && added > maxmemory &&
+        !write->call.is_replayed)
+        return "OOM the values for all matches do not fit into 'maxmemory'.";
     // The first copy shares the input's trees. An effect is printed, and then copied.
     uint64_t shared = json_trees_memory(json_buffer_view(&write->call.input.values));
     return json_call_require_room(&write->call, (added > shared ? added - shared : 0) +

@@ -216,6 +216,13 @@ def test_a_filter_may_list_many_ids(call):
     check_refused(call, 'reply would be too large', 'JSON.GET', 'k', *('$.*' + ' ' * count for count in range(40)))
 
 
+def test_copies_for_many_matches_must_fit_into_maxmemory(lab):
+    node = lab.node({**OPTIONS, 'maxmemory': '100mb'})
+    node.call('JSON.SET', 'k', '$', str([0] * 4000))
+    check_refused(node.call, 'OOM', 'JSON.SET', 'k', '$[*]', json.dumps('x' * 100000))
+    assert node.call('JSON.SET', 'k', '$[*]', json.dumps('x' * 100)) == b'OK'
+
+
 def test_word_boundaries_know_letters_beyond_ascii(call):
     call('JSON.SET', 'k', '$', '["Été","l’Été","Étés","àÉté"]')
     assert json.loads(call('JSON.GET', 'k', r'$[?@ =~ "\\bÉté\\b"]')) == ['Été', 'l’Été']
