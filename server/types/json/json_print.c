@@ -146,21 +146,18 @@ void json_print(struct json_buffer *out, const struct json *value, const struct 
     }
 }
 
-bool json_print_step(struct json_buffer *out, struct json_entry entry) {
+void json_print_step(struct json_buffer *out, struct json_entry entry) {
     json_buffer_append_u8(out, '[');
     if (entry.name.data == NULL) {
         print_number(out, json_number_of_i64(entry.position));
         json_buffer_append_u8(out, ']');
-        return true;
+        return;
     }
-    bool is_portable = true;
     json_buffer_append_u8(out, '"');
     for (size_t i = 0; i < entry.name.len; i++) {
         uint8_t byte = entry.name.data[i];
         if (byte == '"' || byte == '\\') json_buffer_append_u8(out, '\\');
         json_buffer_append_u8(out, byte);
-        is_portable = is_portable && byte >= ' ';
     }
     json_buffer_append(out, BYTES_LITERAL("\"]"));
-    return is_portable;
 }

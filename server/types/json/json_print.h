@@ -27,9 +27,8 @@ void json_print_name(struct json_buffer *out, struct bytes name,
                      const struct json_layout *layout);                /* With its colon. */
 void json_print_escaped(struct json_buffer *out, struct bytes string); /* Without quotes. */
 
-/* Appends the step of a JSONPath that leads to the entry. False: the name has a control
- * character, and valkey-json may read the step in another way. */
-bool json_print_step(struct json_buffer *out, struct json_entry entry);
+/* Appends the step of a JSONPath that leads to the entry. */
+void json_print_step(struct json_buffer *out, struct json_entry entry);
 
 /* How many bytes at the start need no escape. */
 size_t json_plain_len(struct bytes string);

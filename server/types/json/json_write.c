@@ -32,19 +32,17 @@ struct effect {
     struct bytes values;
 };
 
-/* False: valkey-json may not understand it. */
-static bool print_path(struct json_write *write, const struct effect *effect) {
+static void print_path(struct json_write *write, const struct effect *effect) {
     struct json_buffer *text = &write->call.text;
     const struct json *value = write->editor.root;
     text->len = 0;
     json_buffer_append_u8(text, '$');
     for (uint32_t i = 0; i < effect->address.depth; i++) {
         struct json_entry entry = json_entry_at(value, effect->address.positions[i]);
-        if (!json_print_step(text, entry)) return false;
+        json_print_step(text, entry);
         value = entry.value;
     }
-    return (effect->entry == NULL || json_print_step(text, *effect->entry)) &&
-           text->len < JSON_PATH_BYTES_MAX;
+    if (effect->entry != NULL) json_print_step(text, *effect->entry);
 }
 
 static size_t print_argument(struct json_buffer *text, const struct json *value) {
@@ -54,9 +52,9 @@ static size_t print_argument(struct json_buffer *text, const struct json *value)
     return text->len - start;
 }
 
-static bool send_effect(struct json_write *write, const struct effect *effect) {
+static void send_effect(struct json_write *write, const struct effect *effect) {
     enum { FRAME_BYTES = 48 }; // The command's name, and RESP.
-    if (!print_path(write, effect)) return false;
+    print_path(write, effect);
     struct json_buffer *text = &write->call.text;
     struct json_buffer memory;
     json_buffer_init(&memory);
@@ -79,7 +77,6 @@ static bool send_effect(struct json_write *write, const struct effect *effect) {
     context_propagate(write->call.context, argv, argc);
     json_buffer_deinit(&memory);
     write->effect_bytes += FRAME_BYTES + write->key.name.len + text->len;
-    return true;
 }
 
 /* Counts a packed root as empty, which saves measuring it. */
@@ -92,8 +89,8 @@ static uint64_t tree_text_len(const struct json_write *write) {
 static inline void note_change(struct json_write *write, struct effect effect) {
     write->is_changed = true;
     if (write->has_effects)
-        write->has_effects = write->effect_bytes <= JSON_VALUE_MAX + tree_text_len(write) &&
-                             send_effect(write, &effect);
+        write->has_effects = write->effect_bytes <= JSON_VALUE_MAX + tree_text_len(write);
+    if (write->has_effects) send_effect(write, &effect);
 }
 
 static void send_document(struct json_write *write) {

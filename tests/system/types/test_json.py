@@ -223,6 +223,16 @@ def test_copies_for_many_matches_must_fit_into_maxmemory(lab):
     assert node.call('JSON.SET', 'k', '$[*]', json.dumps('x' * 100)) == b'OK'
 
 
+def test_a_change_below_any_name_is_logged_alone(lab):
+    node = lab.node({'appendonly': 'yes', 'appendfsync': 'always'})
+    document, patch = {'text': 'x' * 500000}, {'a\t\0\n"\\': 1, 'n' * 140000: 2}
+    node.call('JSON.SET', 'k', '$', json.dumps(document))
+    node.call('JSON.MERGE', 'k', '$', json.dumps(patch))
+    assert int(node.info('persistence')['aof_current_size']) < 700000
+    node.restart()
+    assert json.loads(node.call('JSON.GET', 'k')) == document | patch
+
+
 def test_word_boundaries_know_letters_beyond_ascii(call):
     call('JSON.SET', 'k', '$', '["Été","l’Été","Étés","àÉté"]')
     assert json.loads(call('JSON.GET', 'k', r'$[?@ =~ "\\bÉté\\b"]')) == ['Été', 'l’Été']
