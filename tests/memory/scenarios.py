@@ -327,6 +327,17 @@ def only_writers_wait_while_a_deleted_value_is_saved(run):
 # -- loading --
 
 @scenario
+def document_changes_everywhere_while_it_is_saved(run):
+    run.start({'rdb-key-save-delay': 5000000})
+    run.client.call_all([['SET', 'first', 1], ['SELECT', 1], ['JSON.SET', 'k', '$', '[]']])
+    repeat(run.client, "'JSON.ARRAPPEND', 'k', '$', ARGV[2]", 150000, '{"n":1,"text":"%s"}' % ('x' * 400))
+    run.client.call('BGSAVE')
+    reply, = run.client.call_all([['JSON.SET', 'k', '$[*].n', 2]])
+    assert reply == b'OK' or 'OOM' in str(reply)
+    assert run.client.call('JSON.GET', 'k', '$[0,-1].n') == (b'[2,2]' if reply == b'OK' else b'[1,1]')
+
+
+@scenario
 def huge_elements_are_saved_and_loaded(run):
     huge = PAGE * 39
     for words in (['HSET', 'k', 'field', huge], ['HSET', 'k', huge, 1], ['RPUSH', 'k', huge], ['SADD', 'k', huge],

@@ -346,6 +346,9 @@ static const char *patch_matches(struct json_write *write) {
                                                               call->input.deepest)))
             return call->budget.error;
     const char *error = json_write_admit(write, added_text_len(write, MATCHES), 0);
+    if (error == NULL)
+        error = json_call_require_room(
+            call, json_write_copied_bytes(write, change_count * json_write_count(write)));
     if (error != NULL) return error;
     struct merge merge;
     merge.write = write;

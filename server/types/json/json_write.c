@@ -183,6 +183,15 @@ static int compare_matches(const void *left, const void *right, void *matches) {
     return left > right ? -1 : 1;
 }
 
+size_t json_write_copied_bytes(const struct json_write *write, uint64_t change_count) {
+    const struct record *record = write->entry.record;
+    const struct json_document *document = record == NULL ? NULL : json_record_document(record);
+    if (document == NULL || document->readers == NULL) return 0;
+    size_t all = json_trees_memory(json_bytes(write->editor.root));
+    size_t leaves = change_count * 2 * JSON_VALUE_MAX;
+    return leaves < all ? leaves : all;
+}
+
 const char *json_write_select(struct json_write *write) {
     enum { BYTES_PER_MATCH = 64 }; // For sorting, and for its result.
     struct json_matches *matches = &write->call.matches;
@@ -192,6 +201,7 @@ const char *json_write_select(struct json_write *write) {
         size_t effect_bytes = count * (BYTES_PER_MATCH + write->key.name.len);
         if (effect_bytes > tree_text_len(write)) effect_bytes = 3 * tree_text_len(write);
         error = json_call_require_room(&write->call, count * BYTES_PER_MATCH +
+                                                         json_write_copied_bytes(write, count) +
                                                          (write->has_effects ? effect_bytes : 0));
     }
     if (error != NULL) return error;

@@ -38,6 +38,9 @@ void json_write_commit(struct json_write *write, const char *event);
 
 /* -- checks -- */
 
+/* About the memory that so many changes take for nodes that an image shares. */
+size_t json_write_copied_bytes(const struct json_write *write, uint64_t change_count);
+
 /* Finds the path's matches and sorts them by address. No change then moves a match of an earlier item. */
 const char *json_write_select(struct json_write *write);
 

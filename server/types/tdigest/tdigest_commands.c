@@ -4,6 +4,7 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/dispatch/execution/command_room.h"
+#include "server/types/sketch_bytes.h"
 #include "server/types/sketch_lookup.h"
 #include "server/types/sketch_work.h"
 #include "server/types/tdigest/tdigest_estimate.h"
@@ -173,7 +174,7 @@ static void store_merged(struct command_context *context, const struct merge *me
         if (weight > TDIGEST_WEIGHT_MAX) return reply_error(context->reply, OVERFLOW_ERROR);
     }
     if (!sketch_work_require(context, (__uint128_t)centroids * STEPS_PER_MERGED_CENTROID) ||
-        !command_room_require(context, tdigest_peak_bytes(merge->compression, centroids)))
+        !sketch_bytes_require(context, tdigest_peak_bytes(merge->compression, centroids)))
         return;
     struct tdigest *merged =
         tdigest_create_merged(merge->compression, merge->sources, merge->count);
