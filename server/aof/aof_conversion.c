@@ -7,9 +7,10 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/memory_limit.h"
 #include "server/rdb/rdb_commands.h"
 
-enum { BETWEEN_BYTES_MAX = 4 << 20 };
+enum { BETWEEN_BYTES_MAX = 4 << 20, VALUE_BYTES_MIN = 1 << 20 };
 
 struct aof_conversion {
     struct rdb_sink sink;
@@ -107,9 +108,15 @@ static enum status write_stamp(const struct aof_conversion *conversion) {
     return status;
 }
 
-enum status aof_conversion_run(struct aof_conversion *conversion) {
+enum status aof_conversion_run(struct aof_conversion *conversion, uint64_t memory_max_bytes) {
     struct rdb_reader reader;
     rdb_reader_init(&reader, (struct rdb_source){fill, conversion});
+    if (memory_max_bytes != 0) {
+        // A module's value is held twice: as it is read, and as a payload.
+        uint64_t used = memory_limit_usage();
+        uint64_t half = used < memory_max_bytes ? (memory_max_bytes - used) / 2 : 0;
+        reader.string_max_bytes = half > VALUE_BYTES_MIN ? half : VALUE_BYTES_MIN;
+    }
     enum status status = write_stamp(conversion);
     if (status == STATUS_OK) status = rdb_write_as_commands(&reader, conversion->sink);
     // The sink has logged its own failures, and an aborted pass needs no line.

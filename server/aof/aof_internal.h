@@ -40,6 +40,7 @@ struct aof {
     _Atomic int state; /* enum aof_state */
     _Atomic int sync;  /* enum aof_sync; the policy in force. */
     bool has_stamps;
+    bool needs_rdb_base; /* The last rewrite had no memory to write a value as commands. */
     struct unsharded loaded_unsharded; /* The list at the end of the loaded files. */
     bool is_of_valkey;                 /* Valkey wrote the commands that were loaded last. */
     bool has_skipped;                  /* The load left out data of modules. */
@@ -181,8 +182,9 @@ enum status aof_conversion_push(struct aof_conversion *conversion, struct bytes 
 /* Called by the pass at the end. `status` is STATUS_OK when everything was written. */
 void aof_conversion_end(struct aof_conversion *conversion, enum status status);
 
-/* Converts on the caller's thread until the end. Failures are logged. */
-enum status aof_conversion_run(struct aof_conversion *conversion);
+/* Converts on the caller's thread until the end. Failures are logged. STATUS_TOO_BIG: a value does not
+ * fit into `memory_max_bytes` (0: no limit) beside the data. */
+enum status aof_conversion_run(struct aof_conversion *conversion, uint64_t memory_max_bytes);
 
 /* -- aof_append.c -- */
 

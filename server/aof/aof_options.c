@@ -102,7 +102,9 @@ const struct option aof_option_rows[] = {
         .range = {.initial = 1},
         .live = true,
         .doc = "Start the append-only file with a snapshot in the RDB format; otherwise with "
-               "commands, which take more space and time.",
+               "commands, which take more space and time. If one value as a command would not fit "
+               "into a "
+               "container's memory limit, that base has the RDB format in any case.",
     },
     {
         .name = "aof-timestamp-enabled",

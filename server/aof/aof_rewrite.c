@@ -42,6 +42,7 @@ struct aof_rewrite {
     int increment;
     int base;                       /* -1: none. */
     char temporary[NAME_MAX_BYTES]; /* Temporary name of the base. */
+    uint64_t memory_max_bytes;
     size_t unsynced_bytes;
     uint64_t base_bytes;
     struct snapshot_pass *pass;
@@ -273,11 +274,18 @@ static void note_outcome(struct aof *aof, const struct aof_rewrite *rewrite, enu
     if (atomic_load(&rewrite->is_cancelled) && status != STATUS_OK) return;
     uint64_t began_ms = atomic_load(&aof->rewrite_began_ms);
     atomic_store(&aof->last_seconds, (int64_t)((clock_monotonic_ms() - began_ms) / 1000));
+    aof->needs_rdb_base = status == STATUS_TOO_BIG && rewrite->conversion != NULL;
     if (status == STATUS_OK) {
         atomic_store(&aof->failures, 0);
         atomic_store(&aof->last_failed, false);
         atomic_store(&aof->not_before_ms, 0);
         log_notice("Background AOF rewrite finished successfully");
+    } else if (aof->needs_rdb_base) {
+        log_warning(
+            "A value is too large to be written and loaded as a command within the memory limit. "
+            "This base of the append-only file will have the RDB format instead");
+        atomic_store(&aof->last_failed, true);
+        atomic_store(&aof->is_scheduled, true);
     } else if (status == STATUS_BUSY) {
         atomic_store(&aof->is_scheduled, true);
     } else {
@@ -326,13 +334,14 @@ static void rewrite_destroy(struct aof_rewrite *rewrite) {
 
 static enum status wait_for_pass(struct aof_rewrite *rewrite) {
     enum status converted = STATUS_OK;
-    if (rewrite->conversion != NULL) converted = aof_conversion_run(rewrite->conversion);
+    if (rewrite->conversion != NULL)
+        converted = aof_conversion_run(rewrite->conversion, rewrite->memory_max_bytes);
     pthread_mutex_lock(&rewrite->lock);
     while (!rewrite->is_done)
         pthread_cond_wait(&rewrite->changed, &rewrite->lock);
     enum status status = rewrite->status;
     pthread_mutex_unlock(&rewrite->lock);
-    return status == STATUS_OK ? converted : status;
+    return status == STATUS_OK || converted == STATUS_TOO_BIG ? converted : status;
 }
 
 static void carry_out(struct aof_rewrite *rewrite) {
@@ -373,7 +382,9 @@ static struct aof_rewrite *rewrite_create(struct aof *aof, enum kind kind) {
     rewrite->is_needed = kind == REWRITE_FIRST && aof->needs_base;
     rewrite->is_from_dump = aof->is_copying_dump;
     rewrite->increment = rewrite->base = -1;
-    rewrite->format = aof->options->has_rdb_base ? AOF_BASE_RDB : AOF_BASE_COMMANDS;
+    rewrite->memory_max_bytes = memory_load_limit(&aof->made_of.modules->settings.types->memory);
+    rewrite->format =
+        aof->options->has_rdb_base || aof->needs_rdb_base ? AOF_BASE_RDB : AOF_BASE_COMMANDS;
     if (rewrite->format == AOF_BASE_COMMANDS)
         rewrite->conversion = aof_conversion_create((struct rdb_sink){write_base, rewrite},
                                                     aof->options->has_timestamps);

@@ -145,6 +145,9 @@ enum status rdb_copy_module_value(struct rdb_reader *reader, struct rdb_writer *
         if (status != STATUS_OK) break;
         rdb_write_length(writer, word);
         if (word != WORD_END) status = copy_item(reader, writer, word);
+        if (writer->buffer.len > reader->string_max_bytes)
+            status =
+                rdb_reader_fail(reader, STATUS_TOO_BIG, "A value of a module is above the limit");
     }
     return status;
 }

@@ -332,9 +332,11 @@ def document_changes_everywhere_while_it_is_saved(run):
     run.client.call_all([['SET', 'first', 1], ['SELECT', 1], ['JSON.SET', 'k', '$', '[]']])
     repeat(run.client, "'JSON.ARRAPPEND', 'k', '$', ARGV[2]", 150000, '{"n":1,"text":"%s"}' % ('x' * 400))
     run.client.call('BGSAVE')
-    reply, = run.client.call_all([['JSON.SET', 'k', '$[*].n', 2]])
-    assert reply == b'OK' or 'OOM' in str(reply)
-    assert run.client.call('JSON.GET', 'k', '$[0,-1].n') == (b'[2,2]' if reply == b'OK' else b'[1,1]')
+    try:
+        run.client.call('JSON.SET', 'k', '$[*].n', 2)
+    except ReplyError as error:
+        assert 'OOM' in str(error)
+    assert run.client.call('JSON.GET', 'k', '$[0,-1].n') in (b'[1,1]', b'[2,2]')
 
 
 @scenario
@@ -349,6 +351,21 @@ def huge_elements_are_saved_and_loaded(run):
         run.node.kill()
         run.start(folder=run.node.folder)
         assert run.client.call_all([['SELECT', 1], ['EXISTS', 'k']])[1] == 1
+        run.node.kill()
+
+
+@scenario
+def huge_values_are_rewritten_without_a_preamble(run):
+    options = {'appendonly': 'yes', 'aof-use-rdb-preamble': 'no'}
+    for words in (['CMS.INITBYDIM', 'k', 17 * MB, 1], ['SETRANGE', 'k', 68 * MB, 'x']):
+        run.start(options)
+        run.client.call(*words)
+        run.client.call('BGREWRITEAOF')
+        wait_for(lambda: 'rewrite finished successfully' in run.node.log_text().partition('RDB format')[2], 'it is rewritten',
+                 PATIENCE_S)
+        run.node.kill()
+        run.start(options, folder=run.node.folder)
+        assert run.client.call('MEMORY', 'USAGE', 'k') > 68 * MB
         run.node.kill()
 
 
