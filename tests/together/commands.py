@@ -165,7 +165,8 @@ class Batches(grammar.Maker):
             return '>' if self.command.name == 'xreadgroup' and rng.random() < 0.7 else rng.choice(STREAM_IDS)
         if name in VALUES:
             return rng.choice(VALUES[name])
-        if argument.type == 'double' and rng.random() < 0.3:
+        # A count-min sketch with an error of 1e-7 takes gigabytes.
+        if argument.type == 'double' and self.command.group != 'cms' and rng.random() < 0.3:
             return rng.choice([0.1, 19.99, 1e-7, 1e17, 'inf', '-0', rng.random()])
         value = super().plain_value(argument)
         if argument.type != 'string' or name in self.values:
