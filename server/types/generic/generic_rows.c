@@ -747,7 +747,7 @@ const struct option generic_option_rows[] = {
         .live = true,
         .doc = "Which servers can read dumps that contain hash fields with a time to live: Valkey "
                "9.0 and newer, or Redis 7.4 and newer. Dumps without such fields can be read by "
-               "both. Data that only Redis 8.6 or 8.8 can hold is always written in its format.",
+               "both. Data that only Redis 8 can hold is always written in its format.",
     },
     LAZY_FREE("lazyfree-lazy-expire", lazy_expire,
               "Free the values of expired keys in the background."),
