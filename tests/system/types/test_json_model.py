@@ -219,5 +219,4 @@ def test_regular_expressions_agree_with_python(lab):
             pattern += random.choice(['', r'\z'])
             found = json.loads(connection.call('JSON.GET', 'k', f'$[?(@ =~ "{pattern}")]'))
             expected = [text for text in texts if re.search(pattern.replace(r'\z', r'\Z'), text)]
-            is_covered = str.isascii if r'\b' in pattern else bool
-            assert list(filter(is_covered, found)) == list(filter(is_covered, expected)), pattern
+            assert found == expected, pattern
