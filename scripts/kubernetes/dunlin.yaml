@@ -319,18 +319,61 @@ data:
     echo "The cluster has removed this node. Its old files are in /data/$aside, which you may delete."
   store: |
     # shellcheck shell=sh
-    # The two places of backups: `.` is the volume, and $BUCKET the bucket. In both, a backup is a folder that is named after its time.
+    # Functions for the places of backups: `.` is the volume, and any other place is a path for rclone, such as $BUCKET.
+    # A backup is a folder named TIME-INSTALLATION, and an installation is NAMESPACE.NAME.CLUSTER_ID (adr/0165).
+    # Up to 0.3.0 the folder's name was only the time.
     NAME_PATTERN='[0-9]\{8\}T[0-9]\{6\}Z'
     if [ -f /var/run/secrets/s3/ca.crt ]; then export RCLONE_CA_CERT=/var/run/secrets/s3/ca.crt; fi
 
-    # The complete backups of a place, the newest first.
+    # Sets $INSTALLATION, and $NODE_IDS to the cluster's members. The cluster id is 0 if the nodes have agreed on none.
+    identify_installation() {
+        # The service's name may lead to a pod that has not joined yet.
+        for _ in 1 2 3 4 5; do
+            answer=$(printf 'CLUSTER INFO\nCLUSTER NODES\n' | /etc/dunlin/cli -t 10 -h "$SERVICE") || true
+            CLUSTER_ID=$(echo "$answer" | sed -n 's/^cluster_id:\([0-9]*\).*/\1/p')
+            [ "${CLUSTER_ID:=0}" = 0 ] || break
+        done
+        NODE_IDS=$(echo "$answer" | grep -o '^[0-9a-f]\{40\}') || true
+        INSTALLATION=${POD_NAMESPACE:-default}.$SERVICE.$CLUSTER_ID
+    }
+
+    # The complete backups of a place, of all installations, the newest first.
     list_backups() {
         if [ "$1" = . ]; then
             files=$(printf '%s\n' */manifest.json)
         else
             files=$(rclone lsf --recursive --max-depth 2 --files-only "$1") || return
         fi
-        printf '%s\n' "$files" | sed -n "s|^\($NAME_PATTERN\)/manifest.json$|\1|p" | sort -r
+        printf '%s\n' "$files" | sed -n "s|^\($NAME_PATTERN\(-[a-z0-9.-]*\)\{0,1\}\)/manifest.json$|\1|p" | sort -r
+    }
+
+    # Takes a place, and the path of a file in it.
+    read_file() {
+        if [ "$1" = . ]; then cat "$2"; else rclone cat "$1/$2"; fi
+    }
+
+    # Takes the name of a backup.
+    has_cluster_id() {
+        case $1 in *Z | *.0) return 1 ;; esac
+    }
+
+    # Takes a text and node ids, one on each line.
+    names_a_node() {
+        [ -n "$2" ] && echo "$1" | grep -qF "$2"
+    }
+
+    # The complete backups of a place that this installation has made, the newest first. Without a cluster id, the node ids decide.
+    own_backups() {
+        names=$(list_backups "$1") || return
+        for each in $names; do
+            if has_cluster_id "$each" && [ "$CLUSTER_ID" != 0 ]; then
+                [ "${each#*-}" = "$INSTALLATION" ] || continue
+            else
+                manifest=$(read_file "$1" "$each/manifest.json") || return
+                names_a_node "$manifest" "$NODE_IDS" || continue
+            fi
+            echo "$each"
+        done
     }
 
     # Takes a manifest's text. Those of 0.2.0 don't count their keys.
@@ -338,11 +381,11 @@ data:
         case $1 in *'"keys":'[1-9]*) ;; *'"keys":0'*) return 1 ;; esac
     }
 
-    # The newest backup of a place that has keys, or nothing.
+    # Takes a place and optionally some of its backups, the newest first. Prints the newest one that has keys, or nothing.
     newest_with_keys() {
-        names=$(list_backups "$1") || return
+        names=${2-$(list_backups "$1")} || return
         for each in $names; do
-            manifest=$(if [ "$1" = . ]; then cat "$each/manifest.json"; else rclone cat "$1/$each/manifest.json"; fi) || return
+            manifest=$(read_file "$1" "$each/manifest.json") || return
             if has_keys "$manifest"; then
                 echo "$each"
                 return
@@ -364,6 +407,7 @@ metadata:
     app.kubernetes.io/instance: "dunlin"
   annotations:
     helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   accessModes: [ReadWriteOnce]
   resources:
@@ -590,7 +634,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job can't be changed, so another content needs another name.
-  name: dunlin-backup-volume-cdc9dd2b
+  name: dunlin-backup-volume-cf9fe2aa
   labels:
     app.kubernetes.io/name: dunlin
     app.kubernetes.io/instance: "dunlin"
@@ -633,6 +677,7 @@ spec:
               test -w /backups
           env:
             - {name: SERVICE, value: dunlin}
+            - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: BUCKET, value: ""}
           resources:
             limits:
@@ -662,6 +707,10 @@ metadata:
   labels:
     app.kubernetes.io/name: dunlin
     app.kubernetes.io/instance: "dunlin"
+  annotations:
+    # Argo CD counts a CronJob whose last run failed as degraded, and ends a sync there. So nothing may follow this wave.
+    argocd.argoproj.io/sync-wave: "2"
+    argocd.argoproj.io/ignore-healthcheck: "true"
 spec:
   schedule: "17 3 * * *"
   concurrencyPolicy: Forbid
@@ -704,49 +753,83 @@ spec:
                 - |
                   . /etc/dunlin/job
                   . /etc/dunlin/store
-                  # Writes a backup to the volume and copies it to the bucket. Each place loses its oldest backups once it has the new one, verified.
+                  # Writes a backup to the volume. With a bucket, the volume is only scratch space, and the backup is copied to $BUCKET and $SECOND_COPY.
+                  # Each place loses this installation's oldest backups once it has the new one, verified.
                   set -eu
                   cd /backups
-                  rm -rf ./*.partial
+
+                  # This installation's backups in a place that are beyond $KEEP.
+                  expired_backups() {
+                      own=$(own_backups "$1") || return
+                      echo "$own" | grep -vxF "$name" | tail -n "+$KEEP"
+                  }
+
+                  # The manifest is copied last and deleted first, so that half a backup never looks complete.
+                  copy_to() {
+                      for filter in --exclude --include; do
+                          rclone copy "$name.partial" "$1/$name" $filter /manifest.json
+                          rclone check --download "$name.partial" "$1/$name" $filter /manifest.json
+                      done
+                      expired=$(expired_backups "$1")
+                      folders=$(rclone lsf --dirs-only --dir-slash=false "$1")
+                      complete=$(list_backups "$1")
+                      interrupted=$(echo "$folders" | grep -vxF "$complete" |
+                          awk -v name="$name" -v own="-$INSTALLATION" '$0 < name && substr($0, 17) == own && own !~ /\.0$/')
+                      for old in $expired $interrupted; do
+                          rclone delete "$1/$old" --include /manifest.json
+                          rclone delete "$1/$old"
+                          [ ! -d "$1/$old" ] || rmdir "$1/$old"
+                      done
+                  }
+
+                  # Takes a place and a title.
+                  report() {
+                      own=$(own_backups "$1")
+                      all=$(list_backups "$1")
+                      others=$(echo "$all" | grep -vxF "$own" | grep -vxF "$name" | sort | xargs)
+                      [ -z "$others" ] || echo "Left alone, since other installations made them: $others"
+                      echo "$2: $(printf '%s\n' "$own" "$name" | sort -u | xargs)"
+                  }
+
                   wait_for_password
-                  name=$(date -u +%Y%m%dT%H%M%SZ)
+                  identify_installation
+                  name=$(date -u +%Y%m%dT%H%M%SZ)-$INSTALLATION
+                  # Installations may share the volume. No Job runs for a day.
+                  find . -maxdepth 1 \( -name "*Z-$INSTALLATION.partial" -o -mtime +0 \( -name '*Z*.partial' -o -name '*Z*.download' \) \) -exec rm -rf {} +
                   mkdir "$name.partial"
+                  trap 'rm -rf "$name.partial"' EXIT
                   set -- --cluster-pause "$PAUSE_MS"
                   [ -z "$BUCKET" ] || set -- "$@" --cluster-local-users
                   if cli_has --cluster-no-note; then set -- "$@" --cluster-no-note; fi
                   /etc/dunlin/cli --cluster backup "$SERVICE:6379" "$name.partial" "$@"
 
                   if ! has_keys "$(cat "$name.partial/manifest.json")"; then
-                      for place in . ${BUCKET:+"$BUCKET"}; do
-                          older=$(newest_with_keys "$place")
-                          [ -n "$older" ] || continue
-                          rm -r "$name.partial"
-                          echo "The cluster has no keys, so this backup is not kept: $older stays the latest."
+                      older=$(newest_with_keys "${BUCKET:-.}")
+                      if [ -n "$older" ]; then
+                          echo "The cluster has no keys, so this backup is not kept. The newest one with keys is $older."
                           exit 0
-                      done
+                      fi
                   fi
-                  mv "$name.partial" "$name"
-                  sync .
-                  list_backups . | grep -vx "$name" | tail -n "+$KEEP" | xargs -r rm -r
-                  echo "Backups:" [0-9]*T*Z
 
-                  if [ -n "$BUCKET" ]; then
-                      # The Job is not repeated after this status. Each try would cost the volume an older backup.
-                      trap 'echo "The backup is on the volume, but the work in the bucket has failed." >&2; exit 3' EXIT
-                      for filter in --exclude --include; do
-                          rclone copy "$name" "$BUCKET/$name" $filter /manifest.json
-                          rclone check --download "$name" "$BUCKET/$name" $filter /manifest.json
-                      done
-                      complete=$(list_backups "$BUCKET")
-                      kept=$(echo "$complete" | grep -vx "$name" | head -n "$((KEEP - 1))")
-                      folders=$(rclone lsf --dirs-only --dir-slash=false "$BUCKET")
-                      # Also the remains of interrupted copies. The manifest goes first, so that half a backup never looks complete.
-                      for old in $(echo "$folders" | grep -x "$NAME_PATTERN" | grep -vxF "$kept" | awk -v name="$name" '$0 < name'); do
-                          rclone delete "$BUCKET/$old" --include /manifest.json
-                          rclone delete "$BUCKET/$old"
-                      done
-                      trap - EXIT
-                      echo "In the bucket: $(list_backups "$BUCKET" | sort | xargs)"
+                  if [ -z "$BUCKET" ]; then
+                      mv -T "$name.partial" "$name"
+                      sync .
+                      expired=$(expired_backups .)
+                      for old in $expired; do rm -r "$old"; done
+                      report . Backups
+                  else
+                      # The Job is not repeated after this status. Each try could cost the bucket an older backup.
+                      trap 'rm -rf "$name.partial"; echo "$failure" >&2; exit 3' EXIT
+                      failure="The work in the bucket has failed."
+                      copy_to "$BUCKET"
+                      report "$BUCKET" "In the bucket"
+                      failure="The backup is in the bucket, but the copy to backup.existingClaim has failed."
+                      if [ -n "${SECOND_COPY:-}" ]; then
+                          export RCLONE_METADATA=true # The users' file stays private.
+                          copy_to "$SECOND_COPY"
+                          sync -f "$SECOND_COPY"
+                      fi
+                      trap 'rm -rf "$name.partial"' EXIT
                   fi
 
                   # For the alert about old backups, which must also notice a copy that fails.
@@ -755,6 +838,7 @@ spec:
                 - {name: SERVICE, value: dunlin}
                 - {name: KEEP, value: "4"}
                 - {name: PAUSE_MS, value: "0"}
+                - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
                 - {name: BUCKET, value: ""}
               resources:
                 limits:
@@ -784,6 +868,8 @@ metadata:
   labels:
     app.kubernetes.io/name: dunlin
     app.kubernetes.io/instance: "dunlin"
+  annotations:
+    argocd.argoproj.io/ignore-healthcheck: "true"
 spec:
   schedule: "0 0 31 2 *"
   suspend: true
@@ -824,14 +910,11 @@ spec:
                 - |
                   . /etc/dunlin/job
                   . /etc/dunlin/store
-                  # Loads a backup from the volume or the bucket into the running cluster, which may have another shape.
+                  # Loads a backup from the bucket, or else from the volume, into the running cluster, which may have another shape.
+                  # $MADE_BY says whose backups count for `latest`: own, an installation, or any (the place must have those of only one).
                   set -eu
                   cd /backups
-
-                  # Runs a function of store.sh for each place.
-                  in_all_places() {
-                      "$1" . && { [ -z "$BUCKET" ] || "$1" "$BUCKET"; }
-                  }
+                  place=${BUCKET:-.}
 
                   # Only shared state keeps restored users through a restart.
                   can_share() {
@@ -839,25 +922,54 @@ spec:
                           { [ "$(cat /etc/dunlin/has-cluster-secret)" = true ] || [ -f /var/run/secrets/tls/tls.crt ]; }
                   }
 
-                  # If the cluster's own backup has further users, they were removed on purpose.
-                  is_of_another_cluster() {
-                      ! /etc/dunlin/cli -t 10 -h "$SERVICE" CLUSTER NODES | grep -o '^[0-9a-f]\{40\}' | grep -qFf - "$folder/manifest.json"
+                  refuse() {
+                      fail "$1 Name a backup in restore.backup, an installation (what follows the time in a name) in restore.installation," \
+                          "or another place in restore.s3 or restore.existingClaim. These backups exist here:
+                  ${all:-none}"
                   }
 
+                  # Refuses unless one installation has made all backups of the place. Where a name has no cluster id, a common node shows that.
+                  require_one_installation() {
+                      newest=$(echo "$all" | head -n 1)
+                      for each in $all; do
+                          if has_cluster_id "$each" && has_cluster_id "$newest"; then
+                              [ "${each#*-}" != "${newest#*-}" ] || continue
+                          else
+                              nodes=$(read_file "$place" "$each/nodes.json")
+                              newest_nodes=$(read_file "$place" "$newest/nodes.json")
+                              ! names_a_node "$nodes" "$(echo "$newest_nodes" | grep -ow '[0-9a-f]\{40\}')" || continue
+                          fi
+                          refuse "Several installations have made backups here, so it is unclear which is the latest."
+                      done
+                  }
+
+                  wait_for_password
+                  identify_installation
+                  all=$(list_backups "$place")
                   if [ "$BACKUP" = latest ]; then
-                      found=$(in_all_places newest_with_keys)
-                      [ -n "$found" ] || found=$(in_all_places list_backups)
-                      BACKUP=$(echo "$found" | sort | tail -n 1)
-                      [ -n "$BACKUP" ] || fail "There is no backup."
+                      case ${MADE_BY:-own} in
+                      own)
+                          candidates=$(own_backups "$place")
+                          missing="This installation, $INSTALLATION, has made no backup here."
+                          ;;
+                      any)
+                          require_one_installation
+                          candidates=$all missing="There is no backup."
+                          ;;
+                      *) candidates=$(echo "$all" | awk -v id="$MADE_BY" 'substr($0, 18) == id') missing="$MADE_BY has made no backup here." ;;
+                      esac
+                      [ -n "$candidates" ] || refuse "$missing"
+                      BACKUP=$(newest_with_keys "$place" "$candidates")
+                      [ -n "$BACKUP" ] || BACKUP=$(echo "$candidates" | head -n 1)
+                  elif [ -n "$BUCKET" ] || [ ! -d "$BACKUP" ]; then
+                      echo "$all" | grep -qxF "$BACKUP" || refuse "There is no such backup."
                   fi
+
                   folder=$BACKUP
-                  if [ ! -d "$folder" ]; then
-                      found=$(in_all_places list_backups)
-                      echo "$found" | grep -qxF "$BACKUP" || fail "There is no such backup. These exist: $(echo "$found" | sort -u | xargs)"
-                      rm -rf ./*.download
-                      folder=$BACKUP.download
+                  if [ -n "$BUCKET" ]; then
+                      folder=$(mktemp -d "$BACKUP.XXXXXX.download")
                       trap 'rm -rf "$folder"' EXIT
-                      (umask 077 && rclone copy "$BUCKET/$BACKUP" "$folder")
+                      rclone copy "$BUCKET/$BACKUP" "$folder"
                   fi
 
                   set -- --cluster-restore-on-conflict "$ON_CONFLICT" --cluster-yes
@@ -865,8 +977,8 @@ spec:
                   if [ "$PARTIAL" = true ]; then set -- "$@" --cluster-restore-partial; fi
                   # The backup's password for `default` would lock out the replicas and the Jobs.
                   if cli_has --cluster-keep-users; then set -- "$@" --cluster-keep-users; fi
-                  wait_for_password
-                  if can_share && is_of_another_cluster; then set -- "$@" --cluster-start-sharing; fi
+                  # If the cluster's own backup has further users, they were removed on purpose.
+                  if can_share && ! names_a_node "$(cat "$folder/manifest.json")" "$NODE_IDS"; then set -- "$@" --cluster-start-sharing; fi
                   echo "Restoring $BACKUP"
                   /etc/dunlin/cli --cluster restore "$SERVICE:6379" "$folder" "$@" &
                   trap 'kill $!; wait; exit 143' TERM
@@ -874,9 +986,11 @@ spec:
               env:
                 - {name: SERVICE, value: dunlin}
                 - {name: BACKUP, value: "latest"}
+                - {name: MADE_BY, value: "own"}
                 - {name: ON_CONFLICT, value: "fail"}
                 - {name: PARTIAL, value: "false"}
                 - {name: PLAN, value: "false"}
+                - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
                 - {name: BUCKET, value: ""}
               resources:
                 limits:
@@ -896,4 +1010,4 @@ spec:
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
             - name: backups
               persistentVolumeClaim: {claimName: "dunlin-backups"}
-# sha256 d5b8f7db7c538c66dc9ce072cd5aadd6aed792ee766757ea9e1f0409e1affc16
+# sha256 a96d9b1c17b0f0d470bd199445c5db9c39a3c15e492a7ebaba0b30088c24d44f

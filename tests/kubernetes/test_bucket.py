@@ -45,7 +45,9 @@ def test_a_restore_from_the_bucket(space, rclone):
     space.start_writer()
     space.cli('--cluster', 'call', 'dunlin:6379', 'FUNCTION', 'LOAD', LIBRARY)
     password = space.secret('user-app')
-    for path in '20200101T000000Z/interrupted.rdb', 'notes/foreign':
+    assert 'dunlin-backups' not in space.kubectl('get', 'pvc')
+    cluster_id = space.cli('CLUSTER', 'INFO').split('cluster_id:')[1].split()[0]
+    for path in '20200101T000000Z-%s.dunlin.%s/interrupted.rdb' % (space.name, cluster_id), 'notes/foreign':
         rclone('rcat', FOLDER + '/' + path, stdin='text')
     space.run_job('backup')
     space.expect_no_loss('a backup to the bucket', 'stop')
@@ -70,10 +72,15 @@ def test_a_restore_from_the_bucket(space, rclone):
     assert space.check_writes('all is lost but the bucket', 'password ' + space.secret())['lost'] > 0
     assert 'not kept' in space.run_job('backup') and files() == before
     rclone('rcat', FOLDER + '/29990101T000000Z/interrupted.rdb', stdin='text')
+    assert 'has made no backup' in space.run_job('restore', succeeds=False)
+    space.upgrade('restore.s3.path=shop')
     assert 'Restoring ' + names[-1] in space.run_job('restore')
     assert space.check_writes('restored from the bucket')['lost'] == 0
     assert space.logins('app', password) == space.logins('default', space.secret()) == {'OK'}
     assert space.cli('-c', 'FCALL', 'answer', 1, 'key') == '42'
+    for _ in range(3):
+        space.run_job('backup')
+    assert files() > before, "the first installation's backups stay"
 
     # The restore has switched the shared state on, which the values do not name.
     space.upgrade('replicasPerShard=2')

@@ -91,13 +91,16 @@ def test_losses_and_restore(space):
 
     space.run_job('backup')
     assert space.check_writes('before the backup', 'stop')['lost'] == 0
-    assert re.search(r'^Backups: \d+T\d+Z$', space.run_job('backup'), re.M), 'only the newest is kept'
+    assert re.search(r'^Backups: \d+T\d+Z-\S+$', space.run_job('backup'), re.M), 'only the newest is kept'
 
     # All is lost but the backups and the password, and the new cluster has another shape.
     space.helm('uninstall', 'dunlin', '--wait')
     space.kubectl('delete', 'pvc', '-l', 'app=dunlin')
     space.install('image.tag=new', 'auth.existingSecret=dunlin', 'shards=4', 'replicasPerShard=0')
     assert space.check_writes('all volumes deleted')['lost'] > 0
+    refusal = space.run_job('restore', succeeds=False)
+    assert 'has made no backup' in refusal
+    space.upgrade('restore.installation=' + re.search(r'^\d+T\d+Z-(\S+)$', refusal, re.M)[1])
     space.run_job('restore')
     assert space.check_writes('restored')['lost'] == 0
 

@@ -73,31 +73,51 @@ persistence:
 backup:
   enabled: true
   schedule: "17 3 * * *"
-  # Older backups are deleted.
+  # This installation's older backups are deleted, and never those of another.
   keep: 4
   # Holds writes back for at most so many milliseconds, so that all shards are saved at one moment. 0: no pause.
   pauseMs: 0
-  # A claim of your own. Empty: the chart makes one, which `helm uninstall` leaves in place.
+  # A claim of your own; with a bucket it gets a second copy. Empty: without a bucket the chart makes one, which is never deleted.
   existingClaim: ""
   size: 10Gi
   storageClass: ""
-  # Also copies each backup to an S3-compatible store.
+  # Keeps the backups in an S3-compatible store instead of the chart's claim.
   s3:
-    # It must exist. Empty: no copies.
+    # It must exist. Empty: no bucket.
     bucket: ""
-    # The folder in the bucket; each cluster needs its own. Empty: NAMESPACE/NAME.
+    # The folder in the bucket. Empty: NAMESPACE/NAME.
     path: ""
     # Example: https://s3.eu-central-1.amazonaws.com
     endpoint: ""
     region: ""
-    # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and with ca.crt for a private CA.
+    # A Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN, and with ca.crt for a private CA.
+    # Empty: the Jobs use their workload identity.
     existingSecret: ""
     # More options of rclone. Example: {RCLONE_S3_PROVIDER: AWS, RCLONE_BWLIMIT: 50M}
     env: {}
+  # The workload identity of the Jobs that use a bucket. With one of these values, existingSecret needs no keys.
+  serviceAccount:
+    # An account of your own. Empty: the chart makes NAME-backup.
+    name: ""
+    # Example: {eks.amazonaws.com/role-arn: "arn:aws:iam::111122223333:role/backups"}
+    annotations: {}
+  # Holds one backup on its way to or from the bucket: a pod's volume without its name, such as {ephemeral: ...}. Empty: an emptyDir.
+  scratchVolume: {}
+  # With a bucket, tools that only render the chart still get the claim, unused, so that Argo CD does not prune one that
+  # 0.3.0 has made. Set it to false for a new installation, or after one sync.
+  keepClaim: true
 
 restore:
-  # The folder of the backup, such as 20270131T031700Z, or `latest`.
+  # The folder of any installation's backup, such as 20270131T031700Z-shop.dunlin.4815162342108, or `latest`.
   backup: latest
+  # Whose latest backup: what follows the time in its name. Empty: this installation's. In a place that is named below, empty means
+  # the only installation that has backups there.
+  installation: ""
+  # Reads from another place than the backups are written to. It has the keys of backup.s3, and those that it lacks come from there.
+  # Example: {path: shop}
+  s3: {}
+  # Reads from this claim instead.
+  existingClaim: ""
   # What happens to a key that exists with another value: fail (nothing is written), skip or replace.
   onConflict: fail
   # Only checks the backup and looks for conflicts.

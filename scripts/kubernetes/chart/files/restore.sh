@@ -1,12 +1,9 @@
 #!/bin/sh
-# Loads a backup from the volume or the bucket into the running cluster, which may have another shape.
+# Loads a backup from the bucket, or else from the volume, into the running cluster, which may have another shape.
+# $MADE_BY says whose backups count for `latest`: own, an installation, or any (the place must have those of only one).
 set -eu
 cd /backups
-
-# Runs a function of store.sh for each place.
-in_all_places() {
-    "$1" . && { [ -z "$BUCKET" ] || "$1" "$BUCKET"; }
-}
+place=${BUCKET:-.}
 
 # Only shared state keeps restored users through a restart.
 can_share() {
@@ -14,25 +11,54 @@ can_share() {
         { [ "$(cat /etc/dunlin/has-cluster-secret)" = true ] || [ -f /var/run/secrets/tls/tls.crt ]; }
 }
 
-# If the cluster's own backup has further users, they were removed on purpose.
-is_of_another_cluster() {
-    ! /etc/dunlin/cli -t 10 -h "$SERVICE" CLUSTER NODES | grep -o '^[0-9a-f]\{40\}' | grep -qFf - "$folder/manifest.json"
+refuse() {
+    fail "$1 Name a backup in restore.backup, an installation (what follows the time in a name) in restore.installation," \
+        "or another place in restore.s3 or restore.existingClaim. These backups exist here:
+${all:-none}"
 }
 
+# Refuses unless one installation has made all backups of the place. Where a name has no cluster id, a common node shows that.
+require_one_installation() {
+    newest=$(echo "$all" | head -n 1)
+    for each in $all; do
+        if has_cluster_id "$each" && has_cluster_id "$newest"; then
+            [ "${each#*-}" != "${newest#*-}" ] || continue
+        else
+            nodes=$(read_file "$place" "$each/nodes.json")
+            newest_nodes=$(read_file "$place" "$newest/nodes.json")
+            ! names_a_node "$nodes" "$(echo "$newest_nodes" | grep -ow '[0-9a-f]\{40\}')" || continue
+        fi
+        refuse "Several installations have made backups here, so it is unclear which is the latest."
+    done
+}
+
+wait_for_password
+identify_installation
+all=$(list_backups "$place")
 if [ "$BACKUP" = latest ]; then
-    found=$(in_all_places newest_with_keys)
-    [ -n "$found" ] || found=$(in_all_places list_backups)
-    BACKUP=$(echo "$found" | sort | tail -n 1)
-    [ -n "$BACKUP" ] || fail "There is no backup."
+    case ${MADE_BY:-own} in
+    own)
+        candidates=$(own_backups "$place")
+        missing="This installation, $INSTALLATION, has made no backup here."
+        ;;
+    any)
+        require_one_installation
+        candidates=$all missing="There is no backup."
+        ;;
+    *) candidates=$(echo "$all" | awk -v id="$MADE_BY" 'substr($0, 18) == id') missing="$MADE_BY has made no backup here." ;;
+    esac
+    [ -n "$candidates" ] || refuse "$missing"
+    BACKUP=$(newest_with_keys "$place" "$candidates")
+    [ -n "$BACKUP" ] || BACKUP=$(echo "$candidates" | head -n 1)
+elif [ -n "$BUCKET" ] || [ ! -d "$BACKUP" ]; then
+    echo "$all" | grep -qxF "$BACKUP" || refuse "There is no such backup."
 fi
+
 folder=$BACKUP
-if [ ! -d "$folder" ]; then
-    found=$(in_all_places list_backups)
-    echo "$found" | grep -qxF "$BACKUP" || fail "There is no such backup. These exist: $(echo "$found" | sort -u | xargs)"
-    rm -rf ./*.download
-    folder=$BACKUP.download
+if [ -n "$BUCKET" ]; then
+    folder=$(mktemp -d "$BACKUP.XXXXXX.download")
     trap 'rm -rf "$folder"' EXIT
-    (umask 077 && rclone copy "$BUCKET/$BACKUP" "$folder")
+    rclone copy "$BUCKET/$BACKUP" "$folder"
 fi
 
 set -- --cluster-restore-on-conflict "$ON_CONFLICT" --cluster-yes
@@ -40,8 +66,8 @@ if [ "$PLAN" = true ]; then set -- "$@" --plan; fi
 if [ "$PARTIAL" = true ]; then set -- "$@" --cluster-restore-partial; fi
 # The backup's password for `default` would lock out the replicas and the Jobs.
 if cli_has --cluster-keep-users; then set -- "$@" --cluster-keep-users; fi
-wait_for_password
-if can_share && is_of_another_cluster; then set -- "$@" --cluster-start-sharing; fi
+# If the cluster's own backup has further users, they were removed on purpose.
+if can_share && ! names_a_node "$(cat "$folder/manifest.json")" "$NODE_IDS"; then set -- "$@" --cluster-start-sharing; fi
 echo "Restoring $BACKUP"
 /etc/dunlin/cli --cluster restore "$SERVICE:6379" "$folder" "$@" &
 trap 'kill $!; wait; exit 143' TERM

@@ -11,12 +11,67 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end -}}
 
-{{/* The spec of such a pod. Takes a dict: root, name, script, env, and these flags:
-backups: it gets their volume and the bucket.
+{{/* Not empty if the Jobs reach a bucket by their pod's identity. Takes a dict: root, s3. */}}
+{{- define "dunlin.usesIdentity" -}}
+{{- if and .s3.bucket (or (not .s3.existingSecret) (values (.root.Values.backup.serviceAccount | default dict) | compact)) }}true{{ end -}}
+{{- end -}}
+
+{{/* The settings of the bucket from which the restore Job reads. */}}
+{{- define "dunlin.restoreS3" -}}
+{{- if not .Values.restore.existingClaim }}
+{{- merge dict (deepCopy (.Values.restore.s3 | default dict)) (deepCopy (.Values.backup.s3 | default dict)) | toYaml }}
+{{- end }}
+{{- end -}}
+
+{{/* Not empty if the restore Job reads from a place that is named for it. */}}
+{{- define "dunlin.restoresFromElsewhere" -}}
+{{- if or .Values.restore.existingClaim (values (.Values.restore.s3 | default dict) | compact) }}true{{ end -}}
+{{- end -}}
+
+{{/* The environment in which rclone reaches a bucket. Takes a dict: root, s3. */}}
+{{- define "dunlin.bucketEnv" -}}
+{{- $s3 := .s3 -}}
+{{- $usesIdentity := not (empty (include "dunlin.usesIdentity" .)) -}}
+{{- $path := $s3.path | default (printf "%s/%s" .root.Release.Namespace (include "dunlin.name" .root)) -}}
+- {name: BUCKET, value: {{ printf ":s3:%s/%s" $s3.bucket $path | clean | quote }}}
+{{- /* The ETag of an encrypted object is not its MD5. A backup is read back instead, and a restore checks the manifest's SHA-256. */}}
+{{- $env := dict "RCLONE_CONFIG" "/dev/null" "RCLONE_S3_PROVIDER" "Other" "RCLONE_S3_ENDPOINT" $s3.endpoint
+  "RCLONE_S3_REGION" ($s3.region | default "") "RCLONE_S3_NO_CHECK_BUCKET" "true"
+  "RCLONE_IGNORE_CHECKSUM" "true" "RCLONE_S3_USE_MULTIPART_ETAG" "false" }}
+{{- if $usesIdentity }}
+{{- $_ := set $env "RCLONE_S3_ENV_AUTH" (toString $usesIdentity) }}
+{{- /* rclone 1.60 asks the endpoint for the role's keys, too. AWS has another host for that, which rclone finds by the region. */}}
+{{- $aws := "^https://s3[.-]?([a-z]+(-[a-z]+)+-[0-9]+)?\\.amazonaws\\.com/?$" }}
+{{- if regexMatch $aws $s3.endpoint }}
+{{- $_ := set $env "RCLONE_S3_REGION" ($s3.region | default (regexReplaceAll $aws $s3.endpoint "${1}")) }}
+{{- $_ := unset $env "RCLONE_S3_ENDPOINT" }}
+{{- end }}
+{{- end }}
+{{- range $name, $value := merge dict ($s3.env | default dict) $env }}
+- {name: {{ $name }}, value: {{ quote $value }}}
+{{- end }}
+{{- if $s3.existingSecret }}
+{{- range $key, $isOptional := dict "ACCESS_KEY_ID" $usesIdentity "SECRET_ACCESS_KEY" $usesIdentity "SESSION_TOKEN" true }}
+{{- if not (hasKey ($s3.env | default dict) (print "RCLONE_S3_" $key)) }}
+- name: RCLONE_S3_{{ $key }}
+  valueFrom: {secretKeyRef: {name: {{ quote $s3.existingSecret }}, key: AWS_{{ $key }}, optional: {{ $isOptional }}}}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{/* The spec of a pod that runs a script. Takes a dict: root, name, script, env, and optionally:
+claim: the name of the claim with backups.
+s3: the settings of the bucket. With a bucket, /backups is scratch space, and a claim gets a second copy.
 early: it runs before the release is applied, and has the new files in its annotations. */}}
 {{- define "dunlin.jobSpec" -}}
-{{- $s3 := and .backups (.root.Values.backup.s3).bucket .root.Values.backup.s3 -}}
+{{- $s3 := ternary .s3 dict (not (empty (.s3).bucket)) -}}
+{{- $bucket := dict "root" .root "s3" $s3 -}}
+{{- $backups := or .claim $s3 -}}
 restartPolicy: Never
+{{- if include "dunlin.usesIdentity" $bucket }}
+serviceAccountName: {{ (.root.Values.backup.serviceAccount).name | default (printf "%s-backup" (include "dunlin.name" .root)) | quote }}
+{{- end }}
 {{ include "dunlin.pod" .root }}
 containers:
   - name: {{ .name }}
@@ -26,7 +81,7 @@ containers:
       - -c
       - |
         . /etc/dunlin/job
-        {{- if .backups }}
+        {{- if $backups }}
         . /etc/dunlin/store
         {{- end }}
         {{- .script | trimPrefix "#!/bin/sh" | trim | nindent 8 }}
@@ -35,18 +90,15 @@ containers:
       {{- range $name, $value := .env }}
       - {name: {{ $name }}, value: {{ $value | toString | quote }}}
       {{- end }}
+      {{- if $backups }}
+      - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+      {{- end }}
       {{- if $s3 }}
-      {{- $path := $s3.path | default (printf "%s/%s" .root.Release.Namespace (include "dunlin.name" .root)) }}
-      - {name: BUCKET, value: {{ printf ":s3:%s/%s" $s3.bucket $path | clean | quote }}}
-      {{- $env := dict "RCLONE_CONFIG" "/dev/null" "RCLONE_S3_PROVIDER" "Other" "RCLONE_S3_ENDPOINT" $s3.endpoint
-        "RCLONE_S3_REGION" ($s3.region | default "") "RCLONE_S3_NO_CHECK_BUCKET" "true" }}
-      {{- range $name, $value := merge dict ($s3.env | default dict) $env }}
-      - {name: {{ $name }}, value: {{ quote $value }}}
+      {{- include "dunlin.bucketEnv" $bucket | nindent 6 }}
+      {{- if .claim }}
+      - {name: SECOND_COPY, value: /second-copy}
       {{- end }}
-      {{- range list "ACCESS_KEY_ID" "SECRET_ACCESS_KEY" }}
-      - {name: RCLONE_S3_{{ . }}, valueFrom: {secretKeyRef: {name: {{ quote $s3.existingSecret }}, key: AWS_{{ . }}}}}
-      {{- end }}
-      {{- else if .backups }}
+      {{- else if .claim }}
       - {name: BUCKET, value: ""}
       {{- end }}
     resources: {{- toYaml .root.Values.jobResources | nindent 6 }}
@@ -58,10 +110,13 @@ containers:
       - {name: run, mountPath: /run/dunlin}
       - {name: data, mountPath: /data}
       {{- end }}
-      {{- if .backups }}
-      - {name: backups, mountPath: /backups}
-      {{- end }}
       {{- if $s3 }}
+      - {name: scratch, mountPath: /backups}
+      {{- end }}
+      {{- if .claim }}
+      - {name: backups, mountPath: {{ if $s3 }}/second-copy{{ else }}/backups{{ end }}}
+      {{- end }}
+      {{- if $s3.existingSecret }}
       - {name: s3, mountPath: /var/run/secrets/s3, readOnly: true}
       {{- end }}
 volumes:
@@ -81,11 +136,15 @@ volumes:
   {{- else }}
   {{- include "dunlin.volumes" .root | nindent 2 }}
   {{- end }}
-  {{- if .backups }}
+  {{- if .claim }}
   - name: backups
-    persistentVolumeClaim: {claimName: {{ include "dunlin.backupClaim" .root | quote }}}
+    persistentVolumeClaim: {claimName: {{ quote .claim }}}
   {{- end }}
   {{- if $s3 }}
+  - name: scratch
+    {{- .root.Values.backup.scratchVolume | default (dict "emptyDir" dict) | toYaml | nindent 4 }}
+  {{- end }}
+  {{- if $s3.existingSecret }}
   - name: s3
     secret: {secretName: {{ quote $s3.existingSecret }}, optional: true, items: [{key: ca.crt, path: ca.crt}]}
   {{- end }}

@@ -1,17 +1,25 @@
+{{- $name := include "dunlin.name" . }}
+{{- $s3 := .Values.backup.s3 | default dict }}
+{{- $restoreS3 := include "dunlin.restoreS3" . | fromYaml }}
+{{- $isElsewhere := not (empty (include "dunlin.restoresFromElsewhere" .)) }}
 {{- if .Values.backup.enabled }}
-{{- $name := include "dunlin.name" . -}}
+---
 apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: {{ $name }}-backup
   labels: {{- include "dunlin.labels" . | nindent 4 }}
+  annotations:
+    # Argo CD counts a CronJob whose last run failed as degraded, and ends a sync there. So nothing may follow this wave.
+    argocd.argoproj.io/sync-wave: "2"
+    argocd.argoproj.io/ignore-healthcheck: "true"
 spec:
   schedule: {{ quote .Values.backup.schedule }}
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
       backoffLimit: 3
-      {{- if (.Values.backup.s3).bucket }}
+      {{- if $s3.bucket }}
       podFailurePolicy:
         rules: [{action: FailJob, onExitCodes: {containerName: backup, operator: In, values: [3]}}]
       {{- end }}
@@ -21,8 +29,11 @@ spec:
         metadata: {{- include "dunlin.jobMetadata" (dict "root" .) | nindent 10 }}
         spec:
           {{- $env := dict "KEEP" .Values.backup.keep "PAUSE_MS" .Values.backup.pauseMs }}
-          {{- include "dunlin.jobSpec" (dict "root" . "name" "backup" "script" (.Files.Get "files/backup.sh") "env" $env "backups" true)
-            | nindent 10 }}
+          {{- $claim := ternary (include "dunlin.backupClaim" .) .Values.backup.existingClaim (empty $s3.bucket) }}
+          {{- include "dunlin.jobSpec" (dict "root" . "name" "backup" "script" (.Files.Get "files/backup.sh") "env" $env
+            "claim" $claim "s3" $s3) | nindent 10 }}
+{{- end }}
+{{- if or .Values.backup.enabled $isElsewhere }}
 ---
 # Never runs by itself: kubectl create job restore --from cronjob/{{ $name }}-restore
 apiVersion: batch/v1
@@ -30,6 +41,8 @@ kind: CronJob
 metadata:
   name: {{ $name }}-restore
   labels: {{- include "dunlin.labels" . | nindent 4 }}
+  annotations:
+    argocd.argoproj.io/ignore-healthcheck: "true"
 spec:
   schedule: "0 0 31 2 *"
   suspend: true
@@ -42,9 +55,29 @@ spec:
           {{- $env := dict "BACKUP" .Values.restore.backup "ON_CONFLICT" .Values.restore.onConflict }}
           {{- $_ := set $env "PLAN" (.Values.restore.plan | default false) }}
           {{- $_ := set $env "PARTIAL" (.Values.restore.partial | default false) }}
-          {{- include "dunlin.jobSpec" (dict "root" . "name" "restore" "script" (.Files.Get "files/restore.sh") "env" $env "backups" true)
-            | nindent 10 }}
-{{- if not .Values.backup.existingClaim }}
+          {{- $_ := set $env "MADE_BY" (.Values.restore.installation | default (ternary "any" "own" $isElsewhere)) }}
+          {{- $claim := ternary (.Values.restore.existingClaim | default (include "dunlin.backupClaim" .)) "" (empty $restoreS3.bucket) }}
+          {{- include "dunlin.jobSpec" (dict "root" . "name" "restore" "script" (.Files.Get "files/restore.sh") "env" $env
+            "claim" $claim "s3" $restoreS3) | nindent 10 }}
+{{- end }}
+{{- $account := .Values.backup.serviceAccount | default dict }}
+{{- if and (not $account.name)
+  (or (include "dunlin.usesIdentity" (dict "root" . "s3" $s3)) (include "dunlin.usesIdentity" (dict "root" . "s3" $restoreS3))) }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $name }}-backup
+  labels: {{- include "dunlin.labels" . | nindent 4 }}
+  {{- with $account.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+automountServiceAccountToken: false
+{{- end }}
+{{- /* With a bucket the claim is unused, and Helm leaves an existing one in place. Argo CD would prune one of 0.3.0, which lacks Prune=false,
+and it can't look whether there is one. So the claim stays in a rendering, where even the lookup of a list returns nothing. */}}
+{{- if and .Values.backup.enabled (not .Values.backup.existingClaim) (or (not $s3.bucket)
+  (and (ne (toString .Values.backup.keepClaim) "false") (not (lookup "v1" "ConfigMap" .Release.Namespace "")))) }}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -53,6 +86,12 @@ metadata:
   labels: {{- include "dunlin.labels" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    {{- if $s3.bucket }}
+    # An unused claim may stay pending, and no sync must wait for it.
+    argocd.argoproj.io/sync-wave: "2"
+    argocd.argoproj.io/ignore-healthcheck: "true"
+    {{- end }}
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .Values.backup.storageClass }}
@@ -60,9 +99,10 @@ spec:
   {{- end }}
   resources:
     requests: {storage: {{ .Values.backup.size }}}
-{{- if ne (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (include "dunlin.backupClaim" .) | dig "status" "phase" "") "Bound" }}
+{{- $claim := include "dunlin.backupClaim" . }}
+{{- if and (not $s3.bucket) (ne (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim | dig "status" "phase" "") "Bound") }}
 {{- $metadata := include "dunlin.jobMetadata" (dict "root" .) }}
-{{- $spec := include "dunlin.jobSpec" (dict "root" . "name" "check" "script" "test -w /backups" "backups" true) }}
+{{- $spec := include "dunlin.jobSpec" (dict "root" . "name" "check" "script" "test -w /backups" "claim" $claim) }}
 ---
 # Most storage classes bind a claim when a pod first uses it, and `helm install --wait` waits for that.
 apiVersion: batch/v1
@@ -76,6 +116,5 @@ spec:
   template:
     metadata: {{- $metadata | nindent 6 }}
     spec: {{- $spec | nindent 6 }}
-{{- end }}
 {{- end }}
 {{- end }}

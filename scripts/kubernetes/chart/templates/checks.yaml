@@ -6,9 +6,23 @@
 {{- end }}
 
 {{- with .Values.backup.s3 }}
-{{- if and (values . | compact) (not (and .bucket .endpoint .existingSecret $.Values.backup.enabled)) }}
-{{- fail "backup.s3 needs bucket, endpoint and existingSecret, and backup.enabled" }}
+{{- if and (values . | compact) (not (and .bucket .endpoint (or $.Values.backup.enabled (include "dunlin.restoresFromElsewhere" $)))) }}
+{{- fail "backup.s3 needs bucket and endpoint, and backup.enabled" }}
 {{- end }}
+{{- end }}
+{{- $restoreS3 := include "dunlin.restoreS3" . | fromYaml }}
+{{- if values (.Values.restore.s3 | default dict) | compact }}
+{{- if .Values.restore.existingClaim }}
+{{- fail "A restore reads from one place: set restore.s3 or restore.existingClaim, not both" }}
+{{- else if not (and $restoreS3.bucket $restoreS3.endpoint) }}
+{{- fail "restore.s3 needs bucket and endpoint, of its own or from backup.s3" }}
+{{- end }}
+{{- end }}
+{{- if and .Values.restore.installation (ne .Values.restore.backup "latest") }}
+{{- fail "restore.installation chooses among the latest backups: set it or a name in restore.backup, not both" }}
+{{- end }}
+{{- if and (.Values.backup.serviceAccount).name (.Values.backup.serviceAccount).annotations }}
+{{- fail "backup.serviceAccount.annotations are for the chart's account: annotate the one in backup.serviceAccount.name yourself" }}
 {{- end }}
 
 {{- if and (eq (toString .Values.sharedState) "true") (not .Values.tls.enabled) (eq (include "dunlin.hasClusterSecret" .) "false") }}

@@ -22,6 +22,14 @@ metadata:
     helm.sh/hook: {{ $job.hook }}
     helm.sh/hook-delete-policy: before-hook-creation
     helm.sh/hook-output-log-policy: hook-failed
+    {{- if $job.early }}
+    argocd.argoproj.io/hook: PreSync
+    {{- else }}
+    # After the pods and before the backup's CronJob. A PostSync hook would not run after a failed backup.
+    argocd.argoproj.io/hook: Sync
+    argocd.argoproj.io/sync-wave: "1"
+    {{- end }}
+    argocd.argoproj.io/hook-delete-policy: BeforeHookCreation
 spec:
   # A run that has given way to a newer one must not start again.
   backoffLimit: 0

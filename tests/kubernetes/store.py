@@ -1,0 +1,74 @@
+"""A small S3 server on loopback. As with KMS encryption, its ETags are no MD5. It also hands out a role's keys."""
+import hashlib
+import http.server
+import threading
+import urllib.parse
+
+TOKEN = 'token-of-the-pod'
+ROLE_KEY = 'key-of-the-role'
+ROLE = f'''<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>{ROLE_KEY}</AccessKeyId>
+<SecretAccessKey>word</SecretAccessKey><SessionToken>session</SessionToken><Expiration>2099-01-01T00:00:00Z</Expiration></Credentials>
+</AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>'''
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def log_message(self, *_):
+        pass
+
+    def reply(self, status, body=b''):
+        self.send_response(status)
+        self.send_header('Content-Length', len(body))
+        self.send_header('ETag', '"%s"' % hashlib.sha256(self.path.encode()).hexdigest()[:32])
+        self.send_header('Last-Modified', 'Fri, 01 Jan 2027 00:00:00 GMT')
+        self.end_headers()
+        self.wfile.write(b'' if self.command == 'HEAD' else body)
+
+    def list(self, prefix='', delimiter='', **_):
+        entries = set()
+        for key, body in self.server.objects.items():
+            if key.startswith(prefix):
+                first, slash, _ = key.removeprefix(prefix).partition('/')
+                entries.add(f'<CommonPrefixes><Prefix>{prefix}{first}/</Prefix></CommonPrefixes>' if delimiter and slash else
+                            f'<Contents><Key>{key}</Key><Size>{len(body)}</Size></Contents>')
+        listing = '<ListBucketResult><IsTruncated>false</IsTruncated>%s</ListBucketResult>' % ''.join(sorted(entries))
+        self.reply(200, listing.encode())
+
+    def answer(self):
+        url, objects = urllib.parse.urlsplit(self.path), self.server.objects
+        key = url.path.removeprefix('/backups').lstrip('/')
+        body = self.rfile.read(int(self.headers.get('Content-Length', 0)))
+        if self.command == 'POST' and TOKEN.encode() in body:
+            self.reply(200, ROLE.encode())
+        elif 'Credential=%s/' % self.server.access_key not in self.headers.get('Authorization', ''):
+            self.reply(403)
+        elif self.command == 'PUT':
+            objects[key] = body
+            self.reply(200)
+        elif not key:
+            self.list(**dict(urllib.parse.parse_qsl(url.query)))
+        elif key not in objects:
+            self.reply(404)
+        elif self.command == 'DELETE':
+            del objects[key]
+            self.reply(204)
+        else:
+            self.reply(200, objects[key])
+
+    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = answer
+
+
+class Store(http.server.HTTPServer):
+    """Has one bucket, `backups`, which only `access_key` may use."""
+
+    def __init__(self, access_key):
+        super().__init__(('127.0.0.1', 0), Handler)
+        self.access_key, self.objects = access_key, {}
+        self.endpoint = 'http://127.0.0.1:%d' % self.server_port
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def folders(self):
+        return sorted({key.rsplit('/', 1)[0] for key in self.objects})
+
+    def __exit__(self, *_):
+        self.shutdown()
+        self.server_close()
