@@ -109,7 +109,7 @@ const char *json_call_parse_path(struct json_call *call, uint32_t argument) {
 const char *json_call_parse_value(struct json_call *call, uint32_t argument) {
     struct bytes text = call->context->argv[argument];
     if (text.len > (call->is_replayed ? INT32_MAX : JSON_DOCUMENT_BYTES_MAX)) return JSON_TOO_LARGE;
-    enum { ROUNDING_FACTOR = 4 }; // FPHA keeps an array's numbers in both forms.
+    enum { ROUNDING_FACTOR = 6 }; // FPHA keeps an array's numbers in both forms.
     const char *error = json_call_require_room(call, call->input.array_format == JSON_FLOAT_NONE
                                                          ? json_builder_peak_bytes(text.len)
                                                          : ROUNDING_FACTOR * text.len);
@@ -159,6 +159,18 @@ static void reply_container(struct json_call *call, const struct json *value,
     }
 }
 
+/* RESP's integers end below 2^63, and a double would lose digits. RESP3 has big numbers. */
+static void reply_large_integer(struct reply_writer *reply, struct json_number number) {
+    char line[JSON_NUMBER_TEXT_MAX + 3] = "(";
+    size_t len = json_number_format(number, line + 1);
+    bytes_put((uint8_t *)line + 1 + len, BYTES_LITERAL("\r\n"));
+    if (reply_is_resp3(reply)) {
+        reply_raw(reply, bytes_of(line, len + 3));
+    } else {
+        reply_bulk(reply, bytes_of(line + 1, len));
+    }
+}
+
 void json_call_reply_value(struct json_call *call, const struct json *value,
                            enum json_format format, const struct json_layout *layout) {
     enum json_kind kind = json_kind(value);
@@ -179,6 +191,8 @@ void json_call_reply_value(struct json_call *call, const struct json *value,
         reply_container(call, value, format);
     } else if (json_number_to_i64(json_number_of(value), &integer)) {
         reply_integer(call->reply, integer);
+    } else if (kind == JSON_INTEGER) {
+        reply_large_integer(call->reply, json_number_of(value));
     } else {
         reply_double(call->reply, json_number_to_double(json_number_of(value)));
     }

@@ -114,7 +114,7 @@ static bool read_typed_array(struct reader *reader, const struct array_type *typ
                 builder, json_number_of_i64((int64_t)(bits << unused_bits) >> unused_bits));
         } else if (type->format == JSON_FLOAT_NONE) {
             json_builder_add_number(builder, (struct json_number){.digits = bits});
-        } else if (!json_builder_add_double(builder, float_of(bits, type->format), type->format)) {
+        } else if (!json_builder_add_double(builder, float_of(bits, type->format), JSON_F64)) {
             return false;
         }
     }

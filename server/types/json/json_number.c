@@ -40,9 +40,9 @@ static double round_to(double value, const struct float_format *format) {
 
 /* Tries each number of digits. Above a power of two the gap is wider than below it, so the next higher
  * digits may identify the value where the nearest don't. */
-static struct json_number shortest_by_trial(double value, const struct float_format *format) {
+static struct json_number shortest_by_trial(double value) {
     // So many digits survive the rounding, so a shorter result shows in them with zeros after it.
-    int safe_count = (ilogb(value) - last_bit(value, format)) * 3 / 10;
+    int safe_count = (ilogb(value) - last_bit(value, &formats[JSON_F64])) * 3 / 10;
     for (int decimals = safe_count > 0 ? safe_count - 1 : 0;; decimals++) {
         char text[JSON_NUMBER_TEXT_MAX];
         if (snprintf(text, sizeof(text), "%.*e", decimals, value) < 0) continue;
@@ -52,7 +52,7 @@ static struct json_number shortest_by_trial(double value, const struct float_for
             if (*at != '.') nearest = nearest * 10 + (uint64_t)(*at - '0');
         for (uint64_t digits = nearest; digits <= nearest + 1; digits++) {
             struct json_number number = decimal(digits, (int)strtol(at + 1, NULL, 10) - decimals);
-            if (round_to(json_number_to_double(number), format) == value) return number;
+            if (json_number_to_double(number) == value) return number;
         }
     }
 }
@@ -69,9 +69,10 @@ static struct scaled shift_by(__uint128_t value, int bits) {
 
 /* Scales the interval that rounds to the value to 18 digits, and drops digits while a number is left
  * in it. From 1e-14 to 1e17 that is exact in 128 bits. */
-static struct json_number shortest(double value, const struct float_format *format) {
+static struct json_number shortest(double value) {
+    const struct float_format *format = &formats[JSON_F64];
     int power = 17 - (int)floor(ilogb(value) * (M_LN2 / M_LN10));
-    if (power < 0 || power > 31) return shortest_by_trial(value, format);
+    if (power < 0 || power > 31) return shortest_by_trial(value);
     __uint128_t fives = 1;
     for (int i = 0; i < power; i++)
         fives *= 5;
@@ -99,7 +100,7 @@ static struct json_number shortest(double value, const struct float_format *form
 bool json_number_of_double(double value, enum json_float format, struct json_number *out) {
     double rounded = round_to(fabs(value), &formats[format]);
     if (!(rounded <= formats[format].max)) return false;
-    *out = rounded == 0 ? decimal(0, 0) : shortest(rounded, &formats[format]);
+    *out = rounded == 0 ? decimal(0, 0) : shortest(rounded);
     out->is_negative = signbit(value) != 0;
     return true;
 }

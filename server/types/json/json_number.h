@@ -20,7 +20,19 @@ static inline struct json_number json_number_of_i64(int64_t value) {
                                 .is_negative = value < 0};
 }
 
-/* Rounds to the format, and takes the fewest digits that identify the result in it. False: not finite. */
+/* False: it is below -2^63, or 2^64 or more. */
+static inline bool json_number_of_i128(__int128_t value, struct json_number *out) {
+    if (value < INT64_MIN || value > UINT64_MAX) return false;
+    *out = (struct json_number){.digits = (uint64_t)(value < 0 ? -value : value),
+                                .is_negative = value < 0};
+    return true;
+}
+
+static inline __int128_t json_number_to_i128(struct json_number integer) {
+    return integer.is_negative ? -(__int128_t)integer.digits : integer.digits;
+}
+
+/* Rounds to the format; the result is that exact value as a double. False: it is not finite. */
 MUST_USE bool json_number_of_double(double value, enum json_float format, struct json_number *out);
 
 /* The text has the syntax of a JSON number. False: it is too large for a double. */

@@ -3,6 +3,7 @@
 #include <math.h>
 
 #include "server/base/number.h"
+#include "server/types/json/json_arithmetic.h"
 #include "server/types/json/json_internal.h"
 #include "server/types/json/json_write.h"
 
@@ -90,36 +91,24 @@ static const char *finish(struct json_write *write, enum json_format format) {
 
 /* -- numbers -- */
 
-enum operation { ADD, MULTIPLY, POWER };
-
-static bool compute_integer(enum operation operation, int64_t a, int64_t b, int64_t *out) {
-    if (operation == ADD) return !__builtin_add_overflow(a, b, out);
-    if (operation == MULTIPLY) return !__builtin_mul_overflow(a, b, out);
-    for (*out = 1; b > 0; b /= 2) {
-        if (b % 2 != 0 && __builtin_mul_overflow(*out, a, out)) return false;
-        if (b > 1 && __builtin_mul_overflow(a, a, &a)) return false;
-    }
-    return b == 0;
+static bool fits_i64(struct json_number number) {
+    int64_t integer;
+    return json_number_to_i64(number, &integer);
 }
 
 /* valkey-json computes all but a sum of integers that fits as doubles, and makes a whole result an integer. */
-static const char *compute(const struct json_call *call, enum operation operation,
+static const char *compute(const struct json_call *call, enum json_operation operation,
                            struct json_number *inout) {
     struct json_number operand = json_number_of(json_builder_first(&call->input));
-    int64_t a;
-    int64_t b;
-    int64_t integer;
-    if (json_number_to_i64(*inout, &a) && json_number_to_i64(operand, &b) &&
-        (!call->is_of_valkey || operation == ADD)) {
-        if (compute_integer(operation, a, b, &integer)) {
-            *inout = json_number_of_i64(integer);
-            return NULL;
-        }
-        if (!call->is_of_valkey) return "ERR numeric overflow";
+    struct json_number exact;
+    bool are_signed = fits_i64(*inout) && fits_i64(operand);
+    if (json_compute_integer(operation, *inout, operand, &exact) &&
+        (!call->is_of_valkey || (operation == JSON_ADD && are_signed && fits_i64(exact)))) {
+        *inout = exact;
+        return NULL;
     }
-    double x = json_number_to_double(*inout);
-    double y = json_number_to_double(operand);
-    double result = operation == ADD ? x + y : operation == MULTIPLY ? x * y : pow(x, y);
+    if (are_signed && !call->is_of_valkey) return "ERR numeric overflow";
+    double result = json_compute_double(operation, *inout, operand);
     if (call->is_of_valkey && result == floor(result) && fabs(result) < 0x1p63) {
         *inout = json_number_of_i64((int64_t)result);
         return NULL;
@@ -127,7 +116,7 @@ static const char *compute(const struct json_call *call, enum operation operatio
     return json_number_of_double(result, JSON_F64, inout) ? NULL : "ERR result is not a number";
 }
 
-static const char *compute_results(struct json_write *write, enum operation operation) {
+static const char *compute_results(struct json_write *write, enum json_operation operation) {
     const struct json *previous = NULL;
     struct json_number number = {0};
     for (size_t i = json_write_count(write); i-- > 0;) {
@@ -154,7 +143,7 @@ static void reply_as_one_text(struct json_write *write) {
     reply_bulk(call->reply, json_buffer_view(&call->text));
 }
 
-static const char *change_numbers(struct json_write *write, enum operation operation) {
+static const char *change_numbers(struct json_write *write, enum json_operation operation) {
     struct json_call *call = &write->call;
     bool is_resp3 = reply_is_resp3(call->reply);
     const char *error = begin(write, 2, JSON_INTEGER,
@@ -175,15 +164,15 @@ static const char *change_numbers(struct json_write *write, enum operation opera
 }
 
 static const char *add(struct json_write *write) {
-    return change_numbers(write, ADD);
+    return change_numbers(write, JSON_ADD);
 }
 
 static const char *multiply(struct json_write *write) {
-    return change_numbers(write, MULTIPLY);
+    return change_numbers(write, JSON_MULTIPLY);
 }
 
 static const char *raise_to_power(struct json_write *write) {
-    return change_numbers(write, POWER);
+    return change_numbers(write, JSON_POWER);
 }
 
 void json_numincrby(struct command_context *context) {

@@ -1,6 +1,8 @@
 """JSON documents: replies, events, effects, encodings and limits. Paths are in test_json_model.py."""
 import json
+import math
 import pathlib
+import random
 import struct
 
 import pytest
@@ -65,7 +67,7 @@ def test_an_error_changes_nothing(call):
         ('ARRLEN k n', 'or not an array'), ('GET text', 'wrong Redis type'), ('GET k FORMAT EXPAND', 'RESP2'),
         ('GET k n $[', 'invalid JSON path'), ('SET none $.a 1', 'at the root'), ('SET k $..z 1', 'static path'),
         ('SET k $.l[3] 1', 'out of range'), ('SET k $ 1 NX XX', 'syntax'), ('SET k $ [65520] FPHA FP16', 'range for F16'),
-        ('NUMMULTBY k $.o.* 4000000000000000000', 'overflow'), ('NUMPOWBY k n -1', 'overflow'), ('NUMINCRBY k n "1"', 'input'),
+        ('NUMMULTBY k $.o.* 7000000000000000000', 'overflow'), ('NUMPOWBY k n -1', 'overflow'), ('NUMINCRBY k n "1"', 'input'),
         ('NUMMULTBY k $..* 1e308', 'not a number'), ('ARRINSERT k $..* 2 0', 'out of bounds'), ('ARRPOP k l x', 'integer'),
         ('STRAPPEND k s 1', 'expected string'), ('MSET k n 1 new $ {} new a 1', 'at the root'), ('MSET k n 1 text $ 1', 'type'),
         ('DEL k n x', 'number of arguments'), (r'DEL k $[?@=~"\pL"]', 'unsupported'),
@@ -81,8 +83,8 @@ def test_what_is_stored(call):
         ('SET k $ [2.50,3E1,-0,1e16,18446744073709551615,-9223372036854775809]',
          '[2.5,30.0,-0.0,1e16,18446744073709551615,-9.223372036854776e18]'),
         (r'SET k $ {"a":1,"\u0000":"\u001B\/\ud83d\ude00","a":2,"a":[]}', r'{"a":[],"\u0000":"\u001b/😀"}'),
-        ('SET k $ [[1,3.14159265],3.14159265] FPHA FP32', '[[1.0,3.1415927],3.14159265]'),
-        ('SET k $ [3.14159,257] FPHA bf16', '[3.14,256.0]'), ('MERGE k $ {"a":{"b":null}}', '{"a":{}}'),
+        ('SET k $ [[1,3.14159265],3.14159265] FPHA FP32', '[[1.0,3.1415927410125732],3.14159265]'),
+        ('SET k $ [3.14159,257] FPHA bf16', '[3.140625,256.0]'), ('MERGE k $ {"a":{"b":null}}', '{"a":{}}'),
         ('MERGE k $.c {"d":null}', '{"a":{},"c":{"d":null}}'), ('MERGE k $.c null', '{"a":{},"c":null}'),
         ('MSET k $.e {} k $.e.f 1 k $.a [0]', '{"a":[0],"c":null,"e":{"f":1}}'), ('DEL k a', '{"e":{"f":1},"c":null}'),
         ('MSET k g 2 k h 3', '{"e":{"f":1},"c":null,"g":2,"h":3}'), ('DEL k $["e","c","e"]', '{"h":3,"g":2}'),
@@ -142,7 +144,8 @@ def test_every_encoding_is_read(call):
         ((3, nested(128).encode()), nested(128).encode()),
         ((4, cbor('a2 617a 84 f4 f6 3863 f9c400 60 fa3e99999a')), b'{"z":[false,null,-100,-4.0],"":0.30000001192092896}'),
         ((4, cbor('9f 7f 6161 6162 ff bf ff 1bffffffffffffffff ff')), b'["ab",{},18446744073709551615]'),
-        ((4, cbor('85 d84042ff00 d84d42feff d855449a99993e da00010000422040 d85640')), b'[[255,0],[-2],[0.3],[2.5],[]]'),
+        ((4, cbor('85 d84042ff00 d84d42feff d855449a99993e da00010000422040 d85640')),
+         b'[[255,0],[-2],[0.30000001192092896],[2.5],[]]'),
     ]:
         call('RESTORE', 'k', 0, payload(*items), 'REPLACE')
         call('RESTORE', 'k', 0, call('DUMP', 'k'), 'REPLACE')
@@ -150,6 +153,26 @@ def test_every_encoding_is_read(call):
     for items in [(1, b'1'), (5, b'1'), (3, b'[1'), (3, nested(129).encode()), (0, 64, 2 ** 30), (0, 4, float('nan')),
                   *((4, cbor(text)) for text in ['', '0101', 'f97c00', 'a10101', '9b' + 'ff' * 8, 'd8454101', '81' * 999])]:
         check_refused(call, 'ERR', 'RESTORE', 'bad', 0, payload(*items))
+
+
+@pytest.mark.parametrize('tag, code, padding', [('d854', '<e', 0), ('da00010000', '<f', 2), ('d855', '<f', 0), ('d856', '<d', 0)])
+def test_typed_arrays_keep_their_values(call, tag, code, padding):
+    drawn = [random.randbytes(struct.calcsize(code) - padding) for _ in range(2000)]
+    numbers = {bits: number for bits in drawn if math.isfinite(number := struct.unpack(code, bytes(padding) + bits)[0])}
+    elements = b''.join(numbers)
+    call('RESTORE', 'k', 0, payload(4, bytes.fromhex(f'{tag}5a{len(elements):08x}') + elements), 'REPLACE')
+    assert json.loads(call('JSON.GET', 'k')) == list(numbers.values())
+
+
+def test_arithmetic_on_integers_is_exact(call):
+    for command, old, operand, new in [
+        ('INCRBY', 2 ** 64 - 2, 1, 2 ** 64 - 1), ('INCRBY', 2 ** 63 - 1, 2, 2 ** 63 + 1), ('INCRBY', 2 ** 63, -1, 2 ** 63 - 1),
+        ('INCRBY', -2, 2 ** 64 - 1, 2 ** 64 - 3), ('MULTBY', 2 ** 63, -1, -2 ** 63), ('MULTBY', -3, 0, 0),
+        ('MULTBY', 2 ** 32 + 1, 2 ** 32 - 1, 2 ** 64 - 1), ('POWBY', -3, 40, 3 ** 40), ('POWBY', -2, 63, -2 ** 63),
+    ]:
+        call('JSON.SET', 'k', 'n', old)
+        assert call('JSON.NUM' + command, 'k', 'n', operand) == b'%d' % new
+        assert int(call('JSON.RESP', 'k', 'n')) == new
 
 
 @pytest.mark.parametrize('preamble', ['yes', 'no'])

@@ -191,9 +191,6 @@ def test_doubles_have_the_fewest_digits(lab):
     def digits(text):
         return text.split('e')[0].replace('.', '').strip('0')
 
-    def half(number):
-        return struct.unpack('e', struct.pack('e', min(number, 65519)))[0]
-
     node = lab.node()
     numbers = [2.0 ** power for power in range(-1074, 1024)] + [float(f'1e{power}') for power in range(-323, 309)]
     numbers += [round(random.random(), random.randint(1, 20)) * 10.0 ** random.randint(-20, 25) for _ in range(20000)]
@@ -202,9 +199,7 @@ def test_doubles_have_the_fewest_digits(lab):
         assert (float(text), digits(text), 'e' in text) == (number, digits(repr(number)), 0 < number < 1e-5 or number >= 1e16)
     halves = [struct.unpack('e', struct.pack('H', bits))[0] for bits in range(0x7bff)]
     node.call('JSON.SET', 'k', '$', text_of(halves), 'FPHA', 'FP16')
-    for number, text in zip(halves, json.loads(node.call('JSON.GET', 'k'), parse_float=str), strict=True):
-        assert half(float(text)) == number
-        assert len(digits(text)) < 2 or half(float('%.*e' % (len(digits(text)) - 2, number))) != number
+    assert json.loads(node.call('JSON.GET', 'k')) == halves
 
 
 def test_regular_expressions_agree_with_python(lab):
