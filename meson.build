@@ -62,7 +62,6 @@ crypto_dep = dependency('libcrypto')
 ssl_dep = dependency('openssl', version: '>=3.0') # libssl and libcrypto
 zstd_dep = dependency('libzstd', version: '>=1.4.5')
 jsonc_dep = dependency('json-c')
-yajl_dep = dependency('yajl', version: '>=2.1.0')
 # Loaded when it is needed (server/http/http_library.h).
 microhttpd_headers_dep = dependency('libmicrohttpd').partial_dependency(compile_args: true, includes: true)
 m_dep = cc.find_library('m', required: false)

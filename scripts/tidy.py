@@ -115,7 +115,6 @@ PLACES = {
     'liburing.h': (('server/net',), 'the ring of a worker'),
     'zstd.h': (('server/structs', 'server/compression'), 'others read through server/structs/compressed.h'),
     'zdict.h': (('server/compression',), 'it trains the dictionaries'),
-    'yajl/yajl_parse.h': (('server/types/json',), 'it parses documents'),
     'liblzf/lzf.h': (('server/rdb',), 'a unit test compares the codec with it'),
 }
 

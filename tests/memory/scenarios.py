@@ -340,6 +340,20 @@ def document_changes_everywhere_while_it_is_saved(run):
 
 
 @scenario
+def documents_load_without_room_for_their_text(run):
+    for root, command, part in (('[]', 'ARRAPPEND', '[%s]' % ','.join(['false'] * 50 + ['"%s"' % ('x' * 900)])),
+                                ('""', 'STRAPPEND', '"%s"' % ('a line\\n' * 140))):
+        run.start()
+        run.client.call('JSON.SET', 'k', '$', root)
+        repeat(run.client, f"'JSON.{command}', 'k', '$', ARGV[2]", 72000, part)
+        assert run.client.call('SAVE') == b'OK'
+        run.node.kill()
+        run.start(folder=run.node.folder)
+        assert run.client.call('MEMORY', 'USAGE', 'k') > 64 * MB
+        run.node.kill()
+
+
+@scenario
 def huge_elements_are_saved_and_loaded(run):
     huge = PAGE * 39
     for words in (['HSET', 'k', 'field', huge], ['HSET', 'k', huge, 1], ['RPUSH', 'k', huge], ['SADD', 'k', huge],

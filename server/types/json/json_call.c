@@ -106,6 +106,28 @@ const char *json_call_parse_path(struct json_call *call, uint32_t argument) {
     return error_at(call, "ERR invalid JSON path", offset);
 }
 
+static bool has_room(void *call, size_t bytes) {
+    return json_call_require_room(call, bytes) == NULL;
+}
+
+/* `before` is the text up to the mistake. Lines and columns count from 1, and columns in bytes. */
+static COLD const char *describe_mistake(struct json_call *call, const char *cause,
+                                         struct bytes before) {
+    if (call->budget.error != NULL) return call->budget.error;
+    size_t line = 1;
+    size_t column = 1;
+    for (size_t i = 0; i < before.len; i++) {
+        line += before.data[i] == '\n';
+        column = before.data[i] == '\n' ? 1 : column + 1;
+    }
+    bool is_syntax = cause != call->input.error;
+    int len =
+        snprintf(call->error, sizeof(call->error), "%s at offset %zu (line %zu column %zu)%s%s",
+                 is_syntax ? "ERR invalid JSON" : cause, before.len, line, column,
+                 is_syntax ? ": " : "", is_syntax ? cause : "");
+    return len > 0 ? call->error : cause;
+}
+
 const char *json_call_parse_value(struct json_call *call, uint32_t argument) {
     struct bytes text = call->context->argv[argument];
     if (text.len > (call->is_replayed ? INT32_MAX : JSON_DOCUMENT_BYTES_MAX)) return JSON_TOO_LARGE;
@@ -115,12 +137,15 @@ const char *json_call_parse_value(struct json_call *call, uint32_t argument) {
                                                          : ROUNDING_FACTOR * text.len);
     if (error != NULL) return error;
     enum json_syntax syntax = call->is_of_valkey  ? JSON_SYNTAX_VALKEY
-                              : call->is_replayed ? JSON_SYNTAX_STORED
+                              : call->is_replayed ? JSON_SYNTAX_REDIS
                                                   : JSON_SYNTAX_STRICT;
-    size_t offset;
-    if (json_parse(&call->input, text, syntax, &offset)) return NULL;
-    return call->input.error != NULL ? call->input.error
-                                     : error_at(call, "ERR invalid JSON", offset);
+    struct json_input input = json_input_of(text);
+    input.has_room = has_room;
+    input.arg = call;
+    error = json_parse(&call->input, &input, syntax);
+    return error == NULL
+               ? NULL
+               : describe_mistake(call, error, bytes_of(text.data, json_input_offset(&input)));
 }
 
 /* -- replies -- */

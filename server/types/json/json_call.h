@@ -38,7 +38,7 @@ struct json_call {
     struct json_matches matches;
     struct json_builder input; /* The values among the arguments. */
     struct json_buffer text;   /* For one reply or effect at a time. */
-    char error[96];
+    char error[192];
 };
 
 void json_call_begin(struct json_call *call, struct command_context *context);

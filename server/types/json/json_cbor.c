@@ -31,21 +31,21 @@ static const struct array_type {
     {65536, 2, .format = JSON_BF16},
 };
 
-static bool take(struct bytes *rest, uint64_t len, struct bytes *out) {
-    if (len > rest->len) return false;
-    *out = bytes_of(rest->data, len);
-    *rest = bytes_from(*rest, len);
+static bool take(struct json_input *input, size_t len, struct bytes *out) {
+    if (!json_input_ensure(input, len)) return false;
+    *out = bytes_of(input->at, len);
+    input->at += len;
     return true;
 }
 
-static bool read_head(struct bytes *rest, struct head *out) {
+static bool read_head(struct json_input *input, struct head *out) {
     struct bytes bytes;
-    if (!take(rest, 1, &bytes)) return false;
+    if (!take(input, 1, &bytes)) return false;
     unsigned minor = bytes.data[0] & 31u;
     *out = (struct head){bytes.data[0] >> 5, minor, minor < ONE_BYTE ? minor : 0};
     if (minor < ONE_BYTE) return true;
     if (minor == INDEFINITE) return out->major >= BYTE_STRING && out->major <= MAP;
-    if (minor > EIGHT_BYTES || !take(rest, 1u << (minor - ONE_BYTE), &bytes)) return false;
+    if (minor > EIGHT_BYTES || !take(input, 1u << (minor - ONE_BYTE), &bytes)) return false;
     for (size_t i = 0; i < bytes.len; i++)
         out->argument = out->argument << 8 | bytes.data[i];
     return true;
@@ -53,33 +53,47 @@ static bool read_head(struct bytes *rest, struct head *out) {
 
 struct reader {
     struct json_builder *builder;
-    struct bytes rest;
-    struct json_buffer chunks; /* The last string of indefinite length. */
+    struct json_input *input;
 };
 
-static bool skip_break(struct reader *reader) {
-    struct bytes mark;
-    return bytes_start_with(reader->rest, "\xff") && take(&reader->rest, 1, &mark);
-}
-
-static bool read_content(struct reader *reader, struct head head, struct bytes *out) {
-    if (head.minor != INDEFINITE) return take(&reader->rest, head.argument, out);
-    reader->chunks.len = 0;
-    while (!skip_break(reader)) {
-        struct head chunk;
-        if (!read_head(&reader->rest, &chunk) || chunk.major != head.major ||
-            chunk.minor == INDEFINITE || !take(&reader->rest, chunk.argument, out))
-            return false;
-        json_buffer_append(&reader->chunks, *out);
-    }
-    *out = json_buffer_view(&reader->chunks);
+static bool skip_break(struct json_input *input) {
+    if (!json_input_ensure(input, 1) || *input->at != 0xff) return false;
+    input->at++;
     return true;
 }
 
-static bool read_string(struct reader *reader, enum major major, struct bytes *out) {
-    struct head head;
-    return read_head(&reader->rest, &head) && head.major == major &&
-           read_content(reader, head, out);
+/* Takes the next part of a string off `head`; an empty one at its end. */
+static bool read_part(struct json_input *input, struct head *head, struct bytes *out) {
+    *out = BYTES_LITERAL("");
+    while (head->argument == 0) {
+        struct head chunk;
+        if (head->minor != INDEFINITE || skip_break(input)) return true;
+        if (!read_head(input, &chunk) || chunk.major != head->major || chunk.minor == INDEFINITE)
+            return false;
+        head->argument = chunk.argument;
+    }
+    if (!json_input_ensure(input, 1)) return false;
+    size_t len = json_input_view(input).len;
+    if (len > head->argument) len = head->argument;
+    head->argument -= len;
+    return take(input, len, out);
+}
+
+static ALWAYS_INLINE bool read_text(struct reader *reader, struct head head, bool is_name) {
+    struct json_builder *builder = reader->builder;
+    struct bytes part;
+    if (head.minor <= TWO_BYTES) {
+        if (!take(reader->input, head.argument, &part)) return false;
+        (is_name ? json_builder_add_name : json_builder_add_string)(builder, part);
+        return true;
+    }
+    do {
+        if (!read_part(reader->input, &head, &part)) return false;
+        json_builder_extend_text(builder, is_name, part);
+    } while (part.len > 0);
+    if (is_name && !json_input_admit_name(reader->input, builder->text.len)) return false;
+    (is_name ? json_builder_end_name : json_builder_end_string)(builder);
+    return true;
 }
 
 static double float_of(uint64_t bits, enum json_float format) {
@@ -99,26 +113,35 @@ static double float_of(uint64_t bits, enum json_float format) {
     return format == JSON_F64 ? value.wide : value.narrow;
 }
 
-static bool read_typed_array(struct reader *reader, const struct array_type *type) {
-    struct json_builder *builder = reader->builder;
-    struct bytes bytes;
-    if (!read_string(reader, BYTE_STRING, &bytes) || bytes.len % type->width != 0 ||
-        !json_builder_open(builder, JSON_ARRAY))
-        return false;
+static bool add_element(struct json_builder *builder, const struct array_type *type,
+                        uint64_t bits) {
+    if (type->format != JSON_FLOAT_NONE)
+        return json_builder_add_double(builder, float_of(bits, type->format), JSON_F64);
     unsigned unused_bits = 64 - 8u * type->width;
-    for (size_t at = 0; at < bytes.len; at += type->width) {
-        uint64_t bits = 0;
-        memcpy(&bits, bytes.data + at, type->width);
-        if (type->is_signed) {
-            json_builder_add_number(
-                builder, json_number_of_i64((int64_t)(bits << unused_bits) >> unused_bits));
-        } else if (type->format == JSON_FLOAT_NONE) {
-            json_builder_add_number(builder, (struct json_number){.digits = bits});
-        } else if (!json_builder_add_double(builder, float_of(bits, type->format), JSON_F64)) {
-            return false;
+    json_builder_add_number(
+        builder, type->is_signed ? json_number_of_i64((int64_t)(bits << unused_bits) >> unused_bits)
+                                 : (struct json_number){.digits = bits});
+    return true;
+}
+
+static bool read_typed_array(struct reader *reader, const struct array_type *type) {
+    struct head head;
+    if (!read_head(reader->input, &head) || head.major != BYTE_STRING ||
+        !json_builder_open(reader->builder, JSON_ARRAY))
+        return false;
+    uint64_t bits = 0;
+    unsigned filled = 0; // An element may continue in the next part.
+    struct bytes part;
+    do {
+        if (!read_part(reader->input, &head, &part)) return false;
+        for (size_t i = 0; i < part.len; i++) {
+            bits |= (uint64_t)part.data[i] << 8 * filled;
+            if (++filled < type->width) continue;
+            if (!add_element(reader->builder, type, bits)) return false;
+            bits = filled = 0;
         }
-    }
-    return json_builder_close(builder);
+    } while (part.len > 0);
+    return filled == 0 && json_builder_close(reader->builder);
 }
 
 static bool add_simple(struct json_builder *builder, struct head head) {
@@ -137,11 +160,13 @@ static bool read_value(struct reader *reader);
 static bool read_container(struct reader *reader, struct head head) {
     if (!json_builder_open(reader->builder, head.major == MAP ? JSON_OBJECT : JSON_ARRAY))
         return false;
-    for (uint64_t i = 0; head.minor == INDEFINITE ? !skip_break(reader) : i < head.argument; i++) {
+    for (uint64_t i = 0; head.minor == INDEFINITE ? !skip_break(reader->input) : i < head.argument;
+         i++) {
         if (head.major == MAP) {
-            struct bytes name;
-            if (!read_string(reader, TEXT, &name)) return false;
-            json_builder_add_name(reader->builder, name);
+            struct head name;
+            if (!read_head(reader->input, &name) || name.major != TEXT ||
+                !read_text(reader, name, true))
+                return false;
         }
         if (!read_value(reader)) return false;
     }
@@ -151,8 +176,7 @@ static bool read_container(struct reader *reader, struct head head) {
 static bool read_value(struct reader *reader) {
     struct json_builder *builder = reader->builder;
     struct head head;
-    struct bytes text;
-    if (!read_head(&reader->rest, &head)) return false;
+    if (!read_head(reader->input, &head)) return false;
     switch (head.major) {
     case UNSIGNED:
         json_builder_add_number(builder, (struct json_number){.digits = head.argument});
@@ -163,9 +187,7 @@ static bool read_value(struct reader *reader) {
         json_builder_add_number(builder, json_number_of_i64(-1 - (int64_t)head.argument));
         return true;
     case TEXT:
-        if (!read_content(reader, head, &text)) return false;
-        json_builder_add_string(builder, text);
-        return true;
+        return read_text(reader, head, false);
     case ARRAY:
     case MAP:
         return read_container(reader, head);
@@ -181,10 +203,6 @@ static bool read_value(struct reader *reader) {
     }
 }
 
-bool json_parse_cbor(struct json_builder *builder, struct bytes cbor) {
-    struct reader reader = {.builder = builder, .rest = cbor};
-    json_buffer_init(&reader.chunks);
-    bool is_valid = read_value(&reader) && reader.rest.len == 0;
-    json_buffer_deinit(&reader.chunks);
-    return is_valid;
+bool json_parse_cbor(struct json_builder *builder, struct json_input *input) {
+    return read_value(&(struct reader){builder, input}) && !json_input_ensure(input, 1);
 }

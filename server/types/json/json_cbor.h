@@ -2,6 +2,7 @@
 #pragma once
 
 #include "server/types/json/json_builder.h"
+#include "server/types/json/json_input.h"
 
-/* Adds the one value that fills the bytes. False: there is none, and the builder must be cleared. */
-MUST_USE bool json_parse_cbor(struct json_builder *builder, struct bytes cbor);
+/* Adds the one value that fills the input. False: there is none, and the builder must be cleared. */
+MUST_USE bool json_parse_cbor(struct json_builder *builder, struct json_input *input);

@@ -2,11 +2,12 @@
 #include "server/types/json/json_cbor.h"
 #include "server/types/json/json_fuzz.h"
 
+static const char *decode(struct json_builder *builder, struct json_input *input, size_t size) {
+    (void)size;
+    return json_parse_cbor(builder, input) ? NULL : "invalid";
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
-    struct json_builder builder;
-    json_builder_init(&builder, 0, JSON_STORED_DEPTH_MAX);
-    if (json_parse_cbor(&builder, bytes_of(data, size)))
-        json_fuzz_check(json_builder_first(&builder));
-    json_builder_deinit(&builder);
+    json_fuzz_decode(bytes_of(data, size), decode);
     return 0;
 }

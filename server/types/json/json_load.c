@@ -3,6 +3,7 @@
 #include "server/rdb/rdb_module.h"
 #include "server/types/json/json_cbor.h"
 #include "server/types/json/json_parse.h"
+#include "server/types/json/json_rdb_input.h"
 
 enum {
     NODE_NULL = 1,
@@ -79,14 +80,31 @@ static bool read_node(struct json_builder *builder, struct rdb_reader *reader) {
     }
 }
 
+/* The string with the document's text or CBOR. */
+static bool read_encoded(struct json_builder *builder, struct rdb_reader *reader,
+                         unsigned version) {
+    if (rdb_read_module_string_head(reader) != STATUS_OK) return false;
+    struct json_rdb_input source;
+    json_rdb_input_open(&source, reader);
+    const char *cause = version != JSON_RDB_CBOR
+                            ? json_parse(builder, &source.input, JSON_SYNTAX_STORED)
+                        : json_parse_cbor(builder, &source.input) ? NULL
+                                                                  : "not the CBOR of a JSON value";
+    unsigned long long offset = json_input_offset(&source.input);
+    if (json_rdb_input_close(&source) && cause == NULL) return true;
+    if (cause != NULL && builder->depth < builder->depth_max)
+        rdb_reader_fail(reader, STATUS_BAD_FORMAT,
+                        "A JSON document (" JSON_TYPE_NAME
+                        ", encoding %u) is invalid at offset %llu: %s",
+                        version, offset, cause);
+    return false;
+}
+
 static bool read_document(struct json_builder *builder, struct rdb_reader *reader,
                           unsigned version) {
     if (version == JSON_RDB_TREE) return read_node(builder, reader);
     struct bytes bytes;
-    size_t offset;
-    if (version < JSON_RDB_TEXT_AND_INDEX || !read_string(reader, &bytes)) return false;
-    if (version == JSON_RDB_CBOR) return json_parse_cbor(builder, bytes);
-    if (!json_parse(builder, bytes, JSON_SYNTAX_STORED, &offset)) return false;
+    if (version < JSON_RDB_TEXT_AND_INDEX || !read_encoded(builder, reader, version)) return false;
     uint64_t has_index = 0;
     if (version == JSON_RDB_TEXT_AND_INDEX && !read_number(reader, &has_index)) return false;
     for (int i = 0; has_index != 0 && i < 2; i++)

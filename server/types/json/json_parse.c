@@ -1,170 +1,271 @@
+/* A function that returns `const char *` returns NULL, or what is wrong. These texts have no
+ * apostrophes, since the log hides what follows one. */
 #include "server/types/json/json_parse.h"
 
-#include <yajl/yajl_parse.h>
-
-#include "server/base/number.h"
 #include "server/base/utf8.h"
 #include "server/types/json/json_print.h"
 
-/* -- what YAJL lets through -- */
+enum { END = -1, CHARACTER_BYTES_MAX = 4, UNICODE_ESCAPE_BYTES = 6, SURROGATE_PAIR_BYTES = 12 };
 
-static size_t valid_utf8_len(struct bytes text) {
-    size_t at = 0;
-    while (at < text.len) {
-        uint64_t word = UINT64_MAX;
-        if (text.len - at >= sizeof(word)) memcpy(&word, text.data + at, sizeof(word));
-        size_t len = (word & UINT64_C(0x8080808080808080)) == 0 ? sizeof(word)
-                     : text.data[at] < 0x80                     ? 1
-                                            : utf8_character_length(bytes_from(text, at));
-        if (len == 0) break;
-        at += len;
+#define BYTE_ORDER_MARK "\xef\xbb\xbf"
+#define OPEN_STRING "the text ends inside a string"
+
+static ALWAYS_INLINE int byte_at(struct json_input *input, size_t index) {
+    return json_input_ensure(input, index + 1) ? input->at[index] : END;
+}
+
+/* Skips white space, and returns the next byte. */
+static ALWAYS_INLINE int peek(struct json_input *input) {
+    for (;; input->at++) {
+        int byte = byte_at(input, 0);
+        if (LIKELY(byte > ' ') || (byte != ' ' && byte != '\n' && byte != '\r' && byte != '\t'))
+            return byte;
     }
-    return at;
 }
 
-enum surrogate { NO_SURROGATE, HIGH_SURROGATE, LOW_SURROGATE };
-
-static enum surrogate surrogate_at(struct bytes text, size_t at) {
-    if (at + 6 > text.len || memcmp(text.data + at, "\\u", 2) != 0 ||
-        (text.data[at + 2] | 32) != 'd')
-        return NO_SURROGATE;
-    unsigned digit = text.data[at + 3] | 32u;
-    return digit < '8' ? NO_SURROGATE : digit < 'c' ? HIGH_SURROGATE : LOW_SURROGATE;
+static ALWAYS_INLINE bool is_next(struct json_input *input, const char *word) {
+    return json_input_ensure(input, strlen(word)) && memcmp(input->at, word, strlen(word)) == 0;
 }
 
-/* The offset of a lone surrogate, a form feed, a vertical tab or a string without an end; else the length. */
-static size_t find_flaw(struct bytes text, enum json_syntax syntax) {
-    size_t open_quote = text.len;
-    for (size_t at = 0; at < text.len; at++) {
-        if (open_quote < at) at += json_plain_len(bytes_from(text, at));
-        if (at == text.len) break;
-        uint8_t byte = text.data[at];
-        if (byte == '\f' || byte == '\v') return at;
-        if (byte == '"') open_quote = open_quote < at ? text.len : at;
-        if (byte != '\\') continue;
-        enum surrogate surrogate = surrogate_at(text, at);
-        if (surrogate == LOW_SURROGATE && syntax == JSON_SYNTAX_STRICT) return at;
-        if (surrogate == HIGH_SURROGATE && surrogate_at(text, at + 6) != LOW_SURROGATE) return at;
-        at += surrogate == HIGH_SURROGATE ? 7 : 1;
+static ALWAYS_INLINE bool skip(struct json_input *input, const char *word) {
+    if (!is_next(input, word)) return false;
+    input->at += strlen(word);
+    return true;
+}
+
+/* Names a common mistake, or else returns `expectation`. */
+static COLD const char *unexpected(struct json_input *input, const char *expectation) {
+    int byte = byte_at(input, 0);
+    if (byte == END) return "unexpected end of the text";
+    if (byte == '\0') return "a NUL byte, as in UTF-16";
+    if (byte == '\'') return "strings need double quotes";
+    if (is_next(input, BYTE_ORDER_MARK)) return "a byte order mark (BOM) is not allowed";
+    if (is_next(input, "\xff\xfe") || is_next(input, "\xfe\xff"))
+        return "a byte order mark (BOM) of UTF-16; the text must be UTF-8";
+    if (is_next(input, "//") || is_next(input, "/*")) return "comments are not allowed";
+    if (is_next(input, "NaN") || is_next(input, "Infinity"))
+        return "NaN and Infinity are not JSON numbers";
+    return expectation;
+}
+
+/* -- strings -- */
+
+/* The code of a \uXXXX that begins at `index`; -1 if there is none. */
+static int unicode_escape_at(struct json_input *input, size_t index) {
+    if (!json_input_ensure(input, index + UNICODE_ESCAPE_BYTES) ||
+        memcmp(input->at + index, "\\u", 2) != 0)
+        return -1;
+    unsigned code = 0;
+    for (size_t i = index + 2; i < index + UNICODE_ESCAPE_BYTES; i++) {
+        unsigned digit = input->at[i] - (unsigned)'0';
+        unsigned letter = (input->at[i] | 32u) - 'a';
+        if (digit > 9 && letter > 5) return -1;
+        code = code * 16 + (digit <= 9 ? digit : letter + 10);
     }
-    return open_quote;
+    return (int)code;
 }
 
-/* -- YAJL's callbacks; 0 stops it -- */
-
-static int on_null(void *builder) {
-    json_builder_add_tag(builder, JSON_TAG_NULL);
-    return 1;
+static void append_utf8(struct json_buffer *out, int code) {
+    size_t len = code < 0x80 ? 1 : code < 0x800 ? 2 : code < 0x10000 ? 3 : 4;
+    uint8_t *bytes = json_buffer_extend(out, len);
+    for (size_t i = len - 1; i > 0; i--, code >>= 6)
+        bytes[i] = (uint8_t)(0x80 | (code & 0x3f));
+    bytes[0] = (uint8_t)(len == 1 ? code : 0xff00 >> len | code);
 }
 
-static int on_boolean(void *builder, int is_true) {
-    json_builder_add_tag(builder, is_true ? JSON_TAG_TRUE : JSON_TAG_FALSE);
-    return 1;
+static const char *read_escape(struct json_input *input, bool is_strict, struct json_buffer *out) {
+    enum { HIGH = 0xd800, LOW = 0xdc00, SURROGATE_MASK = 0xfc00 };
+    static const uint8_t meanings[256] = {['"'] = '"',  ['\\'] = '\\', ['/'] = '/',  ['b'] = '\b',
+                                          ['f'] = '\f', ['n'] = '\n',  ['r'] = '\r', ['t'] = '\t'};
+    int letter = byte_at(input, 1);
+    if (letter == END) return OPEN_STRING;
+    if (letter != 'u') {
+        if (meanings[letter] == 0) return "invalid escape after a backslash";
+        json_buffer_append_u8(out, meanings[letter]);
+        input->at += 2;
+        return NULL;
+    }
+    int code = unicode_escape_at(input, 0);
+    if (code < 0) return "the escape \\u needs four hexadecimal digits";
+    bool is_pair = (code & SURROGATE_MASK) == HIGH;
+    int low = is_pair ? unicode_escape_at(input, UNICODE_ESCAPE_BYTES) : 0;
+    if (is_pair ? (low & SURROGATE_MASK) != LOW : is_strict && (code & SURROGATE_MASK) == LOW)
+        return "a lone surrogate in an escape";
+    append_utf8(out, is_pair ? 0x10000 + ((code - HIGH) << 10) + (low - LOW) : code);
+    input->at += is_pair ? SURROGATE_PAIR_BYTES : UNICODE_ESCAPE_BYTES;
+    return NULL;
 }
 
-static int on_number(void *arg, const char *text, size_t len) {
-    struct json_builder *builder = arg;
+/* Consumes the bytes at hand that stand for themselves. */
+static ALWAYS_INLINE struct bytes take_plain(struct json_input *input, bool is_strict) {
+    struct bytes rest = json_input_view(input);
+    size_t len = is_strict ? json_scan_string(rest, true) : json_scan_string(rest, false);
+    while (len < rest.len && UNLIKELY(rest.data[len] >= 0x80)) {
+        size_t character_len = utf8_character_length(bytes_from(rest, len));
+        if (character_len == 0) break;
+        len += character_len;
+        if (len < rest.len && rest.data[len] < 0x80)
+            len += json_scan_string(bytes_from(rest, len), true);
+    }
+    input->at += len;
+    return bytes_of(rest.data, len);
+}
+
+/* Up to the closing quote of a string that has escapes, or continues in the next piece. */
+static NOINLINE const char *read_parts(struct json_builder *builder, struct json_input *input,
+                                       bool is_strict, bool is_name) {
+    for (int byte = byte_at(input, 0); byte != '"'; byte = byte_at(input, 0)) {
+        if (byte == END) return OPEN_STRING;
+        if (byte < ' ')
+            return "a control character, such as a line break, must be escaped in a string";
+        struct bytes plain = BYTES_LITERAL("");
+        if (byte == '\\') {
+            const char *error = read_escape(input, is_strict, &builder->text);
+            if (error != NULL) return error;
+        } else {
+            json_input_ensure(input, CHARACTER_BYTES_MAX);
+            plain = take_plain(input, is_strict);
+            if (plain.len == 0) return "invalid UTF-8, perhaps Latin-1";
+        }
+        json_builder_extend_text(builder, is_name, plain);
+    }
+    return NULL;
+}
+
+static ALWAYS_INLINE const char *read_string(struct json_builder *builder, struct json_input *input,
+                                             bool is_strict, bool is_name) {
+    input->at++;
+    struct bytes plain = take_plain(input, is_strict);
+    bool is_whole = input->at < input->end && *input->at == '"';
+    if (!is_whole) {
+        json_builder_extend_text(builder, is_name, plain);
+        const char *error = read_parts(builder, input, is_strict, is_name);
+        if (error != NULL) return error;
+    }
+    if (is_name && !json_input_admit_name(input, is_whole ? plain.len : builder->text.len))
+        return "a name does not fit into memory";
+    input->at++;
+    if (is_whole) {
+        (is_name ? json_builder_add_name : json_builder_add_string)(builder, plain);
+    } else {
+        (is_name ? json_builder_end_name : json_builder_end_string)(builder);
+    }
+    return NULL;
+}
+
+/* -- numbers -- */
+
+static bool is_digit(int byte) {
+    return byte >= '0' && byte <= '9';
+}
+
+/* Moves the index past digits. False: there is none. */
+static ALWAYS_INLINE bool pass_digits(struct json_input *input, size_t *inout_index) {
+    size_t start = *inout_index;
+    size_t index = start;
+    struct bytes rest;
+    do {
+        rest = json_input_view(input);
+        while (index < rest.len && is_digit(rest.data[index]))
+            index++;
+    } while (UNLIKELY(index == rest.len) && json_input_ensure(input, index + 1));
+    *inout_index = index;
+    return index > start;
+}
+
+static const char *read_number(struct json_builder *builder, struct json_input *input,
+                               enum json_syntax syntax) {
+    size_t first = *input->at == '-';
+    size_t len = first;
+    bool is_valid = pass_digits(input, &len);
+    if (len > first + 1 && input->at[first] == '0') return "a number has a leading zero";
+    int next = byte_at(input, len);
+    if (is_valid && next == '.') {
+        len++;
+        is_valid = pass_digits(input, &len);
+        next = byte_at(input, len);
+    }
+    if (is_valid && (next == 'e' || next == 'E')) {
+        int sign = byte_at(input, ++len);
+        len += sign == '+' || sign == '-';
+        is_valid = pass_digits(input, &len);
+    }
+    if (!is_valid) {
+        input->at += len;
+        return unexpected(input, "expected a digit in a number");
+    }
+    struct bytes text = bytes_of(input->at, len);
+    if (syntax == JSON_SYNTAX_VALKEY && bytes_equal_text(text, "-0")) text = bytes_from(text, 1);
     struct json_number number;
-    if (!json_number_parse(bytes_of(text, len), &number)) {
-        builder->error = "ERR number out of range";
-        return 0;
-    }
+    if (!json_number_parse(text, &number)) return builder->error = "ERR number out of range";
     json_builder_add_number(builder, number);
-    return 1;
+    input->at += len;
+    return NULL;
 }
 
-static int on_valkey_number(void *builder, const char *text, size_t len) {
-    return bytes_equal_text(bytes_of(text, len), "-0") ? on_number(builder, "0", 1)
-                                                       : on_number(builder, text, len);
+/* -- structure -- */
+
+static const char *read_scalar(struct json_builder *builder, struct json_input *input,
+                               enum json_syntax syntax, int first) {
+    if (first == '"') return read_string(builder, input, syntax == JSON_SYNTAX_STRICT, false);
+    if (is_digit(first) || first == '-') return read_number(builder, input, syntax);
+    uint8_t tag = skip(input, "true")    ? JSON_TAG_TRUE
+                  : skip(input, "false") ? JSON_TAG_FALSE
+                  : skip(input, "null")  ? JSON_TAG_NULL
+                                         : 0;
+    if (tag == 0) return unexpected(input, "expected a value; a string needs double quotes");
+    json_builder_add_tag(builder, tag);
+    return NULL;
 }
 
-static int on_string(void *builder, const unsigned char *text, size_t len) {
-    json_builder_add_string(builder, bytes_of(text, len));
-    return 1;
+static const char *read_name(struct json_builder *builder, struct json_input *input,
+                             bool is_strict) {
+    if (peek(input) != '"') return unexpected(input, "expected a name in double quotes");
+    const char *error = read_string(builder, input, is_strict, true);
+    if (error != NULL) return error;
+    if (peek(input) != ':') return unexpected(input, "expected a colon after the name");
+    input->at++;
+    return NULL;
 }
 
-static int on_name(void *builder, const unsigned char *text, size_t len) {
-    json_builder_add_name(builder, bytes_of(text, len));
-    return 1;
+/* Closes the containers that end here, and reads up to the next value of the one that stays open.
+ * `is_first`: the innermost has just been opened. */
+static const char *advance(struct json_builder *builder, struct json_input *input, bool is_strict,
+                           bool is_first) {
+    for (; builder->depth > 0; is_first = false) {
+        bool is_object = builder->open[builder->depth - 1].kind == JSON_OBJECT;
+        int bracket = is_object ? '}' : ']';
+        int byte = peek(input);
+        if (byte == bracket) {
+            if (!json_builder_close(builder)) return builder->error;
+            input->at++;
+            continue;
+        }
+        if (!is_first) {
+            if (byte != ',')
+                return unexpected(input,
+                                  is_object ? "expected a comma or }" : "expected a comma or ]");
+            input->at++;
+            if (peek(input) == bracket) return "a trailing comma before the closing bracket";
+        }
+        return is_object ? read_name(builder, input, is_strict) : NULL;
+    }
+    return NULL;
 }
 
-static int on_close(void *builder) {
-    return json_builder_close(builder);
-}
-
-static int on_object(void *builder) {
-    return json_builder_open(builder, JSON_OBJECT);
-}
-
-static int on_array(void *builder) {
-    return json_builder_open(builder, JSON_ARRAY);
-}
-
-static void *on_malloc(void *arg, size_t size) {
-    (void)arg;
-    return mem_alloc(size);
-}
-
-static void *on_realloc(void *arg, void *block, size_t size) {
-    (void)arg;
-    return mem_realloc(block, size);
-}
-
-static void on_free(void *arg, void *block) {
-    (void)arg;
-    mem_free(block);
-}
-
-static bool run_yajl(struct json_builder *builder, struct bytes text, enum json_syntax syntax,
-                     size_t *out_offset) {
-    const yajl_callbacks callbacks = {
-        .yajl_null = on_null,
-        .yajl_boolean = on_boolean,
-        .yajl_number = syntax == JSON_SYNTAX_VALKEY ? on_valkey_number : on_number,
-        .yajl_string = on_string,
-        .yajl_start_map = on_object,
-        .yajl_map_key = on_name,
-        .yajl_end_map = on_close,
-        .yajl_start_array = on_array,
-        .yajl_end_array = on_close,
-    };
-    yajl_alloc_funcs memory = {.malloc = on_malloc, .realloc = on_realloc, .free = on_free};
-    yajl_handle parser = yajl_alloc(&callbacks, &memory, builder);
-    yajl_config(parser, yajl_dont_validate_strings, 1);
-    bool is_valid = yajl_parse(parser, text.data, text.len) == yajl_status_ok;
-    *out_offset = yajl_get_bytes_consumed(parser);
-    is_valid = is_valid && yajl_complete_parse(parser) == yajl_status_ok;
-    yajl_free(parser);
-    return is_valid;
-}
-
-/* An integer, with or without a fraction. */
-static bool is_plain_number(struct bytes text) {
-    size_t point = text.len;
-    while (point > 0 && text.data[point - 1] >= '0' && text.data[point - 1] <= '9')
-        point--;
-    bool has_fraction = point > 0 && point < text.len && text.data[point - 1] == '.';
-    int64_t whole;
-    return number_parse_i64(bytes_of(text.data, has_fraction ? point - 1 : text.len), &whole);
-}
-
-/* Setting up YAJL costs as much as the rest of a small command, so the commonest scalars go without. */
-static bool add_plain_scalar(struct json_builder *builder, struct bytes text) {
-    if (text.len >= 2 && text.data[0] == '"' && text.data[text.len - 1] == '"')
-        return json_plain_len(bytes_from(text, 1)) == text.len - 2 &&
-               on_string(builder, text.data + 1, text.len - 2);
-    if (bytes_equal_text(text, "true") || bytes_equal_text(text, "false"))
-        return on_boolean(builder, text.data[0] == 't');
-    return is_plain_number(text) && on_number(builder, (const char *)text.data, text.len);
-}
-
-bool json_parse(struct json_builder *builder, struct bytes text, enum json_syntax syntax,
-                size_t *out_offset) {
-    if (syntax != JSON_SYNTAX_STRICT && bytes_start_with(text, "\xef\xbb\xbf"))
-        text = bytes_from(text, 3);
-    *out_offset = syntax == JSON_SYNTAX_STRICT ? valid_utf8_len(text) : text.len;
-    if (*out_offset < text.len) return false;
-    if (add_plain_scalar(builder, text)) return true;
-    *out_offset = find_flaw(text, syntax);
-    return *out_offset == text.len && run_yajl(builder, text, syntax, out_offset);
+const char *json_parse(struct json_builder *builder, struct json_input *input,
+                       enum json_syntax syntax) {
+    if (syntax != JSON_SYNTAX_STRICT) skip(input, BYTE_ORDER_MARK);
+    do {
+        int byte = peek(input);
+        bool opens = byte == '[' || byte == '{';
+        if (opens && !json_builder_open(builder, byte == '[' ? JSON_ARRAY : JSON_OBJECT))
+            return builder->error;
+        input->at += opens;
+        const char *error = opens ? NULL : read_scalar(builder, input, syntax, byte);
+        if (error == NULL) error = advance(builder, input, syntax == JSON_SYNTAX_STRICT, opens);
+        if (error != NULL) return error;
+    } while (builder->depth > 0);
+    if (syntax == JSON_SYNTAX_REDIS || peek(input) == END) return NULL;
+    return unexpected(input, "trailing characters after the value");
 }

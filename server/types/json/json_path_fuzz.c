@@ -23,8 +23,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct json_builder builder;
     json_builder_init(&builder, 0, JSON_STORED_DEPTH_MAX);
     const char *text = "{\"a\":[1,-2.5,\"x\",[[]],{\"a\":null,\"b\":\"é\\n\"}],\"b\":{\"a\":true}}";
-    size_t offset;
-    ASSERT(json_parse(&builder, bytes_of_text(text), JSON_SYNTAX_STRICT, &offset));
+    struct json_input input = json_input_of(bytes_of_text(text));
+    ASSERT(json_parse(&builder, &input, JSON_SYNTAX_STRICT) == NULL);
     search(json_builder_first(&builder), bytes_of(data, size), size % 8 == 0);
     json_builder_deinit(&builder);
     return 0;

@@ -1,19 +1,7 @@
 #include "server/types/json/json_print.h"
 
 size_t json_plain_len(struct bytes string) {
-    const uint64_t ones = UINT64_MAX / 255;
-    size_t len = 0;
-    for (uint64_t word; len + sizeof(word) <= string.len; len += sizeof(word)) {
-        memcpy(&word, string.data + len, sizeof(word));
-        // A subtraction borrows at a byte that is below a space, a quote, or a backslash.
-        uint64_t borrows =
-            (word - ones * ' ') | ((word ^ ones * '"') - ones) | ((word ^ ones * '\\') - ones);
-        if ((borrows & ~word & ones * 0x80) != 0) break;
-    }
-    while (len < string.len && string.data[len] >= ' ' && string.data[len] != '"' &&
-           string.data[len] != '\\')
-        len++;
-    return len;
+    return json_scan_string(string, false);
 }
 
 /* What follows the backslash. */

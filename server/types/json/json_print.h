@@ -32,3 +32,34 @@ void json_print_step(struct json_buffer *out, struct json_entry entry);
 
 /* How many bytes at the start need no escape. */
 size_t json_plain_len(struct bytes string);
+
+/* The same. With `is_ascii` it also stops at a byte beyond ASCII. */
+static ALWAYS_INLINE size_t json_scan_string(struct bytes string, bool is_ascii) {
+    size_t len = 0;
+    for (int8_t __attribute__((vector_size(16))) block; len + sizeof(block) <= string.len;
+         len += sizeof(block)) {
+        uint64_t stops[2];
+        memcpy(&block, string.data + len, sizeof(block));
+        block = (is_ascii ? block < ' ' : (block & ~31) == 0) | (block == '"') | (block == '\\');
+        memcpy(stops, &block, sizeof(block));
+        if ((stops[0] | stops[1]) != 0)
+            return len + (size_t)(stops[0] != 0 ? __builtin_ctzll(stops[0])
+                                                : 64 + __builtin_ctzll(stops[1])) /
+                             8;
+    }
+    const uint64_t ones = UINT64_MAX / 255;
+    uint64_t word;
+    if (len + sizeof(word) <= string.len) {
+        memcpy(&word, string.data + len, sizeof(word));
+        // A subtraction borrows at a byte that is below a space, a quote, or a backslash.
+        uint64_t borrows =
+            (word - ones * ' ') | ((word ^ ones * '"') - ones) | ((word ^ ones * '\\') - ones);
+        uint64_t stops = (is_ascii ? borrows | word : borrows & ~word) & ones * 0x80;
+        if (stops != 0) return len + (size_t)__builtin_ctzll(stops) / 8;
+        len += sizeof(word);
+    }
+    while (len < string.len && (is_ascii ? (int8_t)string.data[len] : string.data[len]) >= ' ' &&
+           string.data[len] != '"' && string.data[len] != '\\')
+        len++;
+    return len;
+}

@@ -13,7 +13,8 @@ static int count_matches(const char *document, const char *path_text, bool is_of
     json_builder_init(&builder, 0, JSON_DEPTH_MAX);
     json_path_init(&path);
     json_matches_init(&matches, true, is_of_valkey);
-    cr_assert(json_parse(&builder, bytes_of_text(document), JSON_SYNTAX_STRICT, &offset));
+    struct json_input input = json_input_of(bytes_of_text(document));
+    cr_assert_null(json_parse(&builder, &input, JSON_SYNTAX_STRICT));
     bool is_found = json_path_parse(&path, bytes_of_text(path_text), is_of_valkey, &offset) &&
                     json_select(json_builder_first(&builder), &path, 0, &budget, &matches);
     int count = is_found ? (int)json_match_count(&matches) : -1;
