@@ -18,7 +18,9 @@ const char *json_call_require_room(struct json_call *call, size_t bytes) {
 }
 
 void json_call_lift_limits(struct json_call *call) {
-    call->budget = (struct json_budget){.steps = UNLIMITED, .matches_max = SIZE_MAX};
+    call->budget = (struct json_budget){.steps = UNLIMITED,
+                                        .matches_max = SIZE_MAX,
+                                        .is_of_redis = call->is_replayed && !call->is_of_valkey};
     call->reply_bytes_left = UNLIMITED;
 }
 
@@ -97,8 +99,11 @@ static const char *error_at(struct json_call *call, const char *error, size_t of
 }
 
 const char *json_call_parse_path(struct json_call *call, uint32_t argument) {
-    struct bytes text =
-        argument < call->context->argc ? call->context->argv[argument] : BYTES_LITERAL(".");
+    return json_call_parse_path_text(
+        call, argument < call->context->argc ? call->context->argv[argument] : BYTES_LITERAL("."));
+}
+
+const char *json_call_parse_path_text(struct json_call *call, struct bytes text) {
     size_t offset;
     if (text.len > JSON_PATH_BYTES_MAX && !call->is_replayed)
         return "ERR the JSON path is too long";

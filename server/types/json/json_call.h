@@ -59,6 +59,7 @@ const char *json_call_spend_reply(struct json_call *call, uint64_t bytes);
 const char *json_call_limit_arguments(struct json_call *call, uint32_t argc_max);
 const char *json_call_parse_path(struct json_call *call,
                                  uint32_t argument); /* A missing one is ".". */
+const char *json_call_parse_path_text(struct json_call *call, struct bytes text);
 const char *json_call_parse_value(struct json_call *call,
                                   uint32_t argument); /* Adds it to `input`. */
 

@@ -105,6 +105,11 @@ bool json_number_of_double(double value, enum json_float format, struct json_num
     return true;
 }
 
+bool json_number_fits(struct json_number number, enum json_float format) {
+    double value = fabs(json_number_to_double(number));
+    return value <= formats[format].max && round_to(value, &formats[format]) == value;
+}
+
 static bool parse_double(struct bytes text, struct json_number *out) {
     struct json_buffer copy;
     json_buffer_init(&copy);

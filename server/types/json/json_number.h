@@ -38,6 +38,7 @@ MUST_USE bool json_number_of_double(double value, enum json_float format, struct
 /* The text has the syntax of a JSON number. False: it is too large for a double. */
 MUST_USE bool json_number_parse(struct bytes text, struct json_number *out);
 
+bool json_number_fits(struct json_number number, enum json_float format); /* Without rounding. */
 double json_number_to_double(struct json_number number);
 bool json_number_to_i64(struct json_number number, int64_t *out);    /* False for any double. */
 int json_number_compare(struct json_number a, struct json_number b); /* By value, as strcmp does. */

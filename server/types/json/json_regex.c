@@ -9,8 +9,11 @@
 
 enum { END = -1, CODE_MAX = 0x10ffff, CACHED_MAX = 16, TRANSLATED_MAX = 1 << 20, REPEAT_MAX = 255 };
 enum { IGNORES_CASE = 1, HAS_LINES = 2, DOT_IS_ALL = 4, IS_VERBOSE = 8 }; /* i, m, s, x */
+/* Rust's crate rejects a pattern whose automaton is too large, and \w takes far more of it than a letter. */
+enum { WORD_SIZE = 20, CERTAIN_SIZE_MAX = 1500 };
 
 #define UNSUPPORTED "ERR the regular expression is too large or has unsupported syntax"
+#define APPROXIMATED JSON_REDIS_DIFFERS "the regular expression is only approximated"
 
 struct range {
     int low;
@@ -26,6 +29,8 @@ struct translator {
     struct json_budget *budget;
     bool is_for_ascii; /* Such texts need far fewer states. */
     bool is_wrong;
+    bool uses_tables; /* Of digits, letters or cases, which are complete only for `is_known`. */
+    size_t size;      /* The sets so far, each times its repetitions. */
 };
 
 /* -- input -- */
@@ -39,6 +44,11 @@ static void fail(struct translator *state) {
 static void refuse(struct translator *state) {
     json_budget_fail(state->budget, UNSUPPORTED);
     fail(state);
+}
+
+/* For syntax that Rust's crate may read otherwise, or reject. */
+static void approximate(struct translator *state) {
+    json_budget_refuse_for_redis(state->budget, APPROXIMATED);
 }
 
 static int peek(const struct translator *state) {
@@ -115,6 +125,16 @@ static void negate(struct translator *state, size_t start) {
     add_range(state, next, CODE_MAX);
 }
 
+/* Whether the tables of this file agree with Unicode about all characters of the range. */
+static bool is_known(int low, int high) {
+    static const struct range known[] = {
+        {0, 0x12f},       {0x132, 0x17e},   {0x400, 0x45f},   {0x2010, 0x2027}, {0x20ac, 0x20ac},
+        {0x3041, 0x3096}, {0x30a1, 0x30fa}, {0x4e00, 0x9fa5}, {0xac00, 0xd7a3}, {0x1f300, 0x1f64f}};
+    for (size_t i = 0; i < ARRAY_COUNT(known); i++)
+        if (low >= known[i].low && high <= known[i].high) return true;
+    return false;
+}
+
 /* Adds the range, and with (?i) the other case of its Latin, Greek and Cyrillic letters. */
 static void add_letters(struct translator *state, int low, int high) {
     static const struct {
@@ -129,6 +149,8 @@ static void add_letters(struct translator *state, int low, int high) {
     };
     add_range(state, low, high);
     if ((state->flags & IGNORES_CASE) == 0 || !json_budget_spend(state->budget, 64)) return;
+    state->uses_tables = true;
+    if (!is_known(low, high)) approximate(state);
     for (size_t i = 0; i < ARRAY_COUNT(capitals); i++) {
         int distance = capitals[i].distance;
         for (int upper = capitals[i].first; upper <= capitals[i].last;
@@ -162,6 +184,8 @@ static void add_shorthand(struct translator *state, int letter) {
         {9, 13},          {' ', ' '},       {0x85, 0x85},     {0xa0, 0xa0},     {0x1680, 0x1680},
         {0x2000, 0x200a}, {0x2028, 0x2029}, {0x202f, 0x202f}, {0x205f, 0x205f}, {0x3000, 0x3000}};
     size_t start = range_count(state);
+    state->uses_tables |= tolower(letter) != 's';
+    if (tolower(letter) == 'w') state->size += WORD_SIZE;
     if (tolower(letter) == 'd') add_range(state, '0', '9');
     if (tolower(letter) == 's') buffer_append(&state->set, spaces, sizeof(spaces));
     if (tolower(letter) == 'w') buffer_append(&state->set, words, sizeof(words));
@@ -231,6 +255,7 @@ static int parse_hex(struct translator *state, int digit_count) {
         code = code * 16 + (isdigit(digit) ? digit - '0' : digit - 'a' + 10);
         if (code > CODE_MAX) fail(state);
     } while (!state->is_wrong && (has_braces ? !skip(state, "}") : --digit_count > 0));
+    if (code >= 0xd800 && code <= 0xdfff) approximate(state);
     return state->is_wrong ? 0 : code;
 }
 
@@ -245,6 +270,7 @@ static int parse_character(struct translator *state) {
         add_shorthand(state, code);
         return END;
     }
+    if (is_one_of(code, "<>")) approximate(state);
     if (is_one_of(code, "pP")) refuse(state);
     if (code >= 0x80 || isalnum(code)) fail(state);
     return code;
@@ -290,6 +316,7 @@ static void parse_set(struct translator *state) {
     } else if (skip(state, "[")) {
         bool is_negated = skip(state, "^");
         skip_comments(state);
+        if (bytes_start_with(state->rest, "]-")) approximate(state);
         do {
             parse_class_item(state);
             skip_comments(state);
@@ -299,6 +326,7 @@ static void parse_set(struct translator *state) {
         int code = parse_character(state);
         if (code != END) add_letters(state, code, code);
     }
+    state->size++;
     emit_set(state);
 }
 
@@ -308,21 +336,33 @@ static void parse_alternatives(struct translator *state);
 static bool parse_flags(struct translator *state) {
     static const char letters[] = "imsxUu"; // U only chooses among matches.
     if (skip(state, "P<") || skip(state, "<")) {
+        struct bytes name = state->rest;
+        if (isdigit(peek(state)) || peek(state) == '>') approximate(state);
         while (isalnum(peek(state)) || peek(state) == '_')
             take(state);
         if (!skip(state, ">")) fail(state);
+        name.len -= state->rest.len;
+        if (state->budget->is_of_redis &&
+            memmem(state->rest.data, state->rest.len, name.data, name.len) != NULL)
+            approximate(state);
         return true;
     }
     bool is_on = true;
+    unsigned seen = 0;
     int code = take(state);
     for (; code == '-' || is_one_of(code, letters); code = take(state)) {
         unsigned flag = code == '-' ? 0 : 1u << (strchr(letters, code) - letters);
+        bool is_repeated = code == '-' ? !is_on : (seen & flag) != 0;
+        if (is_repeated || code == 'x' || (code == '-' && !isalpha(peek(state))))
+            approximate(state);
+        seen |= flag;
         is_on = is_on && code != '-';
         state->flags = is_on ? state->flags | flag : state->flags & ~flag;
         if (code == 'u' && !is_on) refuse(state);
     }
     if (code == 'R') refuse(state);
     if (code != ':' && code != ')') fail(state);
+    if (code == ')' && (seen == 0 || is_one_of(peek(state), "*+?{"))) approximate(state);
     return code == ':';
 }
 
@@ -347,6 +387,8 @@ static void parse_atom(struct translator *state) {
         buffer_append_text(&state->out, "(?n)");
     for (size_t i = 0; i < ARRAY_COUNT(assertions); i++) {
         if (!skip(state, assertions[i][0])) continue;
+        state->uses_tables |= assertions[i][0][1] == 'b';
+        if (is_one_of(assertions[i][0][1], "B<>")) approximate(state);
         buffer_append_text(&state->out, assertions[i][1]);
         return;
     }
@@ -368,7 +410,7 @@ static int parse_count(struct translator *state) {
 }
 
 /* Always as bounds, since those may follow each other. A lazy operator matches the same texts. */
-static void parse_repetition(struct translator *state) {
+static void parse_repetition(struct translator *state, size_t size_before) {
     int symbol = take(state);
     int min = symbol == '{' ? parse_count(state) : symbol == '+';
     int max = symbol == '?' ? 1 : END;
@@ -377,6 +419,8 @@ static void parse_repetition(struct translator *state) {
         if (!skip(state, "}") || (max != END && max < min)) fail(state);
     }
     skip(state, "?");
+    state->size = size_before + (state->size - size_before) * (size_t)(max > 0 ? max : min + 1);
+    if (state->size > CERTAIN_SIZE_MAX && symbol == '{') approximate(state);
     buffer_append_format(&state->out, "{%d,", min);
     if (max != END) buffer_append_i64(&state->out, max);
     buffer_append_u8(&state->out, '}');
@@ -388,18 +432,26 @@ static void parse_alternatives(struct translator *state) {
             buffer_append_u8(&state->out, '|');
             continue;
         }
+        size_t size_before = state->size;
         buffer_append_u8(&state->out, '(');
         parse_atom(state);
         buffer_append_u8(&state->out, ')');
         for (skip_comments(state); is_one_of(peek(state), "*+?{"); skip_comments(state))
-            parse_repetition(state);
+            parse_repetition(state, size_before);
         if (state->out.len > TRANSLATED_MAX) refuse(state);
     }
 }
 
-/* NULL: it is wrong, or the budget has failed. */
-static struct regex *compile(struct bytes pattern, bool is_for_ascii, struct json_budget *budget) {
-    struct translator state = {.rest = pattern, .budget = budget, .is_for_ascii = is_for_ascii};
+struct compiled {
+    const struct json *pattern;
+    bool is_for_ascii;
+    bool uses_tables;
+    struct regex *regex; /* NULL: the pattern is wrong, or the budget has failed. */
+};
+
+static void compile(struct compiled *entry, struct bytes pattern, struct json_budget *budget) {
+    struct translator state = {
+        .rest = pattern, .budget = budget, .is_for_ascii = entry->is_for_ascii};
     buffer_append_text(&state.out, "()"); // The empty pattern is valid.
     parse_alternatives(&state);
     struct regex *regex = NULL;
@@ -409,20 +461,16 @@ static struct regex *compile(struct bytes pattern, bool is_for_ascii, struct jso
         regex = regex_create(buffer_view(&state.out), false, &work, &error);
         if (regex == NULL) refuse(&state);
     }
+    if (regex == NULL) approximate(&state);
     if (regex != NULL) regex_set_letter_test(regex, is_in_letter);
     json_budget_spend(budget, state.out.len + (uint64_t)(REGEX_STATES_MAX - work.states));
     buffer_deinit(&state.set);
     buffer_deinit(&state.out);
-    return regex;
+    entry->uses_tables = state.uses_tables;
+    entry->regex = regex;
 }
 
 /* -- searching -- */
-
-struct compiled {
-    const struct json *pattern;
-    bool is_for_ascii;
-    struct regex *regex;
-};
 
 struct json_regexes {
     struct compiled cache[CACHED_MAX]; /* The last one is replaced when all are taken. */
@@ -430,25 +478,34 @@ struct json_regexes {
     struct json_buffer text;
 };
 
-static struct regex *find_compiled(struct json_regexes *regexes, const struct json *pattern,
-                                   bool is_for_ascii, struct json_budget *budget) {
+static const struct compiled *find_compiled(struct json_regexes *regexes,
+                                            const struct json *pattern, bool is_for_ascii,
+                                            struct json_budget *budget) {
     struct compiled *entry = regexes->cache;
     for (; entry->pattern != NULL; entry++) {
-        if (entry->pattern == pattern && entry->is_for_ascii == is_for_ascii) return entry->regex;
+        if (entry->pattern == pattern && entry->is_for_ascii == is_for_ascii) return entry;
         if (entry == &regexes->cache[CACHED_MAX - 1]) break;
     }
     if (json_count(pattern) > JSON_PATH_BYTES_MAX) json_budget_fail(budget, UNSUPPORTED);
     if (!json_budget_spend(budget, json_count(pattern))) return NULL;
     regex_destroy(entry->regex);
-    *entry = (struct compiled){
-        pattern, is_for_ascii,
-        compile(json_string_view(pattern, &regexes->pattern), is_for_ascii, budget)};
-    return entry->regex;
+    *entry = (struct compiled){.pattern = pattern, .is_for_ascii = is_for_ascii};
+    compile(entry, json_string_view(pattern, &regexes->pattern), budget);
+    return entry;
 }
 
 static bool is_ascii(struct bytes text) {
     for (size_t i = 0; i < text.len; i++)
         if (text.data[i] >= 0x80) return false;
+    return true;
+}
+
+static bool is_all_known(struct bytes text) {
+    while (text.len > 0) {
+        size_t len = utf8_character_length(text);
+        if (len == 0 || !is_known(decode(text.data, len), decode(text.data, len))) return false;
+        text = bytes_from(text, len);
+    }
     return true;
 }
 
@@ -463,11 +520,13 @@ bool json_regex_search(struct json_regexes **inout_regexes, const struct json *p
         json_buffer_init(&(*inout_regexes)->text);
     }
     struct bytes bytes = json_string_view(text, &(*inout_regexes)->text);
-    struct regex *regex = find_compiled(*inout_regexes, pattern, is_ascii(bytes), budget);
-    if (regex == NULL) return false;
+    const struct compiled *entry = find_compiled(*inout_regexes, pattern, is_ascii(bytes), budget);
+    if (entry == NULL || entry->regex == NULL) return false;
+    if (budget->is_of_redis && entry->uses_tables && !is_all_known(bytes))
+        json_budget_fail(budget, APPROXIMATED);
     int64_t granted = budget->steps * STATES_PER_STEP;
     struct regex_budget work = {.steps = granted};
-    bool is_match = regex_matches_within(regex, bytes, &work);
+    bool is_match = regex_matches_within(entry->regex, bytes, &work);
     return json_budget_spend(budget, (uint64_t)(granted - work.steps) / STATES_PER_STEP + 1) &&
            is_match;
 }

@@ -11,7 +11,8 @@
 struct json_regexes;
 
 /* Whether any part of the text matches; both values are strings. A wrong pattern matches nothing. One
- * that is valid but not supported fails the budget. *inout_regexes is NULL at first. */
+ * that is valid but not supported fails the budget. So does any result that is only approximated, in a
+ * command of Redis. *inout_regexes is NULL at first. */
 bool json_regex_search(struct json_regexes **inout_regexes, const struct json *pattern,
                        const struct json *text, struct json_budget *budget);
 void json_regexes_destroy(struct json_regexes *regexes);

@@ -11,6 +11,7 @@ enum {
 };
 
 #define JSON_TOO_MUCH_WORK "ERR the JSON path takes too much work"
+#define JSON_REDIS_DIFFERS "ERR RedisJSON may have another result: "
 
 /* What is left to all paths of one command. */
 struct json_budget {
@@ -19,12 +20,18 @@ struct json_budget {
     /* Fails the budget if so much more memory is not to be had. May be NULL. */
     void (*require_room)(void *arg, size_t bytes);
     void *arg;
+    bool is_of_redis;  /* The command is replayed, and must have the effect that it had in Redis. */
     const char *error; /* The first one. All results since then are meaningless. */
 };
 
 static inline void json_budget_fail(struct json_budget *budget, const char *error) {
     if (budget->error == NULL) budget->error = error;
     budget->steps = -1;
+}
+
+/* For a result that may not be Redis's. A client gets it, but a replayed command fails. */
+static inline void json_budget_refuse_for_redis(struct json_budget *budget, const char *error) {
+    if (budget->is_of_redis) json_budget_fail(budget, error);
 }
 
 /* False once there is an error. */

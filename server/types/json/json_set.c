@@ -1,8 +1,14 @@
 /* JSON.SET, JSON.MSET and JSON.MERGE: commands that put a value at a path. */
 #include "server/types/json/json_internal.h"
+#include "server/types/json/json_trial.h"
 #include "server/types/json/json_write.h"
 
-enum condition { ALWAYS, IF_MISSING, IF_EXISTS };
+enum condition {
+    ALWAYS,
+    IF_MISSING,
+    IF_EXISTS,
+    AS_PATCH, /* As ALWAYS, but an object is also for the matches inside other matches. */
+};
 
 /* Where the input goes. */
 enum target {
@@ -47,7 +53,8 @@ static const char *find_target(struct json_write *write, enum condition conditio
     }
     const char *error = json_write_select(write);
     if (error != NULL) return error;
-    json_write_drop_covered(write);
+    if (condition != AS_PATCH || json_kind(input(write)) != JSON_OBJECT)
+        json_write_drop_covered(write);
     size_t count = json_write_count(write);
     if (call->is_of_valkey && !call->path.is_static &&
         (call->matches.lacks_member || count < json_match_count(&call->matches)))
@@ -109,6 +116,16 @@ static const char *begin_triple(struct json_write *write, uint32_t index, enum c
     return error != NULL ? error : find_target(write, condition, out);
 }
 
+/* Redis replicates only a SET or MERGE that it has carried out, so its depth must not skip it. */
+static bool fits_at_matches(const struct json_write *write) {
+    const struct json_matches *matches = &write->call.matches;
+    bool are_parents = json_write_count(write) == 0;
+    for (size_t i = 0; i < json_match_count(matches); i++)
+        if (!json_write_fits_depth(write, (uint32_t)json_match_at(matches, i)->depth + are_parents))
+            return false;
+    return true;
+}
+
 static const char *finish(struct json_write *write, enum target target) {
     write->is_changed = target != NOWHERE;
     json_write_commit(write, write->call.context->command->name);
@@ -116,10 +133,18 @@ static const char *finish(struct json_write *write, enum target target) {
         reply_ok(write->call.reply);
     } else if (write->call.is_of_valkey && write->call.path.is_static) {
         return "the value has no place here";
+    } else if (write->call.budget.is_of_redis && !fits_at_matches(write)) {
+        return JSON_TOO_DEEP;
     } else {
         reply_null(write->call.reply);
     }
     return NULL;
+}
+
+/* FORMAT JSON names the only format of input that there is. */
+static bool is_json_format(const struct command_context *context, uint32_t argument) {
+    return argument + 1 < context->argc && context_argument_is(context, argument, "format") &&
+           context_argument_is(context, argument + 1, "json");
 }
 
 /* -- SET -- */
@@ -146,6 +171,8 @@ static const char *set(struct json_write *write) {
         } else if (context_argument_is(context, i, "fpha")) {
             call->input.array_format = parse_float_format(context, ++i);
             if (call->input.array_format == JSON_FLOAT_NONE) return JSON_SYNTAX_ERROR;
+        } else if (is_json_format(context, i)) {
+            i++;
         } else {
             return JSON_SYNTAX_ERROR;
         }
@@ -174,17 +201,31 @@ static int compare_keys(const void *left, const void *right, void *arg) {
     return bytes_compare(((const struct key *)left)->name, ((const struct key *)right)->name);
 }
 
-/* Applies the triples of one key to a copy of its document, to see whether they keep the limits. */
-static const char *try_on_copy(struct json_write *write, const struct sort_item *items,
+static const char *put_on_trial(struct json_write *write, struct json_trial *trial,
+                                enum target target) {
+    const struct json_matches *matches = &write->call.matches;
+    size_t count = target == MATCHES ? json_write_count(write) : 0;
+    size_t bytes = 0;
+    for (size_t i = 0; i < count; i++)
+        bytes += json_trial_undo_bytes(json_write_match(write, i)->value,
+                                       json_write_match(write, i)->depth);
+    const char *error = json_call_require_room(&write->call, trial->undo.len + bytes);
+    if (error != NULL) return error;
+    for (size_t i = 0; i < count; i++)
+        json_trial_before_replace(trial, json_write_address(write, i));
+    if (target == NEW_MEMBER)
+        json_trial_before_add(trial, json_match_address(matches, json_match_at(matches, 0)));
+    put(write, target);
+    return NULL;
+}
+
+/* Applies the triples of one key on trial, to see whether they keep the limits. */
+static const char *try_triples(struct json_write *write, const struct sort_item *items,
                                size_t count, uint64_t *out_added) {
     struct json_call *call = &write->call;
-    struct json_editor *editor = &write->editor;
-    static const uint8_t nothing[JSON_TREE_SIZE] = {JSON_TAG_NULL};
-    const struct json *root = editor->root != NULL ? editor->root : json_at(nothing);
-    const char *error = json_call_require_room(call, json_trees_memory(json_bytes(root)));
-    if (error != NULL) return error;
-    json_editor_take_root(editor, root);
-    json_copy_trees(editor->moved_root, json_size(root));
+    const char *error = NULL;
+    struct json_trial trial;
+    json_trial_begin(&trial, &write->editor);
     write->has_effects = false;
     *out_added = 0;
     for (size_t i = 0; error == NULL && i < count; i++) {
@@ -197,9 +238,11 @@ static const char *try_on_copy(struct json_write *write, const struct sort_item 
         if (error == NULL) error = admit(write, target);
         *out_added += added_text_len(write, target);
         if (error == NULL && *out_added > INT32_MAX) error = JSON_TOO_LARGE;
-        if (error == NULL) put(write, target);
+        if (error == NULL && i + 1 < count) error = put_on_trial(write, &trial, target);
     }
-    json_release(json_bytes(editor->root));
+    json_builder_clear(&call->input);
+    json_trial_end(&trial);
+    json_write_charge_image(write);
     return error;
 }
 
@@ -207,7 +250,7 @@ static const char *try_on_copy(struct json_write *write, const struct sort_item 
 static const char *check_key(struct json_write *write, const struct sort_item *items, size_t count,
                              uint64_t *out_added) {
     struct json_call *call = &write->call;
-    bool needs_copy = false;
+    bool needs_trial = false;
     const char *error = json_write_open(write, triple_of(write, items[0]));
     *out_added = 0;
     for (size_t i = 0; i < count; i++) {
@@ -219,13 +262,13 @@ static const char *check_key(struct json_write *write, const struct sort_item *i
         if (call->is_of_valkey && call->path.first == 0 && write->deadline_ms != 0)
             return "it may have removed the expiry time";
         // Earlier triples may give this one other matches. A static path has one at most.
-        needs_copy = needs_copy || (i > 0 && (!call->path.is_static || call->is_of_valkey));
+        needs_trial = needs_trial || (i > 0 && (!call->path.is_static || call->is_of_valkey));
         bool may_add = call->path.is_static && call->path.last != 0 &&
                        last_step(write)->kind == JSON_STEP_NAME;
         *out_added += added_text_len(write, may_add ? NEW_MEMBER : target);
     }
-    needs_copy = needs_copy || (count > 1 && json_write_is_near_limit(write, *out_added));
-    return needs_copy ? try_on_copy(write, items, count, out_added) : NULL;
+    needs_trial = needs_trial || (count > 1 && json_write_is_near_limit(write, *out_added));
+    return needs_trial ? try_triples(write, items, count, out_added) : NULL;
 }
 
 static const char *check_triples(struct json_write *write) {
@@ -248,10 +291,64 @@ static const char *check_triples(struct json_write *write) {
     return json_call_require_room(&write->call, context->is_journaled ? 2 * total : total);
 }
 
+/* Adds the triple's places to the results: a condition, a static path for each, and null. */
+static const char *note_places(struct json_write *write, uint32_t index) {
+    const struct json_call *call = &write->call;
+    enum target target;
+    const char *error = begin_triple(write, index, ALWAYS, &target);
+    if (error != NULL) return error;
+    json_buffer_append_u8(&write->results, target == MATCHES      ? IF_EXISTS
+                                           : target == NEW_MEMBER ? IF_MISSING
+                                                                  : ALWAYS);
+    if (target == NEW_KEY || target == NEW_MEMBER)
+        json_append_name(&write->results, call->context->argv[3 * index + 2]);
+    for (size_t i = 0; target == MATCHES && i < json_write_count(write); i++) {
+        json_write_print_path(write, json_write_address(write, i), NULL);
+        json_append_name(&write->results, json_buffer_view(&call->text));
+    }
+    json_buffer_append_u8(&write->results, JSON_TAG_NULL);
+    return NULL;
+}
+
+static const char *put_at_places(struct json_write *write, uint32_t index,
+                                 const uint8_t **inout_notes) {
+    const uint8_t *at = *inout_notes;
+    enum condition condition = *at++;
+    const char *error = json_write_open(write, index);
+    if (error == NULL) error = parse_triple(write, index);
+    if (error != NULL) return error;
+    for (; error == NULL && *at != JSON_TAG_NULL; at += json_size(json_at(at))) {
+        enum target target;
+        error = json_call_parse_path_text(&write->call, json_entries(json_at(at)));
+        if (error == NULL) error = find_target(write, condition, &target);
+        if (error == NULL) error = admit(write, target);
+        if (error == NULL) put(write, target);
+    }
+    write->is_changed = true;
+    json_write_commit(write, "json.mset");
+    *inout_notes = at + 1;
+    return error;
+}
+
+/* Redis finds the places of all triples before it changes the first. It then replaces only values that
+ * still exist, and adds only members that are still missing. */
+static const char *set_many_as_redis(struct json_write *write) {
+    uint32_t count = write->call.context->key_count;
+    const char *error = NULL;
+    // Redis replicates also a triple that it has skipped as too deep.
+    write->call.input.depth_max = JSON_DEPTH_MAX;
+    for (uint32_t i = 0; error == NULL && i < count; i++)
+        error = note_places(write, i);
+    const uint8_t *notes = write->results.data;
+    for (uint32_t i = 0; error == NULL && i < count; i++)
+        error = put_at_places(write, i, &notes);
+    if (error == NULL) reply_ok(write->call.reply);
+    return error;
+}
+
 static const char *set_many(struct json_write *write) {
     struct json_call *call = &write->call;
-    // Redis replicates also a triple that it has skipped as too deep.
-    if (!call->is_of_valkey) call->input.depth_max = JSON_DEPTH_MAX;
+    if (call->budget.is_of_redis) return set_many_as_redis(write);
     const char *error = check_triples(write);
     if (error != NULL) return error;
     json_call_lift_limits(call);
@@ -337,8 +434,44 @@ static uint64_t count_changes(const struct json *patch) {
     return count;
 }
 
+/* Whether the patch of the match `outer` also sets or patches the value at `inner`, which lies inside. */
+static bool reaches(const struct json *patch, const struct json_match *outer,
+                    struct json_address inner) {
+    const struct json *value = outer->value;
+    for (uint32_t depth = outer->depth; depth < inner.depth; depth++) {
+        struct json_entry step = json_entry_at(value, inner.positions[depth]);
+        struct json_entry member;
+        if (json_kind(patch) != json_kind(value)) return false;
+        if (step.name.data == NULL) return true;
+        if (!json_find_member(patch, step.name, &member)) return false;
+        value = step.value;
+        patch = member.value;
+    }
+    return patch->tag != JSON_TAG_NULL;
+}
+
+static bool depends_on_order(const struct json_write *write) {
+    size_t outers[JSON_STORED_DEPTH_MAX + 1]; // The matches around the current one.
+    size_t count = 0;
+    for (size_t i = 0; i < json_write_count(write); outers[count++] = i++) {
+        struct json_address inner = json_write_address(write, i);
+        for (; count > 0; count--) {
+            struct json_address outer = json_write_address(write, outers[count - 1]);
+            if (outer.depth < inner.depth &&
+                memcmp(outer.positions, inner.positions, outer.depth * sizeof(uint32_t)) == 0)
+                break;
+        }
+        for (size_t k = 0; k < count; k++)
+            if (reaches(input(write), json_write_match(write, outers[k]), inner)) return true;
+    }
+    return false;
+}
+
+/* An inner match is patched before the one around it. */
 static const char *patch_matches(struct json_write *write) {
     struct json_call *call = &write->call;
+    if (call->budget.is_of_redis && depends_on_order(write))
+        return JSON_REDIS_DIFFERS "the patch of one match changes another";
     uint64_t change_count = count_changes(input(write));
     json_call_allow_for(call, input(write));
     for (size_t i = 0; i < json_write_count(write); i++)
@@ -353,8 +486,9 @@ static const char *patch_matches(struct json_write *write) {
     struct merge merge;
     merge.write = write;
     json_builder_init(&merge.builder, call->input.seed, JSON_STORED_DEPTH_MAX);
-    for (size_t i = 0; i < json_write_count(write); i++) {
+    for (size_t i = json_write_count(write); i-- > 0;) {
         struct json_address address = json_write_address(write, i);
+        json_builder_clear(&merge.builder); // This patch may change what the last one has added.
         memcpy(merge.positions, address.positions, address.depth * sizeof(uint32_t));
         apply_patch(&merge, address.depth, input(write));
     }
@@ -363,9 +497,10 @@ static const char *patch_matches(struct json_write *write) {
 }
 
 static const char *merge_value(struct json_write *write) {
-    if (write->call.context->argc > 4) return JSON_SYNTAX_ERROR;
+    for (uint32_t i = 4; i < write->call.context->argc; i += 2)
+        if (!is_json_format(write->call.context, i)) return JSON_SYNTAX_ERROR;
     enum target target;
-    const char *error = begin_triple(write, 0, ALWAYS, &target);
+    const char *error = begin_triple(write, 0, AS_PATCH, &target);
     if (error == NULL) error = target == MATCHES ? patch_matches(write) : admit(write, target);
     if (error != NULL) return error;
     if (target != MATCHES) put(write, target);

@@ -116,6 +116,48 @@ static const char *compute(const struct json_call *call, enum json_operation ope
     return json_number_of_double(result, JSON_F64, inout) ? NULL : "ERR result is not a number";
 }
 
+static bool is_unsigned(struct json_number number) {
+    return !number.is_double && !number.is_negative;
+}
+
+/* A bit for each narrow format that holds the number exactly. */
+static unsigned formats_of(struct json_number number) {
+    unsigned formats = 0;
+    for (enum json_float format = JSON_F16; number.is_double && format < JSON_F64; format++)
+        formats |= (unsigned)json_number_fits(number, format) << format;
+    return formats;
+}
+
+/* Redis 8.8 keeps an array of like numbers in the narrowest format, and computes in that. Earlier versions
+ * don't, and wrap a sum at 2^63. Returns an error if the result for the index-th match depends on this. */
+static const char *check_for_redis(const struct json_write *write, size_t index,
+                                   struct json_number old, struct json_number result) {
+    struct json_number operand = json_number_of(json_builder_first(&write->call.input));
+    bool are_integers = !old.is_double && !operand.is_double;
+    if (are_integers ? fits_i64(old) && fits_i64(operand) && fits_i64(result) : !old.is_double)
+        return NULL;
+    struct json_address address = json_write_address(write, index);
+    address.depth -= address.depth > 0;
+    const struct json *parent = json_resolve(write->editor.root, address);
+    bool is_element = json_kind(parent) == JSON_ARRAY;
+    bool is_exact = is_element && are_integers && !fits_i64(old) && is_unsigned(result);
+    unsigned formats = is_element ? formats_of(old) : 0;
+    unsigned rounding = ~formats_of(result);
+    struct json_cursor cursor = is_element ? json_cursor_at(parent, 0) : (struct json_cursor){0};
+    for (struct json_entry entry;
+         (is_exact || (formats & rounding) != 0) && json_next(&cursor, &entry);) {
+        bool is_number = json_is_number(entry.value);
+        is_exact = is_exact && is_number && is_unsigned(json_number_of(entry.value));
+        formats &= is_number ? formats_of(json_number_of(entry.value)) : 0;
+    }
+    if (are_integers)
+        return is_exact ? NULL : JSON_REDIS_DIFFERS "an integer needs more than 63 bits";
+    unsigned narrowest = formats & -formats;
+    return (narrowest & rounding) == 0 ? NULL
+                                       : JSON_REDIS_DIFFERS
+               "it may round to the narrow format of the array";
+}
+
 static const char *compute_results(struct json_write *write, enum json_operation operation) {
     const struct json *previous = NULL;
     struct json_number number = {0};
@@ -123,7 +165,10 @@ static const char *compute_results(struct json_write *write, enum json_operation
         const struct json *value = json_write_match(write, i)->value;
         if (value != previous) number = json_number_of(value); // A repeated match changes again.
         previous = value;
+        struct json_number old = number;
         const char *error = compute(&write->call, operation, &number);
+        if (error == NULL && write->call.budget.is_of_redis)
+            error = check_for_redis(write, i, old, number);
         if (error != NULL) return error;
         add_number_result(write, i, number);
     }

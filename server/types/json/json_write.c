@@ -32,17 +32,18 @@ struct effect {
     struct bytes values;
 };
 
-static void print_path(struct json_write *write, const struct effect *effect) {
+void json_write_print_path(struct json_write *write, struct json_address address,
+                           const struct json_entry *last) {
     struct json_buffer *text = &write->call.text;
     const struct json *value = write->editor.root;
     text->len = 0;
     json_buffer_append_u8(text, '$');
-    for (uint32_t i = 0; i < effect->address.depth; i++) {
-        struct json_entry entry = json_entry_at(value, effect->address.positions[i]);
+    for (uint32_t i = 0; i < address.depth; i++) {
+        struct json_entry entry = json_entry_at(value, address.positions[i]);
         json_print_step(text, entry);
         value = entry.value;
     }
-    if (effect->entry != NULL) json_print_step(text, *effect->entry);
+    if (last != NULL) json_print_step(text, *last);
 }
 
 static size_t print_argument(struct json_buffer *text, const struct json *value) {
@@ -54,7 +55,7 @@ static size_t print_argument(struct json_buffer *text, const struct json *value)
 
 static void send_effect(struct json_write *write, const struct effect *effect) {
     enum { FRAME_BYTES = 48 }; // The command's name, and RESP.
-    print_path(write, effect);
+    json_write_print_path(write, effect->address, effect->entry);
     struct json_buffer *text = &write->call.text;
     struct json_buffer memory;
     json_buffer_init(&memory);
@@ -145,15 +146,18 @@ static void store_moved_root(struct json_write *write) {
     }
 }
 
+void json_write_charge_image(const struct json_write *write) {
+    if (write->editor.held_bytes == 0 || write->entry.record == NULL) return;
+    const struct json_document *document = json_record_document(write->entry.record);
+    if (document != NULL && document->readers != NULL)
+        image_note_held(document->readers, write->editor.held_bytes);
+}
+
 void json_write_commit(struct json_write *write, const char *event) {
     struct command_context *context = write->call.context;
     if (!write->is_changed && !write->is_deleted) return;
     context_propagate_nothing(context);
-    if (write->editor.held_bytes > 0) {
-        const struct json_document *document = json_record_document(write->entry.record);
-        if (document != NULL && document->readers != NULL)
-            image_note_held(document->readers, write->editor.held_bytes);
-    }
+    json_write_charge_image(write);
     if (write->is_deleted) {
         context_propagate(context, (struct bytes[]){BYTES_LITERAL("DEL"), write->key.name}, 2);
         context_delete(context, &write->key, &write->entry);

@@ -35,6 +35,12 @@ void json_write_run(struct command_context *context,
 const char *json_write_open(struct json_write *write, uint32_t key_index);
 /* Stores the document and publishes the event, if anything has changed. */
 void json_write_commit(struct json_write *write, const char *event);
+/* Charges an image for the nodes that only it still has. A commit does so itself. */
+void json_write_charge_image(const struct json_write *write);
+
+/* Replaces the call's text by a path of names and indexes. `last` is one more step, or NULL. */
+void json_write_print_path(struct json_write *write, struct json_address address,
+                           const struct json_entry *last);
 
 /* -- checks -- */
 

@@ -172,6 +172,40 @@ def test_a_file_of_valkey_is_refused_where_it_would_differ(lab):
     assert with_files(lab, snapshot('valkey'), bloom, SKIP).start().call('DBSIZE') == 0
 
 
+def json_writes(cases):
+    """Each case has a document and a write; its key K is the case's number."""
+    return [words for key, (document, line, *_) in enumerate(cases) for words in (
+        ('JSON.SET', key, '$', document), [key if word == 'K' else word for word in f'JSON.{line}'.split()])]
+
+
+def test_json_writes_of_redis_have_its_meaning(lab, primary_of):
+    cases = [
+        ('{"c":{"c":{}}}', 'MERGE K $..c {"n":1}', '{"c":{"c":{"n":1},"n":1}}'), ('{"c":{"c":1}}', 'MERGE K $..c 2', '{"c":2}'),
+        ('{}', 'MSET K a {} K a.b 1', '{"a":{}}'), ('{}', 'MSET K n 1 K n 2', '{"n":1}'), ('[0]', 'MSET K [0] 1 K [0] 2', '[2]'),
+        ('[1,2]', 'MSET K [0] 2 K $[?@==2] 3', '[2,3]'), ('{"a":1}', 'MSET K $ {"b":1} K a 2', '{"b":1}'),
+        ('[1]', 'MSET K $ [1,2] K [-1] 3', '[3,2]'), ('1', 'SET K $ {}} FORMAT JSON XX', '{}'),
+        ('{}', 'MERGE K $ {"a":1}x format json', '{"a":1}'), ('[]', 'ARRAPPEND K $ 1,2 true]', '[1,true]'),
+        ('["Köln","Я7","-"]', r'DEL K $[?@=~"(?i)^\w+\d?$"]', '["-"]'), ('["٣","x"]', 'DEL K $[?@=~"٣"]', '["x"]'),
+        (f'[{2 ** 63}]', 'NUMINCRBY K [0] 1', f'[{2 ** 63 + 1}]'), ('[1.5,0.1]', 'NUMINCRBY K [0] 0.1', '[1.6,0.1]'),
+        ('[1.5]', 'NUMMULTBY K [0] 3', '[4.5]'),
+    ]
+    commands = [*json_writes(cases), *telling('k')]
+    for node in replica_of(lab, primary_of('redis', stream(*commands))), with_files(lab, snapshot('redis'), commands).start():
+        assert meaning(node, 'k') == 'redis'
+        assert [node.call('JSON.GET', key).decode() for key in range(len(cases))] == [case[2] for case in cases]
+
+
+def test_json_writes_of_redis_fail_where_they_may_differ(lab):
+    patterns = [r'\d', r'\W', r'a\b', '(?i)a', '(?i)ſ', r'\b{start}a', '(?ii)a', r'\B', '(?<n>a)(?<n>b)?']
+    cases = [('{"c":{"c":{}}}', 'MERGE K $..c {"c":1}'), ('[1.5]', 'NUMINCRBY K [0] 0.1'), (str(2 ** 63 - 1), 'NUMINCRBY K $ 1'),
+             *(('["a","٣"]', f'DEL K $[?@=~"{pattern}"]') for pattern in patterns)]
+    with pytest.raises(StartFailed):
+        with_files(lab, snapshot('redis'), json_writes(cases)).start()
+    node = with_files(lab, snapshot('redis'), json_writes(cases), {'propagation-error-behavior': 'ignore'}).start()
+    assert node.log_text().count('RedisJSON may have another result') == len(cases)
+    assert [node.call('JSON.GET', key).decode() for key in range(len(cases))] == [case[0] for case in cases]
+
+
 def test_a_file_of_an_unknown_server_gets_a_warning(lab):
     assert 'valkey-json' in with_files(lab, b'', NO_EQUAL).start().log_text()
 

@@ -1,4 +1,5 @@
 """Random paths and writes against a plain model. A path is drawn as its text and a function that follows it."""
+import contextlib
 import copy
 import json
 import operator
@@ -7,6 +8,8 @@ import re
 import struct
 
 import pytest
+
+from resp import ReplyError
 
 NAMES = ['a', 'b', 'c', 'q"\\', 'é\n']
 SCALARS = [None, True, False, 0, 1, -7, 300, 1.0, 2.5, '', 'a', 'ab', 'é']
@@ -130,12 +133,12 @@ def merged(value, patch):
 
 
 def draw_write():
-    """The command, its last arguments, the kind that it changes (None: all outermost matches), and how."""
+    """The command, its last arguments, the kind that it changes (None: all outermost matches; object: all), and how."""
     new = draw_value(2)
     return random.choice([
         ('SET', [text_of(new)], None, lambda old: copy.deepcopy(new)),
         ('MSET', [text_of(new)], None, lambda old: copy.deepcopy(new)),
-        ('MERGE', [text_of(new)], None, lambda old: merged(old, new)),
+        ('MERGE', [text_of(new)], object, lambda old: merged(old, new)),
         ('DEL', [], None, None),
         ('CLEAR', [], None, lambda old: {float: 0, list: [], dict: {}}.get(kind_of(old), old) if old else old),
         ('NUMINCRBY', [3], float, lambda old: old + 3),
@@ -148,7 +151,7 @@ def draw_write():
 
 
 def apply(root, matches, kind, change):
-    addresses = [address for address, value in matches if kind in (None, kind_of(value))]
+    addresses = [address for address, value in matches if kind in (None, object, kind_of(value))]
     if kind is None:
         once = dict.fromkeys(addresses)
         addresses = [address for address in once if not any(address[:end] in once for end in range(len(address)))]
@@ -185,6 +188,27 @@ def test_paths_and_writes_agree_with_the_model_and_the_replica(lab, count):
     primary.wait_replicated(replica)
     primary.call('DEBUG', 'RELOAD')
     assert replica.call('DEBUG', 'DIGEST') == primary.call('DEBUG', 'DIGEST')
+
+
+def test_mset_is_its_sets_in_order_or_nothing(lab):
+    with lab.node({'maxmemory': '100mb'}).connect() as connection:
+        call = connection.call
+        too_large = ['k', '$', str([0] * 4000), 'k', '$.*', text_of('x' * 30000)]
+        for _ in range(150):
+            text = text_of({name: draw_value(2) for name in NAMES} | {f'm{i}': i for i in range(random.choice([0, 200, 400]))})
+            call('JSON.MSET', 'k', '$', text, 'model', '$', text)
+            paths = ['$.new', '$.*', '$.a', *('$' + draw_steps(random.randint(1, 2), 6)[0] for _ in range(5))]
+            triples = [('k', path, text_of(draw_value(1))) for path in random.sample(paths, 4)
+                       if path == '$.new' or call('JSON.TYPE', 'k', path)] + [('k', '$["a","b"]', 1)]
+            words = [word for triple in triples for word in triple]
+            with pytest.raises(ReplyError, match='OOM'):
+                call('JSON.MSET', *words, *too_large)
+            assert call('JSON.GET', 'k').decode() == text
+            call('JSON.MSET', *words)
+            for _, path, value in triples:
+                with contextlib.suppress(ReplyError):  # An earlier triple may have removed its place.
+                    call('JSON.SET', 'model', path, value)
+            assert call('JSON.GET', 'k') == call('JSON.GET', 'model')
 
 
 def test_doubles_have_the_fewest_digits(lab):
