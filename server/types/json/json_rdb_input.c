@@ -47,10 +47,13 @@ static size_t decode_instruction(struct bytes *unread, uint8_t *plain, size_t le
     count += used == 3 ? in[1] + 2u : 2;
     size_t distance = ((size_t)(in[0] & 31) << 8 | in[used - 1]) + 1;
     if (distance > len) return 0;
-    for (size_t i = len; distance >= COPY_BYTES && i < len + count; i += COPY_BYTES)
-        memcpy(plain + i, plain + i - distance, COPY_BYTES);
-    for (size_t i = len; distance < COPY_BYTES && i < len + count; i++)
-        plain[i] = plain[i - distance];
+    uint8_t *to = plain + len;
+    const uint8_t *end = to + count;
+    // A match that overlaps its source repeats it, so the distance may double with each copy.
+    for (; distance < COPY_BYTES && to < end; to += distance, distance *= 2)
+        memmove(to, to - distance, COPY_BYTES);
+    for (; to < end; to += COPY_BYTES)
+        memcpy(to, to - distance, COPY_BYTES);
     return count;
 }
 
