@@ -1,56 +1,14 @@
-"""Faults and operator's actions on one cluster. An action that stays refused raises AssertionError.
+"""Partitions, and an operator's commands to one cluster. An action that stays refused raises AssertionError.
 
 Nodes are given by number while both clusters have the same roles, and by role after an election.
 """
 import contextlib
 import itertools
-import os
-import shutil
 
 import harness
-from resp import ReplyError, slot_of
-
-DATA = ('dump.rdb', 'appendonlydir')
-FILES = {'data': DATA, 'data and nodes.conf': (*DATA, 'nodes.conf')}
-
-
-def order(cluster, node, *words):
-    cluster.wait(lambda: [node.call(*words)], '%s accepts %s' % (node.name, words))
-
-
-def kill(cluster, numbers):
-    for node in cluster.pick(numbers):
-        node.kill()
-
-
-def pause(cluster, numbers):
-    for node in cluster.pick(numbers):
-        if node.is_up():
-            node.pause()
-
-
-def stop(cluster, numbers):
-    nodes = [node for node in cluster.pick(numbers) if node.is_running()]
-    for node in nodes:
-        node.process.terminate()
-        node.resume()
-    cluster.wait(lambda: not any(node.is_running() for node in nodes), 'the nodes have stopped')
-    assert not any(node.process.returncode for node in nodes), 'a node has stopped with an error'
-    kill(cluster, numbers)
-
-
-def start(cluster, numbers):
-    for node in cluster.pick(numbers):
-        node.resume()
-        if node.process is None:
-            node.boot()
-    for node in cluster.pick(numbers):
-        order(cluster, node, 'DBSIZE')
-        node.last_id = node.id
-
-
-def lose_primary(cluster, fault, shard):
-    fault(cluster, [cluster.nodes.index(cluster.primary(shard))])
+import values
+from processes import KILL, start, stop
+from resp import ReplyError
 
 
 def cut(cluster, numbers, verdict='drop'):
@@ -68,65 +26,9 @@ def reject(cluster, numbers):
 
 
 def bring_all_back(cluster):
-    cut(cluster, [])
+    if cluster.cut_off:
+        cut(cluster, [])
     start(cluster, cluster.layout.nodes)
-
-
-def remove_files(folder, names):
-    for path in (os.path.join(folder, name) for name in names):
-        shutil.rmtree(path, ignore_errors=True)
-        with contextlib.suppress(FileNotFoundError):
-            os.unlink(path)
-
-
-def copy_files(source, target, names):
-    remove_files(target, names)
-    shutil.copytree(source, target, dirs_exist_ok=True, copy_function=shutil.copy,
-                    ignore=lambda folder, found: set(found) - set(names) if folder == source else ())
-
-
-def delete(cluster, numbers):
-    kill(cluster, numbers)
-    for node in cluster.pick(numbers):
-        shutil.rmtree(node.disk)
-
-
-def delete_data(cluster, numbers):
-    kill(cluster, numbers)
-    for node in cluster.pick(numbers):
-        remove_files(node.disk, DATA)
-
-
-def restart(cluster, fault, numbers):
-    fault(cluster, numbers)
-    start(cluster, numbers)
-
-
-def back_up(cluster):
-    """Afterwards a crash costs both servers the same writes."""
-    cluster.wait(lambda: len(cluster.read()) == len(cluster.layout.keys) and cluster.is_replicated(), 'all keys are served')
-    for node in cluster.nodes:
-        cluster.wait(lambda: all(node.info('persistence')['aof_rewrite_' + name] == '0' for name in ('scheduled', 'in_progress')),
-                     'no rewrite runs')
-        order(cluster, node, 'SAVE')
-        copy_files(node.disk, node.backup, FILES['data and nodes.conf'])
-
-
-def flush(cluster):
-    for shard in cluster.layout.shards:
-        order(cluster, cluster.primary(shard), 'FLUSHALL')
-
-
-def restore(cluster, files, missing):
-    """Data alone goes back to the primaries. With nodes.conf, every node gets a new folder."""
-    primaries = [cluster.nodes.index(cluster.primary(shard)) for shard in cluster.layout.shards]
-    stop(cluster, set(cluster.layout.nodes) - set(primaries))
-    stop(cluster, primaries)
-    if files != 'data':
-        delete(cluster, cluster.layout.nodes)
-    for node in cluster.pick(primaries) if files == 'data' else cluster.nodes:
-        copy_files(node.backup, node.disk, FILES[files])
-    start(cluster, set(cluster.layout.nodes) - set(missing))
 
 
 def fail_over(cluster, number, *kind):
@@ -135,7 +37,7 @@ def fail_over(cluster, number, *kind):
 
     def is_primary():
         # A new FAILOVER restarts the one that is under way, so it is repeated rarely.
-        if node.role() != 'master' and next(polls) % 24 == 0:
+        if node.role() != 'master' and next(polls) % 14 == 0:
             try:
                 node.call('CLUSTER', 'FAILOVER', *kind)
             except ReplyError:
@@ -147,13 +49,20 @@ def fail_over(cluster, number, *kind):
     cluster.wait(lambda: all(other.view()[node.last_id].slots for other in cluster.side('here')), 'all know the new primary')
 
 
+def switch_and_kill(cluster, replicas, primaries):
+    """A planned switch of sites, after which the old site is lost at once."""
+    for number in replicas:
+        fail_over(cluster, number)
+    stop(cluster, KILL, primaries)
+
+
 def take_over(cluster):
     """TAKEOVER on a surviving node of each shard that has stopped."""
-    for shard, key in enumerate(cluster.layout.fixed_keys):
-        if cluster.survivors(shard) and not cluster.owner(key):
+    for shard, slot in enumerate(cluster.layout.fixed_slots):
+        if cluster.survivors(shard) and not cluster.owner(slot):
             fail_over(cluster, cluster.nodes.index(cluster.survivors(shard)[0]), 'TAKEOVER')
-    for key in cluster.layout.fixed_keys:
-        if (primary := cluster.owner(key)) and ('here', key) not in cluster.read():
+    for slot in cluster.layout.fixed_slots:
+        if (primary := cluster.owner(slot)) and not primary.takes_writes(slot):
             with contextlib.suppress(ReplyError):  # Only a primary with a metadata log accepts it.
                 primary.call('CLUSTER', 'FAILOVER', 'TAKEOVER')
 
@@ -183,7 +92,7 @@ def forget_live_primary(cluster, shard):
 
 def reset(cluster, number, kind):
     node = cluster.nodes[number]
-    order(cluster, node, 'CLUSTER', 'RESET', kind)
+    cluster.order(node, 'CLUSTER', 'RESET', kind)
     node.last_id = node.id
 
 
@@ -209,14 +118,20 @@ def replicate(cluster, number, shard):
     cluster.wait(follows, '%s follows shard %d' % (node.name, shard))
 
 
-def move_slot(cluster, key, shard):
-    source, target, slot = cluster.wait(lambda: cluster.owner(key), 'the slot has an owner'), cluster.primary(shard), slot_of(key)
+def move_keys(cluster, slot, source, target, keys):
+    cluster.order(target, 'CLUSTER', 'SETSLOT', slot, 'IMPORTING', source.last_id)
+    cluster.order(source, 'CLUSTER', 'SETSLOT', slot, 'MIGRATING', target.last_id)
+    if keys:
+        login = ('AUTH', target.password) if target.password else ()
+        cluster.order(source, 'MIGRATE', target.host, target.port, '', 0, 5000, 'REPLACE', *login, 'KEYS', *keys)
+
+
+def move_slot(cluster, slot, shard):
+    source, target = cluster.wait(lambda: cluster.owner(slot), 'the slot has an owner'), cluster.primary(shard)
     if source is not target:
-        order(cluster, target, 'CLUSTER', 'SETSLOT', slot, 'IMPORTING', source.last_id)
-        order(cluster, source, 'CLUSTER', 'SETSLOT', slot, 'MIGRATING', target.last_id)
-        order(cluster, source, 'MIGRATE', target.host, target.port, key, 0, 5000, 'REPLACE')
+        move_keys(cluster, slot, source, target, values.keys_in(source, slot))
         for node in (target, source):
-            order(cluster, node, 'CLUSTER', 'SETSLOT', slot, 'NODE', target.last_id)
+            cluster.order(node, 'CLUSTER', 'SETSLOT', slot, 'NODE', target.last_id)
 
 
 def free_slots(cluster, slots):
@@ -228,7 +143,7 @@ def free_slots(cluster, slots):
 
 
 def add_slots(cluster, number, slots):
-    order(cluster, cluster.nodes[number], 'CLUSTER', 'ADDSLOTSRANGE', slots[0], slots[-1])
+    cluster.order(cluster.nodes[number], 'CLUSTER', 'ADDSLOTSRANGE', slots[0], slots[-1])
 
 
 def add_primary(cluster, number, slots, first):
@@ -239,28 +154,36 @@ def add_primary(cluster, number, slots, first):
     meet(cluster, number)
 
 
+def wait_until_whole(cluster):
+    cluster.wait(lambda: cluster.is_settled() and cluster.is_replicated(), 'the cluster is whole')
+
+
 def arrange(cluster, primaries):
     """Makes every node a member of its shard in the layout, under these primaries, by MEET, REPLICATE, FORGET and FAILOVER."""
     def forget_old_ids():
         current = {node.last_id for node in cluster.nodes}
         return not [forget_id(node, old) for node in cluster.nodes
                     for old, row in node.view().items() if old not in current and 'handshake' not in row.flags]
+    start(cluster, cluster.layout.nodes)
     for number in cluster.layout.nodes:
         meet(cluster, number)
     for number, shard in enumerate(cluster.layout.shard_of):
         replicate(cluster, number, shard)
     cluster.wait(forget_old_ids, 'the old ids are forgotten')
-    cluster.wait(lambda: cluster.is_settled() and cluster.is_replicated(), 'the cluster is whole')
-    for shard, key in enumerate(cluster.layout.movable_keys):
-        move_slot(cluster, key, shard)
+    wait_until_whole(cluster)
+    for shard, slots in enumerate(cluster.layout.slots):
+        for slot in set(slots).difference(*cluster.primary(shard).row().slots):
+            move_slot(cluster, slot, shard)
+            wait_until_whole(cluster)
     for number in primaries:
         fail_over(cluster, number)
 
 
 def create(cluster):
-    start(cluster, cluster.layout.nodes)
-    for number, node in enumerate(cluster.nodes):
-        node.call('CLUSTER', 'SET-CONFIG-EPOCH', number + 1)
+    """Only the primaries, so that the first synchronisation of each replica carries keys."""
+    start(cluster, cluster.layout.shards)
     for shard, slots in enumerate(cluster.layout.slots):
+        cluster.nodes[shard].call('CLUSTER', 'SET-CONFIG-EPOCH', shard + 1)
         add_slots(cluster, shard, slots)
-    arrange(cluster, cluster.layout.shards)
+    for shard in cluster.layout.shards:
+        meet(cluster, shard)

@@ -1,19 +1,21 @@
-"""Takes each step in both clusters, and requires of Dunlin the slots and the writes that Valkey has afterwards.
+"""Takes each step in both clusters at once, and requires of Dunlin the slots and the data that Valkey has afterwards.
 
-A write adds a value, its step and its side, to the set at each key. Both clusters are read again while Dunlin is waited for,
-so a state that Valkey only passes through is not required.
+Both clusters are read again while Dunlin is waited for, so a state that Valkey only passes through is not required.
 """
 import collections
+import concurrent.futures
 import contextlib
 
 import actions
-import harness
-from cluster import NO_ANSWER, POLL_S
+import files
+import values
+from cluster import NO_ANSWER, wait_for
+from ledger import Ledger
 from voters import Voters
 
-SETTLE_S = 8  # Some states never settle, such as a replica that may not be elected.
-SAVES_DATA = 'accepted: Dunlin refuses to serve without data that Valkey loses'
-NO_MAJORITY = 'accepted: the metadata log has no majority'
+SETTLE_S = 10  # Some states never settle, such as a replica whose data is too old for an election.
+NO_MAJORITY = 'accepted: the metadata log that was asked for has no majority'
+SLOW_RESTART = 'ended early: a restart took a node timeout, and a replica was elected'
 
 
 class Incomparable(Exception):
@@ -22,87 +24,123 @@ class Incomparable(Exception):
 
 def holds_within(seconds, claim):
     with contextlib.suppress(AssertionError):
-        return harness.wait_for(claim, '', seconds, POLL_S)
+        return wait_for(claim, '', seconds)
     return False
 
 
-def served_slots(served, side):
-    nodes = {node for place, (node, _) in served.items() if place[0] == side}
-    return set().union(*(slots for node in nodes for slots in node.row().slots))
+def writable(served):
+    return {place: each for place, each in served.items() if each.is_writable}
+
+
+def slot_mask(served, side):
+    """A bit for each slot of the nodes that serve on this side."""
+    mask = 0
+    for slots in {slots for place, each in served.items() if place[0] == side for slots in each.ranges}:
+        mask |= (1 << slots.stop) - (1 << slots.start)
+    return mask
 
 
 class Judge:
-    def __init__(self, valkey, dunlin, has_log):
-        self.valkey, self.dunlin, self.has_log, self.layout = valkey, dunlin, has_log, valkey.layout
+    def __init__(self, valkey, dunlin, log_option, keeps_copies):
+        self.valkey, self.dunlin, self.layout = valkey, dunlin, valkey.layout
+        self.log_option, self.keeps_copies, self.has_log = log_option, keeps_copies, False
         self.counts = collections.Counter()
-        self.voters = Voters(dunlin)
-        self.written = {key: set() for key in self.layout.keys}  # Acknowledged by Dunlin, and not given up.
-        self.backed_up = {key: set() for key in self.layout.keys}  # In the files of both clusters.
-        self.owed = {}  # Values that Dunlin must have although Valkey has not: they excused a refusal.
-        self.has_taken_over = False
+        self.voters, self.ledger = Voters(dunlin), Ledger(dunlin)
+        # A node dies with the thread that has started it, so one thread lasts for the whole sequence.
+        self.valkey_thread = concurrent.futures.ThreadPoolExecutor(1)
 
-    def begin_procedure(self):
-        self.on_both(actions.back_up)
-        self.has_taken_over, self.owed = False, {}
-        self.backed_up = self.dunlin.wait(self.common_values, 'both clusters serve')
+    def begin_procedure(self, primaries):
+        for number in primaries:  # A busy machine may have caused an election.
+            self.on_both(actions.fail_over, number)
+        self.on_both(actions.wait_until_whole)
+        self.check_mode()
+        if self.layout.options['save']:
+            self.on_both(files.save)
+        self.ledger.begin_procedure()
+        for cluster in (self.valkey, self.dunlin):
+            cluster.was_slow = False
 
-    def common_values(self):
-        """By key; None unless both clusters serve all keys."""
-        theirs, ours = self.valkey.read(), self.dunlin.read()
-        with contextlib.suppress(KeyError):
-            return {key: theirs['here', key][1] & ours['here', key][1] for key in self.layout.keys}
+    def can_take(self, step, primaries):
+        def is_ready(cluster):
+            served = [each for (side, _), each in writable(cluster.read()).items() if side == 'here']
+            has_roles = {each.node for each in served} == set(cluster.pick(primaries))
+            return len(served) == len(self.layout.used_slots) and (step.needs == 'service' or has_roles)
+        return not step.needs or holds_within(0, lambda: is_ready(self.valkey) and is_ready(self.dunlin))
 
     def on_both(self, action, *arguments):
-        try:
-            action(self.valkey, *arguments)
-        except (AssertionError, *NO_ANSWER) as error:
-            raise Incomparable('ended early: Valkey fails at ' + action.__name__) from error
+        theirs = self.valkey_thread.submit(action, self.valkey, *arguments)
         try:
             action(self.dunlin, *arguments)
         except AssertionError as error:
-            if action in (actions.forget, actions.free_slots, actions.add_primary) and self.lacks_majority('here'):
+            if action in (actions.forget, actions.free_slots, actions.add_primary) and self.may_refuse('here'):
                 raise Incomparable(NO_MAJORITY) from error
             raise
+        finally:
+            try:
+                theirs.result()
+            except (AssertionError, *NO_ANSWER) as error:
+                raise Incomparable('ended early: Valkey fails at ' + action.__name__) from error
 
     def take(self, step):
         self.counts['steps'] += 1
         self.on_both(step.action, *step.arguments)
-        self.give_up(step.gives_up)
-        has_settled = holds_within(SETTLE_S, self.valkey.is_settled)
-        holds_within(SETTLE_S if has_settled else 0, self.dunlin.is_settled)
-        accepted, = self.dunlin.wait(lambda: [self.compare_and_write(step)], 'Dunlin does what Valkey does')
-        self.counts.update(accepted)
+        self.ledger.note(step.effect)
+        settling = self.valkey_thread.submit(holds_within, SETTLE_S, self.valkey.is_settled)
+        holds_within(SETTLE_S, self.dunlin.is_settled)
+        has_settled = settling.result()
+        try:
+            remarks, theirs, ours = self.dunlin.wait(lambda: self.compare(step), 'Dunlin does what Valkey does', 2)
+        except AssertionError as error:
+            if any(cluster.was_slow and cluster.has_new_primary() for cluster in (self.valkey, self.dunlin)):
+                raise Incomparable(SLOW_RESTART) from error
+            raise
+        self.counts.update(remarks)
+        for side, slot in sorted(theirs.keys() & ours.keys()):
+            self.counts['slots compared'] += 1
+            self.ledger.note_served(side, slot, ours[side, slot])
+            if step.writes:
+                self.write(side, slot, theirs[side, slot], ours[side, slot])
         # The next fault must not meet a write on its way to a replica.
-        if holds_within(self.valkey.timeout_s if has_settled else 1, self.valkey.is_replicated) and not accepted:
-            self.dunlin.wait(self.is_replicated, 'the replicas have the writes')
+        if holds_within(self.valkey.timeout_s if has_settled else 1, self.valkey.is_replicated) and NO_MAJORITY not in remarks:
+            self.dunlin.wait(lambda: not writable(self.dunlin.read()) or self.dunlin.is_replicated(), 'the replicas follow')
+        if self.keeps_copies:
+            self.dunlin.wait(self.ledger.check_copies, 'a copy is kept', 2)
+        for cluster, served in ((self.valkey, theirs), (self.dunlin, ours)):
+            holds_within(SETTLE_S, lambda: cluster.note_roles({served[place].node for place in theirs.keys() & ours.keys()}))
         self.wait_for_voters()
         ended = [node.name for node in self.dunlin.nodes if node.process and not node.is_running()]
         assert not ended, '%s ended without being told to' % ended
 
-    def is_replicated(self):
-        return not self.dunlin.read() or self.dunlin.is_replicated()
+    def write(self, side, slot, theirs, ours):
+        def write_to(served):
+            new = values.after_write(served.values, slot, self.counts['steps'], side)
+            values.write(served.node, slot, served.values, new)
+            return new
+        try:
+            self.ledger.note_write(side, ours.values, write_to(ours))
+            write_to(theirs)
+        except NO_ANSWER:
+            self.counts['writes that met a change of roles'] += 1
+            self.ledger.live -= ours.values - values.of_kind(ours.values, 'kept')
 
-    def give_up(self, which):
-        self.has_taken_over |= which == 'away'
-        for key, values in self.written.items():
-            if which == 'away':
-                values -= {value for value in values if value.endswith('away')} - self.backed_up[key]
-            elif which == 'since backup':
-                values &= self.backed_up[key]
-            elif key in which:
-                values.clear()
-
-    def lacks_majority(self, side):
-        return self.has_log and self.voters.lack_majority(side)
+    def may_refuse(self, side):
+        """A node that stops cleanly gives its vote away, so only a fault can take the majority."""
+        missing = set(self.dunlin.nodes) - set(self.dunlin.side(side))
+        has_fault = any(node.process or node.last_stop == 'SIGKILL' for node in missing)
+        return self.log_option == 'yes' and has_fault and self.voters.lack_majority(side)
 
     def check_mode(self):
-        """For a whole cluster."""
-        def is_ready(info):
-            if not self.has_log:
-                return info['cluster_log_state'] == 'off'
-            return (info['cluster_log_state'], info['cluster_shard_standing']) == ('on', 'in-sync')
-        self.dunlin.wait(lambda: all(is_ready(node.cluster_info()) for node in self.dunlin.nodes),
-                         'the metadata log is %s' % ('on' if self.has_log else 'off'))
+        """For a whole cluster. By default one of three shards or more runs by gossip."""
+        may_have_log = self.log_option == 'auto' and len(self.layout.shards) < 3
+
+        def is_ready():
+            infos = [node.cluster_info() for node in self.dunlin.nodes]
+            self.has_log = any(info.get('cluster_log_state', 'off') != 'off' for info in infos)
+            assert may_have_log or self.has_log == (self.log_option == 'yes'), 'the cluster runs in the wrong mode'
+            return not self.has_log or all(
+                info['cluster_log_state'] == 'on' and (node.is_standby or info['cluster_shard_standing'] == 'in-sync')
+                for node, info in zip(self.dunlin.nodes, infos))
+        self.dunlin.wait(is_ready, 'the metadata log is ready, or off')
         self.wait_for_voters()
 
     def wait_for_voters(self):
@@ -111,45 +149,43 @@ class Judge:
 
     def check_guide(self, step, ours):
         """What the guide's table promises of the metadata log, whatever Valkey does."""
-        for side, nodes in self.dunlin.sides().items():
-            shards = {self.layout.shard_of[self.dunlin.nodes.index(node)] for node in nodes}
-            may_stop = len(shards) < len(self.layout.shards) or self.lacks_majority(side)
-            if step.survived == 'always' or (step.survived and not may_stop):
-                assert all((side, key) in ours for key in self.layout.keys), 'the guide promises service %s' % side
-        assert self.has_taken_over or len({key for _, key in ours}) == len(ours), 'both sides serve a slot'
+        for side, nodes in self.dunlin.sides().items() if step.survived else ():
+            shards = {self.layout.shard_of[self.dunlin.nodes.index(node)] for node in nodes
+                      if node.had_slots or not node.is_standby}
+            if step.survived == 'always' or (len(shards) == len(self.layout.shards) and not self.voters.lack_majority(side)):
+                assert all((side, slot) in ours for slot in self.layout.used_slots), 'the guide promises service %s' % side
+        assert self.ledger.has_taken_over or len({slot for _, slot in ours}) == len(ours), 'both sides serve a slot'
 
     def compare_slots(self, step, side, theirs, ours):
         """Returns the accepted differences."""
-        missing = served_slots(theirs, side) - served_slots(ours, side)
+        missing = slot_mask(theirs, side) & ~slot_mask(ours, side)
         if not missing:
             return set()
-        is_promised = side == 'here' and (self.has_taken_over or step.survived == 'also like Valkey')
-        if self.lacks_majority(side) and not is_promised:
-            return {NO_MAJORITY}
-        lost = {key: (self.backed_up[key] & self.written[key]) - values
-                for (where, key), (_, values) in theirs.items() if where == side and (side, key) not in ours}
-        needs_all_slots = self.layout.options['cluster-require-full-coverage'] == 'yes'
-        saves_data = lost and (any if needs_all_slots else all)(lost.values()) and self.dunlin.side(side) != self.dunlin.nodes
-        assert saves_data, 'only Valkey serves %d slots from %d on, %s' % (len(missing), min(missing), side)
-        self.owed.update(lost)
-        return {SAVES_DATA}
+        is_promised = side == 'here' and (self.ledger.has_taken_over or step.survived == 'also like Valkey')
+        # Only a shard with a missing node can have a rival primary.
+        lack_nodes = [not set(self.dunlin.pick(self.layout.members(shard))) <= set(self.dunlin.side(side))
+                      for shard, slot in enumerate(self.layout.fixed_slots) if missing >> slot & 1]
+        may_have_rival = all(lack_nodes) or self.layout.options['cluster-require-full-coverage'] == 'yes'
+        assert not is_promised and may_have_rival and self.may_refuse(side), (
+            'refused: only Valkey serves %d slots up to %d, %s' % (missing.bit_count(), missing.bit_length() - 1, side))
+        return {NO_MAJORITY}
 
-    def compare_and_write(self, step):
-        theirs, ours = self.valkey.read(), self.dunlin.read()
+    def check_standby(self, step, ours):
+        for node in {each.node for each in ours.values()}:
+            assert step.promotes or node.had_slots or not node.is_standby, 'promoted: %s has no-failover' % node.name
+
+    def compare(self, step):
+        """Returns the remarks to count, and the slots that take writes in Valkey and in Dunlin."""
+        readable = self.valkey.read(), self.dunlin.read()
+        theirs, ours = map(writable, readable)
+        remarks = set()
+        for side in self.valkey.sides():
+            remarks |= self.compare_slots(step, side, theirs, ours) | self.compare_slots(step, side, *readable)
+            assert not self.dunlin.hides_outage(side, ours) or self.valkey.hides_outage(side, theirs), (
+                'hidden outage: a node reports all slots as ok, %s' % side)
+        for side, slot in sorted(theirs.keys() & ours.keys()):
+            remarks |= self.ledger.compare(slot, theirs[side, slot], ours[side, slot])
+        self.check_standby(step, ours)
         if self.has_log:
             self.check_guide(step, ours)
-        accepted = set().union(*(self.compare_slots(step, side, theirs, ours) for side in self.valkey.sides()))
-        places = sorted(theirs.keys() & ours.keys())
-        for side, key in places:
-            node, values = ours[side, key]
-            lost = ((theirs[side, key][1] | self.owed.get(key, set())) & self.written[key]) - values
-            assert not lost, '%s lacks the writes %s of %s' % (node.name, sorted(lost), key)
-        for side, key in places:
-            value = '%d %s' % (self.counts['steps'], side)
-            ours[side, key][0].call('SADD', key, value)
-            with contextlib.suppress(*NO_ANSWER):
-                theirs[side, key][0].call('SADD', key, value)
-            if not (self.has_taken_over and side == 'away'):
-                self.written[key].add(value)
-        self.counts['keys compared'] += len(places)
-        return accepted
+        return remarks, theirs, ours

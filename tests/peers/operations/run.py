@@ -1,131 +1,172 @@
 #!/usr/bin/python3
 """Puts a cluster of Valkey and one of Dunlin through the same faults and operator's actions. Needs root and nft.
 
-After each step Dunlin must serve every slot and have every write that Valkey does. A sequence that fails prints its steps and
-keeps its logs; `--seed ITS_SEED --sequences 1` repeats the layout and the steps, not the timing of the processes.
+After each step Dunlin must serve every slot and have every write that Valkey does, revive no value and drop no only copy.
+A sequence that fails prints its steps and keeps its logs. Its seed repeats options, layout and steps, but not the timing.
 """
 import argparse
 import collections
 import concurrent.futures
-import json
+import contextlib
+import ctypes
+import multiprocessing
 import os
 import pathlib
 import random
 import shutil
-import subprocess
 import sys
 import tempfile
 import time
+import traceback
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / 'system'))
+sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / folder) for folder in ('system', 'together')]
 os.environ.pop('DUNLIN_TLS', None)
 
 import actions  # noqa: E402
 import harness  # noqa: E402
-from cluster import Cluster, Node  # noqa: E402
-from judge import Incomparable, Judge, holds_within  # noqa: E402
+from cluster import Cluster, Node, wait_for  # noqa: E402
+from judge import SLOW_RESTART, Incomparable, Judge  # noqa: E402
 from layout import Layout  # noqa: E402
-from steps import Step, draw  # noqa: E402
+from options import common_values, draw_options  # noqa: E402
+from steps import Step, draw, first_steps  # noqa: E402
 
-VALKEY_TIMEOUT_S, DUNLIN_TIMEOUT_S, SEQUENCE_TIMEOUT_S = 20, 60, 1800
+VALKEY_TIMEOUT_S, DUNLIN_TIMEOUT_S = 20, 45
+CLONE_NEWNET = 0x40000000
+# In memory, because an fsync on a busy disk can outlast the node timeout.
+TEMPORARY = os.environ.get('TMPDIR', '/dev/shm')
 
 
-def play(judge, procedures):
+def enter_new_network():
+    if ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:
+        sys.exit('cannot make a network namespace: run this as root')
+    harness.run('ip', 'link', 'set', 'lo', 'up')
+
+
+def option_values(valkey):
+    enter_new_network()
+    with tempfile.TemporaryDirectory() as folder:
+        node = Node(pathlib.Path(folder), '127.0.0.1', 7000, valkey, {})
+        try:
+            node.boot()
+            wait_for(node.has_loaded, 'Valkey has started', VALKEY_TIMEOUT_S)
+            return common_values(node)
+        finally:
+            node.kill()
+
+
+def play(judge, choices, step_count):
     def take(step):
         print('%s %2d. %s' % (time.strftime('%T'), judge.counts['steps'] + 1, step), flush=True)
         judge.take(step)
-    take(Step(actions.create))
-    for before, steps, after in procedures:
-        judge.check_mode()
-        judge.begin_procedure()
-        for number in before:  # A busy machine may have caused an election.
-            judge.on_both(actions.fail_over, number)
+    for step in first_steps(judge.layout, choices):
+        take(step)
+    for before, steps, after in draw(judge.layout, choices, step_count):
+        judge.begin_procedure(before)
         for step in steps:
-            if step.needs_service and not holds_within(0, judge.common_values):
+            if not judge.can_take(step, before):
                 break
             take(step)
-        take(Step(actions.bring_all_back))
+        if judge.dunlin.side('here') != judge.dunlin.nodes:
+            take(Step(actions.bring_all_back))
         take(Step(actions.arrange, after))
 
 
-def run_inside(options):
-    """One sequence, in a network namespace of its own."""
-    choices = random.Random(options.seed)
-    layout = Layout(choices)
-    print(layout, flush=True)
-    harness.run('ip', 'link', 'set', 'lo', 'up')
-
-    def cluster(name, subnet, binary, own_options, timeout_s):
-        nodes = [Node(str(options.inside / f'{name}-{node}'), f'{subnet}.{10 + layout.machine_of[node]}', 7000 + node, binary,
+def new_judge(options, layout, folder):
+    def cluster(name, subnet, binary, own_options, tool, timeout_s):
+        nodes = [Node(folder / f'{name}-{node}', f'{subnet}.{10 + layout.machine_of[node]}', 7000 + node, binary,
                       {**layout.options_of(node), **own_options}) for node in layout.nodes]
-        return Cluster(name, layout, nodes, timeout_s)
-    own_options = dict(option.split(None, 1) for option in options.option)
-    valkey = cluster('valkey', '127.0.1', options.valkey, {}, VALKEY_TIMEOUT_S)
-    dunlin = cluster('dunlin', '127.0.2', harness.DUNLIN_SERVER, {'worker-threads': 2, **own_options}, DUNLIN_TIMEOUT_S)
-    has_log = {'yes': True, 'no': False, 'auto': len(layout.shards) < 3 <= len(layout.nodes)}
-    judge = Judge(valkey, dunlin, has_log[own_options.get('cluster-metadata-log', 'auto')])
+        return Cluster(name, layout, nodes, tool, timeout_s)
+    valkey = cluster('valkey', '127.0.1', options.valkey, {}, harness.REDIS_CLI, VALKEY_TIMEOUT_S)
+    if options.against_itself:
+        return Judge(valkey, cluster('twin', '127.0.2', options.valkey, {}, harness.REDIS_CLI, DUNLIN_TIMEOUT_S), 'no', False)
+    own_options = {'worker-threads': 2, **dict(option.split(None, 1) for option in options.option)}
+    tool = harness.DUNLIN_CLI if layout.tool == 'dunlin-cli' else harness.REDIS_CLI
+    dunlin = cluster('dunlin', '127.0.2', harness.DUNLIN_SERVER, own_options, tool, DUNLIN_TIMEOUT_S)
+    return Judge(valkey, dunlin, own_options.get('cluster-metadata-log', 'auto'), True)
+
+
+def judge_sequence(options, values, seed, folder):
+    choices = random.Random(seed)
+    layout = Layout(choices, draw_options(seed, values))
+    print(layout)
+    judge = new_judge(options, layout, folder)
     try:
-        play(judge, draw(layout, choices, options.steps))
+        play(judge, choices, options.steps)
         judge.counts['sequences completed'] += 1
+        print('ok')
     except Incomparable as reason:
         print('%s: %s' % (reason, reason.__cause__))
         judge.counts[str(reason)] += 1
-    except AssertionError as error:
-        sys.exit(str(error))
+    except Exception as error:
+        print(error if isinstance(error, AssertionError) else traceback.format_exc())
+        judge.counts['sequences failed'] += 1
     finally:
-        (options.inside / 'counts.json').write_text(json.dumps(judge.counts))
-        for each in (valkey, dunlin):
-            each.save_views()
-            actions.kill(each, layout.nodes)
+        for cluster in (judge.valkey, judge.dunlin):
+            cluster.save_views()
+            for node in cluster.nodes:
+                node.kill()
+                node.disconnect()
+        judge.valkey_thread.shutdown()
+    return judge.counts
 
 
-def run_sequence(seed, keeps_logs):
-    folder = pathlib.Path(tempfile.mkdtemp(prefix='dunlin-operations-%d-' % seed))
-    words = [*harness.DYING_WITH_PARENT, 'unshare', '--net', sys.executable, *sys.argv, '--seed', str(seed), '--inside', folder]
-    with open(folder / 'steps.txt', 'w') as output:
-        try:
-            has_failed = subprocess.run(words, stdout=output, stderr=output, timeout=SEQUENCE_TIMEOUT_S).returncode != 0
-        except subprocess.TimeoutExpired:
-            has_failed = True
-    counts = collections.Counter({'sequences failed': int(has_failed)})
-    if (folder / 'counts.json').exists():
-        counts.update(json.loads((folder / 'counts.json').read_text()))
+def run_sequence(options, values, seed):
+    """Runs in a worker process. Returns the counts and the text to print."""
+    enter_new_network()
+    folder = pathlib.Path(tempfile.mkdtemp(prefix='dunlin-operations-%d-' % seed, dir=TEMPORARY))
+    with open(folder / 'steps.txt', 'w') as output, contextlib.redirect_stdout(output):
+        counts = judge_sequence(options, values, seed, folder)
     steps = (folder / 'steps.txt').read_text()
-    if has_failed:
-        print('seed %d FAILED, logs in %s\n%s' % (seed, folder, steps), flush=True)
-        return counts
-    print('seed %d: %s' % (seed, 'ok' if counts['sequences completed'] else steps.splitlines()[-1]), flush=True)
-    if not keeps_logs:
+    if counts['sequences failed']:
+        return counts, 'seed %d FAILED, logs in %s\n%s' % (seed, folder, steps)
+    if not options.keep_logs:
         shutil.rmtree(folder)
+    return counts, 'seed %d: %s' % (seed, steps.splitlines()[-1])
+
+
+def start_worker(jobs):
+    harness.die_with_parent()
+    time.sleep(random.uniform(0, jobs / 4))  # Spreads the starts of the first clusters.
+
+
+def run_side_by_side(options, values, seeds, jobs):
+    """Returns the counts by seed."""
+    jobs, counts = max(min(jobs, len(seeds)), 1), {}
+    with concurrent.futures.ProcessPoolExecutor(jobs, multiprocessing.get_context('fork'), start_worker, [jobs]) as pool:
+        seed_of = {pool.submit(run_sequence, options, values, seed): seed for seed in seeds}
+        for done in concurrent.futures.as_completed(seed_of):
+            counts[seed_of[done]], text = done.result()
+            print(text, flush=True)
     return counts
 
 
 def parse_arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('valkey', help='the path of valkey-server')
+    parser.add_argument('seeds', type=int, nargs='*', help='run only these sequences')
     parser.add_argument('--sequences', type=int, default=100)
     parser.add_argument('--steps', type=int, default=9, help='of a sequence, at least (9)')
-    parser.add_argument('--jobs', type=int, default=12, help='sequences at a time (12)')
+    parser.add_argument('--jobs', type=int, default=24, help='sequences at a time (24)')
     parser.add_argument('--seed', type=int, default=random.randrange(1 << 20), help='of the first sequence; the others count up')
     parser.add_argument('--option', action='append', default=[], metavar='"NAME VALUE"', help='for Dunlin only')
     parser.add_argument('--keep-logs', action='store_true', help='also of sequences that pass')
-    parser.add_argument('--inside', type=pathlib.Path, help=argparse.SUPPRESS)
-    return parser.parse_args()
+    parser.add_argument('--against-itself', action='store_true', help="checks the judge: Valkey takes Dunlin's place")
+    return parser.parse_intermixed_args()
 
 
 def main():
     options = parse_arguments()
-    if options.inside:
-        return run_inside(options)
-    total = collections.Counter()
-    with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
-        for counts in pool.map(lambda index: run_sequence(options.seed + index, options.keep_logs), range(options.sequences)):
-            total.update(counts)
+    values = option_values(options.valkey)
+    seeds = options.seeds or range(options.seed, options.seed + options.sequences)
+    counts = run_side_by_side(options, values, seeds, options.jobs)
+    # A slow restart may have hidden a fault, so these sequences run again under less load.
+    counts |= run_side_by_side(options, values, [seed for seed in seeds if counts[seed][SLOW_RESTART]], options.jobs // 2)
+    total = sum(counts.values(), collections.Counter())
     for name, count in sorted(total.items()):
         print('%6d  %s' % (count, name))
     if total['sequences failed']:
         return 1
-    return 'too few sequences were completed' if total['sequences completed'] < 0.75 * options.sequences else 0
+    return 'too few sequences were completed' if total['sequences completed'] < 0.75 * len(seeds) else 0
 
 
 if __name__ == '__main__':
