@@ -134,15 +134,20 @@ static bool has_library(const struct member *member, struct bytes code) {
     return has;
 }
 
+/* `is_optional`: a missing permission is only a warning, since redis-cli does without it. */
 static bool load_on(struct executor *executor, const struct member *member, struct bytes code,
-                    enum sender_conflict on_conflict, uint64_t *loaded) {
+                    enum sender_conflict on_conflict, bool is_optional, uint64_t *loaded) {
     struct bytes argv[4] = {BYTES_LITERAL("FUNCTION"), BYTES_LITERAL("LOAD")};
     size_t argc = 2;
     if (has_library(member, code)) return true;
     if (on_conflict == SENDER_REPLACE) argv[argc++] = BYTES_LITERAL("REPLACE");
     argv[argc++] = code;
     struct reply *reply = call_to_load(member->client, !executor_is_slotless(member), argc, argv);
-    if (on_conflict == SENDER_SKIP && executor_is_error(reply, "already exists")) {
+    bool is_denied = is_optional && executor_is_error(reply, "NOPERM");
+    if (is_denied)
+        fprintf(executor->context->err, "*** A library of functions is not copied to %s:%d: %.*s\n",
+                member->node->host, member->node->port, BYTES_PRINTED(reply->text));
+    if (is_denied || (on_conflict == SENDER_SKIP && executor_is_error(reply, "already exists"))) {
         reply_destroy(reply);
         return true;
     }
@@ -159,7 +164,7 @@ bool executor_load_library(struct executor *executor, struct bytes code,
     uint64_t copies = 0;
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct member *member = &executor->members[i];
-        if (is_primary(member) && !load_on(executor, member, code, on_conflict, &copies))
+        if (is_primary(member) && !load_on(executor, member, code, on_conflict, false, &copies))
             return false;
     }
     *loaded += copies > 0;
@@ -209,7 +214,8 @@ bool executor_equip_primary(struct executor *executor, const struct member *memb
     uint64_t loaded = 0;
     bool is_done = true;
     for (size_t i = 0; list != NULL && i < list->count && is_done; i++)
-        is_done = load_on(executor, member, code_of(&list->items[i]), SENDER_REPLACE, &loaded);
+        is_done =
+            load_on(executor, member, code_of(&list->items[i]), SENDER_REPLACE, true, &loaded);
     reply_destroy(list);
     if (loaded > 0) {
         report_info(&executor->report, ">>> Copied %llu libraries of functions to %s:%d\n",

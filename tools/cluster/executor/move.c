@@ -46,7 +46,8 @@ struct job {
     pthread_t thread;
     struct slot_mover mover; /* The job's thread's, but for moved_keys. */
     _Atomic uint64_t bytes_per_key;
-    bool is_export; /* The servers move the slots; set before the first news. */
+    atomic_bool is_export; /* The servers move the slots. */
+    unsigned exported_end; /* They have moved the step's slots below this one. */
 
     /* Guarded by the pool's lock. */
     size_t moved_count;
@@ -206,7 +207,7 @@ static size_t next_size(const struct pool *pool, size_t size, uint64_t took_ms) 
 static bool move_groups(struct job *job) {
     struct pool *pool = job->pool;
     uint16_t slots[SLOT_GROUP_MAX];
-    unsigned slot = 0;
+    unsigned slot = job->exported_end;
     size_t size = next_size(pool, GROUP_FIRST, GROUP_SHORT_MS);
     for (;;) {
         if (atomic_load(&pool->begins_no_group)) return false;
@@ -226,7 +227,7 @@ static bool move_groups(struct job *job) {
 }
 
 /* Has the servers do it, some hundred slots at a time. */
-static bool export_slots(struct job *job) {
+static enum export_state export_slots(struct job *job, bool has_fallback) {
     struct pool *pool = job->pool;
     int64_t wanted = pool->executor->context->options.batch_slots;
     size_t size = wanted > 0 ? (size_t)wanted : EXPORT_SLOTS;
@@ -243,15 +244,16 @@ static bool export_slots(struct job *job) {
             slot_set_add(&group, slot);
             count++;
         }
-        if (count == 0) return true;
+        if (count == 0) return EXPORT_DONE;
         wait_for_window(pool);
         book(pool, (double)count);
         wait_for_replicas(job);
-        if (atomic_load(&pool->begins_no_group)) return false;
-        bool is_moved = slot_export_move(&job->mover, &group);
-        if (!is_moved) group = (struct slot_set){0};
+        if (atomic_load(&pool->begins_no_group)) return EXPORT_FAILED;
+        enum export_state state = slot_export_move(&job->mover, &group, has_fallback);
+        if (state != EXPORT_DONE) group = (struct slot_set){0};
         report_group(job, &group);
-        if (!is_moved) return false;
+        if (state != EXPORT_DONE) return state;
+        job->exported_end = slot;
     }
 }
 
@@ -323,8 +325,13 @@ static bool would_split_database(const struct job *job) {
 static bool move_all(struct job *job) {
     const struct cluster_options *options = &job->pool->executor->context->options;
     job->is_export = choose_export(job);
-    if (job->is_export) return export_slots(job);
-    if (options->needs_atomic || would_split_database(job)) {
+    bool may_move_keys = !options->needs_atomic && !would_split_database(job);
+    if (job->is_export) {
+        enum export_state state = export_slots(job, may_move_keys);
+        if (state != EXPORT_DENIED) return state == EXPORT_DONE;
+        job->is_export = false;
+    }
+    if (!may_move_keys) {
         slot_mover_fail(&job->mover,
                         options->needs_atomic
                             ? "the nodes do not support atomic slot migration"

@@ -9,6 +9,7 @@
 
 #define POLL_FIRST_US 5000u
 #define POLL_LAST_US 100000u
+#define CLEANUP_POLLS 600u
 
 /* One migration, as CLUSTER GETSLOTMIGRATIONS describes it. */
 struct migration {
@@ -95,8 +96,42 @@ void slot_export_find_running(struct client *client, struct slot_set *out) {
 
 /* ---- one move ---- */
 
-/* Asks the source to begin. True when it has. */
-static bool begin(struct slot_mover *mover, const struct slot_set *slots) {
+static bool is_denial(const char *why) {
+    static const char *const signs[] = {"AUTH", "WRONGPASS", "NOPERM", "unauthenticated"};
+    for (size_t i = 0; i < ARRAY_COUNT(signs); i++)
+        if (strstr(why, signs[i]) != NULL) return true;
+    return false;
+}
+
+static enum export_state fail(struct slot_mover *mover, const char *why, bool has_fallback) {
+    if (!has_fallback || !is_denial(why)) {
+        slot_mover_fail(mover, why);
+        return EXPORT_FAILED;
+    }
+    report_plain(&mover->report,
+                 "Slots move from %s:%d to %s:%d key by key, since an atomic move is denied: %s\n",
+                 mover->source->host, mover->source->port, mover->target->host, mover->target->port,
+                 why);
+    return EXPORT_DENIED;
+}
+
+/* Takes a reply of the source; NULL: the connection has failed. */
+static enum export_state check_reply(struct slot_mover *mover, struct reply *reply,
+                                     bool has_fallback) {
+    if (reply == NULL) return fail(mover, client_error(mover->source_client), false);
+    enum export_state state = reply->kind == REPLY_ERROR
+                                  ? fail(mover, (const char *)reply->text.data, has_fallback)
+                                  : EXPORT_RUNS;
+    reply_destroy(reply);
+    return state;
+}
+
+/* Asks the source to begin, provided that the tool may follow the progress. */
+static enum export_state begin(struct slot_mover *mover, const struct slot_set *slots,
+                               bool has_fallback) {
+    enum export_state state = check_reply(
+        mover, executor_ask(mover->source_client, "CLUSTER GETSLOTMIGRATIONS"), has_fallback);
+    if (state != EXPORT_RUNS) return state;
     struct buffer request = {0};
     unsigned slot = 0;
     unsigned first;
@@ -109,23 +144,16 @@ static bool begin(struct slot_mover *mover, const struct slot_set *slots) {
     enum status status = client_send_raw(mover->source_client, buffer_view(&request));
     if (status == STATUS_OK) status = client_read(mover->source_client, &reply);
     buffer_deinit(&request);
-    bool has_begun = status == STATUS_OK && reply->kind != REPLY_ERROR;
-    if (!has_begun) {
-        slot_mover_fail(mover, reply == NULL ? client_error(mover->source_client)
-                                             : (const char *)reply->text.data);
-    }
-    reply_destroy(reply);
-    return has_begun;
+    return check_reply(mover, status == STATUS_OK ? reply : NULL, has_fallback);
 }
 
 /* The state of the newest migration of exactly these slots; the server lists the newest first. */
-enum progress_state { EXPORT_RUNS, EXPORT_DONE, EXPORT_FAILED };
-
-static enum progress_state look(struct slot_mover *mover, const struct slot_set *slots) {
+static enum export_state look(struct slot_mover *mover, const struct slot_set *slots,
+                              bool has_fallback) {
     // A source that has given away its last slot becomes a replica, and loads the target's data.
     struct reply *reply =
         executor_ask_when_loaded(mover->source_client, "CLUSTER GETSLOTMIGRATIONS");
-    enum progress_state state = EXPORT_FAILED;
+    enum export_state state = EXPORT_FAILED;
     bool is_found = false;
     for (size_t i = 0; is_list(reply) && i < reply->count && !is_found; i++) {
         struct migration migration = read_migration(&reply->items[i]);
@@ -135,8 +163,10 @@ static enum progress_state look(struct slot_mover *mover, const struct slot_set 
                 : is_over(&migration)  ? EXPORT_FAILED
                                        : EXPORT_RUNS;
         if (state == EXPORT_FAILED) {
-            slot_mover_fail(mover, migration.message.len > 0 ? (const char *)migration.message.data
-                                                             : "Slot migration was cancelled");
+            state = fail(mover,
+                         migration.message.len > 0 ? (const char *)migration.message.data
+                                                   : "Slot migration was cancelled",
+                         has_fallback);
         }
     }
     if (reply == NULL)
@@ -149,16 +179,35 @@ static enum progress_state look(struct slot_mover *mover, const struct slot_set 
     return state;
 }
 
-bool slot_export_move(struct slot_mover *mover, const struct slot_set *slots) {
-    if (!begin(mover, slots)) return false;
-    enum progress_state state;
+/* The target refuses SETSLOT until it has seen the move end and has deleted the keys that arrived.
+ * The probe names no node, so it fails in any case. */
+static void await_cleanup(const struct slot_mover *mover, const struct slot_set *slots) {
+    unsigned polls = 0;
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
+        while (slot_set_has(slots, slot) && polls < CLEANUP_POLLS) {
+            struct reply *reply =
+                executor_ask(mover->target_client, "CLUSTER SETSLOT %u IMPORTING -", slot);
+            bool is_busy =
+                executor_is_error(reply, "TRYAGAIN") || executor_is_error(reply, "in progress");
+            reply_destroy(reply);
+            if (!is_busy) break;
+            polls++;
+            usleep(POLL_LAST_US);
+        }
+    }
+}
+
+enum export_state slot_export_move(struct slot_mover *mover, const struct slot_set *slots,
+                                   bool has_fallback) {
+    enum export_state state = begin(mover, slots, has_fallback);
+    if (state != EXPORT_RUNS) return state;
     for (useconds_t wait_us = POLL_FIRST_US;;
          wait_us = wait_us * 2 < POLL_LAST_US ? wait_us * 2 : POLL_LAST_US) {
-        state = look(mover, slots);
+        state = look(mover, slots, has_fallback);
         if (state != EXPORT_RUNS) break;
         if (mover->stops != NULL && atomic_load(mover->stops)) {
             reply_destroy(executor_ask(mover->source_client, "CLUSTER CANCELSLOTMIGRATIONS"));
-            return false;
+            return EXPORT_FAILED;
         }
         usleep(wait_us);
     }
@@ -168,5 +217,6 @@ bool slot_export_move(struct slot_mover *mover, const struct slot_set *slots) {
         slot_mover_tell(mover, slot);
         report_plain(&mover->report, "\n");
     }
-    return state == EXPORT_DONE;
+    if (state == EXPORT_DENIED) await_cleanup(mover, slots);
+    return state;
 }

@@ -16,9 +16,17 @@ MUST_USE bool slot_export_is_known(struct client *client);
 /* Whether both, which know it, can do it with each other: the servers of one kind can. */
 MUST_USE bool slot_export_fits(struct client *source, struct client *target);
 
-/* Moves the slots; all of them arrive or none. False when it failed, which the mover's report says,
- * or when it was cancelled because the mover shall stop. */
-MUST_USE bool slot_export_move(struct slot_mover *mover, const struct slot_set *slots);
+enum export_state {
+    EXPORT_RUNS,
+    EXPORT_DONE,
+    EXPORT_FAILED, /* The mover's report says why, unless the mover was told to stop. */
+    EXPORT_DENIED, /* The tool or the source lacks a password or a permission. */
+};
+
+/* Moves the slots; all of them arrive or none. After EXPORT_DENIED they can move key by key, which
+ * needs only the tool's login. Without `has_fallback` that result is EXPORT_FAILED. */
+MUST_USE enum export_state slot_export_move(struct slot_mover *mover, const struct slot_set *slots,
+                                            bool has_fallback);
 
 /* Adds the slots that this node is sending away now. */
 void slot_export_find_running(struct client *client, struct slot_set *out);
