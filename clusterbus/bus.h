@@ -618,6 +618,7 @@ struct bus_node_view {
 
 size_t bus_node_count(const struct bus *bus);           /* Myself and handshakes included. */
 uint32_t bus_live_replica_count(const struct bus *bus); /* My replicas that have not failed. */
+bool bus_has_foreign_replica(const struct bus *bus);    /* One of my replicas may be no Dunlin. */
 
 /* `index` is below bus_node_count; myself is 0. The order changes only when a node is removed. */
 void bus_node_view_at(const struct bus *bus, size_t index, struct bus_node_view *out);

@@ -14,6 +14,12 @@ uint32_t bus_live_replica_count(const struct bus *bus) {
     return count;
 }
 
+bool bus_has_foreign_replica(const struct bus *bus) {
+    for (uint32_t i = 0; i < bus->myself->replica_count; i++)
+        if (bus->myself->replicas[i]->own_flags == 0) return true;
+    return false;
+}
+
 static uint64_t wall_of(const struct bus *bus, uint64_t moment_ms) {
     if (moment_ms == 0) return 0;
     uint64_t ago_ms = bus->now_ms - moment_ms;

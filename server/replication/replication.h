@@ -198,12 +198,16 @@ void replication_tell_first(struct replication *replication, const struct sessio
 void replication_note_failed(struct replication *replication,
                              bool (*has_failed)(void *arg, struct bytes node_id), void *arg);
 
-/* Whether there are replicas and all carry out CLUSTER SETSLOT: Valkey's from 8.0 on, and ours. Those
- * that synchronise or hang count, too. */
+/* Whether each of this cluster node's replicas names its node id. A link without one is then a
+ * tool's. Any thread. */
+void replication_require_node_ids(struct replication *replication, bool is_required);
+
+/* Whether a replica follows slot moves: Valkey's from 8.0 on, and ours. Those that synchronise or
+ * hang count, too. */
 bool replication_can_tell_slots(struct replication *replication);
 
-/* The same of CLUSTER SYNCSLOTS in the stream: only ours. */
-bool replication_knows_moves(struct replication *replication);
+/* Whether no reader of the stream would fail on CLUSTER SETSLOT. */
+bool replication_all_know_setslot(struct replication *replication);
 
 /* In the stream, our replicas run the command behind these words. Other servers only acknowledge,
  * provided that the command has an odd number of words. */

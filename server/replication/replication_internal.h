@@ -277,6 +277,7 @@ struct replication {
     int stream_database; /* Selected in a stream that was cut; -1 none. */
     _Atomic bool refuses_replicas;
     _Atomic bool waives_acks;
+    _Atomic bool requires_node_ids;
     _Atomic uint32_t acks_wanted; /* The option, for threads that may not read the options. */
     /* The highest offset of this history that another server is known to have; under the lock. */
     uint64_t confirmed_offset;

@@ -70,6 +70,9 @@ void scripted_begin(struct scripted *scripted, struct command_context *outer,
     scripted->session.forwarding_state = outer->session->forwarding_state;
     scripted->session.is_no_touch = outer->session->is_no_touch;
     scripted->session.is_import_source = outer->session->is_import_source;
+    // WAIT and WAITAOF ask about the client's earlier writes.
+    scripted->session.write_offset = outer->session->write_offset;
+    scripted->session.write_position = outer->session->write_position;
     // The slow log names the client that sent the script.
     memcpy(scripted->session.peer, outer->session->peer, sizeof(scripted->session.peer));
     scripted->session.name = outer->session->name;

@@ -131,6 +131,24 @@ static bool would_split_database(struct command_context *context,
     return true;
 }
 
+/* A reader that does not know the command must not keep it from the replicas that do. */
+static void propagate(struct command_context *context, const struct bus_command *command) {
+    enum { ARGC = 5 }; // The prefix needs an odd number, so STABLE gets an empty argument.
+    static const char *const prefix[] = {REPLICATION_PRIVATE_PREFIX};
+    if (replication_all_know_setslot(context_modules(context)->replication)) {
+        context_propagate_to_replicas(context, context->argv, context->argc);
+        return;
+    }
+    struct bytes argv[ARRAY_COUNT(prefix) + ARGC];
+    uint32_t argc = 0;
+    for (size_t i = 0; i < ARRAY_COUNT(prefix); i++)
+        argv[argc++] = bytes_of_text(prefix[i]);
+    for (uint32_t i = 0; i < ARGC - 1; i++)
+        argv[argc++] = context->argv[i];
+    argv[argc++] = command->node.len > 0 ? command->node : BYTES_LITERAL("");
+    context_propagate_to_replicas(context, argv, argc);
+}
+
 static void set_slot(struct command_context *context, struct bus_command *command,
                      int64_t timeout_ms) {
     if (would_split_database(context, command)) return;
@@ -153,7 +171,7 @@ static void set_slot(struct command_context *context, struct bus_command *comman
     // Everybody is parked until this is in the stream. If the node has just become a replica,
     // because its last slot has left, it no longer has a stream of its own, and the bus tells the
     // other nodes.
-    context_propagate_to_replicas(context, context->argv, context->argc);
+    propagate(context, command);
     // The reply waits for no acknowledgement: an error would say that nothing has changed.
     const struct ack_need needs = context->session->needs;
     context_commit(context);

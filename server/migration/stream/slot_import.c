@@ -121,7 +121,7 @@ static bool await_replicas(struct command_context *context, uint64_t offset, uin
                            const char *late_reply) {
     const struct command_modules *modules = context_modules(context);
     cluster_note_failed_replicas(modules->cluster);
-    if (!replication_knows_moves(modules->replication)) return false;
+    if (!replication_can_tell_slots(modules->replication)) return false;
     context->session->write_offset = offset;
     cluster_run_when_told(context, timeout_ms, late_reply);
     return true;

@@ -85,7 +85,7 @@ void acks_apply_options(struct replication *replication) {
 
 /* Replicas have come or gone, or time has passed. */
 static void acks_count_replicas(struct replication *replication) {
-    atomic_store(&gate_of(replication)->good_replicas, replicas_count_good(replication));
+    atomic_store(&gate_of(replication)->good_replicas, replicas_count_candidates(replication));
 }
 
 void acks_advance(struct replication *replication) {
@@ -97,7 +97,8 @@ void acks_advance(struct replication *replication) {
     pthread_mutex_lock(&replication->lock);
     for (const struct replica *replica = replication->replicas;
          replica != NULL && count < COUNTED_MAX; replica = replica->next)
-        if (replica_has(replica, 0)) offsets[count++] = replica->ack.offset;
+        if (replica_has(replica, 0) && replica_can_take_over(replica))
+            offsets[count++] = replica->ack.offset;
     bool has_moved = ack_gate_advance(gate, offsets, count);
     has_moved |= confirmation_advance(replication);
     pthread_mutex_unlock(&replication->lock);

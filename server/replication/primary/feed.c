@@ -346,7 +346,7 @@ static bool is_short_of_replicas(struct replication *replication) {
     const struct replication_options *options = replication->options;
     uint64_t wanted = options->min_replicas_max_lag_s > 0 ? options->min_replicas : 0;
     if (options->acks_wanted > wanted) wanted = options->acks_wanted;
-    if (atomic_load(&replication->is_replica) || replicas_count_good(replication) >= wanted)
+    if (atomic_load(&replication->is_replica) || replicas_count_candidates(replication) >= wanted)
         return false;
     return replication->has_confirmed || replication_has_data(replication);
 }

@@ -177,7 +177,11 @@ bool replica_has(const struct replica *replica, uint64_t offset);
 /* Online replicas that have acknowledged both. Each has NOTHING_DURABLE on its disk. */
 uint32_t replicas_count_acked(struct replication *replication, uint64_t offset,
                               int64_t durable_offset);
+/* False for a link that only reads the stream: a tool, or a server outside the cluster. WAIT,
+ * min-replicas-to-write and INFO count such readers, as in Redis. Nothing else relies on them. */
+bool replica_can_take_over(const struct replica *replica);
 uint32_t replicas_count_good(struct replication *replication);
+uint32_t replicas_count_candidates(struct replication *replication); /* Good, and no readers. */
 uint32_t replicas_count(struct replication *replication);
 void replica_close(struct replica *replica); /* Any thread: soon. */
 /* Tells one that waits for a snapshot why it gets none, and closes its link. `text` is a literal.

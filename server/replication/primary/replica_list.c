@@ -141,6 +141,19 @@ uint64_t replication_full_offset(struct replication *replication) {
 
 /* -- counting -- */
 
+void replication_require_node_ids(struct replication *replication, bool is_required) {
+    if (atomic_load(&replication->requires_node_ids) != is_required)
+        atomic_store(&replication->requires_node_ids, is_required);
+}
+
+bool replica_can_take_over(const struct replica *replica) {
+    if (replica->purpose != PURPOSE_STREAM || !replica_can(replica, CAPA_PSYNC)) return false;
+    if (replica->peer.node_id[0] != '\0') return true;
+    // A server with only a Unix socket has no port, but names its version.
+    bool is_server = replica->peer.port != 0 || replica_can(replica, CAPA_SETSLOT);
+    return is_server && !atomic_load(&replica->replication->requires_node_ids);
+}
+
 bool replica_has(const struct replica *replica, uint64_t offset) {
     return replica->state == REPLICA_ONLINE && replica->ack.has_come &&
            replica->ack.offset >= offset;
@@ -156,15 +169,24 @@ uint32_t replicas_count_acked(struct replication *replication, uint64_t offset,
     return count;
 }
 
-uint32_t replicas_count_good(struct replication *replication) {
+static uint32_t count_good(struct replication *replication, bool counts_readers) {
     uint64_t lag_ms = replication->options->min_replicas_max_lag_s * SECOND_MS + SECOND_MS - 1;
     uint64_t now_ms = clock_monotonic_ms();
     uint32_t count = 0;
     pthread_mutex_lock(&replication->lock);
     for (REPLICAS_EACH(replica, replication))
-        count += replica_has(replica, 0) && now_ms - replica->ack.heard_ms <= lag_ms;
+        count += replica_has(replica, 0) && now_ms - replica->ack.heard_ms <= lag_ms &&
+                 (counts_readers || replica_can_take_over(replica));
     pthread_mutex_unlock(&replication->lock);
     return count;
+}
+
+uint32_t replicas_count_good(struct replication *replication) {
+    return count_good(replication, true);
+}
+
+uint32_t replicas_count_candidates(struct replication *replication) {
+    return count_good(replication, false);
 }
 
 uint32_t replicas_count(struct replication *replication) {

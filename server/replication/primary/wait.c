@@ -102,12 +102,16 @@ static void refused(struct session *session, void *arg) {
     conclude(arg, session, false);
 }
 
+static bool follows_slots(const struct replica *replica) {
+    return replica_can_take_over(replica) && replica_can(replica, CAPA_SETSLOT);
+}
+
 /* Whether as many replicas have it as were online when the wait began, and no replica that is
  * online lacks it. The list is locked. */
 static bool are_told(const struct replication *replication, const struct waiter *waiter) {
     uint64_t count = 0;
     for (REPLICAS_EACH(replica, replication)) {
-        if (!replica_has(replica, 0) || replica->has_failed) continue;
+        if (!follows_slots(replica) || !replica_has(replica, 0) || replica->has_failed) continue;
         if (!replica_has(replica, waiter->offset)) return false;
         count++;
     }
@@ -238,35 +242,33 @@ void replication_note_failed(struct replication *replication,
     pthread_mutex_unlock(&replication->lock);
 }
 
-/* The replicas that have or will have the stream, and what all of them understand. */
+/* The replicas that follow slot moves, and what all readers of the stream understand. */
 struct audience {
     uint32_t count;
     /* Those that are online. Not those that the cluster holds for failed: a hanging replica keeps
      * its connection until repl-timeout. They are told all the same, since they may come back. */
     uint32_t awaited;
-    bool all_know_setslot, all_know_moves, all_know_vrestore;
+    bool all_know_setslot, all_know_vrestore;
 };
 
 static struct audience find_audience(struct replication *replication) {
-    struct audience audience = {
-        .all_know_setslot = true, .all_know_moves = true, .all_know_vrestore = true};
+    struct audience audience = {.all_know_setslot = true, .all_know_vrestore = true};
     pthread_mutex_lock(&replication->lock);
     for (REPLICAS_EACH(replica, replication)) {
         if (!replica_is_listed(replica) || replica->purpose != PURPOSE_STREAM) continue;
         audience.all_know_vrestore &= replica_can(replica, CAPA_VRESTORE);
-        if (!replica_can(replica, CAPA_PSYNC)) continue; // Tools, which never take over.
+        if (!replica_can(replica, CAPA_PSYNC)) continue; // It runs no commands.
+        audience.all_know_setslot &= follows_slots(replica);
+        if (!follows_slots(replica)) continue;
         audience.count++;
         audience.awaited += replica_has(replica, 0) && !replica->has_failed;
-        audience.all_know_setslot &= replica_can(replica, CAPA_SETSLOT);
-        audience.all_know_moves &= replica_can(replica, CAPA_SLOT_MOVES);
     }
     pthread_mutex_unlock(&replication->lock);
     return audience;
 }
 
-bool replication_knows_moves(struct replication *replication) {
-    struct audience audience = find_audience(replication);
-    return audience.count > 0 && audience.all_know_moves;
+bool replication_all_know_setslot(struct replication *replication) {
+    return find_audience(replication).all_know_setslot;
 }
 
 bool replication_all_know_vrestore(struct replication *replication) {
@@ -274,8 +276,7 @@ bool replication_all_know_vrestore(struct replication *replication) {
 }
 
 bool replication_can_tell_slots(struct replication *replication) {
-    struct audience audience = find_audience(replication);
-    return audience.count > 0 && audience.all_know_setslot;
+    return find_audience(replication).count > 0;
 }
 
 uint64_t replication_old_arrivals(const struct replication *replication) {

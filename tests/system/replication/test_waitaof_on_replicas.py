@@ -62,3 +62,17 @@ def test_the_wait_for_the_own_disk_ends_when_the_log_is_switched_off(lab):
         node.call('CONFIG', 'SET', 'appendonly', 'no')
         reply = writer.read()
         assert isinstance(reply, ReplyError) and 'appendonly is disabled' in str(reply)
+
+
+def test_a_script_counts_only_replicas_with_the_clients_writes(lab):
+    primary, replica = lab.node(), lab.node({'appendonly': 'yes', 'appendfsync': 'always'})
+    replica.follow(primary)
+    script = "return {redis.call('WAIT', 1, 0), redis.call('WAITAOF', 0, 1, 0)[2]}"
+    with primary.connect() as client:
+        client.call('SET', 'k', 1)
+        assert client.call('WAITAOF', 0, 1, 0) == [0, 1]
+        assert client.call('EVAL', script, 0) == [1, 1]
+        replica.pause()
+        client.call('SET', 'k', 2)
+        assert client.call('EVAL', script, 0) == [0, 0]
+    replica.resume()
