@@ -167,6 +167,9 @@ enum bus_result bus_step(struct bus *bus, const struct bus_input *input, struct 
     case BUS_INPUT_TICK:
         if (bus->slot_state->stray_count > 0 && bus->tick_count % STRAYS_EVERY == 0)
             strays_forget_empty(bus);
+        if (bus->slot_state->stray_count > 0) strays_announce(bus);
+        epoch_tick(bus);
+        crossing_tick(bus);
         cron_run(bus);
         agreement_tick(bus);
         break;

@@ -6,7 +6,7 @@ clusterbus_sources = raft_sources + topology_sources + files(
   'core/effects.c', 'core/result.c', 'core/slot_map.c',
   'gossip/cluster_id.c', 'gossip/failure.c', 'gossip/gossip.c', 'gossip/handshake.c', 'gossip/links.c', 'gossip/message.c',
   'gossip/myself.c', 'gossip/node_table.c', 'gossip/open_runs.c', 'gossip/seeds.c', 'gossip/watch.c',
-  'slots/open_slots.c', 'slots/owners.c', 'slots/strays.c',
+  'slots/crossing.c', 'slots/epochs.c', 'slots/open_slots.c', 'slots/owners.c', 'slots/strays.c',
   'election/failover.c', 'election/manual_failover.c', 'election/replica_migration.c', 'election/roles.c',
   'election/successor.c',
   'claims/claims.c', 'claims/forget.c',

@@ -7,6 +7,8 @@
 #include "clusterbus/core/conf_words.h"
 #include "server/base/number.h"
 
+#define SETTLED_VAR "settled-" /* A node's id completes the name. */
+
 #define DEFAULT_BUS_PORT_OFFSET 10000
 
 enum { FORMING = 1, FORMING_SHARES = 2 }; /* The variable `forming`: see bootstrap.c. */
@@ -177,6 +179,12 @@ void nodes_conf_write(const struct bus *bus, struct buffer *out) {
         const struct node *node = bus->table->nodes[i];
         if (node->is_awaited && !node_is(node, BUS_NODE_HANDSHAKE))
             buffer_append_format(out, " meeting %llu", (unsigned long long)node_id_hash(&node->id));
+    }
+    for (uint32_t i = 0; i < bus->table->count; i++) {
+        const struct node *node = bus->table->nodes[i];
+        if (node->settled_epoch < node->config_epoch && node_is(node, BUS_NODE_PRIMARY))
+            buffer_append_format(out, " " SETTLED_VAR ID_FORMAT " %llu", node->id.text,
+                                 (unsigned long long)node->settled_epoch);
     }
     buffer_append_u8(out, '\n');
 }
@@ -372,6 +380,12 @@ static void load_meeting(struct bus *bus, uint64_t id_hash) {
         bus->table->nodes[i]->is_awaited |= node_id_hash(&bus->table->nodes[i]->id) == id_hash;
 }
 
+static void load_settled(struct bus *bus, struct bytes id_text, uint64_t epoch) {
+    struct node_id id;
+    struct node *node = node_id_parse(id_text, &id) ? node_find(bus, &id) : NULL;
+    if (node != NULL && epoch < node->config_epoch) node->settled_epoch = epoch;
+}
+
 static bool load_vars(struct bus *bus, struct bytes line) {
     for (struct bytes name = conf_take_word(&line); name.len > 0; name = conf_take_word(&line)) {
         struct bytes value = conf_take_word(&line);
@@ -403,6 +417,8 @@ static bool load_vars(struct bus *bus, struct bytes line) {
                 (struct plan){.is_forming = true, .shares = number == FORMING_SHARES};
         else if (bytes_equal_text(name, "meeting"))
             load_meeting(bus, number);
+        else if (bytes_start_with(name, SETTLED_VAR))
+            load_settled(bus, bytes_from(name, strlen(SETTLED_VAR)), number);
         else if (!is_obsolete_var(name))
             bus_log(bus, LOG_LEVEL_NOTICE, "Skipping unknown cluster config variable '%.*s'",
                     (int)name.len, (const char *)name.data);

@@ -57,6 +57,9 @@ static void note_sender(struct bus *bus, struct node *sender, const struct wire_
         claims_on_new_epoch(bus, sender, header);
         bus_save_durably(bus);
     }
+    if (claims_primary && header->config_epoch == sender->config_epoch)
+        epoch_learn(bus, sender, header->config_epoch, header->epoch_span);
+    sender->lacks_settled_epochs = header->epoch_span == 0;
     sender->repl_offset = header->repl_offset;
     sender->claims_primary = claims_primary;
     if (claims_primary && header->state == 0) sender->gave_up_ms = 0; /* It serves again. */
@@ -368,7 +371,7 @@ static void dispatch(struct bus *bus, struct link *link, struct node *sender,
         manual_failover_on_request(bus, link, sender);
         break;
     case WIRE_UPDATE:
-        if (!i_am_bound(bus)) claims_on_update(bus, message);
+        if (!i_am_bound(bus)) claims_on_update(bus, sender, message);
         break;
     case WIRE_LOG:
         /* It names no sender, so an address that we dialled must have answered as that node. */

@@ -67,7 +67,9 @@ void ending_defend_slots(struct bus *bus) {
     if (have_replicas_answered(bus, agreement->owes_epoch_ms)) agreement->owes_epoch_ms = 0;
     if (!state_misses_replica(bus)) return;
     agreement->owes_epoch_ms = 0;
-    if (epoch_bump(bus)) message_broadcast_pong(bus, false);
+    epoch_bump(bus);
+    epoch_settle(bus);
+    message_broadcast_pong(bus, false);
 }
 
 void ending_on_last_state(struct bus *bus, struct bytes message) {

@@ -10,9 +10,7 @@ static void resolve_collision(struct bus *bus, const struct node *sender, uint64
     if (bus->gossip->hands_slots_over) return; /* Or the target's claim. */
     if (epoch != me->config_epoch || sender->config_epoch != me->config_epoch) return;
     if (node_id_compare(&sender->id, &me->id) <= 0) return;
-    bus->gossip->current_epoch++;
-    node_set_epoch(bus, me, bus->gossip->current_epoch);
-    bus_save_durably(bus);
+    epoch_take(bus, bus->gossip->current_epoch + 1);
     bus_log(bus, LOG_LEVEL_NOTICE,
             "configEpoch collision with node " ID_FORMAT ". Updating my configEpoch to %llu",
             sender->id.text, (unsigned long long)bus->gossip->current_epoch);
@@ -28,7 +26,8 @@ struct claim {
     bool same_shard;
     bool had_slots;
     uint32_t took_from_served;
-    bool gave_me_slots; /* Slots that I was importing, and it has given up. */
+    bool may_succeed; /* It is a new primary, and settled epochs decide against its predecessor. */
+    bool needs_epoch; /* I take or keep a slot that I have imported from it. */
     bool has_dirty;
     bool has_unmoved;
     struct slot_set dirty;   /* Slots with keys that I have lost. */
@@ -44,10 +43,13 @@ static bool may_cross_adoption(const struct bus *bus) {
 
 /* Records that I lose a slot that has keys. If I was moving the slot to the claimant, or to the
  * primary that it has replaced, these keys have not arrived there yet: the move was declared
- * finished too early. */
+ * finished too early. And `redis-cli --cluster fix` gives a slot to the node with most of its keys,
+ * before it fetches those of the former owner. */
 static void note_lost_keys(struct bus *bus, struct claim *claim, uint16_t slot) {
     const struct node *target = node_of_member(bus, slot_map_migrating(bus->slots, slot));
-    if (may_cross_adoption(bus) || (target != NULL && node_same_shard(target, claim->node))) {
+    bool is_repair = (claim->node->own_flags & WIRE_HAS_STRAYS) != 0 && !claim->same_shard;
+    if (is_repair || may_cross_adoption(bus) ||
+        (target != NULL && node_same_shard(target, claim->node))) {
         slot_set_add(&claim->unmoved, slot);
         claim->has_unmoved = true;
     } else {
@@ -56,27 +58,28 @@ static void note_lost_keys(struct bus *bus, struct claim *claim, uint16_t slot) 
     }
 }
 
-/* The source of a slot has got a higher epoch before it heard that the slot is mine. It is about to give
- * the slot up, which would leave it without an owner. */
-static bool crosses_import(const struct bus *bus, const struct claim *claim, uint16_t slot) {
-    const struct slot_state *state = bus->slot_state;
-    return state->came_from[slot] == claim->node->member &&
-           bus->now_ms - state->completed_ms <= bus->config.node_timeout_ms &&
-           slot_map_migrating(bus->slots, slot) == MEMBER_NONE &&
-           !slot_set_has(&state->moving, slot);
+static bool outranks_owner(const struct bus *bus, const struct claim *claim, uint16_t slot) {
+    if (slot_map_is_unclaimed(bus->slots, slot)) return true;
+    const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
+    if (claim->node->is_replaced && epoch_succeeds(owner, claim->node)) return false;
+    if (claim->may_succeed && epoch_succeeds(claim->node, owner)) return true;
+    return !slot_map_claim_is_stale(bus->slots, slot, claim->node->member, claim->epoch);
 }
 
 /* Applies a claim for a slot that the node does not have yet (5.4 step 2). */
 static void take_slot(struct bus *bus, struct claim *claim, uint16_t slot) {
-    if (slot_map_claim_is_stale(bus->slots, slot, claim->node->member, claim->epoch)) return;
+    if (!outranks_owner(bus, claim, slot)) return;
+    enum crossing crossing = crossing_judge(bus, slot, claim->node);
+    if (crossing == CROSSING_MAY_BE_OLD) message_ping_if_idle(bus, claim->node);
+    /* A new epoch would outrank the claim for the slots that I am handing over. */
+    claim->needs_epoch |= crossing == CROSSING_UNRELEASED && !bus->gossip->hands_slots_over;
+    if (crossing != CROSSING_NONE) return;
+
     struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
-    if (owner == bus->myself && crosses_import(bus, claim, slot)) {
-        slot_set_importing(bus, slot, claim->node); /* follow_open_slot takes it again. */
-        bus->slot_state->imported_ms = bus->now_ms;
-    } else if (owner == bus->myself && bus->host.slot_key_count(bus->host.context, slot) > 0) {
+    if (owner == bus->myself && bus->host.slot_key_count(bus->host.context, slot) > 0)
         note_lost_keys(bus, claim, slot);
-    }
-    bus->slot_state->came_from[slot] = MEMBER_NONE;
+    if (owner != NULL && claim->may_succeed && epoch_succeeds(claim->node, owner))
+        owner->is_replaced = true;
     if (owner != NULL && owner == claim->served) claim->took_from_served++;
 
     if (slot_map_migrating(bus->slots, slot) != MEMBER_NONE && !claim->same_shard)
@@ -109,7 +112,7 @@ static bool nobody_else_claims(const struct bus *bus, const struct node *source)
 static void follow_open_slot(struct bus *bus, struct claim *claim, uint16_t slot) {
     struct node *node = claim->node;
     struct node *target = node_of_member(bus, slot_map_migrating(bus->slots, slot));
-    if (target != NULL && target != node && node_same_shard(target, node) &&
+    if (target != NULL && target != node && node_same_shard(target, node) && !node->is_replaced &&
         (target->config_epoch < claim->epoch || node_is(target, BUS_NODE_REPLICA))) {
         slot_set_migrating(bus, slot, node);
         bus_save_durably(bus);
@@ -130,8 +133,8 @@ static void follow_open_slot(struct bus *bus, struct claim *claim, uint16_t slot
     if (owner == bus->myself->member) return;
     slot_assign(bus, slot, bus->myself);
     bus->slot_state->adopted_ms = bus->now_ms;
-    epoch_bump(bus);
-    claim->gave_me_slots = true;
+    crossing_note_command(bus, slot, NULL);
+    claim->needs_epoch = true;
     bus_log(bus, LOG_LEVEL_NOTICE, "Took slot %u over: its source has given it up", slot);
 }
 
@@ -159,7 +162,7 @@ static void note_unclaimed(struct bus *bus, struct node *node, const struct wire
 
 /* `header` is the node's own, or that of one of its replicas. */
 static void raise_epoch(struct bus *bus, struct node *node, const struct wire_header *header) {
-    node_set_epoch(bus, node, header->config_epoch);
+    epoch_learn(bus, node, header->config_epoch, header->epoch_span);
     note_unclaimed(bus, node, header);
 }
 
@@ -287,8 +290,13 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
                           .served = my_primary(bus),
                           .same_shard = node_same_shard(node, me),
                           .had_slots = node_slot_count(bus, node) > 0};
+    claim.may_succeed = !claim.had_slots && epoch >= node->settled_epoch && epoch_all_settle(bus);
+    node->is_replaced = epoch_find_successor(bus, node) != NULL;
     walk_claimed_slots(bus, &claim, claimed);
-    if (claim.gave_me_slots) message_broadcast_pong(bus, false);
+    if (claim.needs_epoch) {
+        epoch_bump(bus);
+        message_broadcast_pong(bus, false);
+    }
 
     bool follows = claim.took_from_served > 0;
     /* A shard without slots also gets a new primary. */
@@ -337,7 +345,8 @@ static void correct_stale_claim(struct bus *bus, struct node *sender, uint64_t e
             uint16_t slot = (uint16_t)(i * 64 + (uint32_t)__builtin_ctzll(word));
             if (slot_map_is_unclaimed(bus->slots, slot)) continue;
             const struct node *owner = node_of_member(bus, slot_map_owner(bus->slots, slot));
-            if (owner == sender || owner->config_epoch <= epoch) continue;
+            bool has_replaced_it = sender->is_replaced && epoch_succeeds(owner, sender);
+            if (owner == sender || (owner->config_epoch <= epoch && !has_replaced_it)) continue;
             message_send_update(bus, sender->out_link, owner);
             return;
         }
@@ -510,6 +519,9 @@ void claims_on_gossip(struct bus *bus, struct node *sender, const struct wire_me
     bool was_replica = node_is(sender, BUS_NODE_REPLICA);
     claims_on_role(bus, sender, header);
     correct_missed_entry(bus, sender, header->config_epoch);
+    /* A replica's header has its primary's slots, which may be mine. */
+    static const uint8_t no_slots[BUS_SLOT_BYTES];
+    crossing_note_claims(bus, sender, sender->claims_primary ? header->slots : no_slots);
 
     if (node_id_is_zero(&header->replica_of)) {
         if (was_replica || !slot_map_has_claim(bus->slots, sender->member, header->slots)) {
@@ -523,18 +535,23 @@ void claims_on_gossip(struct bus *bus, struct node *sender, const struct wire_me
     resolve_collision(bus, sender, header->config_epoch);
 }
 
-void claims_on_update(struct bus *bus, const struct wire_message *message) {
+void claims_on_update(struct bus *bus, const struct node *sender,
+                      const struct wire_message *message) {
     struct node *node = node_find(bus, &message->update.node);
     uint64_t epoch = message->update.config_epoch;
     if (node == NULL || node_is(node, BUS_NODE_HANDSHAKE) || node->config_epoch > epoch) return;
     /* I may have heard of the epoch from its replica, and of none of its slots. */
     if (node->config_epoch == epoch && node_slot_count(bus, node) > 0) return;
+    if (node != bus->myself) epoch_learn(bus, node, epoch, message->header.update_epoch_span);
+    /* The sender has missed an election, and would refuse its vote in the next one. */
+    const struct node *successor = epoch_find_successor(bus, node);
+    if (successor != NULL && successor->config_epoch <= epoch && node_is_reachable(sender))
+        message_send_update(bus, sender->out_link, successor);
     if (node == bus->myself) {
         take_missed_entry(bus, epoch, message->update.slots);
         return;
     }
     if (node_is(node, BUS_NODE_REPLICA)) sender_became_primary(bus, node);
-    node_set_epoch(bus, node, epoch);
     if (epoch > bus->gossip->current_epoch) bus->gossip->current_epoch = epoch;
     bus_save_durably(bus);
     claims_apply(bus, node, epoch, message->update.slots);

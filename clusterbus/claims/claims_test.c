@@ -414,28 +414,61 @@ static void receive_slot(struct fixture *f, uint16_t slot) {
 }
 
 /* The source had a higher epoch than its target knew, and still claims the slot. */
+Test(claims, a_target_outbids_a_source_that_has_not_given_the_slot_up) {
+    struct fixture f;
+    fixture_start(&f, fixture_three_primaries);
+    f.key_count = 3;
+    receive_slot(&f, 10922);
+    for (int round = 0; round < 2; round++) {
+        claim_range(&f, 'b', 5461, 10922, 20);
+        cr_assert_eq(fixture_owner(&f, 10922), 'a');
+        cr_assert_null(fixture_effect(&f, BUS_EFFECT_DELETE_KEYS));
+        claim_range(&f, 'b', 5461, 10921, 2); /* From before b had the slot. */
+        wait_for_ping(&f, 'b');
+        claim_range(&f, 'b', 5461, 10922, 20);
+    }
+    cr_assert_eq(bus_epochs_view(f.bus).mine, 21u);
+    fixture_end(&f);
+}
+
 Test(claims, keys_that_have_just_arrived_outlast_a_claim_of_their_slot) {
     struct fixture f;
     struct bus_slot_view slot;
     fixture_start(&f, fixture_three_primaries);
     f.key_count = 3;
-    receive_slot(&f, 6000);
+    receive_slot(&f, 10922);
+    for (int round = 0; round < 2; round++) {
+        wait_for_ping(&f, 'b');
+        claim_range(&f, 'b', 5461, 10921, 2);
+    }
     claim_range(&f, 'b', 5461, 10922, 20);
-    cr_assert_eq(fixture_owner(&f, 6000), 'b');
+    cr_assert_eq(fixture_owner(&f, 10922), 'a', "the claim may be from before the move");
+    cr_assert(fixture_sent(&f, 'b', WIRE_PING, NULL));
+    claim_range(&f, 'b', 5461, 10922, 20);
+    cr_assert_eq(fixture_owner(&f, 10922), 'b');
     cr_assert_null(fixture_effect(&f, BUS_EFFECT_DELETE_KEYS));
-    bus_slot_view(f.bus, 6000, &slot);
+    bus_slot_view(f.bus, 10922, &slot);
     cr_assert(slot.is_importing && slot.importing_from.text[0] == 'b');
     fixture_end(&f);
 }
 
-Test(claims, a_claim_of_the_source_that_crosses_mine_opens_the_import_again) {
+Test(claims, hearsay_about_an_earlier_owner_does_not_undo_a_move) {
     struct fixture f;
-    struct bus_slot_view slot;
     fixture_start(&f, fixture_three_primaries);
-    receive_slot(&f, 6000);
-    claim_range(&f, 'b', 5461, 10922, 20);
-    bus_slot_view(f.bus, 6000, &slot);
-    cr_assert(slot.has_import_mark && slot.importing_from.text[0] == 'b');
+    receive_slot(&f, 10922);
+    update(&f, 'c', 20, 10922, 16383);
+    cr_assert_eq(fixture_owner(&f, 10922), 'a');
+    fixture_end(&f);
+}
+
+Test(claims, a_replica_is_in_the_shard_of_a_primary_that_names_none) {
+    struct fixture f;
+    struct bus_node_view primary;
+    struct bus_node_view replica;
+    fixture_start(&f, fixture_three_primaries);
+    tell_shard(&f, 'e', 'f');
+    cr_assert(fixture_view(&f, 'b', &primary) && fixture_view(&f, 'e', &replica));
+    cr_assert(node_id_equal(&primary.shard_id, &replica.shard_id));
     fixture_end(&f);
 }
 
@@ -452,15 +485,16 @@ Test(claims, a_crossed_import_ends_after_the_hand_over_of_another_slot) {
     claim_range(&f, 'b', 5461, 10922, 20);
     for (int round = 0; round < 8; round++) {
         if (round == 4) {
-            cr_assert_eq(fixture_owner(&f, 10922), 'b');
+            cr_assert_eq(bus_epochs_view(f.bus).mine, 4u);
             move.type = BUS_COMMAND_END_MOVE;
             cr_assert_eq(fixture_command(&f, move), BUS_OK);
         }
         fixture_advance(&f, FIXTURE_NT * 2 / 3);
         fixture_pong(&f, 'c');
-        claim_range(&f, 'b', 5461, 10921, 20);
+        claim_range(&f, 'b', 5461, 10922, 20);
+        cr_assert_eq(fixture_owner(&f, 10922), 'a');
     }
-    cr_assert_eq(fixture_owner(&f, 10922), 'a');
+    cr_assert_eq(bus_epochs_view(f.bus).mine, 21u);
     fixture_end(&f);
 }
 
@@ -560,6 +594,30 @@ Test(claims, of_two_primaries_with_one_epoch_the_smaller_id_moves) {
     cr_assert_eq(bus_epochs_view(f.bus).current, 5u);
     cr_assert(f.effects.list[0].type == BUS_EFFECT_PERSIST && f.effects.list[0].must_fsync);
     fixture_end(&f);
+}
+
+/* I bump my epoch to 4. After this time I hear that d has won an election for that epoch. */
+static bool yields_to_winner(uint64_t after_ms, const char *telling_nodes) {
+    struct fixture f;
+    struct wire_header header;
+    fixture_start(&f, fixture_three_primaries);
+    fixture_command(&f, (struct bus_command){.type = BUS_COMMAND_BUMPEPOCH});
+    fixture_live(&f, after_ms, "");
+    for (const char *node = telling_nodes; *node != 0; node++) {
+        fixture_header(&f, *node, WIRE_PONG, &header);
+        header.epoch_span = 1;
+        if (*node == 'd') header.replica_of = (struct node_id){{0}};
+        fixture_say(&f, BUS_LINK_NONE, &header, nothing);
+    }
+    bool has_yielded = fixture_owner(&f, 0) == 'd';
+    fixture_end(&f);
+    return has_yielded;
+}
+
+Test(claims, an_election_beats_an_equal_epoch_that_is_not_settled) {
+    cr_assert(yields_to_winner(FIXTURE_NT, "bced"));
+    cr_assert_not(yields_to_winner(FIXTURE_NT * 3, "bced"), "a majority has heard my epoch");
+    cr_assert_not(yields_to_winner(FIXTURE_NT, "bed"), "c goes by config epochs");
 }
 
 Test(claims, other_primaries_hear_of_a_bumped_epoch_at_once) {

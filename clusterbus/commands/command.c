@@ -136,18 +136,26 @@ static enum bus_result check_ranges(struct bus *bus, const struct bus_command *c
     return BUS_OK;
 }
 
+static bool has_keys_in_ranges(const struct bus *bus, const struct bus_command *command) {
+    for (size_t i = 0; i < command->range_count; i++)
+        for (uint32_t slot = command->ranges[i].first; slot <= command->ranges[i].last; slot++)
+            if (bus->host.slot_key_count(bus->host.context, (uint16_t)slot) > 0) return true;
+    return false;
+}
+
 static enum bus_result change_ranges(struct bus *bus, const struct bus_command *command,
                                      bool is_adding) {
     enum bus_result result = check_ranges(bus, command, !is_adding);
     if (result != BUS_OK) return result;
     if (is_adding && !i_am_primary(bus)) return BUS_NOT_PRIMARY;
+    bool adopts_keys = is_adding && has_keys_in_ranges(bus, command);
+    if (adopts_keys) strays_announce(bus); /* Also ahead of the log's entry. */
     if (command->only_checks) return BUS_OK;
+    if (adopts_keys) bus->slot_state->adopted_ms = bus->now_ms;
     for (size_t i = 0; i < command->range_count; i++)
         for (uint32_t slot = command->ranges[i].first; slot <= command->ranges[i].last; slot++) {
             if (is_adding && slot_map_importing(bus->slots, (uint16_t)slot) != MEMBER_NONE)
                 slot_set_importing(bus, (uint16_t)slot, NULL);
-            if (is_adding && bus->host.slot_key_count(bus->host.context, (uint16_t)slot) > 0)
-                bus->slot_state->adopted_ms = bus->now_ms;
             slot_assign(bus, (uint16_t)slot, is_adding ? bus->myself : NULL);
         }
     bus->wants_state = true;
@@ -167,10 +175,7 @@ static enum bus_result flush_slots(struct bus *bus, const struct bus_command *co
 
 static void take_newest_epoch(struct bus *bus, uint64_t least) {
     if (least > 0 && bus->gossip->current_epoch < least - 1) bus->gossip->current_epoch = least - 1;
-    if (!epoch_bump(bus) && bus->myself->config_epoch < least) {
-        bus->gossip->current_epoch = least;
-        node_set_epoch(bus, bus->myself, least);
-    }
+    if (!epoch_bump(bus) && bus->myself->config_epoch < least) epoch_take(bus, least);
 }
 
 static enum bus_result take_slots(struct bus *bus, const struct bus_command *command) {
@@ -215,6 +220,7 @@ static enum bus_result set_slot_peer(struct bus *bus, const struct bus_command *
     } else {
         slot_set_importing(bus, command->slot, peer);
         bus->slot_state->imported_ms = bus->now_ms;
+        crossing_note_command(bus, command->slot, NULL);
     }
     return BUS_OK;
 }
@@ -235,6 +241,8 @@ static enum bus_result set_slot_node(struct bus *bus, const struct bus_command *
     if (!has_keys && slot_map_migrating(bus->slots, slot) != MEMBER_NONE)
         slot_set_migrating(bus, slot, NULL);
     if (target == me && owner != me && has_keys) bus->slot_state->adopted_ms = bus->now_ms;
+    const struct node *source = node_of_member(bus, slot_map_importing(bus->slots, slot));
+    crossing_note_command(bus, slot, target == me ? source : NULL);
     slot_assign(bus, slot, target);
     save_slot(bus, command);
     /* A replica keeps its link: the primary waits for its confirmation. Then it follows the new
@@ -251,8 +259,6 @@ static enum bus_result set_slot_node(struct bus *bus, const struct bus_command *
         role_become_replica(bus, target, options);
     }
     if ((target == me || target == served) && was_importing) {
-        bus->slot_state->came_from[slot] = slot_map_importing(bus->slots, slot);
-        bus->slot_state->completed_ms = bus->now_ms;
         slot_set_importing(bus, slot, NULL);
         if (target == me) {
             epoch_bump(bus);

@@ -287,6 +287,8 @@ void state_update(struct bus *bus) {
         bus->gossip->state.minority_ms = bus->now_ms;
     }
     is_ok = is_ok && !bus_awaits_successor(bus) && !bus->gossip->plan.is_forming;
+    /* After a planned failover no node thinks that the cluster is down, so none is awaited. */
+    if (is_ok && bus->gossip->state.is_ok) bus->gossip->state.is_new_primary = false;
     if (is_ok == bus->gossip->state.is_ok) return;
     if (is_ok && i_am_primary(bus) && state_is_doubtful(bus)) return;
     if (is_ok && i_am_primary(bus) && must_be_heard(bus)) return;

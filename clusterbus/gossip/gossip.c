@@ -187,11 +187,12 @@ static void adopt_shard(struct bus *bus, struct node *node, const struct node_id
         node_changed(bus, node);
         bus_save(bus);
     }
-    struct node *me = bus->myself;
-    if (me->primary == node && !node_same_shard(me, node)) {
-        me->shard_id = node->shard_id;
-        node_changed(bus, me);
-        bus_save_durably(bus);
+    for (uint32_t i = 0; i < node->replica_count; i++) {
+        struct node *replica = node->replicas[i];
+        if (node_same_shard(replica, node)) continue;
+        replica->shard_id = node->shard_id;
+        node_changed(bus, replica);
+        effects_persist(bus->out, replica == bus->myself);
     }
 }
 
@@ -199,7 +200,10 @@ void gossip_apply_shard(struct bus *bus, struct node *sender, const struct wire_
     struct node_id shard_id;
     bool is_told = wire_find_shard_id(message, &shard_id);
     sender->tells_shard |= is_told;
-    adopt_shard(bus, sender, is_told ? &shard_id : &node_top_primary(sender)->shard_id);
+    /* Redis 7.0 has no shard ids, so each node makes up another one for such a primary. */
+    bool is_valid = is_told && (sender->primary == NULL || sender->primary == bus->myself ||
+                                sender->primary->tells_shard);
+    adopt_shard(bus, sender, is_valid ? &shard_id : &node_top_primary(sender)->shard_id);
 }
 
 void gossip_apply_extensions(struct bus *bus, struct node *sender,

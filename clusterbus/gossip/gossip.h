@@ -109,6 +109,7 @@ struct gossip {
     struct plan plan;
     struct bus_traffic traffic;
     uint64_t current_epoch;
+    uint64_t has_strays_until_ms;  /* See WIRE_HAS_STRAYS. slots/ writes it. */
     bool has_old_ip;               /* Its own address is from nodes.conf. */
     bool runs_manual_failover;     /* election/ writes it. */
     bool hands_slots_over;         /* Between BUS_COMMAND_BEGIN_MOVE and END_MOVE. */

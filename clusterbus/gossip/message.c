@@ -27,6 +27,11 @@ static void fill_order(const struct bus *bus, const struct node *to, struct wire
     header->given_epoch = plan->order_epoch;
 }
 
+static uint32_t epoch_span_of(const struct node *node) {
+    uint64_t unsettled = node->config_epoch - node->settled_epoch;
+    return unsettled < UINT32_MAX ? (uint32_t)unsettled + 1 : UINT32_MAX;
+}
+
 static void fill_header(const struct bus *bus, enum wire_type type, struct wire_header *out) {
     const struct node *me = bus->myself;
     const struct node *primary = me->primary != NULL ? me->primary : me;
@@ -48,6 +53,8 @@ static void fill_header(const struct bus *bus, enum wire_type type, struct wire_
     out->flags = me->flags;
     cluster_id_fill(bus, out);
     fill_plan(bus, out);
+    out->epoch_span = epoch_span_of(primary);
+    if (bus->now_ms < bus->gossip->has_strays_until_ms) out->message_flags[2] |= WIRE_HAS_STRAYS;
     if (bus->config.speaks_log) out->message_flags[1] |= WIRE_SPEAKS_LOG;
     out->state = bus->gossip->state.is_ok ? 0 : 1;
     /* By gossip, a replica that won during a hand-over would serve slots that the target has too. */
@@ -323,9 +330,12 @@ void message_send_mfstart(struct bus *bus, struct node *to) {
 void message_send_update(struct bus *bus, struct link *link, const struct node *about) {
     uint8_t claimed[BUS_SLOT_BYTES];
     slot_map_copy_claimed(bus->slots, about->member, claimed);
-    struct bus_packet *packet =
-        start_packet(bus, WIRE_UPDATE, WIRE_UPDATE_SIZE - WIRE_HEADER_SIZE, 0);
-    wire_put_update(packet->data + WIRE_HEADER_SIZE, about->config_epoch, &about->id, claimed);
+    struct wire_header header;
+    fill_header(bus, WIRE_UPDATE, &header);
+    header.update_epoch_span = epoch_span_of(about);
+    struct bus_packet *packet = packet_create(WIRE_UPDATE_SIZE);
+    uint8_t *at = wire_put_header(packet->data, &header);
+    wire_finish(packet->data, wire_put_update(at, about->config_epoch, &about->id, claimed));
     send_once(bus, link, packet, WIRE_UPDATE);
 }
 

@@ -175,7 +175,7 @@ void node_rename(struct bus *bus, struct node *node, const struct node_id *id) {
 
 void node_set_epoch(struct bus *bus, struct node *node, uint64_t epoch) {
     if (node->config_epoch == epoch) return;
-    node->config_epoch = epoch;
+    node->config_epoch = node->settled_epoch = epoch;
     slot_map_set_epoch(bus->slots, node->member, epoch);
     bus->version++;
 }

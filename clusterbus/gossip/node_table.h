@@ -72,7 +72,10 @@ struct node {
     struct node **replicas; /* Sorted by id. */
     uint32_t replica_count;
     uint32_t replica_cap;
-    uint64_t config_epoch; /* Change it with node_set_epoch, since the slot map has it, too. */
+    uint64_t config_epoch;     /* Change it with node_set_epoch, since the slot map has it, too. */
+    uint64_t settled_epoch;    /* At most config_epoch: slots/epochs.c. node_set_epoch sets both. */
+    bool lacks_settled_epochs; /* It is another server, or an earlier release. */
+    bool is_replaced;          /* It has a successor, though it may keep slots that this lacks. */
     uint64_t created_ms;
     uint64_t ping_sent_ms; /* 0: no ping is outstanding. */
     uint64_t answered_ms;  /* When the last ping was sent that the node has answered. */

@@ -1,4 +1,4 @@
-/* Changes owners, marks and config epochs, and emits what follows from that. */
+/* Changes owners and marks, and emits what follows from that. */
 #include <string.h>
 
 #include "clusterbus/slots/slots.h"
@@ -97,23 +97,4 @@ void slots_close_all(struct bus *bus) {
         if (slot_map_importing(bus->slots, (uint16_t)slot) != MEMBER_NONE)
             slot_set_importing(bus, (uint16_t)slot, NULL);
     }
-}
-
-bool epoch_bump(struct bus *bus) {
-    uint64_t max = bus->gossip->current_epoch;
-    for (uint32_t i = 0; i < bus->table->count; i++)
-        if (bus->table->nodes[i]->config_epoch > max) max = bus->table->nodes[i]->config_epoch;
-    if (bus->myself->config_epoch != 0 && bus->myself->config_epoch == max) return false;
-    bus->gossip->current_epoch = max + 1;
-    node_set_epoch(bus, bus->myself, bus->gossip->current_epoch);
-    bus_save_durably(bus);
-    bus_log(bus, LOG_LEVEL_NOTICE, "New configEpoch set to %llu",
-            (unsigned long long)bus->gossip->current_epoch);
-    return true;
-}
-
-void epoch_leap(struct bus *bus) {
-    if (bus->gossip->current_epoch > UINT64_MAX - EPOCH_LEAP - 1) return;
-    bus->gossip->current_epoch += EPOCH_LEAP;
-    bus_save_durably(bus);
 }

@@ -16,9 +16,12 @@ struct slot_state {
     uint64_t imported_ms;           /* When this node was last told to import a slot, */
     uint64_t adopted_ms;            /* or to own one because it has keys. */
     uint64_t given_up_ms;           /* When a source was last seen to stop claiming such a slot. */
-    uint64_t completed_ms;          /* When SETSLOT NODE last completed an import, */
-    uint16_t came_from[BUS_SLOT_COUNT]; /* and each such slot's source. */
-    struct slot_set moving;             /* Between BUS_COMMAND_BEGIN_MOVE and END_MOVE. */
+    struct slot_set moving;         /* Between BUS_COMMAND_BEGIN_MOVE and END_MOVE. */
+    uint64_t settling_epoch;        /* This node has served under at least this epoch */
+    uint64_t settling_ms;           /* since then. */
+    struct slot_set unreleased;     /* Imported slots that their source may still claim, */
+    uint16_t came_from[BUS_SLOT_COUNT];    /* and that source. */
+    uint64_t commanded_ms[BUS_SLOT_COUNT]; /* Each slot's last SETSLOT IMPORTING or NODE. */
 };
 
 /* The node that a slot is imported from, either by command or because its keys were found here. */
@@ -29,7 +32,22 @@ static inline struct node *slot_source(const struct bus *bus, uint16_t slot) {
     return node_of_member(bus, source);
 }
 
-/* ---- owners.c ---- */
+/* ---- crossing.c ---- */
+
+enum crossing {
+    CROSSING_NONE,       /* The claim counts. */
+    CROSSING_MAY_BE_OLD, /* It counts if the claimant repeats it in the answer to a new ping. */
+    CROSSING_UNRELEASED, /* This node keeps the slot, and needs a higher epoch. */
+};
+
+/* Records a SETSLOT. `source` is NULL unless the command completes this node's import. */
+void crossing_note_command(struct bus *bus, uint16_t slot, const struct node *source);
+/* Judges a claim in the current packet that outranks the slot's owner. */
+enum crossing crossing_judge(struct bus *bus, uint16_t slot, const struct node *claimant);
+void crossing_note_claims(struct bus *bus, const struct node *sender, const uint8_t *claimed);
+void crossing_tick(struct bus *bus);
+
+/* ---- epochs.c ---- */
 
 /* Raises my config epoch above all known ones without a vote. False when it is the highest already
  * and unique. */
@@ -37,6 +55,21 @@ bool epoch_bump(struct bus *bus);
 /* Raises the current epoch beyond any that nodes out of reach will come to by themselves. */
 #define EPOCH_LEAP 100000u
 void epoch_leap(struct bus *bus);
+/* Makes this the current epoch and my config epoch, without a vote. */
+void epoch_take(struct bus *bus, uint64_t epoch);
+void epoch_settle(struct bus *bus); /* My config epoch counts like that of a promotion. */
+/* Applies a packet's config epoch of another node. `span`: see struct wire_header. */
+void epoch_learn(struct bus *bus, struct node *node, uint64_t epoch, uint32_t span);
+void epoch_tick(struct bus *bus);
+/* Whether all members go by settled epochs. Otherwise none may: two rivals with different rules
+ * could each yield to the other. O(nodes). */
+bool epoch_all_settle(const struct bus *bus);
+bool epoch_succeeds(const struct node *later, const struct node *earlier);
+/* The primary that has replaced this node, whatever their config epochs; NULL: none. */
+const struct node *epoch_find_successor(const struct bus *bus, const struct node *node);
+
+/* ---- owners.c ---- */
+
 /* Makes `owner` the owner of the slot; NULL: nobody. */
 void slot_assign(struct bus *bus, uint16_t slot, struct node *owner);
 /* The same for the 64 slots from a multiple of 64 on. False: nothing was done, since they differ or
@@ -52,6 +85,8 @@ void slot_route_changed(struct bus *bus, uint16_t slot);
 /* ---- strays.c ---- */
 
 void slot_set_stray(struct bus *bus, uint16_t slot, bool is_stray);
+/* Tells the other nodes, for a node timeout, that this one has keys of slots that are not its own. */
+void strays_announce(struct bus *bus);
 /* Takes slots that have keys here and no owner. */
 void strays_adopt_unowned(struct bus *bus);
 /* Marks exactly the slots that have keys here although another node owns them. */

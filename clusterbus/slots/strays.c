@@ -7,6 +7,12 @@
  */
 #include "clusterbus/slots/slots.h"
 
+void strays_announce(struct bus *bus) {
+    bool is_news = bus->now_ms >= bus->gossip->has_strays_until_ms;
+    bus->gossip->has_strays_until_ms = bus->now_ms + bus->config.node_timeout_ms;
+    if (is_news) message_broadcast_pong(bus, false);
+}
+
 void slot_set_stray(struct bus *bus, uint16_t slot, bool is_stray) {
     if (slot_bits_has(bus->slot_state->strays, slot) == is_stray) return;
     if (is_stray) {

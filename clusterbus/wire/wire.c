@@ -112,6 +112,9 @@ static void decode_header(const uint8_t *in, struct wire_header *out) {
     out->planner = wire_get_u64(in + AT_PLANNER);
     out->given = (struct slot_range){get_u16(in + AT_GIVEN), get_u16(in + AT_GIVEN + 2)};
     out->given_epoch = wire_get_u64(in + AT_GIVEN_EPOCH);
+    uint64_t spans = in[AT_MESSAGE_FLAGS + 2] & WIRE_GIVES_SLOTS ? 0 : out->given_epoch;
+    out->epoch_span = (uint32_t)spans;
+    out->update_epoch_span = (uint32_t)(spans >> 32);
     out->unsharded_checksum = get_u16(in + AT_UNSHARDED);
     out->other_port = get_u16(in + AT_OTHER_PORT);
     out->bus_port = get_u16(in + AT_BUS_PORT);
@@ -297,7 +300,10 @@ uint8_t *wire_put_header(uint8_t *out, const struct wire_header *header) {
     wire_put_u64(out + AT_PLANNER, header->planner);
     put_u16(out + AT_GIVEN, header->given.first);
     put_u16(out + AT_GIVEN + 2, header->given.last);
-    wire_put_u64(out + AT_GIVEN_EPOCH, header->given_epoch);
+    wire_put_u64(out + AT_GIVEN_EPOCH,
+                 header->message_flags[2] & WIRE_GIVES_SLOTS
+                     ? header->given_epoch
+                     : (uint64_t)header->update_epoch_span << 32 | header->epoch_span);
     put_u16(out + AT_UNSHARDED, header->unsharded_checksum);
     put_u16(out + AT_OTHER_PORT, header->other_port);
     put_u16(out + AT_BUS_PORT, header->bus_port);

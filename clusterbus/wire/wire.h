@@ -65,6 +65,8 @@ enum wire_own_flag { /* mflags[2], which no other server uses. */
                      WIRE_IS_SPARE = 0x10,
                      WIRE_SHARES_SLOTS = 0x20,
                      WIRE_GIVES_SLOTS = 0x40, /* `given` is for the receiver. */
+                     /* A repair may give the sender a slot because it has some of its keys. */
+                     WIRE_HAS_STRAYS = 0x80,
 };
 
 /* mflags[1], which no other server uses either. Release 0.1.0 uses its upper four bits. */
@@ -134,6 +136,9 @@ struct wire_header {
     uint64_t planner; /* node_id_hash of the node that the sender supports; 0: none. */
     struct slot_range given;
     uint64_t given_epoch;
+    /* In the same bytes, without WIRE_GIVES_SLOTS: config epoch - settled epoch + 1; 0: not told. */
+    uint32_t epoch_span;
+    uint32_t update_epoch_span; /* Of the node that an UPDATE is about. */
     uint16_t unsharded_checksum;
     uint16_t other_port; /* TLS port on a TCP bus, TCP port on a TLS bus. */
     uint16_t bus_port;

@@ -1,0 +1,92 @@
+/* Config epochs that a primary takes without a vote, and when they are settled (adr/0159).
+ *
+ * A primary that is cut off can raise its epoch above that of the replica that replaces it. So the
+ * primaries of one shard are ordered by their settled epochs. The epoch of a promotion is settled at
+ * once. Any other is settled when the primary has served under it for longer than it could without
+ * a majority.
+ */
+#include "clusterbus/slots/slots.h"
+
+/* A primary notices within one and a half node timeouts that it has lost the majority. */
+#define SETTLE_TIMEOUTS 2u
+
+static void raise_settled(struct bus *bus, struct node *node, uint64_t epoch) {
+    if (epoch <= node->settled_epoch || epoch > node->config_epoch) return;
+    node->settled_epoch = epoch;
+    node->is_replaced = false;
+    bus_save(bus);
+}
+
+static void set_unsettled(struct bus *bus, struct node *node, uint64_t epoch) {
+    uint64_t settled = node->settled_epoch;
+    node_set_epoch(bus, node, epoch);
+    if (settled < epoch) node->settled_epoch = settled;
+}
+
+void epoch_settle(struct bus *bus) {
+    raise_settled(bus, bus->myself, bus->myself->config_epoch);
+}
+
+void epoch_take(struct bus *bus, uint64_t epoch) {
+    bus->gossip->current_epoch = epoch;
+    set_unsettled(bus, bus->myself, epoch);
+    if (!node_is_voting(bus, bus->myself) || bus->myself->replica_count == 0) epoch_settle(bus);
+    bus_save_durably(bus);
+}
+
+bool epoch_bump(struct bus *bus) {
+    uint64_t max = bus->gossip->current_epoch;
+    for (uint32_t i = 0; i < bus->table->count; i++)
+        if (bus->table->nodes[i]->config_epoch > max) max = bus->table->nodes[i]->config_epoch;
+    /* A takeover needs a new epoch, since the last one may have been unsettled. */
+    bool is_usable = i_am_primary(bus) || bus->myself->settled_epoch == max;
+    if (max != 0 && bus->myself->config_epoch == max && is_usable) return false;
+    epoch_take(bus, max + 1);
+    bus_log(bus, LOG_LEVEL_NOTICE, "New configEpoch set to %llu",
+            (unsigned long long)bus->gossip->current_epoch);
+    return true;
+}
+
+void epoch_leap(struct bus *bus) {
+    if (bus->gossip->current_epoch > UINT64_MAX - EPOCH_LEAP - 1) return;
+    bus->gossip->current_epoch += EPOCH_LEAP;
+    bus_save_durably(bus);
+}
+
+void epoch_learn(struct bus *bus, struct node *node, uint64_t epoch, uint32_t span) {
+    if (epoch > node->config_epoch) set_unsettled(bus, node, epoch);
+    uint64_t unsettled = span > 0 ? span - 1 : 0;
+    if (unsettled <= epoch) raise_settled(bus, node, epoch - unsettled);
+}
+
+void epoch_tick(struct bus *bus) {
+    struct slot_state *state = bus->slot_state;
+    bool is_serving = i_am_primary(bus) && bus->gossip->state.is_ok;
+    if (is_serving && state->settling_epoch > bus->myself->settled_epoch) {
+        if (bus->now_ms - state->settling_ms <= bus->config.node_timeout_ms * SETTLE_TIMEOUTS)
+            return;
+        raise_settled(bus, bus->myself, state->settling_epoch);
+    }
+    state->settling_epoch = bus->myself->config_epoch;
+    state->settling_ms = bus->now_ms;
+}
+
+bool epoch_all_settle(const struct bus *bus) {
+    for (uint32_t i = 0; i < bus->table->count; i++)
+        if (bus->table->nodes[i]->lacks_settled_epochs) return false;
+    return true;
+}
+
+bool epoch_succeeds(const struct node *later, const struct node *earlier) {
+    return later->settled_epoch > earlier->settled_epoch && node_same_shard(later, earlier);
+}
+
+const struct node *epoch_find_successor(const struct bus *bus, const struct node *node) {
+    if (node_slot_count(bus, node) > 0 && !node->is_replaced) return NULL;
+    for (uint32_t i = 0; i < bus->table->count; i++) {
+        const struct node *other = bus->table->nodes[i];
+        if (node_is_voting(bus, other) && epoch_succeeds(other, node))
+            return epoch_all_settle(bus) ? other : NULL;
+    }
+    return NULL;
+}
