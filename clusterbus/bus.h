@@ -735,6 +735,10 @@ struct bus_confirmation bus_confirmation_view(const struct bus *bus); /* O(1). *
 /* True on a replica without which a living primary confirms no write. */
 bool bus_is_awaited(const struct bus *bus);
 
+/* True while a stopping node (bus_facts.stopping_mono_ms) must keep running, because a change of
+ * the log's voters needs its vote. That lasts at most three seconds. O(nodes). */
+bool bus_is_resigning(const struct bus *bus, uint64_t mono_ms);
+
 /* The random number that a replica sends with its acknowledgements; 0 while the node is not bound,
  * since its primary may be of any kind then. */
 uint64_t bus_incarnation(const struct bus *bus);

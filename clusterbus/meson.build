@@ -13,7 +13,7 @@ clusterbus_sources = raft_sources + topology_sources + files(
   'bootstrap/bootstrap.c', 'bootstrap/pairing.c',
   'commands/command.c',
   'agreement/agreement.c', 'agreement/candidacy.c', 'agreement/demand.c', 'agreement/ending.c',
-  'agreement/founding.c', 'agreement/in_sync.c',
+  'agreement/founding.c', 'agreement/held_elections.c', 'agreement/in_sync.c',
   'agreement/lease.c', 'agreement/log.c', 'agreement/members.c', 'agreement/position.c', 'agreement/projection.c',
   'agreement/request_entries.c', 'agreement/requests.c', 'agreement/sharing.c', 'agreement/view.c',
   'agreement/last_copy.c', 'agreement/voting.c',

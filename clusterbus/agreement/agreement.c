@@ -77,6 +77,7 @@ void agreement_note_status(struct bus *bus, struct node *sender,
     struct wire_log_status told;
     if (!wire_find_log_status(message, &told)) return;
     if (told.file_id != its->told.file_id) agreement->founding.version = 0;
+    bus->log.is_due |= log_is_leader(bus) && told.flags != its->told.flags;
     its->told = told;
     its->told_ms = bus->now_ms;
     if (!node_id_is_zero(&message->header.replica_of) ||
@@ -100,10 +101,11 @@ void agreement_receive(struct bus *bus, struct node *sender, struct bytes messag
     switch (message.data[0]) {
     case LOG_MESSAGE_RAFT:
         log_on_message(bus, sender, body);
+        bus->log.is_due |= voting_awaits(bus, sender);
         break;
     case LOG_MESSAGE_RELAY:
         if (bus->agreement->is_current && sender->log.told.nonce == bus->log.status.nonce)
-            log_step(bus, (struct raft_input){.type = RAFT_INPUT_PROPOSE, .bytes = body});
+            log_relay(bus, body);
         break;
     case LOG_MESSAGE_LAST_STATE:
         ending_on_last_state(bus, body);
@@ -136,6 +138,7 @@ void agreement_note_closed(struct bus *bus, struct node *node, bool was_answered
 
 void agreement_note_written(struct bus *bus, bool has_failed) {
     log_on_written(bus, has_failed);
+    bus->log.is_due |= voting_awaits(bus, bus->myself);
 }
 
 void agreement_renew_lease(struct bus *bus) {
@@ -257,13 +260,15 @@ static void update_flags(struct bus *bus, bool is_shown) {
     if (agreement->is_joining) flags |= WIRE_LOG_IS_JOINING;
     if (bus->facts.awaits_proof_mono_ms != 0) flags |= WIRE_LOG_NEEDS_SNAPSHOT;
     if (is_shown && tells_of_stop(bus)) flags |= WIRE_LOG_IS_STOPPING;
+    if (bus->facts.stopping_mono_ms != 0 && i_am_bound(bus)) flags |= WIRE_LOG_RESIGNS;
     if (!log_can_write(bus)) flags |= WIRE_LOG_CANNOT_WRITE;
     if (i_lead(bus))
         flags |= WIRE_LOG_LEADS;
     else if (is_shown && candidacy_may_stand(bus))
         flags |= WIRE_LOG_MAY_STAND;
     bool begins_to_lead = (flags & ~bus->log.status.flags & WIRE_LOG_LEADS) != 0;
-    bool is_stop_news = ((flags ^ bus->log.status.flags) & WIRE_LOG_IS_STOPPING) != 0;
+    bool is_stop_news =
+        ((flags ^ bus->log.status.flags) & (WIRE_LOG_IS_STOPPING | WIRE_LOG_RESIGNS)) != 0;
     bool has_disk_news = ((flags ^ bus->log.status.flags) & WIRE_LOG_CANNOT_WRITE) != 0;
     /* Only together: a candidate reads the flags as this node's answer to that entry. */
     bus->log.status.flags = flags;

@@ -8,7 +8,7 @@
 /* The first byte of a WIRE_LOG message. Numbers have 8 bytes. */
 enum log_message {
     LOG_MESSAGE_RAFT,        /* raft/message.h */
-    LOG_MESSAGE_RELAY,       /* An entry, from a node that can't reach the leader. */
+    LOG_MESSAGE_RELAY,       /* An entry for the receiver to propose: see log_relay. */
     LOG_MESSAGE_LAST_STATE,  /* generation, index, topology: what a log held when it ended. */
     LOG_MESSAGE_HEARTBEAT,   /* Nothing. */
     LOG_MESSAGE_LEASE_ASK,   /* term, the sender's time, length in ms */
@@ -32,6 +32,22 @@ struct proposal {
     uint64_t request_id;
     uint64_t sent_ms; /* 0: none is under way. */
     enum topology_entry_kind kind;
+};
+
+/* held_elections.c */
+struct held_elections {
+    struct held_election {
+        struct topology_entry entry;
+        uint64_t since_ms;
+        uint64_t index; /* In the log; 0: it is still held. */
+    } * items;          /* At most one for each member. */
+    uint32_t count;
+};
+
+/* voting.c */
+struct voting {
+    uint64_t barrier_index; /* The entry before the present series of changes; 0: none runs. */
+    struct node_id subject; /* Of the next change. */
 };
 
 /* log.c */
@@ -148,6 +164,8 @@ struct requests {
 
 struct agreement {
     struct log_driver log;
+    struct held_elections held;
+    struct voting voting;
     struct founding founding;
     struct demand demand;
     struct data_position position;
@@ -237,6 +255,14 @@ static inline uint64_t watched_ms(const struct bus *bus, uint64_t since_ms) {
     return bus->now_ms - later_of(since_ms, bus->agreement->awake_ms);
 }
 
+/* ---- held_elections.c ---- */
+
+bool held_elections_add(struct bus *bus,
+                        struct bytes proposal); /* False: it is no member's ELECT. */
+/* The replica that is about to replace this primary, or else the primary itself. */
+const struct node *held_elections_winner(const struct bus *bus, const struct node *primary);
+void held_elections_clear(struct bus *bus);
+
 /* ---- log.c ---- */
 
 void log_open(struct bus *bus, struct bytes file);
@@ -248,6 +274,8 @@ void log_on_written(struct bus *bus, bool has_failed);
 /* Proposes the entry if it is valid in the view and not under way. Returns that verdict. */
 enum topology_verdict log_propose(struct bus *bus, enum proposer proposer,
                                   struct topology_entry *entry);
+/* Proposes another node's entry. The leader holds an ELECT back until the votes have moved. */
+void log_relay(struct bus *bus, struct bytes entry);
 /* Proposes an entry that changes nothing. When `barrier_id` is 0 again, this node has applied all
  * that was committed before. It may get lost. False: there is no leader to send it to. */
 bool log_send_barrier(struct bus *bus);
@@ -282,6 +310,8 @@ void projection_run(struct bus *bus); /* Makes gossip's tables show the view. */
 /* ---- voting.c ---- */
 
 struct raft_voters voting_first_voters(const struct bus *bus);
+/* Whether the next change of the voters may be waiting for this node's acknowledgement. */
+bool voting_awaits(const struct bus *bus, const struct node *node);
 void voting_run(struct bus *bus); /* On the leader. The view may change. */
 
 /* ---- founding.c ---- */

@@ -53,6 +53,7 @@ void log_close(struct bus *bus) {
     raft_destroy(log->raft);
     topology_destroy(log->view);
     buffer_deinit(&log->last_state);
+    held_elections_clear(bus);
 }
 
 void log_send(struct bus *bus, const struct node *to, enum log_message kind, struct bytes body) {
@@ -145,6 +146,8 @@ static void note_leader(struct bus *bus, const struct node_id *leader) {
         log->leaderless_ms = bus->now_ms;
     if (node_id_equal(leader, &log->leader)) return;
     log->leader = *leader;
+    held_elections_clear(bus);
+    bus->agreement->voting = (struct voting){0};
     memset(log->proposals, 0, sizeof(log->proposals));
     bus->log.is_due = true;
     if (!node_id_is_zero(leader))
@@ -269,6 +272,21 @@ static bool send_proposal(struct bus *bus, struct bytes entry) {
     return relay != NULL;
 }
 
+void log_relay(struct bus *bus, struct bytes entry) {
+    if (!log_is_leader(bus) || !held_elections_add(bus, entry))
+        log_step(bus, (struct raft_input){.type = RAFT_INPUT_PROPOSE, .bytes = entry});
+}
+
+/* An operator's election reaches the leader as a relay, which an older release proposes at once. */
+static bool send_planned_election(struct bus *bus, struct bytes entry) {
+    const struct node *leader = node_find(bus, &bus->agreement->log.leader);
+    if (leader == bus->myself) return held_elections_add(bus, entry);
+    if (leader == NULL || !node_is_reachable(leader)) return send_proposal(bus, entry);
+    message_send_gossip(bus, leader->out_link, WIRE_PONG); /* It shows that both hold one log. */
+    log_send(bus, leader, LOG_MESSAGE_RELAY, entry);
+    return true;
+}
+
 enum topology_verdict log_propose(struct bus *bus, enum proposer proposer,
                                   struct topology_entry *entry) {
     struct log_driver *log = &bus->agreement->log;
@@ -288,7 +306,10 @@ enum topology_verdict log_propose(struct bus *bus, enum proposer proposer,
     struct buffer bytes = {0};
     entry->request_id = rng_next(bus->rng);
     topology_entry_encode(entry, &bytes);
-    if (send_proposal(bus, buffer_view(&bytes)))
+    bool is_planned = entry->kind == TOPOLOGY_ELECT &&
+                      (proposer == PROPOSER_REQUEST || bus->elections->manual.can_start);
+    if (is_planned ? send_planned_election(bus, buffer_view(&bytes))
+                   : send_proposal(bus, buffer_view(&bytes)))
         *last = (struct proposal){entry->request_id, bus->now_ms, entry->kind};
     buffer_deinit(&bytes);
     return verdict;

@@ -124,7 +124,9 @@ static enum bus_result decide(struct bus *bus, struct request *request) {
         if (result != BUS_PENDING) return result;
     }
     uint64_t generation = leaderless_generation(bus);
-    if (generation == 0 || !gives_node_up(bus, request) ||
+    /* A leader that has given its vote away is replaced within this time. */
+    bool is_electing = watched_ms(bus, agreement->log.leaderless_ms) < log_election_ms(bus);
+    if (generation == 0 || is_electing || !gives_node_up(bus, request) ||
         watched_ms(bus, request->since_ms) < 2 * (uint64_t)log_election_ms(bus))
         return time_out(bus, request);
     ending_force(bus, generation);

@@ -1,15 +1,29 @@
-/* Describes the members to raft/voter_choice.h, and moves the voters towards its choice. */
+/* Describes the members to raft/voter_choice.h, and moves the voters towards its choice.
+ *
+ * Votes move before a planned event: a stopping node waits for the changes, and so does an
+ * operator's election. */
 #include "clusterbus/agreement/agreement_internal.h"
 #include "clusterbus/raft/voter_choice.h"
 #include "server/base/mem.h"
 
-#define RETURN_MS 2000u /* A voter that refuses connections may be restarting. */
+#define RETURN_MS 2000u  /* A voter that refuses connections may be restarting. */
+#define TOGETHER_MS 200u /* Nodes that are stopped at once hear of each other within this time. */
+#define RESIGN_MAX_MS 3000u
+#define HOLD_MAX_MS 2500u
 
 static uint64_t name_digest(const char *name) {
     uint64_t digest = 0;
     for (; name != NULL && *name != '\0'; name++)
         digest = (digest ^ (uint8_t)*name) * 0x100000001b3u;
     return digest;
+}
+
+static const struct wire_log_status *status_of(const struct bus *bus, const struct node *node) {
+    return node == bus->myself ? &bus->log.status : &node->log.told;
+}
+
+static bool has_resigned(const struct bus *bus, const struct node *node) {
+    return status_of(bus, node)->flags & WIRE_LOG_RESIGNS;
 }
 
 /* The node as a candidate, provided that it works. */
@@ -22,7 +36,10 @@ static struct raft_candidate candidate_of(const struct bus *bus, const struct no
                     [RAFT_DOMAIN_MACHINE] = name_digest(node->names[NAME_MACHINE]),
                     [RAFT_DOMAIN_ADDRESS] = name_digest(node->ip)},
         .shard = node_id_hash(&node->shard_id),
-        .is_primary = node_is_voting(bus, node),
+        .is_primary = has_slots && held_elections_winner(bus, primary) == node,
+        .is_down = node_is_gone(node),
+        .has_resigned = has_resigned(bus, node),
+        .is_leader = node_id_equal(&node->id, &bus->agreement->log.leader),
         .fitness = has_slots ? RAFT_FIT : RAFT_WITHOUT_SLOTS,
     };
 }
@@ -51,8 +68,9 @@ struct raft_voters voting_first_voters(const struct bus *bus) {
 }
 
 static bool can_vote(const struct bus *bus, const struct node *node, bool is_voter) {
-    const struct wire_log_status *told = node == bus->myself ? &bus->log.status : &node->log.told;
-    if (!node->log.is_member || told->flags & WIRE_LOG_CANNOT_WRITE) return false;
+    const struct wire_log_status *told = status_of(bus, node);
+    if (!node->log.is_member || told->flags & (WIRE_LOG_CANNOT_WRITE | WIRE_LOG_RESIGNS))
+        return false;
     if (!is_voter) return !node_is_gone(node) && told->nonce == bus->log.status.nonce;
     return !node_is_gone(node) ||
            (!node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED | BUS_NODE_NOADDR) &&
@@ -69,22 +87,130 @@ static bool has_heard_voters(const struct bus *bus) {
     return true;
 }
 
-void voting_run(struct bus *bus) {
-    const struct raft_voters *voters = &raft_stored_view(bus->agreement->log.raft)->entries.voters;
-    if (bus->agreement->log.is_changed || !has_heard_voters(bus)) return;
+static const struct raft_entries *entries_of(const struct bus *bus) {
+    return &raft_stored_view(bus->agreement->log.raft)->entries;
+}
+
+/* The candidates with their present fitness. The caller frees `members`. */
+static struct raft_candidates assess_candidates(const struct bus *bus) {
+    const struct raft_voters *voters = &entries_of(bus)->voters;
     struct raft_candidates candidates = list_candidates(bus);
+    /* A planned event can't wait for a voter that may be restarting. */
+    bool is_urgent = bus->agreement->held.count > 0;
+    for (uint32_t i = 0; i < candidates.count; i++)
+        is_urgent |= candidates.members[i].has_resigned && !candidates.members[i].is_down;
     for (uint32_t i = 0; i < candidates.count; i++) {
         const struct node *node = bus->table->nodes[i];
         struct raft_candidate *member = &candidates.members[i];
         int seat = raft_voters_find(voters, &node->id);
         if (member->id.file_id == 0 && seat >= 0) member->id = voters->ids[seat];
         bool is_voter = seat >= 0 && voters->ids[seat].file_id == member->id.file_id;
-        if (!can_vote(bus, node, is_voter))
-            member->fitness =
-                is_voter && member->is_primary && node_is_gone(node) ? RAFT_MISSED : RAFT_UNFIT;
+        if (can_vote(bus, node, is_voter) && !(is_urgent && member->is_down)) continue;
+        bool is_missed =
+            is_voter && member->is_primary && (member->is_down || member->has_resigned);
+        member->fitness = is_missed ? RAFT_MISSED : RAFT_UNFIT;
     }
-    struct raft_input change = {.type = RAFT_INPUT_CHANGE_VOTER};
-    bool is_needed = raft_voters_plan(voters, &candidates, &change.server, &change.weight);
+    return candidates;
+}
+
+static bool plan_change(const struct bus *bus, struct raft_input *out) {
+    struct raft_candidates candidates = assess_candidates(bus);
+    *out = (struct raft_input){.type = RAFT_INPUT_CHANGE_VOTER};
+    bool is_needed =
+        raft_voters_plan(&entries_of(bus)->voters, &candidates, &out->server, &out->weight);
     mem_free(candidates.members);
-    if (is_needed) log_step(bus, change);
+    return is_needed;
+}
+
+/* ---- The leader ---- */
+
+/* True when the log has the last change, committed or not. */
+static bool move_votes(struct bus *bus) {
+    struct voting *voting = &bus->agreement->voting;
+    struct raft_input change;
+    if (bus->agreement->log.is_changed || !has_heard_voters(bus)) return false;
+    if (!plan_change(bus, &change)) {
+        voting->barrier_index = 0;
+        return true;
+    }
+    voting->subject = change.server.node;
+    /* Raft gives a majority only to servers with all committed entries. So a fresh entry keeps it
+     * from nodes that have died unnoticed. */
+    if (voting->barrier_index == 0) {
+        if (log_send_barrier(bus)) voting->barrier_index = raft_entries_last(entries_of(bus));
+        return false;
+    }
+    return bus->agreement->log.applied_index >= voting->barrier_index &&
+           log_step(bus, change) == STATUS_OK && !plan_change(bus, &change);
+}
+
+/* The primary's writes are paused meanwhile, and the election must commit before that ends. */
+static bool is_overdue(const struct bus *bus, const struct held_election *election) {
+    uint64_t held_ms = bus->now_ms - election->since_ms;
+    return held_ms >= HOLD_MAX_MS || held_ms >= bus->config.manual_failover_timeout_ms / 2;
+}
+
+static void release_elections(struct bus *bus, bool have_votes_moved) {
+    struct held_elections *held = &bus->agreement->held;
+    for (uint32_t i = 0; i < held->count; i++) {
+        struct held_election *election = &held->items[i];
+        if (election->index != 0 || !(have_votes_moved || is_overdue(bus, election))) continue;
+        struct buffer bytes = {0};
+        topology_entry_encode(&election->entry, &bytes);
+        election->index = raft_entries_last(entries_of(bus)) + 1;
+        log_step(bus,
+                 (struct raft_input){.type = RAFT_INPUT_PROPOSE, .bytes = buffer_view(&bytes)});
+        buffer_deinit(&bytes);
+    }
+}
+
+/* An election counts for the choice of voters until it is applied, or its candidate stops. */
+static void drop_ended_elections(struct bus *bus) {
+    struct held_elections *held = &bus->agreement->held;
+    for (uint32_t i = held->count; i-- > 0;) {
+        const struct node *node = node_find(bus, &held->items[i].entry.node);
+        uint64_t index = held->items[i].index;
+        if (node == NULL || node_refuses(node) || has_resigned(bus, node) ||
+            (index != 0 && index <= bus->agreement->log.applied_index))
+            held->items[i] = held->items[--held->count];
+    }
+}
+
+bool voting_awaits(const struct bus *bus, const struct node *node) {
+    const struct voting *voting = &bus->agreement->voting;
+    return voting->barrier_index != 0 &&
+           (node->log.vote_weight > 0 || node_id_equal(&node->id, &voting->subject));
+}
+
+void voting_run(struct bus *bus) {
+    drop_ended_elections(bus);
+    release_elections(bus, move_votes(bus));
+}
+
+/* ---- A stopping node ---- */
+
+static bool has_quorum(const struct bus *bus) {
+    struct raft_candidates candidates = assess_candidates(bus);
+    bool has = raft_voters_have_quorum(&entries_of(bus)->voters, &candidates);
+    mem_free(candidates.members);
+    return has;
+}
+
+bool bus_is_resigning(const struct bus *bus, uint64_t mono_ms) {
+    const struct log_driver *log = &bus->agreement->log;
+    uint64_t waited_ms = mono_ms - bus->facts.stopping_mono_ms;
+    if (!has_resigned(bus, bus->myself) || log->view == NULL ||
+        log->view->phase != TOPOLOGY_IN_FORCE || waited_ms >= RESIGN_MAX_MS || !has_quorum(bus))
+        return false;
+    const struct raft_stored *stored = raft_stored_view(log->raft);
+    struct raft_voters committed;
+    raft_entries_voters(&stored->entries, raft_status(log->raft).commit_index, &committed);
+    if (!raft_voters_has(&committed, &stored->myself) &&
+        !raft_voters_has(&stored->entries.voters, &stored->myself))
+        return false;
+    /* A primary that keeps its vote is needed for the removal of the replicas that stop with it.
+     * Where all writes are confirmed, that wait would only delay its successor. */
+    if (waited_ms < TOGETHER_MS && !bus->facts.confirms_all) return true;
+    struct raft_input change;
+    return stored->entries.voters_index > log->applied_index || plan_change(bus, &change);
 }

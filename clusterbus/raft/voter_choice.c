@@ -4,6 +4,7 @@
 
 /* The best members, best first. The voters are the first few of them. */
 struct ranking {
+    bool keeps_resigned;
     uint32_t count;
     const struct raft_candidate *members[RAFT_VOTERS_WANTED];
     /* Their domains, but for one that all of them share: no choice would help there. */
@@ -18,9 +19,15 @@ static bool share(const struct raft_candidate *a, const struct raft_candidate *b
     return a == b || (a->domains[kind] != 0 && a->domains[kind] == b->domains[kind]);
 }
 
+static bool is_resigned_primary(const struct raft_candidate *member) {
+    return member->has_resigned && member->fitness == RAFT_MISSED;
+}
+
 /* Lower is better. UINT32_MAX: the member can't come next. */
 static uint32_t cost_of_member(const struct ranking *ranking, const struct raft_candidate *member) {
-    if (member->fitness > (ranking->count < FEW_VOTERS ? RAFT_MISSED : RAFT_FIT)) return UINT32_MAX;
+    bool is_kept = ranking->keeps_resigned && is_resigned_primary(member);
+    enum raft_fitness fitness = is_kept ? RAFT_FIT : member->fitness;
+    if (fitness > (ranking->count < FEW_VOTERS ? RAFT_MISSED : RAFT_FIT)) return UINT32_MAX;
     uint32_t same_domain = 0;
     uint32_t same_shard = 0;
     for (uint32_t i = 0; i < ranking->count; i++) {
@@ -29,8 +36,8 @@ static uint32_t cost_of_member(const struct ranking *ranking, const struct raft_
             same_domain += share(ranking->members[i], member, kind);
         same_shard += ranking->members[i]->shard == member->shard;
     }
-    return (uint32_t)member->fitness << 24 | same_domain << 16 |
-           (uint32_t)!member->is_primary << 8 | same_shard;
+    return (uint32_t)fitness << 24 | same_domain << 16 | (uint32_t)!member->is_primary << 8 |
+           same_shard;
 }
 
 static bool rank_next(struct ranking *ranking, const struct raft_candidates *candidates) {
@@ -111,8 +118,8 @@ static struct raft_voters weigh(const struct ranking *ranking, bool needs_plain_
     return best;
 }
 
-struct raft_voters raft_voters_choose(const struct raft_candidates *candidates) {
-    struct ranking ranking = {0};
+static struct raft_voters choose(const struct raft_candidates *candidates, bool keeps_resigned) {
+    struct ranking ranking = {.keeps_resigned = keeps_resigned};
     for (uint32_t i = 0; i < RAFT_VOTERS_WANTED; i++)
         if (!rank_next(&ranking, candidates)) break;
     for (int kind = 0; kind < RAFT_DOMAIN_COUNT; kind++)
@@ -120,21 +127,44 @@ struct raft_voters raft_voters_choose(const struct raft_candidates *candidates) 
     return weigh(&ranking, candidates->needs_plain_weights);
 }
 
-static bool can_vote(const struct raft_candidates *candidates, const struct raft_id *id) {
+/* A server that is no candidate counts as down. */
+static struct raft_candidate find(const struct raft_candidates *candidates,
+                                  const struct raft_id *id) {
     for (uint32_t i = 0; i < candidates->count; i++)
-        if (raft_id_equal(&candidates->members[i].id, id))
-            return candidates->members[i].fitness < RAFT_MISSED;
-    return false;
+        if (raft_id_equal(&candidates->members[i].id, id)) return candidates->members[i];
+    return (struct raft_candidate){.is_down = true, .fitness = RAFT_UNFIT};
+}
+
+struct raft_voters raft_voters_choose(const struct raft_candidates *candidates) {
+    struct raft_voters voters = choose(candidates, false);
+    bool may_keep = false;
+    for (uint32_t i = 0; i < candidates->count; i++)
+        may_keep |= is_resigned_primary(&candidates->members[i]);
+    if (!may_keep) return voters;
+    uint32_t primaries = 0;
+    for (uint32_t i = 0; i < voters.count; i++)
+        primaries |= (uint32_t)find(candidates, &voters.ids[i]).is_primary << i;
+    return raft_voters_is_majority(&voters, primaries) ? voters : choose(candidates, true);
+}
+
+bool raft_voters_have_quorum(const struct raft_voters *voters,
+                             const struct raft_candidates *candidates) {
+    uint32_t running = 0;
+    for (uint32_t i = 0; i < voters->count; i++)
+        running |= (uint32_t)!find(candidates, &voters->ids[i]).is_down << i;
+    return raft_voters_is_majority(voters, running);
 }
 
 /* The weight nearest to `wanted` that one change can give the server. */
-static uint8_t next_weight(const struct raft_voters *voters, const struct raft_id *id,
+static uint8_t next_weight(const struct raft_voters *voters,
+                           const struct raft_candidates *candidates, const struct raft_id *id,
                            uint8_t wanted) {
     uint8_t present = raft_voters_weight_of(voters, id);
     for (uint8_t weight = wanted; weight != present;
          weight = (uint8_t)(weight < present ? weight + 1 : weight - 1)) {
         struct raft_voters next = *voters;
-        if (raft_voters_change(&next, id, weight)) return weight;
+        if (raft_voters_change(&next, id, weight) && raft_voters_have_quorum(&next, candidates))
+            return weight;
     }
     return present;
 }
@@ -143,19 +173,27 @@ bool raft_voters_plan(const struct raft_voters *voters, const struct raft_candid
                       struct raft_id *out_id, uint8_t *out_weight) {
     struct raft_voters wanted = raft_voters_choose(candidates);
     if (wanted.count == 0) return false;
-    // Voters that are down go first, which never raises the quorum. Working ones go last.
+    // Voters that don't work go first, which never raises the quorum. Working ones go after new
+    // ones have come. The leader goes last, since that costs an election.
     const struct raft_id *order[RAFT_VOTERS_MAX * 3];
     uint32_t count = 0;
-    for (uint32_t i = 0; i < voters->count; i++)
-        if (!can_vote(candidates, &voters->ids[i])) order[count++] = &voters->ids[i];
+    uint32_t leader_seat = RAFT_VOTERS_MAX;
+    for (uint32_t i = 0; i < voters->count; i++) {
+        struct raft_candidate voter = find(candidates, &voters->ids[i]);
+        if (voter.is_leader) leader_seat = i;
+        if (voter.fitness >= RAFT_MISSED && (voter.is_down || !voter.has_resigned))
+            order[count++] = &voters->ids[i];
+    }
     for (uint32_t i = 0; i < wanted.count; i++)
         if (wanted.weights[i] > raft_voters_weight_of(voters, &wanted.ids[i]))
             order[count++] = &wanted.ids[i];
     for (uint32_t i = 0; i < voters->count; i++)
-        order[count++] = &voters->ids[i];
+        if (i != leader_seat) order[count++] = &voters->ids[i];
+    if (leader_seat < voters->count) order[count++] = &voters->ids[leader_seat];
 
     for (uint32_t i = 0; i < count; i++) {
-        uint8_t weight = next_weight(voters, order[i], raft_voters_weight_of(&wanted, order[i]));
+        uint8_t weight =
+            next_weight(voters, candidates, order[i], raft_voters_weight_of(&wanted, order[i]));
         if (weight == raft_voters_weight_of(voters, order[i])) continue;
         *out_id = *order[i];
         *out_weight = weight;

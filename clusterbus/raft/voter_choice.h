@@ -10,7 +10,7 @@ enum raft_domain { RAFT_DOMAIN_ZONE, RAFT_DOMAIN_MACHINE, RAFT_DOMAIN_ADDRESS, R
 enum raft_fitness {
     RAFT_FIT,           /* It answers, can write its log, and its shard has slots. */
     RAFT_WITHOUT_SLOTS, /* This and the next vote only where fewer than three would. */
-    RAFT_MISSED,        /* A voter that is down, and without which some slots are not served. */
+    RAFT_MISSED,        /* A voter that is down or stops, and is a primary. */
     RAFT_UNFIT,
 };
 
@@ -19,6 +19,9 @@ struct raft_candidate {
     uint64_t domains[RAFT_DOMAIN_COUNT]; /* Hashes of the names; 0: unknown. */
     uint64_t shard;
     bool is_primary; /* With slots. */
+    bool is_down;
+    bool has_resigned; /* It stops cleanly, or has done so. */
+    bool is_leader;
     enum raft_fitness fitness;
 };
 
@@ -30,9 +33,16 @@ struct raft_candidates {
 
 /* Up to RAFT_VOTERS_WANTED voters among which no vote can tie. By falling priority: no domain holds
  * a majority; a domain that does has the most primaries; there are many voters; primaries weigh more
- * than replicas. The order of the members does not matter. Cost: O(members). */
+ * than replicas. Primaries that have resigned keep their votes if the primaries would have no
+ * majority otherwise, so that they can start without their replicas.
+ * The order of the members does not matter. Cost: O(members). */
 struct raft_voters raft_voters_choose(const struct raft_candidates *candidates);
 
-/* The next raft_voters_change towards that choice. False: there is none. */
+/* Whether the voters that are not down are a majority. */
+bool raft_voters_have_quorum(const struct raft_voters *voters,
+                             const struct raft_candidates *candidates);
+
+/* The next raft_voters_change towards that choice which leaves a majority of the voters running.
+ * False: there is none. */
 bool raft_voters_plan(const struct raft_voters *voters, const struct raft_candidates *candidates,
                       struct raft_id *out_id, uint8_t *out_weight);

@@ -112,6 +112,30 @@ Test(raft_voters, shrink_as_nodes_go_and_take_others_only_to_be_three) {
     cr_assert_str_eq(settled_weights(), "333000");
 }
 
+Test(raft_voters, a_stopping_primary_votes_only_if_the_primaries_need_it) {
+    static const struct {
+        uint32_t primaries, replicas;
+        const char *weights;
+    } cases[] = {
+        {1, 1, "32"}, {2, 2, "3222"}, {3, 3, "333222"}, {4, 0, "0333"}, {8, 1, "033333330"}};
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        create(cases[i].primaries, cases[i].replicas);
+        settle();
+        members[0].fitness = RAFT_MISSED;
+        members[0].has_resigned = true;
+        cr_assert_str_eq(settled_weights(), cases[i].weights);
+    }
+}
+
+Test(raft_voters, no_change_takes_the_majority_from_the_running_ones) {
+    create(1, 2);
+    settle();
+    members[0].fitness = RAFT_MISSED;
+    members[0].is_down = true;
+    members[1].fitness = RAFT_UNFIT;
+    cr_assert_str_eq(settled_weights(), "322");
+}
+
 Test(raft_voters, a_new_file_replaces_the_lost_one) {
     create(1, 2);
     settle();

@@ -102,6 +102,7 @@ enum wire_log_flag {
     /* It has no need of its own for a log. Nodes that don't know `auto` always want one. */
     WIRE_LOG_IS_OPTIONAL = 0x800,
     WIRE_LOG_IS_STOPPING = 0x1000, /* It writes its last files, and serves nothing. */
+    WIRE_LOG_RESIGNS = 0x8000,     /* It stops. A primary tells this before IS_STOPPING. */
 };
 
 /* What a node tells of its metadata log. On the wire: these numbers, 8 bytes each. */

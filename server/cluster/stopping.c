@@ -1,5 +1,6 @@
-/* A planned stop. A node leaves the in-sync set before its final save, in which it acknowledges no
- * write. If it comes back with restored files, it may take back the slots that it handed over. */
+/* A planned stop. A node leaves the in-sync set and gives its vote away before its final save.
+ * If it comes back with restored files, it may take back the slots that it handed over. */
+
 #include <time.h>
 
 #include "server/base/clock.h"
@@ -10,22 +11,17 @@
 enum {
     WAIT_MS = 1000, /* The log may have no majority, as when all nodes stop. */
     POLL_MS = 2,
-    /* The save stalls the workers. The bus has to go on until the set has changed. */
+    /* The save stalls the workers. The bus has to go on until the set and the voters have changed. */
     EXCUSED_MS = 5000,
 };
 
-static bool is_awaited(struct cluster *cluster) {
+static bool is_needed(struct cluster *cluster) {
     cluster_lock(cluster);
-    bool is = bus_is_awaited(cluster->bus);
+    uint64_t now_ms = clock_monotonic_ms();
+    bool is = (now_ms < cluster->stopping_ms + WAIT_MS && bus_is_awaited(cluster->bus)) ||
+              bus_is_resigning(cluster->bus, now_ms);
     cluster_unlock(cluster);
     return is;
-}
-
-static void wait_for_removal(struct cluster *cluster) {
-    uint64_t end_ms = clock_monotonic_ms() + WAIT_MS;
-    log_notice("Leaving the in-sync set before exiting.");
-    while (is_awaited(cluster) && clock_monotonic_ms() < end_ms)
-        nanosleep(&(struct timespec){.tv_nsec = POLL_MS * 1000000L}, NULL);
 }
 
 void cluster_set_stopping(struct cluster *cluster, bool is_stopping) {
@@ -34,13 +30,15 @@ void cluster_set_stopping(struct cluster *cluster, bool is_stopping) {
     cluster_lock(cluster);
     cluster->stopping_ms = is_stopping ? clock_monotonic_ms() : 0;
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_FACTS});
-    bool is_excused = is_stopping && bus_confirmation_view(cluster->bus).is_confirming;
+    bool is_excused = is_stopping && bus_is_bound(cluster->bus);
     atomic_store(&cluster->stalls.excused_until_ms,
                  is_excused ? cluster->stopping_ms + EXCUSED_MS : 0);
-    bool must_wait = is_stopping && bus_is_awaited(cluster->bus);
+    bool is_awaited = is_stopping && bus_is_awaited(cluster->bus);
     cluster_unlock(cluster);
     cluster_after_steps(cluster, false);
-    if (must_wait) wait_for_removal(cluster);
+    if (is_awaited) log_notice("Leaving the in-sync set before exiting.");
+    while (is_stopping && is_needed(cluster))
+        nanosleep(&(struct timespec){.tv_nsec = POLL_MS * 1000000L}, NULL);
 }
 
 static void force_failover(void *arg) {

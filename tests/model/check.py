@@ -21,6 +21,7 @@ MODELS = {
     'raft': ('raft.pml',),
     'founding': ('founding.pml',),
     'switch': ('switch.pml',),
+    'votes': ('votes.pml',),
     'operator': ('operator.pml',),
 }
 MEMORY_MB = 3500

@@ -8,8 +8,9 @@ bool sim_confirms(const struct sim *sim) {
 
 bool sim_is_serving(const struct sim *sim, uint32_t node) {
     const struct machine *machine = &sim->machines[node];
-    return machine->server.has_led && bus_is_ok(machine->bus) &&
-           bus_epochs_view(machine->bus).is_primary && !bus_awaits_successor(machine->bus) &&
+    return machine->server.has_led && machine->server.stopping_mono_ms == 0 &&
+           bus_is_ok(machine->bus) && bus_epochs_view(machine->bus).is_primary &&
+           !bus_awaits_successor(machine->bus) &&
            sim_now_of(sim, node).mono_ms < bus_certain_until_mono_ms(machine->bus);
 }
 

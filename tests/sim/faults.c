@@ -113,6 +113,15 @@ static void crash_all(struct sim *sim, uint32_t node) {
         if (sim_are_mates(sim, node, i)) crash(sim, i);
 }
 
+/* The node stops cleanly, and at times others with it. */
+static void shut_down(struct sim *sim, uint32_t node) {
+    uint32_t permille = sim_happens(sim, 500) ? 0 : sim_draw(sim, 1000);
+    for (uint32_t i = 0; i < sim->options.node_count; i++)
+        if (i == node || sim_happens(sim, permille))
+            sim_shut_down(sim, i, 1 + (uint32_t)duration_ms(sim));
+    sim_aim_fault(sim, sim_any_node(sim), 200);
+}
+
 /* A node of the other kind comes back as one that speaks the log. */
 static void upgrade(struct sim *sim, uint32_t node) {
     for (uint32_t i = 0; sim->options.kinds_change && i < sim->options.node_count; i++)
@@ -177,7 +186,7 @@ static const struct {
     {make_islands, 6},    {isolate, 8},         {cut_link, 8},       {reset_connections, 5},
     {change_weather, 10}, {crash, 22},          {crash_shard, 4},    {crash_all, 1},
     {upgrade, 8},         {fail_disk, 4},       {pause_process, 10}, {order_failover, 10},
-    {order_replicate, 4}, {stop_confirming, 1},
+    {order_replicate, 4}, {stop_confirming, 1}, {shut_down, 6},
 };
 
 static void run_fault(struct sim *sim, uint32_t node) {

@@ -185,29 +185,9 @@ static uint64_t outage_limit_ms(const struct sim *sim, uint32_t victims, bool is
     return (is_silent ? options->node_timeout_ms + 500 : 1000) + 6 * BUS_TICK_MS;
 }
 
-static uint64_t digest_weights(const struct sim *sim) {
-    uint64_t digest = 0;
-    for (uint32_t i = 0; i < sim->options.node_count; i++) {
-        struct bus_log_view log = {0};
-        if (sim->machines[i].bus != NULL) bus_log_view(sim->machines[i].bus, &log);
-        digest = (digest * 31 + log.own_weight) * 31 + log.total_weight;
-    }
-    return digest;
-}
-
-/* While the leader moves the weights to new primaries, a minority of one step may be half of the next. */
-static void await_weights(struct sim *sim) {
-    for (uint32_t tries = 0; tries < 60; tries++) {
-        uint64_t before = digest_weights(sim);
-        if (!sim_run(sim, 500) || (digest_weights(sim) == before && sim_is_whole(sim))) return;
-    }
-    sim_fail(sim, "the voters or the in-sync sets keep changing");
-}
-
 /* Invariant 4 of the log. */
 void sim_lose_minority(struct sim *sim) {
     if (!sim_log_is_in_force(sim, 0)) return;
-    await_weights(sim);
     struct bus_log_view log;
     bus_log_view(sim->machines[0].bus, &log);
     if (log.voter_count < 3) return;
@@ -318,6 +298,23 @@ void sim_fail_over_in_a_row(struct sim *sim) {
         /* The old primaries learn of the result after a short time. */
         if (!sim_run(sim, 20 + rng_below(&sim->rng, 3000))) return;
     }
+}
+
+void sim_switch_sites(struct sim *sim) {
+    bool was_primary[SIM_NODES_MAX] = {false};
+    for (uint32_t i = 0; i < sim->options.node_count; i++)
+        was_primary[i] = leads(sim, i);
+    sim->delay_max_ms = 1 + sim_draw(sim, 20);
+    if (!order_failovers(sim, sim->options.primary_count)) return;
+    for (uint32_t i = 0; i < sim->options.node_count; i++)
+        if (was_primary[i]) sim_power_off(sim, i);
+    /* A primary without a majority serves until it notices that. */
+    if (!sim_run(sim, sim->config.node_timeout_ms * 3)) return;
+    sim->probe_ms = sim->now_ms + 1;
+    if (sim_run(sim, 10000) && !sim_all_are_served(sim))
+        sim_fail(sim, "a shard is not served after the loss of the old site");
+    for (uint32_t i = 0; i < sim->options.node_count; i++)
+        sim_restart(sim, i);
 }
 
 /* Within this time a replica that may take over does so, even if a first election fails. */

@@ -169,6 +169,13 @@ static bool is_down(struct scenario *scenario, const struct match *match) {
     return bus != NULL && !bus_is_ok(bus);
 }
 
+static bool count_running(struct scenario *scenario, const struct match *match) {
+    uint64_t count = 0;
+    for (uint32_t node = 0; node < scenario->options.node_count; node++)
+        count += scenario->sim->machines[node].bus != NULL;
+    return count == match->numbers[0];
+}
+
 static bool has_higher_epoch(struct scenario *scenario, const struct match *match) {
     struct bus_node_view mine;
     struct bus_node_view other;
@@ -279,6 +286,7 @@ static const struct {
     {"NUMBER nodes are replicas", count_replicas},
     {"NODE sees slot NUMBER at NODE", sees_slot},
     {"NODE sees NODE WORD", sees_node},
+    {"NUMBER nodes run", count_running},
     {"NODE is up", is_up},
     {"NODE is down", is_down},
     {"NODE has a higher epoch than NODE", has_higher_epoch},
@@ -383,6 +391,12 @@ static bool power_off(struct scenario *scenario, const struct match *match) {
     return true;
 }
 
+static bool shut_down(struct scenario *scenario, const struct match *match) {
+    for (uint32_t i = 0; i < match->node_count; i++)
+        sim_shut_down(scenario->sim, match->nodes[i], 0);
+    return true;
+}
+
 static bool restart_as(struct scenario *scenario, const struct match *match) {
     scenario->sim->machines[match->nodes[0]].speaks_log = bytes_equal_text(match->word, "yes");
     return restart(scenario, match);
@@ -431,6 +445,7 @@ static const struct {
     {"the primaries get keys", fill},
     {"all get new addresses", move_house},
     {"crash NODE", crash},
+    {"shut down NODES", shut_down},
     {"power off NODES", power_off},
     {"restart NODE", restart},
     {"restart NODE with cluster-metadata-log WORD", restart_as},

@@ -19,6 +19,7 @@
  *
  * What happens:
  *   crash n0                       The process dies.
+ *   shut down n0 n5                The processes begin a clean stop, without a hand-over.
  *   power off n0 n5                The machines fall silent, and lose what was not fsynced.
  *   restart n0                     From what its disk kept.
  *   restart n0 with cluster-metadata-log no|yes
@@ -49,7 +50,7 @@
  *   n0 is in the cluster of n1         (both name the same id)
  *   all agree                          (on owners, epochs and roles; nobody is suspected)
  *   the log is on|off at n0 n1         log 2 is in force               (the second since the start)
- *   n1 reaches 3 of 5 voters
+ *   n1 reaches 3 of 5 voters           2 nodes run
  *   n3 is in sync                      n3 n4 are in sync               n3 is outside the set
  *   all shards are served              (each has answered a write and a read since the last command
  *   a shard is not served               or fault)

@@ -40,6 +40,7 @@ void sim_read_facts(struct sim *sim, uint32_t node, struct bus_facts *out) {
         .primary_heard_mono_ms = server->heard_mono_ms,
         .data_are_incomplete = server->is_incomplete,
         .awaits_proof_mono_ms = server->awaits_proof ? server->connected_mono_ms : 0,
+        .stopping_mono_ms = server->stopping_mono_ms,
         .acks_wanted = sim_confirms(sim) ? sim->options.acks_wanted : 0,
         .confirms_all = sim_confirms(sim) && sim->options.confirmation == SIM_CONFIRMS_ALL,
         .confirms_some = sim_confirms(sim),

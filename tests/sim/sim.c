@@ -133,6 +133,9 @@ static void run_process_event(struct sim *sim, const struct event *event) {
     case EVENT_LOG_WRITTEN:
         sim_on_log_written(sim, event->node);
         break;
+    case EVENT_EXIT:
+        sim_on_exit(sim, event);
+        break;
     case EVENT_CLIENT:
         sim_run_clients(sim, event->node);
         break;

@@ -95,6 +95,8 @@ void sim_lose_minority(struct sim *sim);
 void sim_move_replica(struct sim *sim);
 /* Manual failovers, back and forth, in several shards at once. */
 void sim_fail_over_in_a_row(struct sim *sim);
+/* All shards fail over. As soon as the winners lead, the old primaries lose power for a while. */
+void sim_switch_sites(struct sim *sim);
 /* A replica was away while its primary got a new epoch and crashed. */
 void sim_miss_epoch(struct sim *sim);
 /* The nodes of a shard crash one after the other; then all restart. */

@@ -48,6 +48,7 @@ enum event_type {
     EVENT_CLOSED,   /* the same. */
     EVENT_FOUND,    /* `index` is a place that a name has. */
     EVENT_LOG_WRITTEN,
+    EVENT_EXIT, /* If a stopping node may. `index` is the time until its restart. */
     EVENT_CLIENT,
     EVENT_REPLICATE,
     EVENT_STREAM_DATA, /* `index` is a stream, here and below. */
@@ -166,6 +167,7 @@ struct server {
     bool is_serving;
     bool writes_are_paused;
     bool has_readers;
+    uint64_t stopping_mono_ms; /* 0: it does not stop. */
     uint64_t renewed_ms;
     struct reply replies[REPLIES_MAX];
     uint32_t reply_count;
@@ -598,3 +600,9 @@ struct slot_facts sim_slot_facts(const struct sim *sim, uint32_t node, uint32_t 
 /* What the server does before SETSLOT. False: it refuses the command. */
 bool sim_open_slot(struct sim *sim, uint32_t node, uint32_t key);
 void sim_run_migration(struct sim *sim);
+
+/* ---- stops.c ---- */
+
+/* The node starts again `down_ms` after its exit; 0: not by itself. */
+void sim_shut_down(struct sim *sim, uint32_t node, uint32_t down_ms);
+void sim_on_exit(struct sim *sim, const struct event *event);

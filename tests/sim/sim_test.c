@@ -143,6 +143,17 @@ static bool run_moves(struct job *job, struct sim **out_sim) {
     return sim_end_moves(sim, MINUTES(3)) && heal(job, sim);
 }
 
+/* Invariant 8 of the log, from 1 + 1 to 8 + 16 nodes. */
+static bool run_sites(struct job *job, struct sim **out_sim) {
+    uint32_t primaries = 1 + draw(job, one_in(job, 4) ? 8 : 3);
+    struct sim_options *options = draw_options(job, primaries, primaries * (1 + draw(job, 2)));
+    options->foreign_count = options->zone_count = options->acks_wanted = 0;
+    struct sim *sim = *out_sim = sim_create(options);
+    if (!heal(job, sim)) return false;
+    sim_switch_sites(sim);
+    return heal(job, sim);
+}
+
 static void move_some_slots(struct sim *sim) {
     sim_move_slots(sim, 5);
 }
@@ -295,6 +306,7 @@ static const struct run {
     {"year-defaults", run_year, 41, true},
     {"bootstrap", run_bootstrap, 20, false},
     {"neighbours", run_neighbours, 100, false},
+    {"sites", run_sites, 13, false},
     {"idle", run_idle, 0, false},
     {"moves", run_moves, 11, false},
 };

@@ -177,6 +177,15 @@ def test_one_shard_of_three_nodes_fails_over(lab):
     assert winner.call('SET', KEY, 'next') == b'OK'
 
 
+def test_replicas_that_stop_together_give_their_votes_away(lab):
+    primary, *replicas = one_shard_of_three(lab)
+    for replica in replicas:
+        replica.process.terminate()
+    assert [replica.process.wait(60) for replica in replicas] == [0, 0]
+    wait_for(lambda: primary.cluster_info()['cluster_log_voters'] == '1', 'the primary is the only voter')
+    wait_for(lambda: primary.call('SET', KEY, 1) == b'OK', 'the primary takes writes')
+
+
 def test_takeover_ends_a_log_that_has_lost_its_majority(lab):
     cluster = lab.cluster(3, 0, {**WITH_LOG, 'cluster-require-full-coverage': 'no'})
     survivor = cluster.owner_of(0)
