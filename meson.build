@@ -39,6 +39,8 @@ if march != 'x86-64-v2'
 endif
 # The rows of commands and options are full of pointers. Packed, their relocations take far less resident memory.
 server_link_args = cc.get_supported_link_arguments('-Wl,-z,pack-relative-relocs')
+# musl takes the default stack size of threads from the program. Its own 128 KB are too few for commands.
+server_link_args += cc.get_supported_link_arguments('-Wl,-z,stack-size=8388608')
 if get_option('buildtype') == 'release'
   add_project_arguments(march == '' ? [] : '-march=' + march, language: 'c')
   # A command passes through a dozen small modules: let the compiler inline across them. Only the server is linked

@@ -63,7 +63,9 @@ void compressor_unlock(struct compressor *compressor, uint16_t slot) {
 }
 
 struct encoder *compressor_take_encoder(struct compressor *compressor) {
+    pthread_mutex_lock(&compressor->encoder_turnstile);
     pthread_rwlock_wrlock(&compressor->encoder_lock);
+    pthread_mutex_unlock(&compressor->encoder_turnstile);
     if (compressor->encoder == NULL) compressor->encoder = encoder_create();
     return compressor->encoder;
 }

@@ -57,6 +57,8 @@ struct compressor {
 
     pthread_mutex_t loaders_lock;  /* Among the loading threads, which share the next one. */
     pthread_rwlock_t encoder_lock; /* Nobody waits for a turn or a slot with it. */
+    /* Held while a thread waits for encoder_lock, so that readers can't starve a writer. */
+    pthread_mutex_t encoder_turnstile;
     struct encoder *encoder;
     _Atomic uint32_t next_reviewed;
     _Atomic bool is_on; /* The option, for loaders. */

@@ -171,7 +171,8 @@ struct compressor *compressor_create(struct command_modules *modules) {
     compressor->options = modules->settings.compression;
     exclusive_add_turn(modules->exclusive, &compressor->turn);
     pthread_mutex_init(&compressor->lock, NULL);
-    compressor->encoder_lock = (pthread_rwlock_t)PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP;
+    pthread_rwlock_init(&compressor->encoder_lock, NULL);
+    pthread_mutex_init(&compressor->encoder_turnstile, NULL);
     pthread_mutex_init(&compressor->loaders_lock, NULL);
     atomic_store(&compressor->is_on, compressor->options->is_on);
     pthread_cond_init(&compressor->changed, NULL);
@@ -206,6 +207,7 @@ void compressor_destroy(struct compressor *compressor) {
     if (compressor->encoder != NULL) encoder_destroy(compressor->encoder);
     ledger_leave(previous);
     pthread_rwlock_destroy(&compressor->encoder_lock);
+    pthread_mutex_destroy(&compressor->encoder_turnstile);
     pthread_mutex_destroy(&compressor->loaders_lock);
     pthread_cond_destroy(&compressor->changed);
     pthread_mutex_destroy(&compressor->lock);

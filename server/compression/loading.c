@@ -15,7 +15,11 @@ static bool compress_piece(struct recoder *recoder, struct piece_form piece,
     if (piece.is_compressed || !encoder_may_gain(piece.bytes)) return false;
     enum ledger_account previous = ledger_enter(LEDGER_COMPRESSION);
     struct compressor *compressor = loading->compressor;
-    if (!loading->shares_encoder) pthread_rwlock_rdlock(&compressor->encoder_lock);
+    if (!loading->shares_encoder) {
+        pthread_mutex_lock(&compressor->encoder_turnstile);
+        pthread_rwlock_rdlock(&compressor->encoder_lock);
+        pthread_mutex_unlock(&compressor->encoder_turnstile);
+    }
     loading->shares_encoder = true;
     buffer_clear(&loading->stored);
     pthread_mutex_lock(&compressor->loaders_lock);
