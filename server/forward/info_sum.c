@@ -33,6 +33,7 @@ static const struct field {
     {"maxmemory:", OF_PRIMARIES, NULL},
     {"total_connections_received:", OF_NODES, NULL},
     {"rejected_connections:", OF_NODES, NULL},
+    {"rejected_priority_connections:", OF_NODES, NULL},
     {"evicted_clients:", OF_NODES, NULL},
     {"total_error_replies:", OF_NODES, NULL},
     {"client_", OF_NODES, NULL},

@@ -9,7 +9,7 @@ net_lib = static_library(
   'commands/client_commands.c', 'commands/client_filter.c', 'commands/client_tracking.c', 'commands/connection_commands.c',
   'commands/connection_rows.c',
   'io/acceptor.c', 'io/certificates.c', 'io/descriptors.c', 'io/greeter.c', 'io/link.c', 'io/loop.c', 'io/resolver.c',
-  'io/resp_client.c', 'io/secure_stream.c', 'io/socket.c', 'io/transport.c',
+  'io/resp_client.c', 'io/secure_stream.c', 'io/socket.c', 'io/subnets.c', 'io/transport.c',
   uring_dep.found() and cc.has_header('sys/queue.h', required: get_option('io-uring')) ? 'io/ring.c' : 'io/ring_absent.c',
   dependencies: [base_dep, dispatch_dep, resp_dep, resp_reader_dep, acl_dep, blob_dep, ev_dep, pubsub_dep, tls_dep, upkeep_dep, uring_dep,
     xxhash_dep.partial_dependency(includes: true, compile_args: true)])
@@ -25,6 +25,12 @@ if criterion_dep.found()
        env: {'DUNLIN_TLS_FILES': meson.project_build_root() / 'server' / 'tls' / 'certificates'})
   socket_test = executable('socket_test', 'io/socket_test.c', 'io/socket.c', dependencies: [base_dep, criterion_dep])
   test('socket', socket_test, suite: ['unit', 'net'])
+endif
+
+if get_option('fuzzers')
+  executable(
+    'subnets_fuzz', 'io/subnets_fuzz.c', 'io/subnets.c', dependencies: base_dep,
+    c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
 endif
 
 # Keeps the replacement compiling where liburing is there.

@@ -293,6 +293,8 @@ void network_stats_read(struct network *network, struct network_stats *out) {
     *out = (struct network_stats){
         .connected_clients = count_clients(network),
         .connections_rejected = atomic_load(&network->rejected_count),
+        .priority_clients = atomic_load(&network->priority_count),
+        .priority_rejected = atomic_load(&network->priority_rejected_count),
     };
     for (uint32_t i = 0; i < network->host.worker_count; i++) {
         const struct worker *worker = &network->workers[i];
@@ -325,4 +327,5 @@ void network_reset_stats(struct network *network) {
     for (uint32_t i = 0; i < network->host.worker_count; i++)
         network->workers[i].stats = (struct worker_stats){0};
     atomic_store(&network->rejected_count, 0);
+    atomic_store(&network->priority_rejected_count, 0);
 }

@@ -48,6 +48,8 @@ struct network_options {
     uint64_t backlog;        /* tcp-backlog */
     uint64_t socket_mark;    /* socket-mark-id */
     uint64_t max_clients;
+    uint64_t reserved_clients; /* maxclients-reserved */
+    char *priority_subnets;
     uint64_t timeout_s;
     uint64_t keepalive_s;
     bool protected_mode;
@@ -183,6 +185,8 @@ struct network_stats {
     uint64_t gated_clients; /* Their replies wait for the disk or for replicas. */
     uint64_t connections_received;
     uint64_t connections_rejected;
+    uint64_t priority_clients;
+    uint64_t priority_rejected;
     uint64_t input_bytes;
     uint64_t output_bytes;
     uint64_t largest_input_buffer;

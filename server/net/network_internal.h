@@ -11,6 +11,7 @@
 #include "server/net/io/acceptor.h"
 #include "server/net/io/descriptors.h"
 #include "server/net/io/greeter.h"
+#include "server/net/io/subnets.h"
 #include "server/net/io/transport.h"
 #include "server/net/network.h"
 #include "server/resp/request.h"
@@ -58,6 +59,7 @@ struct newcomer {
     uint64_t id;
     bool is_unix;
     bool is_forwarding;
+    bool has_priority;      /* Its address is in priority-subnets. */
     struct tls_stream *tls; /* After its handshake; NULL: not encrypted. */
     const char *refusal;    /* An error that is its only reply; a literal, or NULL. */
 };
@@ -127,7 +129,8 @@ struct client {
     struct client *next_gated;
     uint8_t short_reads; /* In a row, up to RING_AFTER_READS. */
     bool is_pending;     /* It is in the worker's list of clients with output. */
-    bool is_put_aside;   /* It waits because of a pause. */
+    bool has_priority;   /* Counted in the network's priority_count. */
+    bool is_put_aside;   /* Waits for a pause, memory, the throttle, a script or another node. */
     bool awaits_reading; /* Its next command waits until its replies are sent. */
     bool is_dying;       /* To be freed at the end of the turn. */
     bool is_in_work;     /* Its input is being processed, further up the stack of its worker, */
@@ -249,6 +252,9 @@ struct network {
     /* Total size of the buffers of clients that have not authenticated. */
     _Atomic size_t unauthenticated_bytes;
     _Atomic uint64_t rejected_count;
+    struct subnets priority_subnets; /* Changed with everything parked. */
+    _Atomic uint64_t priority_count; /* Connections that were admitted from those subnets. */
+    _Atomic uint64_t priority_rejected_count;
     struct session *guests[8]; /* Sessions without a client: the connection to a primary. */
     ev_signal hangup;          /* SIGHUP: certificates are read anew. */
     struct greeter *greeter;   /* Created with the first TLS client. */

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "server/base/check.h"
 #include "server/base/log.h"
 #include "server/base/words.h"
 #include "server/dispatch/module.h"
@@ -50,6 +51,25 @@ static bool apply_client_limit(struct network *network, struct config_change *ch
                                 "The operating system is not able to handle the specified number "
                                 "of clients, try with %llu",
                                 (unsigned long long)possible);
+}
+
+/* Parses priority-subnets into `out`. False: the reserve would lock all other clients out. */
+static bool read_reserve(const struct network_options *options, struct subnets *out,
+                         struct start_error *error) {
+    struct buffer reason = {0};
+    bool is_parsed = subnets_parse(options->priority_subnets, out, &reason);
+    ASSERT(is_parsed); // The option's check has accepted the text.
+    if (out->count == 0 || options->reserved_clients < options->max_clients) return true;
+    snprintf(error->text, sizeof(error->text),
+             "maxclients-reserved must be less than maxclients, which is %llu",
+             (unsigned long long)options->max_clients);
+    return false;
+}
+
+static bool apply_reserve(struct network *network, struct config_change *change) {
+    struct start_error error;
+    return read_reserve(network->options, &network->priority_subnets, &error) ||
+           config_change_refuse(change, NULL, "%s", error.text);
 }
 
 /* -- io-uring -- */
@@ -113,8 +133,9 @@ static bool apply_listening(struct command_modules *modules, struct config_chang
 static bool apply(void *context, struct config_change *change) {
     struct command_modules *modules = context;
     const struct network_options *settings = modules->settings.network;
-    if (!apply_client_limit(modules->network, change) || !apply_ring(settings, change) ||
-        !apply_certificates(modules, change) || !apply_listening(modules, change))
+    if (!apply_reserve(modules->network, change) || !apply_client_limit(modules->network, change) ||
+        !apply_ring(settings, change) || !apply_certificates(modules, change) ||
+        !apply_listening(modules, change))
         return false;
     dispatcher_limit_tracking(modules->dispatcher, settings->tracking_max_keys);
     return true;
@@ -131,10 +152,13 @@ static void follow(struct command_modules *modules, const struct config_change *
 static bool create(struct command_modules *modules, struct start_error *error) {
     struct network_options *settings = modules->settings.network;
     struct descriptor_budget budget;
-    if (!check_ring(settings, error) || !adjust_client_limit(settings, &budget, error))
+    struct subnets subnets;
+    if (!check_ring(settings, error) || !adjust_client_limit(settings, &budget, error) ||
+        !read_reserve(settings, &subnets, error))
         return false;
     modules->network = network_create(settings, modules);
     modules->network->descriptors = budget;
+    modules->network->priority_subnets = subnets;
     modules->host = network_host(modules->network);
     dispatcher_limit_tracking(modules->dispatcher, settings->tracking_max_keys);
     network_limit_client_memory(modules->network);

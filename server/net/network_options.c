@@ -146,6 +146,11 @@ static const struct option_ops thread_ops = {
 static const struct option_choice ring_uses[] = {
     {"no", RING_NEVER}, {"yes", RING_ALWAYS}, {"auto", RING_UNDER_LOAD}, {NULL, 0}};
 
+static bool check_subnets(const char *value, struct buffer *error) {
+    struct subnets subnets;
+    return subnets_parse(value, &subnets, error);
+}
+
 const struct option network_option_rows[] = {
     {
         .name = "worker-threads",
@@ -251,6 +256,25 @@ const struct option network_option_rows[] = {
                "file: the server lowers the number when the system allows fewer (ulimit -n, or "
                "LimitNOFILE of its unit). It keeps about 150 files for itself, and 3 more for each "
                "worker.",
+    },
+    {
+        .name = "maxclients-reserved",
+        .field = OPTION_UINT(struct network_options, reserved_clients),
+        .range = {.max = UINT32_MAX},
+        .live = true,
+        .doc = "Connections within maxclients that only clients from priority-subnets get, so that "
+               "an operator can reach a full server. Must be less than maxclients. Without such "
+               "subnets nothing is reserved. Raising the number closes no client.",
+    },
+    {
+        .name = "priority-subnets",
+        .field = OPTION_STRING(struct network_options, priority_subnets),
+        .check = check_subnets,
+        .live = true,
+        .multi_word = true,
+        .doc = "Up to 256 addresses or subnets, such as `10.0.8.0/24 ::1`, whose clients may use "
+               "the connections of maxclients-reserved. Clients of the Unix socket have no "
+               "priority. A change applies to new connections.",
     },
     {
         .name = "timeout",

@@ -112,6 +112,8 @@ static const struct metric activity_rows[] = {
              "Traffic to replicas, lately."),
     COUNTER("rejected_connections", network.connections_rejected,
             "Connections that were refused because of `maxclients`."),
+    COUNTER("rejected_priority_connections", network.priority_rejected,
+            "Connections from `priority-subnets` that were refused because of `maxclients`."),
     COUNTER("expired_keys", commands.expired_keys,
             "Keys that were deleted because they had expired."),
     COUNTER("expired_keys_active", commands.expired_by_cycle,

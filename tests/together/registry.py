@@ -20,7 +20,7 @@ NOT_DRAWN = {
         'loglevel crash-log-enabled propagation-error-behavior',
     'they close clients or links on purpose':
         'timeout *-timeout maxclients maxmemory-clients client-*-limit cluster-link-sendbuf-limit proto-max-bulk-len '
-        'repl-ping-replica-period cluster-ping-interval min-replicas-*',
+        'maxclients-reserved priority-subnets repl-ping-replica-period cluster-ping-interval min-replicas-*',
     'they lose writes, or let a replica differ, on purpose':
         'replica-read-only replica-ignore-maxmemory import-mode script-*-limit shutdown-on-* cluster-allow-data-loss '
         'aof-load-corrupt-tail-max-size',

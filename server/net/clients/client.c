@@ -94,6 +94,7 @@ struct client *client_create_take(struct worker *worker, const struct newcomer *
     if (newcomer->tls != NULL) transport_secure_take(&client->transport, newcomer->tls);
     socket_memory_limit(client);
     name_peers(client, is_unix);
+    client->has_priority = newcomer->has_priority;
     if (newcomer->is_forwarding) client->session.forwarding = FORWARDING_CLIENT;
     worker->stats.connections++;
     client->session.is_encrypted = newcomer->tls != NULL;

@@ -39,6 +39,7 @@ NOINLINE void client_kill(struct client *client) {
         atomic_fetch_sub(&worker->network->replica_count, 1);
     if (client->session.forwarding == FORWARDING_STREAM)
         atomic_fetch_sub(&worker->network->stream_count, 1);
+    if (client->has_priority) atomic_fetch_sub(&worker->network->priority_count, 1);
     atomic_fetch_sub(&worker->network->client_count, 1);
 }
 

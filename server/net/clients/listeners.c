@@ -83,19 +83,38 @@ static const char protected_text[] =
     "'requirepass', or send CONFIG SET protected-mode no from the machine itself when the network "
     "keeps strangers out.\r\n";
 
+/* The part of maxclients-reserved that no priority client uses. */
+static uint64_t unused_reserve(const struct network *network) {
+    uint64_t reserved =
+        network->priority_subnets.count > 0 ? network->options->reserved_clients : 0;
+    uint64_t used = atomic_load(&network->priority_count);
+    return reserved > used ? reserved - used : 0;
+}
+
+/* The reserve holds for each limit on connections: maxclients, memory and descriptors. */
+static bool is_within_limits(struct accept_socket *listener, const struct newcomer *newcomer) {
+    struct network *network = listener->network;
+    uint64_t reserve = unused_reserve(network);
+    uint64_t withheld = newcomer->has_priority ? 0 : reserve;
+    if (network_connection_count(network) + withheld >= network->options->max_clients) return false;
+    // The memory bound can fall below the present count, so the reserve is exempt from it.
+    bool is_reserved = newcomer->has_priority && reserve > 0;
+    if (!is_reserved &&
+        atomic_load(&network->client_count) >= client_count_bound(listener->is_encrypted))
+        return false;
+    // The kernel gives out the lowest free number, so all numbers below this one are in use.
+    if ((uint64_t)newcomer->fd + withheld < network->descriptors.client_ceiling) return true;
+    acceptor_warn(listener->fd, EMFILE, &listener->warned_ms);
+    return false;
+}
+
 /* Counts the connection and gives it an id. False: it was rejected. */
 static bool admit_connection(struct accept_socket *listener, const struct sockaddr_storage *peer,
                              struct newcomer *newcomer) {
     struct network *network = listener->network;
-    uint64_t count = atomic_load(&network->client_count);
-    if (network_connection_count(network) >= network->options->max_clients ||
-        count >= client_count_bound(listener->is_encrypted)) {
-        turn_away(network, listener, newcomer->fd, "-ERR max number of clients reached\r\n");
-        return false;
-    }
-    // The kernel gives out the lowest free number, so all numbers below this one are in use.
-    if ((uint64_t)newcomer->fd >= network->descriptors.client_ceiling) {
-        acceptor_warn(listener->fd, EMFILE, &listener->warned_ms);
+    newcomer->has_priority = subnets_contain(&network->priority_subnets, peer);
+    if (!is_within_limits(listener, newcomer)) {
+        if (newcomer->has_priority) atomic_fetch_add(&network->priority_rejected_count, 1);
         turn_away(network, listener, newcomer->fd, "-ERR max number of clients reached\r\n");
         return false;
     }
@@ -108,6 +127,7 @@ static bool admit_connection(struct accept_socket *listener, const struct sockad
         atomic_fetch_add(&network->rejected_count, 1);
     }
     atomic_fetch_add(&network->client_count, 1);
+    if (newcomer->has_priority) atomic_fetch_add(&network->priority_count, 1);
     newcomer->id = ++network->last_id + (newcomer->is_forwarding ? network->forwarding_id_base : 0);
     return true;
 }
@@ -138,6 +158,7 @@ static void on_greeted(void *arg, struct tls_stream *stream) {
         send_to_worker(adoption);
         return;
     }
+    if (adoption->newcomer.has_priority) atomic_fetch_sub(&adoption->network->priority_count, 1);
     atomic_fetch_sub(&adoption->network->client_count, 1);
     ledger_free(LEDGER_CLIENTS, adoption);
 }
