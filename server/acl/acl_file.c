@@ -210,6 +210,9 @@ static void load_line(struct acl *acl, struct loaded *loaded, struct bytes line,
     struct buffer reason = {0};
     if (count == 0) {
         // An empty line.
+    } else if (bytes_equal_text(words[0], "role")) {
+        buffer_append_format(error, "%s:%u defines a role, and Dunlin has no ACL roles. ", path,
+                             number);
     } else if (count < 2 || !bytes_equal_text(words[0], "user")) {
         buffer_append_format(
             error, "%s:%u should start with user keyword followed by the username. ", path, number);

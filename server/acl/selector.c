@@ -213,6 +213,7 @@ static const char *apply_category(struct selector *selector, const struct rule_s
         set_all(selector, rules, is_allowed);
         return NULL;
     }
+    if (bytes_equal_text_nocase(name, "pathhash")) return NULL; // Valkey's; it has no command here.
     uint32_t category = command_category_find(name);
     if (category == 0) return unknown_text;
     set_category(selector, rules, category, is_allowed);

@@ -216,6 +216,8 @@ static const char *apply_rule(struct acl_user *user, const struct rule_set *rule
     if (apply_word(user, rules, rule)) return NULL;
     if (rule.len > 0 && memchr("><#!", rule.data[0], 4) != NULL) return apply_password(user, rule);
     if (rule.len > 1 && rule.data[0] == '(') return apply_selector(user, rules, rule);
+    if (bytes_start_with(rule, "role=") || bytes_start_with(rule, "role:"))
+        return "Dunlin has no ACL roles: give the user the role's rules, in parentheses";
     return selector_apply(&user->root, rules, rule);
 }
 

@@ -6,6 +6,8 @@
 #include "server/cluster/cluster.h"
 #include "server/cluster/io/link_auth.h"
 
+static const struct option_choice if_empty[] = {{"if-empty", false}, {NULL, 0}};
+
 static bool check_config_file(const char *value, struct buffer *error) {
     if (value[0] != '\0') return true;
     buffer_append_text(error, "cluster-config-file can't be empty");
@@ -251,8 +253,11 @@ const struct option cluster_option_rows[] = {
         .name = "cluster-replica-no-failover",
         .alias = "cluster-slave-no-failover",
         .field = OPTION_BOOL(struct cluster_options, replica_no_failover),
+        .choices = if_empty,
         .live = true,
-        .doc = "This replica takes over from its primary only with CLUSTER FAILOVER.",
+        .doc = "This replica takes over from its primary only with CLUSTER FAILOVER. Valkey's "
+               "value if-empty is read as no: a replica without its primary's data takes over only "
+               "with cluster-allow-data-loss.",
     },
     {
         .name = "cluster-fast-failover",

@@ -35,6 +35,23 @@ static const struct option_choice no_yes_clients[] = {
 static const struct option_choice save_behaviors[] = {{"sync", 0}, {"best-effort", 1}, {NULL, 0}};
 static const struct option_choice false_true[] = {
     {"false", 0}, {"true", 1}, {"no", 0}, {"yes", 1}, {NULL, 0}};
+static const struct option_choice fork_policies[] = {
+    {"require-fork", 0}, {"prefer-forkless", 1}, {NULL, 0}};
+static const struct option_choice save_methods[] = {{"fork", 0}, {"forkless", 1}, {NULL, 0}};
+
+/* Valkey names a codec, and Redis a level of Zstandard. */
+static bool check_compression(const char *value, struct buffer *error) {
+    enum { LEVEL_MAX = 22 };
+    static const char *const codecs[] = {"no", "yes", "lz4", "zstd"};
+    for (size_t i = 0; i < ARRAY_COUNT(codecs); i++) {
+        if (bytes_equal_text_nocase(bytes_of_text(value), codecs[i])) return true;
+    }
+    uint64_t level = 0;
+    if (number_parse_u64(bytes_of_text(value), &level) && level <= LEVEL_MAX) return true;
+    buffer_append_text(error, "argument must be no, yes, lz4, zstd, or a level from 0 to 22");
+    return false;
+}
+
 static bool check_locale(const char *value, struct buffer *error) {
     locale_t locale = newlocale(LC_COLLATE_MASK, value, (locale_t)0);
     if (locale == (locale_t)0) {
@@ -128,6 +145,10 @@ static const struct option_ops module_ops = {.parse = parse_module};
     REFUSED(name_, OPTION_KIND_SPECIAL, refusal_, doc_, .ops = &line_ops, .file_only = true,       \
             .multi_word = true)
 
+#define ONE_CERTIFICATE                                                                            \
+    "Dunlin shows one certificate: put one that all clients accept into tls-cert-file"
+#define NO_TEMPLATES "Each hash keeps its own field names."
+
 const struct option foreign_option_rows[] = {
     // Things that the process and its allocator do anyway.
     KEPT_SWITCH("activerehashing", true, true, "Tables grow in small steps, busy or not."),
@@ -198,6 +219,47 @@ const struct option foreign_option_rows[] = {
          .range = {.initial = 60000, .max = INT64_MAX}, .live = true, .hidden = true),
     KEPT("slot-migration-max-failover-repl-bytes", OPTION_KIND_SPECIAL,
          "Bytes that may be left when a slot is handed over.", .ops = &limit_ops, .live = true),
+
+    // Valkey 9.2 and Redis 8.10, from their documentation.
+    KEPT_SWITCH("forkless-infrastructure-enabled", false, false, "Snapshots never fork."),
+    KEPT_WORDS("forkless-policy", fork_policies, 0, "Snapshots never fork."),
+    KEPT_WORDS("bgsave-default-method", save_methods, 0, "Snapshots never fork."),
+    KEPT_SWITCH("repl-throttling-enabled", false, true,
+                "Writers are always slowed for a replica that nears its buffer limit."),
+    KEPT("repl-compression", OPTION_KIND_STRING,
+         "The replication stream is plain, as with any peer that lacks compression.",
+         .initial_text = "no", .check = check_compression, .live = true),
+    KEPT_NUMBER("repl-compression-max-latency", 0, 0, INT32_MAX,
+                "The replication stream never waits for compression."),
+    KEPT_NUMBER("priority-preemptive-poll-interval-us", 2000, 0, INT32_MAX,
+                "The cluster bus has a thread of its own."),
+    KEPT_NUMBER("hotkeys-top-k", 0, 0, 1000, "Hot keys are always tracked: see HOTKEYS TOP."),
+    KEPT_NUMBER("hotkeys-sampling-percentage", 1, 1, 100, "HOTKEYS TOP has its own sampling."),
+    KEPT_NUMBER("hotkeys-window-seconds", 1, 1, 300, "HOTKEYS TOP covers the last seconds."),
+    KEPT_NUMBER("hash-min-template-entries", 0, 0, INT64_MAX, NO_TEMPLATES),
+    KEPT_NUMBER("hash-max-template-entries", 0, 0, INT64_MAX, NO_TEMPLATES),
+    KEPT_NUMBER("hash-rdb-load-min-template-entries", 0, 0, INT64_MAX, NO_TEMPLATES),
+    KEPT_NUMBER("hash-rdb-load-max-template-entries", 0, 0, INT64_MAX, NO_TEMPLATES),
+    KEPT_NUMBER("hash-rdb-load-template-disassembly-threshold", 0, 0, INT64_MAX, NO_TEMPLATES),
+    KEPT("backupdirname", OPTION_KIND_STRING,
+         "There is no BACKUP command: dunlin-cli makes backups.", .initial_text = "backupdir"),
+    KEPT_NUMBER("backup-sealed-ttl", 0, 0, INT64_MAX, "The server keeps no backups to clean up."),
+    REFUSED("preload-file", OPTION_KIND_STRING,
+            "Dunlin loads only from dir: copy the files there, as dbfilename or into appenddirname",
+            "A backup to load at the start.", .live = false),
+    REFUSED("tls-alt-cert-file", OPTION_KIND_STRING, ONE_CERTIFICATE,
+            "A second certificate of the server.", .live = true),
+    REFUSED("tls-alt-key-file", OPTION_KIND_STRING, ONE_CERTIFICATE,
+            "The key of a second certificate.", .live = true),
+    REFUSED("tls-alt-key-file-pass", OPTION_KIND_STRING, ONE_CERTIFICATE,
+            "The passphrase of a second key.", .live = true, .secret = true),
+    REFUSED("tls-expected-peer-name", OPTION_KIND_STRING,
+            "Dunlin checks the CA of another server, but no name: use a CA of your own, and "
+            "cluster-secret in a cluster",
+            "Names that the certificates of other servers must have.", .live = true,
+            .multi_word = true),
+    REFUSED_LINE("role", "Dunlin has no ACL roles: give each user the role's rules, in parentheses",
+                 "ACL rules that several users share."),
 
     // Options of old versions. Newer versions ignore these lines, too.
     KEPT_LINE("list-max-ziplist-entries", "Lists are measured by list-max-listpack-size."),

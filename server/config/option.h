@@ -155,7 +155,7 @@ struct option {
     /* Of strings (NULL is "") and specials (NULL: stays all zero). Of booleans and enums with
      * `acts_once_set`: the value that applies until then. */
     const char *initial_text;
-    const struct option_choice *choices; /* Of enums. */
+    const struct option_choice *choices; /* Of enums. Of booleans: synonyms, or NULL. */
     const struct option_ops *ops;        /* Of specials. */
     option_check *check;                 /* Of strings; may be NULL. */
     option_check_choices *check_choices; /* Of enums; may be NULL. */

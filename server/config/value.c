@@ -94,7 +94,17 @@ static int64_t bring_into_range(const struct option_range *range, int64_t value)
     return range->most > 0 && value > range->most ? range->most : value;
 }
 
-static bool bool_parse(struct bytes text, void *out, struct buffer *error) {
+static const struct option_choice *choice_find(const struct option *row, struct bytes name) {
+    for (const struct option_choice *c = row->choices; c->name != NULL; c++) {
+        if (bytes_equal_text_nocase(name, c->name)) return c;
+    }
+    return NULL;
+}
+
+static bool bool_parse(const struct option *row, struct bytes text, void *out,
+                       struct buffer *error) {
+    const struct option_choice *synonym = row->choices == NULL ? NULL : choice_find(row, text);
+    if (synonym != NULL) text = bytes_of_text(synonym->value != 0 ? "yes" : "no");
     bool is_yes = bytes_equal_text_nocase(text, "yes");
     if (!is_yes && !bytes_equal_text_nocase(text, "no")) {
         return refuse(error, "argument must be 'yes' or 'no'");
@@ -158,13 +168,6 @@ static bool percent_parse(const struct option *row, struct bytes text, void *out
     return true;
 }
 
-static const struct option_choice *choice_find(const struct option *row, struct bytes name) {
-    for (const struct option_choice *c = row->choices; c->name != NULL; c++) {
-        if (bytes_equal_text_nocase(name, c->name)) return c;
-    }
-    return NULL;
-}
-
 static void list_choices(const struct option *row, struct buffer *out) {
     for (const struct option_choice *c = row->choices; c->name != NULL; c++) {
         if (choice_find(row, bytes_of_text(c->name)) != c) continue; // Only to be shown.
@@ -226,7 +229,7 @@ static bool words_parse(const struct option *row, const struct option_input *inp
     struct bytes first = input->words[0];
     switch (row->field.kind) {
     case OPTION_KIND_BOOL:
-        return bool_parse(first, out, error);
+        return bool_parse(row, first, out, error);
     case OPTION_KIND_INT:
     case OPTION_KIND_UINT:
         return integer_parse(row, first, out, error);
@@ -246,6 +249,22 @@ static bool words_parse(const struct option *row, const struct option_input *inp
     UNREACHABLE();
 }
 
+/* In a file or on the command line, the only argument of an option with several is split again, with
+ * its quotes. So `--save ""` also works from a variable, where the shell leaves the quotes in. */
+static bool quoted_words_parse(const struct option *row, const struct option_input *input,
+                               void *out, struct buffer *error) {
+    struct words words = {0};
+    struct option_input cut = *input;
+    if (words_split(&words, input->words[0], CONFIG_LINE_WORDS_MAX) == STATUS_OK &&
+        words.count > 0) {
+        cut.words = words.items;
+        cut.word_count = words.count;
+    }
+    bool is_good = words_parse(row, &cut, out, error);
+    words_deinit(&words);
+    return is_good;
+}
+
 static bool value_parse_any(const struct option *row, const struct option_input *input, void *out,
                             struct buffer *error) {
     if (input->word_count == 0) {
@@ -255,6 +274,7 @@ static bool value_parse_any(const struct option *row, const struct option_input 
     if (!row->multi_word || input->word_count != 1 || row->file_only) {
         return words_parse(row, input, out, error);
     }
+    if (!input->is_live) return quoted_words_parse(row, input, out, error);
     // One word such as "900 1": cut at every single space, so that a doubled one is an error.
     struct bytes text = input->words[0];
     size_t count = 1;

@@ -64,14 +64,38 @@ struct remarkable observe_costs(const struct observe_options *options) {
     return costs;
 }
 
+/* Bytes, or -1. A file of Valkey 9.2 may have a unit; CONFIG SET replies as Valkey 9.1 does. */
+static bool parse_threshold(void *out, const struct option_input *input, struct buffer *error) {
+    int64_t *threshold = out;
+    uint64_t bytes = 0;
+    if (!input->is_live && number_parse_memory(input->words[0], &bytes) && bytes <= INT64_MAX) {
+        *threshold = (int64_t)bytes;
+    } else if (!number_parse_i64(input->words[0], threshold)) {
+        buffer_append_text(error, "argument couldn't be parsed into an integer");
+        return false;
+    }
+    if (*threshold >= -1) return true;
+    buffer_append_text(error, "argument must be between -1 and 9223372036854775807 inclusive");
+    return false;
+}
+
+static void format_threshold(const void *field, struct buffer *out) {
+    buffer_append_i64(out, *(const int64_t *)field);
+}
+
+static const struct option_ops threshold_ops = {.parse = parse_threshold,
+                                                .format = format_threshold};
+
 /* The log of commands with large requests or replies. */
 #define LARGE_LOG(what, which)                                                                     \
     {                                                                                              \
         .name = "commandlog-" what "-larger-than",                                                 \
-        .field = OPTION_INT(struct observe_options, logs[which].from),                             \
-        .range = {.initial = 1 << 20, .min = -1, .max = INT64_MAX},                                \
+        .field = OPTION_SPECIAL(struct observe_options, logs[which].from),                         \
+        .initial_text = "1048576",                                                                 \
+        .ops = &threshold_ops,                                                                     \
         .live = true,                                                                              \
-        .doc = "A " what " of at least this many bytes goes to COMMANDLOG; -1: none.",             \
+        .doc = "A " what " of at least this many bytes goes to COMMANDLOG; -1: none. "             \
+               "CONFIG SET takes no unit.",                                                        \
     },                                                                                             \
     {                                                                                              \
         .name = "commandlog-large-" what "-max-len",                                               \

@@ -39,6 +39,7 @@ static bool parse(void *out, const struct option_input *input, struct buffer *er
     uint32_t events = 0;
     struct bytes text = input->words[0];
     for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] == 'p') continue; // Valkey's Path Hashes: no such key exists here.
         uint32_t found = text.data[i] == 'A' ? all_events : 0;
         for (size_t k = 0; k < ARRAY_COUNT(letters); k++) {
             if ((char)text.data[i] == letters[k].letter) found = letters[k].events;

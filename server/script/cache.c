@@ -81,10 +81,17 @@ static void pin(struct script_cache *cache, struct kept_script *kept) {
     cache->loaded_bytes += kept->bytes;
 }
 
-static void trim(struct scripts *scripts, const struct kept_script *spared) {
+static uint64_t recent_bytes_max(const struct command_context *context) {
+    int64_t limit = context_modules(context)->scripts->options->cache_limit;
+    uint64_t bytes =
+        limit >= 0 ? (uint64_t)limit : context->types->memory.max_bytes / 100 * (uint64_t)-limit;
+    return bytes == 0 || bytes > bytes_max(1) ? bytes_max(1) : bytes;
+}
+
+static void trim(struct scripts *scripts, const struct kept_script *spared, uint64_t max_bytes) {
     const struct script_cache *cache = &scripts->cache;
     while (cache->recent_count > RECENT_MAX ||
-           (cache->recent_bytes > bytes_max(1) && cache->recent_count > 1))
+           (cache->recent_bytes > max_bytes && cache->recent_count > 1))
         evict_oldest(scripts, spared);
 }
 
@@ -290,7 +297,7 @@ static struct local_script *add_script(struct command_context *context,
     if (kept == NULL) add_kept(scripts, kept = fresh);
     atomic_fetch_add(&kept->references, 1);
     if (is_loaded) pin(&scripts->cache, kept);
-    trim(scripts, kept);
+    trim(scripts, kept, recent_bytes_max(context));
     pthread_mutex_unlock(&scripts->cache.lock);
     if (kept != fresh) release(fresh);
     struct local_script *local = add_local(worker, kept);

@@ -89,6 +89,14 @@ const struct option script_option_rows[] = {
                "CONFIG GET shows bytes, so 536870912 without a unit stands for auto.",
     },
     {
+        .name = "maxmemory-scripts",
+        .field = OPTION_PERCENT(struct script_options, cache_limit),
+        .live = true,
+        .doc = "Memory for the scripts that EVAL has cached; a new one evicts the least recently "
+               "used. The cache never takes more than 32 MB, which is also the meaning of 0. "
+               "Scripts of SCRIPT LOAD don't count.",
+    },
+    {
         .name = "script-load-limit",
         .field = OPTION_SPECIAL(struct script_options, load_limit),
         .ops = &load_limit_ops,

@@ -31,6 +31,7 @@ struct script_options {
     uint64_t busy_after_ms;           /* busy-reply-threshold; 0: never. */
     struct script_limit memory_limit; /* script-memory-limit */
     struct script_limit load_limit;   /* script-load-limit */
+    int64_t cache_limit; /* maxmemory-scripts: bytes; negative: percent of maxmemory. */
 };
 extern const struct option script_option_rows[];
 extern const uint32_t script_option_count;

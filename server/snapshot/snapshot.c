@@ -391,6 +391,9 @@ static bool check_file_name(const char *value, struct buffer *error) {
     return false;
 }
 
+static const struct option_choice codecs[] = {
+    {"lzf", true}, {"lz4", true}, {"zstd", true}, {NULL, 0}};
+
 const struct option snapshot_option_rows[] = {
     {
         .name = "save",
@@ -417,10 +420,12 @@ const struct option snapshot_option_rows[] = {
     {
         .name = "rdbcompression",
         .field = OPTION_BOOL(struct snapshot_options, is_compressing),
+        .choices = codecs,
         .range = {.initial = 1},
         .live = true,
         .doc = "Compress strings in dumps, which makes most files smaller but takes some "
-               "processor time.",
+               "processor time. Valkey's values lzf, lz4 and zstd are read as yes: Dunlin always "
+               "writes LZF, which every server reads.",
     },
     {
         .name = "bgsave-cpulist",

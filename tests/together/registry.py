@@ -23,7 +23,7 @@ NOT_DRAWN = {
         'maxclients-reserved priority-subnets repl-ping-replica-period cluster-ping-interval min-replicas-*',
     'they lose writes, or let a replica differ, on purpose':
         'replica-read-only replica-ignore-maxmemory import-mode script-*-limit shutdown-on-* cluster-allow-data-loss '
-        'aof-load-corrupt-tail-max-size',
+        'aof-load-corrupt-tail-max-size maxmemory-scripts',
 }
 # For options with a free text, without a listed default, with values that are refused, or that only make the test wait.
 VALUES = {
@@ -48,6 +48,8 @@ VALUES = {
     'rdb-key-save-delay': [0, 50, 300],
     'key-load-delay': [0, 50],
     'repl-diskless-sync-delay': [0],
+    'commandlog-request-larger-than': [-1, 0, 3, 1048, 65536, 1 << 20, 8 << 20],
+    'commandlog-reply-larger-than': [-1, 0, 3, 1048, 65536, 1 << 20, 8 << 20],
     'tcp-backlog': [128, 4096],
     'repl-backlog-size': [1, 2, 5, 10485, '640kb', '10mb', '80mb'],
     'snapshot-buffer-limit': [0, 1, 4, 268435, '16mb', '256mb', '2gb'],
