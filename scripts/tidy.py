@@ -288,6 +288,7 @@ def check_file(path):
     if path != 'server/base/compiler.h':
         problems += [(number, 'the compiler may drop this: use PREFETCH (server/base/compiler.h)')
                      for number, line in enumerate(lines, 1) if '__builtin_prefetch' in line]
+    problems += [(number, 'only glibc has this initializer') for number, line in enumerate(lines, 1) if '_INITIALIZER_NP' in line]
     own = path[:-2] + '.h'
     if path.endswith('.c') and os.path.exists(os.path.join(ROOT, own)):
         if not includes or includes[0][2] != own:
