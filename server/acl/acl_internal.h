@@ -5,8 +5,8 @@
 #include <stdatomic.h>
 
 #include "server/acl/acl.h"
-#include "server/acl/name_set.h"
 #include "server/acl/rules_internal.h"
+#include "server/base/name_set.h"
 
 /* Recent denials, newest first. One that repeats within a minute is counted instead of added. */
 struct denial {

@@ -1,5 +1,5 @@
 acl_lib = static_library(
-  'acl', 'acl.c', 'acl_commands.c', 'acl_file.c', 'acl_log.c', 'acl_module.c', 'acl_options.c', 'acl_rows.c', 'acl_sharing.c', 'name_set.c', 'selector.c',
+  'acl', 'acl.c', 'acl_commands.c', 'acl_file.c', 'acl_log.c', 'acl_module.c', 'acl_options.c', 'acl_rows.c', 'acl_sharing.c', 'selector.c',
   'text_list.c', 'user.c',
   dependencies: [base_dep, dispatch_dep, config_dep, crypto_dep, pubsub_dep])
 acl_dep = declare_dependency(link_with: acl_lib, dependencies: [base_dep, dispatch_dep, config_dep, crypto_dep, pubsub_dep])

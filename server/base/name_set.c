@@ -1,4 +1,4 @@
-#include "server/acl/name_set.h"
+#include "server/base/name_set.h"
 
 #include <search.h>
 
