@@ -17,6 +17,7 @@
 #include "server/dispatch/replay/replay.h"
 #include "server/keyspace/labels.h"
 #include "server/rdb/rdb_dialect.h"
+#include "server/rdb/rdb_unreadable.h"
 #include "server/snapshot/module_data.h"
 #include "server/waiting/session_host.h"
 
@@ -109,7 +110,8 @@ static void warn_of_unknown_writer(const struct load *load) {
 
 static bool starts_with_rdb(const struct load *load) {
     uint8_t header[RDB_SIGNATURE_BYTES];
-    return pread(load->file, header, sizeof(header), 0) == sizeof(header) && rdb_is_header(header);
+    return pread(load->file, header, sizeof(header), 0) == sizeof(header) &&
+           (rdb_is_header(header) || rdb_unreadable_file(header) != NULL);
 }
 
 /* Sets out_end to where commands may follow the RDB. */

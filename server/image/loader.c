@@ -27,9 +27,9 @@ const struct data_type *loader_of_value(const struct databases *databases, uint8
     if (is_module && rdb_peek_module_type(reader, false, name) != STATUS_OK) return NULL;
     const struct data_type *type = find(databases, rdb_type, is_module ? name : NULL);
     if (type == NULL && is_module) {
-        rdb_reader_fail(
-            reader, STATUS_UNSUPPORTED,
-            "The RDB file contains module data I can't load: no matching module type '%s'", name);
+        const char *module = rdb_module_of_type(bytes_of_text(name));
+        rdb_reader_fail(reader, STATUS_UNSUPPORTED, "Dunlin lacks the type '%s' of %s", name,
+                        module != NULL ? module : "a module");
     } else if (type == NULL) {
         rdb_reader_fail(reader, STATUS_UNSUPPORTED, "Unknown RDB type %u", rdb_type);
     }

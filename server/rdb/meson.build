@@ -1,6 +1,6 @@
 rdb_sources = files(
   'rdb_array.c', 'rdb_blob.c', 'rdb_check.c', 'rdb_commands.c', 'rdb_commands_stream.c', 'rdb_dialect.c', 'rdb_dump.c',
-  'rdb_file.c', 'rdb_lzf.c', 'rdb_module.c', 'rdb_reader.c', 'rdb_stream_node.c', 'rdb_writer.c')
+  'rdb_file.c', 'rdb_lzf.c', 'rdb_module.c', 'rdb_reader.c', 'rdb_stream_node.c', 'rdb_unreadable.c', 'rdb_writer.c')
 rdb_lib = static_library(
   'rdb', rdb_sources,
   dependencies: [base_dep, resp_dep, listpack_dep, intset_dep, xxhash_dep])

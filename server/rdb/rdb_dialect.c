@@ -116,10 +116,3 @@ enum rdb_type rdb_dialect_type(enum rdb_dialect dialect, enum rdb_type type) {
     if (LIKELY(type != RDB_TYPE_HASH_TIMED_VALKEY) || dialect == RDB_DIALECT_VALKEY) return type;
     return dialect == RDB_DIALECT_COMMON ? RDB_TYPE_HASH : RDB_TYPE_HASH_TIMED_REDIS;
 }
-
-const char *rdb_dialect_unread_type_name(enum rdb_dialect dialect, unsigned type) {
-    if (dialect < RDB_DIALECT_REDIS) return NULL;
-    if (type == 22 || type == 23) return "a hash of a release candidate of Redis 7.4";
-    if (type >= 29 && type <= 32) return "a hash with shared field names, of Redis 8.10";
-    return NULL;
-}

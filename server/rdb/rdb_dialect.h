@@ -47,6 +47,3 @@ bool rdb_dialect_has_type(enum rdb_dialect dialect, unsigned type);
  * RDB_TYPE_HASH_TIMED_VALKEY. In RDB_DIALECT_COMMON it is written as an ordinary hash, without its
  * deadlines. A stream is RDB_TYPE_STREAM_2, and is written in the newest type of the dialect. */
 enum rdb_type rdb_dialect_type(enum rdb_dialect dialect, enum rdb_type type);
-
-/* What a type or opcode that this build can't read stands for; NULL when that is not known. */
-const char *rdb_dialect_unread_type_name(enum rdb_dialect dialect, unsigned type);

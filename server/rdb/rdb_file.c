@@ -2,6 +2,8 @@
 
 #include <string.h>
 
+#include "server/rdb/rdb_unreadable.h"
+
 enum { FIRST_VERSION_WITH_CHECKSUM = 5 };
 
 void rdb_file_init(struct rdb_file *file, struct rdb_reader *reader,
@@ -27,6 +29,9 @@ static enum status read_header(struct rdb_file *file) {
     uint8_t header[RDB_HEADER_BYTES];
     enum status status = rdb_read_raw(file->reader, header, sizeof(header));
     if (status != STATUS_OK) return status;
+    const char *unreadable = rdb_unreadable_file(header);
+    if (unreadable != NULL)
+        return rdb_reader_fail(file->reader, STATUS_UNSUPPORTED, "%s", unreadable);
     if (!rdb_is_header(header))
         return rdb_reader_fail(file->reader, STATUS_BAD_FORMAT,
                                "Wrong signature trying to load DB from file");
@@ -131,12 +136,10 @@ static enum status refuse_module(struct rdb_file *file) {
 }
 
 static enum status refuse_type(struct rdb_file *file, const char *lead, unsigned type) {
-    const char *name = rdb_dialect_unread_type_name(file->dialect, type);
-    if (name == NULL && rdb_version_is_known(file->version))
-        return rdb_reader_fail(file->reader, STATUS_UNSUPPORTED, "%s %u", lead, type);
-    return rdb_reader_fail(file->reader, STATUS_UNSUPPORTED, "%s %u (%s) in RDB format version %u",
-                           lead, type, name != NULL ? name : "newer than this release of Dunlin",
-                           file->version);
+    char text[RDB_UNREADABLE_TEXT_SIZE];
+    if (rdb_unreadable_type(type, file->version, text))
+        return rdb_reader_fail(file->reader, STATUS_UNSUPPORTED, "Dunlin can't read type %s", text);
+    return rdb_reader_fail(file->reader, STATUS_UNSUPPORTED, "%s %u", lead, type);
 }
 
 /* The name is read even when the type is unknown, so that the error comes after it; an option

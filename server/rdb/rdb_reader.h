@@ -45,7 +45,7 @@ struct rdb_source {
 struct rdb_error {
     enum status status;
     uint64_t offset; /* Offset in the input where it happened. */
-    char reason[192];
+    char reason[320];
 };
 
 /* Create with rdb_reader_init…; callers may read `error` only. */

@@ -15,6 +15,7 @@
 #include "server/base/text.h"
 #include "server/base/version.h"
 #include "server/rdb/rdb_dialect.h"
+#include "server/rdb/rdb_unreadable.h"
 #include "tools/check/check_aof_internal.h"
 
 /* The beginnings by which kinds of files are recognised. */
@@ -78,8 +79,10 @@ static enum status read_head(const char *path, size_t cap, struct buffer *out) {
     return got < 0 ? STATUS_IO_ERROR : STATUS_OK;
 }
 
+/* A compressed file counts: taken for commands, --fix would cut all of it off. */
 static bool is_rdb(struct bytes head) {
-    return head.len >= RDB_HEADER_MIN_BYTES && rdb_is_header(head.data);
+    return head.len >= RDB_HEADER_MIN_BYTES &&
+           (rdb_is_header(head.data) || rdb_unreadable_file(head.data) != NULL);
 }
 
 /* A line that begins with "file" makes a manifest, but not one in a value of a log of commands. */

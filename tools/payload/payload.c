@@ -245,3 +245,10 @@ enum status payload_write_commands(const struct payload_key *key, struct bytes p
     *out_count = count_requests(bytes_of(out->data + start, out->len - start));
     return STATUS_OK;
 }
+
+bool payload_has_commands(struct bytes payload) {
+    struct rdb_dump dump;
+    return rdb_dump_open(payload, &dump) == STATUS_OK && dump.content.len > 0 &&
+           dump.content.data[0] != RDB_TYPE_MODULE &&
+           rdb_dialect_has_type(dump.dialect, dump.content.data[0]);
+}

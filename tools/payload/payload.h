@@ -44,3 +44,6 @@ bool payload_is_same(struct bytes a, struct bytes b);
  */
 MUST_USE enum status payload_write_commands(const struct payload_key *key, struct bytes payload,
                                             struct buffer *out, size_t *out_count);
+
+/* False for a module's value, and for a type that is newer than this release: no commands build those. */
+bool payload_has_commands(struct bytes payload);

@@ -13,6 +13,7 @@
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_file.h"
 #include "server/rdb/rdb_format.h"
+#include "server/rdb/rdb_unreadable.h"
 
 #define REPLICATION_ID_LEN 40u
 #define CHECKSUM_BYTES 8u
@@ -143,6 +144,7 @@ bool rdb_keys_has_checksum(const struct rdb_keys *keys) {
 
 bool rdb_keys_is_intact(const struct rdb_keys *keys) {
     if (keys->bytes.len <= CHECKSUM_BYTES) return false;
+    if (rdb_unreadable_file(keys->bytes.data) != NULL) return true; // Its checksum is inside.
     size_t len = keys->bytes.len - CHECKSUM_BYTES;
     uint64_t stored = 0;
     for (unsigned i = 0; i < CHECKSUM_BYTES; i++)

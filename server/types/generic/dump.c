@@ -8,6 +8,7 @@
 #include "server/rdb/rdb_blob.h"
 #include "server/rdb/rdb_dump.h"
 #include "server/rdb/rdb_reader.h"
+#include "server/rdb/rdb_unreadable.h"
 #include "server/rdb/rdb_writer.h"
 #include "server/types/generic/generic.h"
 #include "server/types/generic/generic_internal.h"
@@ -104,7 +105,8 @@ static bool parse_restore_options(struct command_context *context, struct restor
 
 /* Reads the value in the payload. An empty collection gives no record. */
 static enum status load_value(struct command_context *context, const struct rdb_dump *dump,
-                              struct bytes name, struct record **out_record) {
+                              struct bytes name, struct record **out_record,
+                              struct rdb_error *out_error) {
     struct bytes content = dump->content;
     if (content.len == 0 || !rdb_dialect_has_type(dump->dialect, content.data[0]))
         return STATUS_BAD_FORMAT;
@@ -119,6 +121,7 @@ static enum status load_value(struct command_context *context, const struct rdb_
     enum status status =
         type == NULL ? STATUS_UNSUPPORTED
                      : type->load(content.data[0], &reader, name, &load_context, out_record);
+    if (status != STATUS_OK) *out_error = reader.error;
     rdb_reader_deinit(&reader);
     return status;
 }
@@ -133,13 +136,9 @@ static struct record *restore_value(struct command_context *context, struct byte
         reply_error(context->reply, "ERR DUMP payload version or checksum are wrong");
         return NULL;
     }
-    if (!rdb_version_is_known(dump->version) && dump->content.len > 0 &&
-        !rdb_dialect_has_type(dump->dialect, dump->content.data[0])) {
-        const char *type_name = rdb_dialect_unread_type_name(dump->dialect, dump->content.data[0]);
-        reply_error_format(
-            context->reply, "ERR Bad data format: unknown type %u (%s) in RDB format version %u",
-            dump->content.data[0],
-            type_name != NULL ? type_name : "newer than this release of Dunlin", dump->version);
+    char text[RDB_UNREADABLE_TEXT_SIZE];
+    if (dump->content.len > 0 && rdb_unreadable_type(dump->content.data[0], dump->version, text)) {
+        reply_error_format(context->reply, "ERR Bad data format: unknown type %s", text);
         return NULL;
     }
     if (dump->metadata.required_class[0] != '\0') {
@@ -149,8 +148,14 @@ static struct record *restore_value(struct command_context *context, struct byte
         return NULL;
     }
     struct record *record = NULL;
-    enum status status = load_value(context, dump, name, &record);
+    struct rdb_error error = {0};
+    enum status status = load_value(context, dump, name, &record, &error);
     if (status == STATUS_OK && record != NULL) return record;
+    if (error.status == STATUS_UNSUPPORTED) {
+        reply_error_format(context->reply, "ERR Bad data format: %s. Leave this key out",
+                           error.reason);
+        return NULL;
+    }
     reply_error(context->reply, status == STATUS_NO_MEMORY ? NO_ROOM_ERROR : "ERR Bad data format");
     return NULL;
 }

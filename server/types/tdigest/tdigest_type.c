@@ -190,9 +190,10 @@ static enum status load_head(struct head *head, struct rdb_reader *reader) {
     if (status == STATUS_OK) status = rdb_read_module_double(reader, &head->unmerged_weight);
     if (status != STATUS_OK) return status;
     if (!is_whole(head->compression, 1, TDIGEST_COMPRESSION_MAX))
-        return rdb_reader_fail(reader, STATUS_BAD_FORMAT,
-                               "T-digest whose compression is not from 1 to %d",
-                               TDIGEST_COMPRESSION_MAX);
+        return rdb_reader_fail(
+            reader,
+            is_whole(head->compression, 1, INT32_MAX) ? STATUS_UNSUPPORTED : STATUS_BAD_FORMAT,
+            "T-digest whose compression is not from 1 to %d", TDIGEST_COMPRESSION_MAX);
     bool is_valid = head->capacity <= tdigest_capacity((uint32_t)head->compression) &&
                     head->count <= head->capacity && head->unmerged_count <= (head->count == 0) &&
                     head->unmerged_weight == (double)head->unmerged_count &&

@@ -37,6 +37,19 @@ def plain_key(key):
     return b'\x00' + text(key) + text(b'value')
 
 
+def dump_of(keys):
+    return b'REDIS0011\xfe\x00' + keys + b'\xff' + bytes(8)
+
+
+def payload_of(value, version):
+    body, checksum = value + version.to_bytes(2, 'little'), 0
+    for byte in body:
+        checksum ^= byte
+        for _ in range(8):
+            checksum = checksum >> 1 ^ (0x95ac9329ac4bc9b5 if checksum & 1 else 0)
+    return body + checksum.to_bytes(8, 'little')
+
+
 # The expiry time belongs to the module's key. The large value spans several of the loader's batches.
 DUMP = (b'REDIS0011' + b'\xf7' + module_id('home-made') + b'\x02\x01' + b'\x02\x00\x00' + b'\xfe\x00' + plain_key(b'first')
         + b'\xfc' + (1).to_bytes(8, 'little') + module_key(b'doc', 'TSDB-TYPE') + plain_key(b'second')
@@ -176,12 +189,7 @@ def test_other_metadata_is_left_out_on_request(lab):
 
 def test_a_payload_may_have_metadata(lab):
     def payload(prefix):
-        body, checksum = prefix + b'\x00\x03one\x0d\x00', 0
-        for byte in body:
-            checksum ^= byte
-            for _ in range(8):
-                checksum = checksum >> 1 ^ (0x95ac9329ac4bc9b5 if checksum & 1 else 0)
-        return body + checksum.to_bytes(8, 'little')
+        return payload_of(prefix + b'\x00\x03one', 13)
 
     node = lab.node({'appendonly': 'yes'})
     assert node.call('RESTORE', 'a', 0, payload(metadata(MAY_BE_IGNORED))) == b'OK'

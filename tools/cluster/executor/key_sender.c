@@ -495,7 +495,11 @@ static void take_error(struct key_sender *sender, struct entry *entry, const str
         ask_next(sender, entry, STAGE_COMPARE);
     } else if (entry->stage == STAGE_RESTORE &&
                (has_part(reply, "Bad data format") || has_part(reply, "payload version"))) {
-        ask_next(sender, entry, STAGE_BUILD);
+        if (payload_has_commands(entry->payload)) {
+            ask_next(sender, entry, STAGE_BUILD);
+        } else {
+            give_up(sender, entry, (const char *)reply->text.data); // The reply names the type.
+        }
     } else if (is_large(entry) && has_part(reply, "invalid bulk length")) {
         give_up(sender, entry,
                 "it is too large for proto-max-bulk-len. Raise that, and run this again");

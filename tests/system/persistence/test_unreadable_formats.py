@@ -1,0 +1,61 @@
+"""Formats that Dunlin can't read are refused with their name and a remedy. The files are made from public descriptions."""
+import gzip
+import pathlib
+
+import pytest
+
+from fake_primary import FakePrimary
+from harness import DUNLIN_CLI, StartFailed, built, run, wait_for
+from resp import ReplyError
+from test_module_data import CHECK_RDB, dump_of, log_files, module_key, payload_of, prepare
+
+FILES = {
+    'lz4': (b'VCS\x01\x01\x00\x01\x04\x22\x4d\x18' + bytes(range(60)), 'LZ4', 'rdbcompression yes'),
+    'gzip': (gzip.compress(dump_of(b'')), 'with gzip', 'gzip -d'),
+    'path hash': (b'VALKEY081\x17\x01k\x00\xff' + bytes(8), 'Path Hash', 'TYPE pathhash'),
+    'templates': (b'REDIS0015\xf2\x01\x00\xff' + bytes(8), 'hash templates', 'anew with HSET'),
+    'unknown': (b'VALKEY082\x18\x01k\x00\xff' + bytes(8), 'type 24 (newer', 'Upgrade Dunlin'),
+}
+each_file = pytest.mark.parametrize('content, name, remedy', FILES.values(), ids=FILES)
+
+
+@each_file
+def test_the_start_and_the_checkers_name_the_format(lab, content, name, remedy):
+    texts = []
+    for files, options in ({'dump.rdb': content}, {}), (log_files(content, b''), {'appendonly': 'yes'}):
+        node = prepare(lab, files, options)
+        with pytest.raises(StartFailed):
+            node.start()
+        texts.append(node.log_text())
+    base = pathlib.Path(node.folder, 'appendonlydir/appendonly.aof.1.base.rdb')
+    fix = built('tools/check/dunlin-check-aof'), '--fix'
+    for command in (CHECK_RDB, base), (*fix, base), (*fix, base.with_name('appendonly.aof.manifest')):
+        done = run(*command, check=False, stdin='y\n')
+        assert done.returncode == 1
+        texts.append(done.stdout)
+    assert all(name in text and remedy in text for text in texts), texts
+    assert base.read_bytes() == content
+
+
+@each_file
+def test_a_replica_names_the_format_and_keeps_its_data(lab, content, name, remedy):
+    primary, node = FakePrimary(content), lab.node()
+    node.call('SET', 'old', 1)
+    node.call('REPLICAOF', '127.0.0.1', primary.port)
+    wait_for(lambda: name in node.log_text() and remedy in node.log_text(), 'the snapshot is refused')
+    primary.close()
+    node.call('REPLICAOF', 'NO', 'ONE')
+    assert node.call('GET', 'old') == b'1'
+
+
+def test_restore_and_import_name_the_format(lab, tmp_path):
+    node = lab.cluster_node()
+    node.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    wait_for(lambda: node.cluster_info()['cluster_state'] == 'ok', 'the node serves')
+    for value, version, reason in (b'\x17\x00', 81, 'Path Hash.*finds them'), (b'\x1d\x00', 15, 'compact hashes anew with HSET'):
+        with pytest.raises(ReplyError, match=reason):
+            node.call('RESTORE', 'k', 0, payload_of(value, version))
+    for content, *parts in *FILES.values(), (dump_of(module_key(b'k', 'CMSk-TYPE')), "'CMSk-TYPE' has version 3"):
+        (tmp_path / 'a.rdb').write_bytes(content)
+        done = run(DUNLIN_CLI, '--cluster', 'import', node.address, '--cluster-from', tmp_path / 'a.rdb', check=False)
+        assert done.returncode != 0 and all(part in done.stdout + done.stderr for part in parts), done
