@@ -19,6 +19,7 @@
 #include "server/rdb/rdb_dialect.h"
 #include "server/rdb/rdb_unreadable.h"
 #include "server/snapshot/module_data.h"
+#include "server/snapshot/skipped_keys.h"
 #include "server/waiting/session_host.h"
 
 enum { PIECE_BYTES = 256 * 1024, GROWTH_SHARE = 16 };
@@ -291,7 +292,14 @@ static enum status run_command(struct load *load, const struct aof_event *event)
     if (UNLIKELY(load->aof->has_skipped)) delete_target(load, event);
     uint64_t failures = dispatch_last_failure(load->worker)->count;
     buffer_clear(&load->error);
-    dispatch_run(load->worker, &load->session, event->argv, (uint32_t)event->argc);
+    struct bytes deletion[SKIPPED_KEYS_DELETION_ARGC];
+    if (skipped_keys_filter(load->aof->made_of.modules->snapshotter, &load->session, event->argv,
+                            (uint32_t)event->argc, deletion)) {
+        load->aof->has_skipped = true;
+        dispatch_run(load->worker, &load->session, deletion, ARRAY_COUNT(deletion));
+    } else {
+        dispatch_run(load->worker, &load->session, event->argv, (uint32_t)event->argc);
+    }
     load->session.block = SESSION_NOT_BLOCKED;
     note_commands(load, 1);
     struct turn *turn = dispatch_worker_turn(load->worker);

@@ -19,6 +19,18 @@ bool name_set_add(struct name_set *set, struct bytes name) {
     return true;
 }
 
+bool name_set_has(const struct name_set *set, struct bytes name) {
+    return tfind(&name, &set->root, compare) != NULL;
+}
+
+void name_set_remove(struct name_set *set, struct bytes name) {
+    void **node = tfind(&name, &set->root, compare);
+    if (node == NULL) return;
+    void *copy = *node;
+    tdelete(&name, &set->root, compare);
+    mem_free(copy);
+}
+
 static void free_name(void *name) {
     mem_free(name);
 }

@@ -1,4 +1,4 @@
-/* A set of user names, to find duplicates in a file. */
+/* A set of binary names. */
 #pragma once
 
 #include <stdbool.h>
@@ -12,4 +12,6 @@ struct name_set {
 
 /* Copies the name. False: it was there already. O(log n). */
 bool name_set_add(struct name_set *set, struct bytes name);
+bool name_set_has(const struct name_set *set, struct bytes name);
+void name_set_remove(struct name_set *set, struct bytes name); /* It may be missing. */
 void name_set_clear(struct name_set *set);

@@ -52,10 +52,19 @@ void rdb_write_module_end(struct rdb_writer *writer) {
     rdb_write_length(writer, WORD_END);
 }
 
+/* Each read sets reader->module_next to the end of its item, or to this after the end mark. So a loader
+ * may give up anywhere, even within a string. Only a broken frame leaves the reader beyond that offset. */
+#define VALUE_ENDED UINT64_MAX
+
+static enum status end_item(struct rdb_reader *reader, enum status status) {
+    if (status == STATUS_OK) reader->module_next = rdb_reader_offset(reader);
+    return status;
+}
+
 enum status rdb_read_module_begin(struct rdb_reader *reader, const char *name, unsigned newest,
                                   unsigned *out_version) {
     uint64_t id = 0;
-    enum status status = rdb_read_length(reader, &id);
+    enum status status = end_item(reader, rdb_read_length(reader, &id));
     if (status != STATUS_OK) return status;
     char found[NAME_LEN + 1];
     rdb_module_name(id, found);
@@ -75,15 +84,22 @@ enum status rdb_read_module_begin(struct rdb_reader *reader, const char *name, u
 
 static enum status read_word(struct rdb_reader *reader, enum word wanted) {
     uint64_t word = 0;
+    rdb_reader_hold(reader);
     enum status status = rdb_read_length(reader, &word);
-    if (status != STATUS_OK || word == wanted) return status;
+    if (status == STATUS_OK && word == wanted) {
+        rdb_reader_release(reader);
+        if (word == WORD_END) reader->module_next = VALUE_ENDED;
+        return word == WORD_STRING ? rdb_peek_string_end(reader, &reader->module_next) : STATUS_OK;
+    }
+    rdb_reader_go_back(reader);
+    if (status != STATUS_OK) return status;
     return rdb_reader_fail(reader, STATUS_BAD_FORMAT, "Module data has %llu where %u was expected",
                            (unsigned long long)word, (unsigned)wanted);
 }
 
 enum status rdb_read_module_number(struct rdb_reader *reader, uint64_t *out) {
     enum status status = read_word(reader, WORD_NUMBER);
-    return status == STATUS_OK ? rdb_read_length(reader, out) : status;
+    return status == STATUS_OK ? end_item(reader, rdb_read_length(reader, out)) : status;
 }
 
 enum status rdb_read_module_string(struct rdb_reader *reader, struct bytes *out) {
@@ -93,7 +109,7 @@ enum status rdb_read_module_string(struct rdb_reader *reader, struct bytes *out)
 
 enum status rdb_read_module_double(struct rdb_reader *reader, double *out) {
     enum status status = read_word(reader, WORD_DOUBLE);
-    return status == STATUS_OK ? rdb_read_double(reader, out) : status;
+    return status == STATUS_OK ? end_item(reader, rdb_read_double(reader, out)) : status;
 }
 
 enum status rdb_read_module_string_head(struct rdb_reader *reader) {
@@ -159,10 +175,22 @@ enum status rdb_peek_module_type(struct rdb_reader *reader, bool has_key_name,
     uint64_t id = 0;
     rdb_reader_hold(reader);
     enum status status = has_key_name ? rdb_skip_string(reader) : STATUS_OK;
-    if (status == STATUS_OK) status = rdb_read_length(reader, &id);
+    if (status == STATUS_OK) status = end_item(reader, rdb_read_length(reader, &id));
     rdb_reader_go_back(reader);
     rdb_module_name(id, out);
     return status;
+}
+
+bool rdb_skip_refused_module_value(struct rdb_reader *reader, struct rdb_error *out_refusal) {
+    enum status status = reader->error.status;
+    bool is_refused =
+        status == STATUS_UNSUPPORTED || status == STATUS_BAD_FORMAT || status == STATUS_TOO_BIG;
+    if (!is_refused || reader->module_next < rdb_reader_offset(reader)) return false;
+    *out_refusal = reader->error;
+    reader->error = (struct rdb_error){0};
+    if (reader->module_next == VALUE_ENDED) return true;
+    return rdb_skip_to(reader, reader->module_next) == STATUS_OK &&
+           rdb_skip_module_data(reader) == STATUS_OK;
 }
 
 static const struct {

@@ -47,6 +47,12 @@ MUST_USE enum status rdb_copy_module_value(struct rdb_reader *reader, struct rdb
 MUST_USE enum status rdb_peek_module_type(struct rdb_reader *reader, bool has_key_name,
                                           char out[RDB_MODULE_NAME_SIZE]);
 
+/* Call after rdb_peek_module_type has succeeded and the type's loader has failed. Moves the reader's error
+ * to `out_refusal`, and skips the rest of the value. False: the reader stays failed, because the frame
+ * is broken, or input or memory has run out. */
+MUST_USE bool rdb_skip_refused_module_value(struct rdb_reader *reader,
+                                            struct rdb_error *out_refusal);
+
 /* Redis 8 has these only if it has loaded their modules. */
 enum { RDB_FEATURES_OF_MODULES = RDB_FEATURE_JSON | RDB_FEATURE_SKETCHES };
 

@@ -817,6 +817,32 @@ enum status rdb_skip_array(struct rdb_reader *reader, uint64_t *out_count) {
     return status;
 }
 
+enum status rdb_peek_string_end(struct rdb_reader *reader, uint64_t *out) {
+    bool is_special = false;
+    uint64_t len = 0;
+    uint64_t plain_len = 0;
+    rdb_reader_hold(reader);
+    enum status status = read_length_or_encoding(reader, &len, &is_special);
+    if (status == STATUS_OK && is_special && len == ENCODING_LZF) {
+        status = rdb_read_length(reader, &len);
+        if (status == STATUS_OK) status = rdb_read_length(reader, &plain_len);
+    } else if (status == STATUS_OK && is_special) {
+        if (len > ENCODING_INT_32)
+            status = rdb_reader_fail(reader, STATUS_BAD_FORMAT,
+                                     "Unknown RDB string encoding type %d", (int)len);
+        len = (uint64_t)1 << len;
+    }
+    if (status == STATUS_OK && len > INT64_MAX) status = check_string_size(reader, len);
+    if (status == STATUS_OK) *out = rdb_reader_offset(reader) + len;
+    rdb_reader_go_back(reader);
+    return status;
+}
+
+enum status rdb_skip_to(struct rdb_reader *reader, uint64_t offset) {
+    ASSERT(offset >= rdb_reader_offset(reader));
+    return skip_raw(reader, offset - rdb_reader_offset(reader));
+}
+
 enum status rdb_skip_module_data(struct rdb_reader *reader) {
     enum { MODULE_END, MODULE_SINT, MODULE_UINT, MODULE_FLOAT, MODULE_DOUBLE, MODULE_STRING };
     for (;;) {

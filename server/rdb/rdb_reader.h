@@ -73,6 +73,7 @@ struct rdb_reader {
     struct spill_file *mapped; /* Instead of `spill`, if that and its copy don't fit into memory. */
     char number_text[NUMBER_TEXT_MAX];
     uint64_t misdated_fields; /* Hash fields that expire before their hash's "earliest" time. */
+    uint64_t module_next; /* In a module's value: the offset of the next item; see rdb_module.c. */
     struct rdb_error error;
 };
 
@@ -196,6 +197,11 @@ void rdb_element_deinit(struct rdb_element *element); /* It may be used again. *
  * the string is empty. */
 MUST_USE enum status rdb_read_block(struct rdb_reader *reader, uint8_t **out, size_t *out_len);
 
+/* Finds the offset at which the next string ends, and consumes nothing. Not while bytes are held. */
+MUST_USE enum status rdb_peek_string_end(struct rdb_reader *reader, uint64_t *out);
+
+/* `offset` is at or after the reader's. */
+MUST_USE enum status rdb_skip_to(struct rdb_reader *reader, uint64_t offset);
 MUST_USE enum status rdb_skip_string(struct rdb_reader *reader);
 
 /* Skips the value of a key, also of a module's, without checking blobs. */

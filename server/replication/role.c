@@ -10,6 +10,7 @@
 #include "server/replication/lost_found/lost_found_internal.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/replication/replica/replica_internal.h"
+#include "server/snapshot/skipped_keys.h"
 
 /* Nobody writes here any more, so clients would wait for keys in vain. Readers that have sent
  * READONLY stay; the others get a redirection to the primary if they understand it. */
@@ -41,6 +42,9 @@ void replication_release_blocked(struct replication *replication) {
 }
 
 void replication_set_role(struct replication *replication, bool is_replica) {
+    // The clients of a primary may have created keys with the names of skipped ones.
+    if (!atomic_load(&replication->is_replica))
+        skipped_keys_adopt_take(replication->modules->snapshotter, NULL);
     acks_change_role(replication, is_replica);
     atomic_store(&replication->is_replica, is_replica);
     // For CONFIG REWRITE. In a cluster the role is in nodes.conf, and `replicaof` stops the start.

@@ -21,6 +21,7 @@
 #include "server/rdb/rdb_file.h"
 #include "server/snapshot/load_internal.h"
 #include "server/snapshot/module_data.h"
+#include "server/snapshot/skipped_keys.h"
 #include "server/waiting/session_host.h"
 
 enum {
@@ -57,12 +58,14 @@ struct load {
 void snapshot_data_init(const struct snapshotter *snapshotter, struct snapshot_data *data) {
     data->databases = databases_create_sibling(snapshotter->options.databases);
     data->is_aof_base = false;
+    data->skipped_keys = skipped_keys_create();
     data->libraries = libraries_create(snapshotter->options.modules->scripts);
 }
 
 void snapshot_data_deinit(struct snapshot_data *data) {
     if (data->databases != NULL) databases_destroy(data->databases);
     libraries_destroy(data->libraries);
+    skipped_keys_destroy(data->skipped_keys);
     *data = (struct snapshot_data){0};
 }
 
@@ -70,6 +73,7 @@ void snapshot_data_adopt(const struct snapshotter *snapshotter, struct snapshot_
     ASSERT_PARKED();
     databases_adopt(snapshotter->options.databases, data->databases);
     scripts_adopt_libraries(snapshotter->options.modules->scripts, data->libraries);
+    skipped_keys_adopt_take(snapshotter, data->skipped_keys);
     *data = (struct snapshot_data){0};
 }
 
@@ -204,7 +208,8 @@ static enum status load_here(struct load *load, const struct load_attributes *at
 }
 
 static enum status gather_key(struct load *load, const struct rdb_item *item) {
-    if (UNLIKELY(load->modules.tally.type_count > 0) && !load->may_skip_modules) {
+    if (UNLIKELY(atomic_load(&load->modules.has_types)) && !load->may_skip_modules &&
+        item->type != RDB_TYPE_MODULE) {
         // The file will be refused. The rest is only read to count the keys of modules.
         enum status status = rdb_skip_string(&load->reader);
         return status == STATUS_OK ? rdb_skip_value(&load->reader, item->type) : status;
@@ -370,9 +375,13 @@ enum status snapshot_load(struct snapshotter *snapshotter, const struct snapshot
     load->keyspace = databases_whole(databases, 0);
     load->libraries = into->libraries;
     load->loaded = out;
-    load->may_skip_modules = load->modules.logs_keys = module_data_may_skip(snapshotter);
+    load->may_skip_modules = module_data_may_skip(snapshotter);
+    load->modules = (struct module_data){.logs_keys = load->may_skip_modules,
+                                         .skipped_keys = into->skipped_keys,
+                                         .lock = PTHREAD_MUTEX_INITIALIZER};
     load->context = (struct load_context){
         .into = databases,
+        .modules = &load->modules,
         .values = {.options = snapshotter->options.types, .hash_seed = databases_seed(databases)},
         .drops_expired = drops_expired,
         .now_ms = (int64_t)clock_wall_ms(),
@@ -409,27 +418,12 @@ enum status snapshot_load(struct snapshotter *snapshotter, const struct snapshot
     return status;
 }
 
-/* Passes a value over. That of a module is read: whether it can be loaded stands in it. */
-static enum status examine_value(const struct snapshotter *snapshotter, struct rdb_reader *reader,
-                                 const struct rdb_item *item) {
-    struct databases *databases = snapshotter->options.databases;
-    if (item->type != RDB_TYPE_MODULE) return rdb_skip_value(reader, item->type);
-    const struct data_type_load_context context = {.options = snapshotter->options.types,
-                                                   .hash_seed = databases_seed(databases)};
-    struct record *record = NULL;
-    const struct data_type *type = loader_of_value(databases, RDB_TYPE_MODULE, reader);
-    if (type == NULL) return reader->error.status;
-    enum status status = type->load(RDB_TYPE_MODULE, reader, item->name, &context, &record);
-    if (record != NULL) keyspace_destroy_record(databases, record, false);
-    return status;
-}
-
 enum status snapshot_examine(struct snapshotter *snapshotter, const struct snapshot_source *source,
                              bool is_whole, struct snapshot_loaded *out) {
     struct rdb_reader reader;
     struct rdb_file file;
     struct rdb_item item = {0};
-    struct module_data modules = {0};
+    struct module_data modules = {.lock = PTHREAD_MUTEX_INITIALIZER};
     *out = (struct snapshot_loaded){.replication.database = -1};
     rdb_reader_init(&reader, (struct rdb_source){source->fill, source->state});
     rdb_file_init(&file, &reader,
@@ -446,7 +440,9 @@ enum status snapshot_examine(struct snapshotter *snapshotter, const struct snaps
         out->keys += item.kind == RDB_ITEM_KEY;
         status = module_data_take(&modules, &reader, &item, &is_taken);
         if (status == STATUS_OK && item.kind == RDB_ITEM_KEY && !is_taken)
-            status = examine_value(snapshotter, &reader, &item);
+            status = item.type == RDB_TYPE_MODULE
+                         ? module_data_examine_value(&modules, snapshotter, &reader, item.name)
+                         : rdb_skip_value(&reader, item.type);
         if (status == STATUS_OK) status = rdb_file_next(&file, &item);
     }
     if (status != STATUS_OK)

@@ -14,6 +14,7 @@
 /* Settings of the load, shared by all threads. */
 struct load_context {
     struct databases *into;
+    struct module_data *modules;
     struct data_type_load_context values;
     const struct data_type *types[256]; /* By RDB type; NULL: this build can't load it. */
     /* Not NULL under a memory limit: the file may hold more than fits uncompressed. */

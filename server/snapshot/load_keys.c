@@ -6,6 +6,7 @@
 #include "server/keyspace/access.h"
 #include "server/keyspace/key.h"
 #include "server/snapshot/load_internal.h"
+#include "server/snapshot/module_data.h"
 
 enum { GROUP = 16 }; /* How many keys are prefetched before the first is stored. */
 
@@ -86,6 +87,9 @@ static enum status decode_value(const struct load_context *context, const struct
 bool load_value(const struct load_context *context, const struct load_attributes *attributes,
                 const struct key *key, struct rdb_reader *reader, uint64_t offset,
                 struct load_tally *tally) {
+    char module_type[RDB_MODULE_NAME_SIZE];
+    bool may_be_skipped = attributes->rdb_type == RDB_TYPE_MODULE &&
+                          rdb_peek_module_type(reader, false, module_type) == STATUS_OK;
     const struct data_type *type = attributes->rdb_type == RDB_TYPE_MODULE
                                        ? loader_of_value(context->into, RDB_TYPE_MODULE, reader)
                                        : context->types[attributes->rdb_type];
@@ -95,6 +99,10 @@ bool load_value(const struct load_context *context, const struct load_attributes
     if (status != STATUS_OK) {
         // A type's loader may fail without an error of the reader.
         rdb_reader_fail(reader, status, "%s", status_text(status));
+        if (may_be_skipped && module_data_take_refused(context->modules, reader,
+                                                       keyspace_database(attributes->keyspace),
+                                                       key->name, module_type))
+            return true;
         fail_at(tally, reader, offset);
         return false;
     }

@@ -10,20 +10,45 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/words.h"
+#include "server/image/loader.h"
+#include "server/keyspace/keyspace.h"
+#include "server/snapshot/skipped_keys.h"
 #include "server/snapshot/snapshot_internal.h"
 
 enum { NAME_SHOWN_MAX = 200, COPY_BYTES = 1 << 20 };
 
 /* -- RDB files -- */
 
-static void log_key(const struct module_data *data, struct bytes name, const char *type) {
+static void log_key(unsigned db, struct bytes name, const char *type,
+                    const struct rdb_error *refusal) {
     struct buffer text = {0};
     words_append_quoted(&text,
                         bytes_of(name.data, name.len < NAME_SHOWN_MAX ? name.len : NAME_SHOWN_MAX));
-    log_warning("Left out the key %.*s%s of type '%s' in database %llu",
-                BYTES_PRINTED(buffer_view(&text)), name.len > NAME_SHOWN_MAX ? "..." : "", type,
-                (unsigned long long)data->db);
+    log_warning("Left out the key %.*s%s of type '%s' in database %u%s%s",
+                BYTES_PRINTED(buffer_view(&text)), name.len > NAME_SHOWN_MAX ? "..." : "", type, db,
+                refusal != NULL ? ": " : "", refusal != NULL ? refusal->reason : "");
     buffer_deinit(&text);
+}
+
+/* `refusal` is NULL if no loader has tried the value. */
+static void count_key(struct module_data *data, unsigned db, struct bytes name, const char *type,
+                      const struct rdb_error *refusal) {
+    pthread_mutex_lock(&data->lock);
+    if (data->logs_keys && data->tally.keys < MODULE_DATA_LISTED_MAX)
+        log_key(db, name, type, refusal);
+    if (refusal != NULL && data->first_refusal.status == STATUS_OK) data->first_refusal = *refusal;
+    if (data->skipped_keys != NULL && !rdb_module_type_is_foreign(type))
+        skipped_keys_add(data->skipped_keys, db, name);
+    rdb_module_tally_add(&data->tally, type, true);
+    atomic_store(&data->has_types, true);
+    pthread_mutex_unlock(&data->lock);
+}
+
+static void count_aux(struct module_data *data, const char *type) {
+    pthread_mutex_lock(&data->lock);
+    rdb_module_tally_add(&data->tally, type, false);
+    atomic_store(&data->has_types, true);
+    pthread_mutex_unlock(&data->lock);
 }
 
 static enum status skip_key(struct module_data *data, struct rdb_reader *reader,
@@ -31,9 +56,9 @@ static enum status skip_key(struct module_data *data, struct rdb_reader *reader,
     struct buffer name = {0};
     enum status status = item->is_name_left ? rdb_read_string(reader, &name) : STATUS_OK;
     if (status == STATUS_OK) status = rdb_skip_value(reader, RDB_TYPE_MODULE);
-    if (status == STATUS_OK && data->logs_keys && data->tally.keys < MODULE_DATA_LISTED_MAX)
-        log_key(data, item->is_name_left ? buffer_view(&name) : item->name, type);
-    rdb_module_tally_add(&data->tally, type, true);
+    if (status == STATUS_OK)
+        count_key(data, (unsigned)data->db, item->is_name_left ? buffer_view(&name) : item->name,
+                  type, NULL);
     buffer_deinit(&name);
     return status;
 }
@@ -44,7 +69,7 @@ enum status module_data_take(struct module_data *data, struct rdb_reader *reader
     *out_is_taken = false;
     if (item->kind == RDB_ITEM_SELECT_DB) data->db = item->db;
     if (item->kind == RDB_ITEM_MODULE_AUX)
-        rdb_module_tally_add(&data->tally, bytes_to_text(item->name, type, sizeof(type)), false);
+        count_aux(data, bytes_to_text(item->name, type, sizeof(type)));
     if (item->kind != RDB_ITEM_KEY) return STATUS_OK;
     if (UNLIKELY(item->metadata.is_present)) {
         data->metadata_keys++;
@@ -59,6 +84,35 @@ enum status module_data_take(struct module_data *data, struct rdb_reader *reader
     return skip_key(data, reader, item, type);
 }
 
+bool module_data_take_refused(struct module_data *data, struct rdb_reader *reader, unsigned db,
+                              struct bytes name, const char *type) {
+    struct rdb_error refusal;
+    if (!rdb_skip_refused_module_value(reader, &refusal)) return false;
+    count_key(data, db, name, type, &refusal);
+    return true;
+}
+
+enum status module_data_examine_value(struct module_data *data,
+                                      const struct snapshotter *snapshotter,
+                                      struct rdb_reader *reader, struct bytes name) {
+    struct databases *databases = snapshotter->options.databases;
+    const struct data_type_load_context context = {.options = snapshotter->options.types,
+                                                   .hash_seed = databases_seed(databases)};
+    char type_name[RDB_MODULE_NAME_SIZE];
+    enum status status = rdb_peek_module_type(reader, false, type_name);
+    if (status != STATUS_OK) return status;
+    struct record *record = NULL;
+    const struct data_type *type = loader_of_value(databases, RDB_TYPE_MODULE, reader);
+    status = type == NULL ? STATUS_UNSUPPORTED
+                          : type->load(RDB_TYPE_MODULE, reader, name, &context, &record);
+    if (record != NULL) keyspace_destroy_record(databases, record, false);
+    if (status == STATUS_OK) return status;
+    rdb_reader_fail(reader, status, "%s", status_text(status));
+    return module_data_take_refused(data, reader, (unsigned)data->db, name, type_name)
+               ? STATUS_OK
+               : reader->error.status;
+}
+
 enum status module_data_conclude(const struct module_data *data, bool may_skip,
                                  struct snapshot_loaded *out) {
     if (data->metadata_keys > data->tally.metadata_keys)
@@ -69,6 +123,8 @@ enum status module_data_conclude(const struct module_data *data, bool may_skip,
     rdb_module_tally_describe(&data->tally, &list);
     out->has_skipped = may_skip;
     if (!may_skip) {
+        if (data->first_refusal.status != STATUS_OK)
+            buffer_append_format(&list, ". %s", data->first_refusal.reason);
         snprintf(out->error, sizeof(out->error),
                  "The RDB file contains module data I can't load: %.*s. Set 'skip-module-data yes' "
                  "to load everything else",

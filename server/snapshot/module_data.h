@@ -1,9 +1,10 @@
-/* Data of modules, which Dunlin can't hold: keys and auxiliary data in RDB files, and commands in
+/* Data of modules that Dunlin can't read: keys and auxiliary data in RDB files, and commands in
  * append-only files and replication streams. It is refused by default. With skip-module-data it is
  * left out and logged, and the files that have it get a second name, so that no save replaces them.
  */
 #pragma once
 
+#include <pthread.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -14,21 +15,37 @@
 
 struct command;
 struct session;
+struct skipped_keys;
 struct snapshot_loaded;
 struct snapshotter;
 
-/* What the reading of one RDB file has met. The caller sets `logs_keys`; the rest starts as zero. */
+/* What the reading of one RDB file has met. The caller sets the first three members. */
 struct module_data {
     bool logs_keys;
+    struct skipped_keys *skipped_keys; /* Gets the keys of built-in types; may be NULL. */
+    pthread_mutex_t
+        lock; /* For those, the tally's types and `first_refusal`: several threads load. */
     uint64_t db;
     uint64_t metadata_keys; /* Includes metadata that may be ignored, unlike the tally. */
     struct rdb_module_tally tally;
+    _Atomic bool has_types; /* The tally has one. */
+    struct rdb_error first_refusal;
 };
 
 /* Looks at each item of the file. If it is a module's key, counts it, reads past it and sets
  * `*out_is_taken`. */
 MUST_USE enum status module_data_take(struct module_data *data, struct rdb_reader *reader,
                                       const struct rdb_item *item, bool *out_is_taken);
+
+/* Call when the loader of `type` has failed: counts the key, and reads past the rest of its value. False:
+ * the reader stays failed (rdb_skip_refused_module_value). Any thread. */
+MUST_USE bool module_data_take_refused(struct module_data *data, struct rdb_reader *reader,
+                                       unsigned db, struct bytes name, const char *type);
+
+/* Reads a module's value without keeping it, and counts its key if it can't be loaded. */
+MUST_USE enum status module_data_examine_value(struct module_data *data,
+                                               const struct snapshotter *snapshotter,
+                                               struct rdb_reader *reader, struct bytes name);
 
 /* Call at the end of a file that was read without an error. STATUS_UNSUPPORTED, with the reason in
  * `out`, if it has module data and `may_skip` is false. */

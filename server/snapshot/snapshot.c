@@ -10,6 +10,7 @@
 #include "server/base/mem.h"
 #include "server/base/number.h"
 #include "server/command/command_words.h"
+#include "server/snapshot/skipped_keys.h"
 #include "server/snapshot/snapshot_internal.h"
 #include "server/waiting/session_host.h"
 
@@ -42,6 +43,7 @@ struct snapshotter *snapshotter_create(const struct snapshotter_create_options *
     snapshotter->last_seconds = -1;
     for (unsigned i = 0; i < PASS_MAX; i++)
         exclusive_add_turn(options->exclusive, &snapshotter->turns[i]);
+    snapshotter->skipped_keys = skipped_keys_create();
     return snapshotter;
 }
 
@@ -58,6 +60,7 @@ void snapshotter_stop(struct snapshotter *snapshotter) {
 void snapshotter_destroy(struct snapshotter *snapshotter) {
     if (snapshotter == NULL) return;
     ASSERT(atomic_load(&snapshotter->threads.running) == 0);
+    skipped_keys_destroy(snapshotter->skipped_keys);
     pthread_mutex_destroy(&snapshotter->name_lock);
     mem_free(snapshotter);
 }
@@ -445,6 +448,7 @@ const struct option snapshot_option_rows[] = {
         .field = OPTION_BOOL(struct snapshot_options, skips_module_data),
         .live = true,
         .doc = "Leave out the keys and commands of modules, such as search and time series, "
+               "and JSON, filters, sketches and vector sets in an encoding that Dunlin can't read, "
                "instead of refusing a dump, an append-only file or a primary that has any. The log "
                "file lists what was left out, and the original files are kept under other names.",
     },

@@ -75,6 +75,7 @@ struct snapshotter {
     struct snapshotter_create_options options;
     void (*read_history)(void *state, struct snapshot_replication *out); /* Or NULL. */
     void *history_state;
+    struct skipped_keys *skipped_keys;
     struct turn turns[PASS_MAX];
     bool turn_is_used[PASS_MAX];
     _Atomic uint32_t pass_count;

@@ -6,6 +6,7 @@
 
 #include "server/base/check.h"
 #include "server/base/mem.h"
+#include "server/rdb/rdb_module.h"
 #include "server/types/cms/cms.h"
 #include "server/types/cms/cms_value.h"
 #include "server/types/tdigest/tdigest.h"
@@ -64,6 +65,17 @@ static void use_tdigest(void *value, int position, struct bytes chunk) {
     tdigest_destroy(merged);
 }
 
+/* Wherever a loader gives up, skipping the rest ends where skipping the whole value does. */
+static void check_skipping(struct rdb_reader *failed, struct bytes input) {
+    struct rdb_reader reader;
+    struct rdb_error refusal;
+    rdb_reader_init_memory(&reader, input);
+    if (rdb_skip_refused_module_value(failed, &refusal))
+        ASSERT(rdb_skip_value(&reader, RDB_TYPE_MODULE) == STATUS_OK &&
+               rdb_reader_offset(&reader) == rdb_reader_offset(failed));
+    rdb_reader_deinit(&reader);
+}
+
 /* Advances `input` past the value. NULL: it is refused. */
 static struct record *load(const struct data_type *type, struct bytes *input) {
     const struct data_type_options options = {0};
@@ -73,6 +85,8 @@ static struct record *load(const struct data_type *type, struct bytes *input) {
     rdb_reader_init_memory(&reader, *input);
     if (type->load(RDB_TYPE_MODULE, &reader, BYTES_LITERAL("key"), &context, &record) == STATUS_OK)
         *input = bytes_from(*input, rdb_reader_offset(&reader));
+    else
+        check_skipping(&reader, *input);
     rdb_reader_deinit(&reader);
     return record;
 }

@@ -277,15 +277,26 @@ static void note_foreign_key(struct check *check, const char *type) {
     end_line(check);
 }
 
+/* A newer encoding is no damage: the key counts like one of a module that is not built in. */
+static enum status check_built_in(struct check *check, const char *type) {
+    struct rdb_error refusal;
+    enum status status = registry_check_module_value(type, &check->reader);
+    if (status != STATUS_UNSUPPORTED || !rdb_skip_refused_module_value(&check->reader, &refusal))
+        return status;
+    if (check->report->modules.keys == 0 || check->report->lists_module_keys)
+        write_line(check, refusal.reason);
+    note_foreign_key(check, type);
+    return STATUS_OK;
+}
+
 static enum status check_value(struct check *check, unsigned rdb_type,
                                struct rdb_value_facts *facts) {
     char type[RDB_MODULE_NAME_SIZE];
     // A failure stays in the reader, and rdb_check_value reports it.
     if (rdb_type == RDB_TYPE_MODULE &&
         rdb_peek_module_type(&check->reader, false, type) == STATUS_OK) {
-        if ((rdb_module_feature(bytes_of_text(type)) & RDB_FEATURES_OF_MODULES) != 0)
-            return registry_check_module_value(type, &check->reader);
-        if (rdb_module_type_is_foreign(type)) note_foreign_key(check, type);
+        if (!rdb_module_type_is_foreign(type)) return check_built_in(check, type);
+        note_foreign_key(check, type);
     }
     return rdb_check_value(&check->reader, rdb_type, facts);
 }

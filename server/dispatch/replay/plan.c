@@ -2,6 +2,7 @@
 #include "server/base/number.h"
 #include "server/dispatch/execution/keys_internal.h"
 #include "server/dispatch/replay/replay_internal.h"
+#include "server/rdb/rdb_format.h"
 
 enum {
     LANES_A_THREAD = 8,      /* So that the threads end at about the same time. */
@@ -112,6 +113,13 @@ static bool parse_position(const struct parser *parser, struct replay_command *o
     return true;
 }
 
+/* The caller may have to leave such a command out (skip-module-data). */
+static bool restores_module_value(const struct command_request *request) {
+    return request->argc > 3 && request->argv[3].len > 0 &&
+           request->argv[3].data[0] == RDB_TYPE_MODULE &&
+           bytes_start_with(bytes_of_text(request->entry->row->name), "restore");
+}
+
 static bool parse_command(struct parser *parser, struct replay_command *out) {
     if (parser->rest.len == 0) return false;
     if (UNLIKELY(parser->rest.data[0] != '*')) return parse_position(parser, out);
@@ -123,6 +131,7 @@ static bool parse_command(struct parser *parser, struct replay_command *out) {
     const struct session *session = parser->replay->options.session;
     if ((flags & COMMAND_MODULE) != 0 && (session->is_of_valkey || session->is_aof_base))
         return false;
+    if (restores_module_value(&out->request)) return false;
     out->key_count = 0;
     bool fits = (flags & COMMAND_WRITE) != 0 ? find_keys(parser, out)
                                              : follow_session(parser, &out->request);

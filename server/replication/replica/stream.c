@@ -8,6 +8,7 @@
 #include "server/base/number.h"
 #include "server/replication/replica/replica_internal.h"
 #include "server/snapshot/module_data.h"
+#include "server/snapshot/skipped_keys.h"
 #include "server/waiting/session_host.h"
 
 enum {
@@ -191,6 +192,9 @@ static bool run_command(struct replication *replication, const struct request *r
                                      .error = BYTES_LITERAL("ERR " MODULE_DATA_NAMESAKE_TEXT)});
         return true;
     }
+    struct bytes del[SKIPPED_KEYS_DELETION_ARGC];
+    if (skipped_keys_filter(replication->modules->snapshotter, session, argv, argc, del))
+        return dispatch_run(replication->worker, session, del, ARRAY_COUNT(del)) != DISPATCH_PAUSED;
     if (is_expected(row, argv, argc))
         return dispatch_run(replication->worker, session, argv, argc) != DISPATCH_PAUSED;
     log_warning("A command that is no part of a stream came from the primary and was left out: "
@@ -315,7 +319,8 @@ static size_t apply(struct replication *replication, struct bytes bytes) {
     while (!primary_link_is_stale(primary) &&
            apply_one(replication, &primary->request, &is_broken)) {
         if (turn_should_yield(turn)) turn_yield(turn);
-        if (may_apply(primary)) replayed += apply_many(primary);
+        if (may_apply(primary) && !skipped_keys_exist(replication->modules->snapshotter))
+            replayed += apply_many(primary);
         if (!may_apply(primary)) break;
     }
     primary->is_applying = false;

@@ -4,6 +4,7 @@ import json
 import os
 import pathlib
 import string
+import struct
 
 import pytest
 
@@ -22,11 +23,11 @@ def text(value):
     return b'\x80' + len(value).to_bytes(4, 'big') + value
 
 
-def module_id(name):
+def module_id(name, version=3):
     number = 0
     for letter in name:
         number = number << 6 | LETTERS.index(letter)
-    return b'\x81' + (number << 10 | 3).to_bytes(8, 'big')
+    return b'\x81' + (number << 10 | version).to_bytes(8, 'big')
 
 
 def module_key(key, name, value=b'{}'):
@@ -150,6 +151,70 @@ def test_the_checker_counts_and_lists_them(tmp_path):
     run(CHECK_RDB, path, '--stats', '--format', 'csv', '--output', tmp_path / 'stats')
     assert 'db.0.already_expired.total,0,0,0,0,0,1,0,0\n' in (tmp_path / 'stats').read_text()
     assert run(CHECK_RDB, path, '--stats', '--format', 'xml', check=False).returncode == 1
+
+
+def unreadable_values(size):
+    """Values of built-in types whose loaders give up at the id, before, within or after an item, or at the end mark."""
+    blob = b'\x05' + text(b'x' * size)
+    head = b'\x04' + struct.pack('<d', 200_000) + (b'\x04' + bytes(8)) * 2 + b'\x02\x00' * 4 + (b'\x04' + bytes(8)) * 2
+    return {b'cms': module_id('CMSk-TYPE', 1) + blob, b'bloom': module_id('MBbloom--', 9) + blob,
+            b'vectors': module_id('vectorset', 9),
+            b'digest': module_id('TDIS-TYPE', 0) + head + blob, b'order': module_id('TopK-TYPE', 0) + blob,
+            b'size': module_id('CMSk-TYPE', 0) + b'\x02\x02\x02\x01\x02\x00' + blob, b'short': module_id('CMSk-TYPE', 0),
+            b'text': module_id('ReJSON-RL') + blob, b'long': module_id('ReJSON-RL') + b'\x05\xc0\x01' + blob}
+
+
+def unreadable_dump(size=10, names=None):
+    return dump_of(b''.join(b'\x07' + text(key) + value + b'\x00' + plain_key(b'after ' + key)
+                            for key, value in unreadable_values(size).items() if names is None or key in names))
+
+
+@pytest.mark.parametrize('size', [10, 1_000_000])  # Under this maxmemory the larger values are decoded while they are read.
+def test_unreadable_values_of_built_in_types_are_left_out(lab, size):
+    dump = unreadable_dump(size)
+    node = prepare(lab, {'dump.rdb': dump}, {'maxmemory': '32mb'})
+    assert_refused(node)
+    assert "3 keys of type 'CMSk-TYPE'" in node.log_text()
+    node = prepare(lab, {'dump.rdb': dump}, {**SKIP, 'maxmemory': '32mb'}).start()
+    assert set(node.keys()) == {b'after ' + key for key in unreadable_values(0)}
+    assert "in database 0: A value of the type 'CMSk-TYPE' has version 1" in node.log_text()
+    assert kept(node, 'dump.rdb.with-modules-*') == [dump]
+    with pytest.raises(StartFailed, match='CRC error'):
+        prepare(lab, {'dump.rdb': dump[:-1] + b'\x01'}, SKIP).start()
+
+
+def test_the_checker_lists_newer_encodings(tmp_path):
+    (tmp_path / 'a').write_bytes(unreadable_dump(names=[b'cms', b'vectors', b'digest']))
+    shown = run(CHECK_RDB, tmp_path / 'a', '--module-keys').stdout
+    assert shown.count('MODULE KEY') == 3 and 'has version 1' in shown and 'skip-module-data' in shown
+
+
+@pytest.mark.parametrize('source', ['file', 'disabled', 'swapdb'])
+def test_writes_to_keys_that_were_left_out_are_left_out(lab, source):
+    def commands(lines):
+        return b''.join(encode(*line.split()) for line in lines.split(';'))
+
+    stream = (commands(f'SELECT 0; SET name bloom; PEXPIREAT bloom {FAR_MS}; BF.ADD bloom a; VADD vectors VALUES 1 1 a; MULTI;'
+                       'CMS.INCRBY cms a 1; SELECT 1; BF.ADD bloom a; SELECT 0; EXEC; RENAME cms name; CMS.INCRBY name a 1;'
+                       'DEL text; JSON.SET text $ 1; SET old 1')
+              + encode('RESTORE', 'old', 0, payload_of(b'\x07' + module_id('MBbloom--', 9) + b'\x00', 10), 'REPLACE')
+              + encode('RESTORE', 'series', 0, payload_of(b'\x07' + module_id('TSDB-TYPE') + b'\x00', 10))
+              + commands('BF.ADD old a; SET last 1'))
+    options = {**SKIP, 'appendonly': 'yes', 'worker-threads': 2}
+    if source == 'file':
+        node = prepare(lab, log_files(unreadable_dump(), stream), options).start()
+    else:
+        primary, node = FakePrimary(unreadable_dump(), stream), lab.node({**options, 'repl-diskless-load': source})
+        node.call('REPLICAOF', '127.0.0.1', primary.port)
+        wait_for(lambda: node.call('EXISTS', 'last'), 'the stream is applied')
+        assert primary.tries == 1
+        primary.close()
+    for _ in range(2):
+        assert {key for key in node.keys() if not key.startswith(b'after')} == {b'text', b'last'}
+        assert node.info('keyspace')['db1'].startswith('keys=1,')
+        wait_for(lambda: 'AOF rewrite finished successfully' in node.log_text(), 'the append-only file has its base')
+        assert node.stop() == 0
+        node.start()
 
 
 def metadata(*flags):
