@@ -242,7 +242,8 @@ static const struct metric pass_rows[] = {
     {.name = "snapshot_paused_writes",
      .value = OF(paused_writes),
      .type = METRIC_COUNTER,
-     .help = "Always 0: no write waits for a snapshot."},
+     .help = "Always 0. Writes that are slowed during a snapshot near the memory limit are not "
+             "counted."},
     {.name = "snapshot_held_bytes_max",
      .value = OF(held_bytes_max),
      .unit = UNIT_BYTES,
