@@ -30,6 +30,7 @@ void json_call_begin(struct json_call *call, struct command_context *context) {
     call->reply = context->reply;
     call->is_replayed = context->is_from_primary || context->session->kind >= SESSION_IMPORTER;
     call->is_of_valkey = is_write && context->session->is_of_valkey;
+    call->takes_projections = false;
     call->document_bytes = 0;
     call->reply_bytes_left = JSON_REPLY_BYTES;
     call->budget = (struct json_budget){.steps = JSON_STEPS,
@@ -107,8 +108,12 @@ const char *json_call_parse_path_text(struct json_call *call, struct bytes text)
     size_t offset;
     if (text.len > JSON_PATH_BYTES_MAX && !call->is_replayed)
         return "ERR the JSON path is too long";
-    if (json_path_parse(&call->path, text, call->is_of_valkey, &offset)) return NULL;
-    return error_at(call, "ERR invalid JSON path", offset);
+    struct json_path_syntax syntax = {call->is_of_valkey, call->takes_projections,
+                                      call->input.seed};
+    if (!json_path_parse(&call->path, text, syntax, &offset))
+        return error_at(call, "ERR invalid JSON path", offset);
+    if (call->path.projection == 0 || call->takes_projections) return NULL;
+    return "ERR invalid JSON path: only JSON.GET, JSON.MGET and JSON.RESP take a projection";
 }
 
 static bool has_room(void *call, size_t bytes) {

@@ -31,6 +31,7 @@ struct json_call {
     struct reply_writer *reply;
     bool is_replayed;  /* Another server has accepted it, so no limit of size or work applies. */
     bool is_of_valkey; /* It means what it does in valkey-json. */
+    bool takes_projections;
     uint64_t document_bytes; /* That the limits allow for. */
     uint64_t reply_bytes_left;
     struct json_budget budget;

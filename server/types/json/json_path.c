@@ -1,5 +1,9 @@
 #include "server/types/json/json_path.h"
 
+#include "server/types/json/json_builder.h"
+#include "server/types/json/json_functions.h"
+#include "server/types/json/json_node.h"
+
 enum { END = -1 };
 
 struct parser {
@@ -8,7 +12,9 @@ struct parser {
     size_t at;
     size_t literals_len;
     uint32_t nesting;
-    bool is_of_valkey;
+    uint32_t filter_depth;
+    struct json_path_syntax syntax;
+    bool has_root;
     bool has_failed;
 };
 
@@ -26,6 +32,15 @@ static void fail(struct parser *parser) {
     parser->text.len = parser->at;
 }
 
+/* For syntax that came with Redis 8.10. */
+static void note_extension(struct parser *parser) {
+    if (parser->syntax.is_of_valkey) fail(parser);
+}
+
+static void descend(struct parser *parser) {
+    if (++parser->nesting > JSON_PATH_NESTING_MAX) fail(parser);
+}
+
 static int current(const struct parser *parser) {
     return parser->at < parser->text.len ? parser->text.data[parser->at] : END;
 }
@@ -41,6 +56,10 @@ static ALWAYS_INLINE bool skip(struct parser *parser, const char *token) {
         return false;
     parser->at += strlen(token);
     return true;
+}
+
+static void expect(struct parser *parser, const char *token) {
+    if (!skip(parser, token)) fail(parser);
 }
 
 static bool is_digit(int byte) {
@@ -84,7 +103,7 @@ static struct bytes unescape(struct parser *parser, struct bytes text, int quote
     for (size_t i = 0; i < text.len; i++) {
         if (text.data[i] == '\\' && (text.data[i + 1] == '\\' || text.data[i + 1] == quote)) {
             i++;
-        } else if (text.data[i] == '\\' && parser->is_of_valkey) {
+        } else if (text.data[i] == '\\' && parser->syntax.is_of_valkey) {
             fail(parser);
         }
         out[len++] = text.data[i];
@@ -127,7 +146,7 @@ static bool is_name_byte(const struct parser *parser, uint8_t byte) {
     case ':':
         return true;
     default:
-        return byte >= 0x80 && parser->is_of_valkey;
+        return byte >= 0x80 && parser->syntax.is_of_valkey;
     }
 }
 
@@ -167,16 +186,65 @@ static struct json_number parse_number(struct parser *parser) {
         parser->at++;
         parse_digits(parser);
     }
+    if ((current(parser) | 32) == 'e') {
+        parser->at++;
+        note_extension(parser);
+        if (current(parser) == '+' || current(parser) == '-') parser->at++;
+        parse_digits(parser);
+    }
     if (!parser->has_failed &&
         !json_number_parse(bytes_of(parser->text.data + start, parser->at - start), &number))
         fail(parser);
     return number;
 }
 
-/* -- filters -- */
+/* -- literals -- */
 
-static void parse_steps(struct parser *parser, struct chain *steps);
-static uint32_t parse_test(struct parser *parser);
+static void parse_plain_scalar(struct parser *parser, uint8_t out[static JSON_NUMBER_MAX]) {
+    *out = skip(parser, "true")    ? JSON_TAG_TRUE
+           : skip(parser, "false") ? JSON_TAG_FALSE
+           : skip(parser, "null")  ? JSON_TAG_NULL
+                                   : 0;
+    if (*out == 0) json_put_number(out, parse_number(parser));
+}
+
+/* As JSON, but with the quotes and escapes of paths. */
+static void build_value(struct parser *parser, struct json_builder *builder) {
+    bool is_object = skip(parser, "{");
+    if (is_object || skip(parser, "[")) {
+        const char *bracket = is_object ? "}" : "]";
+        if (!json_builder_open(builder, is_object ? JSON_OBJECT : JSON_ARRAY)) fail(parser);
+        for (bool has_entry = peek(parser) != *bracket; has_entry; has_entry = skip(parser, ",")) {
+            if (is_object) json_builder_add_name(builder, parse_quoted(parser));
+            if (is_object) expect(parser, ":");
+            build_value(parser, builder);
+        }
+        expect(parser, bracket);
+        if (parser->has_failed || !json_builder_close(builder)) fail(parser);
+    } else if (is_quote(peek(parser))) {
+        json_builder_add_string(builder, parse_quoted(parser));
+    } else {
+        uint8_t *scalar = json_buffer_reserve(&builder->values, JSON_NUMBER_MAX);
+        parse_plain_scalar(parser, scalar);
+        builder->values.len += json_size(json_at(scalar));
+    }
+}
+
+static NOINLINE void parse_container(struct parser *parser, uint8_t *out) {
+    size_t literals_len = parser->literals_len;
+    struct json_builder builder;
+    json_builder_init(&builder, parser->syntax.seed, JSON_DEPTH_MAX);
+    note_extension(parser);
+    build_value(parser, &builder);
+    if (parser->literals_len > literals_len) parser->path->is_ambiguous = true; // It has escapes.
+    parser->literals_len = literals_len;
+    *out = JSON_TAG_NULL;
+    if (!parser->has_failed) {
+        bytes_put(out, json_buffer_view(&builder.values));
+        builder.values.len = 0;
+    }
+    json_builder_deinit(&builder);
+}
 
 static uint32_t parse_literal(struct parser *parser) {
     uint8_t *out = literal_room(parser);
@@ -184,59 +252,201 @@ static uint32_t parse_literal(struct parser *parser) {
         struct bytes text = parse_quoted(parser);
         out = literal_room(parser);
         bytes_put(out + json_put_head(out, JSON_STRING, text.len), text);
-    } else if (skip(parser, "true")) {
-        *out = JSON_TAG_TRUE;
-    } else if (skip(parser, "false")) {
-        *out = JSON_TAG_FALSE;
-    } else if (skip(parser, "null")) {
-        *out = JSON_TAG_NULL;
+    } else if (peek(parser) == '[' || peek(parser) == '{') {
+        parse_container(parser, out);
     } else {
-        json_put_number(out, parse_number(parser));
+        parse_plain_scalar(parser, out);
     }
     parser->literals_len += json_size(json_at(out));
     return add(parser, (struct json_term){.kind = JSON_OPERAND_LITERAL, .literal = json_at(out)});
 }
 
-static uint32_t parse_operand(struct parser *parser) {
-    bool is_current = skip(parser, "@");
-    if (!is_current && !skip(parser, "$")) return parse_literal(parser);
+void json_path_free_literals(struct json_path *path) {
+    for (uint32_t i = 1; i <= path->terms.len / sizeof(struct json_term); i++)
+        if (json_path_term(path, i)->kind == JSON_OPERAND_LITERAL)
+            json_release(json_bytes(json_path_term(path, i)->literal));
+    mem_free(path->literals);
+}
+
+/* -- expressions. Parentheses may hold a test or an operand, so each function may return either. -- */
+
+static void parse_steps(struct parser *parser, struct chain *steps);
+static uint32_t parse_expression(struct parser *parser);
+
+static bool is_operand(const struct parser *parser, uint32_t term) {
+    return json_path_term(parser->path, term)->kind >= JSON_OPERAND_CURRENT;
+}
+
+static uint32_t as_test(struct parser *parser, uint32_t term) {
+    return is_operand(parser, term) ? add_around(parser, JSON_TEST_EXISTS, term) : term;
+}
+
+static uint32_t as_operand(struct parser *parser, uint32_t term) {
+    if (!is_operand(parser, term)) fail(parser);
+    return term;
+}
+
+static uint32_t add_binary(struct parser *parser, struct json_term term, uint32_t left,
+                           uint32_t right) {
+    term.inner = as_operand(parser, left);
+    json_path_term(parser->path, left)->next = as_operand(parser, right);
+    return add(parser, term);
+}
+
+static uint32_t add_call(struct parser *parser, struct bytes name, uint32_t arguments) {
+    const struct json_function *function = json_function_find(name);
+    note_extension(parser);
+    if (function == NULL) fail(parser);
+    return add(parser, (struct json_term){
+                           .kind = JSON_OPERAND_CALL, .inner = arguments, .function = function});
+}
+
+/* The length of the name, if a call begins here; else 0. */
+static size_t call_name_len(const struct parser *parser) {
+    struct bytes rest = bytes_from(parser->text, parser->at);
+    size_t len = 0;
+    while (len < rest.len && rest.data[len] >= 'a' && rest.data[len] <= 'z')
+        len++;
+    return len < rest.len && rest.data[len] == '(' ? len : 0;
+}
+
+/* `receiver` is the operand before the dot, or 0. */
+static uint32_t parse_call(struct parser *parser, uint32_t receiver) {
+    struct bytes name = bytes_of(parser->text.data + parser->at, call_name_len(parser));
+    struct chain arguments = {receiver, receiver};
+    parser->at += name.len;
+    expect(parser, "(");
+    for (bool has_more = peek(parser) != ')'; has_more; has_more = skip(parser, ","))
+        append(parser, &arguments, as_operand(parser, parse_expression(parser)));
+    expect(parser, ")");
+    return add_call(parser, name, arguments.first);
+}
+
+/* Whether the steps, which were just parsed, end in a bare name with a tilde. */
+static bool ends_in_tilde(const struct parser *parser, struct chain steps) {
+    if (steps.last == 0 || parser->has_failed || parser->syntax.is_of_valkey) return false;
+    size_t end = parser->at;
+    while (parser->text.data[end - 1] == ' ')
+        end--;
+    return parser->text.data[end - 1] == '~';
+}
+
+/* A copy of the steps, without the last byte of the last name. */
+static uint32_t strip_tilde(struct parser *parser, struct chain steps) {
+    struct chain copy = {0};
+    for (uint32_t step = steps.first; step != 0; step = json_path_term(parser->path, step)->next)
+        append(parser, &copy, add(parser, *json_path_term(parser->path, step)));
+    json_path_term(parser->path, copy.last)->name.len--;
+    return copy.first;
+}
+
+/* After @ or $. */
+static uint32_t parse_query(struct parser *parser, enum json_term_kind kind) {
     struct chain steps = {0};
+    parser->has_root = true;
     parse_steps(parser, &steps);
-    return add_around(parser, is_current ? JSON_OPERAND_CURRENT : JSON_OPERAND_ROOT, steps.first);
+    uint32_t query = add_around(parser, kind, steps.first);
+    bool is_in_name = ends_in_tilde(parser, steps);
+    if (!is_in_name && !skip(parser, "~")) return query;
+    if (peek(parser) == '.') fail(parser);
+    if (!is_in_name) return add_call(parser, BYTES_LITERAL("keys"), query);
+    uint32_t keys = add_call(parser, BYTES_LITERAL("keys"),
+                             add_around(parser, kind, strip_tilde(parser, steps)));
+    parser->path->is_ambiguous = true; // It depends on Redis's version.
+    return add_binary(parser, (struct json_term){.kind = JSON_OPERAND_TILDE}, query, keys);
+}
+
+static uint32_t parse_primary(struct parser *parser) {
+    if (parser->filter_depth > 0 && skip(parser, "@"))
+        return parse_query(parser, JSON_OPERAND_CURRENT);
+    if (skip(parser, "$")) return parse_query(parser, JSON_OPERAND_ROOT);
+    if (!skip(parser, "("))
+        return call_name_len(parser) > 0 ? parse_call(parser, 0) : parse_literal(parser);
+    uint32_t term = parse_expression(parser);
+    expect(parser, ")");
+    return term;
+}
+
+static uint32_t parse_factor(struct parser *parser) {
+    int sign = peek(parser);
+    struct bytes rest = bytes_from(parser->text, parser->at);
+    if (sign == '+' || (sign == '-' && rest.len > 1 && !is_digit(rest.data[1]))) {
+        parser->at++;
+        descend(parser);
+        uint32_t operand = as_operand(parser, parse_factor(parser));
+        parser->nesting--;
+        return add_call(parser, bytes_of(rest.data, 1), operand);
+    }
+    uint32_t term = parse_primary(parser);
+    while (skip(parser, "."))
+        term = parse_call(parser, as_operand(parser, term));
+    return term;
+}
+
+/* A sum of products, or a product of factors. */
+static uint32_t parse_arithmetic(struct parser *parser, bool is_sum) {
+    static const char symbols[] = {'+', '-', '*', '/', '%'}; // As in enum json_operation.
+    struct json_term term = {.kind = JSON_OPERAND_ARITHMETIC};
+    for (uint32_t left = 0;;) {
+        uint32_t right = is_sum ? parse_arithmetic(parser, false) : parse_factor(parser);
+        left = left == 0 ? right : add_binary(parser, term, left, right);
+        const char *symbol = memchr(symbols, peek(parser), sizeof(symbols));
+        if (symbol == NULL || is_sum != (symbol - symbols <= JSON_SUBTRACT)) return left;
+        term.operation = (enum json_operation)(symbol - symbols);
+        parser->at++;
+        note_extension(parser);
+    }
 }
 
 static uint32_t parse_comparison(struct parser *parser) {
-    static const char *const operators[] = {
-        "==", "!=", "<=", ">=", "<", ">", "=~"}; // As in the enum.
-    if (skip(parser, "(")) {
-        uint32_t test = parse_test(parser);
-        if (!skip(parser, ")")) fail(parser);
-        return test;
+    static const struct {
+        const char *text;
+        enum json_term_kind kind;
+    } operators[] = {
+        {"==", JSON_TEST_EQUAL},        {"!=", JSON_TEST_UNEQUAL},   {"<=", JSON_TEST_AT_MOST},
+        {">=", JSON_TEST_AT_LEAST},     {"<", JSON_TEST_LESS},       {">", JSON_TEST_GREATER},
+        {"=~", JSON_TEST_REGEX},        {"in", JSON_TEST_IN},        {"nin", JSON_TEST_NOT_IN},
+        {"subsetof", JSON_TEST_SUBSET}, {"anyof", JSON_TEST_ANY_OF}, {"noneof", JSON_TEST_NONE_OF},
+        {"sizeof", JSON_TEST_SIZE},     {"size", JSON_TEST_SIZE},    {"empty", JSON_TEST_EMPTY},
+    };
+    size_t negations = 0;
+    for (; skip(parser, "!"); negations++)
+        note_extension(parser);
+    uint32_t term = parse_arithmetic(parser, true);
+    for (size_t i = 0; i < ARRAY_COUNT(operators); i++) {
+        if (!skip(parser, operators[i].text)) continue;
+        if (operators[i].kind > JSON_TEST_REGEX) note_extension(parser);
+        term = add_binary(parser, (struct json_term){.kind = operators[i].kind}, term,
+                          parse_arithmetic(parser, true));
+        break;
     }
-    struct chain operands = {0};
-    append(parser, &operands, parse_operand(parser));
-    for (unsigned i = 0; i < ARRAY_COUNT(operators); i++) {
-        if (!skip(parser, operators[i])) continue;
-        append(parser, &operands, parse_operand(parser));
-        return add_around(parser, JSON_TEST_EQUAL + i, operands.first);
-    }
-    return add_around(parser, JSON_TEST_EXISTS, operands.first);
+    if (negations > 0) term = as_test(parser, term);
+    return negations % 2 == 0 ? term : add_around(parser, JSON_TEST_NOT, term);
 }
 
 static uint32_t parse_junction(struct parser *parser, enum json_term_kind kind) {
     struct chain tests = {0};
-    do {
-        append(parser, &tests,
-               kind == JSON_TEST_OR ? parse_junction(parser, JSON_TEST_AND)
-                                    : parse_comparison(parser));
-    } while (skip(parser, kind == JSON_TEST_OR ? "||" : "&&"));
-    return tests.first == tests.last ? tests.first : add_around(parser, kind, tests.first);
+    for (bool has_more = true; has_more;) {
+        uint32_t term =
+            kind == JSON_TEST_OR ? parse_junction(parser, JSON_TEST_AND) : parse_comparison(parser);
+        has_more = skip(parser, kind == JSON_TEST_OR ? "||" : "&&");
+        if (!has_more && tests.first == 0) return term;
+        append(parser, &tests, as_test(parser, term));
+    }
+    return add_around(parser, kind, tests.first);
+}
+
+static uint32_t parse_expression(struct parser *parser) {
+    descend(parser);
+    uint32_t term = parse_junction(parser, JSON_TEST_OR);
+    parser->nesting--;
+    return term;
 }
 
 static uint32_t parse_test(struct parser *parser) {
-    if (++parser->nesting > JSON_PATH_NESTING_MAX) fail(parser);
-    uint32_t test = parse_junction(parser, JSON_TEST_OR);
-    parser->nesting--;
+    parser->filter_depth++;
+    uint32_t test = as_test(parser, parse_expression(parser));
+    parser->filter_depth--;
     return test;
 }
 
@@ -282,19 +492,64 @@ static void parse_steps(struct parser *parser, struct chain *steps) {
         if (current(parser) == '.') {
             parser->at++;
             append(parser, steps, add_around(parser, JSON_STEP_DESCEND, 0));
+        } else if (parser->nesting > 0 && call_name_len(parser) > 0) {
+            parser->at--; // The dot begins a call.
+            return;
         }
         append(parser, steps, parse_step(parser));
     }
 }
 
-bool json_path_parse(struct json_path *path, struct bytes text, bool is_of_valkey,
-                     size_t *out_offset) {
+/* -- the whole text -- */
+
+static inline struct parser begin(struct json_path *path, struct bytes text,
+                                  struct json_path_syntax syntax) {
     json_path_deinit(path);
     json_path_init(path);
-    path->is_legacy = json_path_is_legacy(text);
+    path->first = path->last = path->projection = 0;
+    path->is_ambiguous = path->is_legacy = false;
     path->is_static = true;
-    struct parser parser = {.path = path, .text = text, .is_of_valkey = is_of_valkey};
+    return (struct parser){.path = path, .text = text, .syntax = syntax};
+}
+
+/* A projection, or a path in parentheses. */
+static NOINLINE bool parse_as_expression(struct json_path *path, struct bytes text,
+                                         struct json_path_syntax syntax, size_t *inout_offset) {
+    struct parser parser = begin(path, text, syntax);
+    note_extension(&parser);
+    uint32_t term = as_operand(&parser, parse_expression(&parser));
+    if (parser.at > *inout_offset) *inout_offset = parser.at;
+    if (parser.has_failed || parser.at < text.len || !parser.has_root) return false;
+    path->is_static = json_path_term(path, term)->kind == JSON_OPERAND_ROOT;
+    if (!path->is_static) {
+        path->projection = term;
+        return true;
+    }
+    path->first = json_path_term(path, term)->inner;
+    for (uint32_t step = path->first; step != 0; step = json_path_term(path, step)->next) {
+        path->last = step;
+        if (json_path_term(path, step)->kind > JSON_STEP_INDEX) path->is_static = false;
+    }
+    return true;
+}
+
+/* Whether a text is a projection although its operator could be part of a name. */
+static bool has_operator_in_name(struct bytes text) {
+    if (text.len < 2) return false;
+    if (text.data[0] == '-' || text.data[0] == '+')
+        return !json_path_is_legacy(bytes_from(text, 1));
+    return text.data[text.len - 1] == '~' &&
+           !json_path_is_legacy(bytes_of(text.data, text.len - 1));
+}
+
+bool json_path_parse(struct json_path *path, struct bytes text, struct json_path_syntax syntax,
+                     size_t *out_offset) {
+    *out_offset = 0;
+    if (syntax.prefers_projection && has_operator_in_name(text))
+        return parse_as_expression(path, text, syntax, out_offset);
+    struct parser parser = begin(path, text, syntax);
     struct chain steps = {0};
+    path->is_legacy = json_path_is_legacy(text);
     if (!path->is_legacy || bytes_equal_text(text, ".")) {
         parser.at = 1;
     } else if (current(&parser) != '.') {
@@ -304,5 +559,6 @@ bool json_path_parse(struct json_path *path, struct bytes text, bool is_of_valke
     path->first = steps.first;
     path->last = steps.last;
     *out_offset = parser.at;
-    return !parser.has_failed && parser.at == text.len;
+    return (!parser.has_failed && parser.at == text.len) ||
+           parse_as_expression(path, text, syntax, out_offset);
 }

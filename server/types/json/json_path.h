@@ -1,11 +1,12 @@
 /* Parses a JSONPath or a legacy path. Both have one grammar; they differ in the replies of commands. */
 #pragma once
 
+#include "server/types/json/json_arithmetic.h"
 #include "server/types/json/json_value.h"
 
 enum {
     JSON_PATH_BYTES_MAX = 128 << 10,
-    JSON_PATH_NESTING_MAX = 64, /* Filters and parentheses inside each other. */
+    JSON_PATH_NESTING_MAX = 64, /* Filters, parentheses, calls and prefixes inside each other. */
 };
 
 enum json_term_kind {
@@ -28,10 +29,22 @@ enum json_term_kind {
     JSON_TEST_LESS,
     JSON_TEST_GREATER,
     JSON_TEST_REGEX,
-    /* Operands. `inner` is the first step. */
+    JSON_TEST_IN,
+    JSON_TEST_NOT_IN,
+    JSON_TEST_SUBSET,
+    JSON_TEST_ANY_OF,
+    JSON_TEST_NONE_OF,
+    JSON_TEST_SIZE,
+    JSON_TEST_EMPTY,
+    JSON_TEST_NOT,
+    /* Operands that select values. `inner` is the first step. */
     JSON_OPERAND_CURRENT,
     JSON_OPERAND_ROOT,
     JSON_OPERAND_LITERAL,
+    /* Operands that compute a value. `inner` is the first of their operands. */
+    JSON_OPERAND_ARITHMETIC,
+    JSON_OPERAND_CALL,
+    JSON_OPERAND_TILDE, /* `.a~`: the member "a~" if there is one, or else the names in "a". */
 };
 
 /* Terms refer to each other by number, from 1 on; 0 is none. */
@@ -46,12 +59,16 @@ struct json_term {
             int64_t from, to, stride;
         } slice;
         const struct json *literal;
+        enum json_operation operation;
+        const struct json_function *function;
     };
 };
 
 struct json_path {
     uint32_t first; /* Its steps. Without any it is the root. */
     uint32_t last;
+    uint32_t projection; /* An operand that computes the result, instead of steps; or 0. */
+    bool is_ambiguous;   /* Redis's documentation does not say how it reads this text. */
     bool is_legacy;
     bool is_static;    /* Each step is one name or one index. */
     uint8_t *literals; /* With the names that had escapes. */
@@ -63,20 +80,31 @@ static inline void json_path_init(struct json_path *path) {
     json_buffer_init(&path->terms);
 }
 
+void json_path_free_literals(struct json_path *path); /* The slow half of json_path_deinit. */
+
 static inline void json_path_deinit(struct json_path *path) {
-    if (path->literals != NULL) mem_free(path->literals);
+    if (path->literals != NULL) json_path_free_literals(path);
     json_buffer_deinit(&path->terms);
 }
 
+/* Also true for some projections, which have a $ somewhere. Only parsing tells those apart. */
 static inline bool json_path_is_legacy(struct bytes text) {
     return text.len == 0 || text.data[0] != '$' ||
            (text.len > 1 && text.data[1] != '.' && text.data[1] != '[');
 }
 
-/* Replaces the path, which borrows the text. False: the text is wrong at *out_offset.
- * is_of_valkey: names after a dot may be any UTF-8, and escapes that only valkey-json has are wrong. */
-MUST_USE bool json_path_parse(struct json_path *path, struct bytes text, bool is_of_valkey,
-                              size_t *out_offset);
+struct json_path_syntax {
+    /* Names after a dot may be any UTF-8. Escapes that only valkey-json has are wrong, and so is all that
+     * Redis 8.10 has added. */
+    bool is_of_valkey;
+    bool
+        prefers_projection; /* For a text that is also a path of odd names, such as `-$.a` or `$.a~`. */
+    uint64_t seed;          /* For the hashes of names in literals. */
+};
+
+/* Replaces the path, which borrows the text. False: the text is wrong at *out_offset. */
+MUST_USE bool json_path_parse(struct json_path *path, struct bytes text,
+                              struct json_path_syntax syntax, size_t *out_offset);
 
 static inline struct json_term *json_path_term(const struct json_path *path, uint32_t number) {
     return (struct json_term *)path->terms.data + (number - 1);

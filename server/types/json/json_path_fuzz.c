@@ -3,17 +3,22 @@
 #include "server/types/json/json_select.h"
 
 static void search(const struct json *root, struct bytes text, bool is_of_valkey) {
-    struct json_budget budget = {.steps = 20000, .matches_max = 500};
+    struct json_budget budget = {
+        .steps = 20000, .matches_max = 500, .is_of_redis = text.len % 8 == 1};
     struct json_path path;
     struct json_matches matches;
     size_t offset;
     json_path_init(&path);
     json_matches_init(&matches, true, is_of_valkey);
-    bool is_found = json_path_parse(&path, text, is_of_valkey, &offset) &&
-                    json_select(root, &path, 0, &budget, &matches);
+    bool is_found =
+        json_path_parse(&path, text, (struct json_path_syntax){is_of_valkey, text.len % 2, 0},
+                        &offset) &&
+        json_select(root, &path, 0, &budget, &matches);
     for (size_t i = 0; is_found && i < json_match_count(&matches); i++) {
         const struct json_match *match = json_match_at(&matches, i);
-        ASSERT(json_resolve(root, json_match_address(&matches, match)) == match->value);
+        ASSERT(path.projection != 0
+                   ? json_text_len(match->value) > 0
+                   : json_resolve(root, json_match_address(&matches, match)) == match->value);
     }
     json_matches_deinit(&matches);
     json_path_deinit(&path);

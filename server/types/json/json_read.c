@@ -1,5 +1,6 @@
 /* Commands that read documents. */
 #include "server/types/json/json_call.h"
+#include "server/types/json/json_compare.h"
 #include "server/types/json/json_internal.h"
 #include "server/types/json/json_node.h"
 #include "server/types/json/json_record.h"
@@ -81,6 +82,12 @@ static uint32_t path_argument(const struct get *get, size_t index) {
     return ((const uint32_t *)get->paths.data)[index];
 }
 
+static bool is_legacy_path(struct json_call *call, struct bytes text) {
+    if (!json_path_is_legacy(text)) return false;
+    bool may_project = text.len > 0 && memchr(text.data, '$', text.len) != NULL;
+    return !may_project || json_call_parse_path_text(call, text) != NULL || call->path.is_legacy;
+}
+
 static const char *parse_get(struct json_call *call, struct get *get) {
     const struct command_context *context = call->context;
     for (uint32_t i = 2; i < context->argc; i++) {
@@ -100,7 +107,7 @@ static const char *parse_get(struct json_call *call, struct get *get) {
             if (error != NULL) return error;
         } else if (!may_be_option || !bytes_equal_text_nocase(word, "noescape")) {
             json_buffer_append(&get->paths, bytes_of(&i, sizeof(i)));
-            get->is_legacy = get->is_legacy && json_path_is_legacy(word);
+            get->is_legacy = get->is_legacy && is_legacy_path(call, word);
         }
     }
     if (path_count(get) == 0)
@@ -226,6 +233,7 @@ static const char *reply_get(struct json_call *call, struct get *get) {
 
 static const char *read_one_key(struct json_call *call) {
     struct get get; // Without an initialiser, which would clear the buffer.
+    call->takes_projections = true;
     get.texts = (struct json_layout){0};
     get.layout = NULL;
     get.format = JSON_FORMAT_STRING;
@@ -250,6 +258,7 @@ static const char *print_key(struct json_call *call, uint32_t index) {
 }
 
 static const char *read_keys(struct json_call *call) {
+    call->takes_projections = true;
     uint32_t count = call->context->key_count;
     const char *error = json_call_parse_path(call, count + 1);
     bool is_valid = error == NULL;
@@ -284,6 +293,7 @@ struct query {
     enum json_kind kind; /* Of the matches that have a result; JSON_NULL: all have one. */
     const char *(*admit)(struct json_call *call); /* For results that may be long. */
     bool is_wrapped;                              /* RESP3 has one more array around the reply. */
+    bool takes_projections;
     const char *no_key; /* With a JSONPath. The others are for a legacy path. */
     const char *no_match;
     const char *wrong_kind;
@@ -337,6 +347,7 @@ static const char *answer_query(struct json_call *call, const struct query *quer
 static void run_query(struct command_context *context, struct query query) {
     struct json_call call;
     json_call_begin(&call, context);
+    call.takes_projections = query.takes_projections;
     json_call_end(&call, answer_query(&call, &query));
 }
 
@@ -381,8 +392,10 @@ void json_type_of(struct command_context *context) {
 }
 
 void json_resp(struct command_context *context) {
-    run_query(context, (struct query){
-                           .answer = answer_resp, .admit = admit_values, .no_match = JSON_NO_PATH});
+    run_query(context, (struct query){.answer = answer_resp,
+                                      .admit = admit_values,
+                                      .takes_projections = true,
+                                      .no_match = JSON_NO_PATH});
 }
 
 void json_strlen(struct command_context *context) {
@@ -426,7 +439,7 @@ static int64_t index_in(struct json_call *call, const struct json *array, int64_
     struct json_cursor cursor = json_cursor_at(array, json_clamp(start, count));
     for (struct json_entry entry;
          cursor.position < stop && call->budget.error == NULL && json_next(&cursor, &entry);)
-        if (json_equal(entry.value, json_builder_first(&call->input), &call->budget))
+        if (json_equal(entry.value, json_builder_first(&call->input), false, &call->budget))
             return entry.position;
     return -1;
 }

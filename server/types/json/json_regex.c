@@ -443,7 +443,8 @@ static void parse_alternatives(struct translator *state) {
 }
 
 struct compiled {
-    const struct json *pattern;
+    struct buffer pattern; /* A copy, since a computed one lasts only for its test. */
+    bool is_whole;
     bool is_for_ascii;
     bool uses_tables;
     struct regex *regex; /* NULL: the pattern is wrong, or the budget has failed. */
@@ -452,8 +453,9 @@ struct compiled {
 static void compile(struct compiled *entry, struct bytes pattern, struct json_budget *budget) {
     struct translator state = {
         .rest = pattern, .budget = budget, .is_for_ascii = entry->is_for_ascii};
-    buffer_append_text(&state.out, "()"); // The empty pattern is valid.
+    buffer_append_text(&state.out, entry->is_whole ? "^(()" : "()"); // The empty pattern is valid.
     parse_alternatives(&state);
+    if (entry->is_whole) buffer_append_text(&state.out, ")$");
     struct regex *regex = NULL;
     struct regex_budget work = regex_budget_full();
     if (!state.is_wrong && state.rest.len == 0) {
@@ -474,23 +476,30 @@ static void compile(struct compiled *entry, struct bytes pattern, struct json_bu
 
 struct json_regexes {
     struct compiled cache[CACHED_MAX]; /* The last one is replaced when all are taken. */
+    size_t count;
     struct json_buffer pattern;
     struct json_buffer text;
 };
 
 static const struct compiled *find_compiled(struct json_regexes *regexes,
-                                            const struct json *pattern, bool is_for_ascii,
-                                            struct json_budget *budget) {
-    struct compiled *entry = regexes->cache;
-    for (; entry->pattern != NULL; entry++) {
-        if (entry->pattern == pattern && entry->is_for_ascii == is_for_ascii) return entry;
-        if (entry == &regexes->cache[CACHED_MAX - 1]) break;
-    }
+                                            const struct json *pattern, bool is_whole,
+                                            bool is_for_ascii, struct json_budget *budget) {
+    enum { COMPARED_BYTES_PER_STEP = 256 };
     if (json_count(pattern) > JSON_PATH_BYTES_MAX) json_budget_fail(budget, UNSUPPORTED);
-    if (!json_budget_spend(budget, json_count(pattern))) return NULL;
+    if (!json_budget_spend(budget, json_count(pattern) / COMPARED_BYTES_PER_STEP)) return NULL;
+    struct bytes text = json_string_view(pattern, &regexes->pattern);
+    for (const struct compiled *old = regexes->cache; old < regexes->cache + regexes->count; old++)
+        if (old->is_whole == is_whole && old->is_for_ascii == is_for_ascii &&
+            bytes_equal(buffer_view(&old->pattern), text))
+            return old;
+    if (!json_budget_spend(budget, text.len)) return NULL;
+    if (regexes->count < CACHED_MAX) regexes->count++;
+    struct compiled *entry = &regexes->cache[regexes->count - 1];
     regex_destroy(entry->regex);
-    *entry = (struct compiled){.pattern = pattern, .is_for_ascii = is_for_ascii};
-    compile(entry, json_string_view(pattern, &regexes->pattern), budget);
+    buffer_deinit(&entry->pattern);
+    *entry = (struct compiled){.is_whole = is_whole, .is_for_ascii = is_for_ascii};
+    buffer_append_bytes(&entry->pattern, text);
+    compile(entry, text, budget);
     return entry;
 }
 
@@ -510,7 +519,7 @@ static bool is_all_known(struct bytes text) {
 }
 
 bool json_regex_search(struct json_regexes **inout_regexes, const struct json *pattern,
-                       const struct json *text, struct json_budget *budget) {
+                       const struct json *text, bool is_whole, struct json_budget *budget) {
     enum { STATES_PER_STEP = 4, BYTES_PER_STEP = 16 };
     json_budget_require_room(budget, json_count(text));
     if (!json_budget_spend(budget, json_count(text) / BYTES_PER_STEP)) return false;
@@ -520,7 +529,8 @@ bool json_regex_search(struct json_regexes **inout_regexes, const struct json *p
         json_buffer_init(&(*inout_regexes)->text);
     }
     struct bytes bytes = json_string_view(text, &(*inout_regexes)->text);
-    const struct compiled *entry = find_compiled(*inout_regexes, pattern, is_ascii(bytes), budget);
+    const struct compiled *entry =
+        find_compiled(*inout_regexes, pattern, is_whole, is_ascii(bytes), budget);
     if (entry == NULL || entry->regex == NULL) return false;
     if (budget->is_of_redis && entry->uses_tables && !is_all_known(bytes))
         json_budget_fail(budget, APPROXIMATED);
@@ -532,8 +542,10 @@ bool json_regex_search(struct json_regexes **inout_regexes, const struct json *p
 }
 
 void json_regexes_destroy(struct json_regexes *regexes) {
-    for (size_t i = 0; i < CACHED_MAX; i++)
+    for (size_t i = 0; i < regexes->count; i++) {
         regex_destroy(regexes->cache[i].regex);
+        buffer_deinit(&regexes->cache[i].pattern);
+    }
     json_buffer_deinit(&regexes->pattern);
     json_buffer_deinit(&regexes->text);
     mem_free(regexes);

@@ -57,6 +57,7 @@ struct json_matches {
     bool wants_addresses;
     bool is_of_valkey; /* Fails where valkey-json may match other values. */
     bool lacks_member; /* The last step is a name that one of its objects does not have. */
+    struct json_computed *computed; /* The values that expressions have made, the newest first. */
     struct json_buffer list;
     struct json_buffer positions;
 };
@@ -65,11 +66,16 @@ static inline void json_matches_init(struct json_matches *matches, bool wants_ad
                                      bool is_of_valkey) {
     matches->wants_addresses = wants_addresses;
     matches->is_of_valkey = is_of_valkey;
+    matches->computed = NULL;
     json_buffer_init(&matches->list);
     json_buffer_init(&matches->positions);
 }
 
+void json_matches_drop_computed(struct json_matches *matches); /* Frees the newest. */
+
 static inline void json_matches_deinit(struct json_matches *matches) {
+    while (matches->computed != NULL)
+        json_matches_drop_computed(matches);
     json_buffer_deinit(&matches->list);
     json_buffer_deinit(&matches->positions);
 }
@@ -88,9 +94,7 @@ static inline struct json_address json_match_address(const struct json_matches *
                                  match->depth};
 }
 
-/* Replaces the matches by those of the path's steps before `end` (0: all). False: the budget has an error. */
+/* Replaces the matches by those of the path's steps before `end` (0: all), or by the values of its
+ * projection, which have no addresses and may lie in the path. False: the budget has an error. */
 MUST_USE bool json_select(const struct json *root, const struct json_path *path, uint32_t end,
                           struct json_budget *budget, struct json_matches *out);
-
-/* Ignores the order of members, and tells 1 from 1.0. */
-bool json_equal(const struct json *a, const struct json *b, struct json_budget *budget);

@@ -15,8 +15,10 @@ static int count_matches(const char *document, const char *path_text, bool is_of
     json_matches_init(&matches, true, is_of_valkey);
     struct json_input input = json_input_of(bytes_of_text(document));
     cr_assert_null(json_parse(&builder, &input, JSON_SYNTAX_STRICT));
-    bool is_found = json_path_parse(&path, bytes_of_text(path_text), is_of_valkey, &offset) &&
-                    json_select(json_builder_first(&builder), &path, 0, &budget, &matches);
+    bool is_found =
+        json_path_parse(&path, bytes_of_text(path_text),
+                        (struct json_path_syntax){.is_of_valkey = is_of_valkey}, &offset) &&
+        json_select(json_builder_first(&builder), &path, 0, &budget, &matches);
     int count = is_found ? (int)json_match_count(&matches) : -1;
     json_matches_deinit(&matches);
     json_path_deinit(&path);
@@ -38,6 +40,7 @@ Test(json_select, a_path_of_valkey_has_its_meaning_or_is_refused) {
         {"[{\"n\":3},{\"n\":4},{}]", "$[?(@.n>3)]", 1, 1},
         {"{\"n\":3}", "$[?(@.n==3)]", 0, -1},
         {"[3,\"x\"]", "$[?(@!=3)]", 1, -1},
+        {"[3,4]", "$[?(@ * 2 == 6)]", 1, -1},
         {"[3,4]", "$[-7]", 1, -1},
         {"{\"ü\":3}", "$.ü", -1, 1},
         {"{\"\\n\":3}", "$[\"\\n\"]", 0, -1},

@@ -1,8 +1,8 @@
 # What reads and changes documents, without a keyspace.
 json_core_sources = files(
-  'json_arithmetic.c', 'json_buffer.c', 'json_builder.c', 'json_cbor.c', 'json_edit.c', 'json_index.c', 'json_input.c',
-  'json_load.c', 'json_node.c', 'json_number.c', 'json_parse.c', 'json_path.c', 'json_print.c', 'json_rdb_input.c',
-  'json_regex.c', 'json_select.c', 'json_value.c')
+  'json_arithmetic.c', 'json_buffer.c', 'json_builder.c', 'json_cbor.c', 'json_compare.c', 'json_edit.c', 'json_expression.c',
+  'json_functions.c', 'json_index.c', 'json_input.c', 'json_load.c', 'json_node.c', 'json_number.c', 'json_parse.c',
+  'json_path.c', 'json_print.c', 'json_rdb_input.c', 'json_regex.c', 'json_select.c', 'json_value.c')
 json_deps = [array_dep, dispatch_dep, image_dep, rdb_dep, m_dep, xxhash_dep]
 json_lib = static_library(
   'json', json_core_sources, 'json_call.c', 'json_delete.c', 'json_pieces.c', 'json_read.c', 'json_rows.c', 'json_set.c',

@@ -187,7 +187,7 @@ def test_json_writes_of_redis_have_its_meaning(lab, primary_of):
         ('{}', 'MERGE K $ {"a":1}x format json', '{"a":1}'), ('[]', 'ARRAPPEND K $ 1,2 true]', '[1,true]'),
         ('["Köln","Я7","-"]', r'DEL K $[?@=~"(?i)^\w+\d?$"]', '["-"]'), ('["٣","x"]', 'DEL K $[?@=~"٣"]', '["x"]'),
         (f'[{2 ** 63}]', 'NUMINCRBY K [0] 1', f'[{2 ** 63 + 1}]'), ('[1.5,0.1]', 'NUMINCRBY K [0] 0.1', '[1.6,0.1]'),
-        ('[1.5]', 'NUMMULTBY K [0] 3', '[4.5]'),
+        ('[1.5]', 'NUMMULTBY K [0] 3', '[4.5]'), ('["a","bc",3]', 'DEL K $[?!(length(@)*2in[2,6])]', '["a"]'),
     ]
     commands = [*json_writes(cases), *telling('k')]
     for node in replica_of(lab, primary_of('redis', stream(*commands))), with_files(lab, snapshot('redis'), commands).start():
@@ -198,7 +198,7 @@ def test_json_writes_of_redis_have_its_meaning(lab, primary_of):
 def test_json_writes_of_redis_fail_where_they_may_differ(lab):
     patterns = [r'\d', r'\W', r'a\b', '(?i)a', '(?i)ſ', r'\b{start}a', '(?ii)a', r'\B', '(?<n>a)(?<n>b)?']
     cases = [('{"c":{"c":{}}}', 'MERGE K $..c {"c":1}'), ('[1.5]', 'NUMINCRBY K [0] 0.1'), (str(2 ** 63 - 1), 'NUMINCRBY K $ 1'),
-             *(('["a","٣"]', f'DEL K $[?@=~"{pattern}"]') for pattern in patterns)]
+             ('[-1]', 'DEL K $[?@%2==-1]'), *(('["a","٣"]', f'DEL K $[?@=~"{pattern}"]') for pattern in patterns)]
     with pytest.raises(StartFailed):
         with_files(lab, snapshot('redis'), json_writes(cases)).start()
     node = with_files(lab, snapshot('redis'), json_writes(cases), {'propagation-error-behavior': 'ignore'}).start()
