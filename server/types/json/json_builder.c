@@ -5,7 +5,7 @@
 void json_builder_init(struct json_builder *builder, uint64_t seed, uint32_t depth_max) {
     json_buffer_init(&builder->values);
     json_buffer_init(&builder->text);
-    builder->text_tree = NULL;
+    json_buffer_init(&builder->leaves);
     builder->seed = seed;
     builder->array_format = JSON_FLOAT_NONE;
     builder->depth_max = depth_max;
@@ -18,8 +18,8 @@ void json_builder_clear(struct json_builder *builder) {
     if (builder->values.len > 0) json_release(json_buffer_view(&builder->values));
     builder->values.len = 0;
     builder->text.len = 0;
-    if (builder->text_tree != NULL) json_node_unref(builder->text_tree);
-    builder->text_tree = NULL;
+    if (builder->leaves.len > 0)
+        json_node_unref(json_string_join_leaves(&builder->leaves, BYTES_LITERAL("")));
     while (builder->depth > 0) {
         struct json_node *tree = builder->open[--builder->depth].tree;
         if (tree != NULL) json_node_unref(tree);
@@ -32,6 +32,7 @@ void json_builder_deinit(struct json_builder *builder) {
     json_builder_clear(builder);
     json_buffer_deinit(&builder->values);
     json_buffer_deinit(&builder->text);
+    json_buffer_deinit(&builder->leaves);
 }
 
 static void move_to_tree(struct json_builder *builder, struct json_open_container *open);
@@ -87,44 +88,16 @@ void json_builder_add_string(struct json_builder *builder, struct bytes string) 
     }
 }
 
-/* The text joins the last leaf, which completes a character that was cut. */
-static void move_text_to_tree(struct json_builder *builder) {
-    struct json_buffer *text = &builder->text;
-    if (builder->text_tree == NULL) {
-        builder->text_tree = json_tree_create(JSON_STRING, json_buffer_view(text), builder->seed);
-    } else {
-        uint8_t root[JSON_TREE_SIZE];
-        struct json_editor editor;
-        json_put_tree(root, builder->text_tree);
-        json_editor_init(&editor, (struct json *)root, builder->seed);
-        json_edit_insert(&editor, (struct json_address){0}, builder->text_tree->count,
-                         json_buffer_view(text));
-        builder->text_tree = json_tree(editor.root);
-    }
-    text->len = 0;
-}
-
-void json_builder_spill_text(struct json_builder *builder, struct bytes part) {
-    struct json_buffer *text = &builder->text;
-    while (text->len + part.len > JSON_BUILDER_TEXT_BYTES) {
-        size_t len = text->len < JSON_BUILDER_TEXT_BYTES ? JSON_BUILDER_TEXT_BYTES - text->len : 0;
-        json_buffer_append(text, bytes_of(part.data, len));
-        part = bytes_from(part, len);
-        move_text_to_tree(builder);
-    }
-    json_buffer_append(text, part);
-}
-
 void json_builder_end_string(struct json_builder *builder) {
-    if (builder->text_tree == NULL) {
-        json_builder_add_string(builder, json_buffer_view(&builder->text));
-        builder->text.len = 0;
-        return;
+    struct bytes text = json_buffer_view(&builder->text);
+    if (builder->leaves.len == 0) {
+        json_builder_add_string(builder, text);
+    } else {
+        begin_entry(builder, JSON_ARRAY);
+        json_put_tree(json_buffer_extend(&builder->values, JSON_TREE_SIZE),
+                      json_string_join_leaves(&builder->leaves, text));
     }
-    move_text_to_tree(builder);
-    begin_entry(builder, JSON_ARRAY);
-    json_put_tree(json_buffer_extend(&builder->values, JSON_TREE_SIZE), builder->text_tree);
-    builder->text_tree = NULL;
+    builder->text.len = 0;
 }
 
 void json_builder_end_name(struct json_builder *builder) {

@@ -1,13 +1,13 @@
 /* Builds values from their parts in the order of their text: for the readers of all formats. */
 #pragma once
 
-#include "server/types/json/json_value.h"
+#include "server/types/json/json_node.h"
 
 #define JSON_TOO_DEEP "ERR recursion limit exceeded"
 
 /* An open container moves its entries to its tree when they have so many bytes. So little exists twice. */
 enum { JSON_BUILDER_PENDING_BYTES = 2 << 20 };
-enum { JSON_BUILDER_TEXT_BYTES = 128 << 10 }; /* The same for a string in parts. */
+enum { JSON_BUILDER_TEXT_BYTES = 32 << 10 }; /* The same for a string in parts. */
 
 struct json_open_container {
     enum json_kind kind;
@@ -18,8 +18,8 @@ struct json_open_container {
 struct json_builder {
     /* The finished values, then the entries of the open containers. The builder owns their trees. */
     struct json_buffer values;
-    struct json_buffer text;     /* The end of a string that arrives in parts, */
-    struct json_node *text_tree; /* and its beginning, or NULL. */
+    struct json_buffer text;   /* The end of a string that arrives in parts, */
+    struct json_buffer leaves; /* and its full leaves. */
     uint64_t seed;
     enum json_float array_format; /* FPHA: arrays of only numbers are rounded to it. */
     uint32_t depth_max;
@@ -45,16 +45,13 @@ MUST_USE bool json_builder_add_double(struct json_builder *builder, double value
 void json_builder_add_string(struct json_builder *builder, struct bytes string);
 void json_builder_add_name(struct json_builder *builder, struct bytes name);
 
-void json_builder_spill_text(struct json_builder *builder,
-                             struct bytes part); /* The slow half of the next. */
-
 /* A string or name in parts, which may end inside a character. One of the next two functions ends it. */
 static inline void json_builder_extend_text(struct json_builder *builder, bool is_name,
                                             struct bytes part) {
     if (is_name || LIKELY(builder->text.len + part.len <= JSON_BUILDER_TEXT_BYTES)) {
         json_buffer_append(&builder->text, part);
     } else {
-        json_builder_spill_text(builder, part);
+        json_string_add_leaves(&builder->leaves, &builder->text, part);
     }
 }
 

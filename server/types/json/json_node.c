@@ -99,17 +99,24 @@ static size_t first_node_len(enum json_kind kind, unsigned height, struct bytes 
     return len;
 }
 
+/* Puts the data into nodes of this height, until at most `kept` bytes are left. Returns those. */
+static struct bytes add_children(struct json_buffer *children, enum json_kind kind, unsigned height,
+                                 struct bytes data, size_t kept) {
+    while (data.len > kept) {
+        struct json_node *node =
+            create(kind, height, bytes_of(data.data, first_node_len(kind, height, data)));
+        struct json_child *child = json_buffer_extend(children, sizeof(*child));
+        *child = (struct json_child){node, node->count};
+        data = bytes_from(data, node->len);
+    }
+    return data;
+}
+
 /* Puts the data into nodes of this height, and returns their parent, which may be overfull. */
 static struct json_node *create_level(enum json_kind kind, unsigned height, struct bytes data) {
     struct json_buffer children;
     json_buffer_init(&children);
-    while (data.len > 0) {
-        struct json_node *node =
-            create(kind, height, bytes_of(data.data, first_node_len(kind, height, data)));
-        struct json_child *child = json_buffer_extend(&children, sizeof(*child));
-        *child = (struct json_child){node, node->count};
-        data = bytes_from(data, node->len);
-    }
+    add_children(&children, kind, height, data, 0);
     struct json_node *parent = create(kind, height + 1, json_buffer_view(&children));
     json_buffer_deinit(&children);
     return parent;
@@ -130,6 +137,28 @@ struct json_node *json_tree_create(enum json_kind kind, struct bytes entries, ui
     while (json_node_is_overfull(root))
         root = json_node_split(root);
     if (kind == JSON_OBJECT) root->index = json_index_create(root, seed);
+    return root;
+}
+
+void json_string_add_leaves(struct json_buffer *leaves, struct json_buffer *start,
+                            struct bytes more) {
+    // Only the leaves that begin in `start` need a copy of their bytes.
+    size_t borrowed = more.len < LEAF_BYTES ? more.len : LEAF_BYTES;
+    json_buffer_append(start, bytes_of(more.data, borrowed));
+    struct bytes rest = add_children(leaves, JSON_STRING, 0, json_buffer_view(start), LEAF_BYTES);
+    if (borrowed < more.len)
+        rest =
+            add_children(leaves, JSON_STRING, 0, bytes_from(more, borrowed - rest.len), LEAF_BYTES);
+    memmove(start->data, rest.data, rest.len);
+    start->len = rest.len;
+}
+
+struct json_node *json_string_join_leaves(struct json_buffer *leaves, struct bytes end) {
+    add_children(leaves, JSON_STRING, 0, end, 0);
+    struct json_node *root = create(JSON_STRING, 1, json_buffer_view(leaves));
+    leaves->len = 0;
+    while (json_node_is_overfull(root))
+        root = json_node_split(root);
     return root;
 }
 

@@ -15,6 +15,14 @@ bool json_can_pack(enum json_kind kind, struct bytes entries);
 /* Takes the entries, of which there are some. `seed` is for the hashes of names. O(n) */
 struct json_node *json_tree_create(enum json_kind kind, struct bytes entries, uint64_t seed);
 
+/* For a long string that arrives in parts. Fills leaves with `start` and then `more`, and appends them to
+ * `leaves` as struct json_child. The bytes of the last leaf stay in `start`. */
+void json_string_add_leaves(struct json_buffer *leaves, struct json_buffer *start,
+                            struct bytes more);
+
+/* Takes the leaves, of which there are some, and returns the string's tree. */
+struct json_node *json_string_join_leaves(struct json_buffer *leaves, struct bytes end);
+
 /* Gives a copy of the values' bytes trees of its own. O(n) */
 void json_copy_trees(uint8_t *values, size_t len);
 

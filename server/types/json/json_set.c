@@ -102,8 +102,8 @@ static void put(struct json_write *write, enum target target) {
 }
 
 /* The path and the value that follow the command's index-th key. */
-static const char *parse_triple(struct json_write *write, uint32_t index) {
-    json_builder_clear(&write->call.input);
+static inline const char *parse_triple(struct json_write *write, uint32_t index) {
+    if (write->call.input.values.len > 0) json_builder_clear(&write->call.input);
     const char *error = json_call_parse_path(&write->call, 3 * index + 2);
     return error != NULL ? error : json_call_parse_value(&write->call, 3 * index + 3);
 }
