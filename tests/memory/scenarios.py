@@ -123,6 +123,19 @@ def pipeline_that_is_read_with_pauses(run):
 
 
 @scenario
+def long_json_strings_with_escapes(run):
+    string = '"%s"' % (('x' * 1022 + '\\n') * 24 * 1024)
+    run.start_full()
+    assert run.client.call('JSON.SET', 'k', '$', string) == b'OK'
+    run.node.kill()
+    run.start_full()
+    try:
+        run.client.call('JSON.SET', 'k', '$', '{%s:1}' % string)
+    except ReplyError as error:
+        assert 'OOM' in str(error)
+
+
+@scenario
 def readers_beside_a_writer(run):
     run.start_full()
     run.together(*[expect([PAGE[:3000]] * 1000, ['LRANGE', 'list', 0, -1])] * 20,

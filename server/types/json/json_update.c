@@ -116,49 +116,59 @@ static const char *compute(const struct json_call *call, enum json_operation ope
     return json_number_of_double(result, JSON_F64, inout) ? NULL : "ERR result is not a number";
 }
 
-static bool is_unsigned(struct json_number number) {
-    return !number.is_double && !number.is_negative;
-}
+enum { UNSIGNED_FORMAT = 1 << JSON_FLOAT_NONE };
 
-/* A bit for each narrow format that holds the number exactly. */
+/* A bit for each narrow float format that holds the number exactly, or UNSIGNED_FORMAT. */
 static unsigned formats_of(struct json_number number) {
+    if (!number.is_double) return number.is_negative ? 0 : UNSIGNED_FORMAT;
     unsigned formats = 0;
-    for (enum json_float format = JSON_F16; number.is_double && format < JSON_F64; format++)
+    for (enum json_float format = JSON_F16; format < JSON_F64; format++)
         formats |= (unsigned)json_number_fits(number, format) << format;
     return formats;
 }
 
-/* Redis 8.8 keeps an array of like numbers in the narrowest format, and computes in that. Earlier versions
- * don't, and wrap a sum at 2^63. Returns an error if the result for the index-th match depends on this. */
-static const char *check_for_redis(const struct json_write *write, size_t index,
-                                   struct json_number old, struct json_number result) {
-    struct json_number operand = json_number_of(json_builder_first(&write->call.input));
-    bool are_integers = !old.is_double && !operand.is_double;
-    if (are_integers ? fits_i64(old) && fits_i64(operand) && fits_i64(result) : !old.is_double)
-        return NULL;
+/* The last array that was scanned, since many matches may lie in it. */
+struct scanned_array {
+    const struct json *array;
+    unsigned formats;
+};
+
+/* The bit of the narrowest format that holds all elements of the index-th match's array, or 0. */
+static unsigned format_around(const struct json_write *write, size_t index,
+                              struct scanned_array *last) {
     struct json_address address = json_write_address(write, index);
     address.depth -= address.depth > 0;
     const struct json *parent = json_resolve(write->editor.root, address);
-    bool is_element = json_kind(parent) == JSON_ARRAY;
-    bool is_exact = is_element && are_integers && !fits_i64(old) && is_unsigned(result);
-    unsigned formats = is_element ? formats_of(old) : 0;
-    unsigned rounding = ~formats_of(result);
-    struct json_cursor cursor = is_element ? json_cursor_at(parent, 0) : (struct json_cursor){0};
-    for (struct json_entry entry;
-         (is_exact || (formats & rounding) != 0) && json_next(&cursor, &entry);) {
-        bool is_number = json_is_number(entry.value);
-        is_exact = is_exact && is_number && is_unsigned(json_number_of(entry.value));
-        formats &= is_number ? formats_of(json_number_of(entry.value)) : 0;
+    if (json_kind(parent) != JSON_ARRAY) return 0;
+    if (parent != last->array) {
+        *last = (struct scanned_array){parent, ~0u};
+        struct json_cursor cursor = json_cursor_at(parent, 0);
+        for (struct json_entry entry; last->formats != 0 && json_next(&cursor, &entry);)
+            last->formats &=
+                json_is_number(entry.value) ? formats_of(json_number_of(entry.value)) : 0;
     }
-    if (are_integers)
-        return is_exact ? NULL : JSON_REDIS_DIFFERS "an integer needs more than 63 bits";
-    unsigned narrowest = formats & -formats;
-    return (narrowest & rounding) == 0 ? NULL
-                                       : JSON_REDIS_DIFFERS
-               "it may round to the narrow format of the array";
+    return last->formats & -last->formats;
+}
+
+/* Redis 8.8 keeps an array of like numbers in the narrowest format, and computes in that. Earlier versions
+ * may wrap a sum at 2^63. Returns an error if the result for the index-th match depends on this. */
+static const char *check_for_redis(const struct json_write *write, size_t index,
+                                   struct json_number old, struct json_number result,
+                                   struct scanned_array *last) {
+    if (old.is_double) {
+        unsigned rounding = formats_of(old) & ~formats_of(result);
+        if (rounding == 0 || (format_around(write, index, last) & rounding) == 0) return NULL;
+        return JSON_REDIS_DIFFERS "it may round to the narrow format of the array";
+    }
+    struct json_number operand = json_number_of(json_builder_first(&write->call.input));
+    if (operand.is_double || (fits_i64(old) && fits_i64(operand) && fits_i64(result))) return NULL;
+    if (!fits_i64(old) && (format_around(write, index, last) & formats_of(result)) != 0)
+        return NULL;
+    return JSON_REDIS_DIFFERS "an integer needs more than 63 bits";
 }
 
 static const char *compute_results(struct json_write *write, enum json_operation operation) {
+    struct scanned_array last = {0};
     const struct json *previous = NULL;
     struct json_number number = {0};
     for (size_t i = json_write_count(write); i-- > 0;) {
@@ -168,7 +178,7 @@ static const char *compute_results(struct json_write *write, enum json_operation
         struct json_number old = number;
         const char *error = compute(&write->call, operation, &number);
         if (error == NULL && write->call.budget.is_of_redis)
-            error = check_for_redis(write, i, old, number);
+            error = check_for_redis(write, i, old, number, &last);
         if (error != NULL) return error;
         add_number_result(write, i, number);
     }
