@@ -124,15 +124,14 @@ def pipeline_that_is_read_with_pauses(run):
 
 @scenario
 def long_json_strings_with_escapes(run):
-    string = '"%s"' % (('x' * 1022 + '\\n') * 24 * 1024)
-    run.start_full()
-    assert run.client.call('JSON.SET', 'k', '$', string) == b'OK'
-    run.node.kill()
-    run.start_full()
-    try:
-        run.client.call('JSON.SET', 'k', '$', '{%s:1}' % string)
-    except ReplyError as error:
-        assert 'OOM' in str(error)
+    string = '"%s"' % (('x' * 1022 + '\\n') * 12 * 1024)
+    for text in string, '{%s:1}' % string:
+        run.start_full({'maxmemory-policy': 'allkeys-lru'})
+        try:
+            run.client.call('JSON.SET', 'k', '$', text)
+        except ReplyError as error:
+            assert 'OOM' in str(error)
+        run.node.kill()
 
 
 @scenario

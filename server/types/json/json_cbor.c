@@ -137,7 +137,10 @@ static bool read_typed_array(struct reader *reader, const struct array_type *typ
         for (size_t i = 0; i < part.len; i++) {
             bits |= (uint64_t)part.data[i] << 8 * filled;
             if (++filled < type->width) continue;
-            if (!add_element(reader->builder, type, bits)) return false;
+            if (!add_element(reader->builder, type, bits)) {
+                reader->input->at = part.data + i; // The error names this place.
+                return false;
+            }
             bits = filled = 0;
         }
     } while (part.len > 0);

@@ -6,7 +6,8 @@ import pytest
 
 from resp import ReplyError
 
-ROWS = [{'n': 0, 's': 'über', 'l': [2, 4.0], 'on': False}, {'n': 1, 's': '', 'l': []}, {'n': 2, 's': 'be', 'l': [4, 'x'], 'x': -1.5}]
+ROWS = [{'n': 0, 's': 'über', 'l': [2, 4.0], 'on': False}, {'n': 1, 's': '', 'l': []},
+        {'n': 2, 's': 'be', 'l': [4, 'x'], 'x': -1.5}]
 DOCUMENT = {'rows': ROWS, 'a': 7, 'l': [6, 2], 'o': {'p': 1, 'q': 2}, 'big': 2 ** 63, 'a+1': 0, 'o~x': 3, 'l~': 4, 'size': 5}
 
 
@@ -35,12 +36,12 @@ def test_filters(call):
 
 def test_projections(call):
     for path, *values in [
-        ('$.a + 1', 8), ('$.a+1', 0), ('-$.a', -7), ('14 / $.a', 2.0), ('$.a % 4', 3), ('$.a % 0',), ('$.a * 1e308',), ('($.a)', 7),
+        ('$.a + 1', 8), ('$.a+1', 0), ('-$.a', -7), ('14 / $.a', 2.0), ('$.a % 4', 3), ('$.a % 0',), ('$.a * 1e308',),
         ('$.big + 1', 2 ** 63 + 1), ('abs(-$.a)', 7), ('abs($.big)',), ('$..x.floor()', -2.0), ('ceiling($..x)', -1.0),
         ('$.l.min()', 2), ('max($.l)', 6), ('sum($.l)', 8), ('avg($.l)', 4.0), ('stddev($.l)', 2.0), ('$.l.first()', 6),
         ('last($.l)', 2), ('$.l.index(-2.7)', 6), ('index($.l, 2)',), ('value($.l.*)',), ('value($.l)', [6, 2]), ('$.l.length',),
         ('$.o~', 'p', 'q'), ('$["o"]~', 'p', 'q'), ('$~', *DOCUMENT), ('$.rows~',), ('$.rows[:2]~', *ROWS[0], *ROWS[1]),
-        ('$.o.keys().count()', 2), ('$.l.append($.o.*, {})', 6, 2, [1, 2], {}), ('$.o.*.append(3).sum()', 6),
+        ('($.a)', 7), ('$.o.keys().count()', 2), ('$.l.append($.o.*, {})', 6, 2, [1, 2], {}), ('$.o.*.append(3).sum()', 6),
         ('$.l.append($.gone)',), ('concat($.rows[2].s, "e")', 'bee'), ('concat($.a)',), ('$.o~x', 3), ('$.l~', 4),
     ]:
         assert repr(json.loads(call('JSON.GET', 'k', path))) == repr(values), path

@@ -11,7 +11,8 @@ from harness import StartFailed
 from resp import ReplyError
 
 CHARACTERS = ['a', 'plain text, and more', 'é', '語', '😀', '\x7f', *r'\" \\ \/ \b \f \n \r \t \u0000 \u00E9 \ud83d\uDE00'.split()]
-DAMAGE = [b'', rb'\ud800', rb'\udc00', b'\xed\xa0\x80', b'NaN', *(bytes([byte]) for byte in b'"\\,:[]{}0-+.eu \n\f\0\x80\xc0\xf4')]
+DAMAGE = [b'', rb'\ud800', rb'\udc00', b'\xed\xa0\x80', b'NaN',
+          *(bytes([byte]) for byte in b'"\\,:[]{}0-+.eu \n\f\0\x80\xc0\xf4')]
 
 
 @pytest.fixture(scope='module')
