@@ -1,5 +1,6 @@
 #include "server/types/json/json_node.h"
 
+#include "server/base/check.h"
 #include "server/types/json/json_print.h"
 
 /* A new node is filled up to these. It is split when it has half as much again. */
@@ -69,6 +70,7 @@ static struct json_node *create(enum json_kind kind, unsigned height, struct byt
     }
     for (size_t i = 0; i < json_child_count(node); i++) {
         const struct json_node *child = ((const struct json_child *)data.data)[i].node;
+        ASSERT(child != NULL);
         node->count += child->count;
         node->text_len += child->text_len;
         node->below_bytes += json_node_memory(child);
