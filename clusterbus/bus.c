@@ -25,10 +25,13 @@ void bus_config_init(struct bus_config *config) {
 static void on_config(struct bus *bus, const struct bus_config *config) {
     /* An address that is no longer announced by the options must not be kept. */
     bool forgets_ip = bus->config.announce_ip[0] != '\0' && config->announce_ip[0] == '\0';
+    bool changes_rank = bus->config.replica_no_failover != config->replica_no_failover ||
+                        bus->config.replica_priority != config->replica_priority;
     bus->config = *config;
     if (forgets_ip) myself_set_ip(bus, "");
     myself_configure(bus);
     node_changed(bus, bus->myself);
+    if (changes_rank) message_broadcast_pong(bus, false);
     bus_save(bus);
     bus->log.is_due = true;
 }
@@ -52,6 +55,7 @@ static void end_step(struct bus *bus) {
     if (bus->elections->wants_manual_failover) manual_failover_run(bus);
     if (bus->elections->wants_failover) failover_run(bus);
     agreement_end_step(bus);
+    if (bus->has_loaded) data_note_history(bus);
     if (bus->wants_state) state_update(bus);
     links_reap(bus);
     effects_finish(bus->out);
@@ -128,7 +132,10 @@ static void on_dataset_loaded(struct bus *bus, const struct bus_input *input) {
     bus->has_loaded = bus->wants_state = true;
     bus->gossip->data.has_loaded_keys = bus->host.key_count(bus->host.context) > 0;
     check_origin(bus, input->loaded);
-    successor_await(bus, input->loaded);
+    bus->gossip->data.is_leftover = input->is_volatile;
+    bus->gossip->data.is_from_log = input->loaded == BUS_LOADED_LOG;
+    bus->elections->change_count = bus->facts.change_count;
+    successor_await(bus, input->loaded, input->has_stopped_cleanly);
     agreement_start(bus, input->loaded, input->position);
     if (!i_am_primary(bus)) {
         if (!bus->facts.replicates) role_follow_again(bus, false);
@@ -160,6 +167,7 @@ enum bus_result bus_step(struct bus *bus, const struct bus_input *input, struct 
     if (bus->gossip->data.origin != DATA_OF_PRIMARY &&
         my_primary_link(bus) != BUS_PRIMARY_NEVER_LINKED)
         role_set_data_origin(bus, DATA_OF_PRIMARY);
+    if (bus->has_loaded) hand_over_run(bus);
     agreement_begin_step(bus);
     enum bus_result result = BUS_OK;
     struct link *link = NULL;
@@ -218,6 +226,10 @@ enum bus_result bus_step(struct bus *bus, const struct bus_input *input, struct 
         break;
     case BUS_INPUT_SHARE:
         agreement_share(bus, input->packet);
+        break;
+    case BUS_INPUT_STOPPED:
+        bus->gossip->data.has_stopped = i_am_primary(bus) && !bus_awaits_successor(bus);
+        message_broadcast_pong(bus, false);
         break;
     case BUS_INPUT_NOTE:
         agreement_send_note(bus, input->to, input->packet);

@@ -83,6 +83,7 @@ struct bus_config {
     uint64_t blacklist_ttl_ms;           /* 60000 */
     uint64_t repl_ping_period_ms;        /* 10000; repl-ping-replica-period. */
     uint32_t replica_validity_factor;    /* 10; 0 = data are never too old. */
+    uint32_t replica_priority;           /* 0; of replicas with equal data the lowest goes first. */
     uint32_t migration_barrier;          /* 1 */
     uint32_t bootstrap_expect;           /* 0: does not take part. */
     uint32_t bootstrap_replicas;         /* 1 */
@@ -135,9 +136,17 @@ struct bus_replica_link {
     uint64_t ack_mono_ms; /* When that acknowledgement came. */
 };
 
+/* A data set's place in replication, as PSYNC names it. An id stands for a replication id; 0: none. */
+struct bus_history {
+    uint64_t id, offset;
+    uint64_t parent_id, parent_offset; /* The history from which `id` branched off, and where. */
+};
+
 /* What only the server knows. Set it before a step when it has changed; the step reads it. */
 struct bus_facts {
     uint64_t repl_offset; /* Produced by a primary, or applied by a replica. */
+    struct bus_history history;
+    uint64_t change_count; /* Differs after each change of the data. */
     /* On a primary: what a replica with all writes acknowledges. It lacks a GETACK at the end. */
     uint64_t full_offset;
     /* The links that have acknowledged something since their synchronisation. The array must stay
@@ -247,17 +256,17 @@ enum bus_input_type {
     /* A reply needs the read lease, which is over or ends within BUS_LEASE_RENEW_MS. Give it again
      * each tick or so while the reply waits. */
     BUS_INPUT_RENEW_LEASE,
-    BUS_INPUT_SHARE, /* packet: propose this change of the shared state (sharing.h). */
-    BUS_INPUT_NOTE,  /* packet: send it `to` that member. */
+    BUS_INPUT_SHARE,   /* packet: propose this change of the shared state (sharing.h). */
+    BUS_INPUT_NOTE,    /* packet: send it `to` that member. */
+    BUS_INPUT_STOPPED, /* The last input of a process that has stopped cleanly. */
 };
 
 /* What the data was loaded from, and so how much of it may be missing. */
 enum bus_loaded {
     /* An append-only file: every acknowledged write, except after a power cut. */
     BUS_LOADED_LOG,
-    BUS_LOADED_SNAPSHOT,       /* Up to the offset in the facts. */
-    BUS_LOADED_NOTHING,        /* There was no file. Files without keys are a different case. */
-    BUS_LOADED_FINAL_SNAPSHOT, /* Saved by this primary as it stopped serving. */
+    BUS_LOADED_SNAPSHOT, /* Up to the offset in the facts. */
+    BUS_LOADED_NOTHING,  /* There was no file. Files without keys are a different case. */
     BUS_LOADED_RESTORED, /* Files that an operator has put in place: see bus_restored_position. */
 };
 
@@ -285,6 +294,8 @@ enum bus_command_type {
     BUS_COMMAND_FAILOVER,
     BUS_COMMAND_FAILOVER_FORCE,
     BUS_COMMAND_FAILOVER_TAKEOVER,
+    /* A primary that is shutting down has ordered a replica to take over. Both get this command. */
+    BUS_COMMAND_HAND_OVER,
     BUS_COMMAND_RESET_SOFT,
     BUS_COMMAND_RESET_HARD,
     BUS_COMMAND_SAVECONFIG,
@@ -339,6 +350,8 @@ struct bus_input {
     const struct bus_config *config; /* CONFIG */
     enum bus_loaded loaded;          /* DATASET_LOADED */
     struct bus_position position;    /* DATASET_LOADED: as the file tells it. */
+    bool has_stopped_cleanly;        /* DATASET_LOADED: as a primary that served. */
+    bool is_volatile;                /* DATASET_LOADED: no option makes the server keep its data. */
     bool has_failed;                 /* LOG_WRITTEN */
     struct bus_command command;      /* COMMAND */
     const struct node_id *to;        /* NOTE */
@@ -700,6 +713,16 @@ bool bus_primary_is_gone(const struct bus *bus);
  * taken over, or none can, no replica may synchronise with me, no client may read here, and I may
  * not rely on the owners of slots. */
 bool bus_awaits_successor(const struct bus *bus);
+
+/* The replica that is to take over at this primary's shutdown, of those that have acknowledged
+ * `offset`. False: there is none. One with cluster-replica-no-failover needs `is_ordered`. */
+bool bus_hand_over_target(const struct bus *bus, uint64_t offset, bool is_ordered,
+                          struct node_id *out);
+/* This primary got its slots from one that is still stopped, and has changed no data since. */
+bool bus_is_standing_in(const struct bus *bus);
+/* Whether this replica's primary got its slots from it by a hand-over, and has changed no data since.
+ * STATUS_OK: yes. STATUS_NOT_FOUND: no. STATUS_AGAIN: it has not answered yet. */
+enum status bus_find_stand_in(const struct bus *bus);
 
 /* Whether a replica's data exists elsewhere (adr/0128). */
 struct bus_copy_view {

@@ -153,6 +153,32 @@ static void write_file_line(const struct bus *bus, size_t index, struct buffer *
     buffer_append_u8(out, '\n');
 }
 
+static const struct {
+    const char *name;
+    size_t offset;
+} data_vars[] = {
+    {"history", offsetof(struct own_data, served.id)},
+    {"parentHistory", offsetof(struct own_data, served.parent_id)},
+    {"parentOffset", offsetof(struct own_data, served.parent_offset)},
+    {"handedOver", offsetof(struct own_data, handed_over_epoch)},
+    {"takenOver", offsetof(struct own_data, taken_over_epoch)},
+    {"takenFrom", offsetof(struct own_data, predecessor)},
+    {"endedHistory", offsetof(struct own_data, ended_id)},
+};
+
+static uint64_t *data_var(const struct bus *bus, size_t index) {
+    return (uint64_t *)((char *)&bus->gossip->data + data_vars[index].offset);
+}
+
+static bool load_data_var(struct bus *bus, struct bytes name, uint64_t number) {
+    for (size_t i = 0; i < ARRAY_COUNT(data_vars); i++) {
+        if (!bytes_equal_text(name, data_vars[i].name)) continue;
+        *data_var(bus, i) = number;
+        return true;
+    }
+    return false;
+}
+
 void nodes_conf_write(const struct bus *bus, struct buffer *out) {
     for (uint32_t i = 0; i < bus->table->count; i++)
         if (!node_is(bus->table->nodes[i], BUS_NODE_HANDSHAKE)) write_file_line(bus, i, out);
@@ -163,6 +189,10 @@ void nodes_conf_write(const struct bus *bus, struct buffer *out) {
     if (bus->gossip->data.origin != DATA_OF_PRIMARY)
         buffer_append_format(out, " dataOrigin %d", (int)bus->gossip->data.origin);
     if (bus->gossip->data.out_of_sync_ms != 0) buffer_append_text(out, " outOfSync 1");
+    for (size_t i = 0; i < ARRAY_COUNT(data_vars); i++)
+        if (*data_var(bus, i) != 0)
+            buffer_append_format(out, " %s %llu", data_vars[i].name,
+                                 (unsigned long long)*data_var(bus, i));
     const struct wire_log_status *log = &bus->log.status;
     if (log->generation != 0 || log->ended != 0)
         buffer_append_format(out, " logGeneration %llu logEnded %llu logTerm %llu",
@@ -419,7 +449,7 @@ static bool load_vars(struct bus *bus, struct bytes line) {
             load_meeting(bus, number);
         else if (bytes_start_with(name, SETTLED_VAR))
             load_settled(bus, bytes_from(name, strlen(SETTLED_VAR)), number);
-        else if (!is_obsolete_var(name))
+        else if (!load_data_var(bus, name, number) && !is_obsolete_var(name))
             bus_log(bus, LOG_LEVEL_NOTICE, "Skipping unknown cluster config variable '%.*s'",
                     (int)name.len, (const char *)name.data);
     }

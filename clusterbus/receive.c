@@ -62,6 +62,7 @@ static void note_sender(struct bus *bus, struct node *sender, const struct wire_
     sender->lacks_settled_epochs = header->epoch_span == 0;
     sender->repl_offset = header->repl_offset;
     sender->claims_primary = claims_primary;
+    if (header->type <= WIRE_MEET) data_status_note(bus, sender, message);
     if (claims_primary && header->state == 0) sender->gave_up_ms = 0; /* It serves again. */
 
     if (bus->elections->current.is_scheduled && !bus->elections->current.is_sent)
@@ -81,6 +82,7 @@ static void note_sender(struct bus *bus, struct node *sender, const struct wire_
 
 static void note_cluster_id(struct bus *bus, struct node *sender,
                             const struct wire_header *header) {
+    if (header->message_flags[1] & WIRE_WITHHOLDS_IDS) return;
     if (cluster_id_is_overruled(bus, header)) bootstrap_yield(bus);
     cluster_id_note(bus, sender, header);
 }
@@ -237,6 +239,7 @@ static void on_pong(struct bus *bus, struct node *node) {
 static void on_claims(struct bus *bus, struct node *sender, const struct wire_message *message) {
     bool is_primary = node_id_is_zero(&message->header.replica_of);
     if (is_primary) gossip_apply_shard(bus, sender, message);
+    if (is_primary) hand_over_note_claim(bus, sender);
     claims_on_gossip(bus, sender, message);
     if (!is_primary) gossip_apply_shard(bus, sender, message);
 }
@@ -398,6 +401,22 @@ static bool knows_me(const struct link *link) {
     return !link->is_outbound && link->has_spoken;
 }
 
+/* A link's first packet lacks the cluster's id while the peer may be another server. Between Dunlin's
+ * nodes that packet and its answer only show their kind, and the greeting is repeated. */
+static bool finds_out_kind(struct bus *bus, struct link *link, const struct wire_header *header) {
+    link->peer_is_dunlin = header->message_flags[2] != 0;
+    if (header->message_flags[0] & WIRE_HAS_EXTENSIONS) link->peer_has_extensions = true;
+    if (!link->peer_is_dunlin || header->type > WIRE_MEET) return false;
+    if (link->is_outbound && link->has_withheld_ids && !link->has_spoken) {
+        link->has_withheld_ids = false;
+        link_greet(bus, link);
+        return true;
+    }
+    if (!(header->message_flags[1] & WIRE_WITHHOLDS_IDS)) return false;
+    if (header->type != WIRE_PONG) message_send_gossip(bus, link, WIRE_PONG);
+    return true;
+}
+
 static void receive_unpacked(struct bus *bus, struct link *link, struct bytes packet,
                              size_t len_on_wire) {
     bool is_light;
@@ -422,6 +441,7 @@ static void receive_unpacked(struct bus *bus, struct link *link, struct bytes pa
      * under a new id must not count for its old one. A temporary id belongs to no node. */
     struct node *sender = node_find(bus, &message.header.sender);
     if (sender != NULL && node_is(sender, BUS_NODE_HANDSHAKE)) sender = NULL;
+    if (finds_out_kind(bus, link, &message.header)) return;
     enum bus_result why = cluster_id_check(bus, sender, &message.header);
     if (why == BUS_MEET_OTHER_DATABASES && sender != NULL) {
         on_other_databases(bus, link, sender, &message.header);
@@ -435,7 +455,6 @@ static void receive_unpacked(struct bus *bus, struct link *link, struct bytes pa
         on_unsettled_member(bus, link, sender, type);
         return;
     }
-    if (message.header.message_flags[0] & WIRE_HAS_EXTENSIONS) link->peer_has_extensions = true;
     link->peer_speaks_log = (message.header.message_flags[1] & WIRE_SPEAKS_LOG) != 0;
     if (sender != NULL && sender != bus->myself) {
         if (link->node == NULL) link_set_inbound(bus, link, sender);

@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "clusterbus/gossip/gossip.h"
 #include "server/base/check.h"
 #include "server/base/mem.h"
 
@@ -220,6 +221,11 @@ void fixture_say(struct fixture *fixture, uint64_t link, const struct wire_heade
         ASSERT(fixture_view(fixture, header->sender.text[0], &view));
         link = view.out_link;
     }
+    /* A peer that is Dunlin first answers the greeting that had no ids. */
+    const struct link *greeted = link_find(fixture->bus, link);
+    if (greeted != NULL && greeted->has_withheld_ids && !greeted->has_spoken &&
+        header->message_flags[2] != 0 && header->type <= WIRE_MEET)
+        fixture_packet(fixture, link, packet, len);
     fixture_packet(fixture, link, packet, len);
     mem_free(packet);
 }

@@ -186,6 +186,7 @@ struct agreement {
     uint64_t led_term;      /* The last term in which this process was the primary. */
     uint64_t candidate_ms;  /* Since when its shard needs a primary; 0: it does not. */
     uint64_t blocked_ms;    /* When no election could last have committed. */
+    uint64_t warned_ms;     /* When it last logged that it waits for confirmed writes. */
     bool needs_pause;       /* Its last ELECT counted on a primary that had paused its writes. */
     uint64_t started_ms, started_epoch;
     uint64_t awake_ms; /* When the process last went on after a standstill. */

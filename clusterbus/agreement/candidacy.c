@@ -11,6 +11,8 @@
 #define IN_SYNC_NEWS_MS 100u
 #define REPLICA_NEWS_MS 500u
 #define RESTARTED_NEWS_MS 1500u
+#define WARN_FIRST_TICKS 50u
+#define WARN_EVERY_MS 60000u
 #define ASK_AGAIN_MS 20u
 #define TURN_MIN_MS 5000u /* For each better node to win. */
 
@@ -87,18 +89,43 @@ static bool may_lack_all_keys(const struct bus *bus) {
             !my_shard(bus)->is_confirming);
 }
 
+/* A primary that comes back keeps its mark as failed for a while. */
+static bool is_absent(const struct bus *bus, const struct node *node) {
+    return node_is_gone(node) && (node_refuses(node) || bus->now_ms - node->data_received_ms >
+                                                            bus->config.node_timeout_ms);
+}
+
+/* The log may show a primary's restart before the primary itself has told of it. */
+static bool does_primary_choose(const struct bus *bus) {
+    const struct node *primary = bus->myself->primary;
+    if (primary == NULL || my_shard(bus)->is_confirming) return false;
+    if (!node_id_is_zero(&my_shard(bus)->primary)) return successor_is_chosen_by(bus, primary);
+    return !is_absent(bus, primary) &&
+           (primary->answered_ms == 0 || (primary->tells_data && primary->claims_primary));
+}
+
+static bool accepts_any_data(const struct bus *bus) {
+    return my_shard(bus)->is_confirming ? bus->config.allow_data_loss
+                                        : failover_accepts_any_data(bus);
+}
+
 static bool has_fit_data(const struct bus *bus) {
+    const struct topology_shard *shard = my_shard(bus);
+    const struct node *primary = bus->myself->primary;
+    if (i_am_primary(bus) && !shard->is_confirming) return successor_outcome(bus) == RESTART_SERVE;
     if (i_am_primary(bus))
-        return bus->log.status.offset > 0 || bus->config.allow_data_loss || is_none_ahead(bus);
+        return bus->log.status.offset > 0 || accepts_any_data(bus) || is_none_ahead(bus);
     if (is_safe_successor(bus)) return !bus->facts.data_are_incomplete;
-    if (node_id_is_zero(&my_shard(bus)->primary) && !bus->config.allow_data_loss &&
-        may_lack_all_keys(bus))
+    if (does_primary_choose(bus))
+        return primary->data.flags & WIRE_DATA_CHOOSES_YOU && failover_has_data(bus);
+    if (node_id_is_zero(&shard->primary) && !accepts_any_data(bus) && may_lack_all_keys(bus))
         return !bus->facts.data_are_incomplete && is_none_ahead(bus);
     /* Age does not matter if there is no primary to wait for, or if it has kept this node in the set. */
-    bool is_any_age_fit = node_id_is_zero(&my_shard(bus)->primary) ||
+    bool is_any_age_fit = (node_id_is_zero(&shard->primary) &&
+                           (shard->is_confirming || !bus->gossip->data.is_leftover)) ||
                           member_of(bus, &bus->myself->id)->standing == TOPOLOGY_IN_SYNC;
-    return failover_has_data(bus) &&
-           (is_any_age_fit || (bus->myself->primary != NULL && failover_has_recent_data(bus)));
+    return (accepts_any_data(bus) || failover_has_data(bus)) &&
+           (is_any_age_fit || (primary != NULL && failover_has_recent_data(bus)));
 }
 
 static bool has_living_successor(const struct bus *bus) {
@@ -128,14 +155,14 @@ bool candidacy_may_stand(const struct bus *bus) {
     return may_lead && bus->facts.stopping_mono_ms == 0 && may_be_elected(bus) && has_fit_data(bus);
 }
 
-/* Of equal positions the former primary's goes first, then that of the smaller id. */
+/* Of equal positions the former primary's goes first. */
 static bool is_better(const struct bus *bus, const struct node *rival) {
     int order = compare_positions(bus, rival);
     if (order != 0) return order > 0;
     /* Each goes by the role that the other tells of itself, so that both come to the same result. */
     bool is_rival_primary = !node_id_is_zero(&rival->log.told_shard);
     if (i_am_primary(bus) != is_rival_primary) return is_rival_primary;
-    return node_id_compare(&rival->id, &bus->myself->id) < 0;
+    return failover_is_preferred(bus, rival, bus->myself);
 }
 
 static uint64_t news_ms(const struct bus *bus) {
@@ -144,12 +171,6 @@ static uint64_t news_ms(const struct bus *bus) {
     if (!i_am_primary(bus))
         return my_shard(bus)->is_confirming ? RESTARTED_NEWS_MS : REPLICA_NEWS_MS;
     return bus->log.status.offset == OFFSET_COMPLETE ? 0 : RESTARTED_NEWS_MS;
-}
-
-/* A primary that comes back keeps its mark as failed for a while. */
-static bool is_absent(const struct bus *bus, const struct node *node) {
-    return node_is_gone(node) && (node_refuses(node) || bus->now_ms - node->data_received_ms >
-                                                            bus->config.node_timeout_ms);
 }
 
 /* Asks the other members for their positions. */
@@ -173,11 +194,14 @@ static bool is_my_turn(struct bus *bus) {
         /* The log may show the restart of a restored primary before that has told its position. */
         rank += !is_informed && node == bus->myself->primary &&
                 mate->standing == TOPOLOGY_IN_SYNC && !node_refuses(node);
+        /* A later primary has restarted too, and has yet to decide. */
+        rank += i_am_primary(bus) && bus->myself->config_epoch < my_shard(bus)->config_epoch &&
+                !my_shard(bus)->is_confirming && successor_is_chosen_by(bus, node);
         lacks_news |= !is_informed && !is_absent(bus, node);
         if (bus->now_ms - node->log.told_ms >= (is_informed ? BUS_TICK_MS : ASK_AGAIN_MS))
             message_ping_if_idle(bus, node);
     }
-    if ((lacks_news && waited_ms < news_ms(bus)) || successor_awaits_answer(bus)) {
+    if ((lacks_news && waited_ms < news_ms(bus)) || successor_outcome(bus) == RESTART_WAIT) {
         bus_tick_at(bus, bus->now_ms + ASK_AGAIN_MS);
         return false;
     }
@@ -191,15 +215,29 @@ static bool is_catching_up(const struct bus *bus) {
            bus->now_ms - bus->agreement->candidate_ms < bus->config.node_timeout_ms;
 }
 
+/* Confirmed writes are given up only by an operator. */
+static void tell_of_waiting(struct bus *bus) {
+    if (bus->now_ms - bus->agreement->candidate_ms > RESTARTED_NEWS_MS) successor_tell_outage(bus);
+    if (bus->tick_count < WARN_FIRST_TICKS ||
+        bus->now_ms - bus->agreement->warned_ms < WARN_EVERY_MS)
+        return;
+    bus->agreement->warned_ms = bus->now_ms;
+    bus_log(
+        bus, LOG_LEVEL_WARNING,
+        "This primary may lack confirmed writes and waits for a replica that has them. If that "
+        "one does not take over by itself: CLUSTER FAILOVER FORCE there. If there is none: CONFIG "
+        "SET cluster-allow-data-loss yes.");
+}
+
 static void explain_not_standing(struct bus *bus) {
     if (bus->now_ms - bus->agreement->candidate_ms < REPLICA_NEWS_MS ||
         bus->now_ms != bus->agreement->ticked_ms)
         return;
     if (i_am_primary(bus)) {
-        successor_warn_of_waiting(bus, may_be_elected(bus) ? "has lost its data"
-                                                           : "may lack acknowledged writes");
+        if (my_shard(bus)->is_confirming) tell_of_waiting(bus);
     } else if (may_be_elected(bus)) {
-        if (bus->myself->primary != NULL) failover_explain_not_standing(bus);
+        if (bus->myself->primary != NULL && !does_primary_choose(bus))
+            failover_explain_not_standing(bus);
     } else if (!bus->elections->current.is_explained) {
         bus->elections->current.is_explained = true;
         bus_log(bus, LOG_LEVEL_WARNING,
@@ -218,7 +256,7 @@ bool candidacy_must_decline(const struct bus *bus) {
     if (!node_id_equal(&shard->primary, &me->id) ||
         !node_id_equal(&shard->id, &bus->myself->shard_id))
         return false;
-    return (bus->facts.data_are_incomplete && !bus->config.allow_data_loss) ||
+    return (bus->facts.data_are_incomplete && !accepts_any_data(bus)) ||
            (bus->agreement->needs_pause && !bus->elections->manual.can_start &&
             !shard->is_confirming);
 }

@@ -312,7 +312,7 @@ Test(candidacy, an_empty_primary_waits_for_a_replica_that_took_over_as_the_log_e
     fixture_say(&f, BUS_LINK_NONE, &header, BYTES_LITERAL(""));
     fixture_commit(&f, TOPOLOGY_END, 'b', 'b', false);
     fixture_load(&f, BUS_LOADED_NOTHING);
-    fixture_live(&f, 2000, "d");
+    fixture_live(&f, FIXTURE_NT - 200, "d");
     cr_assert(bus_awaits_successor(f.bus));
     fixture_pong_with_offset(&f, 'd', 0);
     fixture_tick(&f);

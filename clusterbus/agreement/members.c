@@ -128,12 +128,10 @@ bool members_may_serve_alone(const struct bus *bus) {
         bus->gossip->current_epoch != agreement->started_epoch)
         return false;
     if (agreement->serves_alone) return true;
+    if (successor_outcome(bus) != RESTART_SERVE) return false;
     uint32_t gone_weight = 0;
     for (uint32_t i = 1; i < bus->table->count; i++) {
         const struct node *node = bus->table->nodes[i];
-        if (bus->gossip->data.awaits_successor && node->primary == bus->myself &&
-            node->repl_offset > bus->elections->successor.loaded_offset)
-            return false;
         if (node_is_gone(node)) gone_weight += node->log.vote_weight;
     }
     return gone_weight > bus->log.total_weight / 2 && !state_misses_replica(bus) &&

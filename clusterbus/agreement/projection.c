@@ -180,14 +180,10 @@ static bool lead(struct bus *bus, bool is_same_shard) {
         effects_add(bus->out, BUS_EFFECT_FLUSH_DATASET);
     else if (is_promoted)
         bus_log(bus, LOG_LEVEL_NOTICE, "Failover election won: I'm the new primary.");
-    else if (!agreement->is_joining && bus->gossip->data.origin == DATA_OF_OTHERS)
-        bus_log(bus, LOG_LEVEL_WARNING,
-                "There was nothing to load, and no replica has taken over: this node serves its "
-                "slots, without keys.");
+    successor_end_wait(bus);
     role_become_primary(bus);
     role_set_data_origin(bus, DATA_OF_PRIMARY);
     if (is_promoted) manual_failover_reset(bus);
-    bus->gossip->data.awaits_successor = false;
     bus->gossip->state.minority_ms = 0; /* The election has shown that nobody else leads. */
     bus_save_durably(bus);
     return is_promoted;

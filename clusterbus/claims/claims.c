@@ -8,6 +8,8 @@ static void resolve_collision(struct bus *bus, const struct node *sender, uint64
     if (bus->gossip->plan.shares)
         return; /* A new epoch would outrank the ranges that it gives away. */
     if (bus->gossip->hands_slots_over) return; /* Or the target's claim. */
+    if (data_flags(bus) & WIRE_DATA_HANDED_OVER && node_same_shard(sender, me))
+        return; /* See hand_over.c. */
     if (epoch != me->config_epoch || sender->config_epoch != me->config_epoch) return;
     if (node_id_compare(&sender->id, &me->id) <= 0) return;
     epoch_take(bus, bus->gossip->current_epoch + 1);
@@ -508,7 +510,7 @@ static void take_missed_entry(struct bus *bus, uint64_t epoch, const uint8_t *sl
     }
     if (was_replica) {
         bool is_empty = bus->host.key_count(bus->host.context) == 0;
-        successor_await(bus, is_empty ? BUS_LOADED_NOTHING : BUS_LOADED_SNAPSHOT);
+        successor_await(bus, is_empty ? BUS_LOADED_NOTHING : BUS_LOADED_SNAPSHOT, false);
     }
     bus_save_durably(bus);
     message_broadcast_pong(bus, false);

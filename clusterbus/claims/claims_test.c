@@ -958,7 +958,7 @@ Test(claims, an_empty_node_that_missed_its_election_waits_for_its_former_primary
     cr_assert_eq(fixture_owner(&f, 0), 'a');
     struct bus_node_view former;
     cr_assert(fixture_view(&f, 'd', &former) && former.primary_id.text[0] == 'a');
-    fixture_live(&f, 2000, "d");
+    fixture_live(&f, FIXTURE_NT - 200, "d");
     cr_assert(bus_awaits_successor(f.bus));
     fixture_end(&f);
 }

@@ -56,13 +56,14 @@ Test(data_origin, another_shards_data_win_nothing) {
     cr_assert_eq(offset_told_to(&f, 'd'), 100u);
     f.is_slow_to_follow = true; /* The server is still linked to b. */
     move_to_c(&f);
-    set_validity_factor(&f, 0);
     cr_assert_eq(offset_told_to(&f, 'd'), 0u, "an offset of another history");
     fixture_say_fail(&f, 'd', 'c');
     cr_assert_eq(fixture_wait_for_request(&f, 5000), UINT64_MAX);
     cr_assert_eq(order(&f, BUS_COMMAND_FAILOVER_FORCE), BUS_FAILOVER_NO_DATA);
     cr_assert_eq(order(&f, BUS_COMMAND_FAILOVER_TAKEOVER), BUS_FAILOVER_NO_DATA);
     cr_assert(!bus_epochs_view(f.bus).is_primary);
+    set_validity_factor(&f, 0);
+    cr_assert_neq(fixture_wait_for_request(&f, 5000), UINT64_MAX, "0 means always");
     fixture_end(&f);
 }
 
@@ -113,21 +114,6 @@ Test(data_origin, files_with_keys_of_other_shards_alone_are_another_shards) {
     bus_step(f.bus, &(struct bus_input){.type = BUS_INPUT_DATASET_LOADED}, f.now, &f.rng,
              &f.effects);
     cr_assert_eq(order(&f, BUS_COMMAND_FAILOVER_FORCE), BUS_FAILOVER_NO_DATA);
-    fixture_end(&f);
-}
-
-/* Else a primary that has restarted empty waits for it, and it never stands. */
-Test(data_origin, a_replica_with_keys_of_other_shards_alone_tells_no_offset) {
-    struct fixture f;
-    fixture_start(&f, fixture_replica);
-    f.key_count = 1;
-    f.facts.repl_offset = 100;
-    fixture_say_fail(&f, 'd', 'b');
-    fixture_tick(&f);
-    cr_assert_eq(offset_told_to(&f, 'c'), 100);
-    f.first_slot_with_keys = 5461; /* b has 0 to 5460. */
-    fixture_tick(&f);
-    cr_assert_eq(offset_told_to(&f, 'c'), 0);
     fixture_end(&f);
 }
 
@@ -353,27 +339,9 @@ static void allow_data_loss(struct fixture *f) {
              &f->rng, &f->effects);
 }
 
-Test(data_origin, a_primary_without_data_serves_when_an_operator_gives_them_up) {
-    struct fixture f;
-    fixture_start(&f, fixture_three_primaries);
-    fixture_load(&f, BUS_LOADED_NOTHING);
-    say_offset(&f, 100);
-    for (uint64_t epoch = 9; epoch < 20; epoch++) {
-        fixture_ask_for_vote(&f, 'd', epoch, 0);
-        fixture_live(&f, FIXTURE_NT * 5, "");
-        cr_assert(bus_awaits_successor(f.bus), "d has the data");
-    }
-    allow_data_loss(&f);
-    fixture_live(&f, FIXTURE_NT * 5, "");
-    cr_assert(!bus_awaits_successor(f.bus));
-    cr_assert(bus_is_ok(f.bus));
-    fixture_end(&f);
-}
-
 Test(data_origin, a_replica_that_lost_its_files_takes_over_by_permission_only) {
     struct fixture f;
     fixture_start(&f, fixture_replica);
-    set_validity_factor(&f, 0);
     fixture_load(&f, BUS_LOADED_NOTHING);
     fixture_say_fail(&f, 'c', 'b');
     cr_assert_eq(fixture_wait_for_request(&f, 5000), UINT64_MAX);
@@ -384,66 +352,106 @@ Test(data_origin, a_replica_that_lost_its_files_takes_over_by_permission_only) {
     fixture_end(&f);
 }
 
-/* On a busy machine this node, or its replica, may be suspended for a moment. */
-Test(data_origin, a_successor_that_does_not_answer_is_waited_for) {
+Test(data_origin, a_successor_is_waited_for_while_it_could_be_elected_and_no_longer) {
     struct fixture f;
     fixture_start(&f, fixture_three_primaries);
     fixture_load(&f, BUS_LOADED_SNAPSHOT);
     say_offset(&f, 100);
-    fixture_live(&f, 500, "");
     fixture_live(&f, FIXTURE_NT + 500, "d");
     cr_assert(bus_awaits_successor(f.bus), "d has newer data, and may come back");
-    f.now.mono_ms += 7000;
-    fixture_tick(&f);
-    cr_assert(bus_awaits_successor(f.bus), "nobody could take over while this node stood still");
-    fixture_live(&f, 5000, "");
-    cr_assert(!bus_awaits_successor(f.bus));
-    fixture_end(&f);
-}
-
-/* Earlier answers of the others count for the whole node timeout, which is long. */
-Test(data_origin, a_moment_of_standing_still_is_no_time_for_a_successor) {
-    struct fixture f;
-    fixture_start(&f, fixture_three_primaries);
-    f.config.node_timeout_ms = 15000;
-    set_validity_factor(&f, 10);
-    fixture_load(&f, BUS_LOADED_SNAPSHOT);
-    say_offset(&f, 100);
+    f.now.mono_ms += 60000;
     fixture_live(&f, 500, "");
-    f.now.mono_ms += 7000;
-    fixture_live(&f, 3000, "");
-    cr_assert(bus_awaits_successor(f.bus));
-    fixture_live(&f, 3000, "");
+    cr_assert(bus_awaits_successor(f.bus), "nobody could take over while this node stood still");
+    fixture_live(&f, FIXTURE_NT * 20, "bc");
+    cr_assert(bus_awaits_successor(f.bus), "nor without the voters");
+    fixture_live(&f, FIXTURE_NT * 5 + 5000, "");
     cr_assert(!bus_awaits_successor(f.bus));
     fixture_end(&f);
 }
 
-Test(data_origin, a_successor_that_asks_for_votes_at_once_is_not_waited_for_for_ever) {
-    struct fixture f;
-    fixture_start(&f, fixture_three_primaries);
-    fixture_load(&f, BUS_LOADED_SNAPSHOT);
-    say_offset(&f, 100);
-    fixture_ask_for_vote(&f, 'd', 9, 0);
-    fixture_live(&f, FIXTURE_NT, "");
-    cr_assert(bus_awaits_successor(f.bus));
-    fixture_live(&f, 4 * FIXTURE_NT + 5000, "");
-    cr_assert(!bus_awaits_successor(f.bus));
-    fixture_end(&f);
+static void say_data(struct fixture *f, char sender, struct wire_data_status status) {
+    struct wire_header header;
+    uint8_t extension[WIRE_EXTENSION_SIZE(sizeof(status))];
+    wire_put_data_status(extension, &status);
+    fixture_header(f, sender, WIRE_PONG, &header);
+    header.repl_offset = status.history.offset;
+    header.extension_count = 1;
+    fixture_say(f, BUS_LINK_NONE, &header, bytes_of(extension, sizeof(extension)));
 }
 
-Test(data_origin, a_successor_that_never_wins_is_not_waited_for_for_ever) {
-    struct fixture f;
-    fixture_start(&f, fixture_three_primaries);
-    fixture_load(&f, BUS_LOADED_SNAPSHOT);
-    say_offset(&f, 100);
-    uint64_t epoch = 9;
-    for (; bus_awaits_successor(f.bus) && epoch < 30; epoch++) {
-        fixture_ask_for_vote(&f, 'd', epoch, 0);
-        fixture_live(&f, FIXTURE_NT * 4, "");
+/* I served history 7, which had branched off from 6 at offset 50. */
+Test(data_origin, only_a_continuation_of_the_served_history_wins_and_only_after_a_crash) {
+    static const struct {
+        struct bus_history loaded, replica;
+        bool is_clean, is_empty, yields;
+    } rows[] = {
+        {{7, 100, 0, 0}, {7, 101, 0, 0}, .yields = true},
+        {{7, 100, 0, 0}, {7, 101, 0, 0}, .is_empty = true, .yields = true},
+        {{7, 100, 0, 0}, {7, 101, 0, 0}, .is_clean = true},
+        {{7, 100, 0, 0}, {7, 100, 0, 0}, .yields = false},
+        {{7, 100, 0, 0}, {5, 900, 0, 0}, .yields = false},
+        {{6, 50, 0, 0}, {6, 900, 0, 0}, .yields = false},
+        {{6, 40, 0, 0}, {6, 45, 0, 0}, .yields = true},
+        {{5, 900, 0, 0}, {7, 60, 0, 0}, .yields = true},
+        {{5, 900, 0, 0}, {7, 60, 0, 0}, .is_empty = true},
+        {{7, 100, 0, 0}, {8, 900, 7, 90}, .yields = false},
+        {{7, 100, 0, 0}, {8, 900, 7, 110}, .yields = true},
+    };
+    for (size_t i = 0; i < ARRAY_COUNT(rows); i++) {
+        struct fixture f;
+        fixture_start(&f, fixture_three_primaries);
+        f.facts.history = (struct bus_history){7, 200, 6, 50};
+        fixture_tick(&f);
+        f.facts.history = rows[i].loaded;
+        bus_set_facts(f.bus, &f.facts);
+        const struct bus_input start = {.type = BUS_INPUT_DATASET_LOADED,
+                                        .loaded = BUS_LOADED_SNAPSHOT,
+                                        .has_stopped_cleanly = rows[i].is_clean};
+        bus_step(f.bus, &start, f.now, &f.rng, &f.effects);
+        say_data(&f, 'd',
+                 (struct wire_data_status){.flags = rows[i].is_empty ? WIRE_DATA_IS_EMPTY : 0,
+                                           .history = rows[i].replica});
+        cr_assert_eq(says_that_it_failed(&f), rows[i].yields, "row %zu", i);
+        cr_assert_eq(bus_awaits_successor(f.bus), rows[i].yields, "row %zu", i);
+        fixture_end(&f);
     }
-    cr_assert_gt(epoch, 12, "a few elections may fail");
-    cr_assert_lt(epoch, 20);
+}
+
+/* How long I wait after b's failure, with priority 5 and offset 100, beside the sibling e. */
+static uint64_t delay_beside(uint64_t priority, uint64_t offset, bool is_heard) {
+    struct fixture f;
+    struct buffer conf = {0};
+    buffer_append_format(&conf, "%.40s 127.0.0.1:7004@17004 slave %.40s 0 0 1 connected\n%s%c",
+                         fixture_id('e').text, fixture_id('b').text, fixture_replica, 0);
+    fixture_start(&f, (const char *)conf.data);
+    buffer_deinit(&conf);
+    f.config.replica_priority = 5;
+    set_validity_factor(&f, 0);
+    f.facts.repl_offset = 100;
+    f.facts.history = (struct bus_history){.id = 7, .offset = 100};
+    const struct wire_data_status its = {.priority = priority,
+                                         .history = {.id = 7, .offset = offset}};
+    say_data(&f, 'e', its);
+    fixture_live(&f, FIXTURE_NT - 200, "be");
+    fixture_say_fail(&f, 'c', 'b');
+    if (is_heard) say_data(&f, 'e', its);
+    uint64_t delay_ms = 0;
+    for (; delay_ms < 3000 && !fixture_sent(&f, 'c', WIRE_VOTE_REQUEST, NULL);
+         delay_ms += BUS_TICK_MS)
+        fixture_tick(&f);
     fixture_end(&f);
+    return delay_ms;
+}
+
+Test(data_origin, priority_ranks_replicas_with_equal_data_only) {
+    cr_assert_lt(delay_beside(6, 100, true), 500);
+    cr_assert_geq(delay_beside(4, 100, true), 1000);
+    cr_assert_lt(delay_beside(4, 99, true), 500);
+    cr_assert_geq(delay_beside(6, 101, true), 1000);
+}
+
+Test(data_origin, rivals_that_do_not_hear_each_other_ask_at_different_times) {
+    cr_assert_eq(delay_beside(4, 99, false), delay_beside(6, 99, false) + 500);
 }
 
 /* Tools would take its keys for the slots' current data. */
@@ -585,8 +593,10 @@ Test(data_origin, a_primary_without_data_waits_for_a_former_one_that_has_just_re
     header.message_flags[2] |= WIRE_TELLS_CLUSTER;
     fixture_say(&f, BUS_LINK_NONE, &header, BYTES_LITERAL(""));
     say_offset_of(&f, 'b', 0);
-    fixture_live(&f, FIXTURE_NT * 2, "bd");
+    fixture_live(&f, FIXTURE_NT - 200, "bd");
     cr_assert(bus_awaits_successor(f.bus));
+    fixture_live(&f, 300, "bd");
+    cr_assert(!bus_awaits_successor(f.bus), "for one node timeout");
     fixture_end(&f);
 }
 
@@ -594,7 +604,7 @@ Test(data_origin, a_primary_without_data_waits_for_a_replica_that_missed_its_ele
     struct fixture f;
     start_as_empty_winner(&f, " 0-16383", "");
     say_offset_of(&f, 'b', 100);
-    fixture_live(&f, 2000, "b");
+    fixture_live(&f, FIXTURE_NT, "");
     cr_assert(bus_awaits_successor(f.bus));
     say_offset_of(&f, 'b', 0);
     fixture_tick(&f);

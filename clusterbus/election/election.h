@@ -5,6 +5,7 @@
  */
 #pragma once
 
+#include "clusterbus/election/restart_rule.h"
 #include "clusterbus/slots/slots.h"
 
 #define OFFSET_UNKNOWN UINT64_MAX
@@ -35,12 +36,10 @@ struct manual_failover {
 
 /* See successor.c. */
 struct successor_wait {
-    uint64_t end_ms;         /* When to give up; 0: no replica was asked yet. */
-    uint64_t run_ms;         /* When that was last checked. */
-    uint32_t election_count; /* How often a replica has asked a majority for votes. */
-    uint64_t loaded_offset;  /* Where the data ended when this node started. */
-    bool may_be_old;         /* The data is from a snapshot after which writes may have come. */
-    uint64_t warned_tick;
+    struct restart_facts facts;
+    enum restart_outcome outcome;
+    uint64_t run_ms;  /* When the outcome was decided. */
+    uint64_t told_ms; /* When this node last said that it has failed. */
 };
 
 struct elections {
@@ -50,7 +49,8 @@ struct elections {
     uint64_t last_vote_epoch;
     /* The follow number to which the slots' `linked` belongs; 0: not linked since the start. */
     uint64_t linked_follow_number;
-    uint64_t linked_ms; /* The last tick at which the link was up. */
+    uint64_t hand_over_end_ms; /* A change of role until then is a hand-over. */
+    uint64_t change_count;     /* Of the facts, at the hand-over or the start. */
     /* The primary that has all of this replica's data; zero: unknown. This node's own id if it had
      * no keys when it became a replica. */
     struct node_id copied_from;
@@ -61,6 +61,15 @@ struct elections {
 
 static inline void failover_cancel(struct bus *bus) {
     bus->elections->current = (struct election){0};
+}
+
+static inline int compare_numbers(uint64_t a, uint64_t b) {
+    return (a > b) - (a < b);
+}
+
+/* The operator prefers any replica to an outage, even one without its shard's data. */
+static inline bool failover_accepts_any_data(const struct bus *bus) {
+    return bus->config.allow_data_loss || bus->config.replica_validity_factor == 0;
 }
 
 /* ---- roles.c ---- */
@@ -79,11 +88,12 @@ void failover_note_failure(struct bus *bus); /* Acts on gossip's `primary_has_fa
 void failover_note_end(struct bus *bus, const struct node *node);
 void failover_run(struct bus *bus);
 void failover_note_link(struct bus *bus); /* Called at each tick of a replica. */
-/* True when the data is complete and of this shard. Otherwise this node must never become its
- * primary. */
+/* True when the data is complete and of this shard. */
 bool failover_has_data(const struct bus *bus);
 /* The data of this replica is recent enough for it to take over by itself. */
 bool failover_has_recent_data(const struct bus *bus);
+/* Whether `a` goes before `b` if their data is equal. */
+bool failover_is_preferred(const struct bus *bus, const struct node *a, const struct node *b);
 void failover_explain_not_standing(struct bus *bus);
 void failover_on_vote_request(struct bus *bus, struct node *sender,
                               const struct wire_message *message);
@@ -98,13 +108,30 @@ void manual_failover_expire(struct bus *bus);
 void manual_failover_reset(struct bus *bus);
 void manual_failover_on_request(struct bus *bus, struct link *link, struct node *sender);
 
-void successor_await(struct bus *bus, enum bus_loaded loaded); /* Called after the start. */
-void successor_run(struct bus *bus);
-/* True while this primary may have an old snapshot, and a replica has yet to say what it has. For
- * the node timeout at most. */
-bool successor_awaits_answer(const struct bus *bus);
-void successor_warn_of_waiting(struct bus *bus, const char *problem); /* At each tick. */
-void successor_note_election(struct bus *bus); /* A replica of mine asks for votes. */
+void successor_await(struct bus *bus, enum bus_loaded loaded, bool has_stopped_cleanly);
+void successor_run(struct bus *bus); /* At each tick. */
+void successor_tell_outage(struct bus *bus);
+void successor_end_wait(struct bus *bus); /* This primary serves from now on. */
+
+static inline enum restart_outcome successor_outcome(const struct bus *bus) {
+    return bus->gossip->data.awaits_successor ? bus->elections->successor.outcome : RESTART_SERVE;
+}
+
+/* A restarted primary that answers decides which of its replicas may stand. */
+static inline bool successor_is_chosen_by(const struct bus *bus, const struct node *primary) {
+    return primary->data.flags & WIRE_DATA_IS_UNDECIDED &&
+           bus->now_ms - primary->data_received_ms <= bus->config.node_timeout_ms;
+}
+
+enum bus_result hand_over_start(struct bus *bus);
+void hand_over_run(struct bus *bus); /* At each step. */
+bool hand_over_may_be_undone(const struct bus *bus);
+void hand_over_undo(struct bus *bus);
+void hand_over_note_claim(struct bus *bus, const struct node *sender); /* Before it is applied. */
+
+static inline bool hand_over_is_running(const struct bus *bus) {
+    return bus->now_ms <= bus->elections->hand_over_end_ms;
+}
 
 void replica_migration_note(struct bus *bus, struct node *node);
 void replica_migration_run(struct bus *bus, uint32_t max_replicas);

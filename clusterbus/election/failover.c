@@ -10,7 +10,6 @@
 #define ELECTION_NEWS_MS 200u
 #define ELECTION_SPREAD_MS 50u /* How long FAIL takes to reach all voters. */
 #define RETRY_MS 250u
-#define DEATH_NEWS_MS 1000u /* How long it may take to notice the end of a process. */
 
 static bool is_manual(const struct bus *bus) {
     return bus->elections->manual.end_ms != 0 && bus->elections->manual.can_start;
@@ -38,7 +37,6 @@ void failover_note_link(struct bus *bus) {
         bus->elections->copied_from = (struct node_id){0};
     bool is_new = link != BUS_PRIMARY_NEVER_LINKED &&
                   bus->elections->linked_follow_number != bus->gossip->data.follow_number;
-    if (link == BUS_PRIMARY_LINKED) bus->elections->linked_ms = bus->now_ms;
     if (link != BUS_PRIMARY_LINKED && !is_new) return;
     memcpy(bus->slot_state->linked, slot_map_bitmap_view(bus->slots, bus->myself->primary->member),
            BUS_SLOT_BYTES);
@@ -72,7 +70,6 @@ static bool holds_its_keys(const struct bus *bus, const struct node *primary) {
 }
 
 bool failover_has_data(const struct bus *bus) {
-    if (bus->config.allow_data_loss) return true;
     if (bus->gossip->data.origin == DATA_OF_OTHERS || bus->facts.data_are_incomplete) return false;
     return bus->myself->primary == NULL || holds_its_keys(bus, bus->myself->primary);
 }
@@ -93,61 +90,33 @@ static bool data_are_too_old(const struct bus *bus) {
     return age_ms > bus->config.repl_ping_period_ms + timeout_ms * factor;
 }
 
-/* My primary says that it has failed, and at which offset its data ends: before mine. Then the age
- * of my data does not matter. */
-static bool is_wanted(const struct bus *bus) {
-    const struct node *primary = bus->myself->primary;
-    return primary->gave_up_ms != 0 &&
-           bus->now_ms - primary->gave_up_ms <= bus->config.node_timeout_ms * 2 &&
-           my_told_offset(bus) > primary->repl_offset;
-}
-
-/* The link has lasted as long as the primary, so it has brought the keys of all its slots. The news
- * of the last ones may come later, and from other nodes. */
-static bool was_linked_to_the_end(const struct bus *bus) {
-    const struct node *primary = bus->myself->primary;
-    if (bus->elections->linked_follow_number != bus->gossip->data.follow_number ||
-        bus->elections->linked_ms == 0 || !node_is(primary, BUS_NODE_FAILED))
-        return false;
-    uint64_t end_ms = bus->elections->linked_ms + DEATH_NEWS_MS;
-    /* Unless its death is evident, others wait for the node timeout before they agree. */
-    bool is_silent_since = primary->ping_sent_ms != 0 && primary->ping_sent_ms <= end_ms;
-    return primary->failed_ms <= end_ms + (is_silent_since ? bus->config.node_timeout_ms * 2 : 0);
-}
-
-/* My primary has got slots from other shards while I was not linked to it: I have none of their
- * keys. Losing whole slots is worse than waiting for the primary. */
-static bool lacks_new_slots(const struct bus *bus) {
-    if (bus->elections->linked_follow_number == 0 || bus->config.allow_data_loss) return false;
-    if (was_linked_to_the_end(bus)) return false;
-    const uint8_t *served = slot_map_bitmap_view(bus->slots, bus->myself->primary->member);
-    for (uint32_t i = 0; i < SLOT_WORDS; i++)
-        if (slot_bits_word(served, i) & ~slot_bits_word(bus->slot_state->linked, i)) return true;
-    return false;
-}
-
 static bool may_lack_confirmed_writes(const struct bus *bus) {
     return bus->gossip->data.out_of_sync_ms != 0 && !bus->config.allow_data_loss;
 }
 
 bool failover_has_recent_data(const struct bus *bus) {
-    return !data_are_too_old(bus) && !lacks_new_slots(bus) && !may_lack_confirmed_writes(bus);
+    return !data_are_too_old(bus) && !may_lack_confirmed_writes(bus);
 }
 
 static bool may_stand(const struct bus *bus) {
-    /* A primary without slots has nothing to take over. */
-    bool may_by_itself = node_is_voting(bus, bus->myself->primary) &&
-                         !bus->config.replica_no_failover &&
-                         (failover_has_recent_data(bus) || is_wanted(bus));
-    return (is_manual(bus) || may_by_itself) && failover_has_data(bus);
+    const struct node *primary = bus->myself->primary;
+    if (!failover_accepts_any_data(bus) && !failover_has_data(bus)) return false;
+    if (is_manual(bus)) return true;
+    if (!node_is_voting(bus, primary) || bus->config.replica_no_failover) return false;
+    if (successor_is_chosen_by(bus, primary)) return primary->data.flags & WIRE_DATA_CHOOSES_YOU;
+    /* A primary of an earlier release chooses nobody, and waits for any replica with more data. */
+    return failover_has_recent_data(bus) ||
+           (!primary->tells_data && failure_is_own_word(bus, primary) &&
+            my_told_offset(bus) > primary->repl_offset);
 }
 
 /* Otherwise an operator sees a shard without a primary, and a replica that does nothing. */
 void failover_explain_not_standing(struct bus *bus) {
     if (bus->elections->current.is_explained || !node_is_voting(bus, bus->myself->primary)) return;
+    if (successor_is_chosen_by(bus, bus->myself->primary)) return;
     bus->elections->current.is_explained = true;
     const char *reason;
-    if (!failover_has_data(bus)) {
+    if (!failover_accepts_any_data(bus) && !failover_has_data(bus)) {
         reason = "it has none of its primary's data. If that is gone for good: CONFIG SET "
                  "cluster-allow-data-loss yes";
     } else if (bus->config.replica_no_failover) {
@@ -155,9 +124,6 @@ void failover_explain_not_standing(struct bus *bus) {
     } else if (may_lack_confirmed_writes(bus)) {
         reason = "it was not in sync when the metadata log ended, and may lack confirmed writes. "
                  "To do without them: CLUSTER FAILOVER FORCE";
-    } else if (lacks_new_slots(bus)) {
-        reason = "its primary got slots while the two were not linked. To do without their keys: "
-                 "CLUSTER FAILOVER FORCE";
     } else {
         reason = "its data may be too old (cluster-replica-validity-factor). To use it all the "
                  "same: CLUSTER FAILOVER FORCE";
@@ -167,22 +133,48 @@ void failover_explain_not_standing(struct bus *bus) {
 
 /* Whether this replica of my primary may take over in my place. */
 static bool is_rival(const struct bus *bus, const struct node *sibling) {
-    return sibling != bus->myself && !node_is(sibling, BUS_NODE_NOFAILOVER | BUS_NODE_FAILED);
+    return sibling != bus->myself && !node_is(sibling, BUS_NODE_NOFAILOVER | BUS_NODE_FAILED) &&
+           !successor_is_chosen_by(bus, bus->myself->primary);
 }
 
-/* How many replicas of the same primary should ask before me: those with more data, then those with
- * smaller ids. */
-static uint32_t my_rank(const struct bus *bus) {
+static uint64_t priority_of(const struct bus *bus, const struct node *node) {
+    return node == bus->myself ? bus->config.replica_priority : node->data.priority;
+}
+
+bool failover_is_preferred(const struct bus *bus, const struct node *a, const struct node *b) {
+    int order = compare_numbers(priority_of(bus, a), priority_of(bus, b));
+    return order != 0 ? order < 0 : node_id_compare(&a->id, &b->id) < 0;
+}
+
+static bool goes_first(const struct bus *bus, const struct node *rival) {
+    struct bus_history mine = data_history(bus);
+    struct bus_history its = rival->data.history;
+    struct bus_history served = bus->myself->primary->data.history;
+    int order = compare_numbers(rival->repl_offset, my_told_offset(bus));
+    if (rival->tells_data && its.id == mine.id && mine.id != 0)
+        order = compare_numbers(its.offset, mine.offset);
+    else if (rival->tells_data && (mine.id != 0) != (its.id != 0))
+        order = its.id != 0 ? 1 : -1;
+    else if (rival->tells_data && mine.id != 0 && served.id != 0)
+        order = compare_numbers(history_shared(served, its), history_shared(served, mine));
+    return order != 0 ? order > 0 : failover_is_preferred(bus, rival, bus->myself);
+}
+
+/* Rivals that can't hear each other each believe that they have more data. Half a turn keeps their
+ * requests apart. */
+static uint64_t rivals_turns_ms(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
-    uint64_t mine = my_told_offset(bus);
-    uint32_t rank = 0;
+    uint64_t turns_ms = 0;
     for (uint32_t i = 0; i < primary->replica_count; i++) {
         const struct node *other = primary->replicas[i];
         if (!is_rival(bus, other)) continue;
-        rank += other->repl_offset > mine ||
-                (other->repl_offset == mine && node_id_compare(&other->id, &bus->myself->id) < 0);
+        if (goes_first(bus, other))
+            turns_ms += ELECTION_RANK_MS;
+        else if (other->data_received_ms < bus->elections->current.since_ms &&
+                 failover_is_preferred(bus, other, bus->myself))
+            turns_ms += ELECTION_RANK_MS / 2;
     }
-    return rank;
+    return turns_ms;
 }
 
 /* When several shards fail together, their replicas take turns, since only one can win in an
@@ -201,23 +193,25 @@ static uint32_t my_shards_rank(const struct bus *bus) {
 }
 
 static uint64_t my_turn_ms(const struct bus *bus) {
-    return (uint64_t)my_rank(bus) * ELECTION_RANK_MS +
-           (uint64_t)my_shards_rank(bus) * ELECTION_SHARD_MS;
+    return rivals_turns_ms(bus) + (uint64_t)my_shards_rank(bus) * ELECTION_SHARD_MS;
 }
 
 static void schedule(struct bus *bus) {
     struct election *election = &bus->elections->current;
     *election = (struct election){.is_scheduled = true,
                                   .since_ms = bus->now_ms,
-                                  .turn_ms = my_turn_ms(bus),
                                   .is_quick = failure_is_evident(bus, bus->myself->primary)};
+    election->turn_ms = my_turn_ms(bus);
     election->news_ms = election->is_quick
                             ? ELECTION_NEWS_MS
                             : ELECTION_DELAY_MS + rng_below(bus->rng, ELECTION_RANDOM_MS);
     election->at_ms = bus->now_ms + election->news_ms + election->turn_ms;
     bus_log(bus, LOG_LEVEL_NOTICE, "Start of election delayed for %llu milliseconds (rank #%u)",
-            (unsigned long long)(election->at_ms - bus->now_ms), my_rank(bus));
+            (unsigned long long)(election->at_ms - bus->now_ms),
+            (unsigned)(rivals_turns_ms(bus) / ELECTION_RANK_MS));
     message_broadcast_pong(bus, true);
+    for (uint32_t i = 0; i < bus->myself->primary->replica_count; i++)
+        message_ping_if_idle(bus, bus->myself->primary->replicas[i]);
 }
 
 /* Whether all siblings that may take over have told how much they have. */
@@ -346,12 +340,9 @@ void failover_run(struct bus *bus) {
     failover_note_failure(bus);
     bus->elections->wants_failover = false;
     const struct node *primary = bus->myself->primary;
-    bus->gossip->data.lacks_primarys_keys = false;
     if (i_am_primary(bus) || primary == NULL || i_am_bound(bus)) return;
     if (!node_is(primary, BUS_NODE_FAILED) && !is_manual(bus)) return;
     if (!may_stand(bus)) {
-        /* A primary that has lost its data waits for as long as a replica tells an offset. */
-        bus->gossip->data.lacks_primarys_keys = !holds_its_keys(bus, primary);
         failover_explain_not_standing(bus);
         return;
     }
@@ -402,11 +393,9 @@ void failover_on_vote(struct bus *bus, struct node *sender, const struct wire_me
 
 /* After a vote the shard's other replicas get none until the winner is known. The candidate itself
  * may ask again: when several shards fail together, another one may have won its first epoch. */
-static bool has_voted_lately(const struct bus *bus, const struct node *sender) {
-    const struct node *primary = sender->primary;
+static bool has_voted_lately(const struct bus *bus, const struct node *primary) {
     return primary->voted_ms != 0 &&
-           bus->now_ms - primary->voted_ms < bus->config.node_timeout_ms * 2 &&
-           !node_id_equal(&primary->voted_for, &sender->id);
+           bus->now_ms - primary->voted_ms < bus->config.node_timeout_ms * 2;
 }
 
 /* Why a candidate gets no vote; NULL: it gets one. `*out_owner` is the node whose claim the
@@ -425,9 +414,8 @@ static const char *refusal(const struct bus *bus, const struct node *sender,
     /* By an operator. */
     bool is_forced = header->message_flags[0] & WIRE_FORCE_VOTE;
     if (!is_failed && !is_forced) return "its primary is up";
-    if (has_voted_lately(bus, sender)) return "I have voted about its primary lately";
-    if (header->repl_offset == 0 && primary->repl_offset > 0 && !is_forced)
-        return "it has none of its primary's data";
+    if (has_voted_lately(bus, primary) && !node_id_equal(&primary->voted_for, &sender->id))
+        return "I have voted about its primary lately";
 
     const uint8_t *owned = slot_map_bitmap_view(bus->slots, primary->member);
     for (uint32_t i = 0; i < SLOT_WORDS; i++) {
@@ -458,7 +446,6 @@ static void let_sibling_go_first(struct bus *bus, const struct node *sender) {
 void failover_on_vote_request(struct bus *bus, struct node *sender,
                               const struct wire_message *message) {
     const struct node *owner = NULL;
-    if (sender->primary == bus->myself) successor_note_election(bus);
     let_sibling_go_first(bus, sender);
     const char *why = refusal(bus, sender, &message->header, &owner);
     if (owner != NULL && node_is_reachable(sender))
@@ -469,7 +456,8 @@ void failover_on_vote_request(struct bus *bus, struct node *sender,
         return;
     }
     bus->elections->last_vote_epoch = bus->gossip->current_epoch;
-    sender->primary->voted_ms = bus->now_ms;
+    /* A repeated vote does not extend the pause, or split votes would stay split. */
+    if (!has_voted_lately(bus, sender->primary)) sender->primary->voted_ms = bus->now_ms;
     sender->primary->voted_for = sender->id;
     /* PERSIST comes first: the vote is on disk before another node hears of it. */
     bus_save_durably(bus);

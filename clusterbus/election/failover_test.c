@@ -476,7 +476,8 @@ Test(failover, a_replica_waits_for_the_end_of_its_dead_primarys_stream_for_the_n
     fixture_end(&f);
 }
 
-Test(failover, a_replica_without_data_gets_no_vote_unless_it_is_forced) {
+/* Only cluster-replica-validity-factor 0 lets it ask. */
+Test(failover, a_replica_without_data_gets_the_vote_that_it_asks_for) {
     struct fixture f;
     struct wire_header header;
     struct bytes none = {NULL, 0};
@@ -486,9 +487,6 @@ Test(failover, a_replica_without_data_gets_no_vote_unless_it_is_forced) {
     fixture_header(&f, 'e', WIRE_VOTE_REQUEST, &header);
     header.current_epoch = 9;
     header.repl_offset = 0;
-    fixture_say(&f, BUS_LINK_NONE, &header, none);
-    cr_assert(!fixture_sent(&f, 'e', WIRE_VOTE, NULL));
-    header.message_flags[0] = WIRE_FORCE_VOTE;
     fixture_say(&f, BUS_LINK_NONE, &header, none);
     cr_assert(fixture_sent(&f, 'e', WIRE_VOTE, NULL));
     fixture_end(&f);

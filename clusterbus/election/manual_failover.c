@@ -56,7 +56,8 @@ enum bus_result manual_failover_start(struct bus *bus, enum bus_command_type typ
     if (type == BUS_COMMAND_FAILOVER &&
         (node_is(primary, BUS_NODE_FAILED) || !node_is_reachable(primary)))
         return BUS_FAILOVER_PRIMARY_DOWN;
-    if (type != BUS_COMMAND_FAILOVER && !failover_has_data(bus)) return BUS_FAILOVER_NO_DATA;
+    if (type != BUS_COMMAND_FAILOVER && !failover_accepts_any_data(bus) && !failover_has_data(bus))
+        return BUS_FAILOVER_NO_DATA;
 
     manual_failover_reset(bus);
     start_timeout(bus);

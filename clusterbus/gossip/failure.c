@@ -181,6 +181,7 @@ bool state_can_be_replaced(const struct bus *bus) {
 }
 
 static bool is_heard(const struct bus *bus, const struct node *node) {
+    if (failure_is_own_word(bus, node)) return true;
     /* If this node is cut off, the others may replace it as soon as they see it die. */
     return !node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED) &&
            !(is_gone(bus, node) && state_can_be_replaced(bus));
@@ -198,6 +199,7 @@ static bool is_in_contact(const struct bus *bus, const struct node *node) {
 bool state_misses_replica(const struct bus *bus) {
     for (uint32_t i = 0; i < bus->myself->replica_count; i++) {
         const struct node *replica = bus->myself->replicas[i];
+        if (node_is(replica, BUS_NODE_NOFAILOVER)) continue;
         if (replica->answered_ms == 0 || !is_in_contact(bus, replica)) return true;
     }
     return false;

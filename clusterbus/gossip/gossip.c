@@ -219,7 +219,7 @@ void gossip_apply_extensions(struct bus *bus, struct node *sender,
             names[which] = text;
         } else if (extension.type != WIRE_EXTENSION_FORGOTTEN &&
                    extension.type != WIRE_EXTENSION_SHARD_ID &&
-                   extension.type != WIRE_EXTENSION_LOG) {
+                   extension.type != WIRE_EXTENSION_LOG && extension.type != WIRE_EXTENSION_DATA) {
             bus_log(bus, LOG_LEVEL_DEBUG, "Skipped an extension of type %u", extension.type);
         }
     }

@@ -28,9 +28,17 @@ enum data_origin {
 struct own_data {
     enum data_origin origin; /* In nodes.conf, unless it is the first start. */
     bool has_loaded_keys;
-    bool lacks_primarys_keys; /* As a replica of a failed primary: all keys are of other slots. */
-    bool awaits_successor;    /* As a primary: a replica may have newer data. */
-    uint64_t follow_number;   /* Number of the last BECOME_REPLICA. */
+    bool is_leftover;          /* Loaded from a file that no option keeps up to date. */
+    bool is_from_log;          /* Loaded from an append-only file, and not fed since. */
+    struct bus_history served; /* The last that this node served or followed. In nodes.conf. */
+    bool awaits_successor;     /* As a primary: a replica may have newer data. */
+    struct node_id chosen;     /* The replica that is to take over then; zero: none. */
+    /* The config epoch of a hand-over, on its old and on its new primary. In nodes.conf. */
+    uint64_t handed_over_epoch, taken_over_epoch;
+    uint64_t predecessor; /* node_id_hash of that old primary. In nodes.conf. */
+    uint64_t ended_id;    /* A history whose primary has stopped cleanly. In nodes.conf. */
+    bool has_stopped;
+    uint64_t follow_number; /* Number of the last BECOME_REPLICA. */
     /* When a log ended with this replica outside a confirming set; 0: it has caught up since. */
     uint64_t out_of_sync_ms;
 };
@@ -141,7 +149,6 @@ static inline uint64_t my_offset(const struct bus *bus) {
 /* The same as it is told to others, for whom 0 means that this node has no data of its shard. Data
  * from an append-only file or from an earlier primary counts as 1. */
 static inline uint64_t my_told_offset(const struct bus *bus) {
-    if (bus->gossip->data.lacks_primarys_keys && !i_am_primary(bus)) return 0;
     if (my_offset(bus) > 0 || i_am_primary(bus)) return my_offset(bus);
     bool has_keys = bus->facts.stream_number == 0 ? bus->gossip->data.has_loaded_keys
                                                   : bus->host.key_count(bus->host.context) > 0;
@@ -162,12 +169,34 @@ static inline bool i_am_seeking(const struct bus *bus) {
            slot_map_assigned_count(bus->slots) == 0;
 }
 
+/* ---- data_status.c ---- */
+
+/* The history of this node's data; zero if the data is not a copy of its shard's. */
+struct bus_history data_history(const struct bus *bus);
+/* The flags of enum wire_data_flag that don't depend on the receiver. */
+uint64_t data_flags(const struct bus *bus);
+/* False: there is nothing to tell that node. */
+bool data_status_for(const struct bus *bus, const struct node *to, struct wire_data_status *out);
+void data_status_note(struct bus *bus, struct node *sender, const struct wire_message *message);
+void data_note_history(struct bus *bus); /* At each step. */
+
+static inline bool node_is_shard_mate(const struct bus *bus, const struct node *node) {
+    return node_same_shard(node, bus->myself) || node->primary == bus->myself ||
+           node == bus->myself->primary;
+}
+
+/* The node has been heard, and did not say that it still has the data of a hand-over. */
+static inline bool node_has_changed_data(const struct node *node) {
+    return node->answered_ms != 0 && !(node->data.flags & WIRE_DATA_IS_UNCHANGED);
+}
+
 /* ---- links.c ---- */
 
 struct link *link_find(const struct bus *bus, uint64_t id);
 void link_dial(struct bus *bus, struct node *node);
 void link_accept(struct bus *bus, uint64_t id, const char *peer_ip, const char *local_ip);
 void link_connected(struct bus *bus, struct link *link, const char *local_ip);
+void link_greet(struct bus *bus, struct link *link); /* Sends the first PING or MEET. */
 void link_progress(struct bus *bus, struct link *link, bool is_received);
 /* The adapter has closed it, or could not connect. */
 void link_closed(struct bus *bus, struct link *link, bool is_refused);
@@ -179,6 +208,11 @@ void links_destroy_all(struct bus *bus);
 
 static inline bool node_is_reachable(const struct node *node) {
     return node->out_link != NULL && node->out_link->is_connected;
+}
+
+static inline bool node_answers(const struct node *node) {
+    return node->answered_ms != 0 && node_is_reachable(node) &&
+           !node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED);
 }
 
 /* ---- open_runs.c ---- */

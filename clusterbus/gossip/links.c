@@ -88,6 +88,11 @@ void link_connected(struct bus *bus, struct link *link, const char *local_ip) {
     struct node *node = link->node;
     if (node->is_refused) bus->wants_state = true;
     node->is_refused = false;
+    link_greet(bus, link);
+}
+
+void link_greet(struct bus *bus, struct link *link) {
+    struct node *node = link->node;
     uint64_t ping_sent_ms = node->ping_sent_ms;
     /* Who was lost may have left its address to a node of another cluster. */
     bool meets =

@@ -43,9 +43,8 @@ static void fill_header(const struct bus *bus, enum wire_type type, struct wire_
     out->current_epoch = bus->gossip->current_epoch;
     out->config_epoch = primary->config_epoch;
     out->repl_offset = my_told_offset(bus);
-    /* 0 would tell the voters that there is no data. */
-    if (type == WIRE_VOTE_REQUEST && out->repl_offset == 0)
-        out->repl_offset = bus->host.key_count(bus->host.context) > 0;
+    /* Voters of earlier releases refuse a candidate that tells 0. */
+    if (type == WIRE_VOTE_REQUEST && out->repl_offset == 0) out->repl_offset = 1;
     out->sender = me->id;
     out->slots = slot_map_bitmap_view(bus->slots, primary->member);
     if (me->primary != NULL) out->replica_of = me->primary->id;
@@ -63,9 +62,25 @@ static void fill_header(const struct bus *bus, enum wire_type type, struct wire_
         out->message_flags[0] |= WIRE_PAUSED;
 }
 
+static bool leads_to_dunlin(const struct link *link) {
+    return link->peer_is_dunlin || (link->node != NULL && link->node->own_flags != 0);
+}
+
+/* Other servers may give the header's reserved bytes a meaning, so only Dunlin's nodes get ours. A
+ * cluster with unsharded databases has no other members. */
 static void send_packet(struct bus *bus, struct link *link, struct bus_packet *packet,
                         enum wire_type type) {
-    effects_send(bus->out, link->id, packet);
+    if (leads_to_dunlin(link) || bus->config.unsharded_checksum != 0 ||
+        !wire_has_ids(bytes_of(packet->data, packet->len))) {
+        effects_send(bus->out, link->id, packet);
+    } else {
+        struct bus_packet *copy = packet_create(packet->len);
+        memcpy(copy->data, packet->data, packet->len);
+        wire_withhold_ids(copy->data);
+        effects_send(bus->out, link->id, copy);
+        bus_packet_unref(copy);
+        link->has_withheld_ids = true;
+    }
     bus->gossip->traffic.sent[type]++;
     bus->gossip->traffic.sent_bytes[type] += packet->len;
 }
@@ -223,11 +238,15 @@ void message_send_gossip(struct bus *bus, struct link *link, enum wire_type type
                             i_am_primary(bus) && link->is_outbound && !i_am_bound(bus);
     bool tells_log = sends_extensions &&
                      (link->peer_speaks_log || (node != NULL && node->kind == NODE_SPEAKS_LOG));
+    struct wire_data_status data;
+    bool tells_data = sends_extensions && node != NULL && leads_to_dunlin(link) &&
+                      data_status_for(bus, node, &data);
     if (bus->table->blacklist_count > 0) blacklist_purge(bus);
 
     size_t cap = WIRE_HEADER_SIZE + (wanted + urgent) * (size_t)WIRE_GOSSIP_SIZE +
                  (sends_extensions ? extensions_size(bus) : 0) +
                  (tells_open_slots ? open_slots_size(bus) : 0) +
+                 (tells_data ? WIRE_EXTENSION_SIZE(sizeof(data)) : 0) +
                  (tells_log ? WIRE_EXTENSION_SIZE(WIRE_LOG_STATUS_LEN) : 0);
     struct bus_packet *packet = packet_create((uint32_t)cap);
     struct wire_header header;
@@ -238,6 +257,8 @@ void message_send_gossip(struct bus *bus, struct link *link, enum wire_type type
                               &header.gossip_count);
     if (sends_extensions) end = put_extensions(bus, end, &header.extension_count);
     if (tells_open_slots) end = open_slots_put(bus, end, &header);
+    if (tells_data) end = wire_put_data_status(end, &data);
+    header.extension_count += tells_data;
     if (tells_log) end = put_log_status(bus, node, end, &header);
     wire_put_header(packet->data, &header);
     wire_finish(packet->data, end);
@@ -371,6 +392,8 @@ static struct bus_packet *publish_packet(struct bus *bus, enum wire_type type, b
         struct bus_packet *packet = start_packet(bus, type, extra, 0);
         packet->is_message = true;
         wire_put_publish(packet->data + WIRE_HEADER_SIZE, channel, message);
+        /* Once for all receivers: Dunlin's nodes get the light form. */
+        if (bus->config.unsharded_checksum == 0) wire_withhold_ids(packet->data);
         return packet;
     }
     struct bus_packet *packet = packet_create(WIRE_LIGHT_HEADER_SIZE + extra);

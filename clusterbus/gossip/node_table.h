@@ -13,8 +13,10 @@ struct link {
     bool is_connected;
     bool peer_has_extensions;
     bool peer_speaks_log;
-    bool has_spoken; /* A packet has arrived on it. */
-    bool is_closed;  /* Closed in this step; freed when the step ends. */
+    bool peer_is_dunlin;
+    bool has_withheld_ids; /* From a PING or MEET, which is repeated if the peer is Dunlin. */
+    bool has_spoken;       /* A packet has arrived on it. */
+    bool is_closed;        /* Closed in this step; freed when the step ends. */
     uint64_t created_ms;
     uint64_t heard_ms;    /* When a packet last came on it. */
     uint64_t progress_ms; /* When a part of a long packet was last received or sent. */
@@ -92,6 +94,8 @@ struct node {
     uint64_t met_ms;
     uint64_t repl_offset;
     bool claims_primary; /* In the same header. A metadata log may give it another role. */
+    bool tells_data;     /* Its last packet with gossip had `data`, which is zero otherwise. */
+    struct wire_data_status data;
     uint64_t gossip_ms;  /* When its last packet with gossip came. It names all whom it suspects. */
     uint64_t vote_epoch; /* The election epoch in which it has voted for this node. */
     char ip[BUS_IP_CAP];

@@ -256,19 +256,27 @@ bool wire_find_shard_id(const struct wire_message *message, struct node_id *out)
 
 _Static_assert(sizeof(struct wire_log_status) == WIRE_LOG_STATUS_LEN, "it has only numbers");
 
-bool wire_find_log_status(const struct wire_message *message, struct wire_log_status *out) {
+/* Reads an extension into a struct of `len` bytes that has only numbers of 64 bits. */
+static bool find_numbers(const struct wire_message *message, uint16_t type, void *out, size_t len) {
     struct bytes cursor = message->extensions;
     struct wire_extension extension;
     while (wire_extension_next(&cursor, &extension)) {
-        if (extension.type != WIRE_EXTENSION_LOG || extension.data.len < WIRE_LOG_STATUS_LEN)
-            continue;
-        uint64_t numbers[WIRE_LOG_STATUS_LEN / 8];
-        for (size_t i = 0; i < ARRAY_COUNT(numbers); i++)
-            numbers[i] = wire_get_u64(extension.data.data + i * 8);
-        memcpy(out, numbers, sizeof(*out));
+        if (extension.type != type || extension.data.len < len) continue;
+        for (size_t at = 0; at < len; at += 8) {
+            uint64_t number = wire_get_u64(extension.data.data + at);
+            memcpy((uint8_t *)out + at, &number, 8);
+        }
         return true;
     }
     return false;
+}
+
+bool wire_find_log_status(const struct wire_message *message, struct wire_log_status *out) {
+    return find_numbers(message, WIRE_EXTENSION_LOG, out, sizeof(*out));
+}
+
+bool wire_find_data_status(const struct wire_message *message, struct wire_data_status *out) {
+    return find_numbers(message, WIRE_EXTENSION_DATA, out, sizeof(*out));
 }
 
 bool wire_text(struct bytes field, struct bytes *out) {
@@ -313,6 +321,18 @@ uint8_t *wire_put_header(uint8_t *out, const struct wire_header *header) {
     return out + size;
 }
 
+bool wire_has_ids(struct bytes packet) {
+    static const uint8_t zeros[AT_OTHER_PORT - AT_CLUSTER_ID];
+    bool is_light;
+    return wire_peek_type(packet, &is_light) < BUS_MESSAGE_TYPE_COUNT && !is_light &&
+           memcmp(packet.data + AT_CLUSTER_ID, zeros, sizeof(zeros)) != 0;
+}
+
+void wire_withhold_ids(uint8_t *packet) {
+    memset(packet + AT_CLUSTER_ID, 0, AT_OTHER_PORT - AT_CLUSTER_ID);
+    packet[AT_MESSAGE_FLAGS + 1] |= WIRE_WITHHOLDS_IDS;
+}
+
 uint8_t *wire_put_gossip(uint8_t *out, const struct wire_gossip *entry) {
     memset(out, 0, WIRE_GOSSIP_SIZE);
     memcpy(out, entry->id.text, NODE_ID_LENGTH);
@@ -335,13 +355,22 @@ uint8_t *wire_put_extension(uint8_t *out, uint16_t type, struct bytes data) {
     return out + size;
 }
 
+static uint8_t *put_numbers(uint8_t *out, uint16_t type, const void *numbers, size_t len) {
+    uint8_t *end = wire_put_extension(out, type, bytes_of(numbers, len));
+    for (uint8_t *at = out + WIRE_EXTENSION_HEAD; at < end; at += 8) {
+        uint64_t number;
+        memcpy(&number, at, 8);
+        wire_put_u64(at, number);
+    }
+    return end;
+}
+
 uint8_t *wire_put_log_status(uint8_t *out, const struct wire_log_status *status) {
-    uint64_t numbers[WIRE_LOG_STATUS_LEN / 8];
-    uint8_t data[WIRE_LOG_STATUS_LEN];
-    memcpy(numbers, status, sizeof(numbers));
-    for (size_t i = 0; i < ARRAY_COUNT(numbers); i++)
-        wire_put_u64(data + i * 8, numbers[i]);
-    return wire_put_extension(out, WIRE_EXTENSION_LOG, bytes_of(data, sizeof(data)));
+    return put_numbers(out, WIRE_EXTENSION_LOG, status, sizeof(*status));
+}
+
+uint8_t *wire_put_data_status(uint8_t *out, const struct wire_data_status *status) {
+    return put_numbers(out, WIRE_EXTENSION_DATA, status, sizeof(*status));
 }
 
 uint8_t *wire_put_fail(uint8_t *out, const struct node_id *failed) {

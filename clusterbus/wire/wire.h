@@ -71,6 +71,7 @@ enum wire_own_flag { /* mflags[2], which no other server uses. */
 
 /* mflags[1], which no other server uses either. Release 0.1.0 uses its upper four bits. */
 #define WIRE_SPEAKS_LOG 0x08u
+#define WIRE_WITHHOLDS_IDS 0x04u /* See wire_withhold_ids. */
 
 enum wire_extension_type {
     WIRE_EXTENSION_HOSTNAME,
@@ -85,6 +86,27 @@ enum wire_extension_type {
     WIRE_EXTENSION_OPEN_SLOTS = 0x444c, /* Our own extension: gossip/open_runs.c. */
     WIRE_EXTENSION_MACHINE,             /* Ours, too: cluster-announce-machine. */
     WIRE_EXTENSION_LOG,                 /* Ours, too: struct wire_log_status. */
+    WIRE_EXTENSION_DATA,                /* Ours, too: struct wire_data_status. */
+};
+
+/* What a node says about itself: docs/internals/whose-data-wins.md. */
+enum wire_data_flag {
+    WIRE_DATA_IS_EMPTY = 0x01,     /* A replica without a link and without keys. */
+    WIRE_DATA_IS_UNDECIDED = 0x02, /* A restarted primary that does not serve yet. */
+    WIRE_DATA_CHOOSES_YOU = 0x04,  /* The receiver is to take that primary's place. */
+    WIRE_DATA_HANDED_OVER = 0x08,  /* Stopped after a hand-over, and has not synchronised since. */
+    WIRE_DATA_IS_UNCHANGED =
+        0x10,                     /* Got its slots by a hand-over, and has changed no data since. */
+    WIRE_DATA_OBJECTS = 0x20,     /* The receiver's successor answers, or has changed data. */
+    WIRE_DATA_IS_YOURS = 0x40,    /* The unchanged data is from the receiver's hand-over. */
+    WIRE_DATA_HAS_STOPPED = 0x80, /* A primary's last packet after a clean stop. */
+};
+
+/* Sent within a shard, and to other nodes while a flag is set. On the wire: these numbers. */
+struct wire_data_status {
+    uint64_t flags;
+    uint64_t priority;
+    struct bus_history history; /* A primary's: the one that it serves, or served last. */
 };
 
 enum wire_log_flag {
@@ -208,6 +230,7 @@ bool wire_extension_next(struct bytes *cursor, struct wire_extension *out);
 /* False when the message has no such extension. */
 bool wire_find_shard_id(const struct wire_message *message, struct node_id *out);
 bool wire_find_log_status(const struct wire_message *message, struct wire_log_status *out);
+bool wire_find_data_status(const struct wire_message *message, struct wire_data_status *out);
 
 /* The text in an extension or a padded field, up to the first NUL. False when there is none. */
 bool wire_text(struct bytes field, struct bytes *out);
@@ -221,12 +244,18 @@ uint8_t *wire_put_header(uint8_t *out, const struct wire_header *header);
 uint8_t *wire_put_gossip(uint8_t *out, const struct wire_gossip *entry);
 uint8_t *wire_put_extension(uint8_t *out, uint16_t type, struct bytes data);
 uint8_t *wire_put_log_status(uint8_t *out, const struct wire_log_status *status);
+uint8_t *wire_put_data_status(uint8_t *out, const struct wire_data_status *status);
 uint8_t *wire_put_fail(uint8_t *out, const struct node_id *failed);
 uint8_t *wire_put_publish(uint8_t *out, struct bytes channel, struct bytes message);
 uint8_t *wire_put_update(uint8_t *out, uint64_t config_epoch, const struct node_id *node,
                          const uint8_t *slots);
 uint8_t *wire_put_module(uint8_t *out, const uint8_t *id, uint8_t type, struct bytes payload);
 void wire_finish(uint8_t *packet, uint8_t *end);
+
+/* Whether an encoded packet has anything but zeros in its header's reserved bytes. */
+bool wire_has_ids(struct bytes packet);
+/* Zeroes those bytes and sets WIRE_WITHHOLDS_IDS, for a peer that may not be Dunlin. */
+void wire_withhold_ids(uint8_t *packet);
 
 /* The bitmap of slots is most of a PING or a PONG. This replaces it, in place, with the number of
  * its edges and each edge: the first slot of a range, or the first after it. All have two bytes.

@@ -106,6 +106,7 @@ static void fill_config(const struct cluster *cluster, struct bus_config *out) {
     out->bootstrap_replicas = (uint32_t)options->bootstrap_replicas;
     copy_name(out->seeds, sizeof(out->seeds), options->seeds);
     out->replica_validity_factor = (uint32_t)options->replica_validity_factor;
+    out->replica_priority = (uint32_t)options->replica_priority;
     out->migration_barrier = (uint32_t)options->migration_barrier;
     out->tcp_port = (uint16_t)cluster->made_of.network->port;
     out->tls_port = (uint16_t)tls->port;
@@ -288,6 +289,13 @@ void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded) {
                     cluster->options->config_file, strerror(error));
 }
 
+void cluster_note_last_stop(struct cluster *cluster, bool was_clean, bool has_old_dump) {
+    cluster->has_stopped_cleanly = was_clean;
+    cluster->has_started_as_primary = cluster_is_voting(cluster);
+    cluster->may_hold_backup =
+        cluster->loaded != CLUSTER_DATA_NONE && (cluster->has_started_as_primary || has_old_dump);
+}
+
 void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64_t offset) {
     cluster->logged = (struct bus_position){term_id, offset};
 }
@@ -313,7 +321,6 @@ bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
         [CLUSTER_DATA_LOG] = BUS_LOADED_LOG,
         [CLUSTER_DATA_SNAPSHOT] = BUS_LOADED_SNAPSHOT,
         [CLUSTER_DATA_NONE] = BUS_LOADED_NOTHING,
-        [CLUSTER_DATA_FINAL_SNAPSHOT] = BUS_LOADED_FINAL_SNAPSHOT,
         [CLUSTER_DATA_RESTORED] = BUS_LOADED_RESTORED,
     };
     if (!links_listen(cluster, error, cap)) return false;
@@ -324,6 +331,9 @@ bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
     cluster_lock(cluster);
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_DATASET_LOADED,
                                               .loaded = from[cluster->loaded],
+                                              .has_stopped_cleanly = cluster->has_stopped_cleanly,
+                                              .is_volatile = replication_is_volatile(
+                                                  cluster->made_of.modules->replication),
                                               .position = cluster->logged});
     memset(&cluster->changed_slots, 0xff, sizeof(cluster->changed_slots));
     cluster->has_changed_slots = true;
@@ -340,10 +350,22 @@ bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
     return true;
 }
 
+static void flush_and_stop(void *arg) {
+    struct cluster *cluster = arg;
+    links_flush(cluster);
+    loop_stop(cluster->loop);
+}
+
 void cluster_stop(struct cluster *cluster) {
     if (!cluster->is_started) return;
     atomic_store(&cluster->stalls.is_ending, true);
-    loop_stop(cluster->loop);
+    if (cluster->stopping_ms != 0 && !cluster_confirms_writes(cluster)) {
+        cluster_lock(cluster);
+        cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_STOPPED});
+        cluster_unlock(cluster);
+        promises_wait(cluster);
+    }
+    loop_post(cluster->loop, flush_and_stop, cluster);
     loop_join(cluster->loop);
     cluster_confirmation_stop(cluster->confirmation);
     links_deinit(cluster); // The other nodes see at once that this one has ended.

@@ -56,6 +56,7 @@ struct cluster_options {
     uint64_t migration_barrier;
     uint64_t handover_lag_bytes;
     uint64_t handover_pause_ms;
+    uint64_t replica_priority;
     uint64_t replica_validity_factor;
     uint64_t link_sendbuf_limit;
     bool requires_full_coverage;
@@ -117,19 +118,25 @@ enum cluster_data {
     CLUSTER_DATA_LOG,
     CLUSTER_DATA_SNAPSHOT,
     CLUSTER_DATA_NONE,
-    CLUSTER_DATA_FINAL_SNAPSHOT,
     CLUSTER_DATA_RESTORED,
 };
 void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded);
+/* After loading. A primary's data goes to lost+found/ if it follows another node before it serves. So
+ * does that of a node that handed over, if it `has_old_dump`: not the one of its final save. */
+void cluster_note_last_stop(struct cluster *cluster, bool was_clean, bool has_old_dump);
 /* Where the loaded file ends in its shard's history, if it tells (struct bus_position). */
 void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64_t offset);
 /* In place of both: an operator has replaced the files since this node stopped at that position.
  * The data gets a later one, and a history of its own. Everything is parked. */
 void cluster_note_restored(struct cluster *cluster, uint64_t term_id, uint64_t offset);
-/* After that, on a node that handed its slots over at its stop, so long ago. */
+/* On a node that may have handed its slots over at its stop, so long ago; UINT64_MAX: its files
+ * don't say so, but may be a restored folder. */
 void cluster_plan_failback(struct cluster *cluster, uint64_t stopped_ago_ms);
 /* True on a primary whose replicas may have newer data than it has loaded. Any thread. */
 bool cluster_awaits_successor(const struct cluster *cluster);
+bool cluster_confirms_writes(struct cluster *cluster);
+/* See struct lifecycle_hooks. No client may write any more. */
+bool cluster_hand_over(struct cluster *cluster, bool is_by_signal, bool is_default);
 
 /* The data are in memory, and cluster_note_loaded has said where they come from: begins to listen
  * on the bus port and to talk. Before the workers run. False: `error` names the address. */

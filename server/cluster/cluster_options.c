@@ -212,7 +212,16 @@ const struct option cluster_option_rows[] = {
         .range = {.initial = 10, .min = 0, .max = INT32_MAX},
         .live = true,
         .doc = "A replica can take over only if its connection to the primary was lost at most "
-               "this many node timeouts ago; 0: always.",
+               "this many node timeouts ago; 0: always, even without any of its shard's data.",
+    },
+    {
+        .name = "cluster-replica-priority",
+        .field = OPTION_UINT(struct cluster_options, replica_priority),
+        .range = {.max = UINT32_MAX},
+        .live = true,
+        .doc =
+            "Of a shard's replicas with equal data, the one with the lowest number takes over. A "
+            "replica with more data always goes first. Only Dunlin's nodes see this number.",
     },
     {
         .name = "cluster-link-sendbuf-limit",
@@ -288,9 +297,9 @@ const struct option cluster_option_rows[] = {
         .field = OPTION_BOOL(struct cluster_options, allows_data_loss),
         .live = true,
         .doc = "Set it to yes on a node when the data of its shard is gone for good. Otherwise a "
-               "primary that comes back without its data serves nobody until a replica that may "
-               "have the data has taken over, and a replica without data refuses CLUSTER FAILOVER "
-               "FORCE and TAKEOVER.",
+               "replica without data refuses CLUSTER FAILOVER FORCE and TAKEOVER, and a primary "
+               "that has crashed waits for silent replicas: for the node timeout, or with "
+               "confirmed writes until they answer.",
     },
     {
         .name = "cluster-slot-migration-handoff-max-lag-bytes",

@@ -132,6 +132,9 @@ struct cluster {
     struct cluster_create_options made_of;
     struct unsharded unsharded; /* As configured, also during a load. Never changes. */
     enum cluster_data loaded;   /* At the start. */
+    bool has_stopped_cleanly, has_started_as_primary;
+    bool may_hold_backup;  /* See cluster_note_last_stop. Changes while everything is parked. */
+    uint64_t change_count; /* For the facts; under the lock. */
     struct bus_position logged; /* At the end of the loaded file. */
     bool is_new_node;           /* It has started without a nodes.conf. */
     const struct cluster_options *options;

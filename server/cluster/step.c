@@ -163,6 +163,8 @@ struct bus_facts cluster_tell_facts(struct cluster *cluster) {
     replication_facts_read(cluster->made_of.modules->replication, &from);
     struct bus_facts facts = {
         .repl_offset = from.offset,
+        .history = {from.history.id, from.history.offset, from.parent.id, from.parent.offset},
+        .change_count = cluster->change_count,
         .replicates = from.replicates,
         .follow_number = follow_number,
         .primary_link = from.primary_link_up  ? BUS_PRIMARY_LINKED
@@ -205,6 +207,9 @@ static bool is_unjoined(const struct bus *bus) {
 
 enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *input) {
     replication_begin_decision(cluster->made_of.modules->replication);
+    // The count reads memory of every worker, which is too slow for each message.
+    if (input->type != BUS_INPUT_PUBLISH && input->type != BUS_INPUT_PACKET)
+        cluster->change_count = replication_change_count(cluster->made_of.modules->replication);
     const struct bus_facts facts = cluster_tell_facts(cluster);
     cluster->step_promise = 0;
     cluster->effects.wants_debug = log_is_enabled(LOG_LEVEL_VERBOSE);

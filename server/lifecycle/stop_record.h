@@ -19,9 +19,12 @@ struct stop_record_paths {
 struct stop_record {
     uint64_t term_id; /* Where the data ended in its shard's history. */
     uint64_t offset;
-    bool is_dump_final; /* The dump has all writes of the shard. */
+    uint64_t dump_digest; /* Of the last dump that the server itself wrote. */
+    bool is_clean;        /* The node was serving, and gave up no confirmed write. */
+    bool is_dump_final;   /* The dump has all writes of the shard. */
 
     /* Found out by stop_record_read. */
+    bool exists;
     uint64_t age_ms; /* Huge if the clock has gone back. */
     bool is_dump_replaced;
     bool is_aof_replaced;

@@ -1,6 +1,7 @@
 #include "server/lifecycle/stored_data.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
@@ -19,13 +20,15 @@
 #include "server/lifecycle/stop_record.h"
 #include "server/net/network.h"
 #include "server/replication/replication.h"
+#include "server/snapshot/dump_origin.h"
 #include "server/snapshot/snapshot.h"
 
 struct stored_data {
     bool is_awaited; /* Until the start is complete clients wait or get LOADING. */
     struct stop_record last_stop;
     bool is_restored;
-    int claims; /* See file_claims.h; -1: none. */
+    bool has_old_dump; /* See cluster_note_last_stop. */
+    int claims;        /* See file_claims.h; -1: none. */
 
     /* Of the shutdown that is under way. */
     bool was_primary; /* With slots, when it began. */
@@ -108,8 +111,8 @@ static bool load_dump(struct command_modules *modules) {
     bool is_replica = will_follow(modules);
     enum status status = snapshot_load_file(snapshotter, &fresh, !is_replica, &loaded);
     if (status == STATUS_OK) {
-        note_origin(modules,
-                    last_stop->is_dump_final ? CLUSTER_DATA_FINAL_SNAPSHOT : CLUSTER_DATA_SNAPSHOT);
+        note_origin(modules, CLUSTER_DATA_SNAPSHOT);
+        modules->stored_data->has_old_dump = last_stop->exists && !last_stop->is_dump_final;
         note_dump_position(modules, &loaded.replication);
         exclusive_begin(modules->exclusive, NULL);
         snapshot_data_adopt(snapshotter, &fresh);
@@ -178,9 +181,22 @@ static bool load_files(struct command_modules *modules) {
 
 static bool load(struct command_modules *modules, struct start_error *error) {
     const struct stop_record_paths paths = record_paths(&modules->settings);
-    if (modules->is_cluster) modules->stored_data->last_stop = stop_record_read(&paths);
+    struct stored_data *stored = modules->stored_data;
+    if (modules->is_cluster) {
+        stored->last_stop = stop_record_read(&paths);
+        // With appendonly, a dump that was put back may not be loaded at all.
+        bool is_foreign = stored->last_stop.is_dump_replaced && modules->settings.aof->is_on;
+        snapshot_guard_dump(modules->snapshotter,
+                            is_foreign ? 0 : file_digest(AT_FDCWD, paths.dump),
+                            replication_keep_dump, modules->replication);
+    }
     // Without files, clients are served already. A dump that exists by now is theirs, and older.
-    if (!modules->stored_data->is_awaited || load_files(modules)) return true;
+    if (!stored->is_awaited || load_files(modules)) {
+        if (modules->is_cluster)
+            cluster_note_last_stop(modules->cluster, stored->last_stop.is_clean,
+                                   stored->has_old_dump && !stored->is_restored);
+        return true;
+    }
     snprintf(error->text, sizeof(error->text), "The data could not be loaded");
     return false;
 }
@@ -244,9 +260,9 @@ static void report_replicas(void *state) {
     replication_report_end(modules->replication);
 }
 
-static bool hand_over(void *state) {
+static bool hand_over(void *state, bool is_by_signal, bool is_default) {
     const struct command_modules *modules = state;
-    return replication_hand_over(modules->replication);
+    return cluster_hand_over(modules->cluster, is_by_signal, is_default);
 }
 
 static void set_stopping(void *state, bool is_stopping) {
@@ -310,10 +326,14 @@ static void stop(struct command_modules *modules) {
     exclusive_begin(modules->exclusive, NULL);
     replication_read_history(modules->replication, &end);
     exclusive_end(modules->exclusive, NULL);
+    bool was_serving = !cluster_awaits_successor(modules->cluster);
     stored->this_stop = (struct stop_record){
         .term_id = end.term_id,
         .offset = end.is_known ? end.offset : end.term_offset,
-        .is_dump_final = stored->has_saved && !cluster_awaits_successor(modules->cluster),
+        .dump_digest = snapshot_own_dump(modules->snapshotter),
+        .is_clean =
+            was_serving && (stored->has_saved || !cluster_confirms_writes(modules->cluster)),
+        .is_dump_final = was_serving && stored->has_saved,
     };
 }
 

@@ -1,6 +1,7 @@
 /* The history that this node's data belongs to: its replication ids and offsets. */
 #include <string.h>
 
+#include "server/base/crc.h"
 #include "server/base/log.h"
 #include "server/replication/replication_internal.h"
 #include "server/script/library_sharing.h"
@@ -22,17 +23,31 @@ static void confirmation_read_position(struct replication *replication,
         out->term_offset = journal_offset(replication->journal);
 }
 
+void replication_publish_history(struct replication *replication) {
+    const struct log_history *log = &replication->log_history;
+    const char *id = log->can_continue ? log->loaded.id : replication->id;
+    bool has_parent = replication->second_offset > 0;
+    atomic_store(&replication->published.parent_id,
+                 has_parent ? crc64(0, bytes_of_text(replication->second_id)) : 0);
+    atomic_store(&replication->published.parent_offset,
+                 has_parent ? (uint64_t)replication->second_offset - 1 : 0);
+    atomic_store(&replication->published.loaded_offset, log->can_continue ? log->loaded.offset : 0);
+    atomic_store(&replication->published.id, crc64(0, bytes_of_text(id)));
+}
+
 void log_history_forget_loaded(struct replication *replication) {
     ASSERT_PARKED();
     replication->log_history.loaded = (struct history_note){.id = ""};
     replication->log_history.can_continue = false;
     replication->log_history.next_offset = 0;
+    replication_publish_history(replication);
 }
 
 void replication_clear_second_id(struct replication *replication) {
     memset(replication->second_id, '0', REPLICATION_ID_LEN);
     replication->second_id[REPLICATION_ID_LEN] = '\0';
     replication->second_offset = -1;
+    replication_publish_history(replication);
 }
 
 void replication_new_history(struct replication *replication) {
@@ -66,6 +81,7 @@ void replication_branch_history(struct replication *replication, const char *fre
     } else {
         memcpy(replication->id, fresh_id, REPLICATION_ID_LEN);
     }
+    replication_publish_history(replication);
     log_notice("Setting secondary replication ID to %s, valid up to offset: %lld. New replication "
                "ID is %s",
                replication->second_id, (long long)replication->second_offset, replication->id);
@@ -82,11 +98,12 @@ void replication_restore(struct replication *replication, const struct snapshot_
     if (will_follow) {
         memcpy(replication->id, from->id, sizeof(replication->id));
         journal_set_database(replication->journal, from->database); // replication_follow asks it.
-        return;
+    } else {
+        memcpy(replication->second_id, from->id, sizeof(replication->second_id));
+        replication->second_offset = (int64_t)from->offset + 1;
+        journal_open_backlog(replication->journal);
     }
-    memcpy(replication->second_id, from->id, sizeof(replication->second_id));
-    replication->second_offset = (int64_t)from->offset + 1;
-    journal_open_backlog(replication->journal);
+    replication_publish_history(replication);
 }
 
 void replication_begin_history_at(struct replication *replication, uint64_t offset) {
@@ -131,7 +148,11 @@ void replication_read_history(void *state, struct snapshot_replication *out) {
     // A node that has never had a replica needs no history.
     if (!journal_has_backlog(replication->journal) && !is_replica) return;
     out->is_known = true;
-    memcpy(out->id, replication->id, sizeof(out->id));
+    // A restarted primary that has yet to serve still has just what its file had.
+    bool is_as_loaded =
+        atomic_load(&replication->refuses_replicas) &&
+        replication->second_offset == (int64_t)journal_offset(replication->journal) + 1;
+    memcpy(out->id, is_as_loaded ? replication->second_id : replication->id, sizeof(out->id));
     // A file does not contain which deadlines a writable replica has set by itself, and the primary
     // would never delete these keys. So after a start from a file the replica needs a full
     // synchronisation.

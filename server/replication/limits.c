@@ -4,10 +4,13 @@
 #include "server/dispatch/sizing.h"
 #include "server/replication/replication_internal.h"
 
-bool replication_removes_sync_files(const struct replication *replication) {
+bool replication_is_volatile(const struct replication *replication) {
     const struct command_modules *modules = replication->modules;
-    return replication->options->removes_sync_files && !aof_is_on(modules->aof) &&
-           !snapshot_wants_save(modules->snapshotter);
+    return !aof_is_on(modules->aof) && !snapshot_wants_save(modules->snapshotter);
+}
+
+bool replication_removes_sync_files(const struct replication *replication) {
+    return replication->options->removes_sync_files && replication_is_volatile(replication);
 }
 
 void replication_measure_server(struct replication *replication) {

@@ -16,7 +16,7 @@ static struct aof *log_of(const struct replication *replication) {
     return replication->modules->aof;
 }
 
-static uint64_t count_changes(const struct replication *replication) {
+uint64_t replication_change_count(const struct replication *replication) {
     struct dispatch_stats stats;
     dispatcher_stats(replication->modules->dispatcher, &stats);
     return stats.changes;
@@ -27,12 +27,20 @@ void replication_restore_from_log(struct replication *replication, bool will_fol
     struct history_note note = aof_loaded_history(log_of(replication));
     replication->log_history = (struct log_history){
         .loaded = note,
-        .loaded_changes = count_changes(replication),
+        .loaded_changes = replication_change_count(replication),
         .next_offset =
             replication->modules->is_cluster ? aof_offset_after_loaded(log_of(replication)) : 0,
         .is_copy = will_follow && !note.has_own_writes,
         .can_continue = will_follow && note.has_offset && (unsigned)note.database < DATABASE_MAX,
     };
+    // Replicas learn from the second id what the file lacks. They can't continue, since the backlog
+    // begins later: an operator may have edited the file.
+    if (!will_follow && note.has_offset && replication->log_history.next_offset > note.offset) {
+        memcpy(replication->second_id, note.id, sizeof(replication->second_id));
+        replication->second_offset = (int64_t)note.offset + 1;
+        log_history_open_backlog(replication);
+    }
+    replication_publish_history(replication);
 }
 
 void log_history_open_backlog(struct replication *replication) {
@@ -45,7 +53,7 @@ void log_history_open_backlog(struct replication *replication) {
 
 bool log_history_is_as_loaded(const struct replication *replication) {
     ASSERT_PARKED();
-    return count_changes(replication) == replication->log_history.loaded_changes;
+    return replication_change_count(replication) == replication->log_history.loaded_changes;
 }
 
 void log_history_note(struct replication *replication) {

@@ -112,9 +112,10 @@ void replication_restore_from_log(struct replication *replication, bool will_fol
 void replication_begin_history_at(struct replication *replication, uint64_t offset);
 
 struct failback_plan {
-    void (*force_failover)(void *arg); /* Called on worker 0. */
+    void (*force_failover)(void *arg);       /* Called on worker 0. */
+    enum status (*find_stand_in)(void *arg); /* See bus_find_stand_in. */
     void *arg;
-    uint64_t stopped_ago_ms;
+    uint64_t stopped_ago_ms; /* See cluster_plan_failback. */
     uint64_t node_timeout_ms;
     uint64_t failover_timeout_ms;
 };
@@ -150,9 +151,10 @@ void replication_prepare_end(void *replication);
 bool replication_caught_up(void *replication);
 /* Logs the replicas that lack data. Everything is parked. */
 void replication_report_end(void *replication);
-/* In a cluster: orders a replica that has all data to take over. False: there is none (logged).
- * Everything is parked, and no client may write any more. */
-bool replication_hand_over(void *replication);
+/* The offset of replication_prepare_end. */
+uint64_t replication_end_offset(const struct replication *replication);
+/* In a cluster: orders this replica to take over. Everything is parked. */
+void replication_hand_over(struct replication *replication, struct bytes node_id);
 
 /* "host:port" of the primary. Workers may read it while they run commands: it changes only while
  * all are parked. */
@@ -173,6 +175,14 @@ void replication_note_copy(struct replication *replication, bool has_left_shard,
 /* Saves the keys of these slots in lost+found/, before the caller deletes them. `slots` has a bit
  * for each slot; NULL: all. Everything is parked. */
 void replication_save_dropped(struct replication *replication, const uint8_t *slots);
+/* Saves all keys there after replication_follow, in place of what a full synchronisation would save. */
+void replication_save_unserved(struct replication *replication);
+/* Moves a dump file there: see snapshot_guard_dump. Any thread. */
+void replication_keep_dump(void *replication, int folder, const char *name);
+
+/* True without save points and without an append-only file. */
+bool replication_is_volatile(const struct replication *replication);
+uint64_t replication_change_count(const struct replication *replication); /* Any thread. */
 
 /* A replica has deleted its data: nobody may continue its history, neither from here nor from a
  * file. If this server is promoted before it has new data, the history starts anew. Everything is
@@ -266,6 +276,10 @@ void replication_on_link_changed(struct replication *replication, void (*changed
 
 /* The figures that the bus and CLUSTER need. Any thread; never waits. */
 struct replication_facts {
+    struct history_point {
+        uint64_t id; /* A digest of the replication id; 0: none. */
+        uint64_t offset;
+    } history, parent;
     uint64_t offset;                /* Produced as a primary, applied as a replica. */
     bool replicates;                /* A primary is configured. */
     bool primary_link_up;           /* Synchronised and connected. */

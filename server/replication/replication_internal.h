@@ -198,10 +198,7 @@ struct own_writes {
 
     /* In a cluster. */
     _Atomic bool has_left_shard, has_other_copy; /* See replication_note_copy. */
-    bool has_info;                               /* The new primary has answered INFO, */
-    uint64_t their_key_count;
-    bool may_be_continued;        /* and its data may come from a history that it does not name. */
-    bool may_be_last_copy;        /* A snapshot is due, whatever the commands are. */
+    bool may_be_last_copy;                       /* A snapshot is due, whatever the commands are. */
     uint64_t saved_stream_number; /* The number of the first stream after the last save. */
 };
 
@@ -272,9 +269,13 @@ struct replication {
     char id[REPLICATION_ID_LEN + 1];
     char second_id[REPLICATION_ID_LEN + 1];
     int64_t second_offset;
-    bool has_history;    /* There is something to continue from. */
-    bool has_restored;   /* A dump has given it one at the start. */
-    int stream_database; /* Selected in a stream that was cut; -1 none. */
+    struct {
+        _Atomic uint64_t id, parent_id, parent_offset;
+        _Atomic uint64_t loaded_offset; /* Of an append-only file that is to be continued; or 0. */
+    } published;                        /* See replication_publish_history. */
+    bool has_history;                   /* There is something to continue from. */
+    bool has_restored;                  /* A dump has given it one at the start. */
+    int stream_database;                /* Selected in a stream that was cut; -1 none. */
     _Atomic bool refuses_replicas;
     _Atomic bool waives_acks;
     _Atomic bool requires_node_ids;
@@ -350,6 +351,8 @@ uint64_t replicas_configured_lag_max(const struct replication *replication);
 
 /* A new history: fresh id, no second one. Everything parked. */
 void replication_new_history(struct replication *replication);
+/* Call it after each change of an id: the bus reads them while nothing is parked. */
+void replication_publish_history(struct replication *replication);
 void replication_clear_second_id(struct replication *replication);
 uint64_t replication_key_count(const struct replication *replication);
 /* How many keys have deadlines that clients of this writable replica have set: its primary doesn't

@@ -155,6 +155,11 @@ void replication_facts_read(const struct replication *replication, struct replic
         .data_are_incomplete = atomic_load(&replication->data_are_incomplete),
         .awaits_proof_mono_ms = atomic_load(&replication->primary.awaits_proof_ms),
     };
+    out->history.id = atomic_load(&replication->published.id); // Before its parent.
+    uint64_t loaded_offset = atomic_load(&replication->published.loaded_offset);
+    out->history.offset = loaded_offset != 0 ? loaded_offset : out->offset;
+    out->parent = (struct history_point){atomic_load(&replication->published.parent_id),
+                                         atomic_load(&replication->published.parent_offset)};
     // After the offset, which must not be of a later stream.
     out->stream_number = atomic_load(&replication->primary.stream_number);
 }

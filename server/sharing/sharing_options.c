@@ -39,6 +39,7 @@ static const char *why_own(const struct option *row) {
         "cluster-shared-state",
         "cluster-metadata-log",
         "cluster-allow-data-loss",
+        "cluster-replica-priority",
         "cluster-replica-no-failover",
         "import-mode",
     };

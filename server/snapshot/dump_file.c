@@ -11,6 +11,7 @@
 #include "server/base/mem.h"
 #include "server/base/slot_set.h"
 #include "server/base/temp_file.h"
+#include "server/snapshot/dump_origin.h"
 #include "server/snapshot/snapshot_internal.h"
 
 enum { SYNC_EVERY_BYTES = 4 << 20 }; /* With rdb-save-incremental-fsync. */
@@ -65,7 +66,8 @@ static enum status put_in_place(const struct dump_file *file) {
     pthread_mutex_lock(&snapshotter->name_lock);
     if (snapshotter->named_save_number > file->number) {
         disk_clean_up(file->folder, file->temporary);
-    } else if (disk_rename(file->folder, file->temporary, file->folder, file->name)) {
+    } else if (snapshot_replace_dump(snapshotter, file->folder, file->temporary, file->name,
+                                     false)) {
         snapshotter->named_save_number = file->number;
     } else {
         status = STATUS_IO_ERROR;

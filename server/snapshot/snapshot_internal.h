@@ -71,10 +71,18 @@ struct snapshot_pass {
     uint64_t preimages_written;
 };
 
+/* See dump_origin.h. */
+struct dump_origin {
+    _Atomic uint64_t digest, sync_digest;
+    void (*keep)(void *state, int folder, const char *name); /* NULL outside a cluster. */
+    void *state;
+};
+
 struct snapshotter {
     struct snapshotter_create_options options;
     void (*read_history)(void *state, struct snapshot_replication *out); /* Or NULL. */
     void *history_state;
+    struct dump_origin origin;
     struct skipped_keys *skipped_keys;
     struct turn turns[PASS_MAX];
     bool turn_is_used[PASS_MAX];

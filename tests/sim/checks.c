@@ -83,6 +83,7 @@ static void check_strangers(struct sim *sim, uint32_t node) {
 static void note_replicas(struct sim *sim, uint32_t node) {
     struct machine *machine = &sim->machines[node];
     if (!machine->server.has_led || sim->options.node_count > SMALL_CLUSTER_MAX) return;
+    machine->served_branch = machine->server.memory.branch;
     for (uint32_t i = 0; i < sim->options.node_count; i++) {
         struct bus_node_view view;
         machine->had_replica[i] = bus_node_find(machine->bus, sim_id_of(sim, i), &view) &&
@@ -109,14 +110,6 @@ void sim_check_step(struct sim *sim, uint32_t node) {
 /* A node of the winner's shard that has that shard's keys, in memory or on its disk; or NOBODY. */
 static uint32_t find_holder(const struct sim *sim, uint32_t winner, uint32_t shard) {
     const struct bus *bus = sim->machines[winner].bus;
-    const struct empty_start *last = &sim->empty_starts[shard];
-    /* Without a log two nodes may begin anew before either hears of the other. */
-    if (!bus_is_bound(bus) && last->write_count > 0 &&
-        sim->now_ms - last->ms < sim->config.node_timeout_ms / 2)
-        return NOBODY;
-    /* Nor does a primary wait for a silent replica if its own snapshot is merely old. */
-    bool has_snapshot = !bus_is_bound(bus) && !sim->machines[winner].server.replicates &&
-                        sim->machines[winner].disk.data.is_of_primary;
     struct bus_node_view me;
     bus_node_view_at(bus, 0, &me);
     for (uint32_t i = 0; i < sim->options.node_count; i++) {
@@ -127,19 +120,50 @@ static uint32_t find_holder(const struct sim *sim, uint32_t winner, uint32_t sha
         /* The log may have elected the winner a lease's time ago, so that moment counts. */
         bool is_back_late = bus_is_bound(bus) && other->started_term == other->standing.term;
         if (other->has_died_empty && (other->bus == NULL || is_back_late)) continue;
-        if (other->has_deleted_shard && !bus_is_bound(bus)) continue;
-        if (has_snapshot && !(sim_is_awake(sim, i) && sim_reaches(sim, winner, i))) continue;
-        /* Without a log, a primary that restarts can only wait for the replicas that it knew. */
-        if (!bus_is_bound(bus) && !sim->machines[winner].server.replicates &&
-            !sim->machines[winner].had_replica[i])
-            continue;
         if (i != winner && data->shard == shard &&
-            data->values[HOME_VALUE].write > last->write_count && !other->server.needs_full_sync &&
-            !other->server.has_led && bus_node_find(bus, sim_id_of(sim, i), &view) &&
+            data->values[HOME_VALUE].write > sim->empty_starts[shard] &&
+            !other->server.needs_full_sync && !other->server.has_led &&
+            bus_node_find(bus, sim_id_of(sim, i), &view) &&
             node_id_equal(&view.shard_id, &me.shard_id))
             return i;
     }
     return NOBODY;
+}
+
+void sim_note_answers(struct sim *sim, uint32_t node) {
+    struct machine *machine = &sim->machines[node];
+    if (machine->server.has_led || machine->server.replicates ||
+        sim->now_ms - machine->started_ms > sim->config.node_timeout_ms * 3 / 4)
+        return;
+    for (uint32_t i = 0; i < sim->options.node_count; i++) {
+        struct bus_node_view view;
+        machine->has_answered_in_time[i] =
+            bus_node_find(machine->bus, sim_id_of(sim, i), &view) && view.answered_mono_ms != 0;
+    }
+}
+
+/* Invariant 2 of whose-data-wins.md, when a restarted primary begins to serve. */
+static void check_continuations(struct sim *sim, uint32_t node) {
+    const struct machine *machine = &sim->machines[node];
+    const struct data_set *loaded = &machine->server.memory;
+    uint64_t waited_ms = sim->now_ms - machine->started_ms;
+    uint64_t timeout_ms = sim->config.node_timeout_ms * 9 / 10; /* Clocks drift. */
+    bool has_log = machine->disk.files == SIM_FILES_AOF && loaded->shard != NO_SHARD;
+    if (has_log || machine->had_clean_stop || waited_ms > timeout_ms * 4 ||
+        bus_config_view(machine->bus)->allow_data_loss)
+        return;
+    for (uint32_t i = 0; i < sim->options.node_count; i++) {
+        const struct machine *other = &sim->machines[i];
+        const struct server *replica = &other->server;
+        if (other->bus == NULL || !machine->had_replica[i] || !replica->replicates ||
+            replica->primary != node || replica->needs_full_sync ||
+            replica->memory.branch != machine->served_branch ||
+            replica->memory.values[HOME_VALUE].write <= loaded->values[HOME_VALUE].write ||
+            other->started_ms > machine->started_ms)
+            continue;
+        if (waited_ms < timeout_ms || machine->has_answered_in_time[i])
+            sim_fail(sim, "node %u serves its files, whose history node %u continues", node, i);
+    }
 }
 
 /* Redis's rule for a replica whose primary has simply gone: cluster-replica-validity-factor. */
@@ -162,19 +186,24 @@ void sim_check_winner(struct sim *sim, uint32_t node) {
     const struct server *server = &machine->server;
     uint32_t shard = sim_shard_led(sim, node);
     bool is_empty = server->memory.shard == NO_SHARD || server->is_incomplete;
-    if (!is_empty && server->memory.shard != shard)
+    bool is_confirming = bus_confirmation_view(machine->bus).is_confirming;
+    bool takes_any =
+        sim->config.replica_validity_factor == 0 && !is_confirming && server->replicates;
+    bool is_restart = !server->replicates && !is_confirming;
+    if (is_restart) check_continuations(sim, node);
+    if (!is_empty && server->memory.shard != shard && !takes_any)
         sim_fail(sim, "node %u leads shard %u with the data of shard %u", node, shard,
                  server->memory.shard);
-    if (server->is_incomplete && machine->is_log_on &&
+    if (server->is_incomplete && machine->is_log_on && !takes_any &&
         !bus_config_view(machine->bus)->allow_data_loss)
         sim_fail(sim, "node %u leads shard %u in the middle of a synchronisation", node, shard);
     bool begins_anew = is_empty && shard != NO_SHARD;
-    uint32_t holder = begins_anew ? find_holder(sim, node, shard) : NOBODY;
+    uint32_t holder =
+        begins_anew && !takes_any && !is_restart ? find_holder(sim, node, shard) : NOBODY;
     if (holder != NOBODY)
         sim_fail(sim, "node %u leads shard %u without data, which node %u has", node, shard,
                  holder);
-    if (begins_anew) sim->empty_starts[shard] = (struct empty_start){sim->write_count, sim->now_ms};
-    sim->machines[node].disk.data.is_of_primary = machine->disk.data.exists;
+    if (begins_anew) sim->empty_starts[shard] = sim->write_count;
     bool was_ordered = machine->ordered_ms != 0 && sim->now_ms - machine->ordered_ms <= ORDER_MS;
     if (!was_ordered) check_age(sim, node);
 }

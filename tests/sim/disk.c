@@ -91,10 +91,8 @@ void sim_save(struct sim *sim, uint32_t node) {
     if (sim->has_no_keys) return; /* Such a file would belong to no shard. */
     struct bus_position position = bus_position_view(machine->bus);
     if (position.offset == BUS_OFFSET_OF_SERVER) position.offset = machine->server.memory.offset;
-    machine->disk.data = (struct data_file){.exists = true,
-                                            .is_of_primary = machine->server.has_led,
-                                            .data = machine->server.memory,
-                                            .position = position};
+    machine->disk.data =
+        (struct data_file){.exists = true, .data = machine->server.memory, .position = position};
 }
 
 void sim_save_if_due(struct sim *sim, uint32_t node) {

@@ -277,6 +277,7 @@ void sim_on_tick(struct sim *sim, uint32_t node) {
     if (machine->bus != NULL) sim_step(sim, node, &(struct bus_input){.type = BUS_INPUT_TICK});
     if (machine->bus == NULL) return;
     check_pending(sim, node);
+    sim_note_answers(sim, node);
     sim_save_if_due(sim, node);
 }
 
@@ -313,10 +314,15 @@ void sim_start(struct sim *sim, uint32_t node) {
     sim->may_end_log |= machine->has_foreign_process;
     if (machine->is_off) machine->booted_ms = sim->now_ms;
     machine->is_off = false;
+    machine->started_ms = sim->now_ms;
+    machine->had_clean_stop = machine->has_stop_record;
+    machine->has_stop_record = false;
+    memset(machine->has_answered_in_time, 0, sizeof(machine->has_answered_in_time));
     machine->out_count = machine->answer_count = 0;
     machine->paused_until_ms = machine->due_mono_ms = 0;
     memset(machine->answers, 0, sizeof(machine->answers));
     struct bus_input loaded = sim_load(sim, node);
+    loaded.has_stopped_cleanly = machine->had_clean_stop;
     if (bus_create(&options, sim_now_of(sim, node), &machine->rng, &machine->effects,
                    &machine->bus) != STATUS_OK) {
         sim_fail(sim, "node %u cannot read its own nodes.conf", node);

@@ -27,6 +27,9 @@ void sim_read_facts(struct sim *sim, uint32_t node, struct bus_facts *out) {
     }
     *out = (struct bus_facts){
         .repl_offset = server->memory.offset,
+        .history = {server->memory.branch, server->memory.offset, server->memory.parent,
+                    server->memory.left_at},
+        .change_count = server->memory.offset,
         .full_offset = server->memory.offset,
         .replicas = server->links,
         .replica_count = count,
@@ -261,7 +264,7 @@ static bool sync_fully(struct sim *sim, uint32_t node) {
     }
     if (sim->now_ms < server->sync_ends_ms) return false;
     server->memory = sim->machines[server->primary].server.memory;
-    server->is_incomplete = server->needs_full_sync = machine->has_deleted_shard = false;
+    server->is_incomplete = server->needs_full_sync = false;
     server->sync_ends_ms = 0;
     sim_trace(sim, node, "has the data of n%u", server->primary);
     /* The snapshot stays on the disk, unless it was loaded from the socket. */
@@ -382,7 +385,7 @@ void sim_lead(struct sim *sim, uint32_t node) {
     sim_stop_following(sim, node);
     begin_branch(sim, node);
     server->has_led = true;
-    server->is_incomplete = server->needs_full_sync = machine->has_deleted_shard = false;
+    server->is_incomplete = server->needs_full_sync = false;
     sim_check_without_log(sim, node);
     if (machine->is_log_on) machine->has_lost_data = false;
     machine->is_in_set_by_election = false;
@@ -419,6 +422,5 @@ void sim_delete_keys(struct sim *sim, uint32_t node, const uint8_t *slots) {
     if (!slot_bits_has(slots, sim->keys[home].slot)) return;
     sim_trace(sim, node, "deletes the keys of shard %u", server->memory.shard);
     server->memory.shard = NO_SHARD;
-    sim->machines[node].has_deleted_shard = true;
     sim_set_value(sim, node, home, 0);
 }

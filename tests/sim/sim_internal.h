@@ -98,7 +98,6 @@ struct data_set {
 
 struct data_file {
     bool exists;
-    bool is_of_primary; /* Its node has served these data. */
     struct data_set data;
     struct bus_position position;
 };
@@ -254,9 +253,12 @@ struct machine {
     bool is_forced;        /* By such an order with FORCE or TAKEOVER, which may commit late. */
     bool is_forgotten;
     bool has_died_empty;    /* A synchronisation had deleted its data, and it may have said so. */
-    bool has_deleted_shard; /* It gave the keys up with their slots, and has got no data since. */
-    uint64_t started_term;  /* Of its shard, when its process began. */
-    bool is_new;            /* It has lost its folder, and has no job yet. */
+    uint64_t served_branch; /* When it last led. */
+    uint64_t started_ms;
+    bool has_stop_record, had_clean_stop;     /* On its disk; found there at its start. */
+    bool has_answered_in_time[SIM_NODES_MAX]; /* Well within the node timeout after its start. */
+    uint64_t started_term;                    /* Of its shard, when its process began. */
+    bool is_new;                              /* It has lost its folder, and has no job yet. */
     /* What it has told other nodes. */
     struct bus_epochs shown;
     bool had_replica[SIM_NODES_MAX]; /* By its own view, when it last led. */
@@ -383,10 +385,8 @@ struct sim {
     uint64_t branch_count;
     uint32_t *parents; /* For each write, from 1 on: the value that it replaced. */
     uint32_t write_count, write_cap;
-    struct empty_start {
-        uint32_t write_count;
-        uint64_t ms;
-    } empty_starts[SIM_NODES_MAX]; /* When each shard last had no data anywhere, and began anew. */
+    uint32_t
+        empty_starts[SIM_NODES_MAX]; /* The number of writes when each shard last began anew. */
     struct key keys[MOVING_KEYS + SIM_NODES_MAX];
     uint64_t probe_ms; /* Clients read each key that was not read since then. */
     struct log_record logs[2];
@@ -572,6 +572,7 @@ bool sim_check_reply(struct sim *sim, uint32_t node, const struct reply *reply);
 
 void sim_check_vote(struct sim *sim, uint32_t node, const struct bus_packet *packet);
 void sim_check_step(struct sim *sim, uint32_t node);     /* Epochs and owners. */
+void sim_note_answers(struct sim *sim, uint32_t node);   /* At each tick. */
 void sim_check_winner(struct sim *sim, uint32_t node);   /* Before it begins to lead. */
 void sim_check_new_data(struct sim *sim, uint32_t node); /* Before a full synchronisation. */
 void sim_check_discard(struct sim *sim, uint32_t node);  /* Before that deletes the data. */

@@ -19,6 +19,7 @@ void sim_on_exit(struct sim *sim, const struct event *event) {
         return;
     }
     sim_save(sim, node);
+    sim->machines[node].has_stop_record = sim->machines[node].server.has_led && !sim_confirms(sim);
     sim_crash(sim, node);
     if (event->index != 0) sim_restart_in(sim, node, event->index);
 }

@@ -190,6 +190,13 @@ static void delete_keys(struct cluster *cluster, struct dispatch_worker *worker,
  * over. So its blocked clients wait this long for MOVED before they get CLUSTERDOWN. */
 enum { DOWN_GRACE_MS = 2000 };
 
+/* This node follows another before it has served what it loaded. */
+static void protect_loaded_data(struct cluster *cluster) {
+    replication_save_unserved(cluster->made_of.modules->replication);
+    if (cluster->has_started_as_primary) cluster_plan_failback(cluster, UINT64_MAX);
+    cluster->may_hold_backup = false;
+}
+
 /* The lock is held. */
 static void update_state(struct cluster *cluster) {
     const struct bus_status *status = &cluster->applied.status;
@@ -197,6 +204,7 @@ static void update_state(struct cluster *cluster) {
     if (is_ok == cluster->is_ok) return;
     bool is_covered = status->slots_assigned == BUS_SLOT_COUNT && status->slots_failed == 0;
     cluster->is_ok = is_ok;
+    if (is_ok && status->is_primary) cluster->may_hold_backup = false;
     cluster->grace_end_ms = !is_ok && is_covered ? clock_monotonic_ms() + DOWN_GRACE_MS : 0;
 }
 
@@ -243,6 +251,7 @@ static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
         moved_keys_forget(cluster->moved_keys); // The primary's stream brings the current contents.
         tell_node_id(cluster);
         replication_follow(modules->replication, effect->ip, effect->port, effect->full_resync);
+        if (cluster->may_hold_backup) protect_loaded_data(cluster);
         atomic_store(&cluster->follow_number, effect->follow_number);
         break;
     case BUS_EFFECT_BECOME_PRIMARY:

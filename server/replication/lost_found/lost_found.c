@@ -23,6 +23,7 @@
 #include "server/base/slot_set.h"
 #include "server/replication/lost_found/lost_found_internal.h"
 #include "server/replication/lost_found/lost_writes.h"
+#include "server/snapshot/dump_origin.h"
 
 #define FOLDER "lost+found"
 #define COMMANDS_SUFFIX ".aof"
@@ -305,5 +306,32 @@ void replication_save_dropped(struct replication *replication, const uint8_t *sl
                             .background = replication->modules->background};
     if (!prepare_folder(replication, &folder) || !save_slots(replication, &folder, slots))
         report_failure(replication);
+    if (folder.fd >= 0) close(folder.fd);
+}
+
+void replication_save_unserved(struct replication *replication) {
+    if (replication_key_count(replication) == 0) return;
+    replication_save_dropped(replication, NULL);
+    own_writes_forget(replication);
+    replication->own_writes.saved_stream_number =
+        atomic_load(&replication->primary.stream_number) + 1;
+}
+
+void replication_keep_dump(void *state, int from, const char *dump_name) {
+    struct replication *replication = state;
+    struct folder folder = {0};
+    struct stat about;
+    char name[NAME_MAX_BYTES];
+    name_file("replaced", file_digest(from, dump_name), SNAPSHOT_SUFFIX, name);
+    if (prepare_folder(replication, &folder) && fstatat(from, dump_name, &about, 0) == 0 &&
+        make_room(folder.fd, (uint64_t)about.st_size, folder.limit_bytes) &&
+        disk_rename(from, dump_name, folder.fd, name) && disk_sync_folder(folder.fd)) {
+        atomic_fetch_add(&replication->stats.lost_snapshots, 1);
+        atomic_fetch_add(&replication->stats.lost_files, 1);
+        log_warning("This server replaces a '%s' that it did not write. That file is now %s/%s.",
+                    dump_name, folder.name, name);
+    } else {
+        report_failure(replication);
+    }
     if (folder.fd >= 0) close(folder.fd);
 }

@@ -72,28 +72,9 @@ struct bytes primary_info_field(struct bytes info, const char *name) {
     return bytes_of(NULL, 0);
 }
 
-/* The sum over the lines "db0:keys=1,...". */
-static uint64_t count_keys_in(struct bytes info) {
-    const struct bytes label = BYTES_LITERAL(":keys=");
-    uint64_t sum = 0;
-    for (const uint8_t *at;
-         info.len > 0 && (at = memmem(info.data, info.len, label.data, label.len)) != NULL;) {
-        info = bytes_from(info, (size_t)(at - info.data) + label.len);
-        const uint8_t *end = memchr(info.data, ',', info.len);
-        uint64_t count = 0;
-        if (end != NULL && number_parse_u64(bytes_of(info.data, (size_t)(end - info.data)), &count))
-            sum += count;
-    }
-    return sum;
-}
-
 void own_writes_read_info(struct replication *replication, struct bytes info) {
     struct own_writes *own = &replication->own_writes;
     struct history_end *theirs = &own->theirs;
-    own->has_info = true;
-    own->their_key_count = count_keys_in(info);
-    // A start from an append-only file leaves no second id.
-    own->may_be_continued = bytes_equal_text(primary_info_field(info, "aof_enabled"), "1");
     uint64_t valid_to = 0; /* The offset after the last byte that both histories have. */
     *theirs = (struct history_end){.id = ""};
     if (!number_parse_u64(primary_info_field(info, "second_repl_offset"), &valid_to) ||
@@ -101,7 +82,6 @@ void own_writes_read_info(struct replication *replication, struct bytes info) {
         return;
     bytes_to_text(primary_info_field(info, "master_replid2"), theirs->id, sizeof(theirs->id));
     theirs->offset = valid_to - 1;
-    own->may_be_continued = true;
 }
 
 /* False: the new primary does not know this history. Otherwise it has it up to `out_offset`. */
@@ -117,7 +97,7 @@ static uint64_t find_parting(const struct replication *replication) {
     const struct history_note *loaded = &replication->log_history.loaded;
     uint64_t shared = 0;
     if (is_shared(replication, own->end.id, &shared)) return shared;
-    if (is_shared(replication, own->origin.id, &shared))
+    if (strcmp(own->origin.id, loaded->id) != 0 && is_shared(replication, own->origin.id, &shared))
         return shared < own->origin.offset ? shared : own->origin.offset;
     if (!is_shared(replication, loaded->id, &shared)) return own->parting_offset;
     // The offset has jumped at the start, so this can only tell whether it has everything.
@@ -132,10 +112,7 @@ static bool may_be_last_copy(const struct replication *replication) {
         is_shared(replication, own->origin.id, &shared) ||
         is_shared(replication, replication->log_history.loaded.id, &shared))
         return false;
-    if (atomic_load(&own->has_left_shard)) return !atomic_load(&own->has_other_copy);
-    // Restarts and failovers also leave unknown histories, but about as many keys.
-    uint64_t count = replication_key_count(replication);
-    return !own->has_info || !own->may_be_continued || own->their_key_count < count - count / 10;
+    return !atomic_load(&own->has_left_shard) || !atomic_load(&own->has_other_copy);
 }
 
 /* A replica's writes are lost only if the new primary is known to have stopped short of them. */

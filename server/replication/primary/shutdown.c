@@ -1,7 +1,5 @@
 /* Before the process ends, its replicas get the data that they lack, so that a clean shutdown loses
  * nothing. */
-#include <string.h>
-
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/replication/primary/primary_internal.h"
@@ -51,38 +49,19 @@ void replication_report_end(void *state) {
         log_notice("%u of %u replicas are in sync when shutting down.", count - lagging, count);
 }
 
-/* The one that has the most; the lock is held. */
-static const struct replica *find_successor(const struct replication *replication) {
-    const struct replica *best = NULL;
-    for (REPLICAS_EACH(replica, replication)) {
-        if (replica->peer.node_id[0] == '\0' || !replica_has(replica, replication->end_offset))
-            continue;
-        if (best == NULL || replica->ack.offset > best->ack.offset) best = replica;
-    }
-    return best;
+uint64_t replication_end_offset(const struct replication *replication) {
+    return replication->end_offset;
 }
 
 /* The order is a part of the stream, after all data; replicas with another id ignore it. */
-bool replication_hand_over(void *state) {
+void replication_hand_over(struct replication *replication, struct bytes node_id) {
     ASSERT_PARKED();
-    struct replication *replication = state;
-    char node_id[CLUSTER_NODE_ID_LEN + 1] = "";
-    if (atomic_load(&replication->is_replica)) return false;
-    pthread_mutex_lock(&replication->lock);
-    const struct replica *successor = find_successor(replication);
-    if (successor != NULL) memcpy(node_id, successor->peer.node_id, sizeof(node_id));
-    pthread_mutex_unlock(&replication->lock);
-    if (node_id[0] == '\0') {
-        log_warning("No replica is in sync that could take over the slots of this node.");
-        return false;
-    }
     struct buffer order = {0};
     buffer_append_format(&order,
                          "*5\r\n$7\r\nCLUSTER\r\n$8\r\nFAILOVER\r\n$5\r\nFORCE\r\n$9\r\nREPLICAID"
-                         "\r\n$%zu\r\n%s\r\n",
-                         strlen(node_id), node_id);
+                         "\r\n$%zu\r\n%.*s\r\n",
+                         node_id.len, BYTES_PRINTED(node_id));
     journal_append_raw(replication->journal, buffer_view(&order));
     buffer_deinit(&order);
-    log_notice("Replica %s is to take over the slots of this node.", node_id);
-    return true;
+    log_notice("Replica %.*s is to take over the slots of this node.", BYTES_PRINTED(node_id));
 }

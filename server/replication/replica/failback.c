@@ -11,27 +11,28 @@ void replication_plan_failback(struct replication *replication, const struct fai
 }
 
 /* Without the hand-over this node would still be the primary: it was back within the node timeout,
- * or its successor was stopped too and has hardly served since. */
-static bool is_due(const struct failback_plan *plan, struct bytes info) {
+ * or its successor was stopped too and has only just started. */
+static bool is_back_in_time(const struct failback_plan *plan, struct bytes info) {
     uint64_t uptime_s = 0;
-    if (plan->stopped_ago_ms <= plan->node_timeout_ms) return true;
-    if (!number_parse_u64(primary_info_field(info, "uptime_in_seconds"), &uptime_s)) return false;
-    bool is_unchanged =
-        bytes_equal_text(primary_info_field(info, "rdb_saves"), "0") &&
-        bytes_equal_text(primary_info_field(info, "rdb_changes_since_last_save"), "0");
-    return uptime_s <= (is_unchanged ? plan->stopped_ago_ms : plan->node_timeout_ms) / SECOND_MS;
+    return plan->stopped_ago_ms <= plan->node_timeout_ms ||
+           (plan->stopped_ago_ms != UINT64_MAX &&
+            number_parse_u64(primary_info_field(info, "uptime_in_seconds"), &uptime_s) &&
+            uptime_s <= plan->node_timeout_ms / SECOND_MS);
 }
 
 bool failback_run(struct replication *replication, struct bytes info) {
     struct failback_plan *plan = &replication->failback;
     if (plan->force_failover == NULL) return false;
     uint64_t now_ms = clock_monotonic_ms();
-    if (replication->failback_end_ms == 0 && is_due(plan, info)) {
+    enum status stand_in = plan->find_stand_in(plan->arg);
+    if (stand_in == STATUS_AGAIN) return true;
+    if (replication->failback_end_ms == 0 &&
+        (stand_in == STATUS_OK || is_back_in_time(plan, info))) {
         log_warning("Taking the slots back, to serve the restored files.");
         replication->failback_end_ms = now_ms + 2 * plan->failover_timeout_ms;
     }
     if (now_ms >= replication->failback_end_ms) {
-        log_warning("The primary keeps its slots, and its data replaces the restored files.");
+        log_notice("The primary keeps its slots, and its data replaces what this node has loaded.");
         *plan = (struct failback_plan){0};
         return false;
     }

@@ -167,7 +167,6 @@ static void introduce(struct replication *replication) {
     if (replication->node_id[0] != '\0')
         inform(replication, (const char *const[]){"REPLCONF", "set-cluster-node-id",
                                                   replication->node_id, NULL});
-    replication->own_writes.has_info = false;
     if (own_writes_guard_copy(replication) || replication->failback.force_failover != NULL)
         resp_client_send_words(replication->primary.greeter, (const char *const[]){"INFO", NULL},
                                on_info, replication);

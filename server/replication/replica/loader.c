@@ -21,6 +21,7 @@
 #include "server/replication/lost_found/lost_found_internal.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/replication/replica/replica_internal.h"
+#include "server/snapshot/dump_origin.h"
 #include "server/waiting/watches.h"
 
 enum {
@@ -223,7 +224,8 @@ static enum status receive_to_file(struct loader *loader) {
     if (status == STATUS_OK) status = save_own_writes(loader);
     if (status == STATUS_OK &&
         (!disk_sync(loader->file) ||
-         !disk_rename(loader->folder, temporary, loader->folder, loader->file_name) ||
+         !snapshot_replace_dump(loader->replication->modules->snapshotter, loader->folder,
+                                temporary, loader->file_name, true) ||
          !disk_sync_folder(loader->folder) || lseek(loader->file, 0, SEEK_SET) != 0)) {
         log_warning("Failed trying to rename the temp DB into %s in MASTER <-> REPLICA "
                     "synchronization: %s",

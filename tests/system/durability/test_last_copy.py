@@ -85,6 +85,8 @@ def test_a_primary_whose_slot_is_taken(lab, log):
 def test_ordinary_operation_saves_nothing(lab, log):
     cluster, primaries, replicas = start(lab, log, {'appendonly': 'yes', 'cluster-allow-replica-migration': 'yes',
                                                     'cluster-migration-barrier': 9})
+    [increment] = Path(primaries[0].folder).glob('appendonlydir/*.incr.aof')
+    wait_for(lambda: increment.read_bytes().splitlines()[-1].startswith(b'#HISTORY'), 'the file names its offset')
     primaries[0].kill()
     primaries[0].start()
     wait_for(lambda: primaries[0].call('SET', 'f', 1), 'the primary serves again', 60)
@@ -112,3 +114,15 @@ def test_keys_that_have_moved_are_not_saved_although_they_are_not_deleted_yet(la
     wait_for(lambda: source.call('KEYS', 'c') == [b'c'], 'the source replicates the target', 60)
     assert files_of(source) == []
     assert 'lost+found' not in Path(source.folder, 'output.log').read_text()
+
+
+def test_a_replica_keeps_the_write_that_a_cut_append_only_file_lacks(lab, log):
+    _, [primary, *_], [replica, *_] = start(lab, log, {'appendonly': 'yes'})
+    primary.call('SET', 'b', 'last')
+    primary.wait_replicated(replica)
+    primary.kill()
+    [increment] = Path(primary.folder).glob('appendonlydir/*.incr.aof')
+    text = increment.read_bytes()
+    increment.write_bytes(text[:text.rindex(b'*3')])
+    primary.start()
+    wait_for(lambda: any(b'last' in path.read_bytes() for path in files_of(replica) if path.suffix), 'the write is saved', 60)

@@ -1,4 +1,4 @@
-"""Files that an operator puts on a cleanly stopped primary win over its replica. The primary's own old files do not."""
+"""Whose data wins after a restart: docs/internals/whose-data-wins.md."""
 import shutil
 from pathlib import Path
 
@@ -18,7 +18,7 @@ both_modes = pytest.mark.parametrize('mode', [GOSSIP, LOG], ids=['gossip', 'log'
 
 def start_shard(lab, options):
     # No node is replaced for being away.
-    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 120000, 'cluster-ping-interval': 100, **options})
+    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 120000, 'cluster-ping-interval': 100, 'save': '3600 1', **options})
     if options['cluster-metadata-log'] == 'yes':
         wait_in_sync(cluster)
     primary = cluster.owner_of(SLOT)
@@ -60,7 +60,9 @@ def test_a_dump_wins_each_time_that_it_is_put_back(lab, mode):
     write(primary, replica, 'restored')
     backup = back_up(primary)
     others = [node for node in cluster.nodes if node not in (primary, replica)]
-    # The first time the backup equals the dump that it replaces.
+    if mode is CONFIRMED:  # There, the primary's own last dump is not taken for a restored one.
+        write(primary, replica, 'saved')
+        primary.call('SAVE')
     for how, order in (('NOSAVE', [replica, primary]), ('SAVE', [primary, replica, *others])):
         write(primary, replica, 'mistake')
         shut_down(replica)
@@ -73,29 +75,121 @@ def test_a_dump_wins_each_time_that_it_is_put_back(lab, mode):
         assert primary.info('replication')['role'] == 'master'
 
 
-@pytest.mark.parametrize('action, winner', [('cp -p', b'old'), ('cp -a folder', b'new'), ('chmod -R', b'new'),
-                                            ('chmod and ln', b'new')])
-def test_an_equal_dump_is_a_restore_only_if_it_alone_was_put_back(lab, action, winner):
-    _, primary, replica = start_shard(lab, GOSSIP)
-    write(primary, replica, 'old')
+def kept_by(node):
+    return b''.join(path.read_bytes() for path in Path(node.folder).glob('lost+found/*.???'))
+
+
+@all_modes
+def test_an_old_dump_wins_after_a_clean_stop_unless_writes_were_confirmed(lab, mode):
+    _, primary, replica = start_shard(lab, mode)
+    write(primary, replica, 'earlier')
     back_up(primary)
-    backup = shutil.copy2(dump_of(primary), primary.folder + '.rdb')
-    write(primary, replica, 'new')
-    shut_down(replica)
+    write(primary, replica, 'later')
     shut_down(primary, how='NOSAVE')
-    replica.start()
-    if action == 'cp -p':
-        shutil.copy2(backup, dump_of(primary))
-    elif action == 'chmod and ln':
-        Path(dump_of(primary)).chmod(0o660)
-        Path(primary.folder + '.link').hardlink_to(dump_of(primary))
-    elif action == 'cp -a folder':
-        shutil.copytree(shutil.move(primary.folder, primary.folder + '.old'), primary.folder)
-    else:
-        for path in Path(primary.folder).iterdir():
-            path.chmod(0o770)
+    winner, loser, lost = (b'later', primary, b'earlier') if mode is CONFIRMED else (b'earlier', replica, b'later')
     wait_value(primary.start(), winner)
     wait_value(replica, winner)
+    assert lost in kept_by(loser)
+
+
+@both_modes
+@pytest.mark.parametrize('how', ['SAVE', 'FAILOVER'])
+def test_the_folder_of_a_running_primary_wins_after_a_clean_stop(lab, mode, how):
+    _, primary, replica = start_shard(lab, mode)
+    write(primary, replica, 'restored')
+    back_up(primary)
+    folder = Path(primary.folder)
+    backup = {name: (folder / name).read_bytes() for name in ('dump.rdb', 'nodes.conf')}
+    write(primary, replica, 'mistake')
+    shut_down(primary, how=how)
+    for path in folder.glob('nodes.conf*'):
+        path.unlink()
+    for name, content in backup.items():
+        (folder / name).write_bytes(content)
+    primary.start()
+    for node in (replica, primary):
+        wait_value(node, b'restored')
+
+
+def test_a_dump_that_is_put_back_too_early_is_not_overwritten(lab):
+    node = lab.node({'cluster-enabled': 'yes'})
+    back_up(node)
+    back_up(node)
+    assert kept_by(node) == b''
+    dump_of(node).write_bytes(b'the only copy')
+    shut_down(node)
+    assert kept_by(node) == b'the only copy'
+
+
+@both_modes
+@pytest.mark.parametrize('end', ['kill', 'stop'])
+def test_a_cache_does_not_come_back_with_the_file_of_a_synchronisation(lab, mode, end):
+    cluster, primary, replica = start_shard(lab, {**mode, 'save': '""'})
+    write(primary, replica, 'deleted')
+    replica.kill()
+    dump_of(replica).unlink()
+    wait_value(replica.start(), b'deleted')
+    assert b'deleted' in dump_of(replica).read_bytes()
+    primary.call('DEL', KEY)
+    primary.wait_replicated(replica)
+    for node in (primary, replica):
+        getattr(node, end)()
+    for node in (replica, primary):
+        node.start()
+    cluster.wait_ok()
+    assert cluster.owner_of(SLOT).call('GET', KEY) is None
+
+
+@both_modes
+def test_the_wait_for_a_dead_replica_shows_and_ends(lab, mode):
+    cluster, primary, replica = start_shard(lab, mode)
+    other = cluster.owner_of(16000)
+    write(primary, replica, 'lost')
+    replica.kill()
+    primary.kill()
+    primary.start()
+    wait_for(lambda: b'cluster_state:fail' in other.call('CLUSTER', 'INFO'), 'another node shows the outage')
+    primary.call('CONFIG', 'SET', 'cluster-node-timeout', 2000)
+    wait_value(primary, None)
+    wait_for(lambda: b'cluster_state:ok' in other.call('CLUSTER', 'INFO'), 'another node shows its end')
+
+
+def test_a_hand_over_goes_by_no_failover_and_priority(lab):
+    cluster = lab.cluster(3, 3, GOSSIP)
+    primary = cluster.owner_of(SLOT)
+    replicas = [node for node in cluster.nodes if node.call('ROLE')[2] == primary.port]
+    standby, second, first = sorted(replicas, key=lambda node: node.id)
+    for replica in replicas:
+        write(primary, replica, 'linked')
+    second.call('CONFIG', 'SET', 'cluster-replica-priority', 2)
+    first.call('CONFIG', 'SET', 'cluster-replica-priority', 1)
+    standby.call('CONFIG', 'SET', 'cluster-replica-no-failover', 'yes')
+    wait_for(lambda: b'nofailover' in primary.call('CLUSTER', 'NODES'), 'the primary knows')
+    primary.stop()
+    wait_for(lambda: first.call('ROLE')[0] == b'master', 'the preferred replica has taken over')
+
+
+@both_modes
+@pytest.mark.parametrize('is_written', [False, True])
+def test_primaries_that_handed_over_start_alone_and_lose_only_to_later_writes(lab, mode, is_written):
+    cluster, primary, replica = start_shard(lab, {**mode, 'cluster-node-timeout': 3000})
+    write(primary, replica, 'first')
+    primaries = [node for node in cluster.nodes if node.call('ROLE')[0] == b'master']
+    replicas = [node for node in cluster.nodes if node not in primaries]
+    for node in primaries:
+        node.stop()
+    if is_written:
+        wait_for(lambda: replica.call('SET', KEY, 'successor'), 'the successor takes writes')
+    for node in replicas:
+        node.stop()
+    for node in primaries:
+        node.start()
+    wait_for(lambda: primary.call('APPEND', KEY, '+alone'), 'the former primary takes writes', 60)
+    for node in replicas:
+        node.start()
+    for node in (replica, primary):
+        wait_value(node, b'successor' if is_written else b'first+alone')
+    assert (b'+alone' in kept_by(primary)) == is_written
 
 
 @all_modes
@@ -133,20 +227,14 @@ def test_a_dump_wins_over_a_replica_that_kept_running(lab, mode):
 
 
 @both_modes
-@pytest.mark.parametrize('end', ['crash', 'nosave', pytest.param('no-dump', marks=pytest.mark.deep)])
-def test_a_primary_with_its_own_old_dump_waits_for_its_replica(lab, mode, end):
+@pytest.mark.parametrize('end', ['crash', pytest.param('no-dump', marks=pytest.mark.deep)])
+def test_a_primary_with_its_own_old_dump_waits_for_its_replica_after_a_crash(lab, mode, end):
     _, primary, replica = start_shard(lab, mode)
     write(primary, replica, 'old')
     back_up(primary)
     write(primary, replica, 'new')
     shut_down(replica)
-    if end == 'crash':
-        primary.kill()
-    else:
-        shut_down(primary, how='NOSAVE')
-        # Moving the folder to another disk is no restore either.
-        shutil.move(primary.folder, primary.folder + '.old')
-        shutil.copytree(primary.folder + '.old', primary.folder, copy_function=shutil.copy)
+    primary.kill()
     if end == 'no-dump':
         dump_of(primary).unlink()
     primary.start()

@@ -1,0 +1,22 @@
+/* Whether a restarted primary serves what it has loaded: docs/internals/whose-data-wins.md. */
+#pragma once
+
+#include "clusterbus/bus.h"
+
+enum restart_outcome { RESTART_SERVE, RESTART_WAIT, RESTART_YIELD };
+
+struct restart_facts {
+    bool may_lack_writes; /* It crashed, and did not load an append-only file. */
+    /* How much of the history that it was serving its files have, and the best replica that may be
+     * elected: see history_shared. */
+    uint64_t loaded_offset, replica_offset;
+    bool is_replica_silent;
+    uint64_t waited_ms;  /* Since the start. */
+    uint64_t yielded_ms; /* Time in which that replica could have been elected. */
+    uint64_t node_timeout_ms;
+};
+
+enum restart_outcome restart_decide(const struct restart_facts *facts);
+
+/* The offset up to which `copy` has the history `served`, whose own end is unknown. 0: it has none. */
+uint64_t history_shared(struct bus_history served, struct bus_history copy);

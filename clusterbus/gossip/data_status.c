@@ -1,0 +1,78 @@
+/* What nodes tell each other about their data: docs/internals/whose-data-wins.md. */
+#include "clusterbus/gossip/gossip.h"
+
+void data_note_history(struct bus *bus) {
+    struct own_data *data = &bus->gossip->data;
+    bool is_fed =
+        i_am_primary(bus) ? !bus_awaits_successor(bus) : my_primary_link(bus) == BUS_PRIMARY_LINKED;
+    if (is_fed || bus->facts.stream_number > 0) data->is_leftover = data->is_from_log = false;
+    if (!is_fed || data->served.id == bus->facts.history.id) return;
+    data->served = bus->facts.history;
+    bus_save_durably(bus);
+    if (i_am_primary(bus)) message_broadcast_pong(bus, true);
+}
+
+struct bus_history data_history(const struct bus *bus) {
+    const struct own_data *data = &bus->gossip->data;
+    if (data->origin == DATA_OF_OTHERS || data->is_leftover || bus->facts.data_are_incomplete)
+        return (struct bus_history){0};
+    /* An append-only file that names no offset has an unknown part of the last history. */
+    if (data->is_from_log && bus->facts.history.offset == 0)
+        return (struct bus_history){.id = data->served.id, .offset = 1};
+    return bus->facts.history;
+}
+
+uint64_t data_flags(const struct bus *bus) {
+    const struct own_data *data = &bus->gossip->data;
+    const struct node *primary = my_primary(bus);
+    uint64_t flags = data->awaits_successor ? WIRE_DATA_IS_UNDECIDED : 0;
+    if (primary == NULL || primary->config_epoch == 0) return flags;
+    if (data->handed_over_epoch == primary->config_epoch) flags |= WIRE_DATA_HANDED_OVER;
+    if (data->taken_over_epoch == primary->config_epoch) flags |= WIRE_DATA_IS_UNCHANGED;
+    return flags;
+}
+
+bool data_status_for(const struct bus *bus, const struct node *to, struct wire_data_status *out) {
+    const struct own_data *data = &bus->gossip->data;
+    *out = (struct wire_data_status){
+        .flags = data_flags(bus),
+        .priority = bus->config.replica_priority,
+        .history = i_am_primary(bus) ? data->served : data_history(bus),
+    };
+    if (to == bus->myself->primary && my_primary_link(bus) != BUS_PRIMARY_LINKED &&
+        bus->host.key_count(bus->host.context) == 0)
+        out->flags |= WIRE_DATA_IS_EMPTY;
+    /* The primary's own record of its stop is gone if its whole folder was restored. */
+    if (to == bus->myself->primary && out->history.id == data->ended_id)
+        out->history = (struct bus_history){0};
+    if (data->has_stopped) out->flags |= WIRE_DATA_HAS_STOPPED;
+    if (out->flags & WIRE_DATA_IS_UNCHANGED && node_id_hash(&to->id) == data->predecessor)
+        out->flags |= WIRE_DATA_IS_YOURS;
+    if (data->awaits_successor && node_id_equal(&data->chosen, &to->id))
+        out->flags |= WIRE_DATA_CHOOSES_YOU;
+    if (to->data.flags & WIRE_DATA_HANDED_OVER && to->primary != NULL &&
+        (node_has_changed_data(to->primary) || node_answers(to->primary)))
+        out->flags |= WIRE_DATA_OBJECTS;
+    return node_is_shard_mate(bus, to) || out->flags != 0;
+}
+
+static void remember(struct bus *bus, uint64_t *field, uint64_t value) {
+    if (*field != value) bus_save_durably(bus);
+    *field = value;
+}
+
+void data_status_note(struct bus *bus, struct node *sender, const struct wire_message *message) {
+    bool was_undecided = sender->data.flags & WIRE_DATA_IS_UNDECIDED;
+    sender->data = (struct wire_data_status){0};
+    sender->tells_data = wire_find_data_status(message, &sender->data);
+    if (sender->data.flags & WIRE_DATA_HAS_STOPPED && sender == bus->myself->primary)
+        remember(bus, &bus->gossip->data.ended_id, sender->data.history.id);
+    if (sender->data.flags & WIRE_DATA_HANDED_OVER && node_is_shard_mate(bus, sender) &&
+        message->header.config_epoch == bus->gossip->data.taken_over_epoch)
+        remember(bus, &bus->gossip->data.predecessor, node_id_hash(&sender->id));
+    if (!was_undecided || sender->data.flags & WIRE_DATA_IS_UNDECIDED || !sender->claims_primary)
+        return;
+    /* The primary serves, and no replica needs time for an election. */
+    sender->gave_up_ms = sender->failed_ms = 0;
+    failure_clear_if_possible(bus, sender);
+}

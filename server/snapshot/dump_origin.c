@@ -1,0 +1,59 @@
+#include "server/snapshot/dump_origin.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "server/base/crc.h"
+#include "server/base/disk.h"
+#include "server/snapshot/snapshot_internal.h"
+
+enum { SAMPLE_BYTES = 4096 };
+
+static uint64_t add_sample(uint64_t digest, int file, off_t offset) {
+    uint8_t sample[SAMPLE_BYTES];
+    ssize_t len = pread(file, sample, sizeof(sample), offset);
+    return len > 0 ? crc64(digest, bytes_of(sample, (size_t)len)) : digest;
+}
+
+uint64_t file_digest(int folder, const char *name) {
+    int file = openat(folder, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    if (file < 0) return 0;
+    struct stat about;
+    uint64_t digest = 0;
+    if (fstat(file, &about) == 0 && S_ISREG(about.st_mode)) {
+        // In two parts: the CRC of bytes that end with their own CRC does not depend on them.
+        off_t tail =
+            about.st_size > SAMPLE_BYTES ? about.st_size - SAMPLE_BYTES : about.st_size / 2;
+        digest = add_sample(add_sample((uint64_t)about.st_size, file, 0), file, tail);
+    }
+    close(file);
+    return digest;
+}
+
+void snapshot_guard_dump(struct snapshotter *snapshotter, uint64_t digest,
+                         void (*keep)(void *state, int folder, const char *name), void *state) {
+    snapshotter->origin = (struct dump_origin){.digest = digest, .keep = keep, .state = state};
+}
+
+uint64_t snapshot_own_dump(const struct snapshotter *snapshotter) {
+    return atomic_load(&snapshotter->origin.digest);
+}
+
+bool snapshot_replace_dump(struct snapshotter *snapshotter, int folder, const char *temporary,
+                           const char *name, bool is_from_sync) {
+    struct dump_origin *origin = &snapshotter->origin;
+    if (origin->keep == NULL) return disk_rename(folder, temporary, folder, name);
+    uint64_t fresh = file_digest(folder, temporary);
+    uint64_t old = file_digest(folder, name);
+    if (old != 0 && old != atomic_load(&origin->digest)) origin->keep(origin->state, folder, name);
+    if (!disk_rename(folder, temporary, folder, name)) return false;
+    atomic_store(&origin->digest, fresh);
+    if (is_from_sync) atomic_store(&origin->sync_digest, fresh);
+    return true;
+}
+
+void snapshot_remove_sync_dump(struct snapshotter *snapshotter) {
+    const char *name = snapshotter->options.options->file_name;
+    uint64_t digest = atomic_load(&snapshotter->origin.sync_digest);
+    if (digest != 0 && digest == file_digest(AT_FDCWD, name)) disk_clean_up(AT_FDCWD, name);
+}

@@ -1,0 +1,25 @@
+/* Tells the dump file that this server wrote from one that an operator has put in its place. Only the
+ * nodes of a cluster do so: docs/internals/whose-data-wins.md.
+ */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct snapshotter;
+
+/* Of the size and both ends: a dump begins with its time and ends with its checksum. 0: no file. */
+uint64_t file_digest(int folder, const char *name);
+
+/* From now on, `keep` gets each dump file that is about to be overwritten, unless it has this digest
+ * or this process wrote it. Before the first save. */
+void snapshot_guard_dump(struct snapshotter *snapshotter, uint64_t digest,
+                         void (*keep)(void *state, int folder, const char *name), void *state);
+/* The digest of the server's own last dump. Any thread. */
+uint64_t snapshot_own_dump(const struct snapshotter *snapshotter);
+
+/* Renames `temporary` to the dump file `name`. False with errno. Any thread. */
+bool snapshot_replace_dump(struct snapshotter *snapshotter, int folder, const char *temporary,
+                           const char *name, bool is_from_sync);
+/* Removes the dump file if it is the one of this process's last full synchronisation. */
+void snapshot_remove_sync_dump(struct snapshotter *snapshotter);
