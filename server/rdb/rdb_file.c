@@ -138,7 +138,8 @@ static enum status refuse_module(struct rdb_file *file) {
 static enum status refuse_type(struct rdb_file *file, const char *lead, unsigned type) {
     char text[RDB_UNREADABLE_TEXT_SIZE];
     if (rdb_unreadable_type(type, file->version, text))
-        return rdb_reader_fail(file->reader, STATUS_UNSUPPORTED, "Dunlin can't read type %s", text);
+        return rdb_reader_fail(file->reader, STATUS_UNSUPPORTED, RDB_UNREADABLE_TYPE_PREFIX "%s",
+                               text);
     return rdb_reader_fail(file->reader, STATUS_UNSUPPORTED, "%s %u", lead, type);
 }
 

@@ -67,3 +67,10 @@ bool rdb_unreadable_type(unsigned type, unsigned version, char out[RDB_UNREADABL
              found->name, version, found->remedy);
     return true;
 }
+
+bool rdb_unreadable_is_named(const char *reason) {
+    for (size_t i = 0; i < ARRAY_COUNT(files); i++) {
+        if (strcmp(reason, files[i].text) == 0) return true;
+    }
+    return strncmp(reason, RDB_UNREADABLE_TYPE_PREFIX, strlen(RDB_UNREADABLE_TYPE_PREFIX)) == 0;
+}

@@ -17,13 +17,15 @@
 #include <stdint.h>
 #include <stdio.h>
 
+#include "server/base/status.h"
+
 /* Input and output of the tool. */
 struct check_aof_io {
     FILE *in; /* Answers to questions. */
     FILE *out;
     /* Checks the snapshot that `path` begins with and reports to `out`, calling the file `name`.
-     * False: not sound. `out_bytes`: its length. */
-    bool (*check_rdb)(FILE *out, const char *path, const char *name, uint64_t *out_bytes);
+     * STATUS_UNSUPPORTED: its format can't be read. `out_bytes`: its length. */
+    enum status (*check_rdb)(FILE *out, const char *path, const char *name, uint64_t *out_bytes);
 };
 
 /* Runs the tool with the arguments of main. Returns the exit status: 0 when everything is valid or

@@ -205,8 +205,11 @@ static enum aof_part_result judge_commands(struct check_aof *check, const struct
 static enum aof_part_result check_content(struct check_aof *check, const struct aof_part *part,
                                           int file, struct aof_part_report *report) {
     if (part->has_rdb) {
-        if (!check->io->check_rdb(check->out, part->path, part->name, &report->rdb_bytes)) {
-            fprintf(check->out, "RDB preamble of AOF file is not sane, aborting.\n");
+        enum status status =
+            check->io->check_rdb(check->out, part->path, part->name, &report->rdb_bytes);
+        if (status != STATUS_OK) {
+            fprintf(check->out, "RDB preamble of AOF file %s, aborting.\n",
+                    status == STATUS_UNSUPPORTED ? "has an unsupported format" : "is not sane");
             return AOF_PART_FAILED;
         }
         fprintf(check->out, "RDB preamble is OK, proceeding with AOF tail...\n");

@@ -7,15 +7,17 @@
 #include "tools/check/check_aof.h"
 #include "tools/check/check_rdb.h"
 
-static bool check_snapshot(FILE *out, const char *path, const char *name, uint64_t *out_bytes) {
+static enum status check_snapshot(FILE *out, const char *path, const char *name,
+                                  uint64_t *out_bytes) {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) return false;
+    if (fd < 0) return STATUS_IO_ERROR;
     struct check_rdb_report report = {0};
     bool is_sound = check_rdb_descriptor(fd, name, out, &report);
+    enum status failure = report.error.is_unsupported ? STATUS_UNSUPPORTED : STATUS_BAD_FORMAT;
     *out_bytes = report.end_offset;
     check_rdb_report_deinit(&report);
     close(fd);
-    return is_sound;
+    return is_sound ? STATUS_OK : failure;
 }
 
 int check_aof_program(int argc, char **argv) {

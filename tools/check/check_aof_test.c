@@ -56,14 +56,15 @@ static void remove_folder(const struct folder *folder) {
 
 /* Stands in for the checker of dump files: a snapshot is nine bytes, and sound if it ends in
  * '1'. */
-static bool check_nine_bytes(FILE *out, const char *path, const char *name, uint64_t *out_bytes) {
+static enum status check_nine_bytes(FILE *out, const char *path, const char *name,
+                                    uint64_t *out_bytes) {
     char head[10] = {0};
     FILE *file = fopen(path, "r");
     bool is_sound = file != NULL && fread(head, 1, 9, file) == 9 && head[8] == '1';
     if (file != NULL) fclose(file);
     fprintf(out, "snapshot %s\n", name);
     *out_bytes = 9;
-    return is_sound;
+    return is_sound ? STATUS_OK : STATUS_BAD_FORMAT;
 }
 
 /* Runs the tool on `name` with one word in front of it, or none; the caller frees the text. */

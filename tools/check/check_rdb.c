@@ -8,6 +8,7 @@
 #include "server/base/mem.h"
 #include "server/rdb/rdb_check.h"
 #include "server/rdb/rdb_format.h"
+#include "server/rdb/rdb_unreadable.h"
 #include "server/types/registry.h"
 #include "tools/check/check_guard.h"
 #include "tools/check/check_text.h"
@@ -63,11 +64,13 @@ static void write_counts(struct check *check) {
 static void write_error(struct check *check) {
     const struct check_rdb_error *error = &check->report->error;
     struct buffer *line = &check->line;
-    buffer_append_text(line, "--- RDB ERROR DETECTED ---");
+    buffer_append_text(line, error->is_unsupported ? "--- UNSUPPORTED RDB FORMAT ---"
+                                                   : "--- RDB ERROR DETECTED ---");
     end_line(check);
     begin_line(check, error->offset);
     buffer_append_bytes(line, buffer_view(&error->text));
     end_line(check);
+    if (error->is_unsupported) return;
     buffer_append_format(line, "[additional info] While doing: %s", error->doing);
     end_line(check);
     if (error->has_key) {
@@ -377,6 +380,8 @@ static void keep_error(struct check *check) {
     const struct rdb_error *cause = &check->reader.error;
     *error = (struct check_rdb_error){
         .is_set = true,
+        .is_unsupported =
+            cause->status == STATUS_UNSUPPORTED && rdb_unreadable_is_named(cause->reason),
         .has_key = check->file.stage == RDB_STAGE_VALUE,
         .has_type = is_reading_type(check),
         .is_empty_collection = check->is_empty_collection,

@@ -76,6 +76,7 @@ struct check_rdb_database {
 
 struct check_rdb_error {
     bool is_set;
+    bool is_unsupported; /* A format that Dunlin can't read. The file may be intact. */
     bool has_key;
     bool has_type;
     bool is_empty_collection; /* `text` is the field as redis-check-rdb prints it. */

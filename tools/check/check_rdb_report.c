@@ -168,6 +168,8 @@ static json_object *json_errors(const struct check_rdb_error *error) {
     if (!error->is_set) return array;
     json_object *object = json_object_new_object();
     add_number(object, "offset", error->offset);
+    if (error->is_unsupported)
+        json_object_object_add(object, "unsupported", json_object_new_boolean(true));
     json_object_object_add(object, "doing", json_object_new_string(error->doing));
     if (error->has_key) {
         json_object_object_add(object, "key", json_text(&error->key));

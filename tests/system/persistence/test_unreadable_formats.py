@@ -1,5 +1,6 @@
 """Formats that Dunlin can't read are refused with their name and a remedy. The files are made from public descriptions."""
 import gzip
+import json
 import pathlib
 
 import pytest
@@ -34,6 +35,8 @@ def test_the_start_and_the_checkers_name_the_format(lab, content, name, remedy):
         assert done.returncode == 1
         texts.append(done.stdout)
     assert all(name in text and remedy in text for text in texts), texts
+    assert not any('ERROR DETECTED' in text or 'not sane' in text for text in texts), texts
+    assert json.loads(run(CHECK_RDB, '--json', base, check=False).stdout)['errors'][0]['unsupported']
     assert base.read_bytes() == content
 
 
