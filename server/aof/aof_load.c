@@ -14,6 +14,7 @@
 #include "server/base/memory_limit.h"
 #include "server/base/number.h"
 #include "server/base/words.h"
+#include "server/dispatch/replay/origin.h"
 #include "server/dispatch/replay/replay.h"
 #include "server/keyspace/labels.h"
 #include "server/rdb/rdb_dialect.h"
@@ -95,6 +96,16 @@ static void note_writer(struct load *load, bool is_valkey) {
 static bool is_rewrite_of_valkey(const struct load *load, const struct aof_event *event) {
     return load->is_base && !load->knows_writer && event->argc == 4 &&
            bytes_equal_text(event->argv[2], ".") && bytes_equal_text(event->argv[0], "JSON.SET") &&
+           strcmp(load->name, load->aof->options->file_prefix) != 0;
+}
+
+/* A replica of release 0.3.0 has logged the commands of Redis as they came. */
+static void note_own_file(const struct load *load) {
+    replay_origin_set(load->aof->made_of.modules->dispatcher, REPLAY_ORIGIN_OWN_FILE);
+}
+
+static bool is_own_rewrite(const struct load *load, const struct aof_event *event) {
+    return load->is_base && bytes_equal_text(event->argv[0], "RESTORE") &&
            strcmp(load->name, load->aof->options->file_prefix) != 0;
 }
 
@@ -280,6 +291,7 @@ static enum status run_command(struct load *load, const struct aof_event *event)
     char name[128];
     bytes_to_text(event->argv[0], name, sizeof(name));
     if (UNLIKELY(is_rewrite_of_valkey(load, event))) note_writer(load, true);
+    if (UNLIKELY(is_own_rewrite(load, event))) note_own_file(load);
     if (!is_known(load, event)) {
         if (skip_module_command(load, event, name)) return STATUS_OK;
         if (command_table_find_line(load->aof->made_of.modules->commands, event->argv,
@@ -343,6 +355,8 @@ static enum status read_annotation(struct load *load, struct bytes text) {
         note_writer(load, false);
     else if (!aof_read_history(load->aof, text))
         read_position(load, text);
+    else if (load->aof->history.id[0] != '\0' && !load->aof->history.has_own_writes)
+        note_own_file(load);
     return STATUS_OK;
 }
 
@@ -641,6 +655,7 @@ static enum status load_through(struct aof *aof, struct dispatch_worker *worker,
     struct load *load = mem_alloc_zero(sizeof(*load));
     load->aof = aof;
     aof->is_of_valkey = false;
+    replay_origin_set(aof->made_of.modules->dispatcher, REPLAY_ORIGIN_UNKNOWN);
     load->worker = worker;
     load->is_parked = is_parked;
     load->piece = mem_alloc(PIECE_BYTES);

@@ -15,7 +15,7 @@ dispatch_lib = static_library(
   'session/queue.c', 'session/session.c', 'session/tracking.c', 'session/transaction.c',
 
   # A primary's stream or a file, on several threads.
-  'replay/helpers.c', 'replay/lane.c', 'replay/plan.c', 'replay/replay.c',
+  'replay/helpers.c', 'replay/lane.c', 'replay/origin.c', 'replay/plan.c', 'replay/replay.c',
 
   # Statistics.
   'stats/account.c', 'stats/errors.c', 'stats/hot_keys.c', 'stats/key_usage.c', 'stats/latency.c', 'stats/slot_costs.c', 'stats/stats.c',

@@ -204,6 +204,7 @@ struct dispatcher {
     struct hot_session_state *hot_session; /* HOTKEYS START (key_usage.c); NULL: none. */
     _Atomic uint64_t progress_count;       /* See progress.h. */
     _Atomic bool is_reloading;
+    _Atomic uint32_t replay_origin; /* See replay/origin.h. */
     struct pause pauses[PAUSE_REASON_COUNT];
 
     _Atomic uint64_t release_count CACHE_ALIGNED; /* See dispatcher_room_epoch. */

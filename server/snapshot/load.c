@@ -14,6 +14,8 @@
 #include "server/base/mem.h"
 #include "server/base/mem_arenas.h"
 #include "server/base/number.h"
+#include "server/config/redis_version.h"
+#include "server/dispatch/replay/origin.h"
 #include "server/image/loader.h"
 #include "server/keyspace/access.h"
 #include "server/keyspace/key.h"
@@ -46,6 +48,7 @@ struct load {
     struct snapshot_loaded *loaded;
     struct module_data modules;
     uint64_t container_bytes;
+    uint32_t origin;
     bool may_skip_modules;
     bool has_id;
     bool has_offset;
@@ -74,10 +77,19 @@ void snapshot_data_adopt(const struct snapshotter *snapshotter, struct snapshot_
     databases_adopt(snapshotter->options.databases, data->databases);
     scripts_adopt_libraries(snapshotter->options.modules->scripts, data->libraries);
     skipped_keys_adopt_take(snapshotter, data->skipped_keys);
+    replay_origin_set(snapshotter->options.modules->dispatcher,
+                      atomic_load(&snapshotter->loaded_origin));
     *data = (struct snapshot_data){0};
 }
 
 /* -- items -- */
+
+/* Dunlin 0.3.0 calls itself Redis 7.2.4, but that Redis writes only RDB version 11. */
+static uint32_t origin_of(const struct load *load, struct bytes version) {
+    return bytes_equal_text(version, "7.2.4") && load->file.version != 11
+               ? REPLAY_ORIGIN_OWN_FILE
+               : redis_version_number(version);
+}
 
 static void take_aux(struct load *load, const struct rdb_item *item) {
     struct snapshot_replication *replication = &load->loaded->replication;
@@ -97,6 +109,10 @@ static void take_aux(struct load *load, const struct rdb_item *item) {
                number_parse_i64(item->value, &number) && number >= 0) {
         atomic_store(&load->snapshotter->loading_used_memory, (uint64_t)number);
         load->loaded->used_memory = (uint64_t)number;
+    } else if (bytes_equal_text_nocase(item->name, "redis-ver")) {
+        load->origin = origin_of(load, item->value);
+    } else if (bytes_equal_text(item->name, "dunlin-ver")) {
+        load->origin = REPLAY_ORIGIN_UNKNOWN; // Only Redis appends commands that depend on it.
     } else if (bytes_equal_text_nocase(item->name, "valkey-ver")) {
         load->loaded->is_of_valkey = true;
     } else if (bytes_equal_text(item->name, SLOT_LABEL_RDB_FIELD)) {
@@ -409,6 +425,7 @@ enum status snapshot_load(struct snapshotter *snapshotter, const struct snapshot
     enum status status = finish(load);
     if (status == STATUS_OK && !into->is_aof_base) status = set_unsharded(load, &configured);
     if (status == STATUS_OK) {
+        atomic_store(&snapshotter->loaded_origin, load->origin);
         atomic_store(&snapshotter->loaded_keys, out->keys);
         atomic_store(&snapshotter->loaded_expired, out->expired);
     }

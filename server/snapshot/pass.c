@@ -66,6 +66,7 @@ void snapshot_write_head(const struct snapshotter *snapshotter, struct rdb_write
         rdb_write_aux_number(writer, "dunlin-term-offset", (int64_t)replication->term_offset);
     }
     rdb_write_aux_number(writer, "aof-base", is_log_base);
+    if (is_log_base) rdb_write_aux(writer, "dunlin-ver", BYTES_LITERAL(DUNLIN_VERSION));
     uint64_t moves = atomic_load(&snapshotter->moves);
     if (moves > 0 && !is_log_base) rdb_write_aux_number(writer, "dunlin-moves", (int64_t)moves);
     const struct unsharded *unsharded = databases_unsharded(snapshotter->options.databases);

@@ -84,6 +84,7 @@ struct snapshotter {
     void *history_state;
     struct dump_origin origin;
     struct skipped_keys *skipped_keys;
+    _Atomic uint32_t loaded_origin; /* Of the last load; it applies once that data is adopted. */
     struct turn turns[PASS_MAX];
     bool turn_is_used[PASS_MAX];
     _Atomic uint32_t pass_count;

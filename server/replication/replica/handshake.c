@@ -6,6 +6,7 @@
 #include "server/base/clock.h"
 #include "server/base/log.h"
 #include "server/base/number.h"
+#include "server/dispatch/replay/origin.h"
 #include "server/replication/lost_found/lost_found_internal.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/replication/replica/replica_internal.h"
@@ -268,14 +269,18 @@ static void adopt_loaded_history(struct replication *replication) {
     replication->stream_database = loaded->database;
 }
 
+static bool is_known_history(const struct replication *replication, struct bytes id) {
+    return atomic_load(&replication->primary.stream_number) > 0 &&
+           (id.len == 0 || bytes_equal_text(id, replication->id));
+}
+
 /* One server writes a history. Its snapshot has told more surely than the handshake which it is. */
 static bool continues_valkey(const struct replication *replication, struct bytes id) {
     const struct primary_link *primary = &replication->primary;
     if (primary->version_answer >= VERSION_STREAM_OF_VALKEY)
         return primary->version_answer == VERSION_STREAM_OF_VALKEY;
-    bool is_known = atomic_load(&primary->stream_number) > 0 &&
-                    (id.len == 0 || bytes_equal_text(id, replication->id));
-    return is_known ? primary->is_of_valkey : primary->version_answer == VERSION_ACCEPTED;
+    return is_known_history(replication, id) ? primary->is_of_valkey
+                                             : primary->version_answer == VERSION_ACCEPTED;
 }
 
 static void begin_partial(struct replication *replication, struct bytes words) {
@@ -286,6 +291,8 @@ static void begin_partial(struct replication *replication, struct bytes words) {
     dispatch_exclusive_begin(replication->worker);
     if (!primary_link_is_stale(&replication->primary)) {
         own_writes_forget(replication);
+        if (!is_known_history(replication, words))
+            replay_origin_set(replication->modules->dispatcher, REPLAY_ORIGIN_UNKNOWN);
         bool is_of_valkey = continues_valkey(replication, words);
         if (is_of_valkey != replication->primary.is_of_valkey)
             replicas_drop_all(replication, "the primary is of another kind");

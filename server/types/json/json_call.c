@@ -20,7 +20,8 @@ const char *json_call_require_room(struct json_call *call, size_t bytes) {
 void json_call_lift_limits(struct json_call *call) {
     call->budget = (struct json_budget){.steps = UNLIMITED,
                                         .matches_max = SIZE_MAX,
-                                        .is_of_redis = call->is_replayed && !call->is_of_valkey};
+                                        .is_of_redis = call->is_replayed && !call->is_of_valkey &&
+                                                       call->origin != REPLAY_ORIGIN_OWN_FILE};
     call->reply_bytes_left = UNLIMITED;
 }
 
@@ -31,6 +32,8 @@ void json_call_begin(struct json_call *call, struct command_context *context) {
     call->is_replayed = context->is_from_primary || context->session->kind >= SESSION_IMPORTER;
     call->is_of_valkey = is_write && context->session->is_of_valkey;
     call->takes_projections = false;
+    call->origin = call->is_replayed && !call->is_of_valkey ? replay_origin_of(context)
+                                                            : REPLAY_ORIGIN_UNKNOWN;
     call->document_bytes = 0;
     call->reply_bytes_left = JSON_REPLY_BYTES;
     call->budget = (struct json_budget){.steps = JSON_STEPS,
@@ -59,6 +62,12 @@ void json_call_end(struct json_call *call, const char *error) {
     json_matches_deinit(&call->matches);
     json_builder_deinit(&call->input);
     json_buffer_deinit(&call->text);
+}
+
+const char *json_call_check_missing_path(const struct json_call *call) {
+    enum { FIRST_THAT_CREATES_PATHS = 0x080b00 }; // The release candidates of 8.12.
+    if (call->origin < FIRST_THAT_CREATES_PATHS) return NULL;
+    return JSON_REDIS_DIFFERS "json-auto-create-deep-paths may have created the path";
 }
 
 /* What so many more bytes add to a limit that may grow by `most` in all. */

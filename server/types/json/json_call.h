@@ -6,6 +6,7 @@
 #pragma once
 
 #include "server/dispatch/context.h"
+#include "server/dispatch/replay/origin.h"
 #include "server/types/json/json_builder.h"
 #include "server/types/json/json_print.h"
 #include "server/types/json/json_select.h"
@@ -32,6 +33,7 @@ struct json_call {
     bool is_replayed;  /* Another server has accepted it, so no limit of size or work applies. */
     bool is_of_valkey; /* It means what it does in valkey-json. */
     bool takes_projections;
+    uint32_t origin;         /* Of a replayed command. */
     uint64_t document_bytes; /* That the limits allow for. */
     uint64_t reply_bytes_left;
     struct json_budget budget;
@@ -45,6 +47,9 @@ struct json_call {
 void json_call_begin(struct json_call *call, struct command_context *context);
 void json_call_end(struct json_call *call,
                    const char *error); /* Answers the error, if there is one. */
+
+/* For a write that has found no place. Redis 8.12 may have created one. */
+const char *json_call_check_missing_path(const struct json_call *call);
 
 /* -- limits -- */
 

@@ -136,6 +136,8 @@ static const char *finish(struct json_write *write, enum target target) {
     } else if (write->call.budget.is_of_redis && !fits_at_matches(write)) {
         return JSON_TOO_DEEP;
     } else {
+        const char *error = json_call_check_missing_path(&write->call);
+        if (error != NULL) return error;
         reply_null(write->call.reply);
     }
     return NULL;
@@ -296,6 +298,7 @@ static const char *note_places(struct json_write *write, uint32_t index) {
     const struct json_call *call = &write->call;
     enum target target;
     const char *error = begin_triple(write, index, ALWAYS, &target);
+    if (error == NULL && target == NOWHERE) error = json_call_check_missing_path(call);
     if (error != NULL) return error;
     json_buffer_append_u8(&write->results, target == MATCHES      ? IF_EXISTS
                                            : target == NEW_MEMBER ? IF_MISSING
@@ -335,8 +338,6 @@ static const char *put_at_places(struct json_write *write, uint32_t index,
 static const char *set_many_as_redis(struct json_write *write) {
     uint32_t count = write->call.context->key_count;
     const char *error = NULL;
-    // Redis replicates also a triple that it has skipped as too deep.
-    write->call.input.depth_max = JSON_DEPTH_MAX;
     for (uint32_t i = 0; error == NULL && i < count; i++)
         error = note_places(write, i);
     const uint8_t *notes = write->results.data;
@@ -348,6 +349,9 @@ static const char *set_many_as_redis(struct json_write *write) {
 
 static const char *set_many(struct json_write *write) {
     struct json_call *call = &write->call;
+    json_write_log_effects(write);
+    // Redis replicates also a triple that it has skipped as too deep.
+    if (!call->is_of_valkey) call->input.depth_max = JSON_DEPTH_MAX;
     if (call->budget.is_of_redis) return set_many_as_redis(write);
     const char *error = check_triples(write);
     if (error != NULL) return error;
@@ -500,7 +504,10 @@ static const char *merge_value(struct json_write *write) {
     for (uint32_t i = 4; i < write->call.context->argc; i += 2)
         if (!is_json_format(write->call.context, i)) return JSON_SYNTAX_ERROR;
     enum target target;
-    const char *error = begin_triple(write, 0, AS_PATCH, &target);
+    json_write_log_effects(write);
+    // Only release 0.3.0 has logged a MERGE, and it patched no match inside another.
+    enum condition condition = write->call.origin == REPLAY_ORIGIN_OWN_FILE ? ALWAYS : AS_PATCH;
+    const char *error = begin_triple(write, 0, condition, &target);
     if (error == NULL) error = target == MATCHES ? patch_matches(write) : admit(write, target);
     if (error != NULL) return error;
     if (target != MATCHES) put(write, target);

@@ -45,6 +45,7 @@ static const char *begin(struct json_write *write, uint32_t path_argument, enum 
     const char *error = json_call_parse_path(call, path_argument);
     if (error == NULL) error = json_write_open(write, 0);
     if (error == NULL) error = write->editor.root == NULL ? JSON_NO_KEY : json_write_select(write);
+    if (error == NULL && json_write_count(write) == 0) error = json_call_check_missing_path(call);
     if (error != NULL) return error;
     size_t count = 0;
     for (size_t i = 0; i < json_write_count(write); i++) {
@@ -136,6 +137,9 @@ struct scanned_array {
 /* The bit of the narrowest format that holds all elements of the index-th match's array, or 0. */
 static unsigned format_around(const struct json_write *write, size_t index,
                               struct scanned_array *last) {
+    enum { FIRST_WITH_TYPED_ARRAYS = 0x080300 }; // The release candidates of Redis 8.4.
+    if (write->call.origin != REPLAY_ORIGIN_UNKNOWN && write->call.origin < FIRST_WITH_TYPED_ARRAYS)
+        return 0;
     struct json_address address = json_write_address(write, index);
     address.depth -= address.depth > 0;
     const struct json *parent = json_resolve(write->editor.root, address);
@@ -150,7 +154,7 @@ static unsigned format_around(const struct json_write *write, size_t index,
     return last->formats & -last->formats;
 }
 
-/* Redis 8.8 keeps an array of like numbers in the narrowest format, and computes in that. Earlier versions
+/* Redis 8.4 keeps an array of like numbers in the narrowest format, and computes in that. Earlier versions
  * may wrap a sum at 2^63. Returns an error if the result for the index-th match depends on this. */
 static const char *check_for_redis(const struct json_write *write, size_t index,
                                    struct json_number old, struct json_number result,
@@ -201,6 +205,7 @@ static void reply_as_one_text(struct json_write *write) {
 static const char *change_numbers(struct json_write *write, enum json_operation operation) {
     struct json_call *call = &write->call;
     bool is_resp3 = reply_is_resp3(call->reply);
+    json_write_log_effects(write);
     const char *error = begin(write, 2, JSON_INTEGER,
                               is_resp3 ? NULL : JSON_NO_PATH " or does not contains a number");
     if (error != NULL) return error;

@@ -4,6 +4,12 @@
 #include "server/image/image.h"
 #include "server/types/json/json_record.h"
 
+void json_write_log_effects(struct json_write *write) {
+    struct command_context *context = write->call.context;
+    if (write->call.is_replayed && context_log_own_effects(context))
+        context_propagate_nothing(context);
+}
+
 void json_write_run(struct command_context *context,
                     const char *(*change)(struct json_write *write)) {
     struct json_write write;
@@ -11,9 +17,7 @@ void json_write_run(struct command_context *context,
     json_buffer_init(&write.order);
     json_buffer_init(&write.entries);
     json_buffer_init(&write.results);
-    // Our append-only file will be read with Redis's meaning.
-    if (write.call.is_of_valkey && context_log_own_effects(context))
-        context_propagate_nothing(context);
+    if (write.call.is_of_valkey) json_write_log_effects(&write);
     json_call_end(&write.call, change(&write));
     json_buffer_deinit(&write.order);
     json_buffer_deinit(&write.entries);

@@ -32,6 +32,10 @@ struct json_write {
 void json_write_run(struct command_context *context,
                     const char *(*change)(struct json_write *write));
 
+/* For a command whose meaning depends on the server that sent it: a replica's append-only file gets
+ * its effects instead. Call it before json_write_open. */
+void json_write_log_effects(struct json_write *write);
+
 const char *json_write_open(struct json_write *write, uint32_t key_index);
 /* Stores the document and publishes the event, if anything has changed. */
 void json_write_commit(struct json_write *write, const char *event);

@@ -15,9 +15,9 @@ SKIP = {'skip-module-data': 'yes'}
 NO_EQUAL = [('JSON.SET', 'd', '$', '[{"a":1},{}]'), ('JSON.SET', 'd', '$[*].a', 2)]
 
 
-def snapshot(server):
+def snapshot(server, version=b'8.8.0', header=b'REDIS0011'):
     name = server.encode() + b'-ver'
-    return b'REDIS0011\xfa' + bytes([len(name)]) + name + b'\x058.1.0\xff' + bytes(8)
+    return header + b'\xfa%c%s%c%s\xff' % (len(name), name, len(version), version) + bytes(8)
 
 
 def stream(*commands):
@@ -37,9 +37,9 @@ def meaning(node, key):
 class Primary(FakePrimary):
     """Answers the handshake as that server does, and lets every history continue."""
 
-    def __init__(self, server, *streams):
+    def __init__(self, server, *streams, version=b'8.8.0'):
         self.server = server
-        super().__init__(snapshot(server), *streams, timeout=3600)
+        super().__init__(snapshot(server, version), *streams, timeout=3600)
 
     def hear(self, connection, end):
         heard = super().hear(connection, end)
@@ -59,7 +59,7 @@ class Primary(FakePrimary):
 @pytest.fixture
 def primary_of():
     made = []
-    yield lambda *args: made.append(Primary(*args)) or made[-1]
+    yield lambda *args, **kwargs: made.append(Primary(*args, **kwargs)) or made[-1]
     for primary in made:
         primary.close()
 
@@ -204,6 +204,49 @@ def test_json_writes_of_redis_fail_where_they_may_differ(lab):
     node = with_files(lab, snapshot('redis'), json_writes(cases), {'propagation-error-behavior': 'ignore'}).start()
     assert node.log_text().count('RedisJSON may have another result') == len(cases)
     assert [node.call('JSON.GET', key).decode() for key in range(len(cases))] == [case[0] for case in cases]
+
+
+def check_documents(node, cases):
+    assert meaning(node, 'k') == 'redis'
+    assert [node.call('JSON.GET', key).decode() for key in range(len(cases))] == [case[2] for case in cases]
+
+
+@pytest.mark.parametrize('version', [b'7.2.4', b'8.2.1'])
+def test_redis_without_typed_arrays_computes_with_doubles(lab, primary_of, version):
+    cases = 100 * [('[0.0,1.5]', 'NUMINCRBY K [0] 0.1', '[0.1,1.5]'), ('{}', 'MSET K n 1 K n 2', '{"n":1}'),
+                   ('{"c":{"c":{}}}', 'MERGE K $..c {"n":1}', '{"c":{"c":{"n":1},"n":1}}')]
+    commands = [*json_writes(cases), *telling('k')]
+    replica = replica_of(lab, primary_of('redis', stream(*commands), version=version), LOGGED, workers=2)
+    for node in replica, with_files(lab, snapshot('redis', version), commands).start():
+        check_documents(node, cases)
+        node.call('REPLICAOF', 'NO', 'ONE')
+        wait_for(lambda: all(line in node.call('INFO') for line in (b'aof_rewrite_in_progress:0', b'aof_rewrite_scheduled:0')),
+                 'the base is written')
+        node.call('DEBUG', 'LOADAOF')
+        check_documents(node, cases)
+
+
+@pytest.mark.parametrize('sign', ['preamble', 'note', 'restore'])
+def test_the_file_of_a_replica_of_0_3_0_gives_the_data_that_it_served(lab, sign):
+    cases = [('[0.0,1.5]', 'NUMINCRBY K [0] 0.1', '[0.1,1.5]'), ('{}', 'MSET K n 1 K n 2', '{"n":2}'),
+             ('{"c":{"c":{}}}', 'MERGE K $..c {"n":1}', '{"c":{"c":{},"n":1}}'), ('["a","α"]', 'DEL K $[?@=~"(?i)a"]', '["α"]')]
+    source = lab.node()
+    source.call('JSON.SET', 'r', '$', 1)
+    base = {'preamble': snapshot('redis', b'7.2.4', b'REDIS0010'), 'note': b'#HISTORY:replica:' + b'a' * 40 + b'\r\n',
+            'restore': stream(('RESTORE', 'r', 0, source.call('DUMP', 'r')))}[sign]
+    check_documents(with_files(lab, base, [*json_writes(cases), *telling('k')]).start(), cases)
+
+
+def test_redis_may_append_to_a_base_of_dunlin(lab):
+    base = pathlib.Path(lab.node(LOGGED).folder, 'appendonlydir/appendonly.aof.1.base.rdb').read_bytes()
+    cases = [('{}', 'MSET K n 1 K n 2', '{"n":1}')]
+    check_documents(with_files(lab, base, [*json_writes(cases), *telling('k')]).start(), cases)
+
+
+def test_a_path_that_redis_may_have_created_fails_by_name(lab):
+    cases = [('{}', f'{name} K $.a.b 1') for name in ('SET', 'MSET', 'MERGE', 'NUMINCRBY', 'ARRAPPEND')]
+    node = with_files(lab, snapshot('redis', b'8.12.0'), json_writes(cases), {'propagation-error-behavior': 'ignore'}).start()
+    assert node.log_text().count('json-auto-create-deep-paths') == len(cases)
 
 
 def test_a_file_of_an_unknown_server_gets_a_warning(lab):
