@@ -565,14 +565,14 @@ const char *cli_options_nearest(const char *word) {
 }
 
 /* In cluster mode options may be anywhere. After the command of `call` only its own options
- * count. */
+ * count, and --cluster-yes, which scripts append to every verb. */
 static bool is_cluster_word(const struct word_list *words, struct bytes word) {
     if (word.len == 0 || word.data[0] != '-') return true;
     if (words->count < 3 || !bytes_equal_text(words->items[0], "call")) return false;
     const struct row *row = find_row(word);
-    return row == NULL ||
-           (row->offset != CLUSTER(only_primaries) && row->offset != CLUSTER(only_replicas)) ||
-           row->kind != ROW_FLAG;
+    if (row == NULL || row->kind != ROW_FLAG) return true;
+    return row->offset != CLUSTER(only_primaries) && row->offset != CLUSTER(only_replicas) &&
+           row->offset != CLUSTER(says_yes);
 }
 
 static bool read_arguments(struct parser *parser, int argc, char **argv) {

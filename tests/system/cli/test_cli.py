@@ -432,7 +432,7 @@ def test_create_check_info_and_call(cli_nodes, cli_as_redis):
     for arguments in (['check', entry], ['check', *entry.split(':')], ['check', entry, '--cluster-search-multiple-owners'],
                       ['info', entry], ['call', entry, 'ping'], ['call', entry, 'command', 'info', 'get'],
                       ['call', entry, 'nonsense'], ['call', '--cluster-only-masters', entry, 'dbsize'],
-                      ['call', '--cluster-only-replicas', entry, 'dbsize']):
+                      ['call', '--cluster-only-replicas', entry, 'dbsize'], ['call', entry, 'ping', '--cluster-yes']):
         expected = cli_run(REDIS_CLI, ['--cluster', *arguments])
         assert cli_run(cli_as_redis, ['--cluster', *arguments]) == expected, arguments
     status, out, err = cli_run(cli_as_redis, ['--cluster', 'create', *cli_addresses(others), '--cluster-yes'])
