@@ -68,13 +68,7 @@ static void write_open_slot(const struct bus *bus, uint16_t slot, const struct n
     if (source != NULL) buffer_append_format(out, " [%u-<-" ID_FORMAT "]", slot, source->id.text);
 }
 
-/* A file has the slots that this node was told to import. Others are found again after a start. */
-static void write_open_slots(const struct bus *bus, bool has_strays, struct buffer *out) {
-    if (has_strays && bus->slot_state->stray_count > 0) {
-        for (uint16_t slot = 0; slot < BUS_SLOT_COUNT; slot++)
-            write_open_slot(bus, slot, slot_source(bus, slot), out);
-        return;
-    }
+void nodes_line_write_open_slots(const struct bus *bus, struct buffer *out) {
     for (uint32_t slot = slot_map_next_open(bus->slots, 0); slot < BUS_SLOT_COUNT;
          slot = slot_map_next_open(bus->slots, slot + 1)) {
         uint16_t source = slot_map_importing(bus->slots, (uint16_t)slot);
@@ -149,7 +143,7 @@ static void write_file_line(const struct bus *bus, size_t index, struct buffer *
     buffer_append_text(out, ",shard-id=");
     buffer_append(out, node->shard_id.text, NODE_ID_LENGTH);
     write_rest(&view, out);
-    if (node == bus->myself) write_open_slots(bus, false, out);
+    if (node == bus->myself) nodes_line_write_open_slots(bus, out);
     buffer_append_u8(out, '\n');
 }
 
@@ -231,10 +225,6 @@ void nodes_line_write(const struct bus_node_view *node, const struct nodes_line_
         buffer_append_text(out, node->hostname);
     }
     write_rest(node, out);
-}
-
-void nodes_line_write_open_slots(const struct bus *bus, struct buffer *out) {
-    write_open_slots(bus, true, out);
 }
 
 /* ---- Loading ---- */

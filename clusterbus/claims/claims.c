@@ -233,8 +233,8 @@ static void keep_as_strays(struct bus *bus, const struct claim *claim, const str
     SLOT_SET_FOR_EACH (slot, slots)
         slot_set_stray(bus, (uint16_t)slot, true);
     bus_log(bus, LOG_LEVEL_WARNING,
-            "Slots with keys were given to " ID_FORMAT " while %s. The keys are kept: '--cluster "
-            "fix' takes them there.",
+            "Slots with keys were given to " ID_FORMAT " while %s. The keys are kept: 'dunlin-cli "
+            "--cluster fix' takes them there.",
             claim->node->id.text, when);
 }
 

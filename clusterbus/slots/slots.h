@@ -4,7 +4,7 @@
 #include "clusterbus/gossip/gossip.h"
 
 struct slot_state {
-    /* Slots of others whose keys came with the data set. They are shown as importing from their
+    /* Slots of others whose keys came with the data set. They are routed as importing from their
      * owner, so that tools can take the keys from here, but never claimed because of these keys.
      * Not saved: found again after a start. */
     uint8_t strays[BUS_SLOT_BYTES];

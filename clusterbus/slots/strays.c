@@ -3,7 +3,8 @@
  * They come with a data set: from a move that was aborted, from files older than nodes.conf, or
  * from the primary that this node has replaced. They may be the only copy, so they stay until a
  * tool fetches them; only a newer claim that arrives while we serve a slot deletes its keys. Their
- * slots are shown as importing from the owner, which is how tools find them.
+ * slots are routed as importing, but CLUSTER NODES does not show that: `redis-cli --cluster fix`
+ * would give an open slot to the node with most keys, however stale they are.
  */
 #include "clusterbus/slots/slots.h"
 
@@ -50,8 +51,8 @@ void strays_find(struct bus *bus) {
     }
     if (stray_keys == 0) return;
     bus_log(bus, LOG_LEVEL_WARNING,
-            "The data hold %llu keys of %u slots that other nodes own. They are kept, and shown as "
-            "imported from there: '--cluster fix' takes them to the owners.",
+            "The data hold %llu keys of %u slots that other nodes own. They are kept: "
+            "'dunlin-cli --cluster fix' takes them to the owners.",
             (unsigned long long)stray_keys, bus->slot_state->stray_count);
 }
 

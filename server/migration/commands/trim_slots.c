@@ -49,7 +49,7 @@ static bool may_trim(struct command_context *context, const struct slot_set *slo
 
 /* -- deleting -- */
 
-/* Slots with such keys were shown as imported from their owner. */
+/* Slots with such keys were routed as imported from their owner. */
 static void close_slots(struct command_context *context, const struct slot_set *slots) {
     struct cluster *cluster = context_modules(context)->cluster;
     cluster_apply(cluster, context->worker); // Earlier decisions are applied first.

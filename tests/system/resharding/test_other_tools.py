@@ -22,8 +22,8 @@ def move_some_keys(source, target):
     source.call('MIGRATE', '127.0.0.1', target.port, '', 0, 30000, 'KEYS', *KEYS[:3])
 
 
-def fix_and_count(cluster):
-    run(REDIS_CLI, '--cluster', 'fix', cluster.nodes[0].address, '--cluster-yes')
+def fix_and_count(cluster, cli=REDIS_CLI):
+    run(cli, '--cluster', 'fix', cluster.nodes[0].address, '--cluster-yes')
     cluster.wait_ok()
     return cluster.owner_of(0).call('EXISTS', *KEYS)
 
@@ -50,7 +50,21 @@ def test_the_owner_keeps_its_keys_when_a_repair_gives_the_slot_to_strays(lab):
             tool.call(*command.split())
     cluster.wait_applied()
     assert cluster.owner_of(0) is other
-    assert fix_and_count(cluster) == len(KEYS)
+    assert fix_and_count(cluster, DUNLIN_CLI) == len(KEYS)
+
+
+def test_no_repair_serves_strays_in_place_of_newer_values(lab):
+    cluster = lab.cluster(3, 0)
+    source, target = cluster.owner_of(0), cluster.owner_of(16383)
+    move_some_keys(source, target)
+    target.call('CLUSTER', 'SETSLOT', 0, 'NODE', target.id)
+    cluster.wait_applied()
+    target.call('SET', KEYS[-1], 'new')
+    for cli, status in (REDIS_CLI, 0), (DUNLIN_CLI, 1), (REDIS_CLI, 0):
+        done = run(cli, '--cluster', 'fix', source.address, '--cluster-yes', check=False)
+        assert (done.returncode, target.call('GET', KEYS[-1])) == (status, b'new'), done.stdout
+    assert target.call('EXISTS', *KEYS) == len(KEYS)
+    assert source.cluster_info()['cluster_stray_keys'] == '1'
 
 
 def test_redis_cli_repairs_after_a_planned_failover(lab):

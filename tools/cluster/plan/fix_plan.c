@@ -589,6 +589,20 @@ static bool has_one_claim(const struct fix_plan *fix, unsigned slot) {
     return count == 1;
 }
 
+void fix_plan_strays(struct fix_plan *fix) {
+    struct slot_set skipped = settled_slots(fix);
+    struct slot_set open = findings_slots(fix->findings, FINDING_OPEN_SLOT);
+    slot_set_add_all(&skipped, &open);
+    for (size_t i = 0; i < fix->nodes->count; i++) {
+        struct cluster_node *owner = fix->nodes->items[i];
+        if (!is_candidate(owner)) continue;
+        SLOT_SET_FOR_EACH (slot, &owner->slots) {
+            if (!slot_set_has(&skipped, slot) && has_one_claim(fix, slot))
+                gather_keys(fix, owner, slot);
+        }
+    }
+}
+
 void fix_plan_disagreement(struct fix_plan *fix) {
     struct slot_set slots = findings_slots(fix->findings, FINDING_DISAGREE);
     struct slot_set settled = settled_slots(fix);

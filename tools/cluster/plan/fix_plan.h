@@ -43,5 +43,8 @@ void fix_plan_coverage(struct fix_plan *fix, enum fix_holders holders);
 /* Slots that several primaries claim or hold keys of: the one with most keys gets them. */
 void fix_plan_owners(struct fix_plan *fix);
 
+/* Stray keys move to the node that serves their slot. Needs the key counts of all slots. */
+void fix_plan_strays(struct fix_plan *fix);
+
 /* Slots that one primary claims and other nodes don't know of: the primary claims them again. */
 void fix_plan_disagreement(struct fix_plan *fix);

@@ -210,9 +210,42 @@ static bool repair_coverage(struct repair *repair) {
     return true;
 }
 
+/* Stray keys open no slot; only CLUSTER INFO tells of them. */
+static bool plan_strays(struct repair *repair) {
+    struct executor *executor = repair->executor;
+    if (!executor_load_facts(executor)) return false;
+    bool has_strays = false;
+    for (size_t i = 0; i < executor->nodes.count; i++)
+        has_strays |= executor->nodes.items[i]->facts.stray_key_count > 0;
+    if (!has_strays) return true;
+    struct slot_set slots;
+    slot_set_fill(&slots);
+    if (!executor_load_slot_keys(executor, &slots)) return false;
+    fix_plan_strays(&repair->fix);
+    return true;
+}
+
+/* The slots are closed after a failure too, or the next repair might make the strays the served keys. */
+static bool repair_strays(struct repair *repair) {
+    struct plan *plan = &repair->fix.plan;
+    if (!plan_strays(repair) || is_refused(repair, "stray keys")) return false;
+    struct plan closing = {0};
+    for (size_t i = 0; i < plan->count; i++) {
+        if (plan->items[i].kind != STEP_CLOSE_SLOTS) continue;
+        struct step *step = plan_add(&closing, STEP_CLOSE_SLOTS, plan->items[i].node, NULL);
+        step->slots = plan->items[i].slots;
+        step_set_reason(step, "its remaining keys stay as strays");
+    }
+    bool is_done = run(repair);
+    if (!is_done && !executor_run_plan(repair->executor, &closing))
+        report_warning(&repair->executor->report, "*** A slot with stray keys may be left open.\n");
+    plan_deinit(&closing);
+    return is_done;
+}
+
 static bool repair_owners(struct repair *repair) {
     struct report *report = &repair->executor->report;
-    if (!repair->executor->context->options.searches_owners) return true;
+    if (!repair->executor->context->options.searches_owners) return repair_strays(repair);
     check_tell_owners(&repair->findings, report);
     fix_plan_owners(&repair->fix);
     if (repair->fix.plan.count == 0) return true;
@@ -250,6 +283,7 @@ static int show_plan(struct repair *repair) {
     for (size_t i = 0; i < ARRAY_COUNT(coverage_questions); i++)
         fix_plan_coverage(fix, coverage_questions[i].holders);
     fix_plan_owners(fix);
+    if (!plan_strays(repair)) return CLUSTER_FAILED;
     fix_plan_disagreement(fix);
     bool is_shown = executor_propose(executor, &fix->plan, NULL) == PROPOSAL_SHOWN;
     if (is_risky(repair)) {
