@@ -14,7 +14,7 @@ from ledger import Ledger
 from voters import Voters
 
 SETTLE_S = 10  # Some states never settle, such as a replica whose data is too old for an election.
-NO_MAJORITY = 'accepted: the metadata log that was asked for has no majority'
+NO_MAJORITY = 'accepted: the metadata log has no majority'
 SLOW_RESTART = 'ended early: a restart took a node timeout, and a replica was elected'
 
 
@@ -127,7 +127,7 @@ class Judge:
         """A node that stops cleanly gives its vote away, so only a fault can take the majority."""
         missing = set(self.dunlin.nodes) - set(self.dunlin.side(side))
         has_fault = any(node.process or node.last_stop == 'SIGKILL' for node in missing)
-        return self.log_option == 'yes' and has_fault and self.voters.lack_majority(side)
+        return self.has_log and has_fault and self.voters.lack_majority(side)
 
     def check_mode(self):
         """For a whole cluster. By default one of three shards or more runs by gossip."""
