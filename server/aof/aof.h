@@ -138,6 +138,10 @@ bool aof_reload(struct aof *aof, struct dispatch_worker *worker);
  * same. */
 bool aof_prepare_end(struct aof *aof, bool is_forced);
 
+/* True if the file that this process appends to has been moved, replaced or cut from outside.
+ * Everything is parked. */
+bool aof_is_replaced(struct aof *aof);
+
 /* A replication offset beyond the end of the loaded files. 0: they name none. */
 uint64_t aof_offset_after_loaded(const struct aof *aof);
 

@@ -393,6 +393,24 @@ bool aof_is_outdated(struct aof *aof, const char *dump_name) {
     return has_unlisted_increment(aof) && dumped_ns > log_written_ns(aof);
 }
 
+bool aof_is_replaced(struct aof *aof) {
+    const struct aof_file_list *increments = &aof->manifest.increments;
+    if (aof_is_beginning(aof) || atomic_load(&aof->is_rewriting) || increments->count == 0)
+        return false;
+    char path[PATH_MAX];
+    struct stat written;
+    struct stat named;
+    snprintf(path, sizeof(path), "%s/%s", aof->options->folder,
+             increments->items[increments->count - 1].name);
+    pthread_mutex_lock(&aof->file_lock);
+    bool is_replaced = aof->file >= 0 && fstat(aof->file, &written) == 0 &&
+                       (stat(path, &named) != 0 ? errno == ENOENT
+                                                : named.st_ino != written.st_ino ||
+                                                      (uint64_t)written.st_size < aof->file_bytes);
+    pthread_mutex_unlock(&aof->file_lock);
+    return is_replaced;
+}
+
 /* -- originals that have data of modules -- */
 
 bool aof_has_skipped(const struct aof *aof) {

@@ -64,7 +64,7 @@ bool stop_record_write(const struct stop_record_paths *paths, const struct stop_
         [IS_DUMP_FINAL] = htole64(record->is_dump_final),
         [DUMP_DIGEST] = htole64(record->dump_digest),
         [IS_UNCLEAN] = htole64(!record->is_clean),
-        [AOF_DIGEST] = htole64(digest_folder(paths->aof_folder)),
+        [AOF_DIGEST] = record->is_aof_replaced ? 0 : htole64(digest_folder(paths->aof_folder)),
         [STOP_TIME] = htole64((uint64_t)clock_wall_ms()),
     };
     fields[CHECKSUM] = checksum_of(fields);

@@ -27,7 +27,7 @@ struct stop_record {
     bool exists;
     uint64_t age_ms; /* Huge if the clock has gone back. */
     bool is_dump_replaced;
-    bool is_aof_replaced;
+    bool is_aof_replaced; /* The writer sets it if that happened before the stop. */
 };
 
 /* Call it when the data files no longer change. False with errno. */

@@ -325,11 +325,13 @@ static void stop(struct command_modules *modules) {
     struct snapshot_replication end;
     exclusive_begin(modules->exclusive, NULL);
     replication_read_history(modules->replication, &end);
+    bool is_aof_replaced = aof_is_replaced(modules->aof);
     exclusive_end(modules->exclusive, NULL);
     bool was_serving = !cluster_awaits_successor(modules->cluster);
     stored->this_stop = (struct stop_record){
         .term_id = end.term_id,
         .offset = end.is_known ? end.offset : end.term_offset,
+        .is_aof_replaced = is_aof_replaced,
         .dump_digest = snapshot_own_dump(modules->snapshotter),
         .is_clean =
             was_serving && (stored->has_saved || !cluster_confirms_writes(modules->cluster)),

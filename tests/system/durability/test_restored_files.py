@@ -111,6 +111,20 @@ def test_the_folder_of_a_running_primary_wins_after_a_clean_stop(lab, mode, how)
         wait_value(node, b'restored')
 
 
+def test_an_append_only_folder_that_is_put_back_before_a_hand_over_wins(lab):
+    _, primary, replica = start_shard(lab, {**GOSSIP, 'appendonly': 'yes', 'appendfsync': 'always'})
+    write(primary, replica, 'restored')
+    folder = Path(primary.folder, 'appendonlydir')
+    backup = shutil.copytree(folder, primary.folder + '.backup')
+    write(primary, replica, 'mistake')
+    shutil.rmtree(folder)
+    shutil.copytree(backup, folder)
+    primary.stop()
+    primary.start()
+    for node in (replica, primary):
+        wait_value(node, b'restored')
+
+
 def test_a_dump_that_is_put_back_too_early_is_not_overwritten(lab):
     node = lab.node({'cluster-enabled': 'yes'})
     back_up(node)
