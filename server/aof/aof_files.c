@@ -394,6 +394,7 @@ bool aof_is_outdated(struct aof *aof, const char *dump_name) {
 }
 
 bool aof_is_replaced(struct aof *aof) {
+    ASSERT_PARKED();
     const struct aof_file_list *increments = &aof->manifest.increments;
     if (aof_is_beginning(aof) || atomic_load(&aof->is_rewriting) || increments->count == 0)
         return false;

@@ -300,9 +300,6 @@ def test_a_lost_volume_and_no_replica_with_the_data(lab, terminal):
     key = next(iter(nodes[1].keys()))
     nodes[4].kill()
     nodes[1].restart()
-    set_node_timeout(cluster, NODE_TIMEOUT_MS)
-    wait_for(lambda: nodes[1].cluster_info()['cluster_nodes_fail'] == '1', 'the replica is known to be gone', 60)
-    set_node_timeout(cluster, CALM_MS)
     terminal.watch(look)
     with pytest.raises(ReplyError, match='^CLUSTERDOWN'):
         nodes[1].call('GET', key)

@@ -20,8 +20,9 @@ def test_a_primary_that_waits_for_its_replica_hands_nothing_on(lab):
     outside.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
     source.call('SET', KEY, 'kept')
     source.wait_replicated(replica)
-    replica.call('CONFIG', 'SET', 'cluster-replica-no-failover', 'yes')
+    replica.call('CONFIG', 'SET', 'cluster-secret', 'keeps the restarted primary from hearing this replica')
     source.restart()
+    wait_for(lambda: target.cluster_info()['cluster_state'] == 'fail', 'the outage shows on another node')
     for words in (('MIGRATESLOTS', 'SLOTSRANGE', 0, 99, 'NODE', target.id), ('SYNCSLOTS', 'REQUEST', NAME, target.id, 0, 99),
                   ('SETSLOT', 0, 'MIGRATING', target.id), ('SETSLOT', 0, 'NODE', target.id), ('DELSLOTS', 0),
                   ('DELSLOTSRANGE', 0, 99), ('FLUSHSLOTS',), ('RESET', 'SOFT'), ('COUNTKEYSINSLOT', 0), ('GETKEYSINSLOT', 0, 1)):
@@ -31,16 +32,18 @@ def test_a_primary_that_waits_for_its_replica_hands_nothing_on(lab):
         source.call('MIGRATE', '127.0.0.1', target.port, KEY, 0, 30000)
     with pytest.raises(ReplyError, match='NOMASTERLINK'):
         source.call('PSYNC', '?', -1)
-    reshard = ('reshard', target.address, '--cluster-from', source.id, '--cluster-to', target.id, '--cluster-slots', 10)
+    reshard = ('reshard', source.address, '--cluster-from', source.id, '--cluster-to', target.id, '--cluster-slots', 10)
     for words in (reshard, (*reshard, '--cluster-legacy-slot-migration'),
-                  ('rebalance', target.address, '--cluster-weight', source.id + '=0'),
-                  ('import', outside.address, '--cluster-from', target.address, '--cluster-copy')):
+                  ('rebalance', source.address, '--cluster-weight', source.id + '=0'),
+                  ('import', outside.address, '--cluster-from', source.address, '--cluster-copy')):
         done = run(DUNLIN_CLI, '--cluster', *words, '--cluster-yes', '--cluster-state-dir', 'none', check=False)
         assert done.returncode == 1 and 'A replica may have newer data' in done.stdout + done.stderr, words
-    done = run(DUNLIN_CLI, '--cluster', 'check', target.address, check=False)
+        from_outside = [target.address if word == source.address else word for word in words]
+        assert run(DUNLIN_CLI, '--cluster', *from_outside, '--cluster-yes', '--cluster-state-dir', 'none', check=False).returncode == 1
+    done = run(DUNLIN_CLI, '--cluster', 'check', source.address, check=False)
     assert done.returncode == 1 and '%s serves nothing' % source.address in done.stdout
     assert b'[' not in target.call('CLUSTER', 'NODES'), 'no slot is left open'
-    replica.call('CLUSTER', 'FAILOVER', 'FORCE')
+    replica.call('CONFIG', 'SET', 'cluster-secret', '')
     assert wait_for(lambda: replica.call('GET', KEY), 'the replica takes over') == b'kept'
 
 
