@@ -718,8 +718,8 @@ bool bus_awaits_successor(const struct bus *bus);
  * `offset`. False: there is none. One with cluster-replica-no-failover needs `is_ordered`. */
 bool bus_hand_over_target(const struct bus *bus, uint64_t offset, bool is_ordered,
                           struct node_id *out);
-/* This primary got its slots from one that is still stopped, and has changed no data since. */
-bool bus_is_standing_in(const struct bus *bus);
+/* This node handed its slots over at its last stop, and has not synchronised since. */
+bool bus_has_handed_over(const struct bus *bus);
 /* Whether this replica's primary got its slots from it by a hand-over, and has changed no data since.
  * STATUS_OK: yes. STATUS_NOT_FOUND: no. STATUS_AGAIN: it has not answered yet. */
 enum status bus_find_stand_in(const struct bus *bus);

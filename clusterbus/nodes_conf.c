@@ -201,6 +201,8 @@ void nodes_conf_write(const struct bus *bus, struct buffer *out) {
                              bus->gossip->plan.shares ? FORMING_SHARES : FORMING);
     for (uint32_t i = 1; i < bus->table->count; i++) {
         const struct node *node = bus->table->nodes[i];
+        if (node->has_changed_data)
+            buffer_append_format(out, " changed %llu", (unsigned long long)node_id_hash(&node->id));
         if (node->is_awaited && !node_is(node, BUS_NODE_HANDSHAKE))
             buffer_append_format(out, " meeting %llu", (unsigned long long)node_id_hash(&node->id));
     }
@@ -406,6 +408,11 @@ static void load_settled(struct bus *bus, struct bytes id_text, uint64_t epoch) 
     if (node != NULL && epoch < node->config_epoch) node->settled_epoch = epoch;
 }
 
+static void load_changed(struct bus *bus, uint64_t hash) {
+    for (uint32_t i = 0; i < bus->table->count; i++)
+        bus->table->nodes[i]->has_changed_data |= node_id_hash(&bus->table->nodes[i]->id) == hash;
+}
+
 static bool load_vars(struct bus *bus, struct bytes line) {
     for (struct bytes name = conf_take_word(&line); name.len > 0; name = conf_take_word(&line)) {
         struct bytes value = conf_take_word(&line);
@@ -437,6 +444,8 @@ static bool load_vars(struct bus *bus, struct bytes line) {
                 (struct plan){.is_forming = true, .shares = number == FORMING_SHARES};
         else if (bytes_equal_text(name, "meeting"))
             load_meeting(bus, number);
+        else if (bytes_equal_text(name, "changed"))
+            load_changed(bus, number);
         else if (bytes_start_with(name, SETTLED_VAR))
             load_settled(bus, bytes_from(name, strlen(SETTLED_VAR)), number);
         else if (!load_data_var(bus, name, number) && !is_obsolete_var(name))

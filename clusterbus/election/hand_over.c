@@ -22,11 +22,8 @@ bool bus_hand_over_target(const struct bus *bus, uint64_t offset, bool is_ordere
     return best != NULL && i_am_primary(bus);
 }
 
-bool bus_is_standing_in(const struct bus *bus) {
-    bool misses_replica = false;
-    for (uint32_t i = 0; i < bus->myself->replica_count; i++)
-        misses_replica |= !node_answers(bus->myself->replicas[i]);
-    return misses_replica && data_flags(bus) & WIRE_DATA_IS_UNCHANGED;
+bool bus_has_handed_over(const struct bus *bus) {
+    return data_flags(bus) & WIRE_DATA_HANDED_OVER;
 }
 
 enum status bus_find_stand_in(const struct bus *bus) {
@@ -36,6 +33,11 @@ enum status bus_find_stand_in(const struct bus *bus) {
 }
 
 enum bus_result hand_over_start(struct bus *bus) {
+    /* Through several hand-overs without a change, the data stays that of the first primary. */
+    const struct node *primary = bus->myself->primary;
+    if (primary == NULL || !(primary->data.flags & WIRE_DATA_IS_UNCHANGED))
+        bus->gossip->data.predecessor = 0;
+    bus->gossip->data.handed_over_epoch = 0;
     bus->elections->hand_over_end_ms = bus->now_ms + bus->config.manual_failover_timeout_ms;
     bus->elections->change_count = bus->facts.change_count;
     return i_am_primary(bus) ? BUS_OK : manual_failover_start(bus, BUS_COMMAND_FAILOVER_FORCE);
@@ -55,10 +57,13 @@ void hand_over_run(struct bus *bus) {
 
 bool hand_over_may_be_undone(const struct bus *bus) {
     const struct node *successor = bus->myself->primary;
-    if (successor == NULL || !(data_flags(bus) & WIRE_DATA_HANDED_OVER) ||
-        successor->data_received_ms != 0 || !node_is_voting(bus, successor) ||
-        bus->facts.confirms_some || bus->facts.shares_state)
+    if (successor == NULL || !bus_has_handed_over(bus) || successor->data_received_ms != 0 ||
+        !node_is_voting(bus, successor) || bus->facts.confirms_some || bus->facts.shares_state)
         return false;
+    /* A successor that is only silent may still have in memory what this node has not kept. */
+    bool has_kept_data =
+        !bus->gossip->data.is_leftover && bus->gossip->data.origin != DATA_OF_OTHERS;
+    if (successor->has_changed_data || !(has_kept_data || node_refuses(successor))) return false;
     uint32_t shard_count = 1;
     uint32_t timeouts = 1;
     for (uint32_t i = 1; i < bus->table->count; i++) {

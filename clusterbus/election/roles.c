@@ -20,9 +20,11 @@ void role_become_replica(struct bus *bus, struct node *primary, struct replicate
     if (i_am_primary(bus))
         bus->elections->copied_from =
             bus->host.key_count(bus->host.context) == 0 ? me->id : (struct node_id){0};
-    bus->gossip->data.taken_over_epoch = bus->gossip->data.predecessor = 0;
+    bus->gossip->data.taken_over_epoch = 0;
     bus->gossip->data.handed_over_epoch =
-        hand_over_is_running(bus) && i_am_primary(bus) ? primary->config_epoch : 0;
+        hand_over_is_running(bus) && i_am_primary(bus) && primary->tells_data
+            ? primary->config_epoch
+            : 0;
     node_drop_flags(me, BUS_NODE_PRIMARY | BUS_NODE_MIGRATE_TO);
     node_add_flags(me, BUS_NODE_REPLICA);
     bus->gossip->data.awaits_successor = false;

@@ -61,15 +61,31 @@ static void remember(struct bus *bus, uint64_t *field, uint64_t value) {
     *field = value;
 }
 
+static bool is_successor(const struct bus *bus, const struct node *node) {
+    uint64_t flags = node == bus->myself->primary ? data_flags(bus) : 0;
+    for (uint32_t i = 0; i < node->replica_count; i++)
+        flags |= node->replicas[i]->data.flags;
+    return flags & WIRE_DATA_HANDED_OVER;
+}
+
+static void note_hand_over(struct bus *bus, struct node *sender, uint64_t epoch) {
+    struct own_data *data = &bus->gossip->data;
+    if (sender->data.flags & WIRE_DATA_HANDED_OVER && node_is_shard_mate(bus, sender) &&
+        (!i_am_primary(bus) || (data->predecessor == 0 && epoch == data->taken_over_epoch)))
+        remember(bus, &data->predecessor, node_id_hash(&sender->id));
+    bool has_changed = sender->claims_primary && !(sender->data.flags & WIRE_DATA_IS_UNCHANGED) &&
+                       (sender->has_changed_data || is_successor(bus, sender));
+    if (has_changed != sender->has_changed_data) bus_save(bus);
+    sender->has_changed_data = has_changed;
+}
+
 void data_status_note(struct bus *bus, struct node *sender, const struct wire_message *message) {
     bool was_undecided = sender->data.flags & WIRE_DATA_IS_UNDECIDED;
     sender->data = (struct wire_data_status){0};
     sender->tells_data = wire_find_data_status(message, &sender->data);
     if (sender->data.flags & WIRE_DATA_HAS_STOPPED && sender == bus->myself->primary)
         remember(bus, &bus->gossip->data.ended_id, sender->data.history.id);
-    if (sender->data.flags & WIRE_DATA_HANDED_OVER && node_is_shard_mate(bus, sender) &&
-        message->header.config_epoch == bus->gossip->data.taken_over_epoch)
-        remember(bus, &bus->gossip->data.predecessor, node_id_hash(&sender->id));
+    note_hand_over(bus, sender, message->header.config_epoch);
     if (!was_undecided || sender->data.flags & WIRE_DATA_IS_UNDECIDED || !sender->claims_primary)
         return;
     /* The primary serves, and no replica needs time for an election. */

@@ -187,7 +187,8 @@ static inline bool node_is_shard_mate(const struct bus *bus, const struct node *
 
 /* The node has been heard, and did not say that it still has the data of a hand-over. */
 static inline bool node_has_changed_data(const struct node *node) {
-    return node->answered_ms != 0 && !(node->data.flags & WIRE_DATA_IS_UNCHANGED);
+    return node->has_changed_data ||
+           (node->answered_ms != 0 && !(node->data.flags & WIRE_DATA_IS_UNCHANGED));
 }
 
 /* ---- links.c ---- */

@@ -292,8 +292,10 @@ void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded) {
 void cluster_note_last_stop(struct cluster *cluster, bool was_clean, bool has_old_dump) {
     cluster->has_stopped_cleanly = was_clean;
     cluster->has_started_as_primary = cluster_is_voting(cluster);
-    cluster->may_hold_backup =
-        cluster->loaded != CLUSTER_DATA_NONE && (cluster->has_started_as_primary || has_old_dump);
+    bool has_handed_over = was_clean || bus_has_handed_over(cluster->bus);
+    cluster->may_hold_backup = cluster->has_started_as_primary
+                                   ? cluster->loaded != CLUSTER_DATA_NONE
+                                   : has_handed_over && has_old_dump;
 }
 
 void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64_t offset) {

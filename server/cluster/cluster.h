@@ -136,7 +136,7 @@ void cluster_plan_failback(struct cluster *cluster, uint64_t stopped_ago_ms);
 bool cluster_awaits_successor(const struct cluster *cluster);
 bool cluster_confirms_writes(struct cluster *cluster);
 /* See struct lifecycle_hooks. No client may write any more. */
-bool cluster_hand_over(struct cluster *cluster, bool is_by_signal, bool is_default);
+bool cluster_hand_over(struct cluster *cluster, bool is_by_signal);
 
 /* The data are in memory, and cluster_note_loaded has said where they come from: begins to listen
  * on the bus port and to talk. Before the workers run. False: `error` names the address. */

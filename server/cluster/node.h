@@ -130,8 +130,9 @@ enum { LINK_BUCKETS = 1024, BUS_LISTENER_MAX = 16, BUS_PORT_OFFSET = 10000 };
 
 struct cluster {
     struct cluster_create_options made_of;
-    struct unsharded unsharded; /* As configured, also during a load. Never changes. */
-    enum cluster_data loaded;   /* At the start. */
+    struct unsharded unsharded;        /* As configured, also during a load. Never changes. */
+    enum cluster_data loaded;          /* At the start. */
+    _Atomic bool has_undone_hand_over; /* When it was last a primary. */
     bool has_stopped_cleanly, has_started_as_primary;
     bool may_hold_backup;  /* See cluster_note_last_stop. Changes while everything is parked. */
     uint64_t change_count; /* For the facts; under the lock. */

@@ -217,6 +217,8 @@ enum bus_result cluster_step(struct cluster *cluster, const struct bus_input *in
         bus_step(cluster->bus, input, cluster_now(), &cluster->rng, &cluster->effects);
     replication_end_decision(cluster->made_of.modules->replication,
                              bus_epochs_view(cluster->bus).is_primary);
+    if (bus_epochs_view(cluster->bus).is_primary)
+        atomic_store(&cluster->has_undone_hand_over, bus_has_handed_over(cluster->bus));
     cluster->drivers->publish(cluster->confirmation);
     if (bus_is_taking_over(cluster->bus)) atomic_store(&cluster->is_taking_over, true);
     if (input->type != BUS_INPUT_PUBLISH)

@@ -78,7 +78,7 @@ bool cluster_confirms_writes(struct cluster *cluster) {
     return does;
 }
 
-bool cluster_hand_over(struct cluster *cluster, bool is_by_signal, bool is_default) {
+bool cluster_hand_over(struct cluster *cluster, bool is_by_signal) {
     ASSERT_PARKED();
     struct replication *replication = cluster->made_of.modules->replication;
     const struct bus_input order = {.type = BUS_INPUT_COMMAND,
@@ -86,18 +86,15 @@ bool cluster_hand_over(struct cluster *cluster, bool is_by_signal, bool is_defau
     bool may_return = !cluster_confirms_writes(cluster);
     cluster_lock(cluster);
     cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_FACTS});
-    // A second hand-over would outrank the first primary, which may start alone.
-    bool is_skipped = is_default && may_return && bus_is_standing_in(cluster->bus);
     struct node_id target;
-    bool has_target =
-        !is_skipped && bus_hand_over_target(cluster->bus, replication_end_offset(replication),
-                                            !is_by_signal, &target);
+    bool has_target = bus_hand_over_target(cluster->bus, replication_end_offset(replication),
+                                           !is_by_signal, &target);
     if (has_target && may_return) cluster_step(cluster, &order);
     cluster_unlock(cluster);
     cluster_after_steps(cluster, false);
     if (has_target)
         replication_hand_over(replication, bytes_of(target.text, NODE_ID_LENGTH));
-    else if (!is_skipped)
+    else
         log_warning("No replica is in sync that could take over the slots of this node.");
     return has_target;
 }

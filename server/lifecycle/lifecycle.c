@@ -272,8 +272,7 @@ static bool begin_hand_over(struct lifecycle *lifecycle) {
     lifecycle->way &= ~END_HANDS_OVER; // Once.
     if (hooks->is_needed == NULL || !hooks->is_needed(hooks->state)) return false;
     dispatcher_pause(lifecycle->modules->dispatcher, PAUSE_BY_SHUTDOWN, false, UINT64_MAX);
-    bool is_default = lifecycle->signal_taken == SIGTERM && lifecycle->options->on_sigterm == 0;
-    if (!hooks->hand_over(hooks->state, lifecycle->signal_taken != 0, is_default)) return false;
+    if (!hooks->hand_over(hooks->state, lifecycle->signal_taken != 0)) return false;
     lifecycle->ending = ENDING_HANDING_OVER;
     lifecycle->deadline_ms = clock_monotonic_ms() + HAND_OVER_MS;
     return true;

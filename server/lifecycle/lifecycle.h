@@ -93,8 +93,8 @@ struct lifecycle_hooks {
     /* Whether a cluster needs this node: a primary with slots. Any thread. */
     bool (*is_needed)(void *state);
     /* Tells a replica that has everything to take this node's slots. False: there is none.
-     * `is_default`: shutdown-on-sigterm is not set. Everything is parked. */
-    bool (*hand_over)(void *state, bool is_by_signal, bool is_default);
+     * Everything is parked. */
+    bool (*hand_over)(void *state, bool is_by_signal);
     /* The last files are about to be written, or that has failed. Everything is parked. */
     void (*set_stopping)(void *state, bool is_stopping);
 };

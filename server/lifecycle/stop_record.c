@@ -89,7 +89,6 @@ struct stop_record stop_record_read(const struct stop_record_paths *paths) {
         .term_id = le64toh(fields[TERM_ID]),
         .offset = le64toh(fields[OFFSET]),
         .is_dump_final = fields[IS_DUMP_FINAL] != 0,
-        .exists = true,
         .is_clean = le64toh(fields[IS_UNCLEAN]) != 1,
         .age_ms = (uint64_t)clock_wall_ms() - le64toh(fields[STOP_TIME]),
         .is_dump_replaced = file_digest(AT_FDCWD, paths->dump) != le64toh(fields[DUMP_DIGEST]),

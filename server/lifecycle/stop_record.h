@@ -24,7 +24,6 @@ struct stop_record {
     bool is_dump_final;   /* The dump has all writes of the shard. */
 
     /* Found out by stop_record_read. */
-    bool exists;
     uint64_t age_ms; /* Huge if the clock has gone back. */
     bool is_dump_replaced;
     bool is_aof_replaced; /* The writer sets it if that happened before the stop. */

@@ -112,7 +112,7 @@ static bool load_dump(struct command_modules *modules) {
     enum status status = snapshot_load_file(snapshotter, &fresh, !is_replica, &loaded);
     if (status == STATUS_OK) {
         note_origin(modules, CLUSTER_DATA_SNAPSHOT);
-        modules->stored_data->has_old_dump = last_stop->exists && !last_stop->is_dump_final;
+        modules->stored_data->has_old_dump = !last_stop->is_dump_final;
         note_dump_position(modules, &loaded.replication);
         exclusive_begin(modules->exclusive, NULL);
         snapshot_data_adopt(snapshotter, &fresh);
@@ -260,9 +260,9 @@ static void report_replicas(void *state) {
     replication_report_end(modules->replication);
 }
 
-static bool hand_over(void *state, bool is_by_signal, bool is_default) {
+static bool hand_over(void *state, bool is_by_signal) {
     const struct command_modules *modules = state;
-    return cluster_hand_over(modules->cluster, is_by_signal, is_default);
+    return cluster_hand_over(modules->cluster, is_by_signal);
 }
 
 static void set_stopping(void *state, bool is_stopping) {

@@ -30,13 +30,25 @@ uint64_t file_digest(int folder, const char *name) {
     return digest;
 }
 
+static uint64_t place_of(int folder, const char *name) {
+    struct stat about;
+    return crc64(fstatat(folder, ".", &about, 0) == 0 ? about.st_ino : 0, bytes_of_text(name));
+}
+
 void snapshot_guard_dump(struct snapshotter *snapshotter, uint64_t digest,
                          void (*keep)(void *state, int folder, const char *name), void *state) {
-    snapshotter->origin = (struct dump_origin){.digest = digest, .keep = keep, .state = state};
+    snapshotter->origin =
+        (struct dump_origin){.digest = digest,
+                             .place = place_of(AT_FDCWD, snapshotter->options.options->file_name),
+                             .keep = keep,
+                             .state = state};
 }
 
 uint64_t snapshot_own_dump(const struct snapshotter *snapshotter) {
-    return atomic_load(&snapshotter->origin.digest);
+    const char *name = snapshotter->options.options->file_name;
+    return atomic_load(&snapshotter->origin.place) == place_of(AT_FDCWD, name)
+               ? atomic_load(&snapshotter->origin.digest)
+               : file_digest(AT_FDCWD, name);
 }
 
 bool snapshot_replace_dump(struct snapshotter *snapshotter, int folder, const char *temporary,
@@ -48,6 +60,7 @@ bool snapshot_replace_dump(struct snapshotter *snapshotter, int folder, const ch
     if (old != 0 && old != atomic_load(&origin->digest)) origin->keep(origin->state, folder, name);
     if (!disk_rename(folder, temporary, folder, name)) return false;
     atomic_store(&origin->digest, fresh);
+    atomic_store(&origin->place, place_of(folder, name));
     if (is_from_sync) atomic_store(&origin->sync_digest, fresh);
     return true;
 }

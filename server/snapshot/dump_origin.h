@@ -15,7 +15,7 @@ uint64_t file_digest(int folder, const char *name);
  * or this process wrote it. Before the first save. */
 void snapshot_guard_dump(struct snapshotter *snapshotter, uint64_t digest,
                          void (*keep)(void *state, int folder, const char *name), void *state);
-/* The digest of the server's own last dump. Any thread. */
+/* The digest of the server's own last dump; after a change of dbfilename, that of the present file. */
 uint64_t snapshot_own_dump(const struct snapshotter *snapshotter);
 
 /* Renames `temporary` to the dump file `name`. False with errno. Any thread. */

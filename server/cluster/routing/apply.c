@@ -190,10 +190,12 @@ static void delete_keys(struct cluster *cluster, struct dispatch_worker *worker,
  * over. So its blocked clients wait this long for MOVED before they get CLUSTERDOWN. */
 enum { DOWN_GRACE_MS = 2000 };
 
-/* This node follows another before it has served what it loaded. */
-static void protect_loaded_data(struct cluster *cluster) {
-    replication_save_unserved(cluster->made_of.modules->replication);
-    if (cluster->has_started_as_primary) cluster_plan_failback(cluster, UINT64_MAX);
+/* This node has begun to follow another, which may have got its slots by a hand-over. */
+static void protect_own_data(struct cluster *cluster) {
+    if (cluster->may_hold_backup) replication_save_unserved(cluster->made_of.modules->replication);
+    if (atomic_exchange(&cluster->has_undone_hand_over, false) ||
+        (cluster->may_hold_backup && cluster->has_started_as_primary))
+        cluster_plan_failback(cluster, UINT64_MAX);
     cluster->may_hold_backup = false;
 }
 
@@ -251,7 +253,7 @@ static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
         moved_keys_forget(cluster->moved_keys); // The primary's stream brings the current contents.
         tell_node_id(cluster);
         replication_follow(modules->replication, effect->ip, effect->port, effect->full_resync);
-        if (cluster->may_hold_backup) protect_loaded_data(cluster);
+        protect_own_data(cluster);
         atomic_store(&cluster->follow_number, effect->follow_number);
         break;
     case BUS_EFFECT_BECOME_PRIMARY:

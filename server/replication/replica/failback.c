@@ -8,6 +8,7 @@
 void replication_plan_failback(struct replication *replication, const struct failback_plan *plan) {
     ASSERT_PARKED();
     replication->failback = *plan;
+    replication->failback_end_ms = 0;
 }
 
 /* Without the hand-over this node would still be the primary: it was back within the node timeout,
@@ -28,7 +29,7 @@ bool failback_run(struct replication *replication, struct bytes info) {
     if (stand_in == STATUS_AGAIN) return true;
     if (replication->failback_end_ms == 0 &&
         (stand_in == STATUS_OK || is_back_in_time(plan, info))) {
-        log_warning("Taking the slots back, to serve the restored files.");
+        log_warning("Taking the slots back, to serve the data of this node.");
         replication->failback_end_ms = now_ms + 2 * plan->failover_timeout_ms;
     }
     if (now_ms >= replication->failback_end_ms) {

@@ -125,6 +125,26 @@ def test_an_append_only_folder_that_is_put_back_before_a_hand_over_wins(lab):
         wait_value(node, b'restored')
 
 
+@pytest.mark.deep
+@both_modes
+@pytest.mark.parametrize('reason', ['written', 'not-kept'])
+def test_a_hand_over_is_not_undone_with_less_data(lab, mode, reason):
+    cluster, primary, replica = start_shard(lab, {**mode, 'cluster-node-timeout': 3000, 'save': '3600 1' if reason == 'written' else '""'})
+    write(primary, replica, 'first')
+    others = [node for node in cluster.nodes if node not in (primary, replica)]
+    primary.stop()
+    if reason == 'written':
+        wait_for(lambda: replica.call('SET', KEY, 'first'), 'the successor takes writes')
+        shut_down(replica, *others)
+        for node in others:
+            node.start()
+    else:
+        replica.pause()
+    primary.start()
+    wait_for(lambda: int(primary.info('server')['uptime_in_seconds']) > 6, 'two node timeouts have passed')
+    assert primary.role() == 'slave'
+
+
 def test_a_dump_that_is_put_back_too_early_is_not_overwritten(lab):
     node = lab.node({'cluster-enabled': 'yes'})
     back_up(node)
