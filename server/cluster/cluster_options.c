@@ -212,7 +212,8 @@ const struct option cluster_option_rows[] = {
         .range = {.initial = 10, .min = 0, .max = INT32_MAX},
         .live = true,
         .doc = "A replica can take over only if its connection to the primary was lost at most "
-               "this many node timeouts ago; 0: always, even without any of its shard's data.",
+               "this many node timeouts ago; 0: always, "
+               "and without confirmed writes even if it has none of its shard's data.",
     },
     {
         .name = "cluster-replica-priority",

@@ -187,8 +187,7 @@ void sim_check_winner(struct sim *sim, uint32_t node) {
     uint32_t shard = sim_shard_led(sim, node);
     bool is_empty = server->memory.shard == NO_SHARD || server->is_incomplete;
     bool is_confirming = bus_confirmation_view(machine->bus).is_confirming;
-    bool takes_any =
-        sim->config.replica_validity_factor == 0 && !is_confirming && server->replicates;
+    bool takes_any = sim->config.replica_validity_factor == 0 && !is_confirming;
     bool is_restart = !server->replicates && !is_confirming;
     if (is_restart) check_continuations(sim, node);
     if (!is_empty && server->memory.shard != shard && !takes_any)

@@ -384,6 +384,7 @@ void sim_lead(struct sim *sim, uint32_t node) {
     }
     sim_stop_following(sim, node);
     begin_branch(sim, node);
+    machine->served_branch = 0; /* Until nodes.conf names the new one. */
     server->has_led = true;
     server->is_incomplete = server->needs_full_sync = false;
     sim_check_without_log(sim, node);
