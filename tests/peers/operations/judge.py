@@ -123,11 +123,11 @@ class Judge:
             self.counts['writes that met a change of roles'] += 1
             self.ledger.live -= ours.values - values.of_kind(ours.values, 'kept')
 
-    def may_refuse(self, side):
-        """A node that stops cleanly gives its vote away, so only a fault can take the majority."""
+    def may_refuse(self, side, may_stop=False):
+        """A node that stops cleanly gives its vote away, so only a fault can take the majority, but see Step.may_stop."""
         missing = set(self.dunlin.nodes) - set(self.dunlin.side(side))
         has_fault = any(node.process or node.last_stop == 'SIGKILL' for node in missing)
-        return self.has_log and has_fault and self.voters.lack_majority(side)
+        return self.has_log and (has_fault or may_stop) and self.voters.lack_majority(side)
 
     def check_mode(self):
         """For a whole cluster. By default one of three shards or more runs by gossip."""
@@ -166,7 +166,7 @@ class Judge:
         lack_nodes = [not set(self.dunlin.pick(self.layout.members(shard))) <= set(self.dunlin.side(side))
                       for shard, slot in enumerate(self.layout.fixed_slots) if missing >> slot & 1]
         may_have_rival = all(lack_nodes) or self.layout.options['cluster-require-full-coverage'] == 'yes'
-        assert not is_promised and may_have_rival and self.may_refuse(side), (
+        assert not is_promised and may_have_rival and self.may_refuse(side, step.may_stop), (
             'refused: only Valkey serves %d slots up to %d, %s' % (missing.bit_count(), missing.bit_length() - 1, side))
         return {NO_MAJORITY}
 

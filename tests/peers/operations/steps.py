@@ -14,10 +14,11 @@ class Step:
     needs: the procedure ends here unless both clusters have full 'service', or that and the 'roles' of its beginning.
     writes: clients write after the step.
     survived: with a metadata log, the guide promises service 'always', or 'by a majority' if each shard keeps a node.
-    The loss of one zone or machine is survived by a majority, and 'also like Valkey'."""
+    The loss of one zone or machine is survived by a majority, and 'also like Valkey'.
+    may_stop: with a metadata log, the guide says that the shard stops although every stop was clean."""
 
-    def __init__(self, action, *arguments, effect=None, needs=None, writes=True, survived=None):
-        self.action, self.arguments = action, arguments
+    def __init__(self, action, *arguments, effect=None, needs=None, writes=True, survived=None, may_stop=False):
+        self.action, self.arguments, self.may_stop = action, arguments, may_stop
         self.effect, self.needs, self.writes, self.survived = effect, needs, writes, survived
         self.promotes = action in PROMOTING or HAND_OVER in arguments
 
@@ -86,7 +87,10 @@ class Procedures:
     def restart_nodes(self):
         primaries, replicas = self.scope()
         groups = self.choice(([primaries], [primaries + replicas], [replicas, primaries], [primaries, replicas]))
-        yield Step(restart, self.choice(STOPS), groups, self.left_stopped(groups, replicas))
+        way, missing = self.choice(STOPS), self.left_stopped(groups, replicas)
+        # The guide's row for 1 + 2: the primary stops before both replicas and starts without them.
+        may_stop = not self.other_shards and len(missing) == 2 and groups == [primaries, replicas]
+        yield Step(restart, way, groups, missing, may_stop=may_stop)
 
     def restart_primary(self):
         if self.replicas:
@@ -194,8 +198,9 @@ class Procedures:
 
 def first_steps(layout, random):
     create = random.choice((act.create, verbs.create, verbs.create))
-    # The verb needs three primaries, and reorders those that share a machine.
-    if not 3 <= len(layout.shards) == len({layout.machine_of[shard] for shard in layout.shards}):
+    # The verb needs three primaries, and reorders those that share a machine or, in dunlin-cli, a zone.
+    places = layout.site_of if layout.has_zones and layout.tool == 'dunlin-cli' else layout.machine_of
+    if not 3 <= len(layout.shards) == len({places[shard] for shard in layout.shards}):
         create = act.create
     return Step(create), Step(act.arrange, list(layout.shards))
 
