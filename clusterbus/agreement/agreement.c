@@ -70,6 +70,15 @@ void agreement_note_header(struct bus *bus, struct node *sender, const struct wi
     sender->kind = kind;
 }
 
+/* Whether this node may discard its data for the sender's. A forgotten replica is in no set, and
+ * goes on replicating as in Redis. */
+static bool releases_me(const struct bus *bus, const struct wire_log_status *told) {
+    if (bus->agreement->is_current) return (told->flags & WIRE_LOG_RELEASES) != 0;
+    return bus->log.forgotten_index != 0 && told->nonce == bus->log.status.nonce &&
+           told->applied_index >= bus->log.forgotten_index && told->flags & WIRE_LOG_LEADS &&
+           told->flags & WIRE_LOG_NOT_A_MEMBER;
+}
+
 void agreement_note_status(struct bus *bus, struct node *sender,
                            const struct wire_message *message) {
     struct agreement *agreement = bus->agreement;
@@ -83,7 +92,7 @@ void agreement_note_status(struct bus *bus, struct node *sender,
     if (!node_id_is_zero(&message->header.replica_of) ||
         !wire_find_shard_id(message, &its->told_shard))
         its->told_shard = (struct node_id){0};
-    if (told.flags & WIRE_LOG_RELEASES && agreement->is_current && bus->answered_ping_ms != 0)
+    if (releases_me(bus, &told) && bus->answered_ping_ms != 0)
         its->released_ms = bus->answered_ping_ms;
     ending_note_status(bus, sender);
     members_note_status(bus, sender);

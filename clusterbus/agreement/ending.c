@@ -191,6 +191,8 @@ void ending_run(struct bus *bus) {
                has_other_kind(bus) ? "a member does not speak it" : "its members have agreed so");
     } else if (agreement->log.is_unreadable) {
         finish(bus, generation, "this node can't read it");
+    } else if (raft_status(agreement->log.raft).has_diverged) {
+        finish(bus, generation, "its copies differ, as after a restore of an old file");
     } else if (!bus->config.speaks_log) {
         finish(bus, generation, "cluster-metadata-log is off");
     } else if (founding->heard_ended >= generation &&

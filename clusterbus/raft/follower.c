@@ -44,6 +44,11 @@ void raft_follower_acknowledge(struct raft *raft) {
         reply(raft, true, raft->follower.match_index);
 }
 
+static enum status note_divergence(struct raft *raft) {
+    raft->has_diverged = true;
+    return STATUS_BAD_FORMAT;
+}
+
 static enum status take_entries(struct raft *raft, const struct raft_message *append) {
     const struct raft_entries *entries = &raft->stored.entries;
     struct codec_reader reader = {.rest = append->data};
@@ -51,12 +56,15 @@ static enum status take_entries(struct raft *raft, const struct raft_message *ap
     while (reader.rest.len > 0) {
         struct raft_entry entry = raft_entry_decode(&reader);
         index++;
-        if (index <= entries->snapshot.index || raft_entries_match(entries, index, entry.term))
-            continue;
+        if (index <= entries->snapshot.index) continue;
+        if (raft_entries_match(entries, index, entry.term)) {
+            if (bytes_equal(raft_entries_at(entries, index)->data, entry.data)) continue;
+            return note_divergence(raft); // A leader with an old file has used its term again.
+        }
         // No leader contradicts a committed entry, or one of its own.
         if (index <= raft_max(raft->commit_index, raft->follower.match_index) ||
             entry.term < raft_entries_term(entries, index - 1))
-            return STATUS_BAD_FORMAT;
+            return note_divergence(raft);
         raft_store_entry(raft, index, &entry);
     }
     raft->follower.match_index = raft_max(raft->follower.match_index, index);
@@ -66,7 +74,12 @@ static enum status take_entries(struct raft *raft, const struct raft_message *ap
 
 enum status raft_follower_on_append(struct raft *raft, const struct raft_id *from,
                                     const struct raft_message *append) {
-    if (raft->role == RAFT_LEADER) return STATUS_BAD_FORMAT; // A term has one leader.
+    const struct raft_entries *entries = &raft->stored.entries;
+    if (raft->role == RAFT_LEADER) return note_divergence(raft); // A term has one leader.
+    // A leader that was away may be back with an old file, so its entries are compared again.
+    // Every leader has what a snapshot covers.
+    if (!raft_id_equal(&raft->follower.leader, from))
+        raft->follower.match_index = entries->snapshot.index;
     raft->role = RAFT_FOLLOWER;
     raft->follower.leader = *from;
     raft->follower.heard_at_ms = raft->now_ms;
@@ -74,9 +87,9 @@ enum status raft_follower_on_append(struct raft *raft, const struct raft_id *fro
     raft->election.leaderless_terms = 0;
     raft_reset_election_timer(raft);
 
-    const struct raft_entries *entries = &raft->stored.entries;
     if (append->index >= entries->snapshot.index &&
         !raft_entries_match(entries, append->index, append->index_term)) {
+        if (append->index <= raft->commit_index) return note_divergence(raft);
         uint64_t last_index = raft_last_index(raft);
         reply(raft, false, append->index > last_index ? last_index : raft->commit_index);
         return STATUS_OK;

@@ -131,6 +131,7 @@ void raft_leader_on_reply(struct raft *raft, const struct raft_id *from,
                           const struct raft_message *reply) {
     struct raft_peer *peer = find_peer(&raft->leader, &from->node);
     uint64_t last_index = raft_last_index(raft);
+    raft->has_diverged |= reply->index > last_index;
     if (peer == NULL || reply->index > last_index || reply->durable_index > last_index) return;
     if (peer->id.file_id != from->file_id) {
         peer->id = *from;

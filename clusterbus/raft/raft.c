@@ -46,6 +46,7 @@ void raft_configure(struct raft *raft, const struct raft_config *config) {
 static void change_log(struct raft *raft, struct raft_log_id log) {
     raft_become_follower(raft, raft->stored.term);
     raft_store_empty_log(raft, log);
+    raft->has_diverged = false;
     raft->follower = (struct raft_follower){0};
     raft->election.leaderless_terms = 0;
     raft_reset_election_timer(raft);
@@ -262,6 +263,7 @@ struct raft_status raft_status(const struct raft *raft) {
         .commit_index = raft->commit_index,
         .election_at_ms = raft->election.starts_at_ms,
         .is_write_failing = raft->storage.is_failing,
+        .has_diverged = raft->has_diverged,
     };
 }
 

@@ -141,6 +141,9 @@ struct raft_status {
     uint64_t commit_index;   /* All up to here has been an effect. */
     uint64_t election_at_ms; /* When it campaigns, if it may and hears no leader until then. */
     bool is_write_failing;
+    /* Another server holds a different history of this log, as after a restore of old files.
+     * Raft can't repair that: end the log. */
+    bool has_diverged;
 };
 
 struct raft_status raft_status(const struct raft *raft);

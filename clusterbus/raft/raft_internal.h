@@ -63,6 +63,7 @@ struct raft {
     struct raft_follower follower;
     struct raft_leader leader;
     uint64_t commit_index, applied_index;
+    bool has_diverged;
     struct node_id *members;
     uint32_t member_count;
 

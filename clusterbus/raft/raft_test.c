@@ -49,6 +49,10 @@ static enum status inject(int from, int to, struct raft_message message) {
     return status;
 }
 
+static bool has_diverged(int node) {
+    return raft_status(cluster->nodes[node].raft).has_diverged;
+}
+
 Test(raft, a_learner_proposes_and_all_apply) {
     start(5, 3);
     cr_assert(commits(4));
@@ -336,7 +340,30 @@ Test(raft, a_message_that_contradicts_a_commit_is_refused) {
         .type = RAFT_MESSAGE_APPEND, .term = 9, .index = 1, .data = buffer_view(&entry)};
     cr_assert_eq(inject(0, 1, append), STATUS_BAD_FORMAT);
     cr_assert_eq(stored(1)->entries.count, 2);
+    cr_assert(has_diverged(1));
     buffer_deinit(&entry);
+}
+
+Test(raft, another_entry_with_the_same_index_and_term_is_a_divergence) {
+    start(3, 3);
+    struct buffer entry = {0};
+    uint64_t term = stored(0)->term;
+    raft_entry_encode(&(struct raft_entry){term, RAFT_ENTRY_COMMAND, BYTES_LITERAL("x")}, &entry);
+    struct raft_message append = {
+        .type = RAFT_MESSAGE_APPEND, .term = term, .index = 1, .data = buffer_view(&entry)};
+    cr_assert_eq(inject(0, 1, append), STATUS_BAD_FORMAT);
+    cr_assert(has_diverged(1));
+    test_step(cluster, 1, (struct raft_input){.type = RAFT_INPUT_END, .generation = 1});
+    cr_assert_not(has_diverged(1));
+    buffer_deinit(&entry);
+}
+
+Test(raft, a_follower_ahead_of_its_leader_is_a_divergence) {
+    start(3, 3);
+    struct raft_message reply = {
+        .type = RAFT_MESSAGE_APPEND_REPLY, .term = stored(0)->term, .index = 9};
+    inject(1, 0, reply);
+    cr_assert(has_diverged(0));
 }
 
 Test(raft, proposals_are_bounded) {

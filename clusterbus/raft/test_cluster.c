@@ -234,6 +234,8 @@ static void deliver_packets(struct test_cluster *cluster) {
                               .bytes = buffer_view(&packet->bytes),
                           });
             test_require(cluster, status != STATUS_BAD_FORMAT, "no message breaks the protocol");
+            test_require(cluster, !raft_status(cluster->nodes[packet->to].raft).has_diverged,
+                         "no server sees a divergence");
         }
         buffer_deinit(&packet->bytes);
     }

@@ -101,6 +101,49 @@ def test_a_lost_or_damaged_file_is_fetched_again(lab):
     assert path.read_bytes().startswith(b'DUNLRAFT')
 
 
+@pytest.mark.parametrize('replica_restarts', [False, True])
+def test_a_leader_with_an_old_file_leads_to_a_new_log(lab, replica_restarts):
+    cluster = one_shard(lab, 2, CALM)
+    primary = cluster.owner_of(0)
+    replica = cluster.replica_of(primary)
+    path = pathlib.Path(primary.folder, 'nodes.conf.raft')
+
+    def is_whole(generation):
+        infos = [node.cluster_info() for node in cluster.nodes]
+        return len({info['cluster_log_applied_index'] for info in infos}) == 1 and all(
+            (info['cluster_log_state'], info.get('cluster_shard_in_sync')) == ('on', '2')
+            and int(info['cluster_log_generation']) >= generation for info in infos)
+    wait_for(lambda: primary.cluster_info()['cluster_log_vote_weight'] == '3', 'the primary is a majority')
+    generation = int(primary.cluster_info()['cluster_log_generation'])
+    replica.call('CONFIG', 'SET', 'cluster-replica-no-failover', 'yes')
+    primary.kill()
+    old = path.read_bytes()
+    primary.start()
+    wait_for(lambda: primary.call('SET', KEY, 'new'), 'the primary serves')
+    replica.call('CONFIG', 'SET', 'cluster-replica-no-failover', 'no')
+    wait_for(lambda: is_whole(generation), 'the log has grown')
+    stopped = [primary, replica] if replica_restarts else [primary]
+    for node in stopped:
+        node.kill()
+    path.write_bytes(old)
+    for node in stopped:
+        node.start()
+    wait_for(lambda: is_whole(generation + 1), 'a new log is in force')
+
+
+def test_a_forgotten_replica_still_synchronises(lab):
+    cluster = one_shard(lab, 3, CALM)
+    primary = cluster.owner_of(0)
+    replica = cluster.replica_of(primary)
+    replica_id = replica.id
+    replica.kill()
+    pathlib.Path(replica.folder, 'dump.rdb').unlink(missing_ok=True)
+    primary.call('CLUSTER', 'FORGET', replica_id)
+    primary.call('SET', KEY, 'new')
+    replica.start()
+    wait_for(lambda: replica.call('DBSIZE') == 1, 'the replica has the key')
+
+
 def test_a_start_that_fails_leaves_no_file_that_passes_for_lost_data(lab):
     cluster = lab.cluster(3, 1, {**CALM, 'appendonly': 'yes'})
     node = cluster.owner_of(0)
@@ -145,8 +188,8 @@ def test_two_of_three_primaries_that_die_together_are_replaced(lab):
     assert replicas[0].call('SET', KEY, 'next') == b'OK'
 
 
-def one_shard_of_three(lab):
-    cluster = Cluster([lab.cluster_node(CONFIRMED) for _ in range(3)])
+def one_shard(lab, count, options):
+    cluster = Cluster([lab.cluster_node(options) for _ in range(count)])
     primary, *replicas = cluster.nodes
     primary.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
     for node in replicas:
@@ -154,8 +197,12 @@ def one_shard_of_three(lab):
         wait_for(lambda: node.call('CLUSTER', 'REPLICATE', primary.id), 'it becomes a replica')
     cluster.wait_ok()
     cluster.wait_links()
-    wait_for_voters(cluster, 3)
-    return cluster.nodes
+    wait_for_voters(cluster, count)
+    return cluster
+
+
+def one_shard_of_three(lab):
+    return one_shard(lab, 3, CONFIRMED).nodes
 
 
 def test_a_primary_that_cannot_remove_its_dead_replicas_says_so(lab):
