@@ -197,3 +197,16 @@ Test(cluster_id, it_is_saved_and_ends_with_a_reset) {
     cr_assert_eq(id_of(&f), 0u);
     fixture_end(&f);
 }
+
+Test(cluster_id, only_a_peer_that_has_shown_to_be_dunlin_gets_the_reserved_bytes) {
+    struct fixture f;
+    struct wire_message pong;
+    start_in_cluster_7(&f);
+    say(&f, 0, 'c', WIRE_PING, 0, 0);
+    cr_assert(fixture_sent(&f, 'c', WIRE_PONG, &pong));
+    cr_assert(pong.header.cluster_id == 0 && pong.header.given_epoch == 0);
+    say(&f, 0, 'c', WIRE_PING, 7, AGREED);
+    cr_assert(fixture_sent(&f, 'c', WIRE_PONG, &pong));
+    cr_assert_eq(pong.header.cluster_id, 7);
+    fixture_end(&f);
+}
