@@ -156,7 +156,7 @@ static void check_continuations(struct sim *sim, uint32_t node) {
         const struct machine *other = &sim->machines[i];
         const struct server *replica = &other->server;
         if (other->bus == NULL || !machine->had_replica[i] || !replica->replicates ||
-            replica->primary != node || replica->needs_full_sync ||
+            replica->primary != node || replica->needs_full_sync || machine->served_branch == 0 ||
             replica->memory.branch != machine->served_branch ||
             replica->memory.values[HOME_VALUE].write <= loaded->values[HOME_VALUE].write ||
             other->started_ms > machine->started_ms)

@@ -520,6 +520,8 @@ bool sim_heal(struct sim *sim, uint64_t limit_ms) {
             if (sim->machines[i].bus != NULL && sim->machines[i].is_new &&
                 sim->options.bootstrap_expect == 0)
                 employ(sim, i);
+        /* A replica may have won before it knew its shard's id. Its primary then keeps strays. */
+        if (sim->options.data_never_too_old && round % 40 == 0) sim_employ_drained(sim);
         if (sim->may_need_force && round % 20 == 0 && waited_ms > sim->config.node_timeout_ms * 4)
             replace_lost_primaries(sim, round % 40 != 0 ? BUS_COMMAND_FAILOVER_FORCE
                                                         : BUS_COMMAND_FAILOVER_TAKEOVER);

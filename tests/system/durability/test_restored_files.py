@@ -129,7 +129,8 @@ def test_an_append_only_folder_that_is_put_back_before_a_hand_over_wins(lab):
 @both_modes
 @pytest.mark.parametrize('reason', ['written', 'not-kept'])
 def test_a_hand_over_is_not_undone_with_less_data(lab, mode, reason):
-    cluster, primary, replica = start_shard(lab, {**mode, 'cluster-node-timeout': 3000, 'save': '3600 1' if reason == 'written' else '""'})
+    save = '3600 1' if reason == 'written' else '""'
+    cluster, primary, replica = start_shard(lab, {**mode, 'cluster-node-timeout': 3000, 'save': save})
     write(primary, replica, 'first')
     others = [node for node in cluster.nodes if node not in (primary, replica)]
     primary.stop()

@@ -39,7 +39,8 @@ def test_a_primary_that_waits_for_its_replica_hands_nothing_on(lab):
         done = run(DUNLIN_CLI, '--cluster', *words, '--cluster-yes', '--cluster-state-dir', 'none', check=False)
         assert done.returncode == 1 and 'A replica may have newer data' in done.stdout + done.stderr, words
         from_outside = [target.address if word == source.address else word for word in words]
-        assert run(DUNLIN_CLI, '--cluster', *from_outside, '--cluster-yes', '--cluster-state-dir', 'none', check=False).returncode == 1
+        done = run(DUNLIN_CLI, '--cluster', *from_outside, '--cluster-yes', '--cluster-state-dir', 'none', check=False)
+        assert done.returncode == 1, from_outside
     done = run(DUNLIN_CLI, '--cluster', 'check', source.address, check=False)
     assert done.returncode == 1 and '%s serves nothing' % source.address in done.stdout
     assert b'[' not in target.call('CLUSTER', 'NODES'), 'no slot is left open'
