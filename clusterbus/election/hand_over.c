@@ -28,7 +28,9 @@ bool bus_has_handed_over(const struct bus *bus) {
 
 enum status bus_find_stand_in(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
-    if (primary == NULL || primary->answered_ms == 0) return STATUS_AGAIN;
+    if (primary == NULL) return STATUS_NOT_FOUND;
+    if (primary->answered_ms == 0 && !node_is(primary, BUS_NODE_SUSPECTED | BUS_NODE_FAILED))
+        return STATUS_AGAIN;
     return primary->data.flags & WIRE_DATA_IS_YOURS ? STATUS_OK : STATUS_NOT_FOUND;
 }
 
