@@ -449,7 +449,8 @@ void sim_employ_drained(struct sim *sim) {
         if (me.has_primary || me.slot_count > 0) continue;
         /* Stray keys also keep a node a primary, until `--cluster fix` has taken them. */
         struct value *strays = &sim->machines[i].server.memory.values[HOME_VALUE];
-        if (!sim->options.replicas_stay && strays->write == 0) continue;
+        if (!sim->options.replicas_stay && !sim->options.data_never_too_old && strays->write == 0)
+            continue;
         strays->write = 0;
         employ(sim, i);
     }
@@ -520,7 +521,7 @@ bool sim_heal(struct sim *sim, uint64_t limit_ms) {
             if (sim->machines[i].bus != NULL && sim->machines[i].is_new &&
                 sim->options.bootstrap_expect == 0)
                 employ(sim, i);
-        /* A replica may have won before it knew its shard's id. Its primary then keeps strays. */
+        /* A replica may have won before it knew its shard's id or slots. */
         if (sim->options.data_never_too_old && round % 40 == 0) sim_employ_drained(sim);
         if (sim->may_need_force && round % 20 == 0 && waited_ms > sim->config.node_timeout_ms * 4)
             replace_lost_primaries(sim, round % 40 != 0 ? BUS_COMMAND_FAILOVER_FORCE
