@@ -308,8 +308,7 @@ void claims_apply(struct bus *bus, struct node *node, uint64_t epoch, const uint
         follows = true;
 
     if (follows && claim.served != NULL && node_slot_count(bus, claim.served) == 0) {
-        struct node *successor =
-            claim.same_shard || !i_am_primary(bus) ? NULL : find_successor(bus);
+        struct node *successor = claim.same_shard ? NULL : find_successor(bus);
         /* In a new cluster the node is a spare again, and pairing.c finds its place. */
         bool may_migrate = bus->config.allow_replica_migration && !bus->gossip->plan.is_forming;
         bool may_follow = is_successor(&claim, claimed) || successor != NULL ||

@@ -202,6 +202,20 @@ Test(claims, so_does_one_that_loses_its_slots_to_its_successor_in_two_steps) {
     fixture_end(&f);
 }
 
+Test(claims, a_replica_stays_in_its_shard_when_it_hears_of_a_move_after_a_failover) {
+    struct fixture f;
+    struct buffer conf = {0};
+    buffer_append_format(&conf, "%.40s 127.0.0.1:7004@17004 slave %.40s 0 0 1 connected\n%s%c",
+                         fixture_id('e').text, fixture_id('b').text, fixture_replica, 0);
+    fixture_start(&f, (const char *)conf.data);
+    buffer_deinit(&conf);
+    update(&f, 'e', 7, 0, 5459);
+    update(&f, 'c', 8, 5460, 10922);
+    const struct bus_effect *role = fixture_effect(&f, BUS_EFFECT_BECOME_REPLICA);
+    cr_assert(role != NULL && role->node.text[0] == 'e' && !role->full_resync);
+    fixture_end(&f);
+}
+
 Test(claims, a_replaced_primary_tells_other_servers_who_has_its_slots) {
     struct fixture f;
     fixture_start(&f, fixture_three_primaries);
