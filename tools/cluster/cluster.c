@@ -4,10 +4,10 @@
 #include <string.h>
 
 #include "tools/client/interrupt.h"
-#include "tools/cluster/executor/entry.h"
-#include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/executor.h"
-#include "tools/cluster/executor/failure.h"
+#include "tools/cluster/executor/nodes/entry.h"
+#include "tools/cluster/executor/output/event.h"
+#include "tools/cluster/executor/output/failure.h"
 #include "tools/cluster/plan/verb_help.h"
 #include "tools/cluster/verbs/verbs.h"
 

@@ -6,8 +6,8 @@
 
 #include "server/base/text.h"
 #include "tools/client/interrupt.h"
-#include "tools/cluster/executor/connect.h"
-#include "tools/cluster/executor/load.h"
+#include "tools/cluster/executor/nodes/connect.h"
+#include "tools/cluster/executor/nodes/load.h"
 
 #define ADDRESS_MAP_BYTES_MAX ((size_t)16 << 20)
 

@@ -1,47 +1,25 @@
 cluster_executor_lib = static_library(
   'cluster_executor',
-  'backup_fetch.c',
-  'backup_folder.c',
-  'backup_set.c',
-  'bootstrap_size.c',
-  'config_lines.c',
-  'connect.c',
-  'connection.c',
-  'copies.c',
-  'databases.c',
-  'entry.c',
-  'event.c',
   'executor.c',
-  'facts.c',
-  'failure.c',
-  'formation.c',
-  'functions.c',
-  'gather.c',
-  'joining.c',
-  'journal.c',
-  'key_files.c',
-  'key_sender.c',
-  'load.c',
-  'move.c',
-  'preflight.c',
-  'question.c',
-  'reach.c',
-  'readiness.c',
-  'repair.c',
-  'reshape_lock.c',
-  'room.c',
-  'run_plan.c',
-  'shared_backup.c',
-  'shared_restore.c',
-  'shared_state.c', 'show.c',
-  'size_limits.c',
-  'slot_export.c',
-  'slot_loads.c',
-  'slot_mover.c',
-  'slot_stats.c',
-  'spread.c',
-  'transfer.c',
-  'trial_start.c',
+  # Reaches nodes and loads their views.
+  'nodes/connect.c', 'nodes/connection.c', 'nodes/databases.c', 'nodes/entry.c', 'nodes/facts.c', 'nodes/gather.c',
+  'nodes/load.c', 'nodes/readiness.c', 'nodes/shared_state.c', 'nodes/slot_loads.c', 'nodes/slot_stats.c',
+  # Prints and asks.
+  'output/event.c', 'output/failure.c', 'output/question.c', 'output/show.c',
+  # Runs plans, and continues them after a kill.
+  'plans/journal.c', 'plans/room.c', 'plans/run_plan.c', 'plans/transfer.c',
+  # Moves and repairs slots.
+  'slots/copies.c', 'slots/move.c', 'slots/repair.c', 'slots/slot_export.c', 'slots/slot_mover.c',
+  # Forms a cluster and changes its members.
+  'shape/bootstrap_size.c', 'shape/formation.c', 'shape/joining.c', 'shape/reach.c', 'shape/reshape_lock.c',
+  'shape/spread.c',
+  # Checks a configuration before nodes get it.
+  'rollout/config_lines.c', 'rollout/preflight.c', 'rollout/trial_start.c',
+  # Puts keys and functions into a cluster.
+  'keys/functions.c', 'keys/key_files.c', 'keys/key_sender.c', 'keys/size_limits.c',
+  # Writes and reads backups.
+  'backup/backup_fetch.c', 'backup/backup_folder.c', 'backup/backup_set.c', 'backup/shared_backup.c',
+  'backup/shared_restore.c',
   dependencies: [base_dep, client_dep, cluster_plan_dep, crypto_dep, payload_dep, resp_dep])
 cluster_executor_dep = declare_dependency(
   link_with: cluster_executor_lib, dependencies: [base_dep, client_dep, cluster_plan_dep, payload_dep, resp_dep])

@@ -7,11 +7,11 @@
 
 #include "server/base/mem.h"
 #include "tools/client/interrupt.h"
-#include "tools/cluster/executor/config_lines.h"
-#include "tools/cluster/executor/connect.h"
-#include "tools/cluster/executor/connection.h"
-#include "tools/cluster/executor/entry.h"
-#include "tools/cluster/executor/gather.h"
+#include "tools/cluster/executor/nodes/connect.h"
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/entry.h"
+#include "tools/cluster/executor/nodes/gather.h"
+#include "tools/cluster/executor/rollout/config_lines.h"
 #include "tools/cluster/verbs/verbs.h"
 
 struct access {

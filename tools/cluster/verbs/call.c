@@ -7,11 +7,11 @@
 #include "server/base/utf8.h"
 #include "tools/client/format.h"
 #include "tools/client/parallel.h"
-#include "tools/cluster/executor/connection.h"
-#include "tools/cluster/executor/entry.h"
-#include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/executor.h"
-#include "tools/cluster/executor/load.h"
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/entry.h"
+#include "tools/cluster/executor/nodes/load.h"
+#include "tools/cluster/executor/output/event.h"
 #include "tools/cluster/verbs/verbs.h"
 
 #define TIMEOUT_MS_MIN 100

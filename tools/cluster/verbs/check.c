@@ -1,11 +1,11 @@
 /* check and info: what a cluster is like and what is wrong with it. */
-#include "tools/cluster/executor/entry.h"
 #include "tools/cluster/executor/executor.h"
-#include "tools/cluster/executor/facts.h"
-#include "tools/cluster/executor/load.h"
-#include "tools/cluster/executor/readiness.h"
-#include "tools/cluster/executor/shared_state.h"
-#include "tools/cluster/executor/show.h"
+#include "tools/cluster/executor/nodes/entry.h"
+#include "tools/cluster/executor/nodes/facts.h"
+#include "tools/cluster/executor/nodes/load.h"
+#include "tools/cluster/executor/nodes/readiness.h"
+#include "tools/cluster/executor/nodes/shared_state.h"
+#include "tools/cluster/executor/output/show.h"
 #include "tools/cluster/plan/findings.h"
 #include "tools/cluster/verbs/verbs.h"
 

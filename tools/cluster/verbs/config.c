@@ -2,11 +2,11 @@
 #include <stdio.h>
 
 #include "server/base/mem.h"
-#include "tools/cluster/executor/connection.h"
-#include "tools/cluster/executor/entry.h"
-#include "tools/cluster/executor/event.h"
 #include "tools/cluster/executor/executor.h"
-#include "tools/cluster/executor/load.h"
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/entry.h"
+#include "tools/cluster/executor/nodes/load.h"
+#include "tools/cluster/executor/output/event.h"
 #include "tools/cluster/verbs/verbs.h"
 
 /* Sends the words to all nodes that answer, then reads all replies: one for each member, NULL where

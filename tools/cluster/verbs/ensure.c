@@ -1,8 +1,8 @@
 /* ensure: from whatever there is to the wanted cluster. */
 #include "server/base/mem.h"
-#include "tools/cluster/executor/entry.h"
 #include "tools/cluster/executor/executor.h"
-#include "tools/cluster/executor/reach.h"
+#include "tools/cluster/executor/nodes/entry.h"
+#include "tools/cluster/executor/shape/reach.h"
 #include "tools/cluster/plan/ensure_plan.h"
 #include "tools/cluster/verbs/verbs.h"
 

@@ -4,11 +4,11 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "tools/client/interrupt.h"
-#include "tools/cluster/executor/entry.h"
-#include "tools/cluster/executor/gather.h"
-#include "tools/cluster/executor/preflight.h"
-#include "tools/cluster/executor/reach.h"
-#include "tools/cluster/executor/reshape_lock.h"
+#include "tools/cluster/executor/nodes/entry.h"
+#include "tools/cluster/executor/nodes/gather.h"
+#include "tools/cluster/executor/rollout/preflight.h"
+#include "tools/cluster/executor/shape/reach.h"
+#include "tools/cluster/executor/shape/reshape_lock.h"
 #include "tools/cluster/verbs/verbs.h"
 
 #define FORMED_POLL_US 500000u

@@ -1,7 +1,7 @@
 /* verify-backup: checks a backup as restore does, without a cluster. */
 #include "server/base/mem.h"
-#include "tools/cluster/executor/backup_set.h"
-#include "tools/cluster/executor/shared_backup.h"
+#include "tools/cluster/executor/backup/backup_set.h"
+#include "tools/cluster/executor/backup/shared_backup.h"
 #include "tools/cluster/verbs/verbs.h"
 
 int executor_verify_backup(struct executor *executor, size_t count UNUSED,

@@ -1,0 +1,282 @@
+#include "tools/cluster/executor/backup/backup_fetch.h"
+
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <time.h>
+
+#include "server/base/clock.h"
+#include "server/base/mem.h"
+#include "server/base/number.h"
+#include "server/base/thread.h"
+#include "tools/client/rdb_transfer.h"
+#include "tools/cluster/executor/backup/backup_folder.h"
+#include "tools/cluster/executor/nodes/connect.h"
+#include "tools/cluster/plan/info_text.h"
+
+#define SILENCE_MAX_MS 120000u /* Servers send an empty line each second while they prepare. */
+
+struct runner {
+    struct backup_fetch *fetch;
+    const struct cluster_node *node;
+    /* Only for the thread until `state` is done; then any thread may read them. */
+    struct backup_job job;
+    pthread_t thread;
+    bool has_thread;
+    enum backup_job_state state; /* Under the fetch's mutex. */
+    _Atomic uint64_t received;
+};
+
+struct backup_fetch {
+    const struct executor *executor;
+    const char *folder;
+    struct runner **runners; /* Owned, each. */
+    size_t count;
+    pthread_mutex_t mutex;
+    pthread_cond_t changed; /* A state, or `may_begin`. */
+    bool may_begin;
+    _Atomic bool is_cancelled;
+};
+
+/* The signal that ends a thread's wait for its server. Threads block it, and the wait lets it in,
+ * so that it is never lost. */
+#define WAKE_SIGNAL SIGUSR1
+
+static void wake(int number UNUSED) {
+}
+
+struct backup_fetch *backup_fetch_create(const struct executor *executor, const char *folder) {
+    struct backup_fetch *fetch = mem_alloc_zero(sizeof(*fetch));
+    struct sigaction action = {.sa_handler = wake};
+    sigaction(WAKE_SIGNAL, &action, NULL);
+    fetch->executor = executor;
+    fetch->folder = folder;
+    pthread_mutex_init(&fetch->mutex, NULL);
+    pthread_cond_init(&fetch->changed, NULL);
+    return fetch;
+}
+
+void backup_fetch_add(struct backup_fetch *fetch, const struct cluster_node *node,
+                      const char *name) {
+    struct runner *runner = mem_alloc_zero(sizeof(*runner));
+    struct backup_file *file = &runner->job.file;
+    runner->fetch = fetch;
+    runner->node = node;
+    snprintf(file->name, sizeof(file->name), "%s", name);
+    snprintf(file->node_id, sizeof(file->node_id), "%s", node->id);
+    snprintf(file->host, sizeof(file->host), "%s", node->host);
+    file->port = node->port;
+    file->epoch = node->config_epoch;
+    file->slots = node->slots;
+    fetch->runners = mem_realloc(fetch->runners, (fetch->count + 1) * sizeof(*fetch->runners));
+    fetch->runners[fetch->count++] = runner;
+}
+
+/* ---- a thread's work ---- */
+
+static void reach(struct runner *runner, enum backup_job_state state) {
+    pthread_mutex_lock(&runner->fetch->mutex);
+    if (runner->state < state) runner->state = state;
+    if (state == BACKUP_JOB_DONE) runner->job.is_done = true;
+    pthread_cond_broadcast(&runner->fetch->changed);
+    pthread_mutex_unlock(&runner->fetch->mutex);
+}
+
+/* False when it shall not begin at all. */
+static bool wait_for_begin(struct backup_fetch *fetch) {
+    pthread_mutex_lock(&fetch->mutex);
+    while (!fetch->may_begin && !atomic_load(&fetch->is_cancelled))
+        pthread_cond_wait(&fetch->changed, &fetch->mutex);
+    pthread_mutex_unlock(&fetch->mutex);
+    return !atomic_load(&fetch->is_cancelled);
+}
+
+/* The server has fixed what its snapshot shows. */
+static void note_begin(void *context) {
+    struct runner *runner = context;
+    runner->job.file.taken_ms = (int64_t)clock_wall_ms();
+    reach(runner, BACKUP_JOB_BEGUN);
+}
+
+static bool note_progress(void *context, const struct rdb_transfer *transfer) {
+    struct runner *runner = context;
+    atomic_store(&runner->received, rdb_transfer_received(transfer));
+    return !atomic_load(&runner->fetch->is_cancelled);
+}
+
+/* As in "valkey 9.1.2". */
+static bool read_version(struct client *client, struct backup_file *file) {
+    static const char *const names[] = {"dunlin", "valkey", "redis"};
+    struct reply *reply = NULL;
+    if (client_call_text(client, "INFO server", &reply) != STATUS_OK) return false;
+    for (size_t i = 0; reply->kind != REPLY_ERROR && i < ARRAY_COUNT(names); i++) {
+        struct bytes version;
+        char field[32];
+        snprintf(field, sizeof(field), "%s_version", names[i]);
+        if (file->version[0] != 0 || !info_find(reply->text, field, &version)) continue;
+        snprintf(file->version, sizeof(file->version), "%s %.*s", names[i], BYTES_PRINTED(version));
+    }
+    reply_destroy(reply);
+    return true;
+}
+
+/* "+FULLRESYNC <history> <offset>" */
+static void read_answer(const char *answer, struct backup_file *file) {
+    const char *history = strchr(answer, ' ');
+    const char *offset = history != NULL ? strchr(history + 1, ' ') : NULL;
+    if (offset == NULL) return;
+    bytes_to_text(bytes_of(history + 1, (size_t)(offset - history - 1)), file->replication_id,
+                  sizeof(file->replication_id));
+    if (!number_parse_i64(bytes_of_text(offset + 1), &file->offset)) file->offset = 0;
+}
+
+static void receive(struct runner *runner, struct rdb_transfer *transfer) {
+    const struct bytes psync[] = {BYTES_LITERAL("PSYNC"), BYTES_LITERAL("?"), BYTES_LITERAL("-1")};
+    struct backup_job *job = &runner->job;
+    char name[BACKUP_NAME_MAX + 8];
+    struct buffer path = {0};
+    snprintf(name, sizeof(name), "%s" BACKUP_NEW, runner->job.file.name);
+    rdb_transfer_tell_answer(transfer, note_begin, runner);
+    /* Servers without "rdb-only" send a replication stream after the snapshot, which is ignored. */
+    enum status status = rdb_transfer_ask(transfer, "rdb-only", "1");
+    if (status == STATUS_OK || status == STATUS_UNSUPPORTED)
+        status = rdb_transfer_save_to(transfer, backup_path(runner->fetch->folder, name, &path));
+    buffer_deinit(&path);
+    if (status == STATUS_OK) {
+        reach(runner, BACKUP_JOB_READY);
+        if (!wait_for_begin(runner->fetch)) {
+            snprintf(job->error, sizeof(job->error), "Interrupted");
+            return;
+        }
+        status = rdb_transfer_start(transfer, ARRAY_COUNT(psync), psync);
+    }
+    if (status == STATUS_OK) status = rdb_transfer_receive(transfer, note_progress, runner);
+    if (status == STATUS_OK) {
+        read_answer(rdb_transfer_answer(transfer), &job->file);
+    } else {
+        snprintf(job->error, sizeof(job->error), "%.*s", (int)sizeof(job->error) - 1,
+                 rdb_transfer_error(transfer));
+    }
+}
+
+static void read_back(struct runner *runner) {
+    struct buffer error = {0};
+    struct backup_job *job = &runner->job;
+    struct backup_file *file = &job->file;
+    const char *folder = runner->fetch->folder;
+    char name[BACKUP_NAME_MAX + 8];
+    snprintf(name, sizeof(name), "%s" BACKUP_NEW, file->name);
+    enum status status = backup_folder_measure(folder, name, &file->bytes, file->sha256, &error)
+                             ? backup_folder_scan(folder, name, file, &error)
+                             : STATUS_IO_ERROR;
+    file->is_proven = status == STATUS_OK;
+    file->key_count = file->content.key_count;
+    if (status == STATUS_UNSUPPORTED) {
+        bytes_to_text(buffer_view(&error), job->warning, sizeof(job->warning));
+    } else if (status != STATUS_OK) {
+        bytes_to_text(buffer_view(&error), job->error, sizeof(job->error));
+        backup_folder_drop(folder, file->name);
+    }
+    buffer_deinit(&error);
+}
+
+static void *run(void *arg) {
+    struct runner *runner = arg;
+    struct backup_job *job = &runner->job;
+    struct backup_fetch *fetch = runner->fetch;
+    sigset_t signals;
+    sigemptyset(&signals);
+    sigaddset(&signals, WAKE_SIGNAL);
+    pthread_sigmask(SIG_BLOCK, &signals, NULL);
+    struct client *client = executor_connect_node(fetch->executor, runner->node);
+    if (client == NULL || !read_version(client, &job->file)) {
+        snprintf(job->error, sizeof(job->error), "No connection");
+    } else {
+        struct rdb_transfer *transfer = rdb_transfer_create(client);
+        client_set_io_timeout(client, SILENCE_MAX_MS);
+        receive(runner, transfer);
+        if (job->error[0] == 0) read_back(runner);
+        rdb_transfer_destroy(transfer);
+    }
+    client_destroy(client);
+    reach(runner, BACKUP_JOB_DONE);
+    return NULL;
+}
+
+/* ---- the caller's side ---- */
+
+void backup_fetch_start(struct backup_fetch *fetch) {
+    for (size_t i = 0; i < fetch->count; i++) {
+        struct runner *runner = fetch->runners[i];
+        runner->has_thread = pthread_create(&runner->thread, NULL, run, runner) == 0;
+        if (runner->has_thread) continue;
+        snprintf(runner->job.error, sizeof(runner->job.error), "No more threads");
+        reach(runner, BACKUP_JOB_DONE);
+    }
+}
+
+void backup_fetch_begin(struct backup_fetch *fetch) {
+    pthread_mutex_lock(&fetch->mutex);
+    fetch->may_begin = true;
+    pthread_cond_broadcast(&fetch->changed);
+    pthread_mutex_unlock(&fetch->mutex);
+}
+
+static bool have_all_reached(const struct backup_fetch *fetch, enum backup_job_state state) {
+    for (size_t i = 0; i < fetch->count; i++) {
+        if (fetch->runners[i]->state < state) return false;
+    }
+    return true;
+}
+
+bool backup_fetch_wait(struct backup_fetch *fetch, enum backup_job_state state,
+                       uint32_t timeout_ms) {
+    uint64_t end_us = clock_monotonic_us() + (uint64_t)timeout_ms * 1000;
+    bool has_time = true;
+    pthread_mutex_lock(&fetch->mutex);
+    while (!have_all_reached(fetch, state) && has_time)
+        has_time = thread_wait_until(&fetch->changed, &fetch->mutex, end_us);
+    bool have_reached = have_all_reached(fetch, state);
+    pthread_mutex_unlock(&fetch->mutex);
+    return have_reached;
+}
+
+void backup_fetch_cancel(struct backup_fetch *fetch) {
+    pthread_mutex_lock(&fetch->mutex);
+    atomic_store(&fetch->is_cancelled, true);
+    pthread_cond_broadcast(&fetch->changed);
+    for (size_t i = 0; i < fetch->count; i++) {
+        struct runner *runner = fetch->runners[i];
+        if (runner->has_thread && runner->state != BACKUP_JOB_DONE)
+            pthread_kill(runner->thread, WAKE_SIGNAL);
+    }
+    pthread_mutex_unlock(&fetch->mutex);
+}
+
+void backup_fetch_destroy(struct backup_fetch *fetch) {
+    if (fetch == NULL) return;
+    if (!backup_fetch_wait(fetch, BACKUP_JOB_DONE, 0)) backup_fetch_cancel(fetch);
+    for (size_t i = 0; i < fetch->count; i++) {
+        if (fetch->runners[i]->has_thread) pthread_join(fetch->runners[i]->thread, NULL);
+        mem_free(fetch->runners[i]);
+    }
+    mem_free(fetch->runners);
+    pthread_cond_destroy(&fetch->changed);
+    pthread_mutex_destroy(&fetch->mutex);
+    mem_free(fetch);
+}
+
+size_t backup_fetch_count(const struct backup_fetch *fetch) {
+    return fetch->count;
+}
+
+struct backup_job backup_fetch_job(struct backup_fetch *fetch, size_t index, uint64_t *out_bytes) {
+    struct runner *runner = fetch->runners[index];
+    struct backup_job job = {0};
+    pthread_mutex_lock(&fetch->mutex);
+    if (runner->job.is_done) job = runner->job;
+    if (out_bytes != NULL) *out_bytes = atomic_load(&runner->received);
+    pthread_mutex_unlock(&fetch->mutex);
+    return job;
+}

@@ -1,0 +1,282 @@
+/* EVP_sha256 gives no result where OpenSSL's configuration has no provider for it. */
+#define OPENSSL_SUPPRESS_DEPRECATED
+#include "tools/cluster/executor/backup/backup_folder.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <openssl/sha.h>
+
+#include "server/base/disk.h"
+#include "server/base/mem.h"
+#include "server/base/text.h"
+#include "tools/payload/rdb_keys.h"
+
+#define CHUNK_BYTES ((size_t)256 * 1024)
+
+const char *backup_path(const char *folder, const char *name, struct buffer *out) {
+    buffer_clear(out);
+    buffer_append_format(out, "%s/%s", folder, name);
+    buffer_append_u8(out, 0);
+    out->len--;
+    return (const char *)out->data;
+}
+
+static bool fail(struct buffer *error, const char *doing, const char *path) {
+    buffer_append_format(error, "%s %s: %s", doing, path, strerror(errno));
+    return false;
+}
+
+/* ---- whole files ---- */
+
+/* Gives the file piece by piece. */
+static bool read_pieces(const char *path, void (*take)(void *context, struct bytes piece),
+                        void *context) {
+    int file = disk_open(AT_FDCWD, path, O_RDONLY);
+    if (file < 0) return false;
+    uint8_t *chunk = mem_alloc(CHUNK_BYTES);
+    ssize_t got;
+    do {
+        got = read(file, chunk, CHUNK_BYTES);
+        if (got > 0) take(context, bytes_of(chunk, (size_t)got));
+    } while (got > 0 || (got < 0 && errno == EINTR));
+    int why = errno;
+    mem_free(chunk);
+    close(file);
+    errno = why;
+    return got == 0;
+}
+
+bool backup_folder_read(const char *folder, const char *name, struct buffer *out,
+                        struct buffer *error) {
+    struct buffer path = {0};
+    backup_path(folder, name, &path);
+    const char *reason =
+        text_read_file((const char *)path.data, (size_t)BACKUP_TEXT_MAX, TEXT_PLAIN, out);
+    if (reason != NULL)
+        buffer_append_format(error, "Can't read %s: %s", (const char *)path.data, reason);
+    buffer_deinit(&path);
+    return reason == NULL;
+}
+
+/* Closes the file, which may be -1 after a failure. */
+static bool write_synced(int file, struct bytes text) {
+    if (file < 0) return false;
+    bool is_written = disk_write(file, text, NULL) && disk_sync(file);
+    int why = errno;
+    if (close(file) != 0 && is_written) return false;
+    errno = why;
+    return is_written;
+}
+
+bool backup_folder_write(const char *folder, const char *name, struct bytes text,
+                         struct buffer *error) {
+    struct buffer path = {0};
+    struct buffer part = {0};
+    char part_name[BACKUP_NAME_MAX + 8];
+    snprintf(part_name, sizeof(part_name), "%s.part", name);
+    const char *to = backup_path(folder, name, &path);
+    const char *from = backup_path(folder, part_name, &part);
+    bool is_written = write_synced(disk_open(AT_FDCWD, from, O_WRONLY | O_CREAT | O_TRUNC), text) &&
+                      disk_rename(AT_FDCWD, from, AT_FDCWD, to) && disk_sync_folder_of(to);
+    if (!is_written) {
+        fail(error, "Can't write", to);
+        disk_clean_up(AT_FDCWD, from);
+    }
+    buffer_deinit(&path);
+    buffer_deinit(&part);
+    return is_written;
+}
+
+static void finish_digest(SHA256_CTX *state, char out[static SHA256_TEXT_LEN + 1]) {
+    unsigned char digest[SHA256_DIGEST_LENGTH];
+    SHA256_Final(digest, state);
+    for (unsigned i = 0; i < SHA256_TEXT_LEN / 2; i++)
+        snprintf(out + (size_t)i * 2, 3, "%02x", digest[i]);
+}
+
+static void take_digest(void *context, struct bytes piece) {
+    SHA256_Update(context, piece.data, piece.len);
+}
+
+bool backup_folder_measure(const char *folder, const char *name, uint64_t *out_bytes,
+                           char out_sha256[static SHA256_TEXT_LEN + 1], struct buffer *error) {
+    struct buffer path = {0};
+    SHA256_CTX state;
+    SHA256_Init(&state);
+    bool is_read = read_pieces(backup_path(folder, name, &path), take_digest, &state);
+    if (!is_read) fail(error, "Can't read", (const char *)path.data);
+    finish_digest(&state, out_sha256);
+    struct stat found;
+    *out_bytes =
+        is_read && stat((const char *)path.data, &found) == 0 ? (uint64_t)found.st_size : 0;
+    buffer_deinit(&path);
+    return is_read;
+}
+
+bool backup_folder_verify(const char *folder, const char *name, const char *sha256,
+                          struct buffer *error) {
+    char found[SHA256_TEXT_LEN + 1];
+    uint64_t bytes;
+    if (sha256[0] == 0) return true;
+    if (!backup_folder_measure(folder, name, &bytes, found, error)) return false;
+    if (strcmp(found, sha256) == 0) return true;
+    buffer_append_format(error, "%s/%s is not what was saved: its checksum is wrong", folder, name);
+    return false;
+}
+
+void backup_folder_drop(const char *folder, const char *name) {
+    struct buffer path = {0};
+    char new_name[BACKUP_NAME_MAX + 8];
+    snprintf(new_name, sizeof(new_name), "%s" BACKUP_NEW, name);
+    if (access(backup_path(folder, new_name, &path), F_OK) == 0)
+        disk_clean_up(AT_FDCWD, (const char *)path.data);
+    buffer_deinit(&path);
+}
+
+bool backup_folder_write_part(const char *folder, enum backup_part_kind kind, struct bytes text,
+                              struct backup_part *out, struct buffer *error) {
+    struct buffer path = {0};
+    SHA256_CTX state;
+    char name[BACKUP_NAME_MAX];
+    snprintf(name, sizeof(name), "%s" BACKUP_NEW, backup_part_name(kind));
+    const char *to = backup_path(folder, name, &path);
+    SHA256_Init(&state);
+    take_digest(&state, text);
+    finish_digest(&state, out->sha256);
+    /* It has this mode from its creation on, so no other user can have it open. */
+    int file = open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR);
+    bool is_written = (write_synced(file, text) || fail(error, "Can't write", to)) &&
+                      backup_folder_verify(folder, name, out->sha256, error);
+    if (is_written) out->state = BACKUP_PART_SAVED;
+    buffer_deinit(&path);
+    return is_written;
+}
+
+/* ---- RDB files ---- */
+
+static enum status count_keys(struct rdb_keys *keys, const struct slot_set *slots,
+                              struct backup_content *content, struct buffer *error) {
+    for (;;) {
+        struct rdb_keys_item item;
+        enum status status = rdb_keys_next(keys, &item, error);
+        if (status != STATUS_OK || item.kind == RDB_KEYS_END) return status;
+        if (item.kind != RDB_KEYS_KEY) continue;
+        content->misdated_fields += rdb_keys_count_misdated(&item);
+        unsigned slot = item.slot;
+        slot_set_add(&content->used_slots, slot);
+        if (slot_set_has(slots, slot)) {
+            content->key_count++;
+        } else {
+            content->unowned_count++;
+        }
+    }
+}
+
+enum status backup_folder_scan(const char *folder, const char *name, struct backup_file *file,
+                               struct buffer *error) {
+    struct buffer path = {0};
+    struct backup_content content = {.is_read = true};
+    struct rdb_keys *keys = NULL;
+    enum status status = rdb_keys_open(backup_path(folder, name, &path), &keys, error);
+    if (status == STATUS_OK) {
+        status = count_keys(keys, &file->slots, &content, error);
+        if (status != STATUS_OK) buffer_append_format(error, " in %s", (const char *)path.data);
+        if (status == STATUS_UNSUPPORTED && !rdb_keys_is_intact(keys)) status = STATUS_BAD_CHECKSUM;
+        content.bytes = rdb_keys_size(keys);
+        content.has_checksum = rdb_keys_has_checksum(keys);
+        snprintf(content.replication_id, sizeof(content.replication_id), "%s",
+                 rdb_keys_replication_id(keys));
+    }
+    file->content = status == STATUS_OK ? content : (struct backup_content){0};
+    rdb_keys_close(keys);
+    buffer_deinit(&path);
+    return status;
+}
+
+/* ---- manifests ---- */
+
+bool backup_folder_manifest(const char *folder, const char *name, struct backup_manifest *out,
+                            struct buffer *error) {
+    struct buffer path = {0};
+    struct buffer text = {0};
+    struct buffer reason = {0};
+    *out = (struct backup_manifest){0};
+    bool exists = access(backup_path(folder, name, &path), F_OK) == 0;
+    bool is_read = exists && backup_folder_read(folder, name, &text, error);
+    if (is_read && backup_manifest_read(buffer_view(&text), out, &reason) != STATUS_OK) {
+        buffer_append_format(error, "%s: %.*s", (const char *)path.data,
+                             BYTES_PRINTED(buffer_view(&reason)));
+        is_read = false;
+    }
+    buffer_deinit(&path);
+    buffer_deinit(&text);
+    buffer_deinit(&reason);
+    return is_read;
+}
+
+/* The file loses its suffix. One that has lost it before is fine. */
+static bool give_name(const char *folder, const char *name, struct buffer *error) {
+    struct buffer from = {0};
+    struct buffer to = {0};
+    char new_name[BACKUP_NAME_MAX + 8];
+    snprintf(new_name, sizeof(new_name), "%s" BACKUP_NEW, name);
+    backup_path(folder, new_name, &from);
+    backup_path(folder, name, &to);
+    bool has_name = disk_rename(AT_FDCWD, (const char *)from.data, AT_FDCWD, (const char *)to.data);
+    if (!has_name && errno == ENOENT && access((const char *)to.data, F_OK) == 0) has_name = true;
+    if (!has_name) fail(error, "Can't rename", (const char *)from.data);
+    buffer_deinit(&from);
+    buffer_deinit(&to);
+    return has_name;
+}
+
+static void remove_old(const char *folder, const struct backup_manifest *old,
+                       const struct backup_manifest *new) {
+    struct buffer path = {0};
+    for (size_t i = 0; i < old->count; i++) {
+        const char *name = old->files[i].name;
+        bool is_used = false;
+        for (size_t k = 0; k < new->count; k++)
+            is_used |= strcmp(new->files[k].name, name) == 0;
+        if (!is_used) disk_clean_up(AT_FDCWD, backup_path(folder, name, &path));
+    }
+    for (int kind = 0; kind < BACKUP_PART_COUNT; kind++) {
+        if (old->parts[kind].state == BACKUP_PART_SAVED &&
+            new->parts[kind].state != BACKUP_PART_SAVED)
+            disk_clean_up(
+                AT_FDCWD,
+                backup_path(folder, backup_part_name((enum backup_part_kind)kind), &path));
+    }
+    disk_clean_up(AT_FDCWD, backup_path(folder, BACKUP_MANIFEST, &path));
+    buffer_deinit(&path);
+}
+
+bool backup_folder_publish(const char *folder, struct buffer *error) {
+    struct backup_manifest new;
+    struct backup_manifest old;
+    struct buffer ignored = {0};
+    if (!backup_folder_manifest(folder, BACKUP_MANIFEST BACKUP_NEW, &new, error))
+        return error->len == 0;
+    bool is_done = true;
+    if (new.is_complete) {
+        /* An old manifest that can't be read names nothing that would have to go. */
+        if (!backup_folder_manifest(folder, BACKUP_MANIFEST, &old, &ignored))
+            buffer_clear(&ignored);
+        remove_old(folder, &old, &new);
+        for (size_t i = 0; is_done && i < new.count; i++)
+            is_done = give_name(folder, new.files[i].name, error);
+        for (int kind = 0; is_done && kind < BACKUP_PART_COUNT; kind++) {
+            if (new.parts[kind].state == BACKUP_PART_SAVED)
+                is_done = give_name(folder, backup_part_name((enum backup_part_kind)kind), error);
+        }
+        is_done = is_done && give_name(folder, BACKUP_NODES, error) &&
+                  give_name(folder, BACKUP_MANIFEST, error);
+        backup_manifest_deinit(&old);
+    }
+    backup_manifest_deinit(&new);
+    buffer_deinit(&ignored);
+    return is_done;
+}

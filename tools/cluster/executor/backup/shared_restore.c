@@ -1,0 +1,358 @@
+#include "tools/cluster/executor/backup/shared_restore.h"
+
+#include <string.h>
+#include <unistd.h>
+
+#include "server/base/clock.h"
+#include "server/base/words.h"
+#include "server/resp/request.h"
+#include "tools/client/interrupt.h"
+#include "tools/cluster/executor/backup/shared_backup.h"
+#include "tools/cluster/executor/keys/key_files.h"
+#include "tools/cluster/executor/nodes/connect.h"
+#include "tools/cluster/executor/nodes/connection.h"
+
+#define WAITING_POLL_US 100000u /* A new cluster needs a moment to switch its shared state on. */
+#define WAITING_TRIES 100u
+#define SWITCH_LIMIT_MS 30000u
+
+void shared_restore_deinit(struct shared_restore *restore) {
+    for (size_t i = 0; i < BACKUP_PART_COUNT; i++)
+        buffer_deinit(&restore->lines[i]);
+}
+
+/* ---- lines: "user NAME RULES" and "NAME VALUE" ---- */
+
+/* Cuts off the text up to the mark. False at the end. */
+static bool take_until(struct bytes *rest, uint8_t mark, struct bytes *out) {
+    if (rest->len == 0) return false;
+    const uint8_t *at = memchr(rest->data, mark, rest->len);
+    *out = bytes_of(rest->data, at == NULL ? rest->len : (size_t)(at - rest->data));
+    *rest = bytes_from(*rest, out->len + (at != NULL));
+    return true;
+}
+
+static struct bytes name_of(enum backup_part_kind kind, struct bytes line) {
+    struct bytes name = BYTES_LITERAL("");
+    if (take_until(&line, ' ', &name) && kind == BACKUP_PART_USERS) take_until(&line, ' ', &name);
+    return name;
+}
+
+/* Empty when there is none. */
+static struct bytes find_line(enum backup_part_kind kind, struct bytes lines, struct bytes name) {
+    struct bytes line;
+    while (take_until(&lines, '\n', &line)) {
+        if (bytes_equal(name_of(kind, line), name)) return line;
+    }
+    return BYTES_LITERAL("");
+}
+
+static size_t count_lines(struct bytes lines) {
+    struct bytes line;
+    size_t count = 0;
+    while (take_until(&lines, '\n', &line))
+        count++;
+    return count;
+}
+
+/* The user that a node has from its first start. */
+static bool is_initial_user(struct bytes line) {
+    static const char *const rules[] = {"user", "default", "on",     "nopass", "sanitize-payload",
+                                        "~*",   "&*",      "alldbs", "+@all"};
+    struct bytes word;
+    if (!bytes_start_with(line, "user default on nopass ") ||
+        memmem(line.data, line.len, "+@all", 5) == NULL)
+        return false;
+    while (take_until(&line, ' ', &word)) {
+        bool is_initial = false;
+        for (size_t i = 0; i < ARRAY_COUNT(rules); i++)
+            is_initial |= bytes_equal_text(word, rules[i]);
+        if (!is_initial) return false;
+    }
+    return true;
+}
+
+/* ---- planning ---- */
+
+/* False when the restore must end here. */
+static bool leave_out(struct executor *executor, enum backup_part_kind kind, struct bytes reason) {
+    bool is_required = executor_requires_shared(executor);
+    (is_required ? report_error
+                 : report_warning)(&executor->report, "%s The %s in %s are not restored: %.*s\n",
+                                   is_required ? "[ERR]" : "***", backup_part_title(kind),
+                                   backup_part_name(kind), BYTES_PRINTED(reason));
+    return !is_required;
+}
+
+/* NULL, or why the cluster takes no shared users and options. */
+static const char *find_member(struct shared_restore *restore) {
+    struct executor *executor = restore->executor;
+    const struct cluster_options *options = &executor->context->options;
+    if ((options->match != NULL || options->from_db >= 0) && !executor_requires_shared(executor))
+        return "only some keys were asked for. --cluster-shared require restores them, too.";
+    for (unsigned i = 1;; i++) {
+        enum shared_mode mode = executor_find_shared_state(executor, &restore->member);
+        /* A node that is alone switches the state on at its first change. */
+        if (mode == SHARED_ON || (mode == SHARED_WAITING && executor->nodes.count == 1))
+            return NULL;
+        if (mode == SHARED_UNKNOWN) return "this user may not run CLUSTER INFO.";
+        if (mode == SHARED_OFF && options->starts_sharing) {
+            restore->member = &executor->members[0];
+            restore->is_off = true;
+            return NULL;
+        }
+        if (mode == SHARED_OFF)
+            return "the cluster has no shared state. Switch cluster-shared-state on and restore "
+                   "again, or put the file's lines into the configuration of each node.";
+        if (i == WAITING_TRIES || interrupt_is_requested())
+            return "the cluster's shared state takes no changes now; see --cluster check.";
+        usleep(WAITING_POLL_US);
+    }
+}
+
+static bool choose_lines(struct shared_restore *restore, enum backup_part_kind kind,
+                         struct bytes saved, struct bytes present) {
+    struct executor *executor = restore->executor;
+    enum sender_conflict on_conflict;
+    struct bytes line;
+    bool is_fine = true;
+    if (!executor_conflict_policy(executor, &on_conflict)) return false;
+    bool fails = on_conflict == SENDER_FAIL && executor_requires_shared(executor);
+    while (take_until(&saved, '\n', &line)) {
+        struct bytes name = name_of(kind, line);
+        struct bytes other = find_line(kind, present, name);
+        if (bytes_equal(line, other)) continue;
+        if (kind == BACKUP_PART_USERS && other.len > 0 && executor->context->options.keeps_users) {
+            report_plain(&executor->report, "The user '%.*s' stays as the cluster has it.\n",
+                         BYTES_PRINTED(name));
+            continue;
+        }
+        if (is_initial_user(line) && !executor_requires_shared(executor)) {
+            report_warning(&executor->report, "*** The user 'default' has no password in the "
+                                              "backup, so the cluster's stays as it is.\n");
+            continue;
+        }
+        if (other.len == 0 || on_conflict == SENDER_REPLACE || is_initial_user(other)) {
+            buffer_append_bytes(&restore->lines[kind], line);
+            buffer_append_u8(&restore->lines[kind], '\n');
+            continue;
+        }
+        (fails ? report_error : report_warning)(
+            &executor->report,
+            "%s The %s '%.*s' differs in the cluster and is not restored; --cluster-replace "
+            "overwrites it.\n",
+            fails ? "[ERR]" : "***", kind == BACKUP_PART_USERS ? "user" : "option",
+            BYTES_PRINTED(name));
+        is_fine &= !fails;
+    }
+    return is_fine;
+}
+
+static bool plan_part(struct shared_restore *restore, enum backup_part_kind kind,
+                      struct bytes saved) {
+    struct executor *executor = restore->executor;
+    struct buffer present = {0};
+    struct buffer error = {0};
+    enum status status = restore->is_off && kind == BACKUP_PART_OPTIONS
+                             ? STATUS_OK
+                             : executor_read_shared_part(restore->member, kind, &present, &error);
+    bool is_fine = false;
+    if (status == STATUS_OK) {
+        is_fine = choose_lines(restore, kind, saved, buffer_view(&present));
+    } else if (status == STATUS_UNSUPPORTED) {
+        is_fine = leave_out(executor, kind, buffer_view(&error));
+    } else {
+        report_error(&executor->report, "[ERR] Can't read the cluster's %s: %.*s\n",
+                     backup_part_title(kind), BYTES_PRINTED(buffer_view(&error)));
+    }
+    if (status == STATUS_OK && is_fine && executor->context->options.only_plans) {
+        report_plain(&executor->report, "To be restored: %zu %s\n",
+                     count_lines(buffer_view(&restore->lines[kind])), backup_part_title(kind));
+    }
+    buffer_deinit(&present);
+    buffer_deinit(&error);
+    return is_fine;
+}
+
+bool shared_restore_plan(struct shared_restore *restore, struct executor *executor,
+                         const struct backup_set *set) {
+    const char *obstacle = NULL;
+    bool has_asked = false;
+    bool is_fine = true;
+    restore->executor = executor;
+    for (int i = 0; i < BACKUP_PART_COUNT && !executor_skips_shared(executor); i++) {
+        enum backup_part_kind kind = (enum backup_part_kind)i;
+        if (set->manifest.parts[kind].state == BACKUP_PART_DENIED &&
+            executor_requires_shared(executor))
+            is_fine &= leave_out(executor, kind, BYTES_LITERAL("the backup has no such file."));
+        if (set->parts[kind].len == 0) continue;
+        if (!has_asked) obstacle = find_member(restore);
+        has_asked = true;
+        is_fine &= obstacle != NULL ? leave_out(executor, kind, bytes_of_text(obstacle))
+                                    : plan_part(restore, kind, buffer_view(&set->parts[kind]));
+    }
+    executor_flush(executor);
+    return is_fine;
+}
+
+/* ---- writing ---- */
+
+/* Sends a command whose `count` arguments are encoded in `arguments`. Returns STATUS_UNSUPPORTED,
+ * after a warning, if this user may not change the part and need not. */
+static enum status change(struct shared_restore *restore, enum backup_part_kind kind,
+                          struct bytes arguments, size_t count) {
+    struct executor *executor = restore->executor;
+    struct buffer request = {0};
+    struct reply *reply = NULL;
+    enum status status = STATUS_OK;
+    bool is_connected = executor_keep_connected(executor, restore->member);
+    struct client *client = restore->member->client;
+    buffer_append_format(&request, "*%zu\r\n", count);
+    buffer_append_bytes(&request, arguments);
+    if (!is_connected || client_send_raw(client, buffer_view(&request)) != STATUS_OK ||
+        client_read(client, &reply) != STATUS_OK)
+        reply = NULL;
+    if (reply != NULL && executor_is_error(reply, "NOPERM")) {
+        status = leave_out(executor, kind, reply->text) ? STATUS_UNSUPPORTED : STATUS_IO_ERROR;
+        buffer_clear(&restore->lines[kind]);
+    } else if (reply == NULL || reply->kind == REPLY_ERROR) {
+        report_error(
+            &executor->report, "[ERR] Can't restore the %s: %.*s\n", backup_part_title(kind),
+            BYTES_PRINTED(reply != NULL ? reply->text : bytes_of_text(client_error(client))));
+        status = STATUS_IO_ERROR;
+    }
+    reply_destroy(reply);
+    buffer_deinit(&request);
+    return status;
+}
+
+static bool limits_keys(struct bytes name) {
+    return bytes_equal_text(name, "maxmemory") || bytes_equal_text(name, "maxmemory-policy") ||
+           bytes_equal_text(name, "proto-max-bulk-len") ||
+           bytes_equal_text(name, "client-query-buffer-limit");
+}
+
+/* In one command, since options may depend on each other. */
+static bool set_options(struct shared_restore *restore, bool are_limits) {
+    struct bytes lines = buffer_view(&restore->lines[BACKUP_PART_OPTIONS]);
+    struct buffer arguments = {0};
+    struct words words = {0};
+    struct bytes line;
+    size_t count = 0;
+    bool is_fine = true;
+    request_append_word(&arguments, BYTES_LITERAL("CLUSTER"));
+    request_append_word(&arguments, BYTES_LITERAL("CONFIG"));
+    request_append_word(&arguments, BYTES_LITERAL("SET"));
+    while (is_fine && take_until(&lines, '\n', &line)) {
+        is_fine = words_split(&words, line, 2) == STATUS_OK && words.count == 2;
+        if (!is_fine) {
+            report_error(&restore->executor->report,
+                         "[ERR] %s has a line that is no option: %.*s\n",
+                         backup_part_name(BACKUP_PART_OPTIONS), BYTES_PRINTED(line));
+        } else if (limits_keys(words.items[0]) == are_limits) {
+            request_append_word(&arguments, words.items[0]);
+            request_append_word(&arguments, words.items[1]);
+            count++;
+        }
+    }
+    if (is_fine && count > 0)
+        is_fine = change(restore, BACKUP_PART_OPTIONS, buffer_view(&arguments), 3 + 2 * count) !=
+                  STATUS_IO_ERROR;
+    words_deinit(&words);
+    buffer_deinit(&arguments);
+    return is_fine;
+}
+
+/* One command resets the user and sets all rules, so no client sees a part of them. */
+static enum status set_user(struct shared_restore *restore, struct bytes line) {
+    struct buffer arguments = {0};
+    struct bytes word;
+    size_t count = 2;
+    request_append_word(&arguments, BYTES_LITERAL("ACL"));
+    request_append_word(&arguments, BYTES_LITERAL("SETUSER"));
+    take_until(&line, ' ', &word);
+    for (; take_until(&line, ' ', &word); count++) {
+        request_append_word(&arguments, word);
+        if (count > 2) continue;
+        request_append_word(&arguments, BYTES_LITERAL("reset"));
+        count++;
+    }
+    enum status status = change(restore, BACKUP_PART_USERS, buffer_view(&arguments), count);
+    buffer_deinit(&arguments);
+    return status;
+}
+
+static void tell_of_login(struct executor *executor, struct bytes name) {
+    report_warning(&executor->report,
+                   "*** The user '%.*s' now has the passwords and rules of the backup. If replicas "
+                   "log in with it, set masterauth on each node.\n",
+                   BYTES_PRINTED(name));
+}
+
+static bool set_users(struct shared_restore *restore) {
+    const struct cluster_context *context = restore->executor->context;
+    const char *own =
+        context->password != NULL && context->user != NULL ? context->user : "default";
+    const struct bytes all = buffer_view(&restore->lines[BACKUP_PART_USERS]);
+    enum status status = STATUS_OK;
+    for (int round = 0; round < 2; round++) {
+        struct bytes lines = all;
+        struct bytes line;
+        while (status == STATUS_OK && take_until(&lines, '\n', &line)) {
+            struct bytes name = name_of(BACKUP_PART_USERS, line);
+            bool is_own = bytes_equal_text(name, own);
+            if (is_own != (round == 1)) continue;
+            status = interrupt_is_requested() ? STATUS_IO_ERROR : set_user(restore, line);
+            if (status == STATUS_OK && (is_own || bytes_equal_text(name, "default")))
+                tell_of_login(restore->executor, name);
+        }
+    }
+    return status != STATUS_IO_ERROR;
+}
+
+/* The switch is refused until the replicas have the restored libraries, too. */
+static bool start_sharing(struct shared_restore *restore) {
+    struct executor *executor = restore->executor;
+    struct member *member = restore->member;
+    struct reply *reply = NULL;
+    if (restore->lines[BACKUP_PART_USERS].len + restore->lines[BACKUP_PART_OPTIONS].len == 0)
+        return true;
+    report_info(
+        &executor->report,
+        ">>> The keys are restored. Switching cluster-shared-state on for the users and options\n");
+    uint64_t end_ms = clock_monotonic_ms() + SWITCH_LIMIT_MS;
+    while (executor_keep_connected(executor, member)) {
+        reply_destroy(reply);
+        reply = executor_ask(member->client, "CONFIG SET cluster-shared-state yes");
+        if (!executor_is_error(reply, "can't be switched on") || interrupt_is_requested() ||
+            clock_monotonic_ms() >= end_ms)
+            break;
+        usleep(WAITING_POLL_US);
+    }
+    return executor_expect_ok(executor, member->node, member->client, reply) &&
+           set_options(restore, true);
+}
+
+bool shared_restore_changes_size_limits(const struct shared_restore *restore) {
+    if (restore->is_off) return false;
+    struct bytes lines = buffer_view(&restore->lines[BACKUP_PART_OPTIONS]);
+    return find_line(BACKUP_PART_OPTIONS, lines, BYTES_LITERAL("proto-max-bulk-len")).len > 0 ||
+           find_line(BACKUP_PART_OPTIONS, lines, BYTES_LITERAL("client-query-buffer-limit")).len >
+               0;
+}
+
+bool shared_restore_before_keys(struct shared_restore *restore) {
+    return restore->is_off || set_options(restore, true);
+}
+
+bool shared_restore_after_keys(struct shared_restore *restore) {
+    if (restore->is_off && !start_sharing(restore)) return false;
+    if (!set_options(restore, false) || !set_users(restore)) return false;
+    for (int kind = 0; kind < BACKUP_PART_COUNT; kind++) {
+        size_t count = count_lines(buffer_view(&restore->lines[kind]));
+        if (count == 0) continue;
+        report_plain(&restore->executor->report, "%zu %s restored\n", count,
+                     backup_part_title((enum backup_part_kind)kind));
+    }
+    return true;
+}

@@ -1,0 +1,363 @@
+/* Puts the keys of RDB files into the cluster. The files are read in turn, some keys of each, so
+ * that all primaries have work. */
+#include "tools/cluster/executor/keys/key_files.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "server/base/glob.h"
+#include "server/base/mem.h"
+#include "tools/client/interrupt.h"
+#include "tools/cluster/executor/keys/functions.h"
+#include "tools/cluster/executor/keys/key_sender.h"
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/facts.h"
+#include "tools/cluster/executor/nodes/readiness.h"
+#include "tools/cluster/executor/output/event.h"
+#include "tools/cluster/plan/info_text.h"
+#include "tools/payload/payload.h"
+#include "tools/payload/rdb_keys.h"
+
+#define KEYS_IN_TURN 64u
+#define PATIENCE_MS 60000u
+#define MIB (1024u * 1024u)
+
+#define COUNTS_MAX 3u /* Passes that count the keys of a cluster that goes on evicting. */
+
+enum pass {
+    PASS_COMPARE, /* Finds keys that are missing or have another value. */
+    PASS_WRITE,
+    PASS_COUNT, /* Finds keys that are missing. */
+};
+
+struct reading {
+    struct executor *executor;
+    const struct key_file *files;
+    struct rdb_keys **keys; /* Of each file; NULL: it has been read. */
+    size_t count;
+    struct key_sender *sender;
+    enum sender_conflict on_conflict;
+    enum pass pass;
+    bool checks_sizes;     /* While it only looks. */
+    bool has_libraries;    /* The files do. */
+    struct buffer payload; /* Of the key that is being sent. */
+    struct buffer error;
+    uint64_t total_bytes;
+    uint64_t elsewhere; /* Keys that another file answers for. */
+    uint64_t libraries;
+    uint32_t db;       /* Of the previous key. */
+    bool lacks_db;     /* The cluster has no such database. */
+    uint32_t told_db;  /* The highest one that a warning has named. */
+    uint64_t left_out; /* Keys of such databases. */
+    uint64_t evicted;  /* Keys of the files that the cluster has confirmed and not kept. */
+};
+
+bool executor_conflict_policy(const struct executor *executor, enum sender_conflict *out) {
+    const struct cluster_options *options = &executor->context->options;
+    const char *word = options->on_conflict;
+    *out = options->replaces_keys ? SENDER_REPLACE : SENDER_FAIL;
+    if (word == NULL) return true;
+    *out = strcmp(word, "skip") == 0      ? SENDER_SKIP
+           : strcmp(word, "replace") == 0 ? SENDER_REPLACE
+                                          : SENDER_FAIL;
+    if (*out != SENDER_FAIL || strcmp(word, "fail") == 0) return true;
+    fprintf(executor->context->err,
+            "[ERR] --cluster-restore-on-conflict is fail, skip or replace, not '%s'\n", word);
+    return false;
+}
+
+static bool tell(struct reading *reading) {
+    report_error(&reading->executor->report, "[ERR] %.*s\n",
+                 BYTES_PRINTED(buffer_view(&reading->error)));
+    buffer_clear(&reading->error);
+    return false;
+}
+
+static bool take_library(struct reading *reading, struct bytes code) {
+    reading->has_libraries = true;
+    return reading->pass != PASS_WRITE ||
+           executor_load_library(reading->executor, code, reading->on_conflict,
+                                 &reading->libraries);
+}
+
+/* ---- keys ---- */
+
+bool executor_has_database(struct executor *executor, uint32_t db) {
+    struct client *client = executor->members[0].client;
+    if (db == 0) return true;
+    struct reply *reply = executor_ask(client, "SELECT %u", db);
+    bool has = reply != NULL && reply->kind != REPLY_ERROR;
+    reply_destroy(reply);
+    reply_destroy(executor_ask(client, "SELECT 0"));
+    return has;
+}
+
+void executor_tell_database_stays(const struct executor *executor, uint32_t db) {
+    fprintf(executor->context->err,
+            "*** Keys of DB %u stay: the cluster has no such database. Raise cluster-databases, or "
+            "put them into database 0 with --cluster-from-db %u\n",
+            db, db);
+}
+
+void executor_tell_conflict_options(struct executor *executor) {
+    report_reason(&executor->report,
+                  "--cluster-replace overwrites such keys; --cluster-restore-on-conflict skip "
+                  "keeps them%s.\n",
+                  strcmp(executor->op, "import") == 0 ? " (from a server: with --cluster-copy)"
+                                                      : "");
+}
+
+/* An import goes on without the keys of a database that the cluster lacks, as it does from a
+ * server. A restore must be complete, so it fails at such a key. */
+static bool is_left_out(struct reading *reading, uint64_t db) {
+    if (strcmp(reading->executor->op, "import") != 0 || db > INT32_MAX) return false;
+    if (db != reading->db) {
+        reading->db = (uint32_t)db;
+        reading->lacks_db = !executor_has_database(reading->executor, reading->db);
+    }
+    if (reading->lacks_db && db > reading->told_db) {
+        reading->told_db = reading->db;
+        executor_tell_database_stays(reading->executor, reading->db);
+    }
+    reading->left_out += reading->lacks_db;
+    return reading->lacks_db;
+}
+
+static bool is_wanted(struct reading *reading, const struct key_file *file,
+                      const struct rdb_keys_item *item) {
+    const struct cluster_options *options = &reading->executor->context->options;
+    if (options->from_db >= 0 && item->db != (uint64_t)options->from_db) return false;
+    if (options->match != NULL && !glob_matches(bytes_of_text(options->match), item->name, false)) {
+        return false;
+    }
+    if (file->slots == NULL || slot_set_has(file->slots, item->slot)) return true;
+    reading->elsewhere++;
+    return false;
+}
+
+static bool take_key(struct reading *reading, const struct key_file *file,
+                     const struct rdb_keys_item *item) {
+    if (!is_wanted(reading, file, item)) return true;
+    buffer_clear(&reading->payload);
+    payload_append(item->type, item->value, &reading->payload);
+    struct sent_key key = {
+        /* A single database goes where every cluster has one. */
+        .db = reading->executor->context->options.from_db >= 0 ? 0 : item->db,
+        .name = item->name,
+        .payload = buffer_view(&reading->payload),
+        .expires_at_ms = item->expires_at_ms,
+        .idle_seconds = item->idle_seconds,
+        .freq = item->freq,
+    };
+    if (is_left_out(reading, key.db)) return true;
+    if (key_sender_send(reading->sender, &key)) return true;
+    buffer_append_text(&reading->error, key_sender_error(reading->sender));
+    return tell(reading);
+}
+
+/* Some keys of a file, which is closed after the last. */
+static bool take_turn(struct reading *reading, size_t index) {
+    const struct key_file *file = &reading->files[index];
+    for (unsigned i = 0; i < KEYS_IN_TURN; i++) {
+        struct rdb_keys_item item;
+        if (rdb_keys_next(reading->keys[index], &item, &reading->error) != STATUS_OK) {
+            buffer_append_format(&reading->error, " in %s", file->path);
+            return tell(reading);
+        }
+        if (item.kind == RDB_KEYS_END) {
+            rdb_keys_close(reading->keys[index]);
+            reading->keys[index] = NULL;
+            return true;
+        }
+        bool is_taken = item.kind == RDB_KEYS_LIBRARY ? take_library(reading, item.value)
+                                                      : take_key(reading, file, &item);
+        if (!is_taken) return false;
+    }
+    return true;
+}
+
+static void show_progress(const struct reading *reading) {
+    uint64_t left = 0;
+    for (size_t i = 0; i < reading->count; i++) {
+        const struct rdb_keys *keys = reading->keys[i];
+        if (keys != NULL) left += rdb_keys_size(keys) - rdb_keys_offset(keys);
+    }
+    uint64_t done = reading->total_bytes - left;
+    executor_progress(reading->executor, done / MIB, done);
+}
+
+static bool take_all(struct reading *reading) {
+    bool is_any_left = true;
+    while (is_any_left) {
+        is_any_left = false;
+        for (size_t i = 0; i < reading->count; i++) {
+            if (reading->keys[i] == NULL) continue;
+            if (interrupt_is_requested() || !take_turn(reading, i)) return false;
+            is_any_left |= reading->keys[i] != NULL;
+        }
+        show_progress(reading);
+    }
+    return true;
+}
+
+/* ---- a pass through all files ---- */
+
+static struct key_sender *create_sender(const struct reading *reading) {
+    const struct executor *executor = reading->executor;
+    struct key_sender *sender = key_sender_create(&(struct key_sender_options){
+        .executor = executor,
+        .on_conflict = reading->on_conflict,
+        .only_looks = reading->pass != PASS_WRITE,
+        .ignores_values = reading->pass == PASS_COUNT,
+        .checks_sizes = reading->checks_sizes,
+        .patience_ms = PATIENCE_MS,
+    });
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct cluster_node *node = executor->nodes.items[i];
+        if (!node->is_replica) key_sender_add_node(sender, node);
+    }
+    return sender;
+}
+
+static bool open_files(struct reading *reading) {
+    reading->total_bytes = 0;
+    for (size_t i = 0; i < reading->count; i++) {
+        if (rdb_keys_open(reading->files[i].path, &reading->keys[i], &reading->error) !=
+            STATUS_OK) {
+            return tell(reading);
+        }
+        reading->total_bytes += rdb_keys_size(reading->keys[i]);
+    }
+    return true;
+}
+
+static bool run_pass(struct reading *reading, enum pass pass, struct key_sender_counts *out) {
+    reading->pass = pass;
+    reading->sender = create_sender(reading);
+    reading->keys = mem_alloc_zero((reading->count + 1) * sizeof(*reading->keys));
+    reading->elsewhere = reading->left_out = 0;
+    bool is_done = open_files(reading);
+    executor_progress_begin(reading->executor, pass == PASS_WRITE ? "Restoring" : "Looking", "MiB",
+                            reading->total_bytes / MIB);
+    is_done = is_done && take_all(reading);
+    /* Keys that were sent must arrive, also when the run is about to end. */
+    if (!key_sender_finish(reading->sender) && is_done) {
+        buffer_append_text(&reading->error, key_sender_error(reading->sender));
+        is_done = tell(reading);
+    }
+    executor_progress_end(reading->executor);
+    *out = key_sender_counts(reading->sender);
+    if (out->refused > 0) {
+        report_error(&reading->executor->report, "[ERR] %llu key(s) could not be restored: %s\n",
+                     (unsigned long long)out->refused, key_sender_error(reading->sender));
+        is_done = false;
+    }
+    if (out->conflicts > 0) {
+        report_error(&reading->executor->report,
+                     "[ERR] %llu key(s) are there with another value: %s\n",
+                     (unsigned long long)out->conflicts, key_sender_error(reading->sender));
+        executor_tell_conflict_options(reading->executor);
+        is_done = false;
+    }
+    for (size_t i = 0; i < reading->count; i++)
+        rdb_keys_close(reading->keys[i]);
+    mem_free(reading->keys);
+    key_sender_destroy(reading->sender);
+    return is_done;
+}
+
+/* A cluster that evicts confirms every key and drops others for it, so the keys are counted
+ * afterwards. The counting takes memory on the nodes and may evict more: then it is repeated. */
+static bool write_and_count(struct reading *reading, struct key_sender_counts *out) {
+    struct executor *executor = reading->executor;
+    executor_wait_for_writes(executor);
+    uint64_t counted_at = executor_count_evictions(executor);
+    if (!run_pass(reading, PASS_WRITE, out)) return false;
+    bool has_evicted = false;
+    for (unsigned i = 0; i < COUNTS_MAX; i++) {
+        struct key_sender_counts found;
+        uint64_t evictions = executor_count_evictions(executor);
+        if (evictions == counted_at) break;
+        counted_at = evictions;
+        has_evicted = true;
+        if (!run_pass(reading, PASS_COUNT, &found)) return false;
+        reading->evicted = found.missing;
+    }
+    if (reading->evicted > 0) {
+        out->arrived -= reading->evicted < out->arrived ? reading->evicted : out->arrived;
+        report_error(&executor->report,
+                     "[ERR] %llu key(s) are missing: the cluster has evicted them. Raise maxmemory "
+                     "or add %s, and run this again.\n",
+                     (unsigned long long)reading->evicted, executor->report.profile->primaries);
+    } else if (has_evicted) {
+        report_warning(&executor->report, "*** The cluster has evicted other keys meanwhile.\n");
+    }
+    return reading->evicted == 0;
+}
+
+/* An empty cluster has no conflicts. */
+static bool is_cluster_empty(struct executor *executor) {
+    uint64_t keys = 0;
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct member *member = &executor->members[i];
+        if (member->node->is_replica || !member->node->is_reachable) continue;
+        struct reply *reply = executor_ask(member->client, "INFO keyspace");
+        if (reply != NULL && reply->kind != REPLY_ERROR) keys += info_key_count(reply->text);
+        reply_destroy(reply);
+    }
+    return keys == 0;
+}
+
+static void tell_counts(struct reading *reading, const struct key_sender_counts *counts) {
+    const struct {
+        const char *name;
+        const char *text;
+        uint64_t count;
+    } rows[] = {
+        {"restored", "keys restored", counts->arrived},
+        {"rebuilt", "of them built by commands, for an older server or for their size",
+         counts->rebuilt},
+        {"same", "were there already", counts->same},
+        {"skipped", "were there and stayed as they are", counts->skipped},
+        {"expired", "have expired", counts->expired},
+        {"evicted", "were evicted by the cluster", reading->evicted},
+        {"elsewhere", "belonged to slots of other nodes", reading->elsewhere},
+        {"left_out", "are in databases that the cluster lacks", reading->left_out},
+        {"libraries", "libraries of functions loaded", reading->libraries},
+    };
+    struct json *json = executor_event(reading->executor, "keys");
+    for (size_t i = 0; i < ARRAY_COUNT(rows); i++) {
+        if (json != NULL) {
+            json_number(json, rows[i].name, (int64_t)rows[i].count);
+        } else if (rows[i].count > 0 || i == 0) {
+            report_plain(&reading->executor->report, "%llu %s\n", (unsigned long long)rows[i].count,
+                         rows[i].text);
+        }
+    }
+    if (json != NULL) executor_event_end(reading->executor);
+}
+
+bool executor_restore_files(struct executor *executor, size_t count, const struct key_file *files,
+                            bool changes_limits, bool (*prepare)(void *context), void *context) {
+    struct reading reading = {.executor = executor, .files = files, .count = count};
+    struct key_sender_counts counts = {0};
+    bool only_plans = executor->context->options.only_plans;
+    reading.checks_sizes = only_plans && !changes_limits;
+    if (!executor_conflict_policy(executor, &reading.on_conflict)) return false;
+    /* A conflict shall be found before the first key is written. */
+    bool must_look =
+        only_plans || (reading.on_conflict == SENDER_FAIL && !is_cluster_empty(executor));
+    bool is_done = !must_look || run_pass(&reading, PASS_COMPARE, &counts);
+    bool must_write = !must_look || counts.missing > 0 || reading.has_libraries;
+    if (is_done && !only_plans && prepare != NULL) is_done = prepare(context);
+    if (is_done && !only_plans && must_write) is_done = write_and_count(&reading, &counts);
+    if (is_done && only_plans) {
+        report_plain(&executor->report, "No conflicts. Nothing was changed.\n");
+    } else if (!only_plans) {
+        tell_counts(&reading, &counts);
+    }
+    executor_flush(executor);
+    buffer_deinit(&reading.payload);
+    buffer_deinit(&reading.error);
+    return is_done;
+}

@@ -1,0 +1,32 @@
+/* Puts the keys of RDB files into a cluster: import, restore. */
+#pragma once
+
+#include "tools/cluster/executor/executor.h"
+#include "tools/cluster/executor/keys/key_sender.h"
+
+/* An RDB file whose keys are added to the cluster. */
+struct key_file {
+    char *path;                   /* Owned by the caller. */
+    const struct slot_set *slots; /* Only keys of these slots; NULL: all. */
+};
+
+/* Adds the keys and libraries of all files to the cluster, following --cluster-from-db,
+ * --cluster-match and --cluster-restore-on-conflict, and reports how many there were. An
+ * interrupted run can be repeated: keys that have arrived are recognised. With --plan it changes
+ * nothing. `prepare` (may be NULL) runs after the search for conflicts and before the first write.
+ * If it `changes_limits` of requests, --plan does not compare the keys with the present ones. */
+MUST_USE bool executor_restore_files(struct executor *executor, size_t count,
+                                     const struct key_file *files, bool changes_limits,
+                                     bool (*prepare)(void *context), void *context);
+
+/* What --cluster-restore-on-conflict and --cluster-replace say. */
+MUST_USE bool executor_conflict_policy(const struct executor *executor, enum sender_conflict *out);
+
+/* Whether the clients of the loaded cluster may select the database. */
+bool executor_has_database(struct executor *executor, uint32_t db);
+
+/* Warns that an import leaves the keys of a database where they are. */
+void executor_tell_database_stays(const struct executor *executor, uint32_t db);
+
+/* After a conflict: names the options that settle it. */
+void executor_tell_conflict_options(struct executor *executor);

@@ -1,0 +1,729 @@
+#include "tools/cluster/executor/keys/key_sender.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "server/base/buffer.h"
+#include "server/base/clock.h"
+#include "server/base/mem.h"
+#include "server/base/number.h"
+#include "server/resp/request.h"
+#include "tools/client/format.h"
+#include "tools/cluster/executor/keys/size_limits.h"
+#include "tools/cluster/executor/nodes/connect.h"
+#include "tools/cluster/executor/nodes/databases.h"
+#include "tools/cluster/plan/address.h"
+#include "tools/payload/payload.h"
+
+#define NO_TARGET UINT16_MAX
+#define TARGETS_MAX 20000u
+#define SEND_BYTES ((size_t)64 * 1024) /* Requests that are collected before they are sent. */
+#define RETRY_EVERY_MS 50
+#define EXPIRY_TOLERANCE_MS 5000 /* Clocks and the way of an answer. */
+#define TRIES_AT_ONCE 3u         /* Redirections that are followed without a pause. */
+#define DROPS_MAX 3u             /* Lost connections after which a large key is given up. */
+
+/* What a sent entry is waiting for. */
+enum stage {
+    STAGE_SELECT,  /* Not a key: selects the database for the next keys. */
+    STAGE_ASKING,  /* No key: the next one is asked for at the target of a move. */
+    STAGE_EXPIRY,  /* Is it there at all, and until when? */
+    STAGE_RESTORE, /* Its value is on the way. */
+    STAGE_COMPARE, /* Is the existing value the same? */
+    STAGE_BUILD,   /* Commands that build it; the last of several replies counts. */
+};
+
+struct entry {
+    struct entry *next;
+    enum stage stage;
+    size_t replies_left; /* STAGE_BUILD */
+    uint64_t db;
+    struct bytes name; /* Name and value follow the entry in memory. */
+    struct bytes payload;
+    int64_t expires_at_ms;
+    int64_t idle_seconds;
+    int freq;
+    bool replaces;       /* The target may overwrite it. */
+    bool is_asking;      /* It was redirected for this once. */
+    uint16_t target;     /* Where it went last, or is to go for this once. */
+    bool is_refused;     /* A command in the transaction was. */
+    bool must_repeat;    /* The transaction met something that passes. */
+    bool is_too_large;   /* For a RESTORE at its target; commands can build it. */
+    unsigned drops;      /* Lost connections on which it was the largest key. */
+    unsigned tries;      /* How often something was in its way. */
+    uint64_t give_up_ms; /* 0: nothing was yet. */
+};
+
+struct queue {
+    struct entry *head;
+    struct entry *tail;
+    size_t count;
+    size_t bytes;
+};
+
+struct target {
+    char id[NODE_ID_LEN + 1]; /* Empty: only a redirection has named it. */
+    char host[NODE_HOST_MAX];
+    int port;
+    struct client *client; /* NULL: not connected. */
+    struct buffer error;   /* Why the last attempt to connect failed. */
+    uint64_t db;           /* Selected after all that is under way. */
+    struct buffer out;     /* Requests that were not sent yet. */
+    struct queue on_way;   /* Answers are due in this order. */
+    struct size_limits limits;
+    bool is_asked; /* For its limits. */
+};
+
+struct key_sender {
+    struct key_sender_options options;
+    struct unsharded unsharded;
+    uint16_t owners[CLUSTER_SLOTS]; /* Index of the target. */
+    struct target **targets;        /* Owned. */
+    size_t target_count;
+    struct queue again; /* Keys that need another try. */
+    struct key_sender_counts counts;
+    char error[512];
+    struct buffer failed_name;
+    struct buffer failed_reason;
+    uint16_t failed_target;
+    bool has_failed;
+};
+
+/* ---- queues ---- */
+
+static size_t entry_bytes(const struct entry *entry) {
+    return sizeof(*entry) + entry->name.len + entry->payload.len;
+}
+
+static void push(struct queue *queue, struct entry *entry) {
+    entry->next = NULL;
+    if (queue->tail != NULL) queue->tail->next = entry;
+    if (queue->head == NULL) queue->head = entry;
+    queue->tail = entry;
+    queue->count++;
+    queue->bytes += entry_bytes(entry);
+}
+
+static struct entry *pop(struct queue *queue) {
+    struct entry *entry = queue->head;
+    if (entry == NULL) return NULL;
+    queue->head = entry->next;
+    if (queue->head == NULL) queue->tail = NULL;
+    queue->count--;
+    queue->bytes -= entry_bytes(entry);
+    return entry;
+}
+
+static void clear(struct queue *queue) {
+    struct entry *entry;
+    while ((entry = pop(queue)) != NULL)
+        mem_free(entry);
+}
+
+/* ---- the sender ---- */
+
+struct key_sender *key_sender_create(const struct key_sender_options *options) {
+    struct key_sender *sender = mem_alloc_zero(sizeof(*sender));
+    sender->options = *options;
+    sender->unsharded = executor_unsharded(options->executor);
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
+        sender->owners[slot] = NO_TARGET;
+    return sender;
+}
+
+void key_sender_destroy(struct key_sender *sender) {
+    if (sender == NULL) return;
+    for (size_t i = 0; i < sender->target_count; i++) {
+        struct target *target = sender->targets[i];
+        clear(&target->on_way);
+        client_destroy(target->client);
+        buffer_deinit(&target->out);
+        buffer_deinit(&target->error);
+        mem_free(target);
+    }
+    clear(&sender->again);
+    buffer_deinit(&sender->failed_name);
+    buffer_deinit(&sender->failed_reason);
+    mem_free(sender->targets);
+    mem_free(sender);
+}
+
+struct key_sender_counts key_sender_counts(const struct key_sender *sender) {
+    return sender->counts;
+}
+
+const char *key_sender_error(const struct key_sender *sender) {
+    return sender->error;
+}
+
+static uint16_t add_target(struct key_sender *sender, const char *host, int port) {
+    if (sender->target_count == TARGETS_MAX) return 0; /* It redirects. */
+    struct target *target = mem_alloc_zero(sizeof(*target));
+    snprintf(target->host, sizeof(target->host), "%s", host);
+    target->port = port;
+    sender->targets = mem_realloc(sender->targets, (sender->target_count + 1) * sizeof(target));
+    sender->targets[sender->target_count] = target;
+    return (uint16_t)sender->target_count++;
+}
+
+/* The index of the target at this address, which may be new. */
+static uint16_t find_target(struct key_sender *sender, const char *host, int port) {
+    for (size_t i = 0; i < sender->target_count; i++) {
+        if (sender->targets[i]->port == port && strcmp(sender->targets[i]->host, host) == 0)
+            return (uint16_t)i;
+    }
+    return add_target(sender, host, port);
+}
+
+void key_sender_add_node(struct key_sender *sender, const struct cluster_node *node) {
+    uint16_t target = add_target(sender, node->host, node->port);
+    memcpy(sender->targets[target]->id, node->id, sizeof(node->id));
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
+        if (slot_set_has(&node->slots, slot)) sender->owners[slot] = target;
+    }
+}
+
+struct sender_failure key_sender_failure(const struct key_sender *sender) {
+    const struct target *target =
+        sender->target_count > 0 ? sender->targets[sender->failed_target] : NULL;
+    return (struct sender_failure){
+        .name = buffer_view(&sender->failed_name),
+        .reason = sender->failed_reason.len > 0 ? (const char *)sender->failed_reason.data : "",
+        .host = target != NULL ? target->host : "",
+        .port = target != NULL ? target->port : 0,
+    };
+}
+
+/* Ends the run; the first reason stays. */
+static void fail(struct key_sender *sender, const struct entry *entry, const char *reason) {
+    bool is_first = sender->error[0] == 0;
+    sender->has_failed = true;
+    if (!is_first) return;
+    buffer_append_bytes(&sender->failed_name, entry->name);
+    buffer_append_text(&sender->failed_reason, reason);
+    buffer_append_u8(&sender->failed_reason, 0);
+    sender->failed_target = entry->target;
+    struct buffer name = {0};
+    format_json_string(entry->name, &name);
+    snprintf(sender->error, sizeof(sender->error), "Key %.*s: %.300s",
+             name.len < 200 ? (int)name.len : 200, (const char *)name.data, reason);
+    buffer_deinit(&name);
+}
+
+/* The same of something that may happen to other keys, too, while the run goes on. */
+static void note(struct key_sender *sender, const struct entry *entry, const char *reason) {
+    bool had_failed = sender->has_failed;
+    fail(sender, entry, reason);
+    sender->has_failed = had_failed;
+}
+
+static void refuse(struct key_sender *sender, struct entry *entry, const char *reason) {
+    char text[320];
+    snprintf(text, sizeof(text), "The server can't hold this value: %.250s", reason);
+    if (!entry->is_refused) note(sender, entry, text);
+    entry->is_refused = true;
+}
+
+/* ---- requests ---- */
+
+static void append_words(struct buffer *out, size_t count, const struct bytes *words) {
+    buffer_append_format(out, "*%zu\r\n", count);
+    for (size_t i = 0; i < count; i++)
+        request_append_word(out, words[i]);
+}
+
+static void append_restore(struct buffer *out, const struct entry *entry) {
+    struct bytes words[9];
+    char expiry[NUMBER_TEXT_MAX];
+    char idle[NUMBER_TEXT_MAX];
+    size_t count = 0;
+    words[count++] = BYTES_LITERAL("RESTORE");
+    words[count++] = entry->name;
+    words[count++] = bytes_of(expiry, number_format_i64(entry->expires_at_ms, expiry));
+    /* Without a payload it finds the node and an existing key, and then leads to STAGE_BUILD. */
+    words[count++] = entry->is_too_large ? BYTES_LITERAL("") : entry->payload;
+    words[count++] = BYTES_LITERAL("ABSTTL");
+    if (entry->replaces) words[count++] = BYTES_LITERAL("REPLACE");
+    if (entry->idle_seconds >= 0 || entry->freq >= 0) {
+        bool has_idle = entry->idle_seconds >= 0;
+        words[count++] = has_idle ? BYTES_LITERAL("IDLETIME") : BYTES_LITERAL("FREQ");
+        int64_t number = has_idle ? entry->idle_seconds : entry->freq;
+        words[count++] = bytes_of(idle, number_format_i64(number, idle));
+    }
+    append_words(out, count, words);
+}
+
+/* False when commands can't build the value. */
+static bool append_request(struct buffer *out, struct entry *entry) {
+    const struct bytes expiry[] = {BYTES_LITERAL("PTTL"), entry->name};
+    const struct bytes dump[] = {BYTES_LITERAL("DUMP"), entry->name};
+    const struct payload_key key = {entry->name, entry->db, entry->expires_at_ms};
+    entry->replies_left = 1;
+    switch (entry->stage) {
+    case STAGE_EXPIRY:
+        append_words(out, ARRAY_COUNT(expiry), expiry);
+        return true;
+    case STAGE_COMPARE:
+        append_words(out, ARRAY_COUNT(dump), dump);
+        return true;
+    case STAGE_BUILD:
+        return payload_write_commands(&key, entry->payload, out, &entry->replies_left) == STATUS_OK;
+    default:
+        append_restore(out, entry);
+        return true;
+    }
+}
+
+/* Something that only prepares the next request of the connection. */
+static void push_preparation(struct target *target, enum stage stage, uint64_t db) {
+    struct entry *entry = mem_alloc_zero(sizeof(*entry));
+    entry->stage = stage;
+    entry->db = db;
+    entry->replies_left = 1;
+    push(&target->on_way, entry);
+}
+
+static void select_database(struct target *target, uint64_t db) {
+    char text[NUMBER_TEXT_MAX];
+    const struct bytes words[] = {BYTES_LITERAL("SELECT"),
+                                  bytes_of(text, number_format_u64(db, text))};
+    if (target->db == db) return;
+    append_words(&target->out, ARRAY_COUNT(words), words);
+    push_preparation(target, STAGE_SELECT, db);
+    target->db = db;
+}
+
+/* ---- large keys ---- */
+
+static bool is_large(const struct entry *entry) {
+    return entry->name.len + entry->payload.len > SIZE_LIMIT_MIN;
+}
+
+static struct client *connect_to(const struct key_sender *sender, struct target *target) {
+    struct address address = {.port = target->port};
+    memcpy(address.host, target->host, sizeof(address.host));
+    buffer_clear(&target->error);
+    return executor_try_connect_cluster(sender->options.executor, target->id, &address,
+                                        &target->error);
+}
+
+static void give_up(struct key_sender *sender, struct entry *entry, const char *reason) {
+    refuse(sender, entry, reason);
+    sender->counts.refused++;
+    mem_free(entry);
+}
+
+/* False when the key was given up. The limits are read on a connection of their own, since answers
+ * are due on the other, and again before they count against a key, since they may have changed. */
+static bool check_size(struct key_sender *sender, struct entry *entry) {
+    if (!is_large(entry)) return true;
+    struct target *target = sender->targets[entry->target];
+    if (!target->is_asked ||
+        !size_limits_allow_restore(target->limits, entry->name, entry->payload)) {
+        struct client *client = connect_to(sender, target);
+        target->is_asked = client != NULL;
+        if (client != NULL) target->limits = size_limits_ask(client);
+        client_destroy(client);
+    }
+    struct buffer reason = {0};
+    entry->is_too_large = !size_limits_allow_restore(target->limits, entry->name, entry->payload);
+    /* It may be there already, and then its size does not matter. */
+    bool can_wait = entry->stage == STAGE_RESTORE && entry->name.len <= SIZE_LIMIT_MIN;
+    bool fits = !entry->is_too_large || can_wait ||
+                size_limits_allow_commands(target->limits, entry->name, entry->payload, &reason);
+    if (!fits) give_up(sender, entry, (const char *)reason.data);
+    buffer_deinit(&reason);
+    return fits;
+}
+
+/* The key for which a node with unknown limits may have dropped the connection; NULL: none. */
+static const struct entry *find_suspect(const struct target *target) {
+    const struct entry *largest = NULL;
+    if (target->client == NULL || target->limits.word_bytes != 0) return NULL;
+    for (const struct entry *entry = target->on_way.head; entry != NULL; entry = entry->next) {
+        if (entry->stage == STAGE_RESTORE && is_large(entry) &&
+            (largest == NULL || entry_bytes(entry) > entry_bytes(largest)))
+            largest = entry;
+    }
+    return largest;
+}
+
+/* ---- connections ---- */
+
+static void try_again(struct key_sender *sender, struct entry *entry, const char *reason) {
+    uint64_t now = clock_monotonic_ms();
+    if (entry->give_up_ms == 0) entry->give_up_ms = now + sender->options.patience_ms;
+    if (now > entry->give_up_ms) fail(sender, entry, reason);
+    entry->tries++;
+    push(&sender->again, entry);
+}
+
+/* It is unknown what has arrived at the target, so everything unconfirmed is sent again. The slot
+ * map comes from another node, which knows the lost node's successor. */
+static void lose_connection(struct key_sender *sender, uint16_t index) {
+    struct target *target = sender->targets[index];
+    struct entry *entry;
+    const struct entry *suspect = find_suspect(target);
+    char reason[NODE_HOST_MAX + 320];
+    if (target->client == NULL) {
+        bytes_to_text(bytes_trim(buffer_view(&target->error)), reason, sizeof(reason));
+    } else {
+        snprintf(reason, sizeof(reason), "%s:%d: %s", target->host, target->port,
+                 client_error(target->client));
+    }
+    client_destroy(target->client);
+    target->client = NULL;
+    target->db = 0;
+    buffer_clear(&target->out);
+    while ((entry = pop(&target->on_way)) != NULL) {
+        bool is_key = entry->stage != STAGE_SELECT && entry->stage != STAGE_ASKING;
+        if (entry == suspect && ++entry->drops == DROPS_MAX) {
+            give_up(sender, entry,
+                    "it drops the connection. Raise proto-max-bulk-len and "
+                    "client-query-buffer-limit, and run this again");
+        } else if (is_key) {
+            entry->is_asking = false;
+            entry->stage = sender->options.only_looks ? STAGE_EXPIRY : STAGE_RESTORE;
+            try_again(sender, entry, reason);
+        } else {
+            mem_free(entry);
+        }
+    }
+    uint16_t other = (uint16_t)((index + 1u) % sender->target_count);
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
+        if (sender->owners[slot] == index) sender->owners[slot] = other;
+    }
+}
+
+static bool is_connected(struct key_sender *sender, struct target *target) {
+    if (target->client == NULL) target->client = connect_to(sender, target);
+    return target->client != NULL;
+}
+
+static void flush(struct key_sender *sender, uint16_t index) {
+    struct target *target = sender->targets[index];
+    if (target->out.len == 0) return;
+    bool is_sent = client_send_raw(target->client, buffer_view(&target->out)) == STATUS_OK;
+    buffer_clear(&target->out);
+    if (!is_sent) lose_connection(sender, index);
+}
+
+/* Puts a key on its way. */
+static void dispatch(struct key_sender *sender, struct entry *entry) {
+    uint16_t index = entry->is_asking
+                         ? entry->target
+                         : sender->owners[slot_of_key(&sender->unsharded, entry->db, entry->name)];
+    if (index == NO_TARGET) index = 0; /* Nobody is known to serve it: the first one says so. */
+    struct target *target = sender->targets[index];
+    entry->target = index;
+    if (!is_connected(sender, target)) {
+        push(&target->on_way, entry);
+        lose_connection(sender, index);
+        return;
+    }
+    bool is_write = entry->stage == STAGE_RESTORE || entry->stage == STAGE_BUILD;
+    if (is_write && !check_size(sender, entry)) return;
+    select_database(target, entry->db);
+    if (entry->is_asking) {
+        buffer_append_text(&target->out, "*1\r\n$6\r\nASKING\r\n");
+        push_preparation(target, STAGE_ASKING, 0);
+        entry->is_asking = false;
+    }
+    if (!append_request(&target->out, entry)) {
+        give_up(sender, entry, "Bad data format");
+        return;
+    }
+    push(&target->on_way, entry);
+    if (target->out.len >= SEND_BYTES) flush(sender, index);
+}
+
+/* ---- answers ---- */
+
+static bool has_part(const struct reply *reply, const char *part) {
+    return memmem(reply->text.data, reply->text.len, part, strlen(part)) != NULL;
+}
+
+/* "MOVED 3999 127.0.0.1:6381", and the same of ASK. An empty host is that of the target. */
+static void redirect(struct key_sender *sender, struct entry *entry, const struct reply *reply,
+                     const struct target *from) {
+    struct address address;
+    const char *text = strrchr((const char *)reply->text.data, ' ');
+    if (text != NULL && strrchr(text, ':') == text + 1) {
+        snprintf(address.host, sizeof(address.host), "%s", from->host);
+        address.port = atoi(text + 2);
+    } else if (text == NULL || !address_parse(bytes_of_text(text + 1), &address)) {
+        fail(sender, entry, (const char *)reply->text.data);
+        mem_free(entry);
+        return;
+    }
+    uint16_t target = find_target(sender, address.host, address.port);
+    if (bytes_start_with(reply->text, "ASK ")) {
+        entry->is_asking = true;
+        entry->target = target;
+    } else {
+        sender->owners[slot_of_key(&sender->unsharded, entry->db, entry->name)] = target;
+    }
+    try_again(sender, entry, (const char *)reply->text.data);
+}
+
+static bool is_passing(const struct reply *reply) {
+    static const char *const words[] = {"TRYAGAIN", "CLUSTERDOWN", "LOADING",   "BUSY ",
+                                        "READONLY", "MASTERDOWN",  "NOREPLICAS"};
+    for (size_t i = 0; i < ARRAY_COUNT(words); i++) {
+        if (bytes_start_with(reply->text, words[i])) return true;
+    }
+    return false;
+}
+
+static void ask_next(struct key_sender *sender, struct entry *entry, enum stage stage) {
+    entry->stage = stage;
+    push(&sender->again, entry);
+}
+
+static void take_error(struct key_sender *sender, struct entry *entry, const struct reply *reply,
+                       const struct target *target) {
+    if (bytes_start_with(reply->text, "MOVED ") || bytes_start_with(reply->text, "ASK ")) {
+        redirect(sender, entry, reply, target);
+    } else if (is_passing(reply)) {
+        try_again(sender, entry, (const char *)reply->text.data);
+    } else if (bytes_start_with(reply->text, "BUSYKEY") &&
+               sender->options.on_conflict == SENDER_SKIP) {
+        sender->counts.skipped++;
+        mem_free(entry);
+    } else if (bytes_start_with(reply->text, "BUSYKEY")) {
+        ask_next(sender, entry, STAGE_COMPARE);
+    } else if (entry->stage == STAGE_RESTORE &&
+               (has_part(reply, "Bad data format") || has_part(reply, "payload version"))) {
+        if (payload_has_commands(entry->payload)) {
+            ask_next(sender, entry, STAGE_BUILD);
+        } else {
+            give_up(sender, entry, (const char *)reply->text.data); // The reply names the type.
+        }
+    } else if (is_large(entry) && has_part(reply, "invalid bulk length")) {
+        give_up(sender, entry,
+                "it is too large for proto-max-bulk-len. Raise that, and run this again");
+    } else {
+        fail(sender, entry, (const char *)reply->text.data);
+        mem_free(entry);
+    }
+}
+
+static void tell(struct key_sender *sender, const struct entry *entry,
+                 const struct target *target) {
+    if (sender->options.tell != NULL && !sender->options.only_looks)
+        sender->options.tell(sender->options.context, entry->name, target->host, target->port);
+}
+
+/* Where it is only looked there may be more conflicts. */
+static void take_conflict(struct key_sender *sender, const struct entry *entry,
+                          const char *reason) {
+    sender->counts.conflicts++;
+    if (sender->options.only_looks) {
+        note(sender, entry, reason);
+    } else {
+        fail(sender, entry, reason);
+    }
+}
+
+static void take_comparison(struct key_sender *sender, struct entry *entry,
+                            const struct reply *reply, const struct target *target) {
+    if (reply->kind == REPLY_NULL) { /* It has gone meanwhile. */
+        ask_next(sender, entry, sender->options.only_looks ? STAGE_EXPIRY : STAGE_RESTORE);
+        return;
+    }
+    if (payload_is_same(entry->payload, reply->text)) {
+        sender->counts.same++;
+        tell(sender, entry, target);
+    } else {
+        take_conflict(sender, entry, "the cluster has another value");
+    }
+    mem_free(entry);
+}
+
+/* Milliseconds left; -1: no deadline, -2: no such key. */
+static void take_expiry(struct key_sender *sender, struct entry *entry, const struct reply *reply) {
+    int64_t left = reply->integer;
+    int64_t theirs = left < 0 ? 0 : left + (int64_t)clock_wall_ms();
+    int64_t difference = theirs - entry->expires_at_ms;
+    bool is_other = (theirs == 0) != (entry->expires_at_ms == 0) ||
+                    difference > EXPIRY_TOLERANCE_MS || difference < -EXPIRY_TOLERANCE_MS;
+    if (left == -2) {
+        bool is_over =
+            entry->expires_at_ms != 0 && entry->expires_at_ms <= (int64_t)clock_wall_ms();
+        if (sender->options.checks_sizes && !check_size(sender, entry)) return;
+        sender->counts.expired += is_over;
+        sender->counts.missing += !is_over;
+        mem_free(entry);
+    } else if (sender->options.ignores_values) {
+        sender->counts.skipped++;
+        mem_free(entry);
+    } else if (is_other && sender->options.compares_expiry) {
+        take_conflict(sender, entry, "It expires at another time");
+        mem_free(entry);
+    } else {
+        ask_next(sender, entry, STAGE_COMPARE);
+    }
+}
+
+/* Of the replies to a transaction the first error counts, and else what EXEC says. */
+static void take_part(struct key_sender *sender, struct entry *entry, const struct reply *reply,
+                      const struct target *target) {
+    if (reply->kind == REPLY_ERROR && !entry->must_repeat) {
+        entry->must_repeat = bytes_start_with(reply->text, "MOVED ") ||
+                             bytes_start_with(reply->text, "ASK ") || is_passing(reply);
+        if (!entry->must_repeat) refuse(sender, entry, (const char *)reply->text.data);
+    }
+    for (size_t i = 0; i < reply->count; i++) {
+        if (reply->items[i].kind == REPLY_ERROR)
+            refuse(sender, entry, (const char *)reply->items[i].text.data);
+    }
+    if (--entry->replies_left > 0) return;
+    if (entry->is_refused) {
+        sender->counts.refused++;
+        mem_free(entry);
+        return;
+    }
+    if (entry->must_repeat) {
+        entry->must_repeat = false;
+        entry->stage = STAGE_RESTORE; /* Which finds out where it belongs now. */
+        try_again(sender, entry, "The slot moves");
+        return;
+    }
+    sender->counts.arrived++;
+    sender->counts.rebuilt++;
+    tell(sender, entry, target);
+    mem_free(entry);
+}
+
+static void take_answer(struct key_sender *sender, struct entry *entry, const struct reply *reply,
+                        const struct target *target) {
+    if (reply->kind == REPLY_ERROR) {
+        take_error(sender, entry, reply, target);
+    } else if (entry->stage == STAGE_COMPARE) {
+        take_comparison(sender, entry, reply, target);
+    } else if (entry->stage == STAGE_EXPIRY) {
+        take_expiry(sender, entry, reply);
+    } else {
+        sender->counts.arrived++;
+        tell(sender, entry, target);
+        mem_free(entry);
+    }
+}
+
+/* The answer to a SELECT that fails means that the cluster lacks a database. */
+static void take_preparation(struct key_sender *sender, struct entry *entry,
+                             const struct reply *reply) {
+    char reason[256];
+    if (reply->kind == REPLY_ERROR && entry->stage == STAGE_SELECT) {
+        snprintf(reason, sizeof(reason),
+                 "The cluster has no database %llu (%.100s). Raise cluster-databases, or choose "
+                 "one with --cluster-from-db",
+                 (unsigned long long)entry->db, (const char *)reply->text.data);
+        struct entry *key = entry->next != NULL ? entry->next : entry;
+        fail(sender, key, reason);
+    }
+    mem_free(entry);
+}
+
+/* Reads the next answer of a target that owes one. */
+static void read_one(struct key_sender *sender, uint16_t index) {
+    struct target *target = sender->targets[index];
+    struct reply *reply = NULL;
+    flush(sender, index);
+    if (target->client == NULL) return;
+    if (client_read(target->client, &reply) != STATUS_OK) {
+        lose_connection(sender, index);
+        return;
+    }
+    struct entry *entry = target->on_way.head;
+    if (entry->stage == STAGE_BUILD) {
+        bool is_last = entry->replies_left == 1;
+        if (is_last) pop(&target->on_way);
+        take_part(sender, entry, reply, target);
+    } else {
+        pop(&target->on_way);
+        if (entry->stage == STAGE_SELECT || entry->stage == STAGE_ASKING) {
+            take_preparation(sender, entry, reply);
+        } else {
+            take_answer(sender, entry, reply, target);
+        }
+    }
+    reply_destroy(reply);
+}
+
+/* ---- the caller's side ---- */
+
+static bool is_full(const struct target *target) {
+    return target->on_way.count > SENDER_WINDOW_KEYS || target->on_way.bytes > SENDER_WINDOW_BYTES;
+}
+
+static void drain_full_targets(struct key_sender *sender) {
+    for (size_t i = 0; i < sender->target_count; i++) {
+        const struct target *target = sender->targets[i];
+        if (!is_full(target)) continue;
+        while (!sender->has_failed &&
+               (target->on_way.count > SENDER_WINDOW_KEYS / 2 ||
+                (target->on_way.count > 0 && target->on_way.bytes > SENDER_WINDOW_BYTES / 2)))
+            read_one(sender, (uint16_t)i);
+    }
+}
+
+/* Sends entries again that need it. Those that must wait for a node are not retried all the
+ * time. */
+static void repeat(struct key_sender *sender) {
+    size_t count = sender->again.count;
+    bool must_wait = false;
+    for (size_t i = 0; i < count && !sender->has_failed; i++) {
+        struct entry *entry = pop(&sender->again);
+        must_wait |= entry->tries > TRIES_AT_ONCE;
+        dispatch(sender, entry);
+    }
+    if (must_wait) nanosleep(&(struct timespec){.tv_nsec = RETRY_EVERY_MS * 1000000}, NULL);
+}
+
+bool key_sender_send(struct key_sender *sender, const struct sent_key *key) {
+    if (sender->has_failed) return false;
+    if (key->expires_at_ms != 0 && key->expires_at_ms <= (int64_t)clock_wall_ms()) {
+        sender->counts.expired++;
+        return true;
+    }
+    struct entry *entry = mem_alloc(sizeof(*entry) + key->name.len + key->payload.len);
+    uint8_t *room = (uint8_t *)(entry + 1);
+    memcpy(room, key->name.data, key->name.len);
+    memcpy(room + key->name.len, key->payload.data, key->payload.len);
+    *entry = (struct entry){
+        .stage = sender->options.only_looks ? STAGE_EXPIRY : STAGE_RESTORE,
+        .db = key->db,
+        .name = bytes_of(room, key->name.len),
+        .payload = bytes_of(room + key->name.len, key->payload.len),
+        .expires_at_ms = key->expires_at_ms,
+        .idle_seconds = key->idle_seconds,
+        .freq = key->freq,
+        .replaces = sender->options.on_conflict == SENDER_REPLACE,
+    };
+    dispatch(sender, entry);
+    drain_full_targets(sender);
+    if (sender->again.count > 0) repeat(sender);
+    return !sender->has_failed;
+}
+
+static bool is_anything_on_way(const struct key_sender *sender) {
+    size_t count = sender->again.count;
+    for (size_t i = 0; i < sender->target_count; i++)
+        count += sender->targets[i]->on_way.count;
+    return count > 0;
+}
+
+bool key_sender_finish(struct key_sender *sender) {
+    while (!sender->has_failed && is_anything_on_way(sender)) {
+        for (size_t i = 0; i < sender->target_count; i++)
+            flush(sender, (uint16_t)i);
+        for (size_t i = 0; i < sender->target_count; i++) {
+            while (!sender->has_failed && sender->targets[i]->on_way.count > 0)
+                read_one(sender, (uint16_t)i);
+        }
+        repeat(sender);
+    }
+    return !sender->has_failed;
+}

@@ -1,0 +1,137 @@
+#include "tools/cluster/executor/nodes/connection.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/client/interrupt.h"
+
+#define COMMAND_TEXT_MAX 1024u
+#define LOADING_POLL_US 100000u
+#define LOADING_TRIES 300u
+
+struct reply *executor_ask(struct client *client, const char *format, ...) {
+    if (!client_is_connected(client)) return NULL; /* client_error keeps the reason. */
+    char text[COMMAND_TEXT_MAX];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    struct reply *reply = NULL;
+    return client_call_text(client, text, &reply) == STATUS_OK ? reply : NULL;
+}
+
+struct reply *executor_ask_with(struct client *client, size_t argc, const struct bytes *argv) {
+    struct reply *reply = NULL;
+    return client_is_connected(client) && client_call(client, argc, argv, &reply) == STATUS_OK
+               ? reply
+               : NULL;
+}
+
+bool executor_log_in(struct client *client, struct bytes user, struct bytes password) {
+    const struct bytes argv[] = {BYTES_LITERAL("AUTH"),
+                                 user.len > 0 ? user : BYTES_LITERAL("default"), password};
+    struct reply *reply = executor_ask_with(client, ARRAY_COUNT(argv), argv);
+    bool is_accepted = reply != NULL && reply->kind != REPLY_ERROR;
+    reply_destroy(reply);
+    return is_accepted;
+}
+
+void executor_read_options(struct client *client, struct buffer *out) {
+    struct reply *reply = executor_ask(client, "CONFIG GET *");
+    for (size_t i = 0; reply != NULL && i + 1 < reply->count; i += 2)
+        buffer_append_format(out, "%.*s:%.*s\r\n", BYTES_PRINTED(reply->items[i].text),
+                             BYTES_PRINTED(reply->items[i + 1].text));
+    reply_destroy(reply);
+}
+
+struct reply *executor_ask_when_loaded(struct client *client, const char *format, ...) {
+    char text[COMMAND_TEXT_MAX];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    for (unsigned i = 1;; i++) {
+        struct reply *reply = NULL;
+        if (client_call_text(client, text, &reply) != STATUS_OK) return NULL;
+        bool is_loading = reply->kind == REPLY_ERROR && reply->text.len >= 7 &&
+                          memcmp(reply->text.data, "LOADING", 7) == 0;
+        if (!is_loading || i == LOADING_TRIES || interrupt_is_requested()) return reply;
+        reply_destroy(reply);
+        usleep(LOADING_POLL_US);
+    }
+}
+
+bool executor_expect_ok(struct executor *executor, const struct cluster_node *node,
+                        const struct client *client, struct reply *reply) {
+    if (reply != NULL && reply->kind != REPLY_ERROR) {
+        reply_destroy(reply);
+        return true;
+    }
+    report_reason(&executor->report, "Node %s:%d replied with error:\n%s\n", node->host, node->port,
+                  reply == NULL ? client_error(client) : (const char *)reply->text.data);
+    reply_destroy(reply);
+    return false;
+}
+
+static bool has_text(const struct reply *reply, const char *part) {
+    if (reply == NULL || reply->text.data == NULL) return false;
+    return memmem(reply->text.data, reply->text.len, part, strlen(part)) != NULL;
+}
+
+bool executor_is_error(const struct reply *reply, const char *part) {
+    return reply != NULL && reply->kind == REPLY_ERROR && has_text(reply, part);
+}
+
+uint32_t executor_next_database(const struct reply *keyspace, uint32_t from) {
+    uint32_t next = UINT32_MAX;
+    if (keyspace == NULL || keyspace->kind == REPLY_ERROR) return next;
+    const char *text = (const char *)keyspace->text.data;
+    const char *end = text + keyspace->text.len;
+    for (const char *line = text; line != NULL && line < end;) {
+        unsigned db;
+        if (sscanf(line, "db%u:", &db) == 1 && db >= from && db < next) next = db;
+        line = memchr(line, '\n', (size_t)(end - line));
+        if (line != NULL) line++;
+    }
+    return next;
+}
+
+bool executor_select(struct executor *executor, const struct member *member, uint32_t db) {
+    return executor_expect_ok(executor, member->node, member->client,
+                              executor_ask(member->client, "SELECT %u", db));
+}
+
+bool executor_expect_cluster_node(struct executor *executor, const struct address *address,
+                                  struct client *client) {
+    struct reply *reply = executor_ask(client, "INFO");
+    bool is_told = reply != NULL && reply->kind != REPLY_ERROR;
+    bool is_enabled = is_told && has_text(reply, "cluster_enabled:1");
+    const char *reason = "is not configured as a cluster node.";
+    if (!is_told) reason = reply == NULL ? client_error(client) : (const char *)reply->text.data;
+    if (!is_enabled) {
+        report_error(&executor->report, "[ERR] Node %s:%d %s\n", address->host, address->port,
+                     reason);
+    }
+    reply_destroy(reply);
+    return is_enabled;
+}
+
+bool executor_is_empty_node(struct client *client) {
+    struct reply *info = executor_ask(client, "INFO");
+    struct reply *cluster = executor_ask(client, "CLUSTER INFO");
+    bool is_empty = info != NULL && !has_text(info, "# Keyspace\r\ndb") &&
+                    has_text(cluster, "\ncluster_known_nodes:1\r");
+    reply_destroy(info);
+    reply_destroy(cluster);
+    return is_empty;
+}
+
+bool executor_read_view(struct client *client, struct node_list *out) {
+    struct reply *reply = executor_ask(client, "CLUSTER NODES");
+    bool is_read = reply != NULL && reply->kind != REPLY_ERROR &&
+                   node_list_parse(reply->text, out) == STATUS_OK;
+    reply_destroy(reply);
+    return is_read;
+}

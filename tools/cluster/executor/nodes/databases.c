@@ -1,0 +1,40 @@
+#include "tools/cluster/executor/nodes/databases.h"
+
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/plan/info_text.h"
+
+struct unsharded executor_ask_unsharded(struct client *client) {
+    struct reply *info = executor_ask(client, "CLUSTER INFO");
+    struct unsharded list = info == NULL ? (struct unsharded){0} : info_unsharded(info->text);
+    reply_destroy(info);
+    return list;
+}
+
+struct unsharded executor_unsharded(const struct executor *executor) {
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct member *member = &executor->members[i];
+        if (member->node->is_reachable) return executor_ask_unsharded(member->client);
+    }
+    return (struct unsharded){0};
+}
+
+/* Replicas count, too: they may have been primaries a moment ago. */
+void executor_warn_of_cross_slot_commands(struct executor *executor) {
+    uint64_t count = 0;
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct member *member = &executor->members[i];
+        if (!member->node->is_reachable) continue;
+        struct reply *info = executor_ask(member->client, "CLUSTER INFO");
+        if (info != NULL) count += info_number(info->text, "cluster_cross_slot_commands");
+        reply_destroy(info);
+    }
+    if (count == 0) return;
+    report_warning(&executor->report,
+                   "*** WARNING: %llu command(s) have used keys of different slots together "
+                   "(cluster_cross_slot_commands). "
+                   "Such commands fail with CROSSSLOT once the slots are on different shards. "
+                   "Keep these keys in a database of cluster-unsharded-databases, or give them one "
+                   "hash tag.\n",
+                   (unsigned long long)count);
+    executor_flush(executor);
+}

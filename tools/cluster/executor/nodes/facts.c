@@ -1,0 +1,251 @@
+/* Loads what CLUSTER NODES does not say: INFO, and the number of keys in each slot. */
+#include "tools/cluster/executor/nodes/facts.h"
+
+#include <stdio.h>
+
+#include "server/base/mem.h"
+#include "tools/client/parallel.h"
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/load.h"
+#include "tools/cluster/plan/info_text.h"
+
+#define COUNT_BATCH 1024u /* COUNTKEYSINSLOT requests in flight. */
+
+/* The same question to many nodes at the same time. */
+struct inquiry {
+    const struct executor *executor;
+    const struct slot_set *slots; /* The slots whose keys are counted. */
+    struct failure {
+        bool is_one;
+        struct reply *reply; /* Owned; NULL: the connection failed. */
+    } * failures;            /* One for each member. */
+};
+
+static bool is_error(const struct reply *reply) {
+    return reply == NULL || reply->kind == REPLY_ERROR;
+}
+
+/* Records an error and takes the reply. Errors of replicas are ignored, since a replica may be
+ * loading. */
+static void fail(struct inquiry *inquiry, size_t i, struct reply *reply) {
+    if (inquiry->executor->members[i].node->is_replica) {
+        reply_destroy(reply);
+        return;
+    }
+    inquiry->failures[i] = (struct failure){.is_one = true, .reply = reply};
+}
+
+/* Asks all members in parallel, then reports errors in the members' order. */
+static bool ask_everybody(struct executor *executor, const struct slot_set *slots,
+                          void (*ask)(void *inquiry, size_t i)) {
+    size_t count = executor->nodes.count;
+    struct inquiry inquiry = {.executor = executor, .slots = slots};
+    inquiry.failures = mem_alloc_zero(count * sizeof(*inquiry.failures));
+    parallel_for(count, ask, &inquiry);
+    bool is_answered = true;
+    for (size_t i = 0; i < count; i++) {
+        const struct member *member = &executor->members[i];
+        if (!inquiry.failures[i].is_one) continue;
+        is_answered &=
+            executor_expect_ok(executor, member->node, member->client, inquiry.failures[i].reply);
+    }
+    mem_free(inquiry.failures);
+    return is_answered;
+}
+
+/* ---- facts ---- */
+
+static void read_version(struct bytes info, struct node_facts *facts) {
+    static const char *const servers[] = {"dunlin", "valkey", "redis"};
+    for (size_t i = 0; i < ARRAY_COUNT(servers) && facts->version[0] == 0; i++) {
+        char name[32];
+        struct bytes version;
+        snprintf(name, sizeof(name), "%s_version", servers[i]);
+        if (!info_find(info, name, &version) || version.len > 16) continue;
+        // Two builds of Dunlin may share a version. Zeros stand for an unknown commit.
+        struct bytes commit = BYTES_LITERAL("");
+        bool has_commit = i == 0 && info_find(info, "dunlin_commit", &commit) &&
+                          !bytes_equal_text(commit, "00000000");
+        snprintf(facts->version, sizeof(facts->version), "%s %.*s%s%.*s", servers[i],
+                 BYTES_PRINTED(version), has_commit ? "+" : "", has_commit ? (int)commit.len : 0,
+                 (const char *)commit.data);
+    }
+}
+
+static bool is_value(struct bytes info, const char *name, const char *wanted) {
+    struct bytes value;
+    return info_find(info, name, &value) && bytes_equal_text(value, wanted);
+}
+
+struct write_facts executor_read_write_facts(struct bytes cluster_info) {
+    return (struct write_facts){
+        .lacks_disk = info_number(cluster_info, "cluster_writes_lack_disk") != 0,
+        .lacks_replicas = info_number(cluster_info, "cluster_writes_lack_replicas") != 0,
+        .min_replicas = info_number(cluster_info, "cluster_writes_min_replicas"),
+    };
+}
+
+static struct log_facts read_log_facts(struct bytes info) {
+    struct bytes weight;
+    if (!is_value(info, "cluster_guarantees", "agreed")) return (struct log_facts){0};
+    bool has_weights = info_find(info, "cluster_log_vote_weight", &weight);
+    return (struct log_facts){
+        .is_in_force = true,
+        .has_leader = info_number(info, "cluster_log_has_leader") != 0,
+        .total_weight =
+            info_number(info, has_weights ? "cluster_log_total_weight" : "cluster_log_voters"),
+        .vote_weight =
+            info_number(info, has_weights ? "cluster_log_vote_weight" : "cluster_log_is_voter"),
+    };
+}
+
+/* Such a primary refuses to count the keys of a slot. One whose cluster is merely down counts. */
+static bool awaits_replica(const struct member *member) {
+    struct reply *reply = executor_ask(member->client, "CLUSTER COUNTKEYSINSLOT 0");
+    bool awaits = executor_is_error(reply, "CLUSTERDOWN");
+    reply_destroy(reply);
+    return awaits;
+}
+
+static void learn_facts(void *context, size_t i) {
+    struct inquiry *inquiry = context;
+    const struct member *member = &inquiry->executor->members[i];
+    struct node_facts *facts = &member->node->facts;
+    if (!member->node->is_reachable) return;
+    struct reply *info = executor_ask(member->client, "INFO");
+    if (is_error(info)) {
+        fail(inquiry, i, info);
+        return;
+    }
+    struct reply *cluster = executor_ask(member->client, "CLUSTER INFO");
+    if (is_error(cluster)) {
+        fail(inquiry, i, cluster);
+    } else {
+        *facts = (struct node_facts){
+            .is_known = true,
+            .key_count = info_key_count(info->text),
+            .memory_bytes = info_number(info->text, "used_memory"),
+            .stray_key_count = info_number(cluster->text, "cluster_stray_keys"),
+            .is_link_up = is_value(info->text, "master_link_status", "up"),
+            .is_cluster_up = is_value(cluster->text, "cluster_state", "ok"),
+            .writes = executor_read_write_facts(cluster->text),
+            .log = read_log_facts(cluster->text),
+        };
+        struct bytes shared;
+        facts->shares_state = info_find(cluster->text, "cluster_shared_state", &shared);
+        facts->awaits_replica = !facts->is_cluster_up && awaits_replica(member);
+        read_version(info->text, facts);
+        reply_destroy(cluster);
+    }
+    reply_destroy(info);
+}
+
+bool executor_load_facts(struct executor *executor) {
+    return ask_everybody(executor, NULL, learn_facts);
+}
+
+static void learn_machine(void *members, size_t i) {
+    const struct member *member = (const struct member *)members + i;
+    if (member->node->is_reachable) executor_read_machine(member->client, member->node);
+}
+
+void executor_load_machines(struct executor *executor) {
+    parallel_for(executor->nodes.count, learn_machine, executor->members);
+}
+
+void executor_load_log(const struct executor *executor, struct log_summary *out) {
+    bool has_answer = false;
+    *out = (struct log_summary){0};
+    for (size_t i = 0; i < executor->nodes.count && !has_answer; i++) {
+        const struct member *member = &executor->members[i];
+        if (!member->node->is_reachable) continue;
+        struct bytes state;
+        struct reply *info = executor_ask(member->client, "CLUSTER INFO");
+        bool has_log = !is_error(info) && info_find(info->text, "cluster_log_state", &state);
+        struct reply *shards = has_log ? executor_ask(member->client, "CLUSTER SHARDS") : NULL;
+        has_answer = shards != NULL;
+        if (has_answer) log_summary_init(out, info->text, shards, &executor->nodes);
+        reply_destroy(info);
+        reply_destroy(shards);
+    }
+}
+
+uint64_t executor_count_evictions(const struct executor *executor) {
+    uint64_t count = 0;
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct member *member = &executor->members[i];
+        if (!member->node->is_reachable) continue;
+        struct reply *info = executor_ask(member->client, "INFO stats");
+        if (!is_error(info)) count += info_number(info->text, "evicted_keys");
+        reply_destroy(info);
+    }
+    return count;
+}
+
+/* ---- keys of slots ---- */
+
+/* Counts the keys of up to COUNT_BATCH wanted slots from `*slot` on, in the selected database. */
+static bool count_batch(struct inquiry *inquiry, size_t i, unsigned *slot) {
+    const struct member *member = &inquiry->executor->members[i];
+    unsigned slots[COUNT_BATCH];
+    size_t count = 0;
+    struct buffer requests = {0};
+    for (; *slot < CLUSTER_SLOTS && count < COUNT_BATCH; (*slot)++) {
+        if (!slot_set_has(inquiry->slots, *slot)) continue;
+        buffer_append_format(&requests, "CLUSTER COUNTKEYSINSLOT %u\r\n", *slot);
+        slots[count++] = *slot;
+    }
+    enum status status = client_send_raw(member->client, buffer_view(&requests));
+    buffer_deinit(&requests);
+    for (size_t k = 0; k < count; k++) {
+        struct reply *reply = NULL;
+        if (status == STATUS_OK) status = client_read(member->client, &reply);
+        if (is_error(reply) || reply->kind != REPLY_INTEGER) {
+            /* Replies that are still on their way would be taken for later ones. */
+            client_disconnect(member->client);
+            fail(inquiry, i, reply);
+            return false;
+        }
+        if (reply->integer > 0) member->node->slot_keys[slots[k]] += (uint64_t)reply->integer;
+        reply_destroy(reply);
+    }
+    return true;
+}
+
+static bool select_database(struct inquiry *inquiry, size_t i, uint32_t db) {
+    struct reply *reply = executor_ask(inquiry->executor->members[i].client, "SELECT %u", db);
+    if (is_error(reply)) {
+        fail(inquiry, i, reply);
+        return false;
+    }
+    reply_destroy(reply);
+    return true;
+}
+
+static void count_keys(void *context, size_t i) {
+    struct inquiry *inquiry = context;
+    const struct member *member = &inquiry->executor->members[i];
+    if (!member->node->is_reachable || member->node->is_replica) return;
+    mem_free(member->node->slot_keys);
+    member->node->slot_keys = mem_alloc_zero(CLUSTER_SLOTS * sizeof(*member->node->slot_keys));
+    struct reply *keyspace = executor_ask(member->client, "INFO keyspace");
+    if (is_error(keyspace)) {
+        fail(inquiry, i, keyspace);
+        return;
+    }
+    bool is_counted = true;
+    uint32_t last = 0;
+    for (uint32_t db = executor_next_database(keyspace, 0); is_counted && db != UINT32_MAX;
+         db = executor_next_database(keyspace, db + 1)) {
+        is_counted = db == last || select_database(inquiry, i, db);
+        last = db;
+        for (unsigned slot = 0; is_counted && slot < CLUSTER_SLOTS;)
+            is_counted = count_batch(inquiry, i, &slot);
+    }
+    if (is_counted && last != 0) (void)select_database(inquiry, i, 0); /* A failure is noted. */
+    reply_destroy(keyspace);
+}
+
+bool executor_load_slot_keys(struct executor *executor, const struct slot_set *slots) {
+    return ask_everybody(executor, slots, count_keys);
+}

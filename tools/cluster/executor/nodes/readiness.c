@@ -1,0 +1,128 @@
+#include "tools/cluster/executor/nodes/readiness.h"
+
+#include <string.h>
+#include <unistd.h>
+
+#include "server/base/clock.h"
+#include "tools/client/interrupt.h"
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/facts.h"
+#include "tools/cluster/executor/nodes/load.h"
+#include "tools/cluster/plan/findings.h"
+
+#define SYNC_WAIT_MS 30000u
+#define OUTAGE_WAIT_SECONDS 10
+#define SYNC_POLL_US 100000u
+
+bool executor_is_slotless(const struct member *member) {
+    struct node_list view = {0};
+    if (member->client == NULL || !executor_read_view(member->client, &view)) return false;
+    const struct cluster_node *myself = node_list_find_myself(&view);
+    bool is_slotless = view.count > 1 && myself != NULL && slot_set_is_empty(&myself->slots);
+    node_list_deinit(&view);
+    return is_slotless;
+}
+
+/* ---- writes ---- */
+
+static struct write_facts ask_about_writes(const struct member *member) {
+    struct write_facts facts = {0};
+    struct reply *info =
+        member->client == NULL ? NULL : executor_ask(member->client, "CLUSTER INFO");
+    if (info != NULL && info->kind != REPLY_ERROR) facts = executor_read_write_facts(info->text);
+    reply_destroy(info);
+    return facts;
+}
+
+static size_t count_replicas(const struct node_list *nodes, const char *primary_id) {
+    size_t count = 0;
+    for (size_t i = 0; i < nodes->count; i++) {
+        const struct cluster_node *node = nodes->items[i];
+        count += node->is_replica && !node->is_failed && !node->is_suspected &&
+                 strcmp(node->primary_id, primary_id) == 0;
+    }
+    return count;
+}
+
+/* The model knows the replicas that this run has added before their primary does. The primary
+ * knows those that it has got by a failover. */
+static bool is_syncing(const struct executor *executor, const struct member *member) {
+    struct write_facts facts = ask_about_writes(member);
+    struct node_list view = {0};
+    if (!facts.lacks_replicas || !executor_read_view(member->client, &view)) return false;
+    bool has_enough = count_replicas(&view, member->node->id) >= facts.min_replicas ||
+                      count_replicas(&executor->nodes, member->node->id) >= facts.min_replicas;
+    node_list_deinit(&view);
+    return has_enough;
+}
+
+bool executor_has_syncing_shard(const struct executor *executor) {
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct member *member = &executor->members[i];
+        if (is_syncing(executor, member) && !executor_is_slotless(member)) return true;
+    }
+    return false;
+}
+
+static bool sleep_if_before(uint64_t end_ms) {
+    if (clock_monotonic_ms() >= end_ms || interrupt_is_requested()) return false;
+    usleep(SYNC_POLL_US);
+    return true;
+}
+
+void executor_wait_for_writes(const struct executor *executor) {
+    uint64_t end_ms = clock_monotonic_ms() + SYNC_WAIT_MS;
+    while (executor_has_syncing_shard(executor) && sleep_if_before(end_ms))
+        continue;
+}
+
+bool executor_expect_writable(struct executor *executor, const struct member *source,
+                              const struct member *target) {
+    uint64_t end_ms = clock_monotonic_ms() + SYNC_WAIT_MS;
+    while (is_syncing(executor, target) && sleep_if_before(end_ms))
+        continue;
+    struct write_facts to = ask_about_writes(target);
+    if (!write_facts_refuse(&to)) return true;
+    struct write_facts from = ask_about_writes(source);
+    if (write_facts_refuse(&from)) return true;
+    report_error(&executor->report, "[ERR] Node %s:%d gets no slots while it refuses writes: %s.\n",
+                 target->node->host, target->node->port,
+                 to.lacks_disk ? "its disk has failed (MISCONF)"
+                               : "it has too few replicas (NOREPLICAS). Add them with add-node");
+    return false;
+}
+
+/* ---- outages ---- */
+
+static bool has_only_outage(const struct node_list *nodes) {
+    struct findings findings;
+    findings_collect(nodes, &(struct finding_options){.searches_outage = true}, &findings);
+    bool is_outage = findings.count > 0;
+    for (size_t i = 0; i < findings.count; i++)
+        is_outage &= finding_is_outage(&findings.items[i]);
+    findings_deinit(&findings);
+    return is_outage;
+}
+
+bool executor_wait_out_outage(struct executor *executor) {
+    int64_t seconds = executor->context->options.wait_seconds;
+    if (seconds <= 0 || seconds > OUTAGE_WAIT_SECONDS) seconds = OUTAGE_WAIT_SECONDS;
+    uint64_t end_ms = clock_monotonic_ms() + (uint64_t)seconds * 1000;
+    while (has_only_outage(&executor->nodes) && sleep_if_before(end_ms)) {
+        executor_refresh(executor);
+        if (!executor_load_facts(executor)) return false;
+    }
+    return true;
+}
+
+/* ---- data ---- */
+
+/* Such a primary refuses to count the keys of a slot. One whose cluster is merely down counts. */
+bool executor_expect_current_data(struct executor *executor, const struct member *member) {
+    if (member->client == NULL) return true;
+    struct reply *reply = executor_ask(member->client, "CLUSTER COUNTKEYSINSLOT 0");
+    if (executor_is_error(reply, "CLUSTERDOWN"))
+        return executor_expect_ok(executor, member->node, member->client, reply);
+    reply_destroy(reply);
+    return true;
+}

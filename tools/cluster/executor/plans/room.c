@@ -1,0 +1,112 @@
+#include "tools/cluster/executor/plans/room.h"
+
+#include "server/base/mem.h"
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/load.h"
+#include "tools/cluster/executor/nodes/slot_stats.h"
+#include "tools/cluster/plan/figures.h"
+#include "tools/cluster/plan/info_text.h"
+#include "tools/cluster/plan/memory_balance.h"
+
+/* Closing an open slot is a repair, which is never refused. */
+static bool is_new_move(const struct step *step) {
+    return step->kind == STEP_MOVE_SLOTS &&
+           (slot_set_count(&step->slots) >
+            step->node->migrating.count + step->other->importing.count);
+}
+
+/* NULL if the node does not tell. */
+static struct reply *read_info(const struct member *member) {
+    struct reply *info = member->client != NULL ? executor_ask(member->client, "INFO") : NULL;
+    if (info != NULL && info->kind != REPLY_ERROR) return info;
+    reply_destroy(info);
+    return NULL;
+}
+
+static struct memory_use read_use(const struct member *member, const struct plan *moves) {
+    struct memory_use use = {0};
+    size_t given = 0;
+    bool receives = false;
+    for (size_t i = 0; i < moves->count; i++) {
+        if (moves->items[i].node == member->node) given += slot_set_count(&moves->items[i].slots);
+        receives |= moves->items[i].other == member->node;
+    }
+    struct reply *info = given > 0 || receives ? read_info(member) : NULL;
+    if (info == NULL) return use;
+    struct bytes policy;
+    uint64_t used = info_number(info->text, "used_memory");
+    uint64_t uncounted = info_number(info->text, "mem_not_counted_for_evict");
+    uint64_t maxmemory = info_number(info->text, "maxmemory");
+    use.is_emptied = !receives && given == slot_set_count(&member->node->slots);
+    use.before_bytes = used > uncounted ? used - uncounted : 0;
+    use.limit_bytes = maxmemory > 0 ? maxmemory : info_number(info->text, "container_memory_limit");
+    use.evicts = maxmemory > 0 && info_find(info->text, "maxmemory_policy", &policy) &&
+                 !bytes_equal_text(policy, "noeviction");
+    reply_destroy(info);
+    return use;
+}
+
+/* What the source does not measure by slot is shared out by the number of keys. */
+static int64_t estimate_bytes(const struct member *source, const struct step *step) {
+    struct reply *info = step->keys != STEP_SIZE_UNKNOWN ? read_info(source) : NULL;
+    if (info == NULL) return 0;
+    bool is_measured = step->bytes != STEP_SIZE_UNKNOWN;
+    uint64_t rest =
+        info_number(info->text, is_measured ? "used_memory_tables" : "used_memory_dataset");
+    uint64_t keys = info_key_count(info->text);
+    reply_destroy(info);
+    double share = keys > 0 ? (double)step->keys / (double)keys : 0;
+    return (int64_t)(is_measured ? step->bytes : 0) + (int64_t)((double)rest * share);
+}
+
+static void add_gains(struct executor *executor, struct plan *moves, struct memory_use *uses) {
+    executor_measure_steps(executor, moves->items, moves->count);
+    for (size_t i = 0; i < moves->count; i++) {
+        const struct member *source = executor_member(executor, moves->items[i].node);
+        const struct member *target = executor_member(executor, moves->items[i].other);
+        int64_t bytes = estimate_bytes(source, &moves->items[i]);
+        uses[source - executor->members].gain_bytes -= bytes;
+        uses[target - executor->members].gain_bytes += bytes;
+    }
+}
+
+static void refuse(struct executor *executor, const struct cluster_node *node,
+                   const struct memory_use *use) {
+    struct buffer sizes = {0};
+    figures_append_size(use->before_bytes + use->gain_bytes, &sizes);
+    buffer_append_format(&sizes, ", over %d%% of its memory limit of ", MEMORY_FULL_PERCENT);
+    figures_append_size(use->limit_bytes, &sizes);
+    report_error(
+        &executor->report,
+        "[ERR] %s:%d has no room for the slots: it would hold about %.*s. Raise maxmemory, "
+        "delete keys or keep more shards. --cluster-ignore-memory moves the slots anyway, "
+        "and the node may then %s.\n",
+        node->host, node->port, BYTES_PRINTED(buffer_view(&sizes)),
+        use->evicts ? "evict keys" : "run out of memory");
+    executor_flush(executor);
+    buffer_deinit(&sizes);
+}
+
+bool executor_expect_room(struct executor *executor, const struct plan *plan) {
+    if (executor->context->options.ignores_memory) return true;
+    struct plan moves = {0};
+    for (size_t i = 0; i < plan->count; i++) {
+        const struct step *step = &plan->items[i];
+        if (is_new_move(step))
+            plan_add(&moves, STEP_MOVE_SLOTS, step->node, step->other)->slots = step->slots;
+    }
+    if (moves.count == 0) return true;
+    size_t count = executor->nodes.count;
+    struct memory_use *uses = mem_alloc(count * sizeof(*uses));
+    bool has_limit = false;
+    for (size_t i = 0; i < count; i++) {
+        uses[i] = read_use(&executor->members[i], &moves);
+        has_limit |= uses[i].limit_bytes > 0;
+    }
+    if (has_limit) add_gains(executor, &moves, uses);
+    size_t full = memory_find_overfull(uses, count);
+    if (full < count) refuse(executor, executor->nodes.items[full], &uses[full]);
+    mem_free(uses);
+    plan_deinit(&moves);
+    return full == count;
+}

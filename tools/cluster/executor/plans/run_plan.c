@@ -1,0 +1,268 @@
+/* Shows plans, runs them, and tells programs and people how far a run is. */
+#include "tools/cluster/executor/plans/run_plan.h"
+
+#include <stdio.h>
+
+#include "tools/client/interrupt.h"
+#include "tools/cluster/executor/keys/functions.h"
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/databases.h"
+#include "tools/cluster/executor/nodes/load.h"
+#include "tools/cluster/executor/nodes/readiness.h"
+#include "tools/cluster/executor/nodes/slot_stats.h"
+#include "tools/cluster/executor/output/event.h"
+#include "tools/cluster/executor/output/failure.h"
+#include "tools/cluster/executor/output/question.h"
+#include "tools/cluster/executor/plans/room.h"
+#include "tools/cluster/executor/plans/transfer.h"
+#include "tools/cluster/executor/shape/joining.h"
+#include "tools/cluster/executor/slots/move.h"
+#include "tools/cluster/executor/slots/repair_internal.h"
+
+/* ---- proposals ---- */
+
+static bool moves_slots(const struct plan *plan) {
+    for (size_t i = 0; i < plan->count; i++) {
+        if (plan->items[i].kind == STEP_MOVE_SLOTS) return true;
+    }
+    return false;
+}
+
+enum proposal executor_propose(struct executor *executor, const struct plan *plan,
+                               const char *question) {
+    if (!executor_expect_room(executor, plan) || !executor_write_plan(executor, plan))
+        return PROPOSAL_REFUSED;
+    if (moves_slots(plan)) executor_warn_of_cross_slot_commands(executor);
+    if (executor->context->options.only_plans)
+        executor_measure_steps(executor, plan->items, plan->count);
+    struct json *json = executor_event(executor, "plan");
+    if (json != NULL) {
+        plan_write_json(plan, json);
+        executor_event_end(executor);
+    }
+    if (executor->context->options.only_plans) {
+        if (json == NULL) plan_describe(plan, executor->op, &executor->report.text);
+        executor_flush(executor);
+        return PROPOSAL_SHOWN;
+    }
+    if (plan->count == 0 || question == NULL || executor_confirm(executor, question)) {
+        return PROPOSAL_RUN;
+    }
+    return PROPOSAL_REFUSED;
+}
+
+int executor_plan_status(const struct plan *plan) {
+    return plan->count == 0 ? CLUSTER_NOTHING_PLANNED : CLUSTER_DONE;
+}
+
+/* ---- steps ---- */
+
+static bool tell(struct executor *executor, const struct step *step, struct reply *reply) {
+    struct member *member = executor_member(executor, step->node);
+    return executor_expect_ok(executor, step->node, member->client, reply);
+}
+
+/* Runs a command of one slot for each slot of the step. A node that has become a replica meanwhile
+ * says of slots what its primary says. */
+static bool for_each_slot(struct executor *executor, const struct step *step, const char *before,
+                          const char *after, const char *id) {
+    struct member *member = executor_member(executor, step->node);
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
+        if (!slot_set_has(&step->slots, slot)) continue;
+        struct reply *reply =
+            executor_ask(member->client, "CLUSTER %s %u%s%s", before, slot, after, id);
+        if (executor_is_error(reply, "use SETSLOT only with")) {
+            reply_destroy(reply);
+            return true;
+        }
+        if (!tell(executor, step, reply)) return false;
+    }
+    return true;
+}
+
+static bool close_slots(struct executor *executor, const struct step *step) {
+    return for_each_slot(executor, step, "SETSLOT", " STABLE", "");
+}
+
+static bool name_owner(struct executor *executor, const struct step *step) {
+    return for_each_slot(executor, step, "SETSLOT", " NODE ", step->other->id);
+}
+
+/* True when the node claims all slots of the step by now: somebody else has done the same. */
+static bool has_slots(const struct member *member, const struct slot_set *wanted) {
+    struct node_list view = {0};
+    if (!executor_read_view(member->client, &view)) return false;
+    const struct cluster_node *myself = node_list_find_myself(&view);
+    bool has_all = myself != NULL;
+    for (size_t i = 0; i < ARRAY_COUNT(wanted->words) && has_all; i++) {
+        has_all = (wanted->words[i] & ~myself->slots.words[i]) == 0;
+    }
+    node_list_deinit(&view);
+    return has_all;
+}
+
+/* One run of slots at a time; servers before 7.0 want them one by one. */
+static bool add_slots(struct executor *executor, const struct step *step) {
+    struct member *member = executor_member(executor, step->node);
+    unsigned slot = 0;
+    unsigned first;
+    unsigned last;
+    while (slot_set_next_run(&step->slots, &slot, &first, &last)) {
+        struct reply *reply =
+            executor_ask(member->client, "CLUSTER ADDSLOTSRANGE %u %u", first, last);
+        bool is_known = !executor_is_error(reply, "nknown subcommand");
+        for (unsigned one = first; one <= last && !is_known; one++) {
+            reply_destroy(reply);
+            reply = executor_ask(member->client, "CLUSTER ADDSLOTS %u", one);
+            if (reply == NULL || reply->kind == REPLY_ERROR) break;
+        }
+        if (executor_is_error(reply, "already busy") && has_slots(member, &step->slots)) {
+            reply_destroy(reply);
+            return true;
+        }
+        if (!tell(executor, step, reply)) return false;
+    }
+    return true;
+}
+
+/* Best effort: a node that has one already keeps it, and equal ones the nodes resolve. */
+static bool set_epoch(struct executor *executor, const struct step *step) {
+    struct member *member = executor_member(executor, step->node);
+    reply_destroy(executor_ask(member->client, "CLUSTER SET-CONFIG-EPOCH %llu",
+                               (unsigned long long)step->epoch));
+    return true;
+}
+
+static bool meet(struct executor *executor, const struct step *step) {
+    return executor_meet(executor, executor_member(executor, step->node),
+                         executor_member(executor, step->other));
+}
+
+static bool copy_functions(struct executor *executor, const struct step *step) {
+    return executor_copy_functions(executor, executor_member(executor, step->node),
+                                   executor_member(executor, step->other));
+}
+
+static bool wait_join(struct executor *executor, const struct step *step UNUSED) {
+    return executor_wait_for_join(executor);
+}
+
+static bool replicate(struct executor *executor, const struct step *step) {
+    return executor_replicate(executor, executor_member(executor, step->node), step->other->id);
+}
+
+static bool forget(struct executor *executor, const struct step *step) {
+    struct member *member = executor_member(executor, step->node);
+    struct reply *reply =
+        executor_ask_when_loaded(member->client, "CLUSTER FORGET %s", step->other->id);
+    if (!executor_is_error(reply, "Unknown node")) return tell(executor, step, reply);
+    reply_destroy(reply); /* Forgotten already. */
+    return true;
+}
+
+static bool reset(struct executor *executor, const struct step *step) {
+    struct member *member = executor_member(executor, step->node);
+    struct reply *reply = executor_ask_when_loaded(member->client, "CLUSTER RESET SOFT REDIRECT");
+    if (reply != NULL && reply->kind == REPLY_ERROR) { // Other servers lack the last argument.
+        reply_destroy(reply);
+        reply = executor_ask_when_loaded(member->client, "CLUSTER RESET SOFT");
+    } else if (reply != NULL) {
+        // No redirection reaches a subscriber, which would wait for messages in vain.
+        reply_destroy(executor_ask(member->client, "CLIENT KILL TYPE pubsub"));
+    }
+    return tell(executor, step, reply);
+}
+
+static bool fail_over(struct executor *executor, const struct step *step) {
+    return executor_fail_over(executor, executor_member(executor, step->node));
+}
+
+static bool (*const runners[])(struct executor *executor, const struct step *step) = {
+    [STEP_MOVE_KEYS] = executor_gather_keys,
+    [STEP_SAVE_KEYS] = executor_save_keys,
+    [STEP_TAKE_SLOTS] = executor_take_slots,
+    [STEP_GIVE_UP_SLOTS] = executor_give_up_slots,
+    [STEP_CLOSE_SLOTS] = close_slots,
+    [STEP_IMPORT_SLOTS] = executor_import_slots,
+    [STEP_NAME_OWNER] = name_owner,
+    [STEP_ADD_SLOTS] = add_slots,
+    [STEP_SET_EPOCH] = set_epoch,
+    [STEP_COPY_FUNCTIONS] = copy_functions,
+    [STEP_MEET] = meet,
+    [STEP_WAIT_JOIN] = wait_join,
+    [STEP_REPLICATE] = replicate,
+    [STEP_FAIL_OVER] = fail_over,
+    [STEP_FORGET] = forget,
+    [STEP_RESET] = reset,
+};
+
+/* How many steps from `first` on do nothing but move slots. */
+static size_t count_moves(const struct plan *plan, size_t first) {
+    size_t count = 0;
+    while (first + count < plan->count && plan->items[first + count].kind == STEP_MOVE_SLOTS)
+        count++;
+    return count;
+}
+
+static bool overlap(const struct slot_set *a, const struct slot_set *b) {
+    for (size_t i = 0; i < ARRAY_COUNT(a->words); i++) {
+        if ((a->words[i] & b->words[i]) != 0) return true;
+    }
+    return false;
+}
+
+/* A plan for slots assumes that their owners have the current keys. */
+static bool can_trust_owners(struct executor *executor, const struct plan *plan) {
+    struct slot_set slots = {0};
+    for (size_t i = 0; i < plan->count; i++)
+        slot_set_add_all(&slots, &plan->items[i].slots);
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct member *member = &executor->members[i];
+        if (overlap(&member->node->slots, &slots) &&
+            !executor_expect_current_data(executor, member))
+            return false;
+    }
+    return true;
+}
+
+/* Makes sure that a node which gets slots by this step can serve them. */
+static bool prepare_receiver(struct executor *executor, const struct step *step) {
+    if (step->kind == STEP_ADD_SLOTS || step->kind == STEP_TAKE_SLOTS)
+        return executor_equip_primary(executor, executor_member(executor, step->node), NULL);
+    if (step->kind != STEP_MOVE_SLOTS) return true;
+    const struct member *source = executor_member(executor, step->node);
+    const struct member *target = executor_member(executor, step->other);
+    return executor_expect_writable(executor, source, target) &&
+           executor_equip_primary(executor, target, source);
+}
+
+static bool run_steps(struct executor *executor, const struct plan *plan) {
+    if (!can_trust_owners(executor, plan)) return false;
+    for (size_t i = 0; i < plan->count; i++) {
+        const struct step *step = &plan->items[i];
+        size_t move_count = count_moves(plan, i);
+        if (interrupt_is_requested() || !prepare_receiver(executor, step)) return false;
+        if (step->kind == STEP_MOVE_SLOTS) {
+            for (size_t k = 1; k < move_count; k++) {
+                if (!prepare_receiver(executor, &step[k])) return false;
+            }
+            if (!executor_move_slots(executor, step, move_count)) return false;
+            i += move_count - 1;
+            continue;
+        }
+        if (step->intro != NULL) report_info(&executor->report, "%s", step->intro);
+        executor_flush(executor);
+        if (!runners[step->kind](executor, step)) return false;
+    }
+    return true;
+}
+
+bool executor_run_plan(struct executor *executor, const struct plan *plan) {
+    const struct plan *before = executor->running;
+    executor->running = plan;
+    size_t reason_count = executor_reason_count(executor);
+    bool is_done = run_steps(executor, plan);
+    if (!is_done) executor_explain_failure(executor, reason_count);
+    executor->running = before;
+    return is_done;
+}

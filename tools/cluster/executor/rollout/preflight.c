@@ -1,0 +1,215 @@
+#include "tools/cluster/executor/rollout/preflight.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "server/base/mem.h"
+#include "tools/client/parallel.h"
+#include "tools/cluster/executor/nodes/connect.h"
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/gather.h"
+#include "tools/cluster/executor/rollout/trial_start.h"
+#include "tools/cluster/executor/shape/bootstrap_size.h"
+#include "tools/cluster/plan/info_text.h"
+#include "tools/cluster/plan/rollout_check.h"
+
+/* ---- nodes that run, but that new ones could not talk to ---- */
+
+struct probe {
+    struct executor dialler; /* Without TLS and password. */
+    const struct address *addresses;
+    _Atomic size_t plain_count;
+    _Atomic size_t tls_count;
+};
+
+/* A TLS port answers a plain command with an error that says so. */
+static void probe_node(void *context, size_t i) {
+    struct probe *probe = context;
+    struct buffer ignored = {0};
+    struct client *client = executor_try_connect(&probe->dialler, &probe->addresses[i], &ignored);
+    struct reply *reply = client != NULL ? executor_ask(client, "PING") : NULL;
+    if (executor_is_error(reply, "TLS")) {
+        probe->tls_count++;
+    } else if (reply != NULL) {
+        probe->plain_count++;
+    }
+    reply_destroy(reply);
+    client_destroy(client);
+    buffer_deinit(&ignored);
+}
+
+static bool check_transport(struct executor *executor, const struct config_lines *lines,
+                            const struct address *addresses, size_t count) {
+    struct cluster_context plain = *executor->context;
+    plain.tls = NULL;
+    plain.password = NULL;
+    struct probe probe = {.dialler = {.context = &plain, .address_map = executor->address_map},
+                          .addresses = addresses};
+    parallel_for(count, probe_node, &probe);
+    struct bytes tls_port = config_lines_view(lines, "tls-port");
+    bool has_tls = tls_port.len > 0 && !bytes_equal_text(tls_port, "0");
+    bool has_plain = !bytes_equal_text(config_lines_view(lines, "port"), "0");
+    size_t kept = (has_tls ? probe.tls_count : 0) + (has_plain ? probe.plain_count : 0);
+    if (count == 1 || 2 * kept >= probe.tls_count + probe.plain_count) return true;
+    report_error(
+        &executor->report,
+        "[ERR] TLS can't be switched %s one node at a time: plain and encrypted nodes can't talk "
+        "to each other. Keep it as it is, or restore a backup into a new cluster.\n",
+        has_tls ? "on" : "off");
+    return false;
+}
+
+/* Nodes that turn the tool away are not down, and must not pass for a cluster that needs repair. */
+static bool check_login(struct executor *executor, const struct gathering *gathering) {
+    const struct buffer *error = &gathering->last_error;
+    bool has_expired = error->len > 0 && memmem(error->data, error->len, "expired", 7) != NULL;
+    const struct ensure_node *refusing = NULL;
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct ensure_node *at = &gathering->nodes[i];
+        if (at->view != NULL) return true;
+        if (at->refusal == NULL) continue;
+        if (strstr(at->refusal, "password") != NULL ||
+            (strstr(at->refusal, "TLS handshake") != NULL && !has_expired))
+            refusing = at;
+    }
+    if (refusing == NULL || executor->nodes.count == 1) {
+        report_warning(&executor->report,
+                       "*** No node answers, so the change is taken for a repair.\n");
+        return true;
+    }
+    report_error(&executor->report,
+                 "[ERR] %s:%d %s. Restarted nodes would be turned away too, so make the running "
+                 "ones accept a new password or CA first.\n",
+                 refusing->node->host, refusing->node->port, refusing->refusal);
+    return false;
+}
+
+/* ---- the new configuration ---- */
+
+/* The trial server has resolved a percentage against the tool's container, not the nodes'. */
+static uint64_t find_maxmemory(const struct config_lines *lines, const struct rollout *rollout) {
+    char text[32];
+    char *end = NULL;
+    bytes_to_text(config_lines_view(lines, "maxmemory"), text, sizeof(text));
+    uint64_t percent = strtoull(text, &end, 10);
+    return *end == '%' ? rollout->container_bytes * percent / 100
+                       : info_number(rollout->options, "maxmemory");
+}
+
+/* ---- the running nodes ---- */
+
+/* A node that is down may have lost its address. The others still know its host name. */
+static bool is_named(const struct cluster_node *node, const struct address *name,
+                     const struct address_list *resolved) {
+    size_t len = strlen(name->host);
+    if (strncmp(node->hostname, name->host, len) == 0 &&
+        (node->hostname[len] == '.' || node->hostname[len] == '\0') &&
+        (node->port == name->port || node->port == 0))
+        return true;
+    for (size_t i = 0; i < resolved->count; i++) {
+        if (node->port == name->port && strcmp(node->host, resolved->items[i].host) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* Leaves out the entry for a silent address if a member stands for it. Returns the number of nodes. */
+static size_t place_nodes(const struct executor *executor, const struct address *addresses,
+                          size_t count, struct rollout_node *nodes) {
+    struct address_list resolved = {0};
+    bool *has_member = mem_alloc_zero(count * sizeof(*has_member));
+    for (size_t position = 0; position < count; position++) {
+        executor_resolve_all(executor, &addresses[position], 1, &resolved);
+        for (size_t i = 0; i < executor->nodes.count; i++) {
+            if (!is_named(nodes[i].node, &addresses[position], &resolved)) continue;
+            nodes[i].position = position;
+            nodes[i].lacks_address = !nodes[i].node->is_reachable &&
+                                     !executor_can_resolve(executor, addresses[position].host);
+            has_member[position] |= nodes[i].node->id[0] != '\0';
+        }
+    }
+    size_t kept = 0;
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        if (nodes[i].node->id[0] != '\0' ||
+            (nodes[i].position < count && !has_member[nodes[i].position]))
+            nodes[kept++] = nodes[i];
+    }
+    mem_free(has_member);
+    mem_free(resolved.items);
+    return kept;
+}
+
+static void append_reply(struct reply *reply, struct buffer *out) {
+    if (reply != NULL && reply->kind != REPLY_ERROR) buffer_append_bytes(out, reply->text);
+    reply_destroy(reply);
+}
+
+/* The result borrows from `text`. */
+static struct rollout_node observe(const struct member *member, struct buffer *text) {
+    struct rollout_node node = {.node = member->node, .position = ROLLOUT_LEAVES};
+    if (member->client == NULL) return node;
+    append_reply(executor_ask(member->client, "INFO"), text);
+    if (node_list_is_cluster(&member->view))
+        append_reply(executor_ask(member->client, "CLUSTER INFO"), text);
+    size_t info_len = text->len;
+    executor_read_options(member->client, text);
+    node.info = bytes_of(text->data, info_len);
+    node.options = bytes_from(buffer_view(text), info_len);
+    return node;
+}
+
+static bool check_nodes(struct executor *executor, struct rollout rollout,
+                        const struct address *addresses, size_t count, bool *out_removes_members) {
+    struct address_list resolved = {0};
+    struct gathering gathering = {0};
+    executor_resolve_all(executor, addresses, count, &resolved);
+    bool is_fine = executor_gather(executor, resolved.items, resolved.count, &gathering) &&
+                   check_login(executor, &gathering);
+    struct rollout_node *nodes = mem_alloc(executor->nodes.count * sizeof(*nodes));
+    struct buffer *texts = mem_alloc_zero(executor->nodes.count * sizeof(*texts));
+    for (size_t i = 0; i < executor->nodes.count; i++)
+        nodes[i] = observe(&executor->members[i], &texts[i]);
+    rollout.nodes = nodes;
+    rollout.count = place_nodes(executor, addresses, count, nodes);
+    is_fine &= rollout_check(&rollout, &executor->report);
+    *out_removes_members = rollout_removes_members(&rollout);
+    if (is_fine && rollout_is_before_bootstrap(&rollout) && !executor->context->options.only_plans)
+        is_fine = executor_resize_bootstrap(executor, &rollout, count);
+    for (size_t i = 0; i < executor->nodes.count; i++)
+        buffer_deinit(&texts[i]);
+    mem_free(texts);
+    mem_free(nodes);
+    mem_free(resolved.items);
+    gathering_deinit(&gathering);
+    return is_fine;
+}
+
+bool executor_preflight(struct executor *executor, const struct address *addresses, size_t count,
+                        bool *out_removes_members) {
+    const struct cluster_options *given = &executor->context->options;
+    struct config_lines lines = {0};
+    struct buffer options = {0};
+    bool is_fine =
+        config_lines_read(&lines, bytes_of_text(given->config_path), &executor->report) &&
+        check_transport(executor, &lines, addresses, count) &&
+        executor_try_config(executor, given->config_path, &lines, &options);
+    struct rollout rollout = {
+        .options = buffer_view(&options),
+        .denies_sharing =
+            bytes_equal_text_nocase(config_lines_view(&lines, "cluster-shared-state"), "no"),
+        .revision = given->revision,
+        .placement = given->placement,
+        .runtime = given->runtime,
+        .container_bytes = (uint64_t)given->container_bytes,
+        .shard_count = (size_t)given->primaries,
+        .replica_count = (size_t)given->replicas,
+        .has_fewer_nodes = (size_t)given->deployed_count > count,
+    };
+    rollout.maxmemory_bytes = find_maxmemory(&lines, &rollout);
+    *out_removes_members = false;
+    if (is_fine || given->is_forced)
+        is_fine &= check_nodes(executor, rollout, addresses, count, out_removes_members);
+    buffer_deinit(&options);
+    config_lines_deinit(&lines);
+    return is_fine;
+}

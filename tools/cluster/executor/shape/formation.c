@@ -1,0 +1,127 @@
+#include "tools/cluster/executor/shape/formation.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include "server/base/clock.h"
+#include "tools/client/interrupt.h"
+#include "tools/cluster/executor/nodes/connect.h"
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/load.h"
+#include "tools/cluster/executor/output/show.h"
+#include "tools/cluster/executor/plans/run_plan.h"
+#include "tools/cluster/executor/shape/joining.h"
+#include "tools/cluster/plan/info_text.h"
+
+enum { LOG_WAIT_MS = 10000, LOG_POLL_US = 20000 };
+
+bool executor_add_empty_member(struct executor *executor, const struct address *address,
+                               bool *out_is_not_empty) {
+    struct client *client = executor_connect(executor, address);
+    *out_is_not_empty = false;
+    if (client == NULL) return false;
+    struct cluster_node *node = NULL;
+    struct node_list view = {0};
+    bool is_cluster_node = executor_expect_cluster_node(executor, address, client);
+    *out_is_not_empty = is_cluster_node && !executor_is_empty_node(client);
+    if (is_cluster_node && !*out_is_not_empty) {
+        node = executor_read_node(client, address->host, &view);
+        if (node != NULL) {
+            executor_read_details(client, &view, false);
+            snprintf(node->zone, sizeof(node->zone), "%s", node_list_find_myself(&view)->zone);
+        }
+    }
+    bool is_twice = node != NULL && node_list_find(&executor->nodes, node->id) != NULL;
+    if (is_twice) {
+        report_error(&executor->report, "[ERR] Node %s:%d was named twice.\n", address->host,
+                     address->port);
+        cluster_node_destroy(node);
+        node_list_deinit(&view);
+    }
+    if (node == NULL || is_twice) {
+        client_destroy(client);
+        return false;
+    }
+    snprintf(node->host, sizeof(node->host), "%s", address->host);
+    node->port = address->port;
+    if (address->bus_port != 0) node->bus_port = address->bus_port;
+    executor_add_member(executor, node, client, view);
+    return true;
+}
+
+/* The steps of the reference, in its order and with its words. */
+static void plan_creation(struct executor *executor, struct plan *plan) {
+    const struct node_list *nodes = &executor->nodes;
+    for (size_t i = 0; i < nodes->count; i++) {
+        struct cluster_node *node = nodes->items[i];
+        if (!node->is_replica) plan_add(plan, STEP_ADD_SLOTS, node, NULL)->slots = node->slots;
+    }
+    for (size_t i = 0; i < nodes->count; i++) {
+        struct step *step = plan_add(plan, STEP_SET_EPOCH, nodes->items[i], NULL);
+        step->epoch = i + 1;
+        if (i > 0) continue;
+        step_set_intro(step, ">>> Nodes configuration updated\n"
+                             ">>> Assign a different config epoch to each node\n");
+    }
+    for (size_t i = 1; i < nodes->count; i++) {
+        struct step *step = plan_add(plan, STEP_MEET, nodes->items[i], nodes->items[0]);
+        if (i > 1) continue;
+        step_set_intro(step, ">>> Sending CLUSTER MEET messages to join the cluster\n");
+    }
+    plan_add(plan, STEP_WAIT_JOIN, nodes->items[0], NULL);
+    for (size_t i = 0; i < nodes->count; i++) {
+        struct cluster_node *node = nodes->items[i];
+        if (!node->is_replica) continue;
+        plan_add(plan, STEP_REPLICATE, node, node_list_find(nodes, node->primary_id));
+    }
+}
+
+/* True while some node is without the metadata log, and all nodes speak it. */
+static bool is_log_coming(const struct executor *executor) {
+    bool do_all_speak = executor->nodes.count > 1;
+    bool are_all_on = true;
+    for (size_t i = 0; i < executor->nodes.count && do_all_speak; i++) {
+        struct client *client = executor->members[i].client;
+        struct reply *info = client != NULL ? executor_ask(client, "CLUSTER INFO") : NULL;
+        struct bytes state;
+        struct bytes reason;
+        do_all_speak = info != NULL && info_find(info->text, "cluster_log_state", &state) &&
+                       info_find(info->text, "cluster_log_off_reason", &reason) &&
+                       !bytes_equal_text(reason, "switched-off");
+        are_all_on = are_all_on && do_all_speak && bytes_equal_text(state, "on");
+        reply_destroy(info);
+    }
+    return do_all_speak && !are_all_on;
+}
+
+/* So a new cluster has the log's guarantees from its first write on. */
+static void wait_for_log(const struct executor *executor) {
+    uint64_t end_ms = clock_monotonic_ms() + LOG_WAIT_MS;
+    while (is_log_coming(executor) && clock_monotonic_ms() < end_ms && !interrupt_is_requested())
+        usleep(LOG_POLL_US);
+}
+
+int executor_show_formed(struct executor *executor, const struct address *entry) {
+    executor_settle(executor);
+    wait_for_log(executor);
+    executor_unload(executor);
+    return executor_load(executor, entry) && executor_check(executor) ? 0 : 1;
+}
+
+int executor_form_cluster(struct executor *executor, const struct address *entry) {
+    struct plan plan = {0};
+    plan_creation(executor, &plan);
+    int status = CLUSTER_FAILED;
+    switch (executor_propose(executor, &plan, "Can I set the above configuration?")) {
+    case PROPOSAL_RUN:
+        if (executor_run_plan(executor, &plan)) status = executor_show_formed(executor, entry);
+        break;
+    case PROPOSAL_SHOWN:
+        status = executor_plan_status(&plan);
+        break;
+    case PROPOSAL_REFUSED:
+        break;
+    }
+    plan_deinit(&plan);
+    return status;
+}

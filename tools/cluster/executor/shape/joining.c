@@ -1,0 +1,261 @@
+/* The join: nodes meet, until all know each other, and become replicas. */
+#include "tools/cluster/executor/shape/joining.h"
+
+#include <string.h>
+#include <unistd.h>
+
+#include "server/base/clock.h"
+#include "server/base/mem.h"
+#include "tools/client/interrupt.h"
+#include "tools/client/parallel.h"
+#include "tools/cluster/executor/nodes/connect.h"
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/load.h"
+#include "tools/cluster/executor/nodes/readiness.h"
+#include "tools/cluster/plan/join.h"
+
+#define JOIN_POLL_US 100000u
+#define JOIN_DOT_MS 1000u
+#define JOIN_MEET_AGAIN_MS 3000u
+#define MEET_AGAIN_MAX 8u
+#define JOIN_WARNING_MS 20000u /* Until links are looked at, and this for each node more. */
+#define JOIN_WARNING_PER_NODE_MS 150u
+#define REPLICATE_TRIES 50u
+#define SETTLE_MS 5000u
+#define TAKE_OVER_POLL_US 50000u
+#define TAKE_OVER_AGAIN_MS 10000u /* A server gives its attempt up after five seconds. */
+
+/* A look at what all nodes say of each other. */
+struct look {
+    struct executor *executor;
+    struct node_view *views; /* Of the nodes that answer. */
+    size_t count;
+    struct member **members; /* The members that the views belong to. */
+    struct join_word *words; /* What was found in the views. */
+};
+
+static void look_at_one(void *context, size_t i) {
+    struct look *look = context;
+    struct member *member = look->members[i];
+    struct node_list view = {0};
+    if (!executor_read_view(member->client, &view)) return;
+    look->words[i] = join_read(&view, look->views, look->count);
+    node_list_deinit(&member->view);
+    if (look->count <= VIEWS_KEPT_MAX) {
+        member->view = view;
+    } else {
+        node_list_deinit(&view);
+    }
+}
+
+/* Reads the views of all nodes that answer, and says whether they agree and know each other.
+ * `views` has room for all nodes; the views in it are empty in large clusters. */
+static bool look_at_all(struct executor *executor, struct node_view *views, size_t *out_count) {
+    size_t cap = executor->nodes.count + 1;
+    struct look look = {.executor = executor, .views = views};
+    look.members = mem_alloc(cap * sizeof(struct member *));
+    look.words = mem_alloc_zero(cap * sizeof(*look.words));
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        struct member *member = &executor->members[i];
+        if (member->client == NULL) continue;
+        views[look.count] = (struct node_view){.node = member->node, .view = &member->view};
+        look.members[look.count++] = member;
+    }
+    parallel_for(look.count, look_at_one, &look);
+    bool is_complete = join_is_complete(look.words, look.count);
+    for (size_t i = 0; i < look.count; i++)
+        buffer_deinit(&look.words[i].signature);
+    mem_free(look.members);
+    mem_free(look.words);
+    *out_count = look.count;
+    return is_complete;
+}
+
+static struct reply *ask_to_meet(struct client *client, const struct address *known) {
+    if (known->bus_port != 0 && known->bus_port != known->port + CLUSTER_BUS_OFFSET) {
+        return executor_ask(client, "CLUSTER MEET %s %d %d", known->host, known->port,
+                            known->bus_port);
+    }
+    return executor_ask(client, "CLUSTER MEET %s %d", known->host, known->port);
+}
+
+/* Makes nodes meet the ones they miss. A handshake ends after the cluster-node-timeout, with or
+ * without an answer. A node that has forgotten another one ignores gossip about it for a minute,
+ * but accepts a MEET. */
+static void meet_again(struct executor *executor, const struct node_view *views,
+                       size_t view_count) {
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        struct member *member = &executor->members[i];
+        unsigned told = 0; /* Gossip does the rest. */
+        for (size_t k = 0; member->client != NULL && k < view_count && told < MEET_AGAIN_MAX; k++) {
+            const struct cluster_node *missed = views[k].node;
+            if (missed == member->node || join_knows(&member->view, missed)) continue;
+            const struct address *address =
+                executor_locate(executor, executor_member(executor, missed));
+            if (address == NULL) continue;
+            reply_destroy(ask_to_meet(member->client, address));
+            told++;
+        }
+    }
+}
+
+/* A node that has restarted may have another address, so only a new start of the work finds it. */
+static bool has_lost_a_node(const struct executor *executor) {
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct client *client = executor->members[i].client;
+        if (client != NULL && !client_is_connected(client)) return true;
+    }
+    return false;
+}
+
+static bool wait_loop(struct executor *executor, struct node_view *views) {
+    int64_t patience = executor->context->options.wait_seconds;
+    uint64_t start = clock_monotonic_ms();
+    uint64_t warning_every = JOIN_WARNING_MS + JOIN_WARNING_PER_NODE_MS * executor->nodes.count;
+    uint64_t dot_at = start + JOIN_DOT_MS;
+    uint64_t warning_at = start + warning_every;
+    uint64_t meet_at = start + JOIN_MEET_AGAIN_MS;
+    for (;;) {
+        size_t view_count = 0;
+        if (look_at_all(executor, views, &view_count)) return true;
+        uint64_t now = clock_monotonic_ms();
+        bool is_over = interrupt_is_requested() || has_lost_a_node(executor) ||
+                       (patience > 0 && now - start >= (uint64_t)patience * 1000);
+        if (now >= dot_at) {
+            report_plain(&executor->report, ".");
+            dot_at += JOIN_DOT_MS;
+        }
+        if (now >= meet_at) {
+            meet_again(executor, views, view_count);
+            meet_at += JOIN_MEET_AGAIN_MS;
+        }
+        if (now >= warning_at || is_over) {
+            report_plain(&executor->report, "\n");
+            join_describe_broken_links(views, view_count, &executor->report);
+            warning_at += warning_every;
+        }
+        executor_flush(executor);
+        if (is_over) return false;
+        usleep(JOIN_POLL_US);
+    }
+}
+
+bool executor_wait_for_join(struct executor *executor) {
+    struct node_view *views = mem_alloc((executor->nodes.count + 1) * sizeof(*views));
+    report_plain(&executor->report, "Waiting for the cluster to join\n");
+    executor_flush(executor);
+    bool has_joined = wait_loop(executor, views);
+    report_plain(&executor->report, "\n");
+    if (!has_joined) {
+        report_error(&executor->report,
+                     "[ERR] The nodes have not all met. What was done so far stays done, and the "
+                     "same command goes on from there.\n");
+    }
+    executor_flush(executor);
+    mem_free(views);
+    return has_joined;
+}
+
+bool executor_is_up(struct executor *executor) {
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        if (executor->members[i].client == NULL) continue;
+        struct reply *reply = executor_ask(executor->members[i].client, "CLUSTER INFO");
+        bool is_ok = reply != NULL && reply->text.data != NULL &&
+                     memmem(reply->text.data, reply->text.len, "cluster_state:ok", 16) != NULL;
+        reply_destroy(reply);
+        if (!is_ok) return false;
+    }
+    return true;
+}
+
+/* A replica learns a moment after its primary that slots are closed. While primaries have open
+ * slots there is nothing to wait for. */
+static bool have_replicas_heard(const struct node_view *views, size_t count) {
+    bool is_replica_open = false;
+    for (size_t i = 0; i < count; i++) {
+        const struct cluster_node *node = node_list_find_myself(views[i].view);
+        bool is_open = node != NULL && node->migrating.count + node->importing.count > 0;
+        if (is_open && !node->is_replica) return true;
+        is_replica_open |= is_open;
+    }
+    return !is_replica_open;
+}
+
+void executor_settle(struct executor *executor) {
+    struct node_view *views = mem_alloc((executor->nodes.count + 1) * sizeof(*views));
+    uint64_t end = clock_monotonic_ms() + SETTLE_MS;
+    uint64_t meet_at = end - SETTLE_MS / 2;
+    for (;;) {
+        size_t view_count = 0;
+        bool is_settled = look_at_all(executor, views, &view_count) &&
+                          have_replicas_heard(views, view_count) && executor_is_up(executor);
+        if (is_settled || interrupt_is_requested()) break;
+        /* Also at the end: a node that stood still meanwhile has given its handshake up. */
+        uint64_t now = clock_monotonic_ms();
+        if (now >= meet_at) {
+            meet_again(executor, views, view_count);
+            meet_at = end;
+        }
+        if (now >= end) break;
+        usleep(JOIN_POLL_US);
+    }
+    mem_free(views);
+    executor_wait_for_writes(executor);
+}
+
+bool executor_replicate(struct executor *executor, struct member *member, const char *primary_id) {
+    for (unsigned i = 1;; i++) {
+        struct reply *reply =
+            executor_ask_when_loaded(member->client, "CLUSTER REPLICATE %s", primary_id);
+        bool is_unknown = executor_is_error(reply, "Unknown node");
+        if (!is_unknown || i == REPLICATE_TRIES || interrupt_is_requested()) {
+            return executor_expect_ok(executor, member->node, member->client, reply);
+        }
+        reply_destroy(reply);
+        usleep(JOIN_POLL_US);
+    }
+}
+
+bool executor_meet(struct executor *executor, struct member *member, struct member *other) {
+    struct report *report = &executor->report;
+    const struct address *address = executor_locate(executor, other);
+    if (address == NULL) {
+        report_error(report, "Invalid IP address or hostname specified: %s\n", other->node->host);
+        return false;
+    }
+    struct reply *reply = ask_to_meet(member->client, address);
+    if (executor_expect_ok(executor, member->node, member->client, reply)) return true;
+    report_error(report, "Failed to send CLUSTER MEET command.\n");
+    return false;
+}
+
+static bool is_primary_by_now(struct member *member) {
+    struct node_list view = {0};
+    if (!executor_read_view(member->client, &view)) return false;
+    const struct cluster_node *myself = node_list_find_myself(&view);
+    bool is_primary = myself != NULL && !myself->is_replica;
+    node_list_deinit(&view);
+    return is_primary;
+}
+
+bool executor_fail_over(struct executor *executor, struct member *member) {
+    const struct cluster_options *options = &executor->context->options;
+    uint64_t start = clock_monotonic_ms();
+    uint64_t asked = 0;
+    do {
+        uint64_t now = clock_monotonic_ms();
+        if (asked == 0 || now - asked > TAKE_OVER_AGAIN_MS) {
+            struct reply *reply = executor_ask(
+                member->client, options->is_forced ? "CLUSTER FAILOVER FORCE" : "CLUSTER FAILOVER");
+            if (!executor_expect_ok(executor, member->node, member->client, reply)) return false;
+            asked = now;
+        }
+        if (is_primary_by_now(member)) return true;
+        if (options->wait_seconds > 0 && now - start > (uint64_t)options->wait_seconds * 1000)
+            break;
+        usleep(TAKE_OVER_POLL_US);
+    } while (!interrupt_is_requested());
+    report_error(&executor->report, "[ERR] Node %s:%d has not taken over.\n", member->node->host,
+                 member->node->port);
+    return false;
+}

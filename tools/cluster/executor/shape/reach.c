@@ -1,0 +1,252 @@
+/* ensure: from whatever there is to the wanted cluster. */
+#include "tools/cluster/executor/shape/reach.h"
+
+#include <math.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "server/base/clock.h"
+#include "server/base/mem.h"
+#include "tools/client/interrupt.h"
+#include "tools/cluster/executor/nodes/databases.h"
+#include "tools/cluster/executor/nodes/gather.h"
+#include "tools/cluster/executor/nodes/slot_loads.h"
+#include "tools/cluster/executor/output/event.h"
+#include "tools/cluster/executor/plans/run_plan.h"
+#include "tools/cluster/executor/shape/joining.h"
+#include "tools/cluster/plan/ensure_plan.h"
+#include "tools/cluster/plan/memory_balance.h"
+
+#define ROUND_US 500000u
+#define QUIET_MS 1000u /* And up to as much again, by chance. */
+/* Open slots that have not changed for this long were left by a run that ended. */
+#define LEFT_OVER_MS 10000u
+
+/* What one call has seen so far. */
+struct course {
+    struct ensure_wish wish;
+    struct gathering gathering;
+    struct plan plan;
+    struct buffer why;
+    struct buffer picture; /* Text of the cluster and the plan in the last round. */
+    struct buffer told;    /* The reasons for waiting that were shown. */
+    struct buffer failure; /* Error text of the last failed step. */
+    uint64_t changed_ms;   /* When that was last different. */
+    uint64_t quiet_ms;     /* So long it must be the same before we move slots. */
+    bool has_changed_something;
+    uint64_t *slot_bytes; /* NULL: the memory has not been measured. */
+    bool keeps_balance;   /* Slots move only to a new shard, or from one that goes. */
+};
+
+static void clear_round(struct course *course) {
+    plan_deinit(&course->plan);
+    buffer_clear(&course->why);
+}
+
+static void course_deinit(struct course *course) {
+    mem_free(course->slot_bytes);
+    clear_round(course);
+    gathering_deinit(&course->gathering);
+    buffer_deinit(&course->why);
+    buffer_deinit(&course->picture);
+    buffer_deinit(&course->told);
+    buffer_deinit(&course->failure);
+}
+
+/* Reports what it is waiting for; each reason once. */
+static void tell_reason(struct executor *executor, struct course *course) {
+    const struct buffer *why = &course->why;
+    bool is_told = course->told.len > 0 && why->len > 0 &&
+                   memmem(course->told.data, course->told.len, why->data, why->len) != NULL;
+    if (is_told || why->len == 0) return;
+    buffer_append_bytes(&course->told, buffer_view(why));
+    struct json *json = executor_event(executor, "waiting");
+    if (json != NULL) {
+        json_text(json, "reason", buffer_view(why));
+        executor_event_end(executor);
+    }
+    report_info(&executor->report, ">>> Waiting: %.*s\n", BYTES_PRINTED(buffer_view(why)));
+    executor_flush(executor);
+}
+
+/* Detects whether anything has changed, by this run or by others. */
+static void compare_picture(struct executor *executor, struct course *course) {
+    struct buffer now = {0};
+    plan_describe(&course->plan, executor->op, &now);
+    buffer_append_bytes(&now, buffer_view(&course->why));
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct cluster_node *node = executor->nodes.items[i];
+        buffer_append_format(&now, "%s %s %zu %zu ", node->id, node->primary_id,
+                             slot_set_count(&node->slots), node->migrating.count);
+        if (node->migrating.count > 0) {
+            buffer_append_format(&now, "%u ", node->migrating.items[0].slot);
+        }
+    }
+    if (bytes_equal(buffer_view(&now), buffer_view(&course->picture))) {
+        buffer_deinit(&now);
+        return;
+    }
+    buffer_deinit(&course->picture);
+    course->picture = now;
+    course->changed_ms = clock_monotonic_ms();
+}
+
+/* Slots move only when nothing else changes. So when several runs work at once, the first one
+ * starts and the others see it. The moves are the last steps of the plan. */
+static void leave_moves_to_others(struct course *course) {
+    struct plan *plan = &course->plan;
+    if (clock_monotonic_ms() - course->changed_ms >= course->quiet_ms) return;
+    while (plan->count > 0 && plan->items[plan->count - 1].kind == STEP_MOVE_SLOTS)
+        plan_drop_last(plan);
+}
+
+/* Runs the plan. The error of a failed step is kept and not printed: other runs may be at work here
+ * as well, and the next round sees what is left. */
+static void run_plan(struct executor *executor, struct course *course) {
+    uint64_t slots = 0;
+    for (size_t i = 0; i < course->plan.count; i++) {
+        const struct step *step = &course->plan.items[i];
+        if (step->kind == STEP_MOVE_SLOTS) slots += slot_set_count(&step->slots);
+    }
+    if (slots > 0) course->keeps_balance = false; /* Moves that have begun are completed. */
+    if (slots > 0) executor_progress_begin(executor, "Balancing", "slots", slots);
+    bool is_done = executor_run_plan(executor, &course->plan);
+    if (slots > 0) executor_progress_end(executor);
+    /* Time spent moving slots is progress, and does not count against --cluster-wait. */
+    if (slots > 0 && is_done) course->changed_ms = clock_monotonic_ms();
+    course->has_changed_something |= is_done;
+    course->wish.is_new = false; /* It was: from now on clients may use it. */
+    buffer_clear(&course->failure);
+    if (is_done) return;
+    buffer_append_bytes(&course->failure, buffer_view(&executor->report.text));
+    buffer_clear(&executor->report.text);
+}
+
+static int finish(struct executor *executor, const struct course *course) {
+    size_t primary_count = 0;
+    size_t replica_count = 0;
+    executor_settle(executor);
+    for (size_t i = 0; i < executor->nodes.count; i++) {
+        const struct cluster_node *node = executor->nodes.items[i];
+        if (!node->is_reachable) continue;
+        replica_count += node->is_replica;
+        primary_count += !node->is_replica && !slot_set_is_empty(&node->slots);
+    }
+    struct json *json = executor_event(executor, "result");
+    if (json != NULL) {
+        json_bool(json, "ok", true);
+        json_number(json, "status", CLUSTER_DONE);
+        json_bool(json, "changed", course->has_changed_something);
+        json_number(json, "masters", (int64_t)primary_count);
+        json_number(json, "replicas", (int64_t)replica_count);
+        executor_event_end(executor);
+    }
+    if (replica_count == 0 && course->has_changed_something && strcmp(executor->op, "ensure") == 0)
+        report_warning(&executor->report,
+                       "*** No shard has a replica, so the loss of one node stops the cluster. "
+                       "--cluster-replicas 1 gives each shard one.\n");
+    bool has_more = course->wish.primaries > 0 && primary_count > course->wish.primaries;
+    if (has_more)
+        report_warning(
+            &executor->report,
+            "*** %zu shards were asked for. ensure removes the others only with --cluster-exact.\n",
+            course->wish.primaries);
+    report_ok(&executor->report, "[OK] The cluster %s: %zu %s, %zu %s%s.\n",
+              has_more ? "has more than was asked for" : "is as wanted", primary_count,
+              executor->report.profile->primaries, replica_count,
+              executor->report.profile->replicas,
+              course->has_changed_something ? "" : ", nothing to do");
+    executor_flush(executor);
+    return CLUSTER_DONE;
+}
+
+static int give_up(struct executor *executor, const struct course *course, const char *how) {
+    struct report *report = &executor->report;
+    buffer_append_bytes(&report->text, buffer_view(&course->failure));
+    if (course->why.len > 0) {
+        report_error(report, "[ERR] %s: %.*s.\n", how, BYTES_PRINTED(buffer_view(&course->why)));
+    } else {
+        report_error(report, "[ERR] %s.\n", how);
+    }
+    if (course->gathering.last_error.len > 0) {
+        report_reason(report, "%.*s", BYTES_PRINTED(buffer_view(&course->gathering.last_error)));
+    }
+    executor_flush(executor);
+    return CLUSTER_FAILED;
+}
+
+static enum ensure_verdict plan_round(const struct executor *executor, struct course *course) {
+    struct ensure_wish wish = course->wish;
+    if (course->keeps_balance) wish.threshold = INFINITY;
+    clear_round(course);
+    return ensure_plan(course->gathering.nodes, executor->nodes.count, &wish, &course->plan,
+                       &course->why);
+}
+
+/* Unequal numbers of slots come from `rebalance --by memory`, or from a growth that was interrupted.
+ * The effect of the planned moves tells which. A run measures once, since that delays clients.
+ * Returns whether the plan must be made again. */
+static bool weigh_memory(struct executor *executor, struct course *course) {
+    const struct plan *plan = &course->plan;
+    bool moves = plan->count > 0 && plan->items[plan->count - 1].kind == STEP_MOVE_SLOTS;
+    if (!moves || course->slot_bytes != NULL) return false;
+    course->slot_bytes = mem_alloc(CLUSTER_SLOTS * sizeof(*course->slot_bytes));
+    if (!executor_try_read_memory(executor, course->slot_bytes)) return false;
+    course->wish.unsharded = executor_unsharded(executor);
+    course->wish.slot_bytes = course->slot_bytes;
+    course->keeps_balance = memory_is_better_without(plan, &executor->nodes, course->slot_bytes);
+    return true;
+}
+
+/* One look and what follows from it. Returns the exit status, or -1 to go on. */
+static int take_turn(struct executor *executor, struct course *course) {
+    uint64_t patience_ms = (uint64_t)executor->context->options.wait_seconds * 1000;
+    uint64_t idle_ms = clock_monotonic_ms() - course->changed_ms;
+    course->wish.finishes_moves = idle_ms > LEFT_OVER_MS;
+    enum ensure_verdict verdict = plan_round(executor, course);
+    if (weigh_memory(executor, course)) verdict = plan_round(executor, course);
+    if (verdict == ENSURE_REFUSED) return give_up(executor, course, "Nothing was changed");
+    if (verdict == ENSURE_DONE && !executor->context->options.only_plans) {
+        return finish(executor, course);
+    }
+    if (executor->context->options.only_plans) {
+        if (executor_propose(executor, &course->plan, NULL) == PROPOSAL_REFUSED) return 1;
+        if (verdict == ENSURE_WAITING && course->plan.count == 0) {
+            return give_up(executor, course, "Nothing can be done yet");
+        }
+        return executor_plan_status(&course->plan);
+    }
+    tell_reason(executor, course);
+    compare_picture(executor, course);
+    leave_moves_to_others(course);
+    if (course->plan.count > 0) {
+        if (executor_propose(executor, &course->plan, NULL) != PROPOSAL_RUN) return 1;
+        run_plan(executor, course);
+    }
+    idle_ms = clock_monotonic_ms() - course->changed_ms;
+    if (interrupt_is_requested()) return give_up(executor, course, "Interrupted");
+    if (patience_ms > 0 && idle_ms >= patience_ms) {
+        return give_up(executor, course, "The cluster is not as wanted");
+    }
+    return -1;
+}
+
+int executor_reach(struct executor *executor, const struct address *addresses, size_t count,
+                   bool is_named, const struct ensure_wish *wish) {
+    struct course course = {.wish = *wish, .changed_ms = clock_monotonic_ms()};
+    course.quiet_ms = QUIET_MS + (course.changed_ms * 31 + (uint64_t)getpid() * 97) % QUIET_MS;
+    struct address_list resolved = {0};
+    int status = -1;
+    while (status < 0) {
+        if (is_named) executor_resolve_all(executor, addresses, count, &resolved);
+        const struct address *at = is_named ? resolved.items : addresses;
+        bool is_usable =
+            executor_gather(executor, at, is_named ? resolved.count : count, &course.gathering);
+        status = is_usable ? take_turn(executor, &course) : CLUSTER_FAILED;
+        bool is_waiting = course.plan.count == 0 || course.failure.len > 0;
+        if (status < 0 && is_waiting) usleep(ROUND_US);
+    }
+    mem_free(resolved.items);
+    course_deinit(&course);
+    return status;
+}

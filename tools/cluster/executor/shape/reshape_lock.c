@@ -1,0 +1,126 @@
+#include "tools/cluster/executor/shape/reshape_lock.h"
+
+#include <pthread.h>
+#include <signal.h>
+#include <unistd.h>
+
+#include "server/base/check.h"
+#include "server/base/clock.h"
+#include "server/base/mem.h"
+#include "server/base/rng.h"
+#include "tools/client/interrupt.h"
+#include "tools/client/parallel.h"
+#include "tools/cluster/executor/nodes/connect.h"
+#include "tools/cluster/executor/nodes/connection.h"
+
+#define CHANNEL_PREFIX "__dunlin__:reshape:"
+#define POLL_US 250000u
+
+struct reshape_lock {
+    struct executor dialler; /* Only for connecting: the run changes its own executor. */
+    const struct address *addresses;
+    struct client **clients; /* The thread's; one for each address, or NULL. */
+    size_t count;
+    char channel[64];
+    pthread_t thread;
+    _Atomic uint64_t round;      /* Of asking all nodes; the one that is running. */
+    _Atomic uint64_t free_round; /* The last one that saw no other run. */
+    _Atomic bool sees_other;     /* In this round. */
+    _Atomic bool sees_newer;
+    _Atomic bool is_ending;
+};
+
+/* In RESP3, where a subscriber may send other commands. */
+static struct client *subscribe(const struct reshape_lock *lock, const struct address *address) {
+    struct buffer ignored = {0};
+    struct client *client = executor_try_connect(&lock->dialler, address, &ignored);
+    buffer_deinit(&ignored);
+    if (client == NULL) return NULL;
+    const struct bytes argv[] = {BYTES_LITERAL("SUBSCRIBE"), bytes_of_text(lock->channel)};
+    client_set_io_timeout(client, lock->dialler.context->connect_timeout_ms);
+    reply_destroy(executor_ask(client, "HELLO 3"));
+    if (client_is_connected(client) && client_send(client, ARRAY_COUNT(argv), argv) == STATUS_OK)
+        return client;
+    client_destroy(client);
+    return NULL;
+}
+
+static void ask_node(void *context, size_t i) {
+    struct reshape_lock *lock = context;
+    if (lock->clients[i] == NULL) lock->clients[i] = subscribe(lock, &lock->addresses[i]);
+    if (lock->clients[i] == NULL) return;
+    struct reply *reply = executor_ask(lock->clients[i], "PUBSUB CHANNELS " CHANNEL_PREFIX "*");
+    for (size_t k = 0; reply != NULL && k < reply->count; k++) {
+        int order = bytes_compare(reply->items[k].text, bytes_of_text(lock->channel));
+        if (order != 0) lock->sees_other = true;
+        if (order > 0) lock->sees_newer = true;
+    }
+    if (reply == NULL || reply->kind == REPLY_ERROR) {
+        client_destroy(lock->clients[i]);
+        lock->clients[i] = NULL;
+    }
+    reply_destroy(reply);
+}
+
+static void *watch(void *context) {
+    struct reshape_lock *lock = context;
+    while (!lock->is_ending) {
+        lock->round++;
+        lock->sees_other = false;
+        parallel_for(lock->count, ask_node, lock);
+        if (!lock->sees_other) lock->free_round = lock->round;
+        if (lock->sees_newer && !interrupt_is_requested()) {
+            fprintf(lock->dialler.context->progress, "A newer run takes over, so this one ends.\n");
+            raise(SIGTERM);
+        }
+        usleep(POLL_US);
+    }
+    return NULL;
+}
+
+struct reshape_lock *reshape_lock_create(const struct executor *executor,
+                                         const struct address *addresses, size_t count) {
+    struct reshape_lock *lock = mem_alloc_zero(sizeof(*lock));
+    lock->dialler.context = executor->context;
+    lock->dialler.address_map = executor->address_map;
+    lock->addresses = addresses;
+    lock->clients = mem_alloc_zero(count * sizeof(struct client *));
+    lock->count = count;
+    uint32_t tie_breaker;
+    rng_fill_from_os(&tie_breaker, sizeof(tie_breaker));
+    snprintf(lock->channel, sizeof(lock->channel), CHANNEL_PREFIX "%015llu:%08x",
+             (unsigned long long)clock_wall_ms(), tie_breaker);
+    int error = pthread_create(&lock->thread, NULL, watch, lock);
+    ASSERT(error == 0);
+    return lock;
+}
+
+void reshape_lock_destroy(struct reshape_lock *lock) {
+    lock->is_ending = true;
+    pthread_join(lock->thread, NULL);
+    for (size_t i = 0; i < lock->count; i++)
+        client_destroy(lock->clients[i]);
+    mem_free(lock->clients);
+    mem_free(lock);
+}
+
+bool reshape_lock_wait(struct reshape_lock *lock, struct executor *executor) {
+    uint64_t patience_ms = (uint64_t)executor->context->options.wait_seconds * 1000;
+    uint64_t start_ms = clock_monotonic_ms();
+    uint64_t begun = lock->round;
+    bool has_told = false;
+    while (lock->free_round <= begun && !interrupt_is_requested()) {
+        if (lock->sees_other && !has_told) {
+            report_info(&executor->report, ">>> Waiting: another run is changing the shape\n");
+            executor_flush(executor);
+            has_told = true;
+        }
+        if (has_told && patience_ms > 0 && clock_monotonic_ms() - start_ms >= patience_ms) {
+            report_error(&executor->report,
+                         "[ERR] The other run does not end. Stop it, and try again.\n");
+            return false;
+        }
+        usleep(POLL_US / 10);
+    }
+    return !interrupt_is_requested();
+}

@@ -1,0 +1,626 @@
+/* Moves slots, several pairs of nodes at a time.
+ *
+ * Each step has a thread with two connections while it runs; a node takes part in one step at a
+ * time. Only the main thread prints, informs other nodes and updates the model: the threads report
+ * each group of slots to it. The output looks as if the steps had run one after another.
+ */
+#include "tools/cluster/executor/slots/move.h"
+
+#include <pthread.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "server/base/clock.h"
+#include "server/base/mem.h"
+#include "server/base/number.h"
+#include "server/base/thread.h"
+#include "tools/client/interrupt.h"
+#include "tools/cluster/executor/nodes/connect.h"
+#include "tools/cluster/executor/nodes/connection.h"
+#include "tools/cluster/executor/nodes/databases.h"
+#include "tools/cluster/executor/nodes/load.h"
+#include "tools/cluster/executor/output/event.h"
+#include "tools/cluster/executor/slots/slot_export.h"
+#include "tools/cluster/executor/slots/slot_mover.h"
+#include "tools/cluster/plan/throttle.h"
+
+#define JOBS_MAX 32u         /* Threads. */
+#define GROUP_FIRST 4u       /* Slots of a step's first group. */
+#define GROUP_SHORT_MS 50u   /* A group that took less is followed by a larger one, */
+#define GROUP_LONG_MS 200u   /* one that took more by a smaller one. */
+#define EXPORT_SLOTS 512u    /* Of one migration by the servers: so much can be cancelled. */
+#define NEWS_EVERY_MS 100u   /* How often the main thread looks around without news. */
+#define NAP_US 50000u        /* Of a thread that waits for its turn. */
+#define EPOCH_WAIT_MS 15000u /* News of an epoch reach all nodes within half a node timeout. */
+#define EPOCH_POLL_US 20000u
+#define GROUPS_A_SECOND_MIN 4 /* With a limit on slots. */
+
+enum job_state { JOB_WAITING, JOB_RUNNING, JOB_ENDED };
+
+struct job {
+    struct pool *pool;
+    const struct step *step;
+    enum job_state state; /* The main thread's. */
+    pthread_t thread;
+    struct slot_mover mover; /* The job's thread's, but for moved_keys. */
+    _Atomic uint64_t bytes_per_key;
+    atomic_bool is_export; /* The servers move the slots. */
+    unsigned exported_end; /* They have moved the step's slots below this one. */
+
+    /* Guarded by the pool's lock. */
+    size_t moved_count;
+    size_t mark_count;
+    struct buffer text;      /* Not printed yet. */
+    struct slot_set arrived; /* The main thread has not heard of them yet. */
+    bool has_ended;
+    bool is_complete; /* All its slots have arrived. */
+};
+
+struct pool {
+    struct executor *executor;
+    struct job *jobs;
+    size_t job_count;
+    size_t running_count;
+    size_t running_max;
+    size_t shown;                /* The first job that is not wholly printed. */
+    bool is_intro_shown;         /* Of that job. */
+    uint64_t done_before;        /* Slots of the progress before this pool. */
+    uint64_t bytes_before;       /* The same in bytes. */
+    uint64_t arrived_count;      /* Slots. */
+    uint64_t interrupted_ms;     /* When the user wanted to end; 0: not yet. */
+    atomic_bool begins_no_group; /* Somebody failed, or the user wants to end. */
+    atomic_bool stops;           /* Even half way through a slot. */
+    pthread_mutex_t lock;
+    pthread_cond_t news;
+    struct throttle throttle; /* Guarded by the lock. */
+    struct day_window window;
+};
+
+/* ---- in the threads ---- */
+
+/* Sleeps, but wakes up early when all threads must stop. */
+static void nap(const struct pool *pool, uint64_t us) {
+    while (us > 0 && !atomic_load(&pool->begins_no_group)) {
+        uint64_t part = us < NAP_US ? us : NAP_US;
+        usleep((useconds_t)part);
+        us -= part;
+    }
+}
+
+static void book(struct pool *pool, double amount) {
+    pthread_mutex_lock(&pool->lock);
+    uint64_t wait_us = throttle_book(&pool->throttle, amount, clock_monotonic_us());
+    pthread_mutex_unlock(&pool->lock);
+    nap(pool, wait_us);
+}
+
+static void before_batch(void *context, size_t key_count) {
+    struct job *job = context;
+    if (!job->pool->throttle.counts_bytes) return;
+    book(job->pool, (double)key_count * (double)atomic_load(&job->bytes_per_key));
+}
+
+/* The number after `name` in a text of INFO; 0 when there is none. */
+static uint64_t find_figure(const struct reply *info, const char *name) {
+    const char *at = info == NULL || info->kind == REPLY_ERROR
+                         ? NULL
+                         : strstr((const char *)info->text.data, name);
+    unsigned long long figure = 0;
+    if (at != NULL) sscanf(at + strlen(name), "%llu", &figure);
+    return figure;
+}
+
+/* The average size of a key of the source, since servers don't say how much a MIGRATE has moved. */
+static uint64_t measure_keys(struct client *client) {
+    struct reply *memory = executor_ask(client, "INFO memory");
+    struct reply *size = executor_ask(client, "DBSIZE");
+    uint64_t bytes = find_figure(memory, "used_memory_dataset:");
+    uint64_t keys = size != NULL && size->kind == REPLY_INTEGER ? (uint64_t)size->integer : 0;
+    reply_destroy(memory);
+    reply_destroy(size);
+    return keys > 0 ? bytes / keys : 0;
+}
+
+/* How many bytes the node's slowest replica is behind. */
+static uint64_t measure_lag(struct client *client) {
+    struct reply *info = executor_ask(client, "INFO replication");
+    uint64_t offset = find_figure(info, "master_repl_offset:");
+    uint64_t lag = 0;
+    const char *at = info == NULL ? NULL : (const char *)info->text.data;
+    while (at != NULL && (at = strstr(at, ",offset=")) != NULL) {
+        unsigned long long replica_offset;
+        at += strlen(",offset=");
+        if (sscanf(at, "%llu", &replica_offset) != 1) continue;
+        if (replica_offset < offset && offset - replica_offset > lag) lag = offset - replica_offset;
+    }
+    reply_destroy(info);
+    return lag;
+}
+
+/* By the local time of the machine that runs the tool. */
+static bool is_window_open(const struct day_window *window) {
+    time_t now = time(NULL);
+    struct tm local;
+    localtime_r(&now, &local);
+    return day_window_is_open(window, (unsigned)(local.tm_hour * 60 + local.tm_min));
+}
+
+static void wait_for_window(struct pool *pool) {
+    while (!is_window_open(&pool->window) && !atomic_load(&pool->begins_no_group))
+        nap(pool, NAP_US);
+}
+
+static void wait_for_replicas(const struct job *job) {
+    int64_t lag_max = job->pool->executor->context->options.max_lag;
+    while (lag_max > 0 && !atomic_load(&job->pool->begins_no_group)) {
+        if (measure_lag(job->mover.source_client) <= (uint64_t)lag_max &&
+            measure_lag(job->mover.target_client) <= (uint64_t)lag_max) {
+            return;
+        }
+        nap(job->pool, NAP_US);
+    }
+}
+
+/* Reports a finished group of slots to the main thread. */
+static void report_group(struct job *job, const struct slot_set *arrived) {
+    struct report *report = &job->mover.report;
+    pthread_mutex_lock(&job->pool->lock);
+    job->moved_count += slot_set_count(arrived);
+    size_t marks = executor_count_marks(job->pool->executor, job->moved_count,
+                                        slot_set_count(&job->step->slots));
+    for (; job->mover.is_quiet && !report->is_json && job->mark_count < marks; job->mark_count++)
+        buffer_append_u8(&job->text, '#');
+    if (job->mover.is_quiet && !report->is_json && report->text.len > 0) {
+        buffer_append_u8(&job->text, '\n');
+    }
+    buffer_append_bytes(&job->text, buffer_view(&report->text));
+    slot_set_add_all(&job->arrived, arrived);
+    pthread_cond_signal(&job->pool->news);
+    pthread_mutex_unlock(&job->pool->lock);
+    buffer_clear(&report->text);
+}
+
+static size_t take_group(const struct slot_set *slots, unsigned *slot, size_t size, uint16_t *out) {
+    size_t count = 0;
+    for (; *slot < CLUSTER_SLOTS && count < size; (*slot)++) {
+        if (slot_set_has(slots, *slot)) out[count++] = (uint16_t)*slot;
+    }
+    return count;
+}
+
+/* Groups of some tenths of a second: large enough to save round trips, small enough to end soon. */
+static size_t next_size(const struct pool *pool, size_t size, uint64_t took_ms) {
+    if (took_ms < GROUP_SHORT_MS) size *= 2;
+    if (took_ms > GROUP_LONG_MS) size /= 2;
+    size_t size_max = SLOT_GROUP_MAX;
+    const struct throttle *throttle = &pool->throttle;
+    if (throttle->per_second > 0 && !throttle->counts_bytes) {
+        double fair = throttle->per_second / GROUPS_A_SECOND_MIN;
+        if (fair < (double)size_max) size_max = (size_t)fair;
+    }
+    if (size > size_max) size = size_max;
+    return size > 0 ? size : 1;
+}
+
+static bool move_groups(struct job *job) {
+    struct pool *pool = job->pool;
+    uint16_t slots[SLOT_GROUP_MAX];
+    unsigned slot = job->exported_end;
+    size_t size = next_size(pool, GROUP_FIRST, GROUP_SHORT_MS);
+    for (;;) {
+        if (atomic_load(&pool->begins_no_group)) return false;
+        size_t count = take_group(&job->step->slots, &slot, size, slots);
+        if (count == 0) return true;
+        wait_for_window(pool);
+        if (!pool->throttle.counts_bytes) book(pool, (double)count);
+        wait_for_replicas(job);
+        if (atomic_load(&pool->begins_no_group)) return false;
+        uint64_t started_ms = clock_monotonic_ms();
+        struct slot_set arrived;
+        bool is_moved = slot_mover_move(&job->mover, slots, count, &arrived);
+        report_group(job, &arrived);
+        if (!is_moved) return false;
+        size = next_size(pool, size, clock_monotonic_ms() - started_ms);
+    }
+}
+
+/* Has the servers do it, some hundred slots at a time. */
+static enum export_state export_slots(struct job *job, bool has_fallback) {
+    struct pool *pool = job->pool;
+    int64_t wanted = pool->executor->context->options.batch_slots;
+    size_t size = wanted > 0 ? (size_t)wanted : EXPORT_SLOTS;
+    double per_second = pool->throttle.per_second; // Slots: bytes are counted key by key.
+    if (per_second > 0 && per_second / GROUPS_A_SECOND_MIN < (double)size)
+        size = (size_t)(per_second / GROUPS_A_SECOND_MIN);
+    if (size == 0) size = 1;
+    unsigned slot = 0;
+    for (;;) {
+        struct slot_set group = {0};
+        size_t count = 0;
+        for (; slot < CLUSTER_SLOTS && count < size; slot++) {
+            if (!slot_set_has(&job->step->slots, slot)) continue;
+            slot_set_add(&group, slot);
+            count++;
+        }
+        if (count == 0) return EXPORT_DONE;
+        wait_for_window(pool);
+        book(pool, (double)count);
+        wait_for_replicas(job);
+        if (atomic_load(&pool->begins_no_group)) return EXPORT_FAILED;
+        enum export_state state = slot_export_move(&job->mover, &group, has_fallback);
+        if (state != EXPORT_DONE) group = (struct slot_set){0};
+        report_group(job, &group);
+        if (state != EXPORT_DONE) return state;
+        job->exported_end = slot;
+    }
+}
+
+/* True when the node has a move under way, or can't be asked. Such moves go by keys and are
+ * finished in the same way: servers refuse the other one as long as a slot is open. */
+static bool has_open_slots(struct client *client) {
+    struct node_list view = {0};
+    if (!executor_read_view(client, &view)) return true;
+    const struct cluster_node *myself = node_list_find_myself(&view);
+    bool has_any = myself != NULL && (myself->migrating.count > 0 || myself->importing.count > 0);
+    node_list_deinit(&view);
+    return has_any;
+}
+
+/* Servers that can hand slots over at one moment do so, unless bytes are to be counted: they give
+ * no way to slow them down. A move that was begun key by key is ended so. */
+static bool choose_export(struct job *job) {
+    const struct cluster_options *options = &job->pool->executor->context->options;
+    struct slot_mover *mover = &job->mover;
+    if (options->avoids_atomic || job->pool->throttle.counts_bytes ||
+        !slot_export_is_known(mover->source_client) || !slot_export_is_known(mover->target_client))
+        return false;
+    if (!slot_export_fits(mover->source_client, mover->target_client)) {
+        report_plain(&mover->report,
+                     "%s:%d and %s:%d are servers of different kinds: slots move between them key "
+                     "by key.\n",
+                     mover->source->host, mover->source->port, mover->target->host,
+                     mover->target->port);
+        return false;
+    }
+    return !has_open_slots(mover->source_client) && !has_open_slots(mover->target_client);
+}
+
+/* Waits until the target knows the source's epoch. When the target claims a slot, it takes an epoch
+ * above all that it knows. If the source's epoch were higher, older claims of the source that still
+ * arrive at other nodes would take the slot back, and the target would delete the keys that it has
+ * just received. */
+static bool target_outranks_source(struct job *job) {
+    uint64_t end_ms = clock_monotonic_ms() + EPOCH_WAIT_MS;
+    for (;;) {
+        struct reply *source = executor_ask(job->mover.source_client, "CLUSTER INFO");
+        struct reply *target = executor_ask(job->mover.target_client, "CLUSTER INFO");
+        uint64_t epoch = find_figure(source, "cluster_my_epoch:");
+        bool is_known = find_figure(target, "cluster_current_epoch:") >= epoch &&
+                        (epoch == 0 || find_figure(target, "cluster_my_epoch:") != epoch);
+        reply_destroy(source);
+        reply_destroy(target);
+        if (is_known) return true;
+        if (atomic_load(&job->pool->begins_no_group)) return false;
+        if (clock_monotonic_ms() >= end_ms) {
+            slot_mover_fail(&job->mover, "the target does not hear of the source's epoch");
+            report_group(job, &(struct slot_set){0});
+            return false;
+        }
+        usleep(EPOCH_POLL_US);
+    }
+}
+
+/* The nodes would refuse that slot, but only when others of its group are open already. */
+static bool would_split_database(const struct job *job) {
+    const struct unsharded list = executor_ask_unsharded(job->mover.source_client);
+    for (uint32_t db = 0; db < list.end; db++) {
+        if (unsharded_has(&list, db) && slot_set_has(&job->step->slots, slot_of_database(db)))
+            return true;
+    }
+    return false;
+}
+
+static bool move_all(struct job *job) {
+    const struct cluster_options *options = &job->pool->executor->context->options;
+    job->is_export = choose_export(job);
+    bool may_move_keys = !options->needs_atomic && !would_split_database(job);
+    if (job->is_export) {
+        enum export_state state = export_slots(job, may_move_keys);
+        if (state != EXPORT_DENIED) return state == EXPORT_DONE;
+        job->is_export = false;
+    }
+    if (!may_move_keys) {
+        slot_mover_fail(&job->mover,
+                        options->needs_atomic
+                            ? "the nodes do not support atomic slot migration"
+                            : "a key-by-key move would split a database of "
+                              "cluster-unsharded-databases. An atomic move needs no open slots, "
+                              "no --cluster-legacy-slot-migration and no rate in bytes");
+        report_group(job, &(struct slot_set){0});
+        return false;
+    }
+    atomic_store(&job->bytes_per_key, measure_keys(job->mover.source_client));
+    return target_outranks_source(job) && move_groups(job);
+}
+
+static bool connect_mover(struct job *job) {
+    const struct executor *executor = job->pool->executor;
+    struct slot_mover *mover = &job->mover;
+    mover->source_client = executor_connect_node(executor, mover->source);
+    if (mover->source_client == NULL) return false;
+    mover->target_client = executor_connect_node(executor, mover->target);
+    return mover->target_client != NULL;
+}
+
+static void *run_job(void *arg) {
+    struct job *job = arg;
+    bool is_complete = connect_mover(job) && move_all(job);
+    client_destroy(job->mover.source_client);
+    client_destroy(job->mover.target_client);
+    pthread_mutex_lock(&job->pool->lock);
+    job->has_ended = true;
+    job->is_complete = is_complete;
+    pthread_cond_signal(&job->pool->news);
+    pthread_mutex_unlock(&job->pool->lock);
+    return NULL;
+}
+
+/* ---- in the main thread ---- */
+
+/* The address by which the other node reaches this one: it is the one that connects. */
+static struct address as_seen_by(struct executor *executor, const struct cluster_node *from,
+                                 const struct cluster_node *node) {
+    const struct cluster_node *seen =
+        node_list_find(&executor_member(executor, from)->view, node->id);
+    if (seen == NULL || seen->host[0] == 0) {
+        const struct address *located = executor_locate(executor, executor_member(executor, node));
+        if (located != NULL) return *located;
+        seen = node;
+    }
+    struct address address = {.port = seen->port};
+    snprintf(address.host, sizeof(address.host), "%s", seen->host);
+    return address;
+}
+
+void executor_prepare_mover(struct executor *executor, const struct cluster_node *source,
+                            const struct cluster_node *target, struct slot_mover *out) {
+    const struct cluster_context *context = executor->context;
+    *out = (struct slot_mover){
+        .source = source,
+        .target = target,
+        .target_seen = as_seen_by(executor, source, target),
+        .user = context->user,
+        .password = context->password,
+        .pipeline = context->options.pipeline,
+        .timeout_ms = context->options.timeout_ms,
+        .replaces_keys = context->options.replaces_keys,
+        .is_quiet = executor->marks_slots,
+        .report = {.profile = executor->report.profile,
+                   .has_color = executor->report.has_color,
+                   .is_json = executor->report.is_json},
+    };
+}
+
+static bool has_part(const struct step *step, const struct cluster_node *node) {
+    return step->node == node || step->other == node;
+}
+
+/* A node that receives slots gets a new epoch with each group. It must not give slots away
+ * meanwhile: its claim, with the newer epoch, would win over that of their new owner. */
+static bool is_free(const struct pool *pool, const struct step *step) {
+    for (size_t i = 0; i < pool->job_count; i++) {
+        const struct job *job = &pool->jobs[i];
+        if (job->state != JOB_RUNNING) continue;
+        if (has_part(job->step, step->node) || has_part(job->step, step->other)) return false;
+    }
+    return true;
+}
+
+static void begin_jobs(struct pool *pool) {
+    for (size_t i = pool->shown; i < pool->job_count; i++) {
+        struct job *job = &pool->jobs[i];
+        if (pool->running_count == pool->running_max || atomic_load(&pool->begins_no_group)) return;
+        if (job->state != JOB_WAITING || !is_free(pool, job->step)) continue;
+        executor_prepare_mover(pool->executor, job->step->node, job->step->other, &job->mover);
+        job->mover.stops = &pool->stops;
+        job->mover.before_batch = before_batch;
+        job->mover.context = job;
+        if (pthread_create(&job->thread, NULL, run_job, job) != 0) {
+            if (pool->running_count > 0) return; /* Later, when another one has ended. */
+            report_reason(&pool->executor->report, "Cannot start a thread\n");
+            atomic_store(&pool->begins_no_group, true);
+            return;
+        }
+        job->state = JOB_RUNNING;
+        pool->running_count++;
+    }
+}
+
+/* Nodes that have no part in the move hear of the new owner at once, not when gossip comes round.
+ * It will, so that it does not matter if this fails. */
+static void tell_bystanders(struct executor *executor, const struct step *step,
+                            const struct slot_set *slots) {
+    struct buffer requests = {0};
+    size_t count = 0;
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++) {
+        if (!slot_set_has(slots, slot)) continue;
+        buffer_append_format(&requests, "CLUSTER SETSLOT %u NODE %s\r\n", slot, step->other->id);
+        count++;
+    }
+    for (size_t i = 0; i < executor->nodes.count && count > 0; i++) {
+        struct member *member = &executor->members[i];
+        bool is_bystander = member->client != NULL && !member->node->is_replica &&
+                            member->node != step->node && member->node != step->other;
+        if (!is_bystander || !client_is_connected(member->client)) continue;
+        enum status status = client_send_raw(member->client, buffer_view(&requests));
+        for (size_t k = 0; k < count && status == STATUS_OK; k++) {
+            struct reply *reply = NULL;
+            status = client_read(member->client, &reply);
+            reply_destroy(reply);
+        }
+    }
+    buffer_deinit(&requests);
+}
+
+/* Takes what the job's thread has reported. Returns how many slots have arrived. */
+static size_t take_news(struct pool *pool, struct job *job) {
+    pthread_mutex_lock(&pool->lock);
+    struct slot_set arrived = job->arrived;
+    bool has_ended = job->has_ended;
+    job->arrived = (struct slot_set){0};
+    pthread_mutex_unlock(&pool->lock);
+    size_t count = slot_set_count(&arrived);
+    for (unsigned slot = 0; slot < CLUSTER_SLOTS && count > 0; slot++) {
+        if (!slot_set_has(&arrived, slot)) continue;
+        slot_set_remove(&job->step->node->slots, slot);
+        slot_set_add(&job->step->other->slots, slot);
+    }
+    /* Servers that migrate slots atomically inform the other nodes themselves. */
+    if (count > 0 && !job->is_export) tell_bystanders(pool->executor, job->step, &arrived);
+    if (has_ended) {
+        pthread_join(job->thread, NULL);
+        job->state = JOB_ENDED;
+        pool->running_count--;
+        if (!job->is_complete) atomic_store(&pool->begins_no_group, true);
+    }
+    return count;
+}
+
+/* Prints in the order of the steps, as far as they have come. */
+static void print_news(struct pool *pool) {
+    struct report *report = &pool->executor->report;
+    for (; pool->shown < pool->job_count; pool->shown++) {
+        struct job *job = &pool->jobs[pool->shown];
+        // A step that will never begin must not hide the failure of a later one.
+        if (job->state == JOB_WAITING && atomic_load(&pool->begins_no_group)) continue;
+        if (job->state == JOB_WAITING) break;
+        if (!pool->is_intro_shown && job->step->intro != NULL) {
+            report_plain(report, "%s", job->step->intro);
+        }
+        pool->is_intro_shown = true;
+        pthread_mutex_lock(&pool->lock);
+        buffer_append_bytes(&report->text, buffer_view(&job->text));
+        buffer_clear(&job->text);
+        pthread_mutex_unlock(&pool->lock);
+        if (job->state != JOB_ENDED) break;
+        report->reason_count += job->mover.report.reason_count;
+        if (job->is_complete && job->mover.is_quiet) report_plain(report, "\n");
+        pool->is_intro_shown = false;
+    }
+    executor_flush(pool->executor);
+}
+
+static void show_progress(struct pool *pool) {
+    uint64_t bytes = pool->bytes_before;
+    for (size_t i = 0; i < pool->job_count; i++) {
+        struct job *job = &pool->jobs[i];
+        if (job->state == JOB_WAITING) continue;
+        bytes += atomic_load(&job->mover.moved_keys) * atomic_load(&job->bytes_per_key);
+    }
+    executor_progress(pool->executor, pool->done_before + pool->arrived_count, bytes);
+}
+
+/* After the first interrupt every thread may finish its group, for a limited time; the second one
+ * stops them. */
+static void heed_interrupts(struct pool *pool) {
+    if (!interrupt_is_requested()) return;
+    uint64_t now_ms = clock_monotonic_ms();
+    uint64_t grace_ms = (uint64_t)pool->executor->context->options.grace_seconds * 1000;
+    if (pool->interrupted_ms == 0) pool->interrupted_ms = now_ms;
+    atomic_store(&pool->begins_no_group, true);
+    if (interrupt_is_urgent() || now_ms - pool->interrupted_ms > grace_ms) {
+        atomic_store(&pool->stops, true);
+    }
+}
+
+static void wait_for_news(struct pool *pool) {
+    uint64_t until_us = clock_monotonic_us() + (uint64_t)NEWS_EVERY_MS * 1000;
+    pthread_mutex_lock(&pool->lock);
+    bool has_news = false;
+    for (size_t i = 0; i < pool->job_count && !has_news; i++) {
+        const struct job *job = &pool->jobs[i];
+        has_news =
+            job->state == JOB_RUNNING && (job->has_ended || slot_set_count(&job->arrived) > 0);
+    }
+    if (!has_news) thread_wait_until(&pool->news, &pool->lock, until_us);
+    pthread_mutex_unlock(&pool->lock);
+}
+
+static void run_pool(struct pool *pool) {
+    for (;;) {
+        heed_interrupts(pool);
+        begin_jobs(pool);
+        if (pool->running_count == 0) break;
+        wait_for_news(pool);
+        for (size_t i = pool->shown; i < pool->job_count; i++) {
+            if (pool->jobs[i].state != JOB_RUNNING) continue;
+            pool->arrived_count += take_news(pool, &pool->jobs[i]);
+        }
+        print_news(pool);
+        show_progress(pool);
+    }
+    print_news(pool);
+}
+
+static bool set_limits(struct executor *executor, struct pool *pool) {
+    const struct cluster_options *options = &executor->context->options;
+    pool->running_max = options->parallel > 0 && options->parallel < (int64_t)JOBS_MAX
+                            ? (size_t)options->parallel
+                            : JOBS_MAX;
+    if (options->window != NULL && !day_window_parse(options->window, &pool->window)) {
+        report_reason(&executor->report, "%s is no part of a day: give it as in 22:00-06:00\n",
+                      options->window);
+        return false;
+    }
+    if (options->rate == NULL || throttle_parse(options->rate, &pool->throttle)) return true;
+    report_reason(&executor->report, "%s is no rate: give slots (100) or bytes (50mb) a second\n",
+                  options->rate);
+    return false;
+}
+
+/* Only after a second interrupt, or when the time for finishing was over. */
+static void tell_half_way(const struct pool *pool) {
+    const struct cluster_context *context = pool->executor->context;
+    const struct cluster_node *entry = pool->executor->nodes.items[0];
+    for (size_t i = 0; i < pool->job_count && atomic_load(&pool->stops); i++) {
+        const struct job *job = &pool->jobs[i];
+        if (job->state != JOB_ENDED || job->is_complete || job->is_export) continue;
+        fprintf(
+            context->err,
+            "Slots are left half way from %s:%d to %s:%d. Clients find all keys; the same command "
+            "finishes them, and so does: %s --cluster fix %s:%d\n",
+            job->step->node->host, job->step->node->port, job->step->other->host,
+            job->step->other->port, context->profile->tool, entry->host, entry->port);
+    }
+}
+
+bool executor_move_slots(struct executor *executor, const struct step *steps, size_t count) {
+    struct pool pool = {
+        .executor = executor,
+        .job_count = count,
+        .done_before = executor->progress.done,
+        .bytes_before = executor->progress.bytes_done,
+    };
+    if (!set_limits(executor, &pool)) return false;
+    pthread_mutex_init(&pool.lock, NULL);
+    pthread_cond_init(&pool.news, NULL);
+    pool.jobs = mem_alloc_zero((count + 1) * sizeof(*pool.jobs));
+    for (size_t i = 0; i < count; i++) {
+        pool.jobs[i].pool = &pool;
+        pool.jobs[i].step = &steps[i];
+    }
+    run_pool(&pool);
+    tell_half_way(&pool);
+    bool is_complete = true;
+    for (size_t i = 0; i < count; i++) {
+        is_complete &= pool.jobs[i].is_complete;
+        slot_mover_deinit(&pool.jobs[i].mover);
+        buffer_deinit(&pool.jobs[i].text);
+    }
+    mem_free(pool.jobs);
+    pthread_cond_destroy(&pool.news);
+    pthread_mutex_destroy(&pool.lock);
+    return is_complete;
+}
