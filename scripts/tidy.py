@@ -184,6 +184,7 @@ WITHOUT_CIRCLES = (
     'server/cluster server/migration',  # Checked together.
     'server/command',
     'server/dispatch',
+    'server/forward',
     'server/net',
     'server/replication',
     'server/sharing',

@@ -70,6 +70,9 @@ static const struct command_history setuser_history[] = {
     {.version = NULL},
 };
 
+static const char *const all_nodes_tips[] = {"request_policy:all_nodes",
+                                             "response_policy:all_succeeded", NULL};
+
 static const struct command acl_subcommands[] = {
     {
         .name = "cat",
@@ -90,11 +93,13 @@ static const struct command acl_subcommands[] = {
         .arity = -3,
         .group = GROUP_SERVER,
         .flags = ADMINISTRATOR,
+        .forwarding = {.way = WAY_ALL, .merge = MERGE_MOST},
         .handler = acl_command_deluser,
         .since = "6.0.0",
         .summary = "Deletes users and closes their connections",
         .complexity = "O(1) for each user, and O(N) for N connections",
         .arguments = names_arguments,
+        .tips = all_nodes_tips,
     },
     {
         .name = "dryrun",
@@ -166,6 +171,7 @@ static const struct command acl_subcommands[] = {
         .arity = 2,
         .group = GROUP_SERVER,
         .flags = ADMINISTRATOR,
+        .forwarding = {.way = WAY_ALL},
         .handler = acl_command_load,
         .since = "6.0.0",
         .summary = "Reads the users from the ACL file again",
@@ -192,10 +198,12 @@ static const struct command acl_subcommands[] = {
         .group = GROUP_SERVER,
         .class = COMMAND_CLASS_CLIENT,
         .flags = ADMINISTRATOR,
+        .forwarding = {.way = WAY_ALL},
         .handler = acl_command_save,
         .since = "6.0.0",
         .summary = "Writes all users to the ACL file",
         .complexity = "O(N), when N is the number of users",
+        .tips = all_nodes_tips,
     },
     {
         .name = "setuser",
@@ -203,12 +211,14 @@ static const struct command acl_subcommands[] = {
         .arity = -3,
         .group = GROUP_SERVER,
         .flags = ADMINISTRATOR,
+        .forwarding = {.way = WAY_ALL},
         .handler = acl_command_setuser,
         .since = "6.0.0",
         .summary = "Creates a user, or changes one, by rules from left to right",
         .complexity = "O(N), when N is the number of rules, and O(M) for M connections",
         .arguments = setuser_arguments,
         .history = setuser_history,
+        .tips = all_nodes_tips,
     },
     {
         .name = "users",

@@ -13,6 +13,8 @@
 #include "server/base/bytes.h"
 #include "server/base/compiler.h"
 #include "server/base/status.h"
+#include "server/command/forward_policy.h"
+#include "server/command/replica_support.h"
 
 struct command_context;
 
@@ -61,9 +63,7 @@ enum {
     COMMAND_OPTIONS_USE_CLOCK =
         1 << 27,              /* The same, unless it has the fewest possible arguments. */
     COMMAND_MODULE = 1 << 28, /* Redis has it in a module, and COMMAND says so. */
-    /* The forwarding port may split it by key, though its tips don't tell clients so. A read answers
-     * an array with an element for each key. A write answers OK, and obeys session.is_dry_run. */
-    COMMAND_SPLITS = 1 << 29,
+
 };
 
 /* ACL categories beyond those that follow from the flags (@read, @write, @fast, @slow, @admin,
@@ -253,6 +253,9 @@ struct command {
 
     /* What the command does with its index-th key (KEY_*), if that depends on the arguments. */
     uint32_t (*key_flags)(const struct bytes *argv, uint32_t argc, uint32_t index);
+
+    struct forward_policy forwarding;
+    struct replica_support replicas;
 
     const struct command *subcommands; /* A container's; ends with a row without name. */
     const char *container;             /* Of a subcommand: the first word. */

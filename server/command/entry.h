@@ -53,17 +53,12 @@ static inline uint32_t command_key_database(const struct command *row, uint32_t 
     return (row->keys[0].flags & KEY_NOT_KEY) != 0 ? DATABASE_NONE : db;
 }
 
-/* Whether it does the same as one command for each key, like MSET. MSETNX has the tip too, but its
- * condition is about all keys. */
+/* Whether it does the same as one command for each key, like MSET. */
 static inline bool command_can_be_split(const struct command *row) {
-    if ((row->flags & COMMAND_SPLITS) != 0) return true;
-    return row->tips != NULL && strcmp(row->tips[0], "request_policy:multi_shard") == 0 &&
-           strcmp(row->name, "msetnx") != 0;
+    return row->forwarding.way == WAY_SPLIT;
 }
 
 /* Whether one call is about all keys of the selected database. */
 static inline bool command_covers_database(const struct command *row) {
-    return row->container == NULL &&
-           (strcmp(row->name, "keys") == 0 || strcmp(row->name, "dbsize") == 0 ||
-            strcmp(row->name, "randomkey") == 0 || strcmp(row->name, "flushdb") == 0);
+    return row->forwarding.covers_keys && row->databases != DATABASES_ALL;
 }

@@ -56,6 +56,9 @@ enum {
     ADMISSION_IMPORT = 1 << 27,     /* import-mode: the same, except for clients that import. */
     ADMISSION_SLOTS_MOVE = 1 << 28, /* Other nodes want the effects on some slots. */
     ADMISSION_GATE = 1 << 29, /* Replies wait for the disk, so what they depend on is noted. */
+
+    /* The last check: writes wait, because a new primary expects the replicas that it needs. */
+    ADMISSION_AWAITS_REPLICAS = 1 << 30,
 };
 
 /* Memory for one request, beyond the bound of the clients' account (hooks.claim_room). */

@@ -128,6 +128,7 @@ static const struct command commands[] = {
         .class = COMMAND_CLASS_CLIENT,
         .flags =
             COMMAND_ADMIN | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT | COMMAND_STALE | COMMAND_SYSTEM,
+        .forwarding = {.refusal = FORWARD_NO_CLUSTER},
         .handler = forwardlink,
         .since = "8.0.0",
         .summary = "Between nodes: this connection carries forwarded commands from now on.",

@@ -1,23 +1,8 @@
 /* Makes one reply out of the replies to the parts of a command. No IO. */
 #pragma once
 
+#include "server/command/forward_policy.h"
 #include "server/resp/reply.h"
-
-enum merge_kind {
-    MERGE_FIRST,      /* All say the same: MSET, FLUSHALL, SCRIPT LOAD. */
-    MERGE_SUM,        /* DEL, DBSIZE */
-    MERGE_LEAST,      /* An integer, or each of an array of them: WAIT, SCRIPT EXISTS. */
-    MERGE_JOIN,       /* Arrays, one after the other: KEYS. */
-    MERGE_ANY,        /* A random one that is not null: RANDOMKEY. */
-    MERGE_BY_KEY,     /* Arrays, with their elements in the order of the keys: MGET. */
-    MERGE_MOST,       /* The highest integer: ACL DELUSER. */
-    MERGE_FOUND,      /* As MERGE_SUM, but one OK is enough: CLIENT KILL. */
-    MERGE_LINES,      /* Texts, one after the other: CLIENT LIST. */
-    MERGE_INFO,       /* See info_sum.h. */
-    MERGE_UNION,      /* Arrays, with each element once: PUBSUB CHANNELS. */
-    MERGE_UNION_SIZE, /* The number of those: PUBSUB NUMPAT. */
-    MERGE_COUNTS,     /* Arrays of the same names, each with a count: PUBSUB NUMSUB. */
-};
 
 struct merge {
     enum merge_kind kind;

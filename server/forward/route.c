@@ -36,8 +36,9 @@ static enum forward_verdict run_here(const struct session *session) {
 
 static const struct forward_policy *policy_of(const struct forward_worker *worker,
                                               const struct command_request *request) {
-    return forward_policy_refine(&worker->forward->policies[request->entry->id], request->argv,
-                                 request->argc);
+    const struct forward_policy *policy = &worker->forward->policies[request->entry->id];
+    if (LIKELY(policy->condition == IF_ANY_ARGUMENTS)) return policy;
+    return forward_policy_refine(policy, request->argv, request->argc);
 }
 
 /* As run_here, for a command that may subscribe or track. */

@@ -11,7 +11,7 @@ static enum forward_verdict probe_write(const struct forward_worker *worker,
     const struct command_modules *modules = worker->forward->modules;
     if (dispatcher_writes_paused(modules->dispatcher)) return FORWARD_WAITS;
     const struct command *row = command_table_find(modules->commands, request->argv[1]);
-    session->is_dry_run = row != NULL && (row->flags & COMMAND_SPLITS) != 0;
+    session->is_dry_run = row != NULL && row->forwarding.needs_probe;
     if (!session->is_dry_run) transaction_begin(session);
     enum dispatch_result result =
         dispatch_run(network_dispatch_worker(modules->network, worker->index), session,

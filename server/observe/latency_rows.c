@@ -18,8 +18,8 @@ static const struct argument reset_arguments[] = {
 
 static const char *const ask_tips[] = {"nondeterministic_output", "request_policy:all_nodes",
                                        "response_policy:special", NULL};
-static const char *const reset_tips[] = {"request_policy:all_nodes",
-                                         "response_policy:all_succeeded", NULL};
+static const char *const reset_tips[] = {"request_policy:all_nodes", "response_policy:agg_sum",
+                                         NULL};
 
 static const struct command subcommands[] = {
     {

@@ -16,7 +16,7 @@ replication_dep = declare_dependency(
 if criterion_dep.found()
   unit = executable('lost_writes_test', 'lost_found/lost_writes_test.c', dependencies: [replication_dep, criterion_dep])
   test('lost_writes', unit, suite: ['unit', 'replication'])
-  unit = executable('screen_test', 'primary/screen_test.c', 'primary/screen.c', dependencies: [rdb_dep, criterion_dep])
+  unit = executable('screen_test', 'primary/screen_test.c', 'primary/screen.c', dependencies: [script_dep, types_dep, criterion_dep])
   test('screen', unit, suite: ['unit', 'replication'])
   unit = executable('spool_test', 'replica/spool_test.c', dependencies: [replication_dep, criterion_dep])
   test('spool', unit, suite: ['unit', 'replication'])
@@ -25,7 +25,7 @@ endif
 # The decoder is compiled again, so that the fuzzer sees its branches.
 if get_option('fuzzers')
   executable(
-    'screen_fuzz', 'primary/screen_fuzz.c', 'primary/screen.c', dependencies: rdb_dep,
+    'screen_fuzz', 'primary/screen_fuzz.c', 'primary/screen.c', dependencies: types_dep,
     c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
   executable(
     'sync_line_fuzz', 'replica/sync_line_fuzz.c', 'replica/sync_line.c', dependencies: base_dep,

@@ -260,6 +260,9 @@ static const struct argument trimslots_arguments[] = {
     {.name = NULL},
 };
 
+static const struct newer_option newer_cluster_options[] = {
+    {"FLUSHSLOT", IN_VALKEY | IN_DUNLIN_0_1}, {NULL, 0}};
+
 static const struct command cluster_subcommands[] = {
     {
         .name = "addslots",
@@ -315,6 +318,7 @@ static const struct command cluster_subcommands[] = {
         .group = GROUP_CLUSTER,
         .flags = COMMAND_ADMIN | COMMAND_STALE | COMMAND_NO_SCRIPT,
         .container = "cluster",
+        .forwarding = {.way = WAY_HERE},
         .handler = cluster_command_config,
         .since = "8.0.0",
         .summary = "Sets, shows or resets options that hold on all nodes (cluster-shared-state).",
@@ -765,6 +769,7 @@ const struct command cluster_commands[] = {
         .name = "cluster",
         .arity = -2,
         .group = GROUP_CLUSTER,
+        .replicas = {.first = 1, .end = OPTIONS_ONLY_FIRST, .options = newer_cluster_options},
         .subcommands = cluster_subcommands,
         .since = "3.0.0",
         .summary = "Parent of the cluster subcommands.",
@@ -778,6 +783,7 @@ const struct command cluster_commands[] = {
         .flags = COMMAND_READONLY,
         .categories = CATEGORY_KEYSPACE,
         .keys = KEYS_AT(1, KEY_NOT_KEY),
+        .forwarding = {.refusal = FORWARD_NO_CLUSTER},
         .handler = cluster_command_clusterscan,
         .find_slots = cluster_clusterscan_slots,
         .since = "9.1.0",
@@ -793,6 +799,8 @@ const struct command cluster_commands[] = {
         .flags = COMMAND_WRITE,
         .categories = CATEGORY_KEYSPACE | CATEGORY_DANGEROUS,
         .databases = DATABASES_ALL,
+        .forwarding = {.refusal = FORWARD_NO_CLUSTER},
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN_0_1},
         .handler = cluster_command_trimslots,
         .since = "8.4.0",
         .summary = "Delete the keys of slots that this node does not own.",
@@ -818,6 +826,7 @@ const struct command cluster_commands[] = {
         .class = COMMAND_CLASS_CLIENT,
         .flags = COMMAND_FAST | COMMAND_LOADING | COMMAND_STALE,
         .categories = CATEGORY_CONNECTION,
+        .forwarding = {.way = WAY_HERE},
         .handler = cluster_command_readonly,
         .since = "3.0.0",
         .summary = "Permit reads from this cluster replica.",
@@ -830,6 +839,7 @@ const struct command cluster_commands[] = {
         .class = COMMAND_CLASS_CLIENT,
         .flags = COMMAND_FAST | COMMAND_LOADING | COMMAND_STALE,
         .categories = CATEGORY_CONNECTION,
+        .forwarding = {.way = WAY_HERE},
         .handler = cluster_command_readwrite,
         .since = "3.0.0",
         .summary = "Undo READONLY.",

@@ -74,6 +74,13 @@ enum session_reply_mode {
     SESSION_REPLY_SKIPPING
 };
 
+/* CLIENT MAINT_NOTIFICATIONS (cluster/routing/notifications.c). */
+enum session_maintenance {
+    MAINTENANCE_OFF,
+    MAINTENANCE_ON,
+    MAINTENANCE_ANNOUNCED, /* The client has got SMIGRATING, and is owed SMIGRATED. */
+};
+
 /* SCRIPT DEBUG: what becomes of its next EVAL. */
 enum session_debugging {
     SESSION_DEBUGS_NOTHING,
@@ -96,19 +103,20 @@ struct session {
     struct buffer behind;
     struct push_queue *pushes; /* Its worker's; set by the host. NULL: it has no client. */
     uint32_t db;
-    uint8_t kind;       /* enum session_kind */
-    uint8_t access;     /* enum session_access */
-    uint8_t block;      /* enum session_block */
-    uint8_t reply_mode; /* enum session_reply_mode */
-    uint8_t debugging;  /* enum session_debugging */
-    uint8_t durability; /* CLIENT DURABILITY; see DURABILITY_DEFAULT. */
+    uint8_t kind;        /* enum session_kind */
+    uint8_t access;      /* enum session_access */
+    uint8_t block;       /* enum session_block */
+    uint8_t reply_mode;  /* enum session_reply_mode */
+    uint8_t debugging;   /* enum session_debugging */
+    uint8_t maintenance; /* enum session_maintenance */
+    uint8_t durability;  /* CLIENT DURABILITY; see DURABILITY_DEFAULT. */
 
     bool is_authenticated; /* Has shown a password, or its user needed none when it came. */
     bool is_readonly;      /* READONLY */
     bool is_asking;        /* ASKING: for the next command */
     bool is_aof_base;      /* Its commands describe the state at a rewrite, not changes. */
     bool is_of_valkey;     /* Valkey wrote this stream or file, and meant its own modules. */
-    bool is_dry_run;       /* A write with COMMAND_SPLITS only checks its arguments and keys. */
+    bool is_dry_run;       /* A split write (needs_probe) only checks its arguments and keys. */
     bool is_no_evict;
     bool is_no_touch;
     bool takes_redirects;  /* CLIENT CAPA redirect: a replica may send it to the primary. */
@@ -120,6 +128,7 @@ struct session {
     bool is_answering; /* Its command runs: a reply may be half written. */
     bool is_in_steps;  /* Several commands write one reply (forward/steps.c). */
     bool has_written;  /* Its current transaction or script has called a write command. */
+    bool has_blocked;  /* One of its commands has waited for keys. */
     bool close_after_reply;
     bool close_now;
     _Atomic bool is_dirty; /* A watched key has changed; set by the thread that changes it. */

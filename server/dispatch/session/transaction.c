@@ -202,6 +202,7 @@ const struct command transaction_commands[] = {
         .flags = COMMAND_NO_SCRIPT | COMMAND_LOADING | COMMAND_STALE | COMMAND_FAST |
                  COMMAND_ALLOW_BUSY | COMMAND_TRANSACTION,
         .categories = CATEGORY_TRANSACTION,
+        .forwarding = {.may_travel = true},
         .handler = multi,
         .since = "1.2.0",
         .summary = "Starts a transaction: following commands are queued until EXEC",
@@ -215,6 +216,7 @@ const struct command transaction_commands[] = {
         .flags = COMMAND_NO_SCRIPT | COMMAND_LOADING | COMMAND_STALE | COMMAND_SKIP_SLOWLOG |
                  COMMAND_TRANSACTION,
         .categories = CATEGORY_TRANSACTION,
+        .forwarding = {.way = WAY_EXEC},
         .handler = exec,
         .since = "1.2.0",
         .summary = "Runs all queued commands of the transaction",
@@ -242,6 +244,7 @@ const struct command transaction_commands[] = {
                  COMMAND_ALLOW_BUSY | COMMAND_TRANSACTION,
         .categories = CATEGORY_TRANSACTION,
         .keys = KEYS_RANGE(1, -1, 1, KEY_RO),
+        .forwarding = {.way = WAY_WATCH, .is_repeatable = true},
         .handler = watch,
         .since = "2.2.0",
         .summary = "Makes the next EXEC fail if one of the keys changes before it",
@@ -256,6 +259,7 @@ const struct command transaction_commands[] = {
         .flags =
             COMMAND_NO_SCRIPT | COMMAND_LOADING | COMMAND_STALE | COMMAND_FAST | COMMAND_ALLOW_BUSY,
         .categories = CATEGORY_TRANSACTION,
+        .forwarding = {.may_travel = true},
         .handler = unwatch,
         .since = "2.2.0",
         .summary = "Forgets all watched keys of this connection",

@@ -67,8 +67,8 @@ static const struct argument client_setinfo_arguments[] = {
     {.name = NULL},
 };
 
-static const char *const client_setinfo_tips[] = {"request_policy:all_nodes",
-                                                  "response_policy:all_succeeded", NULL};
+static const char *const all_nodes_tips[] = {"request_policy:all_nodes",
+                                             "response_policy:all_succeeded", NULL};
 
 static const char *const client_info_tips[] = {"nondeterministic_output", NULL};
 
@@ -253,6 +253,7 @@ static const struct command client_subcommands[] = {
         .class = COMMAND_CLASS_CLIENT,
         .flags = COMMAND_LOADING | COMMAND_NO_SCRIPT | COMMAND_STALE,
         .categories = CATEGORY_CONNECTION,
+        .forwarding = {.sets_tracking = true},
         .handler = client_tracking,
         .classify = client_tracking_classify,
         .container = "client",
@@ -287,6 +288,7 @@ static const struct command client_subcommands[] = {
         .summary = "Give this connection a name",
         .complexity = "O(1)",
         .arguments = client_setname_arguments,
+        .tips = all_nodes_tips,
     },
     {
         .name = "setinfo",
@@ -301,7 +303,7 @@ static const struct command client_subcommands[] = {
         .summary = "Record client library name or version on the connection",
         .complexity = "O(1)",
         .arguments = client_setinfo_arguments,
-        .tips = client_setinfo_tips,
+        .tips = all_nodes_tips,
     },
     {
         .name = "id",
@@ -364,6 +366,7 @@ static const struct command client_subcommands[] = {
         .group = GROUP_CONNECTION,
         .flags = COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_SCRIPT | COMMAND_STALE,
         .categories = CATEGORY_CONNECTION,
+        .forwarding = {.way = WAY_ALL, .merge = MERGE_LINES, .is_repeatable = true},
         .handler = client_list,
         .container = "client",
         .since = "2.4.0",
@@ -378,6 +381,7 @@ static const struct command client_subcommands[] = {
         .group = GROUP_CONNECTION,
         .flags = COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_SCRIPT | COMMAND_STALE,
         .categories = CATEGORY_CONNECTION,
+        .forwarding = {.way = WAY_ALL, .merge = MERGE_FOUND},
         .handler = client_kill_command,
         .container = "client",
         .since = "2.4.0",
@@ -447,6 +451,7 @@ static const struct command client_subcommands[] = {
         .group = GROUP_CONNECTION,
         .flags = COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_SCRIPT | COMMAND_STALE,
         .categories = CATEGORY_CONNECTION,
+        .forwarding = {.way = WAY_SHARDS, .is_repeatable = true},
         .handler = client_pause,
         .container = "client",
         .since = "2.9.50",
@@ -460,6 +465,7 @@ static const struct command client_subcommands[] = {
         .group = GROUP_CONNECTION,
         .flags = COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_SCRIPT | COMMAND_STALE,
         .categories = CATEGORY_CONNECTION,
+        .forwarding = {.way = WAY_ALL},
         .handler = client_unpause,
         .container = "client",
         .since = "6.2.0",
@@ -472,6 +478,7 @@ static const struct command client_subcommands[] = {
         .group = GROUP_CONNECTION,
         .flags = COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_SCRIPT | COMMAND_STALE,
         .categories = CATEGORY_CONNECTION,
+        .forwarding = {.way = WAY_ALL, .merge = MERGE_MOST},
         .handler = client_unblock,
         .container = "client",
         .since = "5.0.0",
@@ -503,6 +510,7 @@ const struct command connection_commands[] = {
         .class = COMMAND_CLASS_CLIENT,
         .flags = COMMAND_FAST,
         .categories = CATEGORY_CONNECTION,
+        .forwarding = {.may_travel = true},
         .handler = connection_ping,
         .since = "1.0.0",
         .summary = "Liveness check, may echo a message",
@@ -517,6 +525,7 @@ const struct command connection_commands[] = {
         .class = COMMAND_CLASS_CLIENT,
         .flags = COMMAND_FAST | COMMAND_LOADING | COMMAND_STALE,
         .categories = CATEGORY_CONNECTION,
+        .forwarding = {.may_travel = true},
         .handler = connection_echo,
         .since = "1.0.0",
         .summary = "Send the argument back",
@@ -531,6 +540,7 @@ const struct command connection_commands[] = {
         .flags = COMMAND_FAST | COMMAND_LOADING | COMMAND_STALE,
         .categories = CATEGORY_CONNECTION,
         .databases = DATABASES_FIRST,
+        .forwarding = {.may_travel = true},
         .handler = connection_select,
         .since = "1.0.0",
         .summary = "Switch database",

@@ -142,6 +142,7 @@ bool replica_can_run(struct replica *replica, struct bytes next) {
     if (known >= next.len) return true;
     replica->screened_offset = offset + next.len;
     replica->screen.features = runs_modules(replica) ? RDB_FEATURES_OF_MODULES : 0;
+    replica->screen.commands = replica->replication->modules->commands;
     replica->screen.find_lacking = find_lacking;
     if (screen_feed(&replica->screen, replica->peer.kind, bytes_from(next, known))) return true;
     const char *refusal = replica_refusal(replica);

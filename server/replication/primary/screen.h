@@ -10,18 +10,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "server/base/bytes.h"
-
-/* What a replica is, as far as its REPLCONF tells. Of two answers the later in this list counts. */
-enum replica_kind {
-    REPLICA_KIND_OLD,       /* Redis up to 7.4, Valkey up to 8.1, and tools. */
-    REPLICA_KIND_REDIS_8_0, /* A REPLICA_KIND_REDIS that has failed to load RDB 13 or 14. */
-    REPLICA_KIND_REDIS,     /* From 8.0 on. It does not tell its version, and is taken for 8.8. */
-    REPLICA_KIND_VALKEY,    /* From 9.0 on. */
-    REPLICA_KIND_DUNLIN_0_1,
-    REPLICA_KIND_DUNLIN_0_2,
-    REPLICA_KIND_DUNLIN,
-};
+#include "server/command/command.h"
 
 enum { SCREEN_HEAD_BYTES = 24, SCREEN_TAIL_BYTES = 10 };
 
@@ -31,8 +20,9 @@ struct screen_word {
     uint8_t tail[SCREEN_TAIL_BYTES];
 };
 
-/* All-zero: at the start of a command. */
+/* With only `commands` set: at the start of a command. */
 struct screen {
+    const struct command_table *commands;
     unsigned features; /* The RDB_FEATURES_OF_MODULES that the replica is known to have. */
     /* Judges the commands with a dot in their name: returns the name if it needs more than `features`,
      * or else NULL. Without this function they pass. */
@@ -40,11 +30,11 @@ struct screen {
 
     enum { SCREEN_AT_LINE, SCREEN_IN_LINE, SCREEN_IN_WORD } state;
     uint8_t line_type;
-    uint64_t number;                /* Of the line. */
-    uint64_t left;                  /* Bytes of the word. */
-    uint64_t index;                 /* Of the word in its command. */
-    const struct screen_rule *rule; /* NULL: the command's other words do not matter. */
-    uint64_t fields_end; /* Index of the last field or value of HSETEX; 0: not known yet. */
+    uint64_t number;           /* Of the line. */
+    uint64_t left;             /* Bytes of the word. */
+    uint64_t index;            /* Of the word in its command. */
+    const struct command *row; /* NULL: the command's other words do not matter. */
+    uint64_t fields_end;       /* Index of the last field or value of HSETEX; 0: not known yet. */
     struct screen_word word;
     struct screen_word previous;
     const char *refused; /* The name of the command, once one is found. */

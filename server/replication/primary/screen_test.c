@@ -2,13 +2,16 @@
 
 #include "server/base/buffer.h"
 #include "server/base/words.h"
+#include "server/dispatch/module.h"
 #include "server/replication/primary/screen.h"
+#include "server/script/script.h"
+#include "server/types/registry.h"
 
 /* Feeds a PING and the command byte by byte, without the command's last byte. */
-static bool passes(enum replica_kind kind, const char *line) {
+static bool passes(const struct command_table *commands, enum replica_kind kind, const char *line) {
     struct words words = {0};
     struct buffer stream = {0};
-    struct screen screen = {0};
+    struct screen screen = {.commands = commands};
     cr_assert_eq(words_split(&words, bytes_of_text(line), 32), STATUS_OK);
     buffer_append_format(&stream, "*1\r\n$4\r\nPING\r\n\n*%zu\r\n", (size_t)words.count);
     for (size_t i = 0; i < words.count; i++) {
@@ -56,9 +59,14 @@ Test(screen, refuses_what_a_kind_lacks_and_nothing_else) {
         {"FUNCTION RESTORE \"\\xf5\\x01v\\x50\\x00checksum\"", "---yyyy"},
         {"FUNCTION LOAD \"#!lua name=a long enough\"", "yyyyyyy"},
     };
+    struct command_table *commands = command_table_create();
+    registry_add_commands(commands);
+    for (const struct command *const *rows = script_module.commands; *rows != NULL; rows++)
+        command_table_add(commands, *rows);
     for (size_t i = 0; i < ARRAY_COUNT(cases); i++) {
         for (enum replica_kind kind = 0; kind <= REPLICA_KIND_DUNLIN; kind++)
-            cr_assert_eq(passes(kind, cases[i].line), cases[i].kinds[kind] == 'y', "%s for kind %d",
-                         cases[i].line, (int)kind);
+            cr_assert_eq(passes(commands, kind, cases[i].line), cases[i].kinds[kind] == 'y',
+                         "%s for kind %d", cases[i].line, (int)kind);
     }
+    command_table_destroy(commands);
 }

@@ -158,6 +158,14 @@ static const struct argument setbit_arguments[] = {
     {.name = NULL},
 };
 
+static const struct newer_option newer_bitop_options[] = {
+    {"DIFF", IN_REDIS_8_8 | IN_DUNLIN_0_2},
+    {"DIFF1", IN_REDIS_8_8 | IN_DUNLIN_0_2},
+    {"ANDOR", IN_REDIS_8_8 | IN_DUNLIN_0_2},
+    {"ONE", IN_REDIS_8_8 | IN_DUNLIN_0_2},
+    {NULL, 0},
+};
+
 const struct command bitmap_commands[] = {
     {
         .name = "bitcount",
@@ -219,6 +227,7 @@ const struct command bitmap_commands[] = {
                   .last = -1,
                   .step = 1,
                   .flags = KEY_RO | KEY_ACCESS}},
+        .replicas = {.first = 1, .end = OPTIONS_ONLY_FIRST, .options = newer_bitop_options},
         .handler = bitmap_bitop,
         .since = "2.6.0",
         .summary = "Combine strings bit by bit into a destination key.",

@@ -112,8 +112,8 @@ static const struct command_history pttl_history[] = {
     {.version = NULL},
 };
 
-static const char *const randomkey_tips[] = {"nondeterministic_output", "request_policy:all_shards",
-                                             NULL};
+static const char *const randomkey_tips[] = {"request_policy:all_shards", "response_policy:special",
+                                             "nondeterministic_output", NULL};
 
 static const struct argument rename_arguments[] = {
     {.name = "key", .kind = ARGUMENT_KEY},
@@ -176,7 +176,8 @@ static const struct command_history scan_history[] = {
     {.version = NULL},
 };
 
-static const char *const scan_tips[] = {"nondeterministic_output", "request_policy:special", NULL};
+static const char *const scan_tips[] = {"nondeterministic_output", "request_policy:special",
+                                        "response_policy:special", NULL};
 
 static const struct argument swapdb_arguments[] = {
     {.name = "index1", .kind = ARGUMENT_INTEGER},
@@ -289,6 +290,7 @@ const struct command generic_commands[] = {
         .class = COMMAND_CLASS_EXCLUSIVE,
         .flags = COMMAND_READONLY | COMMAND_FAST,
         .categories = CATEGORY_KEYSPACE,
+        .forwarding = {.way = WAY_SHARDS, .merge = MERGE_SUM, .covers_keys = true},
         .handler = generic_dbsize,
         .since = "1.0.0",
         .summary = "Key count of the selected database.",
@@ -303,6 +305,7 @@ const struct command generic_commands[] = {
         .flags = COMMAND_WRITE,
         .categories = CATEGORY_KEYSPACE,
         .keys = KEYS_RANGE(1, -1, 1, KEY_RM | KEY_DELETE),
+        .forwarding = {.way = WAY_SPLIT, .merge = MERGE_SUM},
         .handler = generic_del,
         .since = "1.0.0",
         .summary = "Remove keys; lazyfree-lazy-user-del decides whether values are freed in the "
@@ -335,6 +338,7 @@ const struct command generic_commands[] = {
         .flags = COMMAND_READONLY | COMMAND_FAST,
         .categories = CATEGORY_KEYSPACE,
         .keys = KEYS_RANGE(1, -1, 1, KEY_RO),
+        .forwarding = {.way = WAY_SPLIT, .merge = MERGE_SUM},
         .handler = generic_exists,
         .since = "1.0.0",
         .summary = "How many of the given keys are present.",
@@ -395,6 +399,7 @@ const struct command generic_commands[] = {
         .flags = COMMAND_WRITE,
         .categories = CATEGORY_DANGEROUS | CATEGORY_KEYSPACE,
         .databases = DATABASES_ALL,
+        .forwarding = {.way = WAY_SHARDS, .covers_keys = true},
         .handler = generic_flushall,
         .since = "1.0.0",
         .summary = "Empty every database.",
@@ -410,6 +415,7 @@ const struct command generic_commands[] = {
         .class = COMMAND_CLASS_EXCLUSIVE,
         .flags = COMMAND_WRITE,
         .categories = CATEGORY_DANGEROUS | CATEGORY_KEYSPACE,
+        .forwarding = {.way = WAY_SHARDS, .covers_keys = true},
         .handler = generic_flushdb,
         .since = "1.0.0",
         .summary = "Empty the selected database.",
@@ -425,6 +431,7 @@ const struct command generic_commands[] = {
         .class = COMMAND_CLASS_EXCLUSIVE,
         .flags = COMMAND_READONLY | COMMAND_TOUCHES_ARBITRARY_KEYS,
         .categories = CATEGORY_DANGEROUS | CATEGORY_KEYSPACE,
+        .forwarding = {.way = WAY_SHARDS, .merge = MERGE_JOIN, .covers_keys = true},
         .handler = generic_keys,
         .find_slots = generic_keys_slots,
         .since = "1.0.0",
@@ -538,6 +545,7 @@ const struct command generic_commands[] = {
         .class = COMMAND_CLASS_EXCLUSIVE,
         .flags = COMMAND_READONLY | COMMAND_TOUCHES_ARBITRARY_KEYS,
         .categories = CATEGORY_KEYSPACE,
+        .forwarding = {.way = WAY_SHARDS, .merge = MERGE_ANY, .covers_keys = true},
         .handler = generic_randomkey,
         .since = "1.0.0",
         .summary = "Any key name of the database.",
@@ -589,6 +597,7 @@ const struct command generic_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_DENY_OOM | COMMAND_USES_CLOCK,
         .categories = CATEGORY_DANGEROUS | CATEGORY_KEYSPACE,
         .keys = KEYS_AT(1, KEY_OW | KEY_UPDATE),
+        .replicas = {.payload = 3},
         .handler = generic_restore,
         .since = "2.6.0",
         .summary = "Create a key from a DUMP payload.",
@@ -606,6 +615,7 @@ const struct command generic_commands[] = {
             COMMAND_WRITE | COMMAND_DENY_OOM | COMMAND_ASKING | COMMAND_SYSTEM | COMMAND_USES_CLOCK,
         .categories = CATEGORY_DANGEROUS | CATEGORY_KEYSPACE,
         .keys = KEYS_AT(1, KEY_OW | KEY_UPDATE),
+        .replicas = {.payload = 3},
         .handler = generic_restore,
         .since = "3.0.0",
         .summary = "RESTORE with an implied ASKING, used by cluster moves.",
@@ -621,6 +631,7 @@ const struct command generic_commands[] = {
         .class = COMMAND_CLASS_EXCLUSIVE,
         .flags = COMMAND_READONLY | COMMAND_TOUCHES_ARBITRARY_KEYS,
         .categories = CATEGORY_KEYSPACE,
+        .forwarding = {.way = WAY_SCAN},
         .handler = generic_scan,
         .find_slots = generic_scan_slots,
         .since = "2.8.0",
@@ -638,6 +649,7 @@ const struct command generic_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST,
         .categories = CATEGORY_DANGEROUS | CATEGORY_KEYSPACE,
         .databases = DATABASES_FIRST_AND_SECOND,
+        .forwarding = {.refusal = "ERR SWAPDB is not allowed in cluster mode"},
         .handler = generic_swapdb,
         .since = "4.0.0",
         .summary = "Exchange the contents of two databases.",
@@ -652,6 +664,7 @@ const struct command generic_commands[] = {
         .flags = COMMAND_READONLY | COMMAND_FAST,
         .categories = CATEGORY_KEYSPACE,
         .keys = KEYS_RANGE(1, -1, 1, KEY_RO),
+        .forwarding = {.way = WAY_SPLIT, .merge = MERGE_SUM},
         .handler = generic_touch,
         .since = "3.2.1",
         .summary = "Refresh access time, counting present keys.",
@@ -697,6 +710,7 @@ const struct command generic_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST,
         .categories = CATEGORY_KEYSPACE,
         .keys = KEYS_RANGE(1, -1, 1, KEY_RM | KEY_DELETE),
+        .forwarding = {.way = WAY_SPLIT, .merge = MERGE_SUM},
         .handler = generic_unlink,
         .since = "4.0.0",
         .summary = "Remove keys, freeing values in the background.",

@@ -215,6 +215,9 @@ static const struct argument geosearchstore_arguments[] = {
     {.name = NULL},
 };
 
+static const struct newer_option newer_geo_options[] = {{"BYPOLYGON", IN_VALKEY | IN_DUNLIN_0_1},
+                                                        {NULL, 0}};
+
 const struct command geo_commands[] = {
     {
         .name = "geoadd",
@@ -386,6 +389,7 @@ const struct command geo_commands[] = {
         .categories = CATEGORY_GEO,
         .keys = {{.begin = KEY_BEGIN_INDEX, .index = 1, .step = 1, .flags = KEY_OW | KEY_UPDATE},
                  {.begin = KEY_BEGIN_INDEX, .index = 2, .step = 1, .flags = KEY_RO | KEY_ACCESS}},
+        .replicas = {.first = 3, .options = newer_geo_options},
         .handler = geo_geosearchstore,
         .since = "6.2.0",
         .summary = "Save the points inside a circle, box or polygon.",

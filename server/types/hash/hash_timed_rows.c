@@ -115,6 +115,9 @@ static const struct argument hsetex_arguments[] = {
     {.name = NULL},
 };
 
+static const struct newer_option newer_hsetex_options[] = {
+    {"NX", IN_VALKEY | IN_DUNLIN_0_1}, {"XX", IN_VALKEY | IN_DUNLIN_0_1}, {NULL, 0}};
+
 const struct command hash_timed_commands[] = {
     {
         .name = "hexpire",
@@ -124,6 +127,7 @@ const struct command hash_timed_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_USES_CLOCK,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_UPDATE),
+        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1},
         .handler = hash_hexpire,
         .since = "9.0.0",
         .summary = "Expire fields after a time in seconds",
@@ -138,6 +142,7 @@ const struct command hash_timed_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_USES_CLOCK,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_UPDATE),
+        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1},
         .handler = hash_hexpireat,
         .since = "9.0.0",
         .summary = "Expire fields at a Unix time in seconds",
@@ -166,6 +171,7 @@ const struct command hash_timed_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_ACCESS | KEY_DELETE),
+        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1},
         .handler = hash_hgetdel,
         .since = "9.1.0",
         .summary = "Read fields and delete them",
@@ -180,6 +186,7 @@ const struct command hash_timed_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_USES_CLOCK,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_ACCESS | KEY_UPDATE),
+        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1},
         .handler = hash_hgetex,
         .since = "9.0.0",
         .summary = "Read fields and change their expiry",
@@ -194,6 +201,7 @@ const struct command hash_timed_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_UPDATE),
+        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1},
         .handler = hash_hpersist,
         .since = "9.0.0",
         .summary = "Remove the expiry time of hash fields",
@@ -208,6 +216,7 @@ const struct command hash_timed_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_USES_CLOCK,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_UPDATE),
+        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1},
         .handler = hash_hpexpire,
         .since = "9.0.0",
         .summary = "Expire fields after a time in milliseconds",
@@ -222,6 +231,7 @@ const struct command hash_timed_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST | COMMAND_USES_CLOCK,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_UPDATE),
+        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1},
         .handler = hash_hpexpireat,
         .since = "9.0.0",
         .summary = "Expire fields at a Unix time in milliseconds",
@@ -264,6 +274,10 @@ const struct command hash_timed_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_DENY_OOM | COMMAND_FAST | COMMAND_USES_CLOCK,
         .categories = CATEGORY_HASH,
         .keys = KEYS_AT(1, KEY_RW | KEY_INSERT),
+        .replicas = {.kinds = IN_REDIS_8_0 | IN_VALKEY | IN_DUNLIN_0_1,
+                     .first = 2,
+                     .end = OPTIONS_TO_FIELDS,
+                     .options = newer_hsetex_options},
         .handler = hash_hsetex,
         .since = "9.0.0",
         .summary = "Write fields together with their expiry",

@@ -225,6 +225,12 @@ static const struct argument xgroup_setid_arguments[] = {
     {.name = NULL},
 };
 
+static const struct newer_option newer_stream_options[] = {
+    {"KEEPREF", IN_REDIS_8_8 | IN_DUNLIN_0_2},  {"DELREF", IN_REDIS_8_8 | IN_DUNLIN_0_2},
+    {"ACKED", IN_REDIS_8_8 | IN_DUNLIN_0_2},    {"IDMP", IN_REDIS_8_8 | IN_DUNLIN_0_2},
+    {"IDMPAUTO", IN_REDIS_8_8 | IN_DUNLIN_0_2}, {NULL, 0},
+};
+
 static const struct command xgroup_subcommands[] = {
     {
         .name = "create",
@@ -529,6 +535,7 @@ const struct command stream_commands[] = {
                   .index = 1,
                   .step = 1,
                   .flags = KEY_RW | KEY_UPDATE | KEY_DELETE}},
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN_0_2},
         .handler = stream_xackdel,
         .since = "8.2.0",
         .summary = "Mark entries as processed by a group, and delete them.",
@@ -547,6 +554,7 @@ const struct command stream_commands[] = {
                   .step = 1,
                   .flags = KEY_RW | KEY_UPDATE,
                   .notes = "UPDATE instead of INSERT because of the optional trimming feature"}},
+        .replicas = {.first = 2, .end = OPTIONS_TO_ENTRY_ID, .options = newer_stream_options},
         .handler = stream_xadd,
         .since = "5.0.0",
         .summary = "Append an entry, may trim.",
@@ -577,6 +585,7 @@ const struct command stream_commands[] = {
         .flags = COMMAND_FAST | COMMAND_WRITE,
         .categories = CATEGORY_STREAM,
         .keys = {{.begin = KEY_BEGIN_INDEX, .index = 1, .step = 1, .flags = KEY_RW | KEY_UPDATE}},
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN_0_2},
         .handler = stream_xcfgset,
         .since = "8.6.0",
         .summary = "Set how long and how many ids of producers are kept.",
@@ -620,6 +629,7 @@ const struct command stream_commands[] = {
         .flags = COMMAND_FAST | COMMAND_WRITE,
         .categories = CATEGORY_STREAM,
         .keys = {{.begin = KEY_BEGIN_INDEX, .index = 1, .step = 1, .flags = KEY_RW | KEY_DELETE}},
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN_0_2},
         .handler = stream_xdelex,
         .since = "8.2.0",
         .summary = "Delete entries, with a rule for groups that need them.",
@@ -644,6 +654,7 @@ const struct command stream_commands[] = {
         .flags = COMMAND_DENY_OOM | COMMAND_FAST | COMMAND_WRITE,
         .categories = CATEGORY_STREAM,
         .keys = {{.begin = KEY_BEGIN_INDEX, .index = 1, .step = 1, .flags = KEY_RW | KEY_UPDATE}},
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN_0_2},
         .handler = stream_xidmprecord,
         .since = "8.6.2",
         .summary = "Note a producer's id for an existing entry.",
@@ -682,6 +693,7 @@ const struct command stream_commands[] = {
         .flags = COMMAND_FAST | COMMAND_WRITE,
         .categories = CATEGORY_STREAM,
         .keys = {{.begin = KEY_BEGIN_INDEX, .index = 1, .step = 1, .flags = KEY_RW | KEY_UPDATE}},
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN_0_2},
         .handler = stream_xnack,
         .since = "8.8.0",
         .summary = "Give pending entries back to their group.",
@@ -795,6 +807,7 @@ const struct command stream_commands[] = {
         .flags = COMMAND_WRITE,
         .categories = CATEGORY_STREAM,
         .keys = {{.begin = KEY_BEGIN_INDEX, .index = 1, .step = 1, .flags = KEY_RW | KEY_DELETE}},
+        .replicas = {.first = 2, .options = newer_stream_options},
         .handler = stream_xtrim,
         .since = "5.0.0",
         .summary = "Drop old entries by count or minimum id.",

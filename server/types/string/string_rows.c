@@ -134,9 +134,6 @@ static const struct argument msetex_arguments[] = {
 static const char *const mset_tips[] = {"request_policy:multi_shard",
                                         "response_policy:all_succeeded", NULL};
 
-static const char *const msetnx_tips[] = {"request_policy:multi_shard", "response_policy:agg_min",
-                                          NULL};
-
 static const struct argument psetex_arguments[] = {
     {.name = "key", .kind = ARGUMENT_KEY},
     {.name = "milliseconds", .kind = ARGUMENT_INTEGER},
@@ -208,6 +205,14 @@ static const struct argument setrange_arguments[] = {
     {.name = NULL},
 };
 
+static const struct newer_option newer_set_options[] = {
+    {"IFEQ", IN_REDIS_8_8 | IN_VALKEY | IN_DUNLIN_0_1},
+    {"IFNE", IN_REDIS_8_8 | IN_DUNLIN_0_2},
+    {"IFDEQ", IN_REDIS_8_8 | IN_DUNLIN_0_2},
+    {"IFDNE", IN_REDIS_8_8 | IN_DUNLIN_0_2},
+    {NULL, 0},
+};
+
 const struct command string_commands[] = {
     {
         .name = "append",
@@ -260,6 +265,7 @@ const struct command string_commands[] = {
         .categories = CATEGORY_STRING,
         .keys = KEYS_AT(1, KEY_RW | KEY_DELETE | KEY_VARIABLE_FLAGS),
         .key_flags = string_delex_key_flags,
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN_0_2},
         .handler = string_delex,
         .since = "8.4.0",
         .summary = "Remove a key, optionally only if its value or digest does or does not equal an "
@@ -275,6 +281,7 @@ const struct command string_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_FAST,
         .categories = CATEGORY_STRING,
         .keys = KEYS_AT(1, KEY_RM | KEY_DELETE),
+        .replicas = {.kinds = IN_VALKEY | IN_DUNLIN_0_1},
         .handler = string_delifeq,
         .since = "9.0.0",
         .summary = "Remove a key whose value is equal to an argument",
@@ -422,6 +429,7 @@ const struct command string_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_DENY_OOM | COMMAND_FAST | COMMAND_USES_CLOCK,
         .categories = CATEGORY_STRING,
         .keys = KEYS_AT(1, KEY_RW | KEY_ACCESS | KEY_UPDATE),
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_DUNLIN_0_2},
         .handler = string_increx,
         .since = "8.8.0",
         .summary = "Add to a number within bounds and set its expiry time, in one step",
@@ -450,6 +458,7 @@ const struct command string_commands[] = {
         .flags = COMMAND_READONLY | COMMAND_FAST,
         .categories = CATEGORY_STRING,
         .keys = KEYS_RANGE(1, -1, 1, KEY_RO | KEY_ACCESS),
+        .forwarding = {.way = WAY_SPLIT, .merge = MERGE_BY_KEY},
         .handler = string_mget,
         .since = "1.0.0",
         .summary = "Read several strings",
@@ -465,6 +474,7 @@ const struct command string_commands[] = {
         .flags = COMMAND_WRITE | COMMAND_DENY_OOM,
         .categories = CATEGORY_STRING,
         .keys = KEYS_RANGE(1, -1, 2, KEY_OW | KEY_UPDATE),
+        .forwarding = {.way = WAY_SPLIT, .merge = MERGE_FIRST},
         .handler = string_mset,
         .since = "1.0.1",
         .summary = "Write several strings",
@@ -486,6 +496,7 @@ const struct command string_commands[] = {
                   .first_index = 1,
                   .step = 2,
                   .flags = KEY_OW | KEY_UPDATE}},
+        .replicas = {.kinds = IN_REDIS_8_8 | IN_VALKEY | IN_DUNLIN_0_1},
         .handler = string_msetex,
         .since = "9.1.0",
         .summary = "Write several strings with one expiry, or none of them",
@@ -506,7 +517,6 @@ const struct command string_commands[] = {
         .summary = "Write several strings only if none of the keys exists",
         .complexity = "O(N), N being the number of keys",
         .arguments = mset_arguments,
-        .tips = msetnx_tips,
     },
     {
         .name = "psetex",
@@ -535,6 +545,7 @@ const struct command string_commands[] = {
                   .step = 1,
                   .flags = KEY_RW | KEY_ACCESS | KEY_UPDATE | KEY_VARIABLE_FLAGS,
                   .notes = "RW and ACCESS due to the optional `GET` argument"}},
+        .replicas = {.first = 3, .options = newer_set_options},
         .handler = string_set,
         .key_flags = string_set_key_flags,
         .since = "1.0.0",

@@ -276,6 +276,9 @@ static const struct argument zscan_arguments[] = {
     {.name = NULL},
 };
 
+static const struct newer_option newer_aggregate_options[] = {
+    {"COUNT", IN_REDIS_8_8 | IN_DUNLIN_0_2}, {NULL, 0}};
+
 const struct command zset_commands[] = {
     {
         .name = "bzmpop",
@@ -491,6 +494,7 @@ const struct command zset_commands[] = {
                   .first_index = 1,
                   .step = 1,
                   .flags = KEY_RO | KEY_ACCESS}},
+        .replicas = {.first = 4, .options = newer_aggregate_options, .lead = "AGGREGATE"},
         .handler = zset_zinterstore,
         .since = "2.0.0",
         .summary = "Save a zset intersection.",
@@ -863,6 +867,7 @@ const struct command zset_commands[] = {
                   .first_index = 1,
                   .step = 1,
                   .flags = KEY_RO | KEY_ACCESS}},
+        .replicas = {.first = 4, .options = newer_aggregate_options, .lead = "AGGREGATE"},
         .handler = zset_zunionstore,
         .since = "2.0.0",
         .summary = "Save a zset union.",
