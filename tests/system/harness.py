@@ -145,6 +145,12 @@ class StartFailed(AssertionError):
     pass
 
 
+def awaits_loading(words):
+    """Valkey refuses these, too, while a new replica loads its snapshot. A test can't tell when that is."""
+    return words[0] == 'CLUSTER' and words[1] in (
+        'MEET', 'FORGET', 'REPLICATE', 'FAILOVER', 'RESET', 'SAVECONFIG', 'LINKS', 'REPLICAS', 'KEYSLOT', 'COUNTKEYSINSLOT')
+
+
 class Node:
     """A server process. `options` are lines of its configuration file: {name: value or list of values}."""
 
@@ -266,7 +272,14 @@ class Node:
         assert words[0].upper() not in ('WAIT', 'WAITAOF'), \
             '%s speaks of the writes of its own connection: send it where they were sent, or use wait_replicated' % words[0]
         with Connection(self.port, timeout=timeout) as connection:
-            return connection.call(*words)
+            deadline = time.monotonic() + timeout
+            while True:
+                try:
+                    return connection.call(*words)
+                except ReplyError as error:
+                    if error.code != 'LOADING' or not awaits_loading(words) or time.monotonic() > deadline:
+                        raise
+                time.sleep(0.02)
 
     def wait_replicated(self, *replicas, timeout=15.0):
         """Returns when the replicas have applied everything that was written here, by whomever."""
