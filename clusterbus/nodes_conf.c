@@ -194,7 +194,7 @@ void nodes_conf_write(const struct bus *bus, struct buffer *out) {
                              (unsigned long long)log->term);
     if (bus->gossip->cluster.is_agreed)
         buffer_append_format(out, " clusterId %llu", (unsigned long long)bus->gossip->cluster.id);
-    else if (bus->gossip->plan.is_forming)
+    else if (bus->gossip->cluster.id != 0)
         buffer_append_format(out, " proposedId %llu", (unsigned long long)bus->gossip->cluster.id);
     if (bus->gossip->plan.is_forming)
         buffer_append_format(out, " forming %d",

@@ -46,11 +46,11 @@ void cluster_id_fill(const struct bus *bus, struct wire_header *header) {
 
 /* ---- Agreement ---- */
 
-/* In a new cluster an owner must know after a restart what it has named: see bootstrap_yield. */
+/* Another owner may agree on what this node has named, so a proposal must outlast a restart. */
 static void propose(struct bus *bus, uint64_t id) {
     bus->gossip->cluster.id = id;
     bus->gossip->cluster.owes_news = true;
-    if (bus->gossip->plan.is_forming) bus_save_durably(bus);
+    bus_save_durably(bus);
 }
 
 static void agree(struct bus *bus, uint64_t id) {
