@@ -451,7 +451,8 @@ static void set_free(struct bus *bus, uint64_t ended) {
 /* An operator who ends the log for one shard has not given up the confirmed writes of the others. */
 static void remember_standing(struct bus *bus) {
     const struct topology_member *me = member_of(bus, &bus->myself->id);
-    if (me != NULL && !i_am_primary(bus) && my_shard(bus)->is_confirming)
+    if (me != NULL && (!i_am_primary(bus) || bus_awaits_successor(bus)) &&
+        my_shard(bus)->is_confirming)
         bus->gossip->data.out_of_sync_ms = me->standing == TOPOLOGY_IN_SYNC ? 0 : bus->now_ms;
 }
 

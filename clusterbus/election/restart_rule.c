@@ -9,8 +9,8 @@ enum restart_outcome restart_decide(const struct restart_facts *facts) {
         uint64_t limit_ms = facts->node_timeout_ms * ELECTION_TIMEOUTS + ELECTION_MS;
         return facts->yielded_ms < limit_ms ? RESTART_YIELD : RESTART_SERVE;
     }
-    return facts->is_replica_silent && facts->waited_ms < facts->node_timeout_ms ? RESTART_WAIT
-                                                                                 : RESTART_SERVE;
+    bool may_wait = facts->waited_ms < facts->node_timeout_ms || facts->may_lack_confirmed_writes;
+    return facts->is_replica_silent && may_wait ? RESTART_WAIT : RESTART_SERVE;
 }
 
 static uint64_t shared_of_branch(struct bus_history served, uint64_t id, uint64_t offset) {

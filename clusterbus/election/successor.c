@@ -76,6 +76,7 @@ void successor_end_wait(struct bus *bus) {
                 "There was nothing to load, and no replica has taken over: this node serves its "
                 "slots, without keys.");
     data->awaits_successor = false;
+    data->out_of_sync_ms = 0;
     role_set_data_origin(bus, DATA_OF_PRIMARY);
     message_broadcast_pong(bus, false);
     bus->wants_state = true;
@@ -97,6 +98,7 @@ void successor_run(struct bus *bus) {
     if (step_ms > STEP_MAX_MS) step_ms = STEP_MAX_MS;
     wait->run_ms = bus->now_ms;
     facts->node_timeout_ms = bus->config.node_timeout_ms;
+    facts->may_lack_confirmed_writes = bus->gossip->data.out_of_sync_ms != 0;
     facts->waited_ms += step_ms;
     if (wait->outcome == RESTART_YIELD && !state_is_doubtful(bus)) facts->yielded_ms += step_ms;
 

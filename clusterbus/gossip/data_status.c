@@ -85,6 +85,11 @@ void data_status_note(struct bus *bus, struct node *sender, const struct wire_me
     sender->tells_data = wire_find_data_status(message, &sender->data);
     if (sender->data.flags & WIRE_DATA_HAS_STOPPED && sender == bus->myself->primary)
         remember(bus, &bus->gossip->data.ended_id, sender->data.history.id);
+    /* A crash can come between the dump of a synchronisation and its note in nodes.conf. */
+    if (sender == bus->myself->primary && bus->facts.stream_number == 0 &&
+        bus->gossip->data.origin == DATA_OF_OTHERS && sender->data.history.id != 0 &&
+        sender->data.history.id == bus->facts.history.id)
+        role_set_data_origin(bus, DATA_OF_PRIMARY);
     note_hand_over(bus, sender, message->header.config_epoch);
     if (!was_undecided || sender->data.flags & WIRE_DATA_IS_UNDECIDED || !sender->claims_primary)
         return;

@@ -39,7 +39,7 @@ struct own_data {
     uint64_t ended_id;    /* A history whose primary has stopped cleanly. In nodes.conf. */
     bool has_stopped;
     uint64_t follow_number; /* Number of the last BECOME_REPLICA. */
-    /* When a log ended with this replica outside a confirming set; 0: it has caught up since. */
+    /* When a log ended with this node outside a confirming set; 0: it has caught up since. */
     uint64_t out_of_sync_ms;
 };
 

@@ -82,6 +82,7 @@ static void check_strangers(struct sim *sim, uint32_t node) {
 
 static void note_replicas(struct sim *sim, uint32_t node) {
     struct machine *machine = &sim->machines[node];
+    if (machine->server.has_synced && machine->server.replicates) machine->served_branch = 0;
     if (!machine->server.has_led || sim->options.node_count > SMALL_CLUSTER_MAX) return;
     machine->served_branch = machine->server.memory.branch;
     for (uint32_t i = 0; i < sim->options.node_count; i++) {

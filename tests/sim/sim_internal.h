@@ -253,7 +253,7 @@ struct machine {
     bool is_forced;        /* By such an order with FORCE or TAKEOVER, which may commit late. */
     bool is_forgotten;
     bool has_died_empty;    /* A synchronisation had deleted its data, and it may have said so. */
-    uint64_t served_branch; /* When it last led. */
+    uint64_t served_branch; /* When it last led; 0 if it has followed since. */
     uint64_t started_ms;
     bool has_stop_record, had_clean_stop;     /* On its disk; found there at its start. */
     bool has_answered_in_time[SIM_NODES_MAX]; /* Well within the node timeout after its start. */
