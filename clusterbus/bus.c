@@ -134,6 +134,8 @@ static void on_dataset_loaded(struct bus *bus, const struct bus_input *input) {
     check_origin(bus, input->loaded);
     bus->gossip->data.is_leftover = input->is_volatile;
     bus->gossip->data.is_from_log = input->loaded == BUS_LOADED_LOG;
+    if (input->log_history.id == bus->gossip->data.served.id)
+        bus->gossip->data.log_offset = input->log_history.offset;
     bus->elections->change_count = bus->facts.change_count;
     successor_await(bus, input->loaded, input->has_stopped_cleanly);
     agreement_start(bus, input->loaded, input->position);

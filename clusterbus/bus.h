@@ -146,6 +146,7 @@ struct bus_history {
 struct bus_facts {
     uint64_t repl_offset; /* Produced by a primary, or applied by a replica. */
     struct bus_history history;
+    uint64_t idle_bytes;   /* A replica's history ends with so many bytes that change no data. */
     uint64_t change_count; /* Differs after each change of the data. */
     /* On a primary: what a replica with all writes acknowledges. It lacks a GETACK at the end. */
     uint64_t full_offset;
@@ -350,6 +351,7 @@ struct bus_input {
     const struct bus_config *config; /* CONFIG */
     enum bus_loaded loaded;          /* DATASET_LOADED */
     struct bus_position position;    /* DATASET_LOADED: as the file tells it. */
+    struct bus_history log_history;  /* DATASET_LOADED: where an append-only file ends, if known. */
     bool has_stopped_cleanly;        /* DATASET_LOADED: as a primary that served. */
     bool is_volatile;                /* DATASET_LOADED: no option makes the server keep its data. */
     bool has_failed;                 /* LOG_WRITTEN */

@@ -22,9 +22,12 @@ void successor_await(struct bus *bus, enum bus_loaded loaded, bool has_stopped_c
         data->served = bus->facts.history; /* Also if this process ends before it serves. */
         bus_save_durably(bus);
     }
+    bool is_log = loaded == BUS_LOADED_LOG && data->log_offset != 0;
+    uint64_t offset = is_log ? data->log_offset : history_shared(data->served, bus->facts.history);
     struct restart_facts facts = {
-        .may_lack_writes = !has_stopped_cleanly && (is_lost || loaded == BUS_LOADED_SNAPSHOT),
-        .loaded_offset = is_lost ? 0 : history_shared(data->served, bus->facts.history),
+        .may_lack_writes =
+            !has_stopped_cleanly && (is_lost || is_log || loaded == BUS_LOADED_SNAPSHOT),
+        .loaded_offset = is_lost ? 0 : offset,
     };
     data->awaits_successor = has_place && (facts.may_lack_writes || i_am_bound(bus));
     data->chosen = (struct node_id){0};

@@ -18,7 +18,8 @@ struct bus_history data_history(const struct bus *bus) {
         return (struct bus_history){0};
     /* An append-only file that names no offset has an unknown part of the last history. */
     if (data->is_from_log && bus->facts.history.offset == 0)
-        return (struct bus_history){.id = data->served.id, .offset = 1};
+        return (struct bus_history){.id = data->served.id,
+                                    .offset = data->log_offset > 0 ? data->log_offset : 1};
     return bus->facts.history;
 }
 
@@ -42,6 +43,9 @@ bool data_status_for(const struct bus *bus, const struct node *to, struct wire_d
     if (to == bus->myself->primary && my_primary_link(bus) != BUS_PRIMARY_LINKED &&
         bus->host.key_count(bus->host.context) == 0)
         out->flags |= WIRE_DATA_IS_EMPTY;
+    /* Pings are no continuation. */
+    if (to == bus->myself->primary && out->history.offset > bus->facts.idle_bytes)
+        out->history.offset -= bus->facts.idle_bytes;
     /* The primary's own record of its stop is gone if its whole folder was restored. */
     if (to == bus->myself->primary && out->history.id == data->ended_id)
         out->history = (struct bus_history){0};

@@ -28,8 +28,10 @@ enum data_origin {
 struct own_data {
     enum data_origin origin; /* In nodes.conf, unless it is the first start. */
     bool has_loaded_keys;
+    bool has_nothing;          /* It found no files at its start, and has got no data since. */
     bool is_leftover;          /* Loaded from a file that no option keeps up to date. */
     bool is_from_log;          /* Loaded from an append-only file, and not fed since. */
+    uint64_t log_offset;       /* How much of `served` that file has; 0: unknown. */
     struct bus_history served; /* The last that this node served or followed. In nodes.conf. */
     bool awaits_successor;     /* As a primary: a replica may have newer data. */
     struct node_id chosen;     /* The replica that is to take over then; zero: none. */

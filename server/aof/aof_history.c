@@ -37,9 +37,11 @@ void aof_note_history(struct aof *aof, const struct history_note *note) {
 void aof_repeat_history(struct aof *aof) {
     ASSERT_PARKED();
     aof->history.has_offset = false;
-    if (aof->history.has_own_writes) append_note(aof, &aof->history);
+    bool is_cluster = aof->made_of.modules->is_cluster;
+    if (aof->history.has_own_writes || (is_cluster && aof->history.id[0] != '\0'))
+        append_note(aof, &aof->history);
     uint64_t offset = journal_offset(aof->journal);
-    if (!aof->made_of.modules->is_cluster || offset == 0) return;
+    if (!is_cluster || offset == 0) return;
     struct buffer text = {0};
     buffer_append_format(&text, "%llu", (unsigned long long)offset);
     journal_annotate(aof->journal, OFFSET_PREFIX, buffer_view(&text));
@@ -62,4 +64,9 @@ uint64_t aof_offset_after_loaded(const struct aof *aof) {
 
 struct history_note aof_loaded_history(const struct aof *aof) {
     return aof->history;
+}
+
+uint64_t aof_loaded_end_offset(const struct aof *aof) {
+    if (aof->history.has_offset) return aof->history.offset > 0 ? aof->history.offset : 1;
+    return aof->has_positions ? aof->end_offset : 0;
 }

@@ -48,6 +48,8 @@ struct aof {
     bool has_loaded_changes;     /* An increment had a command, not only annotations. */
     struct history_note history; /* The last one that was loaded or noted. */
     uint64_t loaded_offset;      /* The last replication offset that the files named. */
+    uint64_t end_offset;         /* The replication offset at the end of the loaded files. */
+    bool has_positions;          /* The loaded files name each jump of that offset. */
 
     /* The files. The folder stays open, so the log stays in place when `dir` changes. */
     /* A thread that holds this lock does not ask for an exclusive section. */

@@ -48,6 +48,7 @@ struct load {
     int64_t checked_bytes;         /* mem_thread_bytes when the process was last measured. */
     uint64_t module_commands;      /* Those that were left out. */
     struct aof_position annotated; /* The last one, also if commands follow it. */
+    uint64_t named_at;             /* The place in this file that aof->end_offset belongs to. */
 };
 
 static enum status read_some(struct load *load, uint8_t *out, size_t cap, size_t *out_len) {
@@ -323,17 +324,25 @@ static enum status run_command(struct load *load, const struct aof_event *event)
                                                         event->offset});
 }
 
-/* Other annotations, and damaged ones, change nothing. */
-static void read_position(struct load *load, struct bytes text) {
+static void note_offset(struct load *load, uint64_t offset, uint64_t at) {
+    load->aof->end_offset = offset;
+    load->named_at = at;
+}
+
+/* Other annotations, and damaged ones, change nothing. The line ends at `end` in the file. */
+static void read_position(struct load *load, struct bytes text, uint64_t end) {
     if (!bytes_start_with(text, JOURNAL_POSITION_PREFIX)) return;
     text = bytes_from(text, strlen(JOURNAL_POSITION_PREFIX));
     const uint8_t *colon = memchr(text.data, ':', text.len);
     if (colon == NULL) return;
     size_t id_len = (size_t)(colon - text.data);
     struct aof_position position;
-    if (number_parse_u64(bytes_of(text.data, id_len), &position.term_id) &&
-        number_parse_u64(bytes_from(text, id_len + 1), &position.offset))
-        load->aof->loaded = load->annotated = position;
+    if (!number_parse_u64(bytes_of(text.data, id_len), &position.term_id) ||
+        !number_parse_u64(bytes_from(text, id_len + 1), &position.offset))
+        return;
+    load->aof->loaded = load->annotated = position;
+    load->aof->has_positions = position.offset != 0;
+    note_offset(load, position.offset, end);
 }
 
 static enum status read_unsharded(struct load *load, struct bytes text) {
@@ -345,7 +354,13 @@ static enum status read_unsharded(struct load *load, struct bytes text) {
     return STATUS_BAD_FORMAT;
 }
 
-static enum status read_annotation(struct load *load, struct bytes text) {
+static void note_history(struct load *load, uint64_t end) {
+    const struct history_note *note = &load->aof->history;
+    if (note->has_offset) note_offset(load, note->offset, end);
+    if (note->id[0] != '\0' && !note->has_own_writes) note_own_file(load);
+}
+
+static enum status read_annotation(struct load *load, struct bytes text, uint64_t end) {
     if (bytes_start_with(text, UNSHARDED_ANNOTATION))
         return read_unsharded(load, bytes_from(text, strlen(UNSHARDED_ANNOTATION)));
     if (bytes_start_with(text, SLOT_LABEL_ANNOTATION))
@@ -353,10 +368,10 @@ static enum status read_annotation(struct load *load, struct bytes text) {
                               bytes_from(text, strlen(SLOT_LABEL_ANNOTATION)));
     else if (bytes_equal_text(text, AOF_WRITER_ANNOTATION))
         note_writer(load, false);
-    else if (!aof_read_history(load->aof, text))
-        read_position(load, text);
-    else if (load->aof->history.id[0] != '\0' && !load->aof->history.has_own_writes)
-        note_own_file(load);
+    else if (aof_read_history(load->aof, text))
+        note_history(load, end);
+    else
+        read_position(load, text, end);
     return STATUS_OK;
 }
 
@@ -392,9 +407,13 @@ static enum status run_many(struct load *load, struct aof_reader *reader) {
         load->aof->made_of.modules->settings.snapshot->load_delay_us != 0)
         return STATUS_OK;
     load->replay_offset = aof_reader_valid_bytes(reader);
-    struct replay_result result = replay_run(load->replay, aof_reader_rest_view(reader));
+    struct bytes rest = aof_reader_rest_view(reader);
+    struct replay_result result = replay_run(load->replay, rest);
     if (result.used_bytes == 0) return STATUS_OK;
-    read_position(load, result.position);
+    if (result.position.len > 0) {
+        size_t line_end = (size_t)(result.position.data - rest.data) + result.position.len + 2;
+        read_position(load, result.position, load->replay_offset + line_end);
+    }
     note_commands(load, result.command_count);
     aof_reader_skip(reader, result.used_bytes);
     return result.needed_bytes > 0 ? refuse_size(load, result.needed_bytes) : load->replay_status;
@@ -406,7 +425,8 @@ static enum status run_events(struct load *load, struct aof_reader *reader,
     enum status status = STATUS_OK;
     do {
         *out_kind = aof_reader_next(reader, &event);
-        if (*out_kind == AOF_EVENT_ANNOTATION) status = read_annotation(load, event.text);
+        if (*out_kind == AOF_EVENT_ANNOTATION)
+            status = read_annotation(load, event.text, aof_reader_valid_bytes(reader));
         if (*out_kind == AOF_EVENT_COMMAND) status = run_command(load, &event);
         if (*out_kind == AOF_EVENT_COMMAND && status == STATUS_OK) status = run_many(load, reader);
         if (status == STATUS_OK) status = check_memory(load);
@@ -481,6 +501,7 @@ static enum status cut_tail(struct load *load, const struct aof_verdict *verdict
 static enum status judge(struct load *load, const struct aof_reader *reader) {
     struct aof_verdict verdict;
     aof_reader_end(reader, &verdict);
+    note_offset(load, load->aof->end_offset + verdict.valid_bytes - load->named_at, 0);
     if (verdict.outcome == AOF_COMPLETE)
         return load->has_zeros ? cut_tail(load, &verdict) : STATUS_OK;
     if (verdict.outcome == AOF_CORRUPT && load->is_last &&

@@ -9,6 +9,7 @@
 
 #include "server/base/check.h"
 #include "server/base/clock.h"
+#include "server/base/crc.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/cluster/confirmation.h"
@@ -302,6 +303,11 @@ void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64
     cluster->logged = (struct bus_position){term_id, offset};
 }
 
+void cluster_note_log_history(struct cluster *cluster, const char *id, uint64_t offset) {
+    cluster->log_history =
+        (struct bus_history){.id = crc64(0, bytes_of_text(id)), .offset = offset};
+}
+
 void cluster_note_restored(struct cluster *cluster, uint64_t term_id, uint64_t offset) {
     ASSERT_PARKED();
     struct replication *replication = cluster->made_of.modules->replication;
@@ -336,6 +342,7 @@ bool cluster_start(struct cluster *cluster, char *error, size_t cap) {
                                               .has_stopped_cleanly = cluster->has_stopped_cleanly,
                                               .is_volatile = replication_is_volatile(
                                                   cluster->made_of.modules->replication),
+                                              .log_history = cluster->log_history,
                                               .position = cluster->logged});
     memset(&cluster->changed_slots, 0xff, sizeof(cluster->changed_slots));
     cluster->has_changed_slots = true;

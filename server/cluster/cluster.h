@@ -126,7 +126,9 @@ void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded);
 void cluster_note_last_stop(struct cluster *cluster, bool was_clean, bool has_old_dump);
 /* Where the loaded file ends in its shard's history, if it tells (struct bus_position). */
 void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64_t offset);
-/* In place of both: an operator has replaced the files since this node stopped at that position.
+/* Where the loaded append-only file ends in the history with that replication id; 0: unknown. */
+void cluster_note_log_history(struct cluster *cluster, const char *id, uint64_t offset);
+/* In place of these: an operator has replaced the files since this node stopped at that position.
  * The data gets a later one, and a history of its own. Everything is parked. */
 void cluster_note_restored(struct cluster *cluster, uint64_t term_id, uint64_t offset);
 /* On a node that may have handed its slots over at its stop, so long ago; UINT64_MAX: its files

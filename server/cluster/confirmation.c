@@ -216,8 +216,9 @@ static void publish_position(struct cluster_confirmation *confirmation,
     _Static_assert(BUS_OFFSET_OF_SERVER == JOURNAL_OWN_OFFSET, "the offset is passed on as it is");
     if (update_position(&confirmation->position, position))
         replication_set_position(confirmation->replication, position.term_id, position.offset);
-    // A note follows each write to the file, so only confirming shards pay for it.
-    note_in_log(confirmation, is_confirming ? position : (struct bus_position){0});
+    // With a term a note follows each write to the file, so only confirming shards pay for it.
+    note_in_log(confirmation,
+                is_confirming ? position : (struct bus_position){0, BUS_OFFSET_OF_SERVER});
 }
 
 void cluster_confirmation_publish(struct cluster_confirmation *confirmation) {

@@ -136,8 +136,9 @@ struct cluster {
     bool has_stopped_cleanly, has_started_as_primary;
     bool may_hold_backup;  /* See cluster_note_last_stop. Changes while everything is parked. */
     uint64_t change_count; /* For the facts; under the lock. */
-    struct bus_position logged; /* At the end of the loaded file. */
-    bool is_new_node;           /* It has started without a nodes.conf. */
+    struct bus_position logged;     /* At the end of the loaded file. */
+    struct bus_history log_history; /* See cluster_note_log_history. */
+    bool is_new_node;               /* It has started without a nodes.conf. */
     const struct cluster_options *options;
     const struct cluster_drivers *drivers;
 

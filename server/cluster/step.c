@@ -164,6 +164,7 @@ struct bus_facts cluster_tell_facts(struct cluster *cluster) {
     struct bus_facts facts = {
         .repl_offset = from.offset,
         .history = {from.history.id, from.history.offset, from.parent.id, from.parent.offset},
+        .idle_bytes = from.idle_bytes,
         .change_count = cluster->change_count,
         .replicates = from.replicates,
         .follow_number = follow_number,

@@ -15,6 +15,7 @@
 /* A block with its header fills a size class of the allocator. */
 enum { BLOCK_BYTES = 64 * 1024, NO_DATABASE = -1 };
 #define NO_UNIT SIZE_MAX
+#define NO_OFFSET UINT64_MAX
 #define MULTI BYTES_LITERAL("*1\r\n$5\r\nMULTI\r\n")
 #define EXEC BYTES_LITERAL("*1\r\n$4\r\nEXEC\r\n")
 
@@ -76,6 +77,7 @@ struct journal {
     uint64_t told_offset;
     bool has_position;           /* The last such annotation has a term. */
     uint64_t annotated_position; /* The log position after the last such annotation. */
+    uint64_t annotated_offset;   /* The replication offset then; NO_OFFSET: this file has none. */
     /* The last unit could have used a window. Else the next one probably can't either, and an open
      * lock is dearer to take. */
     bool wants_window;
@@ -454,10 +456,20 @@ static void stamp_log(struct journal *journal) {
     buffer_append_format(&journal->log, "#TS:%llu\r\n", (unsigned long long)now_s);
 }
 
+/* False if the bytes of the log since the last annotation tell how far the stream has come. */
+static bool needs_offset(const struct journal *journal) {
+    if (journal->told_offset != JOURNAL_OWN_OFFSET || journal->last == NULL) return false;
+    return journal->annotated_offset == NO_OFFSET ||
+           journal_offset(journal) - journal->annotated_offset !=
+               journal_log_position(journal) - journal->annotated_position;
+}
+
 static void annotate_position(struct journal *journal) {
     bool revokes =
         journal->has_position && journal_log_position(journal) != journal->annotated_position;
-    if (LIKELY(journal->term_id == 0 && !revokes) || !journal_is_logged(journal)) return;
+    if (LIKELY(journal->term_id == 0 && !revokes && !needs_offset(journal)) ||
+        !journal_is_logged(journal))
+        return;
     journal->has_position = journal->term_id != 0;
     uint64_t offset =
         journal->told_offset == JOURNAL_OWN_OFFSET ? journal_offset(journal) : journal->told_offset;
@@ -466,6 +478,7 @@ static void annotate_position(struct journal *journal) {
                          (unsigned long long)journal->term_id, (unsigned long long)offset);
     atomic_fetch_add(&journal->log_position, journal->log.len - before);
     journal->annotated_position = journal_log_position(journal);
+    journal->annotated_offset = offset;
 }
 
 static void select_log_database(struct journal *journal, uint32_t db) {
@@ -510,6 +523,7 @@ void journal_open_log(struct journal *journal) {
     lock(journal);
     journal->log_database = NO_DATABASE;
     journal->log_stamp_s = 0;
+    journal->annotated_offset = NO_OFFSET;
     set_wanted(journal, JOURNAL_FOR_LOG, true);
     annotate_position(journal);
     unlock(journal);
@@ -538,6 +552,7 @@ void journal_forget_log_database(struct journal *journal) {
     lock(journal);
     journal->log_database = NO_DATABASE;
     journal->log_stamp_s = 0;
+    journal->annotated_offset = NO_OFFSET;
     annotate_position(journal);
     unlock(journal);
 }
@@ -556,7 +571,8 @@ uint64_t journal_log_position(const struct journal *journal) {
 
 struct journal_mark journal_take_log(struct journal *journal, struct buffer *out) {
     lock(journal);
-    if (journal_log_position(journal) != journal->annotated_position) annotate_position(journal);
+    if (journal->log.len > 0 && journal_log_position(journal) != journal->annotated_position)
+        annotate_position(journal);
     if (out->len == 0) {
         // Swaps the two buffers: nothing is copied, and both keep their memory.
         struct buffer empty = *out;

@@ -150,8 +150,11 @@ static bool load_log(struct command_modules *modules) {
     dispatcher_reset_stats(modules->dispatcher); // Loading does not count.
     note_origin(modules, origin_of_log(modules->aof));
     const struct aof_position end = aof_loaded_position(modules->aof);
-    if (modules->cluster != NULL)
+    if (modules->cluster != NULL) {
         cluster_note_log_position(modules->cluster, end.term_id, end.offset);
+        cluster_note_log_history(modules->cluster, aof_loaded_history(modules->aof).id,
+                                 aof_loaded_end_offset(modules->aof));
+    }
     replication_restore_from_log(modules->replication, will_follow(modules));
     const struct stored_data *stored = modules->stored_data;
     if (is_loaded && stored->last_stop.is_aof_replaced && !aof_is_empty(modules->aof))

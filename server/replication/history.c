@@ -32,6 +32,7 @@ void replication_publish_history(struct replication *replication) {
     atomic_store(&replication->published.parent_offset,
                  has_parent ? (uint64_t)replication->second_offset - 1 : 0);
     atomic_store(&replication->published.loaded_offset, log->can_continue ? log->loaded.offset : 0);
+    atomic_store(&replication->published.idle_end, 0);
     atomic_store(&replication->published.id, crc64(0, bytes_of_text(id)));
 }
 

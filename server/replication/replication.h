@@ -276,6 +276,7 @@ void replication_on_link_changed(struct replication *replication, void (*changed
 
 /* The figures that the bus and CLUSTER need. Any thread; never waits. */
 struct replication_facts {
+    uint64_t idle_bytes; /* Pings and the like at the end of a replica's history. */
     struct history_point {
         uint64_t id; /* A digest of the replication id; 0: none. */
         uint64_t offset;

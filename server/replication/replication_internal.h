@@ -272,10 +272,11 @@ struct replication {
     struct {
         _Atomic uint64_t id, parent_id, parent_offset;
         _Atomic uint64_t loaded_offset; /* Of an append-only file that is to be continued; or 0. */
-    } published;                        /* See replication_publish_history. */
-    bool has_history;                   /* There is something to continue from. */
-    bool has_restored;                  /* A dump has given it one at the start. */
-    int stream_database;                /* Selected in a stream that was cut; -1 none. */
+        _Atomic uint64_t idle_begin, idle_end; /* The stream's last run of commands without data. */
+    } published;                               /* See replication_publish_history. */
+    bool has_history;                          /* There is something to continue from. */
+    bool has_restored;                         /* A dump has given it one at the start. */
+    int stream_database;                       /* Selected in a stream that was cut; -1 none. */
     _Atomic bool refuses_replicas;
     _Atomic bool waives_acks;
     _Atomic bool requires_node_ids;

@@ -158,6 +158,9 @@ void replication_facts_read(const struct replication *replication, struct replic
     out->history.id = atomic_load(&replication->published.id); // Before its parent.
     uint64_t loaded_offset = atomic_load(&replication->published.loaded_offset);
     out->history.offset = loaded_offset != 0 ? loaded_offset : out->offset;
+    bool is_idle = atomic_load(&replication->published.idle_end) == out->offset;
+    uint64_t idle_begin = atomic_load(&replication->published.idle_begin);
+    if (is_idle && idle_begin < out->offset) out->idle_bytes = out->offset - idle_begin;
     out->parent = (struct history_point){atomic_load(&replication->published.parent_id),
                                          atomic_load(&replication->published.parent_offset)};
     // After the offset, which must not be of a later stream.

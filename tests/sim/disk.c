@@ -116,6 +116,8 @@ struct bus_input sim_load(struct sim *sim, uint32_t node) {
         for (uint32_t i = 0; i <= HOME_VALUE; i++)
             memory->values[i].offset = 0;
     }
+    input.log_history = (struct bus_history){.id = memory->branch, .offset = memory->offset};
+    machine->server.logged = input.log_history;
     return input;
 }
 

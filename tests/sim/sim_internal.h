@@ -183,8 +183,9 @@ struct server {
     uint64_t follow_number;
     uint64_t stream_number;
     bool needs_full_sync;
-    bool was_linked; /* Since the start, to any primary. */
-    bool has_synced; /* With its current primary. */
+    struct bus_history logged; /* What its append-only file told at the start. */
+    bool was_linked;           /* Since the start, to any primary. */
+    bool has_synced;           /* With its current primary. */
     uint64_t heard_mono_ms;
     uint64_t heard_ms;
     uint32_t heard_node, heard_life;

@@ -368,8 +368,8 @@ void replica_ask_full(struct replica *replica) {
         log_history_open_backlog(replication);
         log_notice("Replication backlog created, my new replication IDs are '%s' and '%s'",
                    replication->id, replication->second_id);
-        log_history_note(replication);
     }
+    log_history_note(replication);
     if (replica->purpose != PURPOSE_CHANNEL && replica_channel_invite(replica)) {
         replica_set_state(replica, REPLICA_AWAITING);
         replica_feed_more(replica);

@@ -235,7 +235,9 @@ def test_a_position_counts_only_at_the_end_of_a_log(lab):
              'the replica has it')
     assert replica.stop() == 0
     primary.kill()
-    last_increment(primary).write_bytes(before + b'*3\r\n$3\r\nSET\r\n$4\r\n%s\r\n$4\r\nlast\r\n' % KEY.encode())
+    last_increment(primary).write_bytes(before + b''.join(
+        b'*3\r\n$3\r\nSET\r\n$4\r\n%s\r\n$%d\r\n%s\r\n' % (KEY.encode(), len(value), value)
+        for value in (b'between', b'longer than the pings between' * 100, b'last')))
     replica.start()
     primary.start()
     assert last_increment(primary).read_bytes().endswith(b'last\r\n'), 'it claims no position before it serves'

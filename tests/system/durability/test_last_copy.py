@@ -118,6 +118,7 @@ def test_keys_that_have_moved_are_not_saved_although_they_are_not_deleted_yet(la
 
 def test_a_replica_keeps_the_write_that_a_cut_append_only_file_lacks(lab, log):
     _, [primary, *_], [replica, *_] = start(lab, log, {'appendonly': 'yes'})
+    replica.call('CONFIG', 'SET', 'cluster-replica-no-failover', 'yes')
     primary.call('SET', 'b', 'last')
     primary.wait_replicated(replica)
     primary.kill()

@@ -328,3 +328,22 @@ def test_a_primary_that_has_handed_over_takes_its_slots_back_within_the_node_tim
     primary.start()
     for node in (primary, replica):
         wait_value(node, b'later' if is_late else b'restored')
+
+
+@both_modes
+@pytest.mark.parametrize('lost_bytes', [0, 1, 29], ids=['whole', 'torn', 'cut'])
+def test_a_replica_takes_over_only_if_the_append_only_file_has_lost_a_write(lab, mode, lost_bytes):
+    _, primary, replica = start_shard(lab, {**mode, 'appendonly': 'yes', 'appendfsync': 'always'})
+    write(primary, replica, 'linked')
+    with primary.connect() as connection:
+        for value in ('old', 'old', 'new'):
+            connection.call('SET', KEY, value)
+            assert connection.call('WAIT', 2, 20) < 2  # Adds bytes to the stream that the file does not get.
+    primary.wait_replicated(replica)
+    primary.kill()
+    log, = Path(primary.folder).glob('appendonlydir/*.incr.aof')
+    content = log.read_bytes()
+    if lost_bytes:
+        log.write_bytes(content[:content.rindex(b'new\r\n') + 5 - lost_bytes])
+    wait_value(primary.start(), b'new')
+    assert primary.role() == ('slave' if lost_bytes else 'master')
