@@ -722,9 +722,10 @@ bool bus_hand_over_target(const struct bus *bus, uint64_t offset, bool is_ordere
                           struct node_id *out);
 /* This node handed its slots over at its last stop, and has not synchronised since. */
 bool bus_has_handed_over(const struct bus *bus);
-/* Whether this replica's primary got its slots from it by a hand-over, and has changed no data since.
+/* Whether this replica's primary only stands in for it after a hand-over: that primary has restarted
+ * without data, or this node `has_other_data` than it handed over and the primary has changed nothing.
  * STATUS_OK: yes. STATUS_NOT_FOUND: no. STATUS_AGAIN: it has not answered yet. */
-enum status bus_find_stand_in(const struct bus *bus);
+enum status bus_find_stand_in(const struct bus *bus, bool has_other_data);
 
 /* Whether a replica's data exists elsewhere (adr/0128). */
 struct bus_copy_view {

@@ -40,9 +40,11 @@ bool data_status_for(const struct bus *bus, const struct node *to, struct wire_d
         .priority = bus->config.replica_priority,
         .history = i_am_primary(bus) ? data->served : data_history(bus),
     };
-    if (to == bus->myself->primary && my_primary_link(bus) != BUS_PRIMARY_LINKED &&
-        bus->host.key_count(bus->host.context) == 0)
-        out->flags |= WIRE_DATA_IS_EMPTY;
+    bool is_unfed = i_am_primary(bus)
+                        ? to->primary == bus->myself && data->has_found_no_files &&
+                              bus->facts.stream_number == 0
+                        : to == bus->myself->primary && my_primary_link(bus) != BUS_PRIMARY_LINKED;
+    if (is_unfed && bus->host.key_count(bus->host.context) == 0) out->flags |= WIRE_DATA_IS_EMPTY;
     /* Pings are no continuation. */
     if (to == bus->myself->primary && out->history.offset > bus->facts.idle_bytes)
         out->history.offset -= bus->facts.idle_bytes;

@@ -28,7 +28,7 @@ enum data_origin {
 struct own_data {
     enum data_origin origin; /* In nodes.conf, unless it is the first start. */
     bool has_loaded_keys;
-    bool has_nothing;          /* It found no files at its start, and has got no data since. */
+    bool has_found_no_files;
     bool is_leftover;          /* Loaded from a file that no option keeps up to date. */
     bool is_from_log;          /* Loaded from an append-only file, and not fed since. */
     uint64_t log_offset;       /* How much of `served` that file has; 0: unknown. */

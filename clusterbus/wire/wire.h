@@ -91,7 +91,7 @@ enum wire_extension_type {
 
 /* What a node says about itself: docs/internals/whose-data-wins.md. */
 enum wire_data_flag {
-    WIRE_DATA_IS_EMPTY = 0x01,     /* A replica without a link and without keys. */
+    WIRE_DATA_IS_EMPTY = 0x01,     /* No keys: a replica without a link, a primary without files. */
     WIRE_DATA_IS_UNDECIDED = 0x02, /* A restarted primary that does not serve yet. */
     WIRE_DATA_CHOOSES_YOU = 0x04,  /* The receiver is to take that primary's place. */
     WIRE_DATA_HANDED_OVER = 0x08,  /* Stopped after a hand-over, and has not synchronised since. */

@@ -292,11 +292,15 @@ void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded) {
 
 void cluster_note_last_stop(struct cluster *cluster, bool was_clean, bool has_old_dump) {
     cluster->has_stopped_cleanly = was_clean;
-    cluster->has_started_as_primary = cluster_is_voting(cluster);
+    bool is_primary = cluster_is_voting(cluster);
+    if (is_primary) cluster->has_other_data = true;
     bool has_handed_over = was_clean || bus_has_handed_over(cluster->bus);
-    cluster->may_hold_backup = cluster->has_started_as_primary
-                                   ? cluster->loaded != CLUSTER_DATA_NONE
-                                   : has_handed_over && has_old_dump;
+    cluster->may_hold_backup |=
+        is_primary ? cluster->loaded != CLUSTER_DATA_NONE : has_handed_over && has_old_dump;
+}
+
+void cluster_note_backup(struct cluster *cluster) {
+    cluster->may_hold_backup = true;
 }
 
 void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64_t offset) {
@@ -312,6 +316,7 @@ void cluster_note_restored(struct cluster *cluster, uint64_t term_id, uint64_t o
     ASSERT_PARKED();
     struct replication *replication = cluster->made_of.modules->replication;
     cluster->loaded = CLUSTER_DATA_RESTORED;
+    cluster->has_other_data = true;
     cluster_lock(cluster);
     cluster->logged = bus_restored_position(cluster->bus, (struct bus_position){term_id, offset});
     cluster_unlock(cluster);

@@ -124,6 +124,8 @@ void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded);
 /* After loading. A primary's data goes to lost+found/ if it follows another node before it serves. So
  * does that of a node that handed over, if it `has_old_dump`: not the one of its final save. */
 void cluster_note_last_stop(struct cluster *cluster, bool was_clean, bool has_old_dump);
+/* An operator has replaced this replica's files: their data goes to lost+found/. */
+void cluster_note_backup(struct cluster *cluster);
 /* Where the loaded file ends in its shard's history, if it tells (struct bus_position). */
 void cluster_note_log_position(struct cluster *cluster, uint64_t term_id, uint64_t offset);
 /* Where the loaded append-only file ends in the history with that replication id; 0: unknown. */

@@ -133,7 +133,8 @@ struct cluster {
     struct unsharded unsharded;        /* As configured, also during a load. Never changes. */
     enum cluster_data loaded;          /* At the start. */
     _Atomic bool has_undone_hand_over; /* When it was last a primary. */
-    bool has_stopped_cleanly, has_started_as_primary;
+    bool has_stopped_cleanly;
+    _Atomic bool has_other_data; /* Than it may have handed over: see bus_find_stand_in. */
     bool may_hold_backup;  /* See cluster_note_last_stop. Changes while everything is parked. */
     uint64_t change_count; /* For the facts; under the lock. */
     struct bus_position logged;     /* At the end of the loaded file. */

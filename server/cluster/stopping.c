@@ -53,7 +53,7 @@ static void force_failover(void *arg) {
 static enum status find_stand_in(void *arg) {
     struct cluster *cluster = arg;
     cluster_lock(cluster);
-    enum status status = bus_find_stand_in(cluster->bus);
+    enum status status = bus_find_stand_in(cluster->bus, cluster->has_other_data);
     cluster_unlock(cluster);
     return status;
 }

@@ -22,7 +22,7 @@ enum {
     IS_UNCLEAN, /* 1 or 0. Release 0.3.0 has a time here. */
     AOF_DIGEST,
     STOP_TIME,
-    RESERVED,
+    HAD_NO_SLOTS, /* 1: yes. */
     CHECKSUM,
     FIELD_COUNT
 };
@@ -65,6 +65,7 @@ bool stop_record_write(const struct stop_record_paths *paths, const struct stop_
         [DUMP_DIGEST] = htole64(record->dump_digest),
         [IS_UNCLEAN] = htole64(!record->is_clean),
         [AOF_DIGEST] = record->is_aof_replaced ? 0 : htole64(digest_folder(paths->aof_folder)),
+        [HAD_NO_SLOTS] = htole64(record->had_no_slots),
         [STOP_TIME] = htole64((uint64_t)clock_wall_ms()),
     };
     fields[CHECKSUM] = checksum_of(fields);
@@ -90,6 +91,7 @@ struct stop_record stop_record_read(const struct stop_record_paths *paths) {
         .offset = le64toh(fields[OFFSET]),
         .is_dump_final = fields[IS_DUMP_FINAL] != 0,
         .is_clean = le64toh(fields[IS_UNCLEAN]) != 1,
+        .had_no_slots = le64toh(fields[HAD_NO_SLOTS]) == 1,
         .age_ms = (uint64_t)clock_wall_ms() - le64toh(fields[STOP_TIME]),
         .is_dump_replaced = file_digest(AT_FDCWD, paths->dump) != le64toh(fields[DUMP_DIGEST]),
         .is_aof_replaced = digest_folder(paths->aof_folder) != le64toh(fields[AOF_DIGEST]),

@@ -1,4 +1,4 @@
-/* The file in which a cluster's primary notes its data files when it stops cleanly (adr/0130).
+/* The file in which a cluster's node notes its data files when it stops cleanly (adr/0130).
  *
  * If the next start finds other data files, an operator has put them there. That start removes the
  * record, so there is none after a crash.
@@ -20,8 +20,9 @@ struct stop_record {
     uint64_t term_id; /* Where the data ended in its shard's history. */
     uint64_t offset;
     uint64_t dump_digest; /* Of the last dump that the server itself wrote. */
-    bool is_clean;        /* The node was serving, and gave up no confirmed write. */
-    bool is_dump_final;   /* The dump has all writes of the shard. */
+    bool had_no_slots;
+    bool is_clean;      /* The node was serving, and gave up no confirmed write. */
+    bool is_dump_final; /* The dump has all writes of the shard. */
 
     /* Found out by stop_record_read. */
     uint64_t age_ms; /* Huge if the clock has gone back. */

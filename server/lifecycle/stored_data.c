@@ -26,12 +26,14 @@
 struct stored_data {
     bool is_awaited; /* Until the start is complete clients wait or get LOADING. */
     struct stop_record last_stop;
+    bool owes_record; /* The record of the last stop is removed. */
     bool is_restored;
     bool has_old_dump; /* See cluster_note_last_stop. */
     int claims;        /* See file_claims.h; -1: none. */
 
     /* Of the shutdown that is under way. */
     bool was_primary; /* With slots, when it began. */
+    bool has_handed_over;
     bool has_saved;
     struct stop_record this_stop;
 };
@@ -92,6 +94,10 @@ static void note_dump_position(struct command_modules *modules,
  * position in them. */
 static void note_restored(struct command_modules *modules) {
     struct stored_data *stored = modules->stored_data;
+    if (stored->last_stop.had_no_slots) {
+        if (will_follow(modules)) cluster_note_backup(modules->cluster);
+        return;
+    }
     stored->is_restored = true;
     cluster_note_restored(modules->cluster, stored->last_stop.term_id, stored->last_stop.offset);
     if (will_follow(modules)) cluster_plan_failback(modules->cluster, stored->last_stop.age_ms);
@@ -120,7 +126,8 @@ static bool load_dump(struct command_modules *modules) {
         bool has_aof = modules->settings.aof->is_on;
         if (last_stop->is_dump_replaced || (has_aof && last_stop->is_aof_replaced)) {
             note_restored(modules);
-            if (!has_aof && snapshot_save_now(snapshotter) != STATUS_OK)
+            if (!has_aof && modules->stored_data->is_restored &&
+                snapshot_save_now(snapshotter) != STATUS_OK)
                 log_warning("Until a save succeeds, a restart may undo this restore.");
         }
         exclusive_end(modules->exclusive, NULL);
@@ -212,6 +219,7 @@ static bool start(struct command_modules *modules, struct start_error *error) {
                  strerror(errno));
         return false;
     }
+    modules->stored_data->owes_record = modules->is_cluster;
     // Else clients are served already, and may have sent REPLICAOF: that load is not over.
     if (modules->stored_data->is_awaited) set_loading(modules, false);
     temp_file_remove_abandoned(); // Only now: after a failed load they might help a repair.
@@ -265,7 +273,8 @@ static void report_replicas(void *state) {
 
 static bool hand_over(void *state, bool is_by_signal) {
     const struct command_modules *modules = state;
-    return cluster_hand_over(modules->cluster, is_by_signal);
+    modules->stored_data->has_handed_over = cluster_hand_over(modules->cluster, is_by_signal);
+    return modules->stored_data->has_handed_over;
 }
 
 static void set_stopping(void *state, bool is_stopping) {
@@ -324,16 +333,21 @@ static bool create(struct command_modules *modules, struct start_error *error) {
 
 static void stop(struct command_modules *modules) {
     struct stored_data *stored = modules->stored_data;
-    if (stored == NULL || !stored->was_primary) return;
+    if (stored == NULL || !stored->owes_record) return;
     struct snapshot_replication end;
     exclusive_begin(modules->exclusive, NULL);
     replication_read_history(modules->replication, &end);
     bool is_aof_replaced = aof_is_replaced(modules->aof);
     exclusive_end(modules->exclusive, NULL);
-    bool was_serving = !cluster_awaits_successor(modules->cluster);
+    bool was_serving = stored->was_primary && !cluster_awaits_successor(modules->cluster);
+    // The next start serves this dump only if an operator has put it back.
+    if (was_serving && !stored->has_saved && !modules->settings.aof->is_on &&
+        (stored->has_handed_over || cluster_confirms_writes(modules->cluster)))
+        snapshot_mark_dump_outdated(modules->snapshotter);
     stored->this_stop = (struct stop_record){
         .term_id = end.term_id,
         .offset = end.is_known ? end.offset : end.term_offset,
+        .had_no_slots = !stored->was_primary,
         .is_aof_replaced = is_aof_replaced,
         .dump_digest = snapshot_own_dump(modules->snapshotter),
         .is_clean =
@@ -346,7 +360,7 @@ static void stop(struct command_modules *modules) {
 static void destroy(struct command_modules *modules) {
     const struct stored_data *stored = modules->stored_data;
     const struct stop_record_paths paths = record_paths(&modules->settings);
-    if (stored != NULL && stored->was_primary && !stop_record_write(&paths, &stored->this_stop))
+    if (stored != NULL && stored->owes_record && !stop_record_write(&paths, &stored->this_stop))
         log_warning("Can't write %s.stopped: %s. The next start will be as after a crash.",
                     paths.nodes_conf, strerror(errno));
     if (stored != NULL && stored->claims >= 0) close(stored->claims);

@@ -1,10 +1,13 @@
 #include "server/snapshot/dump_origin.h"
 
+#include <errno.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "server/base/crc.h"
 #include "server/base/disk.h"
+#include "server/base/log.h"
 #include "server/snapshot/snapshot_internal.h"
 
 enum { SAMPLE_BYTES = 4096 };
@@ -63,6 +66,20 @@ bool snapshot_replace_dump(struct snapshotter *snapshotter, int folder, const ch
     atomic_store(&origin->place, place_of(folder, name));
     if (is_from_sync) atomic_store(&origin->sync_digest, fresh);
     return true;
+}
+
+void snapshot_mark_dump_outdated(struct snapshotter *snapshotter) {
+    const char *name = snapshotter->options.options->file_name;
+    if (atomic_load(&snapshotter->origin.digest) != file_digest(AT_FDCWD, name)) return;
+    int file = disk_open(AT_FDCWD, name, O_WRONLY | O_APPEND);
+    if (file < 0) return;
+    // A second link is a backup. The line is an annotation, since a dump may become the base of a log.
+    struct stat about;
+    if (fstat(file, &about) == 0 && about.st_nlink == 1 &&
+        !(disk_write(file, BYTES_LITERAL("#OUTDATED\r\n"), NULL) && disk_sync(file)))
+        log_warning("Can't mark '%s' as outdated: %s", name, strerror(errno));
+    close(file);
+    atomic_store(&snapshotter->origin.digest, file_digest(AT_FDCWD, name));
 }
 
 void snapshot_remove_sync_dump(struct snapshotter *snapshotter) {

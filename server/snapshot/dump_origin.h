@@ -21,5 +21,8 @@ uint64_t snapshot_own_dump(const struct snapshotter *snapshotter);
 /* Renames `temporary` to the dump file `name`. False with errno. Any thread. */
 bool snapshot_replace_dump(struct snapshotter *snapshotter, int folder, const char *temporary,
                            const char *name, bool is_from_sync);
+/* Appends a line to the server's own dump, so that it differs from every backup that was made of it.
+ * Loaders read nothing after the checksum. Call it when no save can follow. */
+void snapshot_mark_dump_outdated(struct snapshotter *snapshotter);
 /* Removes the dump file if it is the one of this process's last full synchronisation. */
 void snapshot_remove_sync_dump(struct snapshotter *snapshotter);

@@ -193,9 +193,9 @@ enum { DOWN_GRACE_MS = 2000 };
 /* This node has begun to follow another, which may have got its slots by a hand-over. */
 static void protect_own_data(struct cluster *cluster) {
     if (cluster->may_hold_backup) replication_save_unserved(cluster->made_of.modules->replication);
-    if (atomic_exchange(&cluster->has_undone_hand_over, false) ||
-        (cluster->may_hold_backup && cluster->has_started_as_primary))
-        cluster_plan_failback(cluster, UINT64_MAX);
+    bool has_served_alone = atomic_exchange(&cluster->has_undone_hand_over, false);
+    if (has_served_alone) cluster->has_other_data = true;
+    if (has_served_alone || cluster->may_hold_backup) cluster_plan_failback(cluster, UINT64_MAX);
     cluster->may_hold_backup = false;
 }
 

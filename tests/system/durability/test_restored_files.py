@@ -60,9 +60,6 @@ def test_a_dump_wins_each_time_that_it_is_put_back(lab, mode):
     write(primary, replica, 'restored')
     backup = back_up(primary)
     others = [node for node in cluster.nodes if node not in (primary, replica)]
-    if mode is CONFIRMED:  # There, the primary's own last dump is not taken for a restored one.
-        write(primary, replica, 'saved')
-        primary.call('SAVE')
     for how, order in (('NOSAVE', [replica, primary]), ('SAVE', [primary, replica, *others])):
         write(primary, replica, 'mistake')
         shut_down(replica)
@@ -347,3 +344,36 @@ def test_a_replica_takes_over_only_if_the_append_only_file_has_lost_a_write(lab,
         log.write_bytes(content[:content.rindex(b'new\r\n') + 5 - lost_bytes])
     wait_value(primary.start(), b'new')
     assert primary.role() == ('slave' if lost_bytes else 'master')
+
+
+@both_modes
+@pytest.mark.parametrize('meanwhile', ['nothing', 'restore', 'successor-restarts'])
+def test_an_old_dump_after_a_hand_over(lab, mode, meanwhile):
+    _, primary, replica = start_shard(lab, {**mode, 'save': '""'})
+    write(primary, replica, 'saved')
+    backup = back_up(primary)
+    write(primary, replica, 'later')
+    primary.stop()
+    wait_for(lambda: replica.role() == 'master' and replica.call('GET', KEY), 'the successor serves')
+    if meanwhile == 'restore':
+        dump_of(primary).write_bytes(backup)
+    elif meanwhile == 'successor-restarts':
+        replica.stop()
+        replica.start()
+    primary.start()
+    for node in (replica, primary):
+        wait_value(node, b'later' if meanwhile == 'nothing' else b'saved')
+
+
+def test_a_dump_that_is_put_on_a_replica_is_kept(lab):
+    _, primary, replica = start_shard(lab, GOSSIP)
+    write(primary, replica, 'restored')
+    backup = back_up(primary)
+    write(primary, replica, 'later')
+    shut_down(replica)
+    wait_value(replica.start(), b'later')
+    shut_down(replica)
+    assert kept_by(replica) == b''
+    dump_of(replica).write_bytes(backup)
+    wait_value(replica.start(), b'later')
+    assert b'restored' in kept_by(replica)
