@@ -32,7 +32,7 @@ static bool is_redis(const struct replica *replica) {
     return replica->peer.kind <= REPLICA_KIND_REDIS && !replica_can(replica, CAPA_SETSLOT);
 }
 
-/* No handshake names modules, and Redis exits on a snapshot that needs one it lacks (adr/0157). */
+/* No handshake names modules, and Redis exits on a snapshot that needs one it lacks (adr/0106). */
 static bool runs_modules(const struct replica *replica) {
     return is_redis(replica) && replica->replication->options->redis_has_modules &&
            !replica->replication->primary.is_of_valkey;
