@@ -4,7 +4,7 @@
 Cuts a network in two and counts what was acknowledged and what is left. On one side stay the primary, a sentinel and a
 client; on the other two replicas, two sentinels and a client. Both clients write all the time, the first to the primary that
 it knows, the second to the one that the sentinels name. The cut lasts at least --cut seconds, and until the new primary
-takes writes and the old one takes none. docs/guides/durability.md has the figures. Needs root, ip and redis-py.
+takes writes and the old one takes none. docs/reference/durability.md has the figures. Needs root, ip and redis-py.
 """
 import argparse
 import json

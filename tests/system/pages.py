@@ -1,8 +1,9 @@
-"""Runs the terminal sessions of the manual.
+"""Reads the code blocks of the manual, and runs its terminal sessions.
 
 A ```console block has commands after `$ `, each followed by lines of its output. The real output must contain these lines in
 this order; `...` in a line matches any text. Commands run on a terminal, since the tools print differently into a pipe.
 """
+import collections
 import contextlib
 import glob
 import os
@@ -11,23 +12,40 @@ import re
 import select
 import signal
 import subprocess
+import textwrap
 import time
 
 from harness import DUNLIN_CLI, DUNLIN_SERVER, ROOT, die_with_parent, wait_for
 
 LIMIT_S = 90
+# `mark` is the text of an HTML comment on the line above the block.
+Block = collections.namedtuple('Block', 'section language text mark')
+HEADING_OR_BLOCK = re.compile(
+    r'^## (?P<title>.*)|(?:^ *<!-- (?P<mark>.*) -->\n)?'
+    r'(?:^ *```(?P<language>\w*).*\n(?P<fenced>(?s:.*?))^ *```|^\n(?P<indented>(?: {4}(?! *(?:```|<!--)).*\n)+))', re.M)
+
+
+def read_blocks(path):
+    """The fenced and the indented blocks of a page, each with the title of its `##` section. `path` starts at the root."""
+    with open(os.path.join(ROOT, path), encoding='utf-8') as page:
+        text = page.read()
+    section, blocks = text.split('\n')[0], []
+    for found in HEADING_OR_BLOCK.finditer(text):
+        if found['title']:
+            section = found['title']
+        else:
+            code = textwrap.dedent(found['indented'] or found['fenced'])
+            blocks.append(Block(section, found['language'] or '', code, found['mark'] or ''))
+    return blocks
 
 
 def read_sections(*path):
-    """{title of a `##` section: its blocks}. A block is a list of (command, expected lines)."""
-    with open(os.path.join(ROOT, 'docs', *path)) as page:
-        sections = re.split('^## ', page.read(), flags=re.M)
+    """{title of a `##` section: its blocks without a mark}. A block is a list of (command, expected lines)."""
     found = {}
-    for section in sections:
-        blocks = re.findall(r'^```(\w*)\n(.*?)^```', section, re.M | re.S)
-        assert all(kind == 'console' for kind, _ in blocks), 'a block that no test would run in: ' + section[:40]
-        if blocks:
-            found[section.split('\n')[0]] = [parse_block(text) for _, text in blocks]
+    for block in read_blocks(os.path.join('docs', *path)):
+        if not block.mark:
+            assert block.language == 'console', 'a block that no test would run in: ' + block.section
+            found.setdefault(block.section, []).append(parse_block(block.text))
     return found
 
 

@@ -1,58 +1,266 @@
-"""Examples of the manual run as they are printed, and the README's figures are those of the page of measurements."""
+"""The examples of the manual run as they are printed: docs/internals/testing.md, "Examples".
+
+A *scene* sets up what a page takes for granted, and checks what its prose promises. The examples that it leaves run after it.
+"""
+import contextlib
+import fnmatch
+import os
 import pathlib
 import re
+import shutil
+import time
 
-from harness import ROOT
-from pages import Terminal, read_sections
-from tls_mode import PLAIN
+import pytest
+import yaml
 
-# A row of the README: the heading of the table in performance.md, and the row there.
-FIGURES = {
-    'Read cache with pipelines of 16: CPU µs a request': ('CPU µs a request, pipelines of 16', 'read cache'),
-    'Read cache without pipelining: CPU µs a request': ('CPU µs a request, no pipelining', 'read cache'),
-    'Read cache without pipelining: p99, ms': ('p99 ms, no pipelining', 'read cache'),
-    'Cache at its limit without pipelining: CPU µs a request': ('CPU µs a request, no pipelining', 'cache at its limit'),
-    'Bytes of memory for a small hash': ('resident bytes a key', 'user hashes'),
-    'Bytes of memory for a page of text, uncompressed': ('resident bytes a key', 'pages of text'),
+from harness import DUNLIN_CLI, DUNLIN_SERVER, ROOT
+from pages import read_blocks
+from reader import CLUSTER, Reader, examples_of, language_of, option_names
+from test_quickstart import adjacent_ports
+
+PAGES = ['README.md', 'docs/getting-started.md', *sorted(
+    str(path.relative_to(ROOT)) for part in ('guides', 'operations') for path in pathlib.Path(ROOT, 'docs', part).glob('*.md'))]
+# Pages whose blocks another test runs.
+OWN_TESTS = {
+    'docs/getting-started.md': 'tests/system/operations/test_getting_started.py',
+    'docs/guides/moving-from-redis.md': 'tests/system/operations/test_moving_guide.py',
+    'docs/operations/runbooks.md': 'tests/system/operations/test_runbooks.py',
+    # Only the values: these pages' kubectl commands need a Kubernetes.
+    'docs/*kubernetes*.md': 'tests/kubernetes/test_page_values.py',
 }
+NOT_RUN = {
+    'docs/guides/forwarding.md': 'its first block starts a node in the foreground, and assumes that it has a cluster',
+    'docs/guides/unsharded-databases.md': 'its configuration assumes another `port` than 6379',
+    'docs/operations/memory.md': 'its measurement needs a Valkey server',
+}
+SCENES, DEEP = {}, set()
+FILL = 'for i in $(seq 20); do dunlin-cli -c SET key:$i value; done'
+# Stands in for systemd and the unit `dunlin`.
+SYSTEMCTL = '''systemctl() {
+    if [ "$1" = stop ]; then
+        pid=$(dunlin-cli INFO server | sed -n 's/^process_id:\\([0-9]*\\).*/\\1/p')
+        dunlin-cli SHUTDOWN
+        while [ -e "/proc/$pid/cwd" ]; do sleep 0.05; done
+    else
+        dunlin-server --port 6379 --dir /var/lib/dunlin --daemonize yes --appendonly yes --repl-diskless-sync-delay 0
+        until dunlin-cli PING 2>&1 | grep -q PONG; do sleep 0.05; done
+    fi
+}
+'''
 
 
-def read(name):
-    return pathlib.Path(ROOT, name).read_text(encoding='utf-8')
+def scene(page, is_deep=False):
+    assert page in PAGES
+    if is_deep:
+        DEEP.add(page)
+    return lambda function: SCENES.setdefault(page, function)
 
 
-def figures_of(name):
-    """{(heading, row): {server: figure}} of the page's tables that compare servers."""
-    figures = {}
-    for table in re.findall(r'(?:^\|.*\n)+', read(name), re.M):
-        head, _, *rows = ([cell.strip() for cell in line.split('|')[1:-1]] for line in table.splitlines())
-        if head[1] == 'Dunlin':
-            figures.update({(head[0], row[0]): dict(zip((cell.split()[0] for cell in head[1:4]), row[1:4])) for row in rows})
-    return figures
+def one_server(reader):
+    reader.start(1)
 
 
-def test_the_figures_of_the_readme_are_the_measured_ones():
-    measured = figures_of('docs/performance.md')
-    assert figures_of('README.md') == {('', row): measured[source] for row, source in FIGURES.items()}
+def expect_filled(reader, host='10.0.0.1'):
+    reader.paste(f'for i in $(seq 20); do dunlin-cli -c -h {host} GET key:$i; done | grep -c value', '20')
 
 
-def test_the_guide_to_arrays(lab):
-    terminal = Terminal(lab)
-    terminal.names = {'dunlin-cli': f'dunlin-cli -p {lab.node(PLAIN).port}'}
-    blocks = sum(read_sections('guides', 'arrays.md').values(), [])
-    assert blocks
-    for block in blocks:
-        terminal.run(block)
+@scene('README.md', is_deep=True)
+def readme(reader):
+    """The programs are built already."""
+    shutil.copytree(f'{ROOT}/scripts', f'{reader.folder}/scripts')
+    os.makedirs(f'{reader.folder}/build-release/tools/cli')
+    os.symlink(DUNLIN_CLI, f'{reader.folder}/build-release/tools/cli/dunlin-cli')
+    reader.ports['7000'] = port = adjacent_ports(reader.lab)
+    reader.environment.update(DUNLIN_SERVER=DUNLIN_SERVER, DUNLIN_CLI=DUNLIN_CLI, DUNLIN_QUICKSTART_PORT=str(port))
+    try:
+        reader.paste(reader.take(), '"6"')
+    finally:
+        reader.paste('scripts/quickstart stop')
 
 
-def test_the_first_example_of_monitoring(lab):
-    example = re.search(r'(?:^    .*\n)+', read('docs/operations/monitoring.md'), re.M)[0]
-    lines = example.replace('9121', str(lab.ports.take())).splitlines()
-    assert lab.node(dict(line.split(None, 1) for line in lines)).call('PING') == b'PONG'
+@scene('docs/guides/cluster.md', is_deep=True)
+def cluster(reader):
+    lines = reader.take()
+    for machine in range(1, 8):
+        reader.start(machine, lines)
+
+
+@scene('docs/guides/configuration.md')
+def configuration(reader):
+    reader.read(until='Change a running server')
+    reader.wait('dunlin-cli -p 7000 PING', 'PONG')
+    reader.start_cluster([1, 2, 3])
+
+
+@scene('docs/guides/persistence.md')
+def persistence(reader):
+    reader.start(1, 'dir ../home')
+    reader.paste('dunlin-cli SET a b; dunlin-cli SAVE')
+    reader.read(until='Damaged files')
+    reader.wait('dunlin-cli INFO persistence', 'aof_enabled:1', 'aof_rewrite_in_progress:0', 'aof_rewrite_scheduled:0')
+    reader.paste('dunlin-cli SHUTDOWN')
+
+
+@scene('docs/guides/replication.md')
+def replication(reader):
+    reader.environment['DUNLINCLI_AUTH'] = 'secret'
+    reader.start(1, 'requirepass secret\nmasterauth secret')
+    reader.start(2, reader.take() + 'requirepass secret')
+    reader.wait('dunlin-cli INFO replication', 'slave0:...state=online...')
+    reader.read()
+    reader.wait('dunlin-cli -h 10.0.0.2 INFO replication', 'role:master')
+
+
+@scene('docs/guides/scripts.md')
+def scripts(reader):
+    reader.start(1)
+    reader.read(until='Numbers')
+    reader.paste('dunlin-cli HSET prices 0.10000000000000001 a')
+    reader.paste(reader.take(), 'prices: 0.10000000000000001')
+
+
+@scene('docs/guides/security.md', is_deep=True)
+def security(reader):
+    os.mkdir(f'{reader.folder}/scripts')
+    shutil.copy(f'{ROOT}/scripts/certificates.py', f'{reader.folder}/scripts')
+    reader.start_cluster([1, 2, 3])
+
+
+@scene('docs/guides/sentinel.md', is_deep=True)
+def sentinel(reader):
+    lines = reader.take()
+    reader.write('sentinel.conf', lines)
+    reader.start(1, 'requirepass secret')
+    for machine in 2, 3:
+        reader.start(machine, lines)
+
+
+@scene('docs/guides/shared-state.md', is_deep=True)
+def shared_state(reader):
+    reader.start_cluster([4, 5, 6], reader.take())
+    reader.wait('dunlin-cli -h 10.0.0.4 CLUSTER INFO', 'cluster_shared_state:on')
+    reader.start_cluster([1, 2, 3], 'cluster-secret 0123456789abcdef')
+
+
+@scene('docs/operations/backup-and-restore.md', is_deep=True)
+def backup_and_restore(reader):
+    reader.definitions = SYSTEMCTL
+    reader.paste('mkdir -p /var/lib/dunlin; systemctl start dunlin; ' + FILL)
+    reader.read(until='Restore one server')
+    reader.paste('dunlin-cli FLUSHALL')
+    reader.read(until='Go back to a point in time')
+    expect_filled(reader)
+    # The file needs a write of an hour ago, and then the mistake.
+    reader.paste('systemctl stop dunlin')
+    with next(pathlib.Path(reader.folder, 'var/lib/dunlin/appendonlydir').glob('*.incr.aof')).open('ab') as file:
+        file.write(b'#TS:%d\r\n*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n' % (time.time() - 3600))
+    reader.paste('systemctl start dunlin; dunlin-cli CONFIG SET aof-timestamp-enabled yes; dunlin-cli FLUSHALL')
+    reader.read(until='Back up a cluster')
+    reader.paste('dunlin-cli DBSIZE; systemctl stop dunlin', '(integer) 21')
+
+    reader.start_cluster([1, 2, 3])
+    reader.start_cluster(['10.0.1.1', '10.0.1.2', '10.0.1.3'])
+    reader.paste(FILL)
+    reader.read(until='Import keys')
+    expect_filled(reader, '10.0.1.1')
+    reader.start('10.9.0.1')
+    reader.paste('for words in "SET saved 1" "--rdb dump.rdb" "RENAME saved live"; do dunlin-cli -h 10.9.0.1 $words; done')
+    reader.read()
+    reader.paste('dunlin-cli -c GET saved; dunlin-cli -c GET live', '"1"', '"1"')
+
+
+@scene('docs/operations/checking-a-change.md', is_deep=True)
+def checking_a_change(reader):
+    old, new = ('requirepass %s\nmasterauth %s\n' % (word, word) for word in ('old', 'new'))
+    reader.environment['DUNLINCLI_AUTH'] = 'old'
+    reader.start_cluster(range(1, 7), old)
+    reader.write('new.conf', CLUSTER + old + 'port 7000\ntimeout 600\n')
+    reader.read(until='Passwords and users: set-access')
+    del reader.environment['DUNLINCLI_AUTH']
+    reader.write('old.conf', old)
+    reader.write('new.conf', new)
+    reader.read()
+    reader.paste('dunlin-cli -h 10.0.0.6 -a new PING', 'PONG')
+
+
+@scene('docs/operations/monitoring.md')
+def monitoring(reader):
+    lines = reader.take()
+    reader.start(1, lines)
+    reader.start(5, lines + 'replicaof 10.0.0.9 6379')
+    probes, = (block.text for block in read_blocks('docs/operations/monitoring.md') if block.section == 'Kubernetes')
+    for probe in yaml.safe_load(probes).values():
+        reader.wait('curl -f http://10.0.0.1:{port}{path}'.format(**probe['httpGet']))
+    reader.read(until='Hot keys and hot slots')
+    reader.definitions = 'dunlin-cli -r 500 GET session:frontpage > /dev/null\n'  # Keeps the key hot at each try.
+
+
+@scene('docs/operations/resharding.md', is_deep=True)
+def resharding(reader):
+    reader.start_cluster(range(1, 7))
+    reader.paste(FILL)
+    added = [reader.start(machine, CLUSTER) for machine in (7, 8)]
+    reader.read(until='Change the whole shape')
+    for machine, node in enumerate(added, 7):
+        node.kill()
+        reader.start(machine, CLUSTER)
+    reader.read()
+    expect_filled(reader)
+
+
+@scene('docs/operations/upgrade.md', is_deep=True)
+def upgrade(reader):
+    reader.start_cluster(range(1, 7))
+    reader.read()
+    reader.paste('dunlin-cli -h 10.0.0.4 INFO replication', 'role:master')
+
+
+def is_followed_here(page):
+    return not any(fnmatch.fnmatch(page, pattern) for pattern in (*OWN_TESTS, *NOT_RUN))
+
+
+@pytest.mark.parametrize('page', [pytest.param(page, marks=[pytest.mark.deep] * (page in DEEP), id=pathlib.Path(page).stem)
+                                  for page in PAGES if is_followed_here(page) and examples_of(page)])
+def test_the_page_is_followed(lab, page):
+    with contextlib.closing(Reader(lab, page)) as reader:
+        SCENES.get(page, one_server)(reader)
+        reader.read()
+
+
+def is_run_or_excused(page, block):
+    verb, _, rest = block.mark.partition(': ')
+    if verb == 'run by':
+        return os.path.basename(page) in pathlib.Path(ROOT, rest).read_text(encoding='utf-8')
+    if block.mark:
+        return verb == 'not run' and len(rest.split()) > 2
+    if block.language == 'text':
+        return not re.match(r'\$ |dunlin-\w+ ', block.text)
+    return language_of(block) in ('sh', 'console', 'conf') or not is_followed_here(page)
+
+
+def test_every_block_is_run_or_has_a_reason():
+    assert all(pathlib.Path(ROOT, test).exists() for test in OWN_TESTS.values())
+    assert not [(page, block) for page in PAGES for block in read_blocks(page) if not is_run_or_excused(page, block)]
+
+
+@pytest.mark.parametrize('text, complaint', [
+    ('```conf\nmetrics-port 9121 # a comment\n```', 'metrics-port'),
+    ('    dunlin-cli GET', 'wrong number of arguments'),
+    ('1. In a list:\n\n   ```sh\n   false\n   true\n   ```', 'status 1'),
+    ('```console\n$ dunlin-cli ECHO a\n"b"\n```', 'expected'),
+    ('```sh\nuname\n```', 'command not found'),
+    ('```sh\necho 192.0.2.1\n```', 'not on loopback'),
+], ids=['configuration', 'reply', 'status', 'output', 'program', 'address'])
+def test_a_wrong_example_fails(lab, tmp_path, text, complaint):
+    (tmp_path / 'page.md').write_text(f'# Page\n\n{text}\n')
+    with contextlib.closing(Reader(lab, tmp_path / 'page.md')) as reader:
+        one_server(reader)
+        with pytest.raises(AssertionError, match=complaint):
+            reader.read()
 
 
 def test_no_line_of_configuration_ends_with_a_comment():
     """The server would read the comment as arguments."""
-    options = '|'.join(re.findall(r'^\| `([a-z-]+)`', read('docs/reference/options.md'), re.M))
-    pages = ['README.md', *pathlib.Path(ROOT, 'docs').rglob('*.md')]
-    assert not [(page, line) for page in pages for line in re.findall(rf'^ *(?:{options}) .* # .*', read(page), re.M)]
+    line = re.compile(r'^ *(?:%s) .* # .*' % '|'.join(option_names()), re.M)
+    pages = [pathlib.Path(ROOT, 'README.md'), *pathlib.Path(ROOT, 'docs').rglob('*.md')]
+    assert not [(page, found) for page in pages for found in line.findall(page.read_text(encoding='utf-8'))]

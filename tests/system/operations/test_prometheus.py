@@ -3,6 +3,7 @@ import contextlib
 import json
 import pathlib
 import re
+import shutil
 import subprocess
 import urllib.error
 import urllib.parse
@@ -11,6 +12,8 @@ import urllib.request
 import pytest
 
 from harness import DUNLIN_CLI, DUNLIN_SERVER, Cluster, die_with_parent, run, wait_for
+from pages import read_blocks
+from reader import Reader
 from resp import ReplyError
 from test_exposition import MONITORING, scrape
 
@@ -68,6 +71,20 @@ def test_node_exporter_reads_the_documented_file(lab):
         wait_for(lambda: fetch(port, '/metrics'), 'node_exporter answers')
         text = fetch(port, '/metrics')
     assert 'node_textfile_scrape_error 0' in text and 'dunlin_command_duration_seconds_bucket' in text
+
+
+def test_the_examples_of_the_manual(lab):
+    page = 'docs/operations/monitoring.md'
+    config, query, commands = (block.text for block in read_blocks(page) if block.mark.endswith('test_prometheus.py'))
+    with contextlib.closing(Reader(lab, page)) as reader:
+        reader.install(shutil.which('promtool'))
+        reader.start(5, 'metrics-port 9121')
+        reader.start(1)
+        shutil.copy(MONITORING / 'alerts.yaml', reader.folder)
+        reader.write('prometheus.yml', config)
+        reader.write('query.yml', json.dumps({'groups': [{'name': 'a', 'rules': [{'record': 'p99', 'expr': query}]}]}))
+        reader.paste('promtool check config prometheus.yml; promtool check rules query.yml')
+        reader.paste(commands + 'promtool check metrics < dunlin.prom')
 
 
 @pytest.fixture

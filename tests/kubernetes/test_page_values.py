@@ -1,0 +1,27 @@
+"""The chart takes the values that the manual prints, in `yaml` blocks and after `--set`. Needs Helm but no Kubernetes."""
+import re
+import shlex
+import sys
+
+import pytest
+
+from images import ROOT, run
+from lab import CHART
+
+sys.path.append(str(ROOT / 'tests' / 'system'))
+
+from pages import read_blocks  # noqa: E402
+
+
+@pytest.mark.parametrize('page', sorted(ROOT.glob('docs/[go]*/*kubernetes*.md')), ids=lambda page: page.stem)
+def test_the_values_render(page, tmp_path):
+    """A command's file of values is the last `yaml` block before it."""
+    values = tmp_path / 'values.yaml'
+    for block in read_blocks(page):
+        if block.language == 'yaml' and not block.mark:
+            values.write_text(block.text)
+            run('helm', 'template', 'dunlin', CHART, '-f', values)
+        for command in re.findall(r'helm (?:install|upgrade) .*', block.text.replace('\\\n', '')):
+            words = shlex.split(command, comments=True)
+            settings = [f'{flag}={value}' for flag, value in zip(words, words[1:]) if flag.startswith('--set')]
+            run('helm', 'template', 'dunlin', CHART, *settings, *['-f', values] * ('-f' in words))
