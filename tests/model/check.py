@@ -22,6 +22,7 @@ MODELS = {
     'founding': ('founding.pml',),
     'switch': ('switch.pml',),
     'votes': ('votes.pml',),
+    'elections': ('elections.pml',),
     'operator': ('operator.pml',),
 }
 MEMORY_MB = 3500
