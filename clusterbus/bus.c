@@ -19,6 +19,7 @@ void bus_config_init(struct bus_config *config) {
         .allow_replica_migration = true,
         .fast_if_confirmed = true,
         .speaks_log = true,
+        .speaks_lists = true,
     };
 }
 
@@ -50,12 +51,14 @@ static void begin_step(struct bus *bus, struct bus_now now, struct rng *rng,
 
 /* What became due in this step, in an order in which each part may cause the next one. */
 static void end_step(struct bus *bus) {
+    news_flush(bus);
     failover_note_failure(bus);
     if (bus->elections->order_end_ms != 0) manual_failover_obey(bus);
     if (bus->elections->wants_manual_failover) manual_failover_run(bus);
     if (bus->elections->wants_failover) failover_run(bus);
     agreement_end_step(bus);
     if (bus->has_loaded) data_note_history(bus);
+    vote_record_update(bus);
     if (bus->wants_state) state_update(bus);
     links_reap(bus);
     effects_finish(bus->out);
@@ -106,7 +109,10 @@ void bus_destroy(struct bus *bus) {
     slot_map_destroy(bus->slots);
     mem_free(bus->table->blacklist);
     mem_free(bus->gossip->seeds.addresses);
+    buffer_deinit(&bus->gossip->census.suspects);
+    mem_free(bus->gossip->census.mates);
     mem_free(bus->boot);
+    mem_free(bus->elections->votes.record);
     mem_free(bus->elections);
     mem_free(bus->slot_state);
     mem_free(bus->gossip);

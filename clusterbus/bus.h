@@ -102,6 +102,7 @@ struct bus_config {
     bool fast_failover;           /* false; true: a node that refuses connections has died. */
     bool fast_if_confirmed;       /* true; the same in a shard that confirms all its writes. */
     bool speaks_log;              /* true; cluster-metadata-log is yes or auto. */
+    bool speaks_lists;            /* true; false imitates another server (specification 4.7). */
     bool log_is_auto;             /* false; true: a log is founded only where it is needed. */
     bool allow_data_loss;         /* false: a node without its shard's data must not lead it. */
     char seeds[BUS_SEEDS_CAP];    /* host, host:port or host:port@bus-port, separated by blanks. */

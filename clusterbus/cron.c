@@ -3,12 +3,27 @@
 
 #define RANDOM_PING_EVERY 10u /* Number of ticks. */
 #define RANDOM_PING_DRAWS 5u
+#define REDIALS_PER_TICK 4u
+#define REDIALS_PER_TIMEOUT_MIN 10u /* For each node. */
 
 static uint64_t handshake_timeout_ms(const struct bus *bus) {
     return bus->config.node_timeout_ms > 1000 ? bus->config.node_timeout_ms : 1000;
 }
 
+/* The back-off doubles, up to a limit that grows with the number of missing nodes. A node that returns
+ * dials this one, which ends its back-off. */
+static bool is_dial_due(const struct bus *bus, const struct node *node) {
+    if (node->ping_sent_ms == 0 || node->data_received_ms >= node->dialled_ms ||
+        node_is_shard_mate(bus, node))
+        return true;
+    uint64_t waited_ms = bus->now_ms - node->dialled_ms;
+    return node->ping_sent_ms + waited_ms >= node->dialled_ms ||
+           waited_ms / BUS_TICK_MS + 1 >= bus->gossip->links.missing_count / REDIALS_PER_TICK ||
+           waited_ms >= bus->config.node_timeout_ms / REDIALS_PER_TIMEOUT_MIN;
+}
+
 static void keep_links(struct bus *bus) {
+    uint32_t missing_count = 0;
     bus->gossip->news.urgent_count = 0;
     for (uint32_t i = 0; i < bus->table->count;) {
         struct node *node = bus->table->nodes[i];
@@ -22,10 +37,13 @@ static void keep_links(struct bus *bus) {
             node_delete(bus, node); /* The last node has moved into its place. */
             continue;
         }
-        if (node->out_link == NULL && node->ip[0] != '\0' && node->bus_port != 0)
+        missing_count += node->out_link == NULL;
+        if (node->out_link == NULL && node->ip[0] != '\0' && node->bus_port != 0 &&
+            is_dial_due(bus, node))
             link_dial(bus, node);
         i++;
     }
+    bus->gossip->links.missing_count = missing_count;
 }
 
 static void ping_someone(struct bus *bus) {
@@ -149,7 +167,6 @@ static void run_as_replica(struct bus *bus) {
 void cron_run(struct bus *bus) {
     bus->tick_count++;
     keep_links(bus);
-    failure_tell_rest(bus);
     if (bus->tick_count % RANDOM_PING_EVERY == 0) ping_someone(bus);
     for (uint32_t i = 0; i < bus->table->count; i++) {
         struct node *node = bus->table->nodes[i];

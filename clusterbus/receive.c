@@ -47,6 +47,7 @@ static void note_sender(struct bus *bus, struct node *sender, const struct wire_
     if (header->message_flags[0] & WIRE_HAS_EXTENSIONS) node_add_flags(sender, BUS_NODE_EXTENSIONS);
     sender->data_received_ms = bus->now_ms;
     agreement_note_header(bus, sender, header);
+    census_note_header(bus, sender, header);
 
     if (header->current_epoch > bus->gossip->current_epoch) {
         bus->gossip->current_epoch = header->current_epoch;
@@ -77,7 +78,7 @@ static void note_sender(struct bus *bus, struct node *sender, const struct wire_
                 "Received replication offset for paused primary manual failover: %llu",
                 (unsigned long long)manual->offset);
     }
-    if (claims_primary) failover_observe_epoch(bus, header->config_epoch);
+    if (claims_primary) failover_observe_epoch(bus, sender, header->config_epoch);
 }
 
 static void note_cluster_id(struct bus *bus, struct node *sender,
@@ -160,6 +161,7 @@ static bool finish_handshake(struct bus *bus, struct link *link, struct node *kn
     end_handshake(bus, node, BUS_OK);
     note_cluster_id(bus, node, header);
     agreement_note_header(bus, node, header);
+    census_note_header(bus, node, header);
     bus_log(bus, LOG_LEVEL_NOTICE, "Handshake with node " ID_FORMAT " completed.", node->id.text);
     bus_save_durably(bus);                     /* The other side will not send it again. */
     message_send_gossip(bus, link, WIRE_PONG); /* Shows that this half is complete: knows_me. */
@@ -224,7 +226,8 @@ static void on_pong(struct bus *bus, struct node *node) {
     bus->answered_ping_ms = node->ping_sent_ms;
     if (node->ping_sent_ms != 0) node->answered_ms = node->ping_sent_ms;
     node->ping_sent_ms = 0;
-    if (bus->gossip->state.is_new_primary && !bus->gossip->state.is_ok) bus->wants_state = true;
+    if (bus->gossip->state.is_new_primary && node->member == bus->gossip->state.awaited)
+        bus->wants_state = true;
     if (node_is(node, BUS_NODE_SUSPECTED)) {
         node_drop_flags(node, BUS_NODE_SUSPECTED);
         node_changed(bus, node);
@@ -244,6 +247,13 @@ static void on_claims(struct bus *bus, struct node *sender, const struct wire_me
     if (!is_primary) gossip_apply_shard(bus, sender, message);
 }
 
+static void answer_ping(struct bus *bus, struct link *link, const struct wire_header *header) {
+    if (header->message_flags[1] & WIRE_IS_BRIEF)
+        message_send_brief(bus, link, WIRE_PONG);
+    else
+        message_send_gossip(bus, link, WIRE_PONG);
+}
+
 static void on_gossip_message(struct bus *bus, struct link *link, struct node *sender,
                               const struct wire_message *message) {
     const struct wire_header *header = &message->header;
@@ -258,7 +268,7 @@ static void on_gossip_message(struct bus *bus, struct link *link, struct node *s
                 on_meet_of_friend(bus, sender, link);
             if (link->is_closed) return; /* The link's node has moved, as the gossip says. */
         }
-        message_send_gossip(bus, link, WIRE_PONG);
+        answer_ping(bus, link, header);
     }
     if (sender != NULL) node_drop_flags(sender, BUS_NODE_MEET);
 
@@ -318,15 +328,33 @@ static bool is_late_news(const struct bus *bus, const struct node *sender,
            bus->now_ms - node->data_received_ms < half_ms;
 }
 
-static void on_fail(struct bus *bus, const struct node *sender,
-                    const struct wire_message *message) {
-    struct node *node = node_find(bus, &message->failed);
+static void on_fail(struct bus *bus, const struct node *sender, struct node *node) {
     if (node == sender) node->gave_up_ms = bus->now_ms;
     if (node == NULL || node == bus->myself || node_is(node, BUS_NODE_FAILED)) return;
     if (is_late_news(bus, sender, node)) return;
     bus_log(bus, LOG_LEVEL_NOTICE, "FAIL message received from " ID_FORMAT " about " ID_FORMAT,
-            message->header.sender.text, node->id.text);
+            sender->id.text, node->id.text);
     failure_set(bus, node);
+}
+
+/* Specification 4.7. */
+static void on_news(struct bus *bus, const struct wire_message *message) {
+    struct node *sender = node_find(bus, &message->header.sender);
+    if (sender == NULL || sender->dialect != DIALECT_LISTS || !bus->config.speaks_lists) return;
+    struct bytes cursor = message->extensions;
+    struct wire_extension news;
+    while (wire_extension_next(&cursor, &news)) {
+        struct node *node;
+        if (news.type == WIRE_EXTENSION_SUSPECTS) {
+            while ((node = news_list_next(bus, &news.data)) != NULL)
+                failure_add_report(bus, node, sender, false);
+        } else if (news.type == WIRE_EXTENSION_FAILED) {
+            while ((node = news_list_next(bus, &news.data)) != NULL)
+                on_fail(bus, sender, node);
+        } else {
+            reservation_on_news(bus, sender, &news);
+        }
+    }
 }
 
 static void on_publish(struct bus *bus, const struct wire_message *message) {
@@ -349,6 +377,7 @@ static void dispatch(struct bus *bus, struct link *link, struct node *sender,
     case WIRE_PONG:
     case WIRE_MEET:
         on_gossip_message(bus, link, sender, message);
+        if (!link->is_closed) on_news(bus, message);
         return;
     default:
         break;
@@ -356,7 +385,7 @@ static void dispatch(struct bus *bus, struct link *link, struct node *sender,
     if (sender == NULL || sender == bus->myself) return;
     switch (message->header.type) {
     case WIRE_FAIL:
-        on_fail(bus, sender, message);
+        on_fail(bus, sender, node_find(bus, &message->failed));
         break;
     case WIRE_PUBLISH:
     case WIRE_PUBLISH_SHARD:
@@ -413,7 +442,7 @@ static bool finds_out_kind(struct bus *bus, struct link *link, const struct wire
         return true;
     }
     if (!(header->message_flags[1] & WIRE_WITHHOLDS_IDS)) return false;
-    if (header->type != WIRE_PONG) message_send_gossip(bus, link, WIRE_PONG);
+    if (header->type != WIRE_PONG) answer_ping(bus, link, header);
     return true;
 }
 

@@ -19,6 +19,7 @@ struct slot_map {
     uint8_t unclaimed[BUS_SLOT_BYTES]; /* Valid only for slots with an owner. */
     uint8_t open[BUS_SLOT_BYTES];      /* Migrating or importing. */
     uint32_t assigned_count;
+    uint32_t owner_count;
     uint32_t migrating_count;
     uint32_t importing_count;
     struct member *members;
@@ -83,6 +84,7 @@ void slot_map_assign(struct slot_map *map, uint16_t slot, uint16_t owner) {
         struct member *loser = member_at(map, before);
         slot_bits_remove(loser->bitmap, slot);
         loser->slot_count--;
+        map->owner_count -= loser->slot_count == 0;
         map->assigned_count--;
     }
     map->owner[slot] = owner;
@@ -90,6 +92,7 @@ void slot_map_assign(struct slot_map *map, uint16_t slot, uint16_t owner) {
     struct member *winner = member_at(map, owner);
     if (winner->bitmap == NULL) winner->bitmap = mem_alloc_zero(BUS_SLOT_BYTES);
     slot_bits_add(winner->bitmap, slot);
+    map->owner_count += winner->slot_count == 0;
     winner->slot_count++;
     map->assigned_count++;
 }
@@ -109,6 +112,7 @@ void slot_map_assign_word(struct slot_map *map, uint16_t first, uint16_t owner) 
         struct member *loser = member_at(map, map->owner[first]);
         memset(loser->bitmap + first / 8, 0, 8);
         loser->slot_count -= 64;
+        map->owner_count -= loser->slot_count == 0;
         map->assigned_count -= 64;
     }
     for (uint32_t i = 0; i < 64; i++)
@@ -117,6 +121,7 @@ void slot_map_assign_word(struct slot_map *map, uint16_t first, uint16_t owner) 
     struct member *winner = member_at(map, owner);
     if (winner->bitmap == NULL) winner->bitmap = mem_alloc_zero(BUS_SLOT_BYTES);
     memset(winner->bitmap + first / 8, 0xff, 8);
+    map->owner_count += winner->slot_count == 0;
     winner->slot_count += 64;
     map->assigned_count += 64;
 }
@@ -132,6 +137,10 @@ uint32_t slot_map_count(const struct slot_map *map, uint16_t member) {
 
 uint32_t slot_map_assigned_count(const struct slot_map *map) {
     return map->assigned_count;
+}
+
+uint32_t slot_map_owner_count(const struct slot_map *map) {
+    return map->owner_count;
 }
 
 const uint8_t *slot_map_bitmap_view(const struct slot_map *map, uint16_t member) {

@@ -50,6 +50,7 @@ void slot_map_assign_word(struct slot_map *map, uint16_t first, uint16_t owner);
 uint16_t slot_map_owner(const struct slot_map *map, uint16_t slot);
 uint32_t slot_map_count(const struct slot_map *map, uint16_t member);
 uint32_t slot_map_assigned_count(const struct slot_map *map);
+uint32_t slot_map_owner_count(const struct slot_map *map); /* Members with slots. */
 
 /* The slots of a member; all zero when it has none. Valid until the next change. */
 const uint8_t *slot_map_bitmap_view(const struct slot_map *map, uint16_t member);

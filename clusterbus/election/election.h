@@ -22,7 +22,21 @@ struct election {
     uint64_t retry_ms; /* How long to wait for votes before they are asked for again. */
     uint64_t epoch;
     uint32_t votes;
-    uint32_t quorum; /* When they were asked for. Voters that lose their slots don't lower it. */
+    uint32_t quorum;    /* When they were asked for. Voters that lose their slots don't lower it. */
+    bool is_concurrent; /* Specification 6.10. */
+    bool is_spent;      /* A voter can't grant `epoch`. */
+    struct reservation {
+        uint64_t asked_ms; /* 0: none is wanted. */
+        uint64_t above;    /* The current epoch at that time. */
+        uint64_t epoch;    /* 0: no answer yet. */
+    } reservation;
+};
+
+/* See vote_record.c. */
+struct past_votes {
+    uint64_t floor;             /* The record has all votes above this epoch. */
+    struct vote_record *record; /* NULL: there were none. */
+    bool was_voter;             /* After the last step. */
 };
 
 struct manual_failover {
@@ -47,6 +61,7 @@ struct elections {
     struct manual_failover manual;
     struct successor_wait successor;
     uint64_t last_vote_epoch;
+    struct past_votes votes;
     /* The follow number to which the slots' `linked` belongs; 0: not linked since the start. */
     uint64_t linked_follow_number;
     uint64_t hand_over_end_ms; /* A change of role until then is a hand-over. */
@@ -82,6 +97,22 @@ struct replicate_options {
 void role_become_replica(struct bus *bus, struct node *primary, struct replicate_options options);
 void role_become_primary(struct bus *bus);
 
+/* ---- vote_record.c ---- */
+
+void vote_record_update(struct bus *bus); /* At the end of each step. */
+/* Whether a vote for these slots in this epoch is consistent with all earlier votes. */
+bool vote_record_allows(const struct bus *bus, uint64_t epoch, const uint8_t *slots);
+void vote_record_add(struct bus *bus, uint64_t epoch, const uint8_t *slots);
+
+/* ---- reservation.c ---- */
+
+/* The epoch for this candidate's next request. 0: it waits for a reservation. */
+uint64_t reservation_take_epoch(struct bus *bus);
+void reservation_tell_spent(struct bus *bus, const struct node *candidate, uint64_t epoch);
+/* Ignores extensions that are not about epochs. */
+void reservation_on_news(struct bus *bus, const struct node *sender,
+                         const struct wire_extension *news);
+
 /* ---- failover.c, manual_failover.c, successor.c, replica_migration.c ---- */
 
 void failover_note_failure(struct bus *bus); /* Acts on gossip's `primary_has_failed`. */
@@ -100,7 +131,7 @@ void failover_on_vote_request(struct bus *bus, struct node *sender,
                               const struct wire_message *message);
 void failover_on_vote(struct bus *bus, struct node *sender, const struct wire_message *message);
 void failover_replace_primary(struct bus *bus);
-void failover_observe_epoch(struct bus *bus, uint64_t config_epoch);
+void failover_observe_epoch(struct bus *bus, const struct node *sender, uint64_t config_epoch);
 
 enum bus_result manual_failover_start(struct bus *bus, enum bus_command_type type);
 void manual_failover_obey(struct bus *bus); /* Keeps an order that came too early. */

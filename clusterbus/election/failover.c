@@ -177,9 +177,10 @@ static uint64_t rivals_turns_ms(const struct bus *bus) {
     return turns_ms;
 }
 
-/* When several shards fail together, their replicas take turns, since only one can win in an
- * epoch. */
+/* Beside other servers, the replicas of shards that fail together take turns: those voters grant
+ * only their latest epoch. */
 static uint32_t my_shards_rank(const struct bus *bus) {
+    if (census_view(bus)->uses_lists) return 0;
     const struct node *primary = bus->myself->primary;
     uint32_t rank = 0;
     for (uint32_t i = 0; i < bus->table->count; i++) {
@@ -243,20 +244,28 @@ static void adjust_turn(struct bus *bus) {
     election->news_ms = wait_ms;
 }
 
-static void ask_for_votes(struct bus *bus) {
-    bus->gossip->current_epoch++;
-    bus->elections->current.epoch = bus->gossip->current_epoch;
-    bus->elections->current.is_sent = true;
-    bus->elections->current.votes = 0;
-    bus->elections->current.quorum = bus_quorum(bus);
-    bus_log(bus, LOG_LEVEL_NOTICE, "Starting a failover election for epoch %llu.",
-            (unsigned long long)bus->elections->current.epoch);
-    bus_save_durably(bus);
+static void send_requests(struct bus *bus) {
     /* A node that has not heard of the failure yet, or has forgotten it since, would refuse its
      * vote. If the primary is back, the voters decide. */
     if (failure_may_be_told(bus, bus->myself->primary))
         message_broadcast_fail(bus, bus->myself->primary);
-    message_broadcast_vote_request(bus);
+    message_request_votes(bus, bus->elections->current.epoch,
+                          bus->elections->current.is_concurrent);
+}
+
+static void ask_for_votes(struct bus *bus, uint64_t epoch) {
+    struct election *election = &bus->elections->current;
+    election->epoch = epoch;
+    election->is_sent = true;
+    election->is_concurrent = census_view(bus)->uses_lists && !bus->gossip->runs_manual_failover;
+    election->is_spent = false;
+    election->reservation = (struct reservation){0};
+    election->votes = 0;
+    election->quorum = bus_quorum(bus);
+    bus_log(bus, LOG_LEVEL_NOTICE, "Starting a failover election for epoch %llu.",
+            (unsigned long long)epoch);
+    bus_save_durably(bus);
+    send_requests(bus);
 }
 
 /* An operator and the clients' writes are waiting: ask at once. Ask again soon with a new epoch,
@@ -270,7 +279,7 @@ static void run_manual_election(struct bus *bus) {
     } else if (bus->now_ms < election->at_ms) {
         return;
     }
-    ask_for_votes(bus);
+    ask_for_votes(bus, ++bus->gossip->current_epoch);
     election->at_ms = bus->now_ms + election->retry_ms + rng_below(bus->rng, election->retry_ms);
     election->retry_ms *= 2;
 }
@@ -292,10 +301,18 @@ static bool is_catching_up(const struct bus *bus) {
 
 /* Votes that are not there by now were given to another shard's replica in the same epoch, or lost.
  * Voters with little news refuse a second vote for a long time, so they are only asked again soon
- * when all know of the failure. */
+ * when all know of the failure. In a concurrent election the voters say if the epoch is spent, so
+ * votes that are merely slow stay valid. */
 static void plan_second_request(struct bus *bus) {
     struct election *election = &bus->elections->current;
-    if (!election->is_quick || bus->now_ms < election->at_ms + election->retry_ms) return;
+    if (!election->is_quick && !election->is_concurrent) return;
+    if (bus->now_ms < election->at_ms + election->retry_ms) return;
+    if (election->is_concurrent && !election->is_spent &&
+        bus->now_ms - election->at_ms < bus->config.node_timeout_ms) {
+        election->retry_ms = (bus->now_ms - election->at_ms) * 2;
+        send_requests(bus);
+        return;
+    }
     election->is_sent = false;
     election->at_ms = bus->now_ms;
 }
@@ -311,8 +328,10 @@ static void run_election(struct bus *bus) {
         adjust_turn(bus);
     bus_tick_at(bus, election->at_ms);
     if (election->is_sent || bus->now_ms < election->at_ms || is_over(bus)) return;
+    uint64_t epoch = reservation_take_epoch(bus);
+    if (epoch == 0) return;
     election->at_ms = bus->now_ms;
-    ask_for_votes(bus);
+    ask_for_votes(bus, epoch);
     election->retry_ms = election->retry_ms == 0 ? RETRY_MS : election->retry_ms * 2;
     election->retry_ms += rng_below(bus->rng, election->retry_ms);
 }
@@ -374,9 +393,12 @@ void failover_replace_primary(struct bus *bus) {
 }
 
 /* Another node has won an epoch that is not below ours, so we will get no votes. */
-void failover_observe_epoch(struct bus *bus, uint64_t config_epoch) {
+void failover_observe_epoch(struct bus *bus, const struct node *sender, uint64_t config_epoch) {
     struct election *election = &bus->elections->current;
     if (i_am_primary(bus) || !election->is_sent || config_epoch < election->epoch) return;
+    if (election->is_concurrent && config_epoch > election->epoch &&
+        !node_is_shard_mate(bus, sender))
+        return;
     *election = (struct election){0};
     bus->elections->wants_failover = true;
 }
@@ -398,14 +420,27 @@ static bool has_voted_lately(const struct bus *bus, const struct node *primary) 
            bus->now_ms - primary->voted_ms < bus->config.node_timeout_ms * 2;
 }
 
+static bool is_concurrent_request(const struct bus *bus, const struct node *sender,
+                                  const struct wire_header *header) {
+    return !(header->message_flags[0] & WIRE_FORCE_VOTE) && node_takes_lists(bus, sender);
+}
+
+static bool is_epoch_open(const struct bus *bus, const struct node *sender,
+                          const struct wire_header *header) {
+    uint64_t epoch = header->current_epoch;
+    if (epoch == bus->gossip->current_epoch) return epoch > bus->elections->last_vote_epoch;
+    return is_concurrent_request(bus, sender, header) && epoch > header->config_epoch &&
+           vote_record_allows(bus, epoch, header->slots);
+}
+
 /* Why a candidate gets no vote; NULL: it gets one. `*out_owner` is the node whose claim the
  * candidate does not know. */
 static const char *refusal(const struct bus *bus, const struct node *sender,
                            const struct wire_header *header, const struct node **out_owner) {
     if (!node_is_voting(bus, bus->myself)) return "I have no vote";
-    if (header->current_epoch < bus->gossip->current_epoch) return "its epoch is over";
-    if (bus->elections->last_vote_epoch >= bus->gossip->current_epoch)
-        return "I have voted in this epoch";
+    if (!is_epoch_open(bus, sender, header))
+        return header->current_epoch < bus->gossip->current_epoch ? "its epoch is over"
+                                                                  : "I have voted in this epoch";
     const struct node *primary = sender->primary;
     if (node_is(sender, BUS_NODE_PRIMARY)) return "it is a primary";
     if (primary == NULL) return "I don't know its primary";
@@ -446,22 +481,27 @@ static void let_sibling_go_first(struct bus *bus, const struct node *sender) {
 void failover_on_vote_request(struct bus *bus, struct node *sender,
                               const struct wire_message *message) {
     const struct node *owner = NULL;
+    uint64_t epoch = message->header.current_epoch;
     let_sibling_go_first(bus, sender);
     const char *why = refusal(bus, sender, &message->header, &owner);
     if (owner != NULL && node_is_reachable(sender))
         message_send_update(bus, sender->out_link, owner);
     if (why != NULL) {
         bus_log(bus, LOG_LEVEL_NOTICE, "Failover auth denied to " ID_FORMAT " for epoch %llu: %s",
-                sender->id.text, (unsigned long long)message->header.current_epoch, why);
+                sender->id.text, (unsigned long long)epoch, why);
+        if (node_is_voting(bus, bus->myself) &&
+            is_concurrent_request(bus, sender, &message->header) &&
+            !is_epoch_open(bus, sender, &message->header))
+            reservation_tell_spent(bus, sender, epoch);
         return;
     }
-    bus->elections->last_vote_epoch = bus->gossip->current_epoch;
+    vote_record_add(bus, epoch, message->header.slots);
     /* A repeated vote does not extend the pause, or split votes would stay split. */
     if (!has_voted_lately(bus, sender->primary)) sender->primary->voted_ms = bus->now_ms;
     sender->primary->voted_for = sender->id;
     /* PERSIST comes first: the vote is on disk before another node hears of it. */
     bus_save_durably(bus);
-    message_send_vote(bus, sender);
+    message_send_vote(bus, sender, epoch);
     bus_log(bus, LOG_LEVEL_NOTICE, "Failover auth granted to " ID_FORMAT " for epoch %llu",
-            sender->id.text, (unsigned long long)bus->gossip->current_epoch);
+            sender->id.text, (unsigned long long)epoch);
 }

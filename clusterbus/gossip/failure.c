@@ -6,19 +6,11 @@
 #define REJOIN_DELAY_MAX_MS 5000u
 #define TELL_MAX_MS 500u
 #define RETURN_MS 2000u
-#define NEWS_MS_PER_VOTER 5u
 
 /* A shard counts also between the news that its primary is a replica now, and the claim of the new
  * one. Otherwise a single vote could be a majority. */
-static uint32_t count_shards(const struct bus *bus) {
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < bus->table->count; i++)
-        count += node_slot_count(bus, bus->table->nodes[i]) > 0;
-    return count;
-}
-
 uint32_t bus_quorum(const struct bus *bus) {
-    return count_shards(bus) / 2 + 1;
+    return slot_map_owner_count(bus->slots) / 2 + 1;
 }
 
 /* A firewall may refuse connections for a node that is alive and serves clients. So a refusal counts
@@ -63,13 +55,25 @@ static bool has_quorum(const struct bus *bus, struct node *node) {
     return primaries >= bus_quorum(bus) || weight > bus->log.total_weight / 2;
 }
 
-void failure_promote_if_quorum(struct bus *bus, struct node *node) {
+static void promote_if_quorum(struct bus *bus, struct node *node) {
     if (!node_is(node, BUS_NODE_SUSPECTED) || node_is(node, BUS_NODE_FAILED)) return;
     if (!has_quorum(bus, node)) return;
     bus_log(bus, LOG_LEVEL_NOTICE, "Marking node " ID_FORMAT " as failing (quorum reached).",
             node->id.text);
     failure_set(bus, node);
-    message_broadcast_fail(bus, node);
+    node->is_failure_untold = bus->gossip->news.owes_failures = true;
+}
+
+void failure_add_report(struct bus *bus, struct node *node, struct node *reporter,
+                        bool is_failure) {
+    if (!failure_may_report(bus, reporter) || node == reporter) return;
+    if (node_add_report(bus, node, reporter, is_failure))
+        bus_log(bus, LOG_LEVEL_VERBOSE,
+                "Node " ID_FORMAT " reported node " ID_FORMAT " as not reachable.",
+                reporter->id.text, node->id.text);
+    /* The reports are counted only if this one can complete a quorum. */
+    if (reporter->log.vote_weight > 0 || node->report_count + 1 >= bus_quorum(bus))
+        promote_if_quorum(bus, node);
 }
 
 bool failure_has_died(const struct bus *bus, const struct node *node) {
@@ -86,25 +90,14 @@ bool failure_has_candidate(const struct node *node) {
     return false;
 }
 
-/* When a machine with many primaries dies, one message to each voter tells of several. */
-static void tell_voters(struct bus *bus) {
-    uint64_t pause_ms = (uint64_t)bus->gossip->state.size * NEWS_MS_PER_VOTER;
-    if (pause_ms < BUS_TICK_MS) pause_ms = BUS_TICK_MS;
-    bus->gossip->news.is_owed = bus->now_ms - bus->gossip->news.told_ms < pause_ms;
-    if (bus->gossip->news.is_owed) return;
-    bus->gossip->news.told_ms = bus->now_ms;
-    message_tell_voters(bus);
-}
-
-void failure_tell_rest(struct bus *bus) {
-    if (bus->gossip->news.is_owed) tell_voters(bus);
-}
-
 static void report(struct bus *bus, struct node *node) {
     if (!failure_may_report(bus, bus->myself)) return;
-    failure_promote_if_quorum(bus, node);
-    bool is_urgent = node_is_voting(bus, node) && failure_has_candidate(node);
-    if (is_urgent && !node_is(node, BUS_NODE_FAILED)) tell_voters(bus);
+    promote_if_quorum(bus, node);
+    if (!node_is_voting(bus, node) || node_is(node, BUS_NODE_FAILED)) return;
+    /* In a large cluster gossip replaces most pings, so a replica's last offset may be very old. */
+    bool may_have_candidate = node->dialect == DIALECT_LISTS && node_working_replicas(node) > 0 &&
+                              bus->gossip->state.size > COLLECTORS_MAX;
+    bus->gossip->news.is_owed |= failure_has_candidate(node) || may_have_candidate;
 }
 
 void failure_suspect(struct bus *bus, struct node *node) {
@@ -254,8 +247,10 @@ static bool must_be_heard(struct bus *bus) {
         if (node == bus->myself || !node_is_voting(bus, node) || !node_is_reachable(node) ||
             node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED))
             continue;
-        if (!is_told) message_send_gossip(bus, node->out_link, WIRE_PING);
-        if (node->ping_sent_ms != 0) is_known = false;
+        if (!is_told) message_send_brief(bus, node->out_link, WIRE_PING);
+        if (node->ping_sent_ms == 0) continue;
+        is_known = false;
+        bus->gossip->state.awaited = node->member;
     }
     if (!is_known && bus->now_ms - bus->gossip->state.told_ms < TELL_MAX_MS) return true;
     bus->gossip->state.is_new_primary = false;
@@ -277,7 +272,7 @@ void state_update(struct bus *bus) {
         const struct node *node = bus->table->nodes[i];
         if (node_is(node, BUS_NODE_FAILED) && node_slot_count(bus, node) > 0) is_covered = false;
     }
-    bus->gossip->state.size = count_shards(bus);
+    bus->gossip->state.size = slot_map_owner_count(bus->slots);
 
     /* A node that has started as a primary may have been replaced. */
     if (i_am_primary(bus) && !bus->gossip->state.is_ok && !bus->gossip->state.is_new_primary &&

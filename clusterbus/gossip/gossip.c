@@ -24,19 +24,12 @@ const char *address_clean(const char *ip) {
 static void on_reachability(struct bus *bus, struct node *sender, struct node *node,
                             const struct wire_gossip *entry) {
     bool is_bad = (entry->flags & (BUS_NODE_SUSPECTED | BUS_NODE_FAILED)) != 0;
-    if (sender != NULL && failure_may_report(bus, sender) && node != sender) {
-        if (is_bad) {
-            if (node_add_report(bus, node, sender, (entry->flags & BUS_NODE_FAILED) != 0))
-                bus_log(bus, LOG_LEVEL_VERBOSE,
-                        "Node " ID_FORMAT " reported node " ID_FORMAT " as not reachable.",
-                        sender->id.text, node->id.text);
-            failure_promote_if_quorum(bus, node);
-        } else if (node_remove_report(bus, node, sender)) {
-            bus_log(bus, LOG_LEVEL_VERBOSE,
-                    "Node " ID_FORMAT " reported node " ID_FORMAT " is back online.",
-                    sender->id.text, node->id.text);
-        }
-    }
+    if (sender != NULL && is_bad)
+        failure_add_report(bus, node, sender, (entry->flags & BUS_NODE_FAILED) != 0);
+    else if (sender != NULL && failure_may_report(bus, sender) && node_remove_report(node, sender))
+        bus_log(bus, LOG_LEVEL_VERBOSE,
+                "Node " ID_FORMAT " reported node " ID_FORMAT " is back online.", sender->id.text,
+                node->id.text);
 
     /* Recent news of a node postpones our own ping to it. */
     if (is_bad || node->ping_sent_ms != 0 || entry->pong_received_s == 0) return;
@@ -219,7 +212,7 @@ void gossip_apply_extensions(struct bus *bus, struct node *sender,
             names[which] = text;
         } else if (extension.type != WIRE_EXTENSION_FORGOTTEN &&
                    extension.type != WIRE_EXTENSION_SHARD_ID &&
-                   extension.type != WIRE_EXTENSION_LOG && extension.type != WIRE_EXTENSION_DATA) {
+                   extension.type < WIRE_EXTENSION_OPEN_SLOTS) {
             bus_log(bus, LOG_LEVEL_DEBUG, "Skipped an extension of type %u", extension.type);
         }
     }

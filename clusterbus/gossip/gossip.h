@@ -7,6 +7,7 @@
 #include "clusterbus/gossip/node_table.h"
 
 #define SUCCESSOR_TELL_MS 500u
+#define COLLECTORS_MAX 8u
 
 struct link_table {
     struct pointer_table by_id;
@@ -14,6 +15,7 @@ struct link_table {
     struct link **closed;
     uint32_t closed_count, closed_cap;
     uint64_t next_id;
+    uint32_t missing_count; /* Nodes without an outbound link at the last tick. */
 };
 
 /* Which history the data set belongs to. Offsets can be compared only within one history, so this
@@ -54,13 +56,25 @@ struct cluster_health {
     bool has_served;     /* The state was ok since the start, while this node was a primary. */
     bool is_new_primary; /* The state has not been ok since it became one. */
     uint64_t told_ms;    /* When the others were told that; 0: not yet. */
+    uint16_t awaited;    /* A member that has yet to answer that news. */
 };
 
-/* See failure.c and watch.c. */
+/* What packets need to know of the whole table. It is computed once for each version of the bus. */
+struct census {
+    uint64_t version;
+    bool uses_lists;        /* Specification 4.7 and 6.10 apply. */
+    struct buffer suspects; /* The content of WIRE_EXTENSION_SUSPECTS. */
+    struct node **mates;    /* The nodes with this node's shard id. */
+    uint32_t mate_count, mate_cap;
+};
+
+/* See news.c and watch.c. */
 struct failure_news {
     uint32_t urgent_count; /* Suspected nodes at the last tick, and those since. */
     uint64_t told_ms;      /* When the voters were last told of a death, */
     bool is_owed;          /* and whether there was another since. */
+    uint64_t failures_told_ms;
+    bool owes_failures;    /* A node has is_failure_untold. */
     bool has_told_of_data; /* The voters know that this replica has data. */
     uint64_t alerted_ms;   /* When it last told them that its primary is late. */
 };
@@ -114,6 +128,7 @@ struct gossip {
     struct own_data data;
     struct cluster_health state;
     struct failure_news news;
+    struct census census;
     struct cluster_identity cluster;
     struct seeds seeds;
     struct plan plan;
@@ -170,6 +185,26 @@ static inline bool i_am_seeking(const struct bus *bus) {
     return bus->gossip->plan.is_spare && bus->gossip->cluster.id == 0 &&
            slot_map_assigned_count(bus->slots) == 0;
 }
+
+/* ---- census.c ---- */
+
+const struct census *census_view(const struct bus *bus); /* Valid until a node changes. */
+void census_note_header(struct bus *bus, struct node *sender, const struct wire_header *header);
+
+static inline bool node_takes_lists(const struct bus *bus, const struct node *node) {
+    return node != NULL && node->dialect == DIALECT_LISTS && census_view(bus)->uses_lists;
+}
+
+/* ---- news.c ---- */
+
+/* The node answers, as far as this one can tell before the node timeout. */
+bool news_is_responsive(const struct bus *bus, const struct node *node);
+/* Returns their number. This node may be among them. O(nodes). */
+uint32_t news_find_collectors(const struct bus *bus, struct node *out[COLLECTORS_MAX]);
+void news_flush(struct bus *bus); /* At the end of each step. */
+void news_list_add(struct buffer *list, const struct node *node);
+/* Takes the next known node, other than myself, off a received list. NULL: there is none. */
+struct node *news_list_next(const struct bus *bus, struct bytes *list);
 
 /* ---- data_status.c ---- */
 
@@ -229,6 +264,10 @@ uint8_t *open_slots_put(const struct bus *bus, uint8_t *at, struct wire_header *
 /* ---- message.c ---- */
 
 void message_send_gossip(struct bus *bus, struct link *link, enum wire_type type);
+/* The same with few gossip entries, if the cluster uses lists. */
+void message_send_brief(struct bus *bus, struct link *link, enum wire_type type);
+/* A brief PONG with this extension, if the node has a link. */
+void message_send_news(struct bus *bus, const struct node *to, struct wire_extension news);
 /* Pings the node, unless it has no link or still owes an answer. */
 void message_ping_if_idle(struct bus *bus, const struct node *node);
 /* An UPDATE with the slots that the node claims. */
@@ -237,10 +276,11 @@ void message_send_update(struct bus *bus, struct link *link, const struct node *
 uint32_t message_send_log(struct bus *bus, const struct node *to, uint8_t kind, struct bytes body);
 /* Tells all nodes of this one. */
 void message_introduce(struct bus *bus, const struct node *node);
-void message_send_vote(struct bus *bus, struct node *to);
+void message_send_vote(struct bus *bus, struct node *to, uint64_t epoch);
 void message_send_mfstart(struct bus *bus, struct node *to);
 void message_broadcast_fail(struct bus *bus, const struct node *failed);
-void message_broadcast_vote_request(struct bus *bus);
+/* `is_selective`: only to this shard, and to the voters whose vote in that epoch is missing. */
+void message_request_votes(struct bus *bus, uint64_t epoch, bool is_selective);
 void message_broadcast_pong(struct bus *bus, bool only_my_shard);
 /* An UPDATE about the node that has replaced this primary, to servers of other kinds. It must precede
  * the news of my new role: Redis 7 leaves the slots of a demoted primary without an owner, and
@@ -297,7 +337,8 @@ const char *address_clean(const char *ip);
 
 /* ---- failure.c ---- */
 
-void failure_promote_if_quorum(struct bus *bus, struct node *node);
+/* The reporter suspects the node, or with `is_failure` holds it for failed. */
+void failure_add_report(struct bus *bus, struct node *node, struct node *reporter, bool is_failure);
 void failure_set(struct bus *bus, struct node *node); /* Sets the FAIL flag, for whatever reason. */
 /* The node says that it has failed: it waits for its successor. It repeats that every
  * SUCCESSOR_TELL_MS until it has one, or serves again. */
@@ -320,7 +361,6 @@ bool failure_has_candidate(const struct node *node);
 void failure_suspect(struct bus *bus, struct node *node);
 /* A link of the node has ended. */
 void failure_note_end(struct bus *bus, struct node *node);
-void failure_tell_rest(struct bus *bus); /* At each tick. */
 /* Whether it counts for a failure that this node suspects another. */
 static inline bool failure_may_report(const struct bus *bus, const struct node *node) {
     return node->log.vote_weight > 0 || node_is_voting(bus, node);

@@ -39,6 +39,7 @@ void link_dial(struct bus *bus, struct node *node) {
     link->node = node;
     copy_ip(link->peer_ip, node->ip);
     node->out_link = link;
+    node->dialled_ms = bus->now_ms;
     /* Without a link there are no pings, and without an unanswered ping a node is never suspected.
      * So a failed or hanging connection counts as an unanswered ping. */
     if (node->ping_sent_ms == 0) node->ping_sent_ms = bus->now_ms;
@@ -97,7 +98,12 @@ void link_greet(struct bus *bus, struct link *link) {
     /* Who was lost may have left its address to a node of another cluster. */
     bool meets =
         node_is(node, BUS_NODE_MEET) && !node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED);
-    message_send_gossip(bus, link, meets ? WIRE_MEET : WIRE_PING);
+    /* After a start or a partition all links come up at once, and their nodes know the members. */
+    bool is_old_member = node->answered_ms != 0 || node->created_ms == bus->myself->created_ms;
+    if (is_old_member && !meets)
+        message_send_brief(bus, link, WIRE_PING);
+    else
+        message_send_gossip(bus, link, meets ? WIRE_MEET : WIRE_PING);
     if (ping_sent_ms != 0) node->ping_sent_ms = ping_sent_ms;
 }
 

@@ -6,6 +6,7 @@
 
 /* How many forgotten nodes one packet reports. */
 #define FORGOTTEN_PER_PACKET 1024u
+#define GOSSIP_MIN 3u /* Random entries in a packet. */
 
 static uint64_t wall_of(const struct bus *bus, uint64_t moment_ms) {
     if (moment_ms == 0) return 0;
@@ -55,6 +56,7 @@ static void fill_header(const struct bus *bus, enum wire_type type, struct wire_
     out->epoch_span = epoch_span_of(primary);
     if (bus->now_ms < bus->gossip->has_strays_until_ms) out->message_flags[2] |= WIRE_HAS_STRAYS;
     if (bus->config.speaks_log) out->message_flags[1] |= WIRE_SPEAKS_LOG;
+    if (bus->config.speaks_lists) out->message_flags[1] |= WIRE_SPEAKS_LISTS;
     out->state = bus->gossip->state.is_ok ? 0 : 1;
     /* By gossip, a replica that won during a hand-over would serve slots that the target has too. */
     bool may_lose_slots = bus->gossip->hands_slots_over && !i_am_bound(bus);
@@ -111,7 +113,8 @@ static bool is_told(const struct bus *bus, const struct node *node, const struct
         bus->gossip->news.alerted_ms == bus->now_ms)
         return true;
     return node != receiver &&
-           (node_is(node, BUS_NODE_SUSPECTED) || node == bus->gossip->introduced);
+           ((node_is(node, BUS_NODE_SUSPECTED) && !node_takes_lists(bus, receiver)) ||
+            node == bus->gossip->introduced);
 }
 
 /* Some random nodes, then those with urgent news. */
@@ -214,7 +217,7 @@ static uint8_t *put_log_status(const struct bus *bus, const struct node *to, uin
                                struct wire_header *header) {
     struct wire_log_status status = bus->log.status;
     if (!bus->log.is_needed) status.flags |= WIRE_LOG_IS_OPTIONAL;
-    status.flags |= WIRE_LOG_KNOWS_WEIGHTS;
+    status.flags |= WIRE_LOG_KNOWS_WEIGHTS | WIRE_LOG_KNOWS_MANY_VOTERS;
     if (to != NULL && to->primary == bus->myself && to->log.is_released)
         status.flags |= WIRE_LOG_RELEASES;
     if (bus->log.knows_all_members &&
@@ -224,12 +227,24 @@ static uint8_t *put_log_status(const struct bus *bus, const struct node *to, uin
     return wire_put_log_status(at, &status);
 }
 
-void message_send_gossip(struct bus *bus, struct link *link, enum wire_type type) {
+static uint8_t *put_list(uint8_t *at, struct wire_extension list, struct wire_header *header) {
+    if (list.data.len == 0) return at;
+    header->extension_count++;
+    return wire_put_extension(at, list.type, list.data);
+}
+
+static void send_gossip(struct bus *bus, struct link *link, enum wire_type type, bool is_brief,
+                        struct wire_extension news) {
     struct node *node = link->node;
-    uint32_t wanted = bus->table->count / 10 > 3 ? bus->table->count / 10 : 3;
+    bool takes_lists = node_takes_lists(bus, node);
+    struct wire_extension suspects = {.type = WIRE_EXTENSION_SUSPECTS};
+    if (takes_lists) suspects.data = buffer_view(&census_view(bus)->suspects);
+    uint32_t wanted = bus->table->count / 10;
+    if (is_brief || wanted < GOSSIP_MIN) wanted = GOSSIP_MIN;
     uint32_t fresh = bus->table->count > 2 ? bus->table->count - 2 : 0;
     if (wanted > fresh) wanted = fresh;
-    uint32_t urgent = bus->gossip->news.urgent_count + (bus->gossip->introduced != NULL) +
+    uint32_t urgent = (takes_lists ? 0 : bus->gossip->news.urgent_count) +
+                      (bus->gossip->introduced != NULL) +
                       (bus->gossip->news.alerted_ms == bus->now_ms);
     bool sends_extensions =
         link->peer_has_extensions || (node != NULL && node_is(node, BUS_NODE_EXTENSIONS));
@@ -244,6 +259,7 @@ void message_send_gossip(struct bus *bus, struct link *link, enum wire_type type
     if (bus->table->blacklist_count > 0) blacklist_purge(bus);
 
     size_t cap = WIRE_HEADER_SIZE + (wanted + urgent) * (size_t)WIRE_GOSSIP_SIZE +
+                 WIRE_EXTENSION_SIZE(suspects.data.len) + WIRE_EXTENSION_SIZE(news.data.len) +
                  (sends_extensions ? extensions_size(bus) : 0) +
                  (tells_open_slots ? open_slots_size(bus) : 0) +
                  (tells_data ? WIRE_EXTENSION_SIZE(sizeof(data)) : 0) +
@@ -252,6 +268,7 @@ void message_send_gossip(struct bus *bus, struct link *link, enum wire_type type
     struct wire_header header;
     fill_header(bus, type, &header);
     header.message_flags[0] |= WIRE_HAS_EXTENSIONS;
+    if (is_brief) header.message_flags[1] |= WIRE_IS_BRIEF;
     fill_order(bus, node, &header);
     uint8_t *end = put_gossip(bus, packet->data + WIRE_HEADER_SIZE, node, wanted, urgent,
                               &header.gossip_count);
@@ -260,6 +277,7 @@ void message_send_gossip(struct bus *bus, struct link *link, enum wire_type type
     if (tells_data) end = wire_put_data_status(end, &data);
     header.extension_count += tells_data;
     if (tells_log) end = put_log_status(bus, node, end, &header);
+    end = put_list(put_list(end, suspects, &header), news, &header);
     wire_put_header(packet->data, &header);
     wire_finish(packet->data, end);
     packet->len = (uint32_t)(end - packet->data);
@@ -271,6 +289,19 @@ void message_send_gossip(struct bus *bus, struct link *link, enum wire_type type
         if (type == WIRE_MEET) node->meet_sent_ms = bus->now_ms;
     }
     send_once(bus, link, packet, type);
+}
+
+void message_send_gossip(struct bus *bus, struct link *link, enum wire_type type) {
+    send_gossip(bus, link, type, false, (struct wire_extension){0});
+}
+
+void message_send_brief(struct bus *bus, struct link *link, enum wire_type type) {
+    send_gossip(bus, link, type, census_view(bus)->uses_lists, (struct wire_extension){0});
+}
+
+void message_send_news(struct bus *bus, const struct node *to, struct wire_extension news) {
+    if (node_is_reachable(to) && to->dialect == DIALECT_LISTS)
+        send_gossip(bus, to->out_link, WIRE_PONG, true, news);
 }
 
 void message_ping_if_idle(struct bus *bus, const struct node *node) {
@@ -285,7 +316,7 @@ void message_broadcast_pong(struct bus *bus, bool only_my_shard) {
         if (node == bus->myself || node_is(node, BUS_NODE_HANDSHAKE) || !node_is_reachable(node))
             continue;
         if (only_my_shard && (primary == NULL || node->primary != primary)) continue;
-        message_send_gossip(bus, node->out_link, WIRE_PONG);
+        message_send_brief(bus, node->out_link, WIRE_PONG);
     }
 }
 
@@ -299,18 +330,16 @@ void message_tell_voters(struct bus *bus) {
     for (uint32_t i = 0; i < bus->table->count; i++) {
         struct node *node = bus->table->nodes[i];
         if (node != bus->myself && failure_may_report(bus, node) && node_is_reachable(node))
-            message_send_gossip(bus, node->out_link, WIRE_PONG);
+            message_send_brief(bus, node->out_link, WIRE_PONG);
     }
 }
 
 /* ---- The others ---- */
 
 /* A packet with a full header, and room for `extra` bytes after it. */
-static struct bus_packet *start_packet(struct bus *bus, enum wire_type type, uint32_t extra,
-                                       uint8_t message_flags) {
+static struct bus_packet *start_packet(struct bus *bus, enum wire_type type, uint32_t extra) {
     struct wire_header header;
     fill_header(bus, type, &header);
-    header.message_flags[0] |= message_flags;
     struct bus_packet *packet = packet_create(WIRE_HEADER_SIZE + extra);
     wire_put_header(packet->data, &header);
     wire_finish(packet->data, packet->data + packet->len);
@@ -328,24 +357,43 @@ static void broadcast(struct bus *bus, struct bus_packet *packet, enum wire_type
 }
 
 void message_broadcast_fail(struct bus *bus, const struct node *failed) {
-    struct bus_packet *packet = start_packet(bus, WIRE_FAIL, NODE_ID_LENGTH, 0);
+    struct bus_packet *packet = start_packet(bus, WIRE_FAIL, NODE_ID_LENGTH);
     wire_put_fail(packet->data + WIRE_HEADER_SIZE, &failed->id);
     broadcast(bus, packet, WIRE_FAIL);
 }
 
-void message_broadcast_vote_request(struct bus *bus) {
-    uint8_t force = bus->gossip->runs_manual_failover ? WIRE_FORCE_VOTE : 0;
-    broadcast(bus, start_packet(bus, WIRE_VOTE_REQUEST, 0, force), WIRE_VOTE_REQUEST);
+/* A request or a vote names the election's epoch, which may be below the current one. */
+static struct bus_packet *election_packet(struct bus *bus, enum wire_type type, uint64_t epoch) {
+    struct wire_header header;
+    fill_header(bus, type, &header);
+    header.current_epoch = epoch;
+    if (type == WIRE_VOTE_REQUEST && bus->gossip->runs_manual_failover)
+        header.message_flags[0] |= WIRE_FORCE_VOTE;
+    struct bus_packet *packet = packet_create(WIRE_HEADER_SIZE);
+    wire_finish(packet->data, wire_put_header(packet->data, &header));
+    return packet;
 }
 
-void message_send_vote(struct bus *bus, struct node *to) {
+void message_request_votes(struct bus *bus, uint64_t epoch, bool is_selective) {
+    struct bus_packet *packet = election_packet(bus, WIRE_VOTE_REQUEST, epoch);
+    for (uint32_t i = 1; i < bus->table->count; i++) {
+        struct node *node = bus->table->nodes[i];
+        bool is_asked = !is_selective || node->primary == bus->myself->primary ||
+                        (node_is_voting(bus, node) && node->vote_epoch != epoch);
+        if (is_asked && !node_is(node, BUS_NODE_HANDSHAKE) && node_is_reachable(node))
+            send_packet(bus, node->out_link, packet, WIRE_VOTE_REQUEST);
+    }
+    bus_packet_unref(packet);
+}
+
+void message_send_vote(struct bus *bus, struct node *to, uint64_t epoch) {
     if (!node_is_reachable(to)) return;
-    send_once(bus, to->out_link, start_packet(bus, WIRE_VOTE, 0, 0), WIRE_VOTE);
+    send_once(bus, to->out_link, election_packet(bus, WIRE_VOTE, epoch), WIRE_VOTE);
 }
 
 void message_send_mfstart(struct bus *bus, struct node *to) {
     if (!node_is_reachable(to)) return;
-    send_once(bus, to->out_link, start_packet(bus, WIRE_MFSTART, 0, 0), WIRE_MFSTART);
+    send_once(bus, to->out_link, start_packet(bus, WIRE_MFSTART, 0), WIRE_MFSTART);
 }
 
 void message_send_update(struct bus *bus, struct link *link, const struct node *about) {
@@ -389,7 +437,7 @@ static struct bus_packet *publish_packet(struct bus *bus, enum wire_type type, b
                                          struct bytes channel, struct bytes message) {
     uint32_t extra = (uint32_t)(WIRE_PUBLISH_OVERHEAD + channel.len + message.len);
     if (!is_light) {
-        struct bus_packet *packet = start_packet(bus, type, extra, 0);
+        struct bus_packet *packet = start_packet(bus, type, extra);
         packet->is_message = true;
         wire_put_publish(packet->data + WIRE_HEADER_SIZE, channel, message);
         /* Once for all receivers: Dunlin's nodes get the light form. */
@@ -412,11 +460,12 @@ void message_publish(struct bus *bus, struct bytes channel, struct bytes message
     }
     enum wire_type type = is_shard ? WIRE_PUBLISH_SHARD : WIRE_PUBLISH;
     struct bus_packet *forms[2] = {NULL, NULL};
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
+    struct node *const *nodes = is_shard ? census_view(bus)->mates : bus->table->nodes;
+    uint32_t count = is_shard ? census_view(bus)->mate_count : bus->table->count;
+    for (uint32_t i = 0; i < count; i++) {
+        struct node *node = nodes[i];
         if (node == bus->myself || node_is(node, BUS_NODE_HANDSHAKE) || !node_is_reachable(node))
             continue;
-        if (is_shard && !node_same_shard(node, bus->myself)) continue;
         bool is_light = node_is(node, BUS_NODE_LIGHT_PUBLISH);
         if (forms[is_light] == NULL)
             forms[is_light] = publish_packet(bus, type, is_light, channel, message);

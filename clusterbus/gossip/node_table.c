@@ -89,12 +89,24 @@ struct node *node_find(const struct bus *bus, const struct node_id *id) {
     return index_find(&bus->table->by_id, node_id_hash(id), id, node_has_id);
 }
 
+static bool is_any_node(const void *item, const void *key) {
+    (void)item;
+    (void)key;
+    return true;
+}
+
+struct node *node_find_by_hash(const struct bus *bus, uint64_t hash) {
+    return index_find(&bus->table->by_id, hash, NULL, is_any_node);
+}
+
 struct node *node_of_member(const struct bus *bus, uint16_t member) {
     return member < bus->table->member_cap ? bus->table->by_member[member] : NULL;
 }
 
 static uint16_t take_member_number(struct bus *bus, struct node *node) {
-    uint32_t number = 1;
+    /* Unless nodes have left, the numbers up to their count are taken. */
+    uint32_t number = bus->table->count + 1;
+    if (node_of_member(bus, (uint16_t)number) != NULL) number = 1;
     while (number < bus->table->member_cap && bus->table->by_member[number] != NULL)
         number++;
     if (number >= bus->table->member_cap) {
@@ -148,7 +160,7 @@ void node_destroy_all(struct bus *bus) {
 
 void node_remove(struct bus *bus, struct node *node) {
     for (uint32_t i = 0; i < bus->table->count; i++)
-        node_remove_report(bus, bus->table->nodes[i], node);
+        node_remove_report(bus->table->nodes[i], node);
     while (node->replica_count > 0)
         node_set_primary(node->replicas[0], NULL);
     node_set_primary(node, NULL);
@@ -162,6 +174,7 @@ void node_remove(struct bus *bus, struct node *node) {
     bus->table->nodes[node->index] = last;
     last->index = node->index;
     node_free(node);
+    bus->version++;
     bus->wants_state = true;
 }
 
@@ -249,43 +262,59 @@ struct node *node_top_primary(struct node *node) {
 
 /* ---- Failure reports ---- */
 
-bool node_add_report(struct bus *bus, struct node *node, struct node *reporter, bool is_failure) {
-    for (uint32_t i = 0; i < node->report_count; i++) {
-        if (node->reports[i].reporter != reporter) continue;
-        node->reports[i].time_ms = bus->now_ms;
-        node->reports[i].is_failure = is_failure;
-        return false;
+/* `*out_at` is where the report is, or belongs. */
+static bool find_report(const struct node *node, const struct node *reporter, uint32_t *out_at) {
+    uint32_t low = 0;
+    for (uint32_t high = node->report_count; low < high;) {
+        uint32_t middle = (low + high) / 2;
+        if (node->reports[middle].member < reporter->member)
+            low = middle + 1;
+        else
+            high = middle;
     }
-    if (node->report_count == node->report_cap) {
+    *out_at = low;
+    return low < node->report_count && node->reports[low].reporter == reporter;
+}
+
+bool node_add_report(struct bus *bus, struct node *node, struct node *reporter, bool is_failure) {
+    uint32_t at;
+    bool is_new = !find_report(node, reporter, &at);
+    if (is_new && node->report_count == node->report_cap) {
         node->report_cap = node->report_cap == 0 ? 4 : node->report_cap * 2;
         node->reports = mem_realloc(node->reports, node->report_cap * sizeof(*node->reports));
     }
-    node->reports[node->report_count++] =
-        (struct failure_report){reporter, bus->now_ms, is_failure};
+    if (is_new)
+        memmove(node->reports + at + 1, node->reports + at,
+                (node->report_count++ - at) * sizeof(*node->reports));
+    node->reports[at] =
+        (struct failure_report){reporter, bus->now_ms, reporter->member, is_failure};
+    return is_new;
+}
+
+static void truncate_reports(struct node *node, uint32_t count) {
+    node->report_count = count;
+    if (count > 0) return;
+    mem_free(node->reports);
+    node->reports = NULL;
+    node->report_cap = 0;
+}
+
+bool node_remove_report(struct node *node, const struct node *reporter) {
+    uint32_t at;
+    if (!find_report(node, reporter, &at)) return false;
+    memmove(node->reports + at, node->reports + at + 1,
+            (node->report_count - at - 1) * sizeof(*node->reports));
+    truncate_reports(node, node->report_count - 1);
     return true;
 }
 
-bool node_remove_report(struct bus *bus, struct node *node, struct node *reporter) {
-    if (node->report_count == 0) return false;
-    bool found = false;
-    for (uint32_t i = 0; i < node->report_count; i++) {
-        if (node->reports[i].reporter != reporter) continue;
-        node->reports[i] = node->reports[--node->report_count];
-        found = true;
-        break;
-    }
-    node_count_reports(node, bus->now_ms - bus->config.node_timeout_ms * 2);
-    return found;
-}
-
 uint32_t node_count_reports(struct node *node, uint64_t not_before_ms) {
-    for (uint32_t i = 0; i < node->report_count;) {
-        if (node->reports[i].time_ms < not_before_ms || report_is_withdrawn(&node->reports[i]))
-            node->reports[i] = node->reports[--node->report_count];
-        else
-            i++;
-    }
-    return node->report_count;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < node->report_count; i++)
+        if (node->reports[i].time_ms >= not_before_ms && !report_is_withdrawn(&node->reports[i]))
+            node->reports[count++] = node->reports[i];
+    truncate_reports(node, count);
+    return count;
 }
 
 /* ---- Black list ---- */

@@ -28,6 +28,7 @@ struct link {
 struct failure_report {
     struct node *reporter;
     uint64_t time_ms;
+    uint16_t member; /* The reporter's. A node's reports are sorted by it. */
     bool is_failure; /* The reporter does not only suspect it. */
 };
 
@@ -63,6 +64,9 @@ struct node_log {
 /* Whether a node can take part in the log, by its last header. */
 enum node_kind { NODE_UNHEARD, NODE_SPEAKS_LOG, NODE_OTHER_KIND };
 
+/* Whether a node has WIRE_SPEAKS_LISTS, by its last header. */
+enum node_dialect { DIALECT_UNKNOWN, DIALECT_PLAIN, DIALECT_LISTS };
+
 struct node {
     struct node_id id;
     struct node_id shard_id;
@@ -70,6 +74,8 @@ struct node {
     uint16_t flags;
     bool tells_shard; /* The node has sent this shard id itself; it was not made up here. */
     uint32_t index;   /* Index in the table. */
+    enum node_dialect dialect;
+    bool is_failure_untold; /* This node has reached the quorum, and has yet to tell the others. */
     struct node *primary;
     struct node **replicas; /* Sorted by id. */
     uint32_t replica_count;
@@ -83,6 +89,7 @@ struct node {
     uint64_t answered_ms;  /* When the last ping was sent that the node has answered. */
     uint64_t pong_received_ms;
     uint64_t data_received_ms;
+    uint64_t dialled_ms;
     uint64_t failed_ms;
     uint64_t gave_up_ms; /* When the node last said that it has failed; 0: never. */
     /* When this node voted for a replica of that primary; 0: not, or the replica has won. */
@@ -153,6 +160,7 @@ void node_remove(struct bus *bus, struct node *node);
 void node_destroy_all(struct bus *bus);
 void node_rename(struct bus *bus, struct node *node, const struct node_id *id);
 struct node *node_find(const struct bus *bus, const struct node_id *id);
+struct node *node_find_by_hash(const struct bus *bus, uint64_t hash);
 uint64_t node_id_hash(const struct node_id *id);                     /* The same in all nodes. */
 struct node *node_of_member(const struct bus *bus, uint16_t member); /* NULL for MEMBER_NONE. */
 void node_set_epoch(struct bus *bus, struct node *node, uint64_t epoch);
@@ -169,7 +177,7 @@ uint32_t node_working_replicas(const struct node *node); /* Replicas that have n
 struct node *node_top_primary(struct node *node);
 
 bool node_add_report(struct bus *bus, struct node *node, struct node *reporter, bool is_failure);
-bool node_remove_report(struct bus *bus, struct node *node, struct node *reporter);
+bool node_remove_report(struct node *node, const struct node *reporter);
 /* Counts the failure reports and drops old ones, and suspicions that the reporter's last packet does not
  * repeat. */
 uint32_t node_count_reports(struct node *node, uint64_t not_before_ms);

@@ -72,6 +72,8 @@ enum wire_own_flag { /* mflags[2], which no other server uses. */
 /* mflags[1], which no other server uses either. Release 0.1.0 uses its upper four bits. */
 #define WIRE_SPEAKS_LOG 0x08u
 #define WIRE_WITHHOLDS_IDS 0x04u /* See wire_withhold_ids. */
+#define WIRE_IS_BRIEF 0x02u      /* This and the next: specification 4.7. */
+#define WIRE_SPEAKS_LISTS 0x01u
 
 enum wire_extension_type {
     WIRE_EXTENSION_HOSTNAME,
@@ -87,6 +89,12 @@ enum wire_extension_type {
     WIRE_EXTENSION_MACHINE,             /* Ours, too: cluster-announce-machine. */
     WIRE_EXTENSION_LOG,                 /* Ours, too: struct wire_log_status. */
     WIRE_EXTENSION_DATA,                /* Ours, too: struct wire_data_status. */
+    /* For nodes with WIRE_SPEAKS_LISTS. Numbers of 8 bytes: hashes of node ids, or one epoch. */
+    WIRE_EXTENSION_SUSPECTS = 0x4460,
+    WIRE_EXTENSION_FAILED,
+    WIRE_EXTENSION_EPOCH_WANTED,
+    WIRE_EXTENSION_EPOCH_RESERVED,
+    WIRE_EXTENSION_EPOCH_SPENT,
 };
 
 /* What a node says about itself: docs/internals/whose-data-wins.md. */
@@ -123,8 +131,9 @@ enum wire_log_flag {
     WIRE_LOG_NOT_A_MEMBER = 0x400,  /* The receiver is not in its view. */
     /* It has no need of its own for a log. Nodes that don't know `auto` always want one. */
     WIRE_LOG_IS_OPTIONAL = 0x800,
-    WIRE_LOG_IS_STOPPING = 0x1000, /* It writes its last files, and serves nothing. */
-    WIRE_LOG_RESIGNS = 0x8000,     /* It stops. A primary tells this before IS_STOPPING. */
+    WIRE_LOG_IS_STOPPING = 0x1000,         /* It writes its last files, and serves nothing. */
+    WIRE_LOG_RESIGNS = 0x8000,             /* It stops. A primary tells this before IS_STOPPING. */
+    WIRE_LOG_KNOWS_MANY_VOTERS = 0x100000, /* It can decode more than eight voters. */
 };
 
 /* What a node tells of its metadata log. On the wire: these numbers, 8 bytes each. */

@@ -12,12 +12,12 @@ void sim_check_vote(struct sim *sim, uint32_t node, const struct bus_packet *pac
     struct machine *machine = &sim->machines[node];
     if (packet->data[13] != WIRE_VOTE || packet->data[12] != 0) return;
     uint64_t epoch = wire_get_u64(packet->data + 16);
-    if (epoch <= machine->last_vote_sent)
+    if (epoch <= machine->votes_sent[epoch % VOTES_KEPT])
         sim_fail(sim, "node %u voted a second time in epoch %llu", node, (unsigned long long)epoch);
     if (machine->disk.durable_vote < epoch)
         sim_fail(sim, "node %u told of its vote in epoch %llu before it was durable", node,
                  (unsigned long long)epoch);
-    machine->last_vote_sent = epoch;
+    machine->votes_sent[epoch % VOTES_KEPT] = epoch;
 }
 
 static bool bitmaps_meet(const uint8_t *a, const uint8_t *b) {

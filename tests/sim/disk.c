@@ -178,7 +178,8 @@ void sim_lose_all_files(struct sim *sim, uint32_t node) {
     machine->is_new = true;
     machine->standing = (struct standing){0};
     machine->shown = (struct bus_epochs){0};
-    machine->top_claim_epoch = machine->last_vote_sent = machine->disk.durable_vote = 0;
+    machine->top_claim_epoch = machine->disk.durable_vote = 0;
+    memset(machine->votes_sent, 0, sizeof(machine->votes_sent));
     machine->cluster_id = machine->generation = 0;
 }
 

@@ -303,6 +303,7 @@ void sim_start(struct sim *sim, uint32_t node) {
     options.config.tcp_port = (uint16_t)(FIRST_PORT + machine->place);
     options.config.bus_port = (uint16_t)(FIRST_PORT + BUS_PORT_OFFSET + machine->place);
     options.config.speaks_log = machine->speaks_log;
+    options.config.speaks_lists = machine->speaks_log || !sim->options.has_other_servers;
     snprintf(options.config.announce_machine, BUS_NAME_CAP, "m%u", node);
     uint32_t zones = sim->options.zone_count;
     if (zones > 0)

@@ -44,6 +44,7 @@ struct sim_options {
     enum sim_fast_failover fast_failover;
     enum sim_files files;
     uint32_t foreign_count;  /* So many nodes, the last ones, do not speak the log. */
+    bool has_other_servers;  /* Nor do they speak lists (cluster-bus.md 4.7). */
     bool log_is_auto;        /* The others say `auto` instead of `yes`. */
     bool kinds_change;       /* Among the faults, nodes restart as the other kind. */
     bool files_fail;         /* Among the faults, disks fail and files are lost or lack notes. */

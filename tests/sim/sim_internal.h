@@ -28,6 +28,7 @@
 #define ANSWERS_MAX 32u
 #define LINKS_MAX 32u /* Of replicas, at one server. */
 #define VIEWS_KEPT 64u
+#define VOTES_KEPT 1024u
 
 /* The keys before the home keys move atomically, and MIGRATED_KEY also key by key. */
 enum { MIGRATED_KEY = 2, MOVING_KEYS, HOME_VALUE = MOVING_KEYS };
@@ -264,8 +265,8 @@ struct machine {
     struct bus_epochs shown;
     bool had_replica[SIM_NODES_MAX]; /* By its own view, when it last led. */
     uint64_t top_claim_epoch;
-    uint64_t last_vote_sent;
-    uint64_t cluster_id; /* That it has agreed to; 0: none yet. */
+    uint64_t votes_sent[VOTES_KEPT]; /* The last epoch with each remainder. */
+    uint64_t cluster_id;             /* That it has agreed to; 0: none yet. */
     /* Its log. */
     uint64_t generation; /* 0: it is not bound. */
     uint64_t applied_index;

@@ -70,6 +70,7 @@ static struct sim_options *draw_options(struct job *job, uint32_t primaries, uin
     options->files = (enum sim_files)draw(job, 4);
     options->zone_count = one_in(job, 4) ? 3 : 0;
     options->foreign_count = one_in(job, 6) ? 1 + draw(job, options->node_count) : 0;
+    options->has_other_servers = job->seed % 3 != 0;
     options->clocks_drift = one_in(job, 2);
     options->data_never_too_old = one_in(job, 3);
     options->replicas_stay = one_in(job, 3);
@@ -273,6 +274,24 @@ static bool run_large(struct job *job, struct sim **out_sim) {
     return heal(job, sim);
 }
 
+/* Up to half of the primaries die at once among other faults, so that their elections overlap. With
+ * nine shards or more there are collectors, and a large set of voters. */
+static bool run_mass_failure(struct job *job, struct sim **out_sim) {
+    uint32_t primaries = 5 + draw(job, 7);
+    struct sim_options *options = draw_options(job, primaries, primaries + draw(job, 4));
+    options->has_careful_operator = true;
+    struct sim *sim = *out_sim = sim_create(options);
+    if (!heal(job, sim)) return false;
+    sim_set_faults(sim, true);
+    for (uint32_t i = 0; i < (primaries - 1) / 2; i++)
+        sim_crash(sim, draw(job, primaries));
+    if (!sim_run(sim, SECONDS(15))) return false;
+    sim_set_faults(sim, false);
+    if (!heal(job, sim)) return false;
+    sim_lose_minority(sim);
+    return heal(job, sim);
+}
+
 /* Sixty idle nodes, for the figure of the manual. Even seeds run without the log. */
 static bool run_idle(struct job *job, struct sim **out_sim) {
     enum { NODES = 60, MEASURED_S = 120 };
@@ -307,6 +326,8 @@ static const struct run {
     {"bootstrap", run_bootstrap, 20, false},
     {"neighbours", run_neighbours, 100, false},
     {"sites", run_sites, 13, false},
+    {"mass-failure", run_mass_failure, 97, false},
+    {"mass-failure-defaults", run_mass_failure, 23, true},
     {"idle", run_idle, 0, false},
     {"moves", run_moves, 11, false},
 };
