@@ -46,8 +46,9 @@ struct held_elections {
 
 /* voting.c */
 struct voting {
-    uint64_t barrier_index; /* The entry before the present series of changes; 0: none runs. */
-    struct node_id subject; /* Of the next change. */
+    uint64_t settled_digest; /* Of the last voters and candidates that needed no change. */
+    uint64_t barrier_index;  /* The entry before the present series of changes; 0: none runs. */
+    struct node_id subject;  /* Of the next change. */
 };
 
 /* log.c */
@@ -247,6 +248,11 @@ static inline bool node_is_stopping(const struct bus *bus, const struct node *no
     return member != NULL && member->incarnation == node->log.told.incarnation;
 }
 
+static inline uint64_t digest_mix(uint64_t digest, uint64_t value) {
+    digest = (digest ^ value) * 0xff51afd7ed558ccdu;
+    return digest ^ digest >> 32;
+}
+
 static inline uint64_t later_of(uint64_t a, uint64_t b) {
     return a > b ? a : b;
 }
@@ -292,7 +298,7 @@ void log_show_voters(struct bus *bus);
 void log_serve(struct bus *bus, const struct node *node);
 /* A node that went back to 0.2.0 can't read past sets of voters. A snapshot has only the last, so
  * the leader makes one after each change of the voters that such a node lacks. */
-void log_hide_weights(struct bus *bus, const struct node *node);
+void log_hide_old_voters(struct bus *bus, const struct node *node);
 void log_tell_last_state(struct bus *bus, const struct node *to);
 /* All generations up to this one have ended: this node is free. */
 void log_end(struct bus *bus, uint64_t generation, const char *why);

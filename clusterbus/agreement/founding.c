@@ -3,15 +3,12 @@
  * Each free node tells a digest of the members, their files, roles and slots. That is its consent to
  * a log for exactly this cluster. The member with the smallest id founds one when all tell the same.
  */
+#include <stdlib.h>
+
 #include "clusterbus/agreement/agreement_internal.h"
 #include "server/base/mem.h"
 
 #define PAUSE_MS 2000u /* A shorter one between two moves is part of a reshard. */
-
-static uint64_t mix(uint64_t digest, uint64_t value) {
-    digest = (digest ^ value) * 0xff51afd7ed558ccdu;
-    return digest ^ digest >> 32;
-}
 
 static bool has_moving_slots(const struct bus *bus) {
     return slot_map_next_open(bus->slots, 0) < BUS_SLOT_COUNT ||
@@ -70,35 +67,50 @@ static void hurry(struct bus *bus) {
         message_ping_if_idle(bus, oldest);
 }
 
-/* Gossip would go on to part equal config epochs, and to find a sub-replica's primary. */
+/* Gossip would go on to find a sub-replica's primary. */
 static bool is_settled(const struct bus *bus, const struct node *node) {
-    if (!node_is(node, BUS_NODE_PRIMARY))
-        return node->primary != NULL && node_is(node->primary, BUS_NODE_PRIMARY) &&
-               node_same_shard(node, node->primary) && node_slot_count(bus, node) == 0;
-    for (uint32_t i = 0; i < node->index; i++) {
-        const struct node *other = bus->table->nodes[i];
-        if (node_is(other, BUS_NODE_PRIMARY) &&
-            (other->config_epoch == node->config_epoch || node_same_shard(other, node)))
-            return false;
+    return node_is(node, BUS_NODE_PRIMARY) ||
+           (node->primary != NULL && node_is(node->primary, BUS_NODE_PRIMARY) &&
+            node_same_shard(node, node->primary) && node_slot_count(bus, node) == 0);
+}
+
+static int compare_keys(const void *a, const void *b) {
+    return compare_numbers(*(const uint64_t *)a, *(const uint64_t *)b);
+}
+
+/* Gossip would also go on to part primaries with the same config epoch or shard. */
+static bool are_primaries_distinct(const struct bus *bus) {
+    uint64_t *keys = mem_alloc(sizeof(*keys) * 2 * bus->table->count);
+    size_t count = 0;
+    for (uint32_t i = 0; i < bus->table->count; i++) {
+        const struct node *node = bus->table->nodes[i];
+        if (!node_is(node, BUS_NODE_PRIMARY)) continue;
+        keys[count++] = node->config_epoch;
+        keys[count++] = node_id_hash(&node->shard_id);
     }
-    return true;
+    qsort(keys, count, sizeof(*keys), compare_keys);
+    bool are_distinct = true;
+    for (size_t i = 1; i < count; i++)
+        are_distinct &= keys[i] != keys[i - 1];
+    mem_free(keys);
+    return are_distinct;
 }
 
 /* 0: the picture is not settled. */
 static uint64_t digest_of_cluster(const struct bus *bus) {
-    uint64_t sum = mix(1, bus->log.status.ended);
+    uint64_t sum = digest_mix(1, bus->log.status.ended);
     for (uint32_t i = 0; i < bus->table->count; i++) {
         const struct node *node = bus->table->nodes[i];
         const uint8_t *slots = slot_map_bitmap_view(bus->slots, node->member);
         if (!is_settled(bus, node)) return 0;
-        uint64_t digest = mix(node_id_hash(&node->id), file_of(bus, node));
-        digest = mix(digest, node_id_hash(&node->shard_id));
-        if (node->primary == NULL) digest = mix(digest, node->config_epoch + 1);
+        uint64_t digest = digest_mix(node_id_hash(&node->id), file_of(bus, node));
+        digest = digest_mix(digest, node_id_hash(&node->shard_id));
+        if (node->primary == NULL) digest = digest_mix(digest, node->config_epoch + 1);
         for (uint32_t word = 0; word < SLOT_WORDS && node->primary == NULL; word++)
-            digest = mix(digest, slot_bits_word(slots, word));
+            digest = digest_mix(digest, slot_bits_word(slots, word));
         sum += digest;
     }
-    return sum | 1;
+    return are_primaries_distinct(bus) ? sum | 1 : 0;
 }
 
 static struct topology *first_state(const struct bus *bus) {

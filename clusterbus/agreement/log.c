@@ -375,8 +375,8 @@ void log_watch_leader(struct bus *bus) {
     }
 }
 
-void log_hide_weights(struct bus *bus, const struct node *node) {
-    if (node->log.told.flags & WIRE_LOG_KNOWS_WEIGHTS || !log_is_leader(bus)) return;
+void log_hide_old_voters(struct bus *bus, const struct node *node) {
+    if (node->log.told.flags & WIRE_LOG_KNOWS_MANY_VOTERS || !log_is_leader(bus)) return;
     const struct raft_entries *entries = &raft_stored_view(bus->agreement->log.raft)->entries;
     if (later_of(node->log.told.applied_index, entries->snapshot.index) < entries->voters_index)
         compact(bus);

@@ -192,6 +192,7 @@ static bool lead(struct bus *bus, bool is_same_shard) {
 static void follow(struct bus *bus, struct node *primary, bool is_same_shard) {
     bus->agreement->led_term = 0;
     if (bus->myself->primary == primary && is_same_shard) {
+        if (!node_same_shard(bus->myself, primary)) node_changed(bus, bus->myself);
         bus->myself->shard_id = primary->shard_id;
         return;
     }

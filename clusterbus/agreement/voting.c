@@ -53,6 +53,8 @@ static struct raft_candidates list_candidates(const struct bus *bus) {
         candidates.members[i] = candidate_of(bus, node);
         candidates.needs_plain_weights |=
             node->log.told_ms != 0 && !(node->log.told.flags & WIRE_LOG_KNOWS_WEIGHTS);
+        candidates.needs_small_set |=
+            node->log.told_ms != 0 && !(node->log.told.flags & WIRE_LOG_KNOWS_MANY_VOTERS);
     }
     return candidates;
 }
@@ -113,11 +115,32 @@ static struct raft_candidates assess_candidates(const struct bus *bus) {
     return candidates;
 }
 
+/* Covers all that raft_voters_plan reads. */
+static uint64_t digest_of_choice(const struct bus *bus, const struct raft_candidates *candidates) {
+    uint64_t digest = digest_mix(entries_of(bus)->voters_index, bus->log.status.nonce);
+    digest = digest_mix(digest, candidates->needs_plain_weights + 2u * candidates->needs_small_set);
+    for (uint32_t i = 0; i < candidates->count; i++) {
+        const struct raft_candidate *member = &candidates->members[i];
+        const uint64_t fields[] = {member->id.file_id, member->shard,   member->fitness,
+                                   member->is_primary, member->is_down, member->has_resigned,
+                                   member->is_leader};
+        for (size_t k = 0; k < ARRAY_COUNT(fields); k++)
+            digest = digest_mix(digest, fields[k]);
+        for (int kind = 0; kind < RAFT_DOMAIN_COUNT; kind++)
+            digest = digest_mix(digest, member->domains[kind]);
+    }
+    return digest;
+}
+
 static bool plan_change(const struct bus *bus, struct raft_input *out) {
     struct raft_candidates candidates = assess_candidates(bus);
+    struct voting *voting = &bus->agreement->voting;
+    uint64_t digest = digest_of_choice(bus, &candidates);
     *out = (struct raft_input){.type = RAFT_INPUT_CHANGE_VOTER};
     bool is_needed =
+        digest != voting->settled_digest &&
         raft_voters_plan(&entries_of(bus)->voters, &candidates, &out->server, &out->weight);
+    if (!is_needed) voting->settled_digest = digest;
     mem_free(candidates.members);
     return is_needed;
 }

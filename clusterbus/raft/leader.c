@@ -201,6 +201,7 @@ static void commit(struct raft *raft) {
     for (uint32_t i = 0; i < voters->count; i++)
         indexes[i] = durable_index_of(raft, &voters->ids[i]);
     for (uint32_t i = 0; i < voters->count; i++) {
+        if (indexes[i] <= raft->commit_index) continue;
         uint32_t subset = 0;
         for (uint32_t k = 0; k < voters->count; k++)
             subset |= (uint32_t)(indexes[k] >= indexes[i]) << k;
@@ -210,11 +211,25 @@ static void commit(struct raft *raft) {
     }
 }
 
-void raft_leader_advance(struct raft *raft) {
+/* A message that moves no index concerns only its sender. Ticks send the heartbeats. */
+static void send_due(struct raft *raft, const struct node_id *sender) {
+    struct raft_leader *leader = &raft->leader;
+    if (sender != NULL && leader->offered_index == raft_last_index(raft) &&
+        leader->offered_commit_index == raft->commit_index) {
+        struct raft_peer *peer = find_peer(leader, sender);
+        if (peer != NULL && may_send_to(raft, peer)) send_if_due(raft, peer);
+        return;
+    }
+    leader->offered_index = raft_last_index(raft);
+    leader->offered_commit_index = raft->commit_index;
+    for (uint32_t i = 0; i < leader->peer_count; i++)
+        if (may_send_to(raft, &leader->peers[i])) send_if_due(raft, &leader->peers[i]);
+}
+
+void raft_leader_advance(struct raft *raft, const struct node_id *sender) {
     const struct raft_entries *entries = &raft->stored.entries;
     commit(raft);
-    for (uint32_t i = 0; i < raft->leader.peer_count; i++)
-        if (may_send_to(raft, &raft->leader.peers[i])) send_if_due(raft, &raft->leader.peers[i]);
+    send_due(raft, sender);
     bool is_removed = !raft_voters_has(&entries->voters, &raft->stored.myself) &&
                       entries->voters_index <= raft->commit_index;
     // The voters campaign as soon as they know that the removal is committed.

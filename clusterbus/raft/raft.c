@@ -162,6 +162,9 @@ static enum status propose(struct raft *raft, struct bytes command) {
 }
 
 static void set_members(struct raft *raft, const struct node_id *members, uint32_t count) {
+    if (count > 0 && count == raft->member_count &&
+        memcmp(raft->members, members, count * sizeof(*members)) == 0)
+        return;
     raft->members = mem_realloc(raft->members, (count + 1) * sizeof(*members));
     for (uint32_t i = 0; i < count; i++)
         raft->members[i] = members[i];
@@ -250,7 +253,8 @@ enum status raft_step(struct raft *raft, const struct raft_input *input, struct 
     raft->out = out;
     enum status status = handle(raft, input);
     raft_election_start_if_due(raft);
-    if (raft->role == RAFT_LEADER) raft_leader_advance(raft);
+    if (raft->role == RAFT_LEADER)
+        raft_leader_advance(raft, input->type == RAFT_INPUT_MESSAGE ? &input->node : NULL);
     raft_storage_start_write(raft);
     raft_apply_committed(raft);
     return status;

@@ -20,6 +20,8 @@ struct raft_leader {
     struct raft_peer *peers; /* Sorted by node. */
     uint32_t peer_count;
     uint64_t first_index; /* Its first entry of this term. */
+    /* The last and the commit index when all peers were last looked at. */
+    uint64_t offered_index, offered_commit_index;
 };
 
 /* What a follower knows of its term's leader. */
@@ -131,8 +133,8 @@ enum status raft_leader_change_voter(struct raft *raft, const struct raft_id *se
 void raft_leader_on_reply(struct raft *raft, const struct raft_id *from,
                           const struct raft_message *reply);
 void raft_leader_on_link_up(struct raft *raft, const struct node_id *node);
-/* Commits, sends what is due, and steps down if it must. */
-void raft_leader_advance(struct raft *raft);
+/* Commits, sends what is due, and steps down if it must. `sender`: of the step's message, or NULL. */
+void raft_leader_advance(struct raft *raft, const struct node_id *sender);
 
 /* ---- election.c ---- */
 

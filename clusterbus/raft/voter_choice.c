@@ -1,11 +1,22 @@
 #include "clusterbus/raft/voter_choice.h"
 
+#include "server/base/mem.h"
+
 #define FEW_VOTERS 3u
+
+/* What a member has in common with those that are ranked so far. */
+struct overlap {
+    uint8_t domains, shards;
+    bool is_ranked;
+};
 
 /* The best members, best first. The voters are the first few of them. */
 struct ranking {
     bool keeps_resigned;
-    uint32_t count;
+    uint32_t seat_count;
+    uint32_t loss_count;      /* The largest minority of the cluster's primaries. */
+    struct overlap *overlaps; /* For each candidate. */
+    uint32_t count, primary_count;
     const struct raft_candidate *members[RAFT_VOTERS_WANTED];
     /* Their domains, but for one that all of them share: no choice would help there. */
     uint32_t domain_count;
@@ -24,20 +35,16 @@ static bool is_resigned_primary(const struct raft_candidate *member) {
 }
 
 /* Lower is better. UINT32_MAX: the member can't come next. */
-static uint32_t cost_of_member(const struct ranking *ranking, const struct raft_candidate *member) {
+static uint32_t cost_of_member(const struct ranking *ranking, const struct raft_candidate *member,
+                               struct overlap overlap) {
     bool is_kept = ranking->keeps_resigned && is_resigned_primary(member);
     enum raft_fitness fitness = is_kept ? RAFT_FIT : member->fitness;
     if (fitness > (ranking->count < FEW_VOTERS ? RAFT_MISSED : RAFT_FIT)) return UINT32_MAX;
-    uint32_t same_domain = 0;
-    uint32_t same_shard = 0;
-    for (uint32_t i = 0; i < ranking->count; i++) {
-        if (ranking->members[i] == member) return UINT32_MAX;
-        for (int kind = 0; kind < RAFT_DOMAIN_COUNT; kind++)
-            same_domain += share(ranking->members[i], member, kind);
-        same_shard += ranking->members[i]->shard == member->shard;
-    }
-    return (uint32_t)fitness << 24 | same_domain << 16 | (uint32_t)!member->is_primary << 8 |
-           same_shard;
+    if (overlap.is_ranked) return UINT32_MAX;
+    bool is_out_of_turn = ranking->seat_count > RAFT_VOTERS_SMALL && member->is_primary &&
+                          ranking->primary_count * 2 > ranking->count;
+    return (uint32_t)fitness << 25 | (uint32_t)is_out_of_turn << 24 |
+           (uint32_t)overlap.domains << 16 | (uint32_t)!member->is_primary << 8 | overlap.shards;
 }
 
 static bool rank_next(struct ranking *ranking, const struct raft_candidates *candidates) {
@@ -45,15 +52,23 @@ static bool rank_next(struct ranking *ranking, const struct raft_candidates *can
     uint32_t best_cost = UINT32_MAX;
     for (uint32_t i = 0; i < candidates->count; i++) {
         const struct raft_candidate *member = &candidates->members[i];
-        uint32_t cost = cost_of_member(ranking, member);
+        uint32_t cost = cost_of_member(ranking, member, ranking->overlaps[i]);
         if (cost < best_cost || (cost == best_cost && best != NULL &&
                                  node_id_compare(&member->id.node, &best->id.node) < 0)) {
             best = member;
             best_cost = cost;
         }
     }
-    if (best != NULL) ranking->members[ranking->count++] = best;
-    return best != NULL;
+    if (best == NULL) return false;
+    ranking->members[ranking->count++] = best;
+    ranking->primary_count += best->is_primary;
+    ranking->overlaps[best - candidates->members].is_ranked = true;
+    for (uint32_t i = 0; i < candidates->count; i++) {
+        for (int kind = 0; kind < RAFT_DOMAIN_COUNT; kind++)
+            if (share(best, &candidates->members[i], kind)) ranking->overlaps[i].domains++;
+        if (best->shard == candidates->members[i].shard) ranking->overlaps[i].shards++;
+    }
+    return true;
 }
 
 static void list_domains(struct ranking *ranking, const struct raft_candidates *candidates,
@@ -89,7 +104,27 @@ static uint64_t cost_of_domains(const struct ranking *ranking, const struct raft
     return cost;
 }
 
-/* Tries each number of voters with each subset of heavy ones: fewer than 256 sets. */
+/* Whether a minority of the cluster's primaries can hold a majority of the votes. */
+static bool is_fragile(const struct ranking *ranking, const struct raft_voters *voters) {
+    uint32_t lost = 0;
+    uint32_t left = ranking->loss_count;
+    for (uint8_t weight = RAFT_WEIGHT_MAX; weight >= RAFT_WEIGHT_PLAIN; weight--)
+        for (uint32_t i = 0; i < voters->count && left > 0; i++) {
+            if (!ranking->members[i]->is_primary || voters->weights[i] != weight) continue;
+            lost |= 1u << i;
+            left--;
+        }
+    return raft_voters_is_majority(voters, lost);
+}
+
+/* A small set tries every subset of heavy voters. A large one has one at most, to break a tie. */
+static uint32_t next_heavy(const struct ranking *ranking, uint32_t count, uint32_t heavy) {
+    if (ranking->count <= RAFT_VOTERS_SMALL) return heavy + 1;
+    if (count % 2 == 1) return UINT32_MAX;
+    return heavy == 0 ? 1 : heavy * 2;
+}
+
+/* Tries each number of voters with those subsets: fewer than 256 sets. */
 static struct raft_voters weigh(const struct ranking *ranking, bool needs_plain_weights) {
     struct raft_voters voters = {0};
     struct raft_voters best = {0};
@@ -102,7 +137,8 @@ static struct raft_voters weigh(const struct ranking *ranking, bool needs_plain_
     for (uint32_t count = ranking->count; count > 0; count--) {
         uint64_t cost_of_count = (uint64_t)(ranking->count - count) << 8;
         uint32_t end = needs_plain_weights ? 1 : 1u << count;
-        for (uint32_t heavy = 0; heavy < end && cost_of_count < best_cost; heavy++) {
+        for (uint32_t heavy = 0; heavy < end && cost_of_count < best_cost;
+             heavy = next_heavy(ranking, count, heavy)) {
             bool can_tie = heavy == 0 ? count % 2 == 0 : !__builtin_parity(heavy);
             if (can_tie) continue;
             uint64_t cost = cost_of_count + (uint64_t)__builtin_popcount(primaries & ~heavy) +
@@ -110,6 +146,7 @@ static struct raft_voters weigh(const struct ranking *ranking, bool needs_plain_
             if (cost >= best_cost) continue;
             set_weights(&voters, count, heavy);
             cost += cost_of_domains(ranking, &voters) << 16;
+            cost += (uint64_t)is_fragile(ranking, &voters) << 7;
             if (cost >= best_cost) continue;
             best = voters;
             best_cost = cost;
@@ -119,9 +156,19 @@ static struct raft_voters weigh(const struct ranking *ranking, bool needs_plain_
 }
 
 static struct raft_voters choose(const struct raft_candidates *candidates, bool keeps_resigned) {
-    struct ranking ranking = {.keeps_resigned = keeps_resigned};
-    for (uint32_t i = 0; i < RAFT_VOTERS_WANTED; i++)
+    uint32_t primaries = 0;
+    for (uint32_t i = 0; i < candidates->count; i++)
+        primaries += candidates->members[i].is_primary;
+    struct ranking ranking = {.keeps_resigned = keeps_resigned,
+                              .seat_count = RAFT_VOTERS_SMALL,
+                              .loss_count = primaries > 0 ? (primaries - 1) / 2 : 0};
+    // Enough to outvote that loss, also if `weigh` drops a seat.
+    if (ranking.loss_count * 2 > RAFT_VOTERS_SMALL && !candidates->needs_small_set)
+        ranking.seat_count = ranking.loss_count * 2 + 3;
+    ranking.overlaps = mem_alloc_zero(candidates->count * sizeof(*ranking.overlaps));
+    for (uint32_t i = 0; i < ranking.seat_count && i < RAFT_VOTERS_WANTED; i++)
         if (!rank_next(&ranking, candidates)) break;
+    mem_free(ranking.overlaps);
     for (int kind = 0; kind < RAFT_DOMAIN_COUNT; kind++)
         list_domains(&ranking, candidates, kind);
     return weigh(&ranking, candidates->needs_plain_weights);
@@ -160,10 +207,13 @@ static uint8_t next_weight(const struct raft_voters *voters,
                            const struct raft_candidates *candidates, const struct raft_id *id,
                            uint8_t wanted) {
     uint8_t present = raft_voters_weight_of(voters, id);
+    uint32_t count_max =
+        present == 0 && candidates->needs_small_set ? RAFT_VOTERS_SMALL + 1 : RAFT_VOTERS_MAX;
     for (uint8_t weight = wanted; weight != present;
          weight = (uint8_t)(weight < present ? weight + 1 : weight - 1)) {
         struct raft_voters next = *voters;
-        if (raft_voters_change(&next, id, weight) && raft_voters_have_quorum(&next, candidates))
+        if (raft_voters_change(&next, id, weight) && next.count <= count_max &&
+            raft_voters_have_quorum(&next, candidates))
             return weight;
     }
     return present;

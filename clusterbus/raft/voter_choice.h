@@ -29,12 +29,17 @@ struct raft_candidates {
     struct raft_candidate *members;
     uint32_t count;
     bool needs_plain_weights; /* A member can't decode others. */
+    bool needs_small_set;     /* A member can't decode more than RAFT_VOTERS_SMALL + 1 voters. */
 };
 
 /* Up to RAFT_VOTERS_WANTED voters among which no vote can tie. By falling priority: no domain holds
  * a majority; a domain that does has the most primaries; there are many voters; primaries weigh more
  * than replicas. Primaries that have resigned keep their votes if the primaries would have no
  * majority otherwise, so that they can start without their replicas.
+ *
+ * With more than eight primaries, primaries and replicas take the seats in turn. The primaries then
+ * have a bare majority: they can do without the replicas, and the replicas need only one of them.
+ *
  * The order of the members does not matter. Cost: O(members). */
 struct raft_voters raft_voters_choose(const struct raft_candidates *candidates);
 

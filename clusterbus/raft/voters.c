@@ -24,6 +24,27 @@ bool raft_voters_is_majority(const struct raft_voters *voters, uint32_t subset) 
     return lead > 0;
 }
 
+/* Whether a majority of `before` can be disjoint from one of `after`. They differ in seat `at`. */
+static bool can_split(const struct raft_voters *before, const struct raft_voters *after,
+                      uint32_t at) {
+    bool is_sum[RAFT_VOTERS_MAX * RAFT_WEIGHT_MAX + 1] = {true}; /* Of some of the other seats. */
+    int total = 0;
+    for (uint32_t i = 0; i < after->count; i++) {
+        if (i == at) continue;
+        for (int sum = total; sum >= 0; sum--)
+            is_sum[sum + after->weights[i]] |= is_sum[sum];
+        total += after->weights[i];
+    }
+    int old_weight = at < before->count ? before->weights[at] : 0;
+    int new_weight = after->weights[at];
+    /* One side wins with the seat's larger weight, and the other against its smaller one. */
+    for (int sum = 0; sum <= total; sum++) {
+        int lead = 2 * sum - total;
+        if (is_sum[sum] && (lead - old_weight) * (lead - new_weight) < 0) return true;
+    }
+    return false;
+}
+
 bool raft_voters_change(struct raft_voters *voters, const struct raft_id *id, uint8_t weight) {
     struct raft_voters next = *voters;
     int at = raft_voters_find(voters, &id->node);
@@ -34,9 +55,7 @@ bool raft_voters_change(struct raft_voters *voters, const struct raft_id *id, ui
     }
     if (next.ids[at].file_id != id->file_id || weight > RAFT_WEIGHT_MAX) return false;
     next.weights[at] = weight;
-    for (uint32_t subset = 0; subset < 1u << next.count; subset++)
-        if (raft_voters_is_majority(voters, subset) && raft_voters_is_majority(&next, ~subset))
-            return false;
+    if (can_split(voters, &next, (uint32_t)at)) return false;
     if (weight == 0) {
         if (--next.count == 0) return false;
         next.ids[at] = next.ids[next.count];
