@@ -628,7 +628,8 @@ struct bus_node_view {
     const char *client_ipv6;
     const char *zone;
     uint32_t slot_count;
-    const uint8_t *slots; /* Bitmap of BUS_SLOT_BYTES, or NULL when slot_count is 0. */
+    const uint8_t *slots;   /* Bitmap of BUS_SLOT_BYTES, or NULL when slot_count is 0. */
+    uint64_t slots_version; /* Equal versions have equal bitmaps. */
     uint32_t replica_count;
 };
 
@@ -682,6 +683,7 @@ struct bus_status {
 };
 /* O(nodes). */
 void bus_status_view(const struct bus *bus, struct bus_status *out);
+void bus_traffic_view(const struct bus *bus, struct bus_status *out); /* Only the arrays. O(1). */
 bool bus_is_ok(const struct bus *bus);
 /* Sets the counts of messages and bytes to 0. */
 void bus_reset_traffic(struct bus *bus);
@@ -808,6 +810,8 @@ struct bus_log_view {
     uint64_t sent_bytes, received_bytes;
 };
 void bus_log_view(const struct bus *bus, struct bus_log_view *out); /* O(nodes). */
+void bus_log_traffic_view(const struct bus *bus,
+                          struct bus_log_view *out); /* The last four. O(1). */
 
 /* A node and its shard, as the log has them. */
 struct bus_member_view {
@@ -818,5 +822,6 @@ struct bus_member_view {
     /* Why the shard is not served, as words joined by hyphens; "": it is, as far as is known. */
     const char *problem;
 };
-/* False when the log does not decide here, or the node is not a member of it. O(nodes). */
+/* False when the log does not decide here, or the node is not a member of it. O(log nodes), but the
+ * first call of a step that finds a shard in trouble takes O(nodes). */
 bool bus_member_view(const struct bus *bus, const struct node_id *id, struct bus_member_view *out);

@@ -126,9 +126,10 @@ static void watch_node(struct bus *bus, struct node *node) {
     /* A source needs each node's own answer to end a hand-over. Gossip about the node is not enough. */
     bool needs_answer = bus->gossip->hands_slots_over && !i_am_bound(bus);
     uint64_t heard_ms = needs_answer ? node->answered_ms : node->pong_received_ms;
-    if (node_is_reachable(node) && node->ping_sent_ms == 0 &&
+    if (node->ping_sent_ms == 0 &&
         (bus->now_ms - heard_ms > ping_interval_ms(bus) || watch_is_due(bus, node) ||
-         is_to_prove_itself(bus, node) || failure_may_end(bus, node))) {
+         is_to_prove_itself(bus, node) || failure_may_end(bus, node)) &&
+        node_is_reachable(node)) {
         message_send_gossip(bus, node->out_link, WIRE_PING);
         return;
     }
@@ -146,7 +147,8 @@ static void run_as_replica(struct bus *bus) {
     uint32_t orphaned = 0;
     uint32_t max_replicas = 0;
     uint32_t mine = 0;
-    for (uint32_t i = 0; i < bus->table->count; i++) {
+    bool has_sibling = bus->myself->primary != NULL && bus->myself->primary->replica_count > 1;
+    for (uint32_t i = 0; has_sibling && i < bus->table->count; i++) {
         const struct node *node = bus->table->nodes[i];
         if (!node_is(node, BUS_NODE_PRIMARY) || node_is(node, BUS_NODE_FAILED)) continue;
         uint32_t replicas = node_working_replicas(node);
@@ -167,6 +169,7 @@ static void run_as_replica(struct bus *bus) {
 void cron_run(struct bus *bus) {
     bus->tick_count++;
     keep_links(bus);
+    message_introduce_newcomers(bus);
     if (bus->tick_count % RANDOM_PING_EVERY == 0) ping_someone(bus);
     for (uint32_t i = 0; i < bus->table->count; i++) {
         struct node *node = bus->table->nodes[i];

@@ -25,7 +25,7 @@ clusterbus_dep = declare_dependency(link_with: clusterbus_lib, dependencies: bas
 if criterion_dep.found()
   foreach path : ['wire/wire', 'core/slot_map', 'gossip/cluster_id', 'gossip/failure', 'gossip/membership', 'gossip/seeds',
     'slots/open_slots', 'election/data_origin', 'election/failover', 'election/manual_failover', 'claims/claims',
-    'agreement/candidacy', 'agreement/requests', 'header', 'nodes_conf']
+    'election/concurrent', 'agreement/candidacy', 'agreement/requests', 'header', 'nodes_conf']
     name = path.split('/')[-1]
     unit = executable(
       'clusterbus_' + name + '_test', path + '_test.c', 'test_fixture.c', 'test_fixture_log.c',

@@ -30,11 +30,10 @@ static inline bool node_id_is_zero(const struct node_id *id) {
 
 /* True when every byte is valid in an id. */
 static inline bool node_id_is_valid(const struct node_id *id) {
-    for (int i = 0; i < NODE_ID_LENGTH; i++) {
-        char c = id->text[i];
-        if (!((c >= '0' && c <= '9') || (c >= 'a' && c <= 'z'))) return false;
-    }
-    return true;
+    uint8_t bad = 0; /* No branches: digits and letters alternate at random. */
+    for (int i = 0; i < NODE_ID_LENGTH; i++)
+        bad |= (uint8_t)(((uint8_t)(id->text[i] - '0') > 9) & ((uint8_t)(id->text[i] - 'a') > 25));
+    return bad == 0;
 }
 
 /* Parses an id that fills the whole text. False otherwise; `out` is then unchanged. */

@@ -5,6 +5,13 @@
 #include "clusterbus/bus_internal.h"
 #include "server/base/mem.h"
 
+/* In a larger cluster two nodes seldom ping each other, and gossip needs long to reach all. */
+#define SMALL_CLUSTER_MAX 30u
+
+static bool needs_direct_news(const struct bus *bus, const struct node *node) {
+    return bus->table->count > SMALL_CLUSTER_MAX && node_takes_lists(bus, node);
+}
+
 static uint64_t handshake_timeout_ms(const struct bus *bus) {
     return bus->config.node_timeout_ms > 1000 ? bus->config.node_timeout_ms : 1000;
 }
@@ -162,6 +169,10 @@ static bool finish_handshake(struct bus *bus, struct link *link, struct node *kn
     note_cluster_id(bus, node, header);
     agreement_note_header(bus, node, header);
     census_note_header(bus, node, header);
+    /* A spare meets every node that its seeds name, and each would introduce it. */
+    if (needs_direct_news(bus, node) && !bus->gossip->plan.is_spare &&
+        !(node->own_flags & WIRE_IS_SPARE))
+        message_add_newcomer(bus, node);
     bus_log(bus, LOG_LEVEL_NOTICE, "Handshake with node " ID_FORMAT " completed.", node->id.text);
     bus_save_durably(bus);                     /* The other side will not send it again. */
     message_send_gossip(bus, link, WIRE_PONG); /* Shows that this half is complete: knows_me. */
@@ -446,6 +457,15 @@ static bool finds_out_kind(struct bus *bus, struct link *link, const struct wire
     return true;
 }
 
+/* A member has dialled. It may not have known this node when that greeted it, and the log's messages
+ * count only on a link that has named its sender. */
+static void identify_link(struct bus *bus, struct link *link, struct node *sender) {
+    link_set_inbound(bus, link, sender);
+    if (bus->log.is_needed && !link->has_spoken && sender->created_ms != bus->myself->created_ms &&
+        node_is_reachable(sender) && needs_direct_news(bus, sender))
+        message_send_brief(bus, sender->out_link, WIRE_PONG);
+}
+
 static void receive_unpacked(struct bus *bus, struct link *link, struct bytes packet,
                              size_t len_on_wire) {
     bool is_light;
@@ -486,9 +506,9 @@ static void receive_unpacked(struct bus *bus, struct link *link, struct bytes pa
     }
     link->peer_speaks_log = (message.header.message_flags[1] & WIRE_SPEAKS_LOG) != 0;
     if (sender != NULL && sender != bus->myself) {
-        if (link->node == NULL) link_set_inbound(bus, link, sender);
         note_sender(bus, sender, &message);
         note_cluster_id(bus, sender, &message.header);
+        if (link->node == NULL && !link->is_closed) identify_link(bus, link, sender);
     }
     if (knows_me(link) && link->node != NULL && link->node->is_awaited) {
         link->node->is_awaited = false;

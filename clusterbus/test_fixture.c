@@ -197,6 +197,10 @@ void fixture_header(struct fixture *fixture, char sender, uint16_t type, struct 
         out->message_flags[1] = WIRE_SPEAKS_LOG;
         out->message_flags[2] = WIRE_TELLS_CLUSTER | WIRE_CLUSTER_IS_AGREED;
     }
+    if (fixture->peers_speak_lists) {
+        out->message_flags[1] |= WIRE_SPEAKS_LISTS;
+        out->message_flags[2] |= WIRE_TELLS_CLUSTER;
+    }
     if (!fixture_view(fixture, sender, &view)) return;
     out->config_epoch = view.config_epoch;
     out->repl_offset = view.repl_offset;

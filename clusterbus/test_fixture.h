@@ -25,6 +25,7 @@ struct fixture {
     bool is_slow_to_follow; /* BECOME_REPLICA has not been carried out yet. */
     char log_primary;       /* Of my shard in the metadata log; 0: the peers do not speak it. */
     char down_peer;         /* Its headers say that its cluster state is fail; 0: none. */
+    bool peers_speak_lists;
     uint64_t next_inbound;
     uint64_t key_count; /* How many keys each slot has from this one on: */
     uint16_t first_slot_with_keys;

@@ -60,6 +60,7 @@ static void view_node(const struct bus *bus, const struct node *node, struct bus
         .zone = name_or_empty(node, NAME_ZONE),
         .slot_count = slot_count,
         .slots = slot_count > 0 ? slot_map_bitmap_view(bus->slots, node->member) : NULL,
+        .slots_version = slot_map_version(bus->slots, node->member),
         .replica_count = node->replica_count,
     };
     if (node->primary != NULL) out->primary_id = node->primary->id;
@@ -174,6 +175,10 @@ void bus_status_view(const struct bus *bus, struct bus_status *out) {
             out->slots_ok += slots;
         }
     }
+    bus_traffic_view(bus, out);
+}
+
+void bus_traffic_view(const struct bus *bus, struct bus_status *out) {
     memcpy(out->sent, bus->gossip->traffic.sent, sizeof(out->sent));
     memcpy(out->sent_bytes, bus->gossip->traffic.sent_bytes, sizeof(out->sent_bytes));
     memcpy(out->received_bytes, bus->gossip->traffic.received_bytes, sizeof(out->received_bytes));

@@ -25,6 +25,7 @@ void agreement_destroy(struct bus *bus) {
     requests_deinit(bus);
     mem_free(bus->agreement->in_sync.mates);
     mem_free(bus->agreement->in_sync.links);
+    mem_free(bus->agreement->survey.shards);
     mem_free(bus->agreement);
 }
 
@@ -88,6 +89,7 @@ void agreement_note_status(struct bus *bus, struct node *sender,
     if (told.file_id != its->told.file_id) agreement->founding.version = 0;
     bus->log.is_due |= log_is_leader(bus) && told.flags != its->told.flags;
     its->told = told;
+    agreement->demand.has_heard_need |= !(told.flags & WIRE_LOG_IS_OPTIONAL);
     its->told_ms = bus->now_ms;
     if (!node_id_is_zero(&message->header.replica_of) ||
         !wire_find_shard_id(message, &its->told_shard))

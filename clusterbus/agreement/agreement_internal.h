@@ -90,6 +90,7 @@ struct founding {
 enum demand_level { DEMAND_NONE, DEMAND_SOON /* If the cluster keeps its shape. */, DEMAND_NOW };
 
 struct demand {
+    bool has_heard_need; /* False: no peer has a need, so none has to be looked at. */
     enum demand_level level;
     uint32_t member_count, owner_count; /* Of a cluster with too few primaries, */
     uint64_t shaped_ms;                 /* since then. */
@@ -163,7 +164,17 @@ struct requests {
     bool wants_acks;
 };
 
+/* For view.c: which members of each shard answer. It is computed at most once a step. */
+struct shard_survey {
+    uint64_t step;
+    bool has_leader;
+    struct shard_health {
+        bool has_living, has_living_in_sync, has_gone_in_sync;
+    } * shards;
+};
+
 struct agreement {
+    struct shard_survey survey;
     struct log_driver log;
     struct held_elections held;
     struct voting voting;
@@ -296,7 +307,7 @@ void log_note_forgotten(struct bus *bus, uint64_t index);
 void log_show_voters(struct bus *bus);
 /* Helps a node that has no leader. */
 void log_serve(struct bus *bus, const struct node *node);
-/* A node that went back to 0.2.0 can't read past sets of voters. A snapshot has only the last, so
+/* A node that went back to an earlier release can't read past voters. A snapshot has only the last, so
  * the leader makes one after each change of the voters that such a node lacks. */
 void log_hide_old_voters(struct bus *bus, const struct node *node);
 void log_tell_last_state(struct bus *bus, const struct node *to);

@@ -24,7 +24,7 @@ static void note_own_need(struct bus *bus) {
 }
 
 static bool is_needed_by_peer(const struct bus *bus) {
-    for (uint32_t i = 1; i < bus->table->count; i++) {
+    for (uint32_t i = 1; i < bus->table->count && bus->agreement->demand.has_heard_need; i++) {
         const struct node *node = bus->table->nodes[i];
         if (node->kind == NODE_SPEAKS_LOG && node->log.told_ms != 0 &&
             !(node->log.told.flags & WIRE_LOG_IS_OPTIONAL))
@@ -40,7 +40,7 @@ static enum demand_level level_of_shape(struct bus *bus) {
     uint32_t owners = 0;
     bool has_replica = false;
     bool has_empty = false;
-    for (uint32_t i = 0; i < bus->table->count; i++) {
+    for (uint32_t i = 0; i < bus->table->count && owners < MAJORITY_SURVIVES; i++) {
         const struct node *node = bus->table->nodes[i];
         if (node_is(node, BUS_NODE_HANDSHAKE)) continue;
         members++;

@@ -172,8 +172,10 @@ void members_admit(struct bus *bus) {
             topology_check(bus->agreement->log.view, &entry) == TOPOLOGY_WRONG_SHARD)
             rng_hex(bus->rng, entry.other.text, NODE_ID_LENGTH);
         /* The leader has to know its address, and gossip would take seconds. */
-        if (!node->log.is_member && node->met_ms != 0 && !node->log.is_introduced)
-            message_introduce(bus, node);
+        if (!node->log.is_member && node->met_ms != 0 && !node->log.is_introduced) {
+            message_add_newcomer(bus, node);
+            message_introduce_newcomers(bus);
+        }
         node->log.is_introduced = true;
         if (log_propose(bus, PROPOSER_MEMBERS, &entry) == TOPOLOGY_VALID) return;
     }

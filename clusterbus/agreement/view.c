@@ -1,5 +1,6 @@
 /* What the server sees of the metadata log. */
 #include "clusterbus/agreement/agreement_internal.h"
+#include "server/base/mem.h"
 
 struct bus_confirmation bus_confirmation_view(const struct bus *bus) {
     return bus->agreement->in_sync.confirmation;
@@ -33,6 +34,14 @@ static const char *state_of(const struct bus *bus) {
     return agreement->is_joining && agreement->founding.has_consented ? "preparing" : "catching-up";
 }
 
+void bus_log_traffic_view(const struct bus *bus, struct bus_log_view *out) {
+    const struct log_driver *log = &bus->agreement->log;
+    out->sent = log->sent;
+    out->received = log->received;
+    out->sent_bytes = log->sent_bytes;
+    out->received_bytes = log->received_bytes;
+}
+
 void bus_log_view(const struct bus *bus, struct bus_log_view *out) {
     const struct log_driver *log = &bus->agreement->log;
     *out = (struct bus_log_view){
@@ -46,11 +55,8 @@ void bus_log_view(const struct bus *bus, struct bus_log_view *out) {
         .own_weight = bus->myself->log.vote_weight,
         .total_weight = bus->log.total_weight,
         .is_write_failing = raft_status(log->raft).is_write_failing,
-        .sent = log->sent,
-        .received = log->received,
-        .sent_bytes = log->sent_bytes,
-        .received_bytes = log->received_bytes,
     };
+    bus_log_traffic_view(bus, out);
     for (uint32_t i = 0; i < bus->table->count; i++) {
         const struct node *node = bus->table->nodes[i];
         if (node_is_gone(node)) continue;
@@ -59,27 +65,37 @@ void bus_log_view(const struct bus *bus, struct bus_log_view *out) {
     }
 }
 
+static const struct shard_survey *survey_shards(const struct bus *bus) {
+    const struct topology *view = bus->agreement->log.view;
+    struct shard_survey *survey = &bus->agreement->survey;
+    if (survey->step == bus->agreement->step_count) return survey;
+    mem_free(survey->shards);
+    *survey = (struct shard_survey){bus->agreement->step_count, log_has_leader(bus),
+                                    mem_alloc_zero(view->shard_count * sizeof(*survey->shards))};
+    for (uint32_t i = 0; i < view->member_count; i++) {
+        struct shard_health *health = &survey->shards[view->members[i].shard];
+        bool is_gone = node_is_gone(node_find(bus, &view->members[i].id));
+        bool is_in_sync = view->members[i].standing == TOPOLOGY_IN_SYNC;
+        health->has_living |= !is_gone;
+        health->has_living_in_sync |= is_in_sync && !is_gone;
+        health->has_gone_in_sync |= is_in_sync && is_gone;
+    }
+    return survey;
+}
+
 static const char *problem_of(const struct bus *bus, uint16_t number) {
     const struct topology *view = bus->agreement->log.view;
     const struct topology_shard *shard = &view->shards[number];
     bool has_primary = !node_is_gone(node_find(bus, &shard->primary));
-    if (has_primary && (!shard->is_confirming || log_has_leader(bus))) return "";
-    bool has_living = false;
-    bool has_living_in_sync = false;
-    bool has_gone_in_sync = false;
-    for (uint32_t i = 0; i < view->member_count; i++) {
-        if (view->members[i].shard != number) continue;
-        bool is_gone = node_is_gone(node_find(bus, &view->members[i].id));
-        bool is_in_sync = view->members[i].standing == TOPOLOGY_IN_SYNC;
-        has_living |= !is_gone;
-        has_living_in_sync |= is_in_sync && !is_gone;
-        has_gone_in_sync |= is_in_sync && is_gone;
-    }
+    if (has_primary && (!shard->is_confirming || !node_id_is_zero(&bus->agreement->log.leader)))
+        return "";
+    const struct shard_survey *survey = survey_shards(bus);
+    struct shard_health health = survey->shards[number];
     /* Without a leader, a primary can't remove the replica that its replies wait for. */
-    if (has_primary && !has_gone_in_sync) return "";
-    if (!log_has_leader(bus)) return "most-voters-are-unreachable";
-    if (!has_living) return "all-its-nodes-are-unreachable";
-    if (shard->is_confirming && has_gone_in_sync && !has_living_in_sync)
+    if (has_primary && (survey->has_leader || !health.has_gone_in_sync)) return "";
+    if (!survey->has_leader) return "most-voters-are-unreachable";
+    if (!health.has_living) return "all-its-nodes-are-unreachable";
+    if (shard->is_confirming && health.has_gone_in_sync && !health.has_living_in_sync)
         return "all-in-sync-members-are-unreachable";
     return "no-node-has-taken-over";
 }

@@ -9,7 +9,7 @@
  *   2. The *planner* is a spare that is supported by all who are expected, and of whose seeds nobody
  *      is silent: that might be a member of a cluster that still loads its data. It takes all slots.
  *      That is one durable step, so there is never half a plan.
- *   3. Then it gives the ranges of the other primaries away, one after the other, each with a config
+ *   3. Then it gives the ranges of the other primaries away, all at once, each with a config
  *      epoch of its own. A node that takes a range claims it as after any reshard. What the planner
  *      has to do follows from who owns which slot, so it goes on after a crash, and a second order for
  *      the same range does no harm.
@@ -25,10 +25,14 @@
 
 #include <string.h>
 
-#define ORDER_MS 2000u      /* Then another node gets the range. */
-#define ORDER_AGAIN_MS 300u /* The packet may be lost. */
-#define SETTLE_MS 1000u     /* So long a spare hears of no new node before it chooses a primary. */
-#define TURN_MS 1000u       /* And so much longer for each spare that chooses before it. */
+#include "server/base/mem.h"
+
+#define ORDER_MS 2000u        /* Then another node gets the range, */
+#define ORDER_MS_PER_NODE 50u /* or later, since each claim goes to all nodes. */
+#define ORDER_AGAIN_MS 300u   /* The packet may be lost. */
+#define FORGET_CHECKS_PER_TICK 64u
+#define SETTLE_MS 1000u /* So long a spare hears of no new node before it chooses a primary. */
+#define TURN_MS 1000u   /* And so much longer for each spare that chooses before it. */
 #define LOG_EVERY_MS 10000u
 #define RETURN_MAX_MS 30000u /* A machine may take so long to start again. */
 
@@ -99,6 +103,8 @@ static void take_all(struct bus *bus) {
     for (uint32_t slot = 0; slot < BUS_SLOT_COUNT; slot++)
         slot_assign(bus, (uint16_t)slot, bus->myself);
     epoch_bump(bus);
+    for (uint32_t i = 1; i < bus->table->count; i++)
+        bus->table->nodes[i]->order = (struct slot_order){0};
     bus->gossip->plan.is_spare = false;
     bus->gossip->plan.is_forming = bus->gossip->plan.shares = true;
     bus_save_durably(bus);
@@ -164,81 +170,88 @@ static void choose_planner(struct bus *bus) {
 
 /* ---- Sharing out ---- */
 
-static struct node *find_by_name(const struct bus *bus, uint64_t name) {
+/* `scores` has for each node how close it is to the primaries so far. */
+static void add_closeness(const struct bus *bus, const struct node *primary, uint32_t *scores) {
     for (uint32_t i = 1; i < bus->table->count; i++)
-        if (name_of(bus->table->nodes[i]) == name) return bus->table->nodes[i];
-    return NULL;
+        scores[i] += pairing_closeness(bus->table->nodes[i], primary);
 }
 
-/* The spare that is furthest from the primaries so far: a zone should not hold most of the votes. */
-static struct node *furthest_fellow(const struct bus *bus) {
+/* A spare that has let an order expire comes last. Otherwise the furthest from the primaries comes
+ * first: a zone should not hold most of the votes. */
+static bool is_better_primary(const struct node *a, const struct node *b, const uint32_t *scores) {
+    if (a->order.given_ms != b->order.given_ms) return a->order.given_ms < b->order.given_ms;
+    if (scores[a->index] != scores[b->index]) return scores[a->index] < scores[b->index];
+    return node_id_compare(&a->id, &b->id) < 0;
+}
+
+/* False: no spare is left. */
+static bool give(struct bus *bus, struct slot_range range, uint32_t *scores) {
     struct node *best = NULL;
-    uint32_t lowest = UINT32_MAX;
     for (uint32_t i = 1; i < bus->table->count; i++) {
         struct node *node = bus->table->nodes[i];
-        if (!bootstrap_is_free(bus, node)) continue;
-        uint32_t score = 0;
-        for (uint32_t k = 0; k < bus->table->count; k++) {
-            if (node_is_voting(bus, bus->table->nodes[k]))
-                score += pairing_closeness(node, bus->table->nodes[k]);
-        }
-        if (score > lowest ||
-            (score == lowest && best != NULL && node_id_compare(&node->id, &best->id) > 0))
-            continue;
-        best = node;
-        lowest = score;
+        if (bootstrap_is_free(bus, node) && node->order.epoch == 0 &&
+            (best == NULL || is_better_primary(node, best, scores)))
+            best = node;
     }
-    return best;
+    if (best == NULL) return false;
+    /* An epoch is never given twice. */
+    best->order = (struct slot_order){range, ++bus->gossip->current_epoch, bus->now_ms};
+    add_closeness(bus, best, scores);
+    bus_save_durably(bus);
+    message_send_brief(bus, best->out_link, WIRE_PING);
+    return true;
 }
 
-/* The next spare after the one that did not take the last order; the first if there is none. */
-static struct node *next_fellow(const struct bus *bus, uint64_t last) {
-    struct node *first = NULL;
-    struct node *next = NULL;
-    const struct node *before = find_by_name(bus, last);
+/* `open` has the first slot of each range that needs an order. */
+static void give_all(struct bus *bus, const struct slot_set *open) {
+    uint32_t *scores = mem_alloc_zero(bus->table->count * sizeof(*scores));
+    for (uint32_t i = 0; i < bus->table->count; i++) {
+        const struct node *node = bus->table->nodes[i];
+        if (node_is_voting(bus, node) || node->order.epoch != 0) add_closeness(bus, node, scores);
+    }
+    for (uint32_t shard = 1; shard < shard_count(bus); shard++) {
+        struct slot_range range = range_of(shard, shard_count(bus));
+        if (!slot_set_has(open, range.first) || give(bus, range, scores)) continue;
+        log_now_and_then(bus, "A new primary is missing: its slots wait for another node");
+        break;
+    }
+    mem_free(scores);
+}
+
+/* Repeats the orders that are running and takes them out of `open`. Ends the others. */
+static void follow_orders(struct bus *bus, struct slot_set *open) {
+    uint64_t limit_ms = ORDER_MS + (uint64_t)bus->table->count * ORDER_MS_PER_NODE;
+    bool asks_again = bus->now_ms - bus->boot->asked_ms >= ORDER_AGAIN_MS;
+    if (asks_again) bus->boot->asked_ms = bus->now_ms;
     for (uint32_t i = 1; i < bus->table->count; i++) {
         struct node *node = bus->table->nodes[i];
-        if (!bootstrap_is_free(bus, node)) continue;
-        if (first == NULL || node_id_compare(&node->id, &first->id) < 0) first = node;
-        if (before == NULL || node_id_compare(&node->id, &before->id) <= 0) continue;
-        if (next == NULL || node_id_compare(&node->id, &next->id) < 0) next = node;
+        if (!is_fellow(node) || !slot_set_has(open, node->order.range.first) ||
+            bus->now_ms - node->order.given_ms >= limit_ms)
+            node->order.epoch = 0;
+        if (node->order.epoch == 0) continue;
+        slot_set_remove(open, node->order.range.first);
+        if (asks_again) message_send_brief(bus, node->out_link, WIRE_PING);
     }
-    return next != NULL ? next : first;
-}
-
-static void give(struct bus *bus, struct slot_range range) {
-    struct bootstrap *boot = bus->boot;
-    struct plan *plan = &bus->gossip->plan;
-    bool is_same = plan->order_for != 0 && plan->order.first == range.first;
-    struct node *node = is_same ? find_by_name(bus, plan->order_for) : NULL;
-    bool is_running = node != NULL && is_fellow(node) && bus->now_ms - boot->order_ms < ORDER_MS;
-    if (is_running && bus->now_ms - boot->asked_ms < ORDER_AGAIN_MS) return;
-    if (!is_running) {
-        node = is_same ? next_fellow(bus, plan->order_for) : furthest_fellow(bus);
-        if (node == NULL) {
-            log_now_and_then(bus, "A new primary is missing: its slots wait for another node");
-            return;
-        }
-        plan->order_for = name_of(node);
-        plan->order = range;
-        plan->order_epoch = ++bus->gossip->current_epoch; /* Never given twice. */
-        boot->order_ms = bus->now_ms;
-        bus_save_durably(bus);
-    }
-    boot->asked_ms = bus->now_ms;
-    message_send_gossip(bus, node->out_link, WIRE_PING);
 }
 
 static void share_out(struct bus *bus) {
-    uint32_t count = shard_count(bus);
-    for (uint32_t shard = 1; shard < count; shard++) {
-        struct slot_range range = range_of(shard, count);
-        if (slot_map_owner(bus->slots, range.first) != bus->myself->member) continue;
-        give(bus, range);
+    struct slot_set open = {0};
+    uint32_t open_count = 0;
+    for (uint32_t shard = 1; shard < shard_count(bus); shard++) {
+        uint16_t first = range_of(shard, shard_count(bus)).first;
+        if (slot_map_owner(bus->slots, first) != bus->myself->member) continue;
+        slot_set_add(&open, first);
+        open_count++;
+    }
+    follow_orders(bus, &open);
+    if (!slot_set_is_empty(&open)) give_all(bus, &open);
+    if (open_count > 0) {
+        log_now_and_then(bus,
+                         effects_format(bus->out, "%u of %u primaries have yet to take their slots",
+                                        open_count, shard_count(bus)));
         return;
     }
     bus->gossip->plan.shares = false;
-    bus->gossip->plan.order_for = 0;
     bus_log(bus, LOG_LEVEL_NOTICE, "The new cluster's slots are shared out");
     bus_save_durably(bus);
     message_broadcast_pong(bus, false);
@@ -280,17 +293,47 @@ static bool has_heard_all(const struct bus *bus) {
     return true;
 }
 
+/* Exactly the expected nodes are here, all slots are given out, and no spare has chosen yet. All
+ * spares that see this compute the same pairing. */
+static bool is_fresh_cluster(const struct bus *bus) {
+    for (uint32_t i = 1; i < bus->table->count; i++)
+        if (!node_is_voting(bus, bus->table->nodes[i]) &&
+            !bootstrap_is_free(bus, bus->table->nodes[i]))
+            return false;
+    return bus->table->count == bus->config.bootstrap_expect &&
+           slot_map_owner_count(bus->slots) == shard_count(bus);
+}
+
+/* NULL: none, or not yet. */
+static struct node *choose_primary(struct bus *bus) {
+    struct bootstrap *boot = bus->boot;
+    uint32_t rank;
+    if (boot->first_choice == 0 && bus->now_ms >= boot->next_choice_ms && is_fresh_cluster(bus))
+        boot->first_choice = name_of(pairing_choose_primary(bus, &rank));
+    if (bus->now_ms - boot->settled_ms < SETTLE_MS || bus->now_ms < boot->next_choice_ms)
+        return NULL;
+    boot->next_choice_ms = bus->now_ms + bus->table->count; /* The pairing is costly. */
+    struct node *primary = node_find_by_hash(bus, boot->first_choice);
+    boot->first_choice = 0;
+    if (primary != NULL && node_is_voting(bus, primary) &&
+        primary->replica_count < bus->config.bootstrap_replicas)
+        return primary;
+    /* Views may differ: one spare after the other, so that each sees the choices before its own. */
+    primary = pairing_choose_primary(bus, &rank);
+    return bus->now_ms - boot->settled_ms < SETTLE_MS + (uint64_t)rank * TURN_MS ? NULL : primary;
+}
+
 static void find_place(struct bus *bus) {
     struct bootstrap *boot = bus->boot;
     struct plan *plan = &bus->gossip->plan;
     if (boot->known_nodes != bus->table->count || !has_heard_all(bus)) boot->settled_ms = 0;
     boot->known_nodes = bus->table->count;
-    if (boot->settled_ms == 0) boot->settled_ms = bus->now_ms;
-    if (bus->now_ms - boot->settled_ms < SETTLE_MS) return;
-    /* One spare after the other, so that each sees the choices before its own. */
-    uint32_t rank;
-    struct node *primary = pairing_choose_primary(bus, &rank);
-    if (bus->now_ms - boot->settled_ms < SETTLE_MS + (uint64_t)rank * TURN_MS) return;
+    if (boot->settled_ms == 0) {
+        boot->settled_ms = bus->now_ms;
+        boot->first_choice = 0;
+        return;
+    }
+    struct node *primary = choose_primary(bus);
     if (primary == NULL || !node_is_reachable(primary) ||
         node_is(primary, BUS_NODE_SUSPECTED | BUS_NODE_FAILED))
         return;
@@ -337,7 +380,9 @@ static bool is_replaced(const struct bus *bus, const struct node *node) {
 }
 
 static void forget_replaced(struct bus *bus) {
-    for (uint32_t i = 1; i < bus->table->count; i++) {
+    uint32_t stride = bus->table->count / FORGET_CHECKS_PER_TICK + 1;
+    for (uint32_t i = 1 + (uint32_t)(bus->tick_count % stride); i < bus->table->count;
+         i += stride) {
         struct node *node = bus->table->nodes[i];
         if (!is_replaced(bus, node)) continue;
         const char *name = node->names[NAME_HOST];

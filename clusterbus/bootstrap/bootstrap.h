@@ -4,9 +4,10 @@
 #include "clusterbus/claims/claims.h"
 
 struct bootstrap {
-    bool has_left;       /* It was reset, and takes part again after a restart. */
-    uint64_t order_ms;   /* Since when the plan's order stands, */
-    uint64_t asked_ms;   /* and when it was last told. */
+    bool has_left;         /* It was reset, and takes part again after a restart. */
+    uint64_t first_choice; /* node_id_hash of its primary in a fresh cluster's pairing; 0: none. */
+    uint64_t next_choice_ms;
+    uint64_t asked_ms;   /* When the planner last repeated its orders. */
     uint64_t settled_ms; /* Since when it is a spare of a cluster whose nodes it knows. */
     uint32_t known_nodes;
     uint64_t logged_ms;

@@ -92,6 +92,7 @@ static enum bus_result replicate_no_one(struct bus *bus) {
     manual_failover_reset(bus);
     role_become_primary(bus);
     rng_hex(bus->rng, bus->myself->shard_id.text, NODE_ID_LENGTH);
+    node_changed(bus, bus->myself);
     message_broadcast_pong(bus, false);
     bus_save_durably(bus);
     return BUS_OK;

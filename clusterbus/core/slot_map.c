@@ -7,6 +7,7 @@
 
 struct member {
     uint64_t epoch;
+    uint64_t version;
     uint32_t slot_count;
     uint8_t *bitmap; /* NULL until the member gets a slot; most members are replicas. */
 };
@@ -20,6 +21,7 @@ struct slot_map {
     uint8_t open[BUS_SLOT_BYTES];      /* Migrating or importing. */
     uint32_t assigned_count;
     uint32_t owner_count;
+    uint64_t last_version;
     uint32_t migrating_count;
     uint32_t importing_count;
     struct member *members;
@@ -84,6 +86,7 @@ void slot_map_assign(struct slot_map *map, uint16_t slot, uint16_t owner) {
         struct member *loser = member_at(map, before);
         slot_bits_remove(loser->bitmap, slot);
         loser->slot_count--;
+        loser->version = ++map->last_version;
         map->owner_count -= loser->slot_count == 0;
         map->assigned_count--;
     }
@@ -94,6 +97,7 @@ void slot_map_assign(struct slot_map *map, uint16_t slot, uint16_t owner) {
     slot_bits_add(winner->bitmap, slot);
     map->owner_count += winner->slot_count == 0;
     winner->slot_count++;
+    winner->version = ++map->last_version;
     map->assigned_count++;
 }
 
@@ -112,6 +116,7 @@ void slot_map_assign_word(struct slot_map *map, uint16_t first, uint16_t owner) 
         struct member *loser = member_at(map, map->owner[first]);
         memset(loser->bitmap + first / 8, 0, 8);
         loser->slot_count -= 64;
+        loser->version = ++map->last_version;
         map->owner_count -= loser->slot_count == 0;
         map->assigned_count -= 64;
     }
@@ -123,6 +128,7 @@ void slot_map_assign_word(struct slot_map *map, uint16_t first, uint16_t owner) 
     memset(winner->bitmap + first / 8, 0xff, 8);
     map->owner_count += winner->slot_count == 0;
     winner->slot_count += 64;
+    winner->version = ++map->last_version;
     map->assigned_count += 64;
 }
 
@@ -146,6 +152,10 @@ uint32_t slot_map_owner_count(const struct slot_map *map) {
 const uint8_t *slot_map_bitmap_view(const struct slot_map *map, uint16_t member) {
     const struct member *found = member_view(map, member);
     return found->bitmap != NULL ? found->bitmap : empty_bitmap;
+}
+
+uint64_t slot_map_version(const struct slot_map *map, uint16_t member) {
+    return member_view(map, member)->version;
 }
 
 void slot_map_set_epoch(struct slot_map *map, uint16_t member, uint64_t epoch) {

@@ -55,6 +55,9 @@ uint32_t slot_map_owner_count(const struct slot_map *map); /* Members with slots
 /* The slots of a member; all zero when it has none. Valid until the next change. */
 const uint8_t *slot_map_bitmap_view(const struct slot_map *map, uint16_t member);
 
+/* Differs after each change of that bitmap. No two members with slots have the same. */
+uint64_t slot_map_version(const struct slot_map *map, uint16_t member);
+
 /* The config epoch of a member: 0 at first. */
 void slot_map_set_epoch(struct slot_map *map, uint16_t member, uint64_t epoch);
 

@@ -24,7 +24,6 @@ struct election {
     uint32_t votes;
     uint32_t quorum;    /* When they were asked for. Voters that lose their slots don't lower it. */
     bool is_concurrent; /* Specification 6.10. */
-    bool is_spent;      /* A voter can't grant `epoch`. */
     struct reservation {
         uint64_t asked_ms; /* 0: none is wanted. */
         uint64_t above;    /* The current epoch at that time. */
@@ -109,9 +108,10 @@ void vote_record_add(struct bus *bus, uint64_t epoch, const uint8_t *slots);
 /* The epoch for this candidate's next request. 0: it waits for a reservation. */
 uint64_t reservation_take_epoch(struct bus *bus);
 void reservation_tell_spent(struct bus *bus, const struct node *candidate, uint64_t epoch);
+/* Whether this candidate needs a new epoch, since voters have spent its present one. */
+bool reservation_is_spent(const struct bus *bus);
 /* Ignores extensions that are not about epochs. */
-void reservation_on_news(struct bus *bus, const struct node *sender,
-                         const struct wire_extension *news);
+void reservation_on_news(struct bus *bus, struct node *sender, const struct wire_extension *news);
 
 /* ---- failover.c, manual_failover.c, successor.c, replica_migration.c ---- */
 

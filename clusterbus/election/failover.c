@@ -258,7 +258,6 @@ static void ask_for_votes(struct bus *bus, uint64_t epoch) {
     election->epoch = epoch;
     election->is_sent = true;
     election->is_concurrent = census_view(bus)->uses_lists && !bus->gossip->runs_manual_failover;
-    election->is_spent = false;
     election->reservation = (struct reservation){0};
     election->votes = 0;
     election->quorum = bus_quorum(bus);
@@ -307,7 +306,7 @@ static void plan_second_request(struct bus *bus) {
     struct election *election = &bus->elections->current;
     if (!election->is_quick && !election->is_concurrent) return;
     if (bus->now_ms < election->at_ms + election->retry_ms) return;
-    if (election->is_concurrent && !election->is_spent &&
+    if (election->is_concurrent && !reservation_is_spent(bus) &&
         bus->now_ms - election->at_ms < bus->config.node_timeout_ms) {
         election->retry_ms = (bus->now_ms - election->at_ms) * 2;
         send_requests(bus);

@@ -43,8 +43,22 @@ void reservation_tell_spent(struct bus *bus, const struct node *candidate, uint6
     send_epoch(bus, candidate, WIRE_EXTENSION_EPOCH_SPENT, epoch);
 }
 
-void reservation_on_news(struct bus *bus, const struct node *sender,
-                         const struct wire_extension *news) {
+/* The first winners of an event can't grant the others' epochs, but their votes are seldom needed. */
+bool reservation_is_spent(const struct bus *bus) {
+    const struct election *election = &bus->elections->current;
+    uint32_t possible = election->votes;
+    bool has_refusal = false;
+    for (uint32_t i = 1; i < bus->table->count; i++) {
+        const struct node *node = bus->table->nodes[i];
+        if (!node_is_voting(bus, node) || node->vote_epoch == election->epoch) continue;
+        has_refusal |= node->spent_epoch == election->epoch;
+        possible += node->spent_epoch != election->epoch && news_is_responsive(bus, node);
+    }
+    return has_refusal && (possible < election->quorum ||
+                           bus->now_ms - election->at_ms > bus->config.node_timeout_ms / 4);
+}
+
+void reservation_on_news(struct bus *bus, struct node *sender, const struct wire_extension *news) {
     struct election *election = &bus->elections->current;
     if (news->data.len != 8 || i_am_bound(bus)) return;
     uint64_t epoch = wire_get_u64(news->data.data);
@@ -61,7 +75,7 @@ void reservation_on_news(struct bus *bus, const struct node *sender,
             election->reservation.epoch = epoch;
         break;
     case WIRE_EXTENSION_EPOCH_SPENT:
-        election->is_spent |= epoch == election->epoch && sender->vote_epoch != epoch;
+        sender->spent_epoch = epoch;
         break;
     default:
         break;

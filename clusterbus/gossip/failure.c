@@ -95,7 +95,7 @@ static void report(struct bus *bus, struct node *node) {
     promote_if_quorum(bus, node);
     if (!node_is_voting(bus, node) || node_is(node, BUS_NODE_FAILED)) return;
     /* In a large cluster gossip replaces most pings, so a replica's last offset may be very old. */
-    bool may_have_candidate = node->dialect == DIALECT_LISTS && node_working_replicas(node) > 0 &&
+    bool may_have_candidate = node_takes_lists(bus, node) && node_working_replicas(node) > 0 &&
                               bus->gossip->state.size > COLLECTORS_MAX;
     bus->gossip->news.is_owed |= failure_has_candidate(node) || may_have_candidate;
 }

@@ -106,13 +106,10 @@ struct seeds {
 /* This node's part in forming a cluster. bootstrap/ writes it. Nodes are named by node_id_hash;
  * 0: none. */
 struct plan {
-    bool is_spare;      /* At the last tick. */
-    bool is_forming;    /* Owns slots of a cluster that is not complete yet. In nodes.conf. */
-    bool shares;        /* It is the planner, and gives slots away. In nodes.conf. */
-    uint64_t planner;   /* Whom it supports. */
-    uint64_t order_for; /* Who is to take these slots under this epoch. */
-    struct slot_range order;
-    uint64_t order_epoch;
+    bool is_spare;    /* At the last tick. */
+    bool is_forming;  /* Owns slots of a cluster that is not complete yet. In nodes.conf. */
+    bool shares;      /* It is the planner, and gives slots away. In nodes.conf. */
+    uint64_t planner; /* Whom it supports. */
 };
 
 /* By message type. */
@@ -134,13 +131,13 @@ struct gossip {
     struct plan plan;
     struct bus_traffic traffic;
     uint64_t current_epoch;
-    uint64_t has_strays_until_ms;  /* See WIRE_HAS_STRAYS. slots/ writes it. */
-    bool has_old_ip;               /* Its own address is from nodes.conf. */
-    bool runs_manual_failover;     /* election/ writes it. */
-    bool hands_slots_over;         /* Between BUS_COMMAND_BEGIN_MOVE and END_MOVE. */
-    bool primary_has_failed;       /* In this step. election/ clears it. */
-    uint32_t mark;                 /* Number of the last packet with gossip. */
-    const struct node *introduced; /* Each packet names it. */
+    uint64_t has_strays_until_ms; /* See WIRE_HAS_STRAYS. slots/ writes it. */
+    bool has_old_ip;              /* Its own address is from nodes.conf. */
+    bool runs_manual_failover;    /* election/ writes it. */
+    bool hands_slots_over;        /* Between BUS_COMMAND_BEGIN_MOVE and END_MOVE. */
+    bool primary_has_failed;      /* In this step. election/ clears it. */
+    uint32_t mark;                /* Number of the last packet with gossip. */
+    uint32_t newcomer_count;      /* At least the nodes with is_newcomer. */
 };
 
 /* ---- myself.c ---- */
@@ -274,8 +271,8 @@ void message_ping_if_idle(struct bus *bus, const struct node *node);
 void message_send_update(struct bus *bus, struct link *link, const struct node *about);
 /* A message of the metadata log: `kind` and `body`. Returns its size, or 0 if there is no link. */
 uint32_t message_send_log(struct bus *bus, const struct node *to, uint8_t kind, struct bytes body);
-/* Tells all nodes of this one. */
-void message_introduce(struct bus *bus, const struct node *node);
+void message_add_newcomer(struct bus *bus, struct node *node);
+void message_introduce_newcomers(struct bus *bus); /* Tells all nodes of them. At each tick. */
 void message_send_vote(struct bus *bus, struct node *to, uint64_t epoch);
 void message_send_mfstart(struct bus *bus, struct node *to);
 void message_broadcast_fail(struct bus *bus, const struct node *failed);

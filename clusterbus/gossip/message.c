@@ -22,10 +22,10 @@ static void fill_plan(const struct bus *bus, struct wire_header *header) {
 
 static void fill_order(const struct bus *bus, const struct node *to, struct wire_header *header) {
     const struct plan *plan = &bus->gossip->plan;
-    if (to == NULL || !plan->shares || node_id_hash(&to->id) != plan->order_for) return;
+    if (to == NULL || !plan->shares || to->order.epoch == 0) return;
     header->message_flags[2] |= WIRE_GIVES_SLOTS;
-    header->given = plan->order;
-    header->given_epoch = plan->order_epoch;
+    header->given = to->order.range;
+    header->given_epoch = to->order.epoch;
 }
 
 static uint32_t epoch_span_of(const struct node *node) {
@@ -114,7 +114,7 @@ static bool is_told(const struct bus *bus, const struct node *node, const struct
         return true;
     return node != receiver &&
            ((node_is(node, BUS_NODE_SUSPECTED) && !node_takes_lists(bus, receiver)) ||
-            node == bus->gossip->introduced);
+            node->is_newcomer);
 }
 
 /* Some random nodes, then those with urgent news. */
@@ -244,8 +244,7 @@ static void send_gossip(struct bus *bus, struct link *link, enum wire_type type,
     uint32_t fresh = bus->table->count > 2 ? bus->table->count - 2 : 0;
     if (wanted > fresh) wanted = fresh;
     uint32_t urgent = (takes_lists ? 0 : bus->gossip->news.urgent_count) +
-                      (bus->gossip->introduced != NULL) +
-                      (bus->gossip->news.alerted_ms == bus->now_ms);
+                      bus->gossip->newcomer_count + (bus->gossip->news.alerted_ms == bus->now_ms);
     bool sends_extensions =
         link->peer_has_extensions || (node != NULL && node_is(node, BUS_NODE_EXTENSIONS));
     /* On one link only: what comes later there is newer. */
@@ -320,10 +319,17 @@ void message_broadcast_pong(struct bus *bus, bool only_my_shard) {
     }
 }
 
-void message_introduce(struct bus *bus, const struct node *node) {
-    bus->gossip->introduced = node;
+void message_add_newcomer(struct bus *bus, struct node *node) {
+    node->is_newcomer = true;
+    bus->gossip->newcomer_count++;
+}
+
+void message_introduce_newcomers(struct bus *bus) {
+    if (bus->gossip->newcomer_count == 0) return;
     message_broadcast_pong(bus, false);
-    bus->gossip->introduced = NULL;
+    for (uint32_t i = 0; i < bus->table->count; i++)
+        bus->table->nodes[i]->is_newcomer = false;
+    bus->gossip->newcomer_count = 0;
 }
 
 void message_tell_voters(struct bus *bus) {

@@ -68,34 +68,42 @@ enum node_kind { NODE_UNHEARD, NODE_SPEAKS_LOG, NODE_OTHER_KIND };
 enum node_dialect { DIALECT_UNKNOWN, DIALECT_PLAIN, DIALECT_LISTS };
 
 struct node {
-    struct node_id id;
-    struct node_id shard_id;
+    /* Each tick or gossip entry reads the fields up to the blank line, so they share cache lines. */
     uint16_t member; /* The node's number in the slot map. */
     uint16_t flags;
-    bool tells_shard; /* The node has sent this shard id itself; it was not made up here. */
-    uint32_t index;   /* Index in the table. */
-    enum node_dialect dialect;
-    bool is_failure_untold; /* This node has reached the quorum, and has yet to tell the others. */
-    struct node *primary;
+    bool is_newcomer; /* Each packet names it, until all nodes were told. */
+    /* The node came by a handshake, and has not shown yet that its own half is complete. */
+    bool is_awaited;
+    struct link *out_link;
+    uint64_t ping_sent_ms; /* 0: no ping is outstanding. */
+    uint64_t pong_received_ms;
+    uint64_t data_received_ms;
+    uint64_t orphaned_ms;   /* When the primary lost its last replica; 0: it has one. */
     struct node **replicas; /* Sorted by id. */
     uint32_t replica_count;
+    enum node_dialect dialect;
+    struct node_id id;
+    struct node *primary;
+    uint32_t report_count;
+    uint32_t gossip_mark; /* Number of the packet that last mentioned this node. */
+    uint64_t dialled_ms;
+
+    struct node_id shard_id;
+    bool tells_shard;       /* The node has sent this shard id itself; it was not made up here. */
+    uint32_t index;         /* Index in the table. */
+    bool is_failure_untold; /* This node has reached the quorum, and has yet to tell the others. */
     uint32_t replica_cap;
     uint64_t config_epoch;     /* Change it with node_set_epoch, since the slot map has it, too. */
     uint64_t settled_epoch;    /* At most config_epoch: slots/epochs.c. node_set_epoch sets both. */
     bool lacks_settled_epochs; /* It is another server, or an earlier release. */
     bool is_replaced;          /* It has a successor, though it may keep slots that this lacks. */
     uint64_t created_ms;
-    uint64_t ping_sent_ms; /* 0: no ping is outstanding. */
-    uint64_t answered_ms;  /* When the last ping was sent that the node has answered. */
-    uint64_t pong_received_ms;
-    uint64_t data_received_ms;
-    uint64_t dialled_ms;
+    uint64_t answered_ms; /* When the last ping was sent that the node has answered. */
     uint64_t failed_ms;
     uint64_t gave_up_ms; /* When the node last said that it has failed; 0: never. */
     /* When this node voted for a replica of that primary; 0: not, or the replica has won. */
     uint64_t voted_ms;
     struct node_id voted_for;
-    uint64_t orphaned_ms;  /* When the primary lost its last replica; 0: it has one. */
     uint64_t meet_sent_ms; /* When a MEET was last sent to the node, on any link. */
     /* When it was first heard since the start; 0: known from the file or from others only. */
     uint64_t met_ms;
@@ -106,27 +114,28 @@ struct node {
     bool has_changed_data; /* Since a hand-over to this node. In nodes.conf. */
     uint64_t gossip_ms;  /* When its last packet with gossip came. It names all whom it suspects. */
     uint64_t vote_epoch; /* The election epoch in which it has voted for this node. */
+    uint64_t spent_epoch; /* The last one that it could not grant to this node. */
     char ip[BUS_IP_CAP];
     uint16_t port;       /* Client port for the bus's transport. */
     uint16_t other_port; /* The other client port. */
     uint16_t bus_port;
     char *names[NAME_COUNT]; /* By enum node_name; NULL: not set. */
     struct failure_report *reports;
-    uint32_t report_count;
     uint32_t report_cap;
-    uint32_t gossip_mark; /* Number of the packet that last mentioned this node. */
-    /* The node came by a handshake, and has not shown yet that its own half is complete. */
-    bool is_awaited;
     bool is_refused;   /* Nobody listened at its address when we dialled it last. */
     bool is_soon_well; /* A shorter wait until it counts again: see failure_may_end. */
     /* What its last packet said of the cluster's id, and its enum wire_own_flag. */
     uint64_t cluster_id;
     uint8_t own_flags;
-    uint64_t planner; /* Whom it supports: bootstrap.c. */
-    bool is_probe;    /* A temporary node at an address that was looked up: seeds.c. */
+    uint64_t planner;   /* Whom it supports: bootstrap.c. */
+    struct slot_order { /* The planner's: the node is to take these slots under this epoch. */
+        struct slot_range range;
+        uint64_t epoch;    /* 0: there is no order. */
+        uint64_t given_ms; /* Stays when the order has expired. */
+    } order;
+    bool is_probe; /* A temporary node at an address that was looked up: seeds.c. */
     enum node_kind kind;
     struct node_log log;
-    struct link *out_link;
     struct link *in_link;
 };
 

@@ -14,7 +14,7 @@ struct overlap {
 struct ranking {
     bool keeps_resigned;
     uint32_t seat_count;
-    uint32_t loss_count;      /* The largest minority of the cluster's primaries. */
+    uint32_t loss_count;      /* The largest minority of the primaries that are fit. */
     struct overlap *overlaps; /* For each candidate. */
     uint32_t count, primary_count;
     const struct raft_candidate *members[RAFT_VOTERS_WANTED];
@@ -157,14 +157,17 @@ static struct raft_voters weigh(const struct ranking *ranking, bool needs_plain_
 
 static struct raft_voters choose(const struct raft_candidates *candidates, bool keeps_resigned) {
     uint32_t primaries = 0;
-    for (uint32_t i = 0; i < candidates->count; i++)
+    uint32_t fit = 0;
+    for (uint32_t i = 0; i < candidates->count; i++) {
         primaries += candidates->members[i].is_primary;
+        fit += candidates->members[i].is_primary && candidates->members[i].fitness == RAFT_FIT;
+    }
     struct ranking ranking = {.keeps_resigned = keeps_resigned,
                               .seat_count = RAFT_VOTERS_SMALL,
-                              .loss_count = primaries > 0 ? (primaries - 1) / 2 : 0};
-    // Enough to outvote that loss, also if `weigh` drops a seat.
-    if (ranking.loss_count * 2 > RAFT_VOTERS_SMALL && !candidates->needs_small_set)
-        ranking.seat_count = ranking.loss_count * 2 + 3;
+                              .loss_count = fit > 0 ? (fit - 1) / 2 : 0};
+    // Enough to outvote any minority of the primaries, also if `weigh` drops a seat.
+    if (primaries > RAFT_VOTERS_SMALL + 1 && !candidates->needs_small_set)
+        ranking.seat_count = (primaries + 1) | 1;
     ranking.overlaps = mem_alloc_zero(candidates->count * sizeof(*ranking.overlaps));
     for (uint32_t i = 0; i < ranking.seat_count && i < RAFT_VOTERS_WANTED; i++)
         if (!rank_next(&ranking, candidates)) break;

@@ -5,7 +5,7 @@
 
 #define MEMBERS_MAX 12u
 
-static struct raft_candidate members[MEMBERS_MAX];
+static struct raft_candidate members[2000];
 static struct raft_candidates candidates = {.members = members};
 static struct raft_voters voters;
 
@@ -16,7 +16,9 @@ static void create(uint32_t primaries, uint32_t replicas) {
     for (uint32_t i = 0; i < candidates.count; i++) {
         members[i] = (struct raft_candidate){
             .id.file_id = 1, .shard = i % primaries, .is_primary = i < primaries};
-        memset(members[i].id.node.text, "0123456789ab"[i], NODE_ID_LENGTH);
+        memset(members[i].id.node.text, '0', NODE_ID_LENGTH);
+        for (int digit = 0; digit < 3; digit++)
+            members[i].id.node.text[2 - digit] = "0123456789abcdef"[i >> digit * 4 & 15];
     }
 }
 
@@ -172,5 +174,78 @@ Test(raft_voters, depend_neither_on_history_nor_on_the_order_of_members) {
         for (uint32_t subset = 0; subset < 1u << voters.count; subset++)
             cr_assert_neq(raft_voters_is_majority(&voters, subset),
                           raft_voters_is_majority(&voters, ~subset));
+    }
+}
+
+/* In how many of the draws the voters lose their majority with 49 % of the primaries. */
+static uint32_t count_losses(uint32_t primaries, uint32_t draws, struct rng *rng) {
+    uint32_t primary_seats = 0;
+    uint32_t losses = 0;
+    for (uint32_t i = 0; i < primaries; i++)
+        if (raft_voters_has(&voters, &members[i].id))
+            primary_seats |= 1u << raft_voters_find(&voters, &members[i].id.node);
+    for (uint32_t draw = 0; draw < draws; draw++) {
+        uint32_t dead = 0;
+        for (uint32_t seat = 0, left = primaries, deaths = primaries * 49 / 100;
+             seat < voters.count; seat++) {
+            if (!(primary_seats >> seat & 1) || rng_below(rng, left--) >= deaths) continue;
+            dead |= 1u << seat;
+            deaths--;
+        }
+        losses += !raft_voters_is_majority(&voters, ~dead);
+    }
+    return losses;
+}
+
+Test(raft_voters, survive_999_of_1000_losses_of_half_the_primaries) {
+    static const uint32_t sizes[] = {3, 4, 5, 6, 7, 8, 9, 10, 11, 15, 26, 29, 31, 50, 100, 1000};
+    struct rng rng;
+    rng_seed(&rng, 1);
+    for (size_t i = 0; i < ARRAY_COUNT(sizes); i++)
+        for (uint32_t zones = 1; zones <= 4; zones++) {
+            create(sizes[i], sizes[i]);
+            for (uint32_t k = 0; k < candidates.count; k++)
+                members[k].domains[RAFT_DOMAIN_ZONE] =
+                    1 + (members[k].shard + !members[k].is_primary) % zones;
+            voters = raft_voters_choose(&candidates);
+            cr_expect_leq(count_losses(sizes[i], 20000, &rng), 20, "%u shards in %u zones",
+                          sizes[i], zones);
+            for (char zone = 1; zones >= 3 && zone <= 4; zone++)
+                cr_assert_not(holds_majority(RAFT_DOMAIN_ZONE, zone));
+        }
+}
+
+Test(raft_voters, a_large_set_needs_no_replica_and_shrinks_for_an_earlier_release) {
+    create(100, 200);
+    settle();
+    cr_assert_eq(voters.count, RAFT_VOTERS_WANTED);
+    for (uint32_t i = 100; i < candidates.count; i++)
+        members[i].is_down = true;
+    cr_assert(raft_voters_have_quorum(&voters, &candidates));
+    candidates.needs_small_set = true;
+    for (uint32_t i = 100; i < candidates.count; i++)
+        members[i].is_down = false;
+    settle();
+    cr_assert_eq(voters.count, RAFT_VOTERS_SMALL);
+}
+
+Test(raft_voters, a_change_is_refused_exactly_if_some_subset_splits_it) {
+    struct rng rng;
+    rng_seed(&rng, 1);
+    create(8, 0);
+    for (int round = 0; round < 5000; round++) {
+        voters = (struct raft_voters){.count = 2 + (uint32_t)rng_below(&rng, 6)};
+        for (uint32_t i = 0; i < voters.count; i++) {
+            voters.ids[i] = members[i].id;
+            voters.weights[i] = (uint8_t)(1 + rng_below(&rng, RAFT_WEIGHT_MAX));
+        }
+        struct raft_voters next = voters;
+        uint64_t at = rng_below(&rng, ++next.count);
+        next.weights[at] = (uint8_t)rng_below(&rng, RAFT_WEIGHT_MAX + 1);
+        bool splits = false;
+        for (uint32_t subset = 0; subset < 1u << next.count; subset++)
+            splits |=
+                raft_voters_is_majority(&voters, subset) && raft_voters_is_majority(&next, ~subset);
+        cr_assert_neq(raft_voters_change(&voters, &members[at].id, next.weights[at]), splits);
     }
 }

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "clusterbus/gossip/node_table.h"
 #include "clusterbus/nodes_conf.h"
 #include "clusterbus/test_fixture.h"
 #include "server/base/check.h"
@@ -104,6 +105,17 @@ static uint8_t *put_any_log_status(uint8_t *at, char sender) {
     return wire_put_log_status(at, &status);
 }
 
+static uint8_t *put_any_news(uint8_t *at) {
+    uint8_t numbers[24];
+    for (size_t i = 0; i < sizeof(numbers); i += 8) {
+        struct node_id id = fixture_id((char)('a' + rng_below(&source, 6)));
+        wire_put_u64(numbers + i,
+                     rng_below(&source, 4) == 0 ? rng_below(&source, 9) - 1 : node_id_hash(&id));
+    }
+    return wire_put_extension(at, (uint16_t)(WIRE_EXTENSION_SUSPECTS + rng_below(&source, 5)),
+                              bytes_of(numbers, rng_below(&source, sizeof(numbers))));
+}
+
 /* A valid packet of a random type, in which some bytes are changed. */
 static size_t make_input(uint8_t *out) {
     static const char senders[] = "bcdex";
@@ -112,6 +124,7 @@ static size_t make_input(uint8_t *out) {
     uint8_t *packet = out + 1;
     out[0] = (uint8_t)rng_below(&source, 15);
     start(&fixture, out[0]);
+    fixture.peers_speak_lists = rng_below(&source, 2) == 0;
     char sender = senders[rng_below(&source, 5)];
     if (out[0] % 5 > 0) sender = (char)('a' + out[0] % 5);
     bool is_log = rng_below(&source, fixture.log_primary != 0 ? 2 : 12) == 0;
@@ -164,6 +177,10 @@ static size_t make_input(uint8_t *out) {
                          (size_t)rng_below(&source, 49)));
         if (fixture.log_primary != 0) {
             end = put_any_log_status(end, sender);
+            message.header.extension_count++;
+        }
+        if (fixture.peers_speak_lists) {
+            end = put_any_news(end);
             message.header.extension_count++;
         }
         message.extensions = bytes_of(extensions, (size_t)(end - extensions));

@@ -18,6 +18,9 @@ foreach deed : ['power-cut', 'lost-folder', 'lost-data', 'lost-log-files', 'lost
        env: ['DUNLIN_SIM_WORKERS=1', 'DUNLIN_SIM_ONLY=' + deed, 'DUNLIN_SIM_COUNT=6'])
 endforeach
 
+scale_exe = executable('scale_test', 'scale/model.c', 'scale/scale_test.c', dependencies: clusterbus_dep)
+test('sim-scale', scale_exe, suite: 'sim', timeout: 300)
+
 # Each scenario is a test: see scenario.h.
 scenario_exe = executable('scenario_test', 'scenario.c', 'scenario_test.c', sim_sources, dependencies: clusterbus_dep)
 foreach scenario : [
@@ -25,7 +28,7 @@ foreach scenario : [
     'election', 'refused-connections', 'two-replicas', 'partition', 'no-majority', 'manual-failover', 'takeover',
     'many-at-once', 'silent-machine', 'two-of-three', 'old-data', 'moved-slot', 'slot-as-a-whole', 'slot-collision', 'epoch-collision',
     'unheard-epoch', 'unheard-import', 'replica-migration', 'refused-commands',
-    'alert', 'cut-off-pair', 'back-in-office', 'new-cluster', 'spare-shard', 'new-addresses', 'firewall', 'firewall-and-acks',
+    'alert', 'cut-off-pair', 'back-in-office', 'new-cluster', 'large-new-cluster', 'spare-shard', 'new-addresses', 'firewall', 'firewall-and-acks',
     'log-founding', 'log-two-of-three', 'log-one-shard', 'log-lost-zone', 'log-second-death', 'log-other-server', 'log-takeover',
     'log-returning-site', 'log-surviving-primary', 'log-early-takeover', 'log-refusals', 'log-two-rooms',
     'log-replicas-stop', 'log-primaries-stop', 'log-many-stop', 'log-stop-beside-death',
