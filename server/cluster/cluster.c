@@ -242,6 +242,7 @@ struct cluster *cluster_create(const struct cluster_create_options *options, cha
     cluster->drivers = &drivers;
     cluster->options = options->options;
     pthread_mutex_init(&cluster->lock, NULL);
+    pthread_mutex_init(&cluster->view_lock, NULL);
     pthread_cond_init(&cluster->transaction_over, NULL);
     pthread_cond_init(&cluster->answer_came, NULL);
     rng_seed_from_os(&cluster->rng);
@@ -434,6 +435,7 @@ void cluster_destroy(struct cluster *cluster) {
     pthread_cond_destroy(&cluster->transaction_over);
     pthread_cond_destroy(&cluster->answer_came);
     pthread_mutex_destroy(&cluster->lock);
+    pthread_mutex_destroy(&cluster->view_lock);
     mem_free(cluster);
 }
 

@@ -30,6 +30,7 @@ struct route {
 /* How clients reach a node. Lives as long as a slot refers to it or the bus knows the node. */
 struct route_node {
     struct route_node *next;
+    struct route_node *next_in_bucket;
     struct route route; /* Of all slots that it owns and that do not move. */
     struct node_id id;
     uint32_t refs; /* From slots. */
@@ -126,7 +127,7 @@ struct awaited_promise;
 struct meeting;
 struct name_question;
 struct bus_link; /* A connection to another node: links.c. */
-enum { LINK_BUCKETS = 1024, BUS_LISTENER_MAX = 16, BUS_PORT_OFFSET = 10000 };
+enum { LINK_BUCKETS = 1024, NODE_BUCKETS = 1021, BUS_LISTENER_MAX = 16, BUS_PORT_OFFSET = 10000 };
 
 struct cluster {
     struct cluster_create_options made_of;
@@ -156,7 +157,7 @@ struct cluster {
     struct slot_set changed_slots; /* Slots whose routes must be looked up again. */
     bool has_changed_slots;
     bool has_changed_nodes;
-    struct applied_view applied;
+    _Atomic uint64_t view_expiry_ms; /* Monotonic. See applied_view_lock. */
     /* The other members at CLUSTER RESET ... REDIRECT, which get this node's clients; else no nodes.
      * Changed with the lock while everything is parked. */
     struct applied_view former;
@@ -169,6 +170,7 @@ struct cluster {
     bool is_flush_posted;
     uint64_t step_promise; /* The state that the last step needs to be durable; 0: none. */
     uint64_t last_promise; /* The same of all steps. */
+    bool is_unwritten;     /* See promises_note_step. */
     struct awaited_promise *awaited_promises;
     struct awaited_answer *awaited_answers; /* Oldest first. */
     pthread_cond_t answer_came;
@@ -176,6 +178,9 @@ struct cluster {
     struct link_secrets next_secrets;
     bool next_needs_proof;
     _Atomic bool has_next_secrets; /* The bus's thread has yet to take them. */
+
+    pthread_mutex_t view_lock; /* Taken before `lock`. */
+    struct applied_view applied;
 
     struct nodes_file *nodes_file;
     struct async_file *log_file;
@@ -194,6 +199,7 @@ struct cluster {
     struct name_question *questions; /* Names that are being looked up. */
     uint32_t limit_ticks;            /* Calls of links_check_limits. */
     uint64_t last_inbound;
+    uint64_t full_link; /* The last one that was found to hold publishers back. */
     struct link_secrets secrets;
     bool needs_proof;           /* The bus carries rights, so a link needs a secret or TLS. */
     uint64_t refusal_logged_ms; /* When a peer without the secret was last logged. */
@@ -219,6 +225,7 @@ struct cluster {
 
     /* Changed while everything is parked. */
     struct route_node *nodes;
+    struct route_node *node_buckets[NODE_BUCKETS]; /* The same by id. */
     uint64_t owners_version;
     bool is_primary;
     _Atomic bool is_ok;    /* Which any thread may read. */
@@ -229,6 +236,23 @@ struct cluster {
 /* The cluster's state, by which commands are served and which CLUSTER INFO shows. Any thread. */
 static inline bool cluster_is_ok_at(const struct cluster *cluster, uint64_t monotonic_ms) {
     return monotonic_ms <= atomic_load(&cluster->certain_until_ms) && atomic_load(&cluster->is_ok);
+}
+
+static inline size_t route_bucket_of(const struct node_id *id) {
+    uint64_t first;
+    uint64_t last;
+    memcpy(&first, id->text, 8);
+    memcpy(&last, id->text + NODE_ID_LENGTH - 8, 8);
+    return (first + last) % NODE_BUCKETS;
+}
+
+/* NULL: there is none. In a turn. */
+static inline struct route_node *route_find_node(const struct cluster *cluster,
+                                                 const struct node_id *id) {
+    struct route_node *node = cluster->node_buckets[route_bucket_of(id)];
+    while (node != NULL && !node_id_equal(&node->id, id))
+        node = node->next_in_bucket;
+    return node;
 }
 
 /* -- node.c, step.c, run_command.c -- */
@@ -307,6 +331,11 @@ bool links_figures(struct cluster *cluster, uint64_t link, struct link_figures *
 
 /* Writes the bus's state to nodes.conf and notes the promise. The lock is held. */
 void promises_note(struct cluster *cluster, bool must_be_durable);
+/* The same for a step. A large cluster's state is only announced: the file's thread formats it once
+ * for all steps until its next write. */
+void promises_note_step(struct cluster *cluster, bool must_be_durable);
+/* Writes an announced state, with the result of nodes_file_put. The lock is held. */
+uint64_t promises_write(struct cluster *cluster);
 /* Waits until all promises are durable. The lock is not held. */
 void promises_wait(struct cluster *cluster);
 /* Posts fn(arg) to a worker once this state is durable. False: it already is, and nothing is
@@ -428,6 +457,7 @@ void cluster_command_reset(struct command_context *context);
 void cluster_command_saveconfig(struct command_context *context);
 void cluster_command_config(struct command_context *context);
 
+void cluster_reply_unknown_node(struct command_context *context); /* The one of argument 2. */
 void cluster_command_myid(struct command_context *context);
 void cluster_command_myshardid(struct command_context *context);
 void cluster_command_nodes(struct command_context *context);

@@ -85,6 +85,15 @@ static uint64_t promise_of(struct cluster *cluster, const struct bus_command *co
     }
 }
 
+/* SETSLOT NODE between two other nodes, which announce the slot themselves. The lock is held. */
+static bool concerns_only_others(const struct cluster *cluster, const struct bus_command *command,
+                                 const struct bus_slot_view *before) {
+    struct bus_slot_view after;
+    bus_slot_view(cluster->bus, command->slot, &after);
+    return command->type == BUS_COMMAND_SETSLOT_NODE && !after.is_mine && !before->is_mine &&
+           !before->is_migrating && !before->is_importing;
+}
+
 /* The last step has returned BUS_PENDING. False: the client is blocked; else `out` is the answer.
  * The lock is held. */
 static bool await_answer(struct command_context *context, const struct bus_command *command,
@@ -111,6 +120,12 @@ bool cluster_run_command(struct command_context *context, const struct bus_comma
     bus_slot_view(cluster->bus, command->slot, &slot);
     enum bus_result result = cluster_step(cluster, &input);
     uint64_t promise = promise_of(cluster, command, slot.has_import_mark);
+    // A reply that does not wait for the disk still tells of a state that survives the process.
+    if ((promise == 0 || promise != cluster->step_promise) &&
+        !concerns_only_others(cluster, command, &slot)) {
+        uint64_t unkept = promises_write(cluster);
+        if (unkept != 0) promise = unkept;
+    }
     struct bus_answer answer;
     answer_init(&answer, result, &cluster->effects.result_args);
     bool is_meeting = command->type == BUS_COMMAND_MEET && result == BUS_OK;

@@ -113,7 +113,8 @@ static void note_changed_slots(struct cluster *cluster) {
 static void take_effect(struct cluster *cluster, const struct bus_effect *effect) {
     switch (effect->type) {
     case BUS_EFFECT_PERSIST:
-        promises_note(cluster, effect->must_fsync);
+        atomic_store(&cluster->view_expiry_ms, 0);
+        promises_note_step(cluster, effect->must_fsync);
         break;
     case BUS_EFFECT_SEND:
     case BUS_EFFECT_CONNECT:

@@ -6,6 +6,7 @@
 #include "server/base/compiler.h"
 #include "server/base/ledger.h"
 #include "server/base/number.h"
+#include "server/resp/reply_lent.h"
 
 /* Room for a type byte, a number and CRLF. */
 enum { LINE_CAP = 1 + NUMBER_TEXT_MAX + 2 };
@@ -211,6 +212,22 @@ void reply_bulk_take(struct reply_writer *reply, struct bytes value, void (*give
     loans_take(reply->loans, &(struct loan){value, give_back, owner, reply->out->len});
     reply->lent_bytes += value.len;
     append_literal(reply, BYTES_LITERAL("\r\n"));
+}
+
+void reply_raw_take(struct reply_writer *reply, struct bytes encoded,
+                    void (*give_back)(void *owner), void *owner) {
+    if (encoded.len < LOAN_MIN_BYTES || !takes_loans(reply) || reply->is_muted ||
+        !admit(reply, encoded.len)) {
+        reply_raw(reply, encoded);
+        give_back(owner);
+        return;
+    }
+    // A loan needs bytes of the buffer after it, and the reply's first byte tells its type.
+    struct bytes lent = bytes_of(encoded.data + 1, encoded.len - 3);
+    append_literal(reply, bytes_of(encoded.data, 1));
+    loans_take(reply->loans, &(struct loan){lent, give_back, owner, reply->out->len});
+    reply->lent_bytes += lent.len;
+    append_literal(reply, bytes_from(encoded, encoded.len - 2));
 }
 
 void reply_bulk_text(struct reply_writer *reply, const char *text) {

@@ -99,7 +99,7 @@ static void read_messages(const uint64_t counts[BUS_MESSAGE_TYPE_COUNT],
 static void add_log_traffic(struct cluster *cluster, struct cluster_sample *sample) {
     struct bus_log_view log;
     cluster_lock(cluster);
-    bus_log_view(cluster->bus, &log);
+    bus_log_traffic_view(cluster->bus, &log);
     cluster_unlock(cluster);
     if (log.sent > 0) metric_series_add(&sample->sent, "log", (double)log.sent);
     if (log.received > 0) metric_series_add(&sample->received, "log", (double)log.received);
@@ -119,11 +119,13 @@ static void read_cluster(void *state, struct metric_samples *out) {
     memcpy(sample->shard, applied->nodes[0].view.shard_id.text, NODE_ID_LENGTH);
     const char *machine = cluster->options->announce_machine;
     snprintf(sample->machine, sizeof(sample->machine), "%s",
-             machine != NULL && machine[0] != '\0' ? machine : applied->nodes[0].ip);
+             machine != NULL && machine[0] != '\0' ? machine : applied->nodes[0].view.ip);
     sample->my_slots = applied->nodes[0].view.slot_count;
     sample->last_backup_s = atomic_load(&cluster->last_backup_s);
     copy_shard_slots(applied, shard_slots);
-    bus_status_view(cluster->bus, &current);
+    applied_view_unlock(cluster);
+    cluster_lock(cluster);
+    bus_traffic_view(cluster->bus, &current);
     cluster_unlock(cluster);
     const uint64_t *sent = current.sent_bytes;
     const uint64_t *received = current.received_bytes;

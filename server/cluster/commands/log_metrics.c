@@ -50,7 +50,7 @@ static void read_log(void *state, struct metric_samples *samples) {
     const struct applied_view *applied = applied_view_lock(cluster);
     out->view = applied->log;
     read_members(applied, out);
-    cluster_unlock(cluster);
+    applied_view_unlock(cluster);
     bool decides =
         strcmp(out->view.state, "on") == 0 || strcmp(out->view.state, "catching-up") == 0;
     out->guarantees = decides ? "agreed" : "redis";

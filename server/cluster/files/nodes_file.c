@@ -24,6 +24,7 @@ enum {
     PATH_BYTES = 1024,
     LOCK_TRIES = 5,
     FILE_MAX_BYTES = 256 << 20,
+    FETCH_DELAY_MS = 3,   /* A change is applied first, since the fetch takes the same lock. */
     SYNC_PACE_MS = 10,    /* Between two syncs that only packets wait for. */
     REST_MIN_MS = 100,    /* Between two replacements, */
     REST_FACTOR = 10,     /* or so many times as long as the last write took. */
@@ -42,6 +43,9 @@ struct nodes_file {
     pthread_cond_t work; /* For the thread. */
     pthread_cond_t done; /* Wakes the threads that wait for a state. */
     bool is_ending;
+    void (*fetch)(void *context); /* Not NULL: state `number + 1` is announced. */
+    bool is_announcement_promised;
+    uint64_t next_fetch_ms;
     struct buffer text;       /* The newest state. */
     uint64_t number;          /* Its number. */
     uint64_t kept_number;     /* The newest in `latest`. */
@@ -208,7 +212,7 @@ static int replace_conf(struct nodes_file *file, struct bytes text) {
 /* The saved state still names the previous nodes.conf as its base, so an edit back to that text
  * would look like a lost rename. It is written again with the present base. The lock is held. */
 static void keep_saved_again(struct nodes_file *file) {
-    if (!is_kept(file) || file->number != file->saved_number) return;
+    if (!is_kept(file) || file->number != file->saved_number || file->fetch != NULL) return;
     file->saved_number = file->renamed_number = ++file->number;
     atomic_store(&file->durable_number, file->number); // Nobody waits for this number.
     keep(file);
@@ -344,6 +348,20 @@ static uint64_t save_due_ms(const struct nodes_file *file) {
     return file->number == file->saved_number ? UINT64_MAX : file->next_save_ms;
 }
 
+static uint64_t fetch_due_ms(const struct nodes_file *file) {
+    if (file->fetch == NULL) return UINT64_MAX;
+    if (file->urgent_number > file->number || file->to_save_number > file->number) return 0;
+    uint64_t write_ms = file->is_announcement_promised ? file->next_sync_ms : file->next_save_ms;
+    return write_ms > file->next_fetch_ms ? write_ms : file->next_fetch_ms;
+}
+
+static void fetch_announced(struct nodes_file *file) {
+    void (*fetch)(void *context) = file->fetch;
+    pthread_mutex_unlock(&file->lock);
+    fetch(file->context);
+    pthread_mutex_lock(&file->lock);
+}
+
 static void wait_until(struct nodes_file *file, uint64_t due_ms) {
     if (due_ms == UINT64_MAX) {
         pthread_cond_wait(&file->work, &file->lock);
@@ -359,14 +377,16 @@ static void *run(void *arg) {
     pthread_mutex_lock(&file->lock);
     while (!file->is_ending) {
         uint64_t now_ms = clock_monotonic_ms();
+        if (fetch_due_ms(file) <= now_ms) fetch_announced(file);
         uint64_t sync_ms = sync_due_ms(file);
         uint64_t save_ms = save_due_ms(file);
         if (sync_ms <= now_ms && is_kept(file)) {
             sync_latest(file);
         } else if (sync_ms <= now_ms || save_ms <= now_ms) {
             save_newest(file);
-        } else {
-            wait_until(file, sync_ms < save_ms ? sync_ms : save_ms);
+        } else if (!file->is_ending) {
+            uint64_t due_ms = sync_ms < save_ms ? sync_ms : save_ms;
+            wait_until(file, fetch_due_ms(file) < due_ms ? fetch_due_ms(file) : due_ms);
         }
     }
     pthread_mutex_unlock(&file->lock);
@@ -502,12 +522,28 @@ uint64_t nodes_file_put(struct nodes_file *file, struct bytes text, bool must_be
     buffer_clear(&file->text);
     buffer_append_bytes(&file->text, text);
     bool must_wait = !keep(file) || must_be_durable;
-    if (must_wait) file->wanted_number = number;
-    if (must_be_durable) file->promised_number = number;
+    if (must_wait || file->is_announcement_promised) file->wanted_number = number;
+    if (must_be_durable || file->is_announcement_promised) file->promised_number = number;
+    file->fetch = NULL;
+    file->is_announcement_promised = false;
     bool must_wake = is_idle || sync_due_ms(file) < due_ms;
     pthread_mutex_unlock(&file->lock);
     if (must_wake) pthread_cond_signal(&file->work); // Unlocked, or the thread would wait again.
     return must_wait ? number : 0;
+}
+
+uint64_t nodes_file_announce(struct nodes_file *file, void (*fetch)(void *context),
+                             bool must_be_durable) {
+    pthread_mutex_lock(&file->lock);
+    uint64_t due_ms = fetch_due_ms(file);
+    uint64_t number = file->number + 1;
+    if (file->fetch == NULL) file->next_fetch_ms = clock_monotonic_ms() + FETCH_DELAY_MS;
+    file->fetch = fetch;
+    file->is_announcement_promised |= must_be_durable;
+    bool must_wake = fetch_due_ms(file) < due_ms;
+    pthread_mutex_unlock(&file->lock);
+    if (must_wake) pthread_cond_signal(&file->work);
+    return must_be_durable ? number : 0;
 }
 
 bool nodes_file_has(const struct nodes_file *file, uint64_t number) {
@@ -536,7 +572,7 @@ void nodes_file_wait(struct nodes_file *file, uint64_t number) {
 
 int nodes_file_save(struct nodes_file *file) {
     pthread_mutex_lock(&file->lock);
-    uint64_t number = file->number;
+    uint64_t number = file->number + (file->fetch != NULL);
     file->to_save_number = number;
     file->failed_number = 0;
     pthread_cond_signal(&file->work);

@@ -40,6 +40,12 @@ void nodes_file_close(struct nodes_file *file);
  * `must_be_durable` the wait also ends when the disk takes neither file. */
 uint64_t nodes_file_put(struct nodes_file *file, struct bytes text, bool must_be_durable);
 
+/* Announces a new state without its text. When the thread is ready to write, it calls
+ * `fetch(context)`, which must call nodes_file_put unless that has happened since. Until then the state
+ * does not survive the process. Returns its number with `must_be_durable`, otherwise 0. */
+uint64_t nodes_file_announce(struct nodes_file *file, void (*fetch)(void *context),
+                             bool must_be_durable);
+
 /* Whether this state is durable. One load. */
 bool nodes_file_has(const struct nodes_file *file, uint64_t number);
 /* Syncs this state without a delay, because a client or a thread waits for it. */

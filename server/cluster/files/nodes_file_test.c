@@ -420,3 +420,34 @@ Test(nodes_file, a_longer_text_gets_room) {
     buffer_deinit(&longer);
     buffer_deinit(&text);
 }
+
+static struct nodes_file *announcer;
+static pthread_mutex_t state_lock = PTHREAD_MUTEX_INITIALIZER;
+static _Atomic int fetch_count;
+
+static void put_announced(void *context) {
+    (void)context;
+    pthread_mutex_lock(&state_lock);
+    fetch_count++;
+    nodes_file_put(announcer, BYTES_LITERAL("announced\n"), false);
+    pthread_mutex_unlock(&state_lock);
+}
+
+Test(nodes_file, announced_states_are_formatted_once_for_each_write, .timeout = 60) {
+    struct buffer text = {0};
+    uint64_t number = 0;
+    announcer = open_file(&text);
+    pthread_mutex_lock(&state_lock);
+    for (int i = 0; i < 100; i++)
+        number = nodes_file_announce(announcer, put_announced, true);
+    cr_assert_not(nodes_file_has(announcer, number));
+    pthread_mutex_unlock(&state_lock);
+    nodes_file_wait(announcer, number);
+    cr_assert_eq(fetch_count, 1);
+    cr_assert_eq(nodes_file_announce(announcer, put_announced, false), 0);
+    cr_assert_eq(nodes_file_save(announcer), 0);
+    cr_assert_eq(fetch_count, 2);
+    nodes_file_close(announcer);
+    buffer_deinit(&text);
+    expect("announced\n");
+}

@@ -12,6 +12,8 @@
 #include "server/cluster/node.h"
 #include "server/waiting/session_host.h"
 
+enum { WRITE_AT_ONCE_NODES_MAX = 32 }; /* Formatting so many takes some microseconds. */
+
 /* A function that a worker runs once a state is durable. */
 struct awaited_promise {
     struct awaited_promise *next;
@@ -21,16 +23,43 @@ struct awaited_promise {
     void *arg;
 };
 
-void promises_note(struct cluster *cluster, bool must_be_durable) {
+static uint64_t put_state(struct cluster *cluster, bool must_be_durable) {
     struct buffer text = {0};
     nodes_conf_write(cluster->bus, &text);
-    cluster->step_promise =
-        nodes_file_put(cluster->nodes_file, buffer_view(&text), must_be_durable);
+    uint64_t number = nodes_file_put(cluster->nodes_file, buffer_view(&text), must_be_durable);
+    buffer_deinit(&text);
+    cluster->is_unwritten = false;
+    return number;
+}
+
+static void note_number(struct cluster *cluster, uint64_t number, bool must_be_durable) {
+    cluster->step_promise = number;
     if (cluster->step_promise != 0) cluster->last_promise = cluster->step_promise;
     // The log's messages wait for this state, and clients wait for them.
     if (must_be_durable && cluster->is_started && bus_is_bound(cluster->bus))
         nodes_file_hurry(cluster->nodes_file, cluster->step_promise);
-    buffer_deinit(&text);
+}
+
+void promises_note(struct cluster *cluster, bool must_be_durable) {
+    note_number(cluster, put_state(cluster, must_be_durable), must_be_durable);
+}
+
+static void fetch_state(void *cluster) {
+    cluster_lock(cluster);
+    promises_write(cluster);
+    cluster_unlock(cluster);
+}
+
+void promises_note_step(struct cluster *cluster, bool must_be_durable) {
+    cluster->is_unwritten = bus_node_count(cluster->bus) > WRITE_AT_ONCE_NODES_MAX;
+    uint64_t number = cluster->is_unwritten
+                          ? nodes_file_announce(cluster->nodes_file, fetch_state, must_be_durable)
+                          : put_state(cluster, must_be_durable);
+    note_number(cluster, number, must_be_durable);
+}
+
+uint64_t promises_write(struct cluster *cluster) {
+    return cluster->is_unwritten ? put_state(cluster, false) : 0;
 }
 
 void promises_wait(struct cluster *cluster) {

@@ -375,14 +375,21 @@ bool links_admit_message(struct cluster *cluster, uint64_t id, size_t len) {
     return true;
 }
 
+static bool holds_publishers_back(const struct bus_link *link) {
+    return link != NULL && backlog(link) > much(link->cluster, MESSAGES_END) && !is_stuck(link);
+}
+
 /* Lets publishing clients continue if every peer that still takes bytes has caught up. */
 static void let_publish(struct cluster *cluster) {
-    if (!cluster->is_full) return;
+    if (!cluster->is_full || holds_publishers_back(find(cluster, cluster->full_link))) return;
     bool is_full = false;
     cluster_lock(cluster);
     for (unsigned i = 0; i < LINK_BUCKETS && !is_full; i++) {
-        for (const struct bus_link *link = cluster->links[i]; link != NULL; link = link->next)
-            is_full |= backlog(link) > much(cluster, MESSAGES_END) && !is_stuck(link);
+        for (const struct bus_link *link = cluster->links[i]; link != NULL && !is_full;
+             link = link->next) {
+            is_full = holds_publishers_back(link);
+            cluster->full_link = link->id;
+        }
     }
     if (!is_full) {
         cluster->is_full = false;
@@ -409,6 +416,7 @@ static struct link_options link_options_of(const struct cluster *cluster) {
         .keepalive_s = (int)(cluster->options->node_timeout_ms / 1000 * 2),
         .unsent_max = UNSENT_MAX,
         .no_delay = true,
+        .is_mostly_idle = true,
     };
 }
 

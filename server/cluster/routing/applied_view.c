@@ -2,47 +2,130 @@
 
 #include <string.h>
 
+#include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/cluster/node.h"
 #include "server/sharing/sharing.h"
 
-static const char *keep_text(char *out, size_t cap, const char *text) {
-    size_t len = strnlen(text, cap - 1);
-    out[len] = '\0';
-    return memcpy(out, text, len);
+enum {
+    ALWAYS_CURRENT_NODES_MAX = 64,
+    /* Sets of replies that show a change. */
+    IN_NODES = 1 << TOPOLOGY_REPLY_NODES,
+    IN_SHARDS = 1 << TOPOLOGY_REPLY_SHARDS,
+    IN_ALL = (1 << TOPOLOGY_REPLY_COUNT) - 1,
+};
+
+void shared_reply_unref(struct shared_reply *reply) {
+    if (reply == NULL || atomic_fetch_sub(&reply->ref_count, 1) > 1) return;
+    buffer_deinit(&reply->bytes);
+    mem_free(reply);
 }
 
-static void copy_node(const struct bus *bus, size_t index, struct applied_node *out) {
-    struct bus_node_view *view = &out->view;
+static void drop_replies(struct applied_view *view, unsigned outdated) {
+    for (int kind = 0; kind < TOPOLOGY_REPLY_COUNT; kind++)
+        for (int form = 0; form < REPLY_FORM_COUNT && outdated >> kind & 1; form++) {
+            shared_reply_unref(view->replies[kind][form]);
+            view->replies[kind][form] = NULL;
+        }
+}
+
+/* Points the view's texts to the node's copies, which follow each other. True if they have changed. */
+static bool keep_texts(struct applied_node *node) {
+    struct bus_node_view *view = &node->view;
+    const char **texts[] = {&view->ip,       &view->client_ipv4,    &view->client_ipv6,
+                            &view->hostname, &view->human_nodename, &view->zone};
+    size_t starts[ARRAY_COUNT(texts) + 1] = {0};
+    bool is_same = node->texts != NULL;
+    for (size_t i = 0; i < ARRAY_COUNT(texts); i++) {
+        is_same = is_same && strcmp(node->texts + starts[i], *texts[i]) == 0;
+        starts[i + 1] = starts[i] + strlen(*texts[i]) + 1;
+    }
+    if (!is_same) node->texts = mem_realloc(node->texts, starts[ARRAY_COUNT(texts)]);
+    for (size_t i = 0; i < ARRAY_COUNT(texts); i++) {
+        if (!is_same) memcpy(node->texts + starts[i], *texts[i], starts[i + 1] - starts[i]);
+        *texts[i] = node->texts + starts[i];
+    }
+    return !is_same;
+}
+
+static bool has_same_place(const struct bus_node_view *a, const struct bus_node_view *b) {
+    return node_id_equal(&a->id, &b->id) && node_id_equal(&a->shard_id, &b->shard_id) &&
+           node_id_equal(&a->primary_id, &b->primary_id) && a->flags == b->flags &&
+           a->slots_version == b->slots_version && a->tcp_port == b->tcp_port &&
+           a->tls_port == b->tls_port && a->client_port == b->client_port &&
+           a->client_tls_port == b->client_tls_port && a->bus_port == b->bus_port &&
+           (a->repl_offset == 0) == (b->repl_offset == 0);
+}
+
+static bool has_same_line(const struct bus_node_view *a, const struct bus_node_view *b) {
+    return a->config_epoch == b->config_epoch && a->out_link == b->out_link &&
+           a->ping_sent_wall_ms == b->ping_sent_wall_ms &&
+           a->pong_received_wall_ms == b->pong_received_wall_ms;
+}
+
+/* The texts are constants. */
+static bool is_same_member(const struct bus_member_view *a, const struct bus_member_view *b) {
+    return a->is_voter == b->is_voter && a->standing == b->standing && a->term == b->term &&
+           a->is_confirming == b->is_confirming && a->problem == b->problem;
+}
+
+/* Copies what has changed, and returns the replies that show it. */
+static unsigned copy_node(const struct bus *bus, size_t index, struct applied_node *node) {
+    const struct applied_node old = *node;
+    struct bus_node_view *view = &node->view;
     bus_node_view_at(bus, index, view);
-    view->ip = keep_text(out->ip, sizeof(out->ip), view->ip);
-    view->client_ipv4 = keep_text(out->client_ipv4, sizeof(out->client_ipv4), view->client_ipv4);
-    view->client_ipv6 = keep_text(out->client_ipv6, sizeof(out->client_ipv6), view->client_ipv6);
-    view->hostname = keep_text(out->hostname, sizeof(out->hostname), view->hostname);
-    view->human_nodename =
-        keep_text(out->human_nodename, sizeof(out->human_nodename), view->human_nodename);
-    view->zone = keep_text(out->zone, sizeof(out->zone), view->zone);
-    if (view->slots != NULL) view->slots = memcpy(out->slots, view->slots, BUS_SLOT_BYTES);
-    out->is_in_log = bus_member_view(bus, &view->id, &out->member);
+    node->is_in_log = bus_member_view(bus, &view->id, &node->member);
+    if (view->slots_version != old.view.slots_version) {
+        mem_free(node->slots);
+        node->slots = view->slots == NULL
+                          ? NULL
+                          : memcpy(mem_alloc(BUS_SLOT_BYTES), view->slots, BUS_SLOT_BYTES);
+    }
+    view->slots = node->slots;
+    if (keep_texts(node) || !has_same_place(view, &old.view)) return IN_ALL;
+    bool is_same_in_shard = view->repl_offset == old.view.repl_offset &&
+                            node->is_in_log == old.is_in_log &&
+                            is_same_member(&node->member, &old.member);
+    return (has_same_line(view, &old.view) ? 0u : IN_NODES) | (is_same_in_shard ? 0u : IN_SHARDS);
+}
+
+static void free_nodes_from(struct applied_view *view, size_t first) {
+    for (size_t i = first; i < view->node_count; i++) {
+        mem_free(view->nodes[i].texts);
+        mem_free(view->nodes[i].slots);
+    }
+    drop_replies(view, IN_ALL);
+}
+
+static void resize(struct applied_view *view, size_t count) {
+    free_nodes_from(view, count);
+    view->nodes = mem_realloc(view->nodes, count * sizeof(*view->nodes));
+    for (size_t i = view->node_count; i < count; i++)
+        view->nodes[i] = (struct applied_node){0};
+    view->node_count = count;
 }
 
 /* All but the open slots, which change only with the routes. */
 static void refresh(struct cluster *cluster) {
     struct applied_view *view = &cluster->applied;
     size_t count = bus_node_count(cluster->bus);
-    if (count != view->node_count)
-        view->nodes = mem_realloc(view->nodes, count * sizeof(*view->nodes));
-    view->node_count = count;
+    if (count != view->node_count) resize(view, count);
+    unsigned outdated = 0;
     for (size_t i = 0; i < count; i++)
-        copy_node(cluster->bus, i, &view->nodes[i]);
+        outdated |= copy_node(cluster->bus, i, &view->nodes[i]);
     bus_status_view(cluster->bus, &view->status);
-    uint64_t applied_index = view->log.applied_index;
+    const struct bus_log_view old = view->log;
     bus_log_view(cluster->bus, &view->log);
-    if (!sharing_is_applied(cluster->sharing)) view->log.applied_index = applied_index;
+    if (!sharing_is_applied(cluster->sharing)) view->log.applied_index = old.applied_index;
+    if (!node_id_equal(&view->log.leader, &old.leader)) outdated |= IN_SHARDS;
+    drop_replies(view, outdated);
+    atomic_store(&cluster->view_expiry_ms,
+                 count > ALWAYS_CURRENT_NODES_MAX ? clock_monotonic_ms() + BUS_TICK_MS : 0);
 }
 
 void applied_view_update(struct cluster *cluster) {
     refresh(cluster);
+    drop_replies(&cluster->applied, IN_NODES);
     buffer_clear(&cluster->applied.open_slots);
     nodes_line_write_open_slots(cluster->bus, &cluster->applied.open_slots);
 }
@@ -50,7 +133,7 @@ void applied_view_update(struct cluster *cluster) {
 struct applied_view applied_view_copy_others(struct cluster *cluster) {
     cluster_lock(cluster);
     size_t count = bus_node_count(cluster->bus);
-    struct applied_view view = {.nodes = mem_alloc(count * sizeof(*view.nodes))};
+    struct applied_view view = {.nodes = mem_alloc_zero(count * sizeof(*view.nodes))};
     for (size_t i = 1; i < count; i++)
         copy_node(cluster->bus, i, &view.nodes[view.node_count++]);
     cluster_unlock(cluster);
@@ -58,15 +141,23 @@ struct applied_view applied_view_copy_others(struct cluster *cluster) {
 }
 
 void applied_view_deinit(struct applied_view *view) {
+    free_nodes_from(view, 0);
     mem_free(view->nodes);
     buffer_deinit(&view->open_slots);
 }
 
-const struct applied_view *applied_view_lock(struct cluster *cluster) {
+struct applied_view *applied_view_lock(struct cluster *cluster) {
+    pthread_mutex_lock(&cluster->view_lock);
+    if (clock_monotonic_ms() < atomic_load(&cluster->view_expiry_ms)) return &cluster->applied;
     cluster_lock(cluster);
     // Nothing is applied or served while the data is loaded at the start.
     if (cluster_is_applied(cluster) || !cluster->is_started) refresh(cluster);
+    cluster_unlock(cluster);
     return &cluster->applied;
+}
+
+void applied_view_unlock(struct cluster *cluster) {
+    pthread_mutex_unlock(&cluster->view_lock);
 }
 
 const struct bus_node_view *applied_view_find(const struct applied_view *view, struct bytes id) {

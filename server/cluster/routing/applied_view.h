@@ -4,7 +4,7 @@
  * gap. The copy is taken only when there is no gap. So it agrees with the role and the routes, it
  * never goes back, and reading it waits for nothing.
  *
- * The cluster's lock protects it.
+ * It has a lock of its own, so the bus does not wait while a reply is built from it.
  */
 #pragma once
 
@@ -14,19 +14,32 @@
 struct cluster;
 
 struct applied_node {
-    struct bus_node_view view; /* Its pointers lead to the arrays below. */
+    struct bus_node_view view; /* Its pointers lead to `texts` and `slots`. */
     bool is_in_log;
     struct bus_member_view member; /* With is_in_log. */
-    char ip[BUS_IP_CAP];
-    char client_ipv4[BUS_IP_CAP];
-    char client_ipv6[BUS_IP_CAP];
-    char hostname[BUS_NAME_CAP];
-    char human_nodename[BUS_NAME_CAP];
-    char zone[BUS_NAME_CAP];
-    uint8_t slots[BUS_SLOT_BYTES];
+    char *texts;
+    uint8_t *slots;
 };
 
+enum topology_reply {
+    TOPOLOGY_REPLY_NODES,
+    TOPOLOGY_REPLY_SLOTS,
+    TOPOLOGY_REPLY_SHARDS,
+    TOPOLOGY_REPLY_COUNT
+};
+enum { REPLY_FORM_COUNT = 8 }; /* By protocol, encryption and address family. */
+
+/* An encoded reply. Clients hold a reference while they copy it. */
+struct shared_reply {
+    _Atomic uint32_t ref_count;
+    int endpoint_type;
+    struct buffer bytes;
+};
+void shared_reply_unref(struct shared_reply *reply); /* NULL is fine. */
+
 struct applied_view {
+    /* A change drops the replies that show it. NULL: not built. */
+    struct shared_reply *replies[TOPOLOGY_REPLY_COUNT][REPLY_FORM_COUNT];
     struct applied_node *nodes; /* This node is the first. */
     size_t node_count;
     struct buffer open_slots; /* The end of this node's line in CLUSTER NODES. */
@@ -34,15 +47,16 @@ struct applied_view {
     struct bus_log_view log;
 };
 
-/* Copies the bus's state, which the caller is applying. The lock is held. */
+/* Copies the bus's state, which the caller is applying. Both locks are held. */
 void applied_view_update(struct cluster *cluster);
 /* A view with only the other nodes of the bus, which the caller owns. Takes the lock. */
 struct applied_view applied_view_copy_others(struct cluster *cluster);
 void applied_view_deinit(struct applied_view *view);
 
-/* Takes the cluster's lock and returns the view, which is valid until cluster_unlock. Offsets, ping
- * times and the like are current unless a change waits to be applied. In a turn; O(nodes). */
-const struct applied_view *applied_view_lock(struct cluster *cluster);
+/* Takes the view's lock. Offsets, ping times and the like are current in a small cluster, and up to a
+ * tick old in a large one, unless a change waits to be applied. In a turn, without the bus's lock. */
+struct applied_view *applied_view_lock(struct cluster *cluster);
+void applied_view_unlock(struct cluster *cluster);
 
 /* NULL: no node has this id. O(nodes). */
 const struct bus_node_view *applied_view_find(const struct applied_view *view, struct bytes id);

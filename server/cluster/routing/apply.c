@@ -21,25 +21,14 @@
 
 /* -- routes -- */
 
-static struct route_node *find_node(struct cluster *cluster, const struct node_id *id) {
-    struct route_node **link = &cluster->nodes;
-    while (*link != NULL && !node_id_equal(&(*link)->id, id))
-        link = &(*link)->next;
-    struct route_node *node = *link;
-    if (node == NULL || link == &cluster->nodes) return node;
-    // To the front: slots that lie beside each other have one owner as a rule.
-    *link = node->next;
-    node->next = cluster->nodes;
-    cluster->nodes = node;
-    return node;
-}
-
 static struct route_node *find_or_add_node(struct cluster *cluster, const struct node_id *id) {
-    struct route_node *node = find_node(cluster, id);
+    struct route_node *node = route_find_node(cluster, id);
     if (node != NULL) return node;
     node = mem_alloc_zero(sizeof(*node));
     node->id = *id;
     node->route.owner = node;
+    node->next_in_bucket = cluster->node_buckets[route_bucket_of(id)];
+    cluster->node_buckets[route_bucket_of(id)] = node;
     node->next = cluster->nodes;
     cluster->nodes = node;
     return node;
@@ -134,6 +123,10 @@ static void drop_unknown_nodes(struct cluster *cluster) {
             continue;
         }
         *link = node->next;
+        struct route_node **place = &cluster->node_buckets[route_bucket_of(&node->id)];
+        while (*place != node)
+            place = &(*place)->next_in_bucket;
+        *place = node->next_in_bucket;
         mem_free(node);
     }
 }
@@ -142,7 +135,7 @@ static void replace_former(struct cluster *cluster, struct applied_view former) 
     applied_view_deinit(&cluster->former);
     cluster->former = former;
     memset(&cluster->changed_slots, 0xff, sizeof(cluster->changed_slots));
-    cluster->has_changed_slots = true;
+    cluster->has_changed_slots = cluster->has_changed_nodes = true;
 }
 
 void routes_take_former(struct cluster *cluster, struct applied_view former) {
@@ -158,12 +151,12 @@ static void update_routes(struct cluster *cluster) {
     if (is_in_use && cluster->former.node_count > 0)
         replace_former(cluster, (struct applied_view){0});
     if (!cluster->has_changed_slots && !cluster->has_changed_nodes) return;
-    refresh_nodes(cluster);
+    if (cluster->has_changed_nodes) refresh_nodes(cluster);
     SLOT_SET_FOR_EACH (slot, &cluster->changed_slots)
         set_route(cluster, (uint16_t)slot, make_route(cluster, (uint16_t)slot));
     cluster->changed_slots = (struct slot_set){0};
+    if (cluster->has_changed_nodes) drop_unknown_nodes(cluster);
     cluster->has_changed_slots = cluster->has_changed_nodes = false;
-    drop_unknown_nodes(cluster);
 }
 
 void routes_deinit(struct cluster *cluster) {
@@ -302,15 +295,15 @@ static void lock_when_durable(struct cluster *cluster) {
 }
 
 /* Closed slots share the route of their owner, so one comparison finds out if a slot is served here. */
-static void tell_home(struct cluster *cluster) {
-    const struct route *home = NULL;
-    for (const struct route_node *node = cluster->nodes; node != NULL; node = node->next)
-        if (node->is_me && cluster->is_ok) home = &node->route;
+static void tell_home(struct cluster *cluster, const struct node_id *my_id) {
+    const struct route_node *me = route_find_node(cluster, my_id);
+    const struct route *home = me != NULL && cluster->is_ok ? &me->route : NULL;
     dispatcher_set_home(cluster->made_of.modules->dispatcher, home, &cluster->certain_until_ms);
 }
 
 void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
     ASSERT_PARKED();
+    pthread_mutex_lock(&cluster->view_lock);
     // The lock is taken once, so that the view, the routes and the role belong to the same step.
     lock_when_durable(cluster);
     if (!cluster_is_applied(cluster)) {
@@ -318,6 +311,8 @@ void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
         update_routes(cluster);
         update_state(cluster);
     }
+    const struct node_id my_id = cluster->applied.nodes[0].view.id;
+    applied_view_unlock(cluster);
     struct pending_effect *effect = cluster->pending_first;
     cluster->pending_first = cluster->pending_last = NULL;
     cluster->pending_promise = 0;
@@ -333,7 +328,7 @@ void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
         mem_free(effect);
         effect = next;
     }
-    tell_home(cluster);
+    tell_home(cluster, &my_id);
     cluster->migration->follow(cluster->moves);
     blocking_refuse(worker, cluster_redirect_blocked, cluster);
     blocking_serve_locked(worker);

@@ -42,9 +42,7 @@ bool cluster_has_all_keys(const struct cluster *cluster, uint32_t slot) {
 }
 
 bool cluster_has_member(const struct cluster *cluster, const struct node_id *id) {
-    const struct route_node *node = cluster->nodes;
-    while (node != NULL && !node_id_equal(&node->id, id))
-        node = node->next;
+    const struct route_node *node = route_find_node(cluster, id);
     return node != NULL && node->is_known;
 }
 

@@ -23,7 +23,7 @@ void cluster_delay_key_moves(struct cluster *cluster);
 #define SLOT_IS_MOVING "TRYAGAIN A slot of the request is moving, or has moved"
 #define SLOT_IS_OPEN SLOT_IS_MOVING ": "
 
-bool cluster_has_member(const struct cluster *cluster, const struct node_id *id); /* O(nodes). */
+bool cluster_has_member(const struct cluster *cluster, const struct node_id *id);
 /* Whether this node has left its cluster by CLUSTER RESET ... REDIRECT. */
 bool cluster_is_removed(const struct cluster *cluster);
 /* The version of the shared state that this node's users come from; 0: they are its own. */

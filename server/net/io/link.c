@@ -71,6 +71,7 @@ struct link {
     struct greeting *greeting; /* The handshake, on another thread; NULL: there is none. */
     bool is_accepted;
     bool is_paused;
+    bool is_mostly_idle;
     bool is_closed; /* Closed by a callback while the link is in use: freed afterwards. */
     bool is_in_callback;
     /* The callback has changed the events: the rest of the bytes is for the new ones. */
@@ -310,7 +311,8 @@ static bool deliver(struct link *link) {
         fail(link, EMSGSIZE);
         return false;
     }
-    if (link->in.len == 0 && link->in.cap > KEEP_BUFFER + 2 * link->read_bytes)
+    if (link->in.len == 0 &&
+        (link->is_mostly_idle || link->in.cap > KEEP_BUFFER + 2 * link->read_bytes))
         buffer_deinit(&link->in);
     return true;
 }
@@ -496,6 +498,7 @@ static struct link *link_create(struct loop *loop, const struct link_options *op
     link->account = account;
     ledger_charge_buffer(account, &link->in);
     link->loop = loop;
+    link->is_mostly_idle = options->is_mostly_idle;
     link->events = *events;
     link->arg = arg;
     link->receive_max = options->receive_max == 0 ? RECEIVE_MAX_DEFAULT : options->receive_max;
