@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/resource.h>
 
 #include "server/base/text.h"
 #include "tools/client/interrupt.h"
@@ -11,7 +12,16 @@
 
 #define ADDRESS_MAP_BYTES_MAX ((size_t)16 << 20)
 
+/* Each node takes a connection, and the usual soft limit is 1,024. */
+static void raise_file_limit(void) {
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
+    limit.rlim_cur = limit.rlim_max;
+    (void)setrlimit(RLIMIT_NOFILE, &limit); // A connection that fails says why.
+}
+
 void executor_init(struct executor *executor, const struct cluster_context *context) {
+    raise_file_limit();
     *executor = (struct executor){.context = context};
     executor->report.profile = context->profile;
     executor->report.has_color = context->has_color;

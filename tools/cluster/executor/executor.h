@@ -27,6 +27,7 @@ struct member {
 };
 
 #define CONTROL_TIMEOUT_MS 30000u /* For each reply; while loading it is the time to connect. */
+#define LISTED_NODES_MAX 100u     /* A larger cluster gets a brief report. */
 #define VIEWS_KEPT_MAX 256u       /* Nodes; their views together take its square of nodes. */
 
 struct executor {

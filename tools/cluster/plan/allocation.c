@@ -67,8 +67,9 @@ static void assign_slots(struct placement *nodes, const size_t *order, size_t pr
         long last = lround((double)(cursor + per_primary - 1));
         if (last > (long)CLUSTER_SLOTS - 1 || i == primary_count - 1) last = CLUSTER_SLOTS - 1;
         if (last < first) last = first;
-        report_plain(report, "%s[%zu] -> Slots %ld - %ld\n", report->profile->primary_title, i,
-                     first, last);
+        if (!report->is_brief)
+            report_plain(report, "%s[%zu] -> Slots %ld - %ld\n", report->profile->primary_title, i,
+                         first, last);
         nodes[order[i]].is_primary = true;
         nodes[order[i]].first_slot = (unsigned)first;
         nodes[order[i]].last_slot = (unsigned)last;
@@ -81,6 +82,7 @@ static void add_replica(struct placement *nodes, size_t replica, size_t primary,
                         struct report *report) {
     nodes[replica].is_primary = false;
     nodes[replica].primary_index = primary;
+    if (report->is_brief) return;
     report_plain(report, "Adding replica %s:%d to %s:%d\n", nodes[replica].host,
                  nodes[replica].port, nodes[primary].host, nodes[primary].port);
 }

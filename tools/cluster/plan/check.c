@@ -28,7 +28,8 @@ void check_tell_nodes(const struct node_list *nodes, const struct findings *find
                       bool hides_nodes, struct report *report) {
     report_info(report, ">>> Performing Cluster Check (using node %s:%d)\n", nodes->items[0]->host,
                 nodes->items[0]->port);
-    for (size_t i = 0; i < nodes->count && !hides_nodes; i++) {
+    if (report->is_brief && !hides_nodes) describe_shape(nodes, report);
+    for (size_t i = 0; i < nodes->count && !hides_nodes && !report->is_brief; i++) {
         if (nodes->items[i]->is_reachable) describe_node(nodes->items[i], 0, report);
     }
     if (findings_count(findings, FINDING_DISAGREE) == 0) {

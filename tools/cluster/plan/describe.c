@@ -34,3 +34,32 @@ void describe_totals(size_t primary_count, uint64_t key_count, struct report *re
     report_plain(report, "%.2f keys per slot on average.\n",
                  (double)key_count / (double)CLUSTER_SLOTS);
 }
+
+struct span {
+    size_t low, high;
+};
+
+static void widen(struct span *span, size_t value, bool is_first) {
+    if (is_first || value < span->low) span->low = value;
+    if (value > span->high) span->high = value;
+}
+
+void describe_shape(const struct node_list *nodes, struct report *report) {
+    size_t primaries = 0;
+    size_t unreachable = 0;
+    struct span slots = {0};
+    struct span replicas = {0};
+    for (size_t i = 0; i < nodes->count; i++) {
+        const struct cluster_node *node = nodes->items[i];
+        unreachable += !node->is_reachable;
+        if (node->is_replica) continue;
+        widen(&slots, slot_set_count(&node->slots), primaries == 0);
+        widen(&replicas, node->replica_count, primaries == 0);
+        primaries++;
+    }
+    report_plain(report,
+                 "%zu nodes, %zu unreachable. %zu shards, each with %zu to %zu slots and %zu to "
+                 "%zu replicas. --verbose lists them.\n",
+                 nodes->count, unreachable, primaries, slots.low, slots.high, replicas.low,
+                 replicas.high);
+}

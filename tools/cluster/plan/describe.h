@@ -16,3 +16,6 @@ void describe_planned_replica(const struct cluster_node *node, struct report *re
 /* Appends the line of `info` for one primary, and the summary at the end. */
 void describe_key_count(const struct cluster_node *node, uint64_t key_count, struct report *report);
 void describe_totals(size_t primary_count, uint64_t key_count, struct report *report);
+
+/* One line for all nodes, in place of describe_node for each. Needs their `replica_count`. */
+void describe_shape(const struct node_list *nodes, struct report *report);

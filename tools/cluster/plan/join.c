@@ -1,19 +1,42 @@
 #include "tools/cluster/plan/join.h"
 
+#include <stdlib.h>
 #include <string.h>
 
-bool join_knows(const struct node_list *view, const struct cluster_node *node) {
-    const struct cluster_node *seen = node_list_find(view, node->id);
+#include "server/base/mem.h"
+
+static bool is_known(const struct node_list *view, const struct cluster_node *seen) {
     // A node learns its own address from other nodes, so one that is alone never does.
     return seen != NULL && !seen->is_in_handshake && (seen->host[0] != 0 || view->count == 1);
 }
 
+bool join_knows(const struct node_list *view, const struct cluster_node *node) {
+    return is_known(view, node_list_find(view, node->id));
+}
+
+static int compare_texts(const void *a, const void *b) {
+    return strcmp(*(const char *const *)a, *(const char *const *)b);
+}
+
+static size_t count_known(const struct node_list *view, const struct node_view *views,
+                          size_t view_count) {
+    const char **ids = mem_alloc((view->count + 1) * sizeof(*ids));
+    size_t id_count = 0;
+    size_t count = 0;
+    for (size_t i = 0; i < view->count; i++)
+        if (is_known(view, view->items[i])) ids[id_count++] = view->items[i]->id;
+    qsort(ids, id_count, sizeof(*ids), compare_texts);
+    for (size_t i = 0; i < view_count; i++) {
+        const char *id = views[i].node->id;
+        count += bsearch(&id, ids, id_count, sizeof(*ids), compare_texts) != NULL;
+    }
+    mem_free(ids);
+    return count;
+}
+
 bool join_knows_all(const struct node_list *view, const struct node_view *views,
                     size_t view_count) {
-    for (size_t i = 0; i < view_count; i++) {
-        if (!join_knows(view, views[i].node)) return false;
-    }
-    return true;
+    return count_known(view, views, view_count) == view_count;
 }
 
 static void add_open(const struct open_slots *open, struct slot_set *out) {
@@ -23,7 +46,8 @@ static void add_open(const struct open_slots *open, struct slot_set *out) {
 
 struct join_word join_read(const struct node_list *view, const struct node_view *views,
                            size_t view_count) {
-    struct join_word word = {.knows_all = join_knows_all(view, views, view_count)};
+    struct join_word word = {.known_count = count_known(view, views, view_count)};
+    word.knows_all = word.known_count == view_count;
     node_list_append_signature(view, &word.signature);
     const struct cluster_node *myself = node_list_find_myself(view);
     if (myself == NULL) return word;

@@ -27,6 +27,7 @@ MUST_USE bool join_knows_all(const struct node_list *view, const struct node_vie
 /* What one view says of the join; small, unlike the view. */
 struct join_word {
     bool knows_all;
+    size_t known_count;
     bool is_replica;
     struct slot_set open;    /* Slots that it marks as on their way. */
     struct buffer signature; /* Owned; free it with buffer_deinit. */

@@ -20,6 +20,7 @@ struct report {
     const struct profile *profile; /* Words for roles and for the tool itself. */
     bool has_color;
     bool is_json;
+    bool is_brief;       /* The cluster is too large for a line about each healthy node. */
     size_t reason_count; /* Warnings, errors and other output that explains a failing status. */
 };
 

@@ -210,9 +210,12 @@ static bool take_job(struct backup *backup, const struct backup_job *job) {
                      job->error);
         return false;
     }
-    fprintf(context->progress, "SYNC sent to %s, writing %llu bytes to '%s/%s'\n",
-            context->profile->primary, (unsigned long long)file->bytes, backup->folder, file->name);
-    fprintf(context->progress, "Transfer finished with success.\n");
+    if (!backup->executor->report.is_brief) {
+        fprintf(context->progress, "SYNC sent to %s, writing %llu bytes to '%s/%s'\n",
+                context->profile->primary, (unsigned long long)file->bytes, backup->folder,
+                file->name);
+        fprintf(context->progress, "Transfer finished with success.\n");
+    }
     if (job->warning[0] != 0) {
         report_warning(&backup->executor->report,
                        "*** The file of node %s:%d is intact, but this version can neither check "
@@ -251,8 +254,9 @@ static void add_job(struct backup *backup, struct backup_fetch *fetch,
     char name[BACKUP_NAME_MAX];
     snprintf(name, sizeof(name), "%s-node-%s-%d-%s.rdb", profile->is_valkey ? "valkey" : "redis",
              node->host, node->port, node->id);
-    report_info(&backup->executor->report, ">>> Node %s:%d -> Saving RDB...\n", node->host,
-                node->port);
+    if (!backup->executor->report.is_brief)
+        report_info(&backup->executor->report, ">>> Node %s:%d -> Saving RDB...\n", node->host,
+                    node->port);
     backup_fetch_add(fetch, node, name);
 }
 
@@ -476,13 +480,10 @@ static bool finish(struct backup *backup) {
 /* For the alert about old backups. Other servers lack the command. */
 static void note_backup(struct executor *executor) {
     bool is_denied = false;
-    for (size_t i = 0; i < executor->nodes.count; i++) {
-        const struct member *member = &executor->members[i];
-        if (!is_saved(member->node) || !member->node->is_reachable) continue;
-        struct reply *reply = executor_ask(member->client, "CLUSTER NOTEBACKUP");
-        is_denied |= executor_is_error(reply, "NOPERM");
-        reply_destroy(reply);
-    }
+    struct reply **replies = executor_ask_all(executor, ASK_PRIMARIES, "CLUSTER NOTEBACKUP");
+    for (size_t i = 0; i < executor->nodes.count; i++)
+        is_denied |= executor_is_error(replies[i], "NOPERM");
+    executor_free_replies(executor, replies);
     if (is_denied)
         fprintf(executor->context->err,
                 "The metrics won't show this backup: the user lacks +cluster|notebackup.\n");

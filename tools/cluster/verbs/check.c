@@ -20,7 +20,7 @@ int executor_run_check(struct executor *executor, size_t count, const struct byt
     executor_load_log(executor, &log);
     // Scripts read the last lines, and expect another family's text under that family's name.
     if (!executor->context->is_json && profile_is_own(executor->report.profile))
-        log_summary_describe(&log, true, &executor->report.text);
+        log_summary_describe(&log, !executor->report.is_brief, &executor->report.text);
     executor_show_differences(executor);
     slot_set_fill(&all);
     if (executor->context->options.searches_owners) {

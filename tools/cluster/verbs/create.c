@@ -98,6 +98,11 @@ static void allocate(struct executor *executor) {
         }
     }
     mem_free(nodes);
+    if (executor->report.is_brief) {
+        node_list_count_replicas(&executor->nodes);
+        describe_shape(&executor->nodes, &executor->report);
+        return;
+    }
     for (size_t i = 0; i < count; i++) {
         const struct cluster_node *node = executor->nodes.items[i];
         if (node->is_replica) {

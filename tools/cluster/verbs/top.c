@@ -109,11 +109,7 @@ static void take_slot_stats(struct top *top) {
     top->has_stats_before = top->stats != NULL;
     top->stats = older != NULL ? older : mem_alloc(sizeof(*older));
     memset(top->stats, 0, sizeof(*top->stats));
-    for (size_t i = 0; i < top->executor->nodes.count; i++) {
-        const struct member *member = &top->executor->members[i];
-        if (member->node->is_replica || member->client == NULL) continue;
-        if (!executor_add_slot_stats(top->executor, member, top->stats)) continue;
-    }
+    (void)!executor_load_slot_stats(top->executor, top->stats); /* The table shows silent nodes. */
 }
 
 /* Work since the last look, or keys where nodes don't count work. */

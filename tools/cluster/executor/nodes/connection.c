@@ -5,7 +5,10 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "server/base/mem.h"
 #include "tools/client/interrupt.h"
+#include "tools/client/parallel.h"
+#include "tools/cluster/plan/info_text.h"
 
 #define COMMAND_TEXT_MAX 1024u
 #define LOADING_POLL_US 100000u
@@ -27,6 +30,45 @@ struct reply *executor_ask_with(struct client *client, size_t argc, const struct
     return client_is_connected(client) && client_call(client, argc, argv, &reply) == STATUS_OK
                ? reply
                : NULL;
+}
+
+struct question {
+    const struct member *members;
+    enum audience audience;
+    const char *command;
+    struct reply **replies;
+};
+
+static void ask_member(void *context, size_t i) {
+    const struct question *question = context;
+    const struct member *member = &question->members[i];
+    if (member->client != NULL && member->node->is_reachable &&
+        (question->audience == ASK_ALL || !member->node->is_replica))
+        question->replies[i] = executor_ask(member->client, "%s", question->command);
+}
+
+struct reply **executor_ask_all(const struct executor *executor, enum audience audience,
+                                const char *command) {
+    struct reply **replies = mem_alloc_zero((executor->nodes.count + 1) * sizeof(struct reply *));
+    parallel_for(executor->nodes.count, ask_member,
+                 &(struct question){executor->members, audience, command, replies});
+    return replies;
+}
+
+void executor_free_replies(const struct executor *executor, struct reply **replies) {
+    for (size_t i = 0; i < executor->nodes.count; i++)
+        reply_destroy(replies[i]);
+    mem_free(replies);
+}
+
+uint64_t executor_sum_field(const struct executor *executor, const char *command,
+                            const char *field) {
+    struct reply **replies = executor_ask_all(executor, ASK_ALL, command);
+    uint64_t sum = 0;
+    for (size_t i = 0; i < executor->nodes.count; i++)
+        if (replies[i] != NULL) sum += info_number(replies[i]->text, field);
+    executor_free_replies(executor, replies);
+    return sum;
 }
 
 bool executor_log_in(struct client *client, struct bytes user, struct bytes password) {

@@ -12,6 +12,17 @@ MUST_USE struct reply *executor_ask(struct client *client, const char *format, .
 MUST_USE struct reply *executor_ask_with(struct client *client, size_t argc,
                                          const struct bytes *argv);
 
+enum audience { ASK_ALL, ASK_PRIMARIES };
+
+/* Asks the nodes concurrently. Returns a reply for each loaded node, in their order: NULL if it was
+ * not asked, is unreachable, or its connection fails. */
+MUST_USE struct reply **executor_ask_all(const struct executor *executor, enum audience audience,
+                                         const char *command);
+void executor_free_replies(const struct executor *executor, struct reply **replies);
+/* The sum of a field over all nodes' replies to INFO or CLUSTER INFO. */
+uint64_t executor_sum_field(const struct executor *executor, const char *command,
+                            const char *field);
+
 /* True when the server accepts the password. An empty user is `default`. */
 MUST_USE bool executor_log_in(struct client *client, struct bytes user, struct bytes password);
 

@@ -20,14 +20,7 @@ struct unsharded executor_unsharded(const struct executor *executor) {
 
 /* Replicas count, too: they may have been primaries a moment ago. */
 void executor_warn_of_cross_slot_commands(struct executor *executor) {
-    uint64_t count = 0;
-    for (size_t i = 0; i < executor->nodes.count; i++) {
-        const struct member *member = &executor->members[i];
-        if (!member->node->is_reachable) continue;
-        struct reply *info = executor_ask(member->client, "CLUSTER INFO");
-        if (info != NULL) count += info_number(info->text, "cluster_cross_slot_commands");
-        reply_destroy(info);
-    }
+    uint64_t count = executor_sum_field(executor, "CLUSTER INFO", "cluster_cross_slot_commands");
     if (count == 0) return;
     report_warning(&executor->report,
                    "*** WARNING: %llu command(s) have used keys of different slots together "

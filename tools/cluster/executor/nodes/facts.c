@@ -171,15 +171,7 @@ void executor_load_log(const struct executor *executor, struct log_summary *out)
 }
 
 uint64_t executor_count_evictions(const struct executor *executor) {
-    uint64_t count = 0;
-    for (size_t i = 0; i < executor->nodes.count; i++) {
-        const struct member *member = &executor->members[i];
-        if (!member->node->is_reachable) continue;
-        struct reply *info = executor_ask(member->client, "INFO stats");
-        if (!is_error(info)) count += info_number(info->text, "evicted_keys");
-        reply_destroy(info);
-    }
-    return count;
+    return executor_sum_field(executor, "INFO stats", "evicted_keys");
 }
 
 /* ---- keys of slots ---- */

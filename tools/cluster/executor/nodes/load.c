@@ -60,6 +60,8 @@ static void copy_listed_address(struct cluster_node *node, const struct cluster_
 
 void executor_add_member(struct executor *executor, struct cluster_node *node,
                          struct client *client, struct node_list view) {
+    executor->report.is_brief =
+        executor->nodes.count >= LISTED_NODES_MAX && executor_is_terse(executor);
     size_t at = executor->nodes.count;
     zone_map_apply(&executor->zone_map, node);
     node_list_take(&executor->nodes, node);

@@ -57,6 +57,8 @@ static bool is_syncing(const struct executor *executor, const struct member *mem
 }
 
 bool executor_has_syncing_shard(const struct executor *executor) {
+    if (executor_sum_field(executor, "CLUSTER INFO", "cluster_writes_lack_replicas") == 0)
+        return false;
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct member *member = &executor->members[i];
         if (is_syncing(executor, member) && !executor_is_slotless(member)) return true;

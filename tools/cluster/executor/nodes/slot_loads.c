@@ -1,5 +1,6 @@
 #include "tools/cluster/executor/nodes/slot_loads.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "server/base/mem.h"
@@ -13,16 +14,18 @@ bool slot_loads_is_measure(const char *word) {
 
 /* ORDERBY adds one metric to the reply. FULL would always measure memory, which delays clients. */
 static bool add_metric(struct executor *executor, const char *metric, struct slot_stats *stats) {
-    for (size_t i = 0; i < executor->nodes.count; i++) {
-        const struct member *member = &executor->members[i];
-        if (member->node->is_replica || !member->node->is_reachable) continue;
-        struct reply *reply = executor_ask(member->client, "CLUSTER SLOT-STATS ORDERBY %s LIMIT %u",
-                                           metric, CLUSTER_SLOTS);
-        bool is_known = reply != NULL && slot_stats_add(stats, reply);
-        reply_destroy(reply);
-        if (!is_known) return false;
+    char command[80];
+    snprintf(command, sizeof(command), "CLUSTER SLOT-STATS ORDERBY %s LIMIT %u", metric,
+             CLUSTER_SLOTS);
+    struct reply **replies = executor_ask_all(executor, ASK_PRIMARIES, command);
+    bool is_known = true;
+    for (size_t i = 0; i < executor->nodes.count && is_known; i++) {
+        const struct cluster_node *node = executor->nodes.items[i];
+        if (!node->is_replica && node->is_reachable)
+            is_known = replies[i] != NULL && slot_stats_add(stats, replies[i]);
     }
-    return true;
+    executor_free_replies(executor, replies);
+    return is_known;
 }
 
 bool executor_try_read_memory(struct executor *executor, uint64_t out[CLUSTER_SLOTS]) {

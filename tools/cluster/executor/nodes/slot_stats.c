@@ -29,25 +29,36 @@ static bool count_batch(struct executor *executor, const struct member *member, 
     return true;
 }
 
-bool executor_add_slot_stats(struct executor *executor, const struct member *member,
-                             struct slot_stats *stats) {
-    struct reply *reply =
-        executor_ask(member->client, "CLUSTER SLOT-STATS SLOTSRANGE 0 %u", CLUSTER_SLOTS - 1);
+#define ASK_ALL_SLOTS "CLUSTER SLOT-STATS SLOTSRANGE 0 16383"
+
+/* A server without that command is asked to count the keys of each slot. */
+static bool add_or_count(struct executor *executor, const struct member *member,
+                         const struct reply *reply, struct slot_stats *stats) {
     bool is_known = reply != NULL && reply->kind != REPLY_ERROR && slot_stats_add(stats, reply);
-    reply_destroy(reply);
     for (unsigned start = 0; !is_known && start < CLUSTER_SLOTS; start += REQUEST_BATCH) {
         if (!count_batch(executor, member, start, stats)) return false;
     }
     return true;
 }
 
+bool executor_add_slot_stats(struct executor *executor, const struct member *member,
+                             struct slot_stats *stats) {
+    struct reply *reply = executor_ask(member->client, ASK_ALL_SLOTS);
+    bool is_added = add_or_count(executor, member, reply, stats);
+    reply_destroy(reply);
+    return is_added;
+}
+
 bool executor_load_slot_stats(struct executor *executor, struct slot_stats *stats) {
+    struct reply **replies = executor_ask_all(executor, ASK_PRIMARIES, ASK_ALL_SLOTS);
+    bool has_all = true;
     for (size_t i = 0; i < executor->nodes.count; i++) {
-        struct member *member = &executor->members[i];
-        if (member->node->is_replica || !member->node->is_reachable) continue;
-        if (!executor_add_slot_stats(executor, member, stats)) return false;
+        const struct member *member = &executor->members[i];
+        if (!member->node->is_replica && member->node->is_reachable)
+            has_all &= add_or_count(executor, member, replies[i], stats);
     }
-    return true;
+    executor_free_replies(executor, replies);
+    return has_all;
 }
 
 static bool read_sizes(struct executor *executor, const struct member *member,

@@ -88,7 +88,8 @@ bool executor_show_nodes(struct executor *executor) {
         const struct cluster_node *node = executor->nodes.items[i];
         executor_write_member(executor, node);
         if (node->is_replica || !node->is_reachable || !is_known) continue;
-        describe_key_count(node, node->facts.key_count, &executor->report);
+        if (!executor->report.is_brief || strcmp(executor->op, "info") == 0)
+            describe_key_count(node, node->facts.key_count, &executor->report);
         total += node->facts.key_count;
         primary_count++;
     }

@@ -3,8 +3,11 @@
 
 #include <stdio.h>
 
+#include "server/base/mem.h"
 #include "tools/client/interrupt.h"
+#include "tools/client/parallel.h"
 #include "tools/cluster/executor/keys/functions.h"
+#include "tools/cluster/executor/nodes/connect.h"
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/databases.h"
 #include "tools/cluster/executor/nodes/load.h"
@@ -236,6 +239,84 @@ static bool prepare_receiver(struct executor *executor, const struct step *step)
            executor_equip_primary(executor, target, source);
 }
 
+/* ---- many steps at once ---- */
+
+#define BATCH_MIN 16u /* Fewer steps run in their order, and stop at the first failure. */
+
+/* The kinds that use only their own node's connection, with the title of their progress. */
+static const char *const batch_titles[ARRAY_COUNT(runners)] = {
+    [STEP_ADD_SLOTS] = "Assigning slots",
+    [STEP_SET_EPOCH] = "Setting epochs",
+    [STEP_MEET] = "Meeting",
+    [STEP_REPLICATE] = "Adding replicas",
+    [STEP_FORGET] = "Forgetting",
+};
+
+/* How many of the steps, from the first on, are of one such kind and independent of each other. */
+static size_t count_batch(const struct step *steps, size_t left) {
+    if (batch_titles[steps->kind] == NULL) return 0;
+    for (size_t count = 1; count < left; count++) {
+        const struct step *next = &steps[count];
+        if (next->kind != steps->kind || next->intro != NULL) return count;
+        for (const struct step *step = steps; step < next; step++)
+            if (step->node == next->node || step->node == next->other || step->other == next->node)
+                return count;
+    }
+    return left;
+}
+
+struct batch_job {
+    struct executor executor; /* A shallow copy with a report of its own. */
+    const struct step *step;
+    bool is_done;
+};
+
+static void run_job(void *jobs, size_t i) {
+    struct batch_job *job = (struct batch_job *)jobs + i;
+    job->is_done = runners[job->step->kind](&job->executor, job->step);
+}
+
+static bool run_together(struct executor *executor, const struct step *steps, size_t count) {
+    struct batch_job *jobs = mem_alloc(count * sizeof(*jobs));
+    for (size_t i = 0; i < count; i++) {
+        // The first call stores the address, so it must not run in several threads.
+        if (steps[i].kind == STEP_MEET)
+            executor_locate(executor, executor_member(executor, steps[i].other));
+        jobs[i] = (struct batch_job){.executor = *executor, .step = &steps[i]};
+        jobs[i].executor.report.text = (struct buffer){0};
+        jobs[i].executor.report.reason_count = 0;
+    }
+    parallel_for(count, run_job, jobs);
+    bool is_done = true;
+    for (size_t i = 0; i < count; i++) {
+        struct report *report = &jobs[i].executor.report;
+        buffer_append_bytes(&executor->report.text, buffer_view(&report->text));
+        executor->report.reason_count += report->reason_count;
+        buffer_deinit(&report->text);
+        is_done &= jobs[i].is_done;
+    }
+    mem_free(jobs);
+    return is_done;
+}
+
+static bool run_batch(struct executor *executor, const struct step *steps, size_t count) {
+    bool is_done = true;
+    bool shows_progress = executor->progress.title == NULL;
+    for (size_t i = 1; i < count && is_done; i++)
+        is_done = prepare_receiver(executor, &steps[i]);
+    if (shows_progress)
+        executor_progress_begin(executor, batch_titles[steps->kind], "nodes", count);
+    for (size_t first = 0; first < count && is_done; first += PARALLEL_THREADS_MAX) {
+        size_t size = count - first < PARALLEL_THREADS_MAX ? count - first : PARALLEL_THREADS_MAX;
+        is_done = !interrupt_is_requested() && run_together(executor, &steps[first], size);
+        if (shows_progress) executor_progress(executor, first + size, 0);
+    }
+    if (shows_progress) executor_progress_end(executor);
+    return is_done;
+}
+
+/* ---- a plan ---- */
+
 static bool run_steps(struct executor *executor, const struct plan *plan) {
     if (!can_trust_owners(executor, plan)) return false;
     for (size_t i = 0; i < plan->count; i++) {
@@ -252,7 +333,13 @@ static bool run_steps(struct executor *executor, const struct plan *plan) {
         }
         if (step->intro != NULL) report_info(&executor->report, "%s", step->intro);
         executor_flush(executor);
-        if (!runners[step->kind](executor, step)) return false;
+        size_t batch_count = count_batch(step, plan->count - i);
+        if (batch_count >= BATCH_MIN) {
+            if (!run_batch(executor, step, batch_count)) return false;
+            i += batch_count - 1;
+        } else if (!runners[step->kind](executor, step)) {
+            return false;
+        }
     }
     return true;
 }

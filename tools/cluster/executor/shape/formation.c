@@ -13,7 +13,7 @@
 #include "tools/cluster/executor/shape/joining.h"
 #include "tools/cluster/plan/info_text.h"
 
-enum { LOG_WAIT_MS = 10000, LOG_POLL_US = 20000 };
+enum { LOG_WAIT_MS = 10000, LOG_WAIT_MS_PER_NODE = 100, LOG_POLL_US_PER_NODE = 3000 };
 
 bool executor_add_empty_member(struct executor *executor, const struct address *address,
                                bool *out_is_not_empty) {
@@ -80,25 +80,26 @@ static void plan_creation(struct executor *executor, struct plan *plan) {
 static bool is_log_coming(const struct executor *executor) {
     bool do_all_speak = executor->nodes.count > 1;
     bool are_all_on = true;
+    struct reply **replies = executor_ask_all(executor, ASK_ALL, "CLUSTER INFO");
     for (size_t i = 0; i < executor->nodes.count && do_all_speak; i++) {
-        struct client *client = executor->members[i].client;
-        struct reply *info = client != NULL ? executor_ask(client, "CLUSTER INFO") : NULL;
+        const struct reply *info = replies[i];
         struct bytes state;
         struct bytes reason;
         do_all_speak = info != NULL && info_find(info->text, "cluster_log_state", &state) &&
                        info_find(info->text, "cluster_log_off_reason", &reason) &&
                        !bytes_equal_text(reason, "switched-off");
         are_all_on = are_all_on && do_all_speak && bytes_equal_text(state, "on");
-        reply_destroy(info);
     }
+    executor_free_replies(executor, replies);
     return do_all_speak && !are_all_on;
 }
 
 /* So a new cluster has the log's guarantees from its first write on. */
 static void wait_for_log(const struct executor *executor) {
-    uint64_t end_ms = clock_monotonic_ms() + LOG_WAIT_MS;
+    uint64_t end_ms =
+        clock_monotonic_ms() + LOG_WAIT_MS + executor->nodes.count * LOG_WAIT_MS_PER_NODE;
     while (is_log_coming(executor) && clock_monotonic_ms() < end_ms && !interrupt_is_requested())
-        usleep(LOG_POLL_US);
+        usleep((useconds_t)executor->nodes.count * LOG_POLL_US_PER_NODE);
 }
 
 int executor_show_formed(struct executor *executor, const struct address *entry) {

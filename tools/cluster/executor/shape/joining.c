@@ -12,16 +12,20 @@
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/executor/nodes/readiness.h"
+#include "tools/cluster/executor/output/event.h"
 #include "tools/cluster/plan/join.h"
 
 #define JOIN_POLL_US 100000u
+#define JOIN_POLL_US_PER_NODE 2000u /* Each look reads the square of their number in lines. */
 #define JOIN_DOT_MS 1000u
 #define JOIN_MEET_AGAIN_MS 3000u
 #define MEET_AGAIN_MAX 8u
+#define INCOMPLETE_VIEWS_MAX 32u
 #define JOIN_WARNING_MS 20000u /* Until links are looked at, and this for each node more. */
 #define JOIN_WARNING_PER_NODE_MS 150u
 #define REPLICATE_TRIES 50u
 #define SETTLE_MS 5000u
+#define SETTLE_MS_PER_NODE 20u
 #define TAKE_OVER_POLL_US 50000u
 #define TAKE_OVER_AGAIN_MS 10000u /* A server gives its attempt up after five seconds. */
 
@@ -32,6 +36,7 @@ struct look {
     size_t count;
     struct member **members; /* The members that the views belong to. */
     struct join_word *words; /* What was found in the views. */
+    _Atomic size_t kept_count;
 };
 
 static void look_at_one(void *context, size_t i) {
@@ -41,7 +46,8 @@ static void look_at_one(void *context, size_t i) {
     if (!executor_read_view(member->client, &view)) return;
     look->words[i] = join_read(&view, look->views, look->count);
     node_list_deinit(&member->view);
-    if (look->count <= VIEWS_KEPT_MAX) {
+    if (look->count <= VIEWS_KEPT_MAX ||
+        (!look->words[i].knows_all && look->kept_count++ < INCOMPLETE_VIEWS_MAX)) {
         member->view = view;
     } else {
         node_list_deinit(&view);
@@ -49,8 +55,9 @@ static void look_at_one(void *context, size_t i) {
 }
 
 /* Reads the views of all nodes that answer, and says whether they agree and know each other.
- * `views` has room for all nodes; the views in it are empty in large clusters. */
-static bool look_at_all(struct executor *executor, struct node_view *views, size_t *out_count) {
+ * `views` has room for all nodes; in a large cluster only some incomplete views are kept. */
+static bool look_at_all(struct executor *executor, struct node_view *views, size_t *out_count,
+                        size_t *out_known_count) {
     size_t cap = executor->nodes.count + 1;
     struct look look = {.executor = executor, .views = views};
     look.members = mem_alloc(cap * sizeof(struct member *));
@@ -63,8 +70,12 @@ static bool look_at_all(struct executor *executor, struct node_view *views, size
     }
     parallel_for(look.count, look_at_one, &look);
     bool is_complete = join_is_complete(look.words, look.count);
-    for (size_t i = 0; i < look.count; i++)
+    size_t known_count = 0;
+    for (size_t i = 0; i < look.count; i++) {
+        known_count += look.words[i].known_count;
         buffer_deinit(&look.words[i].signature);
+    }
+    if (out_known_count != NULL) *out_known_count = known_count;
     mem_free(look.members);
     mem_free(look.words);
     *out_count = look.count;
@@ -86,6 +97,7 @@ static void meet_again(struct executor *executor, const struct node_view *views,
                        size_t view_count) {
     for (size_t i = 0; i < executor->nodes.count; i++) {
         struct member *member = &executor->members[i];
+        if (member->view.count == 0) continue;
         unsigned told = 0; /* Gossip does the rest. */
         for (size_t k = 0; member->client != NULL && k < view_count && told < MEET_AGAIN_MAX; k++) {
             const struct cluster_node *missed = views[k].node;
@@ -108,6 +120,11 @@ static bool has_lost_a_node(const struct executor *executor) {
     return false;
 }
 
+static void pause_between_looks(const struct executor *executor) {
+    useconds_t pause_us = (useconds_t)executor->nodes.count * JOIN_POLL_US_PER_NODE;
+    usleep(pause_us > JOIN_POLL_US ? pause_us : JOIN_POLL_US);
+}
+
 static bool wait_loop(struct executor *executor, struct node_view *views) {
     int64_t patience = executor->context->options.wait_seconds;
     uint64_t start = clock_monotonic_ms();
@@ -115,19 +132,22 @@ static bool wait_loop(struct executor *executor, struct node_view *views) {
     uint64_t dot_at = start + JOIN_DOT_MS;
     uint64_t warning_at = start + warning_every;
     uint64_t meet_at = start + JOIN_MEET_AGAIN_MS;
-    for (;;) {
+    for (size_t known_count = 0;;) {
         size_t view_count = 0;
-        if (look_at_all(executor, views, &view_count)) return true;
+        size_t known_before = known_count;
+        if (look_at_all(executor, views, &view_count, &known_count)) return true;
         uint64_t now = clock_monotonic_ms();
         bool is_over = interrupt_is_requested() || has_lost_a_node(executor) ||
                        (patience > 0 && now - start >= (uint64_t)patience * 1000);
-        if (now >= dot_at) {
+        if (executor->report.is_brief) {
+            executor_progress(executor, known_count, 0);
+        } else if (now >= dot_at) {
             report_plain(&executor->report, ".");
             dot_at += JOIN_DOT_MS;
         }
-        if (now >= meet_at) {
+        if (now >= meet_at && known_count == known_before) {
             meet_again(executor, views, view_count);
-            meet_at += JOIN_MEET_AGAIN_MS;
+            meet_at = now + JOIN_MEET_AGAIN_MS;
         }
         if (now >= warning_at || is_over) {
             report_plain(&executor->report, "\n");
@@ -136,7 +156,7 @@ static bool wait_loop(struct executor *executor, struct node_view *views) {
         }
         executor_flush(executor);
         if (is_over) return false;
-        usleep(JOIN_POLL_US);
+        pause_between_looks(executor);
     }
 }
 
@@ -144,7 +164,11 @@ bool executor_wait_for_join(struct executor *executor) {
     struct node_view *views = mem_alloc((executor->nodes.count + 1) * sizeof(*views));
     report_plain(&executor->report, "Waiting for the cluster to join\n");
     executor_flush(executor);
+    if (executor->report.is_brief)
+        executor_progress_begin(executor, "Joining", "links",
+                                executor->nodes.count * executor->nodes.count);
     bool has_joined = wait_loop(executor, views);
+    if (executor->report.is_brief) executor_progress_end(executor);
     report_plain(&executor->report, "\n");
     if (!has_joined) {
         report_error(&executor->report,
@@ -157,15 +181,16 @@ bool executor_wait_for_join(struct executor *executor) {
 }
 
 bool executor_is_up(struct executor *executor) {
-    for (size_t i = 0; i < executor->nodes.count; i++) {
+    struct reply **replies = executor_ask_all(executor, ASK_ALL, "CLUSTER INFO");
+    bool is_up = true;
+    for (size_t i = 0; i < executor->nodes.count && is_up; i++) {
+        const struct reply *reply = replies[i];
         if (executor->members[i].client == NULL) continue;
-        struct reply *reply = executor_ask(executor->members[i].client, "CLUSTER INFO");
-        bool is_ok = reply != NULL && reply->text.data != NULL &&
-                     memmem(reply->text.data, reply->text.len, "cluster_state:ok", 16) != NULL;
-        reply_destroy(reply);
-        if (!is_ok) return false;
+        is_up = reply != NULL && reply->text.data != NULL &&
+                memmem(reply->text.data, reply->text.len, "cluster_state:ok", 16) != NULL;
     }
-    return true;
+    executor_free_replies(executor, replies);
+    return is_up;
 }
 
 /* A replica learns a moment after its primary that slots are closed. While primaries have open
@@ -183,11 +208,11 @@ static bool have_replicas_heard(const struct node_view *views, size_t count) {
 
 void executor_settle(struct executor *executor) {
     struct node_view *views = mem_alloc((executor->nodes.count + 1) * sizeof(*views));
-    uint64_t end = clock_monotonic_ms() + SETTLE_MS;
+    uint64_t end = clock_monotonic_ms() + SETTLE_MS + executor->nodes.count * SETTLE_MS_PER_NODE;
     uint64_t meet_at = end - SETTLE_MS / 2;
     for (;;) {
         size_t view_count = 0;
-        bool is_settled = look_at_all(executor, views, &view_count) &&
+        bool is_settled = look_at_all(executor, views, &view_count, NULL) &&
                           have_replicas_heard(views, view_count) && executor_is_up(executor);
         if (is_settled || interrupt_is_requested()) break;
         /* Also at the end: a node that stood still meanwhile has given its handshake up. */
@@ -197,7 +222,7 @@ void executor_settle(struct executor *executor) {
             meet_at = end;
         }
         if (now >= end) break;
-        usleep(JOIN_POLL_US);
+        pause_between_looks(executor);
     }
     mem_free(views);
     executor_wait_for_writes(executor);
