@@ -640,6 +640,9 @@ bool bus_has_foreign_replica(const struct bus *bus);    /* One of my replicas ma
 /* `index` is below bus_node_count; myself is 0. The order changes only when a node is removed. */
 void bus_node_view_at(const struct bus *bus, size_t index, struct bus_node_view *out);
 
+/* Changes with all that CLUSTER NODES, SLOTS or SHARDS show of that view, and is much cheaper. */
+uint64_t bus_node_digest_at(const struct bus *bus, size_t index);
+
 /* False when no node has this id, or the text is no id. O(1). */
 bool bus_node_find(const struct bus *bus, struct bytes id, struct bus_node_view *out);
 

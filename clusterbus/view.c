@@ -71,6 +71,25 @@ void bus_node_view_at(const struct bus *bus, size_t index, struct bus_node_view 
     view_node(bus, bus->table->nodes[index], out);
 }
 
+uint64_t bus_node_digest_at(const struct bus *bus, size_t index) {
+    const struct node *node = bus->table->nodes[index];
+    const struct node *primary = node->primary != NULL ? node->primary : node;
+    const uint64_t parts[] = {
+        node->version,
+        bus->myself->version, /* The options decide which port is which. */
+        (uint64_t)node->flags << 32 | (uint64_t)primary->member << 1 | (node->out_link != NULL),
+        primary->config_epoch,
+        slot_map_version(bus->slots, node->member),
+        node == bus->myself ? my_offset(bus) : node->repl_offset,
+        node->ping_sent_ms,
+        node->pong_received_ms,
+    };
+    uint64_t digest = 0;
+    for (size_t i = 0; i < ARRAY_COUNT(parts); i++)
+        digest = digest_mix(digest, parts[i]);
+    return digest;
+}
+
 bool bus_node_find(const struct bus *bus, struct bytes id, struct bus_node_view *out) {
     struct node_id parsed;
     if (!node_id_parse(id, &parsed)) return false;

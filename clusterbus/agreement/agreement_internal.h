@@ -259,11 +259,6 @@ static inline bool node_is_stopping(const struct bus *bus, const struct node *no
     return member != NULL && member->incarnation == node->log.told.incarnation;
 }
 
-static inline uint64_t digest_mix(uint64_t digest, uint64_t value) {
-    digest = (digest ^ value) * 0xff51afd7ed558ccdu;
-    return digest ^ digest >> 32;
-}
-
 static inline uint64_t later_of(uint64_t a, uint64_t b) {
     return a > b ? a : b;
 }

@@ -57,7 +57,7 @@ void bus_log_view(const struct bus *bus, struct bus_log_view *out) {
         .is_write_failing = raft_status(log->raft).is_write_failing,
     };
     bus_log_traffic_view(bus, out);
-    for (uint32_t i = 0; i < bus->table->count; i++) {
+    for (uint32_t i = 0; i < bus->table->count && bus->log.voter_count > 0; i++) {
         const struct node *node = bus->table->nodes[i];
         if (node_is_gone(node)) continue;
         out->reachable_voter_count += node->log.vote_weight > 0;

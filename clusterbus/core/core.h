@@ -88,6 +88,11 @@ struct bus_packet *packet_create(uint32_t len); /* With one reference. */
 #define bus_log(bus, level, ...) effects_log((bus)->out, level, __VA_ARGS__)
 #define ID_FORMAT "%.40s"
 
+static inline uint64_t digest_mix(uint64_t digest, uint64_t value) {
+    digest = (digest ^ value) * 0xff51afd7ed558ccdu;
+    return digest ^ digest >> 32;
+}
+
 static inline void bus_save(struct bus *bus) {
     effects_persist(bus->out, false);
 }

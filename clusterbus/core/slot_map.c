@@ -175,7 +175,8 @@ bool slot_map_is_unclaimed(const struct slot_map *map, uint16_t slot) {
     return map->owner[slot] == MEMBER_NONE || slot_bits_has(map->unclaimed, slot);
 }
 
-void slot_map_copy_claimed(const struct slot_map *map, uint16_t member, uint8_t *out_bitmap) {
+void slot_map_copy_claimed(const struct slot_map *map, uint16_t member,
+                           uint8_t *restrict out_bitmap) {
     const uint8_t *bitmap = slot_map_bitmap_view(map, member);
     for (uint32_t i = 0; i < BUS_SLOT_BYTES; i++)
         out_bitmap[i] = (uint8_t)(bitmap[i] & ~map->unclaimed[i]);

@@ -310,13 +310,13 @@ void message_ping_if_idle(struct bus *bus, const struct node *node) {
 
 void message_broadcast_pong(struct bus *bus, bool only_my_shard) {
     const struct node *primary = my_primary(bus);
-    for (uint32_t i = 0; i < bus->table->count; i++) {
-        struct node *node = bus->table->nodes[i];
-        if (node == bus->myself || node_is(node, BUS_NODE_HANDSHAKE) || !node_is_reachable(node))
-            continue;
-        if (only_my_shard && (primary == NULL || node->primary != primary)) continue;
-        message_send_brief(bus, node->out_link, WIRE_PONG);
-    }
+    if (only_my_shard && primary == NULL) return;
+    struct node *const *nodes = only_my_shard ? primary->replicas : bus->table->nodes;
+    uint32_t count = only_my_shard ? primary->replica_count : bus->table->count;
+    for (uint32_t i = 0; i < count; i++)
+        if (nodes[i] != bus->myself && !node_is(nodes[i], BUS_NODE_HANDSHAKE) &&
+            node_is_reachable(nodes[i]))
+            message_send_brief(bus, nodes[i]->out_link, WIRE_PONG);
 }
 
 void message_add_newcomer(struct bus *bus, struct node *node) {

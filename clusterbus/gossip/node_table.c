@@ -242,7 +242,7 @@ bool node_set_name(struct node *node, enum node_name which, struct bytes text) {
 }
 
 void node_changed(struct bus *bus, const struct node *node) {
-    bus->version++;
+    bus->table->nodes[node->index]->version = ++bus->version;
     if (bus->out != NULL) effects_add(bus->out, BUS_EFFECT_NODE_CHANGED)->node = node->id;
 }
 

@@ -87,6 +87,8 @@ struct node {
     uint32_t report_count;
     uint32_t gossip_mark; /* Number of the packet that last mentioned this node. */
     uint64_t dialled_ms;
+    uint64_t version; /* The bus's, at the last node_changed. */
+    uint64_t repl_offset;
 
     struct node_id shard_id;
     bool tells_shard;       /* The node has sent this shard id itself; it was not made up here. */
@@ -107,8 +109,7 @@ struct node {
     uint64_t meet_sent_ms; /* When a MEET was last sent to the node, on any link. */
     /* When it was first heard since the start; 0: known from the file or from others only. */
     uint64_t met_ms;
-    uint64_t repl_offset;
-    bool claims_primary; /* In the same header. A metadata log may give it another role. */
+    bool claims_primary; /* In its last header. A metadata log may give it another role. */
     bool tells_data;     /* Its last packet with gossip had `data`, which is zero otherwise. */
     struct wire_data_status data;
     bool has_changed_data; /* Since a hand-over to this node. In nodes.conf. */

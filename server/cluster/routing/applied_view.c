@@ -69,12 +69,24 @@ static bool is_same_member(const struct bus_member_view *a, const struct bus_mem
            a->is_confirming == b->is_confirming && a->problem == b->problem;
 }
 
-/* Copies what has changed, and returns the replies that show it. */
+/* This and the next copy what has changed, and return the replies that show it. */
+static unsigned copy_member(const struct bus *bus, struct applied_node *node) {
+    struct bus_member_view member = {0};
+    bool is_in_log = bus_member_view(bus, &node->view.id, &member);
+    if (is_in_log == node->is_in_log && (!is_in_log || is_same_member(&member, &node->member)))
+        return 0;
+    node->is_in_log = is_in_log;
+    node->member = member;
+    return IN_SHARDS;
+}
+
 static unsigned copy_node(const struct bus *bus, size_t index, struct applied_node *node) {
+    uint64_t digest = bus_node_digest_at(bus, index);
+    if (digest == node->digest && index > 0) return 0;
     const struct applied_node old = *node;
     struct bus_node_view *view = &node->view;
+    node->digest = digest;
     bus_node_view_at(bus, index, view);
-    node->is_in_log = bus_member_view(bus, &view->id, &node->member);
     if (view->slots_version != old.view.slots_version) {
         mem_free(node->slots);
         node->slots = view->slots == NULL
@@ -83,10 +95,8 @@ static unsigned copy_node(const struct bus *bus, size_t index, struct applied_no
     }
     view->slots = node->slots;
     if (keep_texts(node) || !has_same_place(view, &old.view)) return IN_ALL;
-    bool is_same_in_shard = view->repl_offset == old.view.repl_offset &&
-                            node->is_in_log == old.is_in_log &&
-                            is_same_member(&node->member, &old.member);
-    return (has_same_line(view, &old.view) ? 0u : IN_NODES) | (is_same_in_shard ? 0u : IN_SHARDS);
+    return (has_same_line(view, &old.view) ? 0u : IN_NODES) |
+           (view->repl_offset == old.view.repl_offset ? 0u : IN_SHARDS);
 }
 
 static void free_nodes_from(struct applied_view *view, size_t first) {
@@ -111,8 +121,10 @@ static void refresh(struct cluster *cluster) {
     size_t count = bus_node_count(cluster->bus);
     if (count != view->node_count) resize(view, count);
     unsigned outdated = 0;
-    for (size_t i = 0; i < count; i++)
+    for (size_t i = 0; i < count; i++) {
         outdated |= copy_node(cluster->bus, i, &view->nodes[i]);
+        outdated |= copy_member(cluster->bus, &view->nodes[i]);
+    }
     bus_status_view(cluster->bus, &view->status);
     const struct bus_log_view old = view->log;
     bus_log_view(cluster->bus, &view->log);

@@ -15,6 +15,7 @@ struct cluster;
 
 struct applied_node {
     struct bus_node_view view; /* Its pointers lead to `texts` and `slots`. */
+    uint64_t digest;           /* See bus_node_digest_at. */
     bool is_in_log;
     struct bus_member_view member; /* With is_in_log. */
     char *texts;
@@ -29,7 +30,7 @@ enum topology_reply {
 };
 enum { REPLY_FORM_COUNT = 8 }; /* By protocol, encryption and address family. */
 
-/* An encoded reply. Clients hold a reference while they copy it. */
+/* An encoded reply. Clients hold a reference until it is sent. */
 struct shared_reply {
     _Atomic uint32_t ref_count;
     int endpoint_type;
