@@ -14,6 +14,11 @@ def name(text):
     return hashlib.sha1(text.encode()).hexdigest()
 
 
+def start(node):
+    node.start()
+    wait_for(lambda: node.call('CLUSTER', 'COUNTKEYSINSLOT', 0) == 0, 'it knows that no replica has newer data')
+
+
 @pytest.fixture
 def crowded(lab):
     """It has slots 0 to 15 and no replica. Nobody listens at the others' address."""
@@ -27,7 +32,7 @@ def crowded(lab):
         lines.append(f'{name(f"n{index}")} 127.0.0.1:{closed}@{closed},,shard-id={name(f"s{shard}")} {role} 0 0 {shard + 1} '
                      f'connected{slots}\n')
     pathlib.Path(node.folder, 'nodes.conf').write_text(''.join(lines) + f'vars currentEpoch {SHARDS} lastVoteEpoch 0\n')
-    node.start()
+    start(node)
     return node
 
 
@@ -59,7 +64,7 @@ def test_an_answered_change_outlives_the_process_of_a_large_cluster(crowded):
                        (('SETSLOT', 3, 'MIGRATING', name('n1')), f'[3->-{name("n1")}]')):
         crowded.call('CLUSTER', *words)
         crowded.kill()
-        crowded.start()
+        start(crowded)
         assert own_line(crowded).decode().endswith(end)
 
 
