@@ -295,7 +295,7 @@ bool aof_prepare_end(struct aof *aof, bool is_forced) {
     }
     log_notice("Calling fsync() on the AOF file.");
     if (aof_sync_now(aof)) return true;
-    log_warning("Writes that were answered are in no file yet, since the disk takes nothing: %s. "
+    log_warning("Acknowledged writes are not on disk yet, and writing them fails: %s. "
                 "Free some space or repair the disk, or use SHUTDOWN FORCE.",
                 is_forced ? "exiting anyway" : "can't exit");
     return is_forced;

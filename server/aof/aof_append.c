@@ -369,7 +369,7 @@ static COLD void give_up_at_bound(struct aof *aof, uint64_t unwritten) {
         return;
     if (atomic_exchange(&aof->has_sync_error, true)) return;
     atomic_store(&aof->not_before_ms, 0);
-    log_warning("The writes that wait for the AOF file have used up their memory. They are "
+    log_warning("The writes that wait for the append-only file have used up their memory. They are "
                 "dropped, and the file will be rewritten.");
 }
 

@@ -81,7 +81,7 @@ static enum status set_unsharded(struct load *load, const struct unsharded *list
     bool is_set = databases_set_unsharded(databases, list, error, sizeof(error));
     if (!load->is_parked) exclusive_end(load->aof->made_of.exclusive, turn);
     if (is_set) return STATUS_OK;
-    log_warning("Can't load the append only file: %s", error);
+    log_warning("Can't load the append-only file: %s", error);
     return STATUS_UNSUPPORTED;
 }
 
@@ -152,7 +152,7 @@ static enum status load_rdb(struct load *load, uint64_t *out_end) {
     load->aof->has_skipped |= loaded.has_skipped;
     note_writer(load, loaded.is_of_valkey);
     if (lseek(load->file, (off_t)loaded.bytes, SEEK_SET) >= 0) return STATUS_OK;
-    log_warning("Can't go on reading the append only file %s: %s", load->name, strerror(errno));
+    log_warning("Can't go on reading the append-only file %s: %s", load->name, strerror(errno));
     return STATUS_IO_ERROR;
 }
 
@@ -241,7 +241,7 @@ static enum status judge_failure(struct load *load, const struct replay_failure 
         (fails_everywhere(error, row) && !is_behavior(load, "panic")))
         return STATUS_OK;
     log_warning(
-        "Can't carry out the command '%s' at offset %" PRIu64 " of the append only file %s, so "
+        "Can't carry out the command '%s' at offset %" PRIu64 " of the append-only file %s, so "
         "the data would be wrong. To start without its effect, set propagation-error-behavior "
         "to ignore",
         name, (uint64_t)failure->offset, load->name);
@@ -349,7 +349,7 @@ static enum status read_unsharded(struct load *load, struct bytes text) {
     struct unsharded list = {0};
     if (unsharded_add_text(&list, text))
         return set_unsharded(load, &list, dispatch_worker_turn(load->worker));
-    log_warning("The list of unsharded databases in the append only file %s is damaged",
+    log_warning("The list of unsharded databases in the append-only file %s is damaged",
                 load->name);
     return STATUS_BAD_FORMAT;
 }
@@ -377,7 +377,7 @@ static enum status read_annotation(struct load *load, struct bytes text, uint64_
 
 static enum status refuse_size(const struct load *load, uint64_t needed) {
     log_warning(
-        "The data of the append only file %s does not fit into memory: it needs at least %" PRIu64
+        "The data of the append-only file %s does not fit into memory: it needs at least %" PRIu64
         " bytes. The memory limit is %" PRIu64 " bytes",
         load->name, needed, load->aof->made_of.modules->settings.types->memory.container_bytes);
     return STATUS_NO_MEMORY;

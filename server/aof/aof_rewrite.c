@@ -144,7 +144,7 @@ static enum status begin_pass(struct aof_rewrite *rewrite) {
     if (rewrite->pass == NULL) {
         // With room for a pass, a thread is missing, which was logged.
         if (snapshot_has_room(aof->made_of.modules->snapshotter)) return STATUS_IO_ERROR;
-        log_warning("As many snapshots as there may be are running: no AOF rewrite now");
+        log_warning("Can't rewrite the append-only file now: too many snapshots are running");
         return STATUS_BUSY;
     }
     rewrite->has_begun = true;
@@ -175,7 +175,8 @@ static enum status sync_increment(struct aof *aof, const char *name) {
     int file = -1;
     if (aof_file_open(aof, name, false, &file) != STATUS_OK) return STATUS_IO_ERROR;
     bool is_synced = disk_sync_data(file);
-    if (!is_synced) log_warning("Can't fsync the new AOF incr file: %s", strerror(errno));
+    if (!is_synced)
+        log_warning("Can't fsync the new increment of the append-only file: %s", strerror(errno));
     close(file);
     return is_synced ? STATUS_OK : STATUS_IO_ERROR;
 }
@@ -233,7 +234,7 @@ static enum status list_base(struct aof_rewrite *rewrite) {
 static enum status complete(struct aof_rewrite *rewrite) {
     struct aof *aof = rewrite->aof;
     if (!disk_sync(rewrite->base)) {
-        log_warning("Can't fsync the new AOF base file: %s", strerror(errno));
+        log_warning("Can't fsync the new base of the append-only file: %s", strerror(errno));
         return STATUS_IO_ERROR;
     }
     log_notice("Background AOF rewrite terminated with success");

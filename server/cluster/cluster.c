@@ -391,7 +391,7 @@ void cluster_stop(struct cluster *cluster) {
     cluster_unlock(cluster);
     int error = nodes_file_save(cluster->nodes_file);
     if (error != 0)
-        log_warning("Can't save the cluster configuration file at the end: %s", strerror(error));
+        log_warning("Can't save the cluster configuration file at shutdown: %s", strerror(error));
     departed_tidy(cluster); // The last dump is there by now.
 }
 

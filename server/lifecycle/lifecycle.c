@@ -344,7 +344,7 @@ static bool is_put_off(struct lifecycle *lifecycle) {
     if (has_word(lifecycle, END_IS_FORCED) || hooks->log_is_beginning == NULL ||
         !hooks->log_is_beginning(hooks->state))
         return false;
-    log_notice("The first base of the append-only file is being written: the end follows it. "
+    log_notice("Shutdown waits for the rewrite of the append-only file. "
                "SHUTDOWN FORCE or a further SIGINT end the server at once.");
     supervision_enter(lifecycle->supervision, SUPERVISED_ENDING);
     atomic_store(&lifecycle->awaits_log, true);

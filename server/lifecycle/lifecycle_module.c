@@ -53,7 +53,7 @@ static void log_kept_options(const struct config *config) {
     struct buffer names = {0};
     config_list_kept(config, &names);
     if (names.len > 0)
-        log_notice("These options are kept and shown, and change nothing here: %.*s",
+        log_notice("These options are ignored, because Dunlin does not need them: %.*s",
                    (int)names.len, (const char *)names.data);
     buffer_deinit(&names);
 }

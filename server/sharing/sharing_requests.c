@@ -299,9 +299,13 @@ void sharing_submit(struct sharing *sharing, struct command_context *context,
         return;
     }
     if (sharing->request_bytes + size > REQUESTS_MAX_BYTES) {
-        reply_error(context->reply, size > REQUESTS_MAX_BYTES
-                                        ? "ERR The command is too long for the shared state"
-                                        : "TRYAGAIN Too many commands wait for the metadata log");
+        if (size > REQUESTS_MAX_BYTES)
+            reply_error_format(
+                context->reply,
+                "ERR The command is too long for the shared state: the limit is %d MB",
+                REQUESTS_MAX_BYTES >> 20);
+        else
+            reply_error(context->reply, "TRYAGAIN Too many commands wait for the metadata log");
         return;
     }
     sharing->now_ms = clock_monotonic_ms();

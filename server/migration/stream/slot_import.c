@@ -218,7 +218,9 @@ static bool may_import(struct command_context *context, struct slot_moves *moves
         if (refusal == SLOT_IS_OPEN)
             reply_error_format(context->reply, "ERR Slot %u is being moved by other means", slot);
         else if (refusal == SLOT_HAS_OTHER_OWNER) // The source may have got it a moment ago.
-            reply_error_format(context->reply, "TRYAGAIN Slot %u is not the source's here", slot);
+            reply_error_format(context->reply,
+                               "TRYAGAIN This node does not yet see the source as owner of slot %u",
+                               slot);
         else if (refusal == SLOT_IS_MOVING) // Perhaps on a connection that has just closed.
             reply_error_format(context->reply, "TRYAGAIN Slot %u is being imported already", slot);
         else if (import_finds_no_keys(context, (uint16_t)slot))

@@ -80,7 +80,7 @@ static void refuse(struct client *client, const char *text, bool stays_open, boo
     struct session *session = &client->session;
     bool is_silent = is_replaced && session->forwarding == FORWARDING_STREAM;
     atomic_fetch_add(&client->worker->network->acks->refused_count, 1);
-    log_verbose("Refusing the replies of client id=%llu addr=%s, which waited for replicas: %s",
+    log_verbose("Replacing the unconfirmed replies of client id=%llu addr=%s with an error: %s",
                 (unsigned long long)session->id, session->peer, text);
     held_leave(client);
     // Within a long reply an error would be read as a part of it.

@@ -32,7 +32,7 @@ static bool apply_piece(struct replication *replication) {
     struct catch_up *catch_up = &primary->catch_up;
     if ((!primary->waits_for_pass || catch_up->taken.len == 0) &&
         !spool_read(&catch_up->spool, PIECE_BYTES, &catch_up->taken)) {
-        log_warning("Can't read the buffered stream of the MASTER: %s", strerror(errno));
+        log_warning("Can't read the buffered stream of the primary: %s", strerror(errno));
         primary_link_drop(replication, false);
         return false;
     }

@@ -342,7 +342,7 @@ static void on_psync_answered(void *arg, const struct reply *reply) {
         begin_channel(replication, text);
     } else if (!is_error && bytes_start_with(text, "CONTINUE") &&
                !replication->primary.asked_partial) {
-        log_warning("Master continues a history that this server does not have.");
+        log_warning("The primary continues a history that this server does not have.");
         primary_link_drop(replication, true);
     } else if (!is_error && bytes_start_with(text, "CONTINUE")) {
         begin_partial(replication, bytes_from(text, strlen("CONTINUE")));

@@ -157,8 +157,8 @@ static enum status wait_for_sentinels(struct loader *loader) {
     uint64_t own_count = replication_key_count(loader->replication);
     if (!loader->guards_data || loader->loaded.keys >= own_count / 2 + own_count % 2)
         return STATUS_OK;
-    log_warning("The MASTER has come back with %llu keys, and I have %llu: before I give them up, "
-                "sentinels have %d seconds to make a replica the primary",
+    log_warning("The primary has restarted with %llu keys, and this replica has %llu. It keeps "
+                "them for %d seconds, so that sentinels can promote a replica",
                 (unsigned long long)loader->loaded.keys, (unsigned long long)own_count,
                 SENTINELS_WAIT_S);
     uint64_t end_us = clock_monotonic_us() + (uint64_t)SENTINELS_WAIT_S * 1000000;

@@ -22,7 +22,7 @@ enum {
 
 static void give_up(struct replication *replication, const char *why, struct bytes detail) {
     enum { DETAIL_MAX = 128 };
-    log_warning("The second connection to the MASTER, for the snapshot, %s%.*s", why,
+    log_warning("The second connection to the primary, for the snapshot, %s%.*s", why,
                 (int)(detail.len < DETAIL_MAX ? detail.len : DETAIL_MAX),
                 (const char *)detail.data);
     primary_link_drop(replication, false);
@@ -32,7 +32,7 @@ bool primary_channel_is_offered(struct primary_link *primary) {
     if (primary->channel.failures < FAILURES_MAX) return true;
     primary->channel.failures = 0;
     log_warning(
-        "Trying to synchronise over one connection: the MASTER has to keep the stream until "
+        "Trying to synchronise over one connection: the primary has to keep the stream until "
         "the snapshot is loaded");
     return false;
 }

@@ -360,10 +360,9 @@ void primary_link_wait_for_log(struct replication *replication) {
     size_t unlogged = aof_buffer_bytes(replication->modules->aof);
     if (primary->waits_for_log ? unlogged > UNLOGGED_MAX / 2 : unlogged <= UNLOGGED_MAX) return;
     primary->waits_for_log = !primary->waits_for_log;
-    log_warning(primary->waits_for_log ? "The disk takes nothing of the append-only file: the "
-                                         "stream of the MASTER waits for it."
-                                       : "The append-only file is written again, and the stream of "
-                                         "the MASTER goes on.");
+    log_warning(primary->waits_for_log
+                    ? "Replication is paused: the append-only file can't be written."
+                    : "Replication continues: the append-only file can be written again.");
     primary_link_update_reading(primary);
     if (primary->waits_for_log) loop_timer_start(replication->tick_timer, TICK_MS, 0);
     if (!primary->waits_for_log) catch_up_resume(replication);

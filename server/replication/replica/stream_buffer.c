@@ -52,8 +52,8 @@ void catch_up_add(struct replication *replication, struct bytes bytes) {
         replication_memory_limit(replication) < replication->machine_bytes;
     spool_write(&catch_up->spool, bytes, memory_max(replication));
     if (catch_up->spool.file_error != error)
-        log_warning("The stream of the MASTER exceeds replica-full-sync-buffer-limit, and a file "
-                    "can't take it (%s): the rest waits at the MASTER",
+        log_warning("The stream of the primary exceeds replica-full-sync-buffer-limit, and a file "
+                    "can't take it (%s): the rest waits at the primary",
                     strerror(catch_up->spool.file_error));
     catch_up->arrived_bytes += bytes.len;
     catch_up_note_change(replication);

@@ -53,6 +53,7 @@ def test_the_small_verbs(lab):
     entry = cluster.nodes[0].address
     lines = expect('nodes', entry).splitlines()
     assert sorted(line.split()[0] for line in lines[1:]) == sorted(node.id for node in cluster.nodes)
+    assert all(re.search(r'  (master|replica of 127\.0\.0\.1:\d+) ', line) for line in lines[1:])
     objects = read_lines(expect('nodes', entry, '--json'))
     assert [line['role'] for line in objects[:-1]].count('replica') == 3 and objects[-1]['ok']
     ranges = [line.split() for line in expect('slots', entry).splitlines()[1:]]

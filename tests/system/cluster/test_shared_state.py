@@ -386,7 +386,7 @@ def test_the_last_node_keeps_the_state_until_it_is_reset(lab):
     second.kill()
     wait_for(lambda: first.cluster_info()['cluster_log_off_reason'] == 'single-node', 'the log has ended')
     assert first.call('CLUSTER', 'CONFIG', 'SET', 'timeout', 700) == b'OK'
-    refused(first, 'too long for the shared state', 'FUNCTION', 'LOAD', b'x' * (64 << 20))
+    refused(first, 'too long for the shared state: the limit is 64 MB', 'FUNCTION', 'LOAD', b'x' * (64 << 20))
     first.kill()
     start(first)
     assert first.call('CONFIG', 'GET', 'timeout') == [b'timeout', b'700']

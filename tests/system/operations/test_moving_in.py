@@ -55,7 +55,7 @@ def test_options_that_need_nothing_are_kept_and_named_once(lab):
 
 
 def test_nothing_is_named_when_nothing_was_set(lab):
-    assert 'change nothing' not in log_of(lab.node())
+    assert 'options are ignored' not in log_of(lab.node())
 
 
 def test_all_refused_lines_are_reported_together(lab):

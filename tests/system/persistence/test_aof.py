@@ -179,7 +179,7 @@ def test_a_signal_ends_the_server_when_its_log_has_a_base(lab, workers):
     node.call('DEBUG', 'POPULATE', 3000)
     node.call('CONFIG', 'SET', 'appendonly', 'yes')
     node.process.send_signal(signal.SIGTERM)
-    wait_for(lambda: 'the end follows it' in node.log_text(), 'the end is put off')
+    wait_for(lambda: 'Shutdown waits' in node.log_text(), 'the end is put off')
     assert node.call('SET', 'meanwhile', 'x') == b'OK'
     assert node.process.wait(30) == 0
     node.spawn(node.conf_path, '--appendonly', 'yes')

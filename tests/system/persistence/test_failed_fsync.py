@@ -111,7 +111,7 @@ def test_sigterm_waits_for_the_rewrite_when_the_last_fsync_fails(lab):
     node.call('SET', 'k', 1)
     order(node, 'EIO', 'sync', 1, '*.incr.aof')
     node.process.send_signal(signal.SIGTERM)
-    wait_for(lambda: 'the end follows it' in node.log_text(), 'the end is put off')
+    wait_for(lambda: 'Shutdown waits' in node.log_text(), 'the end is put off')
     increment.note_failure()
     increment.drop_pages()
     order(node, 'OFF')

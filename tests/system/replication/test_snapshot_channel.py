@@ -54,7 +54,7 @@ def test_without_a_file_the_stream_waits_at_the_primary(lab):
     with Relay(lab, primary) as relay:
         relay.hold_snapshot_of(replica)
         primary.fill(20, b'x' * VALUE_BYTES, first=100)
-        wait_for(lambda: 'the rest waits at the MASTER' in replica.log_text(), 'the file fails')
+        wait_for(lambda: 'the rest waits at the primary' in replica.log_text(), 'the file fails')
         relay.released.set()
         wait_same(primary, replica)
     assert int(replica.info('replication')['replicas_repl_buffer_peak']) < 2 * MB

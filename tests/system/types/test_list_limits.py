@@ -143,11 +143,11 @@ def test_a_replica_whose_disk_is_full_leaves_the_stream_with_its_primary(lab, wo
     with primary.connect() as connection:
         for i in range(150):
             connection.call('SET', 'big:%d' % (i % 4), b'%d' % i + b'x' * MB)
-    wait_for(lambda: 'stream of the MASTER waits' in replica.log_text(), 'it waits')
+    wait_for(lambda: 'Replication is paused' in replica.log_text(), 'it waits')
     assert int(replica.info('persistence')['aof_buffer_length']) < 80 * MB
     assert primary.info('replication')['connected_slaves'] == '1'
     primary.call('CLIENT', 'KILL', 'TYPE', 'replica')  # So it does on its next link.
-    wait_for(lambda: replica.log_text().count('stream of the MASTER waits') == 2, 'it waits again')
+    wait_for(lambda: replica.log_text().count('Replication is paused') == 2, 'it waits again')
     assert int(replica.info('persistence')['aof_buffer_length']) < 100 * MB
     replica.call('DEBUG', 'DISK-FAULT', 'OFF')
     primary.wait_replicated(replica, timeout=30)

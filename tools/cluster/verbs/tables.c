@@ -47,13 +47,13 @@ static const char *state_of(const struct cluster_node *node) {
 
 static void show_node(struct executor *executor, const struct cluster_node *node) {
     char address[NODE_HOST_MAX + 8];
-    char role[NODE_HOST_MAX + 16] = "master";
+    char role[NODE_HOST_MAX + 24] = "master";
     const struct cluster_node *primary = node_list_find(&executor->nodes, node->primary_id);
     if (node->is_replica) {
         char other[NODE_HOST_MAX + 8];
-        snprintf(role, sizeof(role), "of %s", address_text(primary, other, sizeof(other)));
+        snprintf(role, sizeof(role), "replica of %s", address_text(primary, other, sizeof(other)));
     }
-    report_plain(&executor->report, "%-40s  %-*s  %-24s  %5zu  %5llu  %-11s  ", node->id,
+    report_plain(&executor->report, "%-40s  %-*s  %-32s  %5zu  %5llu  %-11s  ", node->id,
                  ADDRESS_WIDTH, address_text(node, address, sizeof(address)), role,
                  slot_set_count(&node->slots), (unsigned long long)node->config_epoch,
                  state_of(node));
@@ -73,7 +73,7 @@ static void tell_replaced(const struct executor *executor, const struct cluster_
 int executor_nodes(struct executor *executor, size_t count, const struct bytes *words) {
     if (!load_entry(executor, count, words)) return CLUSTER_FAILED;
     bool is_known = !executor->context->is_json || executor_load_facts(executor);
-    report_plain(&executor->report, "%-40s  %-*s  %-24s  %5s  %5s  %-11s  %s\n", "ID",
+    report_plain(&executor->report, "%-40s  %-*s  %-32s  %5s  %5s  %-11s  %s\n", "ID",
                  ADDRESS_WIDTH, "ADDRESS", "ROLE", "SLOTS", "EPOCH", "STATE", "ZONE");
     for (size_t i = 0; i < executor->nodes.count; i++) {
         const struct cluster_node *node = executor->nodes.items[i];
