@@ -152,6 +152,16 @@ static bool use_cas(struct builder *builder) {
     return true;
 }
 
+/* OpenSSL completes a lone certificate with the trusted CAs. It would do so in each handshake, and
+ * verify the signatures each time. */
+static void build_chain_once(SSL_CTX *ssl) {
+    STACK_OF(X509) *chain = NULL;
+    if (SSL_CTX_get0_certificate(ssl) == NULL) return;
+    SSL_CTX_get0_chain_certs(ssl, &chain);
+    // If this fails, there is still no chain and each handshake tries.
+    if (chain == NULL) SSL_CTX_build_cert_chain(ssl, SSL_BUILD_CHAIN_FLAG_IGNORE_ERROR);
+}
+
 static const struct {
     const char *name;
     uint64_t refusal; /* The option that switches it off. */
@@ -223,6 +233,7 @@ static void use_sessions(struct builder *builder) {
         return;
     }
     SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_SERVER);
+    SSL_CTX_set_num_tickets(ssl, 1); // A ticket may be used again, and resuming gives a new one.
     SSL_CTX_set_session_id_context(ssl, session_kind, sizeof(session_kind) - 1);
     SSL_CTX_sess_set_cache_size(ssl, settings->session_cache_size);
     if (settings->session_timeout_s > 0) SSL_CTX_set_timeout(ssl, settings->session_timeout_s);
@@ -283,6 +294,7 @@ static struct tls_context *create(const struct tls_settings *settings, const SSL
     bool is_good = context->ssl != NULL && context->socket_method != NULL
                        ? apply(&builder)
                        : fail(&builder, "OpenSSL: %s", tls_reason(ERR_peek_error()));
+    if (is_good) build_chain_once(context->ssl);
     ERR_clear_error(); /* Parts that succeed leave entries, too. */
     if (is_good) return context;
     tls_context_unref(context);
