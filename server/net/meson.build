@@ -9,7 +9,7 @@ net_lib = static_library(
   'commands/client_commands.c', 'commands/client_filter.c', 'commands/client_tracking.c', 'commands/connection_commands.c',
   'commands/connection_rows.c',
   'io/acceptor.c', 'io/certificates.c', 'io/descriptors.c', 'io/greeter.c', 'io/link.c', 'io/loop.c', 'io/resolver.c',
-  'io/resp_client.c', 'io/secure_stream.c', 'io/socket.c', 'io/subnets.c', 'io/transport.c',
+  'io/poller.c', 'io/resp_client.c', 'io/secure_stream.c', 'io/socket.c', 'io/subnets.c', 'io/transport.c',
   uring_dep.found() and cc.has_header('sys/queue.h', required: get_option('io-uring')) ? 'io/ring.c' : 'io/ring_absent.c',
   dependencies: [base_dep, dispatch_dep, resp_dep, resp_reader_dep, acl_dep, blob_dep, ev_dep, pubsub_dep, tls_dep, upkeep_dep, uring_dep,
     xxhash_dep.partial_dependency(includes: true, compile_args: true)])
@@ -20,9 +20,11 @@ if criterion_dep.found()
   resp_client_test = executable(
     'resp_client_test', 'io/resp_client_test.c', 'io/resp_client.c', dependencies: [resp_dep, resp_reader_dep, criterion_dep])
   test('resp_client', resp_client_test, suite: ['unit', 'net'])
-  link_test = executable('link_test', 'io/link_test.c', dependencies: [net_dep, criterion_dep])
-  test('link', link_test, suite: ['unit', 'net'], depends: tls_test_files,
-       env: {'DUNLIN_TLS_FILES': meson.project_build_root() / 'server' / 'tls' / 'certificates'})
+  foreach name : ['greeter', 'link']
+    unit = executable(name + '_test', 'io' / name + '_test.c', dependencies: [net_dep, criterion_dep])
+    test(name, unit, suite: ['unit', 'net'], depends: tls_test_files,
+         env: {'DUNLIN_TLS_FILES': meson.project_build_root() / 'server' / 'tls' / 'certificates'})
+  endforeach
   socket_test = executable('socket_test', 'io/socket_test.c', 'io/socket.c', dependencies: [base_dep, criterion_dep])
   test('socket', socket_test, suite: ['unit', 'net'])
 endif

@@ -168,8 +168,8 @@ const struct option tls_option_rows[] = {
         .name = "tls-handshake-timeout",
         .field = OPTION_SECONDS(struct network_options, tls.handshake_timeout_s),
         .range = {.initial = 10, .min = 1, .max = 3600},
-        .doc =
-            "Seconds that a client has for its handshake; 1 while other clients wait for theirs.",
+        .doc = "Seconds that a client has for its handshake, and 25 ms more for each other client "
+               "that connects at the same time.",
     },
     {
         .name = "tls-ktls",

@@ -4,6 +4,7 @@
  * for records of which only a part is there.
  */
 #include <errno.h>
+#include <string.h>
 #include <sys/socket.h>
 
 #include "server/tls/tls_internal.h"
@@ -50,21 +51,43 @@ bool tls_socket_flush(struct tls_socket *socket) {
     return true;
 }
 
+static void send_or_keep(struct tls_socket *socket, struct bytes bytes) {
+    ssize_t sent = tls_socket_flush(socket) ? send_some(socket, bytes.data, bytes.len) : -1;
+    struct bytes rest = bytes_from(bytes, sent < 0 ? 0 : (size_t)sent);
+    if (LIKELY(rest.len == 0) || socket->error != 0) return;
+    buffer_set_cap(&socket->kept, socket->kept.len + rest.len);
+    buffer_append_bytes(&socket->kept, rest);
+}
+
+void tls_socket_send_batch(struct tls_socket *socket) {
+    struct tls_batch *batch = socket->batch;
+    if (batch->len > 0) send_or_keep(socket, bytes_of(batch->data, batch->len));
+    batch->len = 0;
+}
+
+static void take_record(struct tls_socket *socket, struct bytes record) {
+    struct tls_batch *batch = socket->batch;
+    if (batch != NULL && record.len <= sizeof(batch->data) - batch->len) {
+        memcpy(batch->data + batch->len, record.data, record.len);
+        batch->len += record.len;
+        return;
+    }
+    if (batch != NULL) tls_socket_send_batch(socket);
+    send_or_keep(socket, record);
+}
+
 static int socket_write(BIO *bio, const char *data, int len) {
     struct tls_socket *socket = BIO_get_data(bio);
     BIO_clear_retry_flags(bio);
-    ssize_t sent = tls_socket_flush(socket) ? send_some(socket, data, (size_t)len) : -1;
-    if (sent == len) return len;
     // After a failed write OpenSSL 3.5 reads no more, but an alert may be waiting that says why. So
     // the writer of data finds the failure in `error` alone.
-    if (socket->error != 0) return socket->keeps_rests ? len : -1;
     if (socket->keeps_rests) {
-        size_t taken = sent < 0 ? 0 : (size_t)sent;
-        buffer_append(&socket->kept, data + taken, (size_t)len - taken);
+        take_record(socket, bytes_of(data, (size_t)len));
         return len;
     }
+    ssize_t sent = tls_socket_flush(socket) ? send_some(socket, data, (size_t)len) : -1;
     if (sent > 0) return (int)sent;
-    BIO_set_retry_write(bio);
+    if (socket->error == 0) BIO_set_retry_write(bio);
     return -1;
 }
 

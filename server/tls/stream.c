@@ -26,7 +26,7 @@ struct tls_stream {
     /* A read that had data to return first has found `end`, or has to write before it goes on. */
     bool has_untold_outcome;
     const char *remark;    /* See tls_stream_take_remark. */
-    size_t sealed_len;     /* Bytes in the kept record: reported as written when it is sent. */
+    size_t sealed_len;     /* Bytes that tls_stream_write reports when `kept` is sent. */
     enum tls_progress end; /* TLS_CLOSED or TLS_FAILED; TLS_DONE while there is none. */
     char *error;           /* NULL: nothing went wrong. */
 };
@@ -243,6 +243,10 @@ enum tls_progress tls_stream_handshake(struct tls_stream *stream) {
     stream->is_established = true;
     stream->uses_kernel =
         stream->context->wants_ktls && BIO_get_ktls_send(SSL_get_wbio(stream->ssl));
+    if (stream->context->wants_ktls && !stream->uses_kernel) { // Only our BIO keeps records.
+        BIO_up_ref(SSL_get_rbio(stream->ssl));
+        SSL_set0_wbio(stream->ssl, SSL_get_rbio(stream->ssl));
+    }
     // The keys have just changed, so SSL_has_pending may miss the peer's first data.
     stream->socket.skips_next_read = !SSL_has_pending(stream->ssl);
     look_ahead(stream);
@@ -286,9 +290,10 @@ static COLD enum tls_progress fail_by_write(struct tls_stream *stream) {
 }
 
 /* The kernel makes the records, and any number of them with one call. */
-static enum tls_progress write_to_kernel(struct tls_stream *stream, struct bytes bytes,
-                                         size_t *out_len) {
-    ssize_t written = send(stream->socket.fd, bytes.data, bytes.len, MSG_NOSIGNAL);
+static enum tls_progress write_to_kernel(struct tls_stream *stream, const struct iovec *pieces,
+                                         int count, size_t *out_len) {
+    const struct msghdr message = {.msg_iov = (struct iovec *)pieces, .msg_iovlen = (size_t)count};
+    ssize_t written = sendmsg(stream->socket.fd, &message, MSG_NOSIGNAL);
     if (written < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR))
         return TLS_WANTS_WRITE;
     if (written < 0) return fail_to_write(stream, errno);
@@ -296,42 +301,97 @@ static enum tls_progress write_to_kernel(struct tls_stream *stream, struct bytes
     return TLS_DONE;
 }
 
-/* Writes records until the socket keeps one back. Returns how many bytes are on their way. */
-static size_t write_records(struct tls_stream *stream, struct bytes bytes,
-                            enum tls_progress *out_progress) {
-    size_t total = 0;
-    while (total < bytes.len) {
-        size_t len = 0;
-        int result = SSL_write_ex(stream->ssl, bytes.data + total, bytes.len - total, &len);
-        if (UNLIKELY(result <= 0 || stream->socket.error != 0)) {
-            *out_progress =
-                stream->socket.error != 0 ? fail_by_write(stream) : progress_after(stream, result);
-            return total;
-        }
-        if (UNLIKELY(stream->socket.kept.len > 0)) {
-            stream->sealed_len = len;
-            *out_progress = TLS_WANTS_WRITE;
-            return total;
-        }
-        total += len;
-    }
-    return total;
+/* The plain text of a write. */
+struct plain_text {
+    const struct iovec *piece;
+    const struct iovec *end;
+    size_t offset; /* In `piece`. */
+};
+
+static void skip_text(struct plain_text *text, size_t len) {
+    text->offset += len;
+    for (; text->piece < text->end && text->offset >= text->piece->iov_len; text->piece++)
+        text->offset -= text->piece->iov_len;
 }
 
+/* The text of the next record. Short pieces are copied to `joined`. */
+static struct bytes next_text(struct plain_text text, uint8_t joined[TLS_RECORD_MAX]) {
+    size_t len = 0;
+    while (text.piece < text.end && len < TLS_RECORD_MAX) {
+        struct bytes part =
+            bytes_from(bytes_of(text.piece->iov_base, text.piece->iov_len), text.offset);
+        if (part.len > TLS_RECORD_MAX - len) part.len = TLS_RECORD_MAX - len;
+        skip_text(&text, part.len);
+        if (len == 0 && (part.len == TLS_RECORD_MAX || text.piece == text.end)) return part;
+        memcpy(joined + len, part.data, part.len);
+        len += part.len;
+    }
+    return bytes_of(joined, len);
+}
+
+/* Encrypts and sends the next records. Adds the length of their text to `total`. */
+static enum tls_progress write_batch(struct tls_stream *stream, struct plain_text *text,
+                                     size_t *total) {
+    uint8_t joined[TLS_RECORD_MAX];
+    struct tls_batch batch;
+    batch.len = 0;
+    size_t taken = 0;
+    int result = 1;
+    stream->socket.keeps_rests = true;
+    for (int i = 0; i < TLS_BATCH_RECORDS && result > 0 && text->piece < text->end; i++) {
+        struct bytes bytes = next_text(*text, joined);
+        if (bytes.len == TLS_RECORD_MAX) stream->socket.batch = &batch; // More may follow.
+        size_t len = 0;
+        result = SSL_write_ex(stream->ssl, bytes.data, bytes.len, &len);
+        skip_text(text, len);
+        taken += len;
+    }
+    if (stream->socket.batch != NULL) tls_socket_send_batch(&stream->socket);
+    stream->socket.batch = NULL;
+    stream->socket.keeps_rests = false;
+    if (UNLIKELY(stream->socket.error != 0)) return fail_by_write(stream);
+    *total += taken;
+    return result > 0 ? TLS_DONE : progress_after(stream, result);
+}
+
+enum tls_progress tls_stream_flush(struct tls_stream *stream) {
+    if (stream->end == TLS_FAILED || stream->cannot_write) return TLS_FAILED;
+    if (LIKELY(tls_socket_flush(&stream->socket))) return TLS_DONE;
+    forget_old_errors();
+    return stream->socket.error != 0 ? fail_by_write(stream) : TLS_WANTS_WRITE;
+}
+
+enum tls_progress tls_stream_write_pieces(struct tls_stream *stream, const struct iovec *pieces,
+                                          int count, size_t *out_len) {
+    struct plain_text text = {.piece = pieces, .end = pieces + count};
+    skip_text(&text, 0);
+    ASSERT(text.piece < text.end);
+    enum tls_progress progress = tls_stream_flush(stream);
+    if (progress != TLS_DONE) return progress;
+    if (stream->uses_kernel) return write_to_kernel(stream, pieces, count, out_len);
+    forget_old_errors();
+    size_t total = 0;
+    while (progress == TLS_DONE && text.piece < text.end && stream->socket.kept.len == 0)
+        progress = write_batch(stream, &text, &total);
+    if (total == 0) return progress;
+    *out_len = total;
+    return TLS_DONE;
+}
+
+/* The last byte of kept records counts as unwritten, so that the caller comes back to send them. */
 enum tls_progress tls_stream_write(struct tls_stream *stream, struct bytes bytes, size_t *out_len) {
     ASSERT(bytes.len > 0);
-    if (stream->end == TLS_FAILED || stream->cannot_write) return TLS_FAILED;
-    if (stream->uses_kernel) return write_to_kernel(stream, bytes, out_len);
-    forget_old_errors();
-    if (!tls_socket_flush(&stream->socket))
-        return stream->socket.error != 0 ? fail_by_write(stream) : TLS_WANTS_WRITE;
-    size_t total = stream->sealed_len < bytes.len ? stream->sealed_len : bytes.len;
-    stream->sealed_len -= total;
-    enum tls_progress progress = TLS_DONE;
-    stream->socket.keeps_rests = true;
-    total += write_records(stream, bytes_from(bytes, total), &progress);
-    stream->socket.keeps_rests = false;
-    if (total == 0) return progress;
+    enum tls_progress progress = tls_stream_flush(stream);
+    if (progress != TLS_DONE) return progress;
+    size_t total = stream->sealed_len;
+    struct bytes rest = bytes_from(bytes, total);
+    size_t len = 0;
+    if (rest.len > 0)
+        progress =
+            tls_stream_write_pieces(stream, &(struct iovec){(void *)rest.data, rest.len}, 1, &len);
+    stream->sealed_len = len > 0 && stream->socket.kept.len > 0 ? 1 : 0;
+    total += len - stream->sealed_len;
+    if (total == 0) return progress == TLS_DONE ? TLS_WANTS_WRITE : progress;
     *out_len = total;
     return TLS_DONE;
 }

@@ -13,6 +13,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>
+#include <sys/uio.h>
 
 #include "server/base/bytes.h"
 #include "server/base/compiler.h"
@@ -114,6 +115,15 @@ MUST_USE enum tls_progress tls_stream_read(struct tls_stream *stream, void *out,
  * next: a part may be encrypted already. It may come from other addresses, in other pieces. */
 MUST_USE enum tls_progress tls_stream_write(struct tls_stream *stream, struct bytes bytes,
                                             size_t *out_len);
+
+/* For event loops, in place of tls_stream_write. Joins the pieces, and sends several records with one
+ * system call. TLS_DONE: the first `out_len` bytes were taken, at least one. If the socket is full,
+ * up to three records of them stay in the stream until the next write or tls_stream_flush. */
+MUST_USE enum tls_progress tls_stream_write_pieces(struct tls_stream *stream,
+                                                   const struct iovec *pieces, int count,
+                                                   size_t *out_len);
+/* TLS_DONE: the stream holds no more output. */
+MUST_USE enum tls_progress tls_stream_flush(struct tls_stream *stream);
 
 /* The next read has an outcome without the socket: data, an end, or TLS_WANTS_WRITE. No event of the
  * socket will tell of it. */

@@ -18,6 +18,13 @@ struct tls_context {
     struct tls_certificate ca; /* The one that expires first. */
 };
 
+/* Records that are sent together. The kernel takes longer for a send than OpenSSL for a record. */
+enum { TLS_BATCH_RECORDS = 3, TLS_RECORD_OVERHEAD = 128 };
+struct tls_batch {
+    size_t len;
+    uint8_t data[TLS_BATCH_RECORDS * (TLS_RECORD_MAX + TLS_RECORD_OVERHEAD)];
+};
+
 /* The socket as OpenSSL's records see it. */
 struct tls_socket {
     int fd;
@@ -31,8 +38,12 @@ struct tls_socket {
     /* The rest of a record that the socket did not take. OpenSSL would want the record's text
      * again, whole; a server's output is cut anew each time. */
     struct buffer kept;
-    bool keeps_rests; /* Otherwise OpenSSL is told to try again. */
+    bool keeps_rests;        /* Otherwise OpenSSL is told to try again. */
+    struct tls_batch *batch; /* Collects the records; NULL: each is sent at once. */
 };
+
+/* Empties the batch. Keeps the part that the socket does not take. */
+void tls_socket_send_batch(struct tls_socket *socket);
 
 /* Sends what was kept. True when nothing is left. */
 bool tls_socket_flush(struct tls_socket *socket);

@@ -307,6 +307,54 @@ Test(tls, a_write_may_be_repeated_from_elsewhere_in_other_pieces) {
     pair_close(&pair);
 }
 
+Test(tls, pieces_arrive_in_order_through_a_full_socket) {
+    static const size_t sizes[] = {1, 8, 0, 32768, 2, 16384, 16383, 0, 0, 16385, 100, 300000, 7};
+    struct pair pair = connected_pair();
+    struct bytes text = random_text(3000000);
+    uint8_t *received = mem_alloc(text.len);
+    size_t sent = 0;
+    size_t arrived = 0;
+    for (size_t step = 0; step < STEPS_MAX && arrived < text.len; step++) {
+        struct iovec pieces[5];
+        struct bytes rest = bytes_from(text, sent);
+        for (size_t i = 0; i < ARRAY_COUNT(pieces); i++) {
+            size_t size = sizes[(step + i) % ARRAY_COUNT(sizes)];
+            pieces[i] = (struct iovec){(void *)rest.data, size < rest.len ? size : rest.len};
+            rest = bytes_from(rest, pieces[i].iov_len);
+        }
+        size_t len = 0;
+        if (sent < text.len && tls_stream_write_pieces(pair.server, pieces, 5, &len) == TLS_DONE)
+            sent += len;
+        cr_assert_neq(tls_stream_flush(pair.server), TLS_FAILED);
+        size_t cap = text.len - arrived < 9000 ? text.len - arrived : 9000;
+        if (tls_stream_read(pair.client, received + arrived, cap, &len) == TLS_DONE) arrived += len;
+    }
+    cr_assert(bytes_equal(bytes_of(received, arrived), text));
+    mem_free(received);
+    mem_free((void *)text.data);
+    pair_close(&pair);
+}
+
+static ssize_t count_send(void *arg, const void *data, size_t len) {
+    (void)data;
+    ++*(int *)arg;
+    return (ssize_t)len;
+}
+
+Test(tls, a_reply_of_three_records_takes_one_send) {
+    static const struct tls_carrier carrier = {.send = count_send};
+    static char value[32768];
+    const struct iovec pieces[] = {{value, 8}, {value, sizeof(value)}, {value, 2}};
+    struct pair pair = connected_pair();
+    int send_count = 0;
+    size_t len = 0;
+    tls_stream_set_carrier(pair.server, &carrier, &send_count);
+    cr_assert_eq(tls_stream_write_pieces(pair.server, pieces, 3, &len), TLS_DONE);
+    cr_assert_eq(len, sizeof(value) + 10);
+    cr_assert_eq(send_count, 1);
+    pair_close(&pair);
+}
+
 /* The kernel encrypts on TCP only, and where it can. Nothing may depend on whether it does. */
 Test(tls, large_writes_go_through_the_kernel_where_it_can) {
     int listener = socket(AF_INET, SOCK_STREAM, 0);
@@ -452,6 +500,17 @@ Test(tls, servers_check_clients_as_far_as_they_are_told) {
         }
         pair_close(&pair);
     }
+}
+
+Test(tls, a_lone_certificate_is_completed_from_the_ca_file) {
+    struct tls_settings server = settings_of("leaf", "middle-ca", TLS_PEER_UNCHECKED);
+    struct tls_settings client = settings_of(NULL, "ca", TLS_PEER_REQUIRED);
+    struct pair pair = pair_with(&server, &client);
+    enum tls_progress server_end;
+    enum tls_progress client_end;
+    shake_hands(&pair, &server_end, &client_end);
+    cr_assert_eq(client_end, TLS_DONE, "%s", tls_stream_error(pair.client));
+    pair_close(&pair);
 }
 
 Test(tls, who_writes_first_hears_why_it_was_refused) {

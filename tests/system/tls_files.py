@@ -11,6 +11,7 @@ tests ask for `folder()`.
   locked.key           the server's key under the passphrase `open sesame`
   rsa.key              a key that belongs to none of them
   chain.crt            server certificate of an authority below ca, with that authority's behind it; chain.key
+  leaf, middle-ca      such a certificate alone, and that authority
   cas/                 ca.crt as a folder of authorities has it
   dh.pem               Diffie-Hellman parameters
 """
@@ -44,6 +45,7 @@ def make_folder_of_authorities(folder):
 
 def make_chain(folder):
     maker.make(folder, 'middle-ca', 'ca', is_authority=True)
+    maker.make(folder, 'leaf', 'middle-ca', maker.LOCAL)
     maker.make(folder, 'chain', 'middle-ca', maker.LOCAL)
     with open(os.path.join(folder, 'middle-ca.crt')) as middle, open(os.path.join(folder, 'chain.crt'), 'a') as chain:
         chain.write(middle.read())

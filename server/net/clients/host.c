@@ -8,6 +8,7 @@
 #include "server/base/ledger.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/net/clients/client_internal.h"
+#include "server/net/io/socket.h"
 
 struct session_host *network_host(struct network *network) {
     return &network->host;
@@ -121,8 +122,7 @@ static void close_session(struct session_host *host, struct session *session, bo
 static bool has_left(const struct session_host *host, const struct session *session) {
     (void)host;
     const struct client *client = (const struct client *)session;
-    struct pollfd end = {.fd = client->transport.fd, .events = POLLRDHUP};
-    return poll(&end, 1, 0) == 1;
+    return socket_has_hung_up(client->transport.fd);
 }
 
 static struct session *find(struct session_host *host, uint64_t session_id) {

@@ -3,6 +3,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <sys/queue.h>
 #include <unistd.h>
 
 #include "server/base/clock.h"
@@ -11,29 +12,39 @@
 #include "server/base/mem.h"
 #include "server/base/syscall_filter.h"
 #include "server/net/io/loop.h"
+#include "server/net/io/poller.h"
 #include "server/net/io/socket.h"
 #include "server/net/io/transport.h"
 
 enum {
-    NICENESS = 5,          /* About a quarter of one processor, because workers need it, too. */
-    CROWDED_MAX_MS = 1000, /* For a handshake while other clients wait. */
-    AT_ONCE = 512,         /* Number of handshakes at the same time: each takes some 30 KB. */
+    NICENESS = 5, /* About a quarter of one processor, because workers need it, too. */
+    BEGINS_AN_ITERATION = 8,
+    HANDSHAKE_BYTES = 48 << 10, /* OpenSSL's memory for a handshake in progress. */
+    CONCURRENT_MIN = 512,       /* Handshakes that any memory limit allows. */
+    /* Added to the timeout for each other guest. One process may have opened all the connections,
+     * and it answers them one after the other. */
+    GRACE_PER_GUEST_MS = 25,
     TICK_MS = 100,
     TLS_HELLO = 0x16,        /* The first byte of a TLS client. */
     RECORD_HEADER_BYTES = 5, /* The last two are the length. */
     LINK_MAX_MS = 10000,
 };
 
+enum guest_state {
+    GUEST_AWAITS_HELLO,
+    GUEST_QUEUED, /* Its hello is in the socket. It waits for this thread, so it can't time out. */
+    GUEST_SHAKES_HANDS,
+};
+
 struct guest {
     struct transport transport;
     struct greeter *greeter;
-    struct guest *next; /* In the order of arrival. */
-    struct guest **link;
-    uint64_t since_ms;
-    uint64_t begun_ms; /* Much later than that if this thread gets little of the processor. */
-    int awaited_bytes; /* The socket has its next event when so many are there; 0: with any. */
-    bool has_begun;    /* Its first message has arrived. */
-    bool waits;        /* Waits until one of the current handshakes has ended. */
+    enum guest_state state;
+    TAILQ_ENTRY(guest) link;
+    TAILQ_ENTRY(guest) queue_link;
+    uint64_t since_ms;    /* Its arrival, later the start of its handshake. */
+    uint32_t most_others; /* The most guests that were there beside it. */
+    int awaited_bytes;    /* The socket has its next event when so many are there; 0: with any. */
     greeter_done *greeted;
     void *arg;
 };
@@ -47,26 +58,33 @@ struct greeter {
     struct loop_timer *tick;
     pthread_mutex_t greetings_lock; /* A leaf; of the states of greetings. */
     bool is_ending;
-    struct guest *first;
-    struct guest **end;
-    uint32_t begun_count;
-    uint32_t waiting_count;
+    TAILQ_HEAD(, guest) guests;
+    TAILQ_HEAD(, guest) queue; /* Oldest first. */
+    uint32_t guest_count;
+    uint32_t shaking_count;
 };
 
 /* -- life of a guest -- */
 
+static void set_state(struct guest *guest, enum guest_state state) {
+    struct greeter *greeter = guest->greeter;
+    if (guest->state == GUEST_QUEUED) TAILQ_REMOVE(&greeter->queue, guest, queue_link);
+    if (state == GUEST_QUEUED) TAILQ_INSERT_TAIL(&greeter->queue, guest, queue_link);
+    greeter->shaking_count -= guest->state == GUEST_SHAKES_HANDS;
+    greeter->shaking_count += state == GUEST_SHAKES_HANDS;
+    guest->state = state;
+}
+
 static void leave(struct guest *guest, struct tls_stream *stream) {
     struct greeter *greeter = guest->greeter;
-    *guest->link = guest->next;
-    if (guest->next != NULL) {
-        guest->next->link = guest->link;
+    set_state(guest, GUEST_AWAITS_HELLO);
+    TAILQ_REMOVE(&greeter->guests, guest, link);
+    if (--greeter->guest_count == 0) loop_timer_stop(greeter->tick);
+    if (stream == NULL) {
+        transport_close(&guest->transport);
     } else {
-        greeter->end = guest->link;
+        poller_remove(loop_ev(greeter->loop), guest->transport.fd);
     }
-    greeter->begun_count -= guest->has_begun;
-    greeter->waiting_count -= guest->waits;
-    if (greeter->first == NULL) loop_timer_stop(greeter->tick);
-    if (stream == NULL) transport_close(&guest->transport);
     guest->greeted(guest->arg, stream);
     ledger_free(LEDGER_CLIENTS, guest);
 }
@@ -85,48 +103,46 @@ static void refuse_plain(struct guest *guest) {
 
 /* -- handshakes -- */
 
-static void shake_hands(struct guest *guest) {
-    enum tls_progress progress =
-        transport_shake_hands(&guest->transport, (double)guest->greeter->handshake_max_ms / 1000);
-    if (progress == TLS_DONE) {
-        leave(guest, transport_detach_tls(&guest->transport));
-    } else if (progress == TLS_FAILED) {
-        leave(guest, NULL);
-    }
+/* False: the handshake is over, and the guest has left. */
+static bool shake_hands(struct guest *guest) {
+    enum tls_progress progress = transport_shake_hands(&guest->transport);
+    if (progress != TLS_DONE && progress != TLS_FAILED) return true;
+    leave(guest, progress == TLS_DONE ? transport_detach_tls(&guest->transport) : NULL);
+    return false;
 }
 
-/* True while a part of the first record is missing. Such a client takes no place from others. An event
- * without the awaited bytes is the end of the connection, which the handshake reports. */
-static bool await_hello(struct guest *guest) {
+/* Queues the guest when its first record is complete. Until then it takes no memory of OpenSSL. An
+ * event without the awaited bytes is the end of the connection, which the handshake reports. */
+static void check_hello(struct guest *guest) {
     const int fd = guest->transport.fd;
     uint8_t header[RECORD_HEADER_BYTES];
     int unread = socket_peek_all(fd, header, sizeof(header));
+    if (unread == 0) {
+        leave(guest, NULL); // It disconnected without sending anything.
+        return;
+    }
+    if (header[0] != TLS_HELLO) {
+        refuse_plain(guest);
+        return;
+    }
     int wanted =
         RECORD_HEADER_BYTES + (unread < RECORD_HEADER_BYTES ? 0 : header[3] << 8 | header[4]);
     bool waits = unread < wanted && unread >= guest->awaited_bytes &&
                  wanted <= RECORD_HEADER_BYTES + TLS_RECORD_MAX;
     if (waits || guest->awaited_bytes != 0) socket_await_bytes(fd, waits ? wanted : 1);
     guest->awaited_bytes = waits ? wanted : 0;
-    return waits;
+    if (waits) return;
+    transport_watch_input(&guest->transport, false);
+    set_state(guest, GUEST_QUEUED);
 }
 
-/* The client's first byte has arrived. */
-static void begin(struct guest *guest, bool has_waited) {
+static void begin(struct guest *guest) {
     struct greeter *greeter = guest->greeter;
-    int first = socket_peek(guest->transport.fd);
-    if (first < 0) {
-        leave(guest, NULL); // It disconnected without sending anything.
-        return;
-    }
-    if (first != TLS_HELLO) {
-        refuse_plain(guest);
-        return;
-    }
-    if (!has_waited && await_hello(guest)) return;
-    if (greeter->begun_count == AT_ONCE) {
-        guest->waits = true;
-        greeter->waiting_count++;
-        transport_watch_input(&guest->transport, false);
+    set_state(guest, GUEST_SHAKES_HANDS);
+    // Clients that time out connect again. Answering their old hellos would keep the queue long.
+    if (!TAILQ_EMPTY(&greeter->queue) && socket_has_hung_up(guest->transport.fd)) {
+        log_refusal(guest, "the peer closed the connection during the handshake");
+        leave(guest, NULL);
         return;
     }
     struct tls_context *context =
@@ -138,46 +154,62 @@ static void begin(struct guest *guest, bool has_waited) {
     }
     transport_secure_take(&guest->transport, tls_stream_accept(context, guest->transport.fd));
     tls_context_unref(context);
-    guest->has_begun = true;
-    guest->begun_ms = clock_monotonic_ms();
-    greeter->begun_count++;
+    guest->since_ms = clock_monotonic_ms();
     shake_hands(guest);
+}
+
+static bool may_begin(const struct greeter *greeter) {
+    if (TAILQ_EMPTY(&greeter->queue)) return false;
+    size_t bound = ledger_bound(LEDGER_CLIENTS);
+    return bound == 0 || greeter->shaking_count < CONCURRENT_MIN ||
+           greeter->shaking_count < bound / 2 / HANDSHAKE_BYTES;
+}
+
+/* Begins only a few handshakes in an event-loop iteration, so that those in progress finish first. */
+static void serve_queue(void *arg) {
+    struct greeter *greeter = arg;
+    for (int i = 0; i < BEGINS_AN_ITERATION && may_begin(greeter); i++)
+        begin(TAILQ_FIRST(&greeter->queue));
+    if (may_begin(greeter)) loop_wake(greeter->loop);
 }
 
 static void on_ready(struct ev_loop *ev, ev_io *watcher, int events) {
     (void)ev;
     (void)events;
     struct guest *guest = watcher->data;
-    if (guest->has_begun) {
+    if (guest->state == GUEST_SHAKES_HANDS) {
         shake_hands(guest);
     } else {
-        begin(guest, false);
+        check_hello(guest);
     }
 }
 
-/* Handshakes that take too long are ended if other clients wait. */
+/* Bytes that have arrived still count: it may be this thread that is late. */
+static void time_out(struct guest *guest) {
+    const int fd = guest->transport.fd;
+    if (guest->state == GUEST_SHAKES_HANDS) {
+        if (!shake_hands(guest)) return;
+        log_refusal(guest, "the peer takes too long");
+    } else {
+        int unread = (int)socket_unread_bytes(fd);
+        if (unread > 0 && unread >= guest->awaited_bytes) return;
+        log_refusal(guest, "the client takes too long");
+        socket_discard(fd, guest->awaited_bytes);
+    }
+    leave(guest, NULL);
+}
+
 static void on_tick(void *arg) {
     struct greeter *greeter = arg;
     uint64_t now_ms = clock_monotonic_ms();
+    uint32_t others = greeter->guest_count - 1;
     struct guest *next = NULL;
-    for (struct guest *guest = greeter->first; guest != NULL; guest = next) {
-        next = guest->next;
-        bool is_crowded = greeter->waiting_count > 0 && guest->has_begun;
-        bool is_late = is_crowded ? now_ms - guest->begun_ms > CROWDED_MAX_MS
-                                  : now_ms - guest->since_ms > greeter->handshake_max_ms;
-        // While its bytes are here, or others go first, it is not the client that takes long.
-        bool is_slow = !guest->waits && is_late &&
-                       (guest->awaited_bytes != 0 || socket_peek(guest->transport.fd) < 0);
-        if (is_slow) {
-            log_refusal(guest, "the client takes too long");
-            socket_discard(guest->transport.fd, guest->awaited_bytes);
-            leave(guest, NULL);
-        } else if (guest->waits && greeter->begun_count < AT_ONCE) {
-            guest->waits = false;
-            greeter->waiting_count--;
-            guest->since_ms = now_ms;
-            begin(guest, true);
-        }
+    for (struct guest *guest = TAILQ_FIRST(&greeter->guests); guest != NULL; guest = next) {
+        next = TAILQ_NEXT(guest, link);
+        if (others > guest->most_others) guest->most_others = others;
+        uint64_t max_ms =
+            greeter->handshake_max_ms + (uint64_t)guest->most_others * GRACE_PER_GUEST_MS;
+        if (guest->state != GUEST_QUEUED && now_ms - guest->since_ms > max_ms) time_out(guest);
     }
 }
 
@@ -186,11 +218,9 @@ static void on_tick(void *arg) {
 static void arrive(void *arg) {
     struct guest *guest = arg;
     struct greeter *greeter = guest->greeter;
-    if (greeter->first == NULL) loop_timer_start(greeter->tick, TICK_MS, TICK_MS);
+    if (greeter->guest_count++ == 0) loop_timer_start(greeter->tick, TICK_MS, TICK_MS);
     guest->since_ms = clock_monotonic_ms();
-    guest->link = greeter->end;
-    *greeter->end = guest;
-    greeter->end = &guest->next;
+    TAILQ_INSERT_TAIL(&greeter->guests, guest, link);
     transport_watch_input(&guest->transport, true);
 }
 
@@ -222,7 +252,8 @@ static struct greeter *create(const char *thread_name, uint64_t handshake_max_ms
     struct greeter *greeter = mem_alloc_zero(sizeof(*greeter));
     greeter->handshake_max_ms = handshake_max_ms;
     greeter->niceness = niceness;
-    greeter->end = &greeter->first;
+    TAILQ_INIT(&greeter->guests);
+    TAILQ_INIT(&greeter->queue);
     pthread_mutex_init(&greeter->greetings_lock, NULL);
     greeter->loop = loop_create(thread_name, NULL);
     greeter->tick = loop_timer_create(greeter->loop, on_tick, greeter);
@@ -233,6 +264,7 @@ struct greeter *greeter_create(const struct tls_options *options, greeter_contex
     struct greeter *greeter = create("handshakes", options->handshake_timeout_s * 1000, NICENESS);
     greeter->certificates = options->certificates;
     greeter->context_for = context_for;
+    loop_before_sleep(greeter->loop, serve_queue, greeter);
     return greeter;
 }
 
@@ -253,8 +285,8 @@ void greeter_destroy(struct greeter *greeter) {
     loop_join(greeter->loop);
     greeter->is_ending = true;
     loop_run_posted(greeter->loop); // Takes in the clients that came last.
-    while (greeter->first != NULL)
-        leave(greeter->first, NULL);
+    while (!TAILQ_EMPTY(&greeter->guests))
+        leave(TAILQ_FIRST(&greeter->guests), NULL);
     loop_timer_destroy(greeter->tick);
     loop_destroy(greeter->loop);
     pthread_mutex_destroy(&greeter->greetings_lock);
@@ -319,8 +351,7 @@ static void drop(void *arg) {
 static void arrive_at_once(void *arg) {
     struct guest *guest = arg;
     arrive(guest);
-    guest->has_begun = true;
-    guest->greeter->begun_count++;
+    set_state(guest, GUEST_SHAKES_HANDS);
     shake_hands(guest);
 }
 

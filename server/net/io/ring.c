@@ -4,7 +4,6 @@
 #include <liburing.h>
 #include <poll.h>
 #include <pthread.h>
-#include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/queue.h>
 
@@ -15,6 +14,7 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/syscall_filter.h"
+#include "server/net/io/poller.h"
 #include "server/net/io/socket.h"
 
 enum {
@@ -251,20 +251,9 @@ static void prepare_cancel(struct ring *ring, uint64_t target, int flags) {
     submission->user_data = OPERATION_CANCEL;
 }
 
-/* libev shows the descriptor of a loop only to a watcher that embeds the loop. It may replace the
- * descriptor at any time. */
-static int epoll_of(struct ev_loop *ev) {
-    ev_embed embed;
-    ev_embed_init(&embed, NULL, ev);
-    ev_embed_start(ev, &embed);
-    int fd = embed.io.fd;
-    ev_embed_stop(ev, &embed);
-    return fd;
-}
-
 static void prepare_poll(struct ring *ring) {
     struct io_uring_sqe *submission = io_uring_get_sqe(&ring->uring);
-    io_uring_prep_poll_add(submission, epoll_of(ring->ev), POLLIN);
+    io_uring_prep_poll_add(submission, poller_fd(ring->ev), POLLIN);
     submission->user_data = OPERATION_POLL;
     ring->is_polling = true;
 }
@@ -448,11 +437,6 @@ void ring_socket_destroy(struct ring_socket *socket) {
 void ring_socket_set_joined(struct ring_socket *socket, bool is_joined) {
     socket->is_joined = is_joined;
     add_chore(socket);
-}
-
-void ring_socket_leave_epoll(const struct ring_socket *socket) {
-    // If that fails, it was not there.
-    (void)epoll_ctl(epoll_of(socket->ring->ev), EPOLL_CTL_DEL, socket->fd, NULL);
 }
 
 bool ring_socket_is_joined(const struct ring_socket *socket) {

@@ -57,9 +57,6 @@ struct ring_socket *ring_socket_create(struct ring *ring, int fd, void (*notify)
 void ring_socket_destroy(struct ring_socket *socket);
 
 void ring_socket_set_joined(struct ring_socket *socket, bool is_joined);
-/* Takes the descriptor out of the loop's epoll; no watcher has it. libev does that only after an event,
- * and the ring receives before there is one. Set the watchers anew before their next start. */
-void ring_socket_leave_epoll(const struct ring_socket *socket);
 bool ring_socket_is_joined(const struct ring_socket *socket);
 
 /* As recv on a non-blocking socket. */

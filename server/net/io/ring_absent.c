@@ -42,9 +42,6 @@ void ring_socket_destroy(struct ring_socket *socket UNUSED) {
 void ring_socket_set_joined(struct ring_socket *socket UNUSED, bool is_joined UNUSED) {
 }
 
-void ring_socket_leave_epoll(const struct ring_socket *socket UNUSED) {
-}
-
 bool ring_socket_is_joined(const struct ring_socket *socket UNUSED) {
     abort();
 }

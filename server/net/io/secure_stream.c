@@ -4,7 +4,7 @@
  * writable, and vice versa, so a watcher waits for the event that the stream asks for. Input may
  * already be decrypted in the process, and then the socket has no event for it: a timer calls the
  * reader in the next turn of the loop, so that other connections are served in between. And an
- * encrypted record must be sent unchanged: if the socket is full, its plain text is kept here and
+ * encrypted record must be sent unchanged: if the socket is full, the stream keeps it, and it
  * counts as written.
  */
 #include <string.h>
@@ -16,11 +16,7 @@
 
 struct secure_stream {
     struct tls_stream *tls;
-    ev_timer timer; /* During the handshake its time limit, later the timer for decrypted input. */
-    bool is_late;
-    bool is_shaking;
-    uint8_t *unsent; /* Plain text while a record waits for the socket; otherwise NULL. */
-    size_t unsent_len;
+    ev_timer timer; /* Calls the reader for decrypted input. */
     /* For the log: when the peer has closed the socket its address can't be read any more. */
     char peer[56];
 };
@@ -28,19 +24,7 @@ struct secure_stream {
 static void on_timer(struct ev_loop *ev, ev_timer *watcher, int events) {
     (void)events;
     struct transport *transport = watcher->data;
-    if (transport->secure->is_shaking) transport->secure->is_late = true;
-    if (transport->wants_input) {
-        ev_feed_event(ev, &transport->reader, EV_READ);
-    } else if (transport->secure->is_shaking) {
-        ev_feed_event(ev, &transport->writer, EV_WRITE);
-    }
-}
-
-static void set_timer(struct transport *transport, double after_s) {
-    ev_timer *timer = &transport->secure->timer;
-    if (ev_is_active(timer)) ev_timer_stop(transport->ev, timer);
-    ev_timer_set(timer, after_s, 0);
-    ev_timer_start(transport->ev, timer);
+    if (transport->wants_input) ev_feed_event(ev, &transport->reader, EV_READ);
 }
 
 void transport_secure_take(struct transport *transport, struct tls_stream *stream) {
@@ -56,7 +40,6 @@ struct tls_stream *transport_detach_tls(struct transport *transport) {
     struct secure_stream *secure = transport->secure;
     struct tls_stream *stream = secure->tls;
     ev_timer_stop(transport->ev, &secure->timer);
-    ledger_free(LEDGER_CLIENTS, secure->unsent);
     ledger_free(LEDGER_CLIENTS, secure);
     transport->secure = NULL;
     return stream;
@@ -102,20 +85,10 @@ static int failure(const struct transport *transport) {
 
 /* -- handshake -- */
 
-enum tls_progress secure_shake_hands(struct transport *transport, double max_s) {
+enum tls_progress secure_shake_hands(struct transport *transport) {
     struct secure_stream *secure = transport->secure;
-    if (!secure->is_shaking) set_timer(transport, max_s);
-    secure->is_shaking = true;
     enum tls_progress progress = tls_stream_handshake(secure->tls);
-    bool is_over = progress != TLS_WANTS_READ && progress != TLS_WANTS_WRITE;
-    if (!is_over && secure->is_late) {
-        report_refusal(transport, "the peer takes too long");
-        return TLS_FAILED;
-    }
-    if (!is_over) return progress;
-    ev_timer_stop(transport->ev, &secure->timer);
-    secure->is_shaking = false;
-    if (progress == TLS_DONE) return progress;
+    if (progress != TLS_CLOSED && progress != TLS_FAILED) return progress;
     report_refusal(transport, tls_stream_error(secure->tls));
     return TLS_FAILED;
 }
@@ -124,7 +97,9 @@ enum tls_progress secure_shake_hands(struct transport *transport, double max_s) 
 
 void secure_recall_input(struct transport *transport) {
     struct secure_stream *secure = transport->secure;
-    if (!secure->is_shaking && tls_stream_has_input(secure->tls)) set_timer(transport, 0);
+    if (LIKELY(!tls_stream_has_input(secure->tls)) || ev_is_active(&secure->timer)) return;
+    ev_timer_set(&secure->timer, 0, 0);
+    ev_timer_start(transport->ev, &secure->timer);
 }
 
 ssize_t secure_read(struct transport *transport, void *out, size_t cap) {
@@ -133,7 +108,7 @@ ssize_t secure_read(struct transport *transport, void *out, size_t cap) {
     enum tls_progress progress = tls_stream_read(secure->tls, out, cap, &len);
     wait_for(transport, &transport->reader, progress == TLS_WANTS_WRITE ? EV_WRITE : EV_READ);
     if (progress == TLS_DONE) {
-        if (UNLIKELY(tls_stream_has_input(secure->tls))) set_timer(transport, 0);
+        secure_recall_input(transport);
         return (ssize_t)len;
     }
     const char *remark = tls_stream_take_remark(secure->tls);
@@ -146,57 +121,18 @@ ssize_t secure_read(struct transport *transport, void *out, size_t cap) {
 
 /* -- output -- */
 
-/* Writes what the socket accepts; returns how much, or -1 with errno. */
-static ssize_t write_now(struct transport *transport, struct bytes bytes) {
-    size_t len = 0;
-    enum tls_progress progress = tls_stream_write(transport->secure->tls, bytes, &len);
-    wait_for(transport, &transport->writer, progress == TLS_WANTS_READ ? EV_READ : EV_WRITE);
-    if (progress == TLS_DONE) return (ssize_t)len;
-    errno = progress == TLS_WANTS_READ || progress == TLS_WANTS_WRITE ? EAGAIN : failure(transport);
-    return -1;
-}
-
 NOINLINE bool secure_flush(struct transport *transport) {
-    struct secure_stream *secure = transport->secure;
-    while (UNLIKELY(secure->unsent_len > 0)) {
-        ssize_t sent = write_now(transport, bytes_of(secure->unsent, secure->unsent_len));
-        if (sent < 0 && errno == EAGAIN) return false;
-        if (sent < 0) sent = (ssize_t)secure->unsent_len; // The owner learns of the end by reading.
-        secure->unsent_len -= (size_t)sent;
-        memmove(secure->unsent, secure->unsent + sent, secure->unsent_len);
-        if (secure->unsent_len > 0) continue;
-        ledger_free(LEDGER_CLIENTS, secure->unsent);
-        secure->unsent = NULL;
-    }
-    return true;
-}
-
-static ssize_t secure_write(struct transport *transport, const void *data, size_t len) {
-    struct secure_stream *secure = transport->secure;
-    errno = EAGAIN;
-    if (!secure_flush(transport)) return -1;
-    ssize_t sent = write_now(transport, bytes_of(data, len));
-    if (LIKELY(sent == (ssize_t)len) || (sent < 0 && errno != EAGAIN)) return sent;
-    if (tls_stream_uses_kernel(secure->tls)) return sent; // No further output was encrypted.
-    if (sent < 0) sent = 0;
-    size_t rest = len - (size_t)sent;
-    secure->unsent_len = rest < TLS_RECORD_MAX ? rest : TLS_RECORD_MAX;
-    secure->unsent = ledger_alloc(LEDGER_CLIENTS, secure->unsent_len);
-    memcpy(secure->unsent, (const uint8_t *)data + sent, secure->unsent_len);
-    return sent + (ssize_t)secure->unsent_len;
+    // After a failure the owner learns of the end by reading.
+    return tls_stream_flush(transport->secure->tls) != TLS_WANTS_WRITE;
 }
 
 NOINLINE ssize_t secure_write_pieces(struct transport *transport, const struct iovec *pieces,
                                      int count) {
-    if (count == 1 || pieces[0].iov_len >= TLS_RECORD_MAX)
-        return secure_write(transport, pieces[0].iov_base, pieces[0].iov_len);
-    uint8_t record[TLS_RECORD_MAX];
     size_t len = 0;
-    for (int i = 0; i < count && len < sizeof(record); i++) {
-        size_t room = sizeof(record) - len;
-        size_t taken = pieces[i].iov_len < room ? pieces[i].iov_len : room;
-        memcpy(record + len, pieces[i].iov_base, taken);
-        len += taken;
-    }
-    return secure_write(transport, record, len);
+    enum tls_progress progress =
+        tls_stream_write_pieces(transport->secure->tls, pieces, count, &len);
+    wait_for(transport, &transport->writer, progress == TLS_WANTS_READ ? EV_READ : EV_WRITE);
+    if (progress == TLS_DONE) return (ssize_t)len;
+    errno = progress == TLS_WANTS_READ || progress == TLS_WANTS_WRITE ? EAGAIN : failure(transport);
+    return -1;
 }

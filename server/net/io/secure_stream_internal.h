@@ -5,7 +5,7 @@
 
 /* Sends a close notification if that needs no waiting, and frees the stream. */
 void secure_stream_destroy(struct transport *transport);
-enum tls_progress secure_shake_hands(struct transport *transport, double max_s);
+enum tls_progress secure_shake_hands(struct transport *transport);
 ssize_t secure_write_pieces(struct transport *transport, const struct iovec *pieces, int count);
 ssize_t secure_read(struct transport *transport, void *out, size_t cap);
 bool secure_flush(struct transport *transport);

@@ -49,6 +49,8 @@ ssize_t socket_send(int fd, const struct iovec *pieces, int count);
 void socket_say(int fd, const char *text);
 /* Returns the next byte without removing it; -1: there is none, and none will come. */
 int socket_peek(int fd);
+/* Whether the peer has ended its stream, even if bytes before the end are unread. */
+bool socket_has_hung_up(int fd);
 /* Bytes that were written and that the peer has not taken yet. */
 uint32_t socket_send_queue_bytes(int fd);
 /* Copies up to `cap` bytes without removing them. Returns how many have arrived in all. */

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <unistd.h>
 
+#include "server/net/io/poller.h"
 #include "server/net/io/ring.h"
 #include "server/net/io/secure_stream_internal.h"
 #include "server/net/io/socket.h"
@@ -118,15 +119,15 @@ void transport_use_ring(struct transport *transport, struct ring *ring) {
     transport_watch_input(transport, transport->wants_input);
     if (!joins || ev_is_active(&transport->writer)) return;
     // Otherwise epoll would be told of each request, and would look at the socket in each turn.
-    ring_socket_leave_epoll(transport->ring_socket);
+    poller_remove(transport->ev, transport->fd);
     ev_io_set(&transport->reader, transport->fd, EV_READ);
     ev_io_set(&transport->writer, transport->fd, EV_WRITE);
 }
 
 /* -- TLS -- */
 
-enum tls_progress transport_shake_hands(struct transport *transport, double max_s) {
-    enum tls_progress progress = secure_shake_hands(transport, max_s);
+enum tls_progress transport_shake_hands(struct transport *transport) {
+    enum tls_progress progress = secure_shake_hands(transport);
     transport_watch_input(transport, progress == TLS_WANTS_READ);
     transport_watch_output(transport, progress == TLS_WANTS_WRITE);
     return progress;

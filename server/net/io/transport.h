@@ -55,8 +55,8 @@ void transport_shutdown(struct transport *transport);
 
 /* Does the next step of the handshake, and watches for the event that it needs. Call it again when
  * a watcher calls, until it returns TLS_DONE (nothing is watched then) or TLS_FAILED, which is
- * logged with the peer's address. It also fails if the peer takes longer than `max_s`. */
-MUST_USE enum tls_progress transport_shake_hands(struct transport *transport, double max_s);
+ * logged with the peer's address. */
+MUST_USE enum tls_progress transport_shake_hands(struct transport *transport);
 /* The stream, to query facts about the peer; NULL: the transport is not encrypted. */
 const struct tls_stream *transport_tls(const struct transport *transport);
 /* Moves the stream out, to another transport with the same socket. */
@@ -71,8 +71,7 @@ bool transport_uses_ring(const struct transport *transport);
  * it is worth another attempt. Reading returns 0 at the end of the stream. */
 ssize_t transport_read(struct transport *transport, void *out, size_t cap);
 ssize_t transport_write(struct transport *transport, const void *data, size_t len);
-/* Writes from several places, in this order: as much as fits into one record, if the transport is
- * encrypted. */
+/* Writes from several places, in this order. */
 ssize_t transport_write_pieces(struct transport *transport, const struct iovec *pieces, int count);
 
 /* Whether input is watched and some has arrived. One system call. */

@@ -372,24 +372,26 @@ def test_a_handshake_has_as_long_as_the_operator_says(lab):
 
 
 def test_who_never_ends_the_handshake_is_closed(lab):
-    """While others wait: here they are more than may shake hands at once."""
+    node = secure_node(lab, **{'tls-handshake-timeout': 1})
+    hello = client_hello()
+    with socket.create_connection(('127.0.0.1', node.tls_port), 60) as slow, slow.makefile('rb') as answer:
+        slow.sendall(hello)
+        assert answer.read().startswith(b'\x16')
+    log_has(node, 'the peer takes too long')
+
+
+def test_no_handshake_is_given_up_for_another(lab):
     node = secure_node(lab, **{'tls-handshake-timeout': 3600})
     hello = client_hello()
-    crowd = [socket.create_connection(('127.0.0.1', node.tls_port), 60) for _ in range(520)]
-    try:
-        time.sleep(1.1)  # The second that each of them has begins with its handshake, not with its connection.
-        begin = time.monotonic()
+    with contextlib.ExitStack() as stack:
+        crowd = [stack.enter_context(socket.create_connection(('127.0.0.1', node.tls_port), 60)) for _ in range(520)]
         for each in crowd:
             each.sendall(hello)
         # Each answer has a wait of its own: the thread of the handshakes is slow on a busy machine.
         assert [each.recv(1) for each in crowd] == [b'\x16'] * len(crowd)
-        assert time.monotonic() - begin >= 1
         with Encrypted(node.tls_port, timeout=60) as connection:
             assert connection.call('PING') == b'PONG'
-        log_has(node, 'the client takes too long')
-    finally:
-        for each in crowd:
-            each.close()
+        assert 'no handshake' not in node.log_text()
 
 
 def test_who_has_not_said_hello_in_full_takes_no_place(lab):
