@@ -3,7 +3,7 @@
 
 Checks what the compiler does not: that includes point down the floors of docs/internals/architecture.md, that internal headers
 stay in their folder, that libraries of others are included where they belong, that only the transport calls recv and
-send, that one place calls the handlers of commands,
+send, that one place calls the handlers of commands, that only server/base/pressure uses the ledger's bounds,
 that a source file includes its own header first, that headers have `#pragma once`, that tests/limits.tsv names
 a test for each row of docs/reference/limits.md, that the pages and data that a comment or a page names are there, that the
 static libraries of FOLDER (default: the first of build, build-test that is there) have no writable data outside the
@@ -127,6 +127,12 @@ SOCKET_FILES = ('server/net/io/ring.c', 'server/net/io/transport.c', 'server/net
 HANDLER_CALL = re.compile(r'(->|\.)handler\)?\(')
 HANDLER_CALLER = 'server/dispatch/execution/invoke_internal.h'
 
+BOUND_CALL = re.compile(r'\bledger_\w*(bound|headroom)\(')
+BOUND_FILES = ('server/base/ledger.c', 'server/base/ledger.h', 'server/base/pressure/pressure.c',
+               'server/net/io/greeter_test.c')
+PRESSURE_CORE = re.compile(r'server/base/pressure/(rules|brake)\.[ch]')
+CORE_HEADERS = re.compile(r'(std(atomic|bool|int)|server/base/(check|ledger|minmax|pressure/(rules|brake)))\.h')
+
 # Writable data that may exist: (library, symbol) -> why. A static of a function has a number behind a dot.
 WRITABLE = {
     ('base', 'malloc_conf'): 'the allocator reads its settings there',
@@ -134,7 +140,9 @@ WRITABLE = {
     ('base', 'this_thread'): 'what the calling thread has charged to each account of the ledger',
     ('base', 'shared_arenas'): 'which arenas of the allocator loaders and workers share',
     ('base', 'arena_stay'): 'how long the calling thread stays in its arena',
-    ('base', 'kernel'): 'what the kernel holds for the process, beside the accounts of the ledger',
+    ('base', 'process'): 'the memory limit and what is known of its use: like the ledger, there is one a process',
+    ('base', 'pressure_word'): 'the level of that memory, which each command reads',
+    ('base', 'watch'): 'what the command of the calling thread has asked for, for assertions',
     ('base', 'bounds'): 'the bounds of the accounts: like the allocator, the ledger is one a process',
     ('base', 'own_bytes'): 'counters of the calling thread, where the allocator has none',
     ('base', 'crc16_table'): 'filled once, before its first use',
@@ -522,12 +530,27 @@ def check_handler_calls():
     return [(path, number, text) for path, number in calls or [(HANDLER_CALLER, 0)]]
 
 
+def check_pressure() -> list[tuple[str, int, str]]:
+    """Only the pressure module uses the ledger's bounds, and its core includes nothing that does IO."""
+    problems = []
+    for path in text_files():
+        if not re.fullmatch(r'server/.*\.[ch]', path) or path in BOUND_FILES:
+            continue
+        with open(os.path.join(ROOT, path), encoding='utf-8') as source:
+            for number, line in enumerate(source, 1):
+                if BOUND_CALL.search(line):
+                    problems.append((path, number, 'asks the ledger for a bound: use server/base/pressure/pressure.h'))
+                if PRESSURE_CORE.fullmatch(path) and (found := INCLUDE.match(line)) and not CORE_HEADERS.fullmatch(found[2]):
+                    problems.append((path, number, 'the core of server/base/pressure does no IO'))
+    return problems
+
+
 def main():
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument('--build', help='build folder whose libraries are looked at')
     options = arguments.parse_args()
     problems, files = check_sources()
-    problems += check_bounds() + check_references() + check_contracts() + check_handler_calls()
+    problems += check_bounds() + check_references() + check_contracts() + check_handler_calls() + check_pressure()
     build = options.build or next((b for b in ('build', 'build-test') if os.path.isdir(os.path.join(ROOT, b))), None)
     libraries = 0
     if build and os.path.isdir(os.path.join(ROOT, build)):

@@ -4,6 +4,7 @@
 #include "server/admin/admin_internal.h"
 #include "server/aof/aof.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/compression/compression.h"
 #include "server/observe/memory_figures.h"
 #include "server/script/script.h"
@@ -138,7 +139,7 @@ static const char *const account_advice[LEDGER_ACCOUNT_COUNT] = {
 static void advise_on_accounts(const struct memory_figures *memory, struct buffer *out) {
     for (int i = LEDGER_DATA + 1; i < LEDGER_ACCOUNT_COUNT; i++) {
         uint64_t bytes = memory->accounts[i];
-        uint64_t bound = ledger_bound(i);
+        uint64_t bound = pressure_share(i);
         bool is_near_bound = bound != 0 && bytes > bound / 2;
         if (!is_near_bound && (bytes < LITTLE_BYTES || bytes < memory->accounts[LEDGER_DATA] / 2))
             continue;

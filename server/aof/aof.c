@@ -95,7 +95,7 @@ static enum status convert_first_base(struct aof *aof, int *file) {
         snapshot_write_base(aof->made_of.modules->snapshotter, gather_first_base, &rdb);
     if (status == STATUS_OK) status = aof_conversion_push(conversion, buffer_view(&rdb));
     aof_conversion_end(conversion, status);
-    if (status == STATUS_OK) status = aof_conversion_run(conversion, 0);
+    if (status == STATUS_OK) status = aof_conversion_run(conversion);
     aof_conversion_destroy(conversion);
     buffer_deinit(&rdb);
     return status;

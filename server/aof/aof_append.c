@@ -13,6 +13,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/base/processor.h"
 #include "server/base/thread.h"
 
@@ -33,8 +34,7 @@ static enum aof_sync policy_of(const struct aof *aof) {
 
 /* Two buffers take turns, and each may be twice as large as its content. */
 static uint64_t unwritten_max(void) {
-    uint64_t share = ledger_bound(LEDGER_AOF) / 4;
-    return share == 0 || share > UNWRITTEN_MAX ? UNWRITTEN_MAX : share;
+    return pressure_cap(SHARE_AOF_UNWRITTEN, UNWRITTEN_MAX);
 }
 
 /* -- errors that can't be handled --
@@ -363,8 +363,8 @@ static void write_up_to(struct aof *aof, uint64_t position) {
 /* A replica goes on applying its primary's writes while the disk takes none. At the bound the log is
  * given up as after a failed fsync: aof_tick drops the buffer and starts the log anew. */
 static COLD void give_up_at_bound(struct aof *aof, uint64_t unwritten) {
-    uint64_t bound = ledger_bound(LEDGER_AOF);
-    if (bound == 0 || unwritten < bound / 2 || atomic_load(&aof->has_sync_error) ||
+    if (unwritten < pressure_cap(SHARE_AOF_GIVE_UP, UINT64_MAX) ||
+        atomic_load(&aof->has_sync_error) ||
         (dispatcher_admission(aof->dispatcher) & ADMISSION_REPLICA) == 0)
         return;
     if (atomic_exchange(&aof->has_sync_error, true)) return;

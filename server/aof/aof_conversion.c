@@ -7,7 +7,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
-#include "server/base/memory_limit.h"
+#include "server/base/pressure/pressure.h"
 #include "server/rdb/rdb_commands.h"
 
 enum { BETWEEN_BYTES_MAX = 4 << 20, VALUE_BYTES_MIN = 1 << 20 };
@@ -51,7 +51,8 @@ void aof_conversion_destroy(struct aof_conversion *conversion) {
 
 enum status aof_conversion_push(struct aof_conversion *conversion, struct bytes bytes) {
     pthread_mutex_lock(&conversion->lock);
-    while (conversion->between.len >= BETWEEN_BYTES_MAX && !conversion->has_failed)
+    while (conversion->between.len >= pressure_cap(SHARE_AOF_UNWRITTEN, BETWEEN_BYTES_MAX) &&
+           !conversion->has_failed)
         pthread_cond_wait(&conversion->changed, &conversion->lock);
     bool has_failed = conversion->has_failed;
     if (!has_failed) buffer_append_bytes(&conversion->between, bytes);
@@ -108,13 +109,13 @@ static enum status write_stamp(const struct aof_conversion *conversion) {
     return status;
 }
 
-enum status aof_conversion_run(struct aof_conversion *conversion, uint64_t memory_max_bytes) {
+enum status aof_conversion_run(struct aof_conversion *conversion) {
     struct rdb_reader reader;
     rdb_reader_init(&reader, (struct rdb_source){fill, conversion});
-    if (memory_max_bytes != 0) {
+    uint64_t headroom = pressure_headroom(PRESSURE_FINISH, 0);
+    if (headroom != UINT64_MAX) {
         // A module's value is held twice: as it is read, and as a payload.
-        uint64_t used = memory_limit_usage();
-        uint64_t half = used < memory_max_bytes ? (memory_max_bytes - used) / 2 : 0;
+        uint64_t half = headroom / 2;
         reader.string_max_bytes = half > VALUE_BYTES_MIN ? half : VALUE_BYTES_MIN;
     }
     enum status status = write_stamp(conversion);

@@ -185,8 +185,8 @@ enum status aof_conversion_push(struct aof_conversion *conversion, struct bytes 
 void aof_conversion_end(struct aof_conversion *conversion, enum status status);
 
 /* Converts on the caller's thread until the end. Failures are logged. STATUS_TOO_BIG: a value does not
- * fit into `memory_max_bytes` (0: no limit) beside the data. */
-enum status aof_conversion_run(struct aof_conversion *conversion, uint64_t memory_max_bytes);
+ * fit into the memory limit beside the data. */
+enum status aof_conversion_run(struct aof_conversion *conversion);
 
 /* -- aof_append.c -- */
 

@@ -13,9 +13,11 @@
 #include "server/base/mem.h"
 #include "server/base/memory_limit.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
 #include "server/base/words.h"
 #include "server/dispatch/replay/origin.h"
 #include "server/dispatch/replay/replay.h"
+#include "server/dispatch/session/transaction.h"
 #include "server/keyspace/labels.h"
 #include "server/rdb/rdb_dialect.h"
 #include "server/rdb/rdb_unreadable.h"
@@ -46,6 +48,7 @@ struct load {
     uint64_t commands;
     size_t compressed_bytes;       /* The data's size after its last compression. */
     int64_t checked_bytes;         /* mem_thread_bytes when the process was last measured. */
+    uint64_t unchecked_bytes;      /* Arguments since then. */
     uint64_t module_commands;      /* Those that were left out. */
     struct aof_position annotated; /* The last one, also if commands follow it. */
     uint64_t named_at;             /* The place in this file that aof->end_offset belongs to. */
@@ -379,19 +382,33 @@ static enum status refuse_size(const struct load *load, uint64_t needed) {
     log_warning(
         "The data of the append-only file %s does not fit into memory: it needs at least %" PRIu64
         " bytes. The memory limit is %" PRIu64 " bytes",
-        load->name, needed, load->aof->made_of.modules->settings.types->memory.container_bytes);
+        load->name, needed, load->aof->made_of.modules->settings.types->memory.max.whole_bytes);
     return STATUS_NO_MEMORY;
 }
 
-/* Refuses the file before the kernel would end the process. */
-static enum status check_memory(struct load *load) {
-    enum { STEP_BYTES = 256 << 10 };
-    const struct memory_options *memory = &load->aof->made_of.modules->settings.types->memory;
-    uint64_t max = memory_load_limit(memory);
-    if (max == 0 || mem_thread_bytes() < load->checked_bytes + STEP_BYTES) return STATUS_OK;
+/* Before a command: applies the remedies of a serving process, and refuses the file if they don't help.
+ * Replaced values leave gaps, so the input counts even while the data does not grow. */
+static enum status check_memory(struct load *load, const struct aof_event *event) {
+    enum { STEP_BYTES = 256 << 10, RELIEFS_MAX = 10000 };
+    uint64_t bytes = STEP_BYTES;
+    for (size_t i = 0; i < event->argc; i++)
+        bytes += event->argv[i].len;
+    if (load->session.transaction != NULL && event->argc == 1 &&
+        bytes_equal_text_nocase(event->argv[0], "exec"))
+        bytes += transaction_value_bytes(&load->session);
+    load->unchecked_bytes += bytes - STEP_BYTES;
+    if (load->unchecked_bytes < STEP_BYTES && mem_thread_bytes() < load->checked_bytes + STEP_BYTES)
+        return STATUS_OK;
+    load->unchecked_bytes = 0;
     load->checked_bytes = mem_thread_bytes();
-    uint64_t needed = memory_limit_usage_with(0, max);
-    return needed <= max ? STATUS_OK : refuse_size(load, needed);
+    if (pressure_fits(PRESSURE_FINISH, bytes)) return STATUS_OK;
+    const struct dispatch_hooks *hooks = dispatcher_hooks(load->aof->dispatcher);
+    bool helps = !load->is_parked;
+    pressure_expect_gaps(true);
+    for (int i = 0; helps && i < RELIEFS_MAX && !pressure_fits(PRESSURE_WORK, bytes); i++)
+        helps = hooks->relieve(hooks->make_room_state, load->worker);
+    return pressure_fits(PRESSURE_FINISH, bytes) ? STATUS_OK
+                                                 : refuse_size(load, memory_limit_usage() + bytes);
 }
 
 static void note_failure(void *arg, const struct replay_failure *failure) {
@@ -427,9 +444,10 @@ static enum status run_events(struct load *load, struct aof_reader *reader,
         *out_kind = aof_reader_next(reader, &event);
         if (*out_kind == AOF_EVENT_ANNOTATION)
             status = read_annotation(load, event.text, aof_reader_valid_bytes(reader));
-        if (*out_kind == AOF_EVENT_COMMAND) status = run_command(load, &event);
-        if (*out_kind == AOF_EVENT_COMMAND && status == STATUS_OK) status = run_many(load, reader);
-        if (status == STATUS_OK) status = check_memory(load);
+        if (*out_kind != AOF_EVENT_COMMAND) continue;
+        status = check_memory(load, &event);
+        if (status == STATUS_OK) status = run_command(load, &event);
+        if (status == STATUS_OK) status = run_many(load, reader);
     } while (*out_kind > AOF_EVENT_BROKEN && status == STATUS_OK);
     return status;
 }
@@ -470,7 +488,11 @@ static enum status run_file(struct load *load, struct aof_reader *reader) {
         if (status != STATUS_OK) return status;
         snapshot_share_arenas(load->aof->made_of.modules->snapshotter, load->end - left);
         dispatch_batch_begin(load->worker);
+        uint64_t commands = load->commands;
         status = run_events(load, reader, &kind);
+        // One command may be larger than the memory.
+        if (status == STATUS_OK && load->commands == commands)
+            status = check_memory(load, &(struct aof_event){0});
         if (status != STATUS_OK) return status;
         compress_if_grown(load, left > 0 ? load->compressed_bytes / GROWTH_SHARE : 0);
     }

@@ -42,7 +42,6 @@ struct aof_rewrite {
     int increment;
     int base;                       /* -1: none. */
     char temporary[NAME_MAX_BYTES]; /* Temporary name of the base. */
-    uint64_t memory_max_bytes;
     size_t unsynced_bytes;
     uint64_t base_bytes;
     struct snapshot_pass *pass;
@@ -335,8 +334,7 @@ static void rewrite_destroy(struct aof_rewrite *rewrite) {
 
 static enum status wait_for_pass(struct aof_rewrite *rewrite) {
     enum status converted = STATUS_OK;
-    if (rewrite->conversion != NULL)
-        converted = aof_conversion_run(rewrite->conversion, rewrite->memory_max_bytes);
+    if (rewrite->conversion != NULL) converted = aof_conversion_run(rewrite->conversion);
     pthread_mutex_lock(&rewrite->lock);
     while (!rewrite->is_done)
         pthread_cond_wait(&rewrite->changed, &rewrite->lock);
@@ -383,7 +381,6 @@ static struct aof_rewrite *rewrite_create(struct aof *aof, enum kind kind) {
     rewrite->is_needed = kind == REWRITE_FIRST && aof->needs_base;
     rewrite->is_from_dump = aof->is_copying_dump;
     rewrite->increment = rewrite->base = -1;
-    rewrite->memory_max_bytes = memory_load_limit(&aof->made_of.modules->settings.types->memory);
     rewrite->format =
         aof->options->has_rdb_base || aof->needs_rdb_base ? AOF_BASE_RDB : AOF_BASE_COMMANDS;
     if (rewrite->format == AOF_BASE_COMMANDS)

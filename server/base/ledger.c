@@ -10,7 +10,6 @@
 #include "server/base/mem.h"
 #include "server/base/mem_internal.h"
 #include "server/base/mem_reuse.h"
-#include "server/base/memory_limit.h"
 #include "server/base/processor.h"
 
 /* A crash report may read the ledger of a thread that has stopped in the middle of a change. */
@@ -37,14 +36,8 @@ static struct {
     int64_t ended[LEDGER_ACCOUNT_COUNT]; /* The shares of threads that are gone. */
 } counted = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
-enum { PROCESS = LEDGER_ACCOUNT_COUNT }; /* Its bound follows those of the accounts. */
-static _Atomic size_t bounds[PROCESS + 1];
+static _Atomic size_t bounds[LEDGER_ACCOUNT_COUNT];
 static _Thread_local struct thread_ledger this_thread;
-
-static struct {
-    _Atomic size_t socket_bytes;
-    _Atomic size_t reported_bytes;
-} kernel CACHE_ALIGNED;
 
 #define LOAD(field) atomic_load_explicit(&(field), memory_order_acquire)
 #define STORE(field, value) atomic_store_explicit(&(field), (value), memory_order_release)
@@ -314,46 +307,4 @@ size_t ledger_bound(enum ledger_account account) {
 
 void ledger_set_bound(enum ledger_account account, size_t bytes) {
     atomic_store_explicit(&bounds[account], bytes, memory_order_relaxed);
-}
-
-static size_t room_below(size_t bound) {
-    // A block that another thread has just allocated is not resident yet.
-    size_t used = mem_used_bytes();
-    size_t resident = memory_limit_usage();
-    if (resident > used) used = resident;
-    used += ledger_kernel_bytes();
-    return bound > used ? bound - used : 0;
-}
-
-size_t ledger_headroom(size_t wanted_bytes) {
-    size_t bound = atomic_load_explicit(&bounds[PROCESS], memory_order_relaxed);
-    if (bound == 0) return SIZE_MAX;
-    size_t room = room_below(bound);
-    if (room >= wanted_bytes) return room;
-    mem_purge();
-    return room_below(bound);
-}
-
-void ledger_set_process_bound(size_t bytes) {
-    atomic_store_explicit(&bounds[PROCESS], bytes, memory_order_relaxed);
-}
-
-/* -- the kernel -- */
-
-void ledger_add_socket_bytes(int64_t change) {
-    atomic_fetch_add_explicit(&kernel.socket_bytes, (size_t)change, memory_order_relaxed);
-}
-
-size_t ledger_socket_bytes(void) {
-    return LOAD(kernel.socket_bytes);
-}
-
-void ledger_set_kernel_bytes(size_t bytes) {
-    STORE(kernel.reported_bytes, bytes);
-}
-
-size_t ledger_kernel_bytes(void) {
-    size_t sockets = LOAD(kernel.socket_bytes);
-    size_t reported = LOAD(kernel.reported_bytes);
-    return sockets > reported ? sockets : reported;
 }

@@ -86,23 +86,7 @@ const char *ledger_account_name(enum ledger_account account); /* As in INFO: "sl
 
 /* -- bounds -- */
 
-/* The bytes that the account may hold, so that the process stays within its memory limit. 0: only
- * the account's own options limit it. The account's owner enforces the bound. One atomic load. */
+/* The bytes that the account may hold; 0: only its own options limit it. For base/pressure alone:
+ * the account's owner calls pressure_share. */
 size_t ledger_bound(enum ledger_account account);
 void ledger_set_bound(enum ledger_account account, size_t bytes);
-
-/* The headroom: the bytes that the process as a whole may still take, whatever the accounts' bounds.
- * SIZE_MAX: it has no bound. Gives free pages back to the kernel if there is less than `wanted_bytes`.
- * Asks the kernel, so it takes some microseconds. */
-size_t ledger_headroom(size_t wanted_bytes);
-void ledger_set_process_bound(size_t bytes); /* 0: none. */
-
-/* -- the kernel's memory for the process: in no account, but a container's limit counts it -- */
-
-/* Bytes that are known to wait in the sockets of clients. */
-void ledger_add_socket_bytes(int64_t change);
-size_t ledger_socket_bytes(void);
-
-/* The control group's own figure, which is complete but comes late (memory_limit_kernel_bytes). */
-void ledger_set_kernel_bytes(size_t bytes);
-size_t ledger_kernel_bytes(void); /* The larger of the two. */

@@ -14,6 +14,7 @@
 #include "server/base/check.h"
 #include "server/base/mem_internal.h"
 #include "server/base/mem_reuse.h"
+#include "server/base/mem_watch.h"
 #include "server/base/memory_limit.h"
 
 #ifdef DUNLIN_JEMALLOC
@@ -68,6 +69,12 @@ static _Thread_local struct {
 #define COUNT(counter, block) (own_bytes.counter += mem_usable_size(block))
 #endif
 
+#ifdef DUNLIN_DEBUG_ASSERTS
+#define WATCH(block, size) mem_watch_check(block, size)
+#else
+#define WATCH(block, size) ((void)0)
+#endif
+
 static NORETURN void out_of_memory(size_t size) {
     fprintf(stderr, "dunlin: out of memory: an allocation of %zu bytes failed\n", size);
     abort();
@@ -80,6 +87,7 @@ void *mem_alloc(size_t size) {
 }
 
 void *mem_alloc_zero(size_t size) {
+    WATCH(NULL, size);
     void *block = calloc(1, size);
     if (UNLIKELY(block == NULL)) out_of_memory(size);
     COUNT(allocated, block);
@@ -87,6 +95,7 @@ void *mem_alloc_zero(size_t size) {
 }
 
 void *mem_alloc_aligned(size_t size, size_t alignment) {
+    WATCH(NULL, size);
     void *block = NULL;
     if (posix_memalign(&block, alignment, size) != 0) out_of_memory(size);
     COUNT(allocated, block);
@@ -94,12 +103,14 @@ void *mem_alloc_aligned(size_t size, size_t alignment) {
 }
 
 void *mem_try_alloc(size_t size) {
+    WATCH(NULL, size);
     void *block = malloc(size);
     COUNT(allocated, block);
     return block;
 }
 
 void *mem_try_alloc_zero(size_t size) {
+    WATCH(NULL, size);
     void *block = calloc(1, size);
     COUNT(allocated, block);
     return block;
@@ -107,6 +118,7 @@ void *mem_try_alloc_zero(size_t size) {
 
 void *mem_try_realloc(void *block, size_t size) {
     if (block == NULL) return mem_try_alloc(size); // jemalloc's realloc has no fast path for this.
+    WATCH(block, size);
 #ifdef DUNLIN_JEMALLOC
     if (UNLIKELY(size > MOVE_STEP_BYTES)) return resize_large(block, size);
 #endif

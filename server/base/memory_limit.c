@@ -103,17 +103,6 @@ uint64_t memory_limit_usage(void) {
     return resident.bytes - resident.file_bytes;
 }
 
-uint64_t memory_limit_usage_with(uint64_t extra_bytes, uint64_t max_bytes) {
-    enum { PURGES_MAX = 4, REST_US = 5000 };
-    uint64_t bytes = memory_limit_usage() + extra_bytes;
-    for (int i = 0; i < PURGES_MAX && bytes > max_bytes; i++) {
-        if (i > 0) usleep(REST_US); // A purge skips an arena that another thread is purging.
-        mem_purge();
-        bytes = memory_limit_usage() + extra_bytes;
-    }
-    return bytes;
-}
-
 uint64_t memory_limit_of_machine(void) {
     return (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
 }

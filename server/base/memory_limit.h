@@ -37,8 +37,4 @@ struct resident_memory memory_limit_resident(void);
 /* The resident memory of the process that the kernel can't take back: all but pages of files. */
 uint64_t memory_limit_usage(void);
 
-/* The usage with `extra_bytes` more. If that is above `max_bytes`, free pages go back to the kernel
- * first. */
-uint64_t memory_limit_usage_with(uint64_t extra_bytes, uint64_t max_bytes);
-
 uint64_t memory_limit_of_machine(void); /* Physical memory, in bytes. */

@@ -1,77 +1,103 @@
 #include "server/base/spill_file.h"
 
+#include <errno.h>
 #include <linux/magic.h>
 #include <sys/mman.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
+#include "server/base/crc.h"
 #include "server/base/disk.h"
-#include "server/base/ledger.h"
+#include "server/base/mem.h"
+#include "server/base/minmax.h"
+#include "server/base/pressure/pressure.h"
 #include "server/base/temp_file.h"
 
-struct spill_file {
-    int fd;
-    bool has_failed;
+bool spill_file_open(struct spill_file *file, int folder) {
+    char name[TEMP_FILE_NAME_SIZE];
+    struct statfs disk;
+    *file = (struct spill_file){.fd = temp_file_create(folder, name)};
+    if (file->fd < 0) return false;
+    disk_clean_up(folder, name);
+    if (fstatfs(file->fd, &disk) != 0) return false;
+    if (disk.f_type != TMPFS_MAGIC || pressure_headroom(PRESSURE_FINISH, 0) == UINT64_MAX)
+        file->max_bytes = disk.f_bavail / 2 * (uint64_t)disk.f_bsize;
+    errno = ENOSPC;
+    return file->max_bytes > 0;
+}
+
+void spill_file_close(struct spill_file *file) {
+    if (file->fd >= 0) close(file->fd);
+    file->fd = -1;
+}
+
+static uint32_t checksum_of(const uint8_t *page) {
+    return (uint32_t)crc64(1, bytes_of(page, SPILL_PAGE_BYTES));
+}
+
+bool spill_file_write(const struct spill_file *file, struct spill_block *block,
+                      const uint8_t *data) {
+    for (size_t i = 0; i < ARRAY_COUNT(block->checksums); i++)
+        block->checksums[i] = checksum_of(data + i * SPILL_PAGE_BYTES);
+    errno = ENOSPC;
+    return block->offset + SPILL_BLOCK_BYTES <= file->max_bytes &&
+           lseek(file->fd, (off_t)block->offset, SEEK_SET) >= 0 &&
+           disk_write(file->fd, bytes_of(data, SPILL_BLOCK_BYTES), NULL);
+}
+
+bool spill_file_read(const struct spill_file *file, const struct spill_block *block, size_t from,
+                     size_t len, uint8_t *out) {
+    uint8_t pages[SPILL_BLOCK_BYTES];
+    size_t begin = from / SPILL_PAGE_BYTES * SPILL_PAGE_BYTES;
+    size_t end = (from + len + SPILL_PAGE_BYTES - 1) / SPILL_PAGE_BYTES * SPILL_PAGE_BYTES;
+    ssize_t got = TEMP_FAILURE_RETRY(
+        pread(file->fd, pages + begin, end - begin, (off_t)(block->offset + begin)));
+    if (got >= 0) errno = EIO;
+    if (got != (ssize_t)(end - begin)) return false;
+    for (size_t at = begin; at < end; at += SPILL_PAGE_BYTES) {
+        if (checksum_of(pages + at) != block->checksums[at / SPILL_PAGE_BYTES]) return false;
+    }
+    memcpy(out, pages + from, len);
+    return true;
+}
+
+struct spill_mapping {
     void *pages;
     size_t len;
-    size_t max_bytes;
-    _Atomic uint32_t *open_count;
 };
 
-/* The files of a tmpfs count as memory. */
-static bool disk_has_room(uint64_t bytes) {
-    struct statfs disk;
-    return statfs(".", &disk) == 0 && disk.f_type != TMPFS_MAGIC &&
-           disk.f_bavail / 2 * (uint64_t)disk.f_bsize >= bytes;
+static bool write_and_check(const struct spill_file *file, struct bytes bytes) {
+    size_t count = (bytes.len + SPILL_BLOCK_BYTES - 1) / SPILL_BLOCK_BYTES;
+    struct spill_block *blocks = mem_alloc(count * sizeof(*blocks));
+    uint8_t *data = mem_alloc_zero(SPILL_BLOCK_BYTES);
+    bool is_good = true;
+    for (size_t i = 0; is_good && i < count; i++) {
+        size_t at = blocks[i].offset = i * SPILL_BLOCK_BYTES;
+        memcpy(data, bytes.data + at, min_u64(bytes.len - at, SPILL_BLOCK_BYTES));
+        is_good = spill_file_write(file, &blocks[i], data);
+    }
+    is_good = is_good && disk_sync_data(file->fd);
+    for (size_t i = 0; is_good && i < count; i++)
+        is_good = spill_file_read(file, &blocks[i], 0, SPILL_BLOCK_BYTES, data);
+    mem_free(data);
+    mem_free(blocks);
+    return is_good;
 }
 
-struct spill_file *spill_file_create(size_t max_bytes, _Atomic uint32_t *open_count,
-                                     uint64_t fd_ceiling) {
-    char name[TEMP_FILE_NAME_SIZE];
-    struct spill_file *file = ledger_alloc(LEDGER_CLIENTS, sizeof(*file));
-    *file = (struct spill_file){
-        .fd = -1, .pages = MAP_FAILED, .max_bytes = max_bytes, .open_count = open_count};
-    uint32_t count = open_count == NULL ? 1 : atomic_fetch_add(open_count, 1) + 1;
-    if (!disk_has_room(count * max_bytes)) goto fail;
-    file->fd = temp_file_create(AT_FDCWD, name);
-    if (file->fd < 0) goto fail;
-    disk_clean_up(AT_FDCWD, name);
-    if ((uint64_t)file->fd >= fd_ceiling) goto fail;
-    file->pages = mmap(NULL, max_bytes, PROT_READ, MAP_SHARED, file->fd, 0);
-    if (file->pages == MAP_FAILED) goto fail;
-    return file;
-
-fail:
-    spill_file_destroy(file);
-    return NULL;
+struct spill_mapping *spill_mapping_create(struct bytes *inout_bytes) {
+    struct spill_file file;
+    void *pages = MAP_FAILED;
+    if (spill_file_open(&file, AT_FDCWD) && write_and_check(&file, *inout_bytes))
+        pages = mmap(NULL, inout_bytes->len, PROT_READ, MAP_SHARED, file.fd, 0);
+    spill_file_close(&file);
+    if (pages == MAP_FAILED) return NULL;
+    struct spill_mapping *mapping = mem_alloc(sizeof(*mapping));
+    *mapping = (struct spill_mapping){pages, inout_bytes->len};
+    inout_bytes->data = pages;
+    return mapping;
 }
 
-void spill_file_destroy(struct spill_file *file) {
-    if (file == NULL) return;
-    if (file->pages != MAP_FAILED) munmap(file->pages, file->max_bytes);
-    if (file->fd >= 0) close(file->fd);
-    if (file->open_count != NULL) atomic_fetch_sub(file->open_count, 1);
-    ledger_free(LEDGER_CLIENTS, file);
-}
-
-bool spill_file_append(struct spill_file *file, struct bytes bytes) {
-    file->has_failed = file->has_failed || bytes.len > file->max_bytes - file->len ||
-                       !disk_write(file->fd, bytes, NULL);
-    if (!file->has_failed) file->len += bytes.len;
-    return !file->has_failed;
-}
-
-bool spill_file_sync(struct spill_file *file) {
-    return disk_sync_data(file->fd);
-}
-
-void spill_file_load(const struct spill_file *file, size_t max_bytes) {
-    const volatile uint8_t *pages = file->pages;
-    size_t page_bytes = (size_t)sysconf(_SC_PAGESIZE);
-    for (size_t at = 0; at < file->len && at < max_bytes; at += page_bytes)
-        (void)pages[at]; // Unlike MADV_WILLNEED, a read waits for the page.
-}
-
-struct bytes spill_file_view(const struct spill_file *file) {
-    return bytes_of(file->pages, file->len);
+void spill_mapping_destroy(struct spill_mapping *mapping) {
+    if (mapping != NULL) munmap(mapping->pages, mapping->len);
+    mem_free(mapping);
 }

@@ -1,32 +1,38 @@
-/* A nameless file in the working folder, for bytes that should not take memory.
+/* The one way to move bytes out of memory: blocks in a nameless file.
  *
- * It is read through a mapping whose address never changes, and whose pages the kernel can drop.
- * Writing and reading may wait for the disk. One thread at a time may use it.
+ * A disk may lose a write without an error, so a block's checksums stay in memory and each read checks
+ * them. The file takes at most half of the free space. It is refused on a tmpfs under a memory limit,
+ * where it would count as memory. Calls may wait for the disk, and fail with errno.
  */
 #pragma once
-
-#include <stdatomic.h>
 
 #include "server/base/bytes.h"
 #include "server/base/compiler.h"
 
-struct spill_file;
+enum { SPILL_BLOCK_BYTES = 64 << 10, SPILL_PAGE_BYTES = 4096 };
 
-/* `open_count` (may be NULL) counts the file until it is destroyed. Returns NULL if the counted
- * files could take half of the free space, if no descriptor below `fd_ceiling` is free, or if the folder
- * is read-only or a tmpfs. */
-struct spill_file *spill_file_create(size_t max_bytes, _Atomic uint32_t *open_count,
-                                     uint64_t fd_ceiling);
-void spill_file_destroy(struct spill_file *file); /* NULL is fine. */
+struct spill_file {
+    int fd; /* -1: not open. */
+    uint64_t max_bytes;
+};
 
-/* False: the bytes would pass `max_bytes`, or the disk fails. The view is then unchanged, and so it stays. */
-MUST_USE bool spill_file_append(struct spill_file *file, struct bytes bytes);
+struct spill_block {
+    uint64_t offset;
+    uint32_t checksums[SPILL_BLOCK_BYTES / SPILL_PAGE_BYTES];
+};
 
-/* Writes the pages out, so that the kernel can drop them without delay. */
-MUST_USE bool spill_file_sync(struct spill_file *file);
+/* `folder` may be AT_FDCWD. */
+MUST_USE bool spill_file_open(struct spill_file *file, int folder);
+void spill_file_close(struct spill_file *file);
 
-/* Reads up to `max_bytes` from the start into memory. They stay there until the kernel needs the pages. */
-void spill_file_load(const struct spill_file *file, size_t max_bytes);
+/* Writes SPILL_BLOCK_BYTES at the block's offset, and sets its checksums. One thread at a time. */
+MUST_USE bool spill_file_write(const struct spill_file *file, struct spill_block *block,
+                               const uint8_t *data);
+/* Reads a part of the block. Any thread. EIO: these are not the bytes that were written. */
+MUST_USE bool spill_file_read(const struct spill_file *file, const struct spill_block *block,
+                              size_t from, size_t len, uint8_t *out);
 
-/* All that was appended. It begins at a page, and is valid until the file is destroyed. */
-struct bytes spill_file_view(const struct spill_file *file);
+/* A read-only copy of the bytes whose pages the kernel can drop, in a file of the working folder. It
+ * has been synced, read back and checked. NULL: there is no usable disk. */
+struct spill_mapping *spill_mapping_create(struct bytes *inout_bytes);
+void spill_mapping_destroy(struct spill_mapping *mapping); /* NULL is fine. */

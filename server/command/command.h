@@ -63,7 +63,8 @@ enum {
     COMMAND_OPTIONS_USE_CLOCK =
         1 << 27,              /* The same, unless it has the fewest possible arguments. */
     COMMAND_MODULE = 1 << 28, /* Redis has it in a module, and COMMAND says so. */
-
+    /* A long value stays in the buffer in which it has arrived (blob_adopt), so it needs no copy. */
+    COMMAND_ADOPTS_VALUE = 1 << 29,
 };
 
 /* ACL categories beyond those that follow from the flags (@read, @write, @fast, @slow, @admin,

@@ -5,6 +5,7 @@
 #include "server/base/clock.h"
 #include "server/base/fault_stack.h"
 #include "server/base/ledger.h"
+#include "server/base/pressure/pressure.h"
 #include "server/base/syscall_filter.h"
 #include "server/base/thread.h"
 #include "server/compression/compression_internal.h"
@@ -15,7 +16,7 @@ enum { NICER = 10 }; /* A tenth of a processor that a worker wants, too. */
 static bool may_train(struct encoder *encoder, bool is_last) {
     enum { TRAINING_BYTES = 11 << 20 };
     return encoder_is_due(encoder, is_last, clock_monotonic_ms()) &&
-           ledger_headroom(0) >= TRAINING_BYTES;
+           pressure_headroom(PRESSURE_WORK, 0) >= TRAINING_BYTES;
 }
 
 /* Values that were compressed just before the dictionary changed may be of the new kind. */

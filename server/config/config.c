@@ -284,6 +284,25 @@ static struct asked_names find_asked(const struct config *config, const struct b
     return asked;
 }
 
+void config_derive_default(struct config *config, const char *name,
+                           void (*adjust)(void *context, void *field), void *context) {
+    struct config_entry *entry = config_find(config, bytes_of_text(name));
+    ASSERT(entry != NULL);
+    entry->adjust = adjust;
+    entry->adjust_context = context;
+}
+
+static void format_in_force(const struct config *config, const struct config_entry *entry,
+                            struct buffer *out) {
+    const void *field = config_field(config, entry);
+    if (entry->adjust == NULL || entry->is_loaded || entry->is_set)
+        return value_format(entry->row, field, out);
+    void *copy = memcpy(mem_alloc(entry->row->field.size), field, entry->row->field.size);
+    entry->adjust(entry->adjust_context, copy);
+    value_format(entry->row, copy, out);
+    mem_free(copy);
+}
+
 void config_get(const struct config *config, const struct bytes *patterns, size_t count,
                 config_visit *visit, void *context) {
     struct buffer value = {0};
@@ -297,7 +316,7 @@ void config_get(const struct config *config, const struct bytes *patterns, size_
         const char *name = is_pattern(pattern) ? config->names[i].spelling
                                                : bytes_to_text(pattern, text, sizeof(text));
         buffer_clear(&value);
-        value_format(entry->row, config_field(config, entry), &value);
+        format_in_force(config, entry, &value);
         visit(context, name, buffer_view(&value));
     }
     mem_free(asked.patterns);

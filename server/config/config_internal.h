@@ -29,6 +29,8 @@ struct config_entry {
     bool is_included; /* One of them stood in an included file. */
     /* All lines that set it, for a row that can't write them itself. */
     struct buffer given;
+    void (*adjust)(void *context, void *field); /* See config_derive_default; may be NULL. */
+    void *adjust_context;
 };
 
 /* An option's name or alias. */

@@ -224,8 +224,6 @@ const struct option foreign_option_rows[] = {
     KEPT_SWITCH("forkless-infrastructure-enabled", false, false, "Snapshots never fork."),
     KEPT_WORDS("forkless-policy", fork_policies, 0, "Snapshots never fork."),
     KEPT_WORDS("bgsave-default-method", save_methods, 0, "Snapshots never fork."),
-    KEPT_SWITCH("repl-throttling-enabled", false, true,
-                "Writers are always slowed for a replica that nears its buffer limit."),
     KEPT("repl-compression", OPTION_KIND_STRING,
          "The replication stream is plain, as with any peer that lacks compression.",
          .initial_text = "no", .check = check_compression, .live = true),

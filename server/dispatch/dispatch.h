@@ -61,20 +61,6 @@ enum {
     ADMISSION_AWAITS_REPLICAS = 1 << 30,
 };
 
-/* Memory for one request, beyond the bound of the clients' account (hooks.claim_room). */
-struct room_claim {
-    uint64_t held_bytes;  /* What its client has now. */
-    uint64_t extra_bytes; /* What it needs for its next step, */
-    uint64_t later_bytes; /* and after that, as far as it is known. */
-    bool may_evict;
-};
-
-enum room_verdict {
-    ROOM_GRANTED,
-    ROOM_LATER, /* Ask again. */
-    ROOM_REFUSED,
-};
-
 enum dispatch_result {
     DISPATCH_DONE,    /* Answered. */
     DISPATCH_BLOCKED, /* session->block says why; the reply comes later. */
@@ -182,12 +168,11 @@ struct dispatch_hooks {
      * locked. `write_bytes` is the size of its arguments, or 0 for a command that adds no data.
      * False: more memory is used than may be and no key can go (upkeep/eviction.h). */
     bool (*make_room)(void *state, struct dispatch_worker *worker, uint64_t write_bytes);
-    /* For one request at a time, with nothing locked. It may yield the turn. The room is kept until
-     * the next claim, or until release_room. */
-    enum room_verdict (*claim_room)(void *state, struct dispatch_worker *worker,
-                                    const struct room_claim *claim);
-    void (*release_room)(void *state);
-    void *make_room_state; /* Of all three. */
+    /* For a worker whose client or load waits for memory: evicts and defragments for a few
+     * milliseconds. Nothing is locked, and the turn may be yielded. False: neither helps. */
+    bool (*relieve)(void *state, struct dispatch_worker *worker);
+    bool (*has_victims)(void *state); /* Whether any key may be evicted now. */
+    void *make_room_state;            /* Of all three. */
     /* For EVAL, FCALL and their variants, before they are admitted. Nothing is locked. */
     struct script_plan (*plan_script)(const struct command_modules *modules,
                                       struct dispatch_worker *worker, const struct command *row,

@@ -80,28 +80,29 @@ struct worker_clock {
 
 /* The running command's memory (execution/command_room.h). */
 struct worker_room {
-    int64_t began_at;                /* mem_thread_bytes before the command, */
-    int64_t checked_at;              /* and at its last check of the headroom. */
-    bool is_metered;                 /* A request runs under maxmemory, so those two are valid. */
-    bool has_asked;                  /* It has queued up for the headroom, */
-    bool is_first;                   /* and has set dispatcher_room.is_taken. */
-    bool spares_all;                 /* It has used more than `spared_slots` can tell. */
+    int64_t began_at;      /* mem_thread_bytes before the command, */
+    int64_t granted_until; /* and up to where it may grow without asking again. */
+    bool is_metered;       /* A request runs under maxmemory, so those two are valid. */
+    bool has_asked;        /* It has queued up for the headroom, */
+    bool is_first;         /* and has set dispatcher_room.is_taken. */
+    bool spares_all;       /* It has used more than `spared_slots` can tell. */
+    bool is_refused;       /* command_room_grow has failed for the innermost command. */
+    bool is_deferred;      /* The last command was put aside for the brake, or for memory. */
+    uint64_t waited_ms;    /* For how long the command has been put aside. */
     const struct session *repeating; /* Its read runs again; or NULL. */
     uint64_t script_read_bytes;      /* The replies that the last script has got. */
     uint8_t *spared_slots; /* NULL, or a bit for each slot that the evictor leaves alone. */
 };
 
-struct command_need;
+struct pressure_claim;
 
 struct dispatcher_room {
-    void (*evict)(void *state, struct dispatch_worker *worker, const struct command_need *need);
+    void (*evict)(void *state, struct dispatch_worker *worker, const struct pressure_claim *claim);
     void *evict_state;
     struct background *evictor; /* The thread for `evict`; NULL: commands evict nothing. */
     pthread_mutex_t lock;       /* A leaf, for the next two. */
     pthread_cond_t is_free;
     bool is_taken; /* A running command counts on the headroom. */
-
-    _Atomic uint64_t paused_until_us; /* See growth_pause.h. */
 };
 
 /* One for each thread that runs commands; its thread alone writes it. */

@@ -2,6 +2,8 @@
 
 #include <time.h>
 
+#include "server/base/pressure/pressure.h"
+
 enum {
     STEP_BYTES = 1 << 14, /* Encoding these many bytes takes some fifty microseconds. */
     STEP_PARTS = 64,      /* Parts may be empty, or compress to almost nothing. */
@@ -46,7 +48,7 @@ void image_store_await_spill(struct image_store *store) {
         store->options.grown(store->options.arg);
         struct stash_state state = stash_state(store->stash);
         if (store->is_cancelled || state.over_since_ms == 0 || state.error != 0 ||
-            ledger_headroom(wanted) >= wanted)
+            pressure_fits(PRESSURE_RETAIN, wanted))
             return;
         nanosleep(&(struct timespec){.tv_nsec = SPILL_POLL_NS}, NULL);
     }

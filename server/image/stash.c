@@ -1,10 +1,8 @@
 #include "server/image/stash.h"
 
 #include <errno.h>
-#include <linux/magic.h>
 #include <stdatomic.h>
 #include <string.h>
-#include <sys/vfs.h>
 #include <unistd.h>
 
 #include "server/base/clock.h"
@@ -12,17 +10,18 @@
 #include "server/base/fault_stack.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
-#include "server/base/temp_file.h"
+#include "server/base/spill_file.h"
 #include "server/base/thread.h"
 
-enum { CHUNK_BYTES = 1 << 16, NOT_IN_FILE = -1 };
+enum { CHUNK_BYTES = SPILL_BLOCK_BYTES };
 
 struct stash_chunk {
     struct stash_chunk *next_of_tail; /* Set once the chunk is full. */
     struct stash_chunk *next;         /* In one of the stash's lists. */
     struct stash_chunk **link;
     uint8_t *data; /* NULL: it is only in the file. */
-    off_t file_offset;
+    struct spill_block block;
+    bool is_in_file;
     size_t read_bytes;
     unsigned users; /* Threads that copy from it without the lock. */
 };
@@ -33,15 +32,14 @@ struct stash {
     _Atomic size_t memory_bytes;
     _Atomic uint64_t over_since_ms;
     _Atomic int error;
-    int file;                /* Set by the thread before any chunk is in it. */
-    uint64_t file_bytes_max; /* Likewise. */
+    struct spill_file file; /* Opened by the thread before any chunk is in it. */
 
     pthread_mutex_t lock; /* A leaf, for the chunks and all that follows. Never held for a copy. */
     pthread_cond_t has_work;
     struct stash_chunk *spillable; /* Full and in memory. Newest first: those are read last. */
     struct stash_chunk *others;
-    struct buffer free_offsets; /* An off_t for each gap in the file. */
-    off_t file_bytes;
+    struct buffer free_offsets; /* An offset for each gap in the file. */
+    uint64_t file_bytes;
     pthread_t thread;
     bool has_thread;
     bool is_ending;
@@ -74,7 +72,7 @@ static void note_excess(struct stash *stash) {
 static void end_use(struct stash *stash, struct stash_chunk *chunk) {
     if (--chunk->users > 0) return;
     bool is_read = chunk->read_bytes == CHUNK_BYTES;
-    bool is_in_file = chunk->file_offset != NOT_IN_FILE;
+    bool is_in_file = chunk->is_in_file;
     if (chunk->data != NULL && (is_read || is_in_file)) {
         ledger_free(stash->account, chunk->data);
         chunk->data = NULL;
@@ -82,7 +80,7 @@ static void end_use(struct stash *stash, struct stash_chunk *chunk) {
         note_excess(stash);
     }
     if (!is_read) return;
-    if (is_in_file) buffer_append(&stash->free_offsets, &chunk->file_offset, sizeof(off_t));
+    if (is_in_file) buffer_append(&stash->free_offsets, &chunk->block.offset, sizeof(uint64_t));
     unlist(chunk);
     ledger_free(stash->account, chunk);
 }
@@ -94,8 +92,8 @@ static bool should_spill(const struct stash *stash) {
            stash->spillable != NULL && stash->error == 0;
 }
 
-static off_t take_offset(struct stash *stash) {
-    off_t offset = stash->file_bytes;
+static uint64_t take_offset(struct stash *stash) {
+    uint64_t offset = stash->file_bytes;
     if (stash->free_offsets.len == 0) {
         stash->file_bytes += CHUNK_BYTES;
     } else {
@@ -105,41 +103,26 @@ static off_t take_offset(struct stash *stash) {
     return offset;
 }
 
-/* Half of the free space is left to other files. Under a memory limit a tmpfs has none, since its
- * files count as memory. */
-static bool open_file(struct stash *stash) {
-    char name[TEMP_FILE_NAME_SIZE];
-    struct statfs disk;
-    stash->file = temp_file_create(AT_FDCWD, name);
-    if (stash->file < 0) return false;
-    disk_clean_up(AT_FDCWD, name);
-    if (fstatfs(stash->file, &disk) != 0) return false;
-    if (disk.f_type == TMPFS_MAGIC && ledger_headroom(0) != SIZE_MAX) return true;
-    stash->file_bytes_max = disk.f_bavail / 2 * (uint64_t)disk.f_bsize;
-    log_notice("A snapshot or a script spills to a temporary file: the old values of its keys take "
-               "too much memory");
-    return true;
-}
-
-static bool write_chunk(struct stash *stash, const uint8_t *data, off_t offset) {
-    if (stash->file < 0 && !open_file(stash)) return false;
-    errno = ENOSPC;
-    return (uint64_t)offset + CHUNK_BYTES <= stash->file_bytes_max &&
-           lseek(stash->file, offset, SEEK_SET) == offset &&
-           disk_write(stash->file, bytes_of(data, CHUNK_BYTES), NULL);
+static bool write_chunk(struct stash *stash, struct stash_chunk *chunk) {
+    if (stash->file.fd < 0) {
+        if (!spill_file_open(&stash->file, AT_FDCWD)) return false;
+        log_notice("A snapshot or a script spills to a temporary file: the old values of its keys "
+                   "take too much memory");
+    }
+    return spill_file_write(&stash->file, &chunk->block, chunk->data);
 }
 
 static void spill_chunk(struct stash *stash) {
     struct stash_chunk *chunk = stash->spillable;
-    off_t offset = take_offset(stash);
+    chunk->block.offset = take_offset(stash);
     move_to(&stash->others, chunk);
     chunk->users++;
     pthread_mutex_unlock(&stash->lock);
-    bool is_written = write_chunk(stash, chunk->data, offset);
+    bool is_written = write_chunk(stash, chunk);
     int error = errno;
     pthread_mutex_lock(&stash->lock);
     if (is_written) {
-        chunk->file_offset = offset;
+        chunk->is_in_file = true;
     } else {
         stash->error = error;
     }
@@ -171,22 +154,12 @@ static void apply_limit(struct stash *stash) {
     pthread_cond_signal(&stash->has_work);
 }
 
-static bool read_file(int file, uint8_t *to, size_t len, off_t offset) {
-    for (size_t done = 0; done < len;) {
-        ssize_t got = pread(file, to + done, len - done, offset + (off_t)done);
-        if (got == 0) errno = EIO;
-        if (got <= 0 && errno != EINTR) return false;
-        if (got > 0) done += (size_t)got;
-    }
-    return true;
-}
-
 /* -- life -- */
 
 struct stash *stash_create(enum ledger_account account) {
     struct stash *stash = ledger_alloc_zero(account, sizeof(*stash));
     stash->account = account;
-    stash->file = -1;
+    stash->file.fd = -1;
     ledger_charge_buffer(account, &stash->free_offsets);
     pthread_mutex_init(&stash->lock, NULL);
     pthread_cond_init(&stash->has_work, NULL);
@@ -208,7 +181,7 @@ void stash_destroy(struct stash *stash) {
     pthread_cond_signal(&stash->has_work);
     pthread_mutex_unlock(&stash->lock);
     if (stash->has_thread) pthread_join(stash->thread, NULL);
-    if (stash->file >= 0) close(stash->file);
+    spill_file_close(&stash->file);
     free_chunks(stash, stash->spillable);
     free_chunks(stash, stash->others);
     buffer_deinit(&stash->free_offsets);
@@ -233,8 +206,7 @@ struct stash_state stash_state(const struct stash *stash) {
 
 static void add_chunk(struct stash *stash, struct stash_tail *tail) {
     struct stash_chunk *chunk = ledger_alloc(stash->account, sizeof(*chunk));
-    *chunk = (struct stash_chunk){.data = ledger_alloc(stash->account, CHUNK_BYTES),
-                                  .file_offset = NOT_IN_FILE};
+    *chunk = (struct stash_chunk){.data = ledger_alloc(stash->account, CHUNK_BYTES)};
     pthread_mutex_lock(&stash->lock);
     move_to(&stash->others, chunk);
     if (tail->chunk != NULL) {
@@ -287,7 +259,7 @@ static bool read_chunk(struct stash *stash, struct stash_range *range, size_t le
     pthread_mutex_unlock(&stash->lock);
     if (chunk->data != NULL) {
         memcpy(to, chunk->data + range->offset, len);
-    } else if (!read_file(stash->file, to, len, chunk->file_offset + (off_t)range->offset)) {
+    } else if (!spill_file_read(&stash->file, &chunk->block, range->offset, len, to)) {
         return false; // The chunk stays until the stash is destroyed.
     }
     pthread_mutex_lock(&stash->lock);

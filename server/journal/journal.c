@@ -8,6 +8,7 @@
 #include "server/base/lock.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
 #include "server/base/turn.h"
 #include "server/journal/annotation.h"
 #include "server/resp/request.h"
@@ -249,10 +250,9 @@ static void append_bytes(struct journal *journal, struct bytes bytes) {
 
 /* After a unit that began at the offset `begin`. */
 static void note_size(struct journal *journal, uint64_t begin) {
-    enum { LARGE_SHARE = 4 }; /* Of the account's bound. */
+    if (LIKELY(!pressure_is_limited())) return;
     uint64_t end = atomic_load(&journal->offset);
-    uint64_t bound = ledger_bound(LEDGER_REPLICATION);
-    if (LIKELY(bound == 0 || end - begin <= bound / LARGE_SHARE)) return;
+    if (LIKELY(end - begin <= pressure_share(SHARE_LARGE_UNIT))) return;
     bool keeps_earlier = journal->first->first_offset < journal->large_unit_end;
     if (!keeps_earlier || end - begin > journal->large_unit_bytes)
         journal->large_unit_bytes = end - begin;
@@ -662,7 +662,8 @@ void journal_append(struct journal *journal, const struct journal_unit *unit, un
     bool suits_window = is_uniform(unit, targets);
     if (LIKELY(suits_window && append_to_window(journal, unit, out_mark))) return;
     // Free pages, such as those of a script's garbage, may have to go before the copies fit.
-    if (UNLIKELY(unit->bytes.len > UNMEASURED_BYTES)) (void)ledger_headroom(2 * unit->bytes.len);
+    if (UNLIKELY(unit->bytes.len > UNMEASURED_BYTES))
+        (void)pressure_fits(PRESSURE_WORK, 2 * unit->bytes.len);
     lock(journal);
     journal->wants_window = suits_window && common_database(journal) == (int)unit->effects[0].db;
     bool has_readers = journal->last != NULL && (targets & JOURNAL_FOR_REPLICAS) != 0;

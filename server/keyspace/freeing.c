@@ -5,6 +5,7 @@
  * memory is freed. */
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/keyspace/keyspace_internal.h"
 #include "server/keyspace/passes.h"
 
@@ -74,7 +75,9 @@ static void destroy_job(void *arg) {
 
 void keyspace_destroy_record(struct databases *databases, struct record *record, bool is_lazy) {
     const struct data_type *type = databases_type(databases, record);
-    if (is_lazy && databases->defer != NULL && type->free_effort(record) > LAZY_EFFORT) {
+    // A primary's stream can't wait for the reclaimer, so near the limit nothing is left to it.
+    if (is_lazy && databases->defer != NULL && type->free_effort(record) > LAZY_EFFORT &&
+        pressure_level() != PRESSURE_CRITICAL) {
         struct doomed *doomed = ledger_alloc(LEDGER_FREEING, sizeof(*doomed));
         *doomed = (struct doomed){type, record, charge(estimate_record(type, record))};
         databases->defer(databases->defer_state, destroy_job, doomed);

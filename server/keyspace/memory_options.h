@@ -66,17 +66,9 @@ struct memory_options {
     bool is_importing;         /* import-mode: expired keys stay until the import is over. */
 };
 
-/* True if the process as a whole keeps within `max.whole_bytes` (upkeep/budget.h). */
+/* True if the process as a whole keeps within `max.whole_bytes` (base/pressure/pressure.h). */
 static inline bool memory_is_confined(const struct memory_options *options) {
     return options->max_bytes > 0 && (options->max.percent > 0 || options->container_bytes > 0);
-}
-
-/* A load fails before the process uses more than this; 0: there is no limit. It is above all that a
- * serving process allows itself. */
-static inline uint64_t memory_load_limit(const struct memory_options *options) {
-    enum { MARGIN_BYTES = 3 << 20, MARGIN_SHARE = 128 };
-    uint64_t limit = options->container_bytes;
-    return limit > 2 * (uint64_t)MARGIN_BYTES ? limit - MARGIN_BYTES - limit / MARGIN_SHARE : limit;
 }
 
 static inline bool memory_is_lfu(const struct memory_options *options) {

@@ -125,11 +125,6 @@ struct session_host *network_host(struct network *network);
  * clients. */
 void network_before_replies(struct network *network, void (*fn)(void *state), void *state);
 
-/* Any thread: until `until_ms` (monotonic), the clients' writes wait during the first `wait_ms` of each
- * period. A longer wait that is still in force stays. */
-enum { NETWORK_THROTTLE_PERIOD_MS = 20 };
-void network_throttle_writes(struct network *network, uint32_t wait_ms, uint64_t until_ms);
-
 /* Any thread: replies of sessions whose write_position is higher than `position` wait until it has
  * moved on; UINT64_MAX, the initial value, lets all pass. Later output of the same client waits
  * behind them; other clients' replies do not. */

@@ -66,22 +66,40 @@ struct newcomer {
 
 #define SEND_QUEUE_UNKNOWN UINT32_MAX
 
+/* Why a client's next command does not run. CLIENT LIST shows it. */
+enum client_wait {
+    WAIT_NONE,
+    WAIT_OUTPUT, /* It must read its replies first. */
+    /* For the others, the server has put the command aside. */
+    WAIT_PAUSE, /* A pause, or keys that are in use. */
+    WAIT_SCRIPT,
+    WAIT_OWNER, /* Replies of forwarded commands. */
+    WAIT_BRAKE,
+    WAIT_MEMORY,
+};
+
 /* A client under a memory limit (clients/room.c). */
 struct client_room {
-    struct client *next;  /* In its worker's queue, while it waits for memory. */
-    struct client **link; /* NULL: it does not wait. */
+    struct client *next;  /* In its worker's queue, which a timer resumes. */
+    struct client **link; /* NULL: it is not queued. */
     uint64_t since_ms;
     size_t wanted_bytes;
+    size_t queued_bytes;      /* Its part of GAUGE_QUEUED_BYTES. */
     size_t reply_bytes;       /* What the reply of its next command has lacked. */
     size_t queue_bytes;       /* Its transaction may grow to this size without asking. */
-    struct request_skip skip; /* Of an incomplete request that is not kept in memory. */
-    struct spill_file *spill; /* Gets that request. NULL: it is refused. */
+    struct request_skip skip; /* Of a request that is refused while it arrives. */
     uint32_t progress;        /* At the timer's last look. */
     uint32_t stalled_ms;
-    uint32_t unsent_bytes; /* These two were in its socket at the last look, */
+    uint32_t slow_progress; /* When it had last moved a good part of its memory, */
+    uint32_t slow_ms;       /* and the time since. */
+    uint32_t unsent_bytes;  /* These two were in its socket at the last look, */
     uint32_t unread_bytes;
     uint32_t written_bytes; /* and this was written since. */
     bool has_small_buffers;
+    bool is_waiting;      /* Counted in waiting_count. */
+    bool is_blameless;    /* Counted in blameless_count. */
+    bool has_large_reply; /* Counted in large_reply_count. */
+    bool has_pushes;      /* Its output has messages, whose senders can't wait. */
     bool has_overdraft;
     bool uses_overdraft; /* Its last claim was granted. */
     bool has_asked;      /* Since the timer has resumed it. */
@@ -93,17 +111,16 @@ struct room_queue {
     struct loop_timer *timer;
     uint64_t period_ms; /* 0: the timer is off. */
     uint64_t looked_ms; /* At all clients. */
+    bool had_blameless; /* Then, a client that had read its replies was waiting. */
 };
 
 struct network_room {
-    _Atomic bool
-        is_short; /* Commands that add to the memory of clients must look before they run. */
-    _Atomic bool has_lagging_subscriber; /* Publishers must look. */
-    _Atomic bool has_large_script_reply; /* Scripts must look. */
-    _Atomic bool is_overdrawn;           /* A client has the overdraft, */
-    _Atomic uint64_t overdraft_bytes;    /* and so much memory. */
-    _Atomic uint32_t spill_count;
-    _Atomic uint32_t waiting_count;
+    _Atomic bool is_overdrawn;        /* A client has the overdraft. */
+    _Atomic uint32_t waiting_count;   /* Clients that are queued for memory, */
+    _Atomic uint32_t blameless_count; /* and those of them that have read their replies. */
+    _Atomic uint32_t
+        large_reply_count;           /* Clients with a large unsent reply of a script or a write. */
+    _Atomic uint32_t refusing_count; /* TLS handshakes that are made only to send an error. */
 };
 
 struct client {
@@ -130,8 +147,8 @@ struct client {
     uint8_t short_reads; /* In a row, up to RING_AFTER_READS. */
     bool is_pending;     /* It is in the worker's list of clients with output. */
     bool has_priority;   /* Counted in the network's priority_count. */
-    bool is_put_aside;   /* Waits for a pause, memory, the throttle, a script or another node. */
-    bool awaits_reading; /* Its next command waits until its replies are sent. */
+    uint8_t wait;        /* enum client_wait */
+    uint8_t last_wait;   /* Why the first command of its input was put aside before. */
     bool is_dying;       /* To be freed at the end of the turn. */
     bool is_in_work;     /* Its input is being processed, further up the stack of its worker, */
     bool is_resting;     /* which is parked between two of its commands. */
@@ -143,9 +160,9 @@ struct client {
     bool is_output_lost;    /* The connection has failed, so replies are discarded. */
     bool has_left_in_delay; /* It left while the server delayed one of its commands. */
     bool is_own_stream;     /* FORWARDING_STREAM, for a client of this node. */
-    bool is_retrying;       /* The first command of its input has been put aside before. */
     /* Bytes in the socket's send queue at the last look (idle_timeout.c). */
     uint32_t send_queue_bytes;
+    uint64_t wait_since_ms; /* Since when that command waits, if there is a last_wait. */
     uint64_t soft_since_ms; /* When the soft output limit was exceeded; 0: it is not. */
     struct client *next_pending;
     struct client *next;
@@ -158,9 +175,8 @@ struct client {
     void *block_arg;
     uint64_t input_bytes;
     uint64_t output_bytes;
-    uint64_t counted_bytes;   /* The amount that is included in its worker's sums. */
-    uint64_t result_bytes;    /* Its part of the sums' result_bytes. */
-    uint32_t unread_requests; /* That have run while the account had no room for its results. */
+    uint64_t counted_bytes; /* The amount that is included in its worker's sums. */
+    uint64_t result_bytes;  /* Its part of GAUGE_RESULT_BYTES. */
     bool is_counted_evictable;
     bool is_counted_blocked;      /* It is included in its worker's blocked_count. */
     size_t unauthenticated_bytes; /* The amount that is included in the network's sum. */
@@ -171,10 +187,8 @@ struct client {
 struct client_sums {
     _Atomic uint64_t bytes;
     _Atomic uint64_t evictable_bytes; /* Without clients that use CLIENT NO-EVICT. */
-    _Atomic uint64_t result_bytes;    /* Output buffers that hold results of writes. */
     int64_t least_charged; /* The worker's lowest share of the account since it last looked. */
     bool must_look;        /* At the account, as soon as it may close clients. */
-    bool is_account_full;  /* At the last look. */
 };
 
 struct worker_stats {
@@ -211,9 +225,7 @@ struct worker {
     struct buffer spares[SPARE_BUFFERS];
     uint32_t spare_count;
     struct loop_timer *cron;
-    struct loop_timer *throttle_timer; /* Resumes the writes that wait for the throttle. */
-    bool awaits_throttle;              /* That timer runs. */
-    uint64_t seen_changes;             /* Its count of changes after the last iteration. */
+    uint64_t seen_changes; /* Its count of changes after the last iteration. */
     struct worker_stats stats;
     struct client_sums sums;
     struct room_queue waiting;
@@ -227,8 +239,6 @@ struct network {
     const struct command_modules *modules;
     const struct data_type_options *types;
     struct worker *workers;
-    _Atomic uint64_t
-        throttle; /* Its end times NETWORK_THROTTLE_PERIOD_MS, plus its wait; 0: none. */
     uint64_t client_memory_limit; /* 0: none. Changed while everything is parked. */
     _Atomic uint64_t gate;        /* Replies that need a position up to here may be sent. */
     struct ack_gate *acks;        /* The dispatcher's. */
@@ -277,9 +287,14 @@ static inline size_t client_unsent_bytes(const struct client *client) {
     return client->out.len - client->out_sent + client->loans.unsent_bytes;
 }
 
+static inline bool client_is_put_aside(const struct client *client) {
+    return client->wait > WAIT_OUTPUT;
+}
+
 /* Commands wait until replies are sent or discarded. */
 static inline bool client_has_input_behind_output(const struct client *client) {
-    return (client->session.long_reply != NULL || client->awaits_reading) && client->in.len > 0;
+    return (client->session.long_reply != NULL || client->wait == WAIT_OUTPUT) &&
+           client->in.len > 0;
 }
 
 /* Clients with a socket. The two numbers change at different moments, so it may be a little off. */
@@ -311,15 +326,6 @@ static inline bool worker_is_at_hand(const struct worker *worker) {
 /* -- host.c -- */
 
 extern const struct session_host_calls network_host_calls;
-/* Tries the commands that the worker has put aside again. `arg` is the worker. */
-void worker_retry_paused(void *arg);
-
-/* -- throttle.c -- */
-
-/* Whether a command, or the transaction that it runs, has one of the flags `kinds` and can be put aside. */
-bool throttle_may_delay(const struct session *session, const struct command *row, uint32_t kinds);
-/* Whether the request must be put aside. It is then tried again in time. */
-bool throttle_delays(struct client *client, const struct command_request *request);
 
 /* -- describe.c -- */
 

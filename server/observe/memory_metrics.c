@@ -1,6 +1,7 @@
 /* Figures about memory. */
 #include "server/base/mem.h"
 #include "server/base/memory_limit.h"
+#include "server/base/pressure/pressure.h"
 #include "server/observe/memory_figures.h"
 #include "server/observe/observe_internal.h"
 #include "server/script/script.h"
@@ -31,6 +32,10 @@ struct memory_sample {
     struct comparison process_used;
     uint64_t uncounted;
     uint64_t bounds[LEDGER_ACCOUNT_COUNT];
+    const char *level;
+    uint64_t request_max;
+    uint64_t write_rate;
+    uint64_t refusals;
     const char *allocator;
     struct defrag_stats defrag;
     uint64_t frees_pending;
@@ -67,7 +72,14 @@ static void read_memory(void *state, struct metric_samples *out) {
     sample->process_used = compare(memory->process, memory->used);
     sample->uncounted = memory->used - memory->accounts[LEDGER_DATA];
     for (int i = 0; i < LEDGER_ACCOUNT_COUNT; i++)
-        sample->bounds[i] = ledger_bound(i);
+        sample->bounds[i] = pressure_share(i);
+    static const char *const levels[] = {"normal", "tight", "critical"};
+    sample->level = levels[pressure_level()];
+    if (pressure_is_limited())
+        sample->request_max = pressure_share(
+            (limits->policy & EVICT_ALL_KEYS) != 0 ? SHARE_REQUEST : SHARE_REQUEST_BESIDE_DATA);
+    sample->write_rate = pressure_write_rate(true) * 100 / BRAKE_FULL_RATE;
+    sample->refusals = pressure_get(GAUGE_REFUSALS);
     sample->allocator = mem_allocator_name();
     sample->frees_pending = background_pending(options->background);
     sample->frees_done = background_done(options->background);
@@ -150,6 +162,21 @@ static const struct metric memory_rows[] = {
               "`used_memory_rss` minus `used_memory`."),
     BYTES_ROW("mem_not_counted_for_evict", uncounted,
               "All accounts but that of data: not counted for `maxmemory`."),
+    {.name = "mem_pressure",
+     .value = OF(level),
+     .help = "How near the process is to its memory limit: normal, tight or critical."},
+    BYTES_ROW("mem_request_size_guaranteed", request_max,
+              "Requests and replies up to this size fit into the memory limit; 0: there is no such "
+              "limit."),
+    {.name = "mem_write_rate",
+     .value = OF(write_rate),
+     .unit = UNIT_PERCENT,
+     .help =
+         "Part of the time in which writes may run. Memory, a snapshot or a replica can lower it."},
+    {.name = "mem_refusals",
+     .value = OF(refusals),
+     .type = METRIC_COUNTER,
+     .help = "Requests, replies and connections that did not fit into the memory limit."},
     ACCOUNT_ROWS("data", LEDGER_DATA,
                  "Keys, values, their tables and the start-up memory: what `maxmemory` limits. The "
                  "nine accounts add up to `used_memory`."),

@@ -145,12 +145,11 @@ struct bytes rdb_reader_rest_view(const struct rdb_reader *reader) {
 }
 
 enum status rdb_reader_expect_memory(struct rdb_reader *reader, size_t bytes) {
-    uint64_t max = reader->memory_max_bytes;
     reader->unchecked_bytes += bytes;
-    if (max == 0 || reader->unchecked_bytes < CHECK_BYTES) return STATUS_OK;
+    if (reader->has_memory == NULL || reader->unchecked_bytes < CHECK_BYTES) return STATUS_OK;
     reader->unchecked_bytes = 0;
-    uint64_t needed = memory_limit_usage_with(bytes, max);
-    if (needed <= max) return STATUS_OK;
+    if (reader->has_memory(bytes + CHECK_BYTES)) return STATUS_OK;
+    uint64_t needed = memory_limit_usage() + bytes;
     return rdb_reader_fail(reader, STATUS_NO_MEMORY,
                            "the data does not fit into memory: it needs at least %llu bytes",
                            (unsigned long long)needed);
@@ -159,7 +158,7 @@ enum status rdb_reader_expect_memory(struct rdb_reader *reader, size_t bytes) {
 void rdb_reader_trim(struct rdb_reader *reader) {
     if (UNLIKELY(reader->spill.cap >= LONG_STRING_BYTES)) buffer_deinit(&reader->spill);
     if (LIKELY(reader->mapped == NULL)) return;
-    spill_file_destroy(reader->mapped);
+    spill_mapping_destroy(reader->mapped);
     reader->mapped = NULL;
 }
 
@@ -523,7 +522,7 @@ static NOINLINE enum status read_lzf(struct rdb_reader *reader, struct buffer *s
     if (!is_possible) return fail_corrupt(reader, "Invalid LZF compressed string");
     status = rdb_reader_expect_memory(reader, len);
     if (status != STATUS_OK) return status;
-    if (packed_len >= LONG_STRING_BYTES && !is_memory(reader) && reader->memory_max_bytes != 0) {
+    if (packed_len >= LONG_STRING_BYTES && !is_memory(reader) && reader->has_memory != NULL) {
         status = stream_lzf(reader, packed_len, len, spill);
         *out = buffer_view(spill);
         return status;
@@ -586,29 +585,31 @@ static inline enum status read_view(struct rdb_reader *reader, struct bytes *out
 }
 
 /* Moves a long string to a file if its copy would not fit beside it. NULL: it stays in the buffer. */
-static COLD struct spill_file *make_way_for_copy(const struct rdb_reader *reader,
-                                                 struct buffer *buffer, struct bytes *inout_view) {
-    uint64_t max = reader->memory_max_bytes;
-    if (max == 0 || inout_view->data != buffer->data ||
-        memory_limit_usage_with(inout_view->len + LONG_STRING_BYTES, max) <= max)
+static COLD struct spill_mapping *make_way_for_copy(const struct rdb_reader *reader,
+                                                    struct buffer *buffer,
+                                                    struct bytes *inout_view) {
+    if (!reader->may_spill || inout_view->data != buffer->data ||
+        reader->has_memory(inout_view->len + LONG_STRING_BYTES))
         return NULL;
-    struct spill_file *file = spill_file_create(inout_view->len, NULL, UINT64_MAX);
-    if (file == NULL || !spill_file_append(file, *inout_view) || !spill_file_sync(file)) {
-        spill_file_destroy(file);
-        return NULL;
-    }
-    buffer_deinit(buffer);
-    *inout_view = spill_file_view(file);
-    return file;
+    struct spill_mapping *mapping = spill_mapping_create(inout_view);
+    if (mapping != NULL) buffer_deinit(buffer);
+    return mapping;
+}
+
+/* A short element takes more memory than its bytes in the input suggest. */
+static inline enum status expect_element(struct rdb_reader *reader, size_t len) {
+    enum { ELEMENT_BYTES = 32 };
+    return reader->has_memory == NULL ? STATUS_OK
+                                      : rdb_reader_expect_memory(reader, len + ELEMENT_BYTES);
 }
 
 enum status rdb_read_view(struct rdb_reader *reader, struct bytes *out) {
-    uint64_t max = reader->memory_max_bytes;
-    if (max != 0) rdb_reader_trim(reader);
+    if (reader->has_memory != NULL) rdb_reader_trim(reader);
     enum status status = read_view(reader, out);
-    if (status != STATUS_OK || LIKELY(out->len < LONG_STRING_BYTES)) return status;
-    reader->mapped = make_way_for_copy(reader, &reader->spill, out);
-    return rdb_reader_expect_memory(reader, out->len);
+    if (status != STATUS_OK) return status;
+    if (UNLIKELY(out->len >= LONG_STRING_BYTES))
+        reader->mapped = make_way_for_copy(reader, &reader->spill, out);
+    return expect_element(reader, out->len);
 }
 
 enum status rdb_read_view_or_block(struct rdb_reader *reader, struct bytes *out, void **out_block) {
@@ -635,7 +636,7 @@ enum status rdb_read_string(struct rdb_reader *reader, struct buffer *out) {
 
 void rdb_element_deinit(struct rdb_element *element) {
     buffer_deinit(&element->buffer);
-    spill_file_destroy(element->file);
+    spill_mapping_destroy(element->file);
     *element = (struct rdb_element){0};
 }
 
@@ -643,9 +644,10 @@ enum status rdb_read_element(struct rdb_reader *reader, struct rdb_element *elem
     if (UNLIKELY(element->view.len >= LONG_STRING_BYTES)) rdb_element_deinit(element);
     enum status status = rdb_read_string(reader, &element->buffer);
     element->view = buffer_view(&element->buffer);
-    if (status != STATUS_OK || LIKELY(element->view.len < LONG_STRING_BYTES)) return status;
-    element->file = make_way_for_copy(reader, &element->buffer, &element->view);
-    return rdb_reader_expect_memory(reader, element->view.len);
+    if (status != STATUS_OK) return status;
+    if (UNLIKELY(element->view.len >= LONG_STRING_BYTES))
+        element->file = make_way_for_copy(reader, &element->buffer, &element->view);
+    return expect_element(reader, element->view.len);
 }
 
 enum status rdb_read_block(struct rdb_reader *reader, uint8_t **out, size_t *out_len) {

@@ -56,9 +56,9 @@ struct rdb_reader {
     uint64_t end_offset;     /* Offset of `end` in the input. */
     uint64_t checksum;
     uint64_t string_max_bytes;
-    size_t held_max_bytes; /* At first RDB_HELD_MAX. */
-    uint64_t
-        memory_max_bytes;     /* Reading fails before the process grows beyond this; 0: no limit. */
+    size_t held_max_bytes;            /* At first RDB_HELD_MAX. */
+    bool (*has_memory)(size_t bytes); /* Asked before the data grows; NULL: there is no limit. */
+    bool may_spill; /* A long element may go through a file, if has_memory refuses its copy. */
     size_t unchecked_bytes;   /* Produced since the process was last measured. */
     struct rdb_source source; /* `fill` is NULL: all the input is in memory. */
     uint8_t *chunk;
@@ -66,11 +66,12 @@ struct rdb_reader {
     size_t chunk_bytes; /* Size of a new chunk. */
     /* Chunks are given to the caller, not overwritten: rdb_reader_retire_chunks. */
     bool is_retiring;
-    uint8_t *retired;          /* A finished chunk that the caller has not taken yet, or NULL. */
-    const uint8_t *held;       /* Consumed bytes from here on are kept; NULL: none are. */
-    struct buffer spill;       /* The last string, when it is not in the chunk. */
-    struct buffer packed;      /* Its compressed form, when that is not in the chunk. */
-    struct spill_file *mapped; /* Instead of `spill`, if that and its copy don't fit into memory. */
+    uint8_t *retired;     /* A finished chunk that the caller has not taken yet, or NULL. */
+    const uint8_t *held;  /* Consumed bytes from here on are kept; NULL: none are. */
+    struct buffer spill;  /* The last string, when it is not in the chunk. */
+    struct buffer packed; /* Its compressed form, when that is not in the chunk. */
+    struct spill_mapping
+        *mapped; /* Instead of `spill`, if that and its copy don't fit into memory. */
     char number_text[NUMBER_TEXT_MAX];
     uint64_t misdated_fields; /* Hash fields that expire before their hash's "earliest" time. */
     uint64_t module_next; /* In a module's value: the offset of the next item; see rdb_module.c. */
@@ -107,8 +108,8 @@ struct bytes rdb_reader_release(struct rdb_reader *reader);
 /* Goes back to where holding began, and releases. */
 void rdb_reader_go_back(struct rdb_reader *reader);
 
-/* The caller is about to use so much more memory. STATUS_NO_MEMORY fails the reading: that would pass
- * `memory_max_bytes`. Small amounts are added up before the process is measured. */
+/* The caller is about to use so much more memory. STATUS_NO_MEMORY fails the reading: `has_memory`
+ * has refused. Small amounts are added up before the process is measured. */
 MUST_USE enum status rdb_reader_expect_memory(struct rdb_reader *reader, size_t bytes);
 
 /* As rdb_read_view. But a string of a megabyte or more that is in memory of its own is not kept:
@@ -186,7 +187,8 @@ MUST_USE enum status rdb_read_string(struct rdb_reader *reader, struct buffer *o
 struct rdb_element {
     struct bytes view;
     struct buffer buffer;
-    struct spill_file *file; /* Instead of `buffer`, if that and its copy don't fit into memory. */
+    struct spill_mapping
+        *file; /* Instead of `buffer`, if that and its copy don't fit into memory. */
 };
 
 /* As rdb_read_string. */

@@ -5,8 +5,9 @@
 
 #include "server/base/check.h"
 #include "server/base/crc.h"
-#include "server/base/ledger.h"
+#include "server/base/minmax.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
 #include "server/rdb/rdb_lzf.h"
 
 enum { FLUSH_BYTES = 64 * 1024 };
@@ -138,10 +139,10 @@ static bool is_worth_a_try(uint8_t *in_vain) {
     return true;
 }
 
-static unsigned compress(struct rdb_writer *writer, struct bytes text, uint8_t *out) {
+static unsigned compress(struct rdb_writer *writer, struct bytes text, uint8_t *out, size_t cap) {
     uint8_t *in_vain = tries_in_vain(writer, text.len);
     if (!is_worth_a_try(in_vain)) return 0;
-    unsigned packed_len = (unsigned)rdb_lzf_compress(text, out, text.len - COMPRESS_GAIN);
+    unsigned packed_len = (unsigned)rdb_lzf_compress(text, out, cap);
     if (in_vain != NULL && packed_len > 0) *in_vain = 0;
     if (in_vain != NULL && packed_len == 0 && *in_vain < TRIES_IN_VAIN) ++*in_vain;
     return packed_len;
@@ -155,21 +156,23 @@ void rdb_write_compressed_head(struct rdb_writer *writer, uint64_t packed_len, u
 
 static bool write_compressed(struct rdb_writer *writer, struct bytes text) {
     if (text.len > UINT_MAX) return false;
-    // A sink takes the plain bytes without a copy in between.
-    if (text.len > (1 << 20) && writer->options.sink.write != NULL &&
-        ledger_headroom(2 * text.len) < 2 * text.len)
-        return false;
+    size_t cap = text.len - COMPRESS_GAIN;
+    // A sink takes the plain bytes without a copy in between, so the result must fit twice, and leave
+    // the running commands their room.
+    if (text.len > (1 << 20) && writer->options.sink.write != NULL)
+        cap = min_u64(cap, pressure_headroom(PRESSURE_BURST, 2 * text.len) / 2 + FLUSH_BYTES);
     unsigned len = (unsigned)text.len;
     buffer_clear(&writer->packed);
-    uint8_t *out = buffer_reserve(&writer->packed, len);
-    unsigned packed_len = compress(writer, text, out);
-    if (packed_len == 0) return false;
-    rdb_write_compressed_head(writer, packed_len, len);
-    rdb_write_raw(writer, bytes_of(out, packed_len));
+    uint8_t *out = buffer_reserve(&writer->packed, cap + COMPRESS_GAIN);
+    unsigned packed_len = compress(writer, text, out, cap);
+    if (packed_len > 0) {
+        rdb_write_compressed_head(writer, packed_len, len);
+        rdb_write_raw(writer, bytes_of(out, packed_len));
+    }
     if (writer->packed.cap > (1 << 20))
         // A very long string, which is rare.
         buffer_deinit(&writer->packed);
-    return true;
+    return packed_len > 0;
 }
 
 void rdb_write_string(struct rdb_writer *writer, struct bytes text) {
@@ -271,7 +274,7 @@ void rdb_write_key(struct rdb_writer *writer, enum rdb_type type, struct bytes n
 }
 
 void rdb_write_dump_footer(struct rdb_writer *writer) {
-    ASSERT(writer->options.sink.write == NULL);
+    ASSERT(writer->options.sink.write == NULL || writer->options.has_checksum);
     write_little_endian(writer, rdb_dialect_version(writer->options.dialect), 2);
     sum(writer);
     write_little_endian(writer, writer->checksum, 8);

@@ -1,6 +1,7 @@
 /* Limits and rules that follow from the options of other modules. */
 #include "server/aof/aof.h"
 #include "server/base/ledger.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/sizing.h"
 #include "server/replication/replication_internal.h"
 
@@ -35,6 +36,22 @@ struct output_limit replication_output_limit(const struct replication *replicati
     return limit;
 }
 
+static void show_backlog_size(void *replication, void *field) {
+    replication_measure_server(replication);
+    *(uint64_t *)field = pressure_cap(SHARE_BACKLOG, replication_backlog_size(replication));
+}
+
+static void show_output_limits(void *replication, void *field) {
+    replication_measure_server(replication);
+    ((struct output_limit *)field)[1] = replication_output_limit(replication);
+}
+
+void replication_derive_defaults(struct replication *replication) {
+    struct config *config = replication->modules->config;
+    config_derive_default(config, "repl-backlog-size", show_backlog_size, replication);
+    config_derive_default(config, "client-output-buffer-limit", show_output_limits, replication);
+}
+
 uint64_t replication_memory_limit(const struct replication *replication) {
     uint64_t bytes = replication->modules->settings.types->memory.container_bytes;
     return bytes > 0 ? bytes : replication->machine_bytes;
@@ -51,7 +68,7 @@ uint64_t replicas_configured_lag_max(const struct replication *replication) {
 uint64_t replicas_lag_max(const struct replication *replication) {
     uint64_t max = replicas_configured_lag_max(replication);
     // All replicas share the journal, so the slowest one decides its size.
-    uint64_t bound = ledger_bound(LEDGER_REPLICATION);
+    uint64_t bound = pressure_share(LEDGER_REPLICATION);
     if (bound == 0) return max;
     uint64_t spooled = atomic_load(&replication->primary.catch_up.memory_bytes);
     bound -= spooled < bound / 2 ? spooled : bound / 2;

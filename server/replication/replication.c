@@ -10,6 +10,7 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/memory_limit.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/module.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/replication/replica/replica_internal.h"
@@ -51,8 +52,7 @@ static void free_idle_backlog(struct replication *replication, uint64_t now_ms) 
 static void size_backlog(struct replication *replication) {
     replication_measure_server(replication);
     uint64_t size = replication_backlog_size(replication);
-    uint64_t share = ledger_bound(LEDGER_REPLICATION) / 2;
-    journal_set_backlog_size(replication->journal, share > 0 && share < size ? share : size);
+    journal_set_backlog_size(replication->journal, pressure_cap(SHARE_BACKLOG, size));
 }
 
 /* Whether one tick a second is too little. Any thread. */
@@ -171,6 +171,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     journal_set_wake(replication->journal, replicas_wake, replication);
     apply_options(replication);
     modules->replication = replication;
+    replication_derive_defaults(replication);
     dispatcher_hooks(modules->dispatcher)->primary_address = replication_primary_address;
     // Passes and saves carry the history with them.
     snapshot_set_history(modules->snapshotter, replication_read_history, modules->replication);

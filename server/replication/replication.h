@@ -74,6 +74,7 @@ struct replication_options {
     bool uses_dual_channel;     /* dual-channel-replication-enabled */
     bool uses_rdb_channel;      /* repl-rdb-channel */
     bool redis_has_modules;     /* redis-replicas-have-modules */
+    bool slows_writers;         /* repl-throttling-enabled */
     uint64_t sync_buffer_limit; /* replica-full-sync-buffer-limit */
     uint64_t ping_period_s;
     uint64_t timeout_s;

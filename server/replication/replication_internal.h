@@ -339,6 +339,8 @@ static inline bool own_writes_are_unsaved(const struct replication *replication)
 bool replication_removes_sync_files(const struct replication *replication);
 /* The next two grow with the server, as it was at the last call of this one (dispatch/sizing.h). */
 void replication_measure_server(struct replication *replication);
+/* Has CONFIG GET show the defaults that have grown. */
+void replication_derive_defaults(struct replication *replication);
 uint64_t replication_backlog_size(const struct replication *replication);
 /* client-output-buffer-limit of the class replica. */
 struct output_limit replication_output_limit(const struct replication *replication);

@@ -251,6 +251,15 @@ const struct option replication_option_rows[] = {
                "one, of the data) if that is more.",
     },
     {
+        .name = "repl-throttling-enabled",
+        .field = OPTION_BOOL(struct replication_options, slows_writers),
+        .range = {.initial = 1},
+        .live = true,
+        .doc = "Slow writers, down to a quarter of the time, for a replica that makes progress but "
+               "nears its buffer limit. Without it such a replica is disconnected sooner, and may "
+               "need a full synchronisation.",
+    },
+    {
         .name = "repl-backlog-ttl",
         .field = OPTION_SECONDS(struct replication_options, backlog_ttl_s),
         .range = {.initial = 3600, .min = 0, .max = INT64_MAX},

@@ -6,6 +6,7 @@
 #include "server/base/compiler.h"
 #include "server/base/ledger.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
 #include "server/resp/reply_lent.h"
 
 /* Room for a type byte, a number and CRLF. */
@@ -29,13 +30,10 @@ static bool fits_memory(const struct reply_writer *reply, size_t len) {
     enum { UNMEASURED_BYTES = 1 << 20 };
     size_t bytes = reply->out->len + len;
     if (reply->max_len == 0 || bytes <= UNMEASURED_BYTES) return true;
-    if (reply->out->account == LEDGER_CLIENTS) {
-        bytes = len + reply->out->len / 8;
-    } else if (!reply->uses_headroom && !reply->is_of_write) {
-        return true;
-    }
+    bytes = len + reply->out->len / 8;
     // Asking also gives back the pages of what a write has removed.
-    return ledger_headroom(bytes) >= bytes || reply->is_of_write;
+    return pressure_fits(PRESSURE_WORK, bytes) ||
+           (reply->is_of_write && pressure_fits(PRESSURE_FINISH, bytes));
 }
 
 /* A command that will run again goes on without output, to learn how much it needs. */
@@ -55,7 +53,7 @@ void reply_take_back(struct reply_writer *reply, size_t written_bytes, size_t le
 }
 
 static COLD uint8_t *grow(struct reply_writer *reply, size_t len) {
-    if (reply->reserve != NULL && takes_loans(reply) && ledger_bound(LEDGER_CLIENTS) != 0) {
+    if (reply->reserve != NULL && takes_loans(reply) && pressure_is_limited()) {
         if (!admit(reply, reply->lacking_bytes + len)) {
             reply->lacking_bytes = 0; // More memory would not help.
             return NULL;

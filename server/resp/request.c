@@ -194,6 +194,17 @@ static NOINLINE enum request_result parse_any(struct request *request, struct by
     return REQUEST_COMPLETE;
 }
 
+struct bytes request_peek_name(struct bytes input) {
+    size_t at = 0;
+    int64_t len = 0;
+    for (const char *mark = "*$"; *mark != '\0'; mark++) {
+        if (at == input.len || input.data[at++] != (uint8_t)*mark ||
+            read_length(input, &at, &len) <= 0 || len <= 0)
+            return BYTES_LITERAL("");
+    }
+    return bytes_of(input.data + at, (uint64_t)len <= input.len - at ? (size_t)len : 0);
+}
+
 enum request_result request_skip(struct request_skip *skip, struct bytes input,
                                  size_t *out_consumed) {
     for (size_t at = 0;;) {

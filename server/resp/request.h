@@ -55,6 +55,9 @@ MUST_USE enum request_result request_parse(struct request *request, struct bytes
                                            const struct request_limits *limits,
                                            size_t *out_consumed, size_t *out_need);
 
+/* The first argument of a request in array form, which may be incomplete. Empty until it has arrived. */
+struct bytes request_peek_name(struct bytes input);
+
 /* Passes over a request in array form without keeping it. */
 struct request_skip {
     uint64_t bytes_left; /* Of the current argument, with its CRLF. */

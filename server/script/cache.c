@@ -9,6 +9,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/dispatch.h"
 #include "server/script/script_internal.h"
 
@@ -18,7 +19,7 @@ enum {
 };
 
 static uint64_t bytes_max(uint32_t shares) {
-    uint64_t bytes = ledger_bound(LEDGER_SCRIPTS) / 8 / shares;
+    uint64_t bytes = pressure_share(SHARE_SCRIPT_CACHE) / shares;
     return bytes == 0 || bytes > BYTES_MAX ? BYTES_MAX : bytes;
 }
 

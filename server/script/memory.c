@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "server/base/ledger.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/running.h"
 #include "server/script/script_internal.h"
@@ -38,9 +39,8 @@ bool script_must_finish(void) {
 
 /* What the bound of the scripts' account still allows. UINT64_MAX: there is no bound. */
 static uint64_t scripts_room(const struct scripts *scripts) {
-    // The counters have the sizes that were asked for; the allocator may hold a quarter more.
-    uint64_t allowed = ledger_bound(LEDGER_SCRIPTS) / 4 * 3;
-    if (LIKELY(allowed == 0)) return UINT64_MAX;
+    if (LIKELY(!pressure_is_limited())) return UINT64_MAX;
+    uint64_t allowed = pressure_share(SHARE_SCRIPT_HEAPS);
     uint64_t used = scripts->memory + scripts->count * sizeof(struct kept_script) +
                     scripts->text_bytes + scripts->library_memory + scripts->library_bytes;
     return allowed > used ? allowed - used : 0;
@@ -54,7 +54,7 @@ static uint64_t fitting_bytes(const struct interpreter *interpreter, size_t extr
     uint64_t used = interpreter->used;
     if (interpreter->run != NULL && used + extra > interpreter->ceiling_min + room / 2) {
         command_room_make_for_heap(extra + used / 8);
-        uint64_t headroom = ledger_headroom(extra + used / 4);
+        uint64_t headroom = pressure_headroom(PRESSURE_WORK, extra + used / 4);
         if (headroom == SIZE_MAX) return UINT64_MAX;
         if (headroom > room) room = headroom;
     }
@@ -69,8 +69,15 @@ static void set_ceiling(struct interpreter *interpreter, size_t extra) {
     uint64_t limit = scripted_limit(&interpreter->scripts->options->memory_limit, must_finish);
     if (limit != 0) interpreter->ceiling = limit + interpreter->kept_bytes;
     interpreter->target = fitting_bytes(interpreter, extra);
-    if (!must_finish && interpreter->target < interpreter->ceiling)
-        interpreter->ceiling = interpreter->target;
+    uint64_t most = interpreter->target;
+    if (must_finish && most != UINT64_MAX) {
+        // A script that has written is ended only where the kernel would end the process.
+        size_t step = extra + COMMAND_ROOM_STEP;
+        bool is_small = interpreter->used + extra < interpreter->ceiling_min + COMMAND_ROOM_STEP;
+        if (is_small || interpreter->used + step < most || command_room_make(step))
+            most = UINT64_MAX;
+    }
+    if (most < interpreter->ceiling) interpreter->ceiling = most;
 }
 
 /* Half way to the target. Beyond the target, the heap still grows by an eighth between two
@@ -145,7 +152,7 @@ FLATTEN void *interpreter_allocate(void *state, void *block, size_t old_size, si
 
 bool scripts_may_keep(const struct scripts *scripts, size_t bytes) {
     return script_must_finish() ||
-           scripts_room(scripts) >= bytes + ledger_bound(LEDGER_SCRIPTS) / 8 * 3;
+           scripts_room(scripts) >= bytes + pressure_share(SHARE_SCRIPT_RUNNING);
 }
 
 static void begin_limit(struct interpreter *interpreter) {

@@ -1,5 +1,6 @@
 #include "server/script/old_value.h"
 
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/image/image.h"
 #include "server/rdb/rdb_reader.h"
@@ -16,7 +17,7 @@ static void limit_stash(void *arg) {
     if (bytes < all->checked_bytes + STASH_BYTES_MIN) return;
     all->checked_bytes = bytes;
     size_t wanted = bytes + 4 * (size_t)STASH_BYTES_MIN;
-    if (ledger_headroom(wanted) < wanted) stash_set_limit(all->store->stash, STASH_BYTES_MIN);
+    if (!pressure_fits(PRESSURE_WORK, wanted)) stash_set_limit(all->store->stash, STASH_BYTES_MIN);
 }
 
 static struct image_store *store_of(struct old_values *all) {
@@ -81,7 +82,7 @@ void old_value_encode(struct old_value *value, struct old_values *all) {
         for (struct stash_range piece; image_take_piece(all->store, &piece, &command_count);)
             buffer_append(&value->pieces, &piece, sizeof(piece));
         image_store_await_spill(all->store);
-        if (stash_state(all->store->stash).error != 0) command_room_keep_ahead();
+        if (stash_state(all->store->stash).error != 0) command_room_keep_ahead(0);
     }
     drop_image(value);
 }

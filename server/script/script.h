@@ -10,7 +10,7 @@
  * BUSY error, and clients may call SCRIPT KILL, FUNCTION KILL or SHUTDOWN NOSAVE.
  *
  * A script may use `script-memory-limit` bytes. Beyond that it gets an error, which it may catch
- * (adr/0017). After its first write only a limit that the operator has set applies (adr/0124).
+ * (adr/0017). After its first write only the operator's limit and the end of memory apply (adr/0171).
  *
  * Interpreters are Lua 5.1. Each worker has one for scripts, created on first use. Each library has
  * one of its own; any worker may run it, since functions run one at a time.

@@ -8,6 +8,7 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
 #include "server/command/entry.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/execution/command_room.h"
@@ -63,7 +64,7 @@ static const char *check_room(struct script_undo *undo) {
     if (llabs(bytes - undo->checked_bytes) < COMMAND_ROOM_STEP) return NULL;
     undo->checked_bytes = bytes;
     // Sending copies them. No key is evicted for that, since a script may publish without end.
-    if (messages->len >= COMMAND_ROOM_STEP && ledger_headroom(messages->len) < messages->len)
+    if (messages->len >= COMMAND_ROOM_STEP && !pressure_fits(PRESSURE_WORK, messages->len))
         return NO_ROOM_FOR_MESSAGES;
     return command_room_make(COMMAND_ROOM_STEP) ? NULL : NO_ROOM_FOR_VALUES;
 }

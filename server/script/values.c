@@ -4,6 +4,7 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
 #include "server/script/script_internal.h"
 
 enum { PRESIZE_MAX = 1024 * 1024, STACK_A_LEVEL = 8 };
@@ -359,7 +360,7 @@ static uint64_t reply_limit(const struct script_options *options,
     uint64_t limit = scripted_limit(&options->memory_limit, must_finish);
     if (must_finish || !reply->is_of_write) return limit;
     // Its transaction may write later, so the bound of clients would not stop an endless reply.
-    uint64_t room = ledger_headroom(0) / 2 + REPLY_ROOM_MIN;
+    uint64_t room = pressure_headroom(PRESSURE_WORK, 0) / 2 + REPLY_ROOM_MIN;
     return limit != 0 && limit < room ? limit : room;
 }
 

@@ -121,6 +121,7 @@ static void note_saved(struct snapshotter *snapshotter, uint64_t changes, uint64
 /* Writes are refused only after a failure that no client was told about. */
 static void note_outcome(struct snapshotter *snapshotter, enum status status, bool is_awaited) {
     bool is_cancelled = snapshotter->is_cancelled;
+    bool has_yielded = snapshotter->saving_pass != NULL && snapshotter->saving_pass->has_yielded;
     snapshotter->is_saving = snapshotter->is_cancelled = false;
     snapshotter->saving_pass = NULL;
     if (!is_awaited)
@@ -133,8 +134,11 @@ static void note_outcome(struct snapshotter *snapshotter, enum status status, bo
     snapshotter->failures += !is_cancelled;
     if (is_awaited || is_cancelled) return;
     log_warning("Background saving error");
+    // A save that has made way for new data says nothing about the disk: writes go on, and it is repeated.
+    snapshotter->is_failure_told =
+        has_yielded && (snapshotter->is_failure_told || !snapshotter->last_failed);
+    snapshotter->is_save_scheduled |= has_yielded;
     snapshotter->last_failed = true;
-    snapshotter->is_failure_told = false;
     dump_file_apply_options(snapshotter);
 }
 

@@ -14,6 +14,7 @@
 #include "server/base/mem.h"
 #include "server/base/mem_arenas.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
 #include "server/config/redis_version.h"
 #include "server/dispatch/replay/origin.h"
 #include "server/image/loader.h"
@@ -47,7 +48,7 @@ struct load {
     struct rdb_file file;
     struct snapshot_loaded *loaded;
     struct module_data modules;
-    uint64_t container_bytes;
+    uint64_t limit_bytes;
     uint32_t origin;
     bool may_skip_modules;
     bool has_id;
@@ -333,6 +334,10 @@ static enum status fill_reader(void *state, uint8_t *out, size_t cap, size_t *ou
     return status;
 }
 
+static bool has_memory(size_t bytes) {
+    return pressure_fits(PRESSURE_FINISH, bytes);
+}
+
 /* Under a memory limit the file may hold more than fits uncompressed, or more than fits at all. */
 static void limit_memory(struct load *load) {
     const struct memory_options *memory = &load->snapshotter->options.types->memory;
@@ -341,8 +346,12 @@ static void limit_memory(struct load *load) {
     if (limit == 0) return;
     if (modules->compress_loaded != NULL) load->context.compressing = modules;
     load->context.growth_step_bytes = limit / GROWTH_SHARE + BATCH_BYTES;
-    load->reader.memory_max_bytes = load->context.memory_max_bytes = memory_load_limit(memory);
-    load->container_bytes = memory->container_bytes;
+    load->context.memory_max_bytes = memory->container_bytes;
+    if (memory->container_bytes > 0 || pressure_is_limited()) {
+        pressure_set_loading(true);
+        load->reader.has_memory = load->context.has_memory = has_memory;
+        load->limit_bytes = memory->max.whole_bytes;
+    }
     uint64_t held_max = limit / HELD_SHARE + BATCH_BYTES;
     if (held_max < RDB_HELD_MAX) load->reader.held_max_bytes = held_max;
 }
@@ -350,9 +359,9 @@ static void limit_memory(struct load *load) {
 static void add_sizes_to_error(const struct load *load) {
     struct snapshot_loaded *loaded = load->loaded;
     size_t len = strlen(loaded->error);
-    len += (size_t)snprintf(loaded->error + len, sizeof(loaded->error) - len,
-                            ". The memory limit is %llu bytes",
-                            (unsigned long long)load->container_bytes);
+    len +=
+        (size_t)snprintf(loaded->error + len, sizeof(loaded->error) - len,
+                         ". The memory limit is %llu bytes", (unsigned long long)load->limit_bytes);
     if (loaded->used_memory > 0)
         snprintf(loaded->error + len, sizeof(loaded->error) - len,
                  ", and the server that saved the data used %llu bytes",
@@ -372,7 +381,7 @@ static enum status finish(struct load *load) {
     if (error->status != STATUS_OK)
         snprintf(loaded->error, sizeof(loaded->error), "%s (at byte %llu)", error->reason,
                  (unsigned long long)error->offset);
-    if (error->status == STATUS_NO_MEMORY && load->container_bytes > 0) add_sizes_to_error(load);
+    if (error->status == STATUS_NO_MEMORY && load->limit_bytes > 0) add_sizes_to_error(load);
     loaded->keys = tally->keys;
     loaded->expired = tally->expired;
     loaded->bytes = rdb_reader_offset(&load->reader);

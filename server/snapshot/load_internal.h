@@ -19,7 +19,8 @@ struct load_context {
     const struct data_type *types[256]; /* By RDB type; NULL: this build can't load it. */
     /* Not NULL under a memory limit: the file may hold more than fits uncompressed. */
     const struct command_modules *compressing;
-    uint64_t memory_max_bytes; /* memory_load_limit */
+    uint64_t memory_max_bytes;        /* The container's limit; 0: none. */
+    bool (*has_memory)(size_t bytes); /* For the readers; may be NULL. */
     uint64_t
         growth_step_bytes; /* A value is compressed whenever it has grown so much; 0: at its end. */
     bool drops_expired;

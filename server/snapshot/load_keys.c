@@ -75,7 +75,8 @@ static enum status decode_value(const struct load_context *context, const struct
     struct data_type_load_context values = context->values;
     values.on_growth = compress_if_grown;
     values.growth_arg = &value;
-    reader->memory_max_bytes = context->memory_max_bytes;
+    reader->has_memory = context->has_memory;
+    reader->may_spill = context->has_memory != NULL;
     enum status status = rdb_reader_expect_memory(reader, 0);
     if (status == STATUS_OK) status = type->load(rdb_type, reader, name, &values, out_record);
     rdb_reader_trim(reader);

@@ -8,6 +8,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/base/syscall_filter.h"
 #include "server/base/thread.h"
 #include "server/base/version.h"
@@ -24,7 +25,6 @@ enum {
     /* Records of one step: about a hundred, which take some ten microseconds, */
     BUCKETS_A_STEP = 16,
     BYTES_A_STEP = 1 << 14, /* but at most this many bytes. */
-    FLUSHED_SHARE = 4,      /* Flushed keys may take this part of the memory beside maxmemory. */
     SMALL_BYTES = 1 << 10,  /* A larger value is postponed, like a huge one. */
     /* While a pass hurries, writers encode values up to this size: they could outrun it. */
     HURRIED_BYTES = 1 << 20,
@@ -161,22 +161,6 @@ static void save_preimage(struct keyspace_pass *base, struct keyspace *keyspace,
     snapshot_note_longest(&pass->snapshotter->preimage_us_max, clock_monotonic_us() - began_us);
 }
 
-/* New data may fill maxmemory while the pass still holds the flushed keys, and the two must fit. */
-static void abort_if_flush_is_too_large(struct snapshot_pass *pass, struct keyspace *keyspace) {
-    struct snapshotter *snapshotter = pass->snapshotter;
-    const struct memory_options *memory = &snapshotter->options.types->memory;
-    if (!memory_is_confined(memory) || pass_part_of(pass, keyspace) == NULL ||
-        snapshot_is_aborted(pass))
-        return;
-    size_t flushed_bytes = ledger_bytes(LEDGER_FREEING) + keyspace_estimate_bytes(keyspace);
-    if (memory->max_bytes + flushed_bytes * FLUSHED_SHARE <= memory->max.whole_bytes) return;
-    log_warning("A snapshot is cancelled: the memory limit has no room for %zu MB of flushed keys "
-                "beside new data",
-                flushed_bytes >> 20);
-    if (pass == snapshotter->saving_pass) return snapshot_cancel_save(snapshotter);
-    snapshot_abort(pass);
-}
-
 /* The pass has held references to its keyspaces from the beginning. After FLUSHALL a dump would
  * restore the deleted keys; where there are save points, another save follows at once. */
 static void put_aside(struct keyspace_pass *base, struct keyspace *keyspace) {
@@ -184,7 +168,9 @@ static void put_aside(struct keyspace_pass *base, struct keyspace *keyspace) {
     if (snapshotter->is_saving && snapshotter->options.options->save_points.count > 0 &&
         keyspace_count(keyspace) > 0)
         snapshotter->is_save_scheduled = true;
-    abort_if_flush_is_too_large((struct snapshot_pass *)base, keyspace);
+    struct snapshot_pass *pass = (struct snapshot_pass *)base;
+    if (pressure_is_limited() && pass_part_of(pass, keyspace) != NULL)
+        pass->flushed_bytes += keyspace_estimate_bytes(keyspace);
 }
 
 /* -- the walk -- */

@@ -1,4 +1,4 @@
-/* Keeps the memory of a pass within its limit, without making a writer wait.
+/* Keeps the memory of a pass within its limit.
  *
  * Encoded bytes spill to the stash's file. A deleted value is freed only once it is encoded, so when
  * those pile up the pass hurries: it stops waiting for its sink, and its output spills, too.
@@ -7,6 +7,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/log.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/sizing.h"
 #include "server/snapshot/snapshot_internal.h"
 
@@ -18,13 +19,17 @@ enum {
 /* 0: the process has no memory limit. */
 static size_t share_bytes(const struct snapshot_pass *pass) {
     uint32_t count = atomic_load_explicit(&pass->snapshotter->pass_count, memory_order_relaxed);
-    return ledger_bound(LEDGER_SNAPSHOT) / (count > 0 ? count : 1);
+    return pressure_share(LEDGER_SNAPSHOT) / (count > 0 ? count : 1);
+}
+
+uint64_t snapshot_buffer_limit(const struct snapshotter *snapshotter) {
+    enum { SERVER_SHARE = 32 };
+    return sizing_grow(snapshotter->options.options->buffer_limit,
+                       atomic_load(&snapshotter->size_for_buffer), SERVER_SHARE);
 }
 
 size_t pass_limit_bytes(const struct snapshot_pass *pass) {
-    enum { SERVER_SHARE = 32 };
-    size_t limit = sizing_grow(pass->snapshotter->options.options->buffer_limit,
-                               atomic_load(&pass->snapshotter->size_for_buffer), SERVER_SHARE);
+    size_t limit = snapshot_buffer_limit(pass->snapshotter);
     size_t share = share_bytes(pass);
     if (limit == 0 || (share != 0 && share < limit)) limit = share;
     return limit != 0 && limit < LIMIT_MIN_BYTES ? LIMIT_MIN_BYTES : limit;
@@ -34,10 +39,9 @@ size_t pass_limit_bytes(const struct snapshot_pass *pass) {
  * process before they spill. */
 static size_t stash_limit_bytes(const struct snapshot_pass *pass, size_t limit,
                                 size_t orphan_bytes) {
-    enum { LEAST_SHARE = 32 };
     size_t share = share_bytes(pass);
     if (share == 0 || stash_state(pass->store.stash).error != 0) return limit;
-    size_t least = LIMIT_MIN_BYTES + share / LEAST_SHARE;
+    size_t least = LIMIT_MIN_BYTES + pressure_share(SHARE_STASH_MIN);
     size_t left = share > orphan_bytes + least ? share - orphan_bytes : least;
     return left < limit ? left : limit;
 }
@@ -50,14 +54,32 @@ static void set_hurried(struct snapshot_pass *pass, bool is_hurried) {
     pthread_mutex_unlock(&pass->lock);
 }
 
-/* Why a pass that is above its limit can't go on; NULL: it can. */
+/* Why a pass that is above its limit can't go on; NULL: it can. Without a usable disk it takes the memory
+ * that there is, unless the operator has set the limit. */
 static const char *reason_to_fail(struct snapshot_pass *pass, const struct stash_state *stash) {
     uint64_t now_ms = clock_monotonic_ms();
-    if (stash->over_since_ms != 0 && now_ms >= stash->over_since_ms + GRACE_MS)
+    if (atomic_exchange(&pass->headroom_at_ms, now_ms) == now_ms) return NULL;
+    uint64_t option = snapshot_buffer_limit(pass->snapshotter);
+    bool is_over_option = atomic_load(&pass->snapshotter->size_for_buffer) == 0 && option != 0 &&
+                          stash->memory_bytes > option;
+    if (stash->over_since_ms != 0 && now_ms >= stash->over_since_ms + GRACE_MS &&
+        (is_over_option || !pressure_fits(PRESSURE_RETAIN, 1)))
         return stash->error != 0 ? strerror(stash->error) : "the disk is too slow";
-    if (atomic_exchange(&pass->headroom_at_ms, now_ms) != now_ms && ledger_headroom(1) == 0)
-        return "the process has reached its memory limit first";
-    return NULL;
+    return pressure_fits(PRESSURE_WORK, 1) && pressure_fits(PRESSURE_FINISH, 1)
+               ? NULL
+               : "the process has reached its memory limit first";
+}
+
+void pass_check_flushed(struct snapshot_pass *pass) {
+    size_t bytes = atomic_load(&pass->flushed_bytes);
+    if (bytes < pressure_share(SHARE_POOL_MIN) || snapshot_is_aborted(pass) ||
+        pressure_fits(PRESSURE_RETAIN, 1))
+        return;
+    atomic_store(&pass->has_yielded, true);
+    snapshot_abort(pass);
+    log_warning("A snapshot is cancelled: the memory limit has no room for %zu MB of flushed keys "
+                "beside new data",
+                bytes >> 20);
 }
 
 void pass_enforce_limit(struct snapshot_pass *pass) {

@@ -12,6 +12,7 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/log.h"
+#include "server/base/pressure/pressure.h"
 #include "server/base/thread.h"
 #include "server/snapshot/snapshot_internal.h"
 
@@ -153,7 +154,7 @@ static bool is_ahead(const struct snapshot_pass *pass, size_t limit) {
 static void rest(struct snapshot_pass *pass) {
     if (clock_monotonic_us() - pass->rested_us < WORK_US) return;
     // Under a memory limit, new values may need the room of the deleted ones.
-    if (atomic_load(&pass->is_hurried) && ledger_bound(LEDGER_SNAPSHOT) != 0) return;
+    if (atomic_load(&pass->is_hurried) && pressure_is_limited()) return;
     const struct timespec nap = {.tv_nsec = REST_US * 1000};
     turn_end(pass->turn);
     nanosleep(&nap, NULL);

@@ -494,8 +494,9 @@ const struct option snapshot_option_rows[] = {
         .live = true,
         .doc =
             "How many bytes of old values a snapshot may keep in memory while its disk or replica "
-            "is slow. From half of that on they spill to a file in `dir`; a snapshot that stays "
-            "above it for 3 seconds fails. Less than 1 MB counts as 1 MB. 0: no limit. With "
+            "is slow. From half of that on they spill to a file in `dir`; if it is set, a snapshot "
+            "that stays above it for 3 seconds fails. Less than 1 MB counts as 1 MB. 0: no limit. "
+            "With "
             "maxmemory as a percentage, the snapshots' share of the memory applies if it is less. "
             "While it is unset: 256 MB, or 1/32 of maxmemory (without one, of the data) if that is "
             "more.",

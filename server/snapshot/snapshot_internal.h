@@ -47,6 +47,8 @@ struct snapshot_pass {
     /* Its stash also has the side lane and the output for the sink. */
     struct image_store store;
     _Atomic bool is_hurried;         /* Deleted values take much memory until they are written. */
+    _Atomic size_t flushed_bytes;    /* Flushed keys, which stay until the pass ends. */
+    _Atomic bool has_yielded;        /* Aborted to free those. */
     _Atomic uint64_t headroom_at_ms; /* When the process's memory was last looked at. */
 
     /* For the pass's thread. */
@@ -205,6 +207,9 @@ void pass_release_slot(struct slot_lock *lock);
 
 /* -- pass_bound.c: the memory of a pass. Any thread that holds a turn. -- */
 
+uint64_t snapshot_buffer_limit(const struct snapshotter *snapshotter); /* The option in force. */
+/* Aborts the pass if the process needs the memory of its flushed keys. */
+void pass_check_flushed(struct snapshot_pass *pass);
 /* The option, or this pass's share of what the ledger allows if that is less. 0: no limit. */
 size_t pass_limit_bytes(const struct snapshot_pass *pass);
 /* Call it when the pass may hold more than before, without its lock. May abort the pass. */

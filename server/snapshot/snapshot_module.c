@@ -7,6 +7,17 @@ static void flushed(void *snapshotter) {
     snapshot_note_flushed(snapshotter);
 }
 
+static void measure_server(const struct command_modules *modules) {
+    atomic_store(&modules->snapshotter->size_for_buffer,
+                 sizing_server_bytes(modules, "snapshot-buffer-limit"));
+}
+
+static void show_buffer_limit(void *context, void *field) {
+    const struct command_modules *modules = context;
+    measure_server(modules);
+    *(uint64_t *)field = snapshot_buffer_limit(modules->snapshotter);
+}
+
 static bool create(struct command_modules *modules, struct start_error *error) {
     (void)error;
     modules->snapshotter = snapshotter_create(&(struct snapshotter_create_options){
@@ -19,12 +30,16 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     struct dispatch_hooks *hooks = dispatcher_hooks(modules->dispatcher);
     hooks->flushed = flushed;
     hooks->flushed_state = modules->snapshotter;
+    config_derive_default(modules->config, "snapshot-buffer-limit", show_buffer_limit, modules);
     return true;
 }
 
 static void tick(struct command_modules *modules, uint64_t monotonic_ms) {
-    atomic_store(&modules->snapshotter->size_for_buffer,
-                 sizing_server_bytes(modules, "snapshot-buffer-limit"));
+    measure_server(modules);
+    for (unsigned i = 0; i < PASS_MAX; i++) { // New keys take memory without a call to a pass.
+        struct snapshot_pass *pass = modules->snapshotter->passes[i];
+        if (pass != NULL && atomic_load(&pass->flushed_bytes) > 0) pass_check_flushed(pass);
+    }
     (void)monotonic_ms;
     snapshot_tick(modules->snapshotter);
 }

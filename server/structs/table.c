@@ -2,6 +2,7 @@
 
 #include "server/base/check.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/base/processor.h"
 
 enum {
@@ -397,6 +398,15 @@ bool table_grow_step(struct table *table, uint32_t buckets, const struct table_h
     return false;
 }
 
+/* A large table keeps its size while the memory limit has no room for a second one. Its chains take the
+ * surplus meanwhile. */
+static bool may_resize(const struct table *table, uint32_t bucket_count) {
+    enum { UNASKED_BYTES = 1 << 20, ASK_EVERY = 256 };
+    size_t bytes = bucket_count * (sizeof(struct table_bucket) + sizeof(*table->bounds));
+    if (LIKELY(bytes < UNASKED_BYTES) || !pressure_is_limited()) return true;
+    return table->count % ASK_EVERY == 0 && pressure_fits(PRESSURE_WORK, bytes);
+}
+
 static void resize(struct table *table, uint32_t bucket_count, const struct table_hasher *hasher) {
     while (table_grow_step(table, RESIZE_AT_ONCE, hasher)) {
         // Two resizes must not overlap. This finishes the old one; the moves made by each change
@@ -457,7 +467,7 @@ void table_reserve(struct table *table, uint32_t records) {
 
 static void shrink(struct table *table, const struct table_hasher *hasher) {
     uint32_t fitting = count_for(table->count);
-    if (fitting < table->bucket_count) resize(table, fitting, hasher);
+    if (fitting < table->bucket_count && may_resize(table, fitting)) resize(table, fitting, hasher);
 }
 
 void table_trim(struct table *table, const struct table_hasher *hasher) {
@@ -476,7 +486,8 @@ NOINLINE void table_insert_take(struct table *table, struct record *record, uint
         table_grow_step(table, MOVES_PER_CHANGE, hasher);
     }
     __atomic_store_n(&table->count, table->count + 1, __ATOMIC_RELAXED);
-    if (UNLIKELY(is_over_full(table->count, table->bucket_count)) && table->growth == NULL) {
+    if (UNLIKELY(is_over_full(table->count, table->bucket_count)) && table->growth == NULL &&
+        may_resize(table, step_up(table->bucket_count))) {
         resize(table, step_up(table->bucket_count), hasher);
     } else {
         move_together(table);

@@ -2,6 +2,7 @@
 
 #include "server/base/glob.h"
 #include "server/base/number.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/generic/scan_cursor.h"
 #include "server/types/generic/scan_words.h"
 
@@ -123,13 +124,16 @@ void element_scan_reply_step(struct command_context *context, struct element_sca
     // The reply begins with the cursor, which is known only after the elements.
     struct buffer elements = {0};
     struct reply_writer aside = *context->reply;
+    aside.loans = NULL;
+    aside.reserve = command_room_reserve_aside;
     aside.out = &elements;
     aside.max_len = 0; // The limit applies when the elements join the reply.
     scan->reply = &aside;
     uint64_t place = step(arg, scan);
+    scan->reply = context->reply;
+    if (!command_room_check(context)) return buffer_deinit(&elements);
     reply_cursor(context, place);
     reply_array(context->reply, scan->reply_count);
     reply_raw(context->reply, buffer_view(&elements));
     buffer_deinit(&elements);
-    scan->reply = context->reply;
 }

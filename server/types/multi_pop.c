@@ -73,7 +73,7 @@ static void pop_several(struct command_context *context, const struct pop_type *
     reply_bulk(context->reply, key->name);
     reply_array(context->reply, pop.count);
     type->take(context, key, entry, &pop);
-    context_propagate(context, effect, 3);
+    if (context->changes > 0) context_propagate(context, effect, 3);
 }
 
 static void pop_single(struct command_context *context, const struct pop_type *type,
@@ -82,7 +82,7 @@ static void pop_single(struct command_context *context, const struct pop_type *t
     reply_array(context->reply, type->single_reply_len);
     reply_bulk(context->reply, key->name);
     type->take(context, key, entry, &(struct pop){is_far_end, .is_single = true, .count = 1});
-    context_propagate(context, effect, 2);
+    if (context->changes > 0) context_propagate(context, effect, 2);
 }
 
 /* Waits until one of the keys has elements; where the client may not wait, it gets a null. */

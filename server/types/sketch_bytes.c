@@ -1,6 +1,7 @@
 #include "server/types/sketch_bytes.h"
 
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/running.h"
 #include "server/keyspace/digest.h"
@@ -35,6 +36,10 @@ const char *sketch_bytes_make_room(const struct command_context *context, uint64
 }
 
 bool sketch_bytes_require(const struct command_context *context, uint64_t len) {
+    // This can wait for a deleted value to be freed.
+    if (len <= SKETCH_BYTES_MAX && fits_maxmemory(&context->types->memory, len) &&
+        !command_room_require(context, len))
+        return false;
     const char *error =
         len > SKETCH_BYTES_MAX ? SKETCH_TOO_BIG_ERROR : sketch_bytes_make_room(context, len);
     if (error != NULL) reply_error(context->reply, error);
@@ -47,7 +52,7 @@ bool sketch_bytes_init(struct sketch_bytes *array, size_t len) {
     ASSERT(len > 0 && len <= SKETCH_BYTES_MAX);
     // Untouched pages cost neither time nor memory. But under a bound they must be taken now, while
     // there is room for them.
-    bool is_lazy = len >= COMMAND_ROOM_STEP && ledger_headroom(0) == SIZE_MAX;
+    bool is_lazy = len >= COMMAND_ROOM_STEP && !pressure_is_limited();
     uint8_t *data = is_lazy ? mem_try_alloc_zero(len) : mem_try_alloc(len);
     if (data == NULL) return false;
     if (!is_lazy) memset(data, 0, len);

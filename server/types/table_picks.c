@@ -1,6 +1,7 @@
 #include "server/types/table_picks.h"
 
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 
 /* For a large part of a table: lists the records and shuffles the front of the list. */
 static void pick_many(const struct table *table, const struct table_hasher *hasher, struct rng *rng,
@@ -43,7 +44,9 @@ static void pick_few(const struct table *table, struct rng *rng, size_t count,
 void table_pick_different(const struct table *table, const struct table_hasher *hasher,
                           struct rng *rng, size_t count,
                           void (*visit)(void *arg, struct record *record), void *arg) {
-    if (count * 3 > table->count) {
+    enum { UNASKED_COUNT = 1 << 15, BYTES_A_PICK = 4 * sizeof(struct record *) };
+    if (count * 3 > table->count ||
+        (count > UNASKED_COUNT && !pressure_fits(PRESSURE_WORK, count * BYTES_A_PICK))) {
         pick_many(table, hasher, rng, count, visit, arg);
     } else {
         pick_few(table, rng, count, visit, arg);

@@ -5,6 +5,7 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/between_commands.h"
 #include "server/keyspace/compaction.h"
 #include "server/waiting/session_host.h"
@@ -13,8 +14,7 @@ enum {
     LOOK_US = 1000000, /* Between two checks of how much is wasted, which lock the allocator; */
     CACHES_US = 100 * 1000,  /* after which threads have given back their caches; */
     VAIN_REST_US = 30000000, /* after a walk that moved almost nothing. */
-    VAIN_FORCED_REST_US = 2000000,
-    VAIN_SHARE = 1000, /* "Almost nothing" is one block in so many. */
+    VAIN_SHARE = 1000,       /* "Almost nothing" is one block in so many. */
     TIMER_STEP_US = 1000,
     STRETCH_US = 50,
     ROUND_SLACK_US = 10000, /* The node has other work. */
@@ -36,7 +36,6 @@ struct defrag {
     uint64_t owed_us;      /* Rest that timers were too coarse for. */
     uint64_t commands;     /* Run by clients up to the last round. */
     _Atomic bool is_taken; /* By the thread that may use the fields above. */
-    _Atomic uint64_t vain_until_us;
     _Atomic uint32_t percent;
     _Atomic uint64_t active_us;
     _Atomic uint64_t active_since_us; /* 0: it rests. */
@@ -140,7 +139,7 @@ static void end_walk(struct defrag *defrag, uint64_t now_us) {
     if (moved > seen / VAIN_SHARE) return;
     set_active(defrag, 0, now_us);
     defrag->look_us = now_us + VAIN_REST_US;
-    atomic_store(&defrag->vain_until_us, now_us + VAIN_FORCED_REST_US);
+    pressure_expect_gaps(false);
 }
 
 /* The next slot that has keys; false: there is none. */
@@ -250,7 +249,8 @@ static uint64_t run_round(struct defrag *defrag, struct dispatch_worker *worker)
     bool may_work = (options_of(defrag)->is_on || moves_all) &&
                     (dispatcher_admission(defrag->setup.dispatcher) & ADMISSION_LOADING) == 0;
     if (!may_work) {
-        defrag->is_walking = false;
+        if (atomic_load(&defrag->percent) != 0)
+            defrag->is_walking = false; // A forced walk goes on.
         defrag->look_us = 0;
         set_active(defrag, 0, now_us);
         return 0;
@@ -292,21 +292,11 @@ void defrag_walk_for_headroom(const struct defrag *defrag, struct dispatch_worke
     struct defrag *own = defrag_create(&defrag->setup);
     bool has_more = own->can_tell;
     mem_give_back_cache();
-    while (has_more && ledger_headroom(bytes) < bytes && clock_monotonic_us() < end_us) {
+    while (has_more && !pressure_fits(PRESSURE_WORK, bytes) && clock_monotonic_us() < end_us) {
         for (unsigned i = 0; has_more && i < STEPS_A_LOOK; i++)
             has_more = step(own, worker);
     }
     defrag_destroy(own);
-}
-
-bool defrag_may_help(const struct defrag *defrag) {
-    return defrag->can_tell &&
-           (dispatcher_admission(defrag->setup.dispatcher) & ADMISSION_LOADING) == 0 &&
-           clock_monotonic_us() >= atomic_load(&defrag->vain_until_us);
-}
-
-void defrag_expect_gaps(struct defrag *defrag) {
-    atomic_store(&defrag->vain_until_us, 0);
 }
 
 void defrag_move_values(struct defrag *defrag, bool is_on) {

@@ -48,12 +48,6 @@ void defrag_walk_for_headroom(const struct defrag *defrag, struct dispatch_worke
  * pages in use. Any thread, once the workers run. */
 void defrag_give_back_caches(const struct defrag *defrag);
 
-/* False if defragmentation is not possible, and for some seconds after a walk that moved almost
- * nothing. Any thread. */
-bool defrag_may_help(const struct defrag *defrag);
-/* Many keys were deleted, so it may help again. Any thread. */
-void defrag_expect_gaps(struct defrag *defrag);
-
 /* DEBUG MOVE-VALUES: rounds without end, in which everything moves. Everything parked. */
 void defrag_move_values(struct defrag *defrag, bool is_on);
 

@@ -1,24 +1,29 @@
 #include "server/upkeep/eviction.h"
 
+#include <sched.h>
+
 #include "server/base/background.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/between_commands.h"
 #include "server/dispatch/modules.h"
-#include "server/upkeep/budget.h"
 #include "server/upkeep/defrag.h"
 #include "server/upkeep/victims.h"
 
 enum {
     ROOM_MAX = 64 * 1024, /* A worker takes no more than this without looking. */
-    SLACK_SHARE = 128,    /* Data may exceed its level by this part of the limit. */
     LOOKS_AT_CLOCK = 16,  /* Keys evicted between two looks at the clock. */
     TENACITY_DEFAULT_US = 500,
-    WAIT_MAX_US = 1000 * 1000, /* For the reclaimer, by one write. */
-    FULL_MS = 10,              /* For so long a worker assumes that a full cache stays full. */
+    ASSIST_MAX_US = 100 * 1000, /* Of defragmentation, by one write that can't wait. */
+    FULL_MS = 10,               /* For so long a worker assumes that a full cache stays full. */
     BACKLOG_REST_MS = 1,
-    CLAIM_STEP_US = 4000,
+    DEFRAG_REST_MS = 3,
+    TIMER_MIN_MS = 10,
+    CACHES_US = 200 * 1000,
+    RELIEF_US = 4000,
     COMMAND_ROUNDS = 6, /* Of evicting and defragmenting, while a command stands still. */
     COMMAND_MAX_US = 5 * 1000 * 1000,
 };
@@ -29,7 +34,7 @@ enum {
  * level and not to the limit, so that none of them has to work off an old backlog. */
 struct eviction {
     struct eviction_options options;
-    struct budget *budget;
+    uint64_t caches_at_us;       /* When the timer may have caches given back again. */
     _Atomic uint64_t data_level; /* Of data, since the limit could last not be enforced. */
     _Atomic uint64_t held_level; /* Of data plus "freeing", since the reclaimer was last idle. */
     _Atomic uint64_t compressed_bytes;           /* Data after the last compress_on_replica. */
@@ -41,12 +46,10 @@ struct eviction {
 struct eviction *eviction_create(const struct eviction_options *options) {
     struct eviction *eviction = mem_alloc_aligned_zero(sizeof(*eviction), CACHE_LINE);
     eviction->options = *options;
-    eviction->budget = budget_create(options->limits, options->defrag);
     return eviction;
 }
 
 void eviction_destroy(struct eviction *eviction) {
-    if (eviction != NULL) budget_destroy(eviction->budget);
     mem_free(eviction);
 }
 
@@ -58,7 +61,7 @@ static const struct memory_options *limits_of(const struct eviction *eviction) {
 
 /* Lowers the level to `bytes`, and returns it. Of two racing threads either may win. */
 static uint64_t follow_level(_Atomic uint64_t *level, uint64_t bytes) {
-    uint64_t limit = ledger_bound(LEDGER_DATA);
+    uint64_t limit = pressure_share(LEDGER_DATA);
     uint64_t known = atomic_load_explicit(level, memory_order_relaxed);
     uint64_t lowest = bytes < known ? bytes : known;
     if (lowest < limit) lowest = limit;
@@ -86,7 +89,12 @@ void eviction_apply_limits(struct eviction *eviction) {
     dispatcher_set_admission(dispatcher, ADMISSION_MEMORY, limits->max_bytes > 0);
     dispatcher_set_admission(dispatcher, ADMISSION_IMPORT, limits->is_importing);
     dispatcher_end_rooms(dispatcher);
-    budget_apply_limits(eviction->budget);
+    pressure_set_limits((struct pressure_limits){
+        .limit_bytes = limits->max.whole_bytes,
+        .max_bytes = limits->max_bytes,
+        .has_container = limits->container_bytes > 0,
+        .is_limited = memory_is_confined(limits),
+    });
     forget_level(&eviction->data_level);
     forget_level(&eviction->held_level);
 }
@@ -108,41 +116,23 @@ void eviction_stats_read(const struct eviction *eviction, struct eviction_stats 
     out->exceeded_us = atomic_load(&eviction->exceeded_us) + out->current_exceeded_us;
 }
 
-/* -- waiting for the reclaimer -- */
+/* -- the reclaimer -- */
 
 static uint64_t pending_frees(const struct eviction *eviction) {
     const struct background *reclaimer = eviction->options.reclaimer;
     return reclaimer == NULL ? 0 : background_pending(reclaimer);
 }
 
-/* Waits until data, with or without what is being freed, is at most `bytes`, or until the jobs that
- * are queued now are done. */
-static void await_reclaimer(const struct eviction *eviction, struct dispatch_worker *worker,
-                            bool counts_freeing, uint64_t bytes) {
-    const struct background *reclaimer = eviction->options.reclaimer;
-    uint64_t last_job = background_done(reclaimer);
-    last_job += background_pending(reclaimer);
-    uint64_t end_us = clock_monotonic_us() + WAIT_MAX_US;
-    while (background_done(reclaimer) < last_job && clock_monotonic_us() < end_us) {
-        struct ledger_totals totals;
-        ledger_read(&totals);
-        if (totals.bytes[LEDGER_DATA] + (counts_freeing ? totals.bytes[LEDGER_FREEING] : 0) <=
-            bytes)
-            return;
-        turn_nap(dispatch_worker_turn(worker));
+static bool outruns_reclaimer(struct eviction *eviction, uint64_t incoming) {
+    if (pending_frees(eviction) == 0) {
+        forget_level(&eviction->held_level);
+        return false;
     }
-}
-
-/* The remedy of the account "freeing". */
-static void keep_behind_reclaimer(struct eviction *eviction, struct dispatch_worker *worker,
-                                  uint64_t incoming) {
-    if (pending_frees(eviction) == 0) return forget_level(&eviction->held_level);
     struct ledger_totals totals;
     ledger_read(&totals);
     uint64_t held = totals.bytes[LEDGER_DATA] + totals.bytes[LEDGER_FREEING];
-    uint64_t most = follow_level(&eviction->held_level, held) + ledger_bound(LEDGER_FREEING);
-    if (held + incoming > most)
-        await_reclaimer(eviction, worker, true, most > incoming ? most - incoming : 0);
+    return held + incoming >
+           follow_level(&eviction->held_level, held) + pressure_share(LEDGER_FREEING);
 }
 
 /* -- until it is enough -- */
@@ -167,6 +157,11 @@ static bool may_evict(const struct eviction *eviction) {
     return (admission & ADMISSION_REPLICA) == 0 || !limits_of(eviction)->replica_ignores;
 }
 
+bool eviction_has_victims(void *state) {
+    const struct eviction *eviction = state;
+    return may_evict(eviction) && victims_exist(eviction->options.dispatcher, limits_of(eviction));
+}
+
 /* What a command needs. */
 struct demand {
     bool is_write;
@@ -182,7 +177,7 @@ static uint64_t expected_bytes(struct demand demand) {
 static uint64_t tolerated_bytes(struct eviction *eviction, struct demand demand,
                                 uint64_t expected) {
     uint64_t level = follow_level(&eviction->data_level, expected - demand.incoming_bytes);
-    return demand.is_write ? level + ledger_bound(LEDGER_DATA) / SLACK_SHARE : UINT64_MAX;
+    return demand.is_write ? level + pressure_share(SHARE_DATA_SLACK) : UINT64_MAX;
 }
 
 /* Evicts until the data fits, or the time is up and the rest is backlog. False: no key may go. */
@@ -193,7 +188,7 @@ static bool evict_until_enough(struct eviction *eviction, struct dispatch_worker
     uint64_t began_us = clock_monotonic_us();
     for (uint32_t evicted = 0; may_evict(eviction); evicted++) {
         uint64_t expected = expected_bytes(demand);
-        if (expected <= ledger_bound(LEDGER_DATA)) break;
+        if (expected <= pressure_share(LEDGER_DATA)) break;
         if (evicted > 0 && evicted % LOOKS_AT_CLOCK == 0 &&
             clock_monotonic_us() - began_us >= budget_us &&
             expected <= tolerated_bytes(eviction, demand, expected))
@@ -203,7 +198,7 @@ static bool evict_until_enough(struct eviction *eviction, struct dispatch_worker
             result = victims_evict_one(worker, limits_of(eviction), true);
         // The keys can go later, so the level must stay. A write above it does not run.
         if (result == VICTIMS_IN_SCRIPT) break;
-        if (result == VICTIMS_NONE) return expected_bytes(demand) <= ledger_bound(LEDGER_DATA);
+        if (result == VICTIMS_NONE) return expected_bytes(demand) <= pressure_share(LEDGER_DATA);
         atomic_fetch_add_explicit(&eviction->evicted_keys, 1, memory_order_relaxed);
         if (turn_should_yield(turn)) {
             dispatch_end_changes(worker);
@@ -220,9 +215,9 @@ static bool make_up_for_excess(struct eviction *eviction, struct dispatch_worker
                                struct demand demand, uint64_t expected) {
     uint64_t tolerated = tolerated_bytes(eviction, demand, expected);
     if (pending_frees(eviction) > 0) {
-        if (expected <= tolerated && victims_exist(worker, limits_of(eviction))) return true;
+        if (expected <= tolerated && eviction_has_victims(eviction)) return true;
         if (!demand.is_write) return false;
-        await_reclaimer(eviction, worker, false, ledger_bound(LEDGER_DATA) - demand.incoming_bytes);
+        if (dispatch_brake_command(worker)) return true;
     }
     bool is_enough = evict_until_enough(eviction, worker, demand);
     dispatch_end_changes(worker);
@@ -235,7 +230,7 @@ static bool make_up_for_excess(struct eviction *eviction, struct dispatch_worker
 static void compress_on_replica(struct eviction *eviction, struct dispatch_worker *worker) {
     enum { GROWTH_SHARE = 32 };
     const struct command_modules *modules = eviction->options.modules;
-    if (!budget_is_full(eviction->budget) || modules == NULL ||
+    if ((pressure_review(false) & REMEDY_COMPRESS) == 0 || modules == NULL ||
         modules->compress_replayed == NULL ||
         (dispatcher_admission(modules->dispatcher) & (ADMISSION_REPLICA | ADMISSION_LOADING)) !=
             ADMISSION_REPLICA)
@@ -251,7 +246,7 @@ static void compress_on_replica(struct eviction *eviction, struct dispatch_worke
 static bool evict_own_growth(struct eviction *eviction, struct dispatch_worker *worker) {
     const struct full_cache *full = &dispatch_worker_eviction(worker)->full;
     if (dispatch_batch_now_ms(worker) >= full->until_ms ||
-        full->limit_bytes != ledger_bound(LEDGER_DATA))
+        full->limit_bytes != pressure_share(LEDGER_DATA))
         return false;
     for (uint32_t i = 0; i < LOOKS_AT_CLOCK; i++) {
         int64_t growth = ledger_thread_bytes(LEDGER_DATA) - full->own_bytes;
@@ -268,7 +263,7 @@ static bool evict_own_growth(struct eviction *eviction, struct dispatch_worker *
 /* Other workers may be about to evict for their last writes, so a small excess is no backlog. */
 static void note_if_full(struct eviction *eviction, struct dispatch_worker *worker) {
     uint64_t epoch = dispatcher_room_epoch(eviction->options.dispatcher);
-    uint64_t limit = ledger_bound(LEDGER_DATA);
+    uint64_t limit = pressure_share(LEDGER_DATA);
     uint64_t bytes = ledger_bytes(LEDGER_DATA);
     if (bytes <= limit) note_exceeded(eviction, false);
     int64_t left = (int64_t)(limit - bytes);
@@ -288,14 +283,35 @@ static void forget_full(struct dispatch_worker *worker) {
     own->draws.count = 0;
 }
 
+static void defragment(const struct eviction *eviction, struct dispatch_worker *worker) {
+    struct turn *turn = dispatch_worker_turn(worker);
+    if (eviction->options.defrag == NULL) return pressure_expect_gaps(false);
+    if (defrag_force_round(eviction->options.defrag, worker)) return;
+    // The thread that is at it may need this processor, or wait for the world to stop.
+    sched_yield();
+    if (turn_should_yield(turn)) turn_yield(turn);
+}
+
+/* A write that can't wait for the brake, as in a load or a primary's stream, works until it is released. */
+static void help_to_defragment(const struct eviction *eviction, struct dispatch_worker *worker) {
+    uint64_t end_us = clock_monotonic_us() + ASSIST_MAX_US;
+    do {
+        defragment(eviction, worker);
+    } while ((pressure_review(false) & REMEDY_DEFRAG_NOW) != 0 &&
+             pressure_level() == PRESSURE_CRITICAL && !dispatch_brake_command(worker) &&
+             clock_monotonic_us() < end_us);
+}
+
 bool eviction_make_room(void *state, struct dispatch_worker *worker, uint64_t write_bytes) {
     struct eviction *eviction = state;
     if (dispatch_has_everything(worker)) return true;
     struct demand demand = {write_bytes > 0,
                             write_bytes >= DISPATCH_LARGE_WRITE_BYTES ? write_bytes : 0};
     if (demand.is_write) {
-        keep_behind_reclaimer(eviction, worker, demand.incoming_bytes);
-        budget_before_write(eviction->budget, worker);
+        if (outruns_reclaimer(eviction, demand.incoming_bytes) && dispatch_brake_command(worker))
+            return true;
+        if (UNLIKELY(pressure_review(false) & REMEDY_DEFRAG_NOW))
+            help_to_defragment(eviction, worker);
     }
     if (demand.incoming_bytes == 0 && may_evict(eviction) && evict_own_growth(eviction, worker))
         return true;
@@ -305,15 +321,13 @@ bool eviction_make_room(void *state, struct dispatch_worker *worker, uint64_t wr
         forget_level(&eviction->data_level);
         return true;
     }
-    uint64_t limit = ledger_bound(LEDGER_DATA);
+    uint64_t limit = pressure_share(LEDGER_DATA);
     if (demand.incoming_bytes >= limit) return false; // It would not fit even without any key.
     uint64_t expected = expected_bytes(demand);
     note_exceeded(eviction, expected - demand.incoming_bytes > limit);
     if (expected <= limit) {
         follow_level(&eviction->data_level, expected);
         grant_room(eviction, worker, limit - expected);
-        if (demand.is_write && limit - expected > limit / SLACK_SHARE)
-            budget_pace_growth(eviction->budget, worker, ROOM_MAX + demand.incoming_bytes);
         return true;
     }
     dispatch_end_room(worker);
@@ -326,46 +340,28 @@ bool eviction_make_room(void *state, struct dispatch_worker *worker, uint64_t wr
 
 /* Evicted keys leave gaps, and only defragmentation turns those into free pages. False: neither helps. */
 static bool free_some_pages(struct eviction *eviction, struct dispatch_worker *worker) {
-    if (may_evict(eviction) && ledger_bytes(LEDGER_DATA) > ledger_bound(LEDGER_DATA)) {
+    if (may_evict(eviction) && ledger_bytes(LEDGER_DATA) > pressure_share(LEDGER_DATA)) {
         uint64_t before = atomic_load(&eviction->evicted_keys);
         forget_full(worker);
         bool goes_on = eviction_make_room(eviction, worker, 0);
-        if (atomic_load(&eviction->evicted_keys) != before && eviction->options.defrag != NULL)
-            defrag_expect_gaps(eviction->options.defrag);
+        if (atomic_load(&eviction->evicted_keys) != before) pressure_expect_gaps(true);
         if (goes_on) return true;
     }
-    return budget_defragment(eviction->budget, worker) || pending_frees(eviction) > 0;
+    if ((pressure_review(false) & REMEDY_DEFRAG) == 0) return pending_frees(eviction) > 0;
+    defragment(eviction, worker);
+    return true;
 }
 
-enum room_verdict eviction_claim_room(void *state, struct dispatch_worker *worker,
-                                      const struct room_claim *claim) {
-    struct eviction *eviction = state;
-    bool has_victims =
-        claim->may_evict && may_evict(eviction) && victims_exist(worker, limits_of(eviction));
-    if (!budget_reserve(eviction->budget, claim, has_victims)) return ROOM_REFUSED;
-    forget_level(&eviction->data_level); // Other writers need not make this room.
-    if (ledger_headroom(claim->extra_bytes) >= claim->extra_bytes) return ROOM_GRANTED;
-    uint64_t end_us = clock_monotonic_us() + CLAIM_STEP_US;
-    if (!free_some_pages(eviction, worker)) return ROOM_REFUSED;
-    while (clock_monotonic_us() < end_us && free_some_pages(eviction, worker)) {
+bool eviction_relieve(void *state, struct dispatch_worker *worker) {
+    uint64_t end_us = clock_monotonic_us() + RELIEF_US;
+    pressure_review(true);
+    if (!free_some_pages(state, worker)) return false;
+    while (clock_monotonic_us() < end_us && free_some_pages(state, worker)) {
     }
-    return ROOM_LATER;
-}
-
-void eviction_release_room(void *state) {
-    budget_release(((struct eviction *)state)->budget);
+    return true;
 }
 
 /* -- room for a running command -- */
-
-/* Whatever else fills the process, a command evicts no more than its own size. A script with an endless
- * loop must not empty the cache before it fails. */
-static uint64_t least_data_beside(const struct memory_options *limits,
-                                  const struct command_need *need) {
-    uint64_t least = need->may_be_endless ? limits->max_bytes / 4 * 3 : limits->max.whole_bytes / 4;
-    uint64_t size = need->taken_bytes + need->extra_bytes;
-    return limits->max_bytes > least + size ? limits->max_bytes - size : least;
-}
 
 /* False: no key has gone. */
 static bool evict_down_to(struct eviction *eviction, struct dispatch_worker *worker, uint64_t bytes,
@@ -382,22 +378,21 @@ static bool evict_down_to(struct eviction *eviction, struct dispatch_worker *wor
 }
 
 void eviction_run_for_command(void *state, struct dispatch_worker *worker,
-                              const struct command_need *need) {
+                              const struct pressure_claim *claim) {
     struct eviction *eviction = state;
-    const struct memory_options *limits = limits_of(eviction);
-    uint64_t least = least_data_beside(limits, need);
+    uint64_t floor = pressure_data_floor(claim);
     // A walk over all keys is too dear for each small step of a command.
-    uint64_t wanted = need->extra_bytes + need->taken_bytes / 8;
+    uint64_t wanted = claim->bytes + claim->held_bytes / 8;
     uint64_t end_us = clock_monotonic_us() + COMMAND_MAX_US;
-    for (unsigned round = 0; round < COMMAND_ROUNDS && may_evict(eviction); round++) {
-        uint64_t headroom = ledger_headroom(need->extra_bytes);
-        uint64_t data = ledger_bytes(LEDGER_DATA);
-        uint64_t spare = data > least ? data - least : 0;
-        if (headroom >= need->extra_bytes || (round == 0 && headroom + spare < need->extra_bytes))
-            return;
-        uint64_t missing = wanted - headroom;
-        if (!evict_down_to(eviction, worker, missing < spare ? data - missing : least, end_us) &&
-            round == 0)
+    for (unsigned round = 0; round < COMMAND_ROUNDS; round++) {
+        uint64_t headroom = pressure_headroom(PRESSURE_WORK, claim->bytes);
+        if (headroom >= claim->bytes) return;
+        uint64_t target = max_u64(sub_or_zero(ledger_bytes(LEDGER_DATA), wanted - headroom), floor);
+        bool has_evicted = claim->may_evict && may_evict(eviction) &&
+                           evict_down_to(eviction, worker, target, end_us);
+        // History can't be refused, so it takes any gain.
+        if (!has_evicted &&
+            !pressure_has_gaps(claim->may_evict ? claim->bytes - headroom : COMMAND_ROOM_STEP))
             return;
         // A walk empties only the pages that are less full than the average.
         for (unsigned i = 0; i < 3 && eviction->options.defrag != NULL; i++)
@@ -405,11 +400,26 @@ void eviction_run_for_command(void *state, struct dispatch_worker *worker,
     }
 }
 
+/* Returns as eviction_continue. */
+static uint64_t remove_waste(struct eviction *eviction, struct dispatch_worker *worker) {
+    struct defrag *defrag = eviction->options.defrag;
+    if (!pressure_is_limited() || defrag == NULL) return 0;
+    unsigned remedies = pressure_review(false);
+    if ((remedies & REMEDY_FLUSH_CACHES) != 0 && clock_monotonic_us() >= eviction->caches_at_us) {
+        defrag_give_back_caches(defrag);
+        eviction->caches_at_us = clock_monotonic_us() + CACHES_US;
+    }
+    if ((remedies & REMEDY_DEFRAG) != 0 && defrag_force_round(defrag, worker))
+        return (remedies & REMEDY_DEFRAG_NOW) != 0 ? BACKLOG_REST_MS : DEFRAG_REST_MS;
+    return max_u64(pressure_review_period_us() / 1000, TIMER_MIN_MS);
+}
+
 uint64_t eviction_continue(struct eviction *eviction, struct dispatch_worker *worker) {
     struct dispatcher *dispatcher = eviction->options.dispatcher;
+    pressure_set_loading(dispatcher_is_loading(dispatcher));
     if ((dispatcher_admission(dispatcher) & ADMISSION_MEMORY) == 0) return 0;
-    uint64_t rest_ms = budget_continue(eviction->budget, worker);
-    if (ledger_bytes(LEDGER_DATA) <= ledger_bound(LEDGER_DATA)) {
+    uint64_t rest_ms = remove_waste(eviction, worker);
+    if (ledger_bytes(LEDGER_DATA) <= pressure_share(LEDGER_DATA)) {
         note_exceeded(eviction, false);
         return rest_ms;
     }

@@ -9,8 +9,8 @@
  * maxmemory-eviction-tenacity limits how long a command works off a backlog, as after the limit was
  * lowered. It does not let data grow: a write always evicts enough to make up for earlier writes.
  *
- * Values that are being freed in the background count as gone. A write waits for the reclaimer when
- * new data outruns it by more than the bound of the account "freeing".
+ * Values that are being freed in the background count as gone. A write is put aside when
+ * new data outruns the reclaimer by more than the bound of the account "freeing".
  */
 #pragma once
 
@@ -26,7 +26,7 @@ struct eviction_options {
     struct dispatcher *dispatcher;
     const struct memory_options *limits;   /* They change while everything is parked. */
     const struct background *reclaimer;    /* NULL: values are freed at once. */
-    struct defrag *defrag;                 /* For budget.h; may be NULL. */
+    struct defrag *defrag;                 /* May be NULL. */
     const struct command_modules *modules; /* For compression; may be NULL. */
 };
 
@@ -40,14 +40,13 @@ void eviction_apply_limits(struct eviction *eviction);
  * when the command's data does not fit and no key can go. */
 bool eviction_make_room(void *eviction, struct dispatch_worker *worker, uint64_t write_bytes);
 
-/* For hooks.claim_room and hooks.release_room. A call evicts and defragments for a few milliseconds. */
-enum room_verdict eviction_claim_room(void *eviction, struct dispatch_worker *worker,
-                                      const struct room_claim *claim);
-void eviction_release_room(void *eviction);
+/* For the hooks of these names. */
+bool eviction_relieve(void *eviction, struct dispatch_worker *worker);
+bool eviction_has_victims(void *eviction);
 
 /* For command_room_start_evictor. Evicts and defragments until the process has the headroom. */
 void eviction_run_for_command(void *eviction, struct dispatch_worker *worker,
-                              const struct command_need *need);
+                              const struct pressure_claim *claim);
 
 /* Goes on with what commands left undone, for instance after the limit was lowered; for a timer.
  * The worker's turn is held, no slot locked. Returns after how many milliseconds to call again; 0:

@@ -75,8 +75,8 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     });
     struct dispatch_hooks *hooks = dispatcher_hooks(modules->dispatcher);
     hooks->make_room = eviction_make_room;
-    hooks->claim_room = eviction_claim_room;
-    hooks->release_room = eviction_release_room;
+    hooks->relieve = eviction_relieve;
+    hooks->has_victims = eviction_has_victims;
     hooks->make_room_state = modules->eviction;
     command_room_start_evictor(modules->dispatcher, eviction_run_for_command, modules->eviction);
     eviction_apply_limits(modules->eviction);

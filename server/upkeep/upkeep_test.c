@@ -5,9 +5,7 @@
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/dispatch/execution/between_commands.h"
-#include "server/dispatch/execution/growth_pause.h"
 #include "server/keyspace/key.h"
-#include "server/upkeep/budget.h"
 #include "server/upkeep/eviction.h"
 #include "server/upkeep/expiry.h"
 #include "server/upkeep/victims.h"
@@ -193,88 +191,5 @@ Test(upkeep, the_one_key_that_is_not_held_is_found) {
     }
     cr_assert_eq(victims_evict_one(node->worker, &limits, false), VICTIMS_NONE);
     hold_release(holds, hold);
-    node_destroy(node);
-}
-
-#define MB(count) ((uint64_t)(count) << 20)
-
-static struct budget_facts full_cache(uint64_t waste_bytes) {
-    return (struct budget_facts){
-        .whole_bytes = MB(1024),
-        .max_bytes = MB(768),
-        .totals = {.bytes[LEDGER_DATA] = MB(768), .used_bytes = MB(768)},
-        .waste_bytes = waste_bytes,
-    };
-}
-
-Test(budget, accounts_that_grow_to_their_bounds_stay_inside_and_take_no_data) {
-    for (uint64_t waste = 0; waste <= MB(160); waste += MB(20)) {
-        struct budget_facts facts = full_cache(waste);
-        for (int round = 0; round < 10; round++) {
-            for (int account = LEDGER_DATA + 1; account < LEDGER_ACCOUNT_COUNT; account++) {
-                struct budget_plan plan = budget_plan(&facts);
-                cr_assert_eq(plan.bounds[LEDGER_DATA], facts.max_bytes);
-                facts.totals.used_bytes += plan.bounds[account] - facts.totals.bytes[account];
-                facts.totals.bytes[account] = plan.bounds[account];
-                cr_assert_leq(facts.totals.used_bytes + waste, facts.whole_bytes);
-            }
-        }
-    }
-}
-
-Test(budget, data_yields_only_to_waste_that_defragmentation_can_not_recover) {
-    struct budget_facts facts = full_cache(MB(200));
-    cr_expect_eq(budget_plan(&facts).bounds[LEDGER_DATA], MB(1024 - 32 - 64 - 200));
-    facts.fragmented_bytes = MB(100);
-    cr_expect_eq(budget_plan(&facts).bounds[LEDGER_DATA], facts.max_bytes);
-    cr_expect(budget_plan(&facts).is_full);
-}
-
-Test(budget, data_yields_to_results_that_clients_have_not_read) {
-    struct budget_facts facts = full_cache(0);
-    facts.totals.bytes[LEDGER_CLIENTS] += MB(300);
-    facts.totals.used_bytes += MB(300);
-    cr_expect_leq(budget_plan(&facts).bounds[LEDGER_DATA], MB(1024 - 32 - 300));
-    facts.totals.command_bytes = MB(300); // It may become data, or be freed.
-    cr_expect_eq(budget_plan(&facts).bounds[LEDGER_DATA], facts.max_bytes);
-}
-
-Test(budget, a_request_evicts_what_it_lacks_and_never_more_than_its_size) {
-    struct budget_facts facts = full_cache(0);
-    facts.request_bytes = facts.claimed_bytes = MB(100);
-    cr_expect_geq(budget_plan(&facts).data_beside_request, facts.max_bytes);
-    facts.request_bytes = facts.claimed_bytes = MB(300);
-    cr_expect_eq(budget_plan(&facts).data_beside_request, MB(1024 - 32 - 32 - 300));
-    facts.request_bytes = MB(10);
-    cr_expect_eq(budget_plan(&facts).data_beside_request, facts.max_bytes - MB(10));
-    facts.claimed_bytes = 0;
-    cr_expect_geq(budget_plan(&facts).data_beside_request, facts.max_bytes);
-}
-
-Test(budget, memory_of_the_kernel_comes_out_of_the_pool) {
-    struct budget_facts facts = full_cache(0);
-    uint64_t before = budget_plan(&facts).bounds[LEDGER_CLIENTS];
-    facts.kernel_bytes = MB(90);
-    cr_expect_eq(budget_plan(&facts).bounds[LEDGER_CLIENTS], before - MB(60));
-    cr_expect_eq(budget_plan(&facts).bounds[LEDGER_DATA], facts.max_bytes);
-}
-
-Test(budget, free_memory_is_kept_in_proportion_to_the_limits) {
-    cr_expect_eq(budget_reuse_limit(MB(32), MB(20)), MB(1));
-    cr_expect_eq(budget_reuse_limit(MB(1024), MB(800)), MB(8));
-    cr_expect_eq(budget_reuse_limit(MB(1000), 0), MB(10));
-    cr_expect_eq(budget_reuse_limit(MB(1000), MB(4000)), MB(10));
-    cr_expect_eq(budget_reuse_limit(MB(65536), 0), MB(64));
-}
-
-Test(upkeep, pauses_of_growth_add_up_to_a_bound) {
-    const uint64_t hour_us = (uint64_t)HOUR_MS * 1000;
-    struct node *node = node_create();
-    for (uint64_t i = 0; i < 4; i++) {
-        growth_pause_extend(node->dispatcher, hour_us, 3 * hour_us);
-        cr_assert_eq((growth_pause_left_us(node->dispatcher) - 1) / hour_us, i < 2 ? i : 2);
-    }
-    growth_pause_end(node->dispatcher);
-    cr_assert_eq(growth_pause_left_us(node->dispatcher), 0);
     node_destroy(node);
 }

@@ -224,8 +224,8 @@ static bool may_take_keys(const struct memory_options *limits) {
     return limits->policy != EVICT_NOTHING && !limits->is_importing;
 }
 
-bool victims_exist(struct dispatch_worker *worker, const struct memory_options *limits) {
-    const struct databases *databases = dispatcher_databases(dispatch_worker_dispatcher(worker));
+bool victims_exist(struct dispatcher *dispatcher, const struct memory_options *limits) {
+    const struct databases *databases = dispatcher_databases(dispatcher);
     return may_take_keys(limits) && draw_population(databases, is_volatile(limits)) > 0;
 }
 
@@ -246,7 +246,7 @@ enum victims_result victims_evict_one(struct dispatch_worker *worker,
         if ((limits->policy & EVICT_RANDOM) != 0 ? evict_random(&search) : evict_best(&search))
             return VICTIMS_EVICTED;
         search.own->draws.count = 0;
-        if (!victims_exist(worker, limits)) return VICTIMS_NONE;
+        if (!victims_exist(dispatcher, limits)) return VICTIMS_NONE;
         if (awaits_scripts && search.has_met_script) return VICTIMS_IN_SCRIPT;
     }
     if (evict_first(&search)) return VICTIMS_EVICTED;

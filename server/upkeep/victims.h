@@ -8,8 +8,8 @@
 #include "server/dispatch/dispatch.h"
 #include "server/keyspace/memory_options.h"
 
-/* True if the policy may take any key at all. The worker's turn is held. */
-bool victims_exist(struct dispatch_worker *worker, const struct memory_options *limits);
+/* True if the policy may take any key at all. The caller's turn is held. */
+bool victims_exist(struct dispatcher *dispatcher, const struct memory_options *limits);
 
 enum victims_result {
     VICTIMS_EVICTED,

@@ -6,6 +6,7 @@
 #include "server/base/check.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/resp/reply.h"
 #include "server/structs/blob.h"
 #include "server/waiting/session_host.h"
@@ -146,7 +147,7 @@ static void append(struct push **first, struct push **last, struct push *push) {
 
 static inline bool is_shared(struct bytes part) {
     return UNLIKELY(part.len >= SHARED_MIN_BYTES) &&
-           (part.len >= LOAN_MIN_BYTES || ledger_bound(LEDGER_CLIENTS) != 0);
+           (part.len >= LOAN_MIN_BYTES || pressure_is_limited());
 }
 
 /* `sibling` is NULL, or has the same content for another worker. */

@@ -8,6 +8,7 @@ import concurrent.futures
 import contextlib
 import os
 import pathlib
+import resource
 import sys
 import time
 import traceback
@@ -194,13 +195,14 @@ def requests_of_unknown_size(run):
     run.start_full()
     client = run.client
     client.send('EVAL', 'local t = {} for i = 1, 1e9 do t[i] = i .. ARGV[1] end', 0, PAGE[:1000])
-    assert 'not enough memory' in str(client.read())
+    assert 'not enough memory' in str(client.read()) and run.evicted_mb() < 2
     for commands in ([['RPUSH', 'many', *[PAGE[:1000]] * 150000]], [['RPUSH', 'many', *[PAGE] * 92]],
                      [['MULTI'], *[['RPUSH', 'many', PAGE[:100000]]] * 1500, ['EXEC']]):
         for words in commands:
             client.send(*words)
         replies = [client.read() for _ in commands]
-        assert isinstance(replies[-1], ReplyError) and 'OOM' in str(replies) and run.evicted_mb() < 2, run.evicted_mb()
+        assert isinstance(replies[-1], ReplyError) and 'OOM' in str(replies) and client.call('EXISTS', 'many') == 0
+        assert run.evicted_mb() < 44, run.evicted_mb()  # No more than the largest such request that is served.
     parts = [PAGE[n:n + 1 + n * 7 % 20000] for n in range(1500)]
     for commands in ([['RPUSH', 'many', *parts]], [['MULTI'], *[['RPUSH', 'many', part] for part in parts * 2], ['EXEC']]):
         client.call_all([['DEL', 'many'], *commands, *commands, ['PING']])
@@ -208,7 +210,7 @@ def requests_of_unknown_size(run):
 
 
 @scenario
-def many_requests_in_files(run):
+def many_requests_of_unknown_size(run):
     run.start_full()
     run.together(*[expect(b'PONG', ['HSET', 'large', *[word for n in range(12) for word in (n, PAGE)]], ['DEL', 'large'],
                           ['PING'], times=1)] * 12)
@@ -257,16 +259,36 @@ def large_write_with_copies(run):
 
 @scenario
 def fast_publisher(run):
+    """The publisher does not wait, so the burst has to fit beside the data."""
     run.start_full()
     subscribers = [run.connect() for _ in range(8)]
     for subscriber in subscribers:
         subscriber.call('SUBSCRIBE', 'news')
 
     def listen(_):
-        for _ in range(2000):
+        for _ in range(1200):
             assert all(subscriber.read()[0] == b'message' for subscriber in subscribers)
             time.sleep(0.001)
-    run.together(listen, expect(8, *[['PUBLISH', 'news', PAGE[:10000]]] * 100, times=20))
+    run.together(listen, expect(8, *[['PUBLISH', 'news', PAGE[:10000]]] * 100, times=12))
+
+
+@scenario
+def slow_subscriber_delays_no_write(run):
+    run.start_full({'client-output-buffer-limit': 'pubsub 0 0 0'})
+    subscriber, publisher = run.connect(), run.connect()
+    subscriber.call('SUBSCRIBE', 'news')
+    for _ in range(400):
+        publisher.send_raw(encode('PUBLISH', 'news', PAGE[:10000]) * 10 + encode('SET', 'k', 1))
+        assert b'wait=memory' not in run.client.call('CLIENT', 'LIST')
+        replies = [publisher.read() for _ in range(11)]
+    assert replies[0] == 0 and run.evicted_mb() < 2
+
+
+@scenario
+def connections_evict_keys(run):
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    run.start_full()
+    assert all(run.connect().call('PING') == b'PONG' for _ in range(9000))
 
 
 @scenario
@@ -395,6 +417,17 @@ def huge_values_are_rewritten_without_a_preamble(run):
         run.start(options, folder=run.node.folder)
         assert run.client.call('MEMORY', 'USAGE', 'k') > 68 * MB
         run.node.kill()
+
+
+@scenario
+def cache_whose_values_have_grown_loads_its_file(run):
+    options = {'appendonly': 'yes', 'auto-aof-rewrite-percentage': 0, 'maxmemory-policy': 'allkeys-random'}
+    run.start(options)
+    run.client.call_all(['SET', n, PAGE[:700 if n < 130000 else 3000]] for n in range(150000))
+    keys = run.client.call('DBSIZE')
+    run.node.kill()
+    run.start(options, folder=run.node.folder)
+    assert run.client.call('DBSIZE') > keys * 0.9
 
 
 @scenario

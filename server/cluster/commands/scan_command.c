@@ -8,6 +8,7 @@
 #include "server/cluster/node.h"
 #include "server/cluster/routing/cluster_cursor.h"
 #include "server/cluster/routing/owners.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/generic/key_walk.h"
 
 struct scan {
@@ -161,14 +162,16 @@ static void reply_scan(const struct scan *scan, const struct cluster_cursor *cur
 static void run_scan(struct command_context *context, struct scan *scan,
                      const struct cluster_cursor *from, unsigned last) {
     struct buffer names = {0};
-    struct reply_writer names_reply = {.out = &names, .resp = context->reply->resp};
+    struct reply_writer names_reply = {
+        .out = &names, .resp = context->reply->resp, .reserve = command_room_reserve_aside};
     scan->walk.reply = &names_reply;
     bool is_mine = from->maker / 2 == my_number(context, from->slot) / 2;
     struct scan_position position = {from->slot, is_mine ? from->place : 0};
     position = walk_slots(&scan->walk, position, last);
     struct cluster_cursor next = cursor_after(context, from, position);
     bool is_over = position.slot > last && next.maker == CURSOR_BY_NOBODY;
-    reply_scan(scan, is_over ? NULL : &next, &names, scan->walk.found);
+    if (command_room_check(context))
+        reply_scan(scan, is_over ? NULL : &next, &names, scan->walk.found);
     buffer_deinit(&names);
 }
 

@@ -9,6 +9,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/base/words.h"
 #include "server/cluster/node.h"
 #include "server/dispatch/execution/running.h"
@@ -337,25 +338,19 @@ static bool is_stuck(const struct bus_link *link) {
     return since_ms != 0 && clock_monotonic_ms() - since_ms > STUCK_MS;
 }
 
-/* Links share their messages, so the longest queue is what the clients' account holds. */
-static size_t within_bound(size_t bytes, size_t fraction) {
-    size_t share = ledger_bound(LEDGER_CLIENTS) / fraction;
-    return share != 0 && share < bytes ? share : bytes;
-}
-
 /* An operator's limit closes links; so that it need not, half of it is much. */
 static size_t much(const struct cluster *cluster, size_t bytes) {
     uint64_t limit = cluster->options->link_sendbuf_limit;
-    return within_bound(limit != 0 && limit / 2 < bytes ? limit / 2 : bytes, 16);
+    return pressure_cap(SHARE_BUS_BUSY, limit != 0 && limit / 2 < bytes ? limit / 2 : bytes);
 }
 
 /* How much may wait before the calling thread's message is dropped. A transaction or a script passes
  * MESSAGES_STUCK_MAX even with a healthy peer, which must not lose messages for pausing a second. */
 static size_t backlog_max(const struct bus_link *link) {
-    if (!is_stuck(link)) return within_bound(MESSAGES_MAX, 1);
+    if (!is_stuck(link)) return pressure_cap(LEDGER_CLIENTS, MESSAGES_MAX);
     const struct command_context *publisher = running_command();
     bool can_wait = publisher == NULL || !publisher->in_transaction;
-    return within_bound(can_wait ? MESSAGES_STUCK_MAX : MESSAGES_MAX, 8);
+    return pressure_cap(SHARE_BUS_STUCK, can_wait ? MESSAGES_STUCK_MAX : MESSAGES_MAX);
 }
 
 bool links_admit_message(struct cluster *cluster, uint64_t id, size_t len) {

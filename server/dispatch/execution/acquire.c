@@ -1,6 +1,7 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/acquire_internal.h"
 #include "server/dispatch/execution/between_commands.h"
 #include "server/dispatch/execution/guard_internal.h"
@@ -68,6 +69,7 @@ static inline uint64_t write_bytes_of(const struct command_request *request) {
 struct room_wait {
     struct session *session;
     enum lock_result result;
+    bool may_brake;
 };
 
 bool dispatch_lock_slot_for_room(struct dispatch_worker *worker, uint16_t slot) {
@@ -75,6 +77,14 @@ bool dispatch_lock_slot_for_room(struct dispatch_worker *worker, uint16_t slot) 
     if (wait == NULL || wait->result != LOCKS_TAKEN) return false;
     wait->result = guard_lock_slots(worker, wait->session, &slot, 1);
     return wait->result == LOCKS_TAKEN;
+}
+
+bool dispatch_brake_command(struct dispatch_worker *worker) {
+    struct room_wait *wait = worker->room_wait;
+    if (wait == NULL || !wait->may_brake) return false;
+    wait->result = LOCKS_PUT_ASIDE;
+    worker->room.is_deferred = true;
+    return true;
 }
 
 /* Eviction locks slots of its own, so this comes before the command's locks. */
@@ -86,8 +96,11 @@ static NOINLINE enum outcome make_room(struct dispatch_worker *worker, struct se
     if (worker->has_found_no_room && (plan->flags & COMMAND_READONLY) != 0 &&
         plan->class == COMMAND_CLASS_KEYS && session->transaction == NULL)
         return OUTCOME_RUN;
+    bool may_brake = session->kind == SESSION_NORMAL && session->id != 0 && request->wire.len > 0 &&
+                     worker->room.waited_ms < BRAKE_WAIT_MAX_MS &&
+                     (plan->flags & COMMAND_BLOCKING) == 0;
     for (;;) {
-        struct room_wait wait = {session, LOCKS_TAKEN};
+        struct room_wait wait = {session, LOCKS_TAKEN, may_brake};
         worker->waiting_plan = plan;
         worker->room_wait = &wait;
         worker->is_out_of_memory =
@@ -107,7 +120,8 @@ NOINLINE enum outcome acquire_memory(struct dispatch_worker *worker, struct sess
     worker->is_out_of_memory = false;
     enum { FREED_MAX = 1 << 20 };
     worker->data_before_bytes = ledger_thread_bytes(LEDGER_DATA);
-    int64_t bytes = worker->data_before_bytes + (int64_t)write_bytes_of(request);
+    size_t most = LIKELY(request->wire.len > 0) ? request->wire.len : write_bytes_of(request);
+    int64_t bytes = worker->data_before_bytes + (int64_t)most;
     // What the worker has deleted is not its own to fill: others may do that, or a snapshot may keep it.
     if (UNLIKELY(bytes >= worker->room_until || bytes + FREED_MAX < worker->room_until)) {
         enum outcome outcome = make_room(worker, session, request, plan);
@@ -116,7 +130,17 @@ NOINLINE enum outcome acquire_memory(struct dispatch_worker *worker, struct sess
     }
     ledger_begin_command();
     worker->room.is_metered = true;
-    worker->room.began_at = worker->room.checked_at = mem_thread_bytes();
+    worker->room.began_at = mem_thread_bytes();
+    worker->room.granted_until = worker->room.began_at + COMMAND_ROOM_STEP;
+#ifdef DUNLIN_DEBUG_ASSERTS
+    if (pressure_is_limited() && session->kind == SESSION_NORMAL &&
+        (plan->flags & COMMAND_PROTECTED) == 0) {
+        enum { ARGUMENT_BYTES = 64 };
+        mem_watch_begin(pressure_share(SHARE_UNASKED));
+        mem_watch_allow(request->wire.len +
+                        (size_t)request->argc * ARGUMENT_BYTES); // Its client has asked.
+    }
+#endif
     return OUTCOME_RUN;
 }
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "server/base/ledger.h"
+#include "server/base/mem_watch.h"
 #include "server/dispatch/execution/clock_internal.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/guard_internal.h"
@@ -56,6 +57,12 @@ static inline bool is_time_to_open(struct dispatch_worker *worker) {
 
 /* -- the two steps -- */
 
+/* Such a read allocates nothing but its reply. It helps to evict only while data is above its bound. */
+static inline bool is_plain_read(const struct dispatch_worker *worker,
+                                 const struct command_request *request) {
+    return (request->entry->row->flags & COMMAND_SHARES) != 0 && worker->room_until != INT64_MIN;
+}
+
 /* Evicts keys if the command needs room, takes the weakest guard that suits the plan, and then reads
  * the worker's clock. If the worker has already stopped the world, it takes nothing more.
  *
@@ -64,8 +71,8 @@ static inline bool is_time_to_open(struct dispatch_worker *worker) {
 static inline enum outcome acquire_guard(struct dispatch_worker *worker, struct session *session,
                                          const struct command_request *request, struct plan *plan) {
     // A stand-in has no turn. It evicts nothing, since it works in the middle of a script.
-    plan->is_metered =
-        (admission_now(worker->dispatcher) & ADMISSION_MEMORY) != 0 && worker->turn != NULL;
+    plan->is_metered = (admission_now(worker->dispatcher) & ADMISSION_MEMORY) != 0 &&
+                       !is_plain_read(worker, request) && worker->turn != NULL;
     if (plan->is_metered) {
         enum outcome outcome = acquire_memory(worker, session, request, plan);
         if (UNLIKELY(outcome != OUTCOME_RUN)) return outcome;
@@ -111,6 +118,9 @@ static inline void release_guard(struct dispatch_worker *worker, const struct pl
     if (!plan->is_metered) return;
     if ((plan->flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) != 0) note_released_data(worker);
     ledger_end_command();
+#ifdef DUNLIN_DEBUG_ASSERTS
+    mem_watch_begin(0);
+#endif
     worker->room.is_metered = false;
     if (UNLIKELY(worker->room.has_asked || worker->room.spared_slots != NULL))
         command_room_end(worker);

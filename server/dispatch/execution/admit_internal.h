@@ -38,7 +38,9 @@ static inline enum outcome admit_command(struct command_context *context, const 
     uint32_t states = admission_now(context->worker->dispatcher) |
                       session_checks(context->session, context->request);
     uint32_t checks = states & plan->checks;
-    return LIKELY(checks == 0) ? OUTCOME_RUN : admit_check_each(context, plan, checks);
+    if (LIKELY(checks == 0) || (checks == ADMISSION_MEMORY && !context->worker->is_out_of_memory))
+        return OUTCOME_RUN;
+    return admit_check_each(context, plan, checks);
 }
 
 /* Keeps clients out while the node's users may be outdated. With OUTCOME_REFUSED it has answered. */

@@ -58,6 +58,9 @@ void dispatch_end_room(struct dispatch_worker *worker);
 /* In hooks.make_room: locks a slot as the command would lock its own. False: because of a long script
  * the command will be put aside or get BUSY, whatever the hook returns. */
 bool dispatch_lock_slot_for_room(struct dispatch_worker *worker, uint16_t slot);
+/* In hooks.make_room: puts the command aside for the writers' brake, whatever the hook returns. False:
+ * the command can't wait, or has waited long enough. */
+bool dispatch_brake_command(struct dispatch_worker *worker);
 void dispatcher_end_rooms(struct dispatcher *dispatcher); /* All workers'. Everything parked. */
 
 /* Rises when commands have freed some kilobytes of data, and when the world has been stopped. */

@@ -1,11 +1,17 @@
 #include "server/dispatch/execution/command_room.h"
 
+#include <unistd.h>
+
 #include "server/base/background.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/base/mem_watch.h"
+#include "server/base/minmax.h"
+#include "server/base/pressure/pressure.h"
 #include "server/base/slot_set.h"
 #include "server/base/thread.h"
+#include "server/command/value_bytes.h"
 #include "server/dispatch/execution/between_commands.h"
 #include "server/dispatch/execution/clock_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
@@ -13,8 +19,9 @@
 #include "server/dispatch/session/queue_internal.h"
 
 enum {
-    QUEUE_MAX_MS = 500, /* The command ahead may be a script that waits for a slot of this one. */
-    LUA_GROWTH = 16,    /* Short elements take so many times their size in a Lua table. */
+    QUEUE_MAX_MS = 500,  /* The command ahead may be a script that waits for a slot of this one. */
+    DEFER_MAX_MS = 6000, /* Stalled clients are closed in half this time. */
+    LUA_GROWTH = 16,     /* Short elements take so many times their size in a Lua table. */
 };
 
 /* -- a command that has stopped the world, and so has no locks that protect its keys -- */
@@ -100,7 +107,7 @@ static void find_slots(struct dispatch_worker *evictor, const struct command_con
 
 void command_room_start_evictor(struct dispatcher *dispatcher,
                                 void (*evict)(void *state, struct dispatch_worker *worker,
-                                              const struct command_need *need),
+                                              const struct pressure_claim *claim),
                                 void *state) {
     dispatcher->room.evict = evict;
     dispatcher->room.evict_state = state;
@@ -118,7 +125,7 @@ void command_room_stop_evictor(struct dispatcher *dispatcher) {
 
 struct job {
     const struct command_context *context;
-    struct command_need need;
+    struct pressure_claim claim;
 };
 
 /* The command sleeps with its turn, so no other thread stops the world. The job waits for no slot. */
@@ -134,7 +141,7 @@ static void run_job(void *arg) {
     worker_read_system_clocks(&worker->clock);
     if (job->context->worker->guard.kind == GUARD_WORLD)
         find_slots(worker, job->context, spared_slots);
-    dispatcher->room.evict(dispatcher->room.evict_state, worker, &job->need);
+    dispatcher->room.evict(dispatcher->room.evict_state, worker, &job->claim);
     journal_unit_deinit(&worker->unit);
     buffer_deinit(&worker->invalidations);
     if (worker->eviction != NULL) candidates_deinit(&worker->eviction->candidates);
@@ -181,24 +188,69 @@ static bool may_evict_beside(const struct command_context *context) {
     if (exclusive_is_mine() && (worker->guard.kind != GUARD_WORLD || !has_known_slots(context)))
         return false;
     return worker->room.is_metered && worker->dispatcher->room.evictor != NULL &&
-           !context->is_from_primary && worker->guard.kind != GUARD_SHARED &&
+           worker->guard.kind != GUARD_SHARED &&
            (class == COMMAND_CLASS_KEYS || class == COMMAND_CLASS_SCRIPT);
 }
 
-static bool make_room(const struct command_context *context, size_t bytes) {
-    if (context == NULL || !may_evict_beside(context)) return ledger_headroom(bytes) >= bytes;
+size_t command_room_effect_bytes(const struct command_modules *modules, size_t len) {
+    const struct journal *journal = modules->journal;
+    if (journal == NULL || !journal_is_wanted(journal)) return 0;
+    return len * (1u + journal_has_backlog(journal) + journal_is_logged(journal));
+}
+
+static bool fits_each_worker(const struct dispatch_worker *worker, size_t bytes) {
+    return pressure_headroom(PRESSURE_WORK, bytes) / worker->dispatcher->worker_count >= bytes;
+}
+
+static bool evict_for(const struct command_context *context, size_t bytes) {
     struct dispatch_worker *worker = context->worker;
-    if (ledger_headroom(bytes) / worker->dispatcher->worker_count >= bytes) return true;
+    if (!may_evict_beside(context)) return pressure_fits(PRESSURE_WORK, bytes);
+    if (fits_each_worker(worker, bytes)) return true;
     queue_up(worker);
-    if (ledger_headroom(bytes) >= bytes) return true;
     int64_t taken = mem_thread_bytes() - worker->room.began_at;
-    const struct command_need need = {
-        .taken_bytes = taken > 0 ? (uint64_t)taken : 0,
-        .extra_bytes = bytes,
+    struct pressure_claim claim = {
+        .kind = PRESSURE_WORK,
+        .bytes = bytes,
+        .held_bytes = taken > 0 ? (uint64_t)taken : 0,
+        .may_evict = true,
         .may_be_endless = worker->guard.runs_script && !context->session->has_written,
     };
-    background_call(worker->dispatcher->room.evictor, run_job, &(struct job){context, need});
-    return ledger_headroom(bytes) >= bytes;
+    enum pressure_verdict verdict = pressure_ask(claim);
+    if (verdict == PRESSURE_REFUSE && context->is_from_primary) verdict = PRESSURE_WAIT;
+    if (verdict != PRESSURE_WAIT) return verdict == PRESSURE_GO;
+    claim.may_evict = !context->is_from_primary; // History only defragments.
+    background_call(worker->dispatcher->room.evictor, run_job, &(struct job){context, claim});
+    return pressure_fits(PRESSURE_WORK, bytes);
+}
+
+/* History can be neither refused nor put aside, and it may replace a value that it has just deleted. */
+static void await_freeing(size_t bytes) {
+    enum { NAP_US = 1000, NAPS_MAX = 2000 };
+    uint64_t least = pressure_share(SHARE_UNASKED);
+    if (bytes < least) return;
+    for (int i = 0; i < NAPS_MAX && ledger_bytes(LEDGER_FREEING) >= least &&
+                    !pressure_fits(PRESSURE_FINISH, bytes);
+         i++)
+        usleep(NAP_US);
+}
+
+static bool make_room(const struct command_context *context, size_t bytes) {
+    if (!pressure_is_limited()) return true;
+    if (context == NULL) return pressure_fits(PRESSURE_WORK, bytes);
+    const struct dispatch_worker *worker = context->worker;
+    size_t effects = worker->unit.bytes.len; // The commit will copy them.
+    bytes += sub_or_zero(command_room_effect_bytes(worker->dispatcher->modules, effects), effects);
+    if (context->is_from_primary) await_freeing(bytes);
+    if (evict_for(context, bytes) || context->is_from_primary) return true;
+    bool must_finish =
+        context->session->has_written || (worker->executed != NULL && context->reply->is_of_write);
+    return must_finish && pressure_fits(PRESSURE_FINISH, bytes);
+}
+
+static COLD bool refuse(const struct command_context *context) {
+    pressure_note_refusal("a command");
+    reply_error(context->reply, NO_ROOM_ERROR);
+    return false;
 }
 
 void command_room_make_for_heap(size_t bytes) {
@@ -212,7 +264,7 @@ void command_room_make_for_heap(size_t bytes) {
     if (context->session->has_written ||
         wanted <= (int64_t)(input_bytes * LUA_GROWTH + COMMAND_ROOM_STEP)) {
         (void)make_room(context, bytes);
-    } else if (ledger_headroom(bytes) / context->worker->dispatcher->worker_count < bytes) {
+    } else if (!fits_each_worker(context->worker, bytes)) {
         queue_up(context->worker);
     }
 }
@@ -221,23 +273,95 @@ bool command_room_make(size_t bytes) {
     return make_room(running_command(), bytes);
 }
 
-bool command_room_require(const struct command_context *context, size_t bytes) {
-    if (LIKELY(bytes < COMMAND_ROOM_STEP) || context->is_from_primary ||
-        make_room(context, bytes) || context->session->has_written)
-        return true;
-    reply_error(context->reply, NO_ROOM_ERROR);
+/* Deleted keys, and clients above their bound, soon give their memory back. */
+static bool expects_memory(void) {
+    return !pressure_fits(PRESSURE_BUFFER, 0) ||
+           ledger_bytes(LEDGER_FREEING) >= pressure_share(SHARE_POOL_MIN);
+}
+
+/* A command that runs by itself is taken back like a read, and waits. */
+static COLD bool defer(const struct command_context *context) {
+    struct worker_room *room = &context->worker->room;
+    if (context->in_transaction || context->waiter != NULL || context->changes > 0 ||
+        context->reply->loans == NULL || context->session->kind != SESSION_NORMAL ||
+        context->session->forwarding != FORWARDING_NONE || room->waited_ms >= DEFER_MAX_MS)
+        return refuse(context);
+    room->is_deferred = context->reply->may_repeat = true;
+    context->reply->lacking_bytes = 1;
     return false;
 }
 
-void command_room_keep_ahead(void) {
+bool command_room_require(const struct command_context *context, size_t bytes) {
+    if (LIKELY(bytes < COMMAND_ROOM_STEP)) return true;
+    bool may_wait = expects_memory(); // It may come back just after the answer.
+    if (!make_room(context, bytes))
+        return may_wait || expects_memory() ? defer(context) : refuse(context);
+    return context->session->kind != SESSION_LOADER || pressure_fits(PRESSURE_FINISH, bytes) ||
+           refuse(context);
+}
+
+static bool grow(const struct command_context *context, size_t bytes) {
+    struct worker_room *room = &context->worker->room;
+    if (!room->is_metered) return true;
+    int64_t until = mem_thread_bytes() + (int64_t)bytes;
+    if (LIKELY(until < room->granted_until)) return true;
+    if (!make_room(context, bytes + COMMAND_ROOM_STEP)) return false;
+    room->granted_until = until + COMMAND_ROOM_STEP;
+    return true;
+}
+
+bool command_room_grow(size_t bytes) {
     const struct command_context *context = running_command();
-    if (context == NULL || !context->worker->room.is_metered) return;
-    struct dispatch_worker *worker = context->worker;
-    int64_t now = mem_thread_bytes();
-    if (LIKELY(now < worker->room.checked_at + COMMAND_ROOM_STEP)) return;
-    worker->room.checked_at = now;
-    // The commit copies the effects.
-    (void)make_room(context, COMMAND_ROOM_STEP + worker->unit.bytes.len);
+    if (context == NULL) return true;
+    struct worker_room *room = &context->worker->room;
+    room->is_refused = room->is_refused || !grow(context, bytes);
+    return !room->is_refused;
+}
+
+bool command_room_check(const struct command_context *context) {
+    if (LIKELY(!context->worker->room.is_refused)) return true;
+    context->worker->room.is_refused = false;
+    return refuse(context);
+}
+
+bool command_room_reserve_aside(const struct reply_writer *reply, size_t len) {
+    return command_room_grow(len + reply->out->cap / 8);
+}
+
+bool command_room_keep_ahead(size_t bytes) {
+    const struct command_context *context = running_command();
+    if (context == NULL || grow(context, bytes)) return true;
+    context->worker->room.granted_until = mem_thread_bytes() + COMMAND_ROOM_STEP;
+    return false;
+}
+
+bool command_room_admit_inner(const struct command_context *context) {
+    const struct command *row = context->command;
+    command_room_spare_keys(context);
+    if (!pressure_is_limited() || (row->flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) == 0)
+        return true;
+    // Subscribers pay for their messages.
+    if ((row->flags & COMMAND_PUBSUB) != 0 && context->unit->bytes.len < COMMAND_ROOM_STEP)
+        return true;
+    size_t len = 0;
+    for (uint32_t i = 0; i < context->argc; i++)
+        len += context->argv[i].len;
+    size_t bytes = command_value_bytes(row, context->argv, context->argc,
+                                       context->session->input == NULL ? SIZE_MAX : LOAN_MIN_BYTES);
+    if (context->session->input != NULL) mem_watch_allow(len); // An adopted value becomes data.
+    return grow(running_command(),
+                bytes + command_room_effect_bytes(context_modules(context), len)) ||
+           refuse(context);
+}
+
+void command_room_set_waited(struct dispatch_worker *worker, uint64_t waited_ms) {
+    worker->room.waited_ms = waited_ms;
+}
+
+bool command_room_take_deferred(struct dispatch_worker *worker) {
+    bool is_deferred = worker->room.is_deferred;
+    worker->room.is_deferred = false;
+    return is_deferred;
 }
 
 void command_room_set_repeating(struct dispatch_worker *worker, const struct session *session) {

@@ -1,4 +1,4 @@
-/* Memory for a command that finds out only while it runs how much it needs (adr/0139).
+/* Memory for a command that finds out only while it runs how much it needs (docs/internals/memory.md).
  *
  * If the process has no room under its memory limit, the command stands still while keys of other slots
  * are evicted. These functions concern the calling thread's running command, which holds no leaf lock.
@@ -13,7 +13,8 @@
 enum { COMMAND_ROOM_STEP = 1 << 20 }; /* Less than this fits into the margin without asking. */
 
 /* Before a handler allocates `bytes`, and before its first effect. False: they don't fit, and it has
- * answered with an error. Never false for a primary's command, or after a write of its script or transaction. */
+ * answered with an error. Never false for a primary's command. A script or transaction that has written
+ * is refused only where the kernel would end the process. */
 MUST_USE bool command_room_require(const struct command_context *context, size_t bytes);
 
 /* For one of an unknown number of allocations. False: `bytes` don't fit. Some microseconds. */
@@ -23,14 +24,20 @@ bool command_room_make(size_t bytes);
  * proportion to its arguments and to what it has read: a script that just grows will fail anyway. */
 void command_room_make_for_heap(size_t bytes);
 
-/* For a loop that allocates a little in each round: keeps a step of room ahead of it, if possible.
- * Some nanoseconds, except once in a step. */
-void command_room_keep_ahead(void);
+/* For a loop that builds a result, before each round. `bytes` is what the round and the loop's end will
+ * allocate. False, from then on: the loop must stop. Some nanoseconds, except once in a step. */
+MUST_USE bool command_room_grow(size_t bytes);
+/* After such a loop. False: it was stopped, and this has answered with an error. */
+MUST_USE bool command_room_check(const struct command_context *context);
 
-/* The same for a loop that builds a collection, which now has `count` elements. */
-static inline void command_room_note_element(uint64_t count) {
-    if (count % 16 == 0) command_room_keep_ahead();
-}
+/* command_room_grow as the `reserve` of a reply that is gathered in a buffer of the handler. */
+bool command_room_reserve_aside(const struct reply_writer *reply, size_t len);
+
+/* As command_room_grow, for a loop that can't fail. False: it should end early, if it can. */
+bool command_room_keep_ahead(size_t bytes);
+
+/* The memory that an effect of `len` bytes takes on its way to replicas and the append-only file. */
+size_t command_room_effect_bytes(const struct command_modules *modules, size_t len);
 
 /* For a command that names keys in its reply: they must stay until its script or transaction ends. */
 void command_room_spare_slot(const struct command_context *context, uint16_t slot);
@@ -41,22 +48,26 @@ void command_room_spare_slot(const struct command_context *context, uint16_t slo
  * keyspace events and the statistics have seen the first run, and don't see this one. */
 void command_room_set_repeating(struct dispatch_worker *worker, const struct session *session);
 
+/* Around a command that was put aside: it waits only so long for the writers' brake, or for memory. */
+void command_room_set_waited(struct dispatch_worker *worker, uint64_t waited_ms);
+/* After a command was put aside: whether that was for one of those. The owner must then try it again soon. */
+bool command_room_take_deferred(struct dispatch_worker *worker);
+
 /* -- for server/upkeep -- */
 
-struct command_need {
-    uint64_t taken_bytes; /* Since the command began. */
-    uint64_t extra_bytes;
-    bool may_be_endless; /* A script that can still fail without an effect. */
-};
+struct pressure_claim;
 
 /* `evict` runs on a thread of its own, one at a time. Its worker has no turn, and gets only idle slots. */
 void command_room_start_evictor(struct dispatcher *dispatcher,
                                 void (*evict)(void *state, struct dispatch_worker *worker,
-                                              const struct command_need *need),
+                                              const struct pressure_claim *claim),
                                 void *state);
 void command_room_stop_evictor(struct dispatcher *dispatcher); /* No command runs. */
 
 /* -- for dispatch -- */
+
+/* Before a command of a script or transaction. False as for command_room_require. */
+MUST_USE bool command_room_admit_inner(const struct command_context *context);
 
 /* A script or transaction that has stopped the world holds no locks, so its slots are recorded for the
  * evictor: before a script and each inner command, and before a script gives up its locks. */

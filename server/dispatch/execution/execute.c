@@ -1,4 +1,5 @@
 /* The path of every request, from its arguments to its reply (docs/internals/command-path.md). */
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/acquire_internal.h"
 #include "server/dispatch/execution/admit_internal.h"
 #include "server/dispatch/execution/commit_internal.h"
@@ -15,8 +16,11 @@
 static COLD enum outcome take_reply_back(const struct command_context *context, size_t lent_bytes) {
     struct session *session = context->session;
     struct reply_writer *reply = &session->reply;
-    // EXEC has had effects, and not even an error has fitted in place of one reply.
-    if (!reply->may_repeat && command_is_exec(context->command)) return OUTCOME_RUN;
+    if (!reply->may_repeat) pressure_note_refusal("a reply");
+    // An error would deny the command's effects, so the reply stays cut and the client is closed.
+    if (!reply->may_repeat &&
+        (command_is_exec(context->command) || context->changes > 0 || session->has_written))
+        return OUTCOME_RUN;
     reply_take_back(reply, session->reply_from, lent_bytes);
     if (reply->may_repeat) return OUTCOME_PUT_ASIDE;
     reply->lacking_bytes = 0;
@@ -74,6 +78,7 @@ static COLD void fail_transaction(struct dispatch_worker *worker, struct session
 
 void dispatch_refuse_for_memory(struct dispatch_worker *worker, struct session *session,
                                 const struct command_entry *entry) {
+    pressure_note_refusal("a request");
     if (entry == NULL) {
         reply_error(&session->reply, NO_ROOM_ERROR);
     } else {

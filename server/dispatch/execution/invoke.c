@@ -42,9 +42,9 @@ void context_init_inner(struct command_context *context, const struct command_co
 uint64_t invoke_inner(struct command_context *context) {
     struct dispatch_worker *worker = context->worker;
     context->session->command = context->command;
-    if (worker->room.is_metered) {
-        command_room_spare_keys(context);
-        command_room_keep_ahead();
+    if (worker->room.is_metered && UNLIKELY(!command_room_admit_inner(context))) {
+        invoke_count_failure(context, false);
+        return 0;
     }
     worker_read_clock(worker);
     uint64_t ticks = invoke_handler(context);

@@ -116,7 +116,8 @@ static inline uint64_t invoke_handler(struct command_context *context) {
     if (UNLIKELY(worker->dispatcher->modules->after_handler != NULL))
         worker->dispatcher->modules->after_handler(context);
     // A woken command was shown when it blocked.
-    if (UNLIKELY(has_monitors(worker->dispatcher)) && context->waiter == NULL)
+    if (UNLIKELY(has_monitors(worker->dispatcher)) && context->waiter == NULL &&
+        !worker->room.is_deferred)
         monitor_feed(worker, context);
     if (UNLIKELY(session->tracking != NULL)) tracking_note_read(worker, context, session);
     if (is_its_own_effect(context)) invoke_add_own_effect(context);

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "server/base/ledger.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/guard_internal.h"
@@ -42,7 +43,9 @@ enum script_need scripted_has(const struct scripted *scripted) {
 /* The script will copy the reply. */
 static bool reserve_reply(const struct reply_writer *reply, size_t len) {
     size_t bytes = reply->out->len + len;
-    if (bytes > COMMAND_ROOM_STEP && !command_room_make(bytes) && !reply->is_of_write) return false;
+    if (bytes > COMMAND_ROOM_STEP && !command_room_make(bytes) &&
+        !(reply->is_of_write && pressure_fits(PRESSURE_FINISH, len + reply->out->len / 8)))
+        return false;
     buffer_grow(reply->out, len);
     return true;
 }

@@ -31,7 +31,7 @@ enum script_need scripted_need(const struct command_entry *entry, enum command_c
 struct script_worker **scripted_worker(struct dispatch_worker *worker);
 
 /* Whether the transaction or script of `outer` has written, or replays history. Ending it then would
- * leave half of its work done, so no bound applies that the operator has not set (adr/0124). */
+ * leave half of its work done, so only the operator's limits and the end of memory apply (adr/0171). */
 static inline bool scripted_must_finish(const struct command_context *outer) {
     return outer->session->has_written || outer->is_from_primary;
 }

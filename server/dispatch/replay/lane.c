@@ -2,6 +2,7 @@
 #include "server/base/mem.h"
 #include "server/base/mem_arenas.h"
 #include "server/base/memory_limit.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/commit_internal.h"
 #include "server/dispatch/execution/invoke_internal.h"
 #include "server/dispatch/execution/keys_internal.h"
@@ -60,11 +61,11 @@ static void run_command(struct replay_thread *thread, uint32_t index) {
 static bool fits_memory(struct replay_thread *thread) {
     enum { STEP_BYTES = 256 << 10 };
     struct replay_job *job = &thread->replay->job;
-    if (job->memory_max_bytes == 0) return true;
+    if (!job->is_load) return true;
     if (mem_thread_bytes() >= thread->checked_bytes + STEP_BYTES) {
         thread->checked_bytes = mem_thread_bytes();
-        uint64_t needed = memory_limit_usage_with(0, job->memory_max_bytes);
-        if (needed > job->memory_max_bytes) atomic_store(&job->needed_bytes, needed);
+        if (!pressure_fits(PRESSURE_FINISH, STEP_BYTES))
+            atomic_store(&job->needed_bytes, memory_limit_usage());
     }
     return atomic_load(&job->needed_bytes) == 0;
 }

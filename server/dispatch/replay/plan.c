@@ -1,5 +1,6 @@
 /* Parses a batch, and divides it into lanes. Touches no data. */
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/keys_internal.h"
 #include "server/dispatch/replay/replay_internal.h"
 #include "server/rdb/rdb_format.h"
@@ -35,6 +36,12 @@ static bool has_line_ends(struct bytes wire, const struct request *request) {
     return true;
 }
 
+/* Such a result, as of COPY or SUNIONSTORE, may be of any size. */
+static bool builds_from_keys(const struct command *row) {
+    return (row->flags & COMMAND_DENY_OOM) != 0 &&
+           ((row->keys[0].flags | row->keys[1].flags) & KEY_RO) != 0;
+}
+
 /* A large write is left to dispatch_run, which makes room for it. */
 static bool parse_request(struct parser *parser, struct command_request *out) {
     static const struct request_limits limits = {DISPATCH_LARGE_WRITE_BYTES, true};
@@ -54,7 +61,8 @@ static bool parse_request(struct parser *parser, struct command_request *out) {
     parser->argument_count += request->argc;
     out->entry = command_table_resolve_logged(options->worker->dispatcher->modules->commands,
                                               out->argv, out->argc, &out->container);
-    return out->entry != NULL && command_arity_fits(out->entry->row, out->argv, out->argc);
+    return out->entry != NULL && command_arity_fits(out->entry->row, out->argv, out->argc) &&
+           !(builds_from_keys(out->entry->row) && pressure_is_limited());
 }
 
 /* False: the command needs more than the slots of its keys, or the batch is full. */

@@ -3,6 +3,7 @@
 
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/base/processor.h"
 #include "server/dispatch/execution/clock_internal.h"
 #include "server/dispatch/execution/guard_internal.h"
@@ -262,6 +263,9 @@ static bool may_begin(const struct replay *replay) {
     uint32_t obstacles = ADMISSION_PAUSE_WRITES;
     if (session->kind == SESSION_PRIMARY && !dispatcher->types->memory.replica_ignores)
         obstacles |= ADMISSION_MEMORY; // It evicts between commands.
+    // Only a command that runs by itself applies the remedies for waste.
+    unsigned remedies = pressure_review(false);
+    if ((remedies & REMEDY_DEFRAG) != 0 || pressure_level() == PRESSURE_CRITICAL) return false;
     return session->transaction == NULL && (admission_now(dispatcher) & obstacles) == 0 &&
            !is_order_shown(dispatcher) && !turn_should_yield(worker->turn);
 }
@@ -273,8 +277,7 @@ static void begin_job(struct replay *replay, const struct replay_batch *batch) {
     replay->job.clock = worker->clock;
     replay->job.lock_holder = slot_lock_own_number();
     replay->job.is_logged = !is_load && journal_is_logged(worker->dispatcher->modules->journal);
-    replay->job.memory_max_bytes =
-        is_load ? memory_load_limit(&worker->dispatcher->types->memory) : 0;
+    replay->job.is_load = is_load;
     replay_helpers_begin(replay);
 }
 

@@ -2,6 +2,7 @@
 
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/waiting/session_host.h"
 
@@ -138,9 +139,9 @@ static void gather_all(struct long_reply *reply, const struct record *record) {
 /* Under a memory limit, further readers share a copy once the first ones have taken about as much. */
 static bool is_worth_a_copy(const struct databases *databases, const struct record *record,
                             size_t gathered_bytes) {
-    if (gathered_bytes == 0 || ledger_bound(LEDGER_CLIENTS) == 0) return false;
+    if (gathered_bytes == 0 || !pressure_is_limited()) return false;
     size_t bytes = data_type_save_effort(databases_type(databases, record), record);
-    return gathered_bytes >= bytes / 2 && ledger_headroom(bytes) >= bytes;
+    return gathered_bytes >= bytes / 2 && pressure_fits(PRESSURE_WORK, bytes);
 }
 
 void long_reply_before_change(void *state, struct keyspace *keyspace, const struct key *key,
@@ -180,8 +181,8 @@ static void gather_posted(struct session *session, void *arg) {
     if (session == NULL || session->long_reply == NULL) return;
     struct long_reply *reply = session->long_reply;
     struct dispatch_worker *worker = reply->owner;
-    size_t bound = ledger_bound(LEDGER_CLIENTS);
-    reply->lacks_memory = bound != 0 && ledger_bytes(LEDGER_CLIENTS) > bound / 4 * 3;
+    reply->lacks_memory =
+        pressure_is_limited() && pressure_client_bytes() > pressure_share(SHARE_LARGE_BUFFERS);
     if (reply->lacks_memory) return; // The write waits for the reader instead.
     dispatch_lock_slots(worker, &reply->key.slot, 1);
     if (reply->is_linked) gather(reply, keyspace_find(reply->keyspace, &reply->key), PIECE);

@@ -2,6 +2,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/pressure/pressure.h"
 #include "server/command/secrets.h"
 #include "server/dispatch/worker_internal.h"
 
@@ -70,6 +71,7 @@ void monitor_show(struct dispatch_worker *worker, const struct command_context *
     struct dispatcher *dispatcher = worker->dispatcher;
     const struct session *session = context->session;
     struct buffer line = {.account = LEDGER_CLIENTS};
+    size_t asked_len = 0;
     int64_t now_us = (int64_t)clock_wall_us();
     buffer_append_format(&line, "+%lld.%06lld [%u %s%s]", (long long)(now_us / 1000000),
                          (long long)(now_us % 1000000), session->db,
@@ -78,6 +80,16 @@ void monitor_show(struct dispatch_worker *worker, const struct command_context *
     for (uint32_t i = 0; i < context->argc; i++) {
         bool is_secret = command_word_is_secret(dispatcher->modules->config, context->command,
                                                 context->argv, context->argc, i);
+        // An escape takes four bytes, and the line is copied for the monitors.
+        enum { STEP_BYTES = 256 << 10 };
+        size_t most = line.len + 4 * context->argv[i].len;
+        if (most > asked_len + STEP_BYTES) {
+            asked_len = most;
+            if (!pressure_fits(PRESSURE_WORK, 3 * most)) {
+                buffer_append_text(&line, " \"(the rest does not fit into the memory limit)\"");
+                break;
+            }
+        }
         append_quoted(&line, is_secret ? BYTES_LITERAL("(redacted)") : context->argv[i]);
     }
     buffer_append_text(&line, "\r\n");

@@ -1,13 +1,8 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
-#include "server/base/spill_file.h"
+#include "server/command/value_bytes.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/session/queue_internal.h"
-
-static inline void free_words(const struct queued_command *queued) {
-    if (queued->long_word != NULL) blob_give_back(queued->long_word);
-    ledger_free(LEDGER_CLIENTS, queued->argv);
-}
 
 void transaction_begin(struct session *session) {
     session->transaction = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(struct transaction));
@@ -17,14 +12,13 @@ void transaction_begin(struct session *session) {
 void transaction_discard(struct session *session) {
     struct transaction *transaction = session->transaction;
     if (transaction == NULL) return;
-    for (uint32_t i = transaction->spilled_count; i < transaction->count; i++) {
+    for (uint32_t i = 0; i < transaction->count; i++) {
         struct blob *long_word = transaction->commands[i].long_word;
         if (long_word != NULL) blob_give_back(long_word);
     }
-    if (UNLIKELY(transaction->file != NULL)) spill_file_destroy(transaction->file);
     // A change of account costs more than a free, so there is one for all blocks.
     enum ledger_account previous = ledger_enter(LEDGER_CLIENTS);
-    for (uint32_t i = transaction->spilled_count; i < transaction->count; i++)
+    for (uint32_t i = 0; i < transaction->count; i++)
         mem_free(transaction->commands[i].argv);
     mem_free(transaction->commands);
     mem_free(transaction);
@@ -60,6 +54,10 @@ size_t transaction_bytes(const struct session *session) {
 
 size_t transaction_write_bytes(const struct session *session) {
     return session->transaction->is_failed ? 0 : session->transaction->write_bytes;
+}
+
+size_t transaction_value_bytes(const struct session *session) {
+    return session->transaction->is_failed ? 0 : session->transaction->value_bytes;
 }
 
 /* Returns how many bytes they take. */
@@ -100,8 +98,10 @@ void transaction_queue(struct session *session, const struct command_entry *entr
     *queued = (struct queued_command){.entry = entry, .argc = argc, .db = transaction->db};
     size_t bytes = keep_words(queued, argv, session->input);
     transaction->argument_bytes += bytes;
-    if ((entry->row->flags & COMMAND_READONLY) == 0 || entry->row->group == GROUP_SCRIPTING)
+    if ((entry->row->flags & COMMAND_READONLY) == 0 || entry->row->group == GROUP_SCRIPTING) {
         transaction->write_bytes += bytes;
+        transaction->value_bytes += command_value_bytes(entry->row, argv, argc, LOAN_MIN_BYTES);
+    }
     transaction->flags |= entry->row->flags;
     transaction->has_scripts |= entry->row->class == COMMAND_CLASS_SCRIPT;
     if (class == COMMAND_CLASS_EXCLUSIVE || (class == COMMAND_CLASS_CLIENT && entry->has_keys))
@@ -113,83 +113,6 @@ void transaction_queue(struct session *session, const struct command_entry *entr
     const uint32_t publishes = COMMAND_PUBSUB | COMMAND_MAY_REPLICATE;
     transaction->publish_count += (entry->row->flags & publishes) == publishes;
     if (transaction->publish_count + transaction->has_scripts > 1) transaction->is_exclusive = true;
-}
-
-/* -- the file: for each command its `argv`, its words, and padding -- */
-
-enum { SPILL_WRITE_BYTES = 1 << 16 };
-
-const struct spill_file *transaction_file(const struct session *session) {
-    return session->transaction->file;
-}
-
-void transaction_take_file(struct session *session, struct spill_file *file) {
-    session->transaction->file = file;
-}
-
-size_t transaction_spilled_bytes(const struct session *session) {
-    const struct transaction *transaction = session->transaction;
-    return transaction == NULL || transaction->file == NULL
-               ? 0
-               : spill_file_view(transaction->file).len;
-}
-
-static size_t command_bytes(const struct queued_command *queued) {
-    size_t bytes = queued->argc * sizeof(struct bytes);
-    for (uint32_t i = 0; i < queued->argc; i++)
-        bytes += queued->argv[i].len;
-    return bytes;
-}
-
-static size_t padding_after(size_t bytes) {
-    return -bytes % _Alignof(struct bytes);
-}
-
-/* A failure stays, so the last append reports it. */
-static void write_buffered(struct spill_file *file, struct buffer *pending, struct bytes bytes) {
-    if (pending->len + bytes.len < SPILL_WRITE_BYTES) {
-        buffer_append_bytes(pending, bytes);
-    } else if (spill_file_append(file, buffer_view(pending)) && spill_file_append(file, bytes)) {
-        buffer_clear(pending);
-    }
-}
-
-static void write_command(struct spill_file *file, struct buffer *pending,
-                          const struct queued_command *queued) {
-    static const struct bytes zeroes;
-    struct bytes written = spill_file_view(file);
-    const uint8_t *at =
-        written.data + written.len + pending->len + queued->argc * sizeof(struct bytes);
-    for (uint32_t i = 0; i < queued->argc; i++) {
-        const struct bytes word = bytes_of(at, queued->argv[i].len);
-        write_buffered(file, pending, bytes_of(&word, sizeof(word)));
-        at += word.len;
-    }
-    for (uint32_t i = 0; i < queued->argc; i++)
-        write_buffered(file, pending, queued->argv[i]);
-    write_buffered(file, pending, bytes_of(&zeroes, padding_after(command_bytes(queued))));
-}
-
-void transaction_spill(struct session *session) {
-    struct transaction *transaction = session->transaction;
-    if (transaction->file == NULL) return;
-    struct bytes before = spill_file_view(transaction->file);
-    struct buffer pending = {.account = LEDGER_CLIENTS};
-    for (uint32_t i = transaction->spilled_count; i < transaction->count; i++)
-        write_command(transaction->file, &pending, &transaction->commands[i]);
-    bool is_written = spill_file_append(transaction->file, buffer_view(&pending));
-    buffer_deinit(&pending);
-    if (!is_written) return;
-    for (const uint8_t *at = before.data + before.len;
-         transaction->spilled_count < transaction->count;) {
-        struct queued_command *queued = &transaction->commands[transaction->spilled_count++];
-        size_t bytes = command_bytes(queued);
-        free_words(queued);
-        queued->argv = (void *)at;
-        queued->long_word = NULL;
-        at += bytes + padding_after(bytes);
-    }
-    transaction->argument_bytes = 0;
 }
 
 uint32_t transaction_flags(const struct session *session) {

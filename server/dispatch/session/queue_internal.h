@@ -22,10 +22,9 @@ struct transaction {
     uint32_t checks; /* and of the admission checks that concern them. */
     uint32_t db;     /* The database of the next queued command: a queued SELECT changes it. */
     uint32_t publish_count;
-    size_t argument_bytes; /* In memory. */
+    size_t argument_bytes;
     size_t write_bytes;
-    struct spill_file *file; /* NULL, or it has the `argv` and the words */
-    uint32_t spilled_count;  /* of so many commands at the front. */
+    size_t value_bytes;
     bool is_failed;
     bool is_exclusive; /* One of its commands needs everything parked. */
     bool has_scripts;

@@ -210,7 +210,7 @@ static inline void session_begin_reply(struct session *session) {
 }
 
 /* Its transaction or script has called a write, which can't be undone. From here on only the limits
- * that the operator has set apply to it and to its reply (adr/0124). */
+ * that the operator has set, and the end of memory, apply to it and to its reply (adr/0171). */
 static inline void session_note_write(struct session *session) {
     session->has_written = session->reply.is_of_write = true;
 }

@@ -6,13 +6,13 @@
 #include "server/base/check.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/guard_internal.h"
 #include "server/keyspace/key.h"
 
 enum {
-    FORGET_AT_ONCE = 16,  /* Keys that a command may forget beyond those that it has added. */
-    SWEEP_AT_ONCE = 8192, /* Keys that one sweep forgets. */
-    BOUND_SHARE = 8, /* The table may take this fraction of the bound of the clients' account. */
+    FORGET_AT_ONCE = 16,     /* Keys that a command may forget beyond those that it has added. */
+    SWEEP_AT_ONCE = 8192,    /* Keys that one sweep forgets. */
     GATHERED_MAX = 64 << 20, /* Bytes that one command, transaction or script may gather. */
 };
 
@@ -573,9 +573,9 @@ static bool forget_some_key(struct dispatch_worker *worker, uint16_t index) {
 }
 
 static bool is_too_large(const struct tracking *tracking) {
-    size_t bound = ledger_bound(LEDGER_CLIENTS);
     return atomic_load(&tracking->counts.keys) > tracking->max_keys ||
-           (bound != 0 && atomic_load(&tracking->counts.bytes) > bound / BOUND_SHARE);
+           (pressure_is_limited() &&
+            atomic_load(&tracking->counts.bytes) > pressure_share(SHARE_TRACKING));
 }
 
 /* Checked without the lock to skip empty slots, and checked again with it. */

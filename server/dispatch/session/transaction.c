@@ -1,5 +1,6 @@
 #include "server/dispatch/session/transaction.h"
 
+#include "server/base/pressure/pressure.h"
 #include "server/command/arguments.h"
 #include "server/dispatch/execution/access.h"
 #include "server/dispatch/execution/command_room.h"
@@ -116,6 +117,7 @@ static uint64_t invoke_queued(struct command_context *inner, const struct queued
 
 /* For the reply of one command that has found no memory. */
 static COLD void replace_by_error(struct reply_writer *reply, size_t from, size_t lent_bytes) {
+    pressure_note_refusal("a reply");
     reply_take_back(reply, from, lent_bytes);
     reply->lacking_bytes = 0;
     buffer_reserve(reply->out, sizeof("-" NO_ROOM_ERROR "\r\n"));
@@ -174,7 +176,7 @@ static void exec(struct command_context *context) {
             bool was_whole = !session->reply.is_cut;
             context->worker->executed_index = i;
             uint64_t ticks = invoke_queued(&inner, queued);
-            if (UNLIKELY(session->reply.lacking_bytes > 0) && was_whole &&
+            if (UNLIKELY(session->reply.lacking_bytes > 0) && was_whole && inner.changes == 0 &&
                 !session->reply.may_repeat)
                 replace_by_error(&session->reply, reply_from, lent_bytes);
             if ((inner.command->flags & COMMAND_WRITE) != 0) session_note_write(session);

@@ -29,14 +29,8 @@ size_t transaction_bytes(const struct session *session);
 /* The size of the arguments that EXEC may store. Only inside MULTI. */
 size_t transaction_write_bytes(const struct session *session);
 
-/* Inside MULTI, the arguments that are queued so far can move to a file. What the file does not take
- * stays in memory. A NULL file is fine. */
-struct spill_file;
-const struct spill_file *transaction_file(const struct session *session);
-void transaction_take_file(struct session *session, struct spill_file *file);
-void transaction_spill(struct session *session);
-/* Not a part of transaction_bytes. 0 outside MULTI. */
-size_t transaction_spilled_bytes(const struct session *session);
+/* What those arguments add to memory when they become values. Only inside MULTI. */
+size_t transaction_value_bytes(const struct session *session);
 
 /* Whether a command with this handler may follow in the running transaction. A script may run any.
  * O(queued commands). */

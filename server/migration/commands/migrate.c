@@ -10,7 +10,9 @@
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
 #include "server/cluster/node.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/journal/journal.h"
 #include "server/migration/stream/dump_steps.h"
 #include "server/net/io/resp_client.h"
@@ -211,9 +213,15 @@ static void encode_value(void *arg, const struct record *record) {
     bool is_held = (dispatcher_admission(migrator->modules->dispatcher) & ADMISSION_REPLICA) == 0;
     restore->progress =
         job->steps != NULL && is_held ? dump_steps_continue(job->steps, record) : DUMP_IS_STALE;
-    if (restore->progress == DUMP_IS_STALE)
-        generic_write_payload(databases_type(databases, record), record, job->types,
-                              &restore->payload);
+    if (restore->progress != DUMP_IS_STALE) return;
+    const struct data_type *type = databases_type(databases, record);
+    size_t bytes =
+        3 * data_type_save_effort(type, record); // The payload, the request, and the link's copy.
+    if (bytes >= COMMAND_ROOM_STEP && !pressure_fits(PRESSURE_WORK, bytes)) {
+        restore->progress = DUMP_LACKS_MEMORY;
+    } else {
+        generic_write_payload(type, record, job->types, &restore->payload);
+    }
 }
 
 static void on_restored(void *arg, const struct reply *reply);
@@ -298,7 +306,10 @@ static void write_more(struct migrate_job *job) {
             loop_timer_start(job->timer, 0, 0);
             return;
         }
-        if (is_there) {
+        if (is_there && restore.progress == DUMP_LACKS_MEMORY) {
+            pressure_note_refusal("a key of MIGRATE");
+            set_error(job, NO_ROOM_ERROR);
+        } else if (is_there) {
             send_restore(&restore, name);
             job->sent[job->sent_count++] = job->next_key;
         }

@@ -5,12 +5,13 @@
 #include "server/base/clock.h"
 #include "server/base/crc.h"
 #include "server/base/ledger.h"
+#include "server/base/pressure/pressure.h"
 #include "server/net/io/link.h"
 #include "server/rdb/rdb_writer.h"
 #include "server/types/generic/generic.h"
 #include "server/waiting/watches.h"
 
-enum { STEP_BYTES = 48 << 10 };
+enum { STEP_BYTES = 48 << 10, ASK_BYTES = 1 << 20 };
 
 struct piece {
     struct piece *next;
@@ -36,6 +37,10 @@ struct dump_steps {
 
 static enum status add_piece(void *arg, struct bytes bytes) {
     struct dump_steps *steps = arg;
+    bool passes_step = (steps->len + bytes.len) / ASK_BYTES > steps->len / ASK_BYTES;
+    if (passes_step && bytes.len > sizeof(steps->checksum) &&
+        !pressure_fits(PRESSURE_WORK, bytes.len + ASK_BYTES))
+        return STATUS_NO_MEMORY;
     struct piece *piece = ledger_alloc(LEDGER_SLOT_MOVES, sizeof(*piece) + bytes.len);
     *piece = (struct piece){.len = bytes.len};
     memcpy(piece->data, bytes.data, bytes.len);
@@ -54,7 +59,9 @@ struct dump_steps *dump_steps_create(struct databases *databases, uint32_t db,
                                      const struct key *key, const struct record *record,
                                      const struct data_type_options *types) {
     const struct data_type *type = databases_type(databases, record);
-    if (type->save_step == NULL || !keyspace_is_huge(databases, record)) return NULL;
+    // A value without steps is still spared two copies.
+    if ((type->save_step == NULL && !pressure_is_limited()) || !keyspace_is_huge(databases, record))
+        return NULL;
     struct dump_steps *steps = ledger_alloc_zero(LEDGER_SLOT_MOVES, sizeof(*steps));
     steps->databases = databases;
     steps->type = type;
@@ -99,9 +106,12 @@ enum dump_progress dump_steps_continue(struct dump_steps *steps, const struct re
         !keyspace_is_huge(steps->databases, record) ||
         (uintptr_t)record_pointer(record) != steps->address)
         return DUMP_IS_STALE;
-    if (!steps->type->save_step(record, &steps->walk, &steps->writer, STEP_BYTES))
-        return DUMP_GOES_ON;
-    rdb_writer_flush(&steps->writer);
+    if (steps->type->save_step == NULL) steps->type->save(record, &steps->writer);
+    bool is_done = steps->type->save_step == NULL ||
+                   steps->type->save_step(record, &steps->walk, &steps->writer, STEP_BYTES);
+    if (is_done) rdb_writer_flush(&steps->writer);
+    if (rdb_writer_status(&steps->writer) != STATUS_OK) return DUMP_LACKS_MEMORY;
+    if (!is_done) return DUMP_GOES_ON;
     add_little_endian(steps, rdb_dialect_version(steps->writer.options.dialect), 2);
     add_little_endian(steps, steps->checksum, 8);
     return DUMP_IS_DONE;

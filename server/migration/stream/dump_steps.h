@@ -16,6 +16,7 @@ void dump_steps_destroy(struct dump_steps *steps); /* No slot is locked. NULL is
 enum dump_progress {
     DUMP_GOES_ON,
     DUMP_IS_DONE,
+    DUMP_LACKS_MEMORY,
     DUMP_IS_STALE, /* The value has changed all the same, for example by expiry. */
 };
 

@@ -9,6 +9,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/cluster/confirmation.h"
 #include "server/cluster/io/node_client.h"
 #include "server/dispatch/execution/own_commands.h"
@@ -233,7 +234,7 @@ static size_t limit_bytes(const struct slot_export *export) {
     for (const struct slot_export *other = export->moves->exports; other != NULL;
          other = other->next)
         count += other != export && !is_over(other);
-    size_t share = ledger_bound(LEDGER_SLOT_MOVES) / count;
+    size_t share = pressure_share(LEDGER_SLOT_MOVES) / count;
     if (limit == 0) limit = SIZE_MAX;
     if (share != 0 && share < limit) limit = share;
     return limit > LIMIT_MIN_BYTES ? limit : LIMIT_MIN_BYTES;

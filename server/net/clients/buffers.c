@@ -26,15 +26,14 @@ void client_take_output_buffer(struct client *client) {
 }
 
 void client_count_results(struct client *client, uint64_t bytes) {
-    if (bytes == client->result_bytes) return;
-    atomic_fetch_add_explicit(&client->worker->sums.result_bytes, bytes - client->result_bytes,
-                              memory_order_relaxed);
+    pressure_add(GAUGE_RESULT_BYTES, (int64_t)(bytes - client->result_bytes));
     client->result_bytes = bytes;
 }
 
 void client_forget_results(struct client *client) {
     client->session.reply.uses_headroom = false;
-    client->unread_requests = 0;
+    if (client->room.has_large_reply) client->worker->network->room.large_reply_count--;
+    client->room.has_large_reply = false;
     client_count_results(client, 0);
 }
 
@@ -45,7 +44,9 @@ void client_return_output_buffer(struct client *client) {
     client->out_sent = 0;
     client->gate_end = client->open_end = 0;
     client->has_piece = false;
-    if (client->session.reply.uses_headroom) client_forget_results(client);
+    client->room.has_pushes = false;
+    if (client->session.reply.uses_headroom || client->room.has_large_reply)
+        client_forget_results(client);
     loans_truncate(&client->loans, 0);
     worker_return_buffer(client->worker, &client->out);
 }

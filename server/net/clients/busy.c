@@ -42,16 +42,14 @@ static void serve_client(struct client *client, struct request *request) {
         return;
     }
     // Memory for a long request can't be made in the middle of a script.
-    if (request_is_skipping(&client->room.skip) || client->room.spill != NULL ||
-        client->room.link != NULL)
-        return;
-    if (client->is_put_aside && session_waits_for_script(&client->session))
-        client_set_put_aside(client, false);
+    if (request_is_skipping(&client->room.skip) || client->room.link != NULL) return;
+    if (client_is_put_aside(client) && session_waits_for_script(&client->session))
+        client_set_wait(client, WAIT_NONE);
     bool has_input = client->in.len > 0;
     for (int i = 0; flush(client) && client_may_run(client) && i < READS_MAX; i++) {
         if (dispatcher_busy_text(network->dispatcher) == NULL) break;
         if (room_applies(client) && client->in.len > READ_BUFFER &&
-            !room_fits(room_bounded_bytes(network), client->in_need))
+            !pressure_fits(PRESSURE_BUFFER, client->in_need))
             break;
         bool has_more = !client->is_input_over && client_receive(client);
         if (!has_more && (i > 0 || !has_input)) break;

@@ -4,6 +4,7 @@
 #pragma once
 
 #include "server/base/ledger.h"
+#include "server/base/pressure/pressure.h"
 #include "server/net/network_internal.h"
 
 /* Bytes of replies that may wait for a client that has not authenticated. */
@@ -17,8 +18,8 @@ enum { LAST_ARGUMENTS_ROOM = 256 };
 
 static inline bool client_may_run(const struct client *client) {
     return !client->is_dying && !client->session.close_after_reply &&
-           client->session.block == SESSION_NOT_BLOCKED && !client->is_put_aside &&
-           LIKELY(client->session.long_reply == NULL) && LIKELY(!client->awaits_reading);
+           client->session.block == SESSION_NOT_BLOCKED && client->wait == WAIT_NONE &&
+           LIKELY(client->session.long_reply == NULL);
 }
 
 static inline const struct output_limit *client_output_limit(const struct client *client) {
@@ -55,7 +56,7 @@ void held_leave(struct client *client);
 /* To be called when its session has blocked or was unblocked. */
 void client_count_blocked(struct client *client);
 /* CLIENT LIST and INFO show a client whose command is put aside as blocked. */
-void client_set_put_aside(struct client *client, bool is_put_aside);
+void client_set_wait(struct client *client, enum client_wait wait);
 
 /* -- buffers.c -- */
 
@@ -64,7 +65,7 @@ void worker_free_spares(struct worker *worker);
 void client_take_output_buffer(struct client *client);
 void client_return_output_buffer(struct client *client);
 void client_keep_input(struct client *client, struct bytes input);
-/* Sets the client's part of its worker's result_bytes; see client_keep_results. */
+/* Sets the client's part of GAUGE_RESULT_BYTES; see client_keep_results. */
 void client_count_results(struct client *client, uint64_t bytes);
 void client_forget_results(struct client *client);
 
@@ -72,7 +73,7 @@ void client_forget_results(struct client *client);
 
 /* Under a memory limit, keeps the kernel's buffers for its socket small. */
 void socket_memory_limit(struct client *client);
-/* Asks the kernel what the socket holds, and tells the ledger. */
+/* Asks the kernel what the socket holds, and counts that. */
 void socket_memory_measure(struct client *client);
 /* After a write under a memory limit. True: output waits in the socket. */
 bool socket_memory_note_write(struct client *client, size_t len);
@@ -87,31 +88,33 @@ static inline size_t client_socket_bytes(const struct client *client) {
 enum {
     ROOM_FREE_BYTES = 16384, /* A client may have so much without asking. */
     ROOM_STALLED_MS = 3000,  /* So long without progress, it may be closed for others. */
+    ROOM_PATIENCE_MS = 2 * ROOM_STALLED_MS,
+    ROOM_LARGE_BYTES = 256 << 10, /* The copies of a smaller request fit into the margin. */
     ROOM_RETRY_MS = 1,
     ROOM_LOOK_MS = 100,
 };
 
 /* Replicas, slot imports and tunnels have limits of their own. */
 static inline bool room_applies(const struct client *client) {
-    return ledger_bound(LEDGER_CLIENTS) != 0 && client->session.kind == SESSION_NORMAL &&
+    return pressure_is_limited() && client->session.kind == SESSION_NORMAL &&
            client->session.forwarding != FORWARDING_TUNNEL;
 }
 
-/* The clients' account with their sockets, but without running commands. */
-uint64_t room_account_bytes(void);
-uint64_t room_result_bytes(const struct network *network);
-/* The part of the account that its bound applies to: without results of writes and the overdraft. */
-uint64_t room_bounded_bytes(const struct network *network);
-/* Whether `bytes` more fit beside `bounded_bytes`. */
-bool room_fits(uint64_t bounded_bytes, size_t bytes);
-/* Whether clients are over their bound, and the process has little left. Sets `is_short`. */
-bool room_is_short(struct network *network);
-/* Whether the process has little left, and unread results of writes are a reason. */
-bool room_is_taken_by_results(const struct network *network);
-/* Asks for memory; `held_bytes` is filled in. With ROOM_LATER the client is queued, and will be
- * resumed. Nothing is locked, and the turn may be yielded. */
-enum room_verdict room_claim(struct client *client, struct room_claim claim);
-/* Queues the client, unless it is queued. Returns how long it has waited. */
+/* Replies that a client has not read are no reason to evict keys, or to close others. */
+static inline bool client_has_backlog(const struct client *client) {
+    return client_unsent_bytes(client) > ROOM_FREE_BYTES;
+}
+
+/* The process's level if clients hold more than their part, and otherwise PRESSURE_NORMAL. */
+enum pressure_level room_level(void);
+/* Asks for a buffer; the claim's kind, held bytes and wait are filled in. With PRESSURE_WAIT the client
+ * is queued, and will be resumed. Nothing is locked, and the turn may be yielded. */
+enum pressure_verdict room_claim(struct client *client, struct pressure_claim claim);
+/* The same for a client that can't wait: its worker evicts until the claim fits. */
+bool room_claim_now(struct client *client, struct pressure_claim claim);
+/* Has the timer resume the client. */
+void room_enqueue(struct client *client);
+/* The same for a client that lacks `bytes`. Returns how long it has waited. */
 uint64_t room_wait(struct client *client, size_t bytes);
 void room_end_wait(struct client *client);
 /* Its request is about to become data, for which the command makes room by itself. */
@@ -124,15 +127,20 @@ void room_start_timer(struct worker *worker, uint64_t period_ms);
 
 /* -- room_needs.c -- */
 
-/* Before each command. */
-enum room_verdict room_for_command(struct client *client, const struct command_request *request);
+/* Whether the command must wait for the writers' brake. */
+bool room_brake_delays(const struct client *client, const struct command_request *request);
+/* Before a command. A small one outside a transaction needs no call at the normal level. */
+enum pressure_verdict room_for_command(struct client *client,
+                                       const struct command_request *request);
 /* After a command that was put aside because its reply lacked memory. */
 void room_note_lack(struct client *client);
 /* For reply_writer.reserve. */
 bool room_for_reply(const struct reply_writer *reply, size_t len);
-/* Before a read into the client's own buffer, which it makes larger if that is full. With ROOM_REFUSED
- * the request must be skipped, and may have got a file. */
-enum room_verdict room_for_input(struct client *client);
+/* Before a read into the client's own buffer, which it makes larger if that is full. With PRESSURE_REFUSE
+ * the request must be skipped. */
+enum pressure_verdict room_for_input(struct client *client);
+/* Before `len` bytes of a long request are added to a stream's input. False: they don't fit. */
+bool room_for_stream_input(struct client *client, size_t len);
 
 /* Whether its input is the beginning of one long request in array form, and nothing else. */
 static inline bool client_has_long_request(const struct client *client) {
@@ -140,18 +148,6 @@ static inline bool client_has_long_request(const struct client *client) {
            client->in_need > READ_BUFFER && client->in.len > ROOM_FREE_BYTES &&
            client->in.data[0] == '*';
 }
-
-/* -- room_spill.c -- */
-
-/* Moves the queued commands to a file, if possible. */
-void room_spill_transaction(struct client *client);
-/* Opens `room.spill` for the client's long request. False: there is no file. */
-bool room_spill_request(struct client *client);
-/* For the bytes of a skipped request. Ends the spill if the file does not take them. */
-void room_spill_input(struct client *client, struct bytes input);
-/* Reads the files of a request into memory before it takes its locks, as far as they fit. */
-void room_load_spilled(const struct client *client, const struct command_request *request);
-void room_end_spill(struct client *client);
 
 /* -- client_memory.c -- */
 
@@ -168,8 +164,11 @@ bool client_output_may_grow(const struct client *client);
 bool client_must_read_first(const struct client *client, size_t input_bytes);
 /* After a message was pushed to it: whether the clients' account is full and it has a part in that. */
 bool client_fills_account(struct client *client);
-/* How many connections of this kind the bound of the clients' account allows. */
-uint64_t client_count_bound(bool is_encrypted);
+enum connection_kind { CONNECTION_STREAM, CONNECTION_PLAIN, CONNECTION_TLS };
+/* Whether the memory limit has room for one more. */
+enum pressure_verdict client_ask_for_connection(struct network *network, enum connection_kind kind);
+/* `change` is 1 or -1. */
+void client_count_connection(enum connection_kind kind, int change);
 /* For the log, after the name of a limit that the bound may have lowered. */
 const char *client_bound_remark(void);
 /* Whether its output holds results of writes. */

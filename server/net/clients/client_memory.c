@@ -5,16 +5,9 @@
  * or write. A worker that finds the total too high parks everybody, counts again and closes clients:
  * they may belong to other workers. It reads the ledger whenever its share of the account has grown
  * by a step.
- *
- * What closing a client can't free has a fixed part of the bound: connections a half, the tracking
- * table and messages for the cluster bus an eighth each.
- *
- * An output buffer with results of writes is outside the bound (adr/0124). Its client is closed only
- * when the process has no headroom left and the client does not read.
  */
 #include <stdlib.h>
 
-#include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
@@ -25,11 +18,8 @@
 enum {
     LIMIT_MIN = 131072, /* A lower limit would close clients that only exist. */
     STEP_BYTES = 65536,
-    SMALL_BYTES = 4096,  /* The bound closes no client for so little. */
-    TLS_BYTES = 16384,   /* OpenSSL's memory for an idle connection. */
-    IDLE_STEP_MS = 100,  /* Each adds a client's memory to its weight once more, */
-    IDLE_STEPS_MAX = 15, /* up to this many times. */
-    STALLED_MS = 10000,
+    SMALL_BYTES = 4096, /* The bound closes no client for so little. */
+    TLS_BYTES = 16384,  /* OpenSSL's memory for an idle connection. */
 };
 
 size_t client_memory(const struct client *client) {
@@ -76,6 +66,9 @@ void client_forget_memory(struct client *client) {
     set_counted(client, 0, false);
     client_forget_results(client);
     socket_memory_forget(client);
+    enum connection_kind kind = client->session.is_encrypted ? CONNECTION_TLS : CONNECTION_PLAIN;
+    client_count_connection(
+        client->session.forwarding == FORWARDING_STREAM ? CONNECTION_STREAM : kind, -1);
     room_end_wait(client);
     room_release(client);
 }
@@ -103,26 +96,21 @@ static void count_all(struct network *network) {
 
 /* Leaves room for the commands of others. */
 static bool account_has_room(uint64_t growth) {
-    uint64_t bound = ledger_bound(LEDGER_CLIENTS);
-    return bound == 0 || room_account_bytes() + growth < bound / 2;
+    if (!pressure_is_limited()) return true;
+    uint64_t exempt = pressure_get(GAUGE_RESULT_BYTES) + pressure_get(GAUGE_OVERDRAFT_BYTES);
+    return pressure_client_bytes() + exempt + growth < pressure_share(SHARE_UNREAD_OUTPUT);
 }
 
 void client_keep_results(struct client *client) {
-    if (LIKELY(ledger_bound(LEDGER_CLIENTS) == 0) || !is_counted(client)) return;
+    if (LIKELY(!pressure_is_limited()) || !is_counted(client)) return;
     client->session.reply.uses_headroom = true;
-    if (client_unsent_bytes(client) <= STEP_BYTES) return;
-    uint64_t bytes = client_output_memory(client);
-    client_count_results(client, bytes);
-    if (!account_has_room(bytes)) client->unread_requests++;
+    if (client_unsent_bytes(client) > STEP_BYTES)
+        client_count_results(client, client_output_memory(client));
 }
 
 bool client_has_results(const struct client *client) {
     const struct reply_writer *reply = &client->session.reply;
     return reply->uses_headroom || (client->is_in_command && reply->is_of_write);
-}
-
-static bool results_fill_process(const struct network *network) {
-    return room_result_bytes(network) > ledger_bound(LEDGER_CLIENTS) && ledger_headroom(1) == 0;
 }
 
 static bool has_grown(struct client_sums *sums) {
@@ -133,37 +121,53 @@ static bool has_grown(struct client_sums *sums) {
     return has_stepped;
 }
 
-/* One command may push to thousands of clients, and can't wait for them to read. */
+/* One command may push to thousands of clients, and can't wait for the timer to close the heaviest. */
 bool client_fills_account(struct client *client) {
-    struct client_sums *sums = &client->worker->sums;
-    size_t bound = ledger_bound(LEDGER_CLIENTS);
-    if (LIKELY(bound == 0)) return false;
-    if (client_unsent_bytes(client) > STEP_BYTES && session_is_subscriber(&client->session))
-        atomic_store(&client->worker->network->room.has_lagging_subscriber, true);
-    if (has_grown(sums) || sums->is_account_full)
-        sums->is_account_full =
-            room_is_short(client->worker->network) && ledger_headroom(bound / 16) < bound / 16;
-    return sums->is_account_full && is_counted(client) && !client_has_results(client) &&
-           !client->session.is_no_evict &&
-           client_unsent_bytes(client) + client->session.behind.len > SMALL_BYTES;
+    if (LIKELY(!pressure_is_limited())) return false;
+    size_t bytes = client_unsent_bytes(client) + client->session.behind.len;
+    bool may_be_critical =
+        has_grown(&client->worker->sums) || pressure_level() == PRESSURE_CRITICAL;
+    if (!may_be_critical || bytes <= SMALL_BYTES || !is_counted(client) ||
+        room_level() != PRESSURE_CRITICAL)
+        return false;
+    if (client_has_results(client) || client->session.is_no_evict)
+        return client->room.has_pushes && !pressure_fits(PRESSURE_FINISH, ROOM_LARGE_BYTES);
+    return (client->room.has_pushes && bytes > pressure_share(SHARE_HEAVY_CLIENT)) ||
+           !pressure_fits(PRESSURE_WORK, ROOM_LARGE_BYTES);
 }
 
 /* A client may send a whole pipeline before it reads. Waiting then only piles up its input. */
 bool client_must_read_first(const struct client *client, size_t input_bytes) {
     size_t unsent = client_unsent_bytes(client);
     return unsent > STEP_BYTES && input_bytes < unsent &&
-           input_bytes < ledger_bound(LEDGER_CLIENTS) / 8 && is_counted(client) &&
+           input_bytes < pressure_share(SHARE_PIPELINE) && is_counted(client) &&
            !account_has_room(client_output_memory(client));
 }
 
-uint64_t client_count_bound(bool is_encrypted) {
-    size_t bound = ledger_bound(LEDGER_CLIENTS);
-    if (bound == 0) return UINT64_MAX;
-    return bound / 2 / (mem_good_size(sizeof(struct client)) + (is_encrypted ? TLS_BYTES : 0));
+static uint64_t connection_bytes(enum connection_kind kind) {
+    return mem_good_size(sizeof(struct client)) + (kind == CONNECTION_TLS ? TLS_BYTES : 0);
+}
+
+enum pressure_verdict client_ask_for_connection(struct network *network,
+                                                enum connection_kind kind) {
+    const struct dispatch_hooks *hooks = dispatcher_hooks(network->dispatcher);
+    enum { ASK_EVERY = 32 }; /* At the normal level. */
+    if (!pressure_is_limited() ||
+        (pressure_level() == PRESSURE_NORMAL && pressure_get(GAUGE_CONNECTIONS) % ASK_EVERY != 0))
+        return PRESSURE_GO;
+    return pressure_ask(
+        (struct pressure_claim){.kind = PRESSURE_CONNECTION,
+                                .bytes = connection_bytes(kind),
+                                .may_evict = hooks->has_victims(hooks->make_room_state)});
+}
+
+void client_count_connection(enum connection_kind kind, int change) {
+    pressure_add(GAUGE_CONNECTIONS, kind == CONNECTION_STREAM ? 0 : change);
+    pressure_add(GAUGE_CONNECTION_BYTES, change * (int64_t)connection_bytes(kind));
 }
 
 const char *client_bound_remark(void) {
-    return ledger_bound(LEDGER_CLIENTS) == 0 ? "" : " or the memory that is left for clients";
+    return !pressure_is_limited() ? "" : " or the memory that is left for clients";
 }
 
 /* -- the limit -- */
@@ -210,19 +214,14 @@ static int compare_heaviest_first(const void *a, const void *b) {
 }
 
 /* Returns the clients that may be closed, the heaviest first. Free the array with mem_free. */
-static struct candidate *list_heaviest(struct network *network, uint64_t idle_steps_max,
-                                       uint32_t *out_count) {
+static struct candidate *list_heaviest(struct network *network, uint32_t *out_count) {
     struct candidate *list = mem_alloc((atomic_load(&network->client_count) + 1) * sizeof(*list));
-    uint64_t now_ms = clock_monotonic_ms();
     uint32_t count = 0;
     for (uint32_t i = 0; i < network->host.worker_count; i++) {
         for (struct client *client = network->workers[i].clients; client != NULL;
              client = client->next) {
-            if (!client->is_counted_evictable) continue;
-            uint64_t active_ms = client->session.active_ms;
-            uint64_t steps = now_ms > active_ms ? (now_ms - active_ms) / IDLE_STEP_MS : 0;
-            if (steps > idle_steps_max) steps = idle_steps_max;
-            list[count++] = (struct candidate){client, client->counted_bytes * (1 + steps)};
+            if (client->is_counted_evictable)
+                list[count++] = (struct candidate){client, client->counted_bytes};
         }
     }
     qsort(list, count, sizeof(*list), compare_heaviest_first);
@@ -254,28 +253,9 @@ static bool is_over_limit(struct network *network) {
 static void evict_for_limit(struct worker *worker) {
     uint32_t count = 0;
     if (!is_over_limit(worker->network)) return;
-    struct candidate *list = list_heaviest(worker->network, 0, &count);
+    struct candidate *list = list_heaviest(worker->network, &count);
     for (uint32_t i = 0; i < count && is_over_limit(worker->network); i++)
         evict(worker, list[i].client);
-    mem_free(list);
-}
-
-/* The first request that finds no room is the one whose result has filled the account. */
-static bool ignores_results(const struct client *client, uint64_t now_ms) {
-    return client->result_bytes > 0 && !client->is_in_command &&
-           (client->unread_requests > 1 || now_ms > client->session.active_ms + STALLED_MS);
-}
-
-/* Otherwise the kernel would end the process, with the results of all clients. */
-static void evict_for_process(struct worker *worker) {
-    uint32_t count = 0;
-    if (!results_fill_process(worker->network)) return;
-    struct candidate *list = list_heaviest(worker->network, IDLE_STEPS_MAX, &count);
-    uint64_t now_ms = clock_monotonic_ms();
-    uint32_t index = 0;
-    while (index < count && !ignores_results(list[index].client, now_ms))
-        index++;
-    if (index < count) evict(worker, list[index].client);
     mem_free(list);
 }
 
@@ -285,26 +265,26 @@ static void evict_parked(struct worker *worker) {
         worker_free_spares(&network->workers[i]);
     count_all(network);
     evict_for_limit(worker);
-    evict_for_process(worker);
 }
 
 void client_evict_heaviest(struct worker *worker) {
     struct client_sums *sums = &worker->sums;
-    if (LIKELY(worker->network->client_memory_limit == 0 && ledger_bound(LEDGER_CLIENTS) == 0))
-        return;
+    if (LIKELY(worker->network->client_memory_limit == 0 && !pressure_is_limited())) return;
     bool looks = has_grown(sums) || sums->must_look;
     sums->must_look = false;
     struct network *network = worker->network;
-    if (looks && room_is_short(network)) worker_free_spares(worker);
-    if (!is_over_limit(network) && !(looks && results_fill_process(network))) return;
+    if (looks && room_level() != PRESSURE_NORMAL) {
+        worker_free_spares(worker);
+        room_start_timer(worker, ROOM_LOOK_MS);
+    }
+    if (!is_over_limit(network)) return;
     dispatch_exclusive_begin(worker->dispatch);
     evict_parked(worker);
     dispatch_exclusive_end(worker->dispatch);
 }
 
 void client_evict_if_grown(struct worker *worker) {
-    if (LIKELY(worker->network->client_memory_limit == 0 && ledger_bound(LEDGER_CLIENTS) == 0))
-        return;
+    if (LIKELY(worker->network->client_memory_limit == 0 && !pressure_is_limited())) return;
     has_grown(&worker->sums);
     if (worker->sums.must_look) client_evict_heaviest(worker);
 }

@@ -1,5 +1,4 @@
 /* Closing a client, and freeing it. */
-#include "server/base/spill_file.h"
 #include "server/dispatch/execution/scripted.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/long_reply.h"
@@ -21,7 +20,7 @@ NOINLINE void client_kill(struct client *client) {
     // A command whose answer was ready finds the client gone.
     client->session.block = SESSION_NOT_BLOCKED;
     blocking_note_gone(&client->session);
-    client_set_put_aside(client, false);
+    client_set_wait(client, WAIT_NONE);
     if (client->feed != NULL) client->feed->closed(client->feed_state);
     pubsub_forget(worker->network->modules->pubsub, &client->session);
     monitor_forget(worker->network->dispatcher, &client->session);
@@ -65,7 +64,6 @@ static void client_free(struct client *client) {
     transaction_unwatch(dispatcher_databases(worker->network->dispatcher), &client->session, false);
     long_reply_forget(&client->session);
     session_deinit(&client->session);
-    spill_file_destroy(client->room.spill);
     buffer_deinit(&client->in);
     buffer_deinit(&client->out);
     loans_truncate(&client->loans, 0);

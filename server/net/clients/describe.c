@@ -10,7 +10,7 @@ enum { USUAL_LINE_BYTES = 512 };
 
 static bool is_put_aside(const struct network *network, const struct session *session) {
     return !network_is_guest(network, session) &&
-           client_of((struct session *)session)->is_put_aside;
+           client_is_put_aside(client_of((struct session *)session));
 }
 
 void client_append_flags(const struct network *network, const struct session *session,
@@ -54,6 +54,17 @@ static void append_signed(struct buffer *out, const char *label, int64_t value) 
 static void append_text(struct buffer *out, const char *label, const char *text) {
     buffer_append_text(out, label);
     if (text != NULL) buffer_append_text(out, text);
+}
+
+static void append_wait(const struct client *client, struct buffer *out) {
+    static const char *const names[] = {
+        [WAIT_OUTPUT] = "output", [WAIT_PAUSE] = "pause", [WAIT_SCRIPT] = "script",
+        [WAIT_OWNER] = "owner",   [WAIT_BRAKE] = "brake", [WAIT_MEMORY] = "memory",
+    };
+    // A request that is still arriving is no command yet.
+    uint8_t wait =
+        client->wait == WAIT_NONE && client->room.is_waiting ? WAIT_MEMORY : client->wait;
+    if (wait != WAIT_NONE) append_text(out, " wait=", names[wait]);
 }
 
 void client_describe(const struct network *network, struct session *session, struct buffer *out) {
@@ -111,4 +122,5 @@ void client_describe(const struct network *network, struct session *session, str
         buffer_append_text(out, " durability=in-sync");
     else if (session->durability != DURABILITY_DEFAULT)
         append_unsigned(out, " durability=", session->durability - 1u);
+    if (client != NULL) append_wait(client, out);
 }

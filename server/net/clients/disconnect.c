@@ -31,8 +31,8 @@ static bool awaits_owners(const struct session *session) {
 
 void disconnect_close_if_done(struct client *client) {
     const struct session *session = &client->session;
-    bool is_delayed =
-        client->is_put_aside || session->block == SESSION_BLOCKED_SAVE || awaits_owners(session);
+    bool is_delayed = client_is_put_aside(client) || session->block == SESSION_BLOCKED_SAVE ||
+                      awaits_owners(session);
     if (is_delayed) client->has_left_in_delay = true;
     if (awaits_owners(session)) client->worker->network->forwarding->drained(&client->session);
     if (is_delayed || client_has_input_behind_output(client)) return; // client_resume calls again.
@@ -63,7 +63,7 @@ void disconnect_end_input(struct client *client, bool has_failed) {
     transport_watch_input(&client->transport, false);
     if (has_failed) disconnect_lose_output(client);
     if (client->is_dying) return;
-    bool is_paused = client->is_put_aside && dispatcher_writes_paused(network->dispatcher);
+    bool is_paused = client_is_put_aside(client) && dispatcher_writes_paused(network->dispatcher);
     if (session->kind != SESSION_NORMAL) {
         if (session->block != SESSION_BLOCKED_SAVE) client_kill(client);
     } else if (awaits_owners(session) ||
@@ -89,7 +89,7 @@ static bool has_block_option(const struct command_request *command) {
  * itself does run: it waited for the value that it takes from, so the element was there. */
 bool disconnect_forbids(const struct client *client, const struct command_request *command) {
     const uint32_t pops = COMMAND_BLOCKING | COMMAND_WRITE;
-    if (!client->has_left_in_delay || client->is_retrying) return false;
+    if (!client->has_left_in_delay || client->last_wait != WAIT_NONE) return false;
     if (command->entry == NULL || client->session.transaction != NULL) return false;
     const struct command *row = command->entry->row;
     if ((row->flags & pops) != pops) return false;

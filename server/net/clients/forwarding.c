@@ -6,8 +6,6 @@
 
 enum { OUTPUT_MAX = 1 << 18 }; /* Relayed bytes that wait for a client's socket. */
 
-enum { SPILL_MIN = 1 << 19 }; /* A shorter request is not worth a file. */
-
 #define ID_BASE_MIN ((uint64_t)1 << 48)
 
 void network_set_forwarding(struct network *network, const struct forwarding_calls *calls,
@@ -62,7 +60,7 @@ void network_note_gathered(struct session *session, size_t len) {
 
 void network_continue(struct session *session) {
     struct client *client = client_of(session);
-    if (client->is_put_aside || client->is_input_over)
+    if (client_is_put_aside(client) || client->is_input_over)
         network_resume(client->worker->network, session);
 }
 
@@ -88,7 +86,8 @@ static uint64_t next_id_of(struct network *network, uint32_t worker) {
 }
 
 struct session *network_stream_open(struct network *network, uint32_t worker, bool is_own) {
-    if (atomic_load(&network->client_count) >= client_count_bound(false)) return NULL;
+    if (client_ask_for_connection(network, CONNECTION_STREAM) == PRESSURE_REFUSE) return NULL;
+    client_count_connection(CONNECTION_STREAM, 1);
     atomic_fetch_add(&network->client_count, 1);
     atomic_fetch_add(&network->stream_count, 1);
     struct client *client = client_create(&network->workers[worker], next_id_of(network, worker));
@@ -98,14 +97,12 @@ struct session *network_stream_open(struct network *network, uint32_t worker, bo
     return &client->session;
 }
 
-/* A stream can't wait for memory. So a long request goes to a file, or is refused when memory runs out. */
+/* A stream can't wait for memory, so a long request is refused if evictions make no room. */
 static bool must_skip_request(struct client *client, size_t input_bytes) {
     if (!room_applies(client) || !client_has_long_request(client)) return false;
     size_t len = client->in.len + input_bytes;
     if (len > client->worker->network->options->query_buffer_limit) return false;
-    bool lacks_room = client->in_need > SPILL_MIN &&
-                      !room_fits(room_account_bytes(), client->in_need - client->in.len);
-    return (lacks_room && room_spill_request(client)) || len > client_input_limit(client);
+    return !room_for_stream_input(client, input_bytes);
 }
 
 void network_stream_input(struct session *session, struct bytes input) {

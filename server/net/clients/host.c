@@ -53,14 +53,13 @@ static void post(struct session_host *host, uint64_t session_id,
     loop_post(worker_of(host, session_id)->loop, run_post, post);
 }
 
-void worker_retry_paused(void *arg) {
+static void worker_retry_paused(void *arg) {
     struct worker *worker = arg;
     struct client *next = NULL;
-    worker->awaits_throttle = false;
     for (struct client *client = worker->clients; client != NULL; client = next) {
         next = client->next;
         blocking_retry(worker->dispatch, &client->session);
-        if (client->is_put_aside) client_resume(client);
+        if (client_is_put_aside(client)) client_resume(client);
         // The function may have closed the next client, which then no longer points to the others.
         if (next != NULL && next->is_dying) next = worker->clients;
     }
@@ -98,7 +97,8 @@ static void unblock(struct session_host *host, struct session *session) {
     ev_timer_stop(loop_ev(client->worker->loop), &client->block_timer);
     if (client->out.len > 0 && session->reply.is_of_write) {
         client_keep_results(client);
-        client->awaits_reading = client_must_read_first(client, client->in.len);
+        if (client->wait == WAIT_NONE && client_must_read_first(client, client->in.len))
+            client->wait = WAIT_OUTPUT;
     }
     if (client->out.len > 0) client_want_write(client);
     network_resume(network_of(host), session);
@@ -106,6 +106,9 @@ static void unblock(struct session_host *host, struct session *session) {
 
 static void pushed(struct session_host *host, struct session *session) {
     (void)host;
+    client_of(session)->room.has_pushes |=
+        session->long_reply == NULL &&
+        (session_is_subscriber(session) || session->is_monitor || session->tracking != NULL);
     client_pushed(client_of(session));
 }
 

@@ -13,7 +13,7 @@ static bool is_exempt(const struct client *client) {
     if (session->forwarding > FORWARDING_CLIENT) return true;
     if (session->close_after_reply) return false;
     if (session->awaits_owners && client_unsent_bytes(client) == 0) return true;
-    return session->block != SESSION_NOT_BLOCKED || client->is_put_aside ||
+    return session->block != SESSION_NOT_BLOCKED || client_is_put_aside(client) ||
            client_waits_for_server(client) || session->is_monitor || session_is_subscriber(session);
 }
 

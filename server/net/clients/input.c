@@ -56,7 +56,7 @@ static size_t make_input_room(struct client *client) {
 
 /* A client may send faster than the owners of its keys answer. */
 static bool is_ahead_of_owners(const struct client *client) {
-    return client->session.awaits_owners && client->is_put_aside &&
+    return client->session.awaits_owners && client_is_put_aside(client) &&
            client->in.len > BEHIND_OWNERS_MAX && !client_must_read_first(client, client->in.len);
 }
 
@@ -92,23 +92,23 @@ bool client_ask_for_input_room(struct client *client) {
     if (!room_applies(client)) return true;
     bool was_in_work = client->is_in_work;
     client->is_in_work = true;
-    enum room_verdict verdict = room_for_input(client);
+    enum pressure_verdict verdict = room_for_input(client);
     client->is_in_work = was_in_work;
-    if (verdict == ROOM_LATER) {
+    if (verdict == PRESSURE_WAIT) {
         transport_watch_input(&client->transport, false); // Until client_resume.
         socket_memory_measure(client);
-    } else if (verdict == ROOM_REFUSED) {
+    } else if (verdict == PRESSURE_REFUSE) {
         client->room.skip.arguments_left = REQUEST_SKIP_ALL;
         client_resume(client);
     }
-    return verdict == ROOM_GRANTED;
+    return verdict == PRESSURE_GO;
 }
 
 static void read_into_own(struct client *client) {
     if (!client_ask_for_input_room(client)) return;
     if (!client_receive(client)) return;
-    if (UNLIKELY(client->awaits_reading))
-        client->awaits_reading = client_must_read_first(client, client->in.len);
+    if (UNLIKELY(client->wait == WAIT_OUTPUT) && !client_must_read_first(client, client->in.len))
+        client->wait = WAIT_NONE;
     loop_run_posted(client->worker->loop);
     if (!client->is_dying) client_run_buffered(client);
 }
@@ -118,7 +118,9 @@ static void read_into_own(struct client *client) {
 static void read_and_run(struct client *client) {
     struct worker *worker = client->worker;
     size_t kept = client->in.len;
-    if (!client_may_run(client) || kept > READ_BUFFER / 2 || client->in_need > READ_BUFFER) {
+    if (!client_may_run(client) || kept > READ_BUFFER / 2 || client->in_need > READ_BUFFER ||
+        (UNLIKELY(pressure_is_on()) && pressure_level() == PRESSURE_CRITICAL &&
+         room_applies(client))) {
         read_into_own(client);
         return;
     }
@@ -189,7 +191,7 @@ void client_resume(struct client *client) {
     // A command that runs between reading and running this one's input may resume it.
     bool was_in_work = client->is_in_work;
     if (client->is_dying) return;
-    client_set_put_aside(client, false);
+    client_set_wait(client, client->wait == WAIT_OUTPUT ? WAIT_OUTPUT : WAIT_NONE);
     client->in_need = 0;
     client->is_in_work = true;
     client_run_buffered(client);

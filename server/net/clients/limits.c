@@ -56,7 +56,8 @@ bool client_buffers_long_reply(const struct client *client) {
 }
 
 bool client_waits_for_server(const struct client *client) {
-    if (client->is_put_aside) return !dispatcher_writes_paused(client->worker->network->dispatcher);
+    if (client_is_put_aside(client))
+        return !dispatcher_writes_paused(client->worker->network->dispatcher);
     return client->session.block == SESSION_BLOCKED_SAVE || client_buffers_long_reply(client);
 }
 
@@ -64,11 +65,12 @@ bool client_waits_for_server(const struct client *client) {
 
 uint64_t client_input_limit(const struct client *client) {
     uint64_t limit = client->worker->network->options->query_buffer_limit;
-    uint64_t share = ledger_bound(LEDGER_CLIENTS) / 4 * 3;
-    bool asks_for_room = room_applies(client) && client->session.forwarding != FORWARDING_STREAM;
+    uint64_t share = pressure_share(SHARE_LARGE_BUFFERS);
+    bool asks_for_room = room_applies(client) && (client->session.forwarding != FORWARDING_STREAM ||
+                                                  client_has_long_request(client));
     // The others can't be made to wait. Half of the headroom is left for a copy of their request.
     if (share != 0 && !asks_for_room && client->in.len > share / 2) {
-        uint64_t most = (client->in.len + ledger_headroom(client->in.len)) / 2;
+        uint64_t most = (client->in.len + pressure_headroom(PRESSURE_WORK, client->in.len)) / 2;
         if (most > share) share = most;
     }
     if (share != 0 && share < limit && !asks_for_room) limit = share;

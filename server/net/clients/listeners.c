@@ -63,13 +63,27 @@ void network_adopt_all(struct network *network, void (*created)(void *arg, struc
     pthread_mutex_unlock(&network->adoptions_lock);
 }
 
-/* Closes an unwanted connection. With TLS the client could not read a reason before the
- * handshake. */
-static void turn_away(struct network *network, const struct accept_socket *listener, int fd,
+static enum connection_kind kind_of(const struct accept_socket *listener) {
+    return listener->is_encrypted ? CONNECTION_TLS : CONNECTION_PLAIN;
+}
+
+/* Sends the reason and closes the connection. True: that follows after the TLS handshake. A flood of
+ * connections gets no handshakes. */
+static bool turn_away(const struct accept_socket *listener, struct newcomer *newcomer,
                       const char *text) {
-    if (!listener->is_encrypted) socket_say(fd, text);
-    close(fd);
+    enum { REFUSING_MAX = 64 };
+    struct network *network = listener->network;
     atomic_fetch_add(&network->rejected_count, 1);
+    newcomer->has_priority = false;
+    if (listener->is_encrypted && network->room.refusing_count < REFUSING_MAX &&
+        (uint64_t)newcomer->fd < network->descriptors.client_ceiling) {
+        network->room.refusing_count++;
+        newcomer->refusal = text;
+        return true;
+    }
+    if (!listener->is_encrypted) socket_say(newcomer->fd, text);
+    close(newcomer->fd);
+    return false;
 }
 
 static bool is_protected(const struct network *network, const struct sockaddr_storage *peer) {
@@ -91,17 +105,12 @@ static uint64_t unused_reserve(const struct network *network) {
     return reserved > used ? reserved - used : 0;
 }
 
-/* The reserve holds for each limit on connections: maxclients, memory and descriptors. */
+/* The reserve holds for maxclients and for descriptors. */
 static bool is_within_limits(struct accept_socket *listener, const struct newcomer *newcomer) {
     struct network *network = listener->network;
     uint64_t reserve = unused_reserve(network);
     uint64_t withheld = newcomer->has_priority ? 0 : reserve;
     if (network_connection_count(network) + withheld >= network->options->max_clients) return false;
-    // The memory bound can fall below the present count, so the reserve is exempt from it.
-    bool is_reserved = newcomer->has_priority && reserve > 0;
-    if (!is_reserved &&
-        atomic_load(&network->client_count) >= client_count_bound(listener->is_encrypted))
-        return false;
     // The kernel gives out the lowest free number, so all numbers below this one are in use.
     if ((uint64_t)newcomer->fd + withheld < network->descriptors.client_ceiling) return true;
     acceptor_warn(listener->fd, EMFILE, &listener->warned_ms);
@@ -110,23 +119,23 @@ static bool is_within_limits(struct accept_socket *listener, const struct newcom
 
 /* Counts the connection and gives it an id. False: it was rejected. */
 static bool admit_connection(struct accept_socket *listener, const struct sockaddr_storage *peer,
-                             struct newcomer *newcomer) {
+                             bool fits_memory, struct newcomer *newcomer) {
     struct network *network = listener->network;
     newcomer->has_priority = subnets_contain(&network->priority_subnets, peer);
+    const char *refusal = NULL;
     if (!is_within_limits(listener, newcomer)) {
-        if (newcomer->has_priority) atomic_fetch_add(&network->priority_rejected_count, 1);
-        turn_away(network, listener, newcomer->fd, "-ERR max number of clients reached\r\n");
-        return false;
+        refusal = "-ERR max number of clients reached\r\n";
+    } else if (!fits_memory && !(newcomer->has_priority && unused_reserve(network) > 0)) {
+        pressure_note_refusal("a connection");
+        refusal = "-ERR max number of clients reached: the memory limit has no room for more\r\n";
     }
-    if (!newcomer->is_unix && is_protected(network, peer)) {
-        if (!listener->is_encrypted) {
-            turn_away(network, listener, newcomer->fd, protected_text);
-            return false;
-        }
-        newcomer->refusal = protected_text;
-        atomic_fetch_add(&network->rejected_count, 1);
-    }
-    atomic_fetch_add(&network->client_count, 1);
+    if (refusal != NULL && newcomer->has_priority)
+        atomic_fetch_add(&network->priority_rejected_count, 1);
+    if (refusal == NULL && !newcomer->is_unix && is_protected(network, peer))
+        refusal = protected_text;
+    if (refusal != NULL && !turn_away(listener, newcomer, refusal)) return false;
+    if (refusal == NULL) atomic_fetch_add(&network->client_count, 1);
+    client_count_connection(kind_of(listener), 1);
     if (newcomer->has_priority) atomic_fetch_add(&network->priority_count, 1);
     newcomer->id = ++network->last_id + (newcomer->is_forwarding ? network->forwarding_id_base : 0);
     return true;
@@ -154,18 +163,25 @@ static void send_to_worker(struct adoption *adoption) {
 static void on_greeted(void *arg, struct tls_stream *stream) {
     struct adoption *adoption = arg;
     adoption->newcomer.tls = stream;
+    if (adoption->newcomer.refusal !=
+        NULL) { // It has taken no client's place during its handshake.
+        adoption->network->room.refusing_count--;
+        atomic_fetch_add(&adoption->network->client_count, 1);
+    }
     if (stream != NULL) {
         send_to_worker(adoption);
         return;
     }
     if (adoption->newcomer.has_priority) atomic_fetch_sub(&adoption->network->priority_count, 1);
     atomic_fetch_sub(&adoption->network->client_count, 1);
+    client_count_connection(CONNECTION_TLS, -1);
     ledger_free(LEDGER_CLIENTS, adoption);
 }
 
 /* Accepts the next connection. If that fails, `out->fd` is -1 and `*out_error` is the errno. False:
  * there is no new client. */
-static bool accept_next(struct accept_socket *listener, struct newcomer *out, int *out_error) {
+static bool accept_next(struct accept_socket *listener, bool fits_memory, struct newcomer *out,
+                        int *out_error) {
     struct network *network = listener->network;
     struct sockaddr_storage peer;
     pthread_mutex_lock(&network->accept_lock);
@@ -173,7 +189,7 @@ static bool accept_next(struct accept_socket *listener, struct newcomer *out, in
                              .is_unix = listener->is_unix,
                              .is_forwarding = listener->endpoint.is_forwarding};
     *out_error = out->fd < 0 ? errno : 0;
-    bool is_admitted = out->fd >= 0 && admit_connection(listener, &peer, out);
+    bool is_admitted = out->fd >= 0 && admit_connection(listener, &peer, fits_memory, out);
     pthread_mutex_unlock(&network->accept_lock);
     if (is_admitted && !listener->is_unix && listener->keepalive_s != network->options->keepalive_s)
         socket_set_keepalive(out->fd, (int)network->options->keepalive_s);
@@ -186,7 +202,10 @@ bool network_accept(struct accept_socket *listener,
     struct newcomer newcomer = {0};
     int error = 0;
     for (int i = 0; i < ACCEPTS_A_TURN && newcomer.fd >= 0; i++) {
-        if (!accept_next(listener, &newcomer, &error)) continue;
+        enum pressure_verdict verdict = client_ask_for_connection(network, kind_of(listener));
+        // While keys are evicted for them, connections are accepted with pauses.
+        if (verdict == PRESSURE_WAIT && i >= ACCEPTS_A_TURN / 4) return false;
+        if (!accept_next(listener, verdict != PRESSURE_REFUSE, &newcomer, &error)) continue;
         struct worker *worker = worker_for(network, &newcomer);
         if (listener->is_encrypted) {
             greeter_take(network->greeter, newcomer.fd, on_greeted,

@@ -60,7 +60,7 @@ void held_leave(struct client *client) {
 }
 
 void client_count_blocked(struct client *client) {
-    bool is_blocked = client->is_put_aside || client->session.block != SESSION_NOT_BLOCKED;
+    bool is_blocked = client_is_put_aside(client) || client->session.block != SESSION_NOT_BLOCKED;
     if (client->is_counted_blocked == is_blocked || client->is_own_stream) return;
     client->is_counted_blocked = is_blocked;
     atomic_fetch_add(&client->worker->blocked_count, is_blocked ? 1 : -1);
@@ -68,7 +68,7 @@ void client_count_blocked(struct client *client) {
         atomic_fetch_add(&client->worker->network->blocked_stream_count, is_blocked ? 1 : -1);
 }
 
-void client_set_put_aside(struct client *client, bool is_put_aside) {
-    client->is_put_aside = is_put_aside;
+void client_set_wait(struct client *client, enum client_wait wait) {
+    client->wait = (uint8_t)wait;
     client_count_blocked(client);
 }

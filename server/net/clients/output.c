@@ -16,7 +16,7 @@ static void note_write(struct client *client, size_t len) {
     client->worker->stats.writes++;
     client->worker->stats.output_bytes += len;
     client->output_bytes += len;
-    if (ledger_bound(LEDGER_CLIENTS) != 0 && socket_memory_note_write(client, len))
+    if (pressure_is_limited() && socket_memory_note_write(client, len))
         room_start_timer(client->worker, ROOM_LOOK_MS);
     if (client->session.kind != SESSION_NORMAL) return;
     client->session.active_ms = clock_monotonic_ms();
@@ -136,8 +136,8 @@ static NOINLINE void continue_long_reply(struct client *client) {
 static void note_output_gone(struct client *client) {
     if (UNLIKELY(client->session.awaits_owners))
         client->worker->network->forwarding->drained(&client->session);
-    if (LIKELY(!client->awaits_reading)) return;
-    client->awaits_reading = false;
+    if (LIKELY(client->wait != WAIT_OUTPUT)) return;
+    client->wait = WAIT_NONE;
     network_resume(client->worker->network, &client->session);
 }
 

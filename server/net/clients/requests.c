@@ -1,7 +1,6 @@
 /* Parses the requests in a client's input and hands them to dispatch. */
 #include "server/base/clock.h"
 #include "server/base/log.h"
-#include "server/base/spill_file.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/net/clients/client_internal.h"
@@ -48,70 +47,79 @@ static bool is_result(const struct client *client, size_t from) {
     return type != '+' && type != ':' && type != '-';
 }
 
-static enum dispatch_result execute_with_room(struct client *client,
-                                              const struct command_request *request) {
+static uint64_t put_aside_ms(const struct client *client) {
+    return client->last_wait == WAIT_NONE ? 0 : clock_monotonic_ms() - client->wait_since_ms;
+}
+
+/* Sets the client's `wait` if the command has to wait before it is tried. */
+static NOINLINE enum dispatch_result ask_and_execute(struct client *client,
+                                                     const struct command_request *request) {
     struct session *session = &client->session;
-    size_t reply_from = client->out.len;
+    struct dispatch_worker *dispatch = client->worker->dispatch;
+    if (room_brake_delays(client, request)) {
+        client->wait = WAIT_BRAKE;
+        return DISPATCH_PAUSED;
+    }
     bool has_run = client->room.reply_bytes > 0;
-    enum room_verdict verdict =
-        room_applies(client) ? room_for_command(client, request) : ROOM_GRANTED;
+    enum pressure_verdict verdict =
+        room_applies(client) ? room_for_command(client, request) : PRESSURE_GO;
     enum dispatch_result result = DISPATCH_PAUSED;
-    if (LIKELY(verdict == ROOM_GRANTED)) {
-        if (UNLIKELY(client->room.link != NULL)) room_end_wait(client);
-        if (UNLIKELY(client->room.spill != NULL || session->transaction != NULL))
-            room_load_spilled(client, request);
-        if (UNLIKELY(has_run)) command_room_set_repeating(client->worker->dispatch, session);
-        result = dispatch_execute(client->worker->dispatch, session, request);
-        if (UNLIKELY(has_run)) command_room_set_repeating(client->worker->dispatch, NULL);
-        if (UNLIKELY(result == DISPATCH_PAUSED) && session->reply.lacking_bytes > 0)
-            room_note_lack(client);
-    } else if (verdict == ROOM_REFUSED) {
-        dispatch_refuse_for_memory(client->worker->dispatch, session, request->entry);
+    if (LIKELY(verdict == PRESSURE_GO)) {
+        room_end_wait(client);
+        client->room.reply_bytes = 0;
+        command_room_set_repeating(dispatch, has_run ? session : NULL);
+        command_room_set_waited(dispatch, put_aside_ms(client));
+        result = dispatch_execute(dispatch, session, request);
+        command_room_set_repeating(dispatch, NULL);
+        command_room_set_waited(dispatch, 0);
+    } else if (verdict == PRESSURE_REFUSE) {
+        dispatch_refuse_for_memory(dispatch, session, request->entry);
         result = DISPATCH_DONE;
+    } else {
+        client->wait = WAIT_MEMORY;
     }
     session->reply.may_repeat = false;
-    if (result != DISPATCH_PAUSED &&
-        (session->reply.uses_headroom || is_result(client, reply_from)))
-        client_keep_results(client);
     return result;
 }
 
-/* Takes a request out of the input, and returns the length taken. If no file has got it, it is refused at
- * its end. Otherwise its last byte stays, so that the client has input until the request has run. */
+static enum client_wait reason_to_wait(const struct client *client, bool is_deferred) {
+    const struct session *session = &client->session;
+    if (client_is_put_aside(client)) return (enum client_wait)client->wait;
+    if (session->reply.lacking_bytes > 0) return WAIT_MEMORY;
+    if (is_deferred) return WAIT_BRAKE;
+    if (session_waits_for_script(session)) return WAIT_SCRIPT;
+    return session->awaits_owners ? WAIT_OWNER : WAIT_PAUSE;
+}
+
+static NOINLINE void put_aside(struct client *client) {
+    bool is_deferred = command_room_take_deferred(client->worker->dispatch);
+    enum client_wait wait = reason_to_wait(client, is_deferred);
+    client->is_in_command = false;
+    if (client->session.close_now || client->is_dying) return client_kill(client);
+    if (client->session.reply.lacking_bytes > 0) room_note_lack(client);
+    if (is_deferred) client->room.reply_bytes = 0; // The command lacks memory, not its reply.
+    if (wait == WAIT_BRAKE) room_enqueue(client);
+    if (client->last_wait == WAIT_NONE) client->wait_since_ms = clock_monotonic_ms();
+    client->last_wait = (uint8_t)wait;
+    client_set_wait(client, wait);
+}
+
+/* Takes a request out of the input, and returns the length taken. It is refused at its end. */
 static COLD size_t skip_request(struct client *client, struct bytes input) {
     size_t len = 0;
     client->in_need = 0;
     enum request_result result = request_skip(&client->room.skip, input, &len);
     if (result == REQUEST_INVALID) reject_protocol(client, "invalid bulk length");
-    room_spill_input(client, bytes_of(input.data, len));
     if (result != REQUEST_COMPLETE || client->is_dying) return len;
-    if (client->room.spill != NULL) return len - 1;
     before_command(&client->session);
     dispatch_refuse_for_memory(client->worker->dispatch, &client->session, NULL);
     after_command(&client->session);
     return len;
 }
 
-/* A client may still be waiting when the limit is taken away. */
-static bool waits_for_room(const struct client *client) {
-    return client->room.reply_bytes != 0 || client->room.link != NULL;
-}
-
-static bool is_throttled(const struct client *client) {
-    return atomic_load_explicit(&client->worker->network->throttle, memory_order_relaxed) != 0;
-}
-
-static NOINLINE enum dispatch_result execute_or_delay(struct client *client,
-                                                      const struct command_request *request) {
-    if (UNLIKELY(is_throttled(client)) && throttle_delays(client, request)) return DISPATCH_PAUSED;
-    return ledger_bound(LEDGER_CLIENTS) != 0 || waits_for_room(client)
-               ? execute_with_room(client, request)
-               : dispatch_execute(client->worker->dispatch, &client->session, request);
-}
-
 /* False: the request was put aside, to be run again. */
 static bool run_request(struct client *client, const struct command_request *request,
-                        bool may_wait) {
+                        bool must_ask) {
     struct session *session = &client->session;
     if (request->argc == 0) return true;
     if (UNLIKELY(client->has_left_in_delay) && disconnect_forbids(client, request)) {
@@ -120,15 +128,16 @@ static bool run_request(struct client *client, const struct command_request *req
     }
     before_command(session);
     client->is_in_command = true;
+    must_ask =
+        must_ask || pressure_is_on() || (session->transaction != NULL && pressure_is_limited());
     enum dispatch_result result =
-        UNLIKELY(may_wait) ? execute_or_delay(client, request)
+        UNLIKELY(must_ask) ? ask_and_execute(client, request)
                            : dispatch_execute(client->worker->dispatch, session, request);
-    client->is_retrying = UNLIKELY(result == DISPATCH_PAUSED) && !session->close_now;
-    if (UNLIKELY(client->is_retrying)) {
-        client->is_in_command = false;
-        client_set_put_aside(client, true);
+    if (UNLIKELY(result == DISPATCH_PAUSED)) {
+        put_aside(client);
         return false;
     }
+    client->last_wait = WAIT_NONE;
     after_command(session);
     if (UNLIKELY(session->kind == SESSION_REPLICA) && client->out.len > 0)
         close_talking_replica(client);
@@ -160,21 +169,25 @@ static size_t run_batch(struct client *client, const uint8_t *input_end) {
     const uint8_t *begin = batch->commands[0].wire.data;
     const uint8_t *end = begin;
     const struct command_request *last = &batch->commands[batch->count - 1];
-    // Once is enough: a new wait ends the batch, and a new limit or throttle may begin with the next one.
-    bool may_wait =
-        ledger_bound(LEDGER_CLIENTS) != 0 || waits_for_room(client) || is_throttled(client);
+    bool is_unusual = last->wire.data + last->wire.len - begin >= ROOM_LARGE_BYTES ||
+                      client->out.len > READ_BUFFER ||
+                      client->session.forwarding != FORWARDING_NONE;
+    bool must_ask = client->last_wait != WAIT_NONE || (is_unusual && pressure_is_limited());
     for (const struct command_request *request = batch->commands; request <= last; request++) {
-        if (!client_may_run(client) || !run_request(client, request, may_wait)) break;
+        size_t reply_from = client->out.len;
+        if (!client_may_run(client) || !run_request(client, request, must_ask)) break;
         end += request->wire.len;
         // The replies to a pipeline count before its last command has run.
         bool has_much = UNLIKELY(client_unsent_bytes(client) > UNAUTHENTICATED_OUTPUT_MAX);
+        if (has_much && (client->session.reply.uses_headroom || is_result(client, reply_from)))
+            client_keep_results(client);
         // A request that comes later must not add to a large result either.
         bool has_more = end < input_end || client->session.reply.uses_headroom;
         if (has_much && !client->is_dying && client_is_over_output_limit(client)) {
             client_close_over_output_limit(client);
         } else if (has_much && has_more && client_may_run(client) &&
                    client_must_read_first(client, (size_t)(input_end - end))) {
-            client->awaits_reading = true;
+            client->wait = WAIT_OUTPUT;
         } else if (end < input_end && UNLIKELY(turn_should_yield(&worker->turn))) {
             rest(client);
         }
@@ -203,21 +216,14 @@ size_t client_run_requests(struct client *client, struct bytes input) {
         const struct request_limits limits = limits_of(client);
         session->reply.max_len = client->out_sent + client_hard_output_limit(client);
         client->in_need = 0;
-        bool is_spilled = UNLIKELY(client->room.spill != NULL);
-        struct bytes next =
-            is_spilled ? spill_file_view(client->room.spill) : bytes_from(input, at);
+        struct bytes next = bytes_from(input, at);
         enum request_result result = command_batch_read(&worker->batch, worker->dispatch, session,
                                                         next, &limits, &client->in_need);
         if (result == REQUEST_INCOMPLETE) break;
         if (result == REQUEST_COMPLETE) {
-            size_t len = run_batch(client, next.data + next.len);
-            if (is_spilled && len > 0) {
-                room_end_spill(client);
-                len = 1; // See skip_request.
-            }
-            at += len;
+            at += run_batch(client, next.data + next.len);
         } else if (session->awaits_owners) {
-            client_set_put_aside(client, true); // The error follows the replies.
+            client_set_wait(client, WAIT_OWNER); // The error follows the replies.
         } else {
             reject_protocol(client, worker->batch.requests[0].error);
             at = input.len;
@@ -229,8 +235,7 @@ size_t client_run_requests(struct client *client, struct bytes input) {
         session->kept_bytes > 0 || session->transaction != NULL || session->waiter != NULL;
     // Forwarded commands and their replies have limits of their own.
     if (UNLIKELY(has_kept) && !session->awaits_owners &&
-        session_kept_bytes(session) + transaction_spilled_bytes(session) >
-            options->query_buffer_limit) {
+        session_kept_bytes(session) > options->query_buffer_limit) {
         client_close_over_query_limit(client);
         return input.len;
     }

@@ -1,63 +1,15 @@
-/* Who gets memory under a memory limit (adr/0136).
+/* The queue of clients that wait for memory or for the writers' brake (docs/internals/memory.md).
  *
- * A client asks before its buffers grow. If the clients' account has no room, it waits in its worker's
- * queue. One client at a time has the overdraft: it may go beyond the bound, and keys are evicted if the
- * process has no room for its request. So some request can always finish and free its memory.
+ * A client asks before its buffers grow. One client at a time has the overdraft: it may go beyond the bound
+ * of clients, and keys are evicted for it. So some request can always finish and free its memory.
  */
 #include "server/base/clock.h"
-#include "server/dispatch/session/transaction.h"
 #include "server/net/clients/client_internal.h"
 
-enum {
-    SMALL_SHARE = 16, /* Of the bound. Larger claims leave its last quarter to the smaller ones. */
-    PATIENCE_MS = 500,
-    SPARE_BYTES = 1 << 20,
-    RUNNING_BYTES = 6 << 20, /* For commands and scripts that have begun. */
-};
-
-/* -- the account -- */
-
-uint64_t room_account_bytes(void) {
-    struct ledger_totals totals;
-    ledger_read(&totals);
-    size_t bytes = totals.bytes[LEDGER_CLIENTS] + ledger_socket_bytes();
-    return bytes > totals.command_bytes ? bytes - totals.command_bytes : 0;
-}
-
-uint64_t room_result_bytes(const struct network *network) {
-    uint64_t bytes = 0;
-    for (uint32_t i = 0; i < network->host.worker_count; i++)
-        bytes += atomic_load_explicit(&network->workers[i].sums.result_bytes, memory_order_relaxed);
-    return bytes;
-}
-
-uint64_t room_bounded_bytes(const struct network *network) {
-    uint64_t bytes = room_account_bytes();
-    uint64_t exempt = room_result_bytes(network) + atomic_load(&network->room.overdraft_bytes);
-    return bytes > exempt ? bytes - exempt : 0;
-}
-
-bool room_fits(uint64_t bounded_bytes, size_t bytes) {
-    size_t bound = ledger_bound(LEDGER_CLIENTS);
-    return bounded_bytes + bytes <= (bytes <= bound / SMALL_SHARE ? bound : bound / 4 * 3);
-}
-
-/* Half the bound of clients is what the other accounts are promised. */
-static bool process_has_spare(size_t bytes) {
-    size_t wanted = bytes + RUNNING_BYTES + ledger_bound(LEDGER_CLIENTS) / 2;
-    return ledger_headroom(wanted) >= wanted;
-}
-
-bool room_is_short(struct network *network) {
-    bool is_short =
-        room_bounded_bytes(network) > ledger_bound(LEDGER_CLIENTS) && !process_has_spare(0);
-    if (is_short != atomic_load(&network->room.is_short))
-        atomic_store(&network->room.is_short, is_short);
-    return is_short;
-}
-
-bool room_is_taken_by_results(const struct network *network) {
-    return room_result_bytes(network) > ledger_bound(LEDGER_CLIENTS) / 2 && !process_has_spare(0);
+enum pressure_level room_level(void) {
+    bool is_over = !pressure_fits(PRESSURE_BUFFER, 0) ||
+                   pressure_get(GAUGE_RESULT_BYTES) > pressure_share(SHARE_UNREAD_OUTPUT);
+    return is_over ? pressure_measure_level() : PRESSURE_NORMAL;
 }
 
 /* -- the queue -- */
@@ -69,21 +21,43 @@ void room_start_timer(struct worker *worker, uint64_t period_ms) {
     loop_timer_start(queue->timer, period_ms, period_ms);
 }
 
-uint64_t room_wait(struct client *client, size_t bytes) {
+static void count_waiter(struct client *client, bool is_waiting) {
+    struct network_room *shared = &client->worker->network->room;
+    bool is_blameless = is_waiting && !client_has_backlog(client) && client->room.unsent_bytes == 0;
+    shared->waiting_count += (uint32_t)(is_waiting - client->room.is_waiting);
+    shared->blameless_count += (uint32_t)(is_blameless - client->room.is_blameless);
+    size_t bytes = is_blameless && !client->room.has_overdraft
+                       ? client->in.cap + client->room.unread_bytes
+                       : 0;
+    pressure_add(GAUGE_QUEUED_BYTES, (int64_t)(bytes - client->room.queued_bytes));
+    client->room.queued_bytes = bytes;
+    client->room.is_waiting = is_waiting;
+    client->room.is_blameless = is_blameless;
+}
+
+void room_enqueue(struct client *client) {
     struct room_queue *queue = &client->worker->waiting;
     struct client_room *room = &client->room;
-    if (client->is_dying) return 0;
-    room->wanted_bytes = bytes;
     room->has_asked = true;
-    if (room->link != NULL) return clock_monotonic_ms() - room->since_ms;
-    room->since_ms = clock_monotonic_ms();
+    if (room->link != NULL || client->is_dying) return;
     room->next = NULL;
     room->link = queue->first == NULL ? &queue->first : queue->last;
     *room->link = client;
     queue->last = &room->next;
-    atomic_fetch_add(&client->worker->network->room.waiting_count, 1);
     room_start_timer(client->worker, ROOM_RETRY_MS);
-    return 0;
+}
+
+static uint64_t waited_ms(const struct client *client) {
+    return client->room.is_waiting ? clock_monotonic_ms() - client->room.since_ms : 0;
+}
+
+uint64_t room_wait(struct client *client, size_t bytes) {
+    if (client->is_dying) return 0;
+    if (!client->room.is_waiting) client->room.since_ms = clock_monotonic_ms();
+    client->room.wanted_bytes = bytes;
+    count_waiter(client, true);
+    room_enqueue(client);
+    return waited_ms(client);
 }
 
 void room_end_wait(struct client *client) {
@@ -96,7 +70,7 @@ void room_end_wait(struct client *client) {
         client->worker->waiting.last = room->link;
     }
     room->link = NULL;
-    atomic_fetch_sub(&client->worker->network->room.waiting_count, 1);
+    count_waiter(client, false);
 }
 
 /* -- the overdraft -- */
@@ -105,97 +79,101 @@ static size_t held_bytes(const struct client *client) {
     return client->in.cap + client->out.cap + session_kept_bytes(&client->session);
 }
 
-/* A newcomer lets the queued clients go first. */
 static bool take_overdraft(struct client *client) {
-    struct network_room *shared = &client->worker->network->room;
-    if (!client->room.has_overdraft &&
-        (client->room.link != NULL || atomic_load(&shared->waiting_count) == 0))
-        client->room.has_overdraft = !atomic_exchange(&shared->is_overdrawn, true);
+    if (!client->room.has_overdraft)
+        client->room.has_overdraft =
+            !atomic_exchange(&client->worker->network->room.is_overdrawn, true);
     return client->room.has_overdraft;
 }
 
-void room_hand_over(struct client *client) {
+/* Makes some of the claim's room, if it has to wait. */
+static enum pressure_verdict overdraw(struct client *client, struct pressure_claim claim) {
     const struct dispatch_hooks *hooks = dispatcher_hooks(client->worker->network->dispatcher);
-    const struct room_claim claim = {.held_bytes = held_bytes(client), .may_evict = true};
-    if (client->room.has_overdraft)
-        hooks->claim_room(hooks->make_room_state, client->worker->dispatch, &claim);
+    claim.kind = PRESSURE_OVERDRAFT;
+    claim.held_bytes = held_bytes(client);
+    claim.may_evict = claim.may_evict && hooks->has_victims(hooks->make_room_state);
+    pressure_set(GAUGE_OVERDRAFT_BYTES, claim.held_bytes);
+    enum pressure_verdict verdict = pressure_ask(claim);
+    client->room.uses_overdraft = verdict == PRESSURE_GO;
+    if (verdict != PRESSURE_WAIT) return verdict;
+    return hooks->relieve(hooks->make_room_state, client->worker->dispatch) ? PRESSURE_WAIT
+                                                                            : PRESSURE_REFUSE;
+}
+
+void room_hand_over(struct client *client) {
+    if (client->room.has_overdraft) overdraw(client, (struct pressure_claim){.may_evict = true});
 }
 
 void room_release(struct client *client) {
-    struct network_room *shared = &client->worker->network->room;
     if (!client->room.has_overdraft) return;
-    const struct dispatch_hooks *hooks = dispatcher_hooks(client->worker->network->dispatcher);
-    hooks->release_room(hooks->make_room_state);
     client->room.has_overdraft = client->room.uses_overdraft = false;
-    atomic_store(&shared->overdraft_bytes, 0);
-    atomic_store(&shared->is_overdrawn, false);
+    pressure_set(GAUGE_OVERDRAFT_BYTES, 0);
+    pressure_ask((struct pressure_claim){.kind = PRESSURE_OVERDRAFT});
+    atomic_store(&client->worker->network->room.is_overdrawn, false);
 }
 
 void room_settle(struct client *client) {
-    struct network *network = client->worker->network;
     if (!client->room.has_overdraft) return;
     size_t held = held_bytes(client);
-    atomic_store(&network->room.overdraft_bytes, held);
-    if (!client->room.uses_overdraft && client->room.link != NULL)
-        return; // Its room is being made.
+    pressure_set(GAUGE_OVERDRAFT_BYTES, held);
+    if (!client->room.uses_overdraft && client->room.is_waiting) return; // Its room is being made.
     bool is_done = client->in.cap <= 2 * (size_t)READ_BUFFER &&
                    client->session.transaction == NULL &&
                    (client->out.len == 0 || client->result_bytes > 0);
     if (is_done || !room_applies(client) ||
-        room_bounded_bytes(network) + held < ledger_bound(LEDGER_CLIENTS) / 2)
+        pressure_client_bytes() + held < pressure_share(SHARE_UNREAD_OUTPUT))
         room_release(client);
-}
-
-static enum room_verdict overdraw(struct client *client, const struct room_claim *claim) {
-    struct network *network = client->worker->network;
-    const struct dispatch_hooks *hooks = dispatcher_hooks(network->dispatcher);
-    atomic_store(&network->room.overdraft_bytes, claim->held_bytes);
-    enum room_verdict verdict =
-        hooks->claim_room(hooks->make_room_state, client->worker->dispatch, claim);
-    client->room.uses_overdraft = verdict == ROOM_GRANTED;
-    if (verdict != ROOM_REFUSED) return verdict;
-    // Memory comes back a little late, and that of stalled clients only when they are closed.
-    bool has_rivals = room_bounded_bytes(network) > ledger_bound(LEDGER_CLIENTS) / 4;
-    uint64_t waited_ms = room_wait(client, claim->extra_bytes);
-    bool may_wait = waited_ms < (has_rivals ? 2 * ROOM_STALLED_MS : ROOM_LOOK_MS);
-    return may_wait || !claim->may_evict ? ROOM_LATER : ROOM_REFUSED;
 }
 
 /* -- a claim -- */
 
-/* A request in a file holds no memory until it runs, so several would count on the same room. */
-static bool runs_from_file(const struct client *client, const struct room_claim *claim) {
-    return client->is_in_command && claim->may_evict && claim->later_bytes == 0 &&
-           (client->room.spill != NULL || transaction_spilled_bytes(&client->session) > 0);
+/* Memory comes back a little late, and that of stalled clients or of a snapshot only when they end. */
+static uint64_t patience_ms(void) {
+    uint64_t others = pressure_client_bytes() + ledger_bytes(LEDGER_FREEING);
+    return others > pressure_share(SHARE_HEAVY_CLIENT) ? ROOM_PATIENCE_MS : ROOM_LOOK_MS;
 }
 
-static enum room_verdict judge(struct client *client, const struct room_claim *claim) {
+static enum pressure_verdict ask(struct client *client, struct pressure_claim claim) {
     const struct client_room *room = &client->room;
-    size_t bytes = claim->extra_bytes;
-    if (runs_from_file(client, claim))
-        return take_overdraft(client) ? overdraw(client, claim) : ROOM_LATER;
-    if (!room->has_overdraft &&
-        room_fits(room_bounded_bytes(client->worker->network), bytes + claim->later_bytes))
-        return ROOM_GRANTED;
-    size_t wanted = bytes + ledger_bound(LEDGER_CLIENTS) / 2;
-    if (!claim->may_evict && ledger_headroom(wanted) < wanted) return ROOM_LATER;
-    if (take_overdraft(client)) return overdraw(client, claim);
-    // The others may be slow, or belong to a program that reads this client's reply first.
-    bool is_overdue = room->link != NULL && clock_monotonic_ms() - room->since_ms >= PATIENCE_MS;
-    return is_overdue && process_has_spare(bytes + claim->later_bytes + SPARE_BYTES) ? ROOM_GRANTED
-                                                                                     : ROOM_LATER;
+    if (!room->has_overdraft && pressure_fits(PRESSURE_BUFFER, claim.bytes + claim.later_bytes))
+        return PRESSURE_GO;
+    if (!claim.may_evict &&
+        !pressure_fits(PRESSURE_WORK, claim.bytes + pressure_share(SHARE_UNREAD_OUTPUT)))
+        return PRESSURE_WAIT;
+    bool is_next =
+        room->has_overdraft || room->is_waiting || client->worker->network->room.waiting_count == 0;
+    if (!is_next || !take_overdraft(client)) {
+        claim.kind = PRESSURE_BURST;
+        claim.waited_ms = waited_ms(client);
+        return pressure_ask(claim);
+    }
+    enum pressure_verdict verdict = overdraw(client, claim);
+    // An error must follow the replies of forwarded commands.
+    if (verdict == PRESSURE_REFUSE &&
+        (!claim.may_evict || client->session.awaits_owners || waited_ms(client) < patience_ms()))
+        return PRESSURE_WAIT;
+    return verdict;
 }
 
-enum room_verdict room_claim(struct client *client, struct room_claim claim) {
-    claim.held_bytes = held_bytes(client);
-    enum room_verdict verdict = judge(client, &claim);
-    // An error must follow the replies of forwarded commands.
-    if (verdict == ROOM_REFUSED && client->session.awaits_owners) verdict = ROOM_LATER;
-    if (verdict == ROOM_LATER || client->is_dying) {
-        room_wait(client, claim.extra_bytes + claim.later_bytes);
-        return ROOM_LATER;
+enum pressure_verdict room_claim(struct client *client, struct pressure_claim claim) {
+    enum pressure_verdict verdict = ask(client, claim);
+    if (verdict == PRESSURE_WAIT || client->is_dying) {
+        room_wait(client, claim.bytes + claim.later_bytes);
+        return PRESSURE_WAIT;
     }
     room_end_wait(client);
-    if (verdict == ROOM_REFUSED) room_release(client);
+    if (verdict == PRESSURE_REFUSE) room_release(client);
     return verdict;
+}
+
+bool room_claim_now(struct client *client, struct pressure_claim claim) {
+    if (!client->room.has_overdraft &&
+        pressure_fits(PRESSURE_BUFFER, claim.bytes + claim.later_bytes))
+        return true;
+    if (!take_overdraft(client)) return pressure_fits(PRESSURE_WORK, claim.bytes);
+    uint64_t end_ms = clock_monotonic_ms() + ROOM_STALLED_MS;
+    enum pressure_verdict verdict = PRESSURE_WAIT;
+    while (verdict == PRESSURE_WAIT && client->room.has_overdraft && clock_monotonic_ms() < end_ms)
+        verdict = overdraw(client, claim);
+    return verdict == PRESSURE_GO;
 }

@@ -1,108 +1,116 @@
 /* How much memory a request needs at each step: while it arrives, when it runs, and for its reply.
  * room.c decides whether it gets that. */
+#include <stdlib.h>
+
+#include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/command/entry.h"
+#include "server/command/value_bytes.h"
 #include "server/dispatch/execution/command_room.h"
-#include "server/dispatch/execution/growth_pause.h"
+#include "server/dispatch/execution/running.h"
 #include "server/dispatch/session/transaction.h"
-#include "server/journal/journal.h"
 #include "server/net/clients/client_internal.h"
 
 enum {
     GROWTH_SHARE = 8, /* A large buffer grows by this part of its size. */
     INPUT_STEP = 256 << 10,
-    LARGE_BYTES = 256 << 10, /* The copies of a smaller request fit into the margin. */
+    CRITICAL_FREE_BYTES =
+        1024, /* In place of ROOM_FREE_BYTES, which adds up over thousands of clients. */
+    LISTENER_BYTES =
+        256, /* For a channel or key that a client subscribes to, watches or waits for. */
 };
 
-/* Replies that a client has not read are no reason to evict keys. */
-static bool has_backlog(const struct client *client) {
-    return client_unsent_bytes(client) > ROOM_FREE_BYTES;
+static bool only_reads(const struct command *row) {
+    return (row->flags & COMMAND_READONLY) != 0 && row->group != GROUP_SCRIPTING;
 }
 
-/* -- copies -- */
-
-/* Whether the value of this request stays in the buffer in which it arrives (blob_adopt). */
-static bool is_adopted(struct bytes request) {
-    static const char *const names[] = {"$3\r\nset\r", "$5\r\nsetex\r", "$5\r\nsetnx\r",
-                                        "$6\r\npsetex\r", "$6\r\ngetset\r"};
-    enum { NAME_AT = sizeof("*3\r\n") - 1 };
-    for (size_t i = 0; i < ARRAY_COUNT(names); i++) {
-        size_t len = strlen(names[i]);
-        if (request.len >= NAME_AT + len &&
-            bytes_equal_text_nocase(bytes_of(request.data + NAME_AT, len), names[i]))
-            return true;
-    }
-    return false;
+/* What a write of `len` bytes takes while it runs: its values, and its effects. A forwarded request is
+ * kept until it is answered instead, and may be split or rewritten first. */
+static size_t copy_bytes(const struct client *client, size_t len, size_t value_bytes) {
+    if (client->session.forwarding == FORWARDING_CLIENT) return len + min_u64(len, value_bytes);
+    return value_bytes + command_room_effect_bytes(client->worker->network->modules, len);
 }
 
-/* How often the arguments of a write are copied while it runs: into the value, its effects, the
- * replication stream and the append-only buffer. */
-static size_t copy_count(const struct client *client, struct bytes request) {
-    const struct journal *journal = client->worker->network->modules->journal;
-    // A forwarded request is kept until it is answered. Some are split or rewritten first.
-    if (client->session.forwarding == FORWARDING_CLIENT) return is_adopted(request) ? 1 : 2;
-    size_t count = is_adopted(request) && client->room.spill == NULL ? 0 : 1;
-    if (journal == NULL || !journal_is_wanted(journal)) return count;
-    return count + 1 + journal_has_backlog(journal) + journal_is_logged(journal);
+static bool is_critical_for_clients(void) {
+    return pressure_level() == PRESSURE_CRITICAL && !pressure_fits(PRESSURE_BUFFER, 0);
 }
 
 /* -- input -- */
 
-/* Whether a request may still announce long arguments. O(arguments) */
-static bool has_unknown_size(struct bytes request) {
-    struct request_skip skip = {.arguments_left = REQUEST_SKIP_ALL};
-    size_t len = 0;
-    return !is_adopted(request) && request_skip(&skip, request, &len) == REQUEST_INCOMPLETE &&
-           skip.arguments_left > 0;
+/* For the buffer of a long request to grow to `cap`. The ledger counts a block by its size class. Unless
+ * each step does so, too, a request that seemed to fit is refused halfway. */
+static struct pressure_claim claim_of_long_request(const struct client *client, size_t cap) {
+    enum { ARGUMENT_MIN_BYTES = sizeof("$0\r\n\r\n") - 1 };
+    size_t whole = client->in_need + LAST_ARGUMENTS_ROOM;
+    size_t count =
+        min_u64(strtoul((const char *)client->in.data + 1, NULL, 10), cap / ARGUMENT_MIN_BYTES);
+    const struct command *row = command_table_find(client->worker->network->modules->commands,
+                                                   request_peek_name(buffer_view(&client->in)));
+    struct pressure_claim claim = {
+        .bytes = mem_good_size(cap) - client->in.cap + count * sizeof(struct bytes),
+        .later_bytes = sub_or_zero(mem_good_size(whole), mem_good_size(cap)),
+        .may_evict = !client_has_backlog(client),
+    };
+    if (whole > ROOM_LARGE_BYTES && row != NULL)
+        claim.later_bytes +=
+            copy_bytes(client, whole, (row->flags & COMMAND_ADOPTS_VALUE) != 0 ? 0 : whole);
+    return claim;
+}
+
+bool room_for_stream_input(struct client *client, size_t len) {
+    struct buffer *in = &client->in;
+    if (len <= in->cap - in->len) return true;
+    size_t cap = in->len + len + in->len / GROWTH_SHARE;
+    size_t whole = client->in_need + LAST_ARGUMENTS_ROOM;
+    if (cap > whole && whole >= in->len + len + INPUT_STEP) cap = whole;
+    if (!room_claim_now(client, claim_of_long_request(client, cap))) return false;
+    buffer_set_cap(in, cap);
+    return true;
 }
 
 /* An announced size can't be trusted, so keys are evicted only for what has arrived. */
-enum room_verdict room_for_input(struct client *client) {
+enum pressure_verdict room_for_input(struct client *client) {
     struct buffer *in = &client->in;
-    if (in->len < in->cap) return ROOM_GRANTED;
-    if (client_has_long_request(client) && !room_fits(0, client->in_need) &&
-        has_unknown_size(buffer_view(in)) && room_spill_request(client)) {
-        room_end_wait(client);
-        return ROOM_REFUSED;
-    }
+    if (in->len < in->cap) return PRESSURE_GO;
     bool is_one_request =
         client_may_run(client) && client->in_need > in->len && in->len > 0 && in->data[0] == '*';
     size_t cap = in->len + in->len / GROWTH_SHARE +
                  (in->len < ROOM_FREE_BYTES ? ROOM_FREE_BYTES : READ_BUFFER);
-    struct room_claim claim = {.may_evict = is_one_request && !has_backlog(client)};
+    struct pressure_claim claim = {.bytes = cap - in->cap,
+                                   .may_evict = is_one_request && !client_has_backlog(client)};
     // A request of many arguments announces its size bit by bit.
     if (is_one_request && client->in_need > READ_BUFFER) {
         size_t whole = client->in_need + LAST_ARGUMENTS_ROOM;
-        bool is_roomy = room_fits(ledger_bound(LEDGER_CLIENTS) / 2, whole);
-        size_t most = is_roomy ? 3 * in->len + 4 * (size_t)INPUT_STEP : cap + INPUT_STEP;
+        // Each step copies the input, so a request that is small for the bound takes few of them.
+        size_t most = whole <= pressure_share(SHARE_HEAVY_CLIENT)
+                          ? 3 * in->len + 4 * (size_t)INPUT_STEP
+                          : cap + INPUT_STEP;
         if (whole > most + most / GROWTH_SHARE) {
             cap = most;
         } else if (whole - in->len >= in->len / GROWTH_SHARE) {
             cap = whole;
         }
-        // The ledger counts a block by its size class. Unless each step does so, too, a request
-        // that seemed to fit is refused halfway.
         if (cap < whole) cap = mem_good_size(cap) < whole ? mem_good_size(cap) : whole;
-        if (mem_good_size(whole) > mem_good_size(cap))
-            claim.later_bytes = mem_good_size(whole) - mem_good_size(cap);
-        if (whole > LARGE_BYTES) claim.later_bytes += whole * copy_count(client, buffer_view(in));
+        claim = claim_of_long_request(client, cap);
     }
-    claim.extra_bytes = (is_one_request ? mem_good_size(cap) : cap) - in->cap;
-    if (cap > 2 * (size_t)ROOM_FREE_BYTES) {
+    bool is_crowded = is_critical_for_clients();
+    if (is_crowded && in->cap == 0) {
+        cap = CRITICAL_FREE_BYTES;
+    } else if (is_crowded || cap > 2 * (size_t)ROOM_FREE_BYTES) {
         // More input does not help a client whose commands wait, unless it sends all before it reads.
-        bool is_needed = client_may_run(client) || has_backlog(client);
-        if (!is_needed && !room_fits(room_bounded_bytes(client->worker->network), cap)) {
-            if (client->room.link == NULL || !client->is_put_aside) room_wait(client, cap);
-            return ROOM_LATER;
+        bool is_needed = client_may_run(client) || client_has_backlog(client);
+        if (!is_needed && !pressure_fits(PRESSURE_BUFFER, cap)) {
+            if (client->wait != WAIT_MEMORY && client->wait != WAIT_BRAKE) room_wait(client, cap);
+            return PRESSURE_WAIT;
         }
-        bool command_waits = client->room.link != NULL && client->is_put_aside;
-        enum room_verdict verdict = is_needed ? room_claim(client, claim) : ROOM_GRANTED;
-        if (command_waits && client->room.link == NULL)
-            room_wait(client, client->room.wanted_bytes);
-        if (verdict != ROOM_GRANTED) return verdict;
+        enum pressure_verdict verdict = is_needed ? room_claim(client, claim) : PRESSURE_GO;
+        if (client->wait == WAIT_MEMORY || client->wait == WAIT_BRAKE)
+            room_enqueue(client); // For its command.
+        if (verdict != PRESSURE_GO) return verdict;
     }
     buffer_set_cap(in, cap);
-    return ROOM_GRANTED;
+    return PRESSURE_GO;
 }
 
 /* -- replies -- */
@@ -113,12 +121,11 @@ static struct client *owner_of(const struct reply_writer *reply) {
 
 /* Looks again after the allocation, since other workers may have found the same room. */
 static bool grow_within_bound(struct client *client, size_t len) {
-    const struct network *network = client->worker->network;
     size_t cap = client->out.cap;
     size_t growth = len + cap / GROWTH_SHARE;
-    if (client->room.has_overdraft || !room_fits(room_bounded_bytes(network), growth)) return false;
+    if (client->room.has_overdraft || !pressure_fits(PRESSURE_BUFFER, growth)) return false;
     buffer_grow(&client->out, len);
-    if (len < LARGE_BYTES || room_fits(room_bounded_bytes(network), 0)) return true;
+    if (len < ROOM_LARGE_BYTES || pressure_fits(PRESSURE_BUFFER, 0)) return true;
     buffer_set_cap(&client->out, cap > 0 ? cap : 1);
     return false;
 }
@@ -129,31 +136,45 @@ static bool has_room(const struct client *client, size_t bytes) {
     bool may_evict = session->is_answering && client->is_in_command &&
                      client_unsent_bytes(client) + session->reply_from <=
                          reply_written_bytes(&session->reply) + ROOM_FREE_BYTES;
-    return may_evict ? command_room_make(bytes) : ledger_headroom(bytes) >= bytes;
+    return may_evict ? command_room_make(bytes) : pressure_fits(PRESSURE_WORK, bytes);
+}
+
+/* At the normal level nobody has set `may_repeat` ahead of a plain read. */
+static bool may_repeat(struct session *session) {
+    const struct command_context *context = running_command();
+    return session->reply.may_repeat ||
+           (session->forwarding == FORWARDING_NONE && context != NULL && !context->in_transaction &&
+            only_reads(context->command));
 }
 
 bool room_for_reply(const struct reply_writer *reply, size_t len) {
     struct client *client = owner_of(reply);
-    const struct session *session = &client->session;
+    struct session *session = &client->session;
     size_t bytes = client->out.len + len;
+    size_t reply_bytes = sub_or_zero(reply_written_bytes(reply) + len, session->reply_from);
     // Only a handler's reply can be taken back.
-    bool may_fail = session->is_answering && reply == &session->reply && client->is_in_command &&
-                    room_applies(client) && !reply->is_of_write &&
-                    reply_written_bytes(reply) + len > session->reply_from + ROOM_FREE_BYTES &&
-                    bytes > ROOM_FREE_BYTES;
-    if (may_fail && reply->may_repeat) return grow_within_bound(client, len);
-    bool is_of_write = session->is_answering && reply->is_of_write &&
-                       reply_written_bytes(reply) + len > session->reply_from + LARGE_BYTES;
-    bool is_of_script = may_fail && session->command->class == COMMAND_CLASS_SCRIPT;
-    if (bytes > LARGE_BYTES && (is_of_script || is_of_write))
-        atomic_store(&client->worker->network->room.has_large_script_reply, true);
+    bool is_of_read = session->is_answering && reply == &session->reply && client->is_in_command &&
+                      room_applies(client) && !reply->is_of_write;
+    bool may_fail = is_of_read && min_u64(reply_bytes, bytes) > ROOM_FREE_BYTES;
+    if ((may_fail || (is_of_read && bytes > CRITICAL_FREE_BYTES && is_critical_for_clients())) &&
+        may_repeat(session)) {
+        if (grow_within_bound(client, len)) return true;
+        session->reply.may_repeat = true;
+        return false;
+    }
+    if (session->is_answering && reply_bytes > ROOM_LARGE_BYTES && !client->room.has_large_reply &&
+        !client->is_dying) {
+        client->room.has_large_reply = true;
+        client->worker->network->room.large_reply_count++;
+    }
     // Asking also gives back the pages of what a write has removed.
     size_t growth = len + client->out.cap / GROWTH_SHARE;
-    if (bytes > ledger_bound(LEDGER_CLIENTS) / 4 && !has_room(client, growth) && may_fail)
+    if (bytes > pressure_share(SHARE_HEAVY_CLIENT) && !has_room(client, growth) &&
+        (may_fail || !pressure_fits(PRESSURE_FINISH, growth)))
         return false;
     buffer_grow(&client->out, len);
     // The short replies of one pipeline can fill the process before its worker looks again.
-    if (bytes > LARGE_BYTES) room_is_short(client->worker->network);
+    if (bytes > ROOM_LARGE_BYTES) room_level();
     return true;
 }
 
@@ -164,25 +185,22 @@ void room_note_lack(struct client *client) {
         reply->lacking_bytes + reply->lacking_bytes / 32 +
         (reply->lacking_bytes < READ_BUFFER ? reply->lacking_bytes : READ_BUFFER);
     reply->lacking_bytes = 0;
+    reply->may_repeat = false;
     if (client->out.len > 0) buffer_set_cap(&client->out, client->out.len);
     room_wait(client, client->room.reply_bytes);
 }
 
-static enum room_verdict claim_reply(struct client *client) {
+static enum pressure_verdict claim_reply(struct client *client) {
     size_t bytes = client->room.reply_bytes;
-    enum room_verdict verdict = room_claim(
-        client, (struct room_claim){.extra_bytes = bytes, .may_evict = !has_backlog(client)});
-    if (verdict == ROOM_GRANTED && client->out.cap < client->out.len + bytes)
+    enum pressure_verdict verdict = room_claim(
+        client, (struct pressure_claim){.bytes = bytes, .may_evict = !client_has_backlog(client)});
+    if (verdict == PRESSURE_GO && client->out.cap < client->out.len + bytes)
         buffer_set_cap(&client->out, client->out.len + bytes);
-    if (verdict != ROOM_LATER) client->room.reply_bytes = 0;
+    if (verdict != PRESSURE_WAIT) client->room.reply_bytes = 0;
     return verdict;
 }
 
 /* -- commands -- */
-
-static bool only_reads(const struct command *row) {
-    return (row->flags & COMMAND_READONLY) != 0 && row->group != GROUP_SCRIPTING;
-}
 
 static bool transaction_only_reads(const struct session *session) {
     for (uint32_t i = 0; i < transaction_queued(session); i++) {
@@ -191,138 +209,132 @@ static bool transaction_only_reads(const struct session *session) {
     return true;
 }
 
-static enum room_verdict claim_queue(struct client *client, struct bytes request) {
+static enum pressure_verdict claim_queue(struct client *client, size_t len) {
     size_t queued = transaction_bytes(&client->session);
     if (transaction_queued(&client->session) == 0) client->room.queue_bytes = ROOM_FREE_BYTES;
-    if (queued + request.len <= client->room.queue_bytes ||
-        transaction_view(&client->session).is_failed)
-        return ROOM_GRANTED;
-    if (!room_fits(0, queued + request.len)) {
-        room_spill_transaction(client);
-        queued = transaction_bytes(&client->session);
-        client->room.queue_bytes = 0;
-    }
-    size_t step = request.len + queued / GROWTH_SHARE + ROOM_FREE_BYTES;
-    struct room_claim claim = {.extra_bytes = step,
-                               .later_bytes = transaction_spilled_bytes(&client->session),
-                               .may_evict = true};
+    if (queued + len <= client->room.queue_bytes || transaction_view(&client->session).is_failed)
+        return PRESSURE_GO;
+    size_t step = len + queued / GROWTH_SHARE + ROOM_FREE_BYTES;
+    struct pressure_claim claim = {.bytes = step, .may_evict = true};
     // It is refused once it is clear that EXEC would find no room for the copies.
-    size_t copies =
-        transaction_write_bytes(&client->session) * copy_count(client, (struct bytes){0});
-    if (client->room.has_overdraft && copies > claim.later_bytes) claim.later_bytes = copies;
-    enum room_verdict verdict = room_claim(client, claim);
-    if (verdict == ROOM_GRANTED) client->room.queue_bytes = queued + step;
+    if (client->room.has_overdraft)
+        claim.later_bytes = copy_bytes(client, transaction_write_bytes(&client->session),
+                                       transaction_value_bytes(&client->session));
+    enum pressure_verdict verdict = room_claim(client, claim);
+    if (verdict == PRESSURE_GO) client->room.queue_bytes = queued + step;
     return verdict;
 }
 
-static enum room_verdict claim_copies(struct client *client, const struct command_request *request,
-                                      size_t bytes) {
-    if (bytes < LARGE_BYTES) return ROOM_GRANTED;
-    bytes *= copy_count(client, request->wire);
-    enum room_verdict verdict =
-        bytes == 0
-            ? ROOM_GRANTED
-            : room_claim(client, (struct room_claim){.extra_bytes = bytes, .may_evict = true});
-    if (verdict == ROOM_GRANTED && (request->entry->row->flags & COMMAND_DENY_OOM) != 0)
-        room_hand_over(client);
-    return verdict;
-}
-
-/* Writes, messages and scripts add to the memory of clients in ways that nobody can ask for ahead. So they
- * wait while memory is short, long enough for stalled clients to be closed. */
-static bool must_let_others_read(struct client *client, const struct command_request *request) {
+static enum pressure_verdict claim_copies(struct client *client,
+                                          const struct command_request *request) {
     const struct session *session = &client->session;
     const struct command *row = request->entry->row;
-    if (has_backlog(client) || client->room.unsent_bytes > 0) {
-        if (!room_is_short(client->worker->network)) return false;
-        room_wait(client, 0);
-        return true;
+    bool is_forwarded = session->forwarding == FORWARDING_CLIENT;
+    size_t bytes = 0;
+    if (session->transaction != NULL && command_is_exec(row)) {
+        size_t len = is_forwarded ? transaction_bytes(session) : transaction_write_bytes(session);
+        if (len < ROOM_LARGE_BYTES || transaction_view(session).is_failed) return PRESSURE_GO;
+        bytes = copy_bytes(client, len, transaction_value_bytes(session));
+    } else {
+        if (request->wire.len < ROOM_LARGE_BYTES) return PRESSURE_GO;
+        // A value stays only in a buffer of about its size.
+        size_t adopted_min = sub_or_zero(client->in.cap, client->in.cap / GROWTH_SHARE);
+        if (!only_reads(row) || is_forwarded)
+            bytes = copy_bytes(client, request->wire.len,
+                               command_value_bytes(row, request->argv, request->argc, adopted_min));
+        if (request->entry->has_keys && !request->has_key)
+            bytes += request->argc * sizeof(struct key);
+        if ((row->flags & (COMMAND_PUBSUB | COMMAND_TRANSACTION | COMMAND_BLOCKING)) != 0)
+            bytes += (size_t)request->argc * LISTENER_BYTES;
     }
-    bool adds = (row->flags & (COMMAND_DENY_OOM | COMMAND_MAY_REPLICATE)) != 0 ||
-                row->class == COMMAND_CLASS_SCRIPT || session->kept_bytes > LARGE_BYTES;
-    if (session->transaction != NULL) adds = command_is_exec(row);
-    bool frees = client->room.has_overdraft || request->wire.len + transaction_bytes(session) +
-                                                       transaction_spilled_bytes(session) >
-                                                   ROOM_FREE_BYTES;
-    return adds && !frees && room_is_short(client->worker->network) &&
-           room_wait(client, 0) < 2 * (uint64_t)ROOM_STALLED_MS;
+    enum pressure_verdict verdict =
+        bytes < ROOM_FREE_BYTES
+            ? PRESSURE_GO
+            : room_claim(client, (struct pressure_claim){.bytes = bytes, .may_evict = true});
+    if (verdict == PRESSURE_GO && (row->flags & COMMAND_DENY_OOM) != 0) room_hand_over(client);
+    return verdict;
 }
 
-/* Messages, and the replies of scripts and of transactions that write, can't be taken back. So once they have
- * piled up, as `has_cause` says, the commands that make them wait early. */
-static bool must_wait_early(struct client *client, _Atomic bool *has_cause) {
-    if (LIKELY(!atomic_load_explicit(has_cause, memory_order_relaxed)) ||
-        client->room.has_overdraft)
-        return false;
-    uint64_t allowed = ledger_bound(LEDGER_CLIENTS) / 2;
-    // Large requests that wait here would themselves keep the account full.
-    uint64_t patience_ms =
-        client->in.cap + transaction_bytes(&client->session) > 2 * (size_t)READ_BUFFER
-            ? ROOM_LOOK_MS
-            : 2 * ROOM_STALLED_MS;
-    const struct network *network = client->worker->network;
-    if (room_bounded_bytes(network) > allowed ||
-        (client->result_bytes == 0 && room_is_taken_by_results(network))) {
-        worker_free_spares(client->worker);
-        if (room_wait(client, 0) < patience_ms) return true;
-    }
-    atomic_store(has_cause, false);
-    return false;
+/* While unread replies take the headroom, their clients add no more. The reply of a script or of a
+ * transaction that writes can't be taken back, so a crowd of large ones must take turns. */
+static bool must_wait_for_readers(struct client *client, const struct command *row) {
+    const struct session *session = &client->session;
+    bool is_behind = client_has_backlog(client) || client->room.unsent_bytes > 0;
+    bool is_compound = session->transaction == NULL
+                           ? row->class == COMMAND_CLASS_SCRIPT
+                           : command_is_exec(row) && !transaction_only_reads(session);
+    bool is_in_crowd = is_compound && client->worker->network->room.large_reply_count > 1 &&
+                       !client->room.has_overdraft;
+    bool keeps_much = session->kept_bytes > ROOM_LARGE_BYTES && session->transaction == NULL;
+    if (!(is_behind || is_in_crowd || keeps_much) || room_level() == PRESSURE_NORMAL) return false;
+    return room_wait(client, 0) < ROOM_PATIENCE_MS || is_behind;
 }
 
 /* A client may send a whole pipeline before it reads. Its reads are then cheaper to keep than their
  * replies, until it is stuck because there is no room for more of them. */
 static bool must_keep_request(struct client *client) {
-    size_t bound = ledger_bound(LEDGER_CLIENTS);
+    size_t most = pressure_share(SHARE_PIPELINE);
     bool can_keep =
         client->transport.wants_input || client->is_input_over || client->room.stalled_ms == 0;
-    if (client->in.len < bound / 8 || client->out.len < bound / 8) return false;
+    if (client->in.len < most || client->out.len < most) return false;
     // Its input may have taken the overdraft, so the bound of clients would stop it too late.
-    if (!can_keep && ledger_headroom(0) > client->out.cap / GROWTH_SHARE) return false;
+    if (!can_keep && pressure_headroom(PRESSURE_WORK, 0) > client->out.cap / GROWTH_SHARE)
+        return false;
     room_wait(client, 0);
     return true;
 }
 
-/* Few writes run between two pauses. The queue gives each writer of a worker its turn. */
-static bool must_wait_for_pause(struct client *client, const struct command *row) {
-    return UNLIKELY(growth_pause_left_us(client->worker->network->dispatcher) > 0) &&
-           (row->flags & COMMAND_PUBSUB) == 0 &&
-           throttle_may_delay(&client->session, row, COMMAND_DENY_OOM | COMMAND_MAY_REPLICATE) &&
-           room_wait(client, 0) < 2 * (uint64_t)ROOM_STALLED_MS;
+/* maxmemory does not stop writes such as RENAME or EXPIRE, though they can add data. */
+static bool overfills_data(const struct command *row) {
+    bool only_deletes = (row->keys[0].flags & KEY_DELETE) != 0 && row->keys[1].flags == 0;
+    return (row->flags & (COMMAND_WRITE | COMMAND_DENY_OOM)) == COMMAND_WRITE &&
+           row->keys[0].flags != 0 && !only_deletes &&
+           ledger_bytes(LEDGER_DATA) >
+               pressure_share(LEDGER_DATA) + pressure_share(SHARE_LAST_MARGIN) &&
+           !pressure_fits(PRESSURE_WORK, 1);
 }
 
-enum room_verdict room_for_command(struct client *client, const struct command_request *request) {
+bool room_brake_delays(const struct client *client, const struct command_request *request) {
+    const struct session *session = &client->session;
+    // The writes of a forwarding client run in other sessions. A large request frees memory by running.
+    if (request->entry == NULL || session->kind != SESSION_NORMAL || exclusive_is_mine() ||
+        session->forwarding == FORWARDING_CLIENT || client->last_wait == WAIT_MEMORY ||
+        client->room.has_overdraft)
+        return false;
+    uint32_t flags = request->entry->row->flags;
+    if (session->transaction != NULL) {
+        flags = command_is_exec(request->entry->row) ? transaction_flags(session) : 0;
+    } else if ((flags & COMMAND_BLOCKING) != 0) {
+        return false; // Its client may leave meanwhile, and an element pushed later would be lost.
+    }
+    if ((flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) == 0) return false;
+    uint32_t rate = pressure_write_rate((flags & COMMAND_DENY_OOM) != 0 ||
+                                        (flags & (COMMAND_MAY_REPLICATE | COMMAND_PUBSUB)) ==
+                                            COMMAND_MAY_REPLICATE);
+    if (rate == BRAKE_FULL_RATE) return false;
+    uint64_t now_ms = clock_monotonic_ms();
+    return brake_delays(rate, now_ms,
+                        client->last_wait == WAIT_NONE ? 0 : now_ms - client->wait_since_ms);
+}
+
+enum pressure_verdict room_for_command(struct client *client,
+                                       const struct command_request *request) {
     struct session *session = &client->session;
-    struct network_room *shared = &client->worker->network->room;
-    if (UNLIKELY(request->entry == NULL)) return ROOM_GRANTED;
+    if (UNLIKELY(request->entry == NULL)) return PRESSURE_GO;
     const struct command *row = request->entry->row;
-    if (UNLIKELY(atomic_load_explicit(&shared->is_short, memory_order_relaxed)) &&
-        must_let_others_read(client, request))
-        return ROOM_LATER;
-    if (must_wait_for_pause(client, row)) return ROOM_LATER;
-    const uint32_t publishes = COMMAND_PUBSUB | COMMAND_MAY_REPLICATE;
-    if (UNLIKELY((row->flags & publishes) == publishes) && session->transaction == NULL &&
-        must_wait_early(client, &shared->has_lagging_subscriber))
-        return ROOM_LATER;
-    bool is_compound = session->transaction == NULL
-                           ? row->class == COMMAND_CLASS_SCRIPT
-                           : command_is_exec(row) && !transaction_only_reads(session);
-    if (is_compound && must_wait_early(client, &shared->has_large_script_reply)) return ROOM_LATER;
-    size_t bytes = request->wire.len;
-    bool is_forwarded = session->forwarding == FORWARDING_CLIENT;
-    if (LIKELY(session->transaction == NULL)) {
+    if (pressure_level() != PRESSURE_NORMAL && must_wait_for_readers(client, row))
+        return PRESSURE_WAIT;
+    if (pressure_level() == PRESSURE_CRITICAL && session->forwarding != FORWARDING_CLIENT &&
+        overfills_data(row))
+        return PRESSURE_REFUSE;
+    if (session->transaction == NULL) {
         session->reply.may_repeat = only_reads(row);
-        if (UNLIKELY(client->out.len > READ_BUFFER) && only_reads(row) && must_keep_request(client))
-            return ROOM_LATER;
+        if (client->out.len > READ_BUFFER && only_reads(row) && must_keep_request(client))
+            return PRESSURE_WAIT;
     } else if (command_is_exec(row)) {
         session->reply.may_repeat = transaction_only_reads(session);
-        bytes = transaction_write_bytes(session);
-        if (is_forwarded && !transaction_view(session).is_failed)
-            bytes = transaction_bytes(session) + transaction_spilled_bytes(session);
     } else if ((row->flags & COMMAND_TRANSACTION) == 0) {
-        return claim_queue(client, request->wire);
+        return claim_queue(client, request->wire.len + request->argc * sizeof(struct bytes));
     }
-    if (UNLIKELY(client->room.reply_bytes > 0)) return claim_reply(client);
-    return session->reply.may_repeat && !is_forwarded ? ROOM_GRANTED
-                                                      : claim_copies(client, request, bytes);
+    return client->room.reply_bytes > 0 ? claim_reply(client) : claim_copies(client, request);
 }

@@ -12,7 +12,7 @@ enum {
 
 void socket_memory_limit(struct client *client) {
     int fd = client->transport.fd;
-    if (client->room.has_small_buffers || fd < 0 || ledger_bound(LEDGER_CLIENTS) == 0) return;
+    if (client->room.has_small_buffers || fd < 0 || !pressure_is_limited()) return;
     client->room.has_small_buffers = true;
     socket_limit_unsent(fd, UNSENT_MAX);
     if (client->worker->network->types->memory.max.whole_bytes >> 20 <= SMALL_LIMIT_MB)
@@ -21,7 +21,7 @@ void socket_memory_limit(struct client *client) {
 
 static void set_bytes(struct client *client, uint32_t unsent, uint32_t unread) {
     int64_t change = (int64_t)unsent + unread - (int64_t)client_socket_bytes(client);
-    if (change != 0) ledger_add_socket_bytes(change);
+    pressure_add(GAUGE_SOCKET_BYTES, change);
     client->worker->sums.must_look |= change > 0;
     client->room.unsent_bytes = unsent;
     client->room.unread_bytes = unread;

@@ -10,6 +10,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/base/syscall_filter.h"
 #include "server/net/io/loop.h"
 #include "server/net/io/poller.h"
@@ -160,7 +161,7 @@ static void begin(struct guest *guest) {
 
 static bool may_begin(const struct greeter *greeter) {
     if (TAILQ_EMPTY(&greeter->queue)) return false;
-    size_t bound = ledger_bound(LEDGER_CLIENTS);
+    size_t bound = pressure_share(LEDGER_CLIENTS);
     return bound == 0 || greeter->shaking_count < CONCURRENT_MIN ||
            greeter->shaking_count < bound / 2 / HANDSHAKE_BYTES;
 }

@@ -2,10 +2,11 @@
  * begins or prolongs this, so a stalled replica slows nobody. */
 #include "server/base/clock.h"
 #include "server/base/log.h"
+#include "server/base/pressure/pressure.h"
 #include "server/replication/primary/primary_internal.h"
 
 enum {
-    WAIT_MAX_MS = NETWORK_THROTTLE_PERIOD_MS * 3 / 4,
+    WAIT_MAX_MS = BRAKE_FULL_RATE * 3 / 4,
     GIVE_UP_MS = 10 * 60 * SECOND_MS,
     LOG_PERIOD_MS = 60 * SECOND_MS,
 };
@@ -28,12 +29,12 @@ void back_pressure_note_progress(struct replica *replica, uint64_t lasting_ms) {
         return;
     double strength = (nearness(replica) - 0.5) * 4; // Full at three quarters.
     replica->slows_writers = false;
-    if (LIKELY(strength <= 0)) return;
+    if (LIKELY(strength <= 0) || !replication->options->slows_writers) return;
     uint64_t now_ms = clock_monotonic_ms();
     if (now_ms < atomic_load(&replication->slows_from_ms)) return;
     replica->slows_writers = true;
     uint32_t wait_ms = strength >= 1 ? WAIT_MAX_MS : 1 + (uint32_t)(strength * WAIT_MAX_MS);
-    network_throttle_writes(replication->network, wait_ms, now_ms + lasting_ms);
+    pressure_slow_writers(BRAKE_REPLICA, BRAKE_FULL_RATE - wait_ms, lasting_ms);
     if (now_ms < replica->next_warning_ms) return;
     replica->next_warning_ms = now_ms + LOG_PERIOD_MS;
     log_warning("Slowing writes: replica %s lacks %llu bytes of the stream, and would soon be "

@@ -12,6 +12,7 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/log.h"
+#include "server/base/pressure/pressure.h"
 #include "server/replication/primary/primary_internal.h"
 #include "server/waiting/session_host.h"
 
@@ -251,7 +252,8 @@ static bool lags_by_one_unit(const struct replica *replica, uint64_t lag) {
     if (lag > replicas_configured_lag_max(replication) ||
         lag > replicas_lag_max(replication) + journal_reader_large_unit(replica->reader))
         return false;
-    return clock_monotonic_ms() - replica->ack.heard_ms < SILENT_MS || ledger_headroom(1) > 0;
+    return clock_monotonic_ms() - replica->ack.heard_ms < SILENT_MS ||
+           pressure_fits(PRESSURE_WORK, 1);
 }
 
 /* The ledger's bound may fall below the backlog for a moment. A drop would then free nothing. */

@@ -3,6 +3,7 @@
 
 #include "server/base/ledger.h"
 #include "server/base/log.h"
+#include "server/base/pressure/pressure.h"
 #include "server/replication/replica/replica_internal.h"
 
 enum {
@@ -25,7 +26,7 @@ static uint64_t memory_max(const struct replication *replication) {
     if (max == 0) max = MEMORY_DEFAULT_BYTES;
     max = lower_limit(max, replication_memory_limit(replication) / SHARES_OF_MEMORY_LIMIT);
     // The account's other half is for the backlog.
-    return lower_limit(max, ledger_bound(LEDGER_REPLICATION) / 2);
+    return pressure_cap(SHARE_SYNC_BUFFER, max);
 }
 
 void catch_up_note_change(struct replication *replication) {

@@ -1,6 +1,7 @@
 /* Single bits, counting, finding, and operations over whole strings. */
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/bitmap/bitmap_internal.h"
 #include "server/types/bitmap/bits.h"
 #include "server/types/string/string.h"
@@ -233,7 +234,8 @@ static void *copy_if_compressed(struct command_context *context, uint32_t index,
                                 struct bytes *inout_value) {
     struct key key = context_key(context, index);
     const struct record *record = context_peek(context, &key);
-    if (record == NULL || !string_is_compressed(record)) return NULL;
+    if (record == NULL || !string_is_compressed(record) || !command_room_grow(inout_value->len))
+        return NULL;
     void *copy = memcpy(mem_alloc(inout_value->len), inout_value->data, inout_value->len);
     inout_value->data = copy;
     return copy;
@@ -262,9 +264,13 @@ void bitmap_bitop(struct command_context *context) {
         bool exists;
         is_fine = read_string(context, 1 + i, scratch[i], &operands[i], &exists);
         if (is_fine && copies != NULL) copies[i] = copy_if_compressed(context, 1 + i, &operands[i]);
+        is_fine = is_fine && command_room_check(context);
         if (is_fine && operands[i].len > len) len = operands[i].len;
     }
-    if (is_fine) store_result(context, operands, count, len, operation);
+    size_t effect_bytes =
+        command_room_effect_bytes(context_modules(context), operation > BITS_NOT ? len : 0);
+    if (is_fine && command_room_require(context, len + effect_bytes))
+        store_result(context, operands, count, len, operation);
     for (uint32_t i = 0; copies != NULL && i < count; i++)
         mem_free(copies[i]);
     mem_free(copies);

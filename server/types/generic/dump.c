@@ -1,6 +1,7 @@
 /* DUMP and RESTORE: a value as a string, and back. */
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/image/loader.h"
 #include "server/keyspace/access.h"
@@ -14,6 +15,19 @@
 #include "server/types/generic/generic_internal.h"
 #include "server/types/generic/guarded_effect.h"
 
+static void write_value(const struct data_type *type, const struct record *record,
+                        struct rdb_writer *writer) {
+    rdb_write_type(writer, (enum rdb_type)type->rdb_type(record));
+    if (type->save_step == NULL) {
+        type->save(record, writer);
+    } else {
+        struct save_walk walk = {0};
+        while (!type->save_step(record, &walk, writer, COMMAND_ROOM_STEP)) {
+        }
+    }
+    rdb_write_dump_footer(writer);
+}
+
 static void write_payload(const struct data_type *type, const struct record *record,
                           enum rdb_dialect dialect, struct buffer *out) {
     struct rdb_writer writer;
@@ -22,15 +36,7 @@ static void write_payload(const struct data_type *type, const struct record *rec
                                  .is_compressing = true,
                                  .dialect = dialect,
                              });
-    rdb_write_type(&writer, (enum rdb_type)type->rdb_type(record));
-    if (type->save_step == NULL) {
-        type->save(record, &writer);
-    } else {
-        for (struct save_walk walk = {0};
-             !type->save_step(record, &walk, &writer, COMMAND_ROOM_STEP);)
-            command_room_keep_ahead();
-    }
-    rdb_write_dump_footer(&writer);
+    write_value(type, record, &writer);
     if (out->cap == 0 && out->account == writer.buffer.account) {
         *out = writer.buffer;
         writer.buffer = (struct buffer){0};
@@ -52,6 +58,16 @@ void generic_write_payload(const struct data_type *type, const struct record *re
     write_payload(type, record, generic_payload_dialect(type, record, options), out);
 }
 
+static enum status append_if_it_fits(void *arg, struct bytes bytes) {
+    if (!command_room_grow(bytes.len)) return STATUS_NO_MEMORY;
+    buffer_append_bytes(arg, bytes);
+    return STATUS_OK;
+}
+
+static void free_payload(void *data) {
+    ledger_free(LEDGER_CLIENTS, data);
+}
+
 void generic_dump(struct command_context *context) {
     struct key key = context_key(context, 0);
     const struct record *record = context_find(context, &key);
@@ -60,8 +76,23 @@ void generic_dump(struct command_context *context) {
         return;
     }
     struct buffer payload = {0};
-    generic_write_payload(databases_type(context->databases, record), record, context->types,
-                          &payload);
+    const struct data_type *type = databases_type(context->databases, record);
+    struct rdb_writer writer;
+    rdb_writer_init(&writer, &(struct rdb_writer_options){
+                                 .sink = {append_if_it_fits, &payload},
+                                 .has_checksum = true,
+                                 .is_compressing = true,
+                                 .dialect = generic_payload_dialect(type, record, context->types),
+                             });
+    write_value(type, record, &writer);
+    rdb_writer_flush(&writer);
+    rdb_writer_deinit(&writer);
+    if (!command_room_check(context)) return buffer_deinit(&payload);
+    // A smaller reply can wait for its room, but this one might not fit twice.
+    if (payload.len > pressure_cap(LEDGER_CLIENTS, UINT64_MAX)) {
+        ledger_charge_buffer(LEDGER_CLIENTS, &payload);
+        return reply_bulk_take(context->reply, buffer_view(&payload), free_payload, payload.data);
+    }
     reply_bulk(context->reply, buffer_view(&payload));
     buffer_deinit(&payload);
 }
@@ -117,6 +148,7 @@ static enum status load_value(struct command_context *context, const struct rdb_
     };
     struct rdb_reader reader;
     rdb_reader_init_memory(&reader, bytes_from(content, 1));
+    if (pressure_is_limited()) reader.has_memory = command_room_grow;
     const struct data_type *type = loader_of_value(context->databases, content.data[0], &reader);
     enum status status =
         type == NULL ? STATUS_UNSUPPORTED
@@ -150,6 +182,11 @@ static struct record *restore_value(struct command_context *context, struct byte
     struct record *record = NULL;
     struct rdb_error error = {0};
     enum status status = load_value(context, dump, name, &record, &error);
+    if (!command_room_check(context)) {
+        if (status == STATUS_OK && record != NULL)
+            keyspace_destroy_record(context->databases, record, false);
+        return NULL;
+    }
     if (status == STATUS_OK && record != NULL) return record;
     if (error.status == STATUS_UNSUPPORTED) {
         reply_error_format(context->reply, "ERR Bad data format: %s. Leave this key out",

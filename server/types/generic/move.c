@@ -4,6 +4,7 @@
 #include "server/base/check.h"
 #include "server/base/ledger.h"
 #include "server/base/number.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/modules.h"
 #include "server/types/generic/generic.h"
@@ -136,9 +137,15 @@ static void propagate_copy(struct command_context *context, const struct key *ta
 
 /* Measuring reads the whole value, so it is done only under a memory limit. */
 static bool has_room_for_copy(struct command_context *context, const struct record *record) {
-    if (ledger_bound(LEDGER_CLIENTS) == 0) return true;
-    return command_room_require(context,
-                                databases_type(context->databases, record)->memory_used(record, 0));
+    if (!pressure_is_limited()) return true;
+    const struct data_type *type = databases_type(context->databases, record);
+    size_t bytes = type->memory_used(record, 0);
+    const struct command_modules *modules = context_modules(context);
+    // See propagate_copy.
+    if (type->rdb_type(record) == RDB_TYPE_MODULE && context->is_journaled &&
+        (journal_has_foreign_readers(modules->journal) || journal_is_logged(modules->journal)))
+        bytes += command_room_effect_bytes(modules, bytes);
+    return command_room_require(context, bytes);
 }
 
 void generic_copy(struct command_context *context) {

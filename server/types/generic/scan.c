@@ -216,12 +216,14 @@ void generic_scan(struct command_context *context) {
     }
     /* The reply begins with the cursor, which is known only after the names. */
     struct buffer names = {0};
-    struct reply_writer names_reply = {.out = &names, .resp = context->reply->resp};
+    struct reply_writer names_reply = {
+        .out = &names, .resp = context->reply->resp, .reserve = command_room_reserve_aside};
     struct key_walk walk = {.context = context, .count = KEY_WALK_COUNT, .reply = &names_reply};
     struct scan_position position;
     if (!begin_scan(&walk, &position)) return;
 
     position = key_walk_run(&walk, position);
+    if (!command_room_check(context)) return buffer_deinit(&names);
     char digits[NUMBER_TEXT_MAX];
     uint64_t next = key_walk_is_over(&walk, position) ? 0 : scan_cursor_of(position);
     reply_array(context->reply, 2);

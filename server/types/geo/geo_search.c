@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "server/base/mem.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/element_seed.h"
 #include "server/types/geo/geo_internal.h"
 #include "server/types/zset/zset.h"
@@ -56,6 +57,8 @@ static struct bytes found_name(const struct found *found, size_t index) {
 /* -- searching -- */
 
 static void add_found(struct found *found, struct bytes member, double score, double distance) {
+    // Sorting copies the items.
+    if (!command_room_grow(member.len + found->count * sizeof(*found->items))) return;
     if (found->count == found->cap) {
         found->cap = found->cap == 0 ? 16 : found->cap * 2;
         found->items = mem_realloc(found->items, found->cap * sizeof(*found->items));
@@ -167,9 +170,10 @@ static void store_found(struct command_context *context, const struct search *se
     for (size_t i = 0; i < found->count; i++) {
         const struct found_place *place = &found->items[i];
         double score = search->stores_distance ? place->distance / search->unit_m : place->score;
-        zset_builder_add(&builder, found_name(found, i), score);
+        zset_builder_try_add(&builder, found_name(found, i), score);
     }
-    struct record *result = zset_builder_finish(&builder);
+    struct record *result = zset_builder_try_finish(&builder, context);
+    if (result == NULL) return;
     zset_settle(result, context->types);
     if (search->corners != NULL) zset_propagate_result(context, &target, result); // Redis lacks it.
     zset_store_take(context, &target, event, result);
@@ -184,7 +188,7 @@ static void run(struct command_context *context, struct search *search, const st
     if (record != NULL) search_all(record, search, &found);
     if (search->is_storing) {
         store_found(context, search, &found, event);
-    } else {
+    } else if (command_room_check(context)) {
         reply_found(context, search, &found);
     }
     found_deinit(&found);

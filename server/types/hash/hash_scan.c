@@ -1,5 +1,6 @@
 /* Walks and random picks: HSCAN, HRANDFIELD. */
 #include "server/base/mem.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/element_scan.h"
 #include "server/types/hash/hash_small_internal.h"
 #include "server/types/table_picks.h"
@@ -79,6 +80,7 @@ static void find_living(struct picks *picks, int64_t now_ms, uint64_t different)
     const struct hash_table *hash = hash_table_of(picks->record);
     struct table_hasher hasher = hash_hasher(hash);
     struct hash_filter filter = {list_living, picks, now_ms};
+    command_room_keep_ahead(count * sizeof(struct record *));
     picks->living = mem_alloc((count + 1) * sizeof(struct record *));
     picks->living_count = 0;
     table_walk(&hash->table, 0, 0, &hasher, hash_visit_living, &filter);

@@ -1,4 +1,5 @@
 /* Commands that pop elements, move them to another list, or wait for them. */
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/list/list_internal.h"
 #include "server/types/multi_pop.h"
 
@@ -26,6 +27,7 @@ NOINLINE void list_pop_and_reply(struct command_context *context, const struct k
         }
     }
     list_cursor_end(&cursor);
+    if (context->reply->lacking_bytes > 0) return; // The reply does not fit, so the elements stay.
     context_changed(context, key, EVENT_LIST, at_head ? "lpop" : "rpop");
     context->changes += count - 1;
     if (count < size) {
@@ -144,8 +146,11 @@ static void move_element(struct command_context *context, const struct move *mov
     struct list_cursor cursor;
     char scratch[NUMBER_TEXT_MAX];
     list_cursor_begin(&cursor, entry.record, move->from_head ? 0 : size - 1);
-    struct buffer element = {0}; // A copy, since the list changes.
-    buffer_append_bytes(&element, list_cursor_text(&cursor, scratch));
+    struct bytes text = list_cursor_text(&cursor, scratch);
+    if (!command_room_require(context, 3 * text.len))
+        return list_cursor_end(&cursor); // With the reply.
+    struct buffer element = {0};         // A copy, since the list changes.
+    buffer_append_bytes(&element, text);
     list_cursor_end(&cursor);
 
     struct table_entry target_entry;

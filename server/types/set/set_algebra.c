@@ -2,11 +2,12 @@
 #include <stdlib.h>
 
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/types/element_seed.h"
 #include "server/types/set/set_internal.h"
 
-enum { SOURCES_ON_STACK = 16 };
+enum { SOURCES_ON_STACK = 16, TABLE_BYTES = 16 /* For each member. */ };
 
 /* The sets that a command names; NULL for a missing key. */
 struct sources {
@@ -53,14 +54,18 @@ static void make_room(const struct output *output) {
     size_t room = output->expected_count;
     if (output->count <= PACKED_SET_COUNT_MAX && room > PACKED_SET_COUNT_MAX)
         room = PACKED_SET_COUNT_MAX;
-    if (room > 2 * output->count) set_make_table(output->set, room, output->policy.seed);
+    if (room > 2 * output->count && (room < COMMAND_ROOM_STEP / TABLE_BYTES ||
+                                     pressure_fits(PRESSURE_WORK, room * TABLE_BYTES)))
+        set_make_table(output->set, room, output->policy.seed);
 }
 
 static void add_member(void *arg, const struct listpack_value *member) {
     struct output *output = arg;
     bool was_table = set_table_of(output->set) != NULL;
-    if (!set_add_element(output->set, member, &output->policy)) return;
-    command_room_note_element(++output->count);
+    if (!command_room_grow(member->text.len) ||
+        !set_add_element(output->set, member, &output->policy))
+        return;
+    output->count++;
     if (was_table ? output->count == PACKED_SET_COUNT_MAX + 1 : set_table_of(output->set) != NULL)
         make_room(output);
 }
@@ -155,7 +160,8 @@ static void prepare_for_union(const struct sources *sources, struct output *outp
         if (set_count(source) > largest) largest = set_count(source);
         has_texts = has_texts || record_encoding(source) != SET_INTSET;
     }
-    if (has_texts && total > output->policy.options->set_max_listpack_entries)
+    if (has_texts && total > output->policy.options->set_max_listpack_entries &&
+        command_room_grow(largest * TABLE_BYTES))
         set_make_large(output->set, largest, output->policy.seed);
 }
 
@@ -170,12 +176,14 @@ static void answer(struct command_context *context,
         output.set = set_record_create(BYTES_LITERAL(""));
         prepare_for_union(&sources, &output);
         unite(&sources, &output);
-        reply_set(context->reply, output.count);
         struct output copy = {.reply = context->reply};
         struct sources all = {.count = 1};
         all.items = all.on_stack;
         all.items[0] = output.set;
-        subtract(&all, &copy);
+        if (command_room_check(context)) {
+            reply_set(context->reply, output.count);
+            subtract(&all, &copy);
+        }
         set_destroy(output.set);
         record_free(output.set);
     } else {
@@ -205,6 +213,10 @@ static void store(struct command_context *context, const char *event,
     };
     operation(&sources, &output);
     sources_deinit(&sources);
+    if (!command_room_check(context)) {
+        set_destroy(output.set);
+        return record_free(output.set);
+    }
     free_unused_room(&output);
     struct table_entry entry;
     bool was_there = context_find_for_write(context, &target, &entry);

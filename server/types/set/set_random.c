@@ -1,5 +1,8 @@
 /* Random members: SPOP, SRANDMEMBER. */
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
+#include "server/base/pressure/pressure.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/set/set_internal.h"
 #include "server/types/table_picks.h"
 
@@ -75,13 +78,30 @@ static void pop_batch(struct command_context *context, const struct key *key,
     member_list_deinit(&list);
 }
 
+/* Scattered members free no pages for their reply. */
+static bool has_room_to_pop(const struct command_context *context, size_t bytes,
+                            size_t copied_bytes) {
+    return command_room_require(
+        context, bytes + copied_bytes + command_room_effect_bytes(context_modules(context), bytes));
+}
+
 /* Removes `count` random members, fewer than the set has. A full server has no room for a copy of
  * them all beside the reply. */
 static void pop_some(struct command_context *context, const struct key *key,
                      struct table_entry *entry, size_t count) {
     enum { BATCH_MAX = 1024 };
-    for (size_t done = 0; done < count; done += BATCH_MAX)
-        pop_batch(context, key, entry, count - done < BATCH_MAX ? count - done : BATCH_MAX);
+    size_t batch = BATCH_MAX;
+    if (pressure_is_limited()) {
+        const struct record *record = entry->record;
+        size_t each =
+            1 + data_type_save_effort(databases_type(context->databases, record), record) /
+                    set_count(record);
+        batch = min_u64(batch, 1 + COMMAND_ROOM_STEP / each);
+        if (!has_room_to_pop(context, count * each, min_u64(batch, count) * each)) return;
+    }
+    reply_set(context->reply, count);
+    for (size_t done = 0; done < count; done += batch)
+        pop_batch(context, key, entry, min_u64(count - done, batch));
     context_changed(context, key, EVENT_SET, "spop");
     context->changes += count - 1;
 }
@@ -89,6 +109,7 @@ static void pop_some(struct command_context *context, const struct key *key,
 static void pop_one(struct command_context *context, const struct key *key,
                     struct table_entry *entry) {
     struct listpack_value member = set_random(entry->record, context->rng);
+    if (!has_room_to_pop(context, member.text.len, member.text.len)) return;
     struct member_list list = {.ends = mem_alloc(sizeof(size_t))};
     note_member(&list, &member);
     set_remove(entry->record, member_at(&list, 0));
@@ -128,9 +149,8 @@ void set_spop(struct command_context *context) {
     } else if ((uint64_t)count >= size) {
         reply_set(context->reply, size);
         set_walk(entry.record, reply_member, context->reply);
-        pop_all(context, &key, &entry);
+        if (context->reply->lacking_bytes == 0) pop_all(context, &key, &entry);
     } else {
-        reply_set(context->reply, (size_t)count);
         pop_some(context, &key, &entry, (size_t)count);
     }
 }

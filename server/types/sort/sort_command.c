@@ -151,7 +151,15 @@ struct elements {
     struct sort_item *sorted; /* NULL: the items keep their order. */
 };
 
+/* A full buffer doubles, and is then filled without another allocation. */
+static size_t growth_of(const struct buffer *texts, size_t len) {
+    return texts->len + len > texts->cap ? texts->cap + len : len;
+}
+
 static void add_element(struct elements *elements, struct bytes text) {
+    if (!command_room_grow(growth_of(&elements->texts, text.len) +
+                           elements->count * 2 * sizeof(struct sort_item)))
+        return;
     if (elements->count == elements->cap) {
         elements->cap = elements->cap == 0 ? 16 : elements->cap * 2;
         elements->items = mem_realloc(elements->items, elements->cap * sizeof(struct element));
@@ -159,7 +167,6 @@ static void add_element(struct elements *elements, struct bytes text) {
     elements->items[elements->count++] =
         (struct element){.text_at = elements->texts.len, .text_len = text.len};
     buffer_append_bytes(&elements->texts, text);
-    command_room_note_element(elements->count);
 }
 
 static struct bytes text_of(const struct elements *elements, const struct element *element) {
@@ -282,6 +289,10 @@ static bool collect(struct command_context *context, struct sort_options *option
 
 /* -- patterns -- */
 
+static void append_copy(struct buffer *out, struct bytes value) {
+    if (command_room_grow(value.len)) buffer_append_bytes(out, value);
+}
+
 /* Reads the key that the pattern makes from an element: a string, or with "->field" a field of a
  * hash. Appends the value to `out`. False when there is none. */
 static bool look_up(struct command_context *context, struct bytes pattern, struct bytes element,
@@ -307,10 +318,10 @@ static bool look_up(struct command_context *context, struct bytes pattern, struc
     if (record != NULL && field.data != NULL && record_type(record) == RECORD_HASH) {
         struct listpack_value value;
         is_found = hash_get(record, field, context_hidden_until_ms(context), &value);
-        if (is_found) buffer_append_bytes(out, element_text(&value, scratch));
+        if (is_found) append_copy(out, element_text(&value, scratch));
     } else if (record != NULL && field.data == NULL && record_type(record) == RECORD_STRING) {
         is_found = true;
-        buffer_append_bytes(out, string_view(record, scratch));
+        append_copy(out, string_view(record, scratch));
     }
     buffer_deinit(&name);
     return is_found;
@@ -346,6 +357,7 @@ static bool weigh(struct command_context *context, const struct sort_options *op
             buffer_clear(&value);
             if (!look_up(context, options->by, by, &value)) continue;
             by = buffer_view(&value);
+            if (!command_room_grow(growth_of(&elements->texts, by.len))) break;
             element->by_at = elements->texts.len;
             if (options->is_alphabetical) buffer_append_bytes(&elements->texts, by);
         }
@@ -448,13 +460,18 @@ static void put_reply(void *arg, bool is_there, struct bytes value) {
 
 struct list_output {
     struct record *record;
-    const struct data_type_options *options;
+    const struct command_context *context;
+    size_t effect_len;
 };
 
 static void put_in_list(void *arg, bool is_there, struct bytes value) {
-    const struct list_output *output = arg;
-    list_push(output->record, is_there ? value : BYTES_LITERAL(""), false, output->options);
-    command_room_note_element(list_count(output->record));
+    enum { FRAME_BYTES = 16 };
+    struct list_output *output = arg;
+    output->effect_len += value.len + FRAME_BYTES;
+    if (command_room_grow(value.len + command_room_effect_bytes(context_modules(output->context),
+                                                                output->effect_len)))
+        list_push(output->record, is_there ? value : BYTES_LITERAL(""), false,
+                  output->context->types);
 }
 
 /* The effect is what was stored. A replica may order ties or read numbers in another way, see other
@@ -463,25 +480,38 @@ static void propagate_result(struct command_context *context, const struct key *
                              const struct record *record) {
     enum { VALUES_AT_ONCE = 1024 };
     struct bytes words[2 + VALUES_AT_ONCE] = {BYTES_LITERAL("DEL"), target->name};
-    struct elements values = {0};
+    struct buffer texts = {0};
+    struct list_cursor cursor;
+    char scratch[NUMBER_TEXT_MAX];
     context_propagate(context, words, 2);
     if (list_count(record) == 0) return;
-    collect_list(record, (struct span){.count = list_count(record)}, &values);
     words[0] = BYTES_LITERAL("RPUSH");
-    for (size_t done = 0; done < values.count;) {
-        uint32_t count = 0;
-        while (count < VALUES_AT_ONCE && done < values.count)
-            words[2 + count++] = text_of(&values, &values.items[done++]);
-        context_propagate(context, words, 2 + count);
+    list_cursor_begin(&cursor, record, 0);
+    for (size_t left = list_count(record); left > 0; buffer_clear(&texts)) {
+        uint32_t count = 2;
+        for (; count < ARRAY_COUNT(words) && left > 0 && texts.len < COMMAND_ROOM_STEP; left--) {
+            words[count] = list_cursor_text(&cursor, scratch);
+            buffer_append_bytes(&texts, words[count++]);
+            list_cursor_next(&cursor);
+        }
+        (void)buffer_reserve(&texts, 1); // All values may be empty.
+        for (size_t i = 2, at = 0; i < count; at += words[i++].len)
+            words[i].data = texts.data + at;
+        context_propagate(context, words, count);
     }
-    elements_deinit(&values);
+    list_cursor_end(&cursor);
+    buffer_deinit(&texts);
 }
 
 static void store(struct command_context *context, const struct sort_options *options,
                   const struct elements *elements, size_t first, size_t count) {
     struct key target = context_key(context, 1);
-    struct list_output output = {list_record_create(target.name), context->types};
+    struct list_output output = {list_record_create(target.name), context, 0};
     put_results(context, options, elements, first, count, put_in_list, &output);
+    if (!command_room_check(context)) {
+        list_type.destroy(output.record);
+        return record_free(output.record);
+    }
     struct table_entry entry;
     bool was_there = context_find_for_write(context, &target, &entry);
     uint64_t stored = list_count(output.record);
@@ -508,10 +538,12 @@ static void run(struct command_context *context, struct sort_options *options,
                 struct elements *elements) {
     size_t first;
     size_t count;
-    if (!collect(context, options, elements)) return;
+    if (!collect(context, options, elements) || !command_room_check(context)) return;
     clamp(options, elements->count, &first, &count);
     if (!options->keeps_order && elements->count > 0) {
-        if (!weigh(context, options, elements)) {
+        bool are_numbers = weigh(context, options, elements);
+        if (!command_room_check(context)) return;
+        if (!are_numbers) {
             reply_error(context->reply, "ERR One or more scores can't be converted into double");
             return;
         }
@@ -521,8 +553,11 @@ static void run(struct command_context *context, struct sort_options *options,
         store(context, options, elements, first, count);
         return;
     }
+    size_t reply_from = reply_begin(context->reply);
     reply_array(context->reply, options->get_count == 0 ? count : count * options->get_count);
     put_results(context, options, elements, first, count, put_reply, context->reply);
+    if (!command_room_grow(0)) context->reply->out->len = reply_from; // A value was left out.
+    (void)!command_room_check(context);
 }
 
 static void sort(struct command_context *context, bool may_store) {

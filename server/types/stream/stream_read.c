@@ -1,5 +1,6 @@
 /* XREAD and XREADGROUP: read entries after an id, or wait for them. */
 #include "server/base/mem.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/stream/stream_internal.h"
 
 enum read_from { READ_BEHIND, READ_NEW, READ_LAST, READ_TOP };
@@ -203,6 +204,15 @@ static void reply_stream_header(struct command_context *context, uint32_t index)
     reply_bulk(context->reply, context_key(context, index).name);
 }
 
+/* Delivered entries can't be taken back, so the memory limit ends a batch as COUNT does. */
+static bool may_deliver_more(const struct command_context *context,
+                             const struct read_request *request, uint64_t replied) {
+    if (request->count != 0 && replied >= request->count) return false;
+    // A script copies the reply. A client's buffer grows by an eighth.
+    size_t len = reply_written_bytes(context->reply);
+    return replied == 0 || command_room_keep_ahead(context->in_script ? len : len / 8);
+}
+
 /* Makes an entry that is being delivered pending for the consumer. */
 static struct stream_pending *deliver(struct command_context *context, struct stream_group *group,
                                       struct stream_consumer *consumer, struct stream_id id) {
@@ -232,8 +242,7 @@ static void reply_new(struct command_context *context, const struct read_request
         stream_cursor_begin(&cursor, stream, start, STREAM_ID_MAX, false);
     else
         cursor.at = 0;
-    while ((request->count == 0 || replied < request->count) &&
-           stream_cursor_next(&cursor, &entry)) {
+    while (may_deliver_more(context, request, replied) && stream_cursor_next(&cursor, &entry)) {
         struct stream_id id = entry.id;
         stream_group_advance(stream, group, id, replied == claimed);
         if (request->is_claiming) {
@@ -262,8 +271,7 @@ static void reply_history(struct command_context *context, const struct read_req
     size_t mark = reply_begin(context->reply);
     cursor.has = stream_id_next(&behind);
     if (cursor.has) stream_pel_seek(&consumer->pel, behind, &cursor);
-    for (; cursor.has && (request->count == 0 || replied < request->count);
-         stream_pel_next(&cursor)) {
+    for (; cursor.has && may_deliver_more(context, request, replied); stream_pel_next(&cursor)) {
         struct stream_pending *pending = stream_pel_at(&cursor);
         struct stream_cursor at;
         struct stream_entry entry;

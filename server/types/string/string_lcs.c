@@ -6,6 +6,7 @@
  */
 #include "server/base/mem.h"
 #include "server/base/number.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/types/string/string_internal.h"
 
 struct lcs_options {
@@ -185,8 +186,10 @@ void string_lcs(struct command_context *context) {
     if (!read_operand(context, 1, scratch_b, &lcs.b)) return;
     if (!parse_lcs_options(context, &options)) return;
     if (!check_size(context, lcs.a, lcs.b)) return;
+    size_t ways_bytes = options.wants_len ? 0 : lcs.a.len * lcs.b.len / 8 + 1;
+    if (!command_room_require(context, ways_bytes + lcs.b.len * sizeof(uint32_t))) return;
 
-    if (!options.wants_len) lcs.ways = mem_alloc_zero(lcs.a.len * lcs.b.len / 8 + 1);
+    if (!options.wants_len) lcs.ways = mem_alloc_zero(ways_bytes);
     lcs_compute(&lcs);
     if (options.wants_len) {
         reply_integer(context->reply, lcs.len);

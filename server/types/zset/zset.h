@@ -69,6 +69,13 @@ void zset_builder_init(struct zset_builder *builder, struct bytes key, uint64_t 
 struct record *zset_builder_add(struct zset_builder *builder, struct bytes member, double score);
 /* Ends the builder. The caller owns the set, which is a table until zset_settle. O(n log n) */
 MUST_USE struct record *zset_builder_finish(struct zset_builder *builder);
+/* For the result of a command. Members are left out once the memory limit has no room for them.
+ * zset_builder_try_finish then answers with an error, and returns NULL. */
+struct command_context;
+struct record *zset_builder_try_add(struct zset_builder *builder, struct bytes member,
+                                    double score);
+MUST_USE struct record *zset_builder_try_finish(struct zset_builder *builder,
+                                                const struct command_context *context);
 
 /* Converts a small table with short members back to a listpack. Only for results of commands: a
  * value in the keyspace stays a table. */

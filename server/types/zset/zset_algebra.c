@@ -100,7 +100,7 @@ struct work {
 static void add_to_union(void *arg, struct bytes member, double score) {
     struct work *work = arg;
     double value = weighted(work->request, work->source, score);
-    struct record *known = zset_builder_add(&work->result, member, value);
+    struct record *known = zset_builder_try_add(&work->result, member, value);
     if (known != NULL)
         zset_record_set_score(known,
                               aggregate(work->request->aggregate, zset_record_score(known), value));
@@ -123,7 +123,7 @@ static void add_if_everywhere(void *arg, struct bytes member, double score) {
         value = aggregate(request->aggregate, value, product(request, other, other_score));
     }
     work->is_done = ++work->count == request->limit;
-    if (!request->only_counts) zset_builder_add(&work->result, member, value);
+    if (!request->only_counts) zset_builder_try_add(&work->result, member, value);
 }
 
 static void add_if_nowhere_else(void *arg, struct bytes member, double score) {
@@ -135,7 +135,7 @@ static void add_if_nowhere_else(void *arg, struct bytes member, double score) {
             source_score(&request->sources[i], member, &ignored))
             return;
     }
-    zset_builder_add(&work->result, member, score);
+    zset_builder_try_add(&work->result, member, score);
 }
 
 /* Sorts by size; equal sizes stay in the order of the arguments. */
@@ -277,7 +277,8 @@ static void answer(struct command_context *context, const struct request *reques
     if (request->is_store) target = context_key(context, 0);
     zset_builder_init(&work.result, target.name, element_seed(context), least_count(request));
     operate(request, &work);
-    struct record *result = zset_builder_finish(&work.result);
+    struct record *result = zset_builder_try_finish(&work.result, context);
+    if (result == NULL) return;
     if (!request->is_store) {
         reply_result(context->reply, result, request->has_scores);
         zset_record_free(result);

@@ -26,8 +26,15 @@ struct record *zset_builder_add(struct zset_builder *builder, struct bytes membe
         builder->members = mem_realloc(builder->members, builder->cap * sizeof(struct record *));
     }
     builder->members[builder->count++] = record;
-    command_room_note_element(builder->count);
     return NULL;
+}
+
+struct record *zset_builder_try_add(struct zset_builder *builder, struct bytes member,
+                                    double score) {
+    enum { SORT_BYTES = 2 * sizeof(struct sort_item) };
+    return command_room_grow(member.len + builder->count * SORT_BYTES)
+               ? zset_builder_add(builder, member, score)
+               : NULL;
 }
 
 /* -- sorting -- */
@@ -73,4 +80,12 @@ struct record *zset_builder_finish(struct zset_builder *builder) {
     zset_plant_tree(zset_table_of(builder->record), builder->members, builder->count);
     mem_free(builder->members);
     return builder->record;
+}
+
+struct record *zset_builder_try_finish(struct zset_builder *builder,
+                                       const struct command_context *context) {
+    struct record *record = zset_builder_finish(builder);
+    if (command_room_check(context)) return record;
+    zset_record_free(record);
+    return NULL;
 }

@@ -32,6 +32,7 @@ static void pop_and_reply(struct command_context *context, const struct key *key
             zset_cursor_next(&cursor);
         }
     }
+    if (context->reply->lacking_bytes > 0) return; // The reply does not fit, so the members stay.
     context_changed(context, key, EVENT_ZSET, is_max ? "zpopmax" : "zpopmin");
     context->changes += count - 1;
     if (count < size) {

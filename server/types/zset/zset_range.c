@@ -427,14 +427,15 @@ void zset_zrangestore(struct command_context *context) {
     for (; count > 0; count--) {
         char scratch[NUMBER_TEXT_MAX];
         struct zset_element element = zset_cursor_get(&cursor);
-        zset_builder_add(&builder, element_text(&element.member, scratch), element.score);
+        zset_builder_try_add(&builder, element_text(&element.member, scratch), element.score);
         if (command.range.is_reversed) {
             zset_cursor_previous(&cursor);
         } else {
             zset_cursor_next(&cursor);
         }
     }
-    struct record *result = zset_builder_finish(&builder);
+    struct record *result = zset_builder_try_finish(&builder, context);
+    if (result == NULL) return;
     zset_settle(result, context->types);
     if (is_ambiguous(record, command.range.kind)) zset_propagate_result(context, &target, result);
     zset_store_take(context, &target, "zrangestore", result);

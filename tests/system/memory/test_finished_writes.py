@@ -1,4 +1,4 @@
-"""No bound that the operator has not set ends a script or a transaction that has written, or drops what it has popped."""
+"""Only the operator's limits and the end of memory stop a script or transaction that has written, or drop what it has popped."""
 import contextlib
 import pathlib
 
@@ -8,11 +8,12 @@ from harness import Lab, Node, wait_for
 from resp import Closed, Connection, ReplyError, encode
 from test_account_bounds import bound, closed_count, connect_slow_reader, start
 from test_memory_accounts import MB
+from test_memory_limit import Container
 
 JOB = b'j' * 10000
 JOBS = 2400  # More than any account but that of data may hold beside them.
 POP = f"redis.call('LPOP', 'jobs', {JOBS})"
-GREEDY = "local t = {} for i = 1, 800 do t[i] = i .. string.rep('x', 100000) end return #t"  # Above the whole limit.
+GREEDY = "local t = {} for i = 1, 800 do t[i] = i .. string.rep('x', 100000) end return #t"  # Above 64 MB.
 WRITE = "redis.call('SET', 'k', 1) "
 
 
@@ -38,15 +39,17 @@ def test_a_script_moves_all_its_jobs(lab: Lab) -> None:
 
 
 def test_only_a_write_lifts_the_bound_of_scripts(lab: Lab) -> None:
-    node = start(lab)
+    node = Container(lab).node(160 * MB, {'maxmemory': '75%', 'maxmemory-policy': 'volatile-lru'})
     node.call('FUNCTION', 'LOAD', f"#!lua name=l\nredis.register_function('f', function() {WRITE}{GREEDY} end)")
     with node.connect() as connection:
-        assert connection.call('EVAL', WRITE + GREEDY, 0) == 800
-        assert connection.call('FCALL', 'f', 0) == 800
-        assert transact(connection, ['SET', 'k', 1], ['EVAL', GREEDY, 0]) == [b'OK', 800]
+        connection.call_all(['EVAL', "redis.call('SET', KEYS[1], string.rep('x', 1e6), 'EX', 9999)", 1, n] for n in range(90))
         with pytest.raises(ReplyError, match='not enough memory'):
             connection.call('EVAL', GREEDY, 0)
         assert 'not enough memory' in str(transact(connection, ['EVAL', GREEDY, 0])[0])
+        assert connection.call('EVAL', WRITE + GREEDY, 0) == 800
+        assert connection.call('FCALL', 'f', 0) == 800
+        assert transact(connection, ['SET', 'k', 1], ['EVAL', GREEDY, 0]) == [b'OK', 800]
+        connection.call('FLUSHALL')
     wait_for(lambda: node.used_memory() < 16 * MB, 'the memory is given back')
 
 

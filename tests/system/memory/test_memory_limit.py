@@ -109,7 +109,9 @@ def test_a_snapshot_keeps_flushed_keys_only_if_they_fit_beside_new_data(containe
         connection.call('FLUSHDB')
         assert 'snapshot is cancelled' not in node.log_text()
         connection.call('FLUSHALL', 'ASYNC')
-        wait_for(lambda: node.used_memory() < 10 * MB, 'the flushed keys are freed')
+        assert 'snapshot is cancelled' not in node.log_text()
+        connection.call_all(['SETRANGE', number, MB - 100, 'x'] for number in range(84))
+        wait_for(lambda: int(node.info('memory')['mem_account_freeing']) < MB, 'the flushed keys are freed')
         assert 'snapshot is cancelled' in node.log_text()
         assert connection.call('SET', 'key', 'value') == b'OK'
-        assert node.info('persistence')['rdb_last_bgsave_status'] == 'ok'
+        assert node.info('persistence')['rdb_last_bgsave_status'] == ('err' if command == 'BGSAVE' else 'ok')

@@ -5,7 +5,7 @@ import pytest
 
 from harness import DUNLIN_SERVER, StartFailed, run
 
-KEPT = {'forkless-infrastructure-enabled': 'yes', 'forkless-policy': 'prefer-forkless', 'repl-throttling-enabled': 'yes',
+KEPT = {'forkless-infrastructure-enabled': 'yes', 'forkless-policy': 'prefer-forkless',
         'repl-compression': 'lz4', 'priority-preemptive-poll-interval-us': '500', 'hotkeys-top-k': '16',
         'hotkeys-sampling-percentage': '10', 'hotkeys-window-seconds': '5', 'hash-min-template-entries': '4',
         'hash-rdb-load-template-disassembly-threshold': '100', 'backupdirname': 'backups', 'backup-sealed-ttl': '60'}

@@ -42,11 +42,20 @@ def test_writers_wait_in_turns_while_the_replica_advances(lagging):
             link.send('REPLCONF', 'ACK', count)
             writer.send('INCR', 'n')
             has_waited = b'\nblocked_clients:1' in reader.call('INFO', 'clients')
+            has_waited &= b' wait=brake' in reader.call('CLIENT', 'LIST')
             assert writer.read() == count
             return has_waited
 
         wait_for(is_write_delayed, 'a write waits', timeout=60, every=0.003)
     assert 'Slowing writes' in primary.log_text() and primary.info('replication')['connected_slaves'] == '1'
+
+
+def test_an_option_turns_the_slowing_off(lagging):
+    primary, link = lagging
+    primary.call('CONFIG', 'SET', 'repl-throttling-enabled', 'no')
+    acknowledge(primary, link, 1)
+    acknowledge(primary, link, 2)
+    assert primary.info('memory')['mem_write_rate'] == '100' and 'Slowing writes' not in primary.log_text()
 
 
 def test_a_stalled_replica_slows_nobody(lagging):

@@ -457,3 +457,12 @@ def test_config_set_keeps_encrypted_links_and_their_ca_together(lab, option):
     with pytest.raises(ReplyError, match='Unable to update TLS configuration'):
         node.call('CONFIG', 'SET', 'tls-ca-cert-file', '')
     assert option + ' needs a CA' in node.log_text()
+
+
+def test_a_client_above_maxclients_is_told_so_after_its_handshake(lab):
+    node = secure_node(lab)
+    with node.connect() as only:
+        only.call('CONFIG', 'SET', 'maxclients', 1)
+        with Encrypted(node.tls_port) as refused:
+            assert 'max number of clients' in str(refused.read())
+        only.call('CONFIG', 'SET', 'maxclients', 100)

@@ -1,0 +1,16 @@
+/* Comparisons and differences of sizes. */
+#pragma once
+
+#include <stdint.h>
+
+static inline uint64_t min_u64(uint64_t a, uint64_t b) {
+    return a < b ? a : b;
+}
+
+static inline uint64_t max_u64(uint64_t a, uint64_t b) {
+    return a > b ? a : b;
+}
+
+static inline uint64_t sub_or_zero(uint64_t a, uint64_t b) {
+    return a > b ? a - b : 0;
+}

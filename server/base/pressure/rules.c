@@ -1,0 +1,285 @@
+#include "server/base/pressure/rules.h"
+
+#include "server/base/check.h"
+#include "server/base/minmax.h"
+#include "server/base/pressure/brake.h"
+
+/* The numbers are those of docs/internals/memory.md. */
+#define INVARIANT(number, condition) ASSERT((number) && (condition))
+
+enum {
+    MB = 1 << 20,
+    RUNNING_BYTES = 6 * MB, /* Headroom for commands that have begun. */
+    BURST_PATIENCE_MS = 500,
+    YIELD_ALL_US = 20 * 1000 * 1000, /* The bound of data would fall to 0 in this time. */
+};
+
+/* What a fraction is taken of, besides an account's bound. */
+enum { OF_LIMIT = LEDGER_ACCOUNT_COUNT, OF_MAXMEMORY, OF_REST, OF_ARGUMENT };
+enum {
+    ACCOUNT = SHARE_COUNT,
+    CLIENTS_MIN,
+    REQUEST_POOL,
+    WASTE,
+    GAPS,
+    FULL_GAPS,
+    ARRIVED,
+    SLOW_RATE
+};
+
+static const struct fraction {
+    uint8_t of;
+    uint8_t numerator;
+    uint16_t denominator;
+    uint32_t min_bytes;
+} fractions[] = {
+    [SHARE_MARGIN] = {OF_LIMIT, 1, 32, 6 * MB},
+    [SHARE_LAST_MARGIN] = {OF_LIMIT, 1, 96, 7 * MB / 2},
+    [SHARE_UNASKED] = {OF_LIMIT, 1, 48, 4 * MB},
+    [SHARE_PURGE] = {OF_LIMIT, 1, 256, 0},
+    [SHARE_DATA_MIN] = {OF_LIMIT, 1, 4, 0},
+    [SHARE_SCRIPT_DATA_MIN] = {OF_MAXMEMORY, 3, 4, 0},
+    [SHARE_DATA_SLACK] = {LEDGER_DATA, 1, 128, 0},
+    [SHARE_FREEING] = {OF_MAXMEMORY, 1, 16, MB},
+    [SHARE_REUSE] = {OF_MAXMEMORY, 1, 100, MB},
+    [SHARE_POOL_MIN] = {OF_REST, 1, 4, 0},
+    // With replicas and an append-only file, a write is in memory five times.
+    [SHARE_REQUEST] = {OF_LIMIT, 1, 16, 0},
+    [SHARE_REQUEST_BESIDE_DATA] = {OF_REST, 1, 16, 0},
+    [SHARE_SMALL_BUFFER] = {LEDGER_CLIENTS, 1, 16, 0},
+    [SHARE_LARGE_BUFFERS] = {LEDGER_CLIENTS, 3, 4, 0},
+    [SHARE_UNREAD_OUTPUT] = {LEDGER_CLIENTS, 1, 2, 0},
+    [SHARE_HEAVY_CLIENT] = {LEDGER_CLIENTS, 1, 4, 0},
+    [SHARE_IDLE_CLIENTS] = {LEDGER_CLIENTS, 1, 8, 0},
+    [SHARE_PIPELINE] = {LEDGER_CLIENTS, 1, 8, 0},
+    [SHARE_TRACKING] = {LEDGER_CLIENTS, 1, 8, 0},
+    [SHARE_BUS_BUSY] = {LEDGER_CLIENTS, 1, 16, 0},
+    [SHARE_BUS_STUCK] = {LEDGER_CLIENTS, 1, 8, 0},
+    [SHARE_BACKLOG] = {LEDGER_REPLICATION, 1, 2, 0},
+    [SHARE_SYNC_BUFFER] = {LEDGER_REPLICATION, 1, 2, 0},
+    [SHARE_LARGE_UNIT] = {LEDGER_REPLICATION, 1, 4, 0},
+    [SHARE_AOF_UNWRITTEN] = {LEDGER_AOF, 1, 4, 0},
+    [SHARE_AOF_GIVE_UP] = {LEDGER_AOF, 1, 2, 0},
+    [SHARE_STASH_MIN] = {LEDGER_SNAPSHOT, 1, 32, 0},
+    [SHARE_SCRIPT_HEAPS] = {LEDGER_SCRIPTS, 3, 4, 0},
+    [SHARE_SCRIPT_RUNNING] = {LEDGER_SCRIPTS, 3, 8, 0},
+    [SHARE_SCRIPT_CACHE] = {LEDGER_SCRIPTS, 1, 8, 0},
+    [ACCOUNT] = {OF_ARGUMENT, 2, 3, MB},     // Of what the other accounts leave of the pool.
+    [CLIENTS_MIN] = {OF_ARGUMENT, 3, 4, 0},  // Of the smallest pool: left to clients in any case.
+    [REQUEST_POOL] = {OF_ARGUMENT, 1, 2, 0}, // Of the smallest pool: free beside the overdraft.
+    [WASTE] = {OF_ARGUMENT, 1, 2, 0},        // Of what data leaves.
+    [GAPS] = {OF_ARGUMENT, 1, 16, 0},        // Of the allocated memory.
+    [FULL_GAPS] = {OF_ARGUMENT, 1, 32, 0},
+    [ARRIVED] = {OF_ARGUMENT, 1, 32, 0},  // Of a request so far; see could_fit.
+    [SLOW_RATE] = {OF_ARGUMENT, 1, 4, 0}, // Of the writers' full rate.
+};
+
+static uint64_t part(unsigned share, uint64_t bytes) {
+    const struct fraction *row = &fractions[share];
+    return max_u64(bytes / row->denominator * row->numerator, row->min_bytes);
+}
+
+uint64_t rules_share(const struct pressure_facts *facts, unsigned share) {
+    if (share < LEDGER_ACCOUNT_COUNT) return facts->bounds[share];
+    unsigned of = fractions[share].of;
+    if (of < LEDGER_ACCOUNT_COUNT) return part(share, facts->bounds[of]);
+    if (of == OF_REST) return part(share, sub_or_zero(facts->limit_bytes, facts->max_bytes));
+    bool is_of_limit = of == OF_LIMIT || facts->max_bytes == 0;
+    return part(share,
+                is_of_limit ? facts->limit_bytes : min_u64(facts->max_bytes, facts->limit_bytes));
+}
+
+unsigned rules_share_account(unsigned share) {
+    if (share < LEDGER_ACCOUNT_COUNT) return share;
+    return fractions[share].of < LEDGER_ACCOUNT_COUNT ? fractions[share].of : LEDGER_DATA;
+}
+
+uint64_t rules_tolerated_gaps(uint64_t allocated_bytes, bool is_full) {
+    return part(is_full ? FULL_GAPS : GAPS, allocated_bytes);
+}
+
+/* -- what is taken -- */
+
+static uint64_t waste_bytes(const struct pressure_facts *facts) {
+    return sub_or_zero(facts->resident_bytes, facts->totals.used_bytes);
+}
+
+static uint64_t pooled_bytes(const struct pressure_facts *facts) {
+    return facts->totals.used_bytes - facts->totals.bytes[LEDGER_DATA] + facts->kernel_bytes;
+}
+
+/* Connections, and the kernel's memory that no client can give back by reading. */
+static uint64_t fixed_bytes(const struct pressure_facts *facts) {
+    return facts->connection_bytes + sub_or_zero(facts->kernel_bytes, facts->socket_bytes);
+}
+
+uint64_t rules_client_bytes(const struct pressure_facts *facts) {
+    return sub_or_zero(facts->totals.bytes[LEDGER_CLIENTS] + facts->socket_bytes,
+                       facts->totals.command_bytes + facts->connection_bytes + facts->result_bytes +
+                           facts->overdraft_bytes);
+}
+
+uint64_t rules_headroom(const struct pressure_facts *facts, enum pressure_kind kind) {
+    uint64_t usable = sub_or_zero(facts->limit_bytes, facts->kernel_bytes);
+    if (kind == PRESSURE_FINISH)
+        return sub_or_zero(usable, facts->resident_bytes + rules_share(facts, SHARE_LAST_MARGIN));
+    uint64_t margin = rules_share(facts, SHARE_MARGIN);
+    // A block that has just been allocated is not resident yet.
+    uint64_t taken = max_u64(facts->resident_bytes, facts->totals.used_bytes) + margin;
+    if (kind == PRESSURE_BURST) taken += RUNNING_BYTES + rules_share(facts, SHARE_UNREAD_OUTPUT);
+    if (kind == PRESSURE_RETAIN) taken += facts->has_unmet_claim ? usable : margin;
+    return sub_or_zero(usable, taken);
+}
+
+enum pressure_level rules_level(const struct pressure_facts *facts) {
+    if (rules_headroom(facts, PRESSURE_WORK) < rules_share(facts, SHARE_LAST_MARGIN))
+        return PRESSURE_CRITICAL;
+    return rules_headroom(facts, PRESSURE_BURST) == 0 ? PRESSURE_TIGHT : PRESSURE_NORMAL;
+}
+
+/* -- the plan -- */
+
+uint64_t rules_data_floor(const struct pressure_facts *facts, const struct pressure_claim *claim) {
+    // The smallest pool has room for a margin's worth of queued requests.
+    uint64_t queued = sub_or_zero(facts->queued_bytes, rules_share(facts, SHARE_MARGIN));
+    uint64_t size = claim->held_bytes + claim->bytes + queued + fixed_bytes(facts);
+    return max_u64(
+        sub_or_zero(facts->max_bytes, size),
+        rules_share(facts, claim->may_be_endless ? SHARE_SCRIPT_DATA_MIN : SHARE_DATA_MIN));
+}
+
+static uint64_t plan_data(const struct pressure_facts *facts, uint64_t pool_min) {
+    uint64_t usable = sub_or_zero(facts->limit_bytes, rules_share(facts, SHARE_MARGIN));
+    uint64_t lasting_waste = sub_or_zero(waste_bytes(facts), facts->fragmented_bytes);
+    uint64_t most = sub_or_zero(usable, pool_min + fixed_bytes(facts));
+    uint64_t bound = sub_or_zero(
+        most, lasting_waste + sub_or_zero(facts->result_bytes, part(REQUEST_POOL, pool_min)));
+    // Waste and results may be gone in a moment, but evicted keys don't come back.
+    if (rules_headroom(facts, PRESSURE_WORK) > 0) {
+        double step = (double)facts->max_bytes * (double)facts->elapsed_us / YIELD_ALL_US;
+        bound =
+            max_u64(bound, min_u64(most, sub_or_zero(facts->bounds[LEDGER_DATA], (uint64_t)step)));
+    }
+    if (facts->claimed_bytes > 0) {
+        uint64_t beside = sub_or_zero(usable, facts->claimed_bytes + part(REQUEST_POOL, pool_min) +
+                                                  lasting_waste);
+        uint64_t floor =
+            rules_data_floor(facts, &(struct pressure_claim){.bytes = facts->request_bytes});
+        bound = min_u64(bound, max_u64(beside, floor));
+    }
+    return min_u64(facts->max_bytes, max_u64(bound, rules_share(facts, SHARE_DATA_MIN)));
+}
+
+/* Writers are slowed below twice `stop_bytes` of headroom, and stopped at `stop_bytes`. */
+static uint32_t plan_rate(const struct pressure_facts *facts, uint64_t stop_bytes) {
+    uint64_t left = sub_or_zero(rules_headroom(facts, PRESSURE_WORK), stop_bytes);
+    if (left >= stop_bytes) return BRAKE_FULL_RATE;
+    return (uint32_t)((part(SLOW_RATE, BRAKE_FULL_RATE) * left + stop_bytes - 1) / stop_bytes);
+}
+
+struct pressure_plan rules_plan(const struct pressure_facts *facts) {
+    const size_t *held = facts->totals.bytes;
+    uint64_t margin = rules_share(facts, SHARE_MARGIN);
+    uint64_t waste = waste_bytes(facts);
+    uint64_t pool_min = max_u64(rules_share(facts, SHARE_POOL_MIN), margin);
+    uint64_t data = max_u64(held[LEDGER_DATA], facts->is_loading ? facts->max_bytes : 0);
+    uint64_t request = facts->claimed_bytes > 0 ? facts->request_bytes : 0;
+    uint64_t spare = sub_or_zero(facts->limit_bytes, margin + data + request + fixed_bytes(facts));
+    struct pressure_plan plan = {
+        .bounds[LEDGER_DATA] = plan_data(facts, pool_min),
+        .is_wasteful = waste > part(WASTE, spare),
+        .is_full = waste + pool_min > spare,
+    };
+    // Waste can grow faster than an account gives memory back, so the pool keeps a second margin.
+    uint64_t pool = max_u64(sub_or_zero(spare, waste + margin), pool_min);
+    uint64_t clients =
+        sub_or_zero(held[LEDGER_CLIENTS], facts->request_bytes + facts->connection_bytes) +
+        facts->socket_bytes;
+    uint64_t others = facts->totals.used_bytes - held[LEDGER_DATA] - held[LEDGER_CLIENTS];
+    for (int account = LEDGER_DATA + 1; account < LEDGER_ACCOUNT_COUNT; account++) {
+        uint64_t left = account == LEDGER_CLIENTS
+                            ? max_u64(sub_or_zero(pool, others), part(CLIENTS_MIN, pool_min))
+                            : sub_or_zero(pool, clients + others - held[account]);
+        plan.bounds[account] = part(ACCOUNT, left);
+    }
+    plan.bounds[LEDGER_FREEING] =
+        min_u64(plan.bounds[LEDGER_FREEING], rules_share(facts, SHARE_FREEING));
+
+    plan.memory_rate = plan.snapshot_rate = BRAKE_FULL_RATE;
+    if (plan.is_full && facts->fragmented_bytes > 0 && rules_level(facts) == PRESSURE_CRITICAL)
+        plan.memory_rate = 0;
+    // The pool has borrowed room from data, and gives it back more slowly than writers can fill it.
+    bool can_grow =
+        held[LEDGER_DATA] + rules_share(facts, SHARE_DATA_SLACK) < plan.bounds[LEDGER_DATA];
+    if (can_grow && pooled_bytes(facts) > pool_min + fixed_bytes(facts) &&
+        rules_headroom(facts, PRESSURE_WORK) == 0)
+        plan.memory_rate = 0;
+    // Flushed keys that a snapshot keeps count as being freed.
+    if (held[LEDGER_SNAPSHOT] > max_u64(plan.bounds[LEDGER_SNAPSHOT], 2 * margin) ||
+        held[LEDGER_FREEING] > pool_min)
+        plan.snapshot_rate = plan_rate(facts, margin);
+    INVARIANT(2, plan.bounds[LEDGER_DATA] >=
+                     min_u64(facts->max_bytes, rules_share(facts, SHARE_DATA_MIN)));
+    return plan;
+}
+
+/* -- the question -- */
+
+static uint64_t claimed_bytes(const struct pressure_facts *facts,
+                              const struct pressure_claim *claim) {
+    return pooled_bytes(facts) - facts->totals.bytes[LEDGER_FREEING] + claim->bytes;
+}
+
+/* Whether the pool could be `pool_bytes` once all remedies have worked. */
+static bool could_fit(const struct pressure_facts *facts, const struct pressure_claim *claim,
+                      uint64_t pool_bytes) {
+    uint64_t margin = rules_share(facts, SHARE_MARGIN);
+    uint64_t staying = facts->totals.bytes[LEDGER_DATA] + min_u64(waste_bytes(facts), margin);
+    // Evictions leave gaps. Less is set aside for them as a request arrives, so that a small change
+    // elsewhere does not refuse it halfway.
+    uint64_t gaps = sub_or_zero(margin, part(ARRIVED, claim->held_bytes));
+    if (claim->may_evict) staying = min_u64(staying, rules_share(facts, SHARE_DATA_MIN) + gaps);
+    return staying + pool_bytes + margin <= facts->limit_bytes;
+}
+
+void rules_reserve(struct pressure_facts *facts, const struct pressure_claim *claim) {
+    uint64_t claimed =
+        sub_or_zero(claimed_bytes(facts, claim), claim->bytes == 0 ? claim->held_bytes : 0);
+    facts->request_bytes = claim->held_bytes + claim->bytes;
+    facts->claimed_bytes = claim->may_evict && facts->request_bytes > 0 ? max_u64(claimed, 1) : 0;
+}
+
+enum pressure_verdict rules_judge(const struct pressure_facts *facts,
+                                  const struct pressure_claim *claim) {
+    uint64_t headroom = rules_headroom(facts, claim->kind);
+    uint64_t bytes = claim->bytes + claim->later_bytes;
+    bool is_small = bytes <= rules_share(facts, SHARE_SMALL_BUFFER);
+    switch (claim->kind) {
+    case PRESSURE_BUFFER:
+        if (!is_small && claim->bytes > headroom)
+            return PRESSURE_WAIT; // The overdraft may have taken it.
+        headroom =
+            is_small ? facts->bounds[LEDGER_CLIENTS] : rules_share(facts, SHARE_LARGE_BUFFERS);
+        return rules_client_bytes(facts) + bytes <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
+    case PRESSURE_BURST: {
+        bool is_due = (is_small && claim->may_evict) || claim->waited_ms >= BURST_PATIENCE_MS;
+        return is_due && bytes + MB <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
+    }
+    case PRESSURE_OVERDRAFT:
+        if (bytes > 0 && !could_fit(facts, claim, claimed_bytes(facts, claim) + claim->later_bytes))
+            return PRESSURE_REFUSE;
+        return claim->bytes <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
+    case PRESSURE_CONNECTION:
+        // The first connections fit into the margin, so an operator can reach any server.
+        if (facts->connection_bytes < MB / 2) return PRESSURE_GO;
+        if (!could_fit(facts, claim, fixed_bytes(facts) + bytes + MB) ||
+            (!claim->may_evict && rules_headroom(facts, PRESSURE_FINISH) == 0))
+            return PRESSURE_REFUSE;
+        return bytes <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
+    default:
+        if (bytes <= headroom) return PRESSURE_GO;
+        headroom += waste_bytes(facts) +
+                    sub_or_zero(facts->totals.bytes[LEDGER_DATA], rules_data_floor(facts, claim));
+        return claim->may_evict && bytes <= headroom ? PRESSURE_WAIT : PRESSURE_REFUSE;
+    }
+}

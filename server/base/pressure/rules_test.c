@@ -1,0 +1,101 @@
+#include <criterion/criterion.h>
+
+#include "server/base/pressure/brake.h"
+#include "server/base/pressure/rules.h"
+
+#define MB(count) ((uint64_t)(count) << 20)
+
+static struct pressure_facts full_cache(uint64_t waste_bytes) {
+    return (struct pressure_facts){
+        .limit_bytes = MB(1024),
+        .max_bytes = MB(768),
+        .totals = {.bytes[LEDGER_DATA] = MB(768), .used_bytes = MB(768)},
+        .resident_bytes = MB(768) + waste_bytes,
+    };
+}
+
+static void add(struct pressure_facts *facts, int account, uint64_t bytes) {
+    facts->totals.bytes[account] += bytes;
+    facts->totals.used_bytes += bytes;
+    facts->resident_bytes += bytes;
+}
+
+static uint64_t data_bound(const struct pressure_facts *facts) {
+    return rules_plan(facts).bounds[LEDGER_DATA];
+}
+
+Test(rules, accounts_that_grow_to_their_bounds_stay_inside_and_take_no_data) {
+    for (uint64_t waste = 0; waste <= MB(160); waste += MB(20)) {
+        struct pressure_facts facts = full_cache(waste);
+        for (int round = 0; round < 10; round++) {
+            for (int account = LEDGER_DATA + 1; account < LEDGER_ACCOUNT_COUNT; account++) {
+                cr_assert_eq(data_bound(&facts), facts.max_bytes);
+                add(&facts, account,
+                    rules_plan(&facts).bounds[account] - facts.totals.bytes[account]);
+                cr_assert_leq(facts.resident_bytes, facts.limit_bytes);
+            }
+        }
+    }
+}
+
+Test(rules, data_yields_only_to_waste_that_defragmentation_can_not_recover) {
+    struct pressure_facts facts = full_cache(MB(200));
+    cr_expect_eq(data_bound(&facts), MB(1024 - 32 - 64 - 200));
+    facts.fragmented_bytes = MB(100);
+    cr_expect_eq(data_bound(&facts), facts.max_bytes);
+    cr_expect(rules_plan(&facts).is_full);
+}
+
+Test(rules, data_yields_to_results_and_connections_but_not_to_other_output) {
+    struct pressure_facts facts = full_cache(0);
+    add(&facts, LEDGER_CLIENTS, MB(300));
+    cr_expect_eq(data_bound(&facts), facts.max_bytes);
+    facts.result_bytes = MB(300);
+    cr_expect_leq(data_bound(&facts), MB(1024 - 32 - 300));
+    facts.result_bytes = 0;
+    facts.connection_bytes = MB(300);
+    cr_expect_leq(data_bound(&facts), MB(1024 - 32 - 300));
+}
+
+Test(rules, a_request_evicts_what_it_lacks_and_never_more_than_its_size) {
+    struct pressure_facts facts = full_cache(0);
+    facts.request_bytes = facts.claimed_bytes = MB(100);
+    cr_expect_eq(data_bound(&facts), facts.max_bytes);
+    facts.request_bytes = facts.claimed_bytes = MB(300);
+    cr_expect_eq(data_bound(&facts), MB(1024 - 32 - 32 - 300));
+    facts.request_bytes = MB(10);
+    cr_expect_eq(data_bound(&facts), facts.max_bytes - MB(10));
+    facts.claimed_bytes = 0;
+    cr_expect_eq(data_bound(&facts), facts.max_bytes);
+}
+
+Test(rules, memory_of_the_kernel_comes_out_of_the_pool) {
+    struct pressure_facts facts = full_cache(0);
+    uint64_t before = rules_plan(&facts).bounds[LEDGER_CLIENTS];
+    facts.kernel_bytes = MB(90);
+    cr_expect_eq(rules_plan(&facts).bounds[LEDGER_CLIENTS], before - MB(60));
+    cr_expect_eq(data_bound(&facts), facts.max_bytes);
+}
+
+static uint64_t reuse_limit(uint64_t limit_bytes, uint64_t max_bytes) {
+    return rules_share(&(struct pressure_facts){.limit_bytes = limit_bytes, .max_bytes = max_bytes},
+                       SHARE_REUSE);
+}
+
+Test(rules, free_memory_is_kept_in_proportion_to_the_limits) {
+    cr_expect_eq(reuse_limit(MB(32), MB(20)), MB(1));
+    cr_expect_eq(reuse_limit(MB(1024), MB(800)), MB(8));
+    cr_expect_eq(reuse_limit(MB(1000), 0), MB(10));
+    cr_expect_eq(reuse_limit(MB(1000), MB(4000)), MB(10));
+}
+
+Test(brake, the_lowest_rate_applies_until_it_expires) {
+    struct brake brake = {0};
+    brake_report(&brake, BRAKE_REPLICA, 5, 100, 200);
+    brake_report(&brake, BRAKE_REPLICA, 9, 110, 900);
+    brake_report(&brake, BRAKE_SNAPSHOT, 0, 110, 50);
+    cr_expect_eq(brake_rate(&brake, true, 120), 0);
+    cr_expect_eq(brake_rate(&brake, false, 120), 5);
+    cr_expect_eq(brake_rate(&brake, true, 160), 5);
+    cr_expect_eq(brake_rate(&brake, true, 300), BRAKE_FULL_RATE);
+}

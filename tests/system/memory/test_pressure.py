@@ -1,0 +1,61 @@
+"""Under a memory limit a command that can't fit has no effect, and says so. CONFIG GET shows the sizes in force."""
+import random
+
+import pytest
+
+from resp import ReplyError
+from test_account_bounds import LIMIT, start
+from test_memory_accounts import MB
+
+
+@pytest.mark.parametrize('addition, commands', [
+    (['APPEND', 'k'], ['DUMP k', 'BITOP NOT new k']),
+    (['SADD', 'k'], ['DUMP k', 'SUNION k', 'SUNIONSTORE new k', 'SORT k ALPHA STORE new', 'SPOP k 359', 'SPOP k 360']),
+    (['ZADD', 'k', 1], ['ZUNIONSTORE new 1 k', 'ZRANGESTORE new k 0 -1', 'ZPOPMIN k 360']),
+])
+def test_a_result_that_can_not_fit_is_refused(lab, addition, commands):
+    node = start(lab, {'maxmemory-policy': 'noeviction'})
+    with node.connect() as connection:
+        connection.call_all([*addition, random.randbytes(98000)] for _ in range(360))
+        changes = node.info('persistence')['rdb_changes_since_last_save']
+        for line in commands:
+            with pytest.raises(ReplyError, match='OOM the request or its reply'):
+                connection.call(*line.split())
+    assert node.info('persistence')['rdb_changes_since_last_save'] == changes
+    assert node.info('memory')['mem_refusals'] == str(len(commands)) and 'Refused a' in node.log_text()
+
+
+def test_migrate_keeps_a_key_whose_payload_can_not_fit(lab):
+    node, target = start(lab, {'maxmemory-policy': 'noeviction'}), lab.node()
+    with node.connect() as connection:
+        connection.call_all(['RPUSH', 'k', random.randbytes(98000)] for _ in range(360))
+        with pytest.raises(ReplyError, match='OOM'):
+            connection.call('MIGRATE', '127.0.0.1', target.port, 'k', 0, 60000)
+        assert connection.call('LLEN', 'k') == 360
+
+
+@pytest.mark.parametrize('step', ['t[i] = i .. ARGV[1]', "redis.call('RPUSH', 'list', ARGV[1])"])
+def test_a_script_that_has_written_ends_before_the_process_would(lab, step):
+    node = start(lab)
+    with pytest.raises(ReplyError, match='memory'):
+        node.call('EVAL', f"redis.call('SET', 'k', 1) local t = {{}} for i = 1, {2 * LIMIT // 98000} do {step} end", 0,
+                  'x' * 98000)
+
+
+def test_the_guaranteed_size_is_served_in_a_full_cache(lab):
+    node = start(lab, {'maxmemory-policy': 'volatile-lru', 'appendonly': 'yes'})
+    with node.connect() as connection:
+        connection.call('CLIENT', 'NO-EVICT', 'ON')  # On a busy machine the test may stall.
+        connection.call_all(words for n in range(500) for words in (['SETRANGE', n, 98000, 'x'], ['EXPIRE', n, 9999]))
+        value = bytes(int(node.info('memory')['mem_request_size_guaranteed']))
+        assert len(value) >= MB and connection.call('HSET', 'k', 'f', value) == 1 and connection.call('HGET', 'k', 'f') == value
+
+
+def test_config_get_shows_the_defaults_that_have_grown(lab):
+    node = lab.node({'maxmemory': '16gb'})
+    if node.info('memory')['container_memory_limit'] == '0':  # A smaller container lowers the backlog.
+        assert int(node.call('CONFIG', 'GET', 'repl-backlog-size')[1]) == 128 * MB
+    assert int(node.call('CONFIG', 'GET', 'snapshot-buffer-limit')[1]) == 512 * MB
+    assert b'slave %d %d 60' % (512 * MB, 128 * MB) in node.call('CONFIG', 'GET', 'client-output-buffer-limit')[1]
+    node.call('CONFIG', 'SET', 'repl-backlog-size', '10mb')
+    assert int(node.call('CONFIG', 'GET', 'repl-backlog-size')[1]) == 10 * MB
