@@ -105,6 +105,9 @@ def memory(stage: Stage) -> None:
         seconds = os.environ.get('DUNLIN_MEMORY_SECONDS', str(MEMORY_SECONDS))
         stage.check(sys.executable, 'tests/memory/run.py', '--seconds', seconds, DUNLIN_BUILD=PLAIN.folder)
         stage.check(sys.executable, 'tests/memory/scenarios.py', DUNLIN_BUILD=PLAIN.folder)
+        for limit in ('64', '128', '256', '512'):
+            stage.check(sys.executable, 'tests/together/run.py', '--limit-mb', limit, '--seconds', str(int(seconds) // 4),
+                        DUNLIN_BUILD=PLAIN.folder)
         if not os.path.exists('/sys/fs/cgroup/cgroup.controllers') and stage.prepare('scripts/setup', 'vm'):
             # Emulation is slow, so it gets only the scenarios that fill sockets.
             stage.check(sys.executable, 'tests/memory/in_vm.py', 'tests/memory/scenarios.py', 'stalled_readers', 'many_writers',

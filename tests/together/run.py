@@ -1,9 +1,10 @@
 #!/usr/bin/python3
-"""usage: tests/together/run.py [--seconds N] [SEED...]
+"""usage: tests/together/run.py [--seconds N] [--limit-mb N] [SEED...]
 
 Tests all features at once. Each seed is one round: it draws a layout, options from the server's registry and commands
 from its command table, while an operator saves, rewrites, synchronises, moves slots, backs up and restarts.
 Without seeds, fresh ones are drawn for so many seconds. A seed repeats the choices, though not the order of threads.
+With --limit-mb, each round runs commands on large values in a real control group of that size; as root.
 VALKEY_SERVER and REDIS88_SERVER name further peers beside redis-server 7.0.
 """
 import argparse
@@ -15,8 +16,9 @@ import sys
 import time
 import traceback
 
-sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ('system', 'random')]
+sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ('system', 'random', 'memory')]
 
+import at_the_limit  # noqa: E402
 import harness  # noqa: E402
 from actions import Operator  # noqa: E402
 from checks import Checks  # noqa: E402
@@ -58,6 +60,7 @@ def fresh_seeds(seconds):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('--seconds', type=int, default=60)
+    parser.add_argument('--limit-mb', type=int)
     parser.add_argument('seeds', type=int, nargs='*')
     arguments = parser.parse_args()
     sys.setswitchinterval(0.0005)  # The operator's many short requests would each wait for the busy clients.
@@ -69,10 +72,11 @@ def main():
 
     counts, failed = collections.Counter(), []
     for seed in arguments.seeds or fresh_seeds(arguments.seconds):
-        plan, lab = Plan(seed, registry), harness.Lab(ports, f'together-{seed}')
+        plan = at_the_limit.Round(seed, arguments.limit_mb << 20) if arguments.limit_mb else Plan(seed, registry)
+        lab = harness.Lab(ports, f'together-{seed}')
         print(time.strftime('%T'), plan, flush=True)
         try:
-            counts.update(run_round(lab, plan, registry, table), rounds=1)
+            counts.update(plan.run(lab, table) if arguments.limit_mb else run_round(lab, plan, registry, table), rounds=1)
         except Exception:
             failed.append(seed)
             print(f'{traceback.format_exc()}FAILED with seed {seed}; options, logs and files are in {lab.folder}', flush=True)
