@@ -114,6 +114,7 @@ struct bus_config {
     char announce_hostname[BUS_NAME_CAP];
     char announce_human_nodename[BUS_NAME_CAP];
     char announce_machine[BUS_NAME_CAP];
+    char announce_external[BUS_NAME_CAP];
     char availability_zone[BUS_NAME_CAP]; /* Sent to nodes that can store it (nodes.conf). */
 };
 
@@ -622,11 +623,12 @@ struct bus_node_view {
     uint16_t tls_port;
     uint16_t client_tls_port; /* Announced, or tls_port. */
     uint16_t bus_port;
-    const char *hostname; /* Empty when unset; so the next four. */
+    const char *hostname; /* Empty when unset; so the next five. */
     const char *human_nodename;
     const char *client_ipv4;
     const char *client_ipv6;
     const char *zone;
+    const char *external; /* cluster-announce-external, as the node has sent it. */
     uint32_t slot_count;
     const uint8_t *slots;   /* Bitmap of BUS_SLOT_BYTES, or NULL when slot_count is 0. */
     uint64_t slots_version; /* Equal versions have equal bitmaps. */

@@ -57,6 +57,7 @@ static void view_node(const struct bus *bus, const struct node *node, struct bus
         .human_nodename = name_or_empty(node, NAME_HUMAN),
         .client_ipv4 = name_or_empty(node, NAME_CLIENT_IPV4),
         .client_ipv6 = name_or_empty(node, NAME_CLIENT_IPV6),
+        .external = name_or_empty(node, NAME_EXTERNAL),
         .zone = name_or_empty(node, NAME_ZONE),
         .slot_count = slot_count,
         .slots = slot_count > 0 ? slot_map_bitmap_view(bus->slots, node->member) : NULL,

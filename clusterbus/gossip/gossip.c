@@ -166,6 +166,9 @@ static bool name_of_extension(const struct wire_extension *extension,
     case WIRE_EXTENSION_MACHINE:
         *out_which = NAME_MACHINE;
         return gossip_is_name(*out_text);
+    case WIRE_EXTENSION_EXTERNAL:
+        *out_which = NAME_EXTERNAL;
+        return gossip_is_name(*out_text);
     case WIRE_EXTENSION_ZONE:
         *out_which = NAME_ZONE;
         return gossip_is_name(*out_text);

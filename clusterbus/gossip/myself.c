@@ -56,6 +56,7 @@ void myself_configure(struct bus *bus) {
                           ? config->availability_zone
                           : "",
         [NAME_MACHINE] = config->announce_machine,
+        [NAME_EXTERNAL] = config->announce_external,
         [NAME_CLIENT_PORT] = client_port,
         [NAME_CLIENT_TLS_PORT] = client_tls_port,
     };

@@ -39,6 +39,7 @@ enum node_name {
     NAME_CLIENT_IPV6,
     NAME_ZONE,
     NAME_MACHINE,
+    NAME_EXTERNAL,
     NAME_CLIENT_PORT, /* As text; so is the next. */
     NAME_CLIENT_TLS_PORT,
     NAME_COUNT,

@@ -89,6 +89,7 @@ enum wire_extension_type {
     WIRE_EXTENSION_MACHINE,             /* Ours, too: cluster-announce-machine. */
     WIRE_EXTENSION_LOG,                 /* Ours, too: struct wire_log_status. */
     WIRE_EXTENSION_DATA,                /* Ours, too: struct wire_data_status. */
+    WIRE_EXTENSION_EXTERNAL,            /* Ours, too: cluster-announce-external. */
     /* For nodes with WIRE_SPEAKS_LISTS. Numbers of 8 bytes: hashes of node ids, or one epoch. */
     WIRE_EXTENSION_SUSPECTS = 0x4460,
     WIRE_EXTENSION_FAILED,

@@ -133,6 +133,7 @@ static void fill_config(const struct cluster *cluster, struct bus_config *out) {
     copy_name(out->announce_human_nodename, sizeof(out->announce_human_nodename),
               options->announce_human_nodename);
     copy_name(out->announce_machine, sizeof(out->announce_machine), options->announce_machine);
+    copy_name(out->announce_external, sizeof(out->announce_external), options->announce_external);
     copy_name(out->availability_zone, sizeof(out->availability_zone),
               cluster->made_of.network->availability_zone);
     copy_name(out->announce_client_ipv4, sizeof(out->announce_client_ipv4),

@@ -84,6 +84,9 @@ struct cluster_options {
     char *announce_hostname;
     char *announce_human_nodename;
     char *announce_machine;
+    char *announce_external;
+    uint64_t external_port;
+    char *deployment_tags; /* Only tools read it. */
     uint64_t announce_client_port;
     uint64_t announce_client_tls_port;
     char *announce_client_ipv4;

@@ -5,6 +5,7 @@
 #include "server/base/compiler.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/io/link_auth.h"
+#include "server/cluster/routing/external.h"
 
 static const struct option_choice if_empty[] = {{"if-empty", false}, {NULL, 0}};
 
@@ -82,6 +83,14 @@ static bool check_machine(const char *value, struct buffer *error) {
     if (strlen(value) < BUS_NAME_CAP && is_plain(value)) return true;
     buffer_append_text(error,
                        "The machine's name is too long, or has a space or a special character");
+    return false;
+}
+
+static bool check_external(const char *value, struct buffer *error) {
+    struct external_address address;
+    if (value[0] == '\0' || external_parse(value, &address)) return true;
+    buffer_append_text(error, "It must be HOST:PORT in less than 256 characters, with a name or an "
+                              "address without brackets");
     return false;
 }
 
@@ -461,6 +470,29 @@ const struct option cluster_option_rows[] = {
                "container. cluster-bootstrap-expect and `dunlin-cli --cluster ensure` put the "
                "copies of a shard into different zones (availability-zone), or else on different "
                "machines. Empty: nodes with the same address share a machine.",
+    },
+    {
+        .name = "cluster-external-port",
+        .field = OPTION_UINT(struct cluster_options, external_port),
+        .range = {.initial = 0, .min = 0, .max = 65535},
+        .doc = "A further port, for cluster clients of another network. Redirections and CLUSTER "
+               "SLOTS, SHARDS and NODES give them each node's cluster-announce-external. It uses "
+               "TLS if tls-port is set. 0: none.",
+    },
+    {
+        .name = "cluster-announce-external",
+        .field = OPTION_STRING(struct cluster_options, announce_external),
+        .check = check_external,
+        .live = true,
+        .doc = "HOST:PORT at which clients of another network reach this node's "
+               "cluster-external-port. Empty: they are told the same as other clients.",
+    },
+    {
+        .name = "cluster-announce-deployment",
+        .field = OPTION_STRING(struct cluster_options, deployment_tags),
+        .live = true,
+        .doc = "Any text by which a deployment tool recognises the revision that this node runs. "
+               "`dunlin-cli --cluster prepare` reads it.",
     },
     {
         .name = "cluster-announce-client-port",

@@ -8,7 +8,8 @@ cluster_lib = static_library(
   'files/conf_edits.c', 'files/departed.c', 'files/latest_states.c', 'files/moved_keys.c', 'files/nodes_file.c',
   'files/promises.c',
 
-  'routing/applied_view.c', 'routing/apply.c', 'routing/cluster_cursor.c', 'routing/owners.c', 'routing/redirect.c',
+  'routing/applied_view.c', 'routing/apply.c', 'routing/cluster_cursor.c', 'routing/external.c', 'routing/owners.c',
+  'routing/redirect.c',
 
   'commands/cluster_metrics.c', 'commands/cluster_module.c', 'commands/cluster_rows.c', 'commands/log_metrics.c',
   'commands/read_commands.c', 'commands/scan_command.c', 'commands/slot_stats.c', 'commands/write_commands.c',
@@ -19,6 +20,8 @@ cluster_dep = declare_dependency(
   dependencies: [clusterbus_dep, dispatch_dep, config_dep, generic_dep, net_dep, pubsub_dep, replication_dep, upkeep_dep])
 
 if get_option('fuzzers')
+  executable('external_fuzz', 'routing/external_fuzz.c', 'routing/external.c', dependencies: base_dep,
+             c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
   executable('link_auth_fuzz', 'io/link_auth_fuzz.c', 'io/link_auth.c', dependencies: [base_dep, crypto_dep],
              c_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
 endif

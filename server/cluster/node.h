@@ -43,6 +43,7 @@ struct route_node {
     char client_ipv4[BUS_IP_CAP];
     char client_ipv6[BUS_IP_CAP];
     char hostname[BUS_NAME_CAP];
+    char external[BUS_NAME_CAP];
 };
 
 /* The port that a client is told: of its own kind of connection, where that is known. */
@@ -221,6 +222,7 @@ struct cluster {
     _Atomic uint64_t mark_promise;           /* The last slot that SETSLOT opened. */
     _Atomic bool is_taking_over;   /* bus_is_taking_over, until the promotion has been applied. */
     _Atomic bool awaits_sync;      /* A replica that could not take over yet. */
+    _Atomic bool is_needed_spare;  /* It has no shard yet, and some shard lacks a node. */
     _Atomic bool awaits_successor; /* Until a replica has taken over, or none can. */
 
     /* Changed while everything is parked. */

@@ -201,3 +201,6 @@ struct network_stats {
 };
 void network_stats_read(struct network *network, struct network_stats *out);
 void network_reset_stats(struct network *network);
+
+/* Adds a port for clients, with TLS if tls-port is set; 0: none. Call it before the network listens. */
+void network_set_external_port(struct network *network, uint16_t port);

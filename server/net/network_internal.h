@@ -27,7 +27,7 @@ enum {
     WORKERS_AUTO = 8,             /* The highest default. */
     ACCEPTORS_MAX = 3,            /* Workers that accept: a new connection wakes each of them. */
     BIND_MAX = 16,                /* Number of addresses to listen on. */
-    ENDPOINTS_MAX = 3 * BIND_MAX, /* Each address can have a plain, a TLS and a forwarding port. */
+    ENDPOINTS_MAX = 4 * BIND_MAX, /* For each address: plain, TLS, forwarding and external. */
 };
 
 /* An address to listen on. */
@@ -259,6 +259,7 @@ struct network {
     uint64_t forwarding_id_base; /* Added to the ids of that port's clients. */
     const struct forwarding_calls *forwarding;
     uint16_t forwarding_port; /* 0: none. */
+    uint16_t external_port;
     /* Total size of the buffers of clients that have not authenticated. */
     _Atomic size_t unauthenticated_bytes;
     _Atomic uint64_t rejected_count;

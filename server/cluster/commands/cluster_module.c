@@ -7,11 +7,26 @@
 #include "server/cluster/sharing_host.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/module.h"
+#include "server/net/network.h"
 #include "server/pubsub/pubsub.h"
 #include "server/replication/replication.h"
 
+static const char *find_external_port_problem(const struct command_modules *modules) {
+    const struct network_options *network = modules->settings.network;
+    uint64_t port = modules->settings.cluster->external_port;
+    if (port == 0) return NULL;
+    if (!modules->is_cluster) return "needs cluster-enabled yes";
+    return port == network->port || port == network->tls.port ? "must differ from port and tls-port"
+                                                              : NULL;
+}
+
 static bool check(struct command_modules *modules, struct start_error *error) {
     modules->is_cluster = modules->settings.cluster->is_enabled;
+    const char *problem = find_external_port_problem(modules);
+    if (problem != NULL) {
+        snprintf(error->text, sizeof(error->text), "cluster-external-port %s", problem);
+        return false;
+    }
     if (modules->is_cluster && modules->settings.cluster->needs_tls &&
         !modules->settings.network->tls.encrypts_cluster) {
         snprintf(error->text, sizeof(error->text),
@@ -41,6 +56,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     hooks->redirect = cluster_redirect;
     hooks->await_log = answers_await_log;
     hooks->is_arriving = cluster_is_arriving;
+    network_set_external_port(modules->network, (uint16_t)modules->settings.cluster->external_port);
     pubsub_on_publish(modules->pubsub, cluster_publish);
     return true;
 }
@@ -86,7 +102,39 @@ static uint64_t count_replicas(struct command_modules *modules) {
     return 0;
 }
 
+static bool is_needed_spare(const struct bus *bus, uint64_t replicas_per_shard) {
+    struct bus_node_view node;
+    bus_node_view_at(bus, 0, &node);
+    if (node.has_primary || node.slot_count > 0 || node.replica_count > 0) return false;
+    uint64_t wanted = 0;
+    uint64_t present = 0;
+    uint32_t slot_count = 0;
+    for (size_t i = 1; i < bus_node_count(bus); i++) {
+        bus_node_view_at(bus, i, &node);
+        bool answers = node.answered_mono_ms != 0 && (node.flags & BUS_NODE_FAILED) == 0;
+        if (node.slot_count > 0) wanted += 1 + replicas_per_shard;
+        present += answers && (node.slot_count > 0 || node.has_primary);
+        slot_count += node.slot_count;
+    }
+    return present < wanted || slot_count < BUS_SLOT_COUNT;
+}
+
+/* A node that replaces another one starts as an empty primary. If it were ready then, a rolling
+ * restart would go on to the shard's last copy. */
+static uint64_t watch_spare(struct command_modules *modules) {
+    struct cluster *cluster = modules->cluster;
+    if (cluster == NULL || !cluster->is_started) return 0;
+    const struct cluster_options *options = cluster->options;
+    cluster_lock(cluster);
+    atomic_store(&cluster->is_needed_spare,
+                 options->bootstrap_expect > 0 &&
+                     is_needed_spare(cluster->bus, options->bootstrap_replicas));
+    cluster_unlock(cluster);
+    return 0;
+}
+
 static const struct module_task tasks[] = {
+    {.period_ms = 100, .run = watch_spare},
     {.period_ms = 100, .run = count_replicas},
     {.period_ms = 100, .run = cluster_end_grace},
     {.period_ms = 100, .run = cluster_tend_sharing},
@@ -110,6 +158,8 @@ static const char *unready(const struct command_modules *modules) {
         return "this node has yet to get the shared users from the other nodes";
     if (!cluster_is_serving(cluster))
         return "the cluster is down, or this node is not a part of it";
+    if (atomic_load(&cluster->is_needed_spare))
+        return "this new node has yet to join the shard that lacks one";
     return atomic_load(&cluster->awaits_sync) ? "the replica can't take over yet" : NULL;
 }
 

@@ -5,6 +5,7 @@
 
 #include "server/base/mem.h"
 #include "server/cluster/node.h"
+#include "server/cluster/routing/external.h"
 #include "server/resp/reply_lent.h"
 
 static struct bytes id_bytes(const struct node_id *id) {
@@ -19,6 +20,26 @@ static bool is_over_ipv6(const struct session *session) {
 static struct nodes_line_options line_options(const struct session *session) {
     return (struct nodes_line_options){.tls_port = session->is_encrypted,
                                        .is_ipv6 = is_over_ipv6(session)};
+}
+
+static bool is_external(const struct command_context *context) {
+    return external_is_client(context->session->local,
+                              context_modules(context)->cluster->options->external_port);
+}
+
+struct shown_node {
+    struct bus_node_view view;
+    struct external_address external;
+};
+
+/* The node with the addresses that this client can reach. The result may point into `storage`. */
+static const struct bus_node_view *show_node(const struct command_context *context,
+                                             const struct bus_node_view *view,
+                                             struct shown_node *storage) {
+    if (!is_external(context)) return view;
+    storage->view = *view;
+    external_apply(&storage->view, context->session->is_encrypted, &storage->external);
+    return &storage->view;
 }
 
 /* -- shared replies -- */
@@ -37,8 +58,8 @@ static void reply_shared(struct command_context *context, enum topology_reply ki
     struct applied_view *applied = applied_view_lock(cluster);
     // Clients of a removed node ask after a MOVED.
     if (kind == TOPOLOGY_REPLY_SLOTS && cluster->former.node_count > 0) applied = &cluster->former;
-    int form = (context->reply->resp == 3) * 4 + context->session->is_encrypted * 2 +
-               is_over_ipv6(context->session);
+    int form = is_external(context) * 8 + (context->reply->resp == 3) * 4 +
+               context->session->is_encrypted * 2 + is_over_ipv6(context->session);
     struct shared_reply *shared = applied->replies[kind][form];
     if (shared == NULL || shared->endpoint_type != cluster->options->preferred_endpoint) {
         shared_reply_unref(shared);
@@ -73,9 +94,10 @@ void cluster_command_myshardid(struct command_context *context) {
 
 /* -- NODES, REPLICAS -- */
 
-static void write_line(const struct applied_view *applied, size_t index,
-                       const struct nodes_line_options *options, struct buffer *out) {
-    nodes_line_write(&applied->nodes[index].view, options, out);
+static void write_line(const struct command_context *context, const struct applied_view *applied,
+                       size_t index, const struct nodes_line_options *options, struct buffer *out) {
+    struct shown_node shown;
+    nodes_line_write(show_node(context, &applied->nodes[index].view, &shown), options, out);
     if (index == 0) buffer_append_bytes(out, buffer_view(&applied->open_slots));
 }
 
@@ -84,7 +106,7 @@ static void encode_nodes(const struct command_context *context, const struct app
     const struct nodes_line_options options = line_options(context->session);
     struct buffer text = {0};
     for (size_t i = 0; i < applied->node_count; i++) {
-        write_line(applied, i, &options, &text);
+        write_line(context, applied, i, &options, &text);
         buffer_append_u8(&text, '\n');
     }
     reply_verbatim(reply, buffer_view(&text));
@@ -132,7 +154,7 @@ static void reply_replicas(struct command_context *context, const struct applied
         const struct bus_node_view *view = &nodes[i].view;
         if (!view->has_primary || !node_id_equal(&view->primary_id, &primary->id)) continue;
         struct buffer line = {0};
-        write_line(applied, nodes[i].index, &options, &line);
+        write_line(context, applied, nodes[i].index, &options, &line);
         reply_bulk(context->reply, buffer_view(&line));
         buffer_deinit(&line);
         count++;
@@ -180,6 +202,8 @@ static void add_serving(const struct command_context *context, struct ranked_nod
     const struct cluster_options *options = context_modules(context)->cluster->options;
     struct reply_writer *reply =
         &(struct reply_writer){.out = &owner->serving, .resp = context->reply->resp};
+    struct shown_node shown;
+    view = show_node(context, view, &shown);
     owner->serving_count++;
     bool has_hostname = view->hostname[0] != '\0';
     int type = options->preferred_endpoint;
@@ -276,7 +300,8 @@ void cluster_command_slots(struct command_context *context) {
 
 static void reply_shard_node(const struct command_context *context, struct reply_writer *reply,
                              const struct applied_node *node, const struct bus_log_view *log) {
-    const struct bus_node_view *view = &node->view;
+    struct shown_node shown;
+    const struct bus_node_view *view = show_node(context, &node->view, &shown);
     struct cluster *cluster = context_modules(context)->cluster;
     bool is_replica = view->has_primary;
     bool has_hostname = view->hostname[0] != '\0';

@@ -33,7 +33,8 @@ static void drop_replies(struct applied_view *view, unsigned outdated) {
 static bool keep_texts(struct applied_node *node) {
     struct bus_node_view *view = &node->view;
     const char **texts[] = {&view->ip,       &view->client_ipv4,    &view->client_ipv6,
-                            &view->hostname, &view->human_nodename, &view->zone};
+                            &view->hostname, &view->human_nodename, &view->zone,
+                            &view->external};
     size_t starts[ARRAY_COUNT(texts) + 1] = {0};
     bool is_same = node->texts != NULL;
     for (size_t i = 0; i < ARRAY_COUNT(texts); i++) {

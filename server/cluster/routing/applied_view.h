@@ -28,7 +28,7 @@ enum topology_reply {
     TOPOLOGY_REPLY_SHARDS,
     TOPOLOGY_REPLY_COUNT
 };
-enum { REPLY_FORM_COUNT = 8 }; /* By protocol, encryption and address family. */
+enum { REPLY_FORM_COUNT = 16 }; /* By port, protocol, encryption and address family. */
 
 /* An encoded reply. Clients hold a reference until it is sent. */
 struct shared_reply {

@@ -65,6 +65,7 @@ static void refresh_nodes(struct cluster *cluster) {
         copy_text(node->client_ipv4, sizeof(node->client_ipv4), view.client_ipv4);
         copy_text(node->client_ipv6, sizeof(node->client_ipv6), view.client_ipv6);
         copy_text(node->hostname, sizeof(node->hostname), view.hostname);
+        copy_text(node->external, sizeof(node->external), view.external);
     }
 }
 

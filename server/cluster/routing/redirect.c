@@ -10,6 +10,7 @@
 #include "server/base/number.h"
 #include "server/cluster/node.h"
 #include "server/cluster/routing/cluster_cursor.h"
+#include "server/cluster/routing/external.h"
 #include "server/cluster/routing/owners.h"
 #include "server/command/entry.h"
 #include "server/dispatch/session/transaction.h"
@@ -53,6 +54,12 @@ bool route_send_to(const struct cluster *cluster, struct command_context *contex
     // Another node has this node's address, so its own address is unknown.
     if (UNLIKELY(node->ip[0] == '\0' && node->tcp_port == 0 && node->tls_port == 0))
         return route_refuse(context, "CLUSTERDOWN Hash slot not served");
+    struct external_address external;
+    if (external_is_client(context->session->local, cluster->options->external_port) &&
+        external_parse(node->external, &external)) {
+        reply_error_format(context->reply, "%s %u %s:%u", word, slot, external.host, external.port);
+        return true;
+    }
     reply_error_format(context->reply, "%s %u %s:%u", word, slot,
                        route_endpoint(cluster, node, context->session),
                        port_for(context->session, node->tcp_port, node->tls_port));

@@ -340,6 +340,10 @@ static uint32_t add_endpoints(const struct words *addresses, uint64_t port, bool
     return (uint32_t)addresses->count;
 }
 
+void network_set_external_port(struct network *network, uint16_t port) {
+    network->external_port = port;
+}
+
 /* What the options say. */
 static uint32_t wanted_endpoints(const struct network *network, struct endpoint *out) {
     const struct network_options *options = network->options;
@@ -348,6 +352,7 @@ static uint32_t wanted_endpoints(const struct network *network, struct endpoint 
     if (words_split(&words, bytes_of_text(options->bind), BIND_MAX) == STATUS_OK) {
         count = add_endpoints(&words, options->port, false, out);
         count += add_endpoints(&words, options->tls.port, true, out + count);
+        count += add_endpoints(&words, network->external_port, options->tls.port != 0, out + count);
         uint32_t first = count;
         count +=
             add_endpoints(&words, network->forwarding_port, options->tls.port != 0, out + count);

@@ -46,6 +46,8 @@ def test_a_last_copy_is_not_restarted_but_repairs_pass(lab):
     assert 'last copy' in prepare(lab, [replica, primary], {}, '--cluster-revision', 'second', status=1)
     prepare(lab, [replica, primary], {}, '--cluster-force')
     prepare(lab, [replica, primary], {}, '--cluster-revision', 'first')
+    primary.call('CONFIG', 'SET', 'cluster-announce-deployment', 'third')
+    prepare(lab, [replica, primary], {}, '--cluster-revision', 'third')
     prepare(lab, [replica, primary], {'aof-load-corrupt-tail-max-size': 100})
     prepare(lab, [replica, primary], {}, '--cluster-runtime', 'second')
     assert 'could not synchronise' in prepare(lab, [primary, replica], {'user': 'default on nopass +@all -psync'}, status=1)

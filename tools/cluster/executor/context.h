@@ -58,7 +58,7 @@ struct cluster_options {
     /* A change of the deployment: prepare, set-access. */
     const char *config_path; /* The nodes' new configuration. */
     const char *former_path; /* Their earlier ones. */
-    const char *revision;    /* In the `pidfile` of nodes that have the change already. */
+    const char *revision;    /* Announced by nodes that have the change already. */
     const char *placement;   /* Likewise, for the part that decides where a node may run. */
     const char
         *runtime; /* Likewise, for where its program comes from and with which rights it runs. */

@@ -74,13 +74,19 @@ static struct bytes option_of(const struct rollout_node *at, const char *name) {
     return info_find(at->options, name, &value) ? value : BYTES_LITERAL("");
 }
 
-static bool has_in_pidfile(const struct rollout_node *at, const char *text) {
-    struct bytes path = option_of(at, "pidfile");
-    return text != NULL && memmem(path.data, path.len, text, strlen(text)) != NULL;
+/* Release 0.3.0 lacks the option, and has the text in the name of its pid file. */
+static struct bytes deployment_of(const struct rollout_node *at) {
+    struct bytes text = option_of(at, "cluster-announce-deployment");
+    return text.len > 0 ? text : option_of(at, "pidfile");
+}
+
+static bool announces(const struct rollout_node *at, const char *text) {
+    struct bytes all = deployment_of(at);
+    return text != NULL && memmem(all.data, all.len, text, strlen(text)) != NULL;
 }
 
 static bool is_restarted(const struct rollout *rollout, const struct rollout_node *at) {
-    return at->position != ROLLOUT_LEAVES && !has_in_pidfile(at, rollout->revision);
+    return at->position != ROLLOUT_LEAVES && !announces(at, rollout->revision);
 }
 
 /* ---- options ---- */
@@ -194,7 +200,9 @@ static bool check_limit(const struct rollout *rollout, struct report *report) {
         uint64_t before = room_bytes(info_number(at->info, "container_memory_limit"),
                                      evicts ? 0 : info_number(at->info, "maxmemory"));
         // The same limit may differ a little by the rounding of pages and percentages.
-        if (!is_restarted(rollout, at) || data_bytes(at) <= room || room >= before - before / 1000)
+        // A node that does not restart may get its new maxmemory by CONFIG SET.
+        if (at->position == ROLLOUT_LEAVES || data_bytes(at) <= room ||
+            room >= before - before / 1000)
             continue;
         report_error(report,
                      "[ERR] %s:%d holds %.1f MB, and the new memory limit leaves room for %.1f MB. "
@@ -255,9 +263,9 @@ static const struct rollout_node *find_missing_copy(const struct rollout *rollou
     return rollout->replica_count > 0 ? missing : NULL;
 }
 
-/* A node without a pid file does not tell what it has. */
+/* A node that announces no deployment does not tell what it has. */
 static bool changes_part(const struct rollout_node *at, const char *text) {
-    return text != NULL && option_of(at, "pidfile").len > 0 && !has_in_pidfile(at, text);
+    return text != NULL && deployment_of(at).len > 0 && !announces(at, text);
 }
 
 /* What the change has that fits the symptom of the missing copy, or NULL. That node can't be asked

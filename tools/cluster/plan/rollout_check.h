@@ -26,7 +26,8 @@ struct rollout {
     size_t count;
     struct bytes options; /* The new ones, in the same form. */
     bool denies_sharing;  /* The new file says `cluster-shared-state no`, and not just nothing. */
-    /* Texts that a node has in its `pidfile` once it has the change, or that part. Each may be NULL. */
+    /* Texts that a node has in cluster-announce-deployment once it has the change, or that part.
+     * Each may be NULL. */
     const char *revision;
     const char *placement;    /* Where a node may run. */
     const char *runtime;      /* Where its program comes from, and with which rights it runs. */

@@ -174,6 +174,22 @@ static bool plan_part(struct shared_restore *restore, enum backup_part_kind kind
     return is_fine;
 }
 
+/* True when --cluster-keep-users leaves no user to restore, so that no shared state is needed. */
+static bool keeps_all_users(struct executor *executor, struct bytes saved) {
+    const enum backup_part_kind kind = BACKUP_PART_USERS;
+    struct buffer present = {0};
+    struct buffer ignored = {0};
+    struct bytes line;
+    bool keeps =
+        executor->context->options.keeps_users && !executor_requires_shared(executor) &&
+        executor_read_shared_part(&executor->members[0], kind, &present, &ignored) == STATUS_OK;
+    while (keeps && take_until(&saved, '\n', &line))
+        keeps = find_line(kind, buffer_view(&present), name_of(kind, line)).len > 0;
+    buffer_deinit(&present);
+    buffer_deinit(&ignored);
+    return keeps;
+}
+
 bool shared_restore_plan(struct shared_restore *restore, struct executor *executor,
                          const struct backup_set *set) {
     const char *obstacle = NULL;
@@ -188,6 +204,9 @@ bool shared_restore_plan(struct shared_restore *restore, struct executor *execut
         if (set->parts[kind].len == 0) continue;
         if (!has_asked) obstacle = find_member(restore);
         has_asked = true;
+        if (obstacle != NULL && kind == BACKUP_PART_USERS &&
+            keeps_all_users(executor, buffer_view(&set->parts[kind])))
+            continue;
         is_fine &= obstacle != NULL ? leave_out(executor, kind, bytes_of_text(obstacle))
                                     : plan_part(restore, kind, buffer_view(&set->parts[kind]));
     }
