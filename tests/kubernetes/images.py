@@ -8,7 +8,7 @@ import subprocess
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 FOLDER = ROOT / 'build-kubernetes'
 PREVIOUS = FOLDER / 'previous'
-SOURCES = [path for path in ('/etc/apt/sources.list.d/debian.sources', '/etc/apt/sources.list') if pathlib.Path(path).exists()]
+RELEASES = {'12': 'bookworm', '13': 'trixie'}
 PROGRAMS = ('dunlin-server', 'dunlin-cli', 'dunlin-benchmark', 'dunlin-check-aof', 'dunlin-check-rdb')
 
 
@@ -55,18 +55,18 @@ def export(name):
     return archive
 
 
-def base(*purposes):
-    """A Debian that has the packages of these purposes, so that the Containerfile finds nothing to download."""
-    rows = [line.split() for line in (ROOT / 'scripts' / 'packages').read_text().splitlines() if line.strip()]
+def debian_root(tree, *purposes):
+    """The Debian that the tree's Containerfile names, with the packages of these purposes. Only its first use needs a network."""
+    release = RELEASES[re.search(r'BASE=debian:(\d+)', (tree / 'scripts' / 'container' / 'Containerfile').read_text())[1]]
+    rows = [line.split() for line in (tree / 'scripts' / 'packages').read_text().splitlines() if line.strip()]
     packages = ','.join(sorted({row[1] for row in rows if row[0] in purposes}))
-    root = FOLDER / ('root-%s.tar' % hashlib.sha256(packages.encode()).hexdigest()[:12])
+    root = FOLDER / ('%s-%s.tar' % (release, hashlib.sha256(packages.encode()).hexdigest()[:12]))
     if not root.exists():
         FOLDER.mkdir(exist_ok=True)
         run('mmdebstrap', '--quiet', '--mode=root', '--variant=apt', '--include=passwd,' + packages,
-            '--dpkgopt=path-exclude=/usr/share/doc/*', '--dpkgopt=path-exclude=/usr/share/locale/*', 'bookworm',
-            FOLDER / 'new.tar', *SOURCES[:1])
+            '--dpkgopt=path-exclude=/usr/share/doc/*', '--dpkgopt=path-exclude=/usr/share/locale/*', release, FOLDER / 'new.tar')
         (FOLDER / 'new.tar').rename(root)
-    return build_from_files('localhost/base:1', 'ADD %s /\n' % root.name, [root])
+    return root
 
 
 def pause():
@@ -90,12 +90,20 @@ def previous(folder):
 def dunlin(tag, folder=None, tree=ROOT):
     """The project's image: of the programs under `folder`, or compiled from the tree."""
     text = (tree / 'scripts' / 'container' / 'Containerfile').read_text()
-    debian = base('image') if folder else base('image', 'image-build', 'build')
+    root = debian_root(tree, 'image') if folder else debian_root(tree, 'image', 'image-build', 'build')
+    files = [find_program(folder, name) for name in PROGRAMS] if folder else []
+    inputs = [*files, *sorted((tree / 'scripts' / 'container').iterdir()), tree / 'scripts' / 'setup']
+    archive = FOLDER / ('dunlin-%s-%s.tar' % (tag, hashlib.sha256(
+        root.name.encode() + b''.join(path.read_bytes() for path in inputs)).hexdigest()[:12]))
+    if folder and archive.exists():
+        return archive
+    for older in FOLDER.glob('dunlin-%s-*.tar' % tag):
+        older.unlink()
+    debian = build_from_files('localhost/base:1', 'ADD %s /\n' % root.name, [root])
     if folder:
-        files = [find_program(folder, name) for name in PROGRAMS]
         programs = build_from_files('localhost/programs:1', 'COPY dunlin-* /usr/bin/\n', files)
         text = text[:text.index('\nFROM ')] + '\nFROM %s AS build' % programs + text[text.rindex('\nFROM '):]
     (FOLDER / 'Containerfile').write_text(text)
-    archive = export(build('localhost/dunlin:' + tag, FOLDER / 'Containerfile', tree, '--build-arg', 'BASE=' + debian))
+    export(build('localhost/dunlin:' + tag, FOLDER / 'Containerfile', tree, '--build-arg', 'BASE=' + debian)).rename(archive)
     shutil.rmtree(FOLDER / 'storage')
     return archive
