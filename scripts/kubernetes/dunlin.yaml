@@ -11,8 +11,8 @@ kind: NetworkPolicy
 metadata:
   name: dunlin
   labels:
+    app.kubernetes.io/instance: dunlin
     app.kubernetes.io/name: dunlin
-    app.kubernetes.io/instance: "dunlin"
 spec:
   podSelector:
     matchLabels: {app: dunlin}
@@ -35,20 +35,66 @@ spec:
               kubernetes.io/metadata.name: monitoring
 
 ---
-# Source: dunlin/templates/statefulset.yaml
+# Source: dunlin/templates/budgets.yaml
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: dunlin-shard-0
+  labels:
+    app.kubernetes.io/instance: dunlin
+    app.kubernetes.io/name: dunlin
+spec:
+  # Not maxUnavailable, which Kubernetes would subtract from the size of the whole StatefulSet.
+  minAvailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {app: dunlin, dunlin/shard: "0"}
+---
+# Source: dunlin/templates/budgets.yaml
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: dunlin-shard-1
+  labels:
+    app.kubernetes.io/instance: dunlin
+    app.kubernetes.io/name: dunlin
+spec:
+  # Not maxUnavailable, which Kubernetes would subtract from the size of the whole StatefulSet.
+  minAvailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {app: dunlin, dunlin/shard: "1"}
+---
+# Source: dunlin/templates/budgets.yaml
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: dunlin-shard-2
+  labels:
+    app.kubernetes.io/instance: dunlin
+    app.kubernetes.io/name: dunlin
+spec:
+  # Not maxUnavailable, which Kubernetes would subtract from the size of the whole StatefulSet.
+  minAvailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {app: dunlin, dunlin/shard: "2"}
+---
+# Source: dunlin/templates/budgets.yaml
+# For pods whose shard is not known. One may go if that holds for all of them, and otherwise none.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: dunlin
   labels:
+    app.kubernetes.io/instance: dunlin
     app.kubernetes.io/name: dunlin
-    app.kubernetes.io/instance: "dunlin"
 spec:
-  # A primary and its replica must not go together.
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {app: dunlin}
+    matchExpressions: [{key: dunlin/shard, operator: NotIn, values: ["0","1","2"]}]
 
 ---
 # Source: dunlin/templates/rbac.yaml
@@ -57,8 +103,18 @@ kind: ServiceAccount
 metadata:
   name: dunlin
   labels:
+    app.kubernetes.io/instance: dunlin
     app.kubernetes.io/name: dunlin
-    app.kubernetes.io/instance: "dunlin"
+automountServiceAccountToken: false
+---
+# Source: dunlin/templates/rbac.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: dunlin-spread
+  labels:
+    app.kubernetes.io/instance: dunlin
+    app.kubernetes.io/name: dunlin
 automountServiceAccountToken: false
 ---
 # Source: dunlin/templates/configmap.yaml
@@ -67,8 +123,8 @@ kind: ConfigMap
 metadata:
   name: dunlin
   labels:
+    app.kubernetes.io/instance: dunlin
     app.kubernetes.io/name: dunlin
-    app.kubernetes.io/instance: "dunlin"
 data:
   dunlin.conf: |
     dir /data
@@ -124,6 +180,58 @@ data:
         secret=$(printf 'cluster-secret %s' "$password" | sha256sum | cut -d ' ' -f 1)
     fi
     printf 'cluster-secret %s\n' "$secret"
+  api: |
+    # shellcheck shell=sh
+    # Functions for the Kubernetes API. They fail in a container without a token.
+    ACCOUNT=/var/run/secrets/api
+
+    # Takes a path below the namespace, such as pods/NAME, and options of curl. Prints the reply on one line.
+    api() (
+        [ -f $ACCOUNT/token ] || exit
+        case $KUBERNETES_SERVICE_HOST in *:*) host="[$KUBERNETES_SERVICE_HOST]" ;; *) host=$KUBERNETES_SERVICE_HOST ;; esac
+        case $1 in statefulsets*) group=apis/apps ;; endpointslices*) group=apis/discovery.k8s.io ;; *) group=api ;; esac
+        url="https://$host:$KUBERNETES_SERVICE_PORT/$group/v1/namespaces/$POD_NAMESPACE/$1"
+        shift
+        # The API server indents its replies to the user agent curl.
+        echo "Authorization: Bearer $(cat $ACCOUNT/token)" |
+            curl -fsSg -m 10 --connect-timeout 3 -A dunlin --noproxy '*' --cacert $ACCOUNT/ca.crt -H @- "$url" "$@"
+    )
+
+    # Takes a path and a merge patch.
+    api_patch() {
+        api "$1" -X PATCH -H 'Content-Type: application/merge-patch+json' -d "$2" >/dev/null
+    }
+
+    # Takes a reply and a name. Prints the first text or number of that name, or nothing.
+    field() {
+        printf %s "$1" | grep -o "\"$2\":\"\{0,1\}[^\",{}]*" | sed -n '1s/^[^:]*:"\{0,1\}//p'
+    }
+
+    # Pods can't read their node's labels, but the EndpointSlices of the service have the zone of each pod's node.
+    # Writes the file `zone`. The status is 2 while the slices lack this pod.
+    find_zone() {
+        [ "${ZONE_LOOKUP:-}" = true ] && [ -f $ACCOUNT/token ] && [ ! -f zone ] || return 0
+        slices=$(api "endpointslices?labelSelector=kubernetes.io/service-name=$SERVICE") || return 1
+        endpoint=$(printf %s "$slices" | tr '[' '\n' | grep -F -m 1 "\"nodeName\":\"$NODE_NAME\"") || return 2
+        field "$endpoint" zone >./zone
+    }
+
+    # Writes the file `external`: the address of this pod's own service. A load balancer may get it late, or get another.
+    find_external() {
+        [ -n "${EXTERNAL_TYPE:-}" ] || return 0
+        host=${EXTERNAL_DOMAIN:+$POD_NAME.$EXTERNAL_DOMAIN}
+        port=6379
+        if [ "$EXTERNAL_TYPE" = NodePort ]; then
+            host=${host:-$HOST_IP}
+            port=$((FIRST_NODE_PORT + ${POD_NAME##*-}))
+            [ "$FIRST_NODE_PORT" != 0 ] || port=$(field "$(api "services/$POD_NAME-external")" nodePort)
+        elif [ -z "$host" ]; then
+            ingress=$(api "services/$POD_NAME-external" | grep -o '"ingress":\[{[^}]*') || return
+            host=$(field "$ingress" hostname)
+            host=${host:-$(field "$ingress" ip)}
+        fi
+        [ -n "$host" ] && [ -n "$port" ] && echo "$host:$port" >external
+    }
   cli: |
     #!/bin/sh
     # dunlin-cli with the release's password and certificates.
@@ -136,59 +244,37 @@ data:
     exec dunlin-cli "$@"
   configure: |
     #!/bin/sh
-    # Writes the pod's dunlin.conf into memory: the Secret's lines, what only the pod knows, then the chart's and the user's lines.
+    # Writes the pod's dunlin.conf into memory: the Secret's lines, then the options.
     set -eu
+    # shellcheck source=/dev/null
+    . /etc/dunlin/api
 
-    # Pods can't read their node's labels, but the EndpointSlices of the service have the zone of each pod's node.
-    find_zone() {
-        account=/var/run/secrets/zone
-        [ -f $account/token ] || return 0
-        case $KUBERNETES_SERVICE_HOST in *:*) host="[$KUBERNETES_SERVICE_HOST]" ;; *) host=$KUBERNETES_SERVICE_HOST ;; esac
-        url="https://$host:$KUBERNETES_SERVICE_PORT/apis/discovery.k8s.io/v1/namespaces/$POD_NAMESPACE/endpointslices"
-        failures=0
-        for _ in $(seq 30); do
-            slices=$(echo "Authorization: Bearer $(cat $account/token)" | curl -fsSg -m 3 --noproxy '*' --cacert $account/ca.crt -H @- \
-                "$url?pretty=false&labelSelector=kubernetes.io/service-name=$SERVICE") || failures=$((failures + 1))
-            endpoint=$(printf %s "$slices" | tr '[' '\n' | grep -F -m 1 "\"nodeName\":\"$NODE_NAME\"") && {
-                printf '%s\n' "$endpoint" | sed -n 's/.*"zone":"\([^"]*\)".*/\1/p'
-                return
-            }
-            [ $failures -lt 3 ] || break
-            sleep 1
-        done
-        echo "The zone is not known, so this pod is paired by its machine only." >&2
-    }
-
-    zone=$(find_zone)
     sh /etc/dunlin/rejoin
     umask 077
     cd /run/dunlin/
+    # Behind a service mesh the API may be out of reach until the proxy runs. The container `access` asks again.
+    for _ in $(seq 30); do
+        if find_zone || [ $? != 2 ]; then break; fi
+        sleep 1
+    done
+    find_external || echo "The external address is not known yet." >&2
+
+    dunlin-server --print-config >defaults.conf
+    cat /etc/dunlin/shape.conf >shape.conf
     sh /etc/dunlin/access >access.conf
-    {
-        echo "cluster-announce-hostname $POD_NAME.$SERVICE.$POD_NAMESPACE.svc.$CLUSTER_DOMAIN"
-        echo "cluster-announce-human-nodename $POD_NAME"
-        [ -z "$zone" ] || echo "availability-zone $zone"
-        if dunlin-server --print-config | grep -q cluster-announce-machine; then
-            echo "cluster-announce-machine $NODE_NAME"
-            echo "maxmemory $MAXMEMORY_PERCENT%"
-        else
-            # Version 0.1.0, which a rollback may bring back, knows none of these.
-            sed -i '/^cluster-secret /d' access.conf
-            echo "maxmemory $((MEMORY_LIMIT * MAXMEMORY_PERCENT / 100))"
-        fi
-        cat /etc/dunlin/shape.conf
-        if dunlin-server --print-config | grep -q confirm-writes; then
-            cat /etc/dunlin/dunlin.conf
-        else
-            echo "This version has no confirm-writes: its replication is asynchronous." >&2
-            sed '/^confirm-writes /d' /etc/dunlin/dunlin.conf
-        fi
-    } >pod.conf
+    # Version 0.1.0, which a rollback may bring back, has no cluster secret.
+    grep -q cluster-announce-machine defaults.conf || sed -i '/^cluster-secret /d' access.conf
+    sh /etc/dunlin/options >pod.conf
+    cp pod.conf applied.conf
     cat access.conf pod.conf >dunlin.conf
   follow: |
     #!/bin/sh
     # Runs beside each server. At its start, and when the Secret or the users change, it applies them to all running nodes.
+    # It also gives its own server changed options, and labels its pod with its shard for the disruption budgets.
+    # shellcheck source=/dev/null
     set -eu
+    . /etc/dunlin/api
+    . /etc/dunlin/members
     trap 'exit 0' TERM
     umask 077
     cd /run/dunlin
@@ -206,15 +292,18 @@ data:
             former.conf >$kept.new && sync $kept.new && mv $kept.new $kept
     }
 
-    # Also writes dunlin.conf, for a restart of the server's container.
+    # For a restart of the server's container.
+    write_config() {
+        cat access.conf pod.conf >dunlin.new && mv dunlin.new dunlin.conf
+    }
+
     read_wanted() {
         sh /etc/dunlin/access >access.new || return
         cat access.new /etc/dunlin/dunlin.conf >wanted.conf
         cat former.conf access.conf wanted.conf | awk '!seen[$0]++' >former.new
         mv former.new former.conf
         keep_former
-        if cmp -s access.new access.conf; then return; fi
-        cat access.new pod.conf >dunlin.new && mv dunlin.new dunlin.conf && mv access.new access.conf
+        mv access.new access.conf && write_config
     }
 
     # The service's name may lack this pod for some seconds.
@@ -223,24 +312,70 @@ data:
             --cluster-config wanted.conf --cluster-former-config former.conf
     }
 
+    # Options of another revision may not suit this server, and its pod is about to be replaced.
+    read_options() {
+        chart=/etc/dunlin/${version##*[[:space:]]}
+        [ "$(cat "$chart/revision" 2>/dev/null)" = "$REVISION" ] || return 0
+        sh /etc/dunlin/options "$chart" >pod.new || return
+        cmp -s pod.new pod.conf || { dunlin-server --print-config pod.new >/dev/null && mv pod.new pod.conf && write_config; }
+    }
+
+    # The options come last, since they tell the Job `reshape` that this pod is done. A node that is down does not hold them up.
+    follow() {
+        read_options || return
+        status=0
+        result=$({ read_wanted || { echo "[ERR] The users stay as they are."; false; } && apply; } 2>&1) || status=1
+        echo "$result"
+        case $result in *'[ERR]'*) grep -qi '^ *aclfile ' pod.conf || return ;; esac
+        cmp -s pod.conf applied.conf || sh /etc/dunlin/reconfigure || return
+        return $status
+    }
+
+    # Shards are numbered in the order of their slots. A pod drops an outdated number at once and takes the new one two rounds later,
+    # so that no budget counts pods of two shards.
+    label_pod() {
+        # shellcheck disable=SC3013 # Debian's shell has -nt. The server writes nodes.conf at each change of the cluster.
+        if [ "${label:-null}" != null ] && [ "$label" = "$seen_number" ] && [ asked -nt /data/nodes.conf ] && [ $((round % 10)) != 0 ]; then
+            return
+        fi
+        : >asked
+        number=$(members | awk '$3 == "primary" { slots[$4] } $5 == "myself" && $4 != "-" { own = $4 }
+            END { for (slot in slots) rank += slot + 0 < own + 0; print own == "" ? "null" : "\"" rank + 0 "\"" }')
+        [ "$number" = "$seen_number" ] || seen_number=$number seen_round=$round
+        [ $((round - seen_round)) -ge 2 ] || number=null
+        [ "$number" != "$label" ] || return 0
+        api_patch "pods/$POD_NAME" "{\"metadata\": {\"labels\": {\"dunlin/shard\": $number}}}" && label=$number
+    }
+
+    # An ordinary failover ends within these rounds.
+    watch_cache() {
+        [ "$(timeout 20 /etc/dunlin/cli CLUSTER INFO 2>&1 | grep -c 'cluster_state:ok\|cluster_slots_ok:16384')" != 2 ] || whole_round=$round
+        [ $((round - whole_round)) -ge 3 ] || return 0
+        whole_round=$round
+        timeout 600 sh /etc/dunlin/refill &
+        wait $!
+    }
+
     if ! dunlin-cli --cluster help | grep -q set-access; then
         echo "This image can't apply a changed Secret. Upgrade it before you change a password."
         while :; do pause 3600; done
     fi
 
     [ -f former.conf ] || cat $kept >former.conf 2>/dev/null || true
-    applied=
-    told=
-    is_shared=
+    applied='' told='' is_shared='' label='' seen_number='' round=0 whole_round=0
     if grep -qi '^ *cluster-shared-state.*yes' pod.conf; then is_shared=yes; fi
     while :; do
         if [ -z "$is_shared" ] && [ -f /data/nodes.conf.shared ]; then
             is_shared=yes
             keep_former || true
         fi
-        version=$(readlink /var/run/secrets/auth/..data /etc/dunlin/..data)
+        round=$((round + 1))
+        find_zone || true
+        if [ ! -f external ] || [ $((round % 10)) = 0 ]; then find_external || true; fi
+        version=$(for file in zone external; do [ ! -s $file ] || { read -r line <$file; echo "$line"; }; done
+            exec readlink /var/run/secrets/auth/..data /etc/dunlin/..data)
         if [ "$version" != "$applied" ]; then
-            if output=$({ read_wanted && apply; } 2>&1); then
+            if output=$(follow 2>&1); then
                 applied=$version
                 cp wanted.conf former.conf
                 keep_former || true
@@ -248,12 +383,16 @@ data:
             [ "$output" = "$told" ] && [ "$version" != "$applied" ] || printf '%s %s\n' "$(date -u +%FT%TZ)" "$output"
             told=$output
         fi
+        [ "$LABELS_POD" != true ] || label_pod || true
+        [ "$IS_CACHE" != true ] || watch_cache || true
         pause 3
     done
   job: |
     # shellcheck shell=sh
     # Functions for the scripts of all Jobs.
     trap 'exit 143' TERM # Process 1 would ignore it.
+    # shellcheck source=/dev/null
+    . /etc/dunlin/members
 
     fail() {
         echo "$@" >&2
@@ -290,6 +429,210 @@ data:
         done
         echo "Pods refuse the Secret's password. Put the one that they have into its key previous-password." >&2
     }
+  leave: |
+    #!/bin/sh
+    # Runs before a pod stops, and its server waits for it. If the StatefulSet has shrunk without the Job `prepare`, the pods that go
+    # hand their slots over now. If they can't, the StatefulSet gets its size back (adr/0168).
+    # shellcheck source=/dev/null
+    set -eu
+    . /etc/dunlin/job
+    . /etc/dunlin/api
+    start=$(date +%s)
+    first=$SERVICE-0.$SERVICE
+
+    # Takes a percentage of the grace period.
+    seconds_until() {
+        echo $((start + GRACE_SECONDS * $1 / 100 - $(date +%s)))
+    }
+
+    # Sets $count. A size of 0 stops the whole cluster, and leaves no pod to take slots.
+    is_removed() {
+        stateful_set=$(api "statefulsets/$SERVICE" --retry 2) || return
+        count=$(field "$stateful_set" replicas)
+        [ "$count" -gt 0 ] && [ "${POD_NAME##*-}" -ge "$count" ]
+    }
+
+    is_member() {
+        members | grep -q ' primary '
+    }
+
+    { is_removed && is_member; } || exit 0
+    size=$(($(members | sed -n 's/^[^ ]*-\([0-9]\{1,\}\) .*/\1/p' | sort -n | tail -n 1) + 1))
+    REPLICAS=$(field "$stateful_set" dunlin/replicas-per-shard)
+    SHARDS=$((count / (REPLICAS + 1)))
+    echo "The StatefulSet has shrunk to $count pods, and this one is still a member."
+    while [ $((count % (REPLICAS + 1))) = 0 ] && left=$(seconds_until 65) && [ "$left" -gt 0 ] && is_member && is_removed; do
+        # The last pod works for all. Status 143 means that a Job has taken over.
+        if members | grep -v ' down$' | tail -n 1 | grep -q ' myself$' && ! is_reshaping -h "$first"; then
+            # shellcheck disable=SC2046 # One argument for each pod.
+            timeout -k 5 "$left" /etc/dunlin/cli --cluster reshape $(pods) --cluster-masters "$SHARDS" --cluster-replicas "$REPLICAS" \
+                --cluster-wait 30 || [ $? = 143 ] || break
+        fi
+        sleep 2
+    done
+    is_member || exit 0
+
+    echo "The pods that go were not emptied, so the StatefulSet gets its $size pods back."
+    if is_removed; then
+        api_patch "statefulsets/$SERVICE/scale" "{\"spec\": {\"replicas\": $size}}"
+        # A run that went on would forget the pods while they restart. This name counts as a newer run, which ends it.
+        timeout 3 /etc/dunlin/cli -h "$first" SUBSCRIBE __dunlin__:reshape:9 >/dev/null || true
+    fi
+    while is_reshaping -h "$first" && [ "$(seconds_until 75)" -gt 0 ]; do sleep 1; done
+    # Replicas restart first. A primary serves until one of them can take over.
+    shard=$(members | awk '$5 == "myself" && $3 == "primary" { print $4 }')
+    replicas=$(members | awk -v shard="$shard" '$3 == "replica" && $4 == shard { print $1 }')
+    while [ -n "$replicas" ] && [ "$(seconds_until 90)" -gt 0 ]; do
+        # The Role no longer names the pods that were to go, but the service's endpoints tell of them.
+        ready=$(api "endpointslices?labelSelector=kubernetes.io/service-name=$SERVICE" | tr '[' '\n' | grep '"serving":true,"terminating":false') || true
+        for pod in $replicas; do
+            case $ready in *"\"$pod\""*) exit 0 ;; esac
+        done
+        sleep 1
+    done
+  members: |
+    # shellcheck shell=sh
+    # Functions that ask the cluster about its members.
+
+    # Takes options of dunlin-cli. Prints a line for each member: POD ID ROLE SHARD STATE.
+    # ROLE is primary, replica or spare. SHARD is the lowest slot of its shard, or -. STATE is myself, up or down.
+    members() {
+        timeout 20 /etc/dunlin/cli -t 3 "$@" CLUSTER NODES 2>/dev/null | awk 'length($1) == 40 && $3 !~ /handshake/ {
+            pod = $2; if (!sub(/^[^,]*,/, "", pod)) pod = "-"; sub(/\..*/, "", pod)
+            pods[$1] = pod; primaries[$1] = $4 == "-" ? $1 : $4
+            states[$1] = $3 ~ /myself/ ? "myself" : $3 ~ /fail/ ? "down" : "up"
+            if ($9 ~ /^[0-9]/) slots[$1] = $9 + 0
+        } END { for (id in pods) {
+            primary = primaries[id]; serves = primary in slots
+            print pods[id], id, primary != id ? "replica" : serves ? "primary" : "spare", serves ? slots[primary] : "-", states[id]
+        } }' | sort -V
+    }
+
+    # Takes a pod and an option. Prints nothing if the pod does not answer.
+    option_of() {
+        timeout 10 /etc/dunlin/cli -t 3 -h "$1.$SERVICE" CONFIG GET "$2" 2>/dev/null | sed -n 2p
+    }
+
+    # Takes options of dunlin-cli. True while `prepare` or `reshape` runs.
+    is_reshaping() {
+        timeout 20 /etc/dunlin/cli -t 3 "$@" PUBSUB CHANNELS '__dunlin__:reshape:*:*' 2>/dev/null | grep -q reshape:
+    }
+
+    # Prints a line for each machine whose loss would stop the cluster.
+    single_points() {
+        /etc/dunlin/cli --cluster check "$SERVICE:6379" 2>&1 | grep -o 'The loss of machine .*'
+    }
+  options: |
+    #!/bin/sh
+    # Prints the options of this pod: what only the pod knows, then the chart's and the user's lines. Runs in /run/dunlin.
+    set -eu
+    chart=${1:-/etc/dunlin}
+    percent=$(cat "$chart/maxmemory-percent")
+
+    # The image may be that of an earlier release.
+    server_has() {
+        grep -q "^#\{0,1\}$1 " defaults.conf
+    }
+
+    echo "cluster-announce-hostname $POD_NAME.$SERVICE.$POD_NAMESPACE.svc.$CLUSTER_DOMAIN"
+    echo "cluster-announce-human-nodename $POD_NAME"
+    # Behind a service mesh, a connection's source is the proxy.
+    [ -z "${POD_IP:-}" ] || printf '%s-announce-ip %s\n' cluster "$POD_IP" replica "$POD_IP"
+    [ ! -f zone ] || sed -n 's/^./availability-zone &/p' zone
+    [ ! -f external ] || echo "cluster-announce-external $(cat external)"
+    if server_has cluster-announce-deployment; then
+        echo "cluster-announce-deployment $REVISION-$PLACEMENT-$RUNTIME-$(cat "$chart/settings")"
+    else
+        echo "pidfile /run/dunlin/$REVISION-$PLACEMENT-$RUNTIME.pid" # Where the checks of 0.3.0 look.
+    fi
+    if server_has cluster-announce-machine; then
+        echo "cluster-announce-machine $NODE_NAME"
+        echo "maxmemory $percent%"
+    else
+        echo "maxmemory $((MEMORY_LIMIT * percent / 100))"
+    fi
+    cat shape.conf
+    if server_has confirm-writes; then
+        cat "$chart/dunlin.conf"
+    else
+        echo "This version has no confirm-writes: its replication is asynchronous." >&2
+        sed '/^confirm-writes /d' "$chart/dunlin.conf"
+    fi
+  reconfigure: |
+    #!/bin/sh
+    # Gives the running server the options in which pod.conf differs from applied.conf, in one CONFIG SET. Runs in /run/dunlin.
+    set -eu
+
+    # One line for each option. The server resolves aliases and repeated lines, and prints defaults as `#name value`.
+    values_of() {
+        all=$(dunlin-server --print-config "$1")
+        printf '%s\n' "$all" | awk '/^#?[a-z]/ {
+            sub(/^#/, ""); name = $1; sub(/^[^ ]* /, "")
+            values[name] = values[name] (count[name]++ ? " " : "") $0
+        } END { for (name in values) if (name != "user") print name, values[name] ~ /^"/ ? values[name] : "\"" values[name] "\"" }'
+    }
+
+    values_of applied.conf >applied.values
+    values_of pod.conf >pod.values
+    changes=$(grep -vxFf applied.values pod.values) || true
+    printf '%s\n' "$changes" | sed -n 's/ "\.\.\."$/ has no default that CONFIG SET could restore. It is unset at the next restart./p'
+    changes=$(printf '%s\n' "$changes" | grep -v ' "\.\.\."$') || true
+    if [ -n "$changes" ]; then
+        reply=$({ printf 'CONFIG SET %s' "$changes" | tr '\n' ' '; echo; } | timeout 60 /etc/dunlin/cli 2>&1) || true
+        [ "$reply" = OK ] || { echo "The server has not taken the new options: $reply"; exit 1; }
+        echo "Options set: $(printf '%s\n' "$changes" | cut -d ' ' -f 1 | sort | xargs)"
+    fi
+    cp pod.conf applied.conf
+  refill: |
+    #!/bin/sh
+    # For a cache without volumes, whose pods return as new nodes. Once every pod runs, a member that none of them is will never return.
+    # So this ends the wait for its vote and gives its slots, empty, to the new nodes.
+    # shellcheck source=/dev/null
+    set -eu
+    . /etc/dunlin/job
+    REPLICAS=$(awk '$1 == "cluster-bootstrap-replicas" { print $2 }' /etc/dunlin/shape.conf)
+    SHARDS=$(($(awk '$1 == "cluster-bootstrap-expect" { print $2 }' /etc/dunlin/shape.conf) / (REPLICAS + 1)))
+
+    # Takes a pod and a command.
+    ask() (
+        host=$1.$SERVICE
+        shift
+        timeout 20 /etc/dunlin/cli -t 3 -h "$host" "$@"
+    )
+
+    take_over() {
+        printf 'CONFIG SET cluster-allow-data-loss yes\nCLUSTER FAILOVER TAKEOVER\nCONFIG SET cluster-allow-data-loss no\n' | ask "$1"
+        sleep 2 # The others hear of it.
+    }
+
+    # The first pod works for all.
+    table=$(members)
+    [ "$(echo "$table" | awk '$5 != "down" { print $5; exit }')" = myself ] || exit 0
+
+    # The ConfigMap's shape may be behind, so the pods that the members name count, too.
+    names=$({ pods | cut -d . -f 1; echo "$table" | awk '$1 != "-" { print $1 }'; } | sort -u)
+    ids=$(for pod in $names; do ask "$pod" CLUSTER MYID 2>/dev/null | grep -x '[0-9a-f]\{40\}' || exit; done) || exit 0
+    down=$(for pod in $names; do members -h "$pod.$SERVICE"; done | awk '$5 == "down" { print $2 }' | sort -u)
+    # Pods that run but can't reach each other have another fault.
+    ! echo "$down" | grep -qxF "$ids" || exit 0
+    [ -n "$down" ] || ! ask "$POD_NAME" CLUSTER INFO | grep -q 'cluster_id:0\|cluster_slots_assigned:16384' || exit 0
+
+    echo "Pods have returned without their data. The cluster goes on without the nodes that they were."
+    for pod in $names; do
+        if members -h "$pod.$SERVICE" | awk '$3 == "primary" && $5 == "down" { lost[$4] } $5 == "myself" { own = $4 } END { exit !(own in lost) }'; then
+            take_over "$pod"
+        fi
+    done
+    for pod in $names; do
+        if [ "$(ask "$pod" CLUSTER INFO | grep -c 'cluster_log_state:on\|cluster_log_has_leader:0')" = 2 ] &&
+            ! ask "$pod" ROLE | grep -qx slave; then take_over "$pod"; fi
+    done
+    for pod in $names; do
+        for id in $down; do echo "CLUSTER FORGET $id"; done | ask "$pod" >/dev/null
+    done
+    # shellcheck disable=SC2046 # One argument for each pod.
+    exec /etc/dunlin/cli --cluster ensure $(pods) --cluster-masters "$SHARDS" --cluster-replicas "$REPLICAS" --cluster-allow-few-masters \
+        --cluster-fix-with-unreachable-masters --cluster-yes --cluster-wait 30
   rejoin: |
     #!/bin/sh
     # Runs in the data folder, before the server. A pod that was down when a shrink removed it could not be emptied. With its old
@@ -393,8 +736,11 @@ data:
         done
     }
   users: ""
+  maxmemory-percent: "75"
+  settings: "db51c728"
   has-cluster-secret: "true"
   persistence: "10737418240 "
+  revision: "3f7e6badbf4f"
 
 ---
 # Source: dunlin/templates/backup.yaml
@@ -403,11 +749,11 @@ kind: PersistentVolumeClaim
 metadata:
   name: dunlin-backups
   labels:
+    app.kubernetes.io/instance: dunlin
     app.kubernetes.io/name: dunlin
-    app.kubernetes.io/instance: "dunlin"
   annotations:
-    helm.sh/resource-policy: keep
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    helm.sh/resource-policy: keep
 spec:
   accessModes: [ReadWriteOnce]
   resources:
@@ -419,10 +765,26 @@ kind: Role
 metadata:
   name: dunlin
   labels:
+    app.kubernetes.io/instance: dunlin
     app.kubernetes.io/name: dunlin
-    app.kubernetes.io/instance: "dunlin"
 rules:
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [dunlin], verbs: [get]}
+  - {apiGroups: [""], resources: [pods], resourceNames: ["dunlin-0","dunlin-1","dunlin-2","dunlin-3","dunlin-4","dunlin-5"], verbs: [get, patch]}
+  - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [dunlin], verbs: [patch]}
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list]}
+---
+# Source: dunlin/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: dunlin-spread
+  labels:
+    app.kubernetes.io/instance: dunlin
+    app.kubernetes.io/name: dunlin
+rules:
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [dunlin], verbs: [get]}
+  - {apiGroups: [""], resources: [pods], resourceNames: ["dunlin-0","dunlin-1","dunlin-2","dunlin-3","dunlin-4","dunlin-5"], verbs: [get, patch]}
+  - {apiGroups: [""], resources: [pods/eviction], resourceNames: ["dunlin-0","dunlin-1","dunlin-2","dunlin-3","dunlin-4","dunlin-5"], verbs: [create]}
 ---
 # Source: dunlin/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -430,11 +792,23 @@ kind: RoleBinding
 metadata:
   name: dunlin
   labels:
+    app.kubernetes.io/instance: dunlin
     app.kubernetes.io/name: dunlin
-    app.kubernetes.io/instance: "dunlin"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: dunlin}
 subjects:
   - {kind: ServiceAccount, name: dunlin}
+---
+# Source: dunlin/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: dunlin-spread
+  labels:
+    app.kubernetes.io/instance: dunlin
+    app.kubernetes.io/name: dunlin
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: dunlin-spread}
+subjects:
+  - {kind: ServiceAccount, name: dunlin-spread}
 
 ---
 # Source: dunlin/templates/services.yaml
@@ -444,16 +818,16 @@ kind: Service
 metadata:
   name: dunlin
   labels:
-    app.kubernetes.io/name: dunlin
-    app.kubernetes.io/instance: "dunlin"
     app: dunlin
+    app.kubernetes.io/instance: dunlin
+    app.kubernetes.io/name: dunlin
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {app: dunlin}
   ports:
-    - {name: clients, port: 6379}
-    - {name: bus, port: 16379}
+    - {name: clients, port: 6379, appProtocol: tcp}
+    - {name: bus, port: 16379, appProtocol: tcp}
     - {name: metrics, port: 9121}
 ---
 # Source: dunlin/templates/services.yaml
@@ -463,12 +837,12 @@ kind: Service
 metadata:
   name: dunlin-client
   labels:
+    app.kubernetes.io/instance: dunlin
     app.kubernetes.io/name: dunlin
-    app.kubernetes.io/instance: "dunlin"
 spec:
   selector: {app: dunlin}
   ports:
-    - {name: clients, port: 6379}
+    - {name: clients, port: 6379, appProtocol: tcp}
 
 ---
 # Source: dunlin/templates/statefulset.yaml
@@ -477,8 +851,10 @@ kind: StatefulSet
 metadata:
   name: dunlin
   labels:
+    app.kubernetes.io/instance: dunlin
     app.kubernetes.io/name: dunlin
-    app.kubernetes.io/instance: "dunlin"
+  annotations:
+    dunlin/replicas-per-shard: "1"
 spec:
   serviceName: dunlin
   replicas: 6
@@ -489,12 +865,12 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: dunlin
-        app.kubernetes.io/instance: "dunlin"
         app: dunlin
+        app.kubernetes.io/instance: dunlin
+        app.kubernetes.io/name: dunlin
       annotations:
+        checksum/config: 3e268e09bfa3c094e1874db9857d961d063b93dd5c8981a482d6750e9a6fe8cf
         kubectl.kubernetes.io/default-container: dunlin
-        checksum/config: 54218c3091dffa265e5051d1d518ae9c62645f15b2d94b4e221d8e0b8d383a10
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -507,7 +883,7 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       serviceAccountName: dunlin
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 120
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -535,12 +911,16 @@ spec:
           command: [sh, /etc/dunlin/configure]
           workingDir: /data
           env:
+            - {name: REVISION, value: "3f7e6badbf4f"}
+            - {name: PLACEMENT, value: "75b2a0de"}
+            - {name: RUNTIME, value: "668d94ec"}
             - {name: SERVICE, value: dunlin}
             - {name: CLUSTER_DOMAIN, value: cluster.local}
-            - {name: MAXMEMORY_PERCENT, value: "75"}
+            - {name: ZONE_LOOKUP, value: "true"}
             - {name: MEMORY_LIMIT, valueFrom: {resourceFieldRef: {containerName: dunlin, resource: limits.memory}}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
           # The server's own, so that this container changes neither the pod's limits nor its QoS class.
           resources:
@@ -553,7 +933,7 @@ spec:
             - {name: auth, mountPath: /var/run/secrets/auth, readOnly: true}
             - {name: run, mountPath: /run/dunlin}
             - {name: data, mountPath: /data}
-            - {name: zone, mountPath: /var/run/secrets/zone, readOnly: true}
+            - {name: api, mountPath: /var/run/secrets/api, readOnly: true}
       containers:
         - name: dunlin
           image: localhost/dunlin:0.3.0
@@ -564,7 +944,11 @@ spec:
               drop:
               - ALL
             readOnlyRootFilesystem: true
-          command: [dunlin-server, /run/dunlin/dunlin.conf, --pidfile, /run/dunlin/4a4fdfb25f6b-75b2a0de-668d94ec.pid]
+          command: [dunlin-server, /run/dunlin/dunlin.conf]
+          # Services send new connections for a moment longer. The container `access` holds the lock while the pod has slots to give away.
+          lifecycle:
+            preStop:
+              exec: {command: [sh, -c, sleep 3; flock /run/dunlin/leave.lock true]}
           ports:
             - {name: clients, containerPort: 6379}
             - {name: bus, containerPort: 16379}
@@ -599,8 +983,24 @@ spec:
               - ALL
             readOnlyRootFilesystem: true
           command: [sh, /etc/dunlin/follow]
+          lifecycle:
+            preStop:
+              exec: {command: [sh, -c, flock /run/dunlin/leave.lock sh /etc/dunlin/leave >/proc/1/fd/1 2>&1]}
           env:
+            - {name: REVISION, value: "3f7e6badbf4f"}
+            - {name: PLACEMENT, value: "75b2a0de"}
+            - {name: RUNTIME, value: "668d94ec"}
             - {name: SERVICE, value: dunlin}
+            - {name: CLUSTER_DOMAIN, value: cluster.local}
+            - {name: ZONE_LOOKUP, value: "true"}
+            - {name: MEMORY_LIMIT, valueFrom: {resourceFieldRef: {containerName: dunlin, resource: limits.memory}}}
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: GRACE_SECONDS, value: "120"}
+            - {name: LABELS_POD, value: "true"}
+            - {name: IS_CACHE, value: ""}
           resources:
             requests: {cpu: 10m}
             limits: {memory: 64Mi}
@@ -609,6 +1009,7 @@ spec:
             - {name: auth, mountPath: /var/run/secrets/auth, readOnly: true}
             - {name: run, mountPath: /run/dunlin}
             - {name: data, mountPath: /data}
+            - {name: api, mountPath: /var/run/secrets/api, readOnly: true}
       volumes:
         - name: chart
           configMap: {name: dunlin, defaultMode: 0555}
@@ -616,10 +1017,10 @@ spec:
           secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
         - name: run
           emptyDir: {medium: Memory, sizeLimit: 4Mi}
-        - name: zone
+        - name: api
           projected:
             sources:
-              - serviceAccountToken: {path: token, expirationSeconds: 600}
+              - serviceAccountToken: {path: token}
               - configMap: {name: kube-root-ca.crt}
   volumeClaimTemplates:
     - metadata: {name: data}
@@ -627,6 +1028,7 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 10Gi}
+
 ---
 # Source: dunlin/templates/backup.yaml
 # Most storage classes bind a claim when a pod first uses it, and `helm install --wait` waits for that.
@@ -634,18 +1036,18 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job can't be changed, so another content needs another name.
-  name: dunlin-backup-volume-cf9fe2aa
+  name: dunlin-backup-volume-312e2316
   labels:
+    app.kubernetes.io/instance: dunlin
     app.kubernetes.io/name: dunlin
-    app.kubernetes.io/instance: "dunlin"
 spec:
   # No ttlSecondsAfterFinished: a tool that keeps the release in sync would run the Job again and again.
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: dunlin
-        app.kubernetes.io/instance: "dunlin"
         app: dunlin-job
+        app.kubernetes.io/instance: dunlin
+        app.kubernetes.io/name: dunlin
     spec:
       restartPolicy: Never
       automountServiceAccountToken: false
@@ -705,12 +1107,11 @@ kind: CronJob
 metadata:
   name: dunlin-backup
   labels:
+    app.kubernetes.io/instance: dunlin
     app.kubernetes.io/name: dunlin
-    app.kubernetes.io/instance: "dunlin"
   annotations:
-    # Argo CD counts a CronJob whose last run failed as degraded, and ends a sync there. So nothing may follow this wave.
-    argocd.argoproj.io/sync-wave: "2"
     argocd.argoproj.io/ignore-healthcheck: "true"
+    argocd.argoproj.io/sync-wave: "2"
 spec:
   schedule: "17 3 * * *"
   concurrencyPolicy: Forbid
@@ -722,9 +1123,9 @@ spec:
       template:
         metadata:
           labels:
-            app.kubernetes.io/name: dunlin
-            app.kubernetes.io/instance: "dunlin"
             app: dunlin-job
+            app.kubernetes.io/instance: dunlin
+            app.kubernetes.io/name: dunlin
         spec:
           restartPolicy: Never
           automountServiceAccountToken: false
@@ -796,6 +1197,8 @@ spec:
                   name=$(date -u +%Y%m%dT%H%M%SZ)-$INSTALLATION
                   # Installations may share the volume. No Job runs for a day.
                   find . -maxdepth 1 \( -name "*Z-$INSTALLATION.partial" -o -mtime +0 \( -name '*Z*.partial' -o -name '*Z*.download' \) \) -exec rm -rf {} +
+                  # After backup.keep was lowered, a full volume has room again.
+                  [ -n "$BUCKET" ] || for old in $(expired_backups . | tail -n +2); do rm -r "$old"; done
                   mkdir "$name.partial"
                   trap 'rm -rf "$name.partial"' EXIT
                   set -- --cluster-pause "$PAUSE_MS"
@@ -866,8 +1269,8 @@ kind: CronJob
 metadata:
   name: dunlin-restore
   labels:
+    app.kubernetes.io/instance: dunlin
     app.kubernetes.io/name: dunlin
-    app.kubernetes.io/instance: "dunlin"
   annotations:
     argocd.argoproj.io/ignore-healthcheck: "true"
 spec:
@@ -879,9 +1282,9 @@ spec:
       template:
         metadata:
           labels:
-            app.kubernetes.io/name: dunlin
-            app.kubernetes.io/instance: "dunlin"
             app: dunlin-job
+            app.kubernetes.io/instance: dunlin
+            app.kubernetes.io/name: dunlin
         spec:
           restartPolicy: Never
           automountServiceAccountToken: false
@@ -943,6 +1346,10 @@ spec:
                       done
                   }
 
+                  # A Job's environment may be set by hand, past the chart's schema. A mistyped PLAN must not write.
+                  for flag in "PLAN=$PLAN" "PARTIAL=$PARTIAL"; do
+                      case ${flag#*=} in true | false) ;; *) fail "$flag is neither true nor false." ;; esac
+                  done
                   wait_for_password
                   identify_installation
                   all=$(list_backups "$place")
@@ -1010,4 +1417,164 @@ spec:
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
             - name: backups
               persistentVolumeClaim: {claimName: "dunlin-backups"}
-# sha256 a96d9b1c17b0f0d470bd199445c5db9c39a3c15e492a7ebaba0b30088c24d44f
+---
+# Source: dunlin/templates/spread.yaml
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: dunlin-spread
+  labels:
+    app.kubernetes.io/instance: dunlin
+    app.kubernetes.io/name: dunlin
+  annotations:
+    argocd.argoproj.io/ignore-healthcheck: "true"
+    argocd.argoproj.io/sync-wave: "2"
+spec:
+  schedule: "*/2 * * * *"
+  concurrencyPolicy: Forbid
+  successfulJobsHistoryLimit: 1
+  jobTemplate:
+    spec:
+      backoffLimit: 0
+      # A Job that can't start or end would hold back all later ones.
+      activeDeadlineSeconds: 1800
+      template:
+        metadata:
+          labels:
+            app: dunlin-job
+            app.kubernetes.io/instance: dunlin
+            app.kubernetes.io/name: dunlin
+        spec:
+          restartPolicy: Never
+          serviceAccountName: dunlin-spread
+          affinity:
+            podAntiAffinity:
+              preferredDuringSchedulingIgnoredDuringExecution:
+                - weight: 1
+                  podAffinityTerm:
+                    topologyKey: kubernetes.io/hostname
+                    labelSelector:
+                      matchLabels: {app: dunlin}
+          automountServiceAccountToken: false
+          enableServiceLinks: false
+          securityContext:
+            fsGroup: 999
+            fsGroupChangePolicy: OnRootMismatch
+            runAsGroup: 999
+            runAsNonRoot: true
+            runAsUser: 999
+            seccompProfile:
+              type: RuntimeDefault
+          containers:
+            - name: spread
+              image: localhost/dunlin:0.3.0
+              imagePullPolicy: IfNotPresent
+              securityContext:
+                allowPrivilegeEscalation: false
+                capabilities:
+                  drop:
+                  - ALL
+                readOnlyRootFilesystem: true
+              command:
+                - sh
+                - -c
+                - |
+                  . /etc/dunlin/job
+                  # If the loss of one machine would stop the cluster, moves pods to an emptier machine and pairs the replicas anew (adr/0168).
+                  # This Job's pod avoids the servers as they avoid each other. So its own machine is where an evicted pod would go.
+                  # shellcheck source=/dev/null
+                  set -eu
+                  . /etc/dunlin/api
+                  today=$(date -u +%F)
+
+                  finish() {
+                      echo "$@"
+                      exit 0
+                  }
+
+                  # Takes a pod as the API has sent it.
+                  is_ready() {
+                      [ -z "$(field "$1" deletionTimestamp)" ] && printf %s "$1" | grep -q '"type":"Ready",[^}]*"status":"True"'
+                  }
+
+                  is_at_rest() {
+                      stateful_set=$(api "statefulsets/$SERVICE") &&
+                          [ "$(field "$stateful_set" readyReplicas)" = "$(field "$stateful_set" replicas)" ] &&
+                          [ "$(field "$stateful_set" currentRevision)" = "$(field "$stateful_set" updateRevision)" ] && ! is_reshaping -h "$SERVICE"
+                  }
+
+                  # The pods of machines that have at least two more than this one, the best first: a pod beside its partner, then one of a full machine.
+                  candidates() {
+                      members -h "$SERVICE" | while read -r pod _ _ shard _; do
+                          echo "$pod $shard $(option_of "$pod" cluster-announce-machine)"
+                      done | awk -v here="$NODE_NAME" '{ shards[$1] = $2; machines[$1] = $3; pods[$3]++; copies[$3, $2]++ }
+                          END { for (pod in shards) if (pods[machines[pod]] >= pods[here] + 2)
+                              print copies[machines[pod], shards[pod]] - copies[here, shards[pod]], pods[machines[pod]], pod }' |
+                          sort -k 1,1nr -k 2,2nr | cut -d ' ' -f 3
+                  }
+
+                  # Fails if no pod can move.
+                  move_a_pod() {
+                      for pod in $(candidates); do
+                          before=$(api "pods/$pod") || exit
+                          [ "$(field "$before" dunlin/stayed)" != "$today" ] || continue
+                          is_at_rest || finish "The cluster is changing. The next run goes on."
+                          echo "Evicting $pod from $(field "$before" nodeName), since $NODE_NAME has fewer pods."
+                          # The disruption budget answers 429 until a pod that has just returned has its label.
+                          api "pods/$pod/eviction" --retry 10 --retry-delay 3 -H 'Content-Type: application/json' \
+                              -d "{\"apiVersion\": \"policy/v1\", \"kind\": \"Eviction\", \"metadata\": {\"name\": \"$pod\"}}" >/dev/null || return
+                          for _ in $(seq 0 2 "$WAIT_SECONDS"); do
+                              sleep 2
+                              after=$(api "pods/$pod" 2>/dev/null) || continue
+                              if is_ready "$after" && is_at_rest; then break; fi
+                          done
+                          is_ready "$after" || fail "$pod has not become ready again."
+                          [ "$(field "$after" nodeName)" = "$(field "$before" nodeName)" ] || return 0
+                          echo "$pod has returned to its machine, perhaps for its volume. It is left alone for today."
+                          api_patch "pods/$pod" "{\"metadata\": {\"annotations\": {\"dunlin/stayed\": \"$today\"}}}"
+                      done
+                      return 1
+                  }
+
+                  is_at_rest || finish "A pod is not ready, or the cluster is changing."
+                  wait_for_password
+                  single_points || finish "No machine is a single point of failure."
+                  # The lock of `prepare` and `reshape`, under a name that counts as the oldest: they wait for the step that is running.
+                  for address in $(pods | head -n 3); do
+                      /etc/dunlin/cli -h "${address%:*}" SUBSCRIBE __dunlin__:reshape:0 >/dev/null 2>&1 &
+                  done
+                  for _ in $(pods); do move_a_pod || break; done
+                  is_at_rest || finish "The cluster is changing. The next run goes on."
+                  single_points >/dev/null || finish "No machine is a single point of failure."
+                  # With this threshold no slot moves.
+                  exec /etc/dunlin/cli --cluster rebalance "$SERVICE:6379" --cluster-spread-replicas --cluster-threshold 10000000 --cluster-yes \
+                      --cluster-wait "$WAIT_SECONDS"
+              env:
+                - {name: SERVICE, value: dunlin}
+                - {name: REPLICAS, value: "1"}
+                - {name: SHARDS, value: "3"}
+                - {name: WAIT_SECONDS, value: "600"}
+                - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+                - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+              resources:
+                limits:
+                  memory: 1Gi
+                requests:
+                  cpu: 10m
+                  memory: 64Mi
+              terminationMessagePolicy: FallbackToLogsOnError
+              volumeMounts:
+                - {name: chart, mountPath: /etc/dunlin, readOnly: true}
+                - {name: auth, mountPath: /var/run/secrets/auth, readOnly: true}
+                - {name: api, mountPath: /var/run/secrets/api, readOnly: true}
+          volumes:
+            - name: api
+              projected:
+                sources:
+                  - serviceAccountToken: {path: token}
+                  - configMap: {name: kube-root-ca.crt}
+            - name: chart
+              configMap: {name: dunlin, defaultMode: 0555}
+            - name: auth
+              secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
+# sha256 8c806246b76511a485e7d3217b757dbc99788921c437900780ae128a5dba09b2

@@ -194,7 +194,9 @@ def monitoring(stage: Stage) -> None:
 
 def kubernetes(stage: Stage) -> None:
     """Installs nothing, since containerd's package starts a service. The tests name what is missing."""
-    stage.pytest(PLAIN, ['tests/kubernetes'])
+    if stage.build(PLAIN, *PROGRAMS):
+        stage.prefix = (sys.executable, 'tests/kubernetes/lab.py')
+        stage.pytest(PLAIN, ['tests/kubernetes', '-n', '6', '--dist', 'loadgroup'])
 
 
 def peers(stage: Stage) -> None:

@@ -1,6 +1,6 @@
 """usage: name_server.py TOKEN CA-FILE
 
-In place of CoreDNS: the A records of headless services and their pods, from the EndpointSlices. It forwards nothing.
+In place of CoreDNS and external-dns: the A records of services, pods and node ports. It forwards nothing.
 Like CoreDNS, it shuffles the addresses of each answer.
 """
 import contextlib
@@ -14,20 +14,29 @@ import time
 import urllib.request
 
 SLICES = 'https://10.96.0.1/apis/discovery.k8s.io/v1/endpointslices'
+SERVICES = 'https://10.96.0.1/api/v1/services'
+NODE_PORTS = '192.168.77.1'
 LIFETIME_S = 10800
 SHUFFLER = random.Random(1)
 
 
 def read_records(opener, token):
+    def read(url):
+        request = urllib.request.Request(url + '?resourceVersion=0', headers={'Authorization': 'Bearer ' + token})
+        return json.load(opener.open(request, timeout=3))['items']
     records = {}
-    request = urllib.request.Request(SLICES, headers={'Authorization': 'Bearer ' + token})
-    for item in json.load(opener.open(request, timeout=3))['items']:
+    for item in read(SLICES):
         service = '%s.%s.svc.cluster.local' % (item['metadata']['labels']['kubernetes.io/service-name'],
                                                item['metadata']['namespace'])
         for endpoint in item.get('endpoints') or []:
             if endpoint['conditions'].get('ready'):
                 for name in service, endpoint.get('hostname', '') + '.' + service:
                     records.setdefault(name, []).extend(endpoint['addresses'])
+    for item in read(SERVICES):
+        if item['spec']['clusterIP'] != 'None':
+            records['%(name)s.%(namespace)s.svc.cluster.local' % item['metadata']] = [item['spec']['clusterIP']]
+        if name := item['metadata'].get('annotations', {}).get('external-dns.alpha.kubernetes.io/hostname'):
+            records[name] = [NODE_PORTS]
     return records
 
 
@@ -53,7 +62,7 @@ def main(token, ca_file):
     while time.monotonic() < end:
         with contextlib.suppress(OSError):
             question, asker = server.recvfrom(512)
-            if time.monotonic() - read_at > 1:
+            if time.monotonic() - read_at > 2:
                 records, read_at = read_records(opener, token), time.monotonic()
             server.sendto(answer(question, records), asker)
 

@@ -1,7 +1,12 @@
-"""A small S3 server on loopback. As with KMS encryption, its ETags are no MD5. It also hands out a role's keys."""
+"""usage: store.py ACCESS-KEY ADDRESS PORT
+
+A small S3 server. As with KMS encryption, its ETags are no MD5. It also hands out a role's keys.
+"""
 import hashlib
 import http.server
+import sys
 import threading
+import time
 import urllib.parse
 
 TOKEN = 'token-of-the-pod'
@@ -60,10 +65,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
 class Store(http.server.HTTPServer):
     """Has one bucket, `backups`, which only `access_key` may use."""
 
-    def __init__(self, access_key):
-        super().__init__(('127.0.0.1', 0), Handler)
+    def __init__(self, access_key, address, port):
+        super().__init__((address, int(port)), Handler)
         self.access_key, self.objects = access_key, {}
-        self.endpoint = 'http://127.0.0.1:%d' % self.server_port
+        self.endpoint = 'http://%s:%d' % (address, self.server_port)
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def folders(self):
@@ -72,3 +77,8 @@ class Store(http.server.HTTPServer):
     def __exit__(self, *_):
         self.shutdown()
         self.server_close()
+
+
+if __name__ == '__main__':
+    with Store(*sys.argv[1:]):
+        time.sleep(3600)

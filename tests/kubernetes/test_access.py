@@ -1,5 +1,6 @@
 """Passwords, users and the cluster-secret follow the Secret and the values, under the checking writer."""
 import json
+import re
 
 from images import PREVIOUS
 from lab import CHART, wait_for
@@ -58,10 +59,13 @@ def test_shared_state_revokes_access(space):
 
 
 def test_from_the_previous_chart(space):
-    space.install('image.tag=previous', 'shards=2', chart=PREVIOUS / 'scripts' / 'kubernetes' / 'chart')
+    space.install('image.tag=previous', 'shards=2', 'auth.clusterSecret=false',
+                  chart=PREVIOUS / 'scripts' / 'kubernetes' / 'chart')
     space.wait_shape(2, 1)
     space.start_writer()
+    space.run_job('backup')
     space.upgrade('image.tag=new')
+    assert re.search(r'^Restoring \d+T\d+Z$', space.run_job('restore'), re.M), 'its backup is still the latest'
     space.expect_no_loss('from the previous chart and image')
     assert not secrets(space)
     space.helm('rollback', 'dunlin', '--wait')

@@ -65,7 +65,7 @@ def test_a_drill_from_a_bucket_that_encrypts(processes, tmp_path, has_identity):
     # What the kubelet takes from the Secret, or what a cloud's webhook adds to the pod.
     login = ({'AWS_ROLE_ARN': 'arn:aws:iam::111122223333:role/backups', 'AWS_WEB_IDENTITY_TOKEN_FILE': tmp_path / 'token'}
              if has_identity else {'RCLONE_S3_ACCESS_KEY_ID': 'static', 'RCLONE_S3_SECRET_ACCESS_KEY': 'word'})
-    with Store(ROLE_KEY if has_identity else 'static') as store:
+    with Store(ROLE_KEY if has_identity else 'static', '127.0.0.1', processes.ports.take()) as store:
         values = [BUCKET, 'backup.keep=1,backup.s3.endpoint=' + store.endpoint,
                   *([] if has_identity else [KEYS, WITHOUT_NEW_VALUES])]
         shop = Installation(processes, render(*values), shards=3)
@@ -122,14 +122,14 @@ def test_no_step_of_a_sync_follows_the_backups_cronjob():
     hooks = {name: (argo(job, 'hook'), int(argo(job, 'sync-wave', 0))) for name, job in find(resources, 'Job').items()}
     assert hooks == {'dunlin-prepare': ('PreSync', 0), 'dunlin-reshape': ('Sync', 1)}
     later = {one['metadata']['name']: argo(one, 'sync-wave') for one in resources if int(argo(one, 'sync-wave', 0)) > 1}
-    assert later == {'dunlin-backup': '2', 'dunlin-backups': '2'}
+    assert later == {'dunlin-backup': '2', 'dunlin-backups': '2', 'dunlin-spread': '2'}
 
 
 def test_the_account_of_a_workload_identity():
     resources = render(BUCKET, 'backup.serviceAccount.annotations.role=backups')
     assert find(resources, 'ServiceAccount')['dunlin-backup']['metadata']['annotations'] == {'role': 'backups'}
     assert {pod_of(resources, job)['serviceAccountName'] for job in ('backup', 'restore')} == {'dunlin-backup'}
-    resources = render(BUCKET, KEYS, 'backup.serviceAccount.name=own')
+    resources = render(BUCKET, KEYS, 'backup.serviceAccount.name=own,spread.enabled=false')
     assert pod_of(resources, 'backup')['serviceAccountName'] == 'own' and list(find(resources, 'ServiceAccount')) == ['dunlin']
     assert environment_of(pod_of(resources, 'backup'))['RCLONE_S3_ACCESS_KEY_ID']['secretKeyRef']['optional']
     static = pod_of(render(BUCKET, KEYS), 'backup')
@@ -142,7 +142,7 @@ def test_an_identity_at_aws_goes_by_the_region():
 
 
 def test_a_drill_needs_no_backups_of_its_own():
-    resources = render(BUCKET, KEYS, 'backup.enabled=false,restore.s3.path=other')
+    resources = render(BUCKET, KEYS, 'backup.enabled=false,restore.s3.path=other,spread.enabled=false')
     assert list(find(resources, 'CronJob')) == ['dunlin-restore'] and not find(resources, 'PersistentVolumeClaim')
     assert environment_of(pod_of(resources, 'restore'))['BUCKET'] == ':s3:backups/other'
 

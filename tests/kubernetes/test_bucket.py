@@ -1,9 +1,12 @@
-"""Backups in a real S3 server, SeaweedFS, inside the node's network."""
+"""Backups in SeaweedFS, a real S3 server, and in an imitated one, both inside the lab's network."""
 import json
+import sys
 
 import pytest
 
-from lab import wait_for
+from lab import HERE, wait_for
+from runbooks import RUNBOOKS, follow
+from store import ROLE_KEY, TOKEN
 from test_chart import LIBRARY
 
 ENDPOINT = 'http://10.244.0.1:8333'
@@ -22,7 +25,7 @@ def rclone(lab, tmp_path):
     (tmp_path / 'users.json').write_text(json.dumps({'identities': users}))
     with lab.server('weed', 'server', '-dir', tmp_path, '-ip=10.244.0.1', '-master.telemetry=false', '-volume.max=32',
                     '-master.volumeSizeLimitMB=64', '-s3', '-s3.config', tmp_path / 'users.json'):
-        wait_for(lambda: not call('-q', 'mkdir', ':s3:backups', check=False), 'the store has a bucket', 180)
+        wait_for(lambda: not call('-q', 'mkdir', ':s3:backups', check=False), 'the store has a bucket')
         yield call
 
 
@@ -88,3 +91,55 @@ def test_a_restore_from_the_bucket(space, rclone):
     space.kubectl('delete', 'pods', '-l', 'app=dunlin')
     space.wait_shape(2, 2)
     assert space.logins('app', password) == space.logins('default', 'second') == {'OK'}
+
+
+@pytest.fixture
+def store(lab):
+    with lab.server('env', sys.executable, HERE / 'store.py', 'writer', '10.244.0.1', 8401):
+        yield 'http://10.244.0.1:8401'
+
+
+def test_a_drill_leaves_production_its_backups(space, spaces, store):
+    values = *S3, 'shards=1', 'replicasPerShard=0', 'backup.keep=1', 'backup.s3.endpoint=' + store
+    use_key(space, 'writer')
+    space.install(*values)
+    space.start_writer()
+    space.expect_no_loss('before a drill', 'stop')
+    space.cli('SET', 'from', 'production')
+    name = space.run_job('backup').split('In the bucket:')[1].strip()
+    restore, remove = RUNBOOKS['A restore drill']
+    follow(space, restore)
+    count = space.lab.run('kubectl', '-n', 'drill', 'exec', 'dunlin-0', '--', '/etc/dunlin/cli', 'DBSIZE')
+    assert count.strip() == space.cli('DBSIZE')
+    follow(space, remove)
+
+    copy = spaces(space.name + '-copy')
+    use_key(copy, 'writer')
+    copy.install(*values)
+    copy.cli('SET', 'copy', 1)
+    for _ in range(2):
+        copy.run_job('backup')
+
+    space.cli('FLUSHALL')
+    space.cli('SET', 'from', 'later')
+    follow(space, *RUNBOOKS['A restore with other options'])
+    log = space.kubectl('logs', 'job/restore-missing')
+    assert 'Restoring ' + name in log and 'not restored' not in log
+    assert (space.cli('GET', 'from'), space.cli('EXISTS', 'copy')) == ('later', '0')
+    assert space.check_writes('restored after a copy has used the same folder')['lost'] == 0
+
+
+def test_a_workload_identity_and_kms(space):
+    # A cloud's webhook would mount the token. Here it is a key of the Secret.
+    space.kubectl('create', 'secret', 'generic', 'dunlin', '--from-literal=password=word', '--from-literal=token=' + TOKEN)
+    with space.lab.server('env', sys.executable, HERE / 'store.py', ROLE_KEY, '10.244.0.1', 8400):
+        space.install('image.tag=new,shards=1,replicasPerShard=0',
+                      'backup.s3.bucket=backups,backup.s3.endpoint=http://10.244.0.1:8400',
+                      'backup.s3.env.AWS_ROLE_ARN=arn:aws:iam::111122223333:role/backups',
+                      'backup.s3.env.AWS_WEB_IDENTITY_TOKEN_FILE=/var/run/secrets/auth/token')
+        space.start_writer()
+        space.expect_no_loss('before a backup by a workload identity', 'stop')
+        space.run_job('backup')
+        space.cli('FLUSHALL')
+        space.run_job('restore')
+        assert space.check_writes('restored from a bucket that encrypts')['lost'] == 0

@@ -4,7 +4,7 @@ import re
 import yaml
 
 from images import run
-from lab import CHART, wait_for
+from lab import CHART, MODEST, wait_for
 from test_chart import make_certificate
 
 SMALL = 'image.tag=new', 'backup.enabled=false'
@@ -32,12 +32,12 @@ def test_the_last_copy_is_not_restarted(space):
     partner = next(pod for pod, row in rows.items() if row[3] == rows[3][0] or row[0] == rows[3][3])
     space.kubectl('set', 'image', 'pod/dunlin-%d' % partner, 'dunlin=localhost/dunlin:absent')
     wait_for(lambda: {'role:master', 'connected_slaves:0'} <= set(space.cli('INFO', 'replication', pod=3).split()), 'it is alone')
-    assert 'the last copy of its shard' in space.refusal('config=hz 40')
+    assert 'the last copy of its shard' in space.refusal('config=tcp-backlog 400')
     space.kubectl('delete', 'pod', 'dunlin-%d' % partner)
     space.wait_shape(2, 1)
     space.expect_no_loss('an upgrade while a replica is down')
 
-    space.helm('upgrade', 'dunlin', CHART, '--reuse-values', '--set', 'shards=3,config=hz 20')
+    space.helm('upgrade', 'dunlin', CHART, '--reuse-values', '--set', 'shards=3,config=tcp-backlog 200')
     space.wait_rollout()
     space.wait_shape(3, 1)
     space.expect_no_loss('growth with a new config, without --wait')
@@ -54,8 +54,8 @@ def test_repairs_of_pending_pods(space):
     spec = {'accessModes': ['ReadWriteOnce'], 'storageClassName': 'absent', 'resources': {'requests': {'storage': '1Gi'}}}
     claim = {'apiVersion': 'v1', 'kind': 'PersistentVolumeClaim', 'metadata': {'name': 'data-dunlin-5'}, 'spec': spec}
     space.kubectl('create', '-f', '-', stdin=yaml.safe_dump(claim))
-    space.kubectl('label', 'node', 'node1', 'pool=old', '--overwrite')
-    settings = ','.join((*SMALL, 'image.pullPolicy=Never', 'nodeSelector.pool=old'))
+    space.kubectl('label', 'node', 'node4', 'pool=old', '--overwrite')
+    settings = ','.join((*SMALL, MODEST, 'nodeSelector.pool=old'))
     space.helm('install', 'dunlin', CHART, '--wait', '--set', settings, limit_s=20, check=False)
     wait_for(lambda: len(space.members()) == 5, 'five pods wait for the sixth')
     space.upgrade('shards=2')
@@ -63,7 +63,7 @@ def test_repairs_of_pending_pods(space):
     space.start_writer()
 
     # The machine has moved to another pool, so a pod that is deleted does not return.
-    space.kubectl('label', 'node', 'node1', 'pool=new', '--overwrite')
+    space.kubectl('label', 'node', 'node4', 'pool=new', '--overwrite')
     space.kubectl('delete', 'pod', 'dunlin-0')
     space.upgrade('nodeSelector.pool=new')
     assert 'repaired by the new placement' in space.kubectl('logs', 'job/dunlin-prepare')
@@ -94,6 +94,7 @@ def test_mistakes_reach_no_pod(space, tmp_path):
     assert "TLS can't be switched on" in space.refusal('tls.enabled=true', 'tls.existingSecret=certificate')
     assert 'auth.clusterSecret' in space.refusal('config=cluster-secret 0123456789abcdef')
     assert 'memory limit leaves' in space.refusal('resources.limits.memory=80Mi', 'config=maxmemory-policy allkeys-lru')
+    assert 'memory limit leaves' in space.refusal('maxmemoryPercent=20')
     assert space.expect_no_loss('wrong configurations')['refusals'] == []
 
     assert 'no room' in space.refusal('shards=1')
@@ -111,7 +112,7 @@ def test_a_rollback_to_smaller_volumes_empties_no_pod(space):
 
 def sync(space, *settings, phases=('pre-upgrade', '', 'post-upgrade'), succeeds=True):
     """As Argo CD does it: renders without the cluster, and applies hooks and resources in turn. Returns the last Job's log."""
-    common = 'image.tag=new,image.pullPolicy=Never,auth.existingSecret=dunlin,shards=1,replicasPerShard=2'
+    common = MODEST + ',image.tag=new,auth.existingSecret=dunlin,shards=1,replicasPerShard=2'
     text = run('helm', 'template', 'dunlin', CHART, '-n', space.name, *('--set=' + one for one in (common, *settings)))
     log = ''
     for phase in phases:
@@ -144,7 +145,49 @@ def test_a_tool_that_renders_the_chart(space):
     space.expect_no_loss('a repair by a tool that renders')
 
 
-def watch(space, folder):
+def test_rendered_manifests_with_fewer_shards(space):
+    def apply(shards):
+        text = run('helm', 'template', 'dunlin', CHART, '--set', ','.join((MODEST, *SMALL, 'auth.existingSecret=dunlin')),
+                   '--set', 'shards=%d,resources.limits.memory=128Mi,terminationGracePeriodSeconds=600' % shards)
+        space.kubectl('apply', '-f', '-', stdin=text, check=False)  # Kubernetes refuses to change the hooks.
+
+    space.kubectl('create', 'secret', 'generic', 'dunlin', '--from-literal=password=word')
+    apply(3)
+    space.wait_shape(3, 1)
+    wait_for(lambda: not space.has_active_job(), 'the hooks have ended')
+    space.start_writer()
+    apply(2)
+    space.wait_shape(2, 1)
+    assert space.expect_no_loss('rendered manifests with fewer shards')['refusals'] == []
+
+    for pod in space.primaries():
+        tag = next(tag for tag in 'abcdefgh' if space.cli('EXISTS', tag, pod=pod) == '0')
+        space.cli('-e', 'EVAL', "for i = 1, 5500 do redis.call('SETRANGE', KEYS[1] .. i, 9999, 'x') end", 1, '{%s}' % tag,
+                  pod=pod)
+    before = space.identities()
+    apply(1)
+    wait_for(lambda: len(space.identities().items() - before.items()) == 2, 'the pods that could not be emptied are back')
+    space.wait_shape(2, 1)
+    assert space.expect_no_loss('rendered manifests with too few shards for the data')['refusals'] == []
+
+
+def test_users_and_options_need_no_restart(space):
+    def options():
+        names = 'maxmemory-policy', 'save', 'maxmemory'
+        return {tuple(space.cli('CONFIG', 'GET', name, pod=pod).partition('\n')[2] for name in names) for pod in range(2)}
+
+    start(space, 1, 1)
+    pods, defaults = space.identities(), options()
+    space.upgrade('auth.users.app=~* +@all', 'maxmemoryPercent=50', 'config=maxmemory-policy allkeys-lru\nsave 900 1\nsave 60 5')
+    assert options() == {('allkeys-lru', '900 1 60 5', str(512 << 20))}
+    assert space.logins('app', space.secret('user-app')) == {'OK'}
+    space.helm('rollback', 'dunlin', '--wait')
+    assert options() == defaults and space.logins('app', space.secret('user-app')) == {'WRONGPASS'}
+    assert space.expect_no_loss('other users and options, and back')['refusals'] == []
+    assert space.identities() == pods and not any(crashes(space, name) for name in pods)
+
+
+def watch(space, folder, port=9090):
     """A Prometheus with the chart's rules, which scrapes the pods of the headless service."""
     text = run('helm', 'template', 'dunlin', CHART, '-n', space.name, '--api-versions', 'monitoring.coreos.com/v1')
     rules = next(part['spec'] for part in yaml.safe_load_all(text) if part and part['kind'] == 'PrometheusRule')
@@ -155,11 +198,11 @@ def watch(space, folder):
     (folder / 'rules').write_text(yaml.safe_dump(rules))
     (folder / 'config').write_text(yaml.safe_dump(config))
     return space.lab.server('prometheus', '--config.file', folder / 'config', '--storage.tsdb.path', folder / 'data',
-                            '--web.listen-address', '127.0.0.1:9090')
+                            '--web.listen-address', '127.0.0.1:%d' % port)
 
 
-def has_series(space, query):
-    return '=>' in space.lab.run('promtool', 'query', 'instant', 'http://127.0.0.1:9090', query, check=False)
+def has_series(space, query, port=9090):
+    return '=>' in space.lab.run('promtool', 'query', 'instant', 'http://127.0.0.1:%d' % port, query, check=False)
 
 
 def test_a_cluster_without_pods(space, tmp_path):

@@ -1,21 +1,24 @@
 """The Helm chart on a real Kubernetes, under a writer that checks every write that was acknowledged."""
 import json
+import os
 import re
 import subprocess
 
 import pytest
 import yaml
 
-from images import ROOT, run
+from images import ROOT, find_program, run
 from lab import CHART, wait_for
 
 LIBRARY = "#!lua name=lab\nredis.register_function('answer', function() return 42 end)"
 PASSWORD = 'a "b" \\c #d $e'
 
 
-def make_certificate(space, folder, name='certificate'):
+def make_certificate(space, folder, name='certificate', hosts=None):
     """Returns the CA's file."""
+    hosts = hosts or ['%sdunlin.%s.svc.cluster.local' % (pods, space.name) for pods in ('', '*.')]
     run('openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-days', '2',
+        '-addext', 'subjectAltName=' + ','.join('DNS:' + host for host in hosts),
         '-subj', '/CN=lab', '-keyout', folder / 'tls.key', '-out', folder / 'tls.crt')
     space.kubectl('create', 'secret', 'generic', name, *(
         '--from-file=%s=%s' % (key, folder / key.replace('ca.', 'tls.')) for key in ('tls.key', 'tls.crt', 'ca.crt')))
@@ -39,8 +42,8 @@ def test_upgrade_and_reshape_with_tls(space, tmp_path):
     space.expect_no_loss('rolling upgrade')
     assert (space.secret(), space.secret('user-reader')) == passwords
     assert 'NOPERM' in space.cli('--user', 'reader', '--pass', passwords[1], 'FLUSHALL')
-    assert space.cli('CONFIG', 'GET', 'availability-zone').split()[1] == 'zone-a'
-    assert space.cli('CONFIG', 'GET', 'cluster-announce-machine').split()[1] == 'node1'
+    assert space.cli('CONFIG', 'GET', 'availability-zone').split()[1] == 'zone-4'
+    assert space.cli('CONFIG', 'GET', 'cluster-announce-machine').split()[1] == 'node4'
     assert re.match(r'MOVED \d+ dunlin-\d\.dunlin\.%s\.svc\.cluster\.local:6379' % space.name,
                     space.cli('GET', 'key', pod=min(set(range(6)) - set(space.primaries()))))
     space.helm('test', 'dunlin')
@@ -140,7 +143,7 @@ def test_memory_limit_under_a_flood(space):
 
     def flood():
         """More than twice the memory of the three primaries. Returns the servers' errors."""
-        space.lab.run('ctr', '-n', 'k8s.io', 'run', '--rm', '--net-host', 'localhost/dunlin:new', 'flood', 'dunlin-benchmark',
+        space.lab.run(find_program(os.environ['DUNLIN_PREVIOUS'], 'dunlin-benchmark').resolve(),
                       '--cluster', '-h', space.pods()[0]['status']['podIP'], '-a', space.secret(), '-t', 'set', '-d', '10000',
                       '-r', '100000000', '-n', '100000', '-P', '8', '-q', check=False)
         return ''.join(space.cli('INFO', 'errorstats', 'stats', pod=pod) for pod in space.primaries())
@@ -176,7 +179,10 @@ def test_manifest_without_helm(space):
 
 
 def test_the_manifest_is_what_the_chart_renders(tmp_path):
-    run(CHART.parent / 'render', tmp_path / 'dunlin.yaml')
+    # In a copy, since it writes into the chart that other tests are installing.
+    run('env', '-C', ROOT, 'cp', '-r', '--parents', 'meson.build', 'scripts/kubernetes', 'scripts/monitoring',
+        'docs/reference', tmp_path)
+    run(tmp_path / 'scripts' / 'kubernetes' / 'render', tmp_path / 'dunlin.yaml')
     assert (tmp_path / 'dunlin.yaml').read_text() == (CHART.parent / 'dunlin.yaml').read_text()
 
 
@@ -263,7 +269,7 @@ def test_the_pods_of_jobs_get_labels_and_annotations():
     text = run('helm', 'template', CHART, '--set', 'podLabels.team=a,podAnnotations.mesh=in,jobAnnotations.mesh=out')
     jobs = [part['spec'].get('jobTemplate', part) for part in yaml.safe_load_all(text) if part and part['kind'].endswith('Job')]
     pods = [job['spec']['template']['metadata'] for job in jobs]
-    assert [(pod['labels']['team'], pod['annotations']['mesh']) for pod in pods] == [('a', 'out')] * 5
+    assert [(pod['labels']['team'], pod['annotations']['mesh']) for pod in pods] == [('a', 'out')] * 6
 
 
 def test_openshift_assigns_the_user():

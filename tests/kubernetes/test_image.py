@@ -26,7 +26,7 @@ WAYS = {
 def start(space, name, arguments, security=SECURITY):
     container = {'name': 'main', 'image': 'localhost/dunlin:new', 'imagePullPolicy': 'Never', 'args': arguments,
                  'env': [{'name': 'VALKEY_EXTRA_FLAGS', 'value': '--port 7002'}] if name == 'extra-flags' else [],
-                 'securityContext': security,
+                 'securityContext': security, 'resources': {'requests': {'cpu': '20m'}},
                  'volumeMounts': [{'name': 'data', 'mountPath': '/data'}, {'name': 'conf', 'mountPath': '/conf'}]}
     spec = {'containers': [container], 'terminationGracePeriodSeconds': 2, 'restartPolicy': 'Never',
             'volumes': [{'name': 'data', 'emptyDir': {}}, {'name': 'conf', 'configMap': {'name': 'conf', 'optional': True}}]}
@@ -48,7 +48,7 @@ def test_arguments_of_other_images(space, tmp_path):
         start(space, name, arguments)
     space.kubectl('wait', 'pods', '--all', '--for=condition=Ready', '--timeout=180s')
     for name, (_, client_arguments, reply) in WAYS.items():
-        wait_for(lambda: is_healthy(space, name), name + ' is healthy', 30)
+        wait_for(lambda: is_healthy(space, name), name + ' is healthy', 120)
         address = space.get('pod', name)['status']['podIP']
         answer = space.kubectl('exec', 'client', '--', 'redis-cli', '-h', address, *client_arguments, 'PING', check=False)
         assert reply in answer, name

@@ -1,4 +1,4 @@
-"""usage: writer.py HOST PASSWORD [CA-FILE]
+"""usage: writer.py HOST:PORT PASSWORD [CA-FILE]
 
 Writes numbered keys to a cluster and remembers which writes were acknowledged. For each line on its standard input it reads all
 of them back and prints what happened since the last line, as JSON. The line `stop` ends the writing, and
@@ -21,13 +21,13 @@ class Client:
         self.seed = host
         self.options = {'password': password, 'socket_timeout': 5, 'socket_connect_timeout': 0.3, 'decode_responses': True}
         if ca_file:
-            self.options.update(ssl=True, ssl_ca_certs=ca_file)
+            self.options.update(ssl=True, ssl_ca_certs=ca_file, ssl_check_hostname=True)
         self.connections = {}
         self.owners = {}  # Host by hash tag.
 
     def ask(self, host, *words):
         if host not in self.connections:
-            self.connections[host] = redis.Redis(host, **self.options)
+            self.connections[host] = redis.Redis(*host.rsplit(':', 1), **self.options)
             self.connections[host].response_callbacks.clear()
         return self.connections[host].execute_command(*words)
 
@@ -40,7 +40,7 @@ class Client:
             except redis.ResponseError as error:
                 if not str(error).startswith('MOVED '):
                     raise
-                host = str(error).split()[2].rsplit(':', 1)[0]
+                host = str(error).split()[2]
                 continue
             self.owners[tag] = host
             return reply
@@ -79,7 +79,11 @@ def main():
     while time.monotonic() < end:
         before, pause_s, bare, served_at = len(acknowledged), 0, 0, [time.monotonic()] * 32
         refusals = set()
-        while not select.select([sys.stdin], [], [], 0.01 if is_writing else 1)[0] and time.monotonic() < end:
+        first = number
+        while time.monotonic() < end:
+            # Even the shortest step has a write for each tag.
+            if select.select([sys.stdin], [], [], 0.04 if is_writing else 1)[0] and number >= first + 32:
+                break
             number += 1
             try:
                 if is_writing:

@@ -1,4 +1,4 @@
-# The shape. `helm upgrade` with other numbers moves slots and replicas; never scale the StatefulSet directly.
+# The shape. `helm upgrade` with other numbers moves slots and replicas.
 # Automatic failover needs replicas, and at least three pods.
 shards: 3
 replicasPerShard: 1
@@ -16,6 +16,30 @@ forwarding:
   # ClusterIP, NodePort or LoadBalancer. Clients from outside also need an `ipBlock` in networkPolicy.clients.
   serviceType: ClusterIP
   serviceAnnotations: {}
+  # 0: Kubernetes chooses it.
+  nodePort: 0
+  loadBalancerSourceRanges: []
+
+externalAccess:
+  # Adds a Service POD-external for each pod, for cluster clients outside Kubernetes. Clients inside keep the pods' own addresses.
+  enabled: false
+  # LoadBalancer or NodePort.
+  type: LoadBalancer
+  # Clients are sent to POD.DOMAIN, which the certificate covers and external-dns publishes. Empty: to the address of the pod's
+  # load balancer or machine.
+  domain: ""
+  # The node port of the first pod; the others count up. 0: Kubernetes chooses them.
+  firstNodePort: 0
+  # `{pod}` in a value stands for the pod's name.
+  annotations: {}
+  loadBalancerClass: ""
+  loadBalancerSourceRanges: []
+  externalTrafficPolicy: ""
+
+# For the Service NAME-client.
+service:
+  annotations: {}
+  labels: {}
 
 # Databases that each stay on one shard, such as [1, 2] for job queues. With any, the cluster has at least 16 databases.
 # Set it when you install: a later change needs all pods to restart together (docs/guides/unsharded-databases.md).
@@ -51,6 +75,9 @@ tls:
   certManager:
     # Instead of that Secret: the issuer of a private CA. Example: {name: my-ca, kind: ClusterIssuer}
     issuerRef: {}
+    # Further names and addresses for the certificate.
+    dnsNames: []
+    ipAddresses: []
   # Clients must show a certificate of the same CA.
   authClients: false
 
@@ -62,10 +89,12 @@ resources:
 maxmemoryPercent: 75
 
 # More lines of dunlin.conf. They win over the chart's own, except for the ports, the folder and the password.
-# Example: "maxmemory-policy allkeys-lru"
+# Options that CONFIG SET can change need no restart. Example: "maxmemory-policy allkeys-lru"
 config: ""
 
 persistence:
+  # false: a cache without claims or an append-only file. It has backups only with a bucket or backup.existingClaim.
+  enabled: true
   size: 10Gi
   # Empty: the cluster's default class.
   storageClass: ""
@@ -73,7 +102,7 @@ persistence:
 backup:
   enabled: true
   schedule: "17 3 * * *"
-  # This installation's older backups are deleted, and never those of another.
+  # This installation's older backups are deleted, and never those of another. A volume needs room for one more.
   keep: 4
   # Holds writes back for at most so many milliseconds, so that all shards are saved at one moment. 0: no pause.
   pauseMs: 0
@@ -107,6 +136,7 @@ backup:
   # 0.3.0 has made. Set it to false for a new installation, or after one sync.
   keepClaim: true
 
+# The defaults of the restore Job. One run can have others, without an upgrade (docs/guides/kubernetes.md).
 restore:
   # The folder of any installation's backup, such as 20270131T031700Z-shop.dunlin.4815162342108, or `latest`.
   backup: latest
@@ -133,6 +163,18 @@ reshape:
   # Applies a change that the checks refuse: the word from the refusal, which holds for that change only, or `always`.
   force: ""
 
+spread:
+  # A CronJob moves pods and pairs replicas anew while the loss of one machine would stop the cluster, as after drains.
+  enabled: true
+  schedule: "*/2 * * * *"
+  # `helm test` fails in that state. true, false, or auto: unless there is only one machine, or the shape allows no failover.
+  required: auto
+
+podDisruptionBudget:
+  enabled: true
+  # Pods of each shard that may be evicted at a time. One always stays.
+  maxUnavailable: 1
+
 networkPolicy:
   enabled: true
   # NetworkPolicy peers that may reach the client port. The default is every pod in the Kubernetes cluster.
@@ -143,6 +185,11 @@ networkPolicy:
     - podSelector: {}
     - namespaceSelector:
         matchLabels: {kubernetes.io/metadata.name: monitoring}
+  # The peers of externalAccess. Empty: all. A pod sees a client's address only with externalTrafficPolicy Local.
+  externalClients: []
+  # For a namespace that denies all: pods and Jobs may reach the servers, and the ports of DNS, the Kubernetes API and the bucket.
+  egress: false
+  extraEgress: []
 
 monitoring:
   # true, false, or auto: if the Prometheus operator's resources are installed.
@@ -152,15 +199,24 @@ monitoring:
   labels: {}
   interval: 30s
 
-# Each pod reads its zone from the service's EndpointSlices, with a Role that may list them. false: no Role, and replicas are
-# paired by machine only.
+# Each pod reads its zone from the service's EndpointSlices. false: replicas are paired by machine only.
 zoneLookup: true
+rbac:
+  # Roles for the release's own pods and StatefulSet. true, false, or auto: as zoneLookup. Without them there are no zones, no
+  # `spread`, one disruption budget for all shards, and no guard against a StatefulSet that shrinks without the hooks.
+  create: auto
+serviceAccount:
+  annotations: {}
 
 clusterDomain: cluster.local
 # Empty: the release's name, followed by -dunlin unless it contains that word, in at most 36 characters.
 fullnameOverride: ""
-terminationGracePeriodSeconds: 60
+# If the StatefulSet shrinks without the hooks, a pod has about two thirds of this time to give its slots away.
+terminationGracePeriodSeconds: 120
 priorityClassName: ""
+# For all resources and pods.
+commonAnnotations: {}
+commonLabels: {}
 podAnnotations: {}
 podLabels: {}
 # The pods of Jobs get the two above, and these on top. Example: {sidecar.istio.io/inject: "false"}
@@ -171,6 +227,15 @@ tolerations: []
 # Empty: the pods prefer different machines and zones.
 affinity: {}
 topologySpreadConstraints: []
+
+# Additions to the servers' pods, as Kubernetes writes them. `sidecars`, `initContainers` and `extraEnvVars` are accepted, too.
+extraContainers: []
+extraInitContainers: []
+extraVolumes: []
+# For the server's container.
+extraVolumeMounts: []
+extraEnv: []
+extraEnvFrom: []
 
 podSecurityContext:
   runAsNonRoot: true
@@ -184,7 +249,7 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 
-# For the container beside each server that applies the Secret. Empty: 64Mi, and a limit of CPU only if the server has one.
+# For the container beside each server that applies the Secret and options. Empty: 64Mi, and a limit of CPU only if the server has one.
 accessResources: {}
 # For the Jobs that check, reshape, back up, restore and test.
 jobResources:

@@ -102,3 +102,12 @@ def test_the_bucket_gets_its_backup_before_a_second_copy_fails(lab):
     output = shop.run('backup', 3, **shop.settings, SECOND_COPY=shop.root / 'file' / 'x', RCLONE_RETRIES=1)
     assert 'The backup is in the bucket' in output and shop.restore() == 'shop'
     assert names(shop.folder('dunlin-backups')) == [], 'the scratch space is left empty'
+
+
+def test_a_lower_keep_makes_room_before_the_backup(lab):
+    shop = Installation(lab, 'volume', 'shop')
+    _, newest = shop.back_up(), shop.back_up()
+    shop.node.call('ACL', 'SETUSER', 'default', '-sync', '-psync')  # It fails, as on a full volume.
+    shop.run('backup', 1, KEEP=1)
+    assert names(shop.place) == [newest]
+    assert 'neither true nor false' in shop.refusal(PLAN='yes')

@@ -106,7 +106,7 @@ groups:
             and on (namespace, job, value) (dunlin_cluster_shard_info and on (namespace, job, instance) dunlin_cluster_my_slots > 0))
           # A cluster on the loopback address is not meant to outlive its machine.
           and on (namespace, job) dunlin_cluster_machine_info{value!~"127.0.0.1|::1|"}
-        for: 30m
+        for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The loss of the machine {{ $labels.machine }} would stop {{ $labels.job }}."

@@ -42,6 +42,8 @@ identify_installation
 name=$(date -u +%Y%m%dT%H%M%SZ)-$INSTALLATION
 # Installations may share the volume. No Job runs for a day.
 find . -maxdepth 1 \( -name "*Z-$INSTALLATION.partial" -o -mtime +0 \( -name '*Z*.partial' -o -name '*Z*.download' \) \) -exec rm -rf {} +
+# After backup.keep was lowered, a full volume has room again.
+[ -n "$BUCKET" ] || for old in $(expired_backups . | tail -n +2); do rm -r "$old"; done
 mkdir "$name.partial"
 trap 'rm -rf "$name.partial"' EXIT
 set -- --cluster-pause "$PAUSE_MS"

@@ -1,6 +1,8 @@
 # shellcheck shell=sh
 # Functions for the scripts of all Jobs.
 trap 'exit 143' TERM # Process 1 would ignore it.
+# shellcheck source=/dev/null
+. /etc/dunlin/members
 
 fail() {
     echo "$@" >&2

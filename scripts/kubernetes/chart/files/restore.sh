@@ -32,6 +32,10 @@ require_one_installation() {
     done
 }
 
+# A Job's environment may be set by hand, past the chart's schema. A mistyped PLAN must not write.
+for flag in "PLAN=$PLAN" "PARTIAL=$PARTIAL"; do
+    case ${flag#*=} in true | false) ;; *) fail "$flag is neither true nor false." ;; esac
+done
 wait_for_password
 identify_installation
 all=$(list_backups "$place")

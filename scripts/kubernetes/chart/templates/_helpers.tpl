@@ -22,6 +22,40 @@ app.kubernetes.io/name: dunlin
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
+{{/* The labels and annotations of any resource. Takes a dict: root, and optionally its own labels and annotations. */}}
+{{- define "dunlin.metadata" -}}
+labels:
+  {{- merge (include "dunlin.labels" .root | fromYaml) (.labels | default dict) (.root.Values.commonLabels | default dict) | toYaml | nindent 2 }}
+{{- with merge dict (.annotations | default dict) (.root.Values.commonAnnotations | default dict) }}
+annotations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
+{{/* The following are empty for no. After an upgrade with --reuse-values, the values that 0.3.0 lacks are missing. */}}
+{{- define "dunlin.isCache" -}}
+{{- if eq (toString .Values.persistence.enabled) "false" }}true{{ end -}}
+{{- end -}}
+
+{{- define "dunlin.hasBackups" -}}
+{{- if and .Values.backup.enabled (or (not (include "dunlin.isCache" .)) (.Values.backup.s3).bucket .Values.backup.existingClaim) }}true{{ end -}}
+{{- end -}}
+
+{{- define "dunlin.hasRoles" -}}
+{{- if ternary (.Values.rbac).create .Values.zoneLookup (kindIs "bool" (.Values.rbac).create) }}true{{ end -}}
+{{- end -}}
+
+{{- define "dunlin.canFailOver" -}}
+{{- if and (ge (include "dunlin.podCount" . | int) 3) (gt (int .Values.replicasPerShard) 0) }}true{{ end -}}
+{{- end -}}
+
+{{- define "dunlin.spreads" -}}
+{{- if and (include "dunlin.hasRoles" .) (include "dunlin.canFailOver" .) (ne (toString (.Values.spread).enabled) "false") }}true{{ end -}}
+{{- end -}}
+
+{{- define "dunlin.externalType" -}}
+{{- if (.Values.externalAccess).enabled }}{{ .Values.externalAccess.type | default "LoadBalancer" }}{{ end -}}
+{{- end -}}
+
 {{- define "dunlin.authSecret" -}}
 {{- .Values.auth.existingSecret | default (include "dunlin.name" .) -}}
 {{- end -}}
@@ -61,15 +95,32 @@ dunlin.conf: | {{- include "dunlin.conf" . | nindent 2 }}
 shape.conf: |
   cluster-bootstrap-expect {{ include "dunlin.podCount" . }}
   cluster-bootstrap-replicas {{ .Values.replicasPerShard }}
-{{- range list "access" "cli" "configure" "follow" "job" "rejoin" "store" }}
+{{- range list "access" "api" "cli" "configure" "follow" "job" "leave" "members" "options" "reconfigure" "refill" "rejoin" "store" }}
 {{ . }}: | {{- $.Files.Get (printf "files/%s.sh" .) | trim | nindent 2 }}
 {{- end }}
 users: {{ include "dunlin.users" . | quote }}
+maxmemory-percent: {{ quote .Values.maxmemoryPercent }}
+settings: {{ include "dunlin.settings" . | quote }}
 has-cluster-secret: {{ include "dunlin.hasClusterSecret" . | quote }}
 persistence: {{ printf "%s %s" (include "dunlin.bytes" .Values.persistence.size) .Values.persistence.storageClass | quote }}
 {{- end -}}
 
-{{/* Changes exactly when the pods restart. Each server has it in the name of its pid file, where the checks can read it. */}}
+{{/* Changes with the users and the options. */}}
+{{- define "dunlin.settings" -}}
+{{- list (include "dunlin.conf" .) (include "dunlin.users" .) .Values.maxmemoryPercent | toJson | sha256sum | trunc 8 -}}
+{{- end -}}
+
+{{/* The part of the settings that needs a restart: all of them, if the container `access` lacks the commands to apply them. */}}
+{{- define "dunlin.startSettings" -}}
+{{- $live := .Files.Get "files/live-options" | splitList "\n" -}}
+{{- range include "dunlin.conf" . | splitList "\n" -}}
+{{- $name := regexFind "^(user\\s+default\\s|[^#\\s]*)" (trim . | lower) -}}
+{{- if and $name (not (has $name $live)) }}{{ trim . | println }}{{ end -}}
+{{- end -}}
+{{- if regexMatch "(?im)^\\s*(aclfile|rename-command\\s+[\"']?(config|acl))\\b" .Values.config }}{{ include "dunlin.settings" . }}{{ end -}}
+{{- end -}}
+
+{{/* Changes exactly when the pods restart. The checks read it from each server's cluster-announce-deployment. */}}
 {{- define "dunlin.revision" -}}
 {{- include "dunlin.serverPod" (dict "root" . "revision" "") | sha256sum | trunc 12 -}}
 {{- end -}}
@@ -77,17 +128,36 @@ persistence: {{ printf "%s %s" (include "dunlin.bytes" .Values.persistence.size)
 {{/* Two parts of the revision, by which the checks recognise the repair of a pod that is pending, or can't start. */}}
 {{- define "dunlin.placement" -}}
 {{- pick .Values "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" "priorityClassName" "resources" "accessResources"
-  "podLabels" "podAnnotations" "podSecurityContext" "securityContext" | toJson | sha256sum | trunc 8 -}}
+  "podLabels" "podAnnotations" "podSecurityContext" "securityContext"
+  | merge (include "dunlin.extras" . | fromYaml) | toJson | sha256sum | trunc 8 -}}
 {{- end -}}
 
 {{- define "dunlin.runtime" -}}
-{{- list (omit .Values.image "tag") .Values.podSecurityContext .Values.securityContext | toJson | sha256sum | trunc 8 -}}
+{{- concat (list (omit .Values.image "tag") .Values.podSecurityContext .Values.securityContext)
+  (include "dunlin.extras" . | fromYaml | list | compact) | toJson | sha256sum | trunc 8 -}}
+{{- end -}}
+
+{{/* The user's additions to the servers' pods. Charts know three of them by two names. */}}
+{{- define "dunlin.extras" -}}
+{{- range $part, $names := dict "containers" (list "extraContainers" "sidecars") "initContainers" (list "extraInitContainers" "initContainers")
+  "env" (list "extraEnv" "extraEnvVars") "envFrom" (list "extraEnvFrom") "volumes" (list "extraVolumes") "mounts" (list "extraVolumeMounts") }}
+{{- $all := list }}
+{{- range $names }}{{ $all = concat $all (get $.Values . | default list) }}{{ end }}
+{{- with $all }}
+{{ $part }}: {{ toJson . }}
+{{- end }}
+{{- end }}
 {{- end -}}
 
 {{/* The shape is not in here, so that changing it restarts no pod. */}}
 {{- define "dunlin.conf" -}}
 dir /data
+{{- if include "dunlin.isCache" . }}
+appendonly no
+save ""
+{{- else }}
 appendonly yes
+{{- end }}
 metrics-port 9121
 cluster-enabled yes
 cluster-seeds {{ include "dunlin.name" . }}
@@ -102,6 +172,9 @@ cluster-shared-state {{ ternary "yes" "no" .Values.sharedState }}
 {{- end }}
 {{- if (.Values.forwarding).enabled }}
 cluster-forwarding-port 6380
+{{- end }}
+{{- if include "dunlin.externalType" . }}
+cluster-external-port 6381
 {{- end }}
 {{- with .Values.unshardedDatabases }}
 {{- $count := 16 }}
@@ -209,4 +282,23 @@ securityContext: {{- toYaml .Values.securityContext | nindent 2 }}
 - name: chart
   configMap: {name: {{ include "dunlin.name" . }}, defaultMode: 0555}
 {{ include "dunlin.secretVolumes" (dict "root" . "optional" false) }}
+{{- end -}}
+
+{{- define "dunlin.apiVolume" -}}
+- name: api
+  projected:
+    sources:
+      - serviceAccountToken: {path: token}
+      - configMap: {name: kube-root-ca.crt}
+{{- end -}}
+
+{{/* Takes a dict: root, weight. */}}
+{{- define "dunlin.avoidServers" -}}
+podAntiAffinity:
+  preferredDuringSchedulingIgnoredDuringExecution:
+    - weight: {{ .weight }}
+      podAffinityTerm:
+        topologyKey: kubernetes.io/hostname
+        labelSelector:
+          matchLabels: {app: {{ include "dunlin.name" .root }}}
 {{- end -}}

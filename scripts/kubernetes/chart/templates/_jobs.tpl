@@ -2,13 +2,9 @@
 Takes a dict: root, and optionally annotations. */}}
 {{- define "dunlin.jobMetadata" -}}
 {{- $values := .root.Values -}}
-labels:
-  {{- include "dunlin.labels" .root | nindent 2 }}
-  app: {{ include "dunlin.name" .root }}-job
-  {{- with merge dict ($values.jobLabels | default dict) $values.podLabels }}{{ toYaml . | nindent 2 }}{{ end }}
-{{- with merge dict (.annotations | default dict) ($values.jobAnnotations | default dict) $values.podAnnotations }}
-annotations: {{- toYaml . | nindent 2 }}
-{{- end }}
+{{- $labels := merge (dict "app" (printf "%s-job" (include "dunlin.name" .root))) ($values.jobLabels | default dict) $values.podLabels -}}
+{{- $annotations := merge dict (.annotations | default dict) ($values.jobAnnotations | default dict) $values.podAnnotations -}}
+{{- include "dunlin.metadata" (dict "root" .root "labels" $labels "annotations" $annotations) -}}
 {{- end -}}
 
 {{/* Not empty if the Jobs reach a bucket by their pod's identity. Takes a dict: root, s3. */}}
@@ -38,6 +34,8 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- $env := dict "RCLONE_CONFIG" "/dev/null" "RCLONE_S3_PROVIDER" "Other" "RCLONE_S3_ENDPOINT" $s3.endpoint
   "RCLONE_S3_REGION" ($s3.region | default "") "RCLONE_S3_NO_CHECK_BUCKET" "true"
   "RCLONE_IGNORE_CHECKSUM" "true" "RCLONE_S3_USE_MULTIPART_ETAG" "false" }}
+{{- /* A pod without an identity must fail, and not act with the role of its machine. */}}
+{{- $_ := set $env "AWS_EC2_METADATA_DISABLED" "true" }}
 {{- if $usesIdentity }}
 {{- $_ := set $env "RCLONE_S3_ENV_AUTH" (toString $usesIdentity) }}
 {{- /* rclone 1.60 asks the endpoint for the role's keys, too. AWS has another host for that, which rclone finds by the region. */}}
@@ -63,12 +61,25 @@ annotations: {{- toYaml . | nindent 2 }}
 {{/* The spec of a pod that runs a script. Takes a dict: root, name, script, env, and optionally:
 claim: the name of the claim with backups.
 s3: the settings of the bucket. With a bucket, /backups is scratch space, and a claim gets a second copy.
+avoidsServers: it runs on the machine that a server would get, and knows its name.
+account: the service account with which it calls the Kubernetes API.
 early: it runs before the release is applied, and has the new files in its annotations. */}}
 {{- define "dunlin.jobSpec" -}}
 {{- $s3 := ternary .s3 dict (not (empty (.s3).bucket)) -}}
 {{- $bucket := dict "root" .root "s3" $s3 -}}
 {{- $backups := or .claim $s3 -}}
+{{- /* The trial server needs the files that `config` names. */ -}}
+{{- $extras := ternary (include "dunlin.extras" .root | fromYaml) dict (not (empty .early)) -}}
 restartPolicy: Never
+{{- with .account }}
+serviceAccountName: {{ . }}
+{{- end }}
+{{- if .avoidsServers }}
+affinity:
+  {{- /* The scheduler also keeps servers away from this pod, by the same weight. */}}
+  {{- include "dunlin.avoidServers" (dict "root" .root "weight" 1) | nindent 2 }}
+  {{- with pick .root.Values.affinity "nodeAffinity" }}{{ toYaml . | nindent 2 }}{{ end }}
+{{- end }}
 {{- if include "dunlin.usesIdentity" $bucket }}
 serviceAccountName: {{ (.root.Values.backup.serviceAccount).name | default (printf "%s-backup" (include "dunlin.name" .root)) | quote }}
 {{- end }}
@@ -90,7 +101,10 @@ containers:
       {{- range $name, $value := .env }}
       - {name: {{ $name }}, value: {{ $value | toString | quote }}}
       {{- end }}
-      {{- if $backups }}
+      {{- if .avoidsServers }}
+      - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+      {{- end }}
+      {{- if or $backups .account }}
       - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
       {{- end }}
       {{- if $s3 }}
@@ -119,7 +133,17 @@ containers:
       {{- if $s3.existingSecret }}
       - {name: s3, mountPath: /var/run/secrets/s3, readOnly: true}
       {{- end }}
+      {{- if .account }}
+      - {name: api, mountPath: /var/run/secrets/api, readOnly: true}
+      {{- end }}
+      {{- with $extras.mounts }}{{ toYaml . | nindent 6 }}{{ end }}
 volumes:
+  {{- if .account }}{{ include "dunlin.apiVolume" .root | nindent 2 }}{{ end }}
+  {{- range $extras.volumes }}
+  {{- /* A claim may be bound to a server's machine, and a ConfigMap or Secret may come with this upgrade. */}}
+  {{- with or .configMap .secret }}{{ $_ := set . "optional" true }}{{ end }}
+  - {{ ternary (dict "name" .name "emptyDir" dict) . (hasKey . "persistentVolumeClaim") | toJson }}
+  {{- end }}
   {{- if .early }}
   - name: chart
     downwardAPI:
@@ -148,4 +172,10 @@ volumes:
   - name: s3
     secret: {secretName: {{ quote $s3.existingSecret }}, optional: true, items: [{key: ca.crt, path: ca.crt}]}
   {{- end }}
+{{- end -}}
+
+{{/* Argo CD counts a CronJob whose last run failed as degraded, and ends a sync there. So nothing may follow this wave. */}}
+{{- define "dunlin.lastWave" -}}
+argocd.argoproj.io/sync-wave: "2"
+argocd.argoproj.io/ignore-healthcheck: "true"
 {{- end -}}

@@ -3,30 +3,21 @@
 {{- $revision := .revision -}}
 {{- with .root -}}
 {{- $name := include "dunlin.name" . -}}
-{{- $files := pick (include "dunlin.files" . | fromYaml) "dunlin.conf" "users" "has-cluster-secret" "access" "configure" "follow" -}}
-{{- $parts := printf "%s-%s" (include "dunlin.placement" .) (include "dunlin.runtime" .) -}}
+{{- $files := pick (include "dunlin.files" . | fromYaml) "has-cluster-secret" "access" "api" "configure" "follow" "members" "options" -}}
+{{- $extras := include "dunlin.extras" . | fromYaml -}}
+{{- $env := include "dunlin.podEnv" (dict "root" . "revision" $revision) -}}
+{{- $annotations := dict "kubectl.kubernetes.io/default-container" "dunlin"
+  "checksum/config" (print (toJson $files) (include "dunlin.startSettings" .) | sha256sum) -}}
 metadata:
-  labels:
-    {{- include "dunlin.labels" . | nindent 4 }}
-    app: {{ $name }}
-    {{- with .Values.podLabels }}{{ toYaml . | nindent 4 }}{{ end }}
-  annotations:
-    kubectl.kubernetes.io/default-container: dunlin
-    checksum/config: {{ toJson $files | sha256sum }}
-    {{- with .Values.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- include "dunlin.metadata" (dict "root" . "labels" (merge (dict "app" $name) .Values.podLabels)
+    "annotations" (merge dict .Values.podAnnotations $annotations)) | nindent 2 }}
 spec:
   {{- include "dunlin.pod" . | nindent 2 }}
   serviceAccountName: {{ $name }}
   terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
   affinity:
     {{- with .Values.affinity }}{{ toYaml . | nindent 4 }}{{ else }}
-    podAntiAffinity:
-      preferredDuringSchedulingIgnoredDuringExecution:
-        - weight: 100
-          podAffinityTerm:
-            topologyKey: kubernetes.io/hostname
-            labelSelector:
-              matchLabels: {app: {{ $name }}}
+    {{- include "dunlin.avoidServers" (dict "root" . "weight" 100) | nindent 4 }}
     {{- end }}
   topologySpreadConstraints:
     {{- with .Values.topologySpreadConstraints }}{{ toYaml . | nindent 4 }}{{ else }}
@@ -37,37 +28,39 @@ spec:
         matchLabels: {app: {{ $name }}}
     {{- end }}
   initContainers:
+    {{- with $extras.initContainers }}{{ toYaml . | nindent 4 }}{{ end }}
     - name: configure
       {{- include "dunlin.container" . | nindent 6 }}
       command: [sh, /etc/dunlin/configure]
       workingDir: /data
-      env:
-        - {name: SERVICE, value: {{ $name }}}
-        - {name: CLUSTER_DOMAIN, value: {{ .Values.clusterDomain }}}
-        - {name: MAXMEMORY_PERCENT, value: {{ .Values.maxmemoryPercent | quote }}}
-        - {name: MEMORY_LIMIT, valueFrom: {resourceFieldRef: {containerName: dunlin, resource: limits.memory}}}
-        - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-        - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-        - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+      env: {{- $env | nindent 8 }}
       # The server's own, so that this container changes neither the pod's limits nor its QoS class.
       resources: {{- toYaml .Values.resources | nindent 8 }}
       volumeMounts:
         {{- include "dunlin.mounts" . | nindent 8 }}
         - {name: run, mountPath: /run/dunlin}
         - {name: data, mountPath: /data}
-        {{- if .Values.zoneLookup }}
-        - {name: zone, mountPath: /var/run/secrets/zone, readOnly: true}
+        {{- if include "dunlin.hasRoles" . }}
+        - {name: api, mountPath: /var/run/secrets/api, readOnly: true}
         {{- end }}
   containers:
     - name: dunlin
       {{- include "dunlin.container" . | nindent 6 }}
-      command: [dunlin-server, /run/dunlin/dunlin.conf, --pidfile, /run/dunlin/{{ $revision }}-{{ $parts }}.pid]
+      command: [dunlin-server, /run/dunlin/dunlin.conf]
+      {{- with pick $extras "env" "envFrom" }}{{ toYaml . | nindent 6 }}{{ end }}
+      # Services send new connections for a moment longer. The container `access` holds the lock while the pod has slots to give away.
+      lifecycle:
+        preStop:
+          exec: {command: [sh, -c, sleep 3; flock /run/dunlin/leave.lock true]}
       ports:
         - {name: clients, containerPort: 6379}
         - {name: bus, containerPort: 16379}
         - {name: metrics, containerPort: 9121}
         {{- if (.Values.forwarding).enabled }}
         - {name: forwarding, containerPort: 6380}
+        {{- end }}
+        {{- if include "dunlin.externalType" . }}
+        - {name: external, containerPort: 6381}
         {{- end }}
       # /livez also answers while a large data set loads.
       livenessProbe:
@@ -84,11 +77,18 @@ spec:
         {{- include "dunlin.mounts" . | nindent 8 }}
         - {name: run, mountPath: /run/dunlin}
         - {name: data, mountPath: /data}
+        {{- with $extras.mounts }}{{ toYaml . | nindent 8 }}{{ end }}
     - name: access
       {{- include "dunlin.container" . | nindent 6 }}
       command: [sh, /etc/dunlin/follow]
+      lifecycle:
+        preStop:
+          exec: {command: [sh, -c, flock /run/dunlin/leave.lock sh /etc/dunlin/leave >/proc/1/fd/1 2>&1]}
       env:
-        - {name: SERVICE, value: {{ $name }}}
+        {{- $env | nindent 8 }}
+        - {name: GRACE_SECONDS, value: {{ quote .Values.terminationGracePeriodSeconds }}}
+        - {name: LABELS_POD, value: {{ include "dunlin.hasRoles" . | quote }}}
+        - {name: IS_CACHE, value: {{ include "dunlin.isCache" . | quote }}}
       resources:
         {{- if .Values.accessResources }}
         {{- toYaml .Values.accessResources | nindent 8 }}
@@ -102,16 +102,42 @@ spec:
         {{- include "dunlin.mounts" . | nindent 8 }}
         - {name: run, mountPath: /run/dunlin}
         - {name: data, mountPath: /data}
+        {{- if include "dunlin.hasRoles" . }}
+        - {name: api, mountPath: /var/run/secrets/api, readOnly: true}
+        {{- end }}
+        {{- with $extras.mounts }}{{ toYaml . | nindent 8 }}{{ end }}
+    {{- with $extras.containers }}{{ toYaml . | nindent 4 }}{{ end }}
   volumes:
     {{- include "dunlin.volumes" . | nindent 4 }}
     - name: run
       emptyDir: {medium: Memory, sizeLimit: 4Mi}
-    {{- if .Values.zoneLookup }}
-    - name: zone
-      projected:
-        sources:
-          - serviceAccountToken: {path: token, expirationSeconds: 600}
-          - configMap: {name: kube-root-ca.crt}
+    {{- if include "dunlin.isCache" . }}
+    - {name: data, emptyDir: {}}
     {{- end }}
+    {{- if include "dunlin.hasRoles" . }}{{ include "dunlin.apiVolume" . | nindent 4 }}{{ end }}
+    {{- with $extras.volumes }}{{ toYaml . | nindent 4 }}{{ end }}
 {{- end -}}
+{{- end -}}
+
+{{/* What the scripts know of their pod. Takes a dict: root, revision. */}}
+{{- define "dunlin.podEnv" -}}
+- {name: REVISION, value: {{ quote .revision }}}
+{{- with .root }}
+- {name: PLACEMENT, value: {{ include "dunlin.placement" . | quote }}}
+- {name: RUNTIME, value: {{ include "dunlin.runtime" . | quote }}}
+- {name: SERVICE, value: {{ include "dunlin.name" . }}}
+- {name: CLUSTER_DOMAIN, value: {{ .Values.clusterDomain }}}
+- {name: ZONE_LOOKUP, value: {{ quote .Values.zoneLookup }}}
+- {name: MEMORY_LIMIT, valueFrom: {resourceFieldRef: {containerName: dunlin, resource: limits.memory}}}
+- {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+- {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+- {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+- {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+{{- if include "dunlin.externalType" . }}
+- {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+- {name: EXTERNAL_TYPE, value: {{ include "dunlin.externalType" . }}}
+- {name: EXTERNAL_DOMAIN, value: {{ .Values.externalAccess.domain | default "" | quote }}}
+- {name: FIRST_NODE_PORT, value: {{ .Values.externalAccess.firstNodePort | default 0 | quote }}}
+{{- end }}
+{{- end }}
 {{- end -}}

@@ -1,18 +1,15 @@
 {{- $name := include "dunlin.name" . }}
+{{- $hasBackups := include "dunlin.hasBackups" . }}
 {{- $s3 := .Values.backup.s3 | default dict }}
 {{- $restoreS3 := include "dunlin.restoreS3" . | fromYaml }}
 {{- $isElsewhere := not (empty (include "dunlin.restoresFromElsewhere" .)) }}
-{{- if .Values.backup.enabled }}
+{{- if $hasBackups }}
 ---
 apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: {{ $name }}-backup
-  labels: {{- include "dunlin.labels" . | nindent 4 }}
-  annotations:
-    # Argo CD counts a CronJob whose last run failed as degraded, and ends a sync there. So nothing may follow this wave.
-    argocd.argoproj.io/sync-wave: "2"
-    argocd.argoproj.io/ignore-healthcheck: "true"
+  {{- include "dunlin.metadata" (dict "root" . "annotations" (include "dunlin.lastWave" . | fromYaml)) | nindent 2 }}
 spec:
   schedule: {{ quote .Values.backup.schedule }}
   concurrencyPolicy: Forbid
@@ -33,16 +30,14 @@ spec:
           {{- include "dunlin.jobSpec" (dict "root" . "name" "backup" "script" (.Files.Get "files/backup.sh") "env" $env
             "claim" $claim "s3" $s3) | nindent 10 }}
 {{- end }}
-{{- if or .Values.backup.enabled $isElsewhere }}
+{{- if or $hasBackups $isElsewhere }}
 ---
 # Never runs by itself: kubectl create job restore --from cronjob/{{ $name }}-restore
 apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: {{ $name }}-restore
-  labels: {{- include "dunlin.labels" . | nindent 4 }}
-  annotations:
-    argocd.argoproj.io/ignore-healthcheck: "true"
+  {{- include "dunlin.metadata" (dict "root" . "annotations" (dict "argocd.argoproj.io/ignore-healthcheck" "true")) | nindent 2 }}
 spec:
   schedule: "0 0 31 2 *"
   suspend: true
@@ -68,30 +63,22 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ $name }}-backup
-  labels: {{- include "dunlin.labels" . | nindent 4 }}
-  {{- with $account.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- include "dunlin.metadata" (dict "root" . "annotations" $account.annotations) | nindent 2 }}
 automountServiceAccountToken: false
 {{- end }}
 {{- /* With a bucket the claim is unused, and Helm leaves an existing one in place. Argo CD would prune one of 0.3.0, which lacks Prune=false,
 and it can't look whether there is one. So the claim stays in a rendering, where even the lookup of a list returns nothing. */}}
-{{- if and .Values.backup.enabled (not .Values.backup.existingClaim) (or (not $s3.bucket)
+{{- if and $hasBackups (not (include "dunlin.isCache" .)) (not .Values.backup.existingClaim) (or (not $s3.bucket)
   (and (ne (toString .Values.backup.keepClaim) "false") (not (lookup "v1" "ConfigMap" .Release.Namespace "")))) }}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: {{ include "dunlin.backupClaim" . }}
-  labels: {{- include "dunlin.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/resource-policy: keep
-    argocd.argoproj.io/sync-options: Prune=false,Delete=false
-    {{- if $s3.bucket }}
-    # An unused claim may stay pending, and no sync must wait for it.
-    argocd.argoproj.io/sync-wave: "2"
-    argocd.argoproj.io/ignore-healthcheck: "true"
-    {{- end }}
+  {{- $annotations := dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false,Delete=false" }}
+  {{- /* An unused claim may stay pending, and no sync must wait for it. */}}
+  {{- if $s3.bucket }}{{ $annotations = merge $annotations (include "dunlin.lastWave" . | fromYaml) }}{{ end }}
+  {{- include "dunlin.metadata" (dict "root" . "annotations" $annotations) | nindent 2 }}
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .Values.backup.storageClass }}
@@ -110,7 +97,7 @@ kind: Job
 metadata:
   # A Job can't be changed, so another content needs another name.
   name: {{ $name }}-backup-volume-{{ print $metadata $spec | sha256sum | trunc 8 }}
-  labels: {{- include "dunlin.labels" . | nindent 4 }}
+  {{- include "dunlin.metadata" (dict "root" .) | nindent 2 }}
 spec:
   # No ttlSecondsAfterFinished: a tool that keeps the release in sync would run the Job again and again.
   template:

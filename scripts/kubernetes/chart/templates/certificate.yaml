@@ -11,7 +11,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: {{ $name }}
-  labels: {{- include "dunlin.labels" . | nindent 4 }}
+  {{- include "dunlin.metadata" (dict "root" .) | nindent 2 }}
 spec:
   secretName: {{ include "dunlin.tlsSecret" . }}
   issuerRef: {{- toYaml $tls.certManager.issuerRef | nindent 4 }}
@@ -27,4 +27,12 @@ spec:
     - "{{ $host }}.{{ $.Release.Namespace }}.svc"
     - "{{ $host }}.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}"
     {{- end }}
+    {{- if and (include "dunlin.externalType" .) .Values.externalAccess.domain }}
+    # A wildcard, so that a new pod does not wait for a new certificate.
+    - "*.{{ .Values.externalAccess.domain }}"
+    {{- end }}
+    {{- with $tls.certManager.dnsNames }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- with $tls.certManager.ipAddresses }}
+  ipAddresses: {{ toJson . }}
+  {{- end }}
 {{- end }}

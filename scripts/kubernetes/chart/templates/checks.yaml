@@ -31,6 +31,7 @@
 
 {{- $fixed := dict "dir" "/data" "daemonize" "no" "cluster-enabled" "yes" "cluster-port" "16379" "metrics-port" "9121"
   "cluster-forwarding-port" (ternary "6380" "0" (not (empty (.Values.forwarding).enabled)))
+  "cluster-external-port" (ternary "0" "6381" (empty (include "dunlin.externalType" .)))
   "port" (ternary "0" "6379" .Values.tls.enabled) "tls-port" (ternary "6379" "0" .Values.tls.enabled) }}
 {{- $deployed := lookup "v1" "ConfigMap" .Release.Namespace $name | dig "data" "dunlin.conf" "" }}
 {{- range $line := splitList "\n" .Values.config }}
@@ -46,7 +47,10 @@
 {{- fail (printf "config can't limit %s to fixed addresses: each pod must listen on its own. Use networkPolicy" $option) }}
 {{- end }}
 {{- if and (eq $option "cluster-announce-ip") (last $words | trimAll "\"'") (ne (include "dunlin.podCount" $) "1") }}
-{{- fail "config can't set cluster-announce-ip: all pods would claim one address. For clients outside, set forwarding.enabled" }}
+{{- fail "config can't set cluster-announce-ip: all pods would claim one address, and each announces its own already. For clients outside, set externalAccess.enabled" }}
+{{- end }}
+{{- if has $option (list "cluster-announce-deployment" "cluster-announce-external") }}
+{{- fail (printf "config can't set %s: the chart sets it for each pod" $option) }}
 {{- end }}
 {{- if and (eq $option "rename-command") (regexMatch "^[\"']?(auth|cluster|info)\\b" (last $words)) }}
 {{- fail "config can't rename AUTH, CLUSTER or INFO: the chart's Jobs need them. Give your clients a user in auth.users" }}
@@ -56,7 +60,25 @@
 {{- end }}
 {{- end }}
 
-{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "volumeClaimTemplates" list) }}
+{{- with include "dunlin.externalType" . }}
+{{- $external := $.Values.externalAccess }}
+{{- $issued := $.Values.tls.certManager }}
+{{- if and $issued.issuerRef (not (or $external.domain $issued.dnsNames $issued.ipAddresses)) }}
+{{- fail "The certificate must have the pods' external names: set externalAccess.domain, or tls.certManager.dnsNames or ipAddresses" }}
+{{- end }}
+{{- if not (or (include "dunlin.hasRoles" $) (ternary $external.firstNodePort $external.domain (eq . "NodePort"))) }}
+{{- fail "Without rbac.create a pod can't look its address up: set externalAccess.domain for LoadBalancer, or firstNodePort for NodePort" }}
+{{- end }}
+{{- if and (eq . "NodePort") (or $external.loadBalancerClass $external.loadBalancerSourceRanges) }}
+{{- fail "externalAccess.loadBalancerClass and loadBalancerSourceRanges need the type LoadBalancer" }}
+{{- end }}
+{{- end }}
+
+{{- $statefulSet := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if and $statefulSet (eq (empty $statefulSet.spec.volumeClaimTemplates) (empty (include "dunlin.isCache" .))) }}
+{{- fail "Kubernetes can't change persistence.enabled of a StatefulSet. Restore a backup into a new installation" }}
+{{- end }}
+{{- range ($statefulSet | dig "spec" "volumeClaimTemplates" list) }}
 {{- $size := .spec.resources.requests.storage }}
 {{- $class := .spec.storageClassName | default "" }}
 {{- if or (ne (include "dunlin.bytes" $size) (include "dunlin.bytes" $.Values.persistence.size)) (ne $class $.Values.persistence.storageClass) }}

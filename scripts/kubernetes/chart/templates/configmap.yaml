@@ -2,5 +2,6 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ include "dunlin.name" . }}
-  labels: {{- include "dunlin.labels" . | nindent 4 }}
+  {{- include "dunlin.metadata" (dict "root" .) | nindent 2 }}
 data: {{- include "dunlin.files" . | nindent 2 }}
+  revision: {{ include "dunlin.revision" . | quote }}

@@ -7,9 +7,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ $name }}
-  labels:
-    {{- include "dunlin.labels" . | nindent 4 }}
-    {{- with $monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- include "dunlin.metadata" (dict "root" . "labels" $monitoring.labels) | nindent 2 }}
 spec:
   selector:
     matchLabels: {app: {{ $name }}}
@@ -23,9 +21,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ $name }}
-  labels:
-    {{- include "dunlin.labels" . | nindent 4 }}
-    {{- with $monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- include "dunlin.metadata" (dict "root" . "labels" $monitoring.labels) | nindent 2 }}
 {{- $alerts := .Files.Get "files/alerts.yaml" | fromYaml }}
 {{- /* Without this, the rules of each release would fire for all. Only the chart's ServiceMonitor makes the job's name known. */}}
 {{- if has (toString $monitoring.serviceMonitor) $on }}

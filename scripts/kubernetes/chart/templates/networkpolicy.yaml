@@ -4,7 +4,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ $name }}
-  labels: {{- include "dunlin.labels" . | nindent 4 }}
+  {{- include "dunlin.metadata" (dict "root" .) | nindent 2 }}
 spec:
   podSelector:
     matchLabels: {app: {{ $name }}}
@@ -19,8 +19,42 @@ spec:
         - podSelector:
             matchLabels: {app: {{ $name }}-job}
         {{- with .Values.networkPolicy.clients }}{{ toYaml . | nindent 8 }}{{ end }}
+    {{- if include "dunlin.externalType" . }}
+    - ports: [{port: 6381}]
+      {{- with .Values.networkPolicy.externalClients }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- end }}
     {{- with .Values.networkPolicy.metrics }}
     - ports: [{port: 9121}]
       from: {{- toYaml . | nindent 8 }}
     {{- end }}
+{{- if .Values.networkPolicy.egress }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ $name }}-egress
+  {{- include "dunlin.metadata" (dict "root" .) | nindent 2 }}
+spec:
+  podSelector:
+    matchExpressions: [{key: app, operator: In, values: [{{ $name }}, {{ $name }}-job]}]
+  policyTypes: [Egress]
+  egress:
+    - ports: [{port: 6379}, {port: 16379}]
+      to:
+        - podSelector:
+            matchLabels: {app: {{ $name }}}
+    # No selector can name the name server, the Kubernetes API and a bucket in every cluster.
+    - ports:
+        - {port: 53, protocol: UDP}
+        {{- $ports := list "53" "443" "6443" }}
+        {{- range compact (list (.Values.backup.s3).endpoint (.Values.restore.s3).endpoint) }}
+        {{- $ports = append $ports (regexFind ":[0-9]+$" (urlParse .).host | trimPrefix ":" | default (ternary "80" "443" (hasPrefix "http:" .))) }}
+        {{- end }}
+        {{- range uniq $ports }}
+        - {port: {{ . }}}
+        {{- end }}
+    {{- with .Values.networkPolicy.extraEgress }}{{ toYaml . | nindent 4 }}{{ end }}
+{{- end }}
 {{- end }}

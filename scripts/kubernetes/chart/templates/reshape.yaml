@@ -1,9 +1,10 @@
 {{- $revision := include "dunlin.revision" . }}
-{{- $change := printf "%s-%vx%v" $revision .Values.shards .Values.replicasPerShard }}
+{{- $change := printf "%s-%vx%v" (print $revision (include "dunlin.settings" .) | sha256sum | trunc 12) .Values.shards .Values.replicasPerShard }}
 {{- $env := dict "SHARDS" .Values.shards "REPLICAS" .Values.replicasPerShard "THRESHOLD" .Values.reshape.thresholdPercent
+  "REVISION" $revision "SETTINGS" (include "dunlin.settings" .) "IS_EXTERNAL" (not (empty (include "dunlin.externalType" .)))
   "WAIT_SECONDS" .Values.reshape.waitSeconds "FORCE" (has .Values.reshape.force (list $change "always")) }}
-{{- $earlyEnv := dict "REVISION" $revision "CHANGE" $change "MEMORY_LIMIT" (include "dunlin.bytes" .Values.resources.limits.memory)
-  "MAXMEMORY_PERCENT" .Values.maxmemoryPercent "CLUSTER_DOMAIN" .Values.clusterDomain "POD_NAMESPACE" .Release.Namespace
+{{- $earlyEnv := dict "CHANGE" $change "MEMORY_LIMIT" (include "dunlin.bytes" .Values.resources.limits.memory)
+  "CLUSTER_DOMAIN" .Values.clusterDomain "POD_NAMESPACE" .Release.Namespace
   "POD_NAME" "trial" "NODE_NAME" "trial" "PLACEMENT" (include "dunlin.placement" .) "RUNTIME" (include "dunlin.runtime" .) }}
 {{- $files := dict }}
 {{- range $file, $text := include "dunlin.files" . | fromYaml }}{{ $_ := set $files (print "dunlin/" $file) $text }}{{ end }}
@@ -17,19 +18,11 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ include "dunlin.name" $ }}-{{ $job.name }}
-  labels: {{- include "dunlin.labels" $ | nindent 4 }}
-  annotations:
-    helm.sh/hook: {{ $job.hook }}
-    helm.sh/hook-delete-policy: before-hook-creation
-    helm.sh/hook-output-log-policy: hook-failed
-    {{- if $job.early }}
-    argocd.argoproj.io/hook: PreSync
-    {{- else }}
-    # After the pods and before the backup's CronJob. A PostSync hook would not run after a failed backup.
-    argocd.argoproj.io/hook: Sync
-    argocd.argoproj.io/sync-wave: "1"
-    {{- end }}
-    argocd.argoproj.io/hook-delete-policy: BeforeHookCreation
+  {{- $hook := dict "helm.sh/hook" $job.hook "helm.sh/hook-delete-policy" "before-hook-creation" "helm.sh/hook-output-log-policy" "hook-failed"
+    "argocd.argoproj.io/hook" "PreSync" "argocd.argoproj.io/hook-delete-policy" "BeforeHookCreation" }}
+  {{- /* After the pods and before the CronJobs. A PostSync hook would not run after a failed backup. */}}
+  {{- if not $job.early }}{{ $hook = merge (dict "argocd.argoproj.io/hook" "Sync" "argocd.argoproj.io/sync-wave" "1") $hook }}{{ end }}
+  {{- include "dunlin.metadata" (dict "root" $ "annotations" $hook) | nindent 2 }}
 spec:
   # A run that has given way to a newer one must not start again.
   backoffLimit: 0

@@ -10,11 +10,8 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ include "dunlin.name" . }}
-  labels: {{- include "dunlin.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: pre-install,pre-upgrade
-    helm.sh/hook-weight: "-1"
-    helm.sh/hook-delete-policy: before-hook-creation
+  {{- $hook := dict "helm.sh/hook" "pre-install,pre-upgrade" "helm.sh/hook-weight" "-1" "helm.sh/hook-delete-policy" "before-hook-creation" }}
+  {{- include "dunlin.metadata" (dict "root" . "annotations" $hook) | nindent 2 }}
 data: {{- merge $missing $data | toYaml | nindent 2 }}
 {{- end }}
 {{- end }}

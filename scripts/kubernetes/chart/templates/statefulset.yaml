@@ -3,7 +3,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
-  labels: {{- include "dunlin.labels" . | nindent 4 }}
+  {{- include "dunlin.metadata" (dict "root" . "annotations" (dict "dunlin/replicas-per-shard" (toString .Values.replicasPerShard))) | nindent 2 }}
 spec:
   serviceName: {{ $name }}
   replicas: {{ include "dunlin.podCount" . }}
@@ -12,6 +12,7 @@ spec:
   selector:
     matchLabels: {app: {{ $name }}}
   template: {{- include "dunlin.serverPod" (dict "root" . "revision" (include "dunlin.revision" .)) | nindent 4 }}
+  {{- if not (include "dunlin.isCache" .) }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
@@ -21,15 +22,4 @@ spec:
         {{- end }}
         resources:
           requests: {storage: {{ .Values.persistence.size }}}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: {{ $name }}
-  labels: {{- include "dunlin.labels" . | nindent 4 }}
-spec:
-  # A primary and its replica must not go together.
-  maxUnavailable: 1
-  unhealthyPodEvictionPolicy: AlwaysAllow
-  selector:
-    matchLabels: {app: {{ $name }}}
+  {{- end }}

@@ -1,0 +1,68 @@
+"""What the values render. These tests need Helm but no Kubernetes."""
+import shutil
+
+import pytest
+
+from images import ROOT, run
+from lab import CHART
+from test_backup_values import BUCKET, find, render, template
+
+EXTERNAL = 'externalAccess.enabled=true'
+ISSUER = 'tls.enabled=true,tls.certManager.issuerRef.name=ca'
+
+
+def pod_template(*settings):
+    return find(render(*settings), 'StatefulSet')['dunlin']['spec']['template']
+
+
+@pytest.mark.parametrize('setting, restarts', [
+    ('config=# a cache\n MAXMEMORY-POLICY allkeys-lru\n\nslave-priority 3', False), ('auth.users.a=+@all', False),
+    ('maxmemoryPercent=50', False), ('confirmWrites=false', False), ('shards=1,replicasPerShard=0', False),
+    ('config=tcp-backlog 100', True), ('config=dbfilename other', True), ('config=rename-command keys x', True)])
+def test_what_restarts_the_pods(setting, restarts):
+    assert (pod_template(setting) != pod_template()) == restarts
+
+
+def test_without_config_set_every_option_restarts_the_pods():
+    assert pod_template('config=rename-command CONFIG x\nhz 20') != pod_template('config=rename-command CONFIG x\nhz 30')
+
+
+def test_all_resources_get_the_common_labels_and_annotations():
+    resources = render(BUCKET, EXTERNAL, ISSUER, 'externalAccess.domain=a.test,forwarding.enabled=true,networkPolicy.egress=true',
+                       'monitoring.rules=true,monitoring.serviceMonitor=true,commonLabels.a=b,commonAnnotations.c=d')
+    for one in *resources, find(resources, 'StatefulSet')['dunlin']['spec']['template']:
+        assert (one['metadata']['labels']['a'], one['metadata']['annotations']['c']) == ('b', 'd')
+
+
+def test_each_pod_gets_its_own_service():
+    service = find(render(EXTERNAL, 'externalAccess.firstNodePort=30100,externalAccess.annotations.name=lb-{pod}'),
+                   'Service')['dunlin-5-external']
+    assert service['spec']['ports'][0]['nodePort'] == 30105 and service['metadata']['annotations'] == {'name': 'lb-dunlin-5'}
+
+
+def test_egress_reaches_the_bucket():
+    policy = find(render(BUCKET + ':9000,networkPolicy.egress=true'), 'NetworkPolicy')['dunlin-egress']
+    assert {'port': 9000} in policy['spec']['egress'][1]['ports']
+
+
+def test_a_release_without_roles_gets_none():
+    resources = render('zoneLookup=false')
+    assert not find(resources, 'Role') and list(find(resources, 'PodDisruptionBudget')) == ['dunlin']
+
+
+def test_the_values_of_030_mean_the_defaults(tmp_path):
+    """An upgrade with --reuse-values has only those."""
+    chart = shutil.copytree(CHART, tmp_path / 'chart')
+    (chart / 'values.yaml').write_text(run('git', '-C', ROOT, 'show', '43d05dd7:scripts/kubernetes/chart/values.yaml'))
+    same = '--set=auth.existingSecret=own,terminationGracePeriodSeconds=60'
+    assert run('helm', 'template', chart, same) == run('helm', 'template', CHART, same)
+
+
+@pytest.mark.parametrize('setting, reason', [
+    (EXTERNAL + ',' + ISSUER, 'externalAccess.domain'), (EXTERNAL + ',rbac.create=false', 'look its address up'),
+    (EXTERNAL + ',externalAccess.type=NodePort,externalAccess.loadBalancerClass=a', 'need the type'),
+    ('externalAccess.domain=a b', 'domain'), ('commonLabels.app=x', 'app'), ('sidecars[0].image=a', 'name'),
+    ('config=cluster-announce-external a:1', 'each pod'), ('config=cluster-external-port 7000', 'cluster-external-port 0')])
+def test_wrong_values_are_refused(setting, reason):
+    done = template(setting)
+    assert done.returncode != 0 and reason in done.stderr
