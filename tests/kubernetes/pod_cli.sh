@@ -6,4 +6,4 @@ shift 2
 hosts=$(pgrep -f '^dunlin-server' | sed 's|.*|/proc/&/root/etc/hosts|' | xargs -r grep -lsF "$host" | head -n 1)
 [ -n "$hosts" ] || { echo "No server runs in $host." >&2; exit 1; }
 pid=${hosts#/proc/}
-exec nsenter --target "${pid%%/*}" --net --mount --setuid 999 --setgid 999 /usr/bin/env -i PATH=/usr/bin /etc/dunlin/cli "$@"
+exec nsenter --target "${pid%%/*}" --net --mount --pid --setuid 999 --setgid 999 /usr/bin/env -i PATH=/usr/bin /etc/dunlin/cli "$@"
