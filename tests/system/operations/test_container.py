@@ -54,7 +54,8 @@ def test_the_entry_point_makes_data_files_private(tmp_path, given, expected):
 
 def test_the_manifest_was_rendered_from_this_chart():
     text, checksum = (CHART.parent / 'dunlin.yaml').read_bytes().rsplit(b'# sha256 ', 1)
-    sources = sorted(str(path) for path in CHART.rglob('*') if path.is_file() and path.name not in ('alerts.yaml', 'live-options'))
+    sources = sorted(str(path) for path in CHART.rglob('*')
+                     if path.is_file() and path.name not in ('alerts.yaml', 'live-options'))
     chart = b''.join(pathlib.Path(path).read_bytes() for path in sources)
     assert hashlib.sha256(chart + text).hexdigest() == checksum.decode().strip(), STALE
 

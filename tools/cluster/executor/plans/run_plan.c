@@ -20,7 +20,7 @@
 #include "tools/cluster/executor/plans/transfer.h"
 #include "tools/cluster/executor/shape/joining.h"
 #include "tools/cluster/executor/slots/move.h"
-#include "tools/cluster/executor/slots/repair_internal.h"
+#include "tools/cluster/executor/slots/repair.h"
 
 /* ---- proposals ---- */
 

@@ -13,7 +13,7 @@
 #include "tools/cluster/executor/executor.h"
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/load.h"
-#include "tools/cluster/executor/slots/repair_internal.h"
+#include "tools/cluster/executor/slots/repair.h"
 #include "tools/payload/payload.h"
 
 #define BATCH 16u /* How many keys are fetched at a time. */

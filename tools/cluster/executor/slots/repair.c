@@ -1,5 +1,7 @@
 /* The steps that only repairs have: taking slots, giving them up, and gathering keys that are not
  * where their owner is. */
+#include "tools/cluster/executor/slots/repair.h"
+
 #include <string.h>
 #include <unistd.h>
 
@@ -11,7 +13,6 @@
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/nodes/load.h"
 #include "tools/cluster/executor/slots/move.h"
-#include "tools/cluster/executor/slots/repair_internal.h"
 #include "tools/cluster/executor/slots/slot_mover.h"
 #include "tools/cluster/plan/info_text.h"
 
