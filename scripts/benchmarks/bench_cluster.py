@@ -75,14 +75,13 @@ def measure_product(bench: Bench, tables: Tables, product: Product, count: int, 
     with contextlib.ExitStack() as stack:
         nodes = [stack.enter_context(Server(product, bench.port + PORTS_A_NODE * index, os.sched_getaffinity(0), lines))
                  for index in range(count)]
-        alone_bytes = sum(node.rss_bytes() for node in nodes)
         tables.add('seconds for create', row, name, create(tool_of(bench, product), nodes))
         primaries = [node for node in nodes if node.call('ROLE')[0] == b'master']
         wait_on_each(nodes, lambda node: node in primaries or node.is_replicating(), 'the replicas')
         if has_log:
             wait_on_each(nodes, lambda node: b'cluster_log_state:on' in node.call('CLUSTER', 'INFO'), 'the metadata log')
         time.sleep(timeout_s)
-        tables.add('resident KB for each member', row, name, (sum(node.rss_bytes() for node in nodes) - alone_bytes) / count ** 2 / 1000)
+        tables.add('resident MB of a node', row, name, sum(node.rss_bytes() for node in nodes) / count / 1e6)
         victims = random.Random(bench.seed).sample(primaries, len(primaries) // 3)
         living = [node for node in nodes if node not in victims]
         epoch = epoch_of(living[0])
