@@ -128,6 +128,6 @@ def add_simulated(tables: Tables, row: str, name: str, found: dict[str, int]) ->
 
 
 def draw(tables: Tables) -> str:
-    panels = {title: {row: {name: figures[1][0] for name, figures in found.items()} for row, found in tables.figures[title].items()}
+    panels = {title: {row: {name: runs[1][0] for name, runs in found.items()} for row, found in tables.figures[title].items()}
               for title in (RECOVERY, EPOCHS)}
     return bench_chart.draw(panels, [WITH_LOG, tables.products[-1]])
