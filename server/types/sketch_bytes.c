@@ -28,8 +28,9 @@ static bool fits_maxmemory(const struct memory_options *memory, uint64_t bytes) 
 
 const char *sketch_bytes_make_room(const struct command_context *context, uint64_t bytes) {
     const struct memory_options *memory = &context->types->memory;
-    if (bytes >= COMMAND_ROOM_STEP && !context->is_from_primary) {
-        if (!fits_maxmemory(memory, bytes)) return SKETCH_MAXMEMORY_ERROR;
+    if (bytes >= COMMAND_ROOM_STEP) {
+        if (!context->is_from_primary && !fits_maxmemory(memory, bytes))
+            return SKETCH_MAXMEMORY_ERROR;
         if (!command_room_make(bytes)) return NO_ROOM_ERROR;
     }
     return fits_process(memory, bytes) ? NULL : NO_ROOM_ERROR;

@@ -229,7 +229,7 @@ static void await_freeing(size_t bytes) {
     uint64_t least = pressure_share(SHARE_UNASKED);
     if (bytes < least) return;
     for (int i = 0; i < NAPS_MAX && ledger_bytes(LEDGER_FREEING) >= least &&
-                    !pressure_fits(PRESSURE_FINISH, bytes);
+                    !pressure_fits(PRESSURE_WORK, bytes);
          i++)
         usleep(NAP_US);
 }
