@@ -17,21 +17,22 @@ bool departure_has_left(const struct pipeline *pipeline) {
 }
 
 bool departure_check(struct pipeline *pipeline) {
-    if (!pipeline->is_abandoned && pipeline->count > 0 && !pipeline->has_progress &&
-        UNLIKELY(clock_monotonic_ms() > pipeline->progress_ms + STALL_MS))
-        pipeline->is_abandoned = departure_has_left(pipeline);
-    return pipeline->is_abandoned;
+    if (pipeline->state != PIPELINE_ABANDONED && pipeline->count > 0 && !pipeline->has_progress &&
+        UNLIKELY(clock_monotonic_ms() > pipeline->progress_ms + STALL_MS) &&
+        departure_has_left(pipeline))
+        pipeline->state = PIPELINE_ABANDONED;
+    return pipeline->state == PIPELINE_ABANDONED;
 }
 
 /* An owner then drops a command that a pause holds, as it does for a client of its own. */
 void departure_tell_owners(struct pipeline *pipeline) {
-    if (!pipeline->is_abandoned && network_has_input(pipeline->session)) return;
+    if (pipeline->state != PIPELINE_ABANDONED && network_has_input(pipeline->session)) return;
     for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
-        bool is_complete = pipeline->is_abandoned || lane->sent == lane->requests.len;
-        if (lane->count == 0 || !is_complete || lane->notes.is_input_over ||
-            !lane_takes_notes(lane))
+        bool is_complete =
+            pipeline->state == PIPELINE_ABANDONED || lane->sent == lane->requests.len;
+        if (lane->count == 0 || !is_complete || lane->state != LANE_OPEN || !lane_takes_notes(lane))
             continue;
-        lane->notes.is_input_over = true;
+        lane->state = LANE_HALF_CLOSED;
         note_send(lane->stream, &(struct note){.type = NOTE_INPUT_END});
     }
 }

@@ -26,14 +26,14 @@ struct relay {
 
 /* A server of another kind or version can't take part, and the others are served without it. */
 static bool is_left_out(const struct forwarded *part, struct bytes reply) {
-    return part->kind == KIND_NODE && reply.data[0] == '-' &&
-           (part->is_optional || bytes_start_with(reply, "-" NOT_TAKEN) ||
+    return forwarded_is_for_node(part) && reply.data[0] == '-' &&
+           (part->kind == KIND_OPTIONAL || bytes_start_with(reply, "-" NOT_TAKEN) ||
             bytes_start_with(reply, "-" NO_TUNNELS));
 }
 
 /* A message that was sent again may have gone to a node that is also asked for its receivers. */
 static bool is_counted_twice(const struct pipeline *pipeline, const struct forwarded *part) {
-    return part->policy->counts_receivers && part->kind == KIND_NODE && part->lane != NULL &&
+    return part->policy->counts_receivers && forwarded_is_for_node(part) && part->lane != NULL &&
            node_id_equal(&part->lane->node, &pipeline->publisher);
 }
 
@@ -41,7 +41,7 @@ void gather_part(struct pipeline *pipeline) {
     const struct forwarded *part = pipeline_at(pipeline, 0);
     struct merge *merge = part->merge;
     struct bytes reply = bytes_from(buffer_view(&pipeline->gathered), pipeline->head.gathered_len);
-    pipeline->has_moved_keys |= bytes_start_with(reply, "-" KEYS_MOVE);
+    if (bytes_start_with(reply, "-" KEYS_MOVE)) pipeline->parts = PARTS_MOVED;
     if (part->policy->counts_receivers && part->kind == KIND_PART && part->lane != NULL)
         pipeline->publisher = part->lane->node;
     if (part->round == ROUND_PROBE && !part->policy->needs_probe &&
@@ -54,7 +54,9 @@ void gather_part(struct pipeline *pipeline) {
         pipeline->gathered.len = pipeline->head.gathered_len;
         merge->missing_count++;
     } else {
-        if (merge->kind == MERGE_INFO) merge->parts[merge->part_count] = part->has_slots;
+        if (merge->kind == MERGE_INFO)
+            merge->parts[merge->part_count] =
+                part->lane != NULL && nodes_has_slots(pipeline->worker, &part->lane->node);
         merge->part_count++;
     }
     // An invalidation of a key that this part has read must follow the merged reply.
@@ -146,7 +148,8 @@ static bool relay_elements(struct pipeline *pipeline, const struct merge *merge)
         if (lane != NULL) lane->read += len;
         source->rest = bytes_from(input, len);
         pipeline->has_progress |= len > 0;
-        if (result == REPLY_END_NEEDS_MORE && lane != NULL && !lane->has_ended) return false;
+        if (result == REPLY_END_NEEDS_MORE && lane != NULL && lane->state != LANE_ENDED)
+            return false;
         if (result != REPLY_END_FOUND) {
             pipeline_close(pipeline, "a forwarded reply has broken off");
             return true;
@@ -175,7 +178,7 @@ static bool covers_slots(const struct pipeline *pipeline, struct bytes reply) {
 
 static void read_again_later(struct pipeline *pipeline) {
     struct forwarded *command = pipeline_at(pipeline, 0);
-    pipeline->has_moved_keys = false;
+    pipeline->parts = PARTS_FINE;
     for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
         if (lane->array.is_open) lane_reset(lane);
     }
@@ -183,8 +186,7 @@ static void read_again_later(struct pipeline *pipeline) {
         pipeline->rounds_began_ms + forward_timeout_ms(pipeline->worker->forward)) {
         pipeline->worker->stats.retries++;
         command->round = ROUND_PAUSE;
-        pipeline->pauses = true;
-        pipeline->progress_ms = 0;
+        pipeline_pause(pipeline);
         return;
     }
     pipeline->worker->stats.timeouts++;
@@ -199,11 +201,11 @@ static void merge_gathered(struct pipeline *pipeline, const struct forwarded *co
                   &(struct reply_writer){.out = out, .resp = pipeline->session->reply.resp});
     struct bytes reply = bytes_from(buffer_view(out), begin);
     if (command->round != ROUND_LAST && reply.data[0] != '-') {
-        pipeline->has_moved_keys =
-            spread_reads_all_keys(command->policy) && !covers_slots(pipeline, reply);
+        if (spread_reads_all_keys(command->policy) && !covers_slots(pipeline, reply))
+            pipeline->parts = PARTS_MOVED;
         out->len = begin;
-        if (!pipeline->has_moved_keys) spread_next_round(pipeline);
-    } else if (pipeline->has_late_part && bytes_start_with(reply, "-UNCERTAIN") &&
+        if (pipeline->parts != PARTS_MOVED) spread_next_round(pipeline);
+    } else if (pipeline->parts == PARTS_LATE && bytes_start_with(reply, "-UNCERTAIN") &&
                pipeline_close_if_uncertain(pipeline)) {
         out->len = begin;
     } else {
@@ -215,11 +217,11 @@ static void merge_gathered(struct pipeline *pipeline, const struct forwarded *co
 bool gather_reply(struct pipeline *pipeline) {
     const struct forwarded *command = pipeline_at(pipeline, 0);
     const struct session *session = pipeline->session;
-    if (pipeline->has_moved_keys) {
+    if (pipeline->parts == PARTS_MOVED) {
         read_again_later(pipeline);
         return true;
     }
-    if (command->round == ROUND_PAUSE && pipeline->pauses) {
+    if (command->round == ROUND_PAUSE && pipeline->state == PIPELINE_PAUSED) {
         pipeline_set_waiting(pipeline);
         return false;
     }

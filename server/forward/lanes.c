@@ -11,11 +11,11 @@ enum { RETRY_MS = 20, FIRST_BUFFER = 1024 };
 /* -- the worker's lists -- */
 
 void pipeline_leave_list(struct pipeline *pipeline) {
-    if (pipeline->link == NULL) return;
+    if (pipeline->list == LISTED_NOWHERE) return;
     *pipeline->link = pipeline->next;
     if (pipeline->next != NULL) pipeline->next->link = pipeline->link;
     pipeline->link = NULL;
-    pipeline->is_due = false;
+    pipeline->list = LISTED_NOWHERE;
 }
 
 static void join_list(struct pipeline *pipeline, struct pipeline **list) {
@@ -27,22 +27,23 @@ static void join_list(struct pipeline *pipeline, struct pipeline **list) {
 }
 
 void pipeline_set_due(struct pipeline *pipeline) {
-    if (pipeline->is_due) return;
+    if (pipeline->list == LISTED_DUE) return;
     join_list(pipeline, &pipeline->worker->due_pipelines);
-    pipeline->is_due = true;
+    pipeline->list = LISTED_DUE;
 }
 
 void pipeline_set_waiting(struct pipeline *pipeline) {
     struct forward_worker *worker = pipeline->worker;
-    if (pipeline->link != NULL) return;
+    if (pipeline->list != LISTED_NOWHERE) return;
     if (!worker->is_retry_timed) loop_timer_start(worker->retry_timer, RETRY_MS, 0);
     worker->is_retry_timed = true;
     join_list(pipeline, &worker->waiting_pipelines);
+    pipeline->list = LISTED_WAITING;
 }
 
 static void end(struct lane *lane, const char *refusal) {
     lane->stream = NULL;
-    lane->has_ended = true;
+    lane->state = LANE_ENDED;
     lane->refusal = refusal;
     pipeline_set_due(lane->pipeline);
 }
@@ -65,7 +66,7 @@ static void send_tracking(struct lane *lane) {
         request_append(&prefixes, own->prefixes, own->prefix_count);
     }
     note_send(lane->stream, &(struct note){NOTE_TRACKING, {flags}, buffer_view(&prefixes)});
-    lane->notes.is_tracking = own != NULL;
+    lane->notes.pushes = own != NULL ? PUSHES_INVALIDATIONS : PUSHES_NONE;
     buffer_deinit(&prefixes);
 }
 
@@ -98,10 +99,10 @@ static void send_notes(struct lane *lane) {
     note_send(lane->stream, &(struct note){.type = NOTE_CLIENT,
                                            .numbers = {session->id, tag,
                                                        cluster_users_version(modules->cluster)}});
-    if (!lane->is_listener && (session->tracking != NULL || notes->is_tracking))
+    if (!lane->is_listener && (session->tracking != NULL || notes->pushes == PUSHES_INVALIDATIONS))
         send_tracking(lane);
-    if (lane->is_listener && !notes->is_subscribed) {
-        notes->is_subscribed = true;
+    if (lane->is_listener && notes->pushes != PUSHES_MESSAGES) {
+        notes->pushes = PUSHES_MESSAGES;
         for (struct subscription_walk walk = {lane->stream, 0}; walk.kind <= SUBSCRIPTION_SHARD;
              walk.kind++)
             pubsub_each_own(modules->pubsub, session, walk.kind, send_subscription, &walk);
@@ -176,7 +177,7 @@ static struct lane *find_or_add(struct pipeline *pipeline, struct lane **link,
 
 struct lane *lane_to(struct pipeline *pipeline, const struct node_id *node, bool is_idle) {
     struct lane *lane = find_or_add(pipeline, &pipeline->lanes, node, is_idle);
-    if (UNLIKELY(lane->notes.is_input_over) && lane->count == 0) lane_reset(lane);
+    if (UNLIKELY(lane->state == LANE_HALF_CLOSED) && lane->count == 0) lane_reset(lane);
     return lane;
 }
 
@@ -187,7 +188,7 @@ struct lane *lane_listening_to(struct pipeline *pipeline, const struct node_id *
 }
 
 void lane_tell(struct lane *lane, uint8_t flags) {
-    if (lane->has_ended) return;
+    if (lane->state == LANE_ENDED) return;
     const struct session *session = lane->pipeline->session;
     const struct stream_settings settings = {
         .flags = flags | (session->is_no_touch ? STREAM_NO_TOUCH : 0) |
@@ -212,6 +213,7 @@ void lane_tell(struct lane *lane, uint8_t flags) {
             lane->is_listener ? listening->was_subscriber : listening->was_broadcasting;
         lane->notes.wants_echo |= lane->notes.has_gap;
         struct mux *mux = tunnel_to(lane->pipeline->worker, &lane->node);
+        lane->state = LANE_OPEN;
         if (mux != NULL) lane->stream = mux_open(mux, buffer_view(&payload), lane);
         if (mux == NULL) end(lane, NULL);
     }
@@ -261,11 +263,13 @@ void lane_reset(struct lane *lane) {
     drop_bytes(lane);
     lane->stream = NULL;
     lane->count = 0;
-    lane->has_ended = lane->is_watching = false;
+    lane->state = LANE_CLOSED;
+    lane->is_watching = false;
     lane->refusal = NULL;
     lane->silent_ms = 0;
-    lane->pipeline->listening.has_lost_lane = true;
-    lane->pipeline->listening.must_drop_cache |= lane->notes.is_tracking;
+    if (lane->pipeline->listening.coverage == COVERAGE_WHOLE)
+        lane->pipeline->listening.coverage = COVERAGE_BROKEN;
+    lane->pipeline->listening.must_drop_cache |= lane->notes.pushes == PUSHES_INVALIDATIONS;
     lane->notes = (struct lane_notes){0};
     lane->array = (struct lane_array){0};
     lane->push_end = (struct reply_end){0};
@@ -281,6 +285,6 @@ void lane_destroy(struct lane **link) {
 }
 
 void lane_lose_writes(struct lane *lane) {
-    lane->pipeline->has_lost_writes |= lane->is_unconfirmed;
-    lane->has_written = lane->is_unconfirmed = false;
+    lane->pipeline->has_lost_writes |= lane->writes == WRITES_UNCONFIRMED;
+    lane->writes = WRITES_NONE;
 }

@@ -45,7 +45,8 @@ void listening_end(struct pipeline *pipeline) {
 
 /* The client's output waits until the other nodes know what it listens to. */
 static void hold_output(struct pipeline *pipeline) {
-    pipeline->session->holds_output = pipeline->listening.must_connect = true;
+    pipeline->session->holds_output = true;
+    pipeline->listening.coverage = COVERAGE_DUE;
     pipeline_set_due(pipeline);
 }
 
@@ -70,7 +71,7 @@ void listening_note_subscription(struct session *session, enum subscription_kind
     struct pipeline *pipeline = session->forwarding_state;
     if (pipeline == NULL || network_is_closing(session)) return;
     for (struct lane *lane = pipeline->listening.listeners; lane != NULL; lane = lane->next) {
-        if (lane->stream == NULL || !lane->notes.is_subscribed) continue;
+        if (lane->stream == NULL || lane->notes.pushes != PUSHES_MESSAGES) continue;
         // The user may have changed.
         if (lane->settings_version != pipeline->settings_version) lane_tell(lane, 0);
         if (lane->stream != NULL)
@@ -114,7 +115,7 @@ bool listening_take_pushes(struct lane *lane) {
         enum reply_end_result result = reply_end_find(&lane->push_end, input, &len);
         buffer_append(&lane->push, input.data, len);
         lane->read += len;
-        lane->has_ended |= result == REPLY_END_INVALID;
+        if (result == REPLY_END_INVALID) lane->state = LANE_ENDED;
         if (result != REPLY_END_FOUND) return false;
         lane->push_end.takes_push = false;
         deliver(lane);
@@ -162,11 +163,12 @@ static void connect_lanes(struct pipeline *pipeline) {
         bool is_needed = is_broadcasting(session) && nodes_has_slots(worker, &lane->node);
         bool is_current =
             lane->stream != NULL && lane->settings_version == pipeline->settings_version;
-        if (lane->count == 0 && !is_current && (is_needed || lane->notes.is_tracking))
+        if (lane->count == 0 && !is_current &&
+            (is_needed || lane->notes.pushes == PUSHES_INVALIDATIONS))
             tell_and_ask(lane);
     }
     pipeline->listening.nodes_version = worker->nodes_version;
-    pipeline->listening.must_connect = pipeline->listening.has_lost_lane = false;
+    pipeline->listening.coverage = COVERAGE_WHOLE;
     pipeline->listening.was_subscriber = session_is_subscriber(session);
     pipeline->listening.was_broadcasting = is_broadcasting(session);
 }
@@ -202,8 +204,8 @@ static void follow_listeners(struct pipeline *pipeline) {
         has_missed |=
             (take_gap(lane) || is_refused(lane)) && nodes_has_slots(pipeline->worker, &lane->node);
         has_lost_target |= invalidations_use(lane) &&
-                           (lane->has_ended || is_refused(lane) || lane_is_stalled(lane));
-        if (lane->has_ended || is_refused(lane)) {
+                           (lane->state == LANE_ENDED || is_refused(lane) || lane_is_stalled(lane));
+        if (lane->state == LANE_ENDED || is_refused(lane)) {
             lane_destroy(link);
         } else {
             lane_tidy(lane);
@@ -219,7 +221,8 @@ static void follow_cache(struct pipeline *pipeline) {
     struct listening *listening = &pipeline->listening;
     if (listening->owners_version != owners_version(pipeline)) {
         listening->owners_version = owners_version(pipeline);
-        listening->must_drop_cache = listening->has_old_reads = listening->must_connect = true;
+        listening->must_drop_cache = listening->has_old_reads = true;
+        listening->coverage = COVERAGE_DUE;
     }
     if (listening->has_old_reads && pipeline->count == 0) {
         listening->must_drop_cache = true;
@@ -232,7 +235,8 @@ static void follow_cache(struct pipeline *pipeline) {
 }
 
 static bool awaits_any(const struct lane *lane) {
-    while (lane != NULL && (lane->has_ended || !awaits_echo(lane) || lane_is_stalled(lane)))
+    while (lane != NULL &&
+           (lane->state == LANE_ENDED || !awaits_echo(lane) || lane_is_stalled(lane)))
         lane = lane->next;
     return lane != NULL;
 }
@@ -242,7 +246,7 @@ void listening_follow(struct pipeline *pipeline) {
     follow_listeners(pipeline);
     bool is_open = !network_is_closing(session);
     if (is_open) follow_cache(pipeline);
-    if (is_open && pipeline->listening.must_connect) connect_lanes(pipeline);
+    if (is_open && pipeline->listening.coverage == COVERAGE_DUE) connect_lanes(pipeline);
     if (!session->holds_output) return;
     if (is_open && (awaits_any(pipeline->listening.listeners) || awaits_any(pipeline->lanes))) {
         pipeline_set_waiting(pipeline);
@@ -262,9 +266,11 @@ void listening_tick(void *arg) {
     for (struct pipeline *pipeline = worker->listening_pipelines; pipeline != NULL;
          pipeline = pipeline->listening.next) {
         struct listening *listening = &pipeline->listening;
-        listening->must_connect |= (redials && listening->has_lost_lane) ||
-                                   listening->nodes_version != worker->nodes_version;
-        if (listening->must_connect || listening->owners_version != owners_version(pipeline))
+        if ((redials && listening->coverage == COVERAGE_BROKEN) ||
+            listening->nodes_version != worker->nodes_version)
+            listening->coverage = COVERAGE_DUE;
+        if (listening->coverage == COVERAGE_DUE ||
+            listening->owners_version != owners_version(pipeline))
             pipeline_set_due(pipeline);
     }
 }

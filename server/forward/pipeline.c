@@ -61,7 +61,7 @@ static void note_watch(struct pipeline *pipeline, const struct forwarded *comman
         pipeline->session->watches_at_owner = true;
         pipeline->watch_lane = command->lane;
         pipeline->watch_slot = command->slot;
-        pipeline->is_watch_asked = pipeline->head.is_asked;
+        pipeline->is_watch_asked = pipeline->head.route == ROUTE_ASKED;
     } else if (pipeline->watch_lane != command->lane) {
         pipeline->watch_lane = NULL;
     }
@@ -79,13 +79,13 @@ static bool confirms(struct bytes reply) {
 static void note_reply(struct pipeline *pipeline, const struct forwarded *command,
                        struct bytes piece) {
     struct lane *lane = command->lane;
-    if (!command->is_repeatable && command->kind != KIND_NODE &&
+    if (!command->is_repeatable && !forwarded_is_for_node(command) &&
         command->policy->way != WAY_PUBLISH)
-        lane->has_written = lane->is_unconfirmed = true;
+        lane->writes = WRITES_UNCONFIRMED;
     if (UNLIKELY(piece.data[0] == '-') && bytes_start_with(piece, "-NOSCRIPT"))
         memset(lane->scripts, 0, sizeof(lane->scripts));
     if (command->kind == KIND_WATCH && piece.data[0] == '+') note_watch(pipeline, command);
-    if (command->kind == KIND_WAIT && confirms(piece)) lane->is_unconfirmed = false;
+    if (command->kind == KIND_WAIT && confirms(piece)) lane->writes = WRITES_CONFIRMED;
     if (command->kind == KIND_EXEC && piece.data[0] == '*' && piece.data[1] != '-') {
         pipeline->session->db = command->db;
         pipeline->settings_version++;
@@ -147,16 +147,17 @@ static void clear_lane(struct pipeline *pipeline, struct lane *lane, size_t sent
         if (command->lane != lane) continue;
         at += command->len;
         command->lane = NULL;
+        command->stage = STAGE_ANSWERED;
         if (at <= sent) command->losses++;
         if (at <= writes_end || command->losses > LOSSES_MAX) {
             command->reply = command->is_repeatable ? NOT_REPEATED : UNCERTAIN;
-            command->is_lost = true;
+            command->stage = STAGE_LOST;
             pipeline->worker->stats.uncertain += !command->is_repeatable;
         } else if (lane->refusal != NULL) {
             command->reply = lane->refusal;
         } else if (command->is_pinned) {
             command->reply = unrun_reply(pipeline, command);
-            command->is_lost = command->kind == KIND_WAIT;
+            if (command->kind == KIND_WAIT) command->stage = STAGE_LOST;
         } else {
             pipeline_keep(pipeline, command, lane->requests.data + at - command->len,
                           lane->silent_ms);
@@ -181,19 +182,18 @@ static void restart_head(struct pipeline *pipeline, size_t sent) {
 
 static void time_out(struct pipeline *pipeline) {
     pipeline->worker->stats.timeouts++;
-    pipeline->has_late_part = true;
+    if (pipeline->parts == PARTS_FINE) pipeline->parts = PARTS_LATE;
     finish_with(pipeline, BYTES_LITERAL(TIMED_OUT));
 }
 
 static void pause_or_time_out(struct pipeline *pipeline) {
     const struct forwarded *command = pipeline_at(pipeline, 0);
-    if (command->kept == NULL) return;
+    if (command->stage != STAGE_KEPT) return;
     pipeline->head.redirects = 0;
     if (clock_monotonic_ms() >= command->end_ms) {
         time_out(pipeline);
     } else {
-        pipeline->pauses = true;
-        pipeline->progress_ms = 0;
+        pipeline_pause(pipeline);
     }
 }
 
@@ -221,7 +221,8 @@ static bool parse_redirect(struct bytes line, const char *word, struct node_id *
 }
 
 static bool may_split(const struct forwarded *command) {
-    return command->policy->way == WAY_SPLIT && command->slot_count > 0 && command->kept != NULL;
+    return command->policy->way == WAY_SPLIT && command->slot_count > 0 &&
+           command->stage == STAGE_KEPT;
 }
 
 /* An owner of version 1 declines several slots for as long as one of them moves. */
@@ -249,16 +250,15 @@ static void take_decline(struct pipeline *pipeline, struct bytes error) {
     uint8_t copy[DECLINE_MAX];
     error.data = memcpy(copy, error.data, error.len);
     restart_head(pipeline, 0);
-    head->is_asked = parse_redirect(error, "-ASK ", &head->target);
-    bool is_redirect = head->is_asked || parse_redirect(error, "-MOVED ", &head->target);
+    bool is_asked = parse_redirect(error, "-ASK ", &head->target);
+    bool is_redirect = is_asked || parse_redirect(error, "-MOVED ", &head->target);
     if (is_redirect && head->redirects++ < REDIRECTS_MAX) {
-        head->has_target = true;
+        head->route = is_asked ? ROUTE_ASKED : ROUTE_MOVED;
     } else if (bytes_start_with(error, "-" SLOT_IS_MOVING) && may_split(pipeline_at(pipeline, 0)) &&
                (parse_open_slot(error) < SLOT_COUNT || gives_up_staying_whole(pipeline))) {
         split_first(pipeline, parse_open_slot(error));
     } else if (is_redirect || bytes_start_with(error, "-TRYAGAIN") ||
                bytes_start_with(error, "-CLUSTERDOWN")) {
-        head->is_asked = false;
         pause_or_time_out(pipeline);
     } else {
         if (bytes_start_with(error, "-" PASSWORD_REMOVED))
@@ -279,12 +279,13 @@ static bool has_one_owner(const struct pipeline *pipeline, const struct forwarde
 }
 
 static bool send_again(struct pipeline *pipeline, struct forwarded *command) {
-    if (pipeline->pauses) {
+    if (pipeline->state == PIPELINE_PAUSED) {
         pipeline_set_waiting(pipeline);
         return false;
     }
     const struct node_id *owner = cluster_slot_owner(cluster_of(pipeline), command->slot);
-    const struct node_id *node = pipeline->head.has_target ? &pipeline->head.target : owner;
+    const struct node_id *node =
+        pipeline->head.route != ROUTE_BY_SLOT ? &pipeline->head.target : owner;
     bool is_apart = owner != NULL && !has_one_owner(pipeline, command, owner);
     if (is_apart && may_split(command)) {
         split_first(pipeline, SLOT_COUNT);
@@ -296,10 +297,11 @@ static bool send_again(struct pipeline *pipeline, struct forwarded *command) {
     } else {
         // On a busy lane its reply would wait behind those of later commands.
         command->lane = lane_to(pipeline, node, true);
-        if (pipeline->head.is_asked) lane_tell(command->lane, STREAM_ASKING);
+        if (pipeline->head.route == ROUTE_ASKED) lane_tell(command->lane, STREAM_ASKING);
         lane_send(command->lane, bytes_of(command->kept, command->len));
         ledger_free(LEDGER_CLIENTS, command->kept);
         command->kept = NULL;
+        command->stage = STAGE_SENT;
         pipeline->head.is_retried = true;
         pipeline->kept_count--;
         pipeline->worker->stats.retries++;
@@ -318,9 +320,9 @@ static bool await_bytes(struct pipeline *pipeline, const struct lane *lane) {
     bool is_dialling =
         UNLIKELY(command->end_ms != 0) && !tunnel_is_ready(pipeline->worker, &lane->node);
     bool gives_up = (is_dialling && clock_monotonic_ms() >= command->end_ms) ||
-                    (command->is_optional && lane_is_stalled(lane));
-    if (!lane->has_ended && !gives_up) {
-        if (is_dialling || command->is_optional) pipeline_set_waiting(pipeline);
+                    (command->kind == KIND_OPTIONAL && lane_is_stalled(lane));
+    if (lane->state != LANE_ENDED && !gives_up) {
+        if (is_dialling || command->kind == KIND_OPTIONAL) pipeline_set_waiting(pipeline);
         return false;
     }
     lose_head(pipeline);
@@ -349,7 +351,7 @@ static bool read_reply(struct pipeline *pipeline, const struct forwarded *comman
     const struct bytes input = {lane->replies.data + lane->read, lane->replies.len - lane->read};
     if (UNLIKELY(input.data[0] == SESSION_DECLINED[0]) && !head->is_amid)
         return read_decline(pipeline, lane, input);
-    if (!lane->has_ended && !pipeline_may_relay(pipeline)) return false;
+    if (lane->state != LANE_ENDED && !pipeline_may_relay(pipeline)) return false;
     size_t len;
     enum reply_end_result result = reply_end_find(
         &head->reply_end, (struct bytes){input.data + head->held, input.len - head->held}, &len);
@@ -378,10 +380,12 @@ static bool read_reply(struct pipeline *pipeline, const struct forwarded *comman
 static bool advance_head(struct pipeline *pipeline) {
     struct forwarded *command = pipeline_at(pipeline, 0);
     if (UNLIKELY(command->kind == KIND_MERGE)) return gather_reply(pipeline);
-    if (UNLIKELY(pipeline->is_abandoned) && !is_sent(command)) return false;
-    if (LIKELY(command->lane != NULL)) return read_reply(pipeline, command);
-    if (command->reply == NULL) return send_again(pipeline, command);
-    if (command->is_lost && command->kind != KIND_NODE && pipeline_close_if_uncertain(pipeline))
+    if (UNLIKELY(pipeline->state == PIPELINE_ABANDONED) && !is_sent(command)) return false;
+    if (LIKELY(command->stage == STAGE_SENT)) return read_reply(pipeline, command);
+    if (command->stage == STAGE_KEPT) return send_again(pipeline, command);
+    ASSERT(command->reply != NULL);
+    if (command->stage == STAGE_LOST && !forwarded_is_for_node(command) &&
+        pipeline_close_if_uncertain(pipeline))
         return true;
     finish_with(pipeline, bytes_of_text(command->reply));
     return true;
@@ -393,6 +397,7 @@ void pipeline_unblock(struct session *session, bool wants_error) {
     struct forwarded *command = pipeline_at(pipeline, 0);
     if (!is_sent(command) && command->policy->way != WAY_WAIT) {
         if (command->lane != NULL) restart_head(pipeline, 0);
+        command->stage = STAGE_ANSWERED;
         command->reply = wants_error ? "-" UNBLOCKED_ERROR "\r\n" : null_array(pipeline);
         pipeline_set_due(pipeline);
     }
@@ -407,12 +412,12 @@ void pipeline_unblock(struct session *session, bool wants_error) {
 /* Ends the connection of a client that has left when the replies to all that was sent have come. */
 static void follow_departure(struct pipeline *pipeline) {
     const struct forwarded *first = pipeline->count == 0 ? NULL : pipeline_at(pipeline, 0);
-    if (pipeline->is_abandoned &&
+    if (pipeline->state == PIPELINE_ABANDONED &&
         (first == NULL || (first->kind != KIND_MERGE && !is_sent(first)))) {
         pipeline_close(pipeline, "it has left while its commands waited");
     } else if (first != NULL) {
         departure_tell_owners(pipeline);
-        if (!pipeline->is_abandoned) pipeline_set_waiting(pipeline);
+        if (pipeline->state != PIPELINE_ABANDONED) pipeline_set_waiting(pipeline);
     }
 }
 
@@ -430,7 +435,8 @@ static void tidy(struct pipeline *pipeline) {
         ledger_free(LEDGER_CLIENTS, pipeline->ring);
         pipeline->ring = NULL;
         pipeline->cap = 0;
-        pipeline->is_sealed = pipeline->pauses = false;
+        pipeline->is_sealed = false;
+        pipeline_resume(pipeline);
     }
     size_t bytes = sizeof(*pipeline) + pipeline->cap * sizeof(struct forwarded) +
                    pipeline->gathered.cap + pipeline->watch_key.cap + pipeline->next_request.cap +
@@ -442,7 +448,7 @@ static void tidy(struct pipeline *pipeline) {
         bool is_in_push =
             UNLIKELY(pipeline->listening.link != NULL) && !is_amid && !listening_take_pushes(lane);
         if (lane->count == 0 &&
-            (lane->has_ended || (lane->read < lane->replies.len && !is_in_push))) {
+            (lane->state == LANE_ENDED || (lane->read < lane->replies.len && !is_in_push))) {
             lane_lose_writes(lane);
             lane_reset(lane);
         }
@@ -464,10 +470,10 @@ static void advance(struct pipeline *pipeline) {
     departure_check(pipeline);
     while (pipeline->count > 0 && advance_head(pipeline)) {
     }
-    if (pipeline->has_progress && pipeline->count > 0 && !pipeline->pauses)
+    if (pipeline->has_progress && pipeline->count > 0 && pipeline->state != PIPELINE_PAUSED)
         pipeline->progress_ms = clock_monotonic_ms();
     pipeline->has_progress = false;
-    if (UNLIKELY(pipeline->is_abandoned || network_is_input_over(session)))
+    if (UNLIKELY(pipeline->state == PIPELINE_ABANDONED || network_is_input_over(session)))
         follow_departure(pipeline);
     if (count_before > 0 && pipeline->count == 0) end_caching(pipeline);
     tidy(pipeline);
@@ -497,7 +503,7 @@ void pipelines_tick(void *arg) {
     struct forward_worker *worker = arg;
     worker->is_retry_timed = false;
     while (worker->waiting_pipelines != NULL) {
-        worker->waiting_pipelines->pauses = false;
+        pipeline_resume(worker->waiting_pipelines);
         pipeline_set_due(worker->waiting_pipelines);
     }
 }

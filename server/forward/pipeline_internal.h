@@ -36,12 +36,17 @@ enum {
     HELD_MAX = MUX_CREDIT_STEP,
 };
 
+/* The pushes that a lane's stream has been asked for. */
+enum lane_pushes {
+    PUSHES_NONE,
+    PUSHES_MESSAGES, /* The stream has all subscriptions, and is told of each change. */
+    PUSHES_INVALIDATIONS,
+};
+
 /* What a lane's stream has been told beside commands. All zero for a new stream. */
 struct lane_notes {
-    bool are_due;       /* They follow its settings when the tunnel is ready. */
-    bool is_subscribed; /* It has all subscriptions, and is told of each change. */
-    bool is_tracking;
-    bool is_input_over;
+    enum lane_pushes pushes;
+    bool are_due; /* The notes follow the settings when the tunnel is ready. */
     bool has_gap; /* The client was listening before this stream was opened. */
     bool wants_echo;
     uint32_t echoes_owed;
@@ -55,11 +60,27 @@ struct lane_array {
     int64_t count;
 };
 
+/* A lane moves down this list, and may skip states. Only lane_reset takes it back to the first. */
+enum lane_state {
+    LANE_CLOSED, /* No stream and no commands. */
+    LANE_OPEN,
+    LANE_HALF_CLOSED, /* The owner knows that the client sends nothing more. */
+    LANE_ENDED,       /* No more replies come. Those that have come are still read. */
+};
+
+/* The client's writes on a lane's node. Of two states the later one counts. */
+enum lane_writes {
+    WRITES_NONE,
+    WRITES_CONFIRMED, /* A WAIT has counted a copy of the last one. */
+    WRITES_UNCONFIRMED,
+};
+
 struct lane {
     struct lane *next;
     struct pipeline *pipeline;
     struct node_id node;
-    struct mux_stream *stream; /* NULL: none yet, or `has_ended`. */
+    enum lane_state state;
+    struct mux_stream *stream; /* Not NULL while the lane is open or half closed. */
     uint32_t count;            /* Commands without a reply. */
     uint32_t settings_version; /* What the owner knows. */
     struct buffer requests;
@@ -68,17 +89,15 @@ struct lane {
     struct buffer replies;
     size_t read;         /* Bytes of `replies` that were passed on, */
     size_t credited;     /* and that the mux knows of. */
-    bool has_ended;      /* No more replies come. */
-    const char *refusal; /* With has_ended: as tunnel_refusal. */
-    uint64_t silent_ms;  /* With has_ended: how long its node had been silent. */
+    const char *refusal; /* LANE_ENDED: as tunnel_refusal. */
+    uint64_t silent_ms;  /* LANE_ENDED: how long its node had been silent. */
     bool is_listener;    /* It has the client's subscriptions, and no commands. */
     struct lane_notes notes;
     struct lane_array array;
     struct buffer push;        /* The start of one that is incomplete, */
     struct reply_end push_end; /* while this takes_push. */
     bool is_watching;
-    bool has_written;               /* WAIT asks its node. */
-    bool is_unconfirmed;            /* No WAIT has confirmed its last write. */
+    enum lane_writes writes;
     uint32_t scripts[LANE_SCRIPTS]; /* A ring of those whose text the stream has carried. */
     uint32_t scripts_sent;
 };
@@ -86,15 +105,27 @@ struct lane {
 enum command_kind {
     KIND_PLAIN,
     KIND_WATCH,
-    KIND_EXEC,  /* With its MULTI and its commands. */
-    KIND_MERGE, /* It follows the parts of a command, and has no request. */
-    KIND_PART,  /* Its reply is merged with those of the other parts. */
-    KIND_WAIT,  /* Such a part of WAIT. */
-    KIND_NODE,  /* Such a part for a certain node, whatever its slots. */
+    KIND_EXEC,     /* With its MULTI and its commands. */
+    KIND_MERGE,    /* It follows the parts of a command, and has no request. */
+    KIND_PART,     /* Its reply is merged with those of the other parts. */
+    KIND_WAIT,     /* Such a part of WAIT. */
+    KIND_NODE,     /* Such a part for a certain node, whatever its slots. */
+    KIND_OPTIONAL, /* A part for a certain node, without which the command succeeds too. */
 };
 
 /* A command for several nodes is sent in rounds (spread.c). */
 enum round { ROUND_LAST, ROUND_PROBE, ROUND_FIRST, ROUND_PAUSE };
+
+/*     NEW --> (SENT <--> KEPT) --> ANSWERED or LOST
+ *
+ * A command leaves the queue from any stage. A KIND_MERGE stays NEW. */
+enum command_stage {
+    STAGE_NEW,
+    STAGE_SENT,     /* The request is on `lane`. */
+    STAGE_KEPT,     /* The request has not run, and waits in `kept`. */
+    STAGE_ANSWERED, /* This node has chosen the `reply`. */
+    STAGE_LOST,     /* The stream has ended under the command, as its `reply` says. */
+};
 
 struct forwarded {
     const struct forward_policy *policy;
@@ -110,16 +141,21 @@ struct forwarded {
     uint32_t prelude; /* KIND_EXEC: replies that come before the one for the client, */
     uint32_t db;      /* and the database that is selected after it has run. */
     uint16_t slot;
-    uint8_t kind;     /* enum command_kind */
-    uint8_t losses;   /* How often it was sent and its stream ended. */
-    uint8_t round;    /* enum round */
-    bool is_lost;     /* Its `reply` says that its stream has ended. */
-    bool is_optional; /* KIND_NODE: the command succeeds without it. */
-    bool has_slots;   /* KIND_NODE: so has its node. */
+    uint8_t kind;   /* enum command_kind */
+    uint8_t losses; /* How often it was sent and its stream ended. */
+    uint8_t round;  /* enum round */
+    uint8_t stage;  /* enum command_stage */
     bool is_muted;
     bool is_repeatable;
     bool is_blocking;
     bool is_pinned; /* It makes sense on its first lane only. */
+};
+
+/* How the first command finds its node. */
+enum head_route {
+    ROUTE_BY_SLOT,
+    ROUTE_MOVED, /* An owner has named `target`. */
+    ROUTE_ASKED, /* An owner has named `target` for this command alone. */
 };
 
 /* The state of the first command. */
@@ -131,10 +167,16 @@ struct pipeline_head {
     size_t gathered_len; /* Before its reply. */
     bool is_retried;     /* It may be on another lane than its slot has for new commands. */
     uint8_t redirects;   /* In a row, without a pause. */
-    bool has_target;     /* From MOVED or ASK. */
-    bool is_asked;
+    enum head_route route;
     struct node_id target;
     uint64_t failed_ms; /* Monotonic. */
+};
+
+/* Whether a listening client has all the lanes that it needs. Of two states the later one counts. */
+enum coverage {
+    COVERAGE_WHOLE,
+    COVERAGE_BROKEN, /* A lane has ended, and a later tick opens it again. */
+    COVERAGE_DUE,    /* The lanes are brought up to date in this event-loop iteration. */
 };
 
 /* Of a client that has subscribed or tracked (listening.c). */
@@ -145,8 +187,7 @@ struct listening {
     uint64_t nodes_version;  /* For which its lanes were opened. */
     uint64_t owners_version; /* At which its cache was last dropped. */
     uint64_t wanted_id;      /* The client of another node that is being looked for; 0: none. */
-    bool must_connect;
-    bool has_lost_lane;
+    enum coverage coverage;
     bool was_subscriber;
     bool was_broadcasting;
     bool must_drop_cache;
@@ -160,9 +201,27 @@ struct steps {
     bool is_running; /* One is being dispatched. */
 };
 
+/*     RUNNING <--> PAUSED, and from both to ABANDONED */
+enum pipeline_state {
+    PIPELINE_RUNNING,
+    PIPELINE_PAUSED,    /* Nothing is sent again before the retry timer fires. */
+    PIPELINE_ABANDONED, /* The client has left, and nothing more is sent. */
+};
+
+/* The worker's list that a pipeline is in. */
+enum pipeline_list { LISTED_NOWHERE, LISTED_WAITING, LISTED_DUE };
+
+/* What the parts of the first command have met so far. Of two states the later one counts. */
+enum parts_state {
+    PARTS_FINE,
+    PARTS_LATE,  /* A part has timed out. */
+    PARTS_MOVED, /* A part has answered KEYS_MOVE, so the command begins again. */
+};
+
 struct pipeline {
     struct forward_worker *worker;
     struct session *session;
+    enum pipeline_state state;
     struct lane *lanes;
     struct forwarded *ring;
     uint32_t first;
@@ -178,15 +237,13 @@ struct pipeline {
     struct relay *relay;        /* See gather.c. Owned. */
     struct buffer next_request; /* For its next round, or for the next owner of XREAD. */
     uint64_t rounds_began_ms;   /* Monotonic: the first attempt at a read of all keys. */
-    bool has_moved_keys;        /* A part of the first command has answered KEYS_MOVE. */
-    struct node_id publisher;   /* The node that has answered the latest PUBLISH or SPUBLISH. */
+    enum parts_state parts;
+    struct node_id publisher; /* The node that has answered the latest PUBLISH or SPUBLISH. */
     struct steps steps;
     struct listening listening;
     uint64_t progress_ms; /* Monotonic: since then it has waited for other nodes. 0: for long. */
     bool has_progress;    /* In this event-loop iteration. */
     uint64_t refused_tag; /* A password_tag that an owner has refused. */
-    bool is_abandoned;    /* Its client has left, and nothing more is sent. */
-    bool has_late_part;   /* A part of the first command has timed out. */
 
     /* With the session's watches_at_owner. */
     struct lane *watch_lane; /* NULL: the watch is lost. */
@@ -196,11 +253,10 @@ struct pipeline {
     bool has_watches; /* Some lane is watching. */
 
     bool has_lost_writes;   /* WAIT can't vouch for them. */
-    bool pauses;            /* It sends nothing again before the retry timer fires. */
     size_t counted_bytes;   /* Its share of the session's kept_bytes. */
     struct pipeline *next;  /* In the worker's list of those that are due, or that wait. */
     struct pipeline **link; /* NULL: in none. */
-    bool is_due;
+    enum pipeline_list list;
 };
 
 static inline struct forwarded *pipeline_at(const struct pipeline *pipeline, uint32_t index) {
@@ -209,6 +265,19 @@ static inline struct forwarded *pipeline_at(const struct pipeline *pipeline, uin
 
 static inline const struct command_modules *pipeline_modules(const struct pipeline *pipeline) {
     return pipeline->worker->forward->modules;
+}
+
+static inline void pipeline_pause(struct pipeline *pipeline) {
+    if (pipeline->state == PIPELINE_RUNNING) pipeline->state = PIPELINE_PAUSED;
+    pipeline->progress_ms = 0;
+}
+
+static inline void pipeline_resume(struct pipeline *pipeline) {
+    if (pipeline->state == PIPELINE_PAUSED) pipeline->state = PIPELINE_RUNNING;
+}
+
+static inline bool forwarded_is_for_node(const struct forwarded *command) {
+    return command->kind == KIND_NODE || command->kind == KIND_OPTIONAL;
 }
 
 static inline struct bytes lane_unread(const struct lane *lane) {
@@ -227,7 +296,7 @@ static inline bool lane_is_stalled(const struct lane *lane) {
 /* -- departure.c -- */
 
 bool departure_has_left(const struct pipeline *pipeline); /* Asks the kernel. */
-/* Before anything is sent. Returns is_abandoned, after bringing it up to date. */
+/* Before anything is sent. True: the pipeline is abandoned. */
 bool departure_check(struct pipeline *pipeline);
 /* Passes the end of the client's input on to the owners, once nothing more will be sent. */
 void departure_tell_owners(struct pipeline *pipeline);

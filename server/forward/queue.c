@@ -93,6 +93,7 @@ void pipeline_keep(struct pipeline *pipeline, struct forwarded *command, const u
         command->len = pipeline->next_request.len;
     }
     command->kept = memcpy(ledger_alloc(LEDGER_CLIENTS, command->len), request, command->len);
+    command->stage = STAGE_KEPT;
     pipeline->kept_count++;
     if (command->end_ms != 0) return;
     uint64_t now_ms = clock_monotonic_ms();
@@ -136,6 +137,7 @@ void pipeline_add(struct pipeline *pipeline, const struct forwarded *command,
         }
         added->lane = lane_to(pipeline, owner, false);
     }
+    added->stage = STAGE_SENT;
     lane_send(added->lane, request);
 }
 
@@ -153,7 +155,7 @@ void pipeline_follow_watches(struct pipeline *pipeline) {
 void pipeline_answered(struct pipeline *pipeline) {
     struct session *session = pipeline->session;
     if (UNLIKELY(pipeline->gathered.cap > 0)) buffer_deinit(&pipeline->gathered);
-    pipeline->has_late_part = false;
+    pipeline->parts = PARTS_FINE;
     session->commands_run++;
     if (UNLIKELY(session->is_answering)) session_answered(session);
     pipeline_remove_first(pipeline);

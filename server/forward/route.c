@@ -164,10 +164,10 @@ static enum forward_verdict send_wait(struct routing *routing) {
     struct pipeline *pipeline = routing->pipeline;
     bool has_written = false;
     for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
-        if (lane->has_written &&
-            (lane->has_ended || !nodes_has_slots(routing->worker, &lane->node)))
+        if (lane->writes != WRITES_NONE &&
+            (lane->state == LANE_ENDED || !nodes_has_slots(routing->worker, &lane->node)))
             lane_lose_writes(lane);
-        has_written |= lane->has_written;
+        has_written |= lane->writes != WRITES_NONE;
     }
     if (pipeline->has_lost_writes) {
         pipeline->has_lost_writes = false;
@@ -181,7 +181,8 @@ static enum forward_verdict send_wait(struct routing *routing) {
     routing->command.is_pinned = true;
     for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
         routing->command.lane = lane;
-        if (lane->has_written) pipeline_add(pipeline, &routing->command, routing->request->wire);
+        if (lane->writes != WRITES_NONE)
+            pipeline_add(pipeline, &routing->command, routing->request->wire);
     }
     const struct forwarded merge = forwarded_merge_of(&routing->command);
     pipeline_add(pipeline, &merge, BYTES_LITERAL(""));

@@ -15,9 +15,7 @@
 
 static void add_for_node(struct pipeline *pipeline, struct forwarded part,
                          const struct node_id *node, struct bytes request) {
-    part.kind = KIND_NODE;
     part.is_pinned = true;
-    part.has_slots = nodes_has_slots(pipeline->worker, node);
     part.lane = lane_to(pipeline, node, false);
     pipeline_add(pipeline, &part, request);
 }
@@ -29,7 +27,7 @@ static void add_for_others(struct pipeline *pipeline, struct forwarded part, str
     if (!wants_replicas && !part.policy->covers_keys) return;
     const struct cluster_peer *nodes;
     uint32_t count = nodes_list(pipeline->worker, &nodes);
-    part.is_optional = true;
+    part.kind = KIND_OPTIONAL;
     for (uint32_t i = 0; i < count; i++) {
         if (nodes[i].is_reachable && (wants_replicas || !nodes[i].is_replica) &&
             !nodes_has_slots(pipeline->worker, &nodes[i].id))
@@ -129,7 +127,8 @@ static void add_for_nodes(struct pipeline *pipeline, const struct forwarded *com
     struct forwarded part = *command;
     part.merge = pipeline_merge_create(pipeline, command, count);
     for (uint32_t i = 0; i < count; i++) {
-        part.is_optional = i > 0 && (command->is_repeatable || !nodes[i].is_reachable);
+        part.kind =
+            i > 0 && (command->is_repeatable || !nodes[i].is_reachable) ? KIND_OPTIONAL : KIND_NODE;
         if (i == 0 || nodes[i].is_reachable || !command->is_repeatable) {
             add_for_node(pipeline, part, &nodes[i].id, request);
         } else {
@@ -174,7 +173,8 @@ void spread_message(struct pipeline *pipeline, const struct forwarded *command,
         cluster_slot_owner(pipeline_modules(pipeline)->cluster, command->slot);
     bool is_shard = command->policy->way != WAY_PUBLISH;
     struct forwarded question = *command;
-    question.is_repeatable = question.is_optional = true;
+    question.is_repeatable = true;
+    question.kind = KIND_OPTIONAL;
     question.merge = pipeline_merge_create(pipeline, &question, 0);
     struct forwarded message = *command;
     message.kind = KIND_PART;
