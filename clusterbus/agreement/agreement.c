@@ -127,6 +127,9 @@ void agreement_receive(struct bus *bus, struct node *sender, struct bytes messag
     case LOG_MESSAGE_LEASE_GRANT:
         lease_on_grant(bus, sender, body);
         break;
+    case LOG_MESSAGE_LEASE_RETURN:
+        lease_on_return(bus, sender, body);
+        break;
     case LOG_MESSAGE_NOTE: {
         struct bus_effect *effect = effects_add(bus->out, BUS_EFFECT_NOTE);
         effect->sender = sender->id;

@@ -7,13 +7,14 @@
 
 /* The first byte of a WIRE_LOG message. Numbers have 8 bytes. */
 enum log_message {
-    LOG_MESSAGE_RAFT,        /* raft/message.h */
-    LOG_MESSAGE_RELAY,       /* An entry for the receiver to propose: see log_relay. */
-    LOG_MESSAGE_LAST_STATE,  /* generation, index, topology: what a log held when it ended. */
-    LOG_MESSAGE_HEARTBEAT,   /* Nothing. */
-    LOG_MESSAGE_LEASE_ASK,   /* term, the sender's time, length in ms */
-    LOG_MESSAGE_LEASE_GRANT, /* The same again, and the sender's incarnation. */
-    LOG_MESSAGE_NOTE,        /* The server's own bytes: clusterbus/sharing.h. */
+    LOG_MESSAGE_RAFT,         /* raft/message.h */
+    LOG_MESSAGE_RELAY,        /* An entry for the receiver to propose: see log_relay. */
+    LOG_MESSAGE_LAST_STATE,   /* generation, index, topology: what a log held when it ended. */
+    LOG_MESSAGE_HEARTBEAT,    /* Nothing. */
+    LOG_MESSAGE_LEASE_ASK,    /* term, the sender's time, length in ms */
+    LOG_MESSAGE_LEASE_GRANT,  /* The same again, and the sender's incarnation. */
+    LOG_MESSAGE_NOTE,         /* The server's own bytes: clusterbus/sharing.h. */
+    LOG_MESSAGE_LEASE_RETURN, /* term: its primary serves no more reads. */
 };
 
 /* Each of these has at most one proposal under way. */
@@ -148,8 +149,10 @@ struct in_sync {
 
 /* lease.c */
 struct lease {
-    uint64_t wanted_ms, asked_ms; /* As a primary. */
-    uint64_t granted_until_ms;    /* As a replica. */
+    uint64_t wanted_ms, asked_ms;            /* As a primary. */
+    uint64_t granted_until_ms, granted_term; /* As a replica. */
+    uint64_t held_term;     /* This node has led that term, and has yet to return its lease. */
+    uint64_t returned_term; /* The primary of that term has returned its lease. */
     uint64_t heartbeat_ms;
     uint64_t began_ms; /* Since when heartbeats are due. */
 };
@@ -379,6 +382,7 @@ void in_sync_publish(struct bus *bus); /* Updates bus_confirmation_view. */
 /* When this node may begin to lead after an election. */
 uint64_t lease_free_ms(const struct bus *bus);
 void lease_run(struct bus *bus);
+void lease_on_return(struct bus *bus, const struct node *sender, struct bytes message);
 void lease_on_ask(struct bus *bus, const struct node *sender, struct bytes message);
 void lease_on_grant(struct bus *bus, const struct node *sender, struct bytes message);
 

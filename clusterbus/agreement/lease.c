@@ -12,6 +12,9 @@ static uint64_t with_drift(uint64_t lease_ms) {
 
 uint64_t lease_free_ms(const struct bus *bus) {
     const struct agreement *agreement = bus->agreement;
+    if (agreement->lease.returned_term != 0 &&
+        agreement->lease.returned_term == agreement->in_sync.term)
+        return 0;
     /* The process before this one may have granted a lease. */
     bool may_have_granted = !agreement->is_joining && my_shard(bus)->is_confirming;
     return later_of(agreement->lease.granted_until_ms,
@@ -54,12 +57,34 @@ static void send_heartbeats(struct bus *bus) {
         log_send(bus, node_find(bus, &mate->id), LOG_MESSAGE_HEARTBEAT, BYTES_LITERAL(""));
 }
 
+/* The successor need not wait for the lease to run out once this server redirects its readers. */
+static void return_lease(struct bus *bus) {
+    struct lease *lease = &bus->agreement->lease;
+    if (i_lead(bus)) lease->held_term = bus->agreement->led_term;
+    if (lease->held_term == 0 || i_am_primary(bus) ||
+        bus->facts.follow_number != bus->gossip->data.follow_number)
+        return;
+    send_numbers(bus, bus->myself->primary, LOG_MESSAGE_LEASE_RETURN, &lease->held_term, 1);
+    lease->held_term = 0;
+}
+
+void lease_on_return(struct bus *bus, const struct node *sender, struct bytes message) {
+    struct codec_reader reader = {.rest = message};
+    uint64_t term = codec_read_counter(&reader);
+    if (!codec_is_done(&reader) || sender != bus->myself->primary ||
+        term < bus->agreement->lease.granted_term)
+        return;
+    bus->agreement->lease.returned_term = term;
+    bus->log.is_due = true;
+}
+
 void lease_run(struct bus *bus) {
     if (!my_shard(bus)->is_confirming) {
         bus->agreement->lease.began_ms = bus->now_ms;
         return;
     }
     send_heartbeats(bus);
+    return_lease(bus);
     if (i_lead(bus)) ask_for_grants(bus);
 }
 
@@ -72,6 +97,8 @@ void lease_on_ask(struct bus *bus, const struct node *sender, struct bytes messa
     if (!codec_is_done(&reader) || !bus->agreement->is_current || my_shard(bus)->term != term ||
         !node_id_equal(&my_shard(bus)->primary, &sender->id))
         return;
+    lease->granted_term = term;
+    lease->returned_term = 0;
     lease->granted_until_ms =
         later_of(lease->granted_until_ms, bus->now_ms + with_drift(length_ms));
     uint64_t numbers[] = {term, asked_ms, length_ms, bus->log.status.incarnation};

@@ -68,7 +68,7 @@ static COLD void delete_expired(struct command_context *context, const struct ke
         journal_unit_add(context->unit, keyspace_database(context->keyspace), effect, 2);
         journal_unit_mark_own(context->unit, effects_before);
     }
-    dispatch_touch(context->worker, context->keyspace, key, EVENT_EXPIRED);
+    dispatch_touch(context, key, EVENT_EXPIRED);
     keyspace_before_change(context->keyspace, key, entry->record);
     dispatch_notify(context, key, EVENT_EXPIRED, "expired");
     keyspace_delete(context->keyspace, key, entry, context->types->lazy_expire);
@@ -261,7 +261,7 @@ void context_count_expired_parts(struct command_context *context, uint32_t count
 
 static NOINLINE void announce_change(struct command_context *context, const struct key *key,
                                      unsigned event_class, const char *event) {
-    dispatch_touch(context->worker, context->keyspace, key, event_class);
+    dispatch_touch(context, key, event_class);
     if (LIKELY(event != NULL)) dispatch_notify(context, key, event_class, event);
 }
 

@@ -38,6 +38,7 @@ void dispatcher_destroy(struct dispatcher *dispatcher) {
     if (dispatcher == NULL) return;
     tracking_forget_all(dispatcher);
     tracking_deinit(&dispatcher->tracking);
+    recent_changes_deinit(&dispatcher->recent_changes);
     pthread_mutex_destroy(&dispatcher->workers_lock);
     pthread_mutex_destroy(&dispatcher->long_replies_lock);
     holds_deinit(&dispatcher->holds);

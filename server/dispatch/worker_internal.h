@@ -11,6 +11,7 @@
 #include "server/dispatch/dispatch.h"
 #include "server/waiting/ack_gate.h"
 #include "server/waiting/holds.h"
+#include "server/waiting/recent_changes.h"
 #include "server/waiting/session_ids.h"
 #include "server/waiting/tracked_keys.h"
 #include "server/waiting/wait_queues.h"
@@ -208,6 +209,9 @@ struct dispatcher {
     _Atomic uint32_t replay_origin; /* See replay/origin.h. */
     struct pause pauses[PAUSE_REASON_COUNT];
 
+    struct refused_clients *refused_clients;
+
+    struct recent_changes recent_changes CACHE_ALIGNED;
     _Atomic uint64_t release_count CACHE_ALIGNED; /* See dispatcher_room_epoch. */
 
     /* Commands of some kinds write these, so they begin a cache line. */

@@ -38,6 +38,7 @@ struct forward_worker {
     bool is_retry_timed;
     struct loop *loop;
     struct tunnel *tunnels;
+    struct stream *streams;
     struct tunnel *due_tunnels;           /* They have work at the end of the iteration, */
     struct pipeline *due_pipelines;       /* as these do. */
     struct pipeline *waiting_pipelines;   /* They are due when the retry timer fires. */
@@ -107,6 +108,8 @@ static inline bool forward_may_run(const struct command_modules *modules, struct
 #define NOT_TAKEN "ERR The node that has the keys does not take this command from another node"
 #define NO_TUNNELS "ERR The owner of the slot is a server that takes no forwarded commands"
 #define KEYS_MOVE "TRYAGAIN Keys are moving between nodes"
+#define WRITES_LOST                                                                                \
+    "UNCERTAIN A node that has taken writes of this client was lost or replaced since"
 #define PASSWORD_REMOVED                                                                           \
     "NOPERM The password of this connection had been removed on other nodes when it logged in"
 
@@ -164,18 +167,36 @@ void tunnels_flush(struct forward_worker *worker); /* Those that are due. */
 void tunnels_tick(void *worker);
 void tunnels_destroy(struct forward_worker *worker);
 
-/* -- stream_notes.c: at the owner -- */
+/* -- stream_transfers.c: at the owner -- */
 
 /* The forwarding_state of a stream's session. */
 struct stream {
+    struct stream *next; /* In the worker's list. */
+    struct stream **link;
     struct session *session;
     struct mux_stream *mux_stream;
     struct tunnel *tunnel;
+    uint64_t transfer_count;   /* So many of the node's transfers have been followed. */
+    uint64_t watch_number;     /* From NOTE_WATCH; 0: the entry takes no tickets. */
+    uint64_t inherited_offset; /* From NOTE_INHERITED. */
+    bool
+        has_ended_watch; /* The session's watch no longer sees all changes, so its EXEC is declined. */
     uint64_t moves_version;      /* At its last PROBE_SLOTS; 0: none. */
     bool is_tracking;            /* It is in forward_counts. */
     uint32_t held_messages;      /* Its output waits for so many of its messages, */
     uint32_t published_messages; /* and so many of those have been published. */
 };
+
+/* Tells the entry where its watch and its writes have gone. Takes no lock of a slot. */
+void stream_follow_transfers(struct stream *stream);
+/* Before the stream's last bytes: lets another stream resume its watch. */
+void stream_suspend_watch(struct stream *stream);
+void stream_take_watch(struct stream *stream, const struct note *note);
+/* Whether this node was promoted without writes that the client made on its predecessor. */
+bool stream_lacks_writes(const struct stream *stream);
+void streams_note_transfers(void *forward); /* The observer of struct transfers. */
+
+/* -- stream_notes.c: at the owner -- */
 
 /* Returns why the stream has to end, or NULL. */
 const char *stream_take_note(struct session *session, const struct note *note);

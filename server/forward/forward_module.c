@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "server/base/mem.h"
+#include "server/cluster/routing/transfers.h"
 #include "server/dispatch/module.h"
 #include "server/forward/pipeline_internal.h"
 #include "server/waiting/session_host.h"
@@ -177,6 +178,8 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     hooks->ask_presence = stream_ask_presence;
     hooks->refuse_moved = stream_refuse_moved;
     hooks->has_all_keys = cluster_has_all_keys;
+    cluster_transfers(modules->cluster)->observer = streams_note_transfers;
+    cluster_transfers(modules->cluster)->observer_arg = forward;
     forward->sequencer = sequencer_create(&forward->workers[0]);
     pubsub_on_forwarded(modules->pubsub, sequencer_pass_on);
     pubsub_on_change(modules->pubsub, listening_note_subscription);
@@ -204,6 +207,7 @@ static void destroy(struct command_modules *modules) {
         buffer_deinit(&worker->nodes);
         buffer_deinit(&worker->shards);
     }
+    cluster_transfers(modules->cluster)->observer = NULL;
     sequencer_destroy(forward->sequencer);
     mem_free(forward->workers);
     mem_free(forward->policies);

@@ -182,6 +182,9 @@ static void read_again_later(struct pipeline *pipeline) {
     for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
         if (lane->array.is_open) lane_reset(lane);
     }
+    // The time for which WAIT was blocked does not count as time without an owner.
+    if (command->policy->way == WAY_WAIT)
+        pipeline->rounds_began_ms += clock_monotonic_ms() - command->taken_ms;
     if (clock_monotonic_ms() <
         pipeline->rounds_began_ms + forward_timeout_ms(pipeline->worker->forward)) {
         pipeline->worker->stats.retries++;

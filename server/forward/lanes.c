@@ -1,6 +1,7 @@
 /* A client's streams to the owners, with the bytes that wait in both directions. The mux's events
  * only note what has happened; pipeline.c acts on it at the end of the event-loop iteration. */
 #include "server/acl/acl.h"
+#include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/forward/pipeline_internal.h"
@@ -81,6 +82,22 @@ static bool send_subscription(void *arg, struct bytes name) {
     return true;
 }
 
+static void send_watch(struct lane *lane) {
+    const struct watch *watch = &lane->pipeline->watch;
+    struct buffer text = {.account = LEDGER_CLIENTS};
+    if (watch->state == WATCH_RESUMING) {
+        bool is_issuer = node_id_equal(&watch->issuer, &lane->node);
+        buffer_append_format(&text, "*%u\r\n", 1 + 2 * watch->key_count);
+        request_append_word(&text, bytes_of(watch->issuer.text, is_issuer ? 0 : NODE_ID_LENGTH));
+        buffer_append_bytes(&text, buffer_view(&watch->keys));
+    }
+    note_send(lane->stream, &(struct note){NOTE_WATCH,
+                                           {watch->number, watch->ticket[0], watch->ticket[1]},
+                                           buffer_view(&text)});
+    lane->notes.watch_number = watch->number;
+    buffer_deinit(&text);
+}
+
 /* Only a tunnel that is ready knows whether its owner takes notes. */
 static void send_notes(struct lane *lane) {
     const struct command_modules *modules = pipeline_modules(lane->pipeline);
@@ -107,6 +124,11 @@ static void send_notes(struct lane *lane) {
              walk.kind++)
             pubsub_each_own(modules->pubsub, session, walk.kind, send_subscription, &walk);
     }
+    const struct watch *watch = &lane->pipeline->watch;
+    if (watch->lane == lane && notes->watch_number != watch->number) send_watch(lane);
+    if (lane->inherited_offset != 0)
+        note_send(lane->stream,
+                  &(struct note){.type = NOTE_INHERITED, .numbers = {lane->inherited_offset}});
     uint64_t wanted_id = lane->pipeline->listening.wanted_id;
     if (lane->is_listener && wanted_id != 0)
         note_send(lane->stream, &(struct note){.type = NOTE_FIND, .numbers = {wanted_id}});
@@ -117,6 +139,27 @@ static void send_notes(struct lane *lane) {
 
 /* -- the mux's events -- */
 
+static void take_watch_news(struct lane *lane, const struct note *note) {
+    struct watch *watch = &lane->pipeline->watch;
+    if (watch->lane != lane || note->numbers[0] != watch->number || watch->state == WATCH_LOST)
+        return;
+    if (note->type == NOTE_WATCH_TICKET) {
+        watch->state = WATCH_SUSPENDED;
+        watch->issuer = lane->node;
+        if (!node_id_parse(note->text, &watch->node)) watch->node = lane->node;
+        memcpy(watch->ticket, &note->numbers[1], sizeof(watch->ticket));
+        watch->retry_ms = 0;
+        watch->end_ms = clock_monotonic_ms() + forward_patience_ms(lane->pipeline->worker->forward);
+    } else {
+        static const enum watch_state states[] = {[VERDICT_RESUMED] = WATCH_RESUMED,
+                                                  [VERDICT_CHANGED] = WATCH_CHANGED,
+                                                  [VERDICT_EARLY] = WATCH_SUSPENDED};
+        watch->state =
+            note->numbers[1] < ARRAY_COUNT(states) ? states[note->numbers[1]] : WATCH_LOST;
+    }
+    pipeline_set_due(lane->pipeline);
+}
+
 static void on_note(void *owner, struct bytes bytes) {
     struct lane *lane = owner;
     struct note note;
@@ -124,6 +167,12 @@ static void on_note(void *owner, struct bytes bytes) {
     if (note.type == NOTE_PRESENCE && !network_is_closing(lane->pipeline->session) &&
         !departure_has_left(lane->pipeline))
         note_send(lane->stream, &(struct note){.type = NOTE_PRESENCE});
+    if (note.type == NOTE_WATCH_TICKET || note.type == NOTE_WATCH_VERDICT)
+        take_watch_news(lane, &note);
+    if (note.type == NOTE_HANDED_OVER && node_id_parse(note.text, &lane->successor)) {
+        lane->successor_offset = note.numbers[0];
+        pipeline_set_due(lane->pipeline);
+    }
     if (note.type == NOTE_FIND) lane->notes.found_id = note.numbers[0];
     if (note.type == NOTE_BLOCKED && lane->count > 0) {
         buffer_clear(&lane->pipeline->next_request);
@@ -259,12 +308,16 @@ void lane_tidy(struct lane *lane) {
 
 void lane_reset(struct lane *lane) {
     if (lane->stream != NULL) mux_close(lane->stream);
-    if (lane->pipeline->watch_lane == lane) lane->pipeline->watch_lane = NULL;
+    struct watch *watch = &lane->pipeline->watch;
+    if (watch->lane == lane) {
+        watch->lane = NULL;
+        if (watch->state == WATCH_RESUMING) watch->state = WATCH_SUSPENDED;
+        if (watch->state == WATCH_HELD || watch->state == WATCH_RESUMED) watch->state = WATCH_LOST;
+    }
     drop_bytes(lane);
     lane->stream = NULL;
     lane->count = 0;
     lane->state = LANE_CLOSED;
-    lane->is_watching = false;
     lane->refusal = NULL;
     lane->silent_ms = 0;
     if (lane->pipeline->listening.coverage == COVERAGE_WHOLE)
@@ -284,7 +337,22 @@ void lane_destroy(struct lane **link) {
     ledger_free(LEDGER_CLIENTS, lane);
 }
 
+void lane_pass_writes(struct lane *lane) {
+    if (LIKELY(lane->successor.text[0] == '\0')) return;
+    if (lane->writes != WRITES_NONE) {
+        struct lane *next = lane_to(lane->pipeline, &lane->successor, false);
+        if (lane->writes > next->writes) next->writes = lane->writes;
+        if (lane->successor_offset != 0) next->inherited_offset = lane->successor_offset;
+        lane_tell(next, 0);
+    }
+    lane->successor = (struct node_id){0};
+    lane->writes = WRITES_NONE;
+    lane->inherited_offset = 0;
+}
+
 void lane_lose_writes(struct lane *lane) {
+    lane_pass_writes(lane);
+    lane->inherited_offset = 0;
     lane->pipeline->has_lost_writes |= lane->writes == WRITES_UNCONFIRMED;
     lane->writes = WRITES_NONE;
 }

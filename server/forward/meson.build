@@ -3,6 +3,7 @@ forward_lib = static_library(
   'forward', 'departure.c', 'forward_metrics.c', 'forward_module.c', 'gather.c', 'info_sum.c', 'invalidations.c', 'lanes.c',
   'listening.c', 'merge.c', 'mux.c', 'nodes.c', 'note.c', 'pipeline.c', 'policy.c', 'queue.c', 'reply_end.c', 'route.c', 'scripts.c',
   'sequencer.c', 'split.c', 'spread.c', 'steps.c', 'stream_notes.c', 'stream_probes.c', 'stream_settings.c', 'streams.c', 'tunnel.c',
+  'stream_transfers.c', 'wait.c', 'watch.c',
   dependencies: forward_deps)
 forward_dep = declare_dependency(link_with: forward_lib, dependencies: forward_deps)
 

@@ -22,6 +22,25 @@ enum note_type {
     NOTE_BLOCKED, /* From the owner: the text is the XREAD that waits, with ids in place of "$". */
     NOTE_FIND,    /* The id of a client. The node that has it sends the note back. */
     NOTE_INVALIDATE, /* Such an id. The text is an array of keys in RESP; empty: all. */
+    /* The number of a watch, which replaces the stream's. Without a text, WATCH follows. Otherwise the
+     * two numbers of a ticket follow, and the text is an array in RESP: the id of the ticket's node,
+     * empty for the receiver, and a database and a name for each key. */
+    NOTE_WATCH,
+    /* From the owner: the number of a watch that has ended there without a change, and a ticket. The text
+     * is the id of the node at which the watch can go on; empty: the sender. */
+    NOTE_WATCH_TICKET,
+    NOTE_WATCH_VERDICT, /* From the owner: the number of a watch, and an enum watch_verdict. */
+    /* From an owner that has given up its last slots as planned: the replication offset of the client's
+     * writes, or 0 after a move. The text is the id of the successor. */
+    NOTE_HANDED_OVER,
+    NOTE_INHERITED, /* That offset, for the successor. */
+};
+
+enum watch_verdict {
+    VERDICT_RESUMED,
+    VERDICT_CHANGED,
+    VERDICT_EARLY, /* The slots have yet to arrive. */
+    VERDICT_LOST,
 };
 
 enum {

@@ -22,6 +22,10 @@ enum {
     "-TRYAGAIN The connection to the node that has the keys ended. The command has changed "       \
     "nothing\r\n"
 
+#define WATCH_IS_LOST                                                                              \
+    "-EXECABORT Transaction discarded because of: the watch was lost with the node that had its "  \
+    "keys. Begin again at WATCH\r\n"
+
 static const struct cluster *cluster_of(const struct pipeline *pipeline) {
     return pipeline_modules(pipeline)->cluster;
 }
@@ -55,18 +59,6 @@ static void finish_with(struct pipeline *pipeline, struct bytes reply) {
     finish(pipeline);
 }
 
-static void note_watch(struct pipeline *pipeline, const struct forwarded *command) {
-    command->lane->is_watching = pipeline->has_watches = true;
-    if (!pipeline->session->watches_at_owner) {
-        pipeline->session->watches_at_owner = true;
-        pipeline->watch_lane = command->lane;
-        pipeline->watch_slot = command->slot;
-        pipeline->is_watch_asked = pipeline->head.route == ROUTE_ASKED;
-    } else if (pipeline->watch_lane != command->lane) {
-        pipeline->watch_lane = NULL;
-    }
-}
-
 /* Whether the reply to WAIT or WAITAOF counts any replica or disk. */
 static bool confirms(struct bytes reply) {
     for (size_t i = 0; reply.data[0] != '-' && i + 1 < reply.len; i++) {
@@ -84,8 +76,14 @@ static void note_reply(struct pipeline *pipeline, const struct forwarded *comman
         lane->writes = WRITES_UNCONFIRMED;
     if (UNLIKELY(piece.data[0] == '-') && bytes_start_with(piece, "-NOSCRIPT"))
         memset(lane->scripts, 0, sizeof(lane->scripts));
-    if (command->kind == KIND_WATCH && piece.data[0] == '+') note_watch(pipeline, command);
-    if (command->kind == KIND_WAIT && confirms(piece)) lane->writes = WRITES_CONFIRMED;
+    if (command->kind == KIND_WATCH && piece.data[0] == '+')
+        watch_add_keys(pipeline, bytes_of(lane->requests.data + lane->answered, command->len));
+    if (command->kind == KIND_EXEC) {
+        pipeline->watch.lane = NULL; // The owner has ended the watch.
+        watch_end(pipeline);
+    }
+    if (command->kind == KIND_WAIT && lane->writes != WRITES_NONE && confirms(piece))
+        lane->writes = WRITES_CONFIRMED;
     if (command->kind == KIND_EXEC && piece.data[0] == '*' && piece.data[1] != '-') {
         pipeline->session->db = command->db;
         pipeline->settings_version++;
@@ -119,11 +117,6 @@ static const char *null_array(const struct pipeline *pipeline) {
     return pipeline->session->reply.resp == 2 ? "*-1\r\n" : "_\r\n";
 }
 
-/* The reply to a command that has not run and can't be sent elsewhere. */
-static const char *unrun_reply(const struct pipeline *pipeline, const struct forwarded *command) {
-    return command->kind == KIND_EXEC ? null_array(pipeline) : NOT_REPEATED; // Its watch is lost.
-}
-
 /* The end of the last write that the owner may have run, as a position in the lane's requests. */
 static size_t end_of_writes(const struct pipeline *pipeline, const struct lane *lane, size_t sent) {
     size_t end = 0;
@@ -155,14 +148,19 @@ static void clear_lane(struct pipeline *pipeline, struct lane *lane, size_t sent
             pipeline->worker->stats.uncertain += !command->is_repeatable;
         } else if (lane->refusal != NULL) {
             command->reply = lane->refusal;
-        } else if (command->is_pinned) {
-            command->reply = unrun_reply(pipeline, command);
-            if (command->kind == KIND_WAIT) command->stage = STAGE_LOST;
+        } else if (command->kind == KIND_WAIT && !pipeline->has_lost_writes) {
+            command->reply = "-" KEYS_MOVE "\r\n";
+        } else if (command->kind == KIND_WAIT) {
+            command->reply = NOT_REPEATED;
+            command->stage = STAGE_LOST;
+        } else if (forwarded_is_for_node(command)) {
+            command->reply = NOT_REPEATED;
         } else {
             pipeline_keep(pipeline, command, lane->requests.data + at - command->len,
                           lane->silent_ms);
         }
     }
+    lane_pass_writes(lane);
     lane_reset(lane);
 }
 
@@ -249,9 +247,14 @@ static void take_decline(struct pipeline *pipeline, struct bytes error) {
     struct pipeline_head *head = &pipeline->head;
     uint8_t copy[DECLINE_MAX];
     error.data = memcpy(copy, error.data, error.len);
+    struct lane *lane = pipeline_at(pipeline, 0)->lane;
+    if (bytes_start_with(error, "-" WRITES_LOST)) lane->inherited_offset = 0;
     restart_head(pipeline, 0);
     bool is_asked = parse_redirect(error, "-ASK ", &head->target);
     bool is_redirect = is_asked || parse_redirect(error, "-MOVED ", &head->target);
+    // Only an open stream hears where the client's earlier writes go.
+    if (lane->writes != WRITES_NONE && (is_redirect || bytes_start_with(error, "-TRYAGAIN")))
+        lane_tell(lane, 0);
     if (is_redirect && head->redirects++ < REDIRECTS_MAX) {
         head->route = is_asked ? ROUTE_ASKED : ROUTE_MOVED;
     } else if (bytes_start_with(error, "-" SLOT_IS_MOVING) && may_split(pipeline_at(pipeline, 0)) &&
@@ -278,6 +281,36 @@ static bool has_one_owner(const struct pipeline *pipeline, const struct forwarde
     return true;
 }
 
+static void send_kept(struct pipeline *pipeline, struct forwarded *command, struct lane *lane) {
+    const struct bytes request = bytes_of(command->kept, command->len);
+    if (command->kind == KIND_EXEC || command->policy->with_text != NULL) {
+        command->len = lane_send_with_scripts(lane, request);
+        pipeline->request_bytes += command->len - request.len;
+    } else {
+        lane_send(lane, request);
+    }
+    ledger_free(LEDGER_CLIENTS, command->kept);
+    command->kept = NULL;
+    command->lane = lane;
+    command->stage = STAGE_SENT;
+    pipeline->head.is_retried = true;
+    pipeline->kept_count--;
+    pipeline->worker->stats.retries++;
+}
+
+/* A further WATCH, or EXEC, goes where the watch is, whatever node an owner has named. */
+static bool send_to_watch(struct pipeline *pipeline, struct forwarded *command) {
+    const struct watch *watch = &pipeline->watch;
+    if (watch->state == WATCH_CHANGED || watch->state == WATCH_LOST) {
+        const char *of_exec = watch->state == WATCH_LOST ? WATCH_IS_LOST : null_array(pipeline);
+        finish_with(pipeline, bytes_of_text(command->kind == KIND_EXEC ? of_exec : "+OK\r\n"));
+        return true;
+    }
+    struct lane *lane = watch_join(pipeline, command->kind);
+    if (lane != NULL) send_kept(pipeline, command, lane);
+    return lane != NULL;
+}
+
 static bool send_again(struct pipeline *pipeline, struct forwarded *command) {
     if (pipeline->state == PIPELINE_PAUSED) {
         pipeline_set_waiting(pipeline);
@@ -287,24 +320,25 @@ static bool send_again(struct pipeline *pipeline, struct forwarded *command) {
     const struct node_id *node =
         pipeline->head.route != ROUTE_BY_SLOT ? &pipeline->head.target : owner;
     bool is_apart = owner != NULL && !has_one_owner(pipeline, command, owner);
+    bool joins_watch = pipeline->watch.key_count > 0 &&
+                       (command->kind == KIND_WATCH || command->kind == KIND_EXEC);
+    is_apart |=
+        joins_watch && owner != cluster_slot_owner(cluster_of(pipeline), pipeline->watch.slot);
     if (is_apart && may_split(command)) {
         split_first(pipeline, SLOT_COUNT);
     } else if (is_apart) {
         finish_with(pipeline, BYTES_LITERAL("-" CROSS_SLOT "\r\n"));
+    } else if (joins_watch) {
+        return send_to_watch(pipeline, command);
     } else if (node == NULL || (clock_monotonic_ms() >= command->end_ms &&
                                 !tunnel_is_ready(pipeline->worker, node))) {
         pause_or_time_out(pipeline);
     } else {
         // On a busy lane its reply would wait behind those of later commands.
-        command->lane = lane_to(pipeline, node, true);
-        if (pipeline->head.route == ROUTE_ASKED) lane_tell(command->lane, STREAM_ASKING);
-        lane_send(command->lane, bytes_of(command->kept, command->len));
-        ledger_free(LEDGER_CLIENTS, command->kept);
-        command->kept = NULL;
-        command->stage = STAGE_SENT;
-        pipeline->head.is_retried = true;
-        pipeline->kept_count--;
-        pipeline->worker->stats.retries++;
+        struct lane *lane = lane_to(pipeline, node, true);
+        if (command->kind == KIND_WATCH) watch_begin(lane, command->slot);
+        if (pipeline->head.route == ROUTE_ASKED) lane_tell(lane, STREAM_ASKING);
+        send_kept(pipeline, command, lane);
     }
     return true;
 }
@@ -439,7 +473,7 @@ static void tidy(struct pipeline *pipeline) {
         pipeline_resume(pipeline);
     }
     size_t bytes = sizeof(*pipeline) + pipeline->cap * sizeof(struct forwarded) +
-                   pipeline->gathered.cap + pipeline->watch_key.cap + pipeline->next_request.cap +
+                   pipeline->gathered.cap + pipeline->watch.keys.cap + pipeline->next_request.cap +
                    pipeline->steps.requests.cap +
                    (pipeline->kept_count > 0 ? pipeline->request_bytes : 0);
     for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
@@ -452,6 +486,7 @@ static void tidy(struct pipeline *pipeline) {
             lane_lose_writes(lane);
             lane_reset(lane);
         }
+        if (lane->count == 0) lane_pass_writes(lane);
         lane_tidy(lane);
         bytes += sizeof(*lane) + lane->requests.cap + lane->replies.cap;
     }
@@ -477,6 +512,7 @@ static void advance(struct pipeline *pipeline) {
         follow_departure(pipeline);
     if (count_before > 0 && pipeline->count == 0) end_caching(pipeline);
     tidy(pipeline);
+    if (UNLIKELY(pipeline->watch.state != WATCH_NONE)) watch_follow(pipeline);
     if (UNLIKELY(pipeline->listening.link != NULL)) listening_follow(pipeline);
     session->awaits_owners = pipeline->count > 0;
     if (session->out->len > len_before || UNLIKELY(session->behind.len > 0))

@@ -50,6 +50,7 @@ struct lane_notes {
     bool has_gap; /* The client was listening before this stream was opened. */
     bool wants_echo;
     uint32_t echoes_owed;
+    uint64_t watch_number;
     uint64_t found_id; /* Its node has this client, to which invalidations are redirected. */
 };
 
@@ -96,8 +97,11 @@ struct lane {
     struct lane_array array;
     struct buffer push;        /* The start of one that is incomplete, */
     struct reply_end push_end; /* while this takes_push. */
-    bool is_watching;
+
     enum lane_writes writes;
+    uint64_t inherited_offset; /* Those of the writes that a former primary has taken end here. */
+    struct node_id successor;  /* From NOTE_HANDED_OVER, until lane_pass_writes; else zero. */
+    uint64_t successor_offset;
     uint32_t scripts[LANE_SCRIPTS]; /* A ring of those whose text the stream has carried. */
     uint32_t scripts_sent;
 };
@@ -148,7 +152,6 @@ struct forwarded {
     bool is_muted;
     bool is_repeatable;
     bool is_blocking;
-    bool is_pinned; /* It makes sense on its first lane only. */
 };
 
 /* How the first command finds its node. */
@@ -194,6 +197,33 @@ struct listening {
     bool has_old_reads; /* Their replies may come from former owners. */
 };
 
+/*     NONE --> HELD --> SUSPENDED <--> RESUMING --> RESUMED, which goes on as HELD does
+ *
+ * CHANGED and LOST can follow any of these. EXEC and UNWATCH lead back to NONE. */
+enum watch_state {
+    WATCH_NONE,
+    WATCH_HELD, /* The stream of `lane` has the watch, or the first WATCH is on its way there. */
+    WATCH_SUSPENDED, /* The ticket waits to be sent to `node`. */
+    WATCH_RESUMING,  /* The ticket was sent on `lane`. */
+    WATCH_RESUMED,
+    WATCH_CHANGED, /* EXEC answers null. */
+    WATCH_LOST,    /* No node knows whether the keys have changed, so EXEC gets an error. */
+};
+
+struct watch {
+    enum watch_state state;
+    struct lane *lane;  /* Its stream may have watched keys. NULL: none has. */
+    uint64_t number;    /* Grows with each NOTE_WATCH, so that late answers are ignored. */
+    struct buffer keys; /* As in NOTE_WATCH. */
+    uint32_t key_count;
+    uint16_t slot; /* Of the first key. */
+    uint64_t ticket[2];
+    struct node_id issuer;
+    struct node_id node;
+    uint64_t retry_ms; /* Monotonic: the ticket is not sent before this time. */
+    uint64_t end_ms;   /* Monotonic: the watch is lost unless it is resumed by then. */
+};
+
 /* With the session's is_in_steps (steps.c). */
 struct steps {
     struct buffer requests;
@@ -236,7 +266,7 @@ struct pipeline {
     struct buffer gathered;     /* The replies to parts, or the first error within a transaction. */
     struct relay *relay;        /* See gather.c. Owned. */
     struct buffer next_request; /* For its next round, or for the next owner of XREAD. */
-    uint64_t rounds_began_ms;   /* Monotonic: the first attempt at a read of all keys. */
+    uint64_t rounds_began_ms;   /* Monotonic: the first attempt at WAIT or at a read of all keys. */
     enum parts_state parts;
     struct node_id publisher; /* The node that has answered the latest PUBLISH or SPUBLISH. */
     struct steps steps;
@@ -245,12 +275,7 @@ struct pipeline {
     bool has_progress;    /* In this event-loop iteration. */
     uint64_t refused_tag; /* A password_tag that an owner has refused. */
 
-    /* With the session's watches_at_owner. */
-    struct lane *watch_lane; /* NULL: the watch is lost. */
-    struct buffer watch_key; /* The first one. */
-    uint16_t watch_slot;
-    bool is_watch_asked;
-    bool has_watches; /* Some lane is watching. */
+    struct watch watch;
 
     bool has_lost_writes;   /* WAIT can't vouch for them. */
     size_t counted_bytes;   /* Its share of the session's kept_bytes. */
@@ -321,10 +346,28 @@ void lane_tidy(struct lane *lane);
 /* Closes its stream and forgets its commands. It can be used again. */
 void lane_reset(struct lane *lane);
 void lane_destroy(struct lane **link); /* Also takes it off its list. */
+/* If its node has named a successor, WAIT asks that one from now on. The lane gets no more replies to writes. */
+void lane_pass_writes(struct lane *lane);
 /* WAIT can no longer ask its node. */
 void lane_lose_writes(struct lane *lane);
 
+/* -- watch.c -- */
+
+/* The first WATCH is about to be sent on this lane. */
+void watch_begin(struct lane *lane, uint16_t slot);
+void watch_add_keys(struct pipeline *pipeline,
+                    struct bytes request); /* This WATCH has succeeded. */
+void watch_end(struct pipeline *pipeline);
+/* Prepares the lane for a further WATCH or for EXEC. NULL: no stream has the watch now. */
+struct lane *watch_join(struct pipeline *pipeline, enum command_kind kind);
+void watch_follow(struct pipeline *pipeline); /* Sends a ticket that is due. */
+
 /* -- scripts.c -- */
+
+/* As lane_send, for requests that may have been prepared for another lane. Returns their new length. */
+size_t lane_send_with_scripts(struct lane *lane, struct bytes requests);
+/* For names_scripts: whether this node can give all these scripts to any owner. */
+bool scripts_are_here(struct forward_worker *worker, const struct command_request *request);
 
 /* Before a command is sent. True: an EVAL was appended to `out`, to be sent in its place. */
 bool lane_prepare_script(struct lane *lane, const struct command_request *request,
@@ -339,7 +382,7 @@ void pipeline_destroy(struct pipeline *pipeline);
 /* Whether a command may follow those in the queue before they have their replies. */
 bool pipeline_has_room(const struct pipeline *pipeline);
 
-/* Takes over what `command` owns. Without a lane it goes to the owner of its slot. */
+/* Takes over what `command` owns. A new one without a lane goes to the owner of its slot. */
 void pipeline_add(struct pipeline *pipeline, const struct forwarded *command, struct bytes request);
 
 /* Puts a command before all others. It is sent when it is the first. */
@@ -364,8 +407,10 @@ struct merge *pipeline_merge_create(struct pipeline *pipeline, const struct forw
 /* The KIND_MERGE for such a part. */
 struct forwarded forwarded_merge_of(const struct forwarded *part);
 
-/* Ends the watches at owners if the session has ended them. The queue is empty then. */
-void pipeline_follow_watches(struct pipeline *pipeline);
+/* -- wait.c -- */
+
+/* Adds a round of WAIT or WAITAOF. */
+void wait_add(struct pipeline *pipeline, const struct forwarded *command, struct bytes request);
 
 /* -- invalidations.c -- */
 

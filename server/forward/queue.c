@@ -3,7 +3,6 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/forward/pipeline_internal.h"
-#include "server/forward/stream_settings.h"
 #include "server/waiting/session_host.h"
 
 enum { UNANSWERED_BYTES_MAX = 1 << 20 }; /* As UNANSWERED_MAX. */
@@ -16,7 +15,7 @@ struct pipeline *pipeline_of(struct forward_worker *worker, struct session *sess
     pipeline->worker = worker;
     pipeline->session = session;
     ledger_charge_buffer(LEDGER_CLIENTS, &pipeline->gathered);
-    ledger_charge_buffer(LEDGER_CLIENTS, &pipeline->watch_key);
+    ledger_charge_buffer(LEDGER_CLIENTS, &pipeline->watch.keys);
     ledger_charge_buffer(LEDGER_CLIENTS, &pipeline->next_request);
     ledger_charge_buffer(LEDGER_CLIENTS, &pipeline->steps.requests);
     return session->forwarding_state = pipeline;
@@ -55,7 +54,7 @@ void pipeline_destroy(struct pipeline *pipeline) {
     pipeline_leave_list(pipeline);
     while (pipeline->lanes != NULL)
         lane_destroy(&pipeline->lanes);
-    buffer_deinit(&pipeline->watch_key);
+    buffer_deinit(&pipeline->watch.keys);
     buffer_deinit(&pipeline->steps.requests);
     ledger_free(LEDGER_CLIENTS, pipeline->ring);
     ledger_free(LEDGER_CLIENTS, pipeline);
@@ -128,10 +127,10 @@ void pipeline_add(struct pipeline *pipeline, const struct forwarded *command,
     added->len = request.len;
     pipeline->request_bytes += request.len;
     added->taken_ms = pipeline->session->active_ms;
-    if (UNLIKELY(added->kind == KIND_MERGE)) return;
+    if (UNLIKELY(added->kind == KIND_MERGE || added->stage == STAGE_LOST)) return;
     if (added->lane == NULL) {
         const struct node_id *owner = cluster_slot_owner(cluster_of(pipeline), added->slot);
-        if (UNLIKELY(owner == NULL)) {
+        if (UNLIKELY(owner == NULL || added->stage == STAGE_KEPT)) {
             pipeline_keep(pipeline, added, request.data, 0);
             return;
         }
@@ -139,15 +138,6 @@ void pipeline_add(struct pipeline *pipeline, const struct forwarded *command,
     }
     added->stage = STAGE_SENT;
     lane_send(added->lane, request);
-}
-
-void pipeline_follow_watches(struct pipeline *pipeline) {
-    if (!pipeline->has_watches || pipeline->session->watches_at_owner) return;
-    pipeline->has_watches = false;
-    for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
-        if (lane->is_watching && lane->stream != NULL) lane_tell(lane, STREAM_UNWATCH);
-        lane->is_watching = false;
-    }
 }
 
 /* -- replies -- */

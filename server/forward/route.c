@@ -1,10 +1,10 @@
 /* The entry's decision about each command of a client: where it runs, and in which parts. */
+#include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/number.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/forward/pipeline_internal.h"
-#include "server/forward/stream_settings.h"
 #include "server/resp/request.h"
 
 /* A command on its way through this file. */
@@ -107,6 +107,8 @@ static bool may_block(const struct command_request *request) {
 static bool prepare_script(const struct routing *routing, const struct command_request *request,
                            struct buffer *out) {
     if (LIKELY(request->entry->row->group != GROUP_SCRIPTING)) return false;
+    if (routing->command.lane != NULL)
+        return lane_prepare_script(routing->command.lane, request, out);
     const struct node_id *owner = cluster_slot_owner(routing->cluster, routing->command.slot);
     return owner != NULL &&
            lane_prepare_script(lane_to(routing->pipeline, owner, false), request, out);
@@ -160,66 +162,29 @@ static enum forward_verdict send_split(struct routing *routing) {
     return FORWARD_SENT;
 }
 
-static enum forward_verdict send_wait(struct routing *routing) {
-    struct pipeline *pipeline = routing->pipeline;
-    bool has_written = false;
-    for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
-        if (lane->writes != WRITES_NONE &&
-            (lane->state == LANE_ENDED || !nodes_has_slots(routing->worker, &lane->node)))
-            lane_lose_writes(lane);
-        has_written |= lane->writes != WRITES_NONE;
-    }
-    if (pipeline->has_lost_writes) {
-        pipeline->has_lost_writes = false;
-        if (pipeline_close_if_uncertain(pipeline)) return FORWARD_SENT;
-        return refuse(routing, "UNCERTAIN A node that has taken writes of this client was lost or "
-                               "replaced since");
-    }
-    if (!has_written) return send_whole(routing);
-    routing->command.merge = pipeline_merge_create(pipeline, &routing->command, 0);
-    routing->command.kind = KIND_WAIT;
-    routing->command.is_pinned = true;
-    for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next) {
-        routing->command.lane = lane;
-        if (lane->writes != WRITES_NONE)
-            pipeline_add(pipeline, &routing->command, routing->request->wire);
-    }
-    const struct forwarded merge = forwarded_merge_of(&routing->command);
-    pipeline_add(pipeline, &merge, BYTES_LITERAL(""));
-    return FORWARD_SENT;
-}
-
 /* -- transactions -- */
 
-/* An ASK holds only for the key that got it. Another key of that slot may still be at the source,
- * and the target would take it for missing. */
-static void lose_watch_if_apart(const struct routing *routing) {
+/* The command goes where the watch is. False: its keys belong to another node. */
+static bool join_watch(struct routing *routing, enum command_kind kind) {
     struct pipeline *pipeline = routing->pipeline;
-    if (!routing->session->watches_at_owner || !pipeline->is_watch_asked) return;
-    for (uint32_t i = 0; i < routing->offer->key_count; i++) {
-        if (!bytes_equal(routing->offer->keys[i].name, buffer_view(&pipeline->watch_key)))
-            pipeline->watch_lane = NULL;
-    }
-}
-
-/* The command goes where the watches are. False: its keys belong to another node. */
-static bool join_watches(struct routing *routing) {
-    struct pipeline *pipeline = routing->pipeline;
-    if (!routing->session->watches_at_owner || pipeline->watch_lane == NULL) return true;
-    if (!are_with(routing, pipeline->watch_slot)) return false;
-    routing->command.lane = pipeline->watch_lane;
-    if (pipeline->is_watch_asked) lane_tell(pipeline->watch_lane, STREAM_ASKING);
+    routing->command.kind = kind;
+    if (pipeline->watch.state == WATCH_NONE) return true;
+    if (!are_with(routing, pipeline->watch.slot)) return false;
+    routing->command.slot = pipeline->watch.slot;
+    routing->command.lane = watch_join(pipeline, kind);
+    if (routing->command.lane == NULL) routing->command.stage = STAGE_KEPT;
     return true;
 }
 
 static enum forward_verdict send_watch(struct routing *routing) {
-    routing->command.kind = KIND_WATCH;
-    if (!routing->session->watches_at_owner) {
-        buffer_deinit(&routing->pipeline->watch_key);
-        buffer_append_bytes(&routing->pipeline->watch_key, routing->request->argv[1]);
-    }
-    lose_watch_if_apart(routing);
-    return join_watches(routing) ? send_whole(routing) : refuse(routing, CROSS_SLOT);
+    struct pipeline *pipeline = routing->pipeline;
+    if (!join_watch(routing, KIND_WATCH) || !take_slots(routing))
+        return refuse(routing, CROSS_SLOT);
+    const struct node_id *owner = cluster_slot_owner(routing->cluster, routing->command.slot);
+    if (pipeline->watch.state == WATCH_NONE && owner != NULL)
+        watch_begin(lane_to(pipeline, owner, false), routing->command.slot);
+    pipeline_add(pipeline, &routing->command, routing->request->wire);
+    return FORWARD_SENT;
 }
 
 /* Whether the command is for several nodes, and not about their data. */
@@ -263,11 +228,8 @@ static void send_transaction(struct routing *routing, const struct transaction_v
             request_append(&request, queued.argv, queued.argc);
     }
     buffer_append_bytes(&request, routing->request->wire);
-    routing->command.kind = KIND_EXEC;
     routing->command.prelude = 1 + view->count;
     routing->command.db = view->db;
-    routing->command.is_pinned = routing->command.lane != NULL;
-    if (routing->command.lane != NULL) routing->command.lane->is_watching = false;
     pipeline_add(routing->pipeline, &routing->command, buffer_view(&request));
     buffer_deinit(&request);
 }
@@ -304,15 +266,8 @@ static enum forward_verdict send_exec(struct routing *routing) {
     if (!may_travel)
         return refuse(routing, "EXECABORT Transaction discarded because of: it has both keys and a "
                                "command that can't be forwarded");
-    lose_watch_if_apart(routing);
-    if (session->watches_at_owner && routing->pipeline->watch_lane == NULL) {
-        reply_null_array(&session->reply); // Nobody knows whether the watched keys have changed.
-        session->commands_run++;
-    } else if (join_watches(routing) && take_slots(routing)) {
-        send_transaction(routing, &view);
-    } else {
-        return refuse(routing, CROSS_SLOT);
-    }
+    if (!join_watch(routing, KIND_EXEC) || !take_slots(routing)) return refuse(routing, CROSS_SLOT);
+    send_transaction(routing, &view);
     transaction_discard(session);
     session->watches_at_owner = false;
     return FORWARD_SENT;
@@ -321,6 +276,10 @@ static enum forward_verdict send_exec(struct routing *routing) {
 /* -- the decision -- */
 
 static enum forward_verdict send_by_way(struct routing *routing) {
+    // A restarted owner has lost its scripts, and gets them from this node when it needs them.
+    if (UNLIKELY(routing->policy->names_scripts) &&
+        scripts_are_here(routing->worker, routing->request))
+        return run_here(routing->session);
     switch (routing->policy->way) {
     case WAY_SPLIT:
         return send_split(routing);
@@ -336,7 +295,9 @@ static enum forward_verdict send_by_way(struct routing *routing) {
     case WAY_SCAN:
         return send_scan(routing);
     case WAY_WAIT:
-        return send_wait(routing);
+        routing->pipeline->rounds_began_ms = clock_monotonic_ms();
+        wait_add(routing->pipeline, &routing->command, routing->request->wire);
+        return FORWARD_SENT;
     case WAY_WATCH:
         return send_watch(routing);
     case WAY_EXEC:
@@ -372,7 +333,8 @@ static enum forward_verdict send_away(struct routing *routing) {
     if (UNLIKELY(pipeline->refused_tag != 0) && pipeline->refused_tag == session->password_tag)
         return refuse(routing, PASSWORD_REMOVED);
     routing->command.policy = routing->policy;
-    if (UNLIKELY(pipeline->has_watches)) pipeline_follow_watches(pipeline);
+    if (UNLIKELY(pipeline->watch.state != WATCH_NONE) && !session->watches_at_owner)
+        watch_end(pipeline);
     routing->command.is_muted = session->reply.is_muted;
     routing->command.is_repeatable = routing->policy->is_repeatable;
     routing->command.is_blocking = blocks;

@@ -20,8 +20,9 @@ static bool has_script(const struct lane *lane, uint32_t name) {
     return false;
 }
 
-bool lane_prepare_script(struct lane *lane, const struct command_request *request,
-                         struct buffer *out) {
+/* `will_run` is false within a transaction, which may be discarded. */
+static bool prepare(struct lane *lane, const struct command_request *request, bool will_run,
+                    struct buffer *out) {
     const struct forward_worker *worker = lane->pipeline->worker;
     const struct command_modules *modules = worker->forward->modules;
     const struct forward_policy *policy = &worker->forward->policies[request->entry->id];
@@ -34,8 +35,7 @@ bool lane_prepare_script(struct lane *lane, const struct command_request *reques
     if (has_script(lane, name) ||
         !script_cache_find(modules->scripts, dispatch, request->argv[1], &text))
         return false;
-    // A transaction may not run.
-    if (session->transaction == NULL) lane->scripts[lane->scripts_sent++ % LANE_SCRIPTS] = name;
+    if (will_run) lane->scripts[lane->scripts_sent++ % LANE_SCRIPTS] = name;
     struct bytes *argv = ledger_alloc(LEDGER_CLIENTS, request->argc * sizeof(*argv));
     memcpy(argv, request->argv, request->argc * sizeof(*argv));
     argv[0] = command_table_name_now(modules->commands, bytes_of_text(policy->with_text));
@@ -44,4 +44,40 @@ bool lane_prepare_script(struct lane *lane, const struct command_request *reques
     if (is_appended) request_append(out, argv, request->argc);
     ledger_free(LEDGER_CLIENTS, argv);
     return is_appended;
+}
+
+bool lane_prepare_script(struct lane *lane, const struct command_request *request,
+                         struct buffer *out) {
+    return prepare(lane, request, lane->pipeline->session->transaction == NULL, out);
+}
+
+size_t lane_send_with_scripts(struct lane *lane, struct bytes requests) {
+    const struct request_limits limits = {.bulk_max = UINT64_MAX, .is_authenticated = true};
+    struct buffer out = {.account = LEDGER_CLIENTS};
+    struct request words = {0};
+    for (size_t at = 0, len, need; at < requests.len; at += len) {
+        enum request_result parsed =
+            request_parse(&words, bytes_from(requests, at), &limits, &len, &need);
+        ASSERT(parsed == REQUEST_COMPLETE);
+        struct command_request request = {.argv = words.argv, .argc = words.argc};
+        request.entry = command_table_resolve(pipeline_modules(lane->pipeline)->commands,
+                                              words.argv, words.argc, &request.container);
+        if (request.entry == NULL || !prepare(lane, &request, len == requests.len, &out))
+            buffer_append(&out, requests.data + at, len);
+    }
+    size_t sent_len = out.len;
+    lane_send(lane, buffer_view(&out));
+    request_deinit(&words);
+    buffer_deinit(&out);
+    return sent_len;
+}
+
+bool scripts_are_here(struct forward_worker *worker, const struct command_request *request) {
+    const struct command_modules *modules = worker->forward->modules;
+    struct dispatch_worker *dispatch = network_dispatch_worker(modules->network, worker->index);
+    struct bytes text;
+    for (uint32_t i = 2; i < request->argc; i++) {
+        if (!script_cache_find(modules->scripts, dispatch, request->argv[i], &text)) return false;
+    }
+    return true;
 }

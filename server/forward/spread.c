@@ -5,7 +5,7 @@
  *     ROUND_FIRST  of a flush: a key may move to a shard that has been flushed from one that has not
  *                  of CONFIG SET: this node's options
  *     ROUND_LAST
- *     ROUND_PAUSE  keys have moved under a read of all keys, which begins again
+ *     ROUND_PAUSE  keys have moved under WAIT or a read of all keys, which begins again
  *
  * Until its last round has been added, a command is the last in the queue.
  */
@@ -15,7 +15,6 @@
 
 static void add_for_node(struct pipeline *pipeline, struct forwarded part,
                          const struct node_id *node, struct bytes request) {
-    part.is_pinned = true;
     part.lane = lane_to(pipeline, node, false);
     pipeline_add(pipeline, &part, request);
 }
@@ -221,6 +220,8 @@ void spread_next_round(struct pipeline *pipeline) {
     pipeline_remove_first(pipeline);
     if (done.policy->way == WAY_SPLIT) {
         add_split(pipeline, &next, buffer_view(&request));
+    } else if (done.policy->way == WAY_WAIT) {
+        wait_add(pipeline, &next, buffer_view(&request));
     } else if (done.policy->way == WAY_ALL) {
         add_for_nodes(pipeline, &next, buffer_view(&request));
     } else if (spread_reads_all_keys(done.policy)) {

@@ -82,7 +82,7 @@ static const char *change_subscription(const struct command_modules *modules,
 }
 
 const char *stream_take_note(struct session *session, const struct note *note) {
-    const struct stream *stream = session->forwarding_state;
+    struct stream *stream = session->forwarding_state;
     struct forward_worker *worker = tunnel_worker(stream->tunnel);
     const struct command_modules *modules = worker->forward->modules;
     struct dispatch_worker *dispatch = network_dispatch_worker(modules->network, worker->index);
@@ -116,6 +116,12 @@ const char *stream_take_note(struct session *session, const struct note *note) {
         if (session_host_find(modules->host, note->numbers[0]) != NULL)
             note_send(stream->mux_stream, note);
         dispatch_exclusive_end(dispatch);
+        break;
+    case NOTE_WATCH:
+        stream_take_watch(stream, note);
+        break;
+    case NOTE_INHERITED:
+        stream->inherited_offset = note->numbers[0];
         break;
     case NOTE_INVALIDATE:
         invalidate(worker, session, note);

@@ -1,10 +1,10 @@
 /* The owner's side: each stream is a client without a socket. */
 #include "server/acl/acl.h"
 #include "server/base/ledger.h"
+#include "server/cluster/routing/transfers.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/forward/forward_internal.h"
 #include "server/forward/stream_settings.h"
-#include "server/waiting/watches.h"
 
 /* As CLIENT DURABILITY does. */
 static void set_durability(const struct forward_worker *worker, struct session *session,
@@ -45,13 +45,20 @@ static const char *apply(const struct forward_worker *worker, struct session *se
 }
 
 static struct session *open_session(struct tunnel *tunnel, struct mux_stream *stream) {
-    const struct forward_worker *worker = tunnel_worker(tunnel);
+    struct forward_worker *worker = tunnel_worker(tunnel);
     const struct command_modules *modules = worker->forward->modules;
     struct session *session =
         network_stream_open(modules->network, worker->index, tunnel_is_own(tunnel));
     if (session == NULL) return NULL;
     struct stream *state = session->forwarding_state = ledger_alloc(LEDGER_CLIENTS, sizeof(*state));
-    *state = (struct stream){.session = session, .mux_stream = stream, .tunnel = tunnel};
+    *state = (struct stream){.session = session,
+                             .mux_stream = stream,
+                             .tunnel = tunnel,
+                             .next = worker->streams,
+                             .link = &worker->streams,
+                             .transfer_count = cluster_transfers(modules->cluster)->count};
+    if (state->next != NULL) state->next->link = &state->next;
+    worker->streams = state;
     mux_adopt(stream, session);
     // WAIT covers what the client has written through an earlier stream.
     session->write_offset = journal_offset(modules->journal);
@@ -66,6 +73,8 @@ static struct stream *stream_of(const struct session *session) {
 static void forget_stream(struct session *session) {
     struct stream *stream = stream_of(session);
     tunnel_worker(stream->tunnel)->counts.tracking_streams -= stream->is_tracking;
+    *stream->link = stream->next;
+    if (stream->next != NULL) stream->next->link = stream->link;
     ledger_free(LEDGER_CLIENTS, stream);
     session->forwarding_state = NULL;
 }
@@ -118,25 +127,32 @@ static void on_ended(void *tunnel, void *owner) {
 
 const struct mux_events stream_events = {on_settings, on_data, on_writable, on_ended, on_note};
 
+/* The entry closes a declined stream, and would miss later notes. */
+static void send_last_notes(struct stream *stream) {
+    stream_follow_transfers(stream);
+    stream_suspend_watch(stream);
+}
+
 size_t stream_write(struct session *session, struct bytes output) {
+    if (UNLIKELY(session->close_after_reply)) send_last_notes(stream_of(session));
     return mux_write(stream_of(session)->mux_stream, output);
 }
 
 void stream_closed(struct session *session) {
+    if (session->close_after_reply) stream_follow_transfers(stream_of(session));
     mux_close(stream_of(session)->mux_stream);
     forget_stream(session);
 }
 
 /* -- commands -- */
 
-/* Changes of a watched key are not seen here after its slot has left. */
-static void check_watches(const struct command_modules *modules, struct session *session) {
-    struct key key;
-    for (const struct watched_key *at = NULL;
-         session->watches != NULL && watch_list_next(session->watches, &at, &key);) {
-        if (!cluster_owns_slot(modules->cluster, key.slot) && !session->is_asking)
-            atomic_store(&session->is_dirty, true);
-    }
+/* Whether a command uses the data of its shard, though no key routes it. */
+static bool needs_primary(const struct command_request *request) {
+    const struct command *row = request->entry->row;
+    if (row->class == COMMAND_CLASS_SCRIPT)
+        return request->argc > 2 && bytes_equal_text(request->argv[2], "0");
+    return !request->entry->has_keys && ((row->flags & (COMMAND_READONLY | COMMAND_WRITE)) != 0 ||
+                                         row->forwarding.way == WAY_WAIT);
 }
 
 /* Returns why neither this command nor a later one may run, or NULL. */
@@ -147,15 +163,19 @@ static const char *find_obstacle(const struct forward *forward, struct session *
     if (entry == NULL || !forward->policies[entry->id].may_travel) return NOT_TAKEN;
     if (stream_of(session) != NULL && tunnel_is_from_forgotten(stream_of(session)->tunnel))
         return NO_MEMBER;
-    if (entry->has_keys) return NULL;
-    uint32_t flags = entry->row->flags;
-    if ((flags & (COMMAND_READONLY | COMMAND_WRITE)) != 0 &&
-        (dispatcher_admission(dispatcher) & ADMISSION_REPLICA) != 0)
+    if (UNLIKELY((dispatcher_admission(dispatcher) & ADMISSION_REPLICA) != 0) &&
+        needs_primary(request))
         return "TRYAGAIN This node is a replica";
-    if (command_is_exec(entry->row)) {
-        check_watches(forward->modules, session);
-    } else if ((flags & COMMAND_TRANSACTION) != 0 &&
-               access_check_request(dispatcher, session, request, false) != ACCESS_GRANTED) {
+    struct stream *stream = stream_of(session);
+    enum forward_way way = entry->row->forwarding.way;
+    if ((way == WAY_WAIT || way == WAY_WATCH || way == WAY_EXEC) && stream != NULL) {
+        stream_follow_transfers(stream);
+        if (way == WAY_WAIT) return stream_lacks_writes(stream) ? WRITES_LOST : NULL;
+        stream->has_ended_watch &= session->watches != NULL;
+        return stream->has_ended_watch ? "TRYAGAIN The watched keys have moved" : NULL;
+    }
+    if (!entry->has_keys && (entry->row->flags & COMMAND_TRANSACTION) != 0 &&
+        access_check_request(dispatcher, session, request, false) != ACCESS_GRANTED) {
         // After a refused MULTI the commands would run one by one.
         return "NOPERM The user may not run transactions on the node that has the keys";
     }

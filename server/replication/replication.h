@@ -233,6 +233,8 @@ uint64_t replication_old_arrivals(const struct replication *replication);
 /* Writes are about to be paused for a manual failover: asks for the acknowledgements that replies
  * wait for, so that clients get them before another node is the primary. Everything is parked. */
 void replication_before_pause(struct replication *replication);
+/* Whether this is a primary of a cluster whose writes are paused for a failover or a shutdown. In a turn. */
+bool replication_is_handing_over(const struct replication *replication);
 
 /* The cluster's name for this node; it is sent to the primary with the next connection. Everything
  * is parked. */

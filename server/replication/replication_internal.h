@@ -246,6 +246,19 @@ struct sync_file {
     uint64_t number;
 };
 
+/* What the replicas had acknowledged when this primary handed its slots over. Their links close then,
+ * and WAIT still counts them. */
+struct hand_over_acks {
+    uint64_t demoted_ms; /* Monotonic. 0: this node has not become a replica that way. */
+    bool is_recording;
+    uint32_t count;
+    struct last_ack {
+        uint64_t link_id;
+        uint64_t offset;
+        int64_t durable_offset;
+    } acks[ACK_REPLICAS_MAX];
+};
+
 struct replication {
     struct command_modules *modules;
     struct replication_options *options;
@@ -305,6 +318,9 @@ struct replication {
     pthread_mutex_t lock;
     struct replica *replicas;
     struct waiter *waiters;
+    struct hand_over_acks hand_over;
+    /* Monotonic: until then the writes of a new primary wait for missing replicas. */
+    _Atomic uint64_t awaits_replicas_until_ms;
     uint64_t last_link_id;
     struct confirmation confirmation;
     _Atomic uint32_t online_count;

@@ -2,6 +2,7 @@
 
 #include "server/base/glob.h"
 #include "server/base/number.h"
+#include "server/dispatch/dispatch.h"
 #include "server/dispatch/execution/command_room.h"
 #include "server/types/generic/scan_cursor.h"
 #include "server/types/generic/scan_words.h"
@@ -38,9 +39,19 @@ static bool parse_options(struct command_context *context, enum record_type type
     return true;
 }
 
+/* Each node has an order of its own. So a primary marks its cursors, and begins anew with another's after a
+ * failover or a slot move. A replica has the mark 0, which fits all: a client may read from the nodes in turn. */
+static uint32_t mark_of_order(struct command_context *context) {
+    uint32_t role = dispatcher_admission(context_modules(context)->dispatcher) &
+                    (ADMISSION_CLUSTER | ADMISSION_REPLICA);
+    return role == ADMISSION_CLUSTER ? 1 + (uint32_t)(context_key(context, 0).order % SCAN_SLOT_MAX)
+                                     : 0;
+}
+
 static void reply_cursor(struct command_context *context, uint64_t place) {
     reply_array(context->reply, 2);
-    uint64_t cursor = scan_cursor_of((struct scan_position){.place = place});
+    uint64_t cursor =
+        scan_cursor_of((struct scan_position){place == 0 ? 0 : mark_of_order(context), place});
     char digits[NUMBER_TEXT_MAX];
     reply_bulk(context->reply, bytes_of(digits, number_format_u64(cursor, digits)));
 }
@@ -53,7 +64,9 @@ const struct record *element_scan_begin(struct command_context *context, enum re
         reply_error(context->reply, "ERR invalid cursor");
         return NULL;
     }
-    out->place = scan_position_of(cursor).place;
+    const struct scan_position from = scan_position_of(cursor);
+    uint32_t mark = mark_of_order(context);
+    out->place = from.slot == 0 || mark == 0 || from.slot == mark ? from.place : 0;
     struct key key = context_key(context, 0);
     bool failed;
     const struct record *record = context_find_typed(context, &key, type, &failed);

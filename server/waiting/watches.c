@@ -20,7 +20,9 @@ struct watch_list {
     struct watched_key *first;
     struct watch_counts *counts;
     _Atomic bool *is_dirty;
+    int64_t expires_at_ms;
     uint32_t count;
+    bool follows_moves;
 };
 
 static struct bytes name_of(const struct watched_key *watched) {
@@ -51,7 +53,7 @@ static bool is_of_key(const struct watched_key *watched, uint32_t db, const stru
 }
 
 static void dirty(const struct watched_key *watched) {
-    atomic_store_explicit(watched->list->is_dirty, true, memory_order_relaxed);
+    atomic_store(watched->list->is_dirty, true);
 }
 
 /* Whether the key's record is still the one that had already expired at WATCH. Then the key counted
@@ -64,10 +66,11 @@ static bool is_stale(const struct watched_key *watched, const struct record *rec
 /* -- changes -- */
 
 void watches_touch(struct databases *databases, const struct keyspace *keyspace,
-                   const struct key *key) {
+                   const struct key *key, bool is_move) {
     struct watched_key *watched = first_of(databases_slot(databases, key->slot), key->order);
     for (; watched != NULL; watched = next_of(watched)) {
         if (!is_of_key(watched, keyspace_database(keyspace), key)) continue;
+        if (is_move && watched->list->follows_moves) continue;
         if (watched->expired_ms == 0 || !is_stale(watched, keyspace_find(keyspace, key)))
             dirty(watched);
     }
@@ -114,9 +117,18 @@ void watches_touch_all(struct databases *databases) {
 struct watch_list *watch_list_create(struct watch_counts *counts, _Atomic bool *is_dirty) {
     struct watch_list *list = ledger_alloc_zero(LEDGER_CLIENTS, sizeof(*list));
     list->counts = counts;
+    list->expires_at_ms = INT64_MAX;
     list->is_dirty = is_dirty;
     atomic_fetch_add(&counts->clients, 1);
     return list;
+}
+
+void watch_list_follow_moves(struct watch_list *list) {
+    list->follows_moves = true;
+}
+
+int64_t watch_list_expires_at_ms(const struct watch_list *list) {
+    return list->expires_at_ms;
 }
 
 /* Searches the session's keys, or, if the session has many, those of the slot. */
@@ -150,8 +162,10 @@ size_t watch_list_add(struct watch_list *list, struct databases *databases,
     unsigned db = keyspace_database(keyspace);
     if (is_watched(list, slot, db, key)) return 0;
     const struct record *record = keyspace_find(keyspace, key);
-    bool is_expired =
-        record != NULL && record_has_deadline(record) && record_deadline_ms(record) <= now_ms;
+    int64_t expires_at_ms =
+        record != NULL && record_has_deadline(record) ? record_deadline_ms(record) : INT64_MAX;
+    bool is_expired = expires_at_ms <= now_ms;
+    if (!is_expired && expires_at_ms < list->expires_at_ms) list->expires_at_ms = expires_at_ms;
     struct watched_key *watched = ledger_alloc(LEDGER_CLIENTS, sizeof(*watched) + key->name.len);
     *watched = (struct watched_key){
         .node = {.order = key->order},
@@ -159,7 +173,7 @@ size_t watch_list_add(struct watch_list *list, struct databases *databases,
         .list = list,
         .db = db,
         .slot = key->slot,
-        .expired_ms = is_expired ? record_deadline_ms(record) : 0,
+        .expired_ms = is_expired ? expires_at_ms : 0,
         .name_len = key->name.len,
     };
     if (key->name.len > 0) memcpy(watched->name, key->name.data, key->name.len);

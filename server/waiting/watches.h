@@ -28,6 +28,9 @@ struct watch_list;
 /* An empty list. `is_dirty` is the session's word and outlives the list, as `counts` does. */
 struct watch_list *watch_list_create(struct watch_counts *counts, _Atomic bool *is_dirty);
 
+/* The list's owner takes the watch along when keys move, so a move alone is no change for it. */
+void watch_list_follow_moves(struct watch_list *list);
+
 /* Adds a key of this keyspace, which a command at `now_ms` watches. Returns the bytes that it
  * takes; 0: it was watched already. */
 size_t watch_list_add(struct watch_list *list, struct databases *databases,
@@ -48,9 +51,13 @@ bool watch_list_next(const struct watch_list *list, const struct watched_key **p
 bool watch_list_has_expired(const struct watch_list *list, struct databases *databases,
                             int64_t now_ms);
 
-/* Dirties the sessions that watch this key, which changes, appears or goes. */
+/* The earliest expiry time among the keys that existed at WATCH; INT64_MAX: none. Needs no lock. */
+int64_t watch_list_expires_at_ms(const struct watch_list *list);
+
+/* Dirties the sessions that watch this key, which changes, appears or goes. `is_move`: the change
+ * only copies or moves the key between nodes. */
 void watches_touch(struct databases *databases, const struct keyspace *keyspace,
-                   const struct key *key);
+                   const struct key *key, bool is_move);
 
 /* Two databases are about to be swapped; or one, named twice, to be emptied. That changes a watched
  * key if it exists in either. Everything is parked. */

@@ -38,10 +38,10 @@ Test(watches, a_change_dirties_whoever_watches_the_key_in_that_database) {
     watch_list_add(b, databases, databases_whole(databases, 1), &other, 1);
     cr_assert_eq(counts.clients, 2u);
     cr_assert_eq(counts.keys, 2u, "each counts once");
-    watches_touch(databases, first, &other);
+    watches_touch(databases, first, &other, false);
     cr_assert(!is_dirty[0] && !is_dirty[1], "it is watched in another database");
     cr_assert_eq(watch_list_destroy(a, databases, true), bytes);
-    watches_touch(databases, first, &key);
+    watches_touch(databases, first, &key, false);
     cr_assert(!is_dirty[0] && is_dirty[1]);
     watch_list_destroy(b, databases, true);
     cr_assert(counts.clients == 0 && counts.keys == 0);

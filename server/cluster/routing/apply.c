@@ -153,14 +153,18 @@ static void update_routes(struct cluster *cluster) {
         replace_former(cluster, (struct applied_view){0});
     if (!cluster->has_changed_slots && !cluster->has_changed_nodes) return;
     if (cluster->has_changed_nodes) refresh_nodes(cluster);
-    SLOT_SET_FOR_EACH (slot, &cluster->changed_slots)
-        set_route(cluster, (uint16_t)slot, make_route(cluster, (uint16_t)slot));
+    SLOT_SET_FOR_EACH (slot, &cluster->changed_slots) {
+        const struct route *route = make_route(cluster, (uint16_t)slot);
+        transfers_note_route(cluster, (uint16_t)slot, route);
+        set_route(cluster, (uint16_t)slot, route);
+    }
     cluster->changed_slots = (struct slot_set){0};
     if (cluster->has_changed_nodes) drop_unknown_nodes(cluster);
     cluster->has_changed_slots = cluster->has_changed_nodes = false;
 }
 
 void routes_deinit(struct cluster *cluster) {
+    mem_free(cluster->transfers.ring);
     applied_view_deinit(&cluster->former);
     for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++)
         set_route(cluster, (uint16_t)slot, NULL);
@@ -248,7 +252,9 @@ static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
         tell_node_id(cluster);
         replication_follow(modules->replication, effect->ip, effect->port, effect->full_resync);
         protect_own_data(cluster);
+        session_host_retry_paused(modules->host); // Paused writers are redirected now.
         atomic_store(&cluster->follow_number, effect->follow_number);
+        loop_post(cluster->loop, cluster->drivers->tick, cluster); // It returns the read lease.
         break;
     case BUS_EFFECT_BECOME_PRIMARY:
         replication_promote(modules->replication);
@@ -274,6 +280,9 @@ static void apply_one(struct cluster *cluster, struct dispatch_worker *worker,
         break;
     case BUS_EFFECT_DROP_CHANNELS:
         pubsub_drop_slots(modules->pubsub, effect->slots);
+        for (uint16_t slot = 0; slot < SLOT_COUNT; slot++) {
+            if (slot_bits_has(effect->slots, slot)) tracking_invalidate_slot(worker, slot);
+        }
         break;
     case BUS_EFFECT_MET:
         meetings_end(cluster, effect);
@@ -330,6 +339,7 @@ void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
         effect = next;
     }
     tell_home(cluster, &my_id);
+    transfers_complete(cluster);
     cluster->migration->follow(cluster->moves);
     blocking_refuse(worker, cluster_redirect_blocked, cluster);
     blocking_serve_locked(worker);

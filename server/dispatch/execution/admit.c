@@ -9,7 +9,7 @@
 enum {
     /* Another module needs some keys unchanged for a while. */
     KEYS_IN_USE = ADMISSION_HOLD | ADMISSION_LONG_REPLY,
-    PAUSES = PAUSE_BITS | ADMISSION_STALLED,
+    PAUSES = PAUSE_BITS | ADMISSION_STALLED | ADMISSION_AWAITS_REPLICAS,
     /* A command that is only queued does not wait for these. Its EXEC does. */
     WAITS = ADMISSION_SLOTS_LEAVE | KEYS_IN_USE | ADMISSION_BUS_FULL | PAUSES,
     /* All that concerns a command that is queued here and may run on another node. */
@@ -67,7 +67,8 @@ uint32_t admit_checks_of(const struct command_entry *entry, uint32_t flags) {
     if (may_change_keys(row, flags)) checks |= KEYS_IN_USE;
     if (reads && may_have_long_reply(row)) checks |= ADMISSION_LONG_REPLY;
     if (replicates && (flags & COMMAND_PUBSUB) != 0) checks |= ADMISSION_BUS_FULL;
-    if (writes || replicates) checks |= ADMISSION_PAUSE_WRITES | ADMISSION_STALLED;
+    if (writes || replicates)
+        checks |= ADMISSION_PAUSE_WRITES | ADMISSION_STALLED | ADMISSION_AWAITS_REPLICAS;
     if ((flags & COMMAND_TRANSACTION) == 0) checks |= ADMISSION_PAUSE_ALL | ADMISSION_QUEUE;
     return checks;
 }
@@ -299,6 +300,7 @@ static inline enum outcome check(struct command_context *context, const struct p
         return refuse(context, dispatch_disk_error(dispatcher));
     case ADMISSION_FEW_REPLICAS:
     case ADMISSION_ACKS:
+        if ((admission_now(dispatcher) & ADMISSION_AWAITS_REPLICAS) != 0) return OUTCOME_PUT_ASIDE;
         if (!dispatch_lacks_replicas(dispatcher, context->session)) return OUTCOME_RUN;
         return refuse(context, "NOREPLICAS Not enough good replicas to write.");
     case ADMISSION_READ_ONLY:

@@ -28,7 +28,7 @@ void dispatch_drop_key(struct dispatch_worker *worker, struct session *session,
             command_table_name_now(worker->dispatcher->modules->commands, name), key->name};
         journal_unit_add(&worker->unit, session->db, effect, 2);
     }
-    dispatch_touch(worker, context.keyspace, key, event_class);
+    dispatch_touch(&context, key, event_class);
     dispatch_notify(&context, key, event_class, event);
     keyspace_before_change(context.keyspace, key, entry->record);
     keyspace_delete(context.keyspace, key, entry, is_lazy);

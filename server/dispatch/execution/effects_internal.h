@@ -5,20 +5,6 @@
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/worker_internal.h"
 
-/* A key changes, appears or goes: sessions that watch it and clients that wait for it learn of it.
- * The slot is locked. */
-static inline void dispatch_touch(struct dispatch_worker *worker, const struct keyspace *keyspace,
-                                  const struct key *key, unsigned event_class) {
-    struct slot *slot = databases_slot(worker->dispatcher->databases, key->slot);
-    if (UNLIKELY(slot_listeners(slot).watchers != NULL))
-        watches_touch(worker->dispatcher->databases, keyspace, key);
-    if (UNLIKELY(slot_listeners(slot).waiters != NULL)) blocking_note(worker, slot, keyspace, key);
-    if (UNLIKELY(slot_listeners(slot).tracked != NULL ||
-                 atomic_load_explicit(&worker->dispatcher->tracking.prefixes.count,
-                                      memory_order_relaxed) > 0))
-        tracking_touch(worker, slot, key, event_class == EVENT_EXPIRED);
-}
-
 /* Whether a change only copies or moves data between nodes. */
 static inline bool dispatch_is_copy(const struct command_context *context, const struct key *key,
                                     unsigned event_class) {
@@ -29,6 +15,28 @@ static inline bool dispatch_is_copy(const struct command_context *context, const
     // The two halves of MIGRATE.
     bool is_restore = context->command != NULL && (context->command->flags & COMMAND_ASKING) != 0;
     return event_class != EVENT_EXPIRED && (is_restore || context->session->hold != NULL);
+}
+
+/* A key changes, appears or goes: sessions that watch it and clients that wait for it learn of it.
+ * The slot is locked. */
+static inline void dispatch_touch(const struct command_context *context, const struct key *key,
+                                  unsigned event_class) {
+    struct dispatch_worker *worker = context->worker;
+    const struct keyspace *keyspace = context->keyspace;
+    struct slot *slot = databases_slot(worker->dispatcher->databases, key->slot);
+    // MIGRATE out of a slot that stays here deletes the key.
+    bool is_move = slot->route != worker->dispatcher->home_route &&
+                   dispatch_is_copy(context, key, event_class);
+    if (UNLIKELY(slot_listeners(slot).watchers != NULL))
+        watches_touch(worker->dispatcher->databases, keyspace, key, is_move);
+    // After the watches: a watch that is being passed on then sees the change in one of the two.
+    if (UNLIKELY(recent_changes_are_wanted(&worker->dispatcher->recent_changes)) && !is_move)
+        recent_changes_add(&worker->dispatcher->recent_changes, keyspace_database(keyspace), key);
+    if (UNLIKELY(slot_listeners(slot).waiters != NULL)) blocking_note(worker, slot, keyspace, key);
+    if (UNLIKELY(slot_listeners(slot).tracked != NULL ||
+                 atomic_load_explicit(&worker->dispatcher->tracking.prefixes.count,
+                                      memory_order_relaxed) > 0))
+        tracking_touch(worker, slot, key, event_class == EVENT_EXPIRED);
 }
 
 /* Publishes a keyspace event if its class is enabled. The slot is locked. */
@@ -45,7 +53,7 @@ static inline bool dispatch_has_listeners(const struct dispatcher *dispatcher,
                                           const struct key *key, unsigned event_class) {
     const struct slot *slot = databases_slot(dispatcher->databases, key->slot);
     const uint32_t *events = dispatcher->hooks.notify_events;
-    return slot->listeners != NULL ||
+    return slot->listeners != NULL || recent_changes_are_wanted(&dispatcher->recent_changes) ||
            atomic_load_explicit(&dispatcher->tracking.prefixes.count, memory_order_relaxed) > 0 ||
            (events != NULL && (*events & event_class) != 0);
 }

@@ -73,6 +73,8 @@ static COLD void fail_transaction(struct dispatch_worker *worker, struct session
         return;
     }
     transaction_discard(session);
+    // A declined stream passes its watch on, for the next attempt.
+    if (session->forwarding == FORWARDING_STREAM && session->close_after_reply) return;
     transaction_unwatch(worker->dispatcher->databases, session, worker->guard.kind == GUARD_WORLD);
 }
 

@@ -99,6 +99,12 @@ static void plan_transaction(struct dispatch_worker *worker, const struct sessio
         worker->keys[count++] = key;
     }
     plan->lock_count = count;
+    // A forwarded watch ignores moves, so EXEC must run on the node that has the watched keys.
+    if (session->forwarding == FORWARDING_STREAM && session->watches != NULL &&
+        !transaction->is_failed) {
+        plan->key_count = count;
+        plan->checks |= ADMISSION_SLOTS_LEAVE | ADMISSION_CLUSTER;
+    }
     plan->flags |= transaction->flags;
     plan->checks |= transaction->checks | ADMISSION_PAUSE_ALL;
     if (transaction->has_scripts) plan->class = COMMAND_CLASS_SCRIPT;

@@ -572,6 +572,16 @@ static bool forget_some_key(struct dispatch_worker *worker, uint16_t index) {
     return tracked != NULL;
 }
 
+void tracking_invalidate_slot(struct dispatch_worker *worker, uint16_t slot) {
+    enum { ONE_BY_ONE_MAX = 64 };
+    ASSERT_PARKED();
+    const struct table *tracked =
+        slot_listeners(databases_slot(worker->dispatcher->databases, slot)).tracked;
+    if (tracked != NULL && tracked->count > ONE_BY_ONE_MAX) tracking_flush(worker->dispatcher);
+    while (forget_some_key(worker, slot))
+        continue;
+}
+
 static bool is_too_large(const struct tracking *tracking) {
     return atomic_load(&tracking->counts.keys) > tracking->max_keys ||
            (pressure_is_limited() &&

@@ -67,6 +67,10 @@ void tracking_relay(struct dispatcher *dispatcher, const struct session *session
 /* Everything is about to go (FLUSHALL, a full synchronisation). Everything parked. */
 void tracking_flush(struct dispatcher *dispatcher);
 
+/* The slot has left this shard. Its missing keys may be cached too, and no deletion would invalidate
+ * those. Everything parked. */
+void tracking_invalidate_slot(struct dispatch_worker *worker, uint16_t slot);
+
 /* tracking-table-max-keys; 0: no limit. Everything parked, or before the workers start. */
 void dispatcher_limit_tracking(struct dispatcher *dispatcher, uint64_t max_keys);
 

@@ -15,6 +15,20 @@ uint32_t transaction_watched(const struct session *session) {
     return watch_list_count(session->watches);
 }
 
+void transaction_watch(struct dispatcher *dispatcher, struct session *session,
+                       const struct keyspace *keyspace, const struct key *key, int64_t now_ms) {
+    if (session->watches == NULL) {
+        session->watches = watch_list_create(&dispatcher->watches, &session->is_dirty);
+        if (session->forwarding == FORWARDING_STREAM) watch_list_follow_moves(session->watches);
+    }
+    session->kept_bytes +=
+        watch_list_add(session->watches, dispatcher->databases, keyspace, key, now_ms);
+}
+
+struct recent_changes *transaction_recent_changes(struct dispatcher *dispatcher) {
+    return &dispatcher->recent_changes;
+}
+
 void transaction_unwatch(struct databases *databases, struct session *session, bool is_locked) {
     session->watches_at_owner = false;
     if (session->watches == NULL) return;
@@ -83,9 +97,6 @@ static void watch(struct command_context *context) {
         return;
     }
     struct session *session = context->session;
-    if (session->watches == NULL)
-        session->watches =
-            watch_list_create(&context->worker->dispatcher->watches, &session->is_dirty);
     // A file that is being loaded may have other unsharded databases, so the slots may be wrong.
     struct dispatcher *dispatcher = context->worker->dispatcher;
     if (UNLIKELY(dispatcher->has_unsharded) && dispatcher_is_loading(dispatcher))
@@ -93,8 +104,7 @@ static void watch(struct command_context *context) {
     // A dirty session cannot get clean again by watching more.
     for (uint32_t i = 0; i < context->key_count; i++) {
         struct key key = context_key(context, i);
-        session->kept_bytes += watch_list_add(session->watches, context->databases,
-                                              context->keyspace, &key, context->now_ms);
+        transaction_watch(dispatcher, session, context->keyspace, &key, context->now_ms);
     }
     reply_ok(context->reply);
 }

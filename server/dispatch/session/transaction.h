@@ -10,6 +10,13 @@
 
 extern const struct command transaction_commands[];
 
+/* As WATCH of one key, whose slot is locked. */
+struct dispatcher;
+void transaction_watch(struct dispatcher *dispatcher, struct session *session,
+                       const struct keyspace *keyspace, const struct key *key, int64_t now_ms);
+/* For watches that have begun on another node. */
+struct recent_changes *transaction_recent_changes(struct dispatcher *dispatcher);
+
 /* Forgets all watches of a session; locks their slots one at a time unless they are locked. */
 void transaction_unwatch(struct databases *databases, struct session *session, bool is_locked);
 

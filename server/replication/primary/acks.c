@@ -1,6 +1,8 @@
 /* Moves the gate of acknowledged writes (waiting/ack_gate.h): what replicas have, how many there are,
  * and what a change of role means for replies that wait. */
+#include "server/base/clock.h"
 #include "server/replication/primary/primary_internal.h"
+#include "server/waiting/session_host.h"
 
 static struct ack_gate *gate_of(const struct replication *replication) {
     return dispatcher_acks(replication->modules->dispatcher);
@@ -32,8 +34,43 @@ static void switched(void *state) {
 
 void replication_before_pause(struct replication *replication) {
     ASSERT_PARKED();
-    if (atomic_load(&gate_of(replication)->is_on))
-        acks_ask(replication, journal_offset(replication->journal));
+    acks_ask(replication, journal_offset(replication->journal));
+    acks_begin_hand_over(replication);
+}
+
+void acks_begin_hand_over(struct replication *replication) {
+    struct ack_gate *gate = gate_of(replication);
+    if (atomic_load(&replication->is_replica)) return;
+    pthread_mutex_lock(&replication->lock);
+    replication->hand_over = (struct hand_over_acks){.is_recording = true};
+    acks_record_for_hand_over(replication);
+    pthread_mutex_unlock(&replication->lock);
+    // An elected replica grants no lease, and reads need one until they are redirected.
+    if (atomic_load(&gate->is_on)) ack_gate_use_lease(gate, clock_monotonic_ms());
+}
+
+void acks_record_for_hand_over(struct replication *replication) {
+    struct hand_over_acks *kept = &replication->hand_over;
+    if (LIKELY(!kept->is_recording)) return;
+    for (REPLICAS_EACH(replica, replication)) {
+        uint32_t at = 0;
+        while (at < kept->count && kept->acks[at].link_id != replica->link_id)
+            at++;
+        // A link that begins after the demotion may be a counted replica again.
+        bool is_left_out =
+            at == kept->count && (kept->demoted_ms != 0 || at == ARRAY_COUNT(kept->acks));
+        if (is_left_out || !replica_has(replica, 0) || !replica_is_server(replica)) continue;
+        kept->acks[at] =
+            (struct last_ack){replica->link_id, replica->ack.offset, replica->ack.durable_offset};
+        kept->count += at == kept->count;
+    }
+}
+
+bool replication_is_handing_over(const struct replication *replication) {
+    uint64_t end_ms;
+    enum pause_reason reason = dispatcher_pause_reason(replication->modules->dispatcher, &end_ms);
+    return (reason == PAUSE_BY_FAILOVER || reason == PAUSE_BY_SHUTDOWN) &&
+           replication->modules->cluster != NULL && !atomic_load(&replication->is_replica);
 }
 
 void acks_init(struct replication *replication) {
@@ -107,6 +144,15 @@ void acks_advance(struct replication *replication) {
 
 void acks_change_role(struct replication *replication, bool is_replica) {
     ASSERT_PARKED();
+    enum { RELINK_MS = 1000 };
+    bool is_planned = is_replica && replication_is_handing_over(replication);
+    pthread_mutex_lock(&replication->lock);
+    replication->hand_over.is_recording = is_planned;
+    replication->hand_over.demoted_ms = is_planned ? clock_monotonic_ms() : 0;
+    pthread_mutex_unlock(&replication->lock);
+    bool is_elected = !is_replica && replication->modules->cluster != NULL;
+    atomic_store(&replication->awaits_replicas_until_ms,
+                 is_elected ? clock_monotonic_ms() + RELINK_MS : 0);
     if (is_replica) {
         network_disown_held(replication->network);
     } else {
@@ -119,6 +165,19 @@ void acks_tick(struct replication *replication) {
     acks_count_replicas(replication);
     acks_advance(replication); // A replica that continues has its offset without an ACK.
     network_recheck_held(replication->network);
+}
+
+/* After a failover the other nodes of the shard need a moment to connect. */
+static void await_replicas(struct replication *replication) {
+    struct dispatcher *dispatcher = replication->modules->dispatcher;
+    uint32_t admission = dispatcher_admission(dispatcher);
+    bool has_too_few = (admission & ADMISSION_FEW_REPLICAS) != 0 ||
+                       ack_gate_refuses(gate_of(replication), DURABILITY_DEFAULT);
+    bool awaits =
+        has_too_few && clock_monotonic_ms() < atomic_load(&replication->awaits_replicas_until_ms);
+    dispatcher_set_admission(dispatcher, ADMISSION_AWAITS_REPLICAS, awaits);
+    if (!awaits && (admission & ADMISSION_AWAITS_REPLICAS) != 0)
+        session_host_retry_paused(replication->host);
 }
 
 void replication_update_admission(struct replication *replication) {
@@ -136,4 +195,5 @@ void replication_update_admission(struct replication *replication) {
                              needs_replicas &&
                                  replicas_count_good(replication) < options->min_replicas);
     acks_count_replicas(replication);
+    await_replicas(replication);
 }

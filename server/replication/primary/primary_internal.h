@@ -157,6 +157,7 @@ struct waiter {
     uint64_t session_id;
     uint64_t offset;
     uint64_t wanted;
+    bool is_forwarded;
     bool is_for_logs;       /* WAITAOF: replicas must have */
     int64_t durable_offset; /* this offset on the disk, */
     bool wants_log;         /* and so must we, */
@@ -174,11 +175,10 @@ bool replica_is_listed(const struct replica *replica);
 /* Whether it has said that it has everything up to `offset`. A replica that is still being
  * synchronised, or has not said anything yet, has nothing. The lock is held. */
 bool replica_has(const struct replica *replica, uint64_t offset);
-/* Online replicas that have acknowledged both. Each has NOTHING_DURABLE on its disk. */
-uint32_t replicas_count_acked(struct replication *replication, uint64_t offset,
-                              int64_t durable_offset);
-/* False for a link that only reads the stream: a tool, or a server outside the cluster. WAIT,
- * min-replicas-to-write and INFO count such readers, as in Redis. Nothing else relies on them. */
+/* False for a tool that reads the stream. WAIT and WAITAOF count only servers. */
+bool replica_is_server(const struct replica *replica);
+/* False for a tool, and for a server outside the cluster. min-replicas-to-write and INFO count those
+ * too, since Valkey accepts writes with them. */
 bool replica_can_take_over(const struct replica *replica);
 uint32_t replicas_count_good(struct replication *replication);
 uint32_t replicas_count_candidates(struct replication *replication); /* Good, and no readers. */
@@ -229,6 +229,9 @@ bool confirmation_awaits_replicas(const struct replication *replication);
 
 /* Sets the bits of admission that follow from role, link and options. */
 void replication_update_admission(struct replication *replication);
+/* Writes are paused so that a replica can take over. Everything is parked. */
+void acks_begin_hand_over(struct replication *replication);
+void acks_record_for_hand_over(struct replication *replication); /* The lock is held. */
 void acks_init(struct replication *replication);
 void acks_start(struct replication *replication); /* The data is loaded. */
 /* Asks the replicas for an acknowledgement of this offset. Not while writes are paused: the replica
@@ -253,7 +256,8 @@ void waiter_drop(struct waiter *waiter);
 void waiters_tick(struct replication *replication);
 void replication_command_wait(struct command_context *context);
 void replication_command_waitaof(struct command_context *context);
-/* These clients wait for acknowledgements, and a replica collects none. */
+/* These clients wait for acknowledgements, and a replica collects none. After a hand-over only
+ * forwarded clients are refused: they ask the successor. */
 void waiters_refuse_all(struct replication *replication);
 
 /* -- replica_channel.c -- */

@@ -146,27 +146,21 @@ void replication_require_node_ids(struct replication *replication, bool is_requi
         atomic_store(&replication->requires_node_ids, is_required);
 }
 
-bool replica_can_take_over(const struct replica *replica) {
+bool replica_is_server(const struct replica *replica) {
     if (replica->purpose != PURPOSE_STREAM || !replica_can(replica, CAPA_PSYNC)) return false;
-    if (replica->peer.node_id[0] != '\0') return true;
     // A server with only a Unix socket has no port, but names its version.
-    bool is_server = replica->peer.port != 0 || replica_can(replica, CAPA_SETSLOT);
-    return is_server && !atomic_load(&replica->replication->requires_node_ids);
+    return replica->peer.node_id[0] != '\0' || replica->peer.port != 0 ||
+           replica_can(replica, CAPA_SETSLOT);
+}
+
+bool replica_can_take_over(const struct replica *replica) {
+    return replica_is_server(replica) && (replica->peer.node_id[0] != '\0' ||
+                                          !atomic_load(&replica->replication->requires_node_ids));
 }
 
 bool replica_has(const struct replica *replica, uint64_t offset) {
     return replica->state == REPLICA_ONLINE && replica->ack.has_come &&
            replica->ack.offset >= offset;
-}
-
-uint32_t replicas_count_acked(struct replication *replication, uint64_t offset,
-                              int64_t durable_offset) {
-    uint32_t count = 0;
-    pthread_mutex_lock(&replication->lock);
-    for (REPLICAS_EACH(replica, replication))
-        count += replica_has(replica, offset) && replica->ack.durable_offset >= durable_offset;
-    pthread_mutex_unlock(&replication->lock);
-    return count;
 }
 
 static uint32_t count_good(struct replication *replication, bool counts_readers) {

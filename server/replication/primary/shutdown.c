@@ -56,6 +56,7 @@ uint64_t replication_end_offset(const struct replication *replication) {
 /* The order is a part of the stream, after all data; replicas with another id ignore it. */
 void replication_hand_over(struct replication *replication, struct bytes node_id) {
     ASSERT_PARKED();
+    acks_begin_hand_over(replication);
     struct buffer order = {0};
     buffer_append_format(&order,
                          "*5\r\n$7\r\nCLUSTER\r\n$8\r\nFAILOVER\r\n$5\r\nFORCE\r\n$9\r\nREPLICAID"

@@ -54,21 +54,63 @@ static int64_t needed_durable_offset(const struct replication *replication,
     return offset > 0 || session->write_position > 0 ? (int64_t)offset : NOTHING_DURABLE;
 }
 
+/* The replicas that have acknowledged both offsets. The list is locked. */
+static uint32_t count_copies(const struct replication *replication, uint64_t offset,
+                             int64_t durable_offset) {
+    const struct hand_over_acks *kept = &replication->hand_over;
+    uint32_t count = 0;
+    if (kept->demoted_ms != 0) {
+        for (uint32_t i = 0; i < kept->count; i++)
+            count +=
+                kept->acks[i].offset >= offset && kept->acks[i].durable_offset >= durable_offset;
+        return count;
+    }
+    for (REPLICAS_EACH(replica, replication))
+        count += replica_has(replica, offset) && replica->ack.durable_offset >= durable_offset &&
+                 replica_is_server(replica);
+    return count;
+}
+
+static uint32_t count_acked(struct replication *replication, uint64_t offset,
+                            int64_t durable_offset) {
+    pthread_mutex_lock(&replication->lock);
+    uint32_t count = count_copies(replication, offset, durable_offset);
+    pthread_mutex_unlock(&replication->lock);
+    return count;
+}
+
+/* A client from before a hand-over may still ask about the writes that it made here. */
+static bool may_wait(const struct replication *replication, const struct session *session) {
+    uint64_t demoted_ms = replication->hand_over.demoted_ms;
+    return !atomic_load(&replication->is_replica) ||
+           (demoted_ms != 0 && session->created_ms <= demoted_ms);
+}
+
+/* Whether no further acknowledgement can count. The list is locked. */
+static bool are_counts_final(const struct replication *replication) {
+    const struct hand_over_acks *kept = &replication->hand_over;
+    if (LIKELY(kept->demoted_ms == 0)) return false;
+    for (REPLICAS_EACH(replica, replication)) {
+        for (uint32_t i = 0; i < kept->count; i++) {
+            if (kept->acks[i].link_id == replica->link_id && replica_has(replica, 0)) return false;
+        }
+    }
+    return true;
+}
+
 /* The offset that has been reached by now. */
 static void reply_reached(struct replication *replication, struct session *session,
                           bool is_for_logs) {
     if (!is_for_logs) {
-        reply_integer(&session->reply,
-                      replicas_count_acked(replication, needed_offset(replication, session),
-                                           NOTHING_DURABLE));
+        reply_integer(&session->reply, count_acked(replication, needed_offset(replication, session),
+                                                   NOTHING_DURABLE));
         return;
     }
     bool is_local = aof_has(log_of(replication), session->write_position);
     reply_array(&session->reply, 2);
     reply_integer(&session->reply, is_local);
-    reply_integer(
-        &session->reply,
-        replicas_count_acked(replication, 0, needed_durable_offset(replication, session)));
+    reply_integer(&session->reply,
+                  count_acked(replication, 0, needed_durable_offset(replication, session)));
 }
 
 static bool is_waiting(struct replication *replication, uint64_t session_id) {
@@ -120,19 +162,18 @@ static bool are_told(const struct replication *replication, const struct waiter 
 
 /* The list is locked. */
 static bool has_enough(const struct replication *replication, const struct waiter *waiter) {
-    uint64_t count = 0;
     if (waiter->fn != NULL) return are_told(replication, waiter);
     if (waiter->wants_log && !aof_is_on(log_of(replication))) return true; // It gets an error.
-    for (REPLICAS_EACH(replica, replication))
-        count += replica_has(replica, waiter->offset) &&
-                 (!waiter->is_for_logs || replica->ack.durable_offset >= waiter->durable_offset);
-    return count >= waiter->wanted &&
+    uint32_t count = count_copies(replication, waiter->offset,
+                                  waiter->is_for_logs ? waiter->durable_offset : NOTHING_DURABLE);
+    return (count >= waiter->wanted || are_counts_final(replication)) &&
            (!waiter->wants_log || aof_has(log_of(replication), waiter->log_position));
 }
 
 void waiters_check(struct replication *replication) {
     struct waiter *done = NULL;
     pthread_mutex_lock(&replication->lock);
+    acks_record_for_hand_over(replication);
     struct waiter **link = &replication->waiters;
     while (*link != NULL) {
         struct waiter *waiter = *link;
@@ -217,6 +258,7 @@ static void sleep_take(struct replication *replication, struct session *session,
                        struct waiter *waiter, int64_t timeout_ms) {
     bool wants_replicas = waiter->wanted > 0; // Once it is in the list, any thread may answer it.
     waiter_drop(take_waiter(replication, session->id));
+    waiter->is_forwarded = session->forwarding == FORWARDING_STREAM;
     session->block = SESSION_BLOCKED_WAIT;
     list_take(replication, waiter);
     session_host_block(replication->host, session,
@@ -321,7 +363,7 @@ void replication_command_wait(struct command_context *context) {
     struct session *session = context->session;
     int64_t wanted = 0;
     int64_t timeout_ms = 0;
-    if (atomic_load(&replication->is_replica)) {
+    if (!may_wait(replication, session)) {
         reply_error(context->reply,
                     "ERR WAIT cannot be used with replica instances. Please also note that since "
                     "Redis 4.0 if a replica is configured to be writable (which is not the "
@@ -330,8 +372,7 @@ void replication_command_wait(struct command_context *context) {
     }
     if (!context_integer(context, 1, &wanted, NULL)) return;
     if (!context_timeout_ms(context, 2, &timeout_ms)) return;
-    uint32_t count =
-        replicas_count_acked(replication, needed_offset(replication, session), NOTHING_DURABLE);
+    uint32_t count = count_acked(replication, needed_offset(replication, session), NOTHING_DURABLE);
     if (wanted <= (int64_t)count || context->in_transaction) {
         reply_integer(context->reply, count);
         return;
@@ -354,7 +395,7 @@ void replication_command_waitaof(struct command_context *context) {
                             "ERR value is out of range, must be positive") ||
         !context_timeout_ms(context, 3, &timeout_ms))
         return;
-    if (atomic_load(&replication->is_replica)) {
+    if (!may_wait(replication, session)) {
         reply_error(context->reply,
                     "ERR WAITAOF cannot be used with replica instances. Please also note that "
                     "writes to replicas are just local and are not propagated.");
@@ -365,9 +406,9 @@ void replication_command_waitaof(struct command_context *context) {
         return;
     }
     bool is_durable = aof_has(log_of(replication), session->write_position);
-    bool is_enough = (is_local == 0 || is_durable) &&
-                     wanted <= (int64_t)replicas_count_acked(
-                                   replication, 0, needed_durable_offset(replication, session));
+    bool is_enough =
+        (is_local == 0 || is_durable) &&
+        wanted <= (int64_t)count_acked(replication, 0, needed_durable_offset(replication, session));
     if (is_enough || context->in_transaction) {
         reply_reached(replication, session, true);
         return;
@@ -384,8 +425,14 @@ void replication_command_waitaof(struct command_context *context) {
 
 static void refuse_waiter(struct session *session, void *arg) {
     if (session == NULL || session->block != SESSION_BLOCKED_WAIT) return;
-    reply_error(&session->reply, "UNBLOCKED force unblock from blocking operation, instance state "
-                                 "changed (master -> replica?)");
+    if (session->forwarding == FORWARDING_STREAM) {
+        session_decline(session);
+        reply_error(&session->reply, "TRYAGAIN This node is a replica");
+    } else {
+        reply_error(&session->reply,
+                    "UNBLOCKED force unblock from blocking operation, instance state "
+                    "changed (master -> replica?)");
+    }
     session->close_after_reply = true;
     session_host_unblock(arg, session);
 }
@@ -402,7 +449,12 @@ void waiters_refuse_all(struct replication *replication) {
             session_host_post(replication->host, waiter->session_id, refused, waiter);
             continue;
         }
+        if (replication->hand_over.demoted_ms != 0 && !waiter->is_forwarded) {
+            list_take(replication, waiter);
+            continue;
+        }
         session_host_post(replication->host, waiter->session_id, refuse_waiter, replication->host);
         mem_free(waiter);
     }
+    waiters_check(replication);
 }

@@ -79,6 +79,16 @@ void primary_link_tell_changed(const struct replication *replication) {
     if (replication->link_changed != NULL) replication->link_changed(replication->link_changed_arg);
 }
 
+/* In a cluster the winner may have to wait for a read lease of a second. */
+void primary_link_retry_soon(struct replication *replication) {
+    enum { RETRY_MIN_MS = 5, QUICK_MS = 200, CLUSTER_QUICK_MS = 1500 };
+    struct primary_link *primary = &replication->primary;
+    uint64_t waited_ms = clock_monotonic_ms() - primary->targeted_ms;
+    if (waited_ms > (replication->modules->cluster != NULL ? CLUSTER_QUICK_MS : QUICK_MS)) return;
+    primary->next_try_ms = 0;
+    loop_timer_start(replication->tick_timer, RETRY_MIN_MS + waited_ms / 4, 0);
+}
+
 void primary_link_clean_up(struct replication *replication, bool forgets_history) {
     struct primary_link *primary = &replication->primary;
     enum link_state state = primary_link_state(replication);
@@ -100,6 +110,9 @@ void primary_link_clean_up(struct replication *replication, bool forgets_history
     primary_link_set_state(replication,
                            atomic_load(&replication->is_replica) ? LINK_DUE : LINK_NONE);
     if (state == LINK_CONNECTED) primary_link_tell_changed(replication);
+    // The winner of an election may have accepted this link as a replica. Its promotion closes it.
+    if (state == LINK_CONNECTED && replication->modules->cluster != NULL)
+        primary_link_retry_soon(replication);
 }
 
 void primary_link_drop(struct replication *replication, bool forgets_history) {

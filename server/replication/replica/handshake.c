@@ -11,19 +11,17 @@
 #include "server/replication/primary/primary_internal.h"
 #include "server/replication/replica/replica_internal.h"
 
-enum {
-    RETRY_MS = 1000,
-    RETRY_MIN_MS = 10,
-    QUICK_RETRIES_MS = 200, /* After a change of the target. */
-};
+enum { RETRY_MS = 1000 };
 
 static void on_greeting_closed(void *arg, int reason) {
     struct replication *replication = arg;
+    bool was_accepted = primary_link_state(replication) == LINK_GREETING;
     replication->primary.link = NULL;
     replication->primary.greeter = NULL;
     log_warning("Error condition on socket for SYNC: %s",
                 reason == 0 ? "the primary closed the connection" : strerror(reason));
     primary_link_clean_up(replication, false);
+    if (was_accepted && replication->modules->cluster != NULL) primary_link_retry_soon(replication);
 }
 
 static void on_connected(void *arg);
@@ -198,15 +196,6 @@ static void on_pong(void *arg, const struct reply *reply) {
     primary_link_drop(replication, false);
 }
 
-/* A replica may hear of an election before the winner has taken over. The pauses grow by half. */
-static void try_again_soon(struct replication *replication) {
-    struct primary_link *primary = &replication->primary;
-    uint64_t waited_ms = clock_monotonic_ms() - primary->targeted_ms;
-    if (waited_ms > QUICK_RETRIES_MS) return;
-    primary->next_try_ms = 0;
-    loop_timer_start(replication->tick_timer, RETRY_MIN_MS + waited_ms / 2, 0);
-}
-
 static void on_psync_answered(void *arg, const struct reply *reply);
 
 static void ask_for_stream(struct replication *replication) {
@@ -351,7 +340,7 @@ static void on_psync_answered(void *arg, const struct reply *reply) {
         log_notice("Master is currently unable to PSYNC but should be in the future: -%.*s",
                    BYTES_PRINTED(text));
         primary_link_drop(replication, false);
-        try_again_soon(replication);
+        primary_link_retry_soon(replication);
     } else if (replication->primary.is_failover) {
         replication->primary.psync_answered(replication, false);
     } else {

@@ -90,6 +90,9 @@ void primary_link_close(struct primary_link *primary);
 /* The connection was closed, or will be: resets the state that belongs to it. */
 void primary_link_clean_up(struct replication *replication, bool forgets_history);
 void primary_link_tell_changed(const struct replication *replication);
+/* Shortens the pause before the next attempt if the target is new: a replica may hear of an election
+ * before the winner has taken over. */
+void primary_link_retry_soon(struct replication *replication);
 
 /* -- stream_errors.c -- */
 

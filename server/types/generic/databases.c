@@ -4,7 +4,9 @@
 #include "server/dispatch/modules.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/tracking.h"
+#include "server/dispatch/session/transaction.h"
 #include "server/types/generic/generic_internal.h"
+#include "server/waiting/recent_changes.h"
 #include "server/waiting/watches.h"
 
 void generic_dbsize(struct command_context *context) {
@@ -41,6 +43,7 @@ void generic_flushdb(struct command_context *context) {
     bool is_lazy;
     if (!parse_flush_mode(context, &is_lazy)) return;
     watches_touch_databases(context->databases, context->session->db, context->session->db);
+    recent_changes_forget(transaction_recent_changes(context_modules(context)->dispatcher));
     context->changes += databases_flush(context->databases, context->session->db, is_lazy);
     finish_flush(context);
 }
@@ -49,6 +52,7 @@ void generic_flushall(struct command_context *context) {
     bool is_lazy;
     if (!parse_flush_mode(context, &is_lazy)) return;
     watches_touch_all(context->databases);
+    recent_changes_forget(transaction_recent_changes(context_modules(context)->dispatcher));
     DATABASES_EACH (context->databases, db)
         context->changes += databases_flush(context->databases, db, is_lazy);
     dispatcher_note_flushed(context_modules(context)->dispatcher);

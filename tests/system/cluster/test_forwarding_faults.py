@@ -56,9 +56,10 @@ def test_pipelines_follow_a_slot_that_moves_key_by_key(empty_pair):
         keys = [stays, moves, B2, new, A]
         assert pipeline(client, [('INCR', key) for key in keys] * 20) == [count for count in range(1, 21) for _ in keys]
         assert pipeline(client, [('WATCH', moves), ('GET', moves), ('MULTI',), ('INCR', moves), ('EXEC',)])[-1] == [21]
-        for watched, written in ([moves], stays), (['{%s}missing' % C], stays), ([moves, stays], moves):
+        waiting = [plain(low) for _ in range(3)]  # Their keys are on two nodes until the move ends.
+        for connection, (watched, read) in zip(waiting, [([moves], stays), (['{%s}missing' % C], stays), ([moves, stays], moves)]):
             watches = [('WATCH', key) for key in watched]
-            assert pipeline(client, [*watches, ('MULTI',), ('INCR', written), ('EXEC',)])[-1] is None
+            connection.send_raw(b''.join(encode(*words) for words in [*watches, ('MULTI',), ('EXISTS', read), ('EXEC',)]))
         assert pipeline(client, [('MULTI',), ('INCR', new), ('INCR', new), ('EXEC',)])[-1] == [21, 22]
         assert client.call('EVAL', 'return redis.call("INCR", KEYS[1])', 1, new) == 23
         found, cursor = set(), None
@@ -70,13 +71,15 @@ def test_pipelines_follow_a_slot_that_moves_key_by_key(empty_pair):
         assert found == {key.encode() for key in keys}
 
         # One key is here and the other there. The INCR behind the MGET must not overtake it.
-        retries = int(low.info()['forwarded_retries'])
         client.send_raw(encode('MGET', stays, moves) + encode('INCR', stays))
-        wait_for(lambda: int(low.info()['forwarded_retries']) > retries + 1, 'it has been tried again')
+        wait_for(lambda: 'cmdstat_mget' in high.info(), 'the source has declined it')
         high.call('MIGRATE', '127.0.0.1', low.port, stays, 0, 30000)
         for node in low, high:
             node.call('CLUSTER', 'SETSLOT', slot, 'NODE', low.id)
         assert [client.read(), client.read()] == [[b'20', b'21'], 21]
+    for connection, count, results in zip(waiting, [4, 4, 5], [[[1]], [[1]], [[1], None]]):  # The INCR races with the last one.
+        with connection:
+            assert [connection.read() for _ in range(count)][-1] in results
     empty_pair.wait_ok()
 
 
@@ -92,8 +95,8 @@ def test_blocked_and_watching_clients_when_their_slot_moves(empty_pair):
         assert on_two.read().code == 'CROSSSLOT'
         low.call('RPUSH', D, 'x')
         assert blocked.read() == [D.encode(), b'x']
-        assert pipeline(watching, [('MULTI',), ('SET', D, 1), ('EXEC',)])[-1] is None
-        assert pipeline(watching_other, [('MULTI',), ('PING',), ('EXEC',)])[-1] is None
+        assert pipeline(watching, [('MULTI',), ('SET', D, 1), ('EXEC',)])[-1] == [b'OK']
+        assert pipeline(watching_other, [('MULTI',), ('PING',), ('EXEC',)])[-1] == [b'PONG']
 
 
 def test_a_script_is_sent_again_to_an_owner_that_has_lost_it(empty_pair):
@@ -127,7 +130,7 @@ def test_a_write_without_its_reply_is_not_sent_again(empty_pair):
         pytest.raises(Closed, popping.read)
         high.call('CLIENT', 'UNPAUSE')
         assert error_of(client, 'WAIT', 0, 0).startswith('UNCERTAIN')
-        assert pipeline(watching, [('MULTI',), ('SET', B2, 1), ('EXEC',)])[-1] is None
+        assert pipeline(watching, [('MULTI',), ('SET', B2, 1), ('EXEC',)])[-1].code == 'EXECABORT'
         client.call('XADD', '{%s}s' % B, '1-1', 'f', 'v')
         assert reading.read()[0][1] == [[b'1-1', [b'f', b'v']]]
         assert client.call('GET', B) == b'1' and low.info()['forwarded_uncertain_writes'] == '3'
