@@ -493,3 +493,15 @@ tests:
             exp_annotations:
               summary: "a holds over 30% more data than the average shard."
               runbook: docs/operations/alerts.md#uneven-memory
+  - interval: 1m
+    input_series:
+      - {series: 'dunlin_crossslot_refusals_total{client="10.0.0.7/Redisson",job="bad",instance="a"}', values: _x10 1x10}
+      - {series: 'dunlin_crossslot_refusals_total{client="10.0.0.8",job="good",instance="a"}', values: 9x20}
+    alert_rule_test:
+      - alertname: DunlinCrossSlotRefusals
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, client: 10.0.0.7/Redisson, job: bad, instance: a}
+            exp_annotations:
+              summary: "a refuses commands of 10.0.0.7/Redisson on keys of several slots."
+              runbook: docs/operations/alerts.md#refused-across-slots
