@@ -10,7 +10,7 @@ cluster_lib = static_library(
 
   'routing/applied_view.c', 'routing/apply.c', 'routing/cluster_cursor.c', 'routing/external.c', 'routing/owners.c',
   'routing/redirect.c',
-  'routing/transfers.c',
+  'routing/notifications.c', 'routing/transfers.c',
 
   'commands/cluster_metrics.c', 'commands/cluster_module.c', 'commands/cluster_rows.c', 'commands/log_metrics.c',
   'commands/read_commands.c', 'commands/scan_command.c', 'commands/slot_stats.c', 'commands/write_commands.c',

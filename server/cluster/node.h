@@ -12,6 +12,7 @@
 #include "server/cluster/files/nodes_file.h"
 #include "server/cluster/io/link_auth.h"
 #include "server/cluster/routing/applied_view.h"
+#include "server/cluster/routing/notifications.h"
 #include "server/cluster/routing/transfers.h"
 #include "server/keyspace/keyspace.h"
 #include "server/net/io/link.h"
@@ -231,6 +232,7 @@ struct cluster {
     struct route_node *node_buckets[NODE_BUCKETS]; /* The same by id. */
     uint64_t owners_version;
     struct transfers transfers;
+    struct notifications notifications;
     bool is_primary;
     _Atomic bool is_ok;    /* Which any thread may read. */
     uint64_t grace_end_ms; /* Monotonic: until then blocked clients get no CLUSTERDOWN; or 0. */

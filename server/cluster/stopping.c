@@ -96,5 +96,6 @@ bool cluster_hand_over(struct cluster *cluster, bool is_by_signal) {
         replication_hand_over(replication, bytes_of(target.text, NODE_ID_LENGTH));
     else
         log_warning("No replica is in sync that could take over the slots of this node.");
+    if (has_target) notifications_follow(cluster);
     return has_target;
 }

@@ -9,6 +9,7 @@
 #include "server/dispatch/session/long_reply.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/stats/key_usage.h"
+#include "server/dispatch/stats/refused_clients.h"
 #include "server/dispatch/stats/slot_costs.h"
 
 struct dispatcher *dispatcher_create(const struct dispatch_options *options) {
@@ -28,6 +29,7 @@ struct dispatcher *dispatcher_create(const struct dispatch_options *options) {
     holds_init(&dispatcher->holds, &dispatcher->admission, ADMISSION_HOLD);
     pthread_mutex_init(&dispatcher->monitors_lock, NULL);
     tracking_init(&dispatcher->tracking);
+    dispatcher->refused_clients = refused_clients_create();
     databases_serve(dispatcher->databases);
     databases_set_readers(dispatcher->databases, long_reply_before_change,
                           long_reply_before_parting, dispatcher);
@@ -38,6 +40,7 @@ void dispatcher_destroy(struct dispatcher *dispatcher) {
     if (dispatcher == NULL) return;
     tracking_forget_all(dispatcher);
     tracking_deinit(&dispatcher->tracking);
+    refused_clients_destroy(dispatcher->refused_clients);
     recent_changes_deinit(&dispatcher->recent_changes);
     pthread_mutex_destroy(&dispatcher->workers_lock);
     pthread_mutex_destroy(&dispatcher->long_replies_lock);

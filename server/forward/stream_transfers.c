@@ -46,7 +46,7 @@ static void send_ticket(struct stream *stream, struct bytes node, uint64_t first
     const struct session *session = stream->session;
     stream->has_ended_watch = true;
     if (atomic_load(&session->is_dirty) ||
-        watch_list_expires_at_ms(session->watches) <= clock_wall_ms()) {
+        watch_list_expires_at_ms(session->watches) <= (int64_t)clock_wall_ms()) {
         send_verdict(stream, VERDICT_CHANGED);
     } else if (stream->watch_number != 0) {
         note_send(stream->mux_stream,
@@ -140,7 +140,7 @@ static enum watch_verdict resume_key(struct stream *stream, struct resumption *r
     if (history == HISTORY_UNKNOWN) return VERDICT_LOST;
     const struct keyspace *keyspace = databases_keyspace(modules->databases, db, key->slot);
     const struct record *record = keyspace_find(keyspace, key);
-    int64_t now_ms = clock_wall_ms();
+    int64_t now_ms = (int64_t)clock_wall_ms();
     if (history == HISTORY_CHANGED ||
         (record != NULL && record_has_deadline(record) && record_deadline_ms(record) <= now_ms))
         return VERDICT_CHANGED;

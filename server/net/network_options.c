@@ -301,6 +301,14 @@ const struct option network_option_rows[] = {
         .doc = "While the default user has no password, serve clients of the same machine only.",
     },
     {
+        .name = "cluster-maint-notifications",
+        .field = OPTION_BOOL(struct network_options, notifies_maintenance),
+        .range = {.initial = 1},
+        .live = true,
+        .doc = "Send SMIGRATING and SMIGRATED around planned failovers and slot moves, to clients "
+               "that ask with CLIENT MAINT_NOTIFICATIONS.",
+    },
+    {
         .name = "tracking-table-max-keys",
         .field = OPTION_UINT(struct network_options, tracking_max_keys),
         .range = {.initial = 1000000, .min = 0, .max = INT64_MAX},

@@ -7,6 +7,7 @@
 #include "server/command/entry.h"
 #include "server/dispatch/execution/running.h"
 #include "server/dispatch/stats/latency.h"
+#include "server/dispatch/stats/refused_clients.h"
 #include "server/observe/observe_internal.h"
 
 enum { NAME_SIZE = 96 };
@@ -226,6 +227,32 @@ const struct metric_group error_group = {
     .line = "errorstat_*",
     .label = "error",
     .family = "errors",
+};
+
+static void read_refused_clients(void *state, struct metric_samples *out) {
+    refused_clients_each(observer_options(state)->modules->dispatcher, add_error, out);
+}
+
+static const struct metric refused_client_rows[] = {
+    {.name = "count",
+     .value = METRIC_VALUE(struct error_sample, count),
+     .type = METRIC_COUNTER,
+     .open_name = "",
+     .help = "Commands and scripts of a client that were refused because their keys are on several "
+             "slots or shards. The label has the client's host, library and name. The latest 32 "
+             "clients are listed."},
+    METRIC_END,
+};
+
+const struct metric_group refused_client_group = {
+    .section = METRIC_SECTION_CLIENTS,
+    .order = 5,
+    .rows = refused_client_rows,
+    .sample_size = sizeof(struct error_sample),
+    .read = read_refused_clients,
+    .line = "crossslot_client_*",
+    .label = "client",
+    .family = "crossslot_refusals",
 };
 
 /* -- databases -- */

@@ -76,5 +76,6 @@ extern const struct metric_group slow_call_group;
 extern const struct metric_group absent_group;
 extern const struct metric_group latency_group;
 extern const struct metric_group error_group;
+extern const struct metric_group refused_client_group;
 extern const struct metric_group cluster_mode_group;
 extern const struct metric_group database_group;

@@ -137,6 +137,7 @@ static const struct module_task tasks[] = {
     {.period_ms = 100, .run = watch_spare},
     {.period_ms = 100, .run = count_replicas},
     {.period_ms = 100, .run = cluster_end_grace},
+    {.period_ms = 100, .run = notifications_tend},
     {.period_ms = 100, .run = cluster_tend_sharing},
     {.run = NULL},
 };

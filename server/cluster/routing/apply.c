@@ -341,6 +341,7 @@ void cluster_apply(struct cluster *cluster, struct dispatch_worker *worker) {
     tell_home(cluster, &my_id);
     transfers_complete(cluster);
     cluster->migration->follow(cluster->moves);
+    notifications_follow(cluster);
     blocking_refuse(worker, cluster_redirect_blocked, cluster);
     blocking_serve_locked(worker);
     answers_give(cluster, answers);

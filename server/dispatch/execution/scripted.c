@@ -13,6 +13,7 @@
 #include "server/dispatch/session/monitor.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/stats/errors_internal.h"
+#include "server/dispatch/stats/refused_clients.h"
 
 enum script_need scripted_need(const struct command_entry *entry, enum command_class class) {
     uint32_t flags = entry->row->flags;
@@ -97,6 +98,7 @@ void scripted_end(struct scripted *scripted) {
 
 /* -- the guard grows -- */
 
+#define READ_ONLY "READONLY You can't write against a read only replica."
 #define KILLED "ERR Script killed by user with SCRIPT KILL..."
 #define OTHER_SLOT "ERR Script attempted to access keys that do not hash to the same slot"
 
@@ -198,6 +200,7 @@ static const char *refuse_keys(struct scripted *scripted, struct command_context
         bool is_down = has_word(&scripted->out, "-CLUSTERDOWN The cluster is down");
         bool may_read = is_down && has_word(&scripted->out, "only accepts read");
         buffer_clear(&scripted->out);
+        if (!is_down) refused_clients_add(dispatcher, scripted->outer->session);
         if (may_read)
             return "ERR Script attempted to execute a write command while the cluster is down and "
                    "readonly";
@@ -247,11 +250,12 @@ static const char *refuse_keyless(struct scripted *scripted, struct command_cont
         (row->flags & (COMMAND_READONLY | COMMAND_WRITE)) == 0 ||
         context->request->entry->has_keys || !scripted_sees_one_shard(context))
         return NULL;
-    if (row->find_slots == NULL) return SCRIPT_NEEDS_SHARDS;
-    const struct slot_span span = row->find_slots(context);
+    const struct slot_span span =
+        row->find_slots == NULL ? (struct slot_span){0, SLOT_COUNT} : row->find_slots(context);
     buffer_clear(&scripted->out); // The handler reports a syntax error again.
     bool is_here =
         span.end == span.first || (span.end == span.first + 1 && has_all_keys(context, span.first));
+    if (!is_here) refused_clients_add(context->worker->dispatcher, scripted->outer->session);
     return is_here ? NULL : SCRIPT_NEEDS_SHARDS;
 }
 
@@ -304,8 +308,7 @@ static const char *refusal(struct scripted *scripted, struct command_context *co
         scripted->rights.is_read_only)
         return "ERR Write commands are not allowed from read-only scripts.";
     if (is_write && !scripted->has_written) {
-        if ((admission & ADMISSION_READ_ONLY) != 0)
-            return "READONLY You can't write against a read only replica.";
+        if ((admission & ADMISSION_READ_ONLY) != 0) return READ_ONLY;
         if ((admission & (ADMISSION_DISK_ERROR | ADMISSION_LOG_ERROR)) != 0)
             return dispatch_disk_error(dispatcher);
         if (dispatch_lacks_replicas(dispatcher, scripted->outer->session))
@@ -334,8 +337,30 @@ static const char *refuse(struct dispatch_worker *worker, const struct command_e
     return text;
 }
 
+/* Some libraries send READONLY on every connection. After a failover their scripts would fail here at the
+ * first write, and nothing would tell them of the new primary. */
+static void redirect_former_writer(const struct command_context *outer) {
+    const struct dispatcher *dispatcher = outer->worker->dispatcher;
+    const uint32_t role = ADMISSION_CLUSTER | ADMISSION_READ_ONLY;
+    if ((admission_now(dispatcher) & role) != role || outer->session->kind != SESSION_NORMAL ||
+        outer->session->write_offset == 0 || outer->key_count == 0 || outer->in_transaction)
+        return;
+    size_t len = reply_written_bytes(outer->reply) - outer->session->reply_from;
+    const struct bytes out = buffer_view(outer->reply->out);
+    if (len == 0 || len > out.len ||
+        !bytes_start_with(bytes_from(out, out.len - len), "-" READ_ONLY))
+        return;
+    struct command_context context = *outer;
+    reply_take_back(context.reply, context.session->reply_from, context.reply->lent_bytes);
+    context.reply->lacking_bytes = 0;
+    if (!dispatcher->hooks.redirect(dispatcher->modules->cluster, &context, COMMAND_WRITE,
+                                    context.keys, context.key_count))
+        reply_error(context.reply, READ_ONLY);
+}
+
 void scripted_count_error(const struct command_context *outer) {
     struct reply_writer *reply = outer->reply;
+    redirect_former_writer(outer);
     if (reply->has_new_error) dispatch_count_script_error(outer->worker, reply->last_error);
     reply->has_new_error = false;
 }

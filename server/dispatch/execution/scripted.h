@@ -96,7 +96,7 @@ void scripted_end(struct scripted *scripted);
 enum script_need scripted_has(const struct scripted *scripted); /* What it holds by now. */
 
 /* Counts the last error that was answered, if its text is the script's own. An error of a command
- * in the script was counted already. */
+ * in the script was counted already. READONLY after a failover becomes a redirection. */
 void scripted_count_error(const struct command_context *outer);
 
 /* Runs a command; its reply is then in `out`, which was emptied before. Else: why it may not run,

@@ -262,6 +262,7 @@ bool context_block(struct command_context *context, const struct block_request *
     atomic_store(&waiter->is_queued, true);
     atomic_fetch_add(&dispatcher->waiter_count, 1);
     session->waiter = waiter;
+    session->has_blocked = true;
     session->block = SESSION_BLOCKED_KEYS;
     bool is_endless = request->timeout_ms == 0;
     waiter->is_timed = !is_endless;

@@ -2,6 +2,7 @@
 
 #include "server/base/mem.h"
 #include "server/dispatch/stats/errors_internal.h"
+#include "server/dispatch/stats/refused_clients.h"
 
 static struct error_count *find_error(struct dispatch_worker *worker, const char *code) {
     for (uint32_t i = 0; i < worker->error_code_count; i++) {
@@ -35,7 +36,10 @@ void dispatch_count_script_error(struct dispatch_worker *worker, const char *cod
 }
 
 NOINLINE void dispatch_count_new_error(struct dispatch_worker *worker, struct session *session) {
-    if (session->reply.has_new_error) dispatch_count_error(worker, session->reply.last_error);
+    if (!session->reply.has_new_error) return;
+    dispatch_count_error(worker, session->reply.last_error);
+    if (strcmp(session->reply.last_error, "CROSSSLOT") == 0)
+        refused_clients_add(worker->dispatcher, session);
     session->reply.has_new_error = false;
 }
 

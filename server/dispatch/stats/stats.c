@@ -2,6 +2,7 @@
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/stats/key_usage.h"
 #include "server/dispatch/stats/latency.h"
+#include "server/dispatch/stats/refused_clients.h"
 #include "server/dispatch/worker_internal.h"
 
 void waiting_stats_read(const struct dispatcher *dispatcher, struct waiting_stats *out) {
@@ -51,6 +52,7 @@ uint64_t dispatcher_command_ticks(const struct dispatcher *dispatcher) {
 }
 
 void dispatcher_reset_stats(struct dispatcher *dispatcher) {
+    refused_clients_reset(dispatcher);
     ASSERT_PARKED();
     uint32_t count = command_table_id_count(dispatcher->modules->commands);
     for (struct dispatch_worker *worker = dispatcher->workers; worker != NULL;

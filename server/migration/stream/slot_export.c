@@ -112,6 +112,7 @@ static void carry_out(struct slot_export *export, const struct move_effect *effe
     case MOVE_EFFECT_PAUSE:
         export->paused_ms = clock_monotonic_ms();
         set_waits(export, SLOT_CLIENTS_WAIT);
+        notifications_follow(moves->cluster);
         break;
     case MOVE_EFFECT_BUS:
         moves_tell_bus(moves, &export->core, effect,

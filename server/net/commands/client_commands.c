@@ -216,6 +216,42 @@ void client_no_evict(struct command_context *context) {
     set_switch(context, &context->session->is_no_evict);
 }
 
+/* The type only shapes the push MOVING, which is never sent. */
+static bool has_valid_endpoint_type(const struct command_context *context) {
+    static const char *const types[] = {"internal-ip", "internal-fqdn", "external-ip",
+                                        "external-fqdn", "none"};
+    if (context->argc != 5) return context->argc == 3;
+    for (size_t i = 0; i < ARRAY_COUNT(types); i++) {
+        if (context_argument_is(context, 4, types[i]))
+            return context_argument_is(context, 3, "MOVING-ENDPOINT-TYPE");
+    }
+    return false;
+}
+
+static const char *refuse_notifications(const struct command_context *context) {
+    const struct command_modules *modules = context_modules(context);
+    if (!modules->is_cluster || context->session->forwarding != FORWARDING_NONE)
+        return "ERR Maintenance notifications are sent only on the ordinary port of a cluster node";
+    if (!modules->settings.network->notifies_maintenance)
+        return "ERR Maintenance notifications are disabled by cluster-maint-notifications";
+    return reply_is_resp3(context->reply) ? NULL : "ERR Maintenance notifications need RESP3";
+}
+
+void client_maint_notifications(struct command_context *context) {
+    struct session *session = context->session;
+    bool is_on = context_argument_is(context, 2, "ON");
+    const char *refusal = is_on ? refuse_notifications(context) : NULL;
+    if ((!is_on && !context_argument_is(context, 2, "OFF")) || !has_valid_endpoint_type(context)) {
+        reply_syntax_error(context->reply);
+    } else if (refusal != NULL) {
+        reply_error(context->reply, refusal);
+    } else {
+        if (!is_on || session->maintenance == MAINTENANCE_OFF)
+            session->maintenance = is_on ? MAINTENANCE_ON : MAINTENANCE_OFF;
+        reply_ok(context->reply);
+    }
+}
+
 void client_no_touch(struct command_context *context) {
     set_switch(context, &context->session->is_no_touch);
 }
@@ -382,6 +418,8 @@ void client_help(struct command_context *context) {
         "    Unblock the specified blocked client.",
         "NO-EVICT (ON|OFF)",
         "    Protect current client connection from eviction.",
+        "MAINT_NOTIFICATIONS (ON|OFF) [MOVING-ENDPOINT-TYPE <type>]",
+        "    Get pushes about planned failovers and slot moves.",
         "NO-TOUCH (ON|OFF)",
         "    Leave access clocks alone when this connection reads.",
         NULL,

@@ -82,6 +82,7 @@ void connection_reset(struct command_context *context) {
     session->is_no_evict = false;
     session_set_durability(session, DURABILITY_DEFAULT, false);
     session->is_no_touch = false;
+    session->maintenance = MAINTENANCE_OFF;
     session->is_import_source = false;
     session->debugging = SESSION_DEBUGS_NOTHING;
     // Also for the reply to this command.

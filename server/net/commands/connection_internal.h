@@ -26,6 +26,7 @@ void client_capa(struct command_context *context);
 void client_import_source(struct command_context *context);
 void client_durability(struct command_context *context);
 void client_no_evict(struct command_context *context);
+void client_maint_notifications(struct command_context *context);
 void client_no_touch(struct command_context *context);
 void client_reply(struct command_context *context);
 void client_pause(struct command_context *context);

@@ -155,6 +155,12 @@ static const struct argument client_no_touch_enabled_arguments[] = {
     {.name = NULL},
 };
 
+static const struct argument client_maint_notifications_arguments[] = {
+    {.name = "enabled", .kind = ARGUMENT_ONE_OF, .children = client_no_touch_enabled_arguments},
+    {.name = "type", .kind = ARGUMENT_STRING, .token = "MOVING-ENDPOINT-TYPE", .is_optional = true},
+    {.name = NULL},
+};
+
 static const struct argument client_no_touch_arguments[] = {
     {.name = "enabled", .kind = ARGUMENT_ONE_OF, .children = client_no_touch_enabled_arguments},
     {.name = NULL},
@@ -430,6 +436,20 @@ static const struct command client_subcommands[] = {
         .summary = "Stop this connection's reads from refreshing LRU/LFU data",
         .complexity = "O(1)",
         .arguments = client_no_touch_arguments,
+    },
+    {
+        .name = "maint_notifications",
+        .arity = -3,
+        .group = GROUP_CONNECTION,
+        .class = COMMAND_CLASS_CLIENT,
+        .flags = COMMAND_NO_SCRIPT | COMMAND_LOADING | COMMAND_STALE,
+        .categories = CATEGORY_CONNECTION,
+        .handler = client_maint_notifications,
+        .container = "client",
+        .since = "8.0.0",
+        .summary = "Ask for pushes about planned failovers and slot moves",
+        .complexity = "O(1)",
+        .arguments = client_maint_notifications_arguments,
     },
     {
         .name = "reply",

@@ -129,13 +129,16 @@ def waiting(client, other, key, words):
     client.read()
 
 
-@state('plain', 'in a transaction')
+@state('plain', 'in a transaction', 'after READONLY')
 def script(client, other, key, variant):
+    if variant == 'after READONLY':
+        client.send('READONLY')
+        client.take()  # A standalone server may refuse it.
     digest = client('SCRIPT', 'LOAD', "return redis.call('INCR', KEYS[1])")
     client('EVALSHA', digest, 1, key)
     yield
     client('SCRIPT', 'EXISTS', digest)
-    (client if variant == 'plain' else client.transact)('EVALSHA', digest, 1, key)
+    (client.transact if variant == 'in a transaction' else client)('EVALSHA', digest, 1, key)
 
 
 @state(('SUBSCRIBE', 'PUBLISH'), ('PSUBSCRIBE', 'PUBLISH'), ('SSUBSCRIBE', 'SPUBLISH'))
@@ -271,7 +274,7 @@ def expected(module_lab):
 @pytest.fixture(scope='module', params=MODES)
 def running(module_lab, request):
     options = {**OPTIONS, **MODES[request.param]}
-    cluster = forwarding_cluster(module_lab, 2, 1, options)
+    cluster = forwarding_cluster(module_lab, 3, 1, options)
     cluster.entry = forwarding_node(module_lab, options)
     cluster.is_confirming = 'confirm-writes' in options
     cluster.entry.call('CLUSTER', 'MEET', '127.0.0.1', cluster.nodes[0].port)

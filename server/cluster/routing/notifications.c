@@ -1,0 +1,204 @@
+#include "server/cluster/routing/notifications.h"
+
+#include "server/base/clock.h"
+#include "server/cluster/node.h"
+#include "server/cluster/routing/owners.h"
+#include "server/replication/replication.h"
+#include "server/waiting/session_host.h"
+
+/* An idle connection of a pool would collect notifications, and act on them when they are outdated. */
+enum { IDLE_MS = 60000 };
+
+/* One round of notifications. */
+struct news {
+    const struct cluster *cluster;
+    struct push_batch batch;
+    uint64_t now_ms;
+    uint64_t sequence;    /* Three numbers from here on are unused. */
+    struct buffer paused; /* The slots that are paused now, as text. */
+    struct buffer gone;   /* The slots of all departures, as text. */
+    uint32_t departure_count;
+    struct departure {
+        const struct route_node *target;
+        enum transfer_kind kind;
+        struct buffer slots;
+    } departures[TRANSFERS_MAX];
+    const struct route_node *me;
+};
+
+/* Appends "1,5-9". */
+static void append_slots(struct buffer *out, const struct slot_set *slots) {
+    struct slot_range range;
+    for (unsigned from = 0; slot_set_next_range(slots, from, &range); from = range.last + 1u) {
+        buffer_append_format(out, "%s%u", out->len > 0 ? "," : "", range.first);
+        if (range.last > range.first) buffer_append_format(out, "-%u", range.last);
+    }
+}
+
+/* -- one client -- */
+
+static bool uses_library(const struct session *session, const char *name) {
+    return session->lib_name != NULL && bytes_start_with(bytes_of_text(session->lib_name), name);
+}
+
+static bool gains_by(const struct news *news, const struct session *session,
+                     const struct departure *departure) {
+    const char *host = route_endpoint(news->cluster, departure->target, session);
+    if (host[0] == '\0' || host[0] == '?') return false;
+    // redis-py asks for the whole topology anyway, and closes its subscribers on a named source.
+    if (uses_library(session, "redis-py")) return false;
+    // node-redis raises an error for a target that it knows as a replica. It also sends nothing to a
+    // named source until all commands there have replies, and fails them after five seconds.
+    return !uses_library(session, "node-redis") ||
+           (departure->kind == TRANSFER_MOVE && !session->has_blocked);
+}
+
+static void write_head(struct reply_writer *out, const char *type, uint64_t sequence) {
+    reply_push(out, 3);
+    reply_bulk(out, bytes_of_text(type));
+    reply_integer(out, (int64_t)sequence);
+}
+
+static void write_start(struct reply_writer *out, uint64_t sequence, const struct buffer *slots) {
+    write_head(out, "SMIGRATING", sequence);
+    reply_bulk(out, buffer_view(slots));
+}
+
+static void write_address(struct reply_writer *out, const struct news *news,
+                          const struct session *session, const struct route_node *node) {
+    struct buffer text = {0};
+    buffer_append_format(&text, "%s:%u", route_endpoint(news->cluster, node, session),
+                         port_for(session, node->tcp_port, node->tls_port));
+    reply_bulk(out, buffer_view(&text));
+    buffer_deinit(&text);
+}
+
+static void write_end(struct reply_writer *out, const struct news *news,
+                      const struct session *session) {
+    const struct departure *end = news->departures + news->departure_count;
+    uint32_t count = 0;
+    for (const struct departure *at = news->departures; at < end; at++)
+        count += gains_by(news, session, at);
+    if (session->maintenance != MAINTENANCE_ANNOUNCED) {
+        if (count == 0) return;
+        write_start(out, news->sequence, &news->gone);
+    }
+    write_head(out, "SMIGRATED", news->sequence + 1);
+    reply_array(out, count);
+    for (const struct departure *at = news->departures; at < end; at++) {
+        if (!gains_by(news, session, at)) continue;
+        reply_array(out, 3);
+        write_address(out, news, session, news->me);
+        write_address(out, news, session, at->target);
+        reply_bulk(out, buffer_view(&at->slots));
+    }
+}
+
+static void deliver(struct session *session, const struct push_content *content) {
+    if (session == NULL || session->maintenance == MAINTENANCE_OFF ||
+        !reply_is_resp3(&session->reply))
+        return;
+    struct reply_writer out = session_push(session);
+    reply_raw(&out, content->parts[0]);
+    session_host_pushed(content->owner, session);
+}
+
+static bool tell(void *arg, struct session *session) {
+    static const struct push_type type = {PUSH_UNLIMITED, deliver, NULL};
+    struct news *news = arg;
+    if (session->maintenance == MAINTENANCE_OFF) return true;
+    // For a client that waits without a limit, the libraries' relaxed timeout is the shorter one.
+    bool is_wanted = news->cluster->made_of.network->notifies_maintenance &&
+                     session->active_ms + IDLE_MS > news->now_ms &&
+                     session->block == SESSION_NOT_BLOCKED && !session_is_subscriber(session) &&
+                     !session->is_monitor;
+    struct buffer bytes = {0};
+    struct reply_writer out = {.out = &bytes, .resp = 3};
+    if (is_wanted || session->maintenance == MAINTENANCE_ANNOUNCED) write_end(&out, news, session);
+    session->maintenance = MAINTENANCE_ON;
+    if (is_wanted && news->paused.len > 0) {
+        write_start(&out, news->sequence + 2, &news->paused);
+        session->maintenance = MAINTENANCE_ANNOUNCED;
+    }
+    if (bytes.len > 0)
+        push_batch_add(&news->batch,
+                       &(struct push_content){.type = &type,
+                                              .owner = news->batch.host,
+                                              .parts = {buffer_view(&bytes)}},
+                       &session->id, 1);
+    buffer_deinit(&bytes);
+    return true;
+}
+
+/* -- the node -- */
+
+/* True: they are not those that were announced. */
+static bool find_paused(const struct cluster *cluster, struct slot_set *out) {
+    const struct command_modules *modules = cluster->made_of.modules;
+    bool is_all = replication_is_handing_over(modules->replication);
+    bool is_any =
+        is_all || (dispatcher_admission(modules->dispatcher) & ADMISSION_SLOTS_LEAVE) != 0;
+    *out = (struct slot_set){0};
+    for (uint16_t slot = 0; is_any && slot < SLOT_COUNT; slot++) {
+        if ((is_all || cluster->migration->is_handing_over(cluster->moves, slot)) &&
+            cluster_owns_slot(cluster, slot))
+            slot_set_add(out, slot);
+    }
+    return memcmp(out, &cluster->notifications.paused, sizeof(*out)) != 0;
+}
+
+static void add_departure(struct news *news, const struct slot_transfer *transfer) {
+    if (transfer == NULL ||
+        (transfer->kind != TRANSFER_MOVE && transfer->kind != TRANSFER_FAILOVER))
+        return;
+    for (const struct route_node *node = news->cluster->nodes; node != NULL; node = node->next) {
+        if (node->is_me) news->me = node;
+        if (!node_id_equal(&node->id, &transfer->peer)) continue;
+        struct departure *departure = &news->departures[news->departure_count++];
+        *departure = (struct departure){.target = node, .kind = transfer->kind};
+        append_slots(&departure->slots, &transfer->slots);
+        append_slots(&news->gone, &transfer->slots);
+    }
+}
+
+/* Libraries drop a number that they have seen, from whichever node, and some order the notifications by
+ * it. The time in microseconds serves both, and fits a double. */
+static uint64_t take_sequence(struct notifications *notifications) {
+    uint64_t now_us = clock_wall_us();
+    uint64_t first = now_us > notifications->sequence ? now_us : notifications->sequence + 1;
+    notifications->sequence = first + 2;
+    return first;
+}
+
+void notifications_follow(struct cluster *cluster) {
+    ASSERT_PARKED();
+    struct notifications *notifications = &cluster->notifications;
+    struct news news = {.cluster = cluster,
+                        .batch.host = cluster->made_of.modules->host,
+                        .now_ms = clock_monotonic_ms()};
+    struct slot_set paused;
+    while (notifications->transfer_count < cluster->transfers.count)
+        add_departure(&news, transfers_at(&cluster->transfers, notifications->transfer_count++));
+    if (!find_paused(cluster, &paused) && news.departure_count == 0) return;
+    notifications->paused = paused;
+    append_slots(&news.paused, &paused);
+    news.sequence = take_sequence(notifications);
+    session_host_each(news.batch.host, tell, &news);
+    push_batch_enqueue(&news.batch);
+    push_batch_finish(&news.batch);
+    for (uint32_t i = 0; i < news.departure_count; i++)
+        buffer_deinit(&news.departures[i].slots);
+    buffer_deinit(&news.gone);
+    buffer_deinit(&news.paused);
+}
+
+uint64_t notifications_tend(struct command_modules *modules) {
+    struct slot_set paused;
+    if (modules->cluster == NULL || !modules->cluster->is_started ||
+        !find_paused(modules->cluster, &paused))
+        return 0;
+    dispatch_exclusive_begin(modules->node_worker);
+    notifications_follow(modules->cluster);
+    dispatch_exclusive_end(modules->node_worker);
+    return 0;
+}
