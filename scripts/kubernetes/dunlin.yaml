@@ -1577,4 +1577,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 8c806246b76511a485e7d3217b757dbc99788921c437900780ae128a5dba09b2
+# sha256 d51ca533feb1f535ad761d387509b591fba666d9d184853ae35715608d567124

@@ -12,6 +12,7 @@ sharedState: auto
 
 forwarding:
   # Adds the Service NAME-forwarding for clients without cluster support: each pod forwards commands to the owners of their keys.
+  # Set `unshardedDatabases: [1]` with it, and point applications at database 1: many hide the CROSSSLOT of a sharded one.
   enabled: false
   # ClusterIP, NodePort or LoadBalancer. Clients from outside also need an `ipBlock` in networkPolicy.clients.
   serviceType: ClusterIP

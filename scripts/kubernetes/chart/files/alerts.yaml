@@ -214,6 +214,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses writes: it is out of memory."
           runbook: docs/operations/runbooks.md#out-of-memory
+      - alert: DunlinCrossSlotRefusals
+        # A client's series begins with its first refusal, which increase() does not see.
+        expr: >-
+          increase(dunlin_crossslot_refusals_total[15m]) > 0
+          or (dunlin_crossslot_refusals_total unless dunlin_crossslot_refusals_total offset 15m)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses commands of {{ $labels.client }} on keys of several slots."
+          runbook: docs/operations/alerts.md#refused-across-slots
       - alert: DunlinTooManyClients
         expr: dunlin_connected_clients / dunlin_maxclients > 0.9 or rate(dunlin_rejected_connections_total[5m]) > 0
         for: 5m
