@@ -44,7 +44,6 @@ struct forward_worker {
     struct pipeline *waiting_pipelines;   /* They are due when the retry timer fires. */
     struct pipeline *listening_pipelines; /* Their clients have subscribed or tracked. */
     struct loop_timer *listening_timer;
-    uint32_t listening_ticks;
     struct loop_timer *tunnel_timer;
     struct loop_timer *retry_timer;
     struct buffer shards;     /* For each primary its first slot, a uint16_t; */

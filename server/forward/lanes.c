@@ -338,7 +338,7 @@ void lane_destroy(struct lane **link) {
 }
 
 void lane_pass_writes(struct lane *lane) {
-    if (LIKELY(lane->successor.text[0] == '\0')) return;
+    if (LIKELY(!lane_has_successor(lane))) return;
     if (lane->writes != WRITES_NONE) {
         struct lane *next = lane_to(lane->pipeline, &lane->successor, false);
         if (lane->writes > next->writes) next->writes = lane->writes;

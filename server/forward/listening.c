@@ -10,7 +10,7 @@
 #include "server/dispatch/session/tracking.h"
 #include "server/forward/pipeline_internal.h"
 
-enum { TICK_MS = 100, REDIAL_TICKS = 5 };
+enum { TICK_MS = 100 };
 
 static bool is_broadcasting(const struct session *session) {
     return session->tracking != NULL && session->tracking->mode.is_broadcast;
@@ -262,11 +262,11 @@ void listening_tick(void *arg) {
     const struct cluster_peer *nodes;
     if (worker->listening_pipelines == NULL) loop_timer_stop(worker->listening_timer);
     nodes_list(worker, &nodes);
-    bool redials = ++worker->listening_ticks % REDIAL_TICKS == 0;
+
     for (struct pipeline *pipeline = worker->listening_pipelines; pipeline != NULL;
          pipeline = pipeline->listening.next) {
         struct listening *listening = &pipeline->listening;
-        if ((redials && listening->coverage == COVERAGE_BROKEN) ||
+        if (listening->coverage == COVERAGE_BROKEN ||
             listening->nodes_version != worker->nodes_version)
             listening->coverage = COVERAGE_DUE;
         if (listening->coverage == COVERAGE_DUE ||

@@ -385,7 +385,9 @@ static bool read_reply(struct pipeline *pipeline, const struct forwarded *comman
     const struct bytes input = {lane->replies.data + lane->read, lane->replies.len - lane->read};
     if (UNLIKELY(input.data[0] == SESSION_DECLINED[0]) && !head->is_amid)
         return read_decline(pipeline, lane, input);
-    if (lane->state != LANE_ENDED && !pipeline_may_relay(pipeline)) return false;
+    // A node that has handed over may stop next, so no reply is left with it for a slow reader.
+    if (lane->state != LANE_ENDED && !pipeline_may_relay(pipeline) && !lane_has_successor(lane))
+        return false;
     size_t len;
     enum reply_end_result result = reply_end_find(
         &head->reply_end, (struct bytes){input.data + head->held, input.len - head->held}, &len);

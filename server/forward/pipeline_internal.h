@@ -178,7 +178,7 @@ struct pipeline_head {
 /* Whether a listening client has all the lanes that it needs. Of two states the later one counts. */
 enum coverage {
     COVERAGE_WHOLE,
-    COVERAGE_BROKEN, /* A lane has ended, and a later tick opens it again. */
+    COVERAGE_BROKEN, /* A lane has ended, and the next tick opens it again. */
     COVERAGE_DUE,    /* The lanes are brought up to date in this event-loop iteration. */
 };
 
@@ -310,6 +310,10 @@ static inline struct bytes lane_unread(const struct lane *lane) {
                                            : bytes_from(buffer_view(&lane->replies), lane->read);
 }
 
+static inline bool lane_has_successor(const struct lane *lane) {
+    return lane->successor.text[0] != '\0';
+}
+
 static inline bool lane_takes_notes(const struct lane *lane) {
     return lane->stream != NULL && tunnel_has_notes(mux_arg_of(lane->stream));
 }
@@ -366,8 +370,8 @@ void watch_follow(struct pipeline *pipeline); /* Sends a ticket that is due. */
 
 /* As lane_send, for requests that may have been prepared for another lane. Returns their new length. */
 size_t lane_send_with_scripts(struct lane *lane, struct bytes requests);
-/* For names_scripts: whether this node can give all these scripts to any owner. */
-bool scripts_are_here(struct forward_worker *worker, const struct command_request *request);
+/* For names_scripts. True: this node has all these scripts, and sends each with its next EVALSHA. */
+bool scripts_vouch_for(struct pipeline *pipeline, const struct command_request *request);
 
 /* Before a command is sent. True: an EVAL was appended to `out`, to be sent in its place. */
 bool lane_prepare_script(struct lane *lane, const struct command_request *request,

@@ -278,7 +278,7 @@ static enum forward_verdict send_exec(struct routing *routing) {
 static enum forward_verdict send_by_way(struct routing *routing) {
     // A restarted owner has lost its scripts, and gets them from this node when it needs them.
     if (UNLIKELY(routing->policy->names_scripts) &&
-        scripts_are_here(routing->worker, routing->request))
+        scripts_vouch_for(routing->pipeline, routing->request))
         return run_here(routing->session);
     switch (routing->policy->way) {
     case WAY_SPLIT:

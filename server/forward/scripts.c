@@ -72,12 +72,17 @@ size_t lane_send_with_scripts(struct lane *lane, struct bytes requests) {
     return sent_len;
 }
 
-bool scripts_are_here(struct forward_worker *worker, const struct command_request *request) {
+bool scripts_vouch_for(struct pipeline *pipeline, const struct command_request *request) {
+    const struct forward_worker *worker = pipeline->worker;
     const struct command_modules *modules = worker->forward->modules;
     struct dispatch_worker *dispatch = network_dispatch_worker(modules->network, worker->index);
     struct bytes text;
     for (uint32_t i = 2; i < request->argc; i++) {
         if (!script_cache_find(modules->scripts, dispatch, request->argv[i], &text)) return false;
     }
-    return true;
+    for (struct lane *lane = pipeline->lanes; lane != NULL; lane = lane->next)
+        memset(lane->scripts, 0, sizeof(lane->scripts));
+    const struct bytes eval[] = {command_table_name_now(modules->commands, BYTES_LITERAL("eval")),
+                                 BYTES_LITERAL(""), BYTES_LITERAL("0")};
+    return forward_may_run(modules, pipeline->session, eval, ARRAY_COUNT(eval));
 }

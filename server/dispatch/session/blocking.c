@@ -363,6 +363,18 @@ static void deliver(struct dispatch_worker *worker, struct key_waiter *waiter) {
               &(struct push_content){.type = &answer_push, .owner = waiter}, waiter->session_id);
 }
 
+/* MIGRATE wakes the readers of a group by deleting their stream. True: the reader was redirected. */
+static bool follows_moved_key(struct command_context *context) {
+    const struct dispatcher *dispatcher = context->worker->dispatcher;
+    bool is_at_home = true;
+    for (uint32_t i = 0; dispatcher->home_route != NULL && i < context->key_count; i++)
+        is_at_home &=
+            slot_of(context->worker, context->keys[i].slot)->route == dispatcher->home_route;
+    return !is_at_home &&
+           dispatcher->hooks.redirect(dispatcher->modules->cluster, context,
+                                      context->command->flags, context->keys, context->key_count);
+}
+
 /* Runs the command of a waiter again; its slots are locked. */
 static void run_again(struct dispatch_worker *worker, struct key_waiter *waiter) {
     const struct command_request request = request_of(waiter);
@@ -375,6 +387,7 @@ static void run_again(struct dispatch_worker *worker, struct key_waiter *waiter)
     context.waiter = waiter;
     waiter->is_still_blocked = false;
     waiter->proxy.command = context.command;
+    if (UNLIKELY(waiter->wants_loss) && follows_moved_key(&context)) return;
     uint64_t ticks = invoke_handler(&context);
     commit_command(&context);
     waiter->ticks += ticks;

@@ -216,6 +216,8 @@ def test_scripts_run_at_the_owner(client, nodes):
     assert client.call('EVAL', '#!lua\nreturn redis.call("EXISTS", KEYS[1], KEYS[2])', 2, B, B2) == 1
     assert client.call('EVAL', 'return redis.call("SELECT", 1)', 0) == b'OK'
     nodes[1].call('SCRIPT', 'FLUSH')
+    assert client.call('SCRIPT', 'EXISTS', digest) == [1] and client.call('EVALSHA', digest, 2, B2, B) == b'x'
+    client.call('SCRIPT', 'FLUSH')
     assert client.call('SCRIPT', 'EXISTS', digest) == [0]
     client.call('FUNCTION', 'LOAD', 'REPLACE', '#!lua name=l\nredis.register_function("f", function(keys) return keys[1] end)')
     assert client.call('FUNCTION', 'LIST')[0][1] == b'l'

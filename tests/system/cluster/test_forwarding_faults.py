@@ -57,7 +57,8 @@ def test_pipelines_follow_a_slot_that_moves_key_by_key(empty_pair):
         assert pipeline(client, [('INCR', key) for key in keys] * 20) == [count for count in range(1, 21) for _ in keys]
         assert pipeline(client, [('WATCH', moves), ('GET', moves), ('MULTI',), ('INCR', moves), ('EXEC',)])[-1] == [21]
         waiting = [plain(low) for _ in range(3)]  # Their keys are on two nodes until the move ends.
-        for connection, (watched, read) in zip(waiting, [([moves], stays), (['{%s}missing' % C], stays), ([moves, stays], moves)]):
+        cases = [([moves], stays), (['{%s}missing' % C], stays), ([moves, stays], moves)]
+        for connection, (watched, read) in zip(waiting, cases):
             watches = [('WATCH', key) for key in watched]
             connection.send_raw(b''.join(encode(*words) for words in [*watches, ('MULTI',), ('EXISTS', read), ('EXEC',)]))
         assert pipeline(client, [('MULTI',), ('INCR', new), ('INCR', new), ('EXEC',)])[-1] == [21, 22]

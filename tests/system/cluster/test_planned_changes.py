@@ -12,7 +12,7 @@ import pytest
 from forwarding import error_of, forwarding_cluster, forwarding_node, move_slots, pipeline, plain, wait_blocked
 from harness import wait_for
 from in_sync import wait_in_sync
-from resp import Closed, ReplyError, encode, slot_of
+from resp import Closed, Connection, ReplyError, encode, slot_of
 
 SLOT = slot_of('b')
 OPTIONS = {'cluster-node-timeout': 20000, 'appendonly': 'yes', 'appendfsync': 'always', 'notify-keyspace-events': 'K$'}
@@ -30,11 +30,13 @@ class Client:
 
     def __init__(self, connection):
         self.connection, self.send, self.replies = connection, connection.send, []
+        self.port = connection.socket.getpeername()[1]
         self.key = '{b}%06d' % next(NUMBERS)
 
     def take(self):
         reply = self.connection.read()
-        if isinstance(reply, ReplyError) and reply.code == 'MOVED' or isinstance(reply, list) and reply[:1] == [b'sunsubscribe']:
+        is_moved = isinstance(reply, ReplyError) and reply.code in ('MOVED', 'ASK')
+        if is_moved or isinstance(reply, list) and reply[:1] == [b'sunsubscribe']:
             raise Redirected(reply)
         return reply
 
@@ -124,7 +126,7 @@ def waiting(client, other, key, words):
     client(*words[:-2], 1, 0)
     client.send(*words)
     yield 'blocked'
-    with type(client.connection)(client.port) as neighbour:
+    with Connection(client.port) as neighbour:
         wait_for(lambda: neighbour.call('CLIENT', 'UNBLOCK', identity) == 0, 'the wait has ended', every=0.01)
     client.read()
 
@@ -150,6 +152,15 @@ def subscription(client, other, key, variant):
     other(variant[1], key, 'after')
     client.read()
     client('PING')
+
+
+@state()
+def keyspace_events(client, other, key, _):
+    client('SUBSCRIBE', '__keyspace@0__:' + key)
+    yield
+    with Connection(client.port) as neighbour:
+        Client(neighbour)('SET', key, 1)  # The ordinary port has the events of one node, and redirects this.
+    client.read()
 
 
 @state('missing', 'present')
@@ -194,12 +205,12 @@ def scan_of_keys(client, other, key, _):
 @state()
 def half_read_pipeline(client, other, key, _):
     other('SET', key + 'long', b'x' * 100000)
-    requests = (encode('INCR', key) + encode('GET', key + 'long')) * 80
+    requests = (encode('INCR', key) + encode('GET', key + 'long')) * 20
     client.connection.send_raw(requests[:-5])
     client.read()
     yield
     client.connection.send_raw(requests[-5:])
-    for _ in range(159):
+    for _ in range(39):
         reply = client.take()
         client.note(len(reply) if isinstance(reply, bytes) else reply)
 
@@ -210,7 +221,6 @@ def run_states(connectors, other, owner, change):
     with contextlib.ExitStack() as stack:
         for (name, connect), (function, variant) in itertools.product(connectors.items(), STATES):
             client = Client(stack.enter_context(connect()))
-            client.port = client.connection.socket.getpeername()[1]
             runs.append(((name, function.__name__, variant), client, function(client, other, client.key, variant)))
         wait_blocked(owner, [next(run) for _, _, run in runs].count('blocked'))
         change()

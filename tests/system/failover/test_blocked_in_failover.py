@@ -68,7 +68,7 @@ def test_a_failover_in_a_cluster_redirects_them(lab, how):
     replica.call('CLUSTER', *how.split())
     assert answers(waiting) == {'MOVED %d %s' % (SLOT, replica.address)}
     assert waiting[0].call('PING') == b'PONG'
-    assert writer.read().code == 'UNBLOCKED'
+    assert writer.read() == 1 if how == 'FAILOVER' else writer.read().code == 'UNBLOCKED'
     wait_for(lambda: primary.info('replication')['master_link_status'] == 'up', 'the old primary follows')
     replica.call('XADD', '{a}events', '1-1', 'f', 'v')
     assert reader.read() == EVENT

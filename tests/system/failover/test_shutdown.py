@@ -229,8 +229,11 @@ def test_what_was_answered_is_in_the_last_snapshot(lab, workers, words):
 class SilentReplica:
     """Takes a snapshot and the stream, and never says a word about them."""
 
-    def __init__(self, node):
+    def __init__(self, node, is_tool=False):
         self.socket = socket.create_connection(('127.0.0.1', node.port), 10)
+        if not is_tool:
+            self.socket.sendall(b'REPLCONF listening-port 1\r\n')
+            assert self.socket.recv(5) == b'+OK\r\n'
         self.socket.sendall(b'PSYNC ? -1\r\n')
         threading.Thread(target=self.read, daemon=True).start()
 
@@ -240,6 +243,17 @@ class SilentReplica:
                 pass
         except OSError:
             pass
+
+
+@pytest.mark.skipif(is_stand_in(), reason='real servers count every reader of the stream')
+def test_wait_does_not_count_a_tool_that_reads_the_stream(lab):
+    node = lab.node({**FAST, 'min-replicas-to-write': 1})
+    tool = SilentReplica(node, is_tool=True)
+    wait_for(lambda: 'state=online' in node.info('replication').get('slave0', ''), 'the snapshot is sent')
+    tool.socket.sendall(b'REPLCONF ACK 1 FACK 1\r\n')
+    wait_for(lambda: node.call('SET', 'k', '1') == b'OK', 'writes are accepted, as in Valkey')
+    with node.connect() as client:
+        assert client.call('WAIT', 0, 0) == 0 and client.call('WAITAOF', 0, 0, 0) == [0, 0]
 
 
 @pytest.mark.skipif(is_stand_in(), reason='real servers count it for what nobody has written yet')

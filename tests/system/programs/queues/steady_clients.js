@@ -15,16 +15,17 @@ async function run(client, prepare) {
   const fail = error => report.errors.push(String(error));
   const received = [];
   const requests = await prepare(fail, number => received.push(Number(number)));
-  console.log('ready');
   while (!isOver) {
     const round = ++report.rounds;
     for (const request of requests) {
       const began = Date.now();
       await request(round).then(reply => Number(reply) === round || fail(`${reply} instead of ${round}`), fail);
       const took = Date.now() - began;
+      if (round === 1) continue;  // The library is still loading and connecting.
       report.longest_ms = Math.max(report.longest_ms, took);
       if (took > 150) report.slow.push([Date.now() / 1000, took]);
     }
+    if (round === 1) console.log('ready');
     await sleep(5);
   }
   for (let i = 0; i < 600 && received.length < report.rounds; i++) await sleep(50);
