@@ -12,7 +12,6 @@
 #include "server/dispatch/execution/between_commands.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/forward/forward_internal.h"
-#include "server/keyspace/key.h"
 #include "server/waiting/recent_changes.h"
 #include "server/waiting/session_host.h"
 #include "server/waiting/watches.h"
@@ -162,12 +161,10 @@ static void resume_watch(struct stream *stream, const struct note *note,
     enum watch_verdict verdict = VERDICT_RESUMED;
     for (uint32_t i = 1; i + 1 < words->argc && verdict == VERDICT_RESUMED; i += 2) {
         uint64_t db;
-        struct key key;
         verdict = VERDICT_LOST;
         if (!number_parse_u64(words->argv[i], &db) || db >= databases_count(modules->databases))
             break;
-        key_init(&key, modules->databases, (uint32_t)db, words->argv[i + 1]);
-        dispatch_lock_slots(dispatch, &key.slot, 1);
+        const struct key key = dispatch_lock_key(dispatch, (uint32_t)db, words->argv[i + 1]);
         verdict = resume_key(stream, &resumption, (uint32_t)db, &key);
         dispatch_unlock_slots(dispatch);
     }

@@ -17,6 +17,13 @@ void dispatch_unlock_and_serve(struct dispatch_worker *worker) {
     if (UNLIKELY(worker->noted_count > 0)) blocking_serve(worker);
 }
 
+struct key dispatch_lock_key(struct dispatch_worker *worker, uint32_t db, struct bytes name) {
+    struct key key;
+    key_init(&key, worker->dispatcher->databases, db, name);
+    dispatch_lock_slots(worker, &key.slot, 1);
+    return key;
+}
+
 void dispatch_drop_key(struct dispatch_worker *worker, struct session *session,
                        const struct key *key, struct table_entry *entry, bool is_lazy,
                        unsigned event_class, const char *event) {

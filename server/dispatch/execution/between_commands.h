@@ -16,6 +16,8 @@
 /* Locks slots that are ascending and different, at most 64; unlocks all that are locked. To wait
  * for them may end the turn, so nothing that was had with a lock is good after it. */
 void dispatch_lock_slots(struct dispatch_worker *worker, const uint16_t *slots, uint32_t count);
+/* Locks the slot of one key, and returns the key. `db` must exist. */
+struct key dispatch_lock_key(struct dispatch_worker *worker, uint32_t db, struct bytes name);
 /* Locks one slot for work that can be left out. False: a script has held it for long. */
 bool dispatch_lock_slot_unless_scripted(struct dispatch_worker *worker, uint16_t slot);
 /* The same, but fails where that would yield the turn. */

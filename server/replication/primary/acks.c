@@ -39,6 +39,7 @@ void replication_before_pause(struct replication *replication) {
 }
 
 void acks_begin_hand_over(struct replication *replication) {
+    ASSERT_PARKED();
     struct ack_gate *gate = gate_of(replication);
     if (atomic_load(&replication->is_replica)) return;
     pthread_mutex_lock(&replication->lock);
