@@ -2,6 +2,7 @@
 
 #include "server/base/clock.h"
 #include "server/cluster/node.h"
+#include "server/cluster/routing/external.h"
 #include "server/cluster/routing/owners.h"
 #include "server/replication/replication.h"
 #include "server/waiting/session_host.h"
@@ -67,8 +68,14 @@ static void write_start(struct reply_writer *out, uint64_t sequence, const struc
 static void write_address(struct reply_writer *out, const struct news *news,
                           const struct session *session, const struct route_node *node) {
     struct buffer text = {0};
-    buffer_append_format(&text, "%s:%u", route_endpoint(news->cluster, node, session),
-                         port_for(session, node->tcp_port, node->tls_port));
+    struct external_address external;
+    if (external_is_client(session->local, news->cluster->options->external_port) &&
+        external_parse(node->external, &external)) {
+        buffer_append_format(&text, "%s:%u", external.host, external.port);
+    } else {
+        buffer_append_format(&text, "%s:%u", route_endpoint(news->cluster, node, session),
+                             port_for(session, node->tcp_port, node->tls_port));
+    }
     reply_bulk(out, buffer_view(&text));
     buffer_deinit(&text);
 }
