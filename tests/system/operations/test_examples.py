@@ -31,7 +31,6 @@ OWN_TESTS = {
 NOT_RUN = {
     'docs/guides/forwarding.md': 'its first block starts a node in the foreground, and assumes that it has a cluster',
     'docs/guides/unsharded-databases.md': 'its configuration assumes another `port` than 6379',
-    'docs/operations/memory.md': 'its measurement needs a Valkey server',
 }
 SCENES, DEEP = {}, set()
 FILL = 'for i in $(seq 20); do dunlin-cli -c SET key:$i value; done'
