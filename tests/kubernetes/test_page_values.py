@@ -13,10 +13,12 @@ sys.path.append(str(ROOT / 'tests' / 'system'))
 from pages import read_blocks  # noqa: E402
 
 
-@pytest.mark.parametrize('page', sorted(ROOT.glob('docs/[go]*/*kubernetes*.md')), ids=lambda page: page.stem)
+@pytest.mark.parametrize('page', sorted(ROOT.glob('docs/[go]*/*kubernetes*.md')), ids=lambda page: '-'.join(page.parts[-2:]))
 def test_the_values_render(page, tmp_path):
-    """A command's file of values is the last `yaml` block before it."""
+    """A command's file of values is the last `yaml` block before it, or else that of a release with the guide's bucket."""
     values = tmp_path / 'values.yaml'
+    guide = read_blocks('docs/guides/kubernetes.md')
+    values.write_text(next(block.text for block in guide if block.section == 'Backups in a bucket'))
     for block in read_blocks(page):
         if block.language == 'yaml' and not block.mark:
             values.write_text(block.text)

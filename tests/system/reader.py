@@ -91,7 +91,7 @@ class Reader(Terminal):
         """Starts a server, or a sentinel, with these lines in its configuration file."""
         host = self.translate(address_of(machine))
         is_sentinel = 'sentinel monitor' in lines
-        port = self.ports[['6379', *re.findall(r'^port (\d+)', lines, re.M)][-1]]
+        port = self.ports[port_of(lines)]
         options = {'bind': host, 'bind-source-addr': host, 'protected-mode': 'no', 'repl-diskless-sync-delay': 0, **PLAIN}
         node = self.lab.node(options, start=False, port=port, name='%s-%d' % (host, len(self.lab.nodes)))
         with open(node.conf_path, 'a') as file:
@@ -110,7 +110,7 @@ class Reader(Terminal):
         """The first three machines are primaries, and the others their replicas."""
         for machine in machines:
             self.start(machine, CLUSTER + lines)
-        nodes = [address_of(machine) + ':6379' for machine in machines]
+        nodes = [f'{address_of(machine)}:{port_of(lines)}' for machine in machines]
         self.paste(f'dunlin-cli --cluster create {" ".join(nodes)} --cluster-replicas {len(nodes) // 3 - 1} --cluster-yes')
         self.paste('dunlin-cli --cluster wait ' + nodes[0])
 
@@ -139,6 +139,10 @@ class Reader(Terminal):
         """All pid files lie in one folder here, so a server's own folder comes from /proc."""
         folders = {pid: os.path.realpath('/proc/%d/cwd' % pid) for pid in super().servers()}
         return {pid: folder for pid, folder in folders.items() if folder.startswith(os.path.realpath(self.folder))}
+
+
+def port_of(lines):
+    return ['6379', *re.findall(r'^port (\d+)', lines, re.M)][-1]
 
 
 def address_of(machine):

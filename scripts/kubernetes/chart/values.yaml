@@ -137,7 +137,7 @@ backup:
   # 0.3.0 has made. Set it to false for a new installation, or after one sync.
   keepClaim: true
 
-# The defaults of the restore Job. One run can have others, without an upgrade (docs/guides/kubernetes.md).
+# The defaults of the restore Job. One run can have others, without an upgrade (docs/operations/kubernetes.md).
 restore:
   # The folder of any installation's backup, such as 20270131T031700Z-shop.dunlin.4815162342108, or `latest`.
   backup: latest

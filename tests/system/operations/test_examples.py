@@ -28,10 +28,6 @@ OWN_TESTS = {
     # Only the values: these pages' kubectl commands need a Kubernetes.
     'docs/*kubernetes*.md': 'tests/kubernetes/test_page_values.py',
 }
-NOT_RUN = {
-    'docs/guides/forwarding.md': 'its first block starts a node in the foreground, and assumes that it has a cluster',
-    'docs/guides/unsharded-databases.md': 'its configuration assumes another `port` than 6379',
-}
 SCENES, DEEP = {}, set()
 FILL = 'for i in $(seq 20); do dunlin-cli -c SET key:$i value; done'
 # Stands in for systemd and the unit `dunlin`.
@@ -91,6 +87,11 @@ def configuration(reader):
     reader.start_cluster([1, 2, 3])
 
 
+@scene('docs/guides/forwarding.md')
+def forwarding(reader):
+    reader.start_cluster([1, 2, 3], reader.take())
+
+
 @scene('docs/guides/persistence.md')
 def persistence(reader):
     reader.start(1, 'dir ../home')
@@ -139,6 +140,13 @@ def shared_state(reader):
     reader.start_cluster([4, 5, 6], reader.take())
     reader.wait('dunlin-cli -h 10.0.0.4 CLUSTER INFO', 'cluster_shared_state:on')
     reader.start_cluster([1, 2, 3], 'cluster-secret 0123456789abcdef')
+
+
+@scene('docs/guides/unsharded-databases.md')
+def unsharded_databases(reader):
+    reader.start_cluster([1, 2, 3], reader.take())
+    reader.paste('dunlin-cli -n 1 LPUSH a job; dunlin-cli -h 10.0.0.2 -n 1 LMOVE a b LEFT LEFT', '(integer) 1', '"job"')
+    reader.paste('dunlin-cli -p 7000 -n 1 CLUSTER KEYSLOT a', '(integer) 13225')
 
 
 @scene('docs/operations/backup-and-restore.md', is_deep=True)
@@ -215,7 +223,7 @@ def upgrade(reader):
 
 
 def is_followed_here(page):
-    return not any(fnmatch.fnmatch(page, pattern) for pattern in (*OWN_TESTS, *NOT_RUN))
+    return not any(fnmatch.fnmatch(page, pattern) for pattern in OWN_TESTS)
 
 
 @pytest.mark.parametrize('page', [pytest.param(page, marks=[pytest.mark.deep] * (page in DEEP), id=pathlib.Path(page).stem)
