@@ -3,7 +3,6 @@ import time
 
 import pytest
 
-import tls_mode
 from harness import wait_for
 from resp import Closed, Connection, ReplyError, encode
 
@@ -276,13 +275,9 @@ def test_no_more_than_so_many_connect(lab, workers):
     wait_for(lambda: b'connected_clients:1\r' in clients[0].call('INFO', 'clients'), 'who saw it start has gone')
     clients += [node.connect() for _ in range(4)]
     assert [client.call('PING') for client in clients] == [b'PONG'] * 5
-    if tls_mode.IS_ON:  # Without a handshake nobody could read why.
-        with pytest.raises(OSError):
-            node.connect()
-    else:
-        with node.connect() as one_more:
-            assert str(one_more.read()) == 'ERR max number of clients reached'
-            assert is_closed(one_more)
+    with node.connect() as one_more:
+        assert str(one_more.read()) == 'ERR max number of clients reached'
+        assert is_closed(one_more)
     clients.pop().close()
 
     def has_room():
