@@ -2,6 +2,7 @@
 
 #include "server/base/clock.h"
 #include "server/base/mem.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/long_reply.h"
 #include "server/dispatch/session/tracking.h"
@@ -196,6 +197,7 @@ static void run_request(struct host *host, struct dispatch_worker *dispatch, str
                         const struct command_request *request) {
     struct session *session = &client->session;
     atomic_fetch_add(&host->command_count, 1);
+    client->timeout_ms = UINT64_MAX;
     enum dispatch_result result = dispatch_execute(dispatch, session, request);
     client->has_waited = result == DISPATCH_BLOCKED;
     host->counts.waited += client->has_waited;
@@ -203,6 +205,8 @@ static void run_request(struct host *host, struct dispatch_worker *dispatch, str
     host->counts.long_replies += session->long_reply != NULL;
     if (result == DISPATCH_PAUSED) {
         client->state = CLIENT_ASIDE;
+        // Nothing wakes a writer that the brake holds: the network tries it again by a timer.
+        if (command_room_take_deferred(dispatch)) client->timeout_ms = clock_monotonic_ms() + 1;
     } else if (result == DISPATCH_DONE) {
         client->state = session->long_reply != NULL ? CLIENT_READING : CLIENT_ANSWERED;
     } else if (client->state == CLIENT_ASKING) { // Otherwise it was served before this returned.
@@ -307,6 +311,9 @@ static bool advance(struct host *host, uint32_t worker, struct client *client) {
         client->on_timeout(&client->session, client->timeout_arg);
         return true;
     case CLIENT_ASIDE:
+        if (clock_monotonic_ms() < client->timeout_ms) return false;
+        client->state = CLIENT_ASKING;
+        return true;
     case CLIENT_GONE:
         return false;
     }
