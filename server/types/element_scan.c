@@ -41,17 +41,18 @@ static bool parse_options(struct command_context *context, enum record_type type
 
 /* Each node has an order of its own. So a primary marks its cursors, and begins anew with another's after a
  * failover or a slot move. A replica has the mark 0, which fits all: a client may read from the nodes in turn. */
-static uint32_t mark_of_order(struct command_context *context) {
+static uint32_t mark_of_order(struct command_context *context, uint64_t seed) {
     uint32_t role = dispatcher_admission(context_modules(context)->dispatcher) &
                     (ADMISSION_CLUSTER | ADMISSION_REPLICA);
-    return role == ADMISSION_CLUSTER ? 1 + (uint32_t)(context_key(context, 0).order % SCAN_SLOT_MAX)
-                                     : 0;
+    if (role != ADMISSION_CLUSTER) return 0;
+    // A value that has left this node and returned has the order of loaded values.
+    bool is_loaded = seed == databases_seed(context->databases);
+    return 1 + (uint32_t)((context_key(context, 0).order + is_loaded) % SCAN_SLOT_MAX);
 }
 
-static void reply_cursor(struct command_context *context, uint64_t place) {
+static void reply_cursor(struct command_context *context, uint32_t mark, uint64_t place) {
     reply_array(context->reply, 2);
-    uint64_t cursor =
-        scan_cursor_of((struct scan_position){place == 0 ? 0 : mark_of_order(context), place});
+    uint64_t cursor = scan_cursor_of((struct scan_position){place == 0 ? 0 : mark, place});
     char digits[NUMBER_TEXT_MAX];
     reply_bulk(context->reply, bytes_of(digits, number_format_u64(cursor, digits)));
 }
@@ -65,14 +66,14 @@ const struct record *element_scan_begin(struct command_context *context, enum re
         return NULL;
     }
     const struct scan_position from = scan_position_of(cursor);
-    uint32_t mark = mark_of_order(context);
-    out->place = from.slot == 0 || mark == 0 || from.slot == mark ? from.place : 0;
+    out->mark = from.slot;
+    out->place = from.place;
     struct key key = context_key(context, 0);
     bool failed;
     const struct record *record = context_find_typed(context, &key, type, &failed);
     if (failed) return NULL;
     if (record == NULL) {
-        reply_cursor(context, 0);
+        reply_cursor(context, 0, 0);
         reply_empty_array(context->reply);
         return NULL;
     }
@@ -119,7 +120,7 @@ void element_scan_reply_small(struct command_context *context, struct element_sc
                               void (*walk)(const struct record *record,
                                            struct element_scan *scan)) {
     scan->is_small = true;
-    reply_cursor(context, 0);
+    reply_cursor(context, 0, 0);
     size_t mark = reply_begin(context->reply);
     walk(record, scan);
     reply_end_array(context->reply, mark, scan->reply_count);
@@ -129,11 +130,14 @@ void element_scan_reply_table(struct command_context *context, struct element_sc
                               const struct table *table, const struct table_hasher *hasher,
                               void (*visit)(void *arg, struct record *record), void *arg) {
     struct counting_visitor visitor = {table, hasher, visit, arg, 0};
-    element_scan_reply_step(context, scan, walk_table, &visitor);
+    element_scan_reply_step(context, scan, *(const uint64_t *)hasher->state, walk_table, &visitor);
 }
 
 void element_scan_reply_step(struct command_context *context, struct element_scan *scan,
-                             uint64_t (*step)(void *arg, struct element_scan *scan), void *arg) {
+                             uint64_t seed, uint64_t (*step)(void *arg, struct element_scan *scan),
+                             void *arg) {
+    uint32_t mark = mark_of_order(context, seed);
+    if (scan->mark != 0 && mark != 0 && scan->mark != mark) scan->place = 0;
     // The reply begins with the cursor, which is known only after the elements.
     struct buffer elements = {0};
     struct reply_writer aside = *context->reply;
@@ -145,7 +149,7 @@ void element_scan_reply_step(struct command_context *context, struct element_sca
     uint64_t place = step(arg, scan);
     scan->reply = context->reply;
     if (!command_room_check(context)) return buffer_deinit(&elements);
-    reply_cursor(context, place);
+    reply_cursor(context, mark, place);
     reply_array(context->reply, scan->reply_count);
     reply_raw(context->reply, buffer_view(&elements));
     buffer_deinit(&elements);

@@ -10,6 +10,7 @@
 
 struct element_scan {
     uint64_t place;       /* Where in the order of hashes to go on; 0: the beginning. */
+    uint32_t mark;        /* Of the cursor: names the order that `place` belongs to. */
     uint64_t count;       /* About so many elements; at least 1. */
     struct bytes pattern; /* Without data: everything. */
     bool is_bare;         /* NOVALUES, NOSCORES: fields or members alone. */
@@ -33,12 +34,14 @@ void element_scan_reply_small(struct command_context *context, struct element_sc
                               void (*walk)(const struct record *record, struct element_scan *scan));
 
 /* Replies with about scan->count elements of a table and the cursor behind them. Calls `visit` for
- * each. Looks at no more than 10 buckets for each element of `count`, however empty the table. */
+ * each. Looks at no more than 10 buckets for each element of `count`, however empty the table.
+ * The hasher's state is the seed. */
 void element_scan_reply_table(struct command_context *context, struct element_scan *scan,
                               const struct table *table, const struct table_hasher *hasher,
                               void (*visit)(void *arg, struct record *record), void *arg);
 
-/* The same for another structure. `step` visits about scan->count elements from scan->place on and
- * returns the place after them. */
+/* The same for another structure. `seed` is that of its order. `step` visits about scan->count
+ * elements from scan->place on and returns the place after them. */
 void element_scan_reply_step(struct command_context *context, struct element_scan *scan,
-                             uint64_t (*step)(void *arg, struct element_scan *scan), void *arg);
+                             uint64_t seed, uint64_t (*step)(void *arg, struct element_scan *scan),
+                             void *arg);

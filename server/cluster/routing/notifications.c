@@ -25,6 +25,7 @@ struct news {
         struct buffer slots;
     } departures[TRANSFERS_MAX];
     const struct route_node *me;
+    bool keeps_slots;
 };
 
 /* Appends "1,5-9". */
@@ -49,9 +50,10 @@ static bool gains_by(const struct news *news, const struct session *session,
     // redis-py asks for the whole topology anyway, and closes its subscribers on a named source.
     if (uses_library(session, "redis-py")) return false;
     // node-redis raises an error for a target that it knows as a replica. It also sends nothing to a
-    // named source until all commands there have replies, and fails them after five seconds.
+    // named source until all commands there have replies, and fails them after five seconds. It forgets the
+    // replicas of a drained shard only when it reads the whole topology.
     return !uses_library(session, "node-redis") ||
-           (departure->kind == TRANSFER_MOVE && !session->has_blocked);
+           (departure->kind == TRANSFER_MOVE && !session->has_blocked && news->keeps_slots);
 }
 
 static void write_head(struct reply_writer *out, const char *type, uint64_t sequence) {
@@ -187,6 +189,8 @@ void notifications_follow(struct cluster *cluster) {
     while (notifications->transfer_count < cluster->transfers.count)
         add_departure(&news, transfers_at(&cluster->transfers, notifications->transfer_count++));
     if (!find_paused(cluster, &paused) && news.departure_count == 0) return;
+    for (uint16_t slot = 0; slot < SLOT_COUNT && !news.keeps_slots; slot++)
+        news.keeps_slots = cluster_owns_slot(cluster, slot);
     notifications->paused = paused;
     append_slots(&news.paused, &paused);
     news.sequence = take_sequence(notifications);

@@ -43,7 +43,8 @@ void acks_begin_hand_over(struct replication *replication) {
     struct ack_gate *gate = gate_of(replication);
     if (atomic_load(&replication->is_replica)) return;
     pthread_mutex_lock(&replication->lock);
-    replication->hand_over = (struct hand_over_acks){.is_recording = true};
+    replication->hand_over = (struct hand_over_acks){
+        .deposed_ms = replication->hand_over.deposed_ms, .is_recording = true};
     acks_record_for_hand_over(replication);
     pthread_mutex_unlock(&replication->lock);
     // An elected replica grants no lease, and reads need one until they are redirected.
@@ -148,6 +149,8 @@ void acks_change_role(struct replication *replication, bool is_replica) {
     enum { RELINK_MS = 1000 };
     bool is_planned = is_replica && replication_is_handing_over(replication);
     pthread_mutex_lock(&replication->lock);
+    if (is_replica && !is_planned && !atomic_load(&replication->is_replica))
+        replication->hand_over.deposed_ms = clock_monotonic_ms();
     replication->hand_over.is_recording = is_planned;
     replication->hand_over.demoted_ms = is_planned ? clock_monotonic_ms() : 0;
     pthread_mutex_unlock(&replication->lock);

@@ -83,7 +83,8 @@ static uint32_t count_acked(struct replication *replication, uint64_t offset,
 static bool may_wait(const struct replication *replication, const struct session *session) {
     uint64_t demoted_ms = replication->hand_over.demoted_ms;
     return !atomic_load(&replication->is_replica) ||
-           (demoted_ms != 0 && session->created_ms <= demoted_ms);
+           (demoted_ms != 0 && session->created_ms <= demoted_ms &&
+            session->created_ms >= replication->hand_over.deposed_ms);
 }
 
 /* Whether no further acknowledgement can count. The list is locked. */

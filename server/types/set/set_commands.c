@@ -188,7 +188,8 @@ void set_sscan(struct command_context *context) {
     const struct record *record = element_scan_begin(context, RECORD_SET, &scan);
     if (record == NULL) return;
     if (set_packed_of(record) != NULL) {
-        element_scan_reply_step(context, &scan, scan_packed, set_packed_of(record));
+        element_scan_reply_step(context, &scan, packed_set_seed(set_packed_of(record)), scan_packed,
+                                set_packed_of(record));
         return;
     }
     const struct set_table *set = set_table_of(record);

@@ -92,3 +92,12 @@ def test_the_latest_clients_that_got_crossslot_are_named(cluster):
         node.call('CONFIG', 'RESETSTAT')
         error_of(client, 'EVAL', "return redis.call('GET', 'a')", 1, 'b')
         assert refused() == {'crossslot_client_127.0.0.1': 'count=1'}
+
+
+def test_node_redis_is_left_to_find_out_that_a_shard_is_drained(lab, listen):
+    cluster = lab.cluster(3, 0, {'cluster-node-timeout': 20000, 'cluster-allow-replica-migration': 'no'})
+    source = cluster.owner_of(0)
+    last = min(source.call('CLUSTER', 'SLOTS'))[1]
+    node_redis = listen(source, 'node-redis')
+    move_slots(cluster, source, cluster.owner_of(16383), 0, last)
+    assert news(node_redis) == ('0-%d' % last, [])

@@ -390,3 +390,28 @@ def test_a_new_primary_keeps_its_replica_and_refuses_no_write(cluster, minimum):
     assert int(successor.info('replication')['connected_slaves']) >= max(minimum, cluster.is_confirming)
     successor.call('CONFIG', 'SET', 'min-replicas-to-write', 0)
     settle(cluster)
+
+
+def test_a_scan_misses_nothing_of_a_value_that_has_left_and_returned(lab):
+    node = lab.cluster(3, 0).owner_of(3300)
+    members = {b'member:%d' % i for i in range(900)}
+    node.call('SADD', 'b', *members)
+    cursor, found = node.call('SSCAN', 'b', 0, 'COUNT', 400)
+    node.call('RESTORE', 'b', 0, node.call('DUMP', 'b'), 'REPLACE')
+    cursor, rest = node.call('SSCAN', 'b', cursor, 'COUNT', 10000)
+    assert (cursor, {*found, *rest}) == (b'0', members)
+
+
+def test_wait_does_not_vouch_for_a_write_from_before_a_forced_failover(lab):
+    cluster = lab.cluster(3, 1, {'cluster-node-timeout': 20000, 'cluster-ping-interval': 100})
+    first = cluster.owner_of(3300)
+    second = cluster.replica_of(first)
+    with first.connect() as client:
+        client.call('SET', 'b', 'may be lost')
+        for new, old, *how in (second, first, 'FORCE'), (first, second), (second, first):
+            cluster.wait_ok()
+            cluster.wait_links()
+            new.call('CLUSTER', 'FAILOVER', *how)
+            wait_for(lambda: (new.role(), old.role()) == ('master', 'slave'), 'the roles have changed')
+        client.send('WAIT', 1, 10)
+        assert 'cannot be used with replica' in str(client.read())
