@@ -1,21 +1,23 @@
 #include "server/waiting/recent_changes.h"
 
 #include "server/base/crc.h"
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 
 static uint64_t hash_of(uint32_t db, const struct key *key) {
     return crc64(key->order + db, key->name);
 }
 
 void recent_changes_deinit(struct recent_changes *changes) {
-    mem_free(atomic_load(&changes->ring));
+    ledger_free(LEDGER_CLIENTS, atomic_load(&changes->ring));
 }
 
 uint64_t recent_changes_begin(struct recent_changes *changes) {
     _Atomic uint64_t *ring = atomic_load(&changes->ring);
     if (ring == NULL) {
-        _Atomic uint64_t *fresh = mem_alloc_zero(RECENT_CHANGES_MAX * sizeof(*fresh));
-        if (!atomic_compare_exchange_strong(&changes->ring, &ring, fresh)) mem_free(fresh);
+        _Atomic uint64_t *fresh =
+            ledger_alloc_zero(LEDGER_CLIENTS, RECENT_CHANGES_MAX * sizeof(*fresh));
+        if (!atomic_compare_exchange_strong(&changes->ring, &ring, fresh))
+            ledger_free(LEDGER_CLIENTS, fresh);
     }
     uint64_t position = atomic_load(&changes->position);
     uint64_t end = atomic_load(&changes->end_position);

@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
 #include "server/base/slot_set.h"
@@ -165,7 +166,7 @@ static void update_routes(struct cluster *cluster) {
 }
 
 void routes_deinit(struct cluster *cluster) {
-    mem_free(cluster->transfers.ring);
+    ledger_free(LEDGER_CLIENTS, cluster->transfers.ring);
     applied_view_deinit(&cluster->former);
     for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++)
         set_route(cluster, (uint16_t)slot, NULL);

@@ -1,6 +1,6 @@
 #include "server/cluster/routing/transfers.h"
 
-#include "server/base/mem.h"
+#include "server/base/ledger.h"
 #include "server/cluster/node.h"
 #include "server/dispatch/session/transaction.h"
 #include "server/replication/replication.h"
@@ -35,7 +35,7 @@ static struct slot_transfer *find_or_open(struct cluster *cluster, enum transfer
     struct transfers *transfers = &cluster->transfers;
     const struct node_id peer = node != NULL ? node->id : (struct node_id){0};
     if (transfers->ring == NULL)
-        transfers->ring = mem_alloc(TRANSFERS_MAX * sizeof(*transfers->ring));
+        transfers->ring = ledger_alloc(LEDGER_CLIENTS, TRANSFERS_MAX * sizeof(*transfers->ring));
     for (uint64_t i = 0; i < transfers->open_count; i++) {
         struct slot_transfer *open = &transfers->ring[(transfers->count + i) % TRANSFERS_MAX];
         if (open->kind == kind && node_id_equal(&open->peer, &peer)) return open;

@@ -11,6 +11,7 @@ from resp import ReplyError, encode
 KB = 1 << 10
 MB = 1 << 20
 RINGS_BYTES = 2 * 300 * KB  # Each of two workers makes its io_uring under load, and keeps it.
+WATCH_BYTES = (512 + 80) * KB  # The recent changes and transfers by which watches follow their slots.
 ONCE_BYTES = 2 * 280 * KB  # A node of a cluster makes tables of a fixed size after its start, such as counters for each slot.
 ACCOUNTS = ['data', 'clients', 'replication', 'snapshot', 'aof', 'slot_moves', 'scripts', 'freeing', 'compression']
 
@@ -270,7 +271,7 @@ def test_after_random_work_the_accounts_are_right(lab):
                      'data is what its keys take')
         empty(nodes)
         # A node keeps its backlog and the records of its slot moves.
-        kept = {'data': ONCE_BYTES + 50 * KB, 'clients': RINGS_BYTES + 50 * KB, 'replication': MB, 'snapshot': KB}
+        kept = {'data': ONCE_BYTES + 50 * KB, 'clients': RINGS_BYTES + WATCH_BYTES + 50 * KB, 'replication': MB, 'snapshot': KB}
         for node, start in zip(nodes, starts):
             for name in ACCOUNTS:
                 wait_for(lambda: abs(accounts(node)[name] - start[name]) <= kept.get(name, 0), '%s is back at its start' % name)
