@@ -340,6 +340,8 @@ static bool is_late_news(const struct bus *bus, const struct node *sender,
 }
 
 static void on_fail(struct bus *bus, const struct node *sender, struct node *node) {
+    /* The news that a restarted primary serves can overtake its FAIL on the other link. */
+    if (node == sender && node->tells_data && !(node->data.flags & WIRE_DATA_IS_UNDECIDED)) return;
     if (node == sender) node->gave_up_ms = bus->now_ms;
     if (node == NULL || node == bus->myself || node_is(node, BUS_NODE_FAILED)) return;
     if (is_late_news(bus, sender, node)) return;

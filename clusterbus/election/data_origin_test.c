@@ -379,6 +379,20 @@ static void say_data(struct fixture *f, char sender, struct wire_data_status sta
     fixture_say(f, BUS_LINK_NONE, &header, bytes_of(extension, sizeof(extension)));
 }
 
+Test(data_origin, a_primarys_own_fail_counts_only_while_it_waits) {
+    for (int waits = 0; waits <= 1; waits++) {
+        struct fixture f;
+        struct bus_node_view view;
+        fixture_start(&f, fixture_replica);
+        say_data(&f, 'b', (struct wire_data_status){.flags = waits ? WIRE_DATA_IS_UNDECIDED : 0});
+        fixture_say_fail(&f, 'b', 'b');
+        const struct node_id id = fixture_id('b');
+        cr_assert(bus_node_find(f.bus, bytes_of(id.text, NODE_ID_LENGTH), &view));
+        cr_assert_eq((view.flags & BUS_NODE_FAILED) != 0, waits);
+        fixture_end(&f);
+    }
+}
+
 /* I served history 7, which had branched off from 6 at offset 50. */
 Test(data_origin, only_a_continuation_of_the_served_history_wins_and_only_after_a_crash) {
     static const struct {
