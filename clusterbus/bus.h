@@ -354,7 +354,7 @@ struct bus_input {
     enum bus_loaded loaded;          /* DATASET_LOADED */
     struct bus_position position;    /* DATASET_LOADED: as the file tells it. */
     struct bus_history log_history;  /* DATASET_LOADED: where an append-only file ends, if known. */
-    bool has_stopped_cleanly;        /* DATASET_LOADED: as a primary that served. */
+    bool has_stopped_cleanly;        /* DATASET_LOADED: as a replica, or a primary that served. */
     bool is_volatile;                /* DATASET_LOADED: no option makes the server keep its data. */
     bool has_failed;                 /* LOG_WRITTEN */
     struct bus_command command;      /* COMMAND */

@@ -41,6 +41,9 @@ static uint64_t shown_offset(const struct bus *bus, const struct node *replica) 
     /* Other servers name no history, and stand only if they have followed this node. */
     if (!replica->tells_data) return replica->repl_offset;
     bool is_comparable = bus->elections->successor.facts.loaded_offset > 0;
+    /* A crash takes only the end of an append-only file. One that lacks more was restored. */
+    if (is_comparable && data->is_from_log && replica->data.flags & WIRE_DATA_IS_AS_STOPPED)
+        return 0;
     if (!is_comparable && replica->data.flags & WIRE_DATA_IS_EMPTY) return 0;
     if (data->served.id == 0 && data->origin == DATA_OF_OTHERS) return replica->data.history.offset;
     return history_shared(data->served, replica->data.history);

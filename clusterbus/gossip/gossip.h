@@ -31,6 +31,7 @@ struct own_data {
     enum data_origin origin; /* In nodes.conf, unless it is the first start. */
     bool has_loaded_keys;
     bool has_found_no_files;
+    bool had_clean_stop;
     bool is_leftover;          /* Loaded from a file that no option keeps up to date. */
     bool is_from_log;          /* Loaded from an append-only file, and not fed since. */
     uint64_t log_offset;       /* How much of `served` that file has; 0: unknown. */

@@ -202,9 +202,10 @@ static bool load(struct command_modules *modules, struct start_error *error) {
     }
     // Without files, clients are served already. A dump that exists by now is theirs, and older.
     if (!stored->is_awaited || load_files(modules)) {
+        bool was_replica = stored->last_stop.had_no_slots && will_follow(modules);
         if (modules->is_cluster)
-            cluster_note_last_stop(modules->cluster, stored->last_stop.is_clean,
-                                   stored->has_old_dump && !stored->is_restored);
+            cluster_note_last_stop(modules->cluster, stored->last_stop.is_clean || was_replica,
+                                   stored->has_old_dump && !stored->is_restored && !was_replica);
         return true;
     }
     snprintf(error->text, sizeof(error->text), "The data could not be loaded");

@@ -377,3 +377,18 @@ def test_a_dump_that_is_put_on_a_replica_is_kept(lab):
     dump_of(replica).write_bytes(backup)
     wait_value(replica.start(), b'later')
     assert b'restored' in kept_by(replica)
+
+
+def test_a_copy_of_a_running_primary_with_its_log_wins_after_its_replica_has_stopped_first(lab):
+    _, primary, replica = start_shard(lab, {**GOSSIP, 'appendonly': 'yes', 'appendfsync': 'always'})
+    write(primary, replica, 'linked')
+    write(primary, replica, 'restored')
+    log, = Path(primary.folder).glob('appendonlydir/*.incr.aof')
+    backup = log.read_bytes()
+    write(primary, replica, 'mistake')
+    shut_down(replica, primary)
+    Path(primary.folder, 'nodes.conf.stopped').unlink()
+    log.write_bytes(backup)
+    replica.start()
+    wait_value(primary.start(), b'restored')
+    wait_value(replica, b'restored')
