@@ -1577,4 +1577,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 d51ca533feb1f535ad761d387509b591fba666d9d184853ae35715608d567124
+# sha256 cee621356a8e952535776f697f22d98d556bf0d42405ef35cd8d59b2639a4d28
