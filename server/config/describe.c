@@ -75,7 +75,7 @@ static void append_explanation(const struct option *row, struct buffer *out) {
     if (row->effect == OPTION_IS_KEPT) buffer_append_text(&text, " It changes nothing here.");
     if (row->effect == OPTION_IS_REFUSED)
         buffer_append_format(&text, " Refused: %s.", row->refusal);
-    if (!row->live && !row->file_only && row->effect == OPTION_WORKS)
+    if ((!row->live || row->file_only) && row->effect != OPTION_IS_REFUSED)
         buffer_append_text(&text, " Read at the start only.");
     for (size_t i = 1; config_name_of(row, i) != NULL; i++)
         buffer_append_format(&text, i == 1 ? " Also called %s" : " and %s", config_name_of(row, i));

@@ -123,10 +123,10 @@ static void update_entry(const struct config *config, struct document *doc, size
     const struct option *row = entry->row;
     const void *field = config_field(config, entry);
     size_t at = find_line(doc, entry, 0, old_count);
-    bool needs_line = row->acts_once_set && config_is_given(config, row->name);
-    if (at == old_count && !needs_line && value_is_initial(row, field)) return;
+    bool needs_line = row->acts_once_set ? config_is_given(config, row->name)
+                                         : at < old_count || !value_is_initial(row, field);
     struct buffer text = {0};
-    for (size_t i = 0;; i++) {
+    for (size_t i = 0; needs_line; i++) {
         buffer_clear(&text);
         buffer_append_format(&text, "%s ", row->name);
         if (!value_format_line(row, field, i, &text)) break;

@@ -12,6 +12,7 @@ struct staged {
     void *kept;
     bool is_parsed;
     bool is_changed;
+    bool is_unset; /* The option returns to the default "unset". */
 };
 
 struct config_change {
@@ -114,7 +115,9 @@ static bool parse_values(const struct config *config, const struct bytes *pairs,
             .is_live = true,
         };
         staged[i].kept = mem_alloc_zero(row->field.size);
-        is_good = value_parse(row, &input, staged[i].kept, &reason);
+        staged[i].is_unset = row->acts_once_set && bytes_equal_text_nocase(*input.words, "unset");
+        if (staged[i].is_unset) value_init(row, staged[i].kept);
+        is_good = staged[i].is_unset || value_parse(row, &input, staged[i].kept, &reason);
         staged[i].is_parsed = is_good;
         if (is_good) continue;
         write_failure(bytes_of_text(config_spelling(row, pairs[2 * i])), buffer_view(&reason),
@@ -201,8 +204,10 @@ static enum status commit(struct config *config, struct staged *staged, size_t c
             apply_section(config, &change);
         }
     }
-    for (size_t i = 0; i < count && status == STATUS_OK; i++)
-        staged[i].entry->is_set = true;
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        staged[i].entry->is_set = !staged[i].is_unset;
+        staged[i].entry->is_loaded &= !staged[i].is_unset;
+    }
     if (status == STATUS_OK && config->changed != NULL)
         config->changed(config->changed_context, &change);
     buffer_deinit(&change.reason);

@@ -79,6 +79,18 @@ def test_a_rewrite_keeps_an_option_that_acts_by_being_set(lab):
     assert 'snapshot-buffer-limit' not in text
 
 
+def test_such_an_option_can_be_unset(lab):
+    given = {'repl-backlog-size': '1mb', 'client-output-buffer-limit': 'pubsub 1mb 1mb 5', 'rdb-version-check': 'strict'}
+    node, fresh = (lab.node({**PLAIN, 'maxmemory': '4gb', **options}) for options in (given, {}))
+    for name in given:
+        node.call('CONFIG', 'SET', name, 'unset')
+    assert node.call('CONFIG', 'GET', *given) == fresh.call('CONFIG', 'GET', *given)
+    node.call('CONFIG', 'REWRITE')
+    assert not [name for name in given if name in pathlib.Path(node.conf_path).read_text()]
+    with pytest.raises(ReplyError, match='CONFIG SET failed'):
+        node.call('CONFIG', 'SET', 'maxmemory', 'unset')
+
+
 def test_a_printed_config_sets_what_was_given(lab):
     text = printed_config('--port', '7', '--save', '900 1', '--dir', '/tmp')
     assert [line for line in text.splitlines() if line and line[0] != '#'] == ['port 7', 'dir "/tmp"', 'save 900 1']
