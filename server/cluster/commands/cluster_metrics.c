@@ -194,7 +194,6 @@ static const struct metric cluster_metric_rows[] = {
      .help = "Id of this node's shard. A failover does not change it."},
     {.name = "cluster_machine",
      .value = OF(machine),
-     .is_open_only = true,
      .help = "`cluster-announce-machine`, or else this node's address."},
     {.name = "cluster_my_slots",
      .value = OF(my_slots),

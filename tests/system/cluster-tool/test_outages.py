@@ -86,3 +86,6 @@ def test_check_warns_of_each_place_that_the_cluster_depends_on(lab):
     assert 'WARNING: The loss of machine a would stop the cluster: no majority of the primaries would be left.\n' in text
     assert 'WARNING: The loss of machine c would stop the cluster: a shard would have no node left.\n' in text
     assert text.endswith('[OK] All 16384 slots covered.\n')
+    for node in nodes:
+        node.call('ACL', 'SETUSER', 'default', '-config|get')
+    assert warnings('aacbbc') == {('a', None): 2, ('c', None): 2}

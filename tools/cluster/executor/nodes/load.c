@@ -11,6 +11,7 @@
 #include "tools/cluster/executor/nodes/connection.h"
 #include "tools/cluster/executor/shape/joining.h"
 #include "tools/cluster/plan/check.h"
+#include "tools/cluster/plan/info_text.h"
 
 void executor_unload(struct executor *executor) {
     for (size_t i = 0; i < executor->nodes.count; i++) {
@@ -119,6 +120,14 @@ void executor_read_machine(struct client *client, struct cluster_node *node) {
     if (reply != NULL)
         bytes_to_text(find_text(reply, "cluster-announce-machine"), node->machine,
                       sizeof(node->machine));
+    bool is_refused = reply != NULL && reply->kind == REPLY_ERROR;
+    reply_destroy(reply);
+    if (!is_refused) return;
+    // CONFIG is renamed or forbidden. It is asked first, since 0.3.0 lacks this field.
+    reply = executor_ask(client, "CLUSTER INFO");
+    struct bytes machine;
+    if (reply != NULL && info_find(reply->text, "cluster_machine", &machine))
+        bytes_to_text(machine, node->machine, sizeof(node->machine));
     reply_destroy(reply);
 }
 
