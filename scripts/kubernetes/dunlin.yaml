@@ -331,16 +331,25 @@ data:
         return $status
     }
 
-    # Shards are numbered in the order of their slots. A pod drops an outdated number at once and takes the new one two rounds later,
-    # so that no budget counts pods of two shards.
+    # Prints the label's value as JSON. Shards are numbered in the order of their slots. A cluster that was reshaped by hand may not
+    # fit the budgets and the Role. Then no pod has a number, so that all fall under the common budget.
+    shard_number() {
+        members | awk 'NR == FNR { shape[$1] = $2; pods = shape["cluster-bootstrap-expect"]; next }
+            $3 == "primary" { slots[$4]; shards++ } $3 == "replica" { replicas++ } $5 == "myself" && $4 != "-" { own = $4 }
+            { sub(/.*-/, "", $1); added += $1 + 0 >= pods }
+            END { for (slot in slots) rank += slot + 0 < own + 0
+                fits = !added && replicas && shards * (shape["cluster-bootstrap-replicas"] + 1) <= pods
+                print fits && own != "" ? "\"" rank + 0 "\"" : "null" }' /etc/dunlin/shape.conf -
+    }
+
+    # A pod drops an outdated number at once and takes the new one two rounds later, so that no budget counts pods of two shards.
     label_pod() {
         # shellcheck disable=SC3013 # Debian's shell has -nt. The server writes nodes.conf at each change of the cluster.
-        if [ "${label:-null}" != null ] && [ "$label" = "$seen_number" ] && [ asked -nt /data/nodes.conf ] && [ $((round % 10)) != 0 ]; then
+        if [ "$label" != null ] && [ "$label" = "$seen_number" ] && [ asked -nt /data/nodes.conf ] && [ $((round % 10)) != 0 ]; then
             return
         fi
         : >asked
-        number=$(members | awk '$3 == "primary" { slots[$4] } $5 == "myself" && $4 != "-" { own = $4 }
-            END { for (slot in slots) rank += slot + 0 < own + 0; print own == "" ? "null" : "\"" rank + 0 "\"" }')
+        number=$(shard_number)
         [ "$number" = "$seen_number" ] || seen_number=$number seen_round=$round
         [ $((round - seen_round)) -ge 2 ] || number=null
         [ "$number" != "$label" ] || return 0
@@ -362,7 +371,8 @@ data:
     fi
 
     [ -f former.conf ] || cat $kept >former.conf 2>/dev/null || true
-    applied='' told='' is_shared='' label='' seen_number='' round=0 whole_round=0
+    applied='' told='' is_shared='' label=null seen_number='' round=0 whole_round=0
+    [ ! -f asked ] || label=unknown # This container has restarted.
     if grep -qi '^ *cluster-shared-state.*yes' pod.conf; then is_shared=yes; fi
     while :; do
         if [ -z "$is_shared" ] && [ -f /data/nodes.conf.shared ]; then
@@ -513,6 +523,12 @@ data:
         timeout 10 /etc/dunlin/cli -t 3 -h "$1.$SERVICE" CONFIG GET "$2" 2>/dev/null | sed -n 2p
     }
 
+    # Takes a pod. CONFIG may be renamed, and the image of 0.3.0 lacks the field.
+    machine_of() {
+        option_of "$1" cluster-announce-machine | grep . ||
+            timeout 10 /etc/dunlin/cli -t 3 -h "$1.$SERVICE" CLUSTER INFO 2>/dev/null | tr -d '\r' | sed -n 's/^cluster_machine://p'
+    }
+
     # Takes options of dunlin-cli. True while `prepare` or `reshape` runs.
     is_reshaping() {
         timeout 20 /etc/dunlin/cli -t 3 "$@" PUBSUB CHANNELS '__dunlin__:reshape:*:*' 2>/dev/null | grep -q reshape:
@@ -563,11 +579,12 @@ data:
     # Gives the running server the options in which pod.conf differs from applied.conf, in one CONFIG SET. Runs in /run/dunlin.
     set -eu
 
-    # One line for each option. The server resolves aliases and repeated lines, and prints defaults as `#name value`.
+    # One line for each option. The server resolves aliases and repeated lines, and prints defaults as `#name value`, or `#name ...`.
     values_of() {
         all=$(dunlin-server --print-config "$1")
         printf '%s\n' "$all" | awk '/^#?[a-z]/ {
-            sub(/^#/, ""); name = $1; sub(/^[^ ]* /, "")
+            if (sub(/^#/, "")) sub(/ \.\.\.$/, " unset")
+            name = $1; sub(/^[^ ]* /, "")
             values[name] = values[name] (count[name]++ ? " " : "") $0
         } END { for (name in values) if (name != "user") print name, values[name] ~ /^"/ ? values[name] : "\"" values[name] "\"" }'
     }
@@ -575,8 +592,8 @@ data:
     values_of applied.conf >applied.values
     values_of pod.conf >pod.values
     changes=$(grep -vxFf applied.values pod.values) || true
-    printf '%s\n' "$changes" | sed -n 's/ "\.\.\."$/ has no default that CONFIG SET could restore. It is unset at the next restart./p'
-    changes=$(printf '%s\n' "$changes" | grep -v ' "\.\.\."$') || true
+    # The image of 0.3.0, which lacks this option, unsets an option only at its next start.
+    grep -q cluster-announce-deployment defaults.conf || changes=$(printf '%s\n' "$changes" | sed '/ "unset"$/d')
     if [ -n "$changes" ]; then
         reply=$({ printf 'CONFIG SET %s' "$changes" | tr '\n' ' '; echo; } | timeout 60 /etc/dunlin/cli 2>&1) || true
         [ "$reply" = OK ] || { echo "The server has not taken the new options: $reply"; exit 1; }
@@ -735,12 +752,37 @@ data:
             fi
         done
     }
+
+    # Takes a place and the name of the new backup. Prints this installation's other backups that are beyond $KEEP.
+    expired_backups() {
+        own=$(own_backups "$1") || return
+        echo "$own" | grep -vxF "$2" | tail -n "+$KEEP"
+    }
+
+    # Takes a backup's folder, a place for rclone, and the backup's name. Then deletes the expired and the interrupted ones there.
+    # The manifest is copied last and deleted first, so that half a backup never looks complete.
+    copy_backup() {
+        for filter in --exclude --include; do
+            rclone copy "$1" "$2/$3" $filter /manifest.json
+            rclone check --download "$1" "$2/$3" $filter /manifest.json
+        done
+        expired=$(expired_backups "$2" "$3")
+        folders=$(rclone lsf --dirs-only --dir-slash=false "$2")
+        complete=$(list_backups "$2")
+        interrupted=$(echo "$folders" | grep -vxF "$complete" |
+            awk -v name="$3" -v own="-$INSTALLATION" '$0 < name && substr($0, 17) == own && own !~ /\.0$/')
+        for old in $expired $interrupted; do
+            rclone delete "$2/$old" --include /manifest.json
+            rclone delete "$2/$old"
+            [ ! -d "$2/$old" ] || rmdir "$2/$old"
+        done
+    }
   users: ""
   maxmemory-percent: "75"
   settings: "db51c728"
   has-cluster-secret: "true"
   persistence: "10737418240 "
-  revision: "3f7e6badbf4f"
+  revision: "c1612ca7572c"
 
 ---
 # Source: dunlin/templates/backup.yaml
@@ -869,7 +911,7 @@ spec:
         app.kubernetes.io/instance: dunlin
         app.kubernetes.io/name: dunlin
       annotations:
-        checksum/config: 3e268e09bfa3c094e1874db9857d961d063b93dd5c8981a482d6750e9a6fe8cf
+        checksum/config: 237a0648989bb138879580bcfd2acb3bad4cd68463d3ec0e02e054a7a8e63e31
         kubectl.kubernetes.io/default-container: dunlin
     spec:
       automountServiceAccountToken: false
@@ -911,7 +953,7 @@ spec:
           command: [sh, /etc/dunlin/configure]
           workingDir: /data
           env:
-            - {name: REVISION, value: "3f7e6badbf4f"}
+            - {name: REVISION, value: "c1612ca7572c"}
             - {name: PLACEMENT, value: "75b2a0de"}
             - {name: RUNTIME, value: "668d94ec"}
             - {name: SERVICE, value: dunlin}
@@ -987,7 +1029,7 @@ spec:
             preStop:
               exec: {command: [sh, -c, flock /run/dunlin/leave.lock sh /etc/dunlin/leave >/proc/1/fd/1 2>&1]}
           env:
-            - {name: REVISION, value: "3f7e6badbf4f"}
+            - {name: REVISION, value: "c1612ca7572c"}
             - {name: PLACEMENT, value: "75b2a0de"}
             - {name: RUNTIME, value: "668d94ec"}
             - {name: SERVICE, value: dunlin}
@@ -1023,7 +1065,8 @@ spec:
               - serviceAccountToken: {path: token}
               - configMap: {name: kube-root-ca.crt}
   volumeClaimTemplates:
-    - metadata: {name: data}
+    - metadata:
+        name: data
       spec:
         accessModes: [ReadWriteOnce]
         resources:
@@ -1154,34 +1197,10 @@ spec:
                 - |
                   . /etc/dunlin/job
                   . /etc/dunlin/store
-                  # Writes a backup to the volume. With a bucket, the volume is only scratch space, and the backup is copied to $BUCKET and $SECOND_COPY.
-                  # Each place loses this installation's oldest backups once it has the new one, verified.
+                  # Writes a backup to the volume. With a bucket, the volume is only scratch space, and the backup is copied to $BUCKET.
+                  # The place loses this installation's oldest backups once it has the new one, verified.
                   set -eu
                   cd /backups
-
-                  # This installation's backups in a place that are beyond $KEEP.
-                  expired_backups() {
-                      own=$(own_backups "$1") || return
-                      echo "$own" | grep -vxF "$name" | tail -n "+$KEEP"
-                  }
-
-                  # The manifest is copied last and deleted first, so that half a backup never looks complete.
-                  copy_to() {
-                      for filter in --exclude --include; do
-                          rclone copy "$name.partial" "$1/$name" $filter /manifest.json
-                          rclone check --download "$name.partial" "$1/$name" $filter /manifest.json
-                      done
-                      expired=$(expired_backups "$1")
-                      folders=$(rclone lsf --dirs-only --dir-slash=false "$1")
-                      complete=$(list_backups "$1")
-                      interrupted=$(echo "$folders" | grep -vxF "$complete" |
-                          awk -v name="$name" -v own="-$INSTALLATION" '$0 < name && substr($0, 17) == own && own !~ /\.0$/')
-                      for old in $expired $interrupted; do
-                          rclone delete "$1/$old" --include /manifest.json
-                          rclone delete "$1/$old"
-                          [ ! -d "$1/$old" ] || rmdir "$1/$old"
-                      done
-                  }
 
                   # Takes a place and a title.
                   report() {
@@ -1198,7 +1217,7 @@ spec:
                   # Installations may share the volume. No Job runs for a day.
                   find . -maxdepth 1 \( -name "*Z-$INSTALLATION.partial" -o -mtime +0 \( -name '*Z*.partial' -o -name '*Z*.download' \) \) -exec rm -rf {} +
                   # After backup.keep was lowered, a full volume has room again.
-                  [ -n "$BUCKET" ] || for old in $(expired_backups . | tail -n +2); do rm -r "$old"; done
+                  [ -n "$BUCKET" ] || for old in $(expired_backups . "$name" | tail -n +2); do rm -r "$old"; done
                   mkdir "$name.partial"
                   trap 'rm -rf "$name.partial"' EXIT
                   set -- --cluster-pause "$PAUSE_MS"
@@ -1217,21 +1236,14 @@ spec:
                   if [ -z "$BUCKET" ]; then
                       mv -T "$name.partial" "$name"
                       sync .
-                      expired=$(expired_backups .)
+                      expired=$(expired_backups . "$name")
                       for old in $expired; do rm -r "$old"; done
                       report . Backups
                   else
                       # The Job is not repeated after this status. Each try could cost the bucket an older backup.
-                      trap 'rm -rf "$name.partial"; echo "$failure" >&2; exit 3' EXIT
-                      failure="The work in the bucket has failed."
-                      copy_to "$BUCKET"
+                      trap 'rm -rf "$name.partial"; echo "The work in the bucket has failed." >&2; exit 3' EXIT
+                      copy_backup "$name.partial" "$BUCKET" "$name"
                       report "$BUCKET" "In the bucket"
-                      failure="The backup is in the bucket, but the copy to backup.existingClaim has failed."
-                      if [ -n "${SECOND_COPY:-}" ]; then
-                          export RCLONE_METADATA=true # The users' file stays private.
-                          copy_to "$SECOND_COPY"
-                          sync -f "$SECOND_COPY"
-                      fi
                       trap 'rm -rf "$name.partial"' EXIT
                   fi
 
@@ -1506,7 +1518,7 @@ spec:
                   # The pods of machines that have at least two more than this one, the best first: a pod beside its partner, then one of a full machine.
                   candidates() {
                       members -h "$SERVICE" | while read -r pod _ _ shard _; do
-                          echo "$pod $shard $(option_of "$pod" cluster-announce-machine)"
+                          echo "$pod $shard $(machine_of "$pod")"
                       done | awk -v here="$NODE_NAME" '{ shards[$1] = $2; machines[$1] = $3; pods[$3]++; copies[$3, $2]++ }
                           END { for (pod in shards) if (pods[machines[pod]] >= pods[here] + 2)
                               print copies[machines[pod], shards[pod]] - copies[here, shards[pod]], pods[machines[pod]], pod }' |
@@ -1516,7 +1528,7 @@ spec:
                   # Fails if no pod can move.
                   move_a_pod() {
                       for pod in $(candidates); do
-                          before=$(api "pods/$pod") || exit
+                          before=$(api "pods/$pod") || continue # The Role lacks pods that were added by hand.
                           [ "$(field "$before" dunlin/stayed)" != "$today" ] || continue
                           is_at_rest || finish "The cluster is changing. The next run goes on."
                           echo "Evicting $pod from $(field "$before" nodeName), since $NODE_NAME has fewer pods."
@@ -1577,4 +1589,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 cee621356a8e952535776f697f22d98d556bf0d42405ef35cd8d59b2639a4d28
+# sha256 071229953c2af5c500ac0c86ac82bd4dd9db4e77f49811c4a8446504c9384d8f

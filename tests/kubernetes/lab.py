@@ -66,7 +66,7 @@ def running_lab():
         wait_for(lambda: lab.run('kubectl', 'get', 'nodes', check=False).count(' Ready ') == 4, 'the machines are ready')
         lab.create({'apiVersion': 'storage.k8s.io/v1', 'kind': 'StorageClass', 'provisioner': 'kubernetes.io/no-provisioner',
                     'metadata': {'name': name, 'annotations': {'storageclass.kubernetes.io/is-default-class': is_default}},
-                    'volumeBindingMode': 'WaitForFirstConsumer'}
+                    'volumeBindingMode': 'WaitForFirstConsumer', 'allowVolumeExpansion': True}
                    for name, is_default in (('network', 'true'), ('local', 'false')))
         yield lab
     finally:
@@ -182,6 +182,13 @@ class Namespace:
 
     def identities(self):
         return {pod['metadata']['name']: pod['metadata']['uid'] for pod in self.pods()}
+
+    def may_evict(self, pod):
+        eviction = {'apiVersion': 'policy/v1', 'kind': 'Eviction', 'metadata': {'name': 'dunlin-%d' % pod}}
+        url = '/api/v1/namespaces/%s/pods/dunlin-%d/eviction?dryRun=All' % (self.name, pod)
+        output = self.kubectl('create', '--raw', url, '-f', '-', stdin=json.dumps(eviction), check=False)
+        assert 'Success' in output or 'disruption budget' in output, output
+        return 'Success' in output
 
     def patch_secret(self, keys):
         self.kubectl('patch', 'secret', 'dunlin', '-p', json.dumps({'stringData': keys}))

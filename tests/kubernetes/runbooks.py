@@ -1,13 +1,26 @@
-"""Runs the commands of docs/operations/kubernetes-runbooks.md as they are printed."""
+"""Runs the commands of the manual's Kubernetes pages as they are printed."""
 import sys
 
 from images import ROOT
 
 sys.path.append(str(ROOT / 'tests' / 'system'))
 
-from pages import read_sections, shows  # noqa: E402
+from pages import read_blocks, read_sections, shows  # noqa: E402
 
 RUNBOOKS = read_sections('operations', 'kubernetes-runbooks.md')
+# The `sh` blocks of the other pages, by the title of their section.
+SCRIPTS = {}
+for found in read_blocks('docs/guides/kubernetes.md') + read_blocks('docs/operations/kubernetes.md'):
+    if found.language != 'yaml' and not found.mark:
+        SCRIPTS.setdefault(found.section, []).append(found.text)
+
+
+def run_script(space, script, names=None):
+    """`names` maps the page's placeholders to the test's values."""
+    for name, value in (names or {}).items():
+        assert name in script
+        script = script.replace(name, value)
+    follow(space, [(script, [])])
 
 
 def follow(space, block, machine='node1'):

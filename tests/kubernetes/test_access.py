@@ -2,6 +2,8 @@
 import json
 import re
 
+import pytest
+
 from images import PREVIOUS
 from lab import CHART, wait_for
 from test_changes import start
@@ -78,3 +80,16 @@ def test_from_the_previous_chart(space):
     assert len(secrets(space)) == 1
     wait_for(lambda: 'cluster_shared_state:on' in space.cli('CLUSTER', 'INFO'), 'the state is shared', 120)
     space.run_job('backup')
+
+
+@pytest.mark.parametrize('role, zone_lookup', [('admin', 'true'), ('edit', 'false')])
+def test_an_installer_with_few_rights(space, role, zone_lookup):
+    """Both roles end at the namespace, and `edit` may not create Roles."""
+    space.kubectl('create', 'rolebinding', 'installer', '--clusterrole', role, '--user', 'installer')
+    user = '--kube-as-user=installer'
+    space.install('image.tag=previous,shards=1,replicasPerShard=0,backup.enabled=false,zoneLookup=' + zone_lookup,
+                  chart=PREVIOUS / 'scripts' / 'kubernetes' / 'chart', flags=['--wait', user])
+    space.start_writer()
+    space.upgrade('image.tag=new', 'replicasPerShard=2', flags=[user])
+    space.helm('test', 'dunlin', user)
+    space.expect_no_loss('from the previous chart with the role ' + role)

@@ -90,6 +90,8 @@ def test_a_claim_beside_a_bucket_gets_a_copy_that_can_be_restored(processes):
     shop.node.call('SET', 'key', 'value')
     for _ in range(2):
         shop.run('backup', BUCKET=shop.folder('bucket'))
+        assert 'Copied' in shop.run('copy', BUCKET=shop.folder('bucket'))
+    assert 'Copied' not in shop.run('copy', BUCKET=shop.folder('bucket'))
     name, = names(shop.folder('own'))
     assert names(shop.folder('bucket')) == [name] and claims_of(pod_of(resources, 'restore')) == []
     assert (shop.folder('own') / name / 'shared-users.acl').stat().st_mode & 0o777 == 0o600
@@ -98,7 +100,8 @@ def test_a_claim_beside_a_bucket_gets_a_copy_that_can_be_restored(processes):
     assert anew.node.call('GET', 'key') == b'value'
 
 
-@pytest.mark.parametrize('settings', [[BUCKET], [BUCKET, KEYS], [BUCKET, KEYS, WITHOUT_NEW_VALUES]])
+@pytest.mark.parametrize('settings', [[BUCKET], [BUCKET, KEYS], [BUCKET, KEYS, WITHOUT_NEW_VALUES],
+                                      [BUCKET, 'backup.existingClaim=own']])
 def test_with_a_bucket_no_job_waits_for_a_claim(settings):
     resources = render(*settings)
     assert claims_of(pod_of(resources, 'backup')) == claims_of(pod_of(resources, 'restore')) == []

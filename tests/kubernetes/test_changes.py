@@ -173,13 +173,14 @@ def test_rendered_manifests_with_fewer_shards(space):
 
 def test_users_and_options_need_no_restart(space):
     def options():
-        names = 'maxmemory-policy', 'save', 'maxmemory'
+        names = 'maxmemory-policy', 'save', 'maxmemory', 'repl-backlog-size'
         return {tuple(space.cli('CONFIG', 'GET', name, pod=pod).partition('\n')[2] for name in names) for pod in range(2)}
 
     start(space, 1, 1)
     pods, defaults = space.identities(), options()
-    space.upgrade('auth.users.app=~* +@all', 'maxmemoryPercent=50', 'config=maxmemory-policy allkeys-lru\nsave 900 1\nsave 60 5')
-    assert options() == {('allkeys-lru', '900 1 60 5', str(512 << 20))}
+    space.upgrade('auth.users.app=~* +@all', 'maxmemoryPercent=50',
+                  'config=maxmemory-policy allkeys-lru\nsave 900 1\nsave 60 5\nrepl-backlog-size 1mb')
+    assert options() == {('allkeys-lru', '900 1 60 5', str(512 << 20), str(1 << 20))}
     assert space.logins('app', space.secret('user-app')) == {'OK'}
     space.helm('rollback', 'dunlin', '--wait')
     assert options() == defaults and space.logins('app', space.secret('user-app')) == {'WRONGPASS'}

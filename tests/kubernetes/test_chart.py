@@ -9,6 +9,7 @@ import yaml
 
 from images import ROOT, find_program, run
 from lab import CHART, wait_for
+from runbooks import SCRIPTS, run_script
 
 LIBRARY = "#!lua name=lab\nredis.register_function('answer', function() return 42 end)"
 PASSWORD = 'a "b" \\c #d $e'
@@ -126,12 +127,15 @@ def test_the_password_outlives_the_release(space):
 
 
 def test_the_steps_to_larger_volumes(space):
-    space.install('image.tag=new', 'shards=1', 'replicasPerShard=0', 'backup.enabled=false', 'persistence.size=1024Mi')
+    space.install('image.tag=new', 'shards=1', 'replicasPerShard=0', 'backup.enabled=false', 'persistence.size=1024Mi',
+                  'persistence.labels.team=a')
     before = space.identities()
     space.upgrade()
     assert '--cascade=orphan' in space.upgrade('persistence.size=2Gi', check=False)
-    space.kubectl('delete', 'statefulset', 'dunlin', '--cascade=orphan')
-    space.upgrade('persistence.size=2Gi')
+    assert '--cascade=orphan' in space.upgrade('persistence.labels.team=b', check=False)
+    run_script(space, *SCRIPTS['Enlarge the volumes'])
+    claim = space.get('pvc', 'data-dunlin-0')
+    assert (claim['spec']['resources']['requests']['storage'], claim['metadata']['labels']['team']) == ('20Gi', 'a')
     assert space.identities() == before
 
 

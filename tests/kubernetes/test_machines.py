@@ -91,12 +91,7 @@ def test_local_volumes(space):
     assert sorted(places) == sorted(2 * MACHINES)
 
     follow(space, DRAIN, 'node2')
-    refused = []
-    for pod in range(6):
-        eviction = {'apiVersion': 'policy/v1', 'kind': 'Eviction', 'metadata': {'name': 'dunlin-%d' % pod}}
-        url = '/api/v1/namespaces/%s/pods/dunlin-%d/eviction?dryRun=All' % (space.name, pod)
-        if 'disruption budget' in space.kubectl('create', '--raw', url, '-f', '-', stdin=json.dumps(eviction), check=False):
-            refused.append(pod)
+    refused = [pod for pod in range(6) if not space.may_evict(pod)]
     alone = [pod for pod in range(6) if places[pod] != 'node2' and
              {'role:master', 'connected_slaves:0'} <= set(space.cli('INFO', 'replication', pod=pod).split())]
     assert refused == alone and len(alone) == 2, 'the budgets hold exactly the last copies'
@@ -128,3 +123,22 @@ def test_local_volumes(space):
     space.expect_no_loss('its local volumes are replaced')
     space.lab.switch(victim, 'on')
     follow(space, UNTAINT, victim)
+
+
+def test_two_machines_and_then_a_third(space):
+    """CONFIG is renamed, as many operators do."""
+    space.lab.run('kubectl', 'label', 'node', 'node1', 'node2', 'pool=' + space.name, '--overwrite')
+    start(space, 2, 1, 'nodeSelector.pool=' + space.name, 'config=rename-command CONFIG hidden')
+    assert 'Warning: The loss of machine node' in space.helm('test', 'dunlin', '--logs')
+
+    space.lab.run('kubectl', 'cordon', 'node3')
+    space.lab.run('kubectl', 'label', 'node', 'node3', 'pool=' + space.name, '--overwrite')
+    assert 'It takes pods on three machines' in space.helm('test', 'dunlin', '--logs', check=False)
+    before = space.identities(), {row[0]: row[3] for row in space.members()}
+    space.run_job('spread')
+    assert (space.identities(), {row[0]: row[3] for row in space.members()}) == before, 'nothing moves in vain'
+
+    space.lab.run('kubectl', 'uncordon', 'node3')
+    space.run_job('spread')
+    assert 'Warning' not in space.helm('test', 'dunlin', '--logs')
+    space.expect_no_loss('from two machines to three')

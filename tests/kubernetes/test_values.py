@@ -18,6 +18,7 @@ def pod_template(*settings):
 @pytest.mark.parametrize('setting, restarts', [
     ('config=# a cache\n MAXMEMORY-POLICY allkeys-lru\n\nslave-priority 3', False), ('auth.users.a=+@all', False),
     ('maxmemoryPercent=50', False), ('confirmWrites=false', False), ('shards=1,replicasPerShard=0', False),
+    ('config=user app on nopass', False), ('config=io-threads-do-reads yes', True), ('config=lua-replicate-commands yes', True),
     ('config=tcp-backlog 100', True), ('config=dbfilename other', True), ('config=rename-command keys x', True)])
 def test_what_restarts_the_pods(setting, restarts):
     assert (pod_template(setting) != pod_template()) == restarts
@@ -38,6 +39,17 @@ def test_each_pod_gets_its_own_service():
     service = find(render(EXTERNAL, 'externalAccess.firstNodePort=30100,externalAccess.annotations.name=lb-{pod}'),
                    'Service')['dunlin-5-external']
     assert service['spec']['ports'][0]['nodePort'] == 30105 and service['metadata']['annotations'] == {'name': 'lb-dunlin-5'}
+
+
+def test_additions_by_the_names_of_other_charts():
+    resources = render(EXTERNAL, 'externalAccess.labels.a=b,persistence.labels.c=d,persistence.annotations.e=f',
+                       'extraEnvVarsCM=map,extraEnvVarsSecret=secret,networkPolicy.extraIngress[0].ports[0].port=80')
+    spec = find(resources, 'StatefulSet')['dunlin']['spec']
+    assert spec['volumeClaimTemplates'][0]['metadata'] == {'name': 'data', 'labels': {'c': 'd'}, 'annotations': {'e': 'f'}}
+    server = spec['template']['spec']['containers'][0]
+    assert server['envFrom'] == [{'configMapRef': {'name': 'map'}}, {'secretRef': {'name': 'secret'}}]
+    assert find(resources, 'Service')['dunlin-0-external']['metadata']['labels']['a'] == 'b'
+    assert find(resources, 'NetworkPolicy')['dunlin']['spec']['ingress'][-1] == {'ports': [{'port': 80}]}
 
 
 def test_egress_reaches_the_bucket():
@@ -62,6 +74,7 @@ def test_the_values_of_030_mean_the_defaults(tmp_path):
     (EXTERNAL + ',' + ISSUER, 'externalAccess.domain'), (EXTERNAL + ',rbac.create=false', 'look its address up'),
     (EXTERNAL + ',externalAccess.type=NodePort,externalAccess.loadBalancerClass=a', 'need the type'),
     ('externalAccess.domain=a b', 'domain'), ('commonLabels.app=x', 'app'), ('sidecars[0].image=a', 'name'),
+    ('extraVolumes[0].name=data', 'another name'), ('sidecars[0].name=a,sidecars[0].ports[0].containerPort=9121', 'another port'),
     ('config=cluster-announce-external a:1', 'each pod'), ('config=cluster-external-port 7000', 'cluster-external-port 0')])
 def test_wrong_values_are_refused(setting, reason):
     done = template(setting)

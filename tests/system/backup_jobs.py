@@ -56,7 +56,7 @@ class Installation:
         return next(one for one in self.resources if one['kind'] == kind and one['metadata']['name'].endswith(suffix))
 
     def run(self, job, status=0, **changes):
-        """Runs the Job `backup` or `restore` with these changes of its environment. Returns its output."""
+        """Runs the Job `backup`, `copy` or `restore` with these changes of its environment. Returns its output."""
         self.next_night()
         spec = self.resource('CronJob', job)['spec']['jobTemplate']['spec']['template']['spec']
         container, = spec['containers']

@@ -33,6 +33,7 @@ externalAccess:
   firstNodePort: 0
   # `{pod}` in a value stands for the pod's name.
   annotations: {}
+  labels: {}
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
   externalTrafficPolicy: ""
@@ -99,6 +100,9 @@ persistence:
   size: 10Gi
   # Empty: the cluster's default class.
   storageClass: ""
+  # For the claims that are made from now on. As with the two above, a change needs a new StatefulSet, and the chart says how.
+  labels: {}
+  annotations: {}
 
 backup:
   enabled: true
@@ -107,7 +111,8 @@ backup:
   keep: 4
   # Holds writes back for at most so many milliseconds, so that all shards are saved at one moment. 0: no pause.
   pauseMs: 0
-  # A claim of your own; with a bucket it gets a second copy. Empty: without a bucket the chart makes one, which is never deleted.
+  # A claim of your own; with a bucket, a CronJob copies the backups to it.
+  # Empty: without a bucket the chart makes one, which is never deleted.
   existingClaim: ""
   size: 10Gi
   storageClass: ""
@@ -168,7 +173,7 @@ spread:
   # A CronJob moves pods and pairs replicas anew while the loss of one machine would stop the cluster, as after drains.
   enabled: true
   schedule: "*/2 * * * *"
-  # `helm test` fails in that state. true, false, or auto: unless there is only one machine, or the shape allows no failover.
+  # `helm test` fails in that state. true, false, or auto: unless there are fewer than three machines, or the shape allows no failover.
   required: auto
 
 podDisruptionBudget:
@@ -191,6 +196,8 @@ networkPolicy:
   # For a namespace that denies all: pods and Jobs may reach the servers, and the ports of DNS, the Kubernetes API and the bucket.
   egress: false
   extraEgress: []
+  # More rules for the servers' pods, such as for the port of a sidecar.
+  extraIngress: []
 
 monitoring:
   # true, false, or auto: if the Prometheus operator's resources are installed.
@@ -215,7 +222,7 @@ fullnameOverride: ""
 # If the StatefulSet shrinks without the hooks, a pod has about two thirds of this time to give its slots away.
 terminationGracePeriodSeconds: 120
 priorityClassName: ""
-# For all resources and pods.
+# For all resources and pods, except the claims of `persistence`.
 commonAnnotations: {}
 commonLabels: {}
 podAnnotations: {}
@@ -237,6 +244,9 @@ extraVolumes: []
 extraVolumeMounts: []
 extraEnv: []
 extraEnvFrom: []
+# The names of a ConfigMap and a Secret with more variables.
+extraEnvVarsCM: ""
+extraEnvVarsSecret: ""
 
 podSecurityContext:
   runAsNonRoot: true

@@ -96,11 +96,10 @@ def test_only_the_own_interrupted_copies_are_deleted(install):
     assert names(shop.place) == sorted([*foreign, new])
 
 
-def test_the_bucket_gets_its_backup_before_a_second_copy_fails(lab):
+def test_a_failed_upload_is_not_repeated(lab):
     shop = Installation(lab, 'bucket', 'shop')
     (shop.root / 'file').write_text('')
-    output = shop.run('backup', 3, **shop.settings, SECOND_COPY=shop.root / 'file' / 'x', RCLONE_RETRIES=1)
-    assert 'The backup is in the bucket' in output and shop.restore() == 'shop'
+    assert 'bucket has failed' in shop.run('backup', 3, BUCKET=shop.root / 'file' / 'x', RCLONE_RETRIES=1)
     assert names(shop.folder('dunlin-backups')) == [], 'the scratch space is left empty'
 
 

@@ -64,3 +64,9 @@ def test_the_chart_has_the_version_and_the_alert_rules_of_the_tree():
     version = re.search(r"^  version: '(.*)',$", pathlib.Path(ROOT, 'meson.build').read_text(), re.M)[1]
     assert 'appVersion: ' + version in (CHART / 'Chart.yaml').read_text().splitlines(), STALE
     assert (CHART / 'files' / 'alerts.yaml').read_text() == (SCRIPTS / 'monitoring' / 'alerts.yaml').read_text(), STALE
+
+
+def test_the_server_takes_each_option_that_the_chart_sets_at_run_time(lab):
+    node = lab.cluster_node()
+    for name in (CHART / 'files' / 'live-options').read_text().split():
+        assert node.call('CONFIG', 'SET', *node.call('CONFIG', 'GET', name)) == b'OK'

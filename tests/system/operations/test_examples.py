@@ -25,8 +25,7 @@ OWN_TESTS = {
     'docs/getting-started.md': 'tests/system/operations/test_getting_started.py',
     'docs/guides/moving-from-redis.md': 'tests/system/operations/test_moving_guide.py',
     'docs/operations/runbooks.md': 'tests/system/operations/test_runbooks.py',
-    # Only the values: these pages' kubectl commands need a Kubernetes.
-    'docs/*kubernetes*.md': 'tests/kubernetes/test_page_values.py',
+    'docs/*kubernetes*.md': 'tests/kubernetes/test_pages.py',
 }
 SCENES, DEEP = {}, set()
 FILL = 'for i in $(seq 20); do dunlin-cli -c SET key:$i value; done'

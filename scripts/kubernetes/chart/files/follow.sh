@@ -61,16 +61,25 @@ follow() {
     return $status
 }
 
-# Shards are numbered in the order of their slots. A pod drops an outdated number at once and takes the new one two rounds later,
-# so that no budget counts pods of two shards.
+# Prints the label's value as JSON. Shards are numbered in the order of their slots. A cluster that was reshaped by hand may not
+# fit the budgets and the Role. Then no pod has a number, so that all fall under the common budget.
+shard_number() {
+    members | awk 'NR == FNR { shape[$1] = $2; pods = shape["cluster-bootstrap-expect"]; next }
+        $3 == "primary" { slots[$4]; shards++ } $3 == "replica" { replicas++ } $5 == "myself" && $4 != "-" { own = $4 }
+        { sub(/.*-/, "", $1); added += $1 + 0 >= pods }
+        END { for (slot in slots) rank += slot + 0 < own + 0
+            fits = !added && replicas && shards * (shape["cluster-bootstrap-replicas"] + 1) <= pods
+            print fits && own != "" ? "\"" rank + 0 "\"" : "null" }' /etc/dunlin/shape.conf -
+}
+
+# A pod drops an outdated number at once and takes the new one two rounds later, so that no budget counts pods of two shards.
 label_pod() {
     # shellcheck disable=SC3013 # Debian's shell has -nt. The server writes nodes.conf at each change of the cluster.
-    if [ "${label:-null}" != null ] && [ "$label" = "$seen_number" ] && [ asked -nt /data/nodes.conf ] && [ $((round % 10)) != 0 ]; then
+    if [ "$label" != null ] && [ "$label" = "$seen_number" ] && [ asked -nt /data/nodes.conf ] && [ $((round % 10)) != 0 ]; then
         return
     fi
     : >asked
-    number=$(members | awk '$3 == "primary" { slots[$4] } $5 == "myself" && $4 != "-" { own = $4 }
-        END { for (slot in slots) rank += slot + 0 < own + 0; print own == "" ? "null" : "\"" rank + 0 "\"" }')
+    number=$(shard_number)
     [ "$number" = "$seen_number" ] || seen_number=$number seen_round=$round
     [ $((round - seen_round)) -ge 2 ] || number=null
     [ "$number" != "$label" ] || return 0
@@ -92,7 +101,8 @@ if ! dunlin-cli --cluster help | grep -q set-access; then
 fi
 
 [ -f former.conf ] || cat $kept >former.conf 2>/dev/null || true
-applied='' told='' is_shared='' label='' seen_number='' round=0 whole_round=0
+applied='' told='' is_shared='' label=null seen_number='' round=0 whole_round=0
+[ ! -f asked ] || label=unknown # This container has restarted.
 if grep -qi '^ *cluster-shared-state.*yes' pod.conf; then is_shared=yes; fi
 while :; do
     if [ -z "$is_shared" ] && [ -f /data/nodes.conf.shared ]; then

@@ -2,11 +2,12 @@
 # Gives the running server the options in which pod.conf differs from applied.conf, in one CONFIG SET. Runs in /run/dunlin.
 set -eu
 
-# One line for each option. The server resolves aliases and repeated lines, and prints defaults as `#name value`.
+# One line for each option. The server resolves aliases and repeated lines, and prints defaults as `#name value`, or `#name ...`.
 values_of() {
     all=$(dunlin-server --print-config "$1")
     printf '%s\n' "$all" | awk '/^#?[a-z]/ {
-        sub(/^#/, ""); name = $1; sub(/^[^ ]* /, "")
+        if (sub(/^#/, "")) sub(/ \.\.\.$/, " unset")
+        name = $1; sub(/^[^ ]* /, "")
         values[name] = values[name] (count[name]++ ? " " : "") $0
     } END { for (name in values) if (name != "user") print name, values[name] ~ /^"/ ? values[name] : "\"" values[name] "\"" }'
 }
@@ -14,8 +15,8 @@ values_of() {
 values_of applied.conf >applied.values
 values_of pod.conf >pod.values
 changes=$(grep -vxFf applied.values pod.values) || true
-printf '%s\n' "$changes" | sed -n 's/ "\.\.\."$/ has no default that CONFIG SET could restore. It is unset at the next restart./p'
-changes=$(printf '%s\n' "$changes" | grep -v ' "\.\.\."$') || true
+# The image of 0.3.0, which lacks this option, unsets an option only at its next start.
+grep -q cluster-announce-deployment defaults.conf || changes=$(printf '%s\n' "$changes" | sed '/ "unset"$/d')
 if [ -n "$changes" ]; then
     reply=$({ printf 'CONFIG SET %s' "$changes" | tr '\n' ' '; echo; } | timeout 60 /etc/dunlin/cli 2>&1) || true
     [ "$reply" = OK ] || { echo "The server has not taken the new options: $reply"; exit 1; }

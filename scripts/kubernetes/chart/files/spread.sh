@@ -25,7 +25,7 @@ is_at_rest() {
 # The pods of machines that have at least two more than this one, the best first: a pod beside its partner, then one of a full machine.
 candidates() {
     members -h "$SERVICE" | while read -r pod _ _ shard _; do
-        echo "$pod $shard $(option_of "$pod" cluster-announce-machine)"
+        echo "$pod $shard $(machine_of "$pod")"
     done | awk -v here="$NODE_NAME" '{ shards[$1] = $2; machines[$1] = $3; pods[$3]++; copies[$3, $2]++ }
         END { for (pod in shards) if (pods[machines[pod]] >= pods[here] + 2)
             print copies[machines[pod], shards[pod]] - copies[here, shards[pod]], pods[machines[pod]], pod }' |
@@ -35,7 +35,7 @@ candidates() {
 # Fails if no pod can move.
 move_a_pod() {
     for pod in $(candidates); do
-        before=$(api "pods/$pod") || exit
+        before=$(api "pods/$pod") || continue # The Role lacks pods that were added by hand.
         [ "$(field "$before" dunlin/stayed)" != "$today" ] || continue
         is_at_rest || finish "The cluster is changing. The next run goes on."
         echo "Evicting $pod from $(field "$before" nodeName), since $NODE_NAME has fewer pods."

@@ -72,3 +72,28 @@ newest_with_keys() {
         fi
     done
 }
+
+# Takes a place and the name of the new backup. Prints this installation's other backups that are beyond $KEEP.
+expired_backups() {
+    own=$(own_backups "$1") || return
+    echo "$own" | grep -vxF "$2" | tail -n "+$KEEP"
+}
+
+# Takes a backup's folder, a place for rclone, and the backup's name. Then deletes the expired and the interrupted ones there.
+# The manifest is copied last and deleted first, so that half a backup never looks complete.
+copy_backup() {
+    for filter in --exclude --include; do
+        rclone copy "$1" "$2/$3" $filter /manifest.json
+        rclone check --download "$1" "$2/$3" $filter /manifest.json
+    done
+    expired=$(expired_backups "$2" "$3")
+    folders=$(rclone lsf --dirs-only --dir-slash=false "$2")
+    complete=$(list_backups "$2")
+    interrupted=$(echo "$folders" | grep -vxF "$complete" |
+        awk -v name="$3" -v own="-$INSTALLATION" '$0 < name && substr($0, 17) == own && own !~ /\.0$/')
+    for old in $expired $interrupted; do
+        rclone delete "$2/$old" --include /manifest.json
+        rclone delete "$2/$old"
+        [ ! -d "$2/$old" ] || rmdir "$2/$old"
+    done
+}

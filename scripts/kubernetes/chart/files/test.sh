@@ -15,12 +15,14 @@ $cli -e -c -h "$SERVICE" SET "$key" written EX 60
 [ "$($cli -c -h "$SERVICE" GETDEL "$key")" = written ] || fail "A key that was written can't be read."
 printf 'RESET\nDBSIZE\n' | $cli -h "$SERVICE" 2>&1 | grep -q NOAUTH || fail "The cluster serves clients without a password."
 
-# This pod prefers a machine without servers. If it shares the only one with them, there is no other.
-machines=$({ echo "$NODE_NAME"; for pod in $(pods | cut -d . -f 1); do option_of "$pod" cluster-announce-machine; done; } | sort -u | wc -l)
-case $MUST_SURVIVE-$machines in false-* | auto-1) exit 0 ;; esac
 # The votes follow a change within seconds.
 for _ in 1 2 3 4 5; do
     risks=$(single_points) || exit 0
     sleep 2
 done
-fail "$risks It takes pods on three machines. To accept the risk, set spread.required=false."
+# This pod prefers a machine without servers, even a cordoned one. If it shares one with them, there is no other.
+machines=$({ echo "$NODE_NAME"; for pod in $(pods | cut -d . -f 1); do machine_of "$pod"; done; } | sort -u | wc -l)
+case $MUST_SURVIVE-$machines in
+false-* | auto-[12]) echo "Warning: $risks" ;;
+*) fail "$risks It takes pods on three machines. To accept the risk, set spread.required=false." ;;
+esac

@@ -72,6 +72,15 @@ user-{{ $name }}: user-{{ $name }}
 {{- .Values.tls.existingSecret | default (printf "%s-tls" (include "dunlin.name" .)) -}}
 {{- end -}}
 
+{{/* The labels and annotations in a dict, as YAML. Empty if it has none. */}}
+{{- define "dunlin.claimMetadata" -}}
+{{- range $key, $value := pick . "labels" "annotations" }}
+{{- if $value }}
+{{ $key }}: {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
 {{- define "dunlin.backupClaim" -}}
 {{- .Values.backup.existingClaim | default (printf "%s-backups" (include "dunlin.name" .)) -}}
 {{- end -}}
@@ -102,7 +111,8 @@ users: {{ include "dunlin.users" . | quote }}
 maxmemory-percent: {{ quote .Values.maxmemoryPercent }}
 settings: {{ include "dunlin.settings" . | quote }}
 has-cluster-secret: {{ include "dunlin.hasClusterSecret" . | quote }}
-persistence: {{ printf "%s %s" (include "dunlin.bytes" .Values.persistence.size) .Values.persistence.storageClass | quote }}
+persistence: {{ printf "%s %s%s" (include "dunlin.bytes" .Values.persistence.size) .Values.persistence.storageClass
+  (include "dunlin.claimMetadata" .Values.persistence) | quote }}
 {{- end -}}
 
 {{/* Changes with the users and the options. */}}
@@ -112,7 +122,7 @@ persistence: {{ printf "%s %s" (include "dunlin.bytes" .Values.persistence.size)
 
 {{/* The part of the settings that needs a restart: all of them, if the container `access` lacks the commands to apply them. */}}
 {{- define "dunlin.startSettings" -}}
-{{- $live := .Files.Get "files/live-options" | splitList "\n" -}}
+{{- $live := append (.Files.Get "files/live-options" | splitList "\n") "user" -}}
 {{- range include "dunlin.conf" . | splitList "\n" -}}
 {{- $name := regexFind "^(user\\s+default\\s|[^#\\s]*)" (trim . | lower) -}}
 {{- if and $name (not (has $name $live)) }}{{ trim . | println }}{{ end -}}
@@ -143,6 +153,10 @@ persistence: {{ printf "%s %s" (include "dunlin.bytes" .Values.persistence.size)
   "env" (list "extraEnv" "extraEnvVars") "envFrom" (list "extraEnvFrom") "volumes" (list "extraVolumes") "mounts" (list "extraVolumeMounts") }}
 {{- $all := list }}
 {{- range $names }}{{ $all = concat $all (get $.Values . | default list) }}{{ end }}
+{{- if eq $part "envFrom" }}
+{{- with $.Values.extraEnvVarsCM }}{{ $all = append $all (dict "configMapRef" (dict "name" .)) }}{{ end }}
+{{- with $.Values.extraEnvVarsSecret }}{{ $all = append $all (dict "secretRef" (dict "name" .)) }}{{ end }}
+{{- end }}
 {{- with $all }}
 {{ $part }}: {{ toJson . }}
 {{- end }}

@@ -60,7 +60,7 @@ Takes a dict: root, and optionally annotations. */}}
 
 {{/* The spec of a pod that runs a script. Takes a dict: root, name, script, env, and optionally:
 claim: the name of the claim with backups.
-s3: the settings of the bucket. With a bucket, /backups is scratch space, and a claim gets a second copy.
+s3: the settings of the bucket. Without a claim, /backups is then scratch space.
 avoidsServers: it runs on the machine that a server would get, and knows its name.
 account: the service account with which it calls the Kubernetes API.
 early: it runs before the release is applied, and has the new files in its annotations. */}}
@@ -109,9 +109,6 @@ containers:
       {{- end }}
       {{- if $s3 }}
       {{- include "dunlin.bucketEnv" $bucket | nindent 6 }}
-      {{- if .claim }}
-      - {name: SECOND_COPY, value: /second-copy}
-      {{- end }}
       {{- else if .claim }}
       - {name: BUCKET, value: ""}
       {{- end }}
@@ -124,11 +121,8 @@ containers:
       - {name: run, mountPath: /run/dunlin}
       - {name: data, mountPath: /data}
       {{- end }}
-      {{- if $s3 }}
-      - {name: scratch, mountPath: /backups}
-      {{- end }}
-      {{- if .claim }}
-      - {name: backups, mountPath: {{ if $s3 }}/second-copy{{ else }}/backups{{ end }}}
+      {{- if $backups }}
+      - {name: backups, mountPath: /backups}
       {{- end }}
       {{- if $s3.existingSecret }}
       - {name: s3, mountPath: /var/run/secrets/s3, readOnly: true}
@@ -163,9 +157,8 @@ volumes:
   {{- if .claim }}
   - name: backups
     persistentVolumeClaim: {claimName: {{ quote .claim }}}
-  {{- end }}
-  {{- if $s3 }}
-  - name: scratch
+  {{- else if $s3 }}
+  - name: backups
     {{- .root.Values.backup.scratchVolume | default (dict "emptyDir" dict) | toYaml | nindent 4 }}
   {{- end }}
   {{- if $s3.existingSecret }}

@@ -26,9 +26,30 @@ spec:
         metadata: {{- include "dunlin.jobMetadata" (dict "root" .) | nindent 10 }}
         spec:
           {{- $env := dict "KEEP" .Values.backup.keep "PAUSE_MS" .Values.backup.pauseMs }}
-          {{- $claim := ternary (include "dunlin.backupClaim" .) .Values.backup.existingClaim (empty $s3.bucket) }}
+          {{- $claim := ternary (include "dunlin.backupClaim" .) "" (empty $s3.bucket) }}
           {{- include "dunlin.jobSpec" (dict "root" . "name" "backup" "script" (.Files.Get "files/backup.sh") "env" $env
             "claim" $claim "s3" $s3) | nindent 10 }}
+{{- end }}
+{{- if and $hasBackups $s3.bucket .Values.backup.existingClaim }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ $name }}-copy
+  {{- include "dunlin.metadata" (dict "root" . "annotations" (include "dunlin.lastWave" . | fromYaml)) | nindent 2 }}
+spec:
+  schedule: "*/15 * * * *"
+  concurrencyPolicy: Forbid
+  successfulJobsHistoryLimit: 1
+  jobTemplate:
+    spec:
+      backoffLimit: 0
+      activeDeadlineSeconds: 21600
+      template:
+        metadata: {{- include "dunlin.jobMetadata" (dict "root" .) | nindent 10 }}
+        spec:
+          {{- include "dunlin.jobSpec" (dict "root" . "name" "copy" "script" (.Files.Get "files/copy.sh") "env" (dict "KEEP" .Values.backup.keep)
+            "claim" .Values.backup.existingClaim "s3" $s3) | nindent 10 }}
 {{- end }}
 {{- if or $hasBackups $isElsewhere }}
 ---

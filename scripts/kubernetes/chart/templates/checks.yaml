@@ -74,11 +74,32 @@
 {{- end }}
 {{- end }}
 
+{{- $extras := include "dunlin.extras" . | fromYaml }}
+{{- range $extras.volumes }}
+{{- if has .name (compact (list "api" "auth" "chart" "data" "deployed" "run" (ternary "tls" "" $.Values.tls.enabled))) }}
+{{- fail (printf "The chart has a volume `%s` already: give the one in extraVolumes another name" .name) }}
+{{- end }}
+{{- end }}
+{{- range $container := $extras.containers }}
+{{- range .ports }}
+{{- if has (int .containerPort) (list 6379 16379 9121) }}
+{{- fail (printf "The sidecar %s needs another port: the server listens on 6379, 16379 and, for its own metrics, 9121" $container.name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- $statefulSet := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if and $statefulSet (eq (empty $statefulSet.spec.volumeClaimTemplates) (empty (include "dunlin.isCache" .))) }}
 {{- fail "Kubernetes can't change persistence.enabled of a StatefulSet. Restore a backup into a new installation" }}
 {{- end }}
 {{- range ($statefulSet | dig "spec" "volumeClaimTemplates" list) }}
+{{- /* Compared with the ConfigMap, since a webhook or a post-renderer may have added labels of its own. */}}
+{{- $before := lookup "v1" "ConfigMap" $.Release.Namespace $name | dig "data" "persistence" "" | regexFind "(?s)\n.*" }}
+{{- $wanted := include "dunlin.claimMetadata" $.Values.persistence }}
+{{- if and (ne $before $wanted) (ne (include "dunlin.claimMetadata" .metadata) $wanted) }}
+{{- fail (printf (print "Kubernetes can't change persistence.labels and annotations of a StatefulSet. Edit the claims data-%s-*, run "
+  "`kubectl delete statefulset %s --cascade=orphan`, which leaves the pods running, and upgrade again") $name $name) }}
+{{- end }}
 {{- $size := .spec.resources.requests.storage }}
 {{- $class := .spec.storageClassName | default "" }}
 {{- if or (ne (include "dunlin.bytes" $size) (include "dunlin.bytes" $.Values.persistence.size)) (ne $class $.Values.persistence.storageClass) }}

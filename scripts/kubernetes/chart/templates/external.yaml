@@ -11,7 +11,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $pod }}-external
-  {{- include "dunlin.metadata" (dict "root" $ "annotations" $annotations) | nindent 2 }}
+  {{- include "dunlin.metadata" (dict "root" $ "labels" $external.labels "annotations" $annotations) | nindent 2 }}
 spec:
   type: {{ $type }}
   {{- range $key, $value := pick $external "loadBalancerClass" "loadBalancerSourceRanges" "externalTrafficPolicy" }}

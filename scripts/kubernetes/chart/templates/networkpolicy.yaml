@@ -29,6 +29,7 @@ spec:
     - ports: [{port: 9121}]
       from: {{- toYaml . | nindent 8 }}
     {{- end }}
+    {{- with .Values.networkPolicy.extraIngress }}{{ toYaml . | nindent 4 }}{{ end }}
 {{- if .Values.networkPolicy.egress }}
 ---
 apiVersion: networking.k8s.io/v1

@@ -14,7 +14,9 @@ spec:
   template: {{- include "dunlin.serverPod" (dict "root" . "revision" (include "dunlin.revision" .)) | nindent 4 }}
   {{- if not (include "dunlin.isCache" .) }}
   volumeClaimTemplates:
-    - metadata: {name: data}
+    - metadata:
+        name: data
+        {{- include "dunlin.claimMetadata" .Values.persistence | indent 8 }}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.persistence.storageClass }}

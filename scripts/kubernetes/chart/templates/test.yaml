@@ -8,4 +8,6 @@ spec:
   {{- $auto := ternary "false" "auto" (empty (include "dunlin.canFailOver" .)) }}
   {{- $required := ternary (.Values.spread).required $auto (kindIs "bool" (.Values.spread).required) }}
   {{- $env := dict "MUST_SURVIVE" $required "SHARDS" .Values.shards "REPLICAS" .Values.replicasPerShard }}
-  {{- include "dunlin.jobSpec" (dict "root" . "name" "test" "script" (.Files.Get "files/test.sh") "env" $env "avoidsServers" true) | nindent 2 }}
+  {{- $spec := include "dunlin.jobSpec" (dict "root" . "name" "test" "script" (.Files.Get "files/test.sh") "env" $env "avoidsServers" true) | fromYaml }}
+  {{- $cordoned := dict "key" "node.kubernetes.io/unschedulable" "operator" "Exists" "effect" "NoSchedule" }}
+  {{- set $spec "tolerations" (append .Values.tolerations $cordoned) | toYaml | nindent 2 }}
