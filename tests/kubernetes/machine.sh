@@ -34,6 +34,9 @@ esac
 
 [ $$ = 1 ]
 become_host "$name" "$folder"
+# Like systemd's system.slice. Otherwise each thread of the runtime weighs half as much as all pods together, and servers starve.
+for controller in /sys/fs/cgroup/*; do join_cgroup "$controller/system"; done
+[ "$number" != 4 ] || echo 4096 >/sys/fs/cgroup/cpu/cpu.shares # It runs most tests.
 mount --make-rshared /
 ip addr add "$address/24" dev eth0
 ip link set eth0 up

@@ -2,8 +2,10 @@
 
 Writes numbered keys to a cluster and remembers which writes were acknowledged. For each line on its standard input it reads all
 of them back and prints what happened since the last line, as JSON. The line `stop` ends the writing, and
-`password TEXT` makes it log in anew.
+`password TEXT` makes it log in anew. `waits_s` in the report says where the time of the pauses went.
 """
+import collections
+import contextlib
 import json
 import select
 import sys
@@ -14,6 +16,7 @@ import redis
 LIFETIME_S = 3600
 CHECK_LIMIT_S = 120
 BATCH = 500
+SLOW_S = 0.25
 
 
 class Client:
@@ -24,12 +27,26 @@ class Client:
             self.options.update(ssl=True, ssl_ca_certs=ca_file, ssl_check_hostname=True)
         self.connections = {}
         self.owners = {}  # Host by hash tag.
+        self.waits_s = collections.Counter()
+
+    @contextlib.contextmanager
+    def waiting_for(self, what):
+        start = time.monotonic()
+        try:
+            yield
+        finally:
+            if (spent := time.monotonic() - start) > SLOW_S:
+                self.waits_s[what] += spent
 
     def ask(self, host, *words):
         if host not in self.connections:
             self.connections[host] = redis.Redis(*host.rsplit(':', 1), **self.options)
             self.connections[host].response_callbacks.clear()
-        return self.connections[host].execute_command(*words)
+        with self.waiting_for('name or connection'):
+            pool = self.connections[host].connection_pool
+            pool.release(pool.get_connection(words[0]))
+        with self.waiting_for('reply'):
+            return self.connections[host].execute_command(*words)
 
     def call(self, tag, *words):
         """Follows redirections. After any other failure the next call starts at the seed."""
@@ -42,6 +59,10 @@ class Client:
                     raise
                 host = str(error).split()[2]
                 continue
+            except redis.RedisError:
+                # Otherwise each tag of a pod that is gone would wait for its own timeout, and count that as a pause.
+                self.owners = {other: owner for other, owner in self.owners.items() if owner != host}
+                raise
             self.owners[tag] = host
             return reply
         raise redis.ResponseError('too many redirections')
@@ -80,6 +101,7 @@ def main():
         before, pause_s, bare, served_at = len(acknowledged), 0, 0, [time.monotonic()] * 32
         refusals = set()
         first = number
+        client.waits_s.clear()
         while time.monotonic() < end:
             # Even the shortest step has a write for each tag.
             if select.select([sys.stdin], [], [], 0.04 if is_writing else 1)[0] and number >= first + 32:
@@ -98,12 +120,13 @@ def main():
         line = sys.stdin.readline()
         if not line:
             return
+        waits_s = {what: round(spent, 1) for what, spent in client.waits_s.items()}
         if line.startswith('password '):
             client = Client(sys.argv[1], line.split()[1], *sys.argv[3:])
         is_writing &= line != 'stop\n'
         print(json.dumps({'written': len(acknowledged) - before, 'lost': count_lost(client, acknowledged),
                           'longest_pause_s': round(pause_s, 1), 'seen_without_replica': bare,
-                          'refusals': sorted(refusals)}), flush=True)
+                          'refusals': sorted(refusals), 'waits_s': waits_s}), flush=True)
 
 
 if __name__ == '__main__':
