@@ -589,13 +589,24 @@ data:
         } END { for (name in values) if (name != "user") print name, values[name] ~ /^"/ ? values[name] : "\"" values[name] "\"" }'
     }
 
+    # Reads lines of names and values. Prints the server's reply.
+    set_options() {
+        { printf 'CONFIG SET '; tr '\n' ' '; echo; } | timeout 60 /etc/dunlin/cli 2>&1 || true
+    }
+
     values_of applied.conf >applied.values
     values_of pod.conf >pod.values
     changes=$(grep -vxFf applied.values pod.values) || true
     # The image of 0.3.0, which lacks this option, unsets an option only at its next start.
     grep -q cluster-announce-deployment defaults.conf || changes=$(printf '%s\n' "$changes" | sed '/ "unset"$/d')
     if [ -n "$changes" ]; then
-        reply=$({ printf 'CONFIG SET %s' "$changes" | tr '\n' ' '; echo; } | timeout 60 /etc/dunlin/cli 2>&1) || true
+        reply=$(printf %s "$changes" | set_options)
+        # At its start the server lowers maxclients to its limit of files. CONFIG SET only names that number.
+        case $reply in *"'maxclients'"*'try with '*)
+            echo "maxclients is lowered to ${reply##* }."
+            reply=$(printf %s "$changes" | sed "s/^maxclients .*/maxclients ${reply##* }/" | set_options)
+            ;;
+        esac
         [ "$reply" = OK ] || { echo "The server has not taken the new options: $reply"; exit 1; }
         echo "Options set: $(printf '%s\n' "$changes" | cut -d ' ' -f 1 | sort | xargs)"
     fi
@@ -1589,4 +1600,4 @@ spec:
               configMap: {name: dunlin, defaultMode: 0555}
             - name: auth
               secret: {secretName: "dunlin", defaultMode: 0440, optional: false}
-# sha256 071229953c2af5c500ac0c86ac82bd4dd9db4e77f49811c4a8446504c9384d8f
+# sha256 511e8a3b7cd8fa7b567dada3e6ce362e5e9b158d1763eb969a0ad98c1d8a3a32

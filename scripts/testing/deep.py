@@ -198,7 +198,7 @@ def kubernetes(stage: Stage) -> None:
     """Installs nothing, since containerd's package starts a service. The tests name what is missing."""
     if stage.build(PLAIN, *PROGRAMS):
         stage.prefix = (sys.executable, 'tests/kubernetes/lab.py')
-        stage.pytest(PLAIN, ['tests/kubernetes', '-n', '6', '--dist', 'loadgroup'])
+        stage.pytest(PLAIN, ['tests/kubernetes', '-n', '4', '--dist', 'loadgroup'])
 
 
 def peers(stage: Stage) -> None:

@@ -36,6 +36,7 @@ esac
 become_host "$name" "$folder"
 # Like systemd's system.slice. Otherwise each thread of the runtime weighs half as much as all pods together, and servers starve.
 for controller in /sys/fs/cgroup/*; do join_cgroup "$controller/system"; done
+echo 3072 >/sys/fs/cgroup/cpu/system/cpu.shares
 [ "$number" != 4 ] || echo 4096 >/sys/fs/cgroup/cpu/cpu.shares # It runs most tests.
 mount --make-rshared /
 ip addr add "$address/24" dev eth0

@@ -7,7 +7,8 @@ import subprocess
 
 import pytest
 
-from harness import DUNLIN_SERVER, ROOT
+from harness import DUNLIN_CLI, DUNLIN_SERVER, ROOT, run
+from tls_mode import PLAIN
 
 SCRIPTS = pathlib.Path(ROOT, 'scripts')
 CHART = SCRIPTS / 'kubernetes' / 'chart'
@@ -70,3 +71,21 @@ def test_the_server_takes_each_option_that_the_chart_sets_at_run_time(lab):
     node = lab.cluster_node()
     for name in (CHART / 'files' / 'live-options').read_text().split():
         assert node.call('CONFIG', 'SET', *node.call('CONFIG', 'GET', name)) == b'OK'
+
+
+def test_a_running_pod_takes_options_and_gives_them_up(lab, tmp_path):
+    node = lab.node(PLAIN)
+    script = (CHART / 'files' / 'reconfigure.sh').read_text().replace('dunlin-server', os.path.abspath(DUNLIN_SERVER))
+    script = script.replace('/etc/dunlin/cli', '%s -p %d' % (os.path.abspath(DUNLIN_CLI), node.port))
+    (tmp_path / 'defaults.conf').write_text(run(DUNLIN_SERVER, '--print-config').stdout)
+    (tmp_path / 'applied.conf').write_text('')
+    options = {'maxclients': 2000000000, 'notify-keyspace-events': 'Ex', 'client-output-buffer-limit': 'pubsub 1mb 1mb 5',
+               'maxmemory-clients': '5%', 'proc-title-template': '"{title} x"', 'repl-backlog-size': '1mb'}
+
+    def apply(lines):
+        (tmp_path / 'pod.conf').write_text(''.join('%s %s\n' % line for line in lines))
+        run('env', '-C', tmp_path, 'sh', '-c', script)
+        return {tuple(node.call('CONFIG', 'GET', name)) for name in options if name != 'maxclients'}
+    before = apply([])
+    assert not apply(options.items()) & before, 'more clients than the limit of files allows hold up no other option'
+    assert apply([]) == before
