@@ -12,6 +12,7 @@
 #include "server/base/buffer.h"
 #include "server/base/bytes.h"
 #include "server/base/compiler.h"
+#include "server/base/spill_file.h"
 
 struct spool_segment;
 
@@ -21,11 +22,9 @@ struct spool {
     uint64_t memory_bytes; /* Charged to the ledger's replication account. */
     uint64_t file_bytes;   /* In the file, and not read yet. */
     uint64_t file_end;
-    uint64_t file_max;
     int folder;
-    int file;          /* -1: none yet. */
-    int file_error;    /* The errno for which the file takes no more; 0: none. */
-    bool avoids_tmpfs; /* Set by the owner where such a file counts for a memory limit. */
+    struct spill_file file;
+    int file_error; /* The errno for which the file takes no more; 0: none. */
 };
 
 /* `folder` is borrowed, and may be AT_FDCWD. */

@@ -49,8 +49,6 @@ void catch_up_add(struct replication *replication, struct bytes bytes) {
     struct catch_up *catch_up = &replication->primary.catch_up;
     if (bytes.len == 0) return;
     int error = catch_up->spool.file_error;
-    catch_up->spool.avoids_tmpfs =
-        replication_memory_limit(replication) < replication->machine_bytes;
     spool_write(&catch_up->spool, bytes, memory_max(replication));
     if (catch_up->spool.file_error != error)
         log_warning("The stream of the primary exceeds replica-full-sync-buffer-limit, and a file "

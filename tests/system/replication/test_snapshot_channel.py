@@ -49,7 +49,7 @@ def test_more_is_written_than_either_side_may_buffer(lab, workers, options):
 
 def test_without_a_file_the_stream_waits_at_the_primary(lab):
     primary, replica = lab.node(OPTIONS), lab.node({**OPTIONS, 'replica-full-sync-buffer-limit': '1mb'})
-    replica.call('DEBUG', 'DISK-FAULT', 'ENOSPC', 'write', 1, 'temp-stream*')
+    replica.call('DEBUG', 'DISK-FAULT', 'ENOSPC', 'write', 1, 'temp-*(deleted)')
     fill(primary)
     with Relay(lab, primary) as relay:
         relay.hold_snapshot_of(replica)
