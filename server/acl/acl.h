@@ -85,6 +85,9 @@ bool acl_user_exists(const struct acl *acl, struct bytes name);
 /* The default user needs no password, and is on or off. */
 bool acl_default_has_no_password(const struct acl *acl);
 
+/* The memory that it takes to write all users as text, or to read them. */
+size_t acl_text_bytes(const struct acl *acl);
+
 /* -- for dispatch (its hooks) -- */
 
 enum access_verdict acl_may_run(struct acl *acl, struct session *session,

@@ -8,8 +8,19 @@
 #include "server/base/rng.h"
 #include "server/command/command_words.h"
 #include "server/dispatch/dispatch.h"
+#include "server/dispatch/execution/command_room.h"
 
 enum { PASSWORD_BITS = 256, PASSWORD_BITS_MAX = 4096, LOG_SHOWN = 10 };
+
+enum { TEXT_COPIES = 4 }; /* A rule, its line, and the old and the new file. */
+
+size_t acl_text_bytes(const struct acl *acl) {
+    return TEXT_COPIES * (acl->rules_len + acl->default_user->rules_len);
+}
+
+static bool require_room_for_text(const struct command_context *context) {
+    return command_room_require(context, acl_text_bytes(context_modules(context)->acl));
+}
 
 static void reply_failure(struct command_context *context, const struct buffer *error) {
     reply_error_format(context->reply, "ERR %.*s", (int)error->len, (const char *)error->data);
@@ -26,6 +37,8 @@ void acl_command_setuser(struct command_context *context) {
         return;
     }
     struct acl_user *user = acl_find(acl, name);
+    size_t len = context->request->wire.len + (user == NULL ? 0 : user->rules_len);
+    if (!command_room_require(context, TEXT_COPIES * len)) return;
     struct acl_user *fresh = user_create(name, acl_rules(acl));
     if (user != NULL) user_assign(fresh, user, acl_rules(acl));
     struct buffer error = {0};
@@ -73,7 +86,7 @@ static bool require_file(struct command_context *context) {
 
 void acl_command_load(struct command_context *context) {
     if (dispatch_share(context)) return;
-    if (!require_file(context)) return;
+    if (!require_file(context) || !require_room_for_text(context)) return;
     struct buffer error = {0};
     if (acl_load(context_modules(context)->acl, context->session, &error)) {
         reply_ok(context->reply);
@@ -84,7 +97,7 @@ void acl_command_load(struct command_context *context) {
 }
 
 void acl_command_save(struct command_context *context) {
-    if (!require_file(context)) return;
+    if (!require_file(context) || !require_room_for_text(context)) return;
     if (acl_save(context_modules(context)->acl)) {
         reply_ok(context->reply);
         return;
@@ -125,6 +138,7 @@ void acl_command_getuser(struct command_context *context) {
         reply_null(reply);
         return;
     }
+    if (!command_room_require(context, user->rules_len)) return;
     reply_map(reply, 7);
     reply_bulk_text(reply, "flags");
     reply_flags(reply, user);
@@ -142,6 +156,7 @@ void acl_command_getuser(struct command_context *context) {
 }
 
 void acl_command_list(struct command_context *context) {
+    if (!require_room_for_text(context)) return;
     const struct acl *acl = context_modules(context)->acl;
     struct buffer text = {0};
     reply_array(context->reply, acl->user_count);

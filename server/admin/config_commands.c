@@ -1,8 +1,10 @@
 /* CONFIG: the registry of options, as clients see it. */
+#include "server/acl/acl.h"
 #include "server/admin/admin_internal.h"
 #include "server/base/number.h"
 #include "server/config/config.h"
 #include "server/dispatch/dispatch.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/module.h"
 #include "server/waiting/ack_gate.h"
 
@@ -68,6 +70,7 @@ void admin_config_set(struct command_context *context) {
 }
 
 void admin_config_rewrite(struct command_context *context) {
+    if (!command_room_require(context, acl_text_bytes(context_modules(context)->acl))) return;
     struct buffer error = {0};
     if (config_rewrite(context_modules(context)->config, &error) == STATUS_OK)
         reply_ok(context->reply);

@@ -11,6 +11,7 @@
 #include "server/base/number.h"
 #include "server/base/words.h"
 #include "server/dispatch/dispatch.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/progress.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/keyspace/access.h"
@@ -139,11 +140,11 @@ static void debug_populate(struct command_context *context) {
     struct bytes prefix = context->argc > 3 ? context->argv[3] : BYTES_LITERAL("key");
     struct buffer name = {0};
     struct buffer value = {0};
-    for (int64_t i = 0; i < count; i++)
+    for (int64_t i = 0; i < count && command_room_grow(2 * (size_t)size); i++)
         populate_one(context, prefix, i, (size_t)size, &name, &value);
     buffer_deinit(&name);
     buffer_deinit(&value);
-    reply_ok(context->reply);
+    if (command_room_check(context)) reply_ok(context->reply);
 }
 
 /* -- the server -- */

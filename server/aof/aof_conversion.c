@@ -10,7 +10,7 @@
 #include "server/base/pressure/pressure.h"
 #include "server/rdb/rdb_commands.h"
 
-enum { BETWEEN_BYTES_MAX = 4 << 20, VALUE_BYTES_MIN = 1 << 20 };
+enum { BETWEEN_BYTES_MAX = 4 << 20, UNASKED_BYTES = 2 << 20 };
 
 struct aof_conversion {
     struct rdb_sink sink;
@@ -109,25 +109,29 @@ static enum status write_stamp(const struct aof_conversion *conversion) {
     return status;
 }
 
+/* A long element is copied once more after it is read, and requests have the first claim to that room. */
+static bool has_memory(size_t bytes) {
+    int64_t held = ledger_thread_bytes(LEDGER_AOF);
+    uint64_t wanted = held > (int64_t)(2 * bytes) ? (uint64_t)held : 2 * bytes;
+    return wanted < UNASKED_BYTES || pressure_fits(PRESSURE_RETAIN, wanted);
+}
+
 enum status aof_conversion_run(struct aof_conversion *conversion) {
+    enum ledger_account previous = ledger_enter(LEDGER_AOF);
     struct rdb_reader reader;
     rdb_reader_init(&reader, (struct rdb_source){fill, conversion});
-    uint64_t headroom = pressure_headroom(PRESSURE_FINISH, 0);
-    if (headroom != UINT64_MAX) {
-        // A module's value is held twice: as it is read, and as a payload.
-        uint64_t half = headroom / 2;
-        reader.string_max_bytes = half > VALUE_BYTES_MIN ? half : VALUE_BYTES_MIN;
-    }
+    if (pressure_is_limited()) reader.has_memory = has_memory;
     enum status status = write_stamp(conversion);
     if (status == STATUS_OK) status = rdb_write_as_commands(&reader, conversion->sink);
     // The sink has logged its own failures, and an aborted pass needs no line.
     if (status != STATUS_OK && reader.error.status == status && status != STATUS_CLOSED)
         log_warning("Can't write the data set as commands: %s", reader.error.reason);
     rdb_reader_deinit(&reader);
+    ledger_leave(previous);
     if (status == STATUS_OK) return status;
     pthread_mutex_lock(&conversion->lock);
     conversion->has_failed = true;
     pthread_cond_signal(&conversion->changed);
     pthread_mutex_unlock(&conversion->lock);
-    return status;
+    return status == STATUS_NO_MEMORY ? STATUS_TOO_BIG : status;
 }

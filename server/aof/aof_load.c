@@ -15,6 +15,7 @@
 #include "server/base/number.h"
 #include "server/base/pressure/pressure.h"
 #include "server/base/words.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/replay/origin.h"
 #include "server/dispatch/replay/replay.h"
 #include "server/dispatch/session/transaction.h"
@@ -230,12 +231,21 @@ static struct bytes worst_error(struct bytes errors, const struct command *row) 
     }
 }
 
+static enum status refuse_size(const struct load *load, uint64_t needed) {
+    log_warning(
+        "The data of the append-only file %s does not fit into memory: it needs at least %" PRIu64
+        " bytes. The memory limit is %" PRIu64 " bytes",
+        load->name, needed, load->aof->made_of.modules->settings.types->memory.max.whole_bytes);
+    return STATUS_NO_MEMORY;
+}
+
 /* The failure's offset is that in the file. */
 static enum status judge_failure(struct load *load, const struct replay_failure *failure) {
     char name[128];
     bytes_to_text(failure->name, name, sizeof(name));
     const struct command *row = failure->row;
     struct bytes error = worst_error(failure->error, row);
+    if (bytes_equal_text(error, NO_ROOM_ERROR)) return refuse_size(load, memory_limit_usage());
     struct bytes text = log_error_text(error);
     log_warning("== CRITICAL == This server is sending an error to its AOF-loading-client: '%.*s' "
                 "after processing the command '%s'",
@@ -376,14 +386,6 @@ static enum status read_annotation(struct load *load, struct bytes text, uint64_
     else
         read_position(load, text, end);
     return STATUS_OK;
-}
-
-static enum status refuse_size(const struct load *load, uint64_t needed) {
-    log_warning(
-        "The data of the append-only file %s does not fit into memory: it needs at least %" PRIu64
-        " bytes. The memory limit is %" PRIu64 " bytes",
-        load->name, needed, load->aof->made_of.modules->settings.types->memory.max.whole_bytes);
-    return STATUS_NO_MEMORY;
 }
 
 /* Before a command: applies the remedies of a serving process, and refuses the file if they don't help.

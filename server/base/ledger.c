@@ -10,6 +10,7 @@
 #include "server/base/mem.h"
 #include "server/base/mem_internal.h"
 #include "server/base/mem_reuse.h"
+#include "server/base/minmax.h"
 #include "server/base/processor.h"
 
 /* A crash report may read the ledger of a thread that has stopped in the middle of a change. */
@@ -24,6 +25,7 @@ struct thread_ledger {
     _Atomic int64_t shares[LEDGER_ACCOUNT_COUNT]; /* Without what came after `entered_at`. */
     _Atomic uint32_t command_depth;
     _Atomic int64_t data_before_command;
+    _Atomic uint64_t reserved_until; /* A value of `counters.allocated`. */
     bool is_ending;
     struct thread_ledger *next;
 };
@@ -243,18 +245,30 @@ void ledger_end_command(void) {
     step_sequence(thread);
     STORE(thread->command_depth, LOAD(thread->command_depth) - 1);
     step_sequence(thread);
+    STORE(thread->reserved_until, 0);
+}
+
+void ledger_reserve(size_t bytes) {
+    struct thread_ledger *thread = own_ledger();
+    uint64_t until =
+        max_u64(LOAD(thread->reserved_until), LOAD(*thread->counters.allocated) + bytes);
+    STORE(thread->reserved_until, bytes == 0 ? 0 : until);
 }
 
 /* -- reading -- */
 
 void ledger_read(struct ledger_totals *out) {
     int64_t sums[LEDGER_ACCOUNT_COUNT];
-    out->command_bytes = 0;
+    out->command_bytes = out->reserved_bytes = 0;
     lock_threads();
     memcpy(sums, counted.ended, sizeof(sums));
     for (const struct thread_ledger *thread = counted.threads; thread != NULL;
-         thread = thread->next)
+         thread = thread->next) {
         out->command_bytes += (size_t)add_shares(thread, sums);
+        if (thread != &this_thread)
+            out->reserved_bytes +=
+                sub_or_zero(LOAD(thread->reserved_until), LOAD(*thread->counters.allocated));
+    }
     unlock_threads();
     out->used_bytes = 0;
     for (int i = 0; i < LEDGER_ACCOUNT_COUNT; i++) {

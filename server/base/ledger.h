@@ -66,12 +66,17 @@ MUST_USE char *ledger_copy_text(enum ledger_account account, struct bytes bytes)
 void ledger_begin_command(void);
 void ledger_end_command(void);
 
+/* The calling thread has been granted so many bytes. Other threads see them as reserved until it has
+ * allocated them, its command ends, or it passes 0. */
+void ledger_reserve(size_t bytes);
+
 /* -- reading -- */
 
 struct ledger_totals {
     size_t bytes[LEDGER_ACCOUNT_COUNT];
-    size_t used_bytes;    /* Their sum. */
-    size_t command_bytes; /* The part of clients that running commands hold; it may become data. */
+    size_t used_bytes;     /* Their sum. */
+    size_t command_bytes;  /* The part of clients that running commands hold; it may become data. */
+    size_t reserved_bytes; /* By other threads; not a part of used_bytes. */
 };
 
 /* Both take a mutex and read a few cache lines of each thread: not for every command. */

@@ -8,11 +8,12 @@ static _Thread_local struct {
     int64_t step_bytes;
     int64_t began_at; /* Shares of the data account. */
     int64_t asked_until;
+    size_t unchecked_bytes;
 } watch;
 
-void mem_watch_begin(size_t step_bytes) {
+void mem_watch_begin(int64_t held_bytes, size_t step_bytes) {
     watch.step_bytes = (int64_t)step_bytes;
-    if (step_bytes > 0) watch.began_at = watch.asked_until = ledger_thread_bytes(LEDGER_DATA);
+    watch.began_at = watch.asked_until = held_bytes;
 }
 
 /* Arrays double, and their spare capacity is not resident. So everything counts twice. */
@@ -24,7 +25,9 @@ void mem_watch_allow(size_t bytes) {
 }
 
 void mem_watch_check(const void *block, size_t size) {
-    if (LIKELY(watch.step_bytes == 0)) return;
+    enum { CHECK_BYTES = 16 << 10 };
+    if (LIKELY(watch.step_bytes == 0 || (watch.unchecked_bytes += size) < CHECK_BYTES)) return;
+    watch.unchecked_bytes = 0;
     enum ledger_account account = ledger_enter(LEDGER_DATA);
     ledger_leave(account);
     int64_t old_size = (int64_t)mem_usable_size(block);

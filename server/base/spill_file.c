@@ -20,7 +20,7 @@ bool spill_file_open(struct spill_file *file, int folder) {
     if (file->fd < 0) return false;
     disk_clean_up(folder, name);
     if (fstatfs(file->fd, &disk) != 0) return false;
-    if (disk.f_type != TMPFS_MAGIC || pressure_headroom(PRESSURE_FINISH, 0) == UINT64_MAX)
+    if (disk.f_type != TMPFS_MAGIC || !pressure_is_limited())
         file->max_bytes = disk.f_bavail / 2 * (uint64_t)disk.f_bsize;
     errno = ENOSPC;
     return file->max_bytes > 0;

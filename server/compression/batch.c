@@ -1,6 +1,7 @@
 /* One step of a walk: which pieces change their form, and how. */
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
+#include "server/base/pressure/pressure.h"
 #include "server/compression/compression_internal.h"
 #include "server/keyspace/access.h"
 
@@ -155,15 +156,14 @@ static bool collect(struct recoder *recoder, struct piece_form piece, struct pie
 static bool has_room(const struct batch *batch, const struct memory_options *memory,
                      struct bytes stored) {
     size_t bytes = compressed_len(stored);
-    if (memory->max_bytes == 0 || bytes <= stored.len) return true;
+    uint64_t bound = pressure_share(LEDGER_DATA);
+    if (bound == 0 || bytes <= stored.len) return true;
     if (batch->compressor->seen.is_on && !batch->compressor->is_replica &&
         (memory->policy & EVICT_ALL_KEYS) != 0)
         return true;
     bool is_of_replica = batch->compressor->seen.is_on && batch->compressor->is_replica;
-    uint64_t most =
-        is_of_replica ? memory->max_bytes / 4 * 3 : memory->max_bytes; // See is_full_replica.
-    return ledger_bytes(LEDGER_DATA) + batch->results.len + bytes <=
-           most - memory->max_bytes / ROOM_SHARE;
+    uint64_t most = is_of_replica ? bound / 4 * 3 : bound; // See is_full_replica.
+    return ledger_bytes(LEDGER_DATA) + batch->results.len + bytes <= most - bound / ROOM_SHARE;
 }
 
 static bool compress(struct batch *batch, const struct job *job, struct bytes original) {

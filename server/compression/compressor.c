@@ -4,6 +4,7 @@
 #include "server/base/fault_stack.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/base/thread.h"
 #include "server/compression/compression_internal.h"
 
@@ -42,7 +43,7 @@ static void watch(struct compressor *compressor, uint64_t now_us) {
     struct dispatch_stats stats;
     turn_begin(&compressor->turn);
     compressor->seen = *compressor->options;
-    uint64_t max_bytes = compressor->modules->settings.types->memory.max_bytes;
+    uint64_t max_bytes = pressure_share(LEDGER_DATA);
     compressor->is_replica =
         (dispatcher_admission(compressor->modules->dispatcher) & ADMISSION_REPLICA) != 0;
     dispatcher_stats(compressor->modules->dispatcher, &stats);

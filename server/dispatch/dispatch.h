@@ -31,7 +31,7 @@ enum {
     ADMISSION_REDIRECT = 1 << 5,       /* Session: a replica may send it to the primary. */
     ADMISSION_SLOTS_LEAVE = 1 << 6,    /* Commands on some slots wait (hooks.is_leaving). */
     ADMISSION_CLUSTER = 1 << 7,        /* Redirection. */
-    ADMISSION_MEMORY = 1 << 8,         /* maxmemory is set (upkeep/eviction.h). */
+    ADMISSION_MEMORY = 1 << 8,         /* Data has a bound (upkeep/eviction.h). */
     ADMISSION_DISK_ERROR = 1 << 9,     /* Writes are refused with MISCONF. */
     ADMISSION_LOG_ERROR = 1 << 10,     /* The append-only file can't be written: MISCONF, too. */
     ADMISSION_FEW_REPLICAS = 1 << 11,  /* min-replicas-to-write is not met. */

@@ -89,6 +89,7 @@ struct worker_room {
     bool spares_all;       /* It has used more than `spared_slots` can tell. */
     bool is_refused;       /* command_room_grow has failed for the innermost command. */
     bool is_deferred;      /* The last command was put aside for the brake, or for memory. */
+    size_t unasked_bytes;  /* SHARE_UNASKED at the last eviction check; 0: there is no limit. */
     uint64_t waited_ms;    /* For how long the command has been put aside. */
     const struct session *repeating; /* Its read runs again; or NULL. */
     uint64_t script_read_bytes;      /* The replies that the last script has got. */

@@ -208,8 +208,7 @@ static uint64_t block_end(const struct journal_block *block) {
 }
 
 /* Frees the oldest blocks that no reader and no backlog needs. The lock is held. */
-static void drop_old_blocks(struct journal *journal) {
-    uint64_t end = atomic_load(&journal->offset);
+static void drop_blocks_behind(struct journal *journal, uint64_t end) {
     while (journal->first != journal->last) {
         struct journal_block *block = journal->first;
         bool is_backlog = end - block_end(block) < journal->backlog_size;
@@ -224,6 +223,10 @@ static void drop_old_blocks(struct journal *journal) {
         journal->first_byte_offset = journal->first->first_offset + 1;
 }
 
+static void drop_old_blocks(struct journal *journal) {
+    drop_blocks_behind(journal, atomic_load(&journal->offset));
+}
+
 static void append_bytes(struct journal *journal, struct bytes bytes) {
     uint64_t offset = atomic_load(&journal->offset);
     while (bytes.len > 0) {
@@ -236,6 +239,7 @@ static void append_bytes(struct journal *journal, struct bytes bytes) {
             journal->memory_bytes += BLOCK_BYTES;
             __atomic_store_n(&block->next, fresh, __ATOMIC_RELEASE);
             journal->last = fresh;
+            drop_blocks_behind(journal, offset); // A unit may be longer than the backlog.
             continue;
         }
         size_t room = block->cap - used;

@@ -68,7 +68,7 @@ struct memory_options {
 
 /* True if the process as a whole keeps within `max.whole_bytes` (base/pressure/pressure.h). */
 static inline bool memory_is_confined(const struct memory_options *options) {
-    return options->max_bytes > 0 && (options->max.percent > 0 || options->container_bytes > 0);
+    return options->max.percent > 0 || options->container_bytes > 0;
 }
 
 static inline bool memory_is_lfu(const struct memory_options *options) {

@@ -7,10 +7,11 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/command/secrets.h"
 #include "server/observe/observe.h"
 
-enum { NAME_BYTES_MAX = 4096 };
+enum { NAME_BYTES_MAX = 4096, KEPT_BYTES = 1 << 20 /* Under any memory limit. */ };
 
 /* One allocation; the bytes of the words follow it. */
 struct slow_entry {
@@ -31,6 +32,7 @@ struct slow_log {
     struct slow_entry *newest;
     struct slow_entry *oldest;
     uint64_t count;
+    uint64_t bytes;
     uint64_t max_entries;
     uint64_t next_id;
 };
@@ -44,7 +46,8 @@ struct slow_log *slow_log_create(const struct observe_options *options, uint64_t
 }
 
 static void trim(struct slow_log *log, uint64_t max_entries) {
-    while (log->count > max_entries) {
+    uint64_t max_bytes = pressure_cap(SHARE_IDLE_CLIENTS, UINT64_MAX);
+    while (log->count > max_entries || (log->bytes > max_bytes && log->bytes > KEPT_BYTES)) {
         struct slow_entry *entry = log->oldest;
         log->oldest = entry->newer;
         if (log->oldest == NULL) {
@@ -53,6 +56,7 @@ static void trim(struct slow_log *log, uint64_t max_entries) {
             log->oldest->older = NULL;
         }
         log->count--;
+        log->bytes -= mem_usable_size(entry);
         ledger_free(LEDGER_CLIENTS, entry);
     }
 }
@@ -144,6 +148,7 @@ void slow_log_add(struct slow_log *log, const struct config *config, const struc
     }
     log->newest = entry;
     log->count++;
+    log->bytes += mem_usable_size(entry);
     trim(log, log->max_entries);
     pthread_mutex_unlock(&log->lock);
 }

@@ -128,7 +128,8 @@ struct primary_link {
     struct catch_up catch_up;
     /* The next command waits until a snapshot has written a value; the rest is in `catch_up`. */
     bool waits_for_pass;
-    uint64_t module_commands; /* How many were left out (skip-module-data). */
+    uint64_t lacks_memory_since_ms; /* 0: the stream does not wait for memory. */
+    uint64_t module_commands;       /* How many were left out (skip-module-data). */
     bool waits_for_log; /* The link is not read: too much of the append-only file is unwritten. */
 
     /* The stream. */

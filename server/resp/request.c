@@ -194,15 +194,28 @@ static NOINLINE enum request_result parse_any(struct request *request, struct by
     return REQUEST_COMPLETE;
 }
 
-struct bytes request_peek_name(struct bytes input) {
+static bool read_header(struct bytes input, uint8_t mark, size_t *at, int64_t *out) {
+    return *at < input.len && input.data[(*at)++] == mark && read_length(input, at, out) > 0 &&
+           *out >= 0 && *out <= UINT32_MAX;
+}
+
+struct request_outline request_outline(struct bytes input) {
+    enum { SAMPLE_MIN = 6 }; /* Times the longest argument. */
+    struct request_outline outline = {.name = BYTES_LITERAL("")};
     size_t at = 0;
     int64_t len = 0;
-    for (const char *mark = "*$"; *mark != '\0'; mark++) {
-        if (at == input.len || input.data[at++] != (uint8_t)*mark ||
-            read_length(input, &at, &len) <= 0 || len <= 0)
-            return BYTES_LITERAL("");
+    uint64_t count = 0;
+    uint64_t longest = 1;
+    if (read_header(input, '*', &at, &len)) outline.argc = (uint64_t)len;
+    for (; count < outline.argc && read_header(input, '$', &at, &len); count++) {
+        if (count == 0 && (size_t)len <= input.len - at)
+            outline.name = bytes_of(input.data + at, (size_t)len);
+        if ((uint64_t)len > longest) longest = (uint64_t)len;
+        at += (size_t)len + 2;
     }
-    return bytes_of(input.data + at, (uint64_t)len <= input.len - at ? (size_t)len : 0);
+    if (count > 0 && at / longest >= SAMPLE_MIN)
+        outline.likely_bytes = at / count * (outline.argc - count);
+    return outline;
 }
 
 enum request_result request_skip(struct request_skip *skip, struct bytes input,

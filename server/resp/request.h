@@ -55,8 +55,15 @@ MUST_USE enum request_result request_parse(struct request *request, struct bytes
                                            const struct request_limits *limits,
                                            size_t *out_consumed, size_t *out_need);
 
-/* The first argument of a request in array form, which may be incomplete. Empty until it has arrived. */
-struct bytes request_peek_name(struct bytes input);
+/* What the beginning of a request in array form says about the whole. */
+struct request_outline {
+    struct bytes name; /* Empty until it has arrived. */
+    uint64_t argc;
+    /* The arguments that have not begun, if they are like the others. 0 if one of those dominates. */
+    uint64_t likely_bytes;
+};
+
+struct request_outline request_outline(struct bytes input);
 
 /* Passes over a request in array form without keeping it. */
 struct request_skip {

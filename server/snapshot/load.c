@@ -347,7 +347,7 @@ static void limit_memory(struct load *load) {
     if (modules->compress_loaded != NULL) load->context.compressing = modules;
     load->context.growth_step_bytes = limit / GROWTH_SHARE + BATCH_BYTES;
     load->context.memory_max_bytes = memory->container_bytes;
-    if (memory->container_bytes > 0 || pressure_is_limited()) {
+    if (pressure_is_limited()) {
         pressure_set_loading(true);
         load->reader.has_memory = load->context.has_memory = has_memory;
         load->limit_bytes = memory->max.whole_bytes;

@@ -83,6 +83,8 @@ void pass_check_flushed(struct snapshot_pass *pass) {
 }
 
 void pass_enforce_limit(struct snapshot_pass *pass) {
+    pressure_review(
+        false); // The timer's worker may be busy with the very command that takes the room.
     size_t limit = pass_limit_bytes(pass);
     size_t orphan_bytes = atomic_load(&pass->store.orphan_bytes);
     stash_set_limit(pass->store.stash, stash_limit_bytes(pass, limit, orphan_bytes));

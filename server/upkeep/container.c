@@ -45,7 +45,8 @@ void container_log(const struct memory_options *limits) {
             "task, can't be seen. Set a limit on the container, or set maxmemory to a size.");
     if (container > 0 && limits->max_bytes == 0) {
         log_warning("maxmemory is not set, but the container's memory limit is %" PRIu64
-                    " bytes: the kernel kills the server when it grows beyond that. Set "
+                    " bytes: data may nearly fill that before maxmemory-policy applies, which "
+                    "leaves little for clients, replicas and snapshots. Set "
                     "`maxmemory 75%%`.",
                     container);
     } else if (memory_is_confined(limits) && limits->max_bytes > whole / 100 * SAFE_PERCENT) {

@@ -86,14 +86,20 @@ void eviction_apply_limits(struct eviction *eviction) {
     ASSERT_PARKED();
     const struct memory_options *limits = limits_of(eviction);
     struct dispatcher *dispatcher = eviction->options.dispatcher;
-    dispatcher_set_admission(dispatcher, ADMISSION_MEMORY, limits->max_bytes > 0);
+    const struct command_modules *modules = eviction->options.modules;
+    // A sentinel holds no data, and runs in containers that are hardly larger than the margin.
+    bool is_sentinel = modules != NULL && modules->settings.snapshot == NULL;
+    bool is_limited = memory_is_confined(limits) && !is_sentinel;
+    uint64_t max_bytes =
+        limits->max_bytes == 0 && is_limited ? limits->max.whole_bytes : limits->max_bytes;
+    dispatcher_set_admission(dispatcher, ADMISSION_MEMORY, max_bytes > 0);
     dispatcher_set_admission(dispatcher, ADMISSION_IMPORT, limits->is_importing);
     dispatcher_end_rooms(dispatcher);
     pressure_set_limits((struct pressure_limits){
         .limit_bytes = limits->max.whole_bytes,
-        .max_bytes = limits->max_bytes,
+        .max_bytes = max_bytes,
         .has_container = limits->container_bytes > 0,
-        .is_limited = memory_is_confined(limits),
+        .is_limited = is_limited,
     });
     forget_level(&eviction->data_level);
     forget_level(&eviction->held_level);
@@ -390,7 +396,7 @@ void eviction_run_for_command(void *state, struct dispatch_worker *worker,
         uint64_t target = max_u64(sub_or_zero(ledger_bytes(LEDGER_DATA), wanted - headroom), floor);
         bool has_evicted = claim->may_evict && may_evict(eviction) &&
                            evict_down_to(eviction, worker, target, end_us);
-        // History can't be refused, so it takes any gain.
+        // History can't evict, so it takes any gain.
         if (!has_evicted &&
             !pressure_has_gaps(claim->may_evict ? claim->bytes - headroom : COMMAND_ROOM_STEP))
             return;

@@ -50,6 +50,7 @@ static void run(struct bytes input, const struct request_limits *limit) {
         size_t consumed = 0;
         size_t need = 0;
         enum request_result result = request_parse(&request, input, limit, &consumed, &need);
+        ASSERT(request_outline(input).name.len <= input.len);
         if (result == REQUEST_INVALID) {
             ASSERT(request.error != NULL && request.error[0] != '\0');
             break;

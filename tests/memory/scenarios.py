@@ -65,6 +65,18 @@ class Run:
             for future in [pool.submit(job, self.connect()) for job in jobs]:
                 future.result()
 
+    def restart(self, options=None):
+        keys = self.client.call('DBSIZE')
+        self.node.kill()
+        self.start(options, folder=self.node.folder)
+        assert self.client.call('DBSIZE') == keys
+
+    def is_served(self, *words):
+        self.client.send(*words)
+        reply = self.client.read()
+        assert not isinstance(reply, ReplyError) or 'memory' in str(reply), reply
+        return not isinstance(reply, ReplyError)
+
     def files_of(self, fill, options=None):
         """A folder that a server without a limit has saved."""
         node = self.lab.node(options)
@@ -202,7 +214,8 @@ def requests_of_unknown_size(run):
             client.send(*words)
         replies = [client.read() for _ in commands]
         assert isinstance(replies[-1], ReplyError) and 'OOM' in str(replies) and client.call('EXISTS', 'many') == 0
-        assert run.evicted_mb() < 44, run.evicted_mb()  # No more than the largest such request that is served.
+        # A transaction announces nothing, and its beginning is that of one which must be served.
+        assert run.evicted_mb() < (2 if len(commands) == 1 else 66), run.evicted_mb()
     parts = [PAGE[n:n + 1 + n * 7 % 20000] for n in range(1500)]
     for commands in ([['RPUSH', 'many', *parts]], [['MULTI'], *[['RPUSH', 'many', part] for part in parts * 2], ['EXEC']]):
         client.call_all([['DEL', 'many'], *commands, *commands, ['PING']])
@@ -358,7 +371,115 @@ def only_writers_wait_while_a_deleted_value_is_saved(run):
     assert run.node.info('persistence')['rdb_last_bgsave_status'] == 'ok'
 
 
+@scenario
+def transactions_of_half_the_limit(run):
+    for size in 1900, 65000:
+        run.start_full()
+        count = 70 * MB // size
+        writes = [['SET', f'k{n}', PAGE[:size]] for n in range(count)]
+        expect([b'OK'] * count, ['MULTI'], *writes, ['EXEC'], times=1)(run.client)
+        run.node.kill()
+
+
+@scenario
+def script_that_deletes_as_much_as_it_writes(run):
+    run.start()
+    repeat(run.client, "'SET', n, ARGV[2]", 180000, PAGE[:470])
+    run.is_served('EVAL', "for n = 0, 179999, 8 do redis.call('DEL', n, n + 1, n + 2, n + 3, n + 4, n + 5, n + 6) "
+                  "redis.call('SET', n, ARGV[1]) end", 0, PAGE[:3000])
+
+
+@scenario
+def values_that_do_not_fit_twice_are_dumped(run):
+    for commands in ([['APPEND', 'k', PAGE]] * 75, [['BF.RESERVE', 'k', 0.01, 55 * MB]], [['CF.RESERVE', 'k', 64 * MB]]):
+        run.start({'maxmemory-policy': 'noeviction'})
+        run.client.call_all(commands)
+        run.is_served('DUMP', 'k')
+        run.is_served('EVAL', "return #redis.call('DUMP', KEYS[1])", 1, 'k')
+        run.node.kill()
+
+
+@scenario
+def state_that_maxmemory_does_not_stop(run):
+    script = "redis.call('DEL', 0) redis.call('SET', ARGV[1], 1)"
+    for words in ['WATCH'], ['SUBSCRIBE'], ['ACL', 'SETUSER'], ['EVAL', script, 0]:
+        run.start_full({'maxmemory': 0, 'maxmemory-policy': 'noeviction'})
+        assert not all(run.is_served(*words, b'%d' % n + b'x' * 30000) for n in range(5000))
+        assert run.node.call('PING') == b'PONG'
+        run.node.kill()
+
+
+@scenario
+def administrative_commands_that_grow(run):
+    run.start_full({'enable-debug-command': 'yes', 'slowlog-log-slower-than': 0, 'slowlog-max-len': 100000})
+    run.client.call_all([['EXISTS', *[PAGE[:128]] * 31]] * 8000)
+    for _ in range(14):
+        run.connect().call('CLIENT', 'SETNAME', 'x' * MB)
+    run.is_served('CLIENT', 'LIST')
+    assert not run.is_served('DEBUG', 'POPULATE', 200000, 'k', 1000)
+
+
+@scenario
+def cache_without_maxmemory(run):
+    run.start({'maxmemory': 0, 'maxmemory-policy': 'allkeys-lru'})
+    repeat(run.client, "'SET', n, ARGV[2]", 80000, PAGE[:2000])
+    assert run.client.call('DBSIZE') * 2048 > 100 * MB
+    assert run.is_served('HSET', 'k', 'f', bytes(int(run.node.info('memory')['mem_request_size_guaranteed'])))
+
+
+# -- other nodes --
+
+@scenario
+def replica_gets_writes_that_do_not_fit_beside_their_copies(run):
+    primary = run.lab.node({'repl-diskless-sync-delay': 0})
+    writer = run.connect(primary)
+    repeat(writer, "'SET', n, ARGV[2]", 25000, PAGE[:2000])
+    run.start({'appendonly': 'yes'})
+    run.node.follow(primary, PATIENCE_S)
+    for syncs, *commands in ((1, ['SET', 'k', PAGE * 8]), (2, ['SET', 'k', PAGE * 39]),
+                             (3, ['MULTI'], ['COPY', 'k', 'copy'], ['DEL', 'copy'], ['EXEC'])):
+        writer.call_all(commands)
+        wait_for(lambda syncs=syncs: primary.info('stats')['sync_full'] == str(syncs), 'it synchronises', PATIENCE_S)
+        wait_for(lambda: run.node.info('replication')['master_link_status'] == 'up', 'it has loaded', PATIENCE_S)
+        primary.wait_replicated(run.node, timeout=PATIENCE_S)
+        assert run.client.call('GET', 'k') == writer.call('GET', 'k')
+
+
+@scenario
+def replica_of_a_larger_primary(run):
+    primary = run.lab.node({'repl-diskless-sync-delay': 0})
+    run.start()
+    run.node.follow(primary, PATIENCE_S)
+    repeat(run.connect(primary), "'SET', n, ARGV[2]", 75000, PAGE[:2000])
+    wait_for(lambda: run.node.info('memory')['mem_refusals'] != '0', 'it refuses the stream', PATIENCE_S)
+
+
+@scenario
+def keys_of_a_lost_slot_are_saved(run):
+    run.start({'cluster-enabled': 'yes'})
+    run.client.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16383)
+    wait_for(lambda: b'cluster_state:ok' in run.client.call('CLUSTER', 'INFO'), 'it serves', PATIENCE_S)
+    run.client.call('HSET', '{k}', 'f', PAGE * 20)
+    run.client.call_all(['SET', f'{{k}}{n}', PAGE[:60000]] for n in range(1000))
+    other = run.lab.node({'cluster-enabled': 'yes'})
+    other.call('CLUSTER', 'SET-CONFIG-EPOCH', 9)
+    other.call('CLUSTER', 'MEET', '127.0.0.1', run.node.port)
+    wait_for(lambda: b'cluster_state:ok' in other.call('CLUSTER', 'INFO'), 'it has joined', PATIENCE_S)
+    other.call('CLUSTER', 'SETSLOT', other.call('CLUSTER', 'KEYSLOT', 'k'), 'NODE', other.call('CLUSTER', 'MYID'))
+    wait_for(lambda: 'They are in' in run.node.log_text(), 'the keys are in lost+found', PATIENCE_S)
+
+
 # -- loading --
+
+@scenario
+def server_that_a_script_has_filled_starts_again(run):
+    for options in {}, {'maxmemory': 0}:
+        run.start(options)
+        assert not run.is_served('EVAL', "for n = 1, 1e6 do redis.call('SET', n, ARGV[1]) end", 0, PAGE[:1000])
+        assert run.client.call('SAVE') == b'OK'
+        run.restart(options)
+        run.node.kill()
+
 
 @scenario
 def document_changes_everywhere_while_it_is_saved(run):

@@ -1,6 +1,6 @@
 """A round in a real control group: every command of one group runs on a large value in a full server, beside saves, a replica
-and a subscriber that does not read. Then the server starts again from its files. No process may end by itself, so a debug build
-also fails a command that grows without asking. Needs root."""
+and a subscriber that does not read. Administrative commands follow, and the server starts again from its files.
+No process may end by itself, so a debug build also fails a command that grows without asking. Needs root."""
 import collections
 import contextlib
 import random
@@ -35,6 +35,9 @@ SKETCHES = {
 }
 GROUPS = [*ADDITIONS, *SKETCHES]
 WHOLE = {'start': 0, 'stop': -1, 'end': -1, 'min': '-inf', 'max': '+inf', 'longitude': 1, 'latitude': 1, 'group': 'g'}
+# They dial other servers, end the process or the connection, or stop the round. Actions and scenarios send them.
+DISRUPTIVE = ('migrate', 'replicaof', 'slaveof', 'failover', 'cluster', 'sentinel', 'sync', 'psync', 'replconf', 'shutdown', 'debug',
+              'quit', 'multi', 'wait', 'flush', 'client kill', 'client pause', 'client reply', 'script debug', 'forwardlink')
 
 
 class Lines(Batches):
@@ -68,6 +71,13 @@ class Lines(Batches):
         return super().plain_value(argument)
 
 
+class LongLines(Lines):
+    """Names and other texts of one size, for commands that have no large value to work on."""
+
+    def plain_value(self, argument):
+        return b'x' * self.size if argument.type in ('string', 'pattern') else super().plain_value(argument)
+
+
 class Round:
     def __init__(self, seed, limit):
         self.seed, self.limit, self.rng = seed, limit, random.Random(seed)
@@ -78,11 +88,12 @@ class Round:
         self.element_size = rng.choice([smallest, limit >> 15, limit >> 9, limit >> 4])
         self.policy, self.file = rng.choice(['noeviction', 'volatile-lru']), rng.choice(list(FILES))
         self.has_replica = rng.random() < 0.3
+        self.maxmemory = 0 if seed % 4 == 0 else '75%'
         self.counts, self.history = collections.Counter(), []
 
     def __str__(self):
-        return (f'seed {self.seed}: {self.limit // MB} MB, {self.policy}, {self.group} of {self.size // MB} MB in elements of '
-                f'{self.element_size}, {self.file}' + ', a replica' * self.has_replica)
+        return (f'seed {self.seed}: {self.limit // MB} MB, maxmemory {self.maxmemory}, {self.policy}, {self.group} of '
+                f'{self.size // MB} MB in elements of {self.element_size}, {self.file}' + ', a replica' * self.has_replica)
 
     def call(self, *words):
         return self.node.call(*words, timeout=PATIENCE_S)
@@ -114,7 +125,7 @@ class Round:
         memory = self.node.info('memory')
         script = f"for n = 1, {MB // size} do redis.call('SET', ARGV[1] .. n, ARGV[2], 'EX', 99999) end"
         with contextlib.suppress(ReplyError):
-            for _ in range((int(memory['maxmemory']) - int(memory['mem_account_data'])) * 7 // 8 // MB - 1):
+            for _ in range((int(memory['mem_bound_data']) - int(memory['mem_account_data'])) * 7 // 8 // MB - 1):
                 self.call('EVAL', script, 0, self.rng.random(), self.rng.randbytes(size))
 
     def send(self, lines):
@@ -146,9 +157,16 @@ class Round:
                     self.fill()
         self.send([['EVAL', "redis.call('RESTORE', 'result', 0, redis.call('DUMP', KEYS[1]))", 1, KEY]])
 
+    def run_other_commands(self, table):
+        lines = LongLines(self.rng, table)
+        lines.element_count, lines.size = 10, self.element_size
+        for lines.command in table.others:
+            if not lines.command.name.startswith(DISRUPTIVE):
+                self.send([lines.line(lines.command), ['RESET']])
+
     def run(self, lab, table):
-        options = {'maxmemory': '75%', 'maxmemory-policy': self.policy, 'repl-diskless-sync-delay': 0, 'shutdown-timeout': 0,
-                   'busy-reply-threshold': PATIENCE_S * 1000, **FILES[self.file]}
+        options = {'maxmemory': self.maxmemory, 'maxmemory-policy': self.policy, 'repl-diskless-sync-delay': 0,
+                   'shutdown-timeout': 0, 'busy-reply-threshold': PATIENCE_S * 1000, **FILES[self.file]}
         with contextlib.ExitStack() as stack:
             groups = [stack.enter_context(Cgroup(name, self.limit)) for name in ('primary', 'replica')[:1 + self.has_replica]]
             nodes = [lab.node(options, workers=self.rng.choice([1, 4]), start=False) for _ in groups]
@@ -161,6 +179,7 @@ class Round:
                     replica.follow(self.node, PATIENCE_S)
                 stack.enter_context(self.node.connect()).call('SUBSCRIBE', 'news')
                 self.run_commands(table)
+                self.run_other_commands(table)
                 self.restart(groups[0])
                 wait_for(lambda: all(map(self.has_caught_up, nodes[1:])), 'the replica has the data')
             finally:

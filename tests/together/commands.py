@@ -62,7 +62,7 @@ def feature_of(command, words):
 
 
 class Table:
-    """The commands that take part, by group."""
+    """The commands that take part, by group, and the others."""
 
     def __init__(self, connection):
         def category(name):
@@ -71,11 +71,14 @@ class Table:
         left_out = LEFT_OUT.union(*map(category, LEFT_OUT_CATEGORIES))
         self.writes = category('write') - left_out
         self.groups = collections.defaultdict(list)
+        self.others = []
         for name, command in sorted(grammar.read_commands(connection).items()):
             if name not in left_out and not name.endswith('subscribe'):
                 # Reads and deletions are drawn less often, so that values grow.
                 may_grow = b'denyoom' in connection.call('COMMAND', 'INFO', name.replace(' ', '|'))[0][2]
                 self.groups[command.group] += [command] * (6 if may_grow else 3 if name in self.writes else 1)
+            else:
+                self.others.append(command)
 
 
 class Batches(grammar.Maker):

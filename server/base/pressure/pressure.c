@@ -31,7 +31,7 @@ _Atomic uint32_t pressure_word CACHE_ALIGNED;
 
 static struct {
     _Atomic uint64_t limit_bytes, max_bytes;
-    _Atomic bool has_container, is_limited, is_loading;
+    _Atomic bool is_limited, is_loading;
     _Atomic uint64_t gauges[GAUGE_COUNT] CACHE_ALIGNED;
     struct brake brake CACHE_ALIGNED;
     _Atomic uint64_t vain_until_us, quiet_until_ms, unmet_until_ms;
@@ -221,7 +221,6 @@ void pressure_set_limits(struct pressure_limits limits) {
     pthread_mutex_lock(&process.lock);
     process.limit_bytes = limits.limit_bytes;
     process.max_bytes = limits.max_bytes;
-    process.has_container = limits.has_container;
     process.is_limited = limits.is_limited;
     process.group = (struct memory_group){0};
     if (limits.has_container) memory_limit_find_group("", &process.group);
@@ -270,8 +269,7 @@ uint64_t pressure_data_floor(const struct pressure_claim *claim) {
 }
 
 static bool applies_to(enum pressure_kind kind) {
-    if (kind == PRESSURE_RETAIN) return process.limit_bytes != 0;
-    return process.is_limited || (kind == PRESSURE_FINISH && process.has_container);
+    return kind == PRESSURE_RETAIN ? process.limit_bytes != 0 : process.is_limited;
 }
 
 uint64_t pressure_headroom(enum pressure_kind kind, uint64_t wanted_bytes) {
@@ -292,7 +290,8 @@ enum pressure_verdict pressure_ask(struct pressure_claim claim) {
         claim.kind == PRESSURE_RETAIN && clock_monotonic_ms() < process.unmet_until_ms;
     enum pressure_verdict verdict = rules_judge(&facts, &claim);
     if (verdict != PRESSURE_GO &&
-        (claim.kind == PRESSURE_OVERDRAFT || (claim.kind == PRESSURE_WORK && claim.may_evict)))
+        (claim.kind == PRESSURE_OVERDRAFT || claim.kind == PRESSURE_STREAM ||
+         (claim.kind == PRESSURE_WORK && claim.may_evict)))
         process.unmet_until_ms = clock_monotonic_ms() + UNMET_MS;
     if (claim.kind != PRESSURE_OVERDRAFT || verdict == PRESSURE_REFUSE) return verdict;
     rules_reserve(&facts, &claim);

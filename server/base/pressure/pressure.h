@@ -64,7 +64,7 @@ uint32_t pressure_write_rate(bool adds_data);
 struct pressure_limits {
     uint64_t limit_bytes; /* Of the container, or else of the machine. */
     uint64_t max_bytes;
-    bool has_container; /* Loads keep to the limit, even without is_limited. */
+    bool has_container;
     bool is_limited;
 };
 

@@ -11,6 +11,7 @@ enum {
     MB = 1 << 20,
     RUNNING_BYTES = 6 * MB, /* Headroom for commands that have begun. */
     BURST_PATIENCE_MS = 500,
+    STREAM_PATIENCE_MS = 5000,       /* Stalled clients and snapshots end sooner. */
     YIELD_ALL_US = 20 * 1000 * 1000, /* The bound of data would fall to 0 in this time. */
 };
 
@@ -45,7 +46,7 @@ static const struct fraction {
     [SHARE_POOL_MIN] = {OF_REST, 1, 4, 0},
     // With replicas and an append-only file, a write is in memory five times.
     [SHARE_REQUEST] = {OF_LIMIT, 1, 16, 0},
-    [SHARE_REQUEST_BESIDE_DATA] = {OF_REST, 1, 16, 0},
+    [SHARE_REQUEST_BESIDE_DATA] = {OF_REST, 1, 16, MB / 2},
     [SHARE_SMALL_BUFFER] = {LEDGER_CLIENTS, 1, 16, 0},
     [SHARE_LARGE_BUFFERS] = {LEDGER_CLIENTS, 3, 4, 0},
     [SHARE_UNREAD_OUTPUT] = {LEDGER_CLIENTS, 1, 2, 0},
@@ -120,7 +121,8 @@ uint64_t rules_client_bytes(const struct pressure_facts *facts) {
 }
 
 uint64_t rules_headroom(const struct pressure_facts *facts, enum pressure_kind kind) {
-    uint64_t usable = sub_or_zero(facts->limit_bytes, facts->kernel_bytes);
+    uint64_t usable =
+        sub_or_zero(facts->limit_bytes, facts->kernel_bytes + facts->totals.reserved_bytes);
     if (kind == PRESSURE_FINISH)
         return sub_or_zero(usable, facts->resident_bytes + rules_share(facts, SHARE_LAST_MARGIN));
     uint64_t margin = rules_share(facts, SHARE_MARGIN);
@@ -143,8 +145,10 @@ uint64_t rules_data_floor(const struct pressure_facts *facts, const struct press
     // The smallest pool has room for a margin's worth of queued requests.
     uint64_t queued = sub_or_zero(facts->queued_bytes, rules_share(facts, SHARE_MARGIN));
     uint64_t size = claim->held_bytes + claim->bytes + queued + fixed_bytes(facts);
+    // With a higher maxmemory, data still leaves the margin, the smallest pool and some waste.
+    uint64_t full = sub_or_zero(facts->limit_bytes, 3 * rules_share(facts, SHARE_MARGIN));
     return max_u64(
-        sub_or_zero(facts->max_bytes, size),
+        sub_or_zero(min_u64(facts->max_bytes, full), size),
         rules_share(facts, claim->may_be_endless ? SHARE_SCRIPT_DATA_MIN : SHARE_DATA_MIN));
 }
 
@@ -183,7 +187,8 @@ struct pressure_plan rules_plan(const struct pressure_facts *facts) {
     uint64_t waste = waste_bytes(facts);
     uint64_t pool_min = max_u64(rules_share(facts, SHARE_POOL_MIN), margin);
     uint64_t data = max_u64(held[LEDGER_DATA], facts->is_loading ? facts->max_bytes : 0);
-    uint64_t request = facts->claimed_bytes > 0 ? facts->request_bytes : 0;
+    uint64_t request =
+        max_u64(facts->claimed_bytes > 0 ? facts->request_bytes : 0, facts->totals.reserved_bytes);
     uint64_t spare = sub_or_zero(facts->limit_bytes, margin + data + request + fixed_bytes(facts));
     struct pressure_plan plan = {
         .bounds[LEDGER_DATA] = plan_data(facts, pool_min),
@@ -258,15 +263,20 @@ enum pressure_verdict rules_judge(const struct pressure_facts *facts,
     case PRESSURE_BUFFER:
         if (!is_small && claim->bytes > headroom)
             return PRESSURE_WAIT; // The overdraft may have taken it.
-        headroom =
-            is_small ? facts->bounds[LEDGER_CLIENTS] : rules_share(facts, SHARE_LARGE_BUFFERS);
+        headroom = is_small ? facts->bounds[LEDGER_CLIENTS]
+                            : sub_or_zero(rules_share(facts, SHARE_LARGE_BUFFERS),
+                                          facts->totals.reserved_bytes);
         return rules_client_bytes(facts) + bytes <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
     case PRESSURE_BURST: {
         bool is_due = (is_small && claim->may_evict) || claim->waited_ms >= BURST_PATIENCE_MS;
         return is_due && bytes + MB <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
     }
     case PRESSURE_OVERDRAFT:
-        if (bytes > 0 && !could_fit(facts, claim, claimed_bytes(facts, claim) + claim->later_bytes))
+        // An estimate only keeps a request from evicting beyond what is promised to it.
+        if (bytes > headroom && claim->held_bytes > rules_share(facts, SHARE_REQUEST))
+            bytes += claim->likely_bytes;
+        if (bytes > 0 &&
+            !could_fit(facts, claim, claimed_bytes(facts, claim) - claim->bytes + bytes))
             return PRESSURE_REFUSE;
         return claim->bytes <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
     case PRESSURE_CONNECTION:
@@ -276,6 +286,16 @@ enum pressure_verdict rules_judge(const struct pressure_facts *facts,
             (!claim->may_evict && rules_headroom(facts, PRESSURE_FINISH) == 0))
             return PRESSURE_REFUSE;
         return bytes <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
+    case PRESSURE_STREAM: {
+        // It lets a snapshot or the reclaimer catch up before it takes a part of the margin.
+        const size_t *held = facts->totals.bytes;
+        uint64_t margin = rules_share(facts, SHARE_LAST_MARGIN);
+        if (held[LEDGER_SNAPSHOT] + held[LEDGER_FREEING] > margin &&
+            claim->waited_ms < BRAKE_WAIT_MAX_MS)
+            return bytes + margin <= headroom ? PRESSURE_GO : PRESSURE_WAIT;
+        if (bytes <= rules_headroom(facts, PRESSURE_FINISH)) return PRESSURE_GO;
+        return claim->waited_ms < STREAM_PATIENCE_MS ? PRESSURE_WAIT : PRESSURE_REFUSE;
+    }
     default:
         if (bytes <= headroom) return PRESSURE_GO;
         headroom += waste_bytes(facts) +

@@ -57,7 +57,7 @@ enum pressure_share {
 
 struct pressure_facts {
     uint64_t limit_bytes;
-    uint64_t max_bytes;                    /* maxmemory */
+    uint64_t max_bytes;                    /* maxmemory. A container's limit stands in for 0. */
     uint64_t bounds[LEDGER_ACCOUNT_COUNT]; /* Of the last plan; 0: there was none. */
     uint64_t elapsed_us;                   /* Since the last plan. */
     bool is_loading;                       /* Data is about to grow to maxmemory. */
@@ -90,15 +90,17 @@ enum pressure_kind {
     PRESSURE_OVERDRAFT, /* A client's buffer beyond that bound, for one client at a time. */
     PRESSURE_CONNECTION,
     PRESSURE_WORK,   /* A running command, or work that is optional. */
-    PRESSURE_FINISH, /* A load, or a command that has written: it may use part of the margin. */
+    PRESSURE_FINISH, /* History, or a command that has written: it may use part of the margin. */
+    PRESSURE_STREAM, /* The next bytes of a primary's stream. */
     PRESSURE_RETAIN, /* Old data that a snapshot can't spill: it leaves some headroom. */
 };
 
 struct pressure_claim {
     enum pressure_kind kind;
-    uint64_t bytes;       /* Needed now. */
-    uint64_t later_bytes; /* Needed afterwards, as far as that is known. */
-    uint64_t held_bytes;  /* Already taken. */
+    uint64_t bytes;        /* Needed now. */
+    uint64_t later_bytes;  /* Needed afterwards, as far as that is known. */
+    uint64_t likely_bytes; /* An estimate of what it needs beyond those. */
+    uint64_t held_bytes;   /* Already taken. */
     uint64_t waited_ms;
     bool may_evict;
     bool may_be_endless; /* A script that has not written. */

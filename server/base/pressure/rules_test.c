@@ -77,6 +77,26 @@ Test(rules, memory_of_the_kernel_comes_out_of_the_pool) {
     cr_expect_eq(data_bound(&facts), facts.max_bytes);
 }
 
+Test(rules, room_that_is_reserved_is_not_granted_again) {
+    for (enum pressure_kind kind = PRESSURE_BUFFER; kind <= PRESSURE_RETAIN; kind++) {
+        struct pressure_facts facts = full_cache(0);
+        facts.bounds[LEDGER_CLIENTS] = MB(128);
+        facts.connection_bytes = MB(1);
+        const struct pressure_claim claim = {.kind = kind, .bytes = MB(90), .waited_ms = 1000};
+        cr_expect_eq(rules_judge(&facts, &claim), PRESSURE_GO);
+        facts.totals.reserved_bytes = MB(200);
+        cr_expect_neq(rules_judge(&facts, &claim), PRESSURE_GO);
+    }
+}
+
+Test(rules, a_stream_that_can_not_fit_waits_and_is_then_refused) {
+    struct pressure_facts facts = full_cache(0);
+    struct pressure_claim claim = {.kind = PRESSURE_STREAM, .bytes = MB(250)};
+    cr_expect_eq(rules_judge(&facts, &claim), PRESSURE_WAIT);
+    claim.waited_ms = 5000;
+    cr_expect_eq(rules_judge(&facts, &claim), PRESSURE_REFUSE);
+}
+
 static uint64_t reuse_limit(uint64_t limit_bytes, uint64_t max_bytes) {
     return rules_share(&(struct pressure_facts){.limit_bytes = limit_bytes, .max_bytes = max_bytes},
                        SHARE_REUSE);

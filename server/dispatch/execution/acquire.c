@@ -91,6 +91,7 @@ bool dispatch_brake_command(struct dispatch_worker *worker) {
 static NOINLINE enum outcome make_room(struct dispatch_worker *worker, struct session *session,
                                        const struct command_request *request, struct plan *plan) {
     const struct dispatch_hooks *hooks = &worker->dispatcher->hooks;
+    worker->room.unasked_bytes = pressure_is_limited() ? pressure_share(SHARE_UNASKED) : 0;
     if (will_be_denied(worker, session, request)) return OUTCOME_RUN;
     // A plain read is never refused, and would only search for victims in vain.
     if (worker->has_found_no_room && (plan->flags & COMMAND_READONLY) != 0 &&
@@ -133,12 +134,12 @@ NOINLINE enum outcome acquire_memory(struct dispatch_worker *worker, struct sess
     worker->room.began_at = mem_thread_bytes();
     worker->room.granted_until = worker->room.began_at + COMMAND_ROOM_STEP;
 #ifdef DUNLIN_DEBUG_ASSERTS
-    if (pressure_is_limited() && session->kind == SESSION_NORMAL &&
+    if (worker->room.unasked_bytes > 0 && session->kind == SESSION_NORMAL &&
         (plan->flags & COMMAND_PROTECTED) == 0) {
         enum { ARGUMENT_BYTES = 64 };
-        mem_watch_begin(pressure_share(SHARE_UNASKED));
-        mem_watch_allow(request->wire.len +
-                        (size_t)request->argc * ARGUMENT_BYTES); // Its client has asked.
+        mem_watch_begin(worker->data_before_bytes, worker->room.unasked_bytes);
+        size_t asked = request->wire.len + (size_t)request->argc * ARGUMENT_BYTES; // By its client.
+        if (asked >= DISPATCH_LARGE_WRITE_BYTES) mem_watch_allow(asked);
     }
 #endif
     return OUTCOME_RUN;

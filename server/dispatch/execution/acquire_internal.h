@@ -119,7 +119,7 @@ static inline void release_guard(struct dispatch_worker *worker, const struct pl
     if ((plan->flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE)) != 0) note_released_data(worker);
     ledger_end_command();
 #ifdef DUNLIN_DEBUG_ASSERTS
-    mem_watch_begin(0);
+    mem_watch_begin(0, 0);
 #endif
     worker->room.is_metered = false;
     if (UNLIKELY(worker->room.has_asked || worker->room.spared_slots != NULL))

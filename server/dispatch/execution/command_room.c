@@ -91,7 +91,8 @@ static void find_slots(struct dispatch_worker *evictor, const struct command_con
     const uint8_t *used = context->worker->room.spared_slots;
     if (used == NULL) return add_slots(slots, context->keys, context->key_count);
     memcpy(slots, used, SLOT_COUNT / 8);
-    for (uint32_t i = 0; transaction != NULL && i < transaction->count; i++) {
+    for (uint32_t i = context->worker->executed_index;
+         transaction != NULL && i < transaction->count; i++) {
         const struct queued_command *queued = &transaction->commands[i];
         uint32_t count =
             keys_append(evictor, queued->db, queued->entry, queued->argv, queued->argc, 0);
@@ -152,17 +153,19 @@ static void run_job(void *arg) {
 
 /* -- one command at a time -- */
 
-/* Otherwise several would count on the same headroom. A command waits only once. */
-static void queue_up(struct dispatch_worker *worker) {
+/* Otherwise several would share the headroom, and all fail. A command waits only once. True: it is first. */
+static bool queue_up(struct dispatch_worker *worker, uint64_t wait_ms) {
     struct dispatcher_room *shared = &worker->dispatcher->room;
-    if (worker->room.is_first) return;
-    uint64_t end_us = clock_monotonic_us() + (uint64_t)QUEUE_MAX_MS * 1000;
+    if (worker->room.is_first) return true;
+    uint64_t end_us = clock_monotonic_us() + wait_ms * 1000;
     pthread_mutex_lock(&shared->lock);
-    for (bool may_wait = !worker->room.has_asked; shared->is_taken && may_wait;)
+    for (bool may_wait = !worker->room.has_asked && wait_ms > 0; shared->is_taken && may_wait;)
         may_wait = thread_wait_until(&shared->is_free, &shared->lock, end_us);
     worker->room.is_first = !shared->is_taken;
-    worker->room.has_asked = shared->is_taken = true;
+    worker->room.has_asked |= worker->room.is_first || wait_ms > 0;
+    shared->is_taken = true;
     pthread_mutex_unlock(&shared->lock);
+    return worker->room.is_first;
 }
 
 NOINLINE void command_room_end(struct dispatch_worker *worker) {
@@ -206,7 +209,7 @@ static bool evict_for(const struct command_context *context, size_t bytes) {
     struct dispatch_worker *worker = context->worker;
     if (!may_evict_beside(context)) return pressure_fits(PRESSURE_WORK, bytes);
     if (fits_each_worker(worker, bytes)) return true;
-    queue_up(worker);
+    queue_up(worker, QUEUE_MAX_MS);
     int64_t taken = mem_thread_bytes() - worker->room.began_at;
     struct pressure_claim claim = {
         .kind = PRESSURE_WORK,
@@ -223,28 +226,44 @@ static bool evict_for(const struct command_context *context, size_t bytes) {
     return pressure_fits(PRESSURE_WORK, bytes);
 }
 
-/* History can be neither refused nor put aside, and it may replace a value that it has just deleted. */
-static void await_freeing(size_t bytes) {
-    enum { NAP_US = 1000, NAPS_MAX = 2000 };
-    uint64_t least = pressure_share(SHARE_UNASKED);
-    if (bytes < least) return;
-    for (int i = 0; i < NAPS_MAX && ledger_bytes(LEDGER_FREEING) >= least &&
-                    !pressure_fits(PRESSURE_WORK, bytes);
-         i++)
-        usleep(NAP_US);
+/* Deleted values are about to be freed, or a snapshot is about to spill. */
+static bool is_memory_returning(void) {
+    return ledger_bytes(LEDGER_FREEING) + ledger_bytes(LEDGER_SNAPSHOT) >= COMMAND_ROOM_STEP;
+}
+
+/* A refusal of history costs a full synchronisation or the start, so it waits for other threads first. */
+static bool fits_history(const struct command_context *context, size_t bytes) {
+    enum { POLL_US = 1000, POLLS_MAX = 3000 };
+    for (int i = 0;
+         i < POLLS_MAX && is_memory_returning() && !pressure_fits(PRESSURE_FINISH, bytes); i++)
+        usleep(POLL_US);
+    if (pressure_fits(PRESSURE_FINISH, bytes)) return true;
+    // A script's error does not count by itself, since the script may have failed the first time, too.
+    struct dispatch_worker *worker = context->worker;
+    worker->failure = (struct dispatch_failure){worker->failure.count + 1, context->command};
+    return false;
+}
+
+static bool fits_last_margin(const struct command_context *context, size_t bytes) {
+    if (context->is_from_primary) return fits_history(context, bytes);
+    bool must_finish = context->session->has_written ||
+                       (context->worker->executed != NULL && context->reply->is_of_write);
+    return must_finish && pressure_fits(PRESSURE_FINISH, bytes);
+}
+
+/* The reader of history has asked for its effects. */
+static size_t effect_bytes(const struct command_context *context, size_t len) {
+    return context->is_from_primary ? 0 : command_room_effect_bytes(context_modules(context), len);
 }
 
 static bool make_room(const struct command_context *context, size_t bytes) {
     if (!pressure_is_limited()) return true;
     if (context == NULL) return pressure_fits(PRESSURE_WORK, bytes);
-    const struct dispatch_worker *worker = context->worker;
-    size_t effects = worker->unit.bytes.len; // The commit will copy them.
-    bytes += sub_or_zero(command_room_effect_bytes(worker->dispatcher->modules, effects), effects);
-    if (context->is_from_primary) await_freeing(bytes);
-    if (evict_for(context, bytes) || context->is_from_primary) return true;
-    bool must_finish =
-        context->session->has_written || (worker->executed != NULL && context->reply->is_of_write);
-    return must_finish && pressure_fits(PRESSURE_FINISH, bytes);
+    size_t effects = context->worker->unit.bytes.len; // The commit will copy them.
+    bytes += sub_or_zero(effect_bytes(context, effects), effects);
+    if (!evict_for(context, bytes) && !fits_last_margin(context, bytes)) return false;
+    if (context->worker->room.is_metered) ledger_reserve(bytes);
+    return true;
 }
 
 static COLD bool refuse(const struct command_context *context) {
@@ -255,7 +274,7 @@ static COLD bool refuse(const struct command_context *context) {
 
 void command_room_make_for_heap(size_t bytes) {
     const struct command_context *context = running_command();
-    if (context == NULL || !may_evict_beside(context)) return;
+    if (context == NULL || context->is_from_primary || !may_evict_beside(context)) return;
     const struct worker_room *room = &context->worker->room;
     uint64_t input_bytes = room->script_read_bytes;
     for (uint32_t i = 0; i < context->argc; i++)
@@ -265,7 +284,7 @@ void command_room_make_for_heap(size_t bytes) {
         wanted <= (int64_t)(input_bytes * LUA_GROWTH + COMMAND_ROOM_STEP)) {
         (void)make_room(context, bytes);
     } else if (!fits_each_worker(context->worker, bytes)) {
-        queue_up(context->worker);
+        queue_up(context->worker, QUEUE_MAX_MS);
     }
 }
 
@@ -273,31 +292,41 @@ bool command_room_make(size_t bytes) {
     return make_room(running_command(), bytes);
 }
 
-/* Deleted keys, and clients above their bound, soon give their memory back. */
+/* Deleted keys, running commands and clients above their bound soon give their memory back. */
 static bool expects_memory(void) {
+    struct ledger_totals totals;
+    ledger_read(&totals);
     return !pressure_fits(PRESSURE_BUFFER, 0) ||
-           ledger_bytes(LEDGER_FREEING) >= pressure_share(SHARE_POOL_MIN);
+           totals.bytes[LEDGER_FREEING] + totals.reserved_bytes >= pressure_share(SHARE_UNASKED);
 }
 
-/* A command that runs by itself is taken back like a read, and waits. */
+/* A command that runs by itself can be taken back like a read, so its worker need not wait with it. */
 static COLD bool defer(const struct command_context *context) {
     struct worker_room *room = &context->worker->room;
     if (context->in_transaction || context->waiter != NULL || context->changes > 0 ||
         context->reply->loans == NULL || context->session->kind != SESSION_NORMAL ||
         context->session->forwarding != FORWARDING_NONE || room->waited_ms >= DEFER_MAX_MS)
-        return refuse(context);
+        return false;
     room->is_deferred = context->reply->may_repeat = true;
     context->reply->lacking_bytes = 1;
-    return false;
+    return true;
+}
+
+/* A script that deletes as much as it writes does not grow, but the freed memory may stay resident. */
+static void use_grant(const struct command_context *context, size_t bytes) {
+    context->worker->room.granted_until -= (int64_t)min_u64(bytes, COMMAND_ROOM_STEP);
 }
 
 bool command_room_require(const struct command_context *context, size_t bytes) {
+    use_grant(context, bytes);
     if (LIKELY(bytes < COMMAND_ROOM_STEP)) return true;
+    if (may_evict_beside(context) && !fits_each_worker(context->worker, bytes) &&
+        !queue_up(context->worker, 0) && defer(context))
+        return false;
     bool may_wait = expects_memory(); // It may come back just after the answer.
-    if (!make_room(context, bytes))
-        return may_wait || expects_memory() ? defer(context) : refuse(context);
-    return context->session->kind != SESSION_LOADER || pressure_fits(PRESSURE_FINISH, bytes) ||
-           refuse(context);
+    if (make_room(context, bytes)) return true;
+    if ((may_wait || expects_memory()) && defer(context)) return false;
+    return refuse(context);
 }
 
 static bool grow(const struct command_context *context, size_t bytes) {
@@ -330,7 +359,7 @@ bool command_room_reserve_aside(const struct reply_writer *reply, size_t len) {
 
 bool command_room_keep_ahead(size_t bytes) {
     const struct command_context *context = running_command();
-    if (context == NULL || grow(context, bytes)) return true;
+    if (context == NULL || context->is_from_primary || grow(context, bytes)) return true;
     context->worker->room.granted_until = mem_thread_bytes() + COMMAND_ROOM_STEP;
     return false;
 }
@@ -349,9 +378,14 @@ bool command_room_admit_inner(const struct command_context *context) {
     size_t bytes = command_value_bytes(row, context->argv, context->argc,
                                        context->session->input == NULL ? SIZE_MAX : LOAN_MIN_BYTES);
     if (context->session->input != NULL) mem_watch_allow(len); // An adopted value becomes data.
-    return grow(running_command(),
-                bytes + command_room_effect_bytes(context_modules(context), len)) ||
-           refuse(context);
+    // maxmemory stops neither a script that has written nor allow-oom, so their unasked steps add up.
+    bool may_add = (row->flags & COMMAND_DENY_OOM) != 0 || row->keys[1].flags != 0 ||
+                   (context->key_count > 0 && (row->keys[0].flags & KEY_DELETE) == 0);
+    if (may_add && context->worker->is_out_of_memory && pressure_level() == PRESSURE_CRITICAL &&
+        !context->is_from_primary && !pressure_fits(PRESSURE_FINISH, COMMAND_ROOM_STEP))
+        return refuse(context);
+    use_grant(context, bytes);
+    return grow(running_command(), bytes + effect_bytes(context, len)) || refuse(context);
 }
 
 void command_room_set_waited(struct dispatch_worker *worker, uint64_t waited_ms) {

@@ -13,8 +13,8 @@
 enum { COMMAND_ROOM_STEP = 1 << 20 }; /* Less than this fits into the margin without asking. */
 
 /* Before a handler allocates `bytes`, and before its first effect. False: they don't fit, and it has
- * answered with an error. Never false for a primary's command. A script or transaction that has written
- * is refused only where the kernel would end the process. */
+ * answered with an error. History, and a script or transaction that has written,
+ * are refused only where the kernel would end the process. */
 MUST_USE bool command_room_require(const struct command_context *context, size_t bytes);
 
 /* For one of an unknown number of allocations. False: `bytes` don't fit. Some microseconds. */

@@ -86,6 +86,11 @@ void dispatch_refuse_for_memory(struct dispatch_worker *worker, struct session *
     } else {
         reply_refusal(&session->reply, entry->row, NO_ROOM_ERROR);
     }
+    if (session->transaction !=
+        NULL) { // Its commands will never run, so their memory is freed now.
+        transaction_discard(session);
+        transaction_begin(session);
+    }
     fail_transaction(worker, session, entry);
     if (session->transaction == NULL) session->is_asking = false;
     session->commands_run++;

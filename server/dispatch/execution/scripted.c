@@ -281,8 +281,8 @@ bool scripted_may_call(const struct scripted *scripted, const struct bytes *argv
 bool scripted_lacks_memory(const struct command_context *outer) {
     if (LIKELY(!dispatch_is_out_of_memory(outer->worker))) return false;
     // The bound of data may be lower than maxmemory.
-    return !scripted_must_finish(outer) ||
-           ledger_bytes(LEDGER_DATA) > outer->types->memory.max_bytes;
+    uint64_t max_bytes = outer->types->memory.max_bytes;
+    return !scripted_must_finish(outer) || (max_bytes > 0 && ledger_bytes(LEDGER_DATA) > max_bytes);
 }
 
 /* NULL: the command may run. */

@@ -1,5 +1,6 @@
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
+#include "server/base/minmax.h"
 #include "server/command/value_bytes.h"
 #include "server/dispatch/dispatch.h"
 #include "server/dispatch/session/queue_internal.h"
@@ -24,6 +25,12 @@ void transaction_discard(struct session *session) {
     mem_free(transaction);
     ledger_leave(previous);
     session->transaction = NULL;
+}
+
+void transaction_release_command(struct queued_command *queued) {
+    if (queued->long_word != NULL) blob_give_back(queued->long_word);
+    ledger_free(LEDGER_CLIENTS, queued->argv);
+    *queued = (struct queued_command){.entry = queued->entry};
 }
 
 void transaction_fail(struct session *session) {
@@ -97,10 +104,15 @@ void transaction_queue(struct session *session, const struct command_entry *entr
     struct queued_command *queued = &transaction->commands[transaction->count++];
     *queued = (struct queued_command){.entry = entry, .argc = argc, .db = transaction->db};
     size_t bytes = keep_words(queued, argv, session->input);
-    transaction->argument_bytes += bytes;
+    enum { EXACT_BYTES_MAX = 256 }; // Above this, the allocator's rounding adds up.
+    transaction->argument_bytes +=
+        bytes <= EXACT_BYTES_MAX || queued->long_word != NULL ? bytes : mem_good_size(bytes);
     if ((entry->row->flags & COMMAND_READONLY) == 0 || entry->row->group == GROUP_SCRIPTING) {
         transaction->write_bytes += bytes;
-        transaction->value_bytes += command_value_bytes(entry->row, argv, argc, LOAN_MIN_BYTES);
+        size_t copied = command_value_bytes(entry->row, argv, argc, LOAN_MIN_BYTES);
+        transaction->value_bytes =
+            max_u64(transaction->value_bytes, transaction->growth_bytes + copied);
+        transaction->growth_bytes += sub_or_zero(copied, bytes);
     }
     transaction->flags |= entry->row->flags;
     transaction->has_scripts |= entry->row->class == COMMAND_CLASS_SCRIPT;

@@ -24,7 +24,8 @@ struct transaction {
     uint32_t publish_count;
     size_t argument_bytes;
     size_t write_bytes;
-    size_t value_bytes;
+    size_t growth_bytes; /* By how much its values exceed the arguments that they replace. */
+    size_t value_bytes;  /* The peak of that, while a command has both. */
     bool is_failed;
     bool is_exclusive; /* One of its commands needs everything parked. */
     bool has_scripts;
@@ -43,3 +44,6 @@ static inline bool transaction_is_executed_by(const struct session *session,
 /* Queues a command that has passed admission. */
 void transaction_queue(struct session *session, const struct command_entry *entry,
                        enum command_class class, const struct bytes *argv, uint32_t argc);
+
+/* Frees the arguments of a command that has run, so that the next values can have their memory. */
+void transaction_release_command(struct queued_command *queued);

@@ -193,6 +193,9 @@ static void exec(struct command_context *context) {
             dispatch_note_inner_need(&inner, session);
             if (UNLIKELY(--context->worker->until_noted == 0))
                 key_usage_note_queued(context->worker, &inner, queued->entry, reply_from, ticks);
+            if (UNLIKELY(transaction->write_bytes >= COMMAND_ROOM_STEP) &&
+                !session->reply.may_repeat)
+                transaction_release_command(&transaction->commands[i]);
         }
     }
     context->worker->executed = NULL;

@@ -61,8 +61,10 @@ static NOINLINE enum dispatch_result ask_and_execute(struct client *client,
         return DISPATCH_PAUSED;
     }
     bool has_run = client->room.reply_bytes > 0;
+    bool is_large_import = session->kind == SESSION_IMPORTER && pressure_is_limited() &&
+                           request->wire.len >= COMMAND_ROOM_STEP;
     enum pressure_verdict verdict =
-        room_applies(client) ? room_for_command(client, request) : PRESSURE_GO;
+        room_applies(client) || is_large_import ? room_for_command(client, request) : PRESSURE_GO;
     enum dispatch_result result = DISPATCH_PAUSED;
     if (LIKELY(verdict == PRESSURE_GO)) {
         room_end_wait(client);
@@ -72,7 +74,9 @@ static NOINLINE enum dispatch_result ask_and_execute(struct client *client,
         result = dispatch_execute(dispatch, session, request);
         command_room_set_repeating(dispatch, NULL);
         command_room_set_waited(dispatch, 0);
+        ledger_reserve(0);
     } else if (verdict == PRESSURE_REFUSE) {
+        room_end_wait(client);
         dispatch_refuse_for_memory(dispatch, session, request->entry);
         result = DISPATCH_DONE;
     } else {

@@ -1,7 +1,5 @@
 /* How much memory a request needs at each step: while it arrives, when it runs, and for its reply.
  * room.c decides whether it gets that. */
-#include <stdlib.h>
-
 #include "server/base/clock.h"
 #include "server/base/mem.h"
 #include "server/base/minmax.h"
@@ -36,6 +34,16 @@ static bool is_critical_for_clients(void) {
     return pressure_level() == PRESSURE_CRITICAL && !pressure_fits(PRESSURE_BUFFER, 0);
 }
 
+/* A client may send a whole transaction before it reads, and its queue asks for more than QUEUED takes. */
+static bool is_queueing(const struct client *client) {
+    return client->session.transaction != NULL && !transaction_view(&client->session).is_failed &&
+           client->out.len < transaction_bytes(&client->session);
+}
+
+static bool input_may_evict(const struct client *client) {
+    return !client_has_backlog(client) || is_queueing(client);
+}
+
 /* -- input -- */
 
 /* For the buffer of a long request to grow to `cap`. The ledger counts a block by its size class. Unless
@@ -43,14 +51,16 @@ static bool is_critical_for_clients(void) {
 static struct pressure_claim claim_of_long_request(const struct client *client, size_t cap) {
     enum { ARGUMENT_MIN_BYTES = sizeof("$0\r\n\r\n") - 1 };
     size_t whole = client->in_need + LAST_ARGUMENTS_ROOM;
-    size_t count =
-        min_u64(strtoul((const char *)client->in.data + 1, NULL, 10), cap / ARGUMENT_MIN_BYTES);
-    const struct command *row = command_table_find(client->worker->network->modules->commands,
-                                                   request_peek_name(buffer_view(&client->in)));
+    const struct request_outline outline = request_outline(buffer_view(&client->in));
+    size_t count = min_u64(outline.argc, cap / ARGUMENT_MIN_BYTES);
+    const struct command *row =
+        command_table_find(client->worker->network->modules->commands, outline.name);
     struct pressure_claim claim = {
         .bytes = mem_good_size(cap) - client->in.cap + count * sizeof(struct bytes),
         .later_bytes = sub_or_zero(mem_good_size(whole), mem_good_size(cap)),
-        .may_evict = !client_has_backlog(client),
+        .likely_bytes =
+            outline.likely_bytes + copy_bytes(client, outline.likely_bytes, outline.likely_bytes),
+        .may_evict = input_may_evict(client),
     };
     if (whole > ROOM_LARGE_BYTES && row != NULL)
         claim.later_bytes +=
@@ -78,7 +88,7 @@ enum pressure_verdict room_for_input(struct client *client) {
     size_t cap = in->len + in->len / GROWTH_SHARE +
                  (in->len < ROOM_FREE_BYTES ? ROOM_FREE_BYTES : READ_BUFFER);
     struct pressure_claim claim = {.bytes = cap - in->cap,
-                                   .may_evict = is_one_request && !client_has_backlog(client)};
+                                   .may_evict = is_one_request && input_may_evict(client)};
     // A request of many arguments announces its size bit by bit.
     if (is_one_request && client->in_need > READ_BUFFER) {
         size_t whole = client->in_need + LAST_ARGUMENTS_ROOM;
@@ -99,7 +109,7 @@ enum pressure_verdict room_for_input(struct client *client) {
         cap = CRITICAL_FREE_BYTES;
     } else if (is_crowded || cap > 2 * (size_t)ROOM_FREE_BYTES) {
         // More input does not help a client whose commands wait, unless it sends all before it reads.
-        bool is_needed = client_may_run(client) || client_has_backlog(client);
+        bool is_needed = client_may_run(client) || !input_may_evict(client);
         if (!is_needed && !pressure_fits(PRESSURE_BUFFER, cap)) {
             if (client->wait != WAIT_MEMORY && client->wait != WAIT_BRAKE) room_wait(client, cap);
             return PRESSURE_WAIT;
@@ -214,7 +224,7 @@ static enum pressure_verdict claim_queue(struct client *client, size_t len) {
     if (transaction_queued(&client->session) == 0) client->room.queue_bytes = ROOM_FREE_BYTES;
     if (queued + len <= client->room.queue_bytes || transaction_view(&client->session).is_failed)
         return PRESSURE_GO;
-    size_t step = len + queued / GROWTH_SHARE + ROOM_FREE_BYTES;
+    size_t step = len + min_u64(queued / GROWTH_SHARE, pressure_share(SHARE_LAST_MARGIN)) + ROOM_FREE_BYTES;
     struct pressure_claim claim = {.bytes = step, .may_evict = true};
     // It is refused once it is clear that EXEC would find no room for the copies.
     if (client->room.has_overdraft)
@@ -251,6 +261,7 @@ static enum pressure_verdict claim_copies(struct client *client,
         bytes < ROOM_FREE_BYTES
             ? PRESSURE_GO
             : room_claim(client, (struct pressure_claim){.bytes = bytes, .may_evict = true});
+    if (verdict == PRESSURE_GO) ledger_reserve(bytes);
     if (verdict == PRESSURE_GO && (row->flags & COMMAND_DENY_OOM) != 0) room_hand_over(client);
     return verdict;
 }
@@ -259,14 +270,14 @@ static enum pressure_verdict claim_copies(struct client *client,
  * transaction that writes can't be taken back, so a crowd of large ones must take turns. */
 static bool must_wait_for_readers(struct client *client, const struct command *row) {
     const struct session *session = &client->session;
-    bool is_behind = client_has_backlog(client) || client->room.unsent_bytes > 0;
+    bool is_behind =
+        (client_has_backlog(client) || client->room.unsent_bytes > 0) && !is_queueing(client);
     bool is_compound = session->transaction == NULL
                            ? row->class == COMMAND_CLASS_SCRIPT
                            : command_is_exec(row) && !transaction_only_reads(session);
     bool is_in_crowd = is_compound && client->worker->network->room.large_reply_count > 1 &&
                        !client->room.has_overdraft;
-    bool keeps_much = session->kept_bytes > ROOM_LARGE_BYTES && session->transaction == NULL;
-    if (!(is_behind || is_in_crowd || keeps_much) || room_level() == PRESSURE_NORMAL) return false;
+    if (!(is_behind || is_in_crowd) || room_level() == PRESSURE_NORMAL) return false;
     return room_wait(client, 0) < ROOM_PATIENCE_MS || is_behind;
 }
 
@@ -284,11 +295,24 @@ static bool must_keep_request(struct client *client) {
     return true;
 }
 
-/* maxmemory does not stop writes such as RENAME or EXPIRE, though they can add data. */
+/* Watches, subscriptions and tracked prefixes. The commands that end the first two need no argument. */
+static bool overfills_session(const struct session *session,
+                              const struct command_request *request) {
+    const struct command *row = request->entry->row;
+    bool adds = (row->flags & (COMMAND_PUBSUB | COMMAND_TRANSACTION)) != 0
+                    ? row->arity == -2
+                    : row->group == GROUP_CONNECTION && request->argc > 3;
+    return adds && session->kept_bytes > ROOM_LARGE_BYTES && room_level() != PRESSURE_NORMAL;
+}
+
+/* maxmemory does not stop commands such as RENAME, EXPIRE or ACL SETUSER, though they can add data. */
 static bool overfills_data(const struct command *row) {
     bool only_deletes = (row->keys[0].flags & KEY_DELETE) != 0 && row->keys[1].flags == 0;
-    return (row->flags & (COMMAND_WRITE | COMMAND_DENY_OOM)) == COMMAND_WRITE &&
-           row->keys[0].flags != 0 && !only_deletes &&
+    bool adds =
+        row->keys[0].flags == 0
+            ? strcmp(row->name, "setuser") == 0
+            : (row->flags & (COMMAND_WRITE | COMMAND_DENY_OOM)) == COMMAND_WRITE && !only_deletes;
+    return adds &&
            ledger_bytes(LEDGER_DATA) >
                pressure_share(LEDGER_DATA) + pressure_share(SHARE_LAST_MARGIN) &&
            !pressure_fits(PRESSURE_WORK, 1);
@@ -324,6 +348,9 @@ enum pressure_verdict room_for_command(struct client *client,
     const struct command *row = request->entry->row;
     if (pressure_level() != PRESSURE_NORMAL && must_wait_for_readers(client, row))
         return PRESSURE_WAIT;
+    if (overfills_session(session, request))
+        return room_wait(client, 0) < ROOM_PATIENCE_MS || session->awaits_owners ? PRESSURE_WAIT
+                                                                                 : PRESSURE_REFUSE;
     if (pressure_level() == PRESSURE_CRITICAL && session->forwarding != FORWARDING_CLIENT &&
         overfills_data(row))
         return PRESSURE_REFUSE;

@@ -3,6 +3,7 @@
 #include "server/base/clock.h"
 #include "server/base/minmax.h"
 #include "server/dispatch/session/long_reply.h"
+#include "server/dispatch/session/transaction.h"
 #include "server/net/clients/client_internal.h"
 #include "server/net/io/socket.h"
 
@@ -29,8 +30,11 @@ static uint32_t progress_of(const struct client *client) {
 
 static bool is_held_up(const struct client *client) {
     if (client->gate_end != 0) return true;
-    if (has_output(client)) return false;
     const struct session *session = &client->session;
+    // A client may read QUEUED only after it has sent EXEC.
+    if (has_output(client))
+        return client->room.is_waiting && client->room.wanted_bytes > 0 &&
+               client->out.len < transaction_bytes(session);
     if (session->block != SESSION_NOT_BLOCKED) return session->block == SESSION_BLOCKED_SAVE;
     return client->room.is_waiting || client_is_put_aside(client) || session->awaits_owners;
 }

@@ -5,6 +5,7 @@
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/number.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/dispatch/session/blocking.h"
 #include "server/dispatch/session/tracking.h"
 #include "server/dispatch/session/transaction.h"
@@ -93,6 +94,7 @@ struct list_walk {
 
 static void list_one(void *arg, struct session *session) {
     struct list_walk *walk = arg;
+    if (!command_room_grow(session->name == NULL ? 0 : strlen(session->name))) return;
     client_describe(walk->network, session, &walk->text);
     buffer_append_u8(&walk->text, '\n');
 }
@@ -102,7 +104,7 @@ void client_list(struct command_context *context) {
     struct list_walk walk = {.network = context_modules(context)->network};
     if (client_filter_parse(context, 2, &filter)) {
         client_filter_each(&filter, walk.network, list_one, &walk);
-        reply_verbatim(context->reply, buffer_view(&walk.text));
+        if (command_room_check(context)) reply_verbatim(context->reply, buffer_view(&walk.text));
     }
     client_filter_deinit(&filter);
     buffer_deinit(&walk.text);

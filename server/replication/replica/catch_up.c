@@ -39,6 +39,8 @@ static bool apply_piece(struct replication *replication) {
     size_t used = primary_link_apply(replication, buffer_view(&catch_up->taken));
     if (!is_streaming(primary)) return false;
     buffer_consume(&catch_up->taken, used);
+    if (used > 2 * (size_t)PIECE_BYTES)
+        buffer_set_cap(&catch_up->taken, catch_up->taken.len + PIECE_BYTES);
     return true;
 }
 

@@ -1,5 +1,7 @@
 /* Passes what the main link receives after its handshake to the snapshot or the stream. */
 #include "server/base/log.h"
+#include "server/base/pressure/pressure.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/replication/replica/replica_internal.h"
 
 static size_t on_received(void *arg, struct link *link, struct bytes bytes) {
@@ -11,7 +13,9 @@ static size_t on_received(void *arg, struct link *link, struct bytes bytes) {
         atomic_store(&primary->heard_ms, link_received_ms(link));
         if (!catch_up_is_pending(primary)) {
             used = primary_link_apply(replication, bytes);
-            if (!primary->waits_for_pass) return used;
+            // A long unit may have to wait for memory, and could not move to the spool then.
+            bool is_long = bytes.len - used >= COMMAND_ROOM_STEP && pressure_is_limited();
+            if (!primary->waits_for_pass && !is_long) return used;
         }
     }
     while (used < bytes.len && primary_link_state(replication) == LINK_RECEIVING &&

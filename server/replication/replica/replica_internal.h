@@ -110,6 +110,11 @@ void stream_errors_end_history(struct replication *replication);
 void stream_errors_wait(struct replication *replication);
 void stream_errors_forget(struct replication *replication); /* There is a new target. */
 
+/* -- stream_room.c -- */
+
+/* Before `len` bytes of the stream are applied. False: they wait (`waits_for_pass`), or the link has ended. */
+bool stream_room_admit(struct replication *replication, size_t len);
+
 /* -- stream.c -- */
 
 void primary_link_acknowledge(struct replication *replication);

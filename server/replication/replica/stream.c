@@ -4,6 +4,7 @@
 
 #include "server/aof/aof.h"
 #include "server/base/clock.h"
+#include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/number.h"
 #include "server/replication/replica/replica_internal.h"
@@ -122,6 +123,7 @@ void primary_link_begin_stream(struct replication *replication, int database) {
     if (is_there) name_peer(session, primary->link);
     network_register_session(replication->network, session);
     primary->unit_at = primary->apply_at = primary->need_bytes = 0;
+    primary->lacks_memory_since_ms = 0;
     primary->errors.linked_ms = clock_monotonic_ms();
     atomic_store(&primary->heard_ms, heard_ms);
     replication->has_history = true;
@@ -315,6 +317,7 @@ static size_t apply(struct replication *replication, struct bytes bytes) {
     primary->waits_for_pass = false;
     // When the primary is gone, a promotion may come at any time.
     primary->session.can_wait = primary->link != NULL;
+    if (!stream_room_admit(replication, bytes.len)) return primary->waits_for_pass ? 0 : bytes.len;
     if (bytes.len < primary->need_bytes) return 0;
     stream_errors_check_disk(replication);
     // If the unit began earlier, its part up to apply_at is already queued.
@@ -371,6 +374,7 @@ void primary_link_wait_for_log(struct replication *replication) {
 size_t primary_link_apply(struct replication *replication, struct bytes bytes) {
     if (bytes.len == 0) return 0;
     size_t used = apply(replication, bytes);
+    ledger_reserve(0);
     if (primary_link_state(replication) != LINK_CONNECTED) return used;
     atomic_fetch_add(&replication->stats.input_bytes, used);
     if (!replication->primary.waits_for_log) primary_link_wait_for_log(replication);

@@ -13,6 +13,7 @@
 #include "server/base/log.h"
 #include "server/config/config.h"
 #include "server/dispatch/dispatch.h"
+#include "server/dispatch/execution/command_room.h"
 #include "server/replication/replica/replica_internal.h"
 
 enum {
@@ -80,7 +81,10 @@ void stream_errors_note(void *arg, const struct replay_failure *failure) {
     log_warning("== CRITICAL == This replica is sending an error to its master: '%.*s' after "
                 "processing the command '%s'",
                 (int)text.len, (const char *)text.data, command);
-    switch ((enum replication_error_behavior)replication->options->error_behavior) {
+    // The options concern commands that are wrong here. This one has only lacked memory.
+    bool lacks_memory = bytes_equal_text(failure->error, NO_ROOM_ERROR);
+    switch (lacks_memory ? ERROR_BEHAVIOR_RESYNC
+                         : (enum replication_error_behavior)replication->options->error_behavior) {
     case ERROR_BEHAVIOR_IGNORE:
         return;
     case ERROR_BEHAVIOR_PANIC:
@@ -93,7 +97,7 @@ void stream_errors_note(void *arg, const struct replay_failure *failure) {
     case ERROR_BEHAVIOR_RESYNC:
         break;
     }
-    if (may_fail(replication, row)) return;
+    if (!lacks_memory && may_fail(replication, row)) return;
     errors->has_diverged = true;
     set_command(replication, command);
 }

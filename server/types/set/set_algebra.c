@@ -43,6 +43,7 @@ struct output {
     struct record *set;
     struct set_policy policy;
     size_t count;
+    size_t member_bytes;
     size_t expected_count; /* Of `set`; a guess. */
     size_t limit;          /* 0: none. */
     bool is_done;          /* The limit is reached. */
@@ -54,8 +55,9 @@ static void make_room(const struct output *output) {
     size_t room = output->expected_count;
     if (output->count <= PACKED_SET_COUNT_MAX && room > PACKED_SET_COUNT_MAX)
         room = PACKED_SET_COUNT_MAX;
-    if (room > 2 * output->count && (room < COMMAND_ROOM_STEP / TABLE_BYTES ||
-                                     pressure_fits(PRESSURE_WORK, room * TABLE_BYTES)))
+    size_t bytes = room * TABLE_BYTES + output->member_bytes; // The new table copies the members.
+    if (room > 2 * output->count &&
+        (bytes < COMMAND_ROOM_STEP || pressure_fits(PRESSURE_WORK, bytes)))
         set_make_table(output->set, room, output->policy.seed);
 }
 
@@ -66,6 +68,7 @@ static void add_member(void *arg, const struct listpack_value *member) {
         !set_add_element(output->set, member, &output->policy))
         return;
     output->count++;
+    output->member_bytes += member->text.len;
     if (was_table ? output->count == PACKED_SET_COUNT_MAX + 1 : set_table_of(output->set) != NULL)
         make_room(output);
 }

@@ -4,7 +4,7 @@ import pathlib
 
 import pytest
 
-from harness import Lab, Node, wait_for
+from harness import Lab, Node, StartFailed, wait_for
 from resp import Closed, Connection, ReplyError, encode
 from test_account_bounds import bound, closed_count, connect_slow_reader, start
 from test_memory_accounts import MB
@@ -146,4 +146,7 @@ def test_a_replayed_script_has_no_derived_bound(lab: Lab) -> None:
     folder.mkdir()
     script = f"redis.call('SET', 'k', (function() {GREEDY} end)())"
     (folder / 'appendonly.aof').write_bytes(encode('EVAL', script, 0))
-    assert start(lab, {'appendonly': 'yes'}, folder=str(folder)).call('GET', 'k') == b'800'
+    container, options = Container(lab), {'maxmemory': '75%', 'appendonly': 'yes'}
+    with pytest.raises(StartFailed, match='memory'):
+        container.node(64 * MB, options, folder=str(folder))
+    assert container.node(128 * MB, options, folder=str(folder)).call('GET', 'k') == b'800'

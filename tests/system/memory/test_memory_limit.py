@@ -93,7 +93,9 @@ def test_the_other_accounts_are_bounded_by_what_data_leaves(container):
     node.call('SETRANGE', 'large', 60 * MB, 'v')
     wait_for(lambda: max(bounds()) < before - 20 * MB, 'the bounds shrink')
     node.call('CONFIG', 'SET', 'maxmemory', 0)
-    assert set(bounds()) == {0}
+    assert min(bounds()) > 0
+    container.set_limit('max')
+    wait_for(lambda: set(bounds()) == {0}, 'the bounds end with the limit')
 
 
 @pytest.mark.parametrize('command', ('BGSAVE', 'BGREWRITEAOF'))

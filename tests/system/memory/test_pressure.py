@@ -51,6 +51,20 @@ def test_the_guaranteed_size_is_served_in_a_full_cache(lab):
         assert len(value) >= MB and connection.call('HSET', 'k', 'f', value) == 1 and connection.call('HGET', 'k', 'f') == value
 
 
+def test_without_maxmemory_writes_end_at_the_containers_limit(lab):
+    with start(lab, {'maxmemory': 0, 'maxmemory-policy': 'noeviction'}).connect() as connection:
+        with pytest.raises(ReplyError, match='OOM'):
+            for n in range(LIMIT // 98000):
+                connection.call('SETRANGE', n, 98000, 'x')
+        assert connection.call('DBSIZE') * 98000 > LIMIT // 2
+
+
+def test_a_transaction_needs_no_room_for_a_copy(lab):
+    with start(lab).connect() as connection:
+        connection.call('CLIENT', 'NO-EVICT', 'ON')  # On a busy machine the test may stall.
+        assert connection.call_all([['MULTI'], *[['RPUSH', 'k', bytes(98000)]] * 360, ['EXEC']])[-1] == list(range(1, 361))
+
+
 def test_config_get_shows_the_defaults_that_have_grown(lab):
     node = lab.node({'maxmemory': '16gb'})
     if node.info('memory')['container_memory_limit'] == '0':  # A smaller container lowers the backlog.
