@@ -7,7 +7,7 @@ admin_lib = static_library(
   'admin.c', 'admin_module.c', 'admin_rows.c', 'command_docs.c', 'command_info.c', 'command_list.c',
   'config_commands.c', 'debug.c', 'lolwut_command.c', 'memory.c', 'module.c', 'time.c',
   dependencies: [
-    aof_log_dep, dispatch_dep, config_dep, lolwut_dep, observe_dep, rdb_dep, snapshot_dep, types_dep, upkeep_dep])
+    acl_dep, aof_log_dep, dispatch_dep, config_dep, lolwut_dep, observe_dep, rdb_dep, snapshot_dep, types_dep, upkeep_dep])
 admin_dep = declare_dependency(
   link_with: admin_lib,
   dependencies: [aof_log_dep, compression_dep, dispatch_dep, config_dep, lolwut_dep, observe_dep, rdb_dep, types_dep, upkeep_dep])

@@ -51,7 +51,7 @@ void aof_conversion_destroy(struct aof_conversion *conversion) {
 
 enum status aof_conversion_push(struct aof_conversion *conversion, struct bytes bytes) {
     pthread_mutex_lock(&conversion->lock);
-    while (conversion->between.len >= pressure_cap(SHARE_AOF_UNWRITTEN, BETWEEN_BYTES_MAX) &&
+    while (conversion->between.len >= pressure_cap_queue(SHARE_AOF_UNWRITTEN, BETWEEN_BYTES_MAX) &&
            !conversion->has_failed)
         pthread_cond_wait(&conversion->changed, &conversion->lock);
     bool has_failed = conversion->has_failed;

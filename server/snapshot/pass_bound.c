@@ -42,7 +42,8 @@ static size_t stash_limit_bytes(const struct snapshot_pass *pass, size_t limit,
     size_t share = share_bytes(pass);
     if (share == 0 || stash_state(pass->store.stash).error != 0) return limit;
     size_t least = LIMIT_MIN_BYTES + pressure_share(SHARE_STASH_MIN);
-    size_t left = share > orphan_bytes + least ? share - orphan_bytes : least;
+    bool has_room = share > orphan_bytes + least && pressure_level() != PRESSURE_CRITICAL;
+    size_t left = has_room ? share - orphan_bytes : least;
     return left < limit ? left : limit;
 }
 

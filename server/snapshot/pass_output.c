@@ -145,7 +145,8 @@ void pass_output_merge(struct snapshot_pass *pass) {
 /* The pass's lock is held. A pass that hurries waits only for the stash's file. */
 static bool is_ahead(const struct snapshot_pass *pass, size_t limit) {
     size_t most = limit != 0 && limit / 4 < AHEAD_BYTES ? limit / 4 : AHEAD_BYTES;
-    if (pass->unsent_bytes < most || snapshot_is_aborted(pass)) return false;
+    if (pass->unsent_bytes < pressure_cap_queue(LEDGER_SNAPSHOT, most) || snapshot_is_aborted(pass))
+        return false;
     return !atomic_load(&pass->is_hurried) || stash_state(pass->store.stash).over_since_ms != 0;
 }
 

@@ -258,6 +258,12 @@ uint64_t pressure_cap(unsigned share, uint64_t bytes) {
     return most != 0 && most < bytes ? most : bytes;
 }
 
+uint64_t pressure_cap_queue(unsigned share, uint64_t bytes) {
+    enum { SHORT_BYTES = 256 << 10 }; // Two pieces of a snapshot: a queue may keep its last one.
+    return pressure_cap(share, pressure_level() == PRESSURE_CRITICAL ? min_u64(bytes, SHORT_BYTES)
+                                                                     : bytes);
+}
+
 uint64_t pressure_client_bytes(void) {
     const struct pressure_facts facts = read_facts();
     return rules_client_bytes(&facts);

@@ -20,6 +20,8 @@ bool pressure_is_limited(void);                   /* Whether there is a memory l
 uint64_t pressure_share(unsigned share);
 /* `bytes`, or the share if there is one and it is less. */
 uint64_t pressure_cap(unsigned share, uint64_t bytes);
+/* The same for a queue whose producer can wait. It is very short while the level is critical. */
+uint64_t pressure_cap_queue(unsigned share, uint64_t bytes);
 
 /* -- asking: each call takes some microseconds, and may give free pages back to the kernel -- */
 

@@ -248,7 +248,9 @@ static bool fits_last_margin(const struct command_context *context, size_t bytes
     if (context->is_from_primary) return fits_history(context, bytes);
     bool must_finish = context->session->has_written ||
                        (context->worker->executed != NULL && context->reply->is_of_write);
-    return must_finish && pressure_fits(PRESSURE_FINISH, bytes);
+    // The effects of its next step will be copied, too.
+    return must_finish &&
+           pressure_fits(PRESSURE_FINISH, bytes + (context->is_journaled ? COMMAND_ROOM_STEP : 0));
 }
 
 /* The reader of history has asked for its effects. */
@@ -381,8 +383,9 @@ bool command_room_admit_inner(const struct command_context *context) {
     // maxmemory stops neither a script that has written nor allow-oom, so their unasked steps add up.
     bool may_add = (row->flags & COMMAND_DENY_OOM) != 0 || row->keys[1].flags != 0 ||
                    (context->key_count > 0 && (row->keys[0].flags & KEY_DELETE) == 0);
-    if (may_add && context->worker->is_out_of_memory && pressure_level() == PRESSURE_CRITICAL &&
-        !context->is_from_primary && !pressure_fits(PRESSURE_FINISH, COMMAND_ROOM_STEP))
+    bool is_due = context->worker->is_out_of_memory || !running_command()->session->has_written;
+    if (may_add && is_due && pressure_level() == PRESSURE_CRITICAL && !context->is_from_primary &&
+        !pressure_fits(PRESSURE_FINISH, COMMAND_ROOM_STEP))
         return refuse(context);
     use_grant(context, bytes);
     return grow(running_command(), bytes + effect_bytes(context, len)) || refuse(context);

@@ -10,6 +10,7 @@
 #include "server/base/ledger.h"
 #include "server/base/log.h"
 #include "server/base/mem.h"
+#include "server/base/pressure/pressure.h"
 #include "server/base/thread.h"
 #include "server/replication/primary/primary_internal.h"
 
@@ -80,7 +81,8 @@ static void kick_receivers(struct transfer *transfer) {
 static enum status write_transfer(void *state, struct bytes bytes) {
     struct transfer *transfer = state;
     pthread_mutex_lock(&transfer->lock);
-    while (transfer->replica_count > 0 && unread_bytes(transfer) >= QUEUE_BYTES_MAX &&
+    while (transfer->replica_count > 0 &&
+           unread_bytes(transfer) >= pressure_cap_queue(SHARE_SYNC_BUFFER, QUEUE_BYTES_MAX) &&
            !snapshot_is_aborted(transfer->pass)) {
         thread_wait_until(&transfer->room, &transfer->lock,
                           clock_monotonic_us() + (uint64_t)ROOM_WAIT_MS * 1000);
