@@ -224,7 +224,8 @@ static enum pressure_verdict claim_queue(struct client *client, size_t len) {
     if (transaction_queued(&client->session) == 0) client->room.queue_bytes = ROOM_FREE_BYTES;
     if (queued + len <= client->room.queue_bytes || transaction_view(&client->session).is_failed)
         return PRESSURE_GO;
-    size_t step = len + min_u64(queued / GROWTH_SHARE, pressure_share(SHARE_LAST_MARGIN)) + ROOM_FREE_BYTES;
+    size_t step =
+        len + min_u64(queued / GROWTH_SHARE, pressure_share(SHARE_LAST_MARGIN)) + ROOM_FREE_BYTES;
     struct pressure_claim claim = {.bytes = step, .may_evict = true};
     // It is refused once it is clear that EXEC would find no room for the copies.
     if (client->room.has_overdraft)
@@ -256,6 +257,9 @@ static enum pressure_verdict claim_copies(struct client *client,
             bytes += request->argc * sizeof(struct key);
         if ((row->flags & (COMMAND_PUBSUB | COMMAND_TRANSACTION | COMMAND_BLOCKING)) != 0)
             bytes += (size_t)request->argc * LISTENER_BYTES;
+        // The reply to a subscription repeats its names, and can't be taken back.
+        const uint32_t subscribes = COMMAND_PUBSUB | COMMAND_NO_SCRIPT;
+        if ((row->flags & subscribes) == subscribes) bytes += request->wire.len;
     }
     enum pressure_verdict verdict =
         bytes < ROOM_FREE_BYTES
