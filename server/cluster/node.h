@@ -120,6 +120,9 @@ struct migration_hooks {
     uint64_t (*discard)(struct slot_moves *moves, struct dispatch_worker *worker,
                         const uint8_t *bitmap);
     void (*hold_arriving)(struct slot_moves *moves, const struct slot_set *slots, bool is_held);
+    /* With the slot locked: whether a command behind ASKING waits. */
+    bool (*holds_asking)(struct slot_moves *moves, const struct command_context *context,
+                         uint16_t slot);
     bool (*is_exporting)(const struct slot_moves *moves, unsigned slot);    /* In a turn. */
     bool (*is_handing_over)(const struct slot_moves *moves, unsigned slot); /* Any thread. */
 };

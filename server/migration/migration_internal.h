@@ -68,6 +68,8 @@ struct slot_moves {
     struct slot_stream *streams[BUS_SLOT_COUNT]; /* Where changes of a slot go; NULL: nowhere. */
     _Atomic uint8_t waits[BUS_SLOT_COUNT];       /* enum slot_wait; the bus reads it, too. */
     uint16_t arriving[BUS_SLOT_COUNT]; /* Pending commands that take the slot: its clients wait. */
+    struct slot_set opened_strays;     /* Had strays at their last SETSLOT, and no import since. */
+    _Atomic uint32_t awaited_strays;   /* One of those, plus 1, for which a command waits. */
 };
 
 static inline bool move_is_over(const struct slot_move *move) {
@@ -136,6 +138,22 @@ uint64_t discard_now(struct slot_moves *moves, struct dispatch_worker *worker,
 /* Removes the slot's label before SETSLOT, with a small copy. False: not yet. Everything is parked. */
 bool discard_before_opening(struct slot_moves *moves, struct dispatch_worker *worker,
                             uint16_t slot);
+
+/* -- strays.c: everything is parked, except for the last two -- */
+
+/* False for the keys of a move that was only closed by SETSLOT STABLE: that move may be resumed. */
+bool strays_are_in(const struct slot_moves *moves, uint16_t slot);
+/* Closes the slots, and deletes their keys in the background. */
+void strays_discard(struct slot_moves *moves, struct dispatch_worker *worker,
+                    const struct slot_set *slots);
+void strays_before_import(struct slot_moves *moves, struct dispatch_worker *worker,
+                          const struct slot_set *slots);
+void strays_before_set_slot(struct slot_moves *moves, struct dispatch_worker *worker,
+                            const struct bus_command *command);
+/* Whether a command behind ASKING waits for strays_work, which runs on the node's loop. */
+bool strays_hold_command(struct slot_moves *moves, const struct command_context *context,
+                         uint16_t slot);
+void strays_work(struct slot_moves *moves);
 
 /* -- slot_export.c -- */
 

@@ -142,8 +142,9 @@ static void tick(struct slot_moves *moves) {
 static void follow(struct slot_moves *moves) {
     labels_hide(moves); // Before a move ends, or the bus would count its keys for a moment.
     tick(moves);
-    if (!moves->cluster->is_primary)
-        requests_cancel(moves, NULL, "The target has become a replica");
+    if (moves->cluster->is_primary) return;
+    moves->opened_strays = (struct slot_set){0};
+    requests_cancel(moves, NULL, "The target has become a replica");
 }
 
 static bool is_streamed(const struct slot_moves *moves, unsigned slot) {
@@ -169,6 +170,7 @@ static void work(void *arg) {
     atomic_store(&moves->is_posted, false);
     if (exports_work(moves)) moves_wake(moves);
     requests_tend(moves);
+    strays_work(moves);
 }
 
 /* A replica of an earlier release ignores the labels in a snapshot, and keeps its own old list. */
@@ -203,6 +205,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
         .follow = follow,
         .discard = discard_now,
         .hold_arriving = hold_arriving,
+        .holds_asking = strays_hold_command,
         .is_exporting = is_streamed,
         .is_handing_over = is_handing_over,
     };

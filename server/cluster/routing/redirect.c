@@ -236,6 +236,8 @@ static inline bool is_sent_away(struct cluster *cluster, struct command_context 
  * neither MOVED nor CLUSTERDOWN. */
 bool cluster_is_arriving(const struct cluster *cluster, const struct command_context *context,
                          uint32_t flags, uint16_t slot) {
+    bool is_asking = context->session->is_asking || (flags & COMMAND_ASKING) != 0;
+    if (is_asking && cluster->migration->holds_asking(cluster->moves, context, slot)) return true;
     if (LIKELY(!atomic_load(&cluster->is_taking_over))) return false;
     const struct route *route = databases_slot(context->databases, slot)->route;
     bool is_replica_read = context->session->is_readonly && (flags & COMMAND_WRITE) == 0;

@@ -71,7 +71,9 @@ static bool is_free_here(struct command_context *context, const struct slot_set 
                                    run.last);
                 return false;
             }
-            if (!import_finds_no_keys(context, (uint16_t)slot)) return false;
+            if (!strays_are_in(moves, (uint16_t)slot) &&
+                !import_finds_no_keys(context, (uint16_t)slot))
+                return false;
         }
     }
     return !requests_have_any(moves) ||

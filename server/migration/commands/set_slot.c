@@ -112,6 +112,7 @@ static const char *make_way(struct command_context *context, const struct bus_co
     if (exports_have(moves, slot)) return "ERR Slot export in progress.";
     if (imports_have(moves, slot) || requests_have(moves, slot))
         return "ERR Slot import in progress.";
+    strays_before_set_slot(moves, context->worker, command);
     return discard_before_opening(moves, context->worker, slot) ? NULL : MOVES_COPY_REMAINS;
 }
 

@@ -49,23 +49,6 @@ static bool may_trim(struct command_context *context, const struct slot_set *slo
 
 /* -- deleting -- */
 
-/* Slots with such keys were routed as imported from their owner. */
-static void close_slots(struct command_context *context, const struct slot_set *slots) {
-    struct cluster *cluster = context_modules(context)->cluster;
-    cluster_apply(cluster, context->worker); // Earlier decisions are applied first.
-    cluster_lock(cluster);
-    for (unsigned slot = 0; slot < BUS_SLOT_COUNT; slot++) {
-        const struct bus_input input = {
-            .type = BUS_INPUT_COMMAND,
-            .command = {.type = BUS_COMMAND_SETSLOT_STABLE, .slot = (uint16_t)slot},
-        };
-        if (slot_set_has(slots, slot)) (void)cluster_step(cluster, &input);
-    }
-    cluster_unlock(cluster);
-    cluster_apply(cluster, context->worker);
-    cluster_after_steps(cluster, false);
-}
-
 /* Returns how many keys go. */
 static uint64_t trim(struct command_context *context, const struct slot_set *slots) {
     struct slot_moves *moves = context_modules(context)->cluster->moves;
@@ -86,8 +69,7 @@ static uint64_t trim(struct command_context *context, const struct slot_set *slo
                (unsigned long long)key_count, context->session->peer,
                text.len > 200 ? 200 : (int)text.len, (const char *)text.data);
     buffer_deinit(&text);
-    close_slots(context, &with_keys);
-    discard_later(moves, &with_keys);
+    strays_discard(moves, context->worker, &with_keys);
     return key_count;
 }
 

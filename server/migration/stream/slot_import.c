@@ -250,6 +250,7 @@ void import_begin(struct command_context *context, struct slot_moves *moves) {
         reply_error(context->reply, "ERR The target does not ask for these slots any more");
         return;
     }
+    strays_before_import(moves, context->worker, &slots);
     if (!may_import(context, moves, &source, &slots)) return;
     cluster_lock(moves->cluster);
     bus_node_view_at(moves->cluster->bus, 0, &me);

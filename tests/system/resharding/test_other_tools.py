@@ -1,5 +1,6 @@
 """Slots move beside redis-cli's repair, under its permissions, and while a tool reads the replication stream."""
 import contextlib
+import pathlib
 
 import pytest
 
@@ -65,6 +66,36 @@ def test_no_repair_serves_strays_in_place_of_newer_values(lab):
         assert (done.returncode, target.call('GET', KEYS[-1])) == (status, b'new'), done.stdout
     assert target.call('EXISTS', *KEYS) == len(KEYS)
     assert source.cluster_info()['cluster_stray_keys'] == '1'
+
+
+@pytest.mark.parametrize('first', ['MIGRATE', 'GET', 'SETSLOT', 'MIGRATESLOTS'])
+def test_strays_go_to_lost_and_found_when_their_slot_returns(lab, first):
+    cluster = lab.cluster(3, 0)
+    holder, owner = cluster.owner_of(0), cluster.owner_of(16383)
+    move_some_keys(holder, owner)
+    owner.call('CLUSTER', 'SETSLOT', 0, 'NODE', owner.id)
+    cluster.wait_applied()
+    owner.call('DEL', *KEYS)
+    if first != 'SETSLOT':
+        owner.call('SET', KEYS[-1], 'new')
+    expected = owner.call('MGET', *KEYS)
+    if first == 'MIGRATESLOTS':
+        owner.call('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', 0, 0, 'NODE', holder.id)
+    else:
+        holder.call('CLUSTER', 'SETSLOT', 0, 'STABLE')  # As a repair does that has met a conflict.
+        holder.call('CLUSTER', 'SETSLOT', 0, 'IMPORTING', owner.id)
+        owner.call('CLUSTER', 'SETSLOT', 0, 'MIGRATING', holder.id)
+        if first == 'GET':
+            with holder.connect() as client:
+                client.call('ASKING')
+                assert client.call('GET', KEYS[-2]) is None
+        owner.call('MIGRATE', '127.0.0.1', holder.port, KEYS[-1], 0, 30000)
+        for node in holder, owner:
+            node.call('CLUSTER', 'SETSLOT', 0, 'NODE', holder.id)
+    wait_for(lambda: holder.call('CLUSTER', 'SLOTS')[0][2][1] == holder.port, 'the slot has returned')
+    assert holder.call('MGET', *KEYS) == expected
+    saved, = pathlib.Path(holder.folder).glob('lost*/*.rdb')
+    assert all(key.encode() in saved.read_bytes() for key in KEYS[3:])
 
 
 def test_redis_cli_repairs_after_a_planned_failover(lab):
