@@ -116,20 +116,29 @@ static bool is_silent(const struct node *node) {
     return node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED) && node->log.told_ms == 0;
 }
 
-/* As after a restore from a backup: most primaries answer, and no node that answers holds a log. The
- * silent nodes could hold one, so where writes are confirmed they must be at most half of all. */
+static bool has_confirming_shard(const struct topology *view) {
+    for (uint32_t i = 0; view != NULL && i < view->shard_count; i++)
+        if (view->shards[i].is_confirming) return true;
+    return false;
+}
+
+/* As after a restore from a backup: most primaries answer, which is all that Redis asks for. The silent
+ * nodes could hold a log that works. So where writes are confirmed they must be at most half of all, and
+ * no node that answers may hold one. */
 static bool is_restored(const struct bus *bus) {
+    bool confirms = bus->facts.confirms_some || has_confirming_shard(bus->agreement->log.view);
     uint32_t nodes = 0;
     uint32_t primaries = 0;
     for (uint32_t i = 0; i < bus->table->count; i++) {
         const struct node *node = bus->table->nodes[i];
         if (is_silent(node) || node_is(node, BUS_NODE_HANDSHAKE)) continue;
-        if ((i == 0 ? bus->log.status.nonce : node->log.told.nonce) != 0) return false;
+        bool has_log = (i == 0 ? bus->log.status.nonce : node->log.told.nonce) != 0;
+        if (has_log && confirms) return false;
         nodes++;
         primaries += node_is_voting(bus, node);
     }
     return primaries >= bus_quorum(bus) &&
-           (nodes * 2 >= bus->table->count || (nodes > 1 && !bus->facts.confirms_some));
+           (nodes * 2 >= bus->table->count || (nodes > 1 && !confirms));
 }
 
 /* Each member has said so while this node had no leader. A restored cluster may lack some. */
@@ -172,12 +181,6 @@ static bool is_deadlocked(struct bus *bus) {
 static bool has_other_kind(const struct bus *bus) {
     for (uint32_t i = 1; i < bus->table->count; i++)
         if (bus->table->nodes[i]->kind == NODE_OTHER_KIND) return true;
-    return false;
-}
-
-static bool has_confirming_shard(const struct topology *view) {
-    for (uint32_t i = 0; view != NULL && i < view->shard_count; i++)
-        if (view->shards[i].is_confirming) return true;
     return false;
 }
 

@@ -118,8 +118,10 @@ void successor_run(struct bus *bus) {
     bus->gossip->data.chosen = outcome == RESTART_YIELD && best ? best->id : (struct node_id){0};
 
     bool may_serve = outcome == RESTART_SERVE || node_slot_count(bus, bus->myself) == 0;
+    /* One that may serve waits only for the log, which has a node timeout to elect its leader. */
+    uint64_t grace_ms = HEAR_MS + (may_serve ? facts->node_timeout_ms : 0);
     if (i_am_bound(bus) ? bus->log.may_lead : may_serve)
         successor_end_wait(bus);
-    else if (outcome == RESTART_YIELD || (outcome == RESTART_WAIT && facts->waited_ms > HEAR_MS))
+    else if (outcome == RESTART_YIELD || facts->waited_ms > grace_ms)
         successor_tell_outage(bus);
 }

@@ -109,7 +109,7 @@ enum wire_data_flag {
     WIRE_DATA_OBJECTS = 0x20,     /* The receiver's successor answers, or has changed data. */
     WIRE_DATA_IS_YOURS = 0x40,    /* The unchanged data is from the receiver's hand-over. */
     WIRE_DATA_HAS_STOPPED = 0x80, /* A primary's last packet after a clean stop. */
-    WIRE_DATA_IS_AS_STOPPED = 0x100, /* A replica's data is from its own clean stop. */
+    WIRE_DATA_IS_AS_STOPPED = 0x100, /* A replica has stopped before its primary. */
 };
 
 /* Sent within a shard, and to other nodes while a flag is set. On the wire: these numbers. */

@@ -33,6 +33,7 @@ struct stored_data {
 
     /* Of the shutdown that is under way. */
     bool was_primary; /* With slots, when it began. */
+    bool was_linked;  /* To its primary. */
     bool has_handed_over;
     bool has_saved;
     struct stop_record this_stop;
@@ -202,10 +203,11 @@ static bool load(struct command_modules *modules, struct start_error *error) {
     }
     // Without files, clients are served already. A dump that exists by now is theirs, and older.
     if (!stored->is_awaited || load_files(modules)) {
-        bool was_replica = stored->last_stop.had_no_slots && will_follow(modules);
+        const struct stop_record *last = &stored->last_stop;
         if (modules->is_cluster)
-            cluster_note_last_stop(modules->cluster, stored->last_stop.is_clean || was_replica,
-                                   stored->has_old_dump && !stored->is_restored && !was_replica);
+            cluster_note_last_stop(
+                modules->cluster, last->is_clean && (!last->had_no_slots || will_follow(modules)),
+                stored->has_old_dump && !stored->is_restored && !last->had_no_slots);
         return true;
     }
     snprintf(error->text, sizeof(error->text), "The data could not be loaded");
@@ -280,6 +282,9 @@ static bool hand_over(void *state, bool is_by_signal) {
 
 static void set_stopping(void *state, bool is_stopping) {
     const struct command_modules *modules = state;
+    struct replication_facts facts;
+    replication_facts_read(modules->replication, &facts);
+    modules->stored_data->was_linked = facts.primary_link_up;
     if (modules->cluster != NULL) cluster_set_stopping(modules->cluster, is_stopping);
 }
 
@@ -352,7 +357,9 @@ static void stop(struct command_modules *modules) {
         .is_aof_replaced = is_aof_replaced,
         .dump_digest = snapshot_own_dump(modules->snapshotter),
         .is_clean =
-            was_serving && (stored->has_saved || !cluster_confirms_writes(modules->cluster)),
+            stored->was_primary
+                ? was_serving && (stored->has_saved || !cluster_confirms_writes(modules->cluster))
+                : stored->was_linked,
         .is_dump_final = was_serving && stored->has_saved,
     };
 }

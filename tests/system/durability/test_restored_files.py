@@ -392,3 +392,31 @@ def test_a_copy_of_a_running_primary_with_its_log_wins_after_its_replica_has_sto
     replica.start()
     wait_value(primary.start(), b'restored')
     wait_value(replica, b'restored')
+
+
+def test_a_replica_that_is_stopped_after_the_crash_of_its_primary_offers_its_files(lab):
+    _, primary, replica = start_shard(lab, {**GOSSIP, 'appendonly': 'yes', 'appendfsync': 'always'})
+    write(primary, replica, 'linked')
+    write(primary, replica, 'synced')
+    log, = Path(primary.folder).glob('appendonlydir/*.incr.aof')
+    synced = log.read_bytes()
+    write(primary, replica, 'later')
+    primary.kill()
+    log.write_bytes(synced)
+    wait_for(lambda: replica.info('replication')['master_link_status'] == 'down', 'the replica notices')
+    shut_down(replica)
+    replica.start()
+    wait_value(primary.start(), b'later')
+
+
+def test_primaries_that_are_restored_without_the_log_serve_while_a_replica_is_missing(lab):
+    cluster, primary, replica = start_shard(lab, {**LOG, 'cluster-node-timeout': 3000})
+    primaries = [node for node in cluster.nodes if node.role() == 'master']
+    write(primary, replica, 'restored')
+    shut_down(*[node for node in cluster.nodes if node not in primaries], *primaries)
+    for node in primaries:
+        Path(node.folder, 'nodes.conf.raft').unlink()
+    for node in cluster.nodes:
+        if node is not replica:
+            node.start()
+    wait_value(primary, b'restored')
