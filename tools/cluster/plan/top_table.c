@@ -526,7 +526,7 @@ static void append_log(const struct top_sample *sample, const struct top_look *l
     struct buffer text = {0};
     struct text_splitter splitter = {.syntax = TEXT_PLAIN};
     struct bytes line;
-    log_summary_describe(&sample->log, !layout->has_log, &text);
+    log_summary_describe(&sample->log, !layout->has_log && look->shards_max == 0, &text);
     struct bytes rest = buffer_view(&text);
     while (rest.len > 0 && text_take_line(&splitter, &rest, true, &line)) {
         size_t start = out->len;
@@ -536,6 +536,23 @@ static void append_log(const struct top_sample *sample, const struct top_look *l
     buffer_deinit(&text);
 }
 
+/* The index of the line under which the node stands. */
+static size_t head_of_shard(const struct top_sample *sample, size_t index) {
+    const struct top_node *node = &sample->nodes[index];
+    const struct top_node *primary =
+        node->is_replica ? top_sample_find(sample, node->primary_id) : NULL;
+    return primary != NULL ? (size_t)(primary - sample->nodes) : index;
+}
+
+static void put_silent_first(const struct top_sample *sample, struct rank *ranks, size_t count) {
+    for (size_t i = 0; i < sample->count; i++) {
+        if (sample->nodes[i].has_answered) continue;
+        size_t head = head_of_shard(sample, i);
+        for (size_t k = 0; k < count; k++)
+            if (ranks[k].index == head) ranks[k].value = INFINITY;
+    }
+}
+
 void top_sample_draw(const struct top_sample *sample, const struct top_look *look,
                      struct buffer *out) {
     struct rank *ranks = mem_alloc((sample->count + 1) * sizeof(*ranks));
@@ -543,13 +560,14 @@ void top_sample_draw(const struct top_sample *sample, const struct top_look *loo
     const struct layout layout = lay_out(sample, look);
     append_head(sample, look, &layout, out);
     for (size_t i = 0; i < sample->count; i++) {
-        if (sample->nodes[i].is_replica &&
-            top_sample_find(sample, sample->nodes[i].primary_id) != NULL)
-            continue;
+        if (head_of_shard(sample, i) != i) continue;
         ranks[primaries++] = (struct rank){sort_value(&sample->nodes[i], look->order), i};
     }
+    size_t shown =
+        look->shards_max > 0 && look->shards_max < primaries ? look->shards_max : primaries;
+    if (shown < primaries) put_silent_first(sample, ranks, primaries);
     qsort(ranks, primaries, sizeof(*ranks), compare_ranks);
-    for (size_t i = 0; i < primaries; i++) {
+    for (size_t i = 0; i < shown; i++) {
         const struct top_node *primary = &sample->nodes[ranks[i].index];
         append_line(sample, primary, look, &layout, out);
         for (size_t k = 0; k < sample->count; k++) {
@@ -559,6 +577,8 @@ void top_sample_draw(const struct top_sample *sample, const struct top_look *loo
                 append_line(sample, replica, look, &layout, out);
         }
     }
+    if (shown < primaries)
+        buffer_append_format(out, "%zu of %zu shards; --verbose shows all\n", shown, primaries);
     append_log(sample, look, &layout, out);
     mem_free(ranks);
 }

@@ -80,7 +80,8 @@ void top_sample_finish(struct top_sample *sample, const struct top_sample *befor
 struct top_look {
     enum top_order order; /* Of the primaries; replicas stand below theirs. */
     unsigned columns;     /* The table is made to fit; 0: no limit. */
-    const char *clock;    /* The time, as in "12:01:33". */
+    size_t shards_max; /* 0: no limit. If some are left out, those with a silent node come first. */
+    const char *clock; /* The time, as in "12:01:33". */
 };
 
 void top_sample_draw(const struct top_sample *sample, const struct top_look *look,

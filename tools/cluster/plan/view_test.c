@@ -198,6 +198,11 @@ Test(top_table, orders_primaries_and_keeps_replicas_with_them) {
            "  10.0.0.3:7000 7d40 r     -    1.2k    1.0M  25.0       3    1.5k  75.0     3     5.0 "
            "   600B    2.5K      0B\n"
            "10.0.0.2:7000 fb4b   M 10923  does not answer\n");
+    top_sample_draw(&sample, &(struct top_look){.shards_max = 1, .clock = ""}, &out);
+    buffer_append_u8(&out, 0);
+    cr_assert_not_null(strstr(
+        (char *)out.data, "OUT/s\n10.0.0.2:7000 fb4b   M 10923  does not answer\n1 of 2 shards"));
+    buffer_clear(&out);
     top_sample_draw(&sample, &(struct top_look){.columns = 10, .clock = ""}, &out);
     cr_assert_eq(out.len, 6 * 11);
     buffer_deinit(&out);

@@ -27,6 +27,7 @@
 #define RELOAD_EVERY_MS 5000u /* The members of the cluster and their slots. */
 #define BUSIEST_SHOWN 10u
 #define PICTURE_COLUMNS 64u
+#define BRIEF_SHARDS 15u
 #define PICTURE_ROWS 16u
 
 struct top {
@@ -37,6 +38,7 @@ struct top {
     uint32_t interval_ms;
     enum top_order order;
     bool shows_slots;
+    bool is_brief;
     struct top_sample sample;
     struct slot_stats *stats; /* Of the slots now, and the time before. */
     struct slot_stats *stats_before;
@@ -180,6 +182,7 @@ static void draw(struct top *top, unsigned columns, struct buffer *out) {
     struct tm local;
     strftime(clock, sizeof(clock), "%H:%M:%S", localtime_r(&now, &local));
     struct top_look look = {.order = top->order, .columns = columns, .clock = clock};
+    if (top->is_brief) look.shards_max = BRIEF_SHARDS;
     if (top->shows_slots) {
         draw_slots(top, out);
     } else {
@@ -271,6 +274,7 @@ static void run_screen(struct top *top, struct screen *screen) {
 static bool run(struct top *top, struct executor *speaker) {
     struct screen screen;
     if (!load(top)) return false;
+    top->is_brief = speaker->report.is_brief;
     take_sample(top);
     buffer_clear(&top->executor->report.text);
     if (!top->context->is_json &&
