@@ -3,6 +3,7 @@
 
 #define RANDOM_PING_EVERY 10u /* Number of ticks. */
 #define RANDOM_PING_DRAWS 5u
+#define PREFETCH_AHEAD 16u
 #define REDIALS_PER_TICK 4u
 #define REDIALS_PER_TIMEOUT_MIN 10u /* For each node. */
 
@@ -22,11 +23,19 @@ static bool is_dial_due(const struct bus *bus, const struct node *node) {
            waited_ms >= bus->config.node_timeout_ms / REDIALS_PER_TIMEOUT_MIN;
 }
 
+/* Between two ticks the clients' work has pushed the nodes out of the cache. */
+static void prefetch_node(const struct bus *bus, uint32_t index) {
+    if (index >= bus->table->count) return;
+    __builtin_prefetch(bus->table->nodes[index]);
+    __builtin_prefetch(&bus->table->nodes[index]->dialled_ms);
+}
+
 static void keep_links(struct bus *bus) {
     uint32_t missing_count = 0;
     bus->gossip->news.urgent_count = 0;
     for (uint32_t i = 0; i < bus->table->count;) {
         struct node *node = bus->table->nodes[i];
+        prefetch_node(bus, i + PREFETCH_AHEAD);
         bus->gossip->news.urgent_count += node_is(node, BUS_NODE_SUSPECTED);
         if (node == bus->myself || node_is(node, BUS_NODE_NOADDR)) {
             i++;

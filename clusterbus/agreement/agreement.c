@@ -63,10 +63,17 @@ enum bus_result agreement_command(struct bus *bus, const struct bus_command *com
 
 /* ---- What other nodes say ---- */
 
+/* Every member brings news for a founding, and a look at it walks all nodes. So a large cluster leaves
+ * that to the tick. */
+static bool founds_at_once(const struct bus *bus) {
+    enum { NODES_MAX = 64 };
+    return bus->table->count <= NODES_MAX;
+}
+
 void agreement_note_header(struct bus *bus, struct node *sender, const struct wire_header *header) {
     enum node_kind kind =
         header->message_flags[1] & WIRE_SPEAKS_LOG ? NODE_SPEAKS_LOG : NODE_OTHER_KIND;
-    bus->log.is_due |= kind != sender->kind;
+    bus->log.is_due |= kind != sender->kind && (kind == NODE_OTHER_KIND || founds_at_once(bus));
     if (kind == NODE_OTHER_KIND) sender->log.told.generation = 0;
     sender->kind = kind;
 }
@@ -100,7 +107,8 @@ void agreement_note_status(struct bus *bus, struct node *sender,
     members_note_status(bus, sender);
     log_hide_old_voters(bus, sender);
     if (!(told.flags & WIRE_LOG_HAS_LEADER)) log_serve(bus, sender);
-    bus->log.is_due |= told.consent != 0 || node_same_shard(sender, bus->myself) ||
+    bus->log.is_due |= (told.consent != 0 && founds_at_once(bus)) ||
+                       node_same_shard(sender, bus->myself) ||
                        (agreement->is_current && !its->is_member);
 }
 

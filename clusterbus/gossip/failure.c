@@ -140,9 +140,10 @@ bool failure_is_evident(const struct bus *bus, const struct node *node) {
  * after a death, of which all know at once, and when it had failed before this node started
  * (nodes.conf says so). */
 bool failure_may_end(const struct bus *bus, const struct node *node) {
+    if (!node_is(node, BUS_NODE_FAILED)) return false;
     uint64_t wait_ms = bus->config.node_timeout_ms * 2;
     if (node->is_soon_well && wait_ms > RETURN_MS) wait_ms = RETURN_MS;
-    return node_is(node, BUS_NODE_FAILED) && !failure_is_own_word(bus, node) &&
+    return !failure_is_own_word(bus, node) &&
            (!node_is_voting(bus, node) || bus->now_ms - node->failed_ms > wait_ms);
 }
 
