@@ -359,8 +359,9 @@ static void on_news(struct bus *bus, const struct wire_message *message) {
     while (wire_extension_next(&cursor, &news)) {
         struct node *node;
         if (news.type == WIRE_EXTENSION_SUSPECTS) {
+            /* Or each node would keep a report of each winner about each failed primary. */
             while ((node = news_list_next(bus, &news.data)) != NULL)
-                failure_add_report(bus, node, sender, false);
+                if (!node_is(node, BUS_NODE_FAILED)) failure_add_report(bus, node, sender, false);
         } else if (news.type == WIRE_EXTENSION_FAILED) {
             while ((node = news_list_next(bus, &news.data)) != NULL)
                 on_fail(bus, sender, node);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "clusterbus/bus.h"
+#include "clusterbus/core/core.h"
 #include "server/base/check.h"
 #include "server/base/mem.h"
 
@@ -111,6 +112,20 @@ static void transmit(struct model *model, struct host *host, struct arrival arri
     post(model, &model->hosts[peer], arrival);
 }
 
+/* A packet is allocated before its slots are packed, and millions can be on their way. */
+static void send_packet(struct model *model, struct host *host, const struct bus_effect *effect) {
+    struct bus_packet *packet = effect->packet;
+    if (packet->len < BUS_SLOT_BYTES) {
+        packet = packet_create(packet->len);
+        memcpy(packet->data, effect->packet->data, packet->len);
+    }
+    model->counts.packets++;
+    model->counts.bytes += packet->len;
+    transmit(model, host,
+             (struct arrival){.type = BUS_INPUT_PACKET, .link = effect->link, .packet = packet});
+    if (packet != effect->packet) bus_packet_unref(packet);
+}
+
 static void dial(struct model *model, struct host *host, const struct bus_effect *effect) {
     if (host->dial_count == host->dial_cap) {
         host->dial_cap = host->dial_cap * 2 + model->count;
@@ -144,11 +159,7 @@ static void carry_out(struct model *model, struct host *host, const struct bus_e
         persist(model, host, effect->must_fsync);
         break;
     case BUS_EFFECT_SEND:
-        model->counts.packets++;
-        model->counts.bytes += effect->packet->len;
-        transmit(model, host,
-                 (struct arrival){
-                     .type = BUS_INPUT_PACKET, .link = effect->link, .packet = effect->packet});
+        send_packet(model, host, effect);
         break;
     case BUS_EFFECT_CONNECT:
         dial(model, host, effect);
