@@ -142,7 +142,12 @@ static void clear_lane(struct pipeline *pipeline, struct lane *lane, size_t sent
         command->lane = NULL;
         command->stage = STAGE_ANSWERED;
         if (at <= sent) command->losses++;
-        if (at <= writes_end || command->losses > LOSSES_MAX) {
+        // A change for all nodes is idempotent, and waits for a node that restarts.
+        if (command->kind == KIND_NODE && lane->refusal == NULL && command->losses <= LOSSES_MAX) {
+            command->node = &lane->node;
+            pipeline_keep(pipeline, command, lane->requests.data + at - command->len,
+                          lane->silent_ms);
+        } else if (at <= writes_end || command->losses > LOSSES_MAX) {
             command->reply = command->is_repeatable ? NOT_REPEATED : UNCERTAIN;
             command->stage = STAGE_LOST;
             pipeline->worker->stats.uncertain += !command->is_repeatable;
@@ -311,10 +316,22 @@ static bool send_to_watch(struct pipeline *pipeline, struct forwarded *command) 
     return lane != NULL;
 }
 
+static void send_to_node(struct pipeline *pipeline, struct forwarded *command) {
+    struct cluster_peer peer;
+    if (!cluster_find_peer(pipeline_modules(pipeline)->cluster, command->node, &peer) ||
+        !peer.is_reachable)
+        command->kind = KIND_OPTIONAL;
+    send_kept(pipeline, command, lane_to(pipeline, command->node, true));
+}
+
 static bool send_again(struct pipeline *pipeline, struct forwarded *command) {
     if (pipeline->state == PIPELINE_PAUSED) {
         pipeline_set_waiting(pipeline);
         return false;
+    }
+    if (command->kind == KIND_NODE) {
+        send_to_node(pipeline, command);
+        return true;
     }
     const struct node_id *owner = cluster_slot_owner(cluster_of(pipeline), command->slot);
     const struct node_id *node =

@@ -133,9 +133,12 @@ enum command_stage {
 
 struct forwarded {
     const struct forward_policy *policy;
-    struct lane *lane;   /* NULL: it waits to be sent, or has its `reply`. */
-    uint8_t *kept;       /* Its request while it waits. */
-    const char *reply;   /* A literal in RESP. */
+    struct lane *lane; /* NULL: it waits to be sent, or has its `reply`. */
+    uint8_t *kept;     /* Its request while it waits. */
+    union {
+        const char *reply;          /* A literal in RESP. */
+        const struct node_id *node; /* Of a KIND_NODE that waits; its former lane's. */
+    };
     size_t len;          /* Of its request. */
     uint64_t taken_ms;   /* Monotonic. */
     uint64_t end_ms;     /* Monotonic: when its retries end. 0: it has not failed yet. */

@@ -116,7 +116,7 @@ void spread_to_shards(struct pipeline *pipeline, const struct forwarded *command
     }
 }
 
-/* A question does without the nodes that do not answer. A change fails without them, unless the bus
+/* A question does without the nodes that do not answer. A change waits for them, unless the bus
  * misses them too. It is still tried there, since only the bus may be cut. */
 static void add_for_nodes(struct pipeline *pipeline, const struct forwarded *command,
                           struct bytes request) {
