@@ -3,6 +3,7 @@
 #include "clusterbus/election/election.h"
 
 #define ASK_AGAIN_MS 1000u
+#define CATCH_UP_POLL_MS 10u
 
 static uint64_t mono_of(uint64_t moment_ms) {
     return moment_ms - BUS_TIME_BASE;
@@ -95,8 +96,14 @@ void manual_failover_run(struct bus *bus) {
     bus->elections->wants_manual_failover = false;
     struct manual_failover *manual = &bus->elections->manual;
     if (manual->end_ms == 0 || manual->can_start || i_am_primary(bus)) return;
-    if (manual->offset == OFFSET_UNKNOWN) ask_primary(bus);
-    if (manual->offset == OFFSET_UNKNOWN || bus->facts.repl_offset < manual->offset) return;
+    if (manual->offset == OFFSET_UNKNOWN) {
+        ask_primary(bus);
+        return;
+    }
+    if (bus->facts.repl_offset < manual->offset) {
+        bus_tick_at(bus, bus->now_ms + CATCH_UP_POLL_MS); /* The primary's clients are waiting. */
+        return;
+    }
     /* A paused primary may still tell of moving slots. Without a link the offset may be of another history. */
     if (bus->facts.repl_offset > manual->offset && my_primary_link(bus) != BUS_PRIMARY_LINKED)
         return;

@@ -419,6 +419,7 @@ void cluster_destroy(struct cluster *cluster) {
     promises_deinit(cluster);
     answers_deinit(cluster);
     meetings_deinit(cluster);
+    failover_request_drop(cluster);
     if (cluster->loop != NULL) {
         loop_timer_destroy(cluster->timer);
         loop_timer_destroy(cluster->early_timer);

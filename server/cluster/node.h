@@ -195,6 +195,7 @@ struct cluster {
     const struct migration_hooks *migration;
     struct cluster_confirmation *confirmation;
     struct sharing *sharing;
+    struct failover_request *failover_request; /* The node thread's; NULL: none waits. */
 
     /* The bus thread's. */
     struct loop *loop;
@@ -327,6 +328,9 @@ void links_note_secrets(struct cluster *cluster);
  * much is waiting already, the next PUBLISH waits. The lock is held. */
 bool links_admit_message(struct cluster *cluster, uint64_t link, size_t len);
 void links_deinit(struct cluster *cluster);
+/* For a packet of bus_packet_needs_rest, on the bus's thread. */
+void failover_request_post(struct cluster *cluster, uint64_t link, struct bytes packet);
+void failover_request_drop(struct cluster *cluster); /* On the node's thread. */
 /* For CLUSTER LINKS: the contents of a connection's queue. False: there is no such connection. The
  * lock is held; the bus's thread changes its table only under that lock. */
 struct link_figures {

@@ -28,6 +28,7 @@ enum ending_state {
 
 /* A replica that has not won its election by then (5 seconds by default) will not. */
 enum { HAND_OVER_MS = 7000 };
+enum { HAND_OVER_POLL_MS = 5, REDIRECT_MS = 100 };
 /* A replica that gets the signal together with its primary has noticed it by then. */
 enum { SIGNAL_SPREAD_MS = 300 };
 
@@ -41,7 +42,9 @@ struct lifecycle {
     int folder_before; /* A descriptor of it, for a change that is taken back; -1: none. */
     _Atomic(enum ending_state) ending; /* The fields below belong to it. */
     int way;                           /* END_* */
+    uint64_t began_ms;
     uint64_t deadline_ms;
+    bool has_handed_over;
     int signal_taken;          /* Which is to begin the next one. */
     uint64_t signal_due_ms;    /* When it does; 0: none waits. On the node's thread. */
     _Atomic bool awaits_log;   /* It begins when the log has its first base. */
@@ -241,6 +244,10 @@ static bool finish(struct lifecycle *lifecycle) {
 }
 
 static bool caught_up(const struct lifecycle *lifecycle) {
+    if (has_word(lifecycle, END_HANDS_OVER) && lifecycle->hooks.owes_replies != NULL &&
+        lifecycle->hooks.owes_replies(lifecycle->hooks.state,
+                                      clock_monotonic_ms() - lifecycle->began_ms))
+        return false;
     return lifecycle->hooks.replicas_caught_up == NULL ||
            lifecycle->hooks.replicas_caught_up(lifecycle->hooks.state);
 }
@@ -285,7 +292,8 @@ static void end_hand_over(struct lifecycle *lifecycle) {
     dispatcher_unpause(lifecycle->modules->dispatcher, PAUSE_BY_SHUTDOWN);
     session_host_retry_paused(lifecycle->modules->host);
     lifecycle->ending = ENDING_WAITING;
-    lifecycle->deadline_ms = clock_monotonic_ms(); // The next tick comes back to it.
+    lifecycle->deadline_ms = clock_monotonic_ms() + REDIRECT_MS;
+    lifecycle->has_handed_over = true;
 }
 
 /* Whether the cluster can do without this node, or has to. */
@@ -303,6 +311,8 @@ static bool is_allowed(const struct lifecycle *lifecycle) {
 static bool begin(struct lifecycle *lifecycle) {
     const struct lifecycle_hooks *hooks = &lifecycle->hooks;
     uint64_t timeout_ms = lifecycle->options->shutdown_timeout_s * 1000;
+    lifecycle->began_ms = clock_monotonic_ms();
+    lifecycle->has_handed_over = false;
     log_notice("User requested shutdown...");
     supervision_enter(lifecycle->supervision, SUPERVISED_ENDING);
     if (!is_allowed(lifecycle)) {
@@ -332,7 +342,8 @@ static bool is_replica(const struct lifecycle *lifecycle) {
 
 /* The end has waited long enough for its next step. */
 static bool is_due(const struct lifecycle *lifecycle) {
-    if (lifecycle->ending == ENDING_WAITING) return is_late(lifecycle) || caught_up(lifecycle);
+    if (lifecycle->ending == ENDING_WAITING)
+        return is_late(lifecycle) || (!lifecycle->has_handed_over && caught_up(lifecycle));
     return lifecycle->ending == ENDING_HANDING_OVER &&
            (is_late(lifecycle) || is_replica(lifecycle));
 }
@@ -435,6 +446,14 @@ void lifecycle_tick(struct lifecycle *lifecycle) {
         loop_post(worker_loop, begin_by_signal, lifecycle);
     }
     if (is_due(lifecycle)) loop_post(worker_loop, finish_on_worker, lifecycle);
+}
+
+uint64_t lifecycle_watch_hand_over(struct command_modules *modules) {
+    struct lifecycle *lifecycle = modules->lifecycle;
+    if (!modules->is_cluster || !(ending_signaled || lifecycle_is_ending(lifecycle))) return 0;
+    if (is_due(lifecycle))
+        loop_post(network_loop(modules->network, 0), finish_on_worker, lifecycle);
+    return HAND_OVER_POLL_MS;
 }
 
 /* -- figures -- */

@@ -88,6 +88,8 @@ struct lifecycle_hooks {
     void (*ask_replicas)(void *state);
     /* True when each has said so. Any thread. */
     bool (*replicas_caught_up)(void *state);
+    /* Whether a hand-over should wait, that long after the shutdown began. Any thread. */
+    bool (*owes_replies)(void *state, uint64_t waited_ms);
     /* Logs which replicas lack data. Everything is parked. */
     void (*report_replicas)(void *state);
     /* Whether a cluster needs this node: a primary with slots. Any thread. */
@@ -145,6 +147,8 @@ void lifecycle_end(struct lifecycle *lifecycle);
 
 /* Once a cron period on the node's loop: signals, a shutdown that waits for replicas. */
 void lifecycle_tick(struct lifecycle *lifecycle);
+/* A module task that looks more often while a hand-over pauses the clients. */
+uint64_t lifecycle_watch_hand_over(struct command_modules *modules);
 
 extern const struct metric_group *const lifecycle_metrics[]; /* Their state is the lifecycle. */
 

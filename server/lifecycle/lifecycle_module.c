@@ -198,6 +198,7 @@ const struct module lifecycle_module = {
     .stop = stop,
     .release = release,
     .tick = tick,
+    .tasks = (const struct module_task[]){{.run = lifecycle_watch_hand_over}, {.run = NULL}},
     .follow = follow,
     .role_changed = role_changed,
     .unready = unready,

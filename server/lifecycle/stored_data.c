@@ -269,6 +269,12 @@ static bool replicas_caught_up(void *state) {
     return replication_caught_up(modules->replication);
 }
 
+static bool owes_replies(void *state, uint64_t waited_ms) {
+    const struct command_modules *modules = state;
+    return modules->is_cluster && waited_ms < REPLICATION_DRAIN_MAX_MS &&
+           replication_owes_replies(modules->replication);
+}
+
 static void report_replicas(void *state) {
     const struct command_modules *modules = state;
     replication_report_end(modules->replication);
@@ -329,6 +335,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
                                                 .log_is_beginning = log_is_beginning,
                                                 .ask_replicas = ask_replicas,
                                                 .replicas_caught_up = replicas_caught_up,
+                                                .owes_replies = owes_replies,
                                                 .report_replicas = report_replicas,
                                                 .is_needed = is_needed,
                                                 .hand_over = hand_over,

@@ -233,6 +233,10 @@ uint64_t replication_old_arrivals(const struct replication *replication);
 /* Writes are about to be paused for a manual failover: asks for the acknowledgements that replies
  * wait for, so that clients get them before another node is the primary. Everything is parked. */
 void replication_before_pause(struct replication *replication);
+/* Whether a held reply or a WAIT may depend on something that the replicas have yet to send. A planned
+ * failover waits for that with its writes paused, but at most so long. Any thread. */
+bool replication_owes_replies(struct replication *replication);
+enum { REPLICATION_DRAIN_MAX_MS = 2000 };
 /* Whether this is a primary of a cluster whose writes are paused for a failover or a shutdown. In a turn. */
 bool replication_is_handing_over(const struct replication *replication);
 

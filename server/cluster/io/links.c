@@ -36,7 +36,6 @@ enum {
     ANSWERS_MAX = 16 << 20,
     /* For unfinished packets of all senders that are not members. */
     STRANGERS_BYTES_MAX = 64 << 20,
-    REST_PACKETS_MAX = 16, /* That wait for the node's loop; their senders ask again. */
 };
 
 /* A connection by the number that the bus knows it by. */
@@ -104,43 +103,9 @@ static void step(struct cluster *cluster, const struct bus_input *input) {
     cluster_after_steps(cluster, true);
 }
 
-/* A packet whose step needs all writers to be parked. */
-struct rest_packet {
-    struct cluster *cluster;
-    uint64_t link;
-    size_t len;
-    uint8_t data[];
-};
-
-/* Runs on the node's loop with everything parked: the offset in the answer is exact, and the pause
- * that belongs to it starts before anybody writes again. */
-static void step_at_rest(void *arg) {
-    struct rest_packet *packet = arg;
-    struct cluster *cluster = packet->cluster;
-    struct dispatch_worker *worker = cluster->made_of.node_worker;
-    dispatch_exclusive_begin(worker);
-    cluster_apply(cluster, worker);
-    replication_before_pause(cluster->made_of.modules->replication);
-    cluster_lock(cluster);
-    cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_PACKET,
-                                              .link = packet->link,
-                                              .packet = bytes_of(packet->data, packet->len)});
-    cluster_unlock(cluster);
-    cluster_apply(cluster, worker);
-    dispatch_exclusive_end(worker);
-    cluster_after_steps(cluster, false);
-    atomic_fetch_sub(&cluster->rest_packet_count, 1);
-    ledger_free(LEDGER_CLIENTS, packet);
-}
-
 static void step_packet(struct cluster *cluster, uint64_t link, struct bytes bytes) {
     if (bus_packet_needs_rest(bytes)) {
-        if (atomic_load(&cluster->rest_packet_count) == REST_PACKETS_MAX) return;
-        atomic_fetch_add(&cluster->rest_packet_count, 1);
-        struct rest_packet *packet = ledger_alloc(LEDGER_CLIENTS, sizeof(*packet) + bytes.len);
-        *packet = (struct rest_packet){.cluster = cluster, .link = link, .len = bytes.len};
-        memcpy(packet->data, bytes.data, bytes.len);
-        loop_post(cluster->made_of.node_loop, step_at_rest, packet);
+        failover_request_post(cluster, link, bytes);
         return;
     }
     step(cluster, &(struct bus_input){.type = BUS_INPUT_PACKET, .link = link, .packet = bytes});

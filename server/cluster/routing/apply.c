@@ -2,7 +2,6 @@
  * meanwhile, so a client sees either the whole change or nothing.
  */
 #include <string.h>
-#include <time.h>
 
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
@@ -360,26 +359,12 @@ void cluster_apply_as_node(struct cluster *cluster) {
     dispatch_lend(cluster->made_of.node_worker, apply_lent, cluster);
 }
 
-/* A demotion turns the replies that wait for replicas into errors. In a planned failover their
- * acknowledgements are on the way, though the election may have been faster. */
-static void await_held_replies(const struct cluster *cluster) {
-    enum { WAIT_MAX_MS = 20 };
-    for (int waited_ms = 0; waited_ms < WAIT_MAX_MS; waited_ms++) {
-        struct network_stats stats;
-        network_stats_read(cluster->made_of.modules->network, &stats);
-        if (stats.gated_clients == 0) return;
-        nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
-    }
-}
-
 void cluster_apply_posted(void *arg) {
     struct cluster *cluster = arg;
     struct turn *turn = dispatch_worker_turn(cluster->made_of.node_worker);
-    bool is_handing_over = replication_is_handing_over(cluster->made_of.modules->replication);
     turn_end(turn); // Else a thread that wants everything parked would wait for the disk.
     lock_when_durable(cluster);
     cluster_unlock(cluster);
-    if (is_handing_over) await_held_replies(cluster);
     turn_begin(turn);
     dispatch_exclusive_begin(cluster->made_of.node_worker);
     cluster_apply(cluster, cluster->made_of.node_worker);

@@ -40,15 +40,43 @@ void replication_before_pause(struct replication *replication) {
 
 void acks_begin_hand_over(struct replication *replication) {
     ASSERT_PARKED();
-    struct ack_gate *gate = gate_of(replication);
     if (atomic_load(&replication->is_replica)) return;
     pthread_mutex_lock(&replication->lock);
     replication->hand_over = (struct hand_over_acks){
         .deposed_ms = replication->hand_over.deposed_ms, .is_recording = true};
     acks_record_for_hand_over(replication);
     pthread_mutex_unlock(&replication->lock);
+}
+
+/* Where clients use WAIT, one may follow any write, also after the hand-over. */
+static bool is_in_use(uint64_t last_ms, uint64_t now_ms) {
+    enum { RECENT_MS = 60000 };
+    return last_ms != 0 && last_ms + RECENT_MS > now_ms;
+}
+
+bool replication_owes_replies(struct replication *replication) {
+    if (atomic_load(&replication->is_replica)) return false;
+    uint64_t now_ms = clock_monotonic_ms();
+    uint64_t end = replication_full_offset(replication);
+    bool has_replica = false;
+    bool owes = false;
+    pthread_mutex_lock(&replication->lock);
+    for (REPLICAS_EACH(replica, replication)) {
+        if (!replica_has(replica, 0) || !replica_is_server(replica) || replica->has_failed)
+            continue;
+        int64_t durable = replica->ack.durable_offset;
+        has_replica = true;
+        owes |= !replica_has(replica, end) && is_in_use(replication->waited_ms, now_ms);
+        owes |= durable != NOTHING_DURABLE && durable < (int64_t)end &&
+                is_in_use(replication->waited_for_logs_ms, now_ms);
+    }
+    pthread_mutex_unlock(&replication->lock);
+    struct ack_gate *gate = gate_of(replication);
+    if (!has_replica || !atomic_load(&gate->is_on)) return owes;
     // An elected replica grants no lease, and reads need one until they are redirected.
-    if (atomic_load(&gate->is_on)) ack_gate_use_lease(gate, clock_monotonic_ms());
+    ack_gate_use_lease(gate, now_ms);
+    const struct ack_need need = {.seen = end, .has_read = true};
+    return owes || ack_gate_check(gate, DURABILITY_IN_SYNC, &need, now_ms) != ACK_PASSES;
 }
 
 void acks_record_for_hand_over(struct replication *replication) {

@@ -248,6 +248,9 @@ static void time_is_over(struct session *session, void *arg) {
 
 static void list_take(struct replication *replication, struct waiter *waiter) {
     pthread_mutex_lock(&replication->lock);
+    if (waiter->fn == NULL && waiter->wanted > 0)
+        *(waiter->is_for_logs ? &replication->waited_for_logs_ms : &replication->waited_ms) =
+            clock_monotonic_ms();
     waiter->replication = replication;
     waiter->next = replication->waiters;
     replication->waiters = waiter;

@@ -274,6 +274,15 @@ def restart(cluster):
         settle(cluster)
 
 
+def restart_others(cluster):
+    """The owner stays, so its own connections must notice nothing."""
+    owner, neighbour = source_and_target(cluster)
+    for node in cluster.replica_of(owner), neighbour:
+        node.stop()
+        node.start()
+        settle(cluster)
+
+
 @pytest.fixture(scope='module')
 def expected(module_lab):
     server, replica = (module_lab.node({**OPTIONS, 'repl-diskless-sync-delay': 0}) for _ in range(2))
@@ -303,7 +312,7 @@ def cluster(running):
         yield running
 
 
-@pytest.mark.parametrize('change', [fail_over, move, move_by_key, restart])
+@pytest.mark.parametrize('change', [fail_over, move, move_by_key, restart, restart_others])
 def test_every_state_of_a_connection_outlives(cluster, expected, change):
     owner = cluster.owner_of(SLOT)
     connectors = {'forwarding': functools.partial(plain, cluster.entry)}
@@ -390,6 +399,38 @@ def test_a_new_primary_keeps_its_replica_and_refuses_no_write(cluster, minimum):
     assert int(successor.info('replication')['connected_slaves']) >= max(minimum, cluster.is_confirming)
     successor.call('CONFIG', 'SET', 'min-replicas-to-write', 0)
     settle(cluster)
+
+
+def test_a_change_for_all_nodes_waits_for_one_that_restarts(cluster):
+    replica = cluster.replica_of(cluster.owner_of(SLOT))
+    replica.stop()
+    with plain(cluster.entry) as client:
+        client.send('ACL', 'SETUSER', 'late')
+        replica.start()
+        assert client.read() == b'OK'
+    assert b'late' in replica.call('ACL', 'USERS')
+    settle(cluster)
+
+
+@pytest.mark.deep  # The replica must resume within two seconds.
+@pytest.mark.parametrize('mode, words, reply', [('confirmed', ['PING'], b'PONG'), ('gossip', ['WAIT', 2, 0], 2),
+                                                ('gossip', ['WAITAOF', 0, 2, 0], [1, 2])])
+def test_a_failover_waits_for_the_acknowledgement_of_a_slow_replica(lab, mode, words, reply):
+    cluster = lab.cluster(3, 2, {**OPTIONS, **MODES[mode]})
+    cluster.is_confirming = mode == 'confirmed'
+    settle(cluster)
+    primary = cluster.owner_of(SLOT)
+    successor, slow = (node for node in cluster.nodes if node.info('replication').get('master_port') == str(primary.port))
+    with primary.connect() as client:
+        assert pipeline(client, [('INCR', 'b'), words]) == [1, reply]
+        slow.pause()
+        client.send_raw(encode('INCR', 'b') + encode(*words))
+        wait_for(lambda: 'calls=2' in str(primary.info('commandstats')['cmdstat_incr']), 'the write has run')
+        successor.call('CLUSTER', 'FAILOVER')
+        wait_for(lambda: primary.info('clients')['paused_actions'] == 'write', 'writes are paused')
+        slow.resume()
+        assert [client.read(), client.read()] == [2, reply]
+    wait_for(lambda: successor.role() == 'master', 'the replica takes over')
 
 
 def test_a_scan_misses_nothing_of_a_value_that_has_left_and_returned(lab):

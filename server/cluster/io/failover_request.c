@@ -1,0 +1,94 @@
+/* A replica's request for a manual failover (MFSTART).
+ *
+ * The bus gets it on the node's loop with everything parked, so the offset in its answer is exact. Writes
+ * pause earlier, until no reply depends on the replicas: a demotion would turn such a reply into an error.
+ */
+#include <string.h>
+
+#include "server/base/clock.h"
+#include "server/base/ledger.h"
+#include "server/cluster/node.h"
+#include "server/replication/replication.h"
+
+enum {
+    POSTED_MAX = 16, /* The senders of further ones ask again. */
+    POLL_MS = 2,
+    PAUSE_MS = 200, /* Each poll renews it. */
+};
+
+struct failover_request {
+    struct cluster *cluster;
+    struct loop_timer *timer;
+    uint64_t came_ms;
+    uint64_t link;
+    size_t len;
+    uint8_t data[];
+};
+
+static bool may_wait(const struct failover_request *request) {
+    struct cluster *cluster = request->cluster;
+    struct node_id id;
+    struct bus_node_view sender;
+    cluster_lock(cluster);
+    bool is_my_replica = bus_link_node(cluster->bus, request->link, &id) &&
+                         bus_node_find(cluster->bus, bytes_of(id.text, NODE_ID_LENGTH), &sender) &&
+                         node_id_equal(&sender.primary_id, &cluster->applied.nodes[0].view.id);
+    cluster_unlock(cluster);
+    uint64_t waited_ms = clock_monotonic_ms() - request->came_ms;
+    return is_my_replica && waited_ms < REPLICATION_DRAIN_MAX_MS &&
+           waited_ms < cluster->options->manual_failover_timeout_ms / 2;
+}
+
+void failover_request_drop(struct cluster *cluster) {
+    if (cluster->failover_request == NULL) return;
+    loop_timer_destroy(cluster->failover_request->timer);
+    ledger_free(LEDGER_CLIENTS, cluster->failover_request);
+    cluster->failover_request = NULL;
+}
+
+static void advance(void *arg) {
+    struct failover_request *request = arg;
+    struct cluster *cluster = request->cluster;
+    const struct command_modules *modules = cluster->made_of.modules;
+    struct dispatch_worker *worker = cluster->made_of.node_worker;
+    dispatch_exclusive_begin(worker);
+    cluster_apply(cluster, worker);
+    replication_before_pause(modules->replication);
+    if (replication_owes_replies(modules->replication) && may_wait(request)) {
+        dispatcher_pause(modules->dispatcher, PAUSE_BY_FAILOVER, false,
+                         clock_monotonic_ms() + PAUSE_MS);
+        loop_timer_start(request->timer, POLL_MS, 0);
+    } else {
+        cluster_lock(cluster);
+        cluster_step(cluster, &(struct bus_input){.type = BUS_INPUT_PACKET,
+                                                  .link = request->link,
+                                                  .packet = bytes_of(request->data, request->len)});
+        cluster_unlock(cluster);
+        cluster_apply(cluster, worker);
+        failover_request_drop(cluster);
+    }
+    dispatch_exclusive_end(worker);
+    cluster_after_steps(cluster, false);
+}
+
+/* A later request takes the place of a waiting one, and its time. */
+static void begin(void *arg) {
+    struct failover_request *request = arg;
+    struct cluster *cluster = request->cluster;
+    atomic_fetch_sub(&cluster->rest_packet_count, 1);
+    request->came_ms = cluster->failover_request != NULL ? cluster->failover_request->came_ms
+                                                         : clock_monotonic_ms();
+    failover_request_drop(cluster);
+    cluster->failover_request = request;
+    request->timer = loop_timer_create(cluster->made_of.node_loop, advance, request);
+    advance(request);
+}
+
+void failover_request_post(struct cluster *cluster, uint64_t link, struct bytes packet) {
+    if (atomic_load(&cluster->rest_packet_count) == POSTED_MAX) return;
+    atomic_fetch_add(&cluster->rest_packet_count, 1);
+    struct failover_request *request = ledger_alloc(LEDGER_CLIENTS, sizeof(*request) + packet.len);
+    *request = (struct failover_request){.cluster = cluster, .link = link, .len = packet.len};
+    memcpy(request->data, packet.data, packet.len);
+    loop_post(cluster->made_of.node_loop, begin, request);
+}
