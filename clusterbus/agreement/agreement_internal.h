@@ -255,6 +255,12 @@ static inline bool node_is_gone(const struct node *node) {
            node_is(node, BUS_NODE_SUSPECTED | BUS_NODE_FAILED | BUS_NODE_NOADDR);
 }
 
+/* A primary is marked as failed while it waits after its start, and for a while after its return. */
+static inline bool node_is_absent(const struct bus *bus, const struct node *node) {
+    return node_is_gone(node) && (node_refuses(node) || bus->now_ms - node->data_received_ms >
+                                                            bus->config.node_timeout_ms);
+}
+
 /* The word of an earlier process does not count. */
 static inline bool node_is_stopping(const struct bus *bus, const struct node *node) {
     if (!(node->log.told.flags & WIRE_LOG_IS_STOPPING)) return false;

@@ -89,18 +89,12 @@ static bool may_lack_all_keys(const struct bus *bus) {
             !my_shard(bus)->is_confirming);
 }
 
-/* A primary that comes back keeps its mark as failed for a while. */
-static bool is_absent(const struct bus *bus, const struct node *node) {
-    return node_is_gone(node) && (node_refuses(node) || bus->now_ms - node->data_received_ms >
-                                                            bus->config.node_timeout_ms);
-}
-
 /* The log may show a primary's restart before the primary itself has told of it. */
 static bool does_primary_choose(const struct bus *bus) {
     const struct node *primary = bus->myself->primary;
     if (primary == NULL || my_shard(bus)->is_confirming) return false;
     if (!node_id_is_zero(&my_shard(bus)->primary)) return successor_is_chosen_by(bus, primary);
-    return !is_absent(bus, primary) &&
+    return !node_is_absent(bus, primary) &&
            (primary->answered_ms == 0 || (primary->tells_data && primary->claims_primary));
 }
 
@@ -190,14 +184,14 @@ static bool is_my_turn(struct bus *bus) {
                              : !node_is(node, BUS_NODE_NOFAILOVER) && !is_safe_successor(bus);
         bool is_rival = has_told && may_stand && is_better(bus, node);
         /* A former primary waits for a better replica that is gone again. */
-        rank += is_rival && (i_am_primary(bus) || !is_absent(bus, node));
+        rank += is_rival && (i_am_primary(bus) || !node_is_absent(bus, node));
         /* The log may show the restart of a restored primary before that has told its position. */
         rank += !is_informed && node == bus->myself->primary &&
                 mate->standing == TOPOLOGY_IN_SYNC && !node_refuses(node);
         /* A later primary has restarted too, and has yet to decide. */
         rank += i_am_primary(bus) && bus->myself->config_epoch < my_shard(bus)->config_epoch &&
                 !my_shard(bus)->is_confirming && successor_is_chosen_by(bus, node);
-        lacks_news |= !is_informed && !is_absent(bus, node);
+        lacks_news |= !is_informed && !node_is_absent(bus, node);
         if (bus->now_ms - node->log.told_ms >= (is_informed ? BUS_TICK_MS : ASK_AGAIN_MS))
             message_ping_if_idle(bus, node);
     }

@@ -170,7 +170,7 @@ static bool is_deadlocked(struct bus *bus) {
     for (uint32_t i = 1; i < bus->table->count && is_so; i++) {
         const struct node *node = bus->table->nodes[i];
         if (node->kind == NODE_OTHER_KIND || node_is(node, BUS_NODE_HANDSHAKE)) continue;
-        is_so = !node_is_gone(node) && node->log.told_ms != 0 &&
+        is_so = !node_is_absent(bus, node) && node->log.told_ms != 0 &&
                 !(node->log.told.flags & WIRE_LOG_HAS_LEADER);
     }
     if (!is_so || founding->deadlocked_ms == 0) founding->deadlocked_ms = is_so ? bus->now_ms : 0;

@@ -132,7 +132,7 @@ bool members_may_serve_alone(const struct bus *bus) {
     uint32_t gone_weight = 0;
     for (uint32_t i = 1; i < bus->table->count; i++) {
         const struct node *node = bus->table->nodes[i];
-        if (node_is_gone(node)) gone_weight += node->log.vote_weight;
+        if (node_is_absent(bus, node)) gone_weight += node->log.vote_weight;
     }
     return gone_weight > bus->log.total_weight / 2 && !state_misses_replica(bus) &&
            bus->now_ms - agreement->started_ms >= ALONE_MS;
