@@ -293,8 +293,10 @@ void cluster_note_loaded(struct cluster *cluster, enum cluster_data loaded) {
 }
 
 void cluster_note_last_stop(struct cluster *cluster, bool was_clean, bool has_old_dump) {
-    cluster->has_stopped_cleanly = was_clean;
     bool is_primary = cluster_is_voting(cluster);
+    bool is_backup = is_primary && cluster->loaded != CLUSTER_DATA_NONE &&
+                     nodes_file_is_copy(cluster->nodes_file) && !cluster_confirms_writes(cluster);
+    cluster->has_stopped_cleanly = was_clean || is_backup;
     if (is_primary) cluster->has_other_data = true;
     bool has_handed_over = was_clean || bus_has_handed_over(cluster->bus);
     cluster->may_hold_backup |=

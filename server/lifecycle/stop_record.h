@@ -21,8 +21,8 @@ struct stop_record {
     uint64_t offset;
     uint64_t dump_digest; /* Of the last dump that the server itself wrote. */
     bool had_no_slots;
-    bool
-        is_clean; /* The node was linked to its primary, or served and gave up no confirmed write. */
+    /* The node was linked to its primary, or was serving and gave up no confirmed write. */
+    bool is_clean;
     bool is_dump_final; /* The dump has all writes of the shard. */
 
     /* Found out by stop_record_read. */

@@ -37,6 +37,7 @@ struct nodes_file {
     void (*durable_fn)(void *context);
     void *context;
     pthread_t thread;
+    bool is_copy;
 
     /* Changed with the lock held. */
     pthread_mutex_t lock;
@@ -449,6 +450,7 @@ static bool read_newest(struct nodes_file *file, struct buffer *text, char *erro
     drop_reserve(file->path);
     if (text->len > 0) {
         file->latest = latest_states_open(file->latest_path);
+        file->is_copy = file->latest == NULL && errno == ENOENT;
         if (file->latest == NULL && errno == EINVAL) {
             log_warning("Ignoring %s: it is damaged or has another format", file->latest_path);
         } else if (file->latest == NULL && errno != ENOENT) {
@@ -581,4 +583,8 @@ int nodes_file_save(struct nodes_file *file) {
     int error = file->saved_number < number ? file->error : 0;
     pthread_mutex_unlock(&file->lock);
     return error;
+}
+
+bool nodes_file_is_copy(const struct nodes_file *file) {
+    return file->is_copy;
 }

@@ -55,3 +55,6 @@ void nodes_file_wait(struct nodes_file *file, uint64_t number);
 
 /* Replaces nodes.conf itself with the newest state and waits until that is durable. 0 or errno. */
 MUST_USE int nodes_file_save(struct nodes_file *file);
+
+/* Whether the start found nodes.conf without nodes.conf.latest, which every process leaves behind. */
+bool nodes_file_is_copy(const struct nodes_file *file);

@@ -420,3 +420,18 @@ def test_primaries_that_are_restored_without_the_log_serve_while_a_replica_is_mi
         if node is not replica:
             node.start()
     wait_value(primary, b'restored')
+
+
+@both_modes
+def test_a_dump_and_nodes_conf_in_an_empty_folder_win(lab, mode):
+    _, primary, replica = start_shard(lab, mode)
+    write(primary, replica, 'restored')
+    backup = back_up(primary)
+    write(primary, replica, 'mistake')
+    shut_down(replica, primary)
+    for path in list(Path(primary.folder).glob('nodes.conf.*')):
+        path.unlink()
+    dump_of(primary).write_bytes(backup)
+    replica.start()
+    wait_value(primary.start(), b'restored')
+    wait_value(replica, b'restored')
