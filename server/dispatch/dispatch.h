@@ -149,6 +149,9 @@ struct dispatch_hooks {
     bool (*await_log)(struct cluster *cluster, struct command_context *context);
     /* With ADMISSION_REPLICA: "host:port" of the primary, for clients that support redirections. */
     void (*primary_address)(const struct replication *replication, char *out, size_t size);
+    /* With ADMISSION_REPLICA: whether the client connected before this node handed its slots over. */
+    bool (*predates_hand_over)(const struct replication *replication,
+                               const struct session *session);
     /* With ADMISSION_DISK_ERROR or ADMISSION_LOG_ERROR: the MISCONF text. */
     const char *(*disk_error)(void *state);
     void *disk_error_state;

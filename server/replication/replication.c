@@ -173,6 +173,7 @@ static bool create(struct command_modules *modules, struct start_error *error) {
     modules->replication = replication;
     replication_derive_defaults(replication);
     dispatcher_hooks(modules->dispatcher)->primary_address = replication_primary_address;
+    dispatcher_hooks(modules->dispatcher)->predates_hand_over = acks_predates_hand_over;
     // Passes and saves carry the history with them.
     snapshot_set_history(modules->snapshotter, replication_read_history, modules->replication);
     aof_on_synced(modules->aof, aof_synced, modules->replication);

@@ -343,7 +343,10 @@ static void redirect_former_writer(const struct command_context *outer) {
     const struct dispatcher *dispatcher = outer->worker->dispatcher;
     const uint32_t role = ADMISSION_CLUSTER | ADMISSION_READ_ONLY;
     if ((admission_now(dispatcher) & role) != role || outer->session->kind != SESSION_NORMAL ||
-        outer->session->write_offset == 0 || outer->key_count == 0 || outer->in_transaction)
+        outer->key_count == 0 || outer->in_transaction)
+        return;
+    if (outer->session->write_offset == 0 &&
+        !dispatcher->hooks.predates_hand_over(dispatcher->modules->replication, outer->session))
         return;
     size_t len = reply_written_bytes(outer->reply) - outer->session->reply_from;
     const struct bytes out = buffer_view(outer->reply->out);

@@ -96,6 +96,11 @@ void acks_record_for_hand_over(struct replication *replication) {
     }
 }
 
+bool acks_predates_hand_over(const struct replication *replication, const struct session *session) {
+    uint64_t demoted_ms = replication->hand_over.demoted_ms;
+    return demoted_ms != 0 && session->created_ms <= demoted_ms;
+}
+
 bool replication_is_handing_over(const struct replication *replication) {
     uint64_t end_ms;
     enum pause_reason reason = dispatcher_pause_reason(replication->modules->dispatcher, &end_ms);

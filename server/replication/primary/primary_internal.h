@@ -231,6 +231,7 @@ bool confirmation_awaits_replicas(const struct replication *replication);
 void replication_update_admission(struct replication *replication);
 /* Writes are paused so that a replica can take over. Everything is parked. */
 void acks_begin_hand_over(struct replication *replication);
+bool acks_predates_hand_over(const struct replication *replication, const struct session *session);
 void acks_record_for_hand_over(struct replication *replication); /* The lock is held. */
 void acks_init(struct replication *replication);
 void acks_start(struct replication *replication); /* The data is loaded. */

@@ -81,9 +81,8 @@ static uint32_t count_acked(struct replication *replication, uint64_t offset,
 
 /* A client from before a hand-over may still ask about the writes that it made here. */
 static bool may_wait(const struct replication *replication, const struct session *session) {
-    uint64_t demoted_ms = replication->hand_over.demoted_ms;
     return !atomic_load(&replication->is_replica) ||
-           (demoted_ms != 0 && session->created_ms <= demoted_ms &&
+           (acks_predates_hand_over(replication, session) &&
             session->created_ms >= replication->hand_over.deposed_ms);
 }
 

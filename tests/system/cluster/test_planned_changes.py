@@ -131,13 +131,14 @@ def waiting(client, other, key, words):
     client.read()
 
 
-@state('plain', 'in a transaction', 'after READONLY')
+@state('plain', 'in a transaction', 'after READONLY', 'unused, after READONLY')
 def script(client, other, key, variant):
-    if variant == 'after READONLY':
+    if 'READONLY' in variant:
         client.send('READONLY')
         client.take()  # A standalone server may refuse it.
     digest = client('SCRIPT', 'LOAD', "return redis.call('INCR', KEYS[1])")
-    client('EVALSHA', digest, 1, key)
+    if 'unused' not in variant:
+        client('EVALSHA', digest, 1, key)
     yield
     client('SCRIPT', 'EXISTS', digest)
     (client.transact if variant == 'in a transaction' else client)('EVALSHA', digest, 1, key)
