@@ -10,6 +10,18 @@ static bool is_of_this_cluster(const struct bus *bus, const struct node *node) {
     return bus->gossip->cluster.is_agreed && node->cluster_id == bus->gossip->cluster.id;
 }
 
+/* A sole voter that starts twice from one file commits entries with the same indexes and terms, so Raft
+ * can't tell them apart. But they name another incarnation. */
+static bool leads_in_other_copy(const struct bus *bus, const struct node *sender) {
+    const struct wire_log_status *told = &sender->log.told;
+    if (!bus->agreement->is_current || !(told->flags & WIRE_LOG_LEADS) ||
+        told->nonce != bus->log.status.nonce ||
+        told->applied_index != bus->agreement->log.applied_index)
+        return false;
+    const struct topology_member *member = member_of(bus, &sender->id);
+    return member != NULL && member->incarnation != told->incarnation;
+}
+
 void ending_note_status(struct bus *bus, const struct node *sender) {
     struct founding *founding = &bus->agreement->founding;
     const struct wire_log_status *told = &sender->log.told;
@@ -19,7 +31,7 @@ void ending_note_status(struct bus *bus, const struct node *sender) {
     /* Two parts of a cluster that had forgotten each other. */
     bool is_rival = told->generation == mine->generation && told->nonce != 0 && mine->nonce != 0 &&
                     told->nonce != mine->nonce;
-    uint64_t ended = is_rival ? mine->generation : told->ended;
+    uint64_t ended = is_rival || leads_in_other_copy(bus, sender) ? mine->generation : told->ended;
     if (ended <= later_of(mine->ended, founding->heard_ended)) return;
     if (i_am_bound(bus) && ended >= mine->generation) {
         founding->heard_ended = ended;
