@@ -192,7 +192,9 @@ void sim_check_winner(struct sim *sim, uint32_t node) {
     bool is_confirming = bus_confirmation_view(machine->bus).is_confirming;
     bool takes_any = sim->config.replica_validity_factor == 0 && !is_confirming;
     bool is_restart = !server->replicates && !is_confirming;
-    if (is_restart) check_continuations(sim, node);
+    /* The log may end between its election of this node and the node's first write. */
+    bool is_chosen_by_log = machine->elected_ms > machine->started_ms;
+    if (is_restart && !is_chosen_by_log) check_continuations(sim, node);
     if (!is_empty && server->memory.shard != shard && !takes_any)
         sim_fail(sim, "node %u leads shard %u with the data of shard %u", node, shard,
                  server->memory.shard);

@@ -154,6 +154,8 @@ static void take_latest_view(struct sim *sim, uint32_t node) {
                       : now.is_in_set ? "restarted"
                                       : "outside the set",
                       sim->machines[node].applied_index);
+        if (now.is_confirming && now.is_in_sync && !old.is_in_sync && now.term != old.term)
+            machine->elected_ms = sim->now_ms;
         if (machine->is_forced && now.is_in_sync && !old.is_in_sync && now.term != old.term)
             except_shard(sim, i, &machine->shard_primary, "the operator has forced an election");
     }

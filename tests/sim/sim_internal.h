@@ -275,6 +275,7 @@ struct machine {
     /* The node in the latest view that any node has. */
     struct standing standing;
     struct node_id shard_primary;
+    uint64_t elected_ms;        /* When a log last made it the primary of a confirming shard. */
     bool is_in_set_by_election; /* It was outside when it was elected, and has not led since. */
     bool has_lost_data;         /* In a crash, since it last led or joined the set. */
 };

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import wait_for
+from harness import DUNLIN_CLI, Cluster, run, wait_for
 from in_sync import wait_in_sync
 from resp import ReplyError
 
@@ -435,3 +435,25 @@ def test_a_dump_and_nodes_conf_in_an_empty_folder_win(lab, mode):
     replica.start()
     wait_value(primary.start(), b'restored')
     wait_value(replica, b'restored')
+
+
+@pytest.mark.deep  # On a busy machine a stopping replica may keep its vote.
+def test_the_sole_voter_gets_its_old_folder_back_beside_running_replicas(lab):
+    nodes = [lab.cluster_node({**LOG, 'cluster-node-timeout': 120000, 'cluster-ping-interval': 100}) for _ in range(3)]
+    run(DUNLIN_CLI, '--cluster', 'create', *(node.address for node in nodes), '--cluster-replicas', 2, '--cluster-yes',
+        '--cluster-allow-few-masters')
+    cluster = Cluster(nodes)
+    wait_in_sync(cluster)
+    primary = cluster.owner_of(SLOT)
+    replicas = [node for node in nodes if node is not primary]
+    shut_down(*replicas, primary)
+    files = {path: path.read_bytes() for path in (dump_of(primary), *Path(primary.folder).glob('nodes.conf*'))}
+    for node in primary, *replicas:
+        node.start()
+    wait_in_sync(cluster)
+    shut_down(primary)
+    for path, content in files.items():
+        path.write_bytes(content)
+    primary.start()
+    wait_for(lambda: all(node.cluster_info()['cluster_log_generation'] == '2' for node in nodes), 'a new log is founded')
+    wait_in_sync(cluster)
