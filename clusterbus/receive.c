@@ -46,6 +46,24 @@ static bool take_address(struct bus *bus, struct node *node, const struct link *
     return true;
 }
 
+/* A node of Dunlin that does not know this one's kind yet leaves out how far epochs are settled. Its next
+ * packets repeat them. */
+static bool withholds_spans(const struct wire_header *header) {
+    return header->message_flags[1] & WIRE_WITHHOLDS_IDS && header->message_flags[2] != 0;
+}
+
+static void note_config_epoch(struct bus *bus, struct node *sender,
+                              const struct wire_header *header) {
+    sender->lacks_settled_epochs = header->epoch_span == 0;
+    if (!node_id_is_zero(&header->replica_of)) return;
+    if (header->config_epoch > sender->config_epoch && !i_am_bound(bus)) {
+        claims_on_new_epoch(bus, sender, header);
+        bus_save_durably(bus);
+    }
+    if (header->config_epoch == sender->config_epoch)
+        epoch_learn(bus, sender, header->config_epoch, header->epoch_span);
+}
+
 /* Reads from every full header of a known sender: its abilities, its epochs, its offset. */
 static void note_sender(struct bus *bus, struct node *sender, const struct wire_message *message) {
     const struct wire_header *header = &message->header;
@@ -61,13 +79,7 @@ static void note_sender(struct bus *bus, struct node *sender, const struct wire_
         bus_save_durably(bus);
     }
     bool claims_primary = node_id_is_zero(&header->replica_of);
-    if (claims_primary && header->config_epoch > sender->config_epoch && !i_am_bound(bus)) {
-        claims_on_new_epoch(bus, sender, header);
-        bus_save_durably(bus);
-    }
-    if (claims_primary && header->config_epoch == sender->config_epoch)
-        epoch_learn(bus, sender, header->config_epoch, header->epoch_span);
-    sender->lacks_settled_epochs = header->epoch_span == 0;
+    if (!withholds_spans(header)) note_config_epoch(bus, sender, header);
     sender->repl_offset = header->repl_offset;
     sender->claims_primary = claims_primary;
     if (header->type <= WIRE_MEET) data_status_note(bus, sender, message);
@@ -417,7 +429,8 @@ static void dispatch(struct bus *bus, struct link *link, struct node *sender,
         manual_failover_on_request(bus, link, sender);
         break;
     case WIRE_UPDATE:
-        if (!i_am_bound(bus)) claims_on_update(bus, sender, message);
+        if (!i_am_bound(bus) && !withholds_spans(&message->header))
+            claims_on_update(bus, sender, message);
         break;
     case WIRE_LOG:
         /* It names no sender, so an address that we dialled must have answered as that node. */

@@ -610,6 +610,15 @@ Test(claims, of_two_primaries_with_one_epoch_the_smaller_id_moves) {
     fixture_end(&f);
 }
 
+/* As a node does that has restarted, and has not heard me yet. It is still of my kind. */
+static void ask_with_ids_withheld(struct fixture *f, char sender) {
+    struct wire_header header;
+    fixture_header(f, sender, WIRE_VOTE_REQUEST, &header);
+    header.message_flags[1] |= WIRE_WITHHOLDS_IDS;
+    header.message_flags[2] |= WIRE_TELLS_CLUSTER;
+    fixture_say(f, BUS_LINK_NONE, &header, nothing);
+}
+
 /* I bump my epoch to 4. After this time I hear that d has won an election for that epoch. */
 static bool yields_to_winner(uint64_t after_ms, const char *telling_nodes) {
     struct fixture f;
@@ -622,6 +631,7 @@ static bool yields_to_winner(uint64_t after_ms, const char *telling_nodes) {
         header.epoch_span = 1;
         if (*node == 'd') header.replica_of = (struct node_id){{0}};
         fixture_say(&f, BUS_LINK_NONE, &header, nothing);
+        if (*node == 'c') ask_with_ids_withheld(&f, 'c');
     }
     bool has_yielded = fixture_owner(&f, 0) == 'd';
     fixture_end(&f);
