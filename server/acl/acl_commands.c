@@ -19,7 +19,8 @@ size_t acl_text_bytes(const struct acl *acl) {
 }
 
 static bool require_room_for_text(const struct command_context *context) {
-    return command_room_require(context, acl_text_bytes(context_modules(context)->acl));
+    return context->request == NULL ||
+           command_room_require(context, acl_text_bytes(context_modules(context)->acl));
 }
 
 static void reply_failure(struct command_context *context, const struct buffer *error) {
@@ -37,8 +38,10 @@ void acl_command_setuser(struct command_context *context) {
         return;
     }
     struct acl_user *user = acl_find(acl, name);
-    size_t len = context->request->wire.len + (user == NULL ? 0 : user->rules_len);
-    if (!command_room_require(context, TEXT_COPIES * len)) return;
+    if (context->request != NULL) { // The dry run of a shared change has none, and can't wait.
+        size_t len = context->request->wire.len + (user == NULL ? 0 : user->rules_len);
+        if (!command_room_require(context, TEXT_COPIES * len)) return;
+    }
     struct acl_user *fresh = user_create(name, acl_rules(acl));
     if (user != NULL) user_assign(fresh, user, acl_rules(acl));
     struct buffer error = {0};
