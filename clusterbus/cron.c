@@ -26,8 +26,8 @@ static bool is_dial_due(const struct bus *bus, const struct node *node) {
 /* Between two ticks the clients' work has pushed the nodes out of the cache. */
 static void prefetch_node(const struct bus *bus, uint32_t index) {
     if (index >= bus->table->count) return;
-    __builtin_prefetch(bus->table->nodes[index]);
-    __builtin_prefetch(&bus->table->nodes[index]->dialled_ms);
+    PREFETCH(bus->table->nodes[index]);
+    PREFETCH(&bus->table->nodes[index]->dialled_ms);
 }
 
 static void keep_links(struct bus *bus) {
