@@ -403,6 +403,7 @@ Test(data_origin, only_a_continuation_of_the_served_history_wins_and_only_after_
         {{7, 100, 0, 0}, {7, 101, 0, 0}, .is_empty = true, .yields = true},
         {{7, 100, 0, 0}, {7, 101, 0, 0}, .is_clean = true},
         {{7, 100, 0, 0}, {7, 100, 0, 0}, .yields = false},
+        {{5, 900, 0, 0}, {7, 0, 0, 0}, .yields = true},
         {{7, 100, 0, 0}, {5, 900, 0, 0}, .yields = false},
         {{6, 50, 0, 0}, {6, 900, 0, 0}, .yields = false},
         {{6, 40, 0, 0}, {6, 45, 0, 0}, .yields = true},

@@ -46,7 +46,10 @@ static uint64_t shown_offset(const struct bus *bus, const struct node *replica) 
         return 0;
     if (!is_comparable && replica->data.flags & WIRE_DATA_IS_EMPTY) return 0;
     if (data->served.id == 0 && data->origin == DATA_OF_OTHERS) return replica->data.history.offset;
-    return history_shared(data->served, replica->data.history);
+    /* Keys from before a primary's first replica are at the offset 0. */
+    struct bus_history history = replica->data.history;
+    if (history.id != 0 && history.id == data->served.id && history.offset == 0) return 1;
+    return history_shared(data->served, history);
 }
 
 /* Returns the replica with most of the served history. One that has shown it counts even if it is
