@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "server/base/check.h"
 #include "server/base/clock.h"
 #include "server/base/ledger.h"
 #include "server/base/mem.h"
@@ -49,6 +50,7 @@ static void trim(struct slow_log *log, uint64_t max_entries) {
     uint64_t max_bytes = pressure_cap(SHARE_IDLE_CLIENTS, UINT64_MAX);
     while (log->count > max_entries || (log->bytes > max_bytes && log->bytes > KEPT_BYTES)) {
         struct slow_entry *entry = log->oldest;
+        ASSERT(entry != NULL);
         log->oldest = entry->newer;
         if (log->oldest == NULL) {
             log->newest = NULL;
