@@ -95,6 +95,8 @@ struct reference *reference_create(const struct host *host, uint64_t hash_seed,
         .hash_seed = hash_seed, .worker_count = 1, .make_room = make_room});
     struct dispatcher *dispatcher = reference->engine->modules.dispatcher;
     dispatcher_set_admission(dispatcher, ADMISSION_MEMORY, true);
+    reference->engine->types.memory.max_bytes =
+        1;                            // Whenever make_room fails, the data is above it.
     dispatcher_end_rooms(dispatcher); // So that make_room is asked for each command.
     reference->session_count = client_count;
     reference->sessions = mem_alloc_zero(client_count * sizeof(*reference->sessions));
